@@ -48,8 +48,12 @@ pub(super) fn judge(case: &str, results: &[BrokerResult], known: &KnownDifferenc
     for (broker, value) in values {
         let mut found = Vec::new();
         differences("", reference, value, &mut found);
-        found.retain(|difference| difference.is_timeout || !known.covers(case, &difference.path));
-        are_all_timeouts &= found.iter().all(|difference| difference.is_timeout);
+        found.retain(|difference| difference.silent.is_some() || !known.covers(case, &difference.path));
+        // A reference that has missed a step is in another state, so its later answers prove nothing.
+        if let Some(missed) = found.iter().position(|difference| difference.silent == Some(Side::Reference)) {
+            found.truncate(missed + 1);
+        }
+        are_all_timeouts &= found.iter().all(|difference| difference.silent.is_some());
         report.extend(found.iter().take(shown).map(|found| format!("{broker}: {}: {}", found.path, found.text)));
         if found.len() > shown {
             report.push(format!("and {} more differences", found.len() - shown));
@@ -72,8 +76,14 @@ fn first_lines(fault: &Fault) -> String {
 struct Difference {
     path: String,
     text: String,
-    /// One of the brokers has not answered in time.
-    is_timeout: bool,
+    /// The broker that has not answered in time.
+    silent: Option<Side>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Side {
+    Reference,
+    Subject,
 }
 
 fn differences(path: &str, reference: &Value, subject: &Value, found: &mut Vec<Difference>) {
@@ -90,16 +100,14 @@ fn differences(path: &str, reference: &Value, subject: &Value, found: &mut Vec<D
                 }
                 match (one(a), one(b)) {
                     (Some(x), Some(y)) => differences(&inner, &x, &y, found),
-                    (Some(x), None) => found.push(Difference {
-                        path: inner,
-                        text: format!("{} is missing", short(&x)),
-                        is_timeout: false,
-                    }),
+                    (Some(x), None) => {
+                        found.push(Difference { path: inner, text: format!("{} is missing", short(&x)), silent: None })
+                    }
                     (None, Some(y)) => {
                         found.push(Difference {
                             path: inner,
                             text: format!("{} is not in the reference", short(&y)),
-                            is_timeout: false,
+                            silent: None,
                         });
                     }
                     (None, None) => {}
@@ -114,7 +122,8 @@ fn differences(path: &str, reference: &Value, subject: &Value, found: &mut Vec<D
         (a, b) if a == b => {}
         (a, b) => {
             let text = format!("{} instead of {}", short(b), short(a));
-            found.push(Difference { path: path.to_owned(), text, is_timeout: a == SILENT || b == SILENT });
+            let silent = if a == SILENT { Some(Side::Reference) } else { (b == SILENT).then_some(Side::Subject) };
+            found.push(Difference { path: path.to_owned(), text, silent });
         }
     }
 }
@@ -144,6 +153,7 @@ mod tests {
         assert_eq!(verdict(answers(), answers()), Verdict::Passed);
         for timed_out in [
             verdict(late(), answers()),
+            verdict(Ok(json!({ "a": SILENT, "b": 3 })), answers()),
             verdict(answers(), late()),
             verdict(answers(), Ok(json!({ "a": SILENT, "b": 2 }))),
         ] {
@@ -154,6 +164,7 @@ mod tests {
             verdict(answers(), Ok(json!({ "a": SILENT, "b": 3 }))),
             verdict(answers(), Err("waited in vain: a timeout".into())),
             verdict(late(), Err("wrong".into())),
+            verdict(Ok(json!({ "a": "closed", "b": SILENT })), answers()),
             verdict(Err(Skip("no tool".to_owned()).into()), Err("wrong".into())),
         ] {
             assert!(matches!(failed, Verdict::Failed(_)), "{failed:?}");
@@ -172,9 +183,6 @@ mod tests {
         differences("", &json!({ MAY_CLOSE: { "answer": 1 } }), &json!({ MAY_CLOSE: "closed" }), &mut found);
         assert_eq!(found.len(), 0, "{found:?}");
         differences("", &json!([1, 2]), &json!([1]), &mut found);
-        assert_eq!(
-            found,
-            [Difference { path: String::new(), text: "[1] instead of [1,2]".to_owned(), is_timeout: false }]
-        );
+        assert_eq!(found, [Difference { path: String::new(), text: "[1] instead of [1,2]".to_owned(), silent: None }]);
     }
 }
