@@ -367,7 +367,7 @@ impl SharePartition {
         self.is_retired() && self.window().is_none_or(|window| window.dead_letters().next().is_none())
     }
 
-    /// Whether the next request loads it again. A load would repeat the dead letters that are under way.
+    /// Whether the next request loads it again. False while dead letters are under way, because a load repeats them.
     pub(crate) fn needs_load(&self) -> bool {
         self.is_retired() && matches!(self.letters, Letters::FreeAt(_))
     }

@@ -10,7 +10,7 @@ pub(crate) struct StateCheck {
 
 #[derive(Debug, PartialEq, Eq)]
 enum Required {
-    /// A check that is under way began too early.
+    /// An older check may still be under way. Its result does not count.
     NotBegun,
     Begun,
 }

@@ -15,7 +15,7 @@ const COPY_HUGEPAGES: usize = 2;
 
 pub struct Memory {
     arena: Arena,
-    /// For the reads of segments that tiered storage copies.
+    /// Segments are read into this arena when tiered storage copies them.
     for_copies: Option<Arena>,
     /// An allocation failed since `take_shortage`.
     is_short: bool,

@@ -39,7 +39,7 @@ pub struct Seaweed {
     relay: Option<SocketAddr>,
 }
 
-/// The path of SeaweedFS. The variable WEED overrides the path at which `.ci/run seaweedfs` installs it.
+/// Finds the executable of SeaweedFS. `.ci/run seaweedfs` installs one, and the variable WEED can name another.
 fn program() -> Result<PathBuf> {
     let installed = || java::workspace().join("target/seaweedfs/bin/weed");
     let path = std::env::var_os("WEED").map_or_else(installed, PathBuf::from);

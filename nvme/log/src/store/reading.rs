@@ -151,7 +151,7 @@ impl Store {
         }
     }
 
-    /// Sets memory aside with which `read_segment` is faster. This can take milliseconds, so call it at the start.
+    /// Reserves hugepages for the buffers of `read_segment`. This can take milliseconds, so call it at start-up.
     pub fn reserve_for_copies(&mut self) {
         self.resources.memory.reserve_for_copies();
     }

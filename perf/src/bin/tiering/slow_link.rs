@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 /// 2.5 Gbit/s, for the responses of all connections together.
 const BYTES_PER_SECOND: f64 = 312.5e6;
-/// Each piece of a request waits so long. The request for a download is one piece.
+/// The delay after each read from a client. The request for a download fits into one read.
 const ROUND_TRIP: Duration = Duration::from_millis(20);
-/// A thread that wakes late may catch up by so much.
+/// The link saves up at most this much idle time, so that a thread that wakes late does not lower the rate.
 const BURST: Duration = Duration::from_millis(5);
 const PIECE_BYTES: usize = 256 << 10;
 
-/// The time until which the link is busy.
+/// When the link will have sent all bytes that are booked so far.
 #[derive(Clone)]
 struct Schedule(Arc<Mutex<Instant>>);
 

@@ -17,7 +17,7 @@ use tier_service::bucket::Bucket;
 
 #[derive(Default)]
 pub(super) struct Orphans<'a> {
-    /// The orphans, grouped by segment. The objects of a group must be deleted in their order.
+    /// The orphans, grouped by segment. Each group lists its objects in the order in which they must be deleted.
     groups: Vec<Vec<&'a ListedObject>>,
     pub recent_objects: usize,
     pub foreign_objects: usize,
