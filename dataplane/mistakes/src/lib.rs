@@ -46,6 +46,10 @@ pub enum Mistake {
     ConfirmBeforeStoring,
     /// A replica may delete a local segment as soon as its copy has started.
     DeleteBeforeCopyFinished,
+    /// A replica drops its records for a repair although no other replica has them.
+    LastCopyEmptied,
+    /// The leader of the quorum changes the voters while an earlier change may be uncommitted.
+    OverlappingVoterChanges,
 }
 
 #[cfg(feature = "possible")]
