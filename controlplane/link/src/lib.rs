@@ -9,6 +9,7 @@
 mod assignments;
 pub mod frame;
 mod isr;
+mod repair;
 mod security;
 mod share;
 mod tier;
@@ -21,6 +22,7 @@ mod view;
 pub use assignments::*;
 pub use frame::{Framer, LinkFrameError};
 pub use isr::*;
+pub use repair::*;
 pub use security::{ScramCredential, SecurityChange, ViewAcl, ViewToken};
 pub use share::*;
 pub use tier::*;
@@ -31,7 +33,7 @@ pub use transactions::*;
 pub use view::*;
 
 /// Both ends must have the same version. Raise it with every change of a message.
-pub const PROTOCOL_VERSION: u16 = 8;
+pub const PROTOCOL_VERSION: u16 = 9;
 
 /// Largest message in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 20;

@@ -1,6 +1,7 @@
 //! Messages from the data plane to the control plane.
 
 use crate::isr::IsrProposal;
+use crate::repair::ReplicaReport;
 use crate::share::ShareToControlPlane;
 use crate::tier::TierToControlPlane;
 use crate::topic_usage::UsagePage;
@@ -95,6 +96,8 @@ pub enum ToControlPlane {
     /// Answer to `ToDataplane::ReadUsage`.
     Usage(Box<UsagePage>),
     Tier(TierToControlPlane),
+    /// At most `IMAGE_ITEMS_MAX` in one message.
+    ReplicaReports(Vec<ReplicaReport>),
 }
 
 /// The data plane's first message on every connection.

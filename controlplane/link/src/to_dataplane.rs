@@ -2,6 +2,7 @@
 
 use crate::assignments::AssignmentsPart;
 use crate::isr::IsrAnswer;
+use crate::repair::RepairOrder;
 use crate::share::ShareToDataplane;
 use crate::tier::TierCall;
 use crate::topic_usage::UsageCursor;
@@ -88,6 +89,8 @@ pub enum ToDataplane {
         error_codes: Vec<i16>,
     },
     Tier(TierCall),
+    /// At most `IMAGE_ITEMS_MAX` in one message.
+    RepairOrders(Vec<RepairOrder>),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

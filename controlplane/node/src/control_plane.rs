@@ -399,6 +399,7 @@ impl ControlPlane {
                     receiver.on_connection_closed(id);
                 }
             }
+            ToControlPlane::ReplicaReports(_) => {}
             ToControlPlane::Pong(_) | ToControlPlane::Usage(_) | ToControlPlane::Tier(_) => {}
             ToControlPlane::AutoCreateTopics { topics, principal, token_authenticated, client_host, client_id } => {
                 match Sender::parse(&principal, token_authenticated, &client_host, client_id) {

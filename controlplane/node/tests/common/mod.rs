@@ -350,6 +350,7 @@ pub fn count_downs(downs: &[ToDataplane]) -> BTreeMap<&'static str, usize> {
             ToDataplane::ReadUsage { .. } | ToDataplane::CountErrors { .. } => "metrics",
             ToDataplane::Share(_) => "share",
             ToDataplane::Tier(_) => "tier",
+            ToDataplane::RepairOrders(_) => "repair",
             ToDataplane::ReleaseCredit { .. } => "in hand",
             ToDataplane::InternalAppendPart { .. } => "part of an append",
             ToDataplane::InternalAppend(_) => "append",

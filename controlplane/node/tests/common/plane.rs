@@ -217,6 +217,7 @@ impl Plane {
             | ToDataplane::Share(_)
             | ToDataplane::ReadUsage { .. }
             | ToDataplane::CountErrors { .. }
+            | ToDataplane::RepairOrders(_)
             | ToDataplane::RequestTime { .. } => {}
             ToDataplane::InternalAppendPart { id, bytes } => {
                 self.appends.entry(id).or_default().extend_from_slice(&bytes)

@@ -302,6 +302,7 @@ impl NodeServices {
             }
             ToDataplane::Tier(call) => send_tier_call(core, &self.assignments, &mut self.coordinator_requests, call),
             ToDataplane::ReadUsage { core: to, from } => read_usage(core, to, from),
+            ToDataplane::RepairOrders(_) => {}
             ToDataplane::CountErrors { api_key, error_codes } => core.counters.record_errors(api_key, error_codes),
             ToDataplane::Stop => self.stop(core),
             ToDataplane::Ping(number) => self.link.stage(&ToControlPlane::Pong(number)),
