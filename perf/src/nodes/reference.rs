@@ -15,7 +15,7 @@ use std::time::Duration;
 
 const FORMATTING: Duration = Duration::from_secs(60);
 /// The feature levels that Pollux has. With other levels, some responses would differ.
-pub const FEATURES: [&str; 6] = [
+const FEATURES: [&str; 6] = [
     "metadata.version=33",
     "eligible.leader.replicas.version=1",
     "group.version=1",

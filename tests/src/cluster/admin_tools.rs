@@ -14,7 +14,7 @@ struct Tools<'a> {
 }
 
 pub fn run(cluster: &mut Cluster, rate: u32) -> Result<()> {
-    let mut load = Load::start(cluster, rate)?;
+    let mut load = Load::start_with_transactions(cluster, rate)?;
     let java = Runner::start(&Arc::new(Classes::compile()?), &cluster.scratch.path().join("java.log"))?;
     let mut tools = Tools { cluster, java };
     tools.metadata_quorum()?;

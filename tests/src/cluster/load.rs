@@ -9,6 +9,8 @@ use std::io::{BufRead, BufReader, Write};
 use std::process::ChildStdout;
 
 pub(super) const TOPIC: &str = "load";
+/// The output of the transactional application. Its group and its transactional id have the same name.
+pub(super) const COPIES: &str = "copies";
 const PARTITIONS: i32 = 12;
 /// A partition has made progress after so many acknowledged records. Fewer may have been on their way before a fault.
 const PROGRESS: u64 = 20;
@@ -16,17 +18,27 @@ const PROGRESS: u64 = 20;
 pub(super) struct Load {
     process: Process,
     answers: BufReader<ChildStdout>,
+    topics: &'static [&'static str],
 }
 
 impl Load {
     /// Creates the topic, and returns when records flow. `rate` is in records per second.
     pub(super) fn start(cluster: &mut Cluster, rate: u32) -> Result<Load> {
-        cluster.create_topic(TOPIC, PARTITIONS, &[])?;
+        Load::start_on(cluster, rate, &[TOPIC])
+    }
+
+    /// The same with an application that copies each record into `COPIES` in transactions, and aborts some of them.
+    pub(super) fn start_with_transactions(cluster: &mut Cluster, rate: u32) -> Result<Load> {
+        Load::start_on(cluster, rate, &[TOPIC, COPIES])
+    }
+
+    fn start_on(cluster: &mut Cluster, rate: u32, topics: &'static [&'static str]) -> Result<Load> {
+        topics.iter().try_for_each(|topic| cluster.create_topic(topic, PARTITIONS, &[]))?;
         let mut command = JavaProgram::compile("load", cluster.scratch.path())?.command("OrderedLoad")?;
-        command.args([&cluster.bootstrap(), TOPIC, &PARTITIONS.to_string(), &rate.to_string()]);
+        command.args([&cluster.bootstrap(), TOPIC, &PARTITIONS.to_string(), &rate.to_string()]).args(&topics[1..]);
         let mut process = Process::start(command, "the load", &cluster.scratch.path().join("load.log"), true)?;
         let answers = BufReader::new(process.child().stdout.take().ok_or("the output is piped")?);
-        let mut load = Load { process, answers };
+        let mut load = Load { process, answers, topics };
         load.wait_for_progress()?;
         Ok(load)
     }
@@ -39,7 +51,7 @@ impl Load {
         }
     }
 
-    /// The acknowledged records of each partition.
+    /// The acknowledged records of each partition, and then its committed copies.
     fn acknowledged(&mut self) -> Result<Vec<u64>> {
         self.process.child().stdin.as_mut().ok_or("the input is piped")?.write_all(b"?")?;
         Ok(serde_json::from_str(&self.answer()?)?)
@@ -49,7 +61,7 @@ impl Load {
         result.map_err(|fault| format!("--- the load\n{}\n{fault}", self.process.tail()).into())
     }
 
-    /// Waits until every partition has acknowledged more records.
+    /// Waits until every partition has acknowledged more records, and committed more copies.
     pub(super) fn wait_for_progress(&mut self) -> Result<()> {
         let result = self.acknowledged().and_then(|before| {
             let mut now = before.clone();
@@ -69,8 +81,8 @@ impl Load {
         let records = ended.and_then(|_| self.answer());
         let records = self.explained(records)?;
         cluster.members.iter().try_for_each(Member::ensure_no_crash)?;
-        let bytes = cluster.compare_replicas(TOPIC)?;
-        println!("{} records are there once and in order, and no send has failed", records.trim());
+        let bytes = cluster.compare_replicas(self.topics)?;
+        println!("{}", records.trim());
         println!("the replicas are equal in all {bytes} bytes");
         Ok(())
     }

@@ -2,17 +2,15 @@
 
 use crate::node::{NODE_PATIENCE, ProcessesToKill, java, wait_until_ready};
 use crate::process::{self, Process, prefixed};
-use crate::reference::FEATURES;
 use crate::tools::need;
 use crate::{Result, subject, wait};
 use perf::process::PausedProcesses;
 use rustix::process::Signal;
 use std::fs;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::process::Command;
 
-const CLUSTER_ID: &str = "cG9sbHV4LXRlc3QtMDAwMA";
 /// Lines in the log of Pollux that show a process which has ended or hung by itself.
 const CRASH_LINES: [&str; 3] = ["panicked", "a process of the node has", "did not stop in time"];
 /// What a kill can hit in a node of Pollux.
@@ -28,7 +26,13 @@ pub enum Product {
 pub(super) struct Member {
     pub id: i32,
     pub product: Product,
+    /// Another executable of Pollux, or another folder with the jars of Kafka.
+    pub program: Option<PathBuf>,
+    /// The listener for clients, if the node is a broker.
     pub address: SocketAddr,
+    pub is_broker: bool,
+    pub controller: Option<SocketAddr>,
+    pub cluster_id: String,
     /// Holds the settings, the log and the data.
     pub folder: PathBuf,
     /// Words before the command.
@@ -40,35 +44,47 @@ pub(super) struct Member {
 }
 
 impl Member {
-    fn settings_path(&self) -> PathBuf {
+    pub(super) fn settings_path(&self) -> PathBuf {
         self.folder.join("server.properties")
     }
 
-    fn data(&self) -> PathBuf {
+    pub(super) fn data(&self) -> PathBuf {
         self.folder.join("data")
     }
 
-    fn pollux(&self, subcommand: &str) -> Result<Command> {
-        let mut command = prefixed(&self.prefix, subject::program()?.as_os_str());
+    pub(super) fn pollux(&self, subcommand: &str) -> Result<Command> {
+        let program = self.program.clone().map_or_else(subject::program, Ok)?;
+        let mut command = prefixed(&self.prefix, program.as_os_str());
         command.arg(subcommand);
         Ok(command)
     }
 
-    /// `settings` are lines of `server.properties`. `flags` say who the voters are.
-    pub(super) fn format(&self, settings: &[String], flags: &[String]) -> Result<()> {
+    fn java(&self, options: &[String]) -> Result<Command> {
+        let Some(jars) = &self.program else { return java::java(options, &self.prefix) };
+        let mut command = prefixed(&self.prefix, "java".as_ref());
+        command.args(options.iter().filter(|option| !option.contains("SharedArchiveFile")));
+        command.args(["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp"]).arg(jars.join("*"));
+        Ok(command)
+    }
+
+    /// `settings` are lines of `server.properties`.
+    pub(super) fn write_settings(&self, settings: &[String]) -> Result<()> {
         fs::create_dir_all(&self.folder)?;
         let text = format!("node.id={}\nlog.dirs={}\n{}\n", self.id, self.data().display(), settings.join("\n"));
-        fs::write(self.settings_path(), text)?;
+        Ok(fs::write(self.settings_path(), text)?)
+    }
+
+    /// Formats with the default features. `flags` say who the voters are.
+    pub(super) fn format(&self, flags: &[String]) -> Result<()> {
         let mut command = match self.product {
             Product::Pollux => self.pollux("format")?,
             Product::Kafka => {
-                let mut command = java::java(&java::quick_options(), &[])?;
+                let mut command = self.java(&java::quick_options())?;
                 command.args(["kafka.tools.StorageTool", "format"]);
-                command.args(FEATURES.iter().flat_map(|feature| ["--feature", feature]));
                 command
             }
         };
-        command.args(["--cluster-id", CLUSTER_ID, "--config"]).arg(self.settings_path()).args(flags);
+        command.args(["--cluster-id", &self.cluster_id, "--config"]).arg(self.settings_path()).args(flags);
         need(process::run(command, "format", b"", NODE_PATIENCE)?, "format").map(drop)
     }
 
@@ -84,7 +100,7 @@ impl Member {
         }
         let (mut command, before_settings) = match self.product {
             Product::Pollux => (self.pollux("start")?, "--config"),
-            Product::Kafka => (java::java(&self.jvm_options, &self.prefix)?, "kafka.Kafka"),
+            Product::Kafka => (self.java(&self.jvm_options)?, "kafka.Kafka"),
         };
         command.arg(before_settings).arg(self.settings_path());
         self.process = Some(Process::start(command, "a node", &self.folder.join("log"), false)?);
@@ -92,7 +108,14 @@ impl Member {
     }
 
     pub(super) fn wait_until_ready(&mut self) -> Result<()> {
-        wait_until_ready(self.address, self.process.as_mut().ok_or("the node was not launched")?)
+        let running = self.process.as_mut().ok_or("the node was not launched")?;
+        let Some(controller) = self.controller.filter(|_| !self.is_broker) else {
+            return wait_until_ready(self.address, running);
+        };
+        wait::until("a controller to listen", NODE_PATIENCE, || match running.ended()? {
+            Some(status) => Err(format!("the controller ended with {status}:\n{}", running.tail()).into()),
+            None => Ok(TcpStream::connect(controller).ok().map(drop)),
+        })
     }
 
     /// The process that was started comes first.

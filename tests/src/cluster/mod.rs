@@ -3,6 +3,7 @@
 
 pub mod admin_tools;
 mod as_broker;
+pub mod changes;
 pub mod commands;
 pub mod failover;
 pub mod faults;
@@ -20,5 +21,5 @@ pub mod tier_replicas;
 
 pub use as_broker::for_conformance;
 pub use member::Product;
-pub use nodes::{Cluster, ClusterOptions};
+pub use nodes::{Cluster, ClusterOptions, NodePlan, Quorum, Roles};
 pub use side_by_side::SideBySide;

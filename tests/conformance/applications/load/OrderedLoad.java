@@ -1,11 +1,13 @@
 // Writes numbered records with acks=all, and meanwhile reads them and commits the offsets. When the input of the process
 // ends, it reads the whole topic again. It ends with the code 1 if a send fails, if a record is missing, doubled or out of
 // order, or if a committed offset goes back.
-// Arguments: the bootstrap addresses, the topic, its partitions, and the records per second.
+// Arguments: the bootstrap addresses, the topic, its partitions, the records per second, and optionally the output topic
+// of `TransactionalCopy`.
 
 import java.nio.ByteBuffer;
 import java.time.Duration;
 import java.util.ArrayDeque;
+import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
@@ -14,6 +16,7 @@ import java.util.Random;
 import java.util.concurrent.Future;
 import java.util.concurrent.atomic.AtomicLongArray;
 import java.util.concurrent.locks.LockSupport;
+import java.util.function.IntToLongFunction;
 import java.util.stream.IntStream;
 import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
@@ -29,13 +32,13 @@ public final class OrderedLoad {
     private static final int WAITING_MAX = 500;
     /** A broker recognises only so many batches of a producer when they come again. */
     private static final int REMEMBERED_BATCHES = 5;
-    private static final int PATIENCE_MS = 180_000;
+    static final int PATIENCE_MS = 180_000;
     private static final int REQUEST_TIMEOUT_MS = 5000;
-    private static final Duration STEP = Duration.ofMillis(100);
+    static final Duration STEP = Duration.ofMillis(100);
 
     private final String bootstrap;
-    private final String topic;
-    private final List<TopicPartition> partitions;
+    final String topic;
+    final List<TopicPartition> partitions;
     private final AtomicLongArray acknowledged;
     private volatile boolean isEnding;
     private volatile boolean hasSentAll;
@@ -47,7 +50,7 @@ public final class OrderedLoad {
         acknowledged = new AtomicLongArray(count);
     }
 
-    private static void fail(String reason) {
+    static void fail(String reason) {
         System.err.println("FAILED: " + reason);
         Runtime.getRuntime().halt(1);
     }
@@ -68,7 +71,7 @@ public final class OrderedLoad {
         }
     }
 
-    private Map<String, Object> settings() {
+    Map<String, Object> settings() {
         Map<String, Object> all = new HashMap<>(Map.of("bootstrap.servers", bootstrap, "request.timeout.ms", REQUEST_TIMEOUT_MS));
         // A secured run gives its settings as system properties.
         System.getProperties().stringPropertyNames().stream().filter(name -> name.startsWith("client."))
@@ -76,8 +79,9 @@ public final class OrderedLoad {
         return all;
     }
 
-    private KafkaProducer<byte[], byte[]> producer(int requestsInFlight) {
+    KafkaProducer<byte[], byte[]> producer(int requestsInFlight, Map<String, ?> further) {
         Map<String, Object> settings = settings();
+        settings.putAll(further);
         settings.putAll(Map.of("acks", "all", "delivery.timeout.ms", PATIENCE_MS, "max.block.ms", PATIENCE_MS));
         settings.put("max.in.flight.requests.per.connection", requestsInFlight);
         return new KafkaProducer<>(settings, new ByteArraySerializer(), new ByteArraySerializer());
@@ -91,7 +95,7 @@ public final class OrderedLoad {
     private void produce(int rate) {
         long[] sent = new long[partitions.size()];
         var waiting = partitions.stream().map(one -> new ArrayDeque<Future<?>>()).toList();
-        try (var serial = producer(1); var pipelined = producer(REMEMBERED_BATCHES)) {
+        try (var serial = producer(1, Map.of()); var pipelined = producer(REMEMBERED_BATCHES, Map.of())) {
             long start = System.nanoTime();
             for (long turn = 0; !isEnding; turn++) {
                 LockSupport.parkNanos(start + turn * 1_000_000_000L / rate - System.nanoTime());
@@ -117,15 +121,22 @@ public final class OrderedLoad {
         hasSentAll = true;
     }
 
-    private KafkaConsumer<byte[], byte[]> consumer() {
+    /** Returns whether the load goes on, or some partition has more records than `count` says of it. */
+    boolean hasMoreThan(IntToLongFunction count) {
+        return !hasSentAll || IntStream.range(0, partitions.size()).anyMatch(at -> count.applyAsLong(at) < acknowledged.get(at));
+    }
+
+    /** A consumer at the beginning of all partitions of `source`. */
+    KafkaConsumer<byte[], byte[]> consumer(String source, String group) {
         Map<String, Object> settings = settings();
-        settings.putAll(Map.of("group.id", topic, "enable.auto.commit", false, "default.api.timeout.ms", PATIENCE_MS));
+        settings.putAll(Map.of("group.id", group, "enable.auto.commit", false, "default.api.timeout.ms", PATIENCE_MS));
         // A log that has lost records which were read is then an error.
         settings.put("auto.offset.reset", "none");
         settings.put("max.poll.records", 100_000);
+        settings.put("isolation.level", group.equals(topic) ? "read_uncommitted" : "read_committed");
         var consumer = new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer());
-        consumer.assign(partitions);
-        partitions.forEach(partition -> consumer.seek(partition, 0));
+        consumer.assign(partitions.stream().map(one -> new TopicPartition(source, one.partition())).toList());
+        consumer.assignment().forEach(partition -> consumer.seek(partition, 0));
         return consumer;
     }
 
@@ -133,8 +144,8 @@ public final class OrderedLoad {
     private long consume(boolean commits) {
         long[] next = new long[partitions.size()];
         Map<TopicPartition, OffsetAndMetadata> committed = new HashMap<>();
-        try (var consumer = consumer()) {
-            while (!hasSentAll || IntStream.range(0, next.length).anyMatch(at -> next[at] < acknowledged.get(at))) {
+        try (var consumer = consumer(topic, topic)) {
+            while (hasMoreThan(partition -> next[partition])) {
                 consumer.poll(STEP).forEach(record -> check(record, next[record.partition()]++));
                 if (commits) {
                     consumer.committed(committed.keySet()).forEach((partition, found) -> {
@@ -163,14 +174,27 @@ public final class OrderedLoad {
         });
         OrderedLoad load = new OrderedLoad(arguments[0], arguments[1], Integer.parseInt(arguments[2]));
         new Thread(() -> load.produce(Integer.parseInt(arguments[3]))).start();
-        Thread reader = new Thread(() -> load.consume(true));
-        reader.start();
-        // Each byte of the input asks for the acknowledged records of all partitions.
+        List<Thread> readers = new ArrayList<>(List.of(new Thread(() -> load.consume(true))));
+        List<AtomicLongArray> progress = new ArrayList<>(List.of(load.acknowledged));
+        TransactionalCopy copy = arguments.length > 4 ? new TransactionalCopy(load, arguments[4]) : null;
+        if (copy != null) {
+            readers.addAll(List.of(new Thread(copy::copy), new Thread(copy::check)));
+            progress.add(copy.copied);
+        }
+        readers.forEach(Thread::start);
+        // Each byte of the input asks for the progress of all partitions.
         while (System.in.read() >= 0) {
-            System.out.println(load.acknowledged);
+            System.out.println(progress.stream().flatMap(counts -> IntStream.range(0, counts.length()).mapToObj(counts::get)).toList());
         }
         load.isEnding = true;
-        reader.join();
-        System.out.println(load.consume(false));
+        for (Thread reader : readers) {
+            reader.join();
+        }
+        String summary = load.consume(false) + " records are there once and in order, and no send has failed";
+        if (copy != null) {
+            copy.check();
+            summary += "; " + copy;
+        }
+        System.out.println(summary);
     }
 }

@@ -1,16 +1,18 @@
-//! A cluster of three voters that are also brokers, and possibly a fourth node that is only a broker.
+//! A cluster of real processes. It usually begins with three voters that are also brokers.
+
+mod membership;
+
+pub use membership::{NodePlan, Quorum, Roles};
 
 use super::member::{Member, Product};
 use super::network::Network;
 use crate::cases::Skip;
-use crate::node::{
-    BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, common_settings, free_ports, java, scratch_folder,
-    succeeded,
-};
+use crate::node::{BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, java, scratch_folder, succeeded};
 use crate::{Fault, Result, wait};
-use base::{Random, Uuid};
+use membership::Listeners;
 use perf::client::Connection;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 use wire::messages::describe_quorum_request::{PartitionData, TopicData};
 use wire::messages::metadata_response::MetadataResponsePartition;
@@ -20,18 +22,6 @@ pub(super) const VOTERS: i32 = 3;
 /// The time in which a cluster has to recover from a fault.
 pub(super) const RECOVERY: Duration = Duration::from_secs(90);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-
-const REPLICATED: [&str; 6] = [
-    "controller.listener.names=CONTROLLER",
-    "default.replication.factor=3",
-    "min.insync.replicas=2",
-    "offsets.topic.replication.factor=3",
-    "transaction.state.log.replication.factor=3",
-    "transaction.state.log.min.isr=2",
-];
-/// Three nodes of Pollux share a small machine.
-const SMALL: [&str; 6] =
-    ["cores=1", "metrics=off", "size=2GiB", "lane_ring=32MiB", "tail_cache=32MiB", "read_cache=32MiB"];
 
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
@@ -46,6 +36,7 @@ pub struct ClusterOptions {
     /// Lines of `server.properties`. Later ones win, and Apache Kafka ignores those of Pollux.
     pub settings: Vec<String>,
     pub jvm_options: Vec<String>,
+    pub cluster_id: String,
 }
 
 impl ClusterOptions {
@@ -57,39 +48,41 @@ impl ClusterOptions {
             namespaces: false,
             settings: Vec::new(),
             jvm_options: java::quick_options(),
+            cluster_id: "cG9sbHV4LXRlc3QtMDAwMA".to_owned(),
         }
     }
 }
 
 pub struct Cluster {
+    /// In the order of their ids.
     pub(super) members: Vec<Member>,
     pub(super) network: Option<Network>,
     pub(super) scratch: tempfile::TempDir,
+    options: ClusterOptions,
+    listeners: BTreeMap<i32, Listeners>,
 }
 
 impl Cluster {
-    pub fn start_new(options: &ClusterOptions) -> Result<Cluster> {
+    /// A cluster without members.
+    pub(super) fn empty(options: &ClusterOptions) -> Result<Cluster> {
         let count = VOTERS + i32::from(options.kafka_broker);
-        let network = options.namespaces.then(|| Network::enter_new(count)).transpose()?;
-        let address = |id: i32| -> Result<SocketAddr> {
-            let host = if options.namespaces { Network::address(id) } else { Ipv4Addr::LOCALHOST };
-            Ok((host, free_ports(1)?[0]).into())
-        };
-        let controllers: Vec<SocketAddr> = (1..=VOTERS).map(address).collect::<Result<_>>()?;
-        let mut cluster = Cluster { members: Vec::new(), network, scratch: scratch_folder("cluster")? };
-        for id in 1..=count {
-            let member = Member {
-                id,
-                product: if id <= VOTERS { options.product } else { Product::Kafka },
-                address: address(id)?,
-                folder: cluster.scratch.path().join(format!("node-{id}")),
-                prefix: cluster.network.as_ref().map(|network| network.prefix(id)).unwrap_or_default(),
-                jvm_options: options.jvm_options.clone(),
-                process: None,
-                killed_planes: 0,
-            };
-            format_member(&member, &controllers, options)?;
-            cluster.members.push(member);
+        Ok(Cluster {
+            members: Vec::new(),
+            network: options.namespaces.then(|| Network::enter_new(count)).transpose()?,
+            scratch: scratch_folder("cluster")?,
+            options: options.clone(),
+            listeners: BTreeMap::new(),
+        })
+    }
+
+    pub fn start_new(options: &ClusterOptions) -> Result<Cluster> {
+        let mut cluster = Cluster::empty(options)?;
+        let quorum = if options.static_voters { Quorum::Static } else { Quorum::Initial };
+        for id in 1..=VOTERS {
+            cluster.add(&NodePlan::new(id, options.product, Roles::Both, quorum))?;
+        }
+        if options.kafka_broker {
+            cluster.add(&NodePlan::new(VOTERS + 1, Product::Kafka, Roles::Broker, quorum))?;
         }
         cluster.recover().map_err(|fault| cluster.explain(&fault))?;
         Ok(cluster)
@@ -101,15 +94,19 @@ impl Cluster {
     }
 
     pub(super) fn member(&mut self, id: i32) -> &mut Member {
-        &mut self.members[id as usize - 1]
+        self.members.iter_mut().find(|member| member.id == id).expect("the cluster has a member with this id")
+    }
+
+    pub(super) fn brokers(&self) -> impl Iterator<Item = &Member> {
+        self.members.iter().filter(|member| member.is_broker)
     }
 
     pub(super) fn addresses(&self) -> Vec<SocketAddr> {
-        self.members.iter().map(|member| member.address).collect()
+        self.brokers().map(|member| member.address).collect()
     }
 
     pub(super) fn bootstrap(&self) -> String {
-        self.members.iter().map(|member| member.address.to_string()).collect::<Vec<_>>().join(",")
+        self.brokers().map(|member| member.address.to_string()).collect::<Vec<_>>().join(",")
     }
 
     /// Adds the last lines of all nodes to an error.
@@ -118,14 +115,14 @@ impl Cluster {
     }
 
     pub(super) fn connect(&self) -> Result<Connection> {
-        let running = self.members.iter().find(|member| member.process.is_some()).ok_or("no node runs")?;
+        let running = self.brokers().find(|member| member.process.is_some()).ok_or("no node runs")?;
         Ok(Connection::open(running.address, NODE_PATIENCE)?)
     }
 
-    /// Creates a topic with three replicas.
+    /// Creates a topic with three replicas, or with one on each of fewer brokers.
     pub(super) fn create_topic(&mut self, name: &str, partitions: i32, configs: &[(&str, &str)]) -> Result<()> {
         let mut request = perf::topics::creation(name, partitions, configs);
-        request.topics[0].replication_factor = 3;
+        request.topics[0].replication_factor = self.brokers().count().min(3) as i16;
         succeeded("CreateTopics", self.connect()?.call(7, &request)?.topics.first().map(|topic| topic.error_code))?;
         eventually(|| self.partitions(name))?;
         self.recover()
@@ -175,9 +172,9 @@ impl Cluster {
 
     /// Fails unless each node knows all brokers, and this holds for each partition that it describes.
     fn ensure_everywhere(&self, holds: fn(&MetadataResponsePartition) -> bool) -> Result<()> {
-        for Member { id, address, .. } in &self.members {
+        for Member { id, address, .. } in self.brokers() {
             let known = metadata(&mut Connection::open(*address, CALL_TIMEOUT)?)?;
-            if known.brokers.len() != self.members.len() {
+            if known.brokers.len() != self.brokers().count() {
                 return Err(format!("node {id} knows only {:?}", known.brokers).into());
             }
             for topic in &known.topics {
@@ -189,13 +186,16 @@ impl Cluster {
         Ok(())
     }
 
-    /// Ends all nodes, and compares the replicas of each partition of a topic. Returns the bytes of one copy.
-    pub(super) fn compare_replicas(&mut self, topic: &str) -> Result<usize> {
+    /// Ends all nodes, and compares the replicas of each partition of some topics. Returns the bytes of one copy.
+    pub(super) fn compare_replicas(&mut self, topics: &[&str]) -> Result<usize> {
         self.recover()?;
-        let partitions = self.partitions(topic)?;
+        let mut partitions = Vec::new();
+        for topic in topics {
+            partitions.extend(self.partitions(topic)?.into_iter().map(|partition| (topic, partition)));
+        }
         self.kill_all()?;
         let mut bytes = 0;
-        for partition in partitions {
+        for (topic, partition) in partitions {
             let name = format!("{topic}-{}", partition.partition_index);
             let leaders = self.member(partition.leader_id).stored_batches(&name)?;
             for id in partition.replica_nodes.into_iter().filter(|id| *id != partition.leader_id) {
@@ -256,31 +256,6 @@ impl BrokerProcess for Cluster {
     fn another(&self, _: &BrokerOptions) -> Result<Box<dyn BrokerProcess>> {
         Err(Skip("the case starts a lone node of its own".to_owned()).into())
     }
-}
-
-fn format_member(member: &Member, controllers: &[SocketAddr], options: &ClusterOptions) -> Result<()> {
-    let list = |entry: fn(u64, &SocketAddr) -> String| {
-        (1..).zip(controllers).map(|(id, address)| entry(id, address)).collect::<Vec<_>>().join(",")
-    };
-    let mut lines: Vec<String> = common_settings().iter().map(|(name, value)| format!("{name}={value}")).collect();
-    lines.extend(REPLICATED.map(str::to_owned));
-    if member.product == Product::Pollux {
-        lines.extend(SMALL.map(str::to_owned));
-    }
-    let controller = controllers.get(member.id as usize - 1);
-    let for_voters = controller.map(|address| format!(",CONTROLLER://{address}")).unwrap_or_default();
-    lines.push(format!("listeners=PLAINTEXT://{}{for_voters}", member.address));
-    lines.push(format!("process.roles=broker{}", if controller.is_some() { ",controller" } else { "" }));
-    let mut flags = crate::node::secured_run::format_arguments();
-    if options.static_voters {
-        lines.push(format!("controller.quorum.voters={}", list(|id, address| format!("{id}@{address}"))));
-    } else {
-        lines.push(format!("controller.quorum.bootstrap.servers={}", list(|_, address| address.to_string())));
-        let voters = list(|id, address| format!("{id}@{address}:{}", Uuid::random(&mut Random::from_seed(id))));
-        flags.extend(controller.map(|_| format!("--initial-controllers={voters}")));
-    }
-    lines.extend(options.settings.iter().cloned());
-    member.format(&lines, &flags)
 }
 
 fn metadata(connection: &mut Connection) -> Result<MetadataResponse> {

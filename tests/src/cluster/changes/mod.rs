@@ -1,0 +1,1 @@
+//! Campaigns in which a cluster changes under load: it grows, repairs its replicas, and balances them.
