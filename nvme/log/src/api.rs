@@ -245,6 +245,26 @@ pub enum ReadError {
     Stopped,
 }
 
+impl ReadError {
+    /// Returns whether the blocks themselves may be the cause.
+    pub(crate) fn may_be_damage(self) -> bool {
+        matches!(self, ReadError::Corrupt | ReadError::Device(_)) && self != ReadError::Device(DeviceError::Gone)
+    }
+}
+
+/// The next step that mends a damaged or suspect log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Remedy {
+    /// The log is whole, as far as the store knows.
+    Nothing,
+    /// The store writes a patch. `LogEvent::DamageChanged` follows.
+    Wait,
+    /// `Store::patch` needs so many bytes of another replica's batches, from this offset on.
+    Fetch { from: Offset, bytes: usize },
+    /// No patch can work. `Store::drop_damaged` would remove at least the records from this offset on.
+    Drop { from: Offset },
+}
+
 /// What the copy of a rolled segment reads (nvme/TIERING.md).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SegmentRequest {
@@ -349,6 +369,8 @@ pub enum LogEvent {
     /// The scrub has found that the batches with these offsets cannot be read. Each cycle reports them again, and a
     /// failed read may.
     Damaged { partition: PartitionId, offsets: std::ops::Range<Offset> },
+    /// `Store::damaged_offsets` or `Store::remedy` has changed. The partition may have been deleted since.
+    DamageChanged { slot: LogSlot },
     /// The scrub has found damaged blocks, and their contents are stored again.
     Repaired { class: BlockClass },
     /// The scrub has found damaged blocks that it cannot repair.

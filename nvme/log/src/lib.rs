@@ -18,6 +18,7 @@ mod checkpoint;
 mod cleaner;
 mod cleaning;
 mod config;
+mod damage;
 mod deletion;
 mod device;
 mod formatting;

@@ -2,6 +2,7 @@
 //! them together, or some of them apart.
 
 use crate::api::{LogEvent, LogSlot};
+use crate::damage::KnownDamage;
 use crate::device::device_requests::DeviceRequests;
 use crate::journal::Journal;
 use crate::memory::Memory;
@@ -28,6 +29,7 @@ pub struct Resources {
     pub numbers: Numbers,
     /// Where the scrub is. Each checkpoint stores that.
     pub scrub_place: Option<ScrubPlace>,
+    pub damage: KnownDamage,
     pub journal: Journal,
     pub memory: Memory,
     pub requests: DeviceRequests,

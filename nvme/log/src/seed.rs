@@ -5,6 +5,7 @@ use crate::checkpoint::checkpoint_storage::StoredState;
 use crate::checkpoint::checkpointer::{Checkpointer, NewestRoot};
 use crate::checkpoint::saved_view::ViewPages;
 use crate::config::StoreOptions;
+use crate::damage::unknown_loss::is_loss_guard;
 use crate::device::device_requests::DeviceRequests;
 use crate::journal::commits::CommitPolicy;
 use crate::journal::ring_zeroes::NewRing;
@@ -65,11 +66,11 @@ pub(crate) struct ShardSeed {
 impl StoreSeed {
     /// The partitions of this core.
     pub fn partition_ids(&self) -> Vec<PartitionId> {
-        self.shard.partitions.iter().map(|(blob, _)| blob.id).collect()
+        self.shard.partitions.iter().map(|(blob, _)| blob.id).filter(|id| !is_loss_guard(*id)).collect()
     }
 
     pub fn partitions(&self) -> usize {
-        self.shard.partitions.len()
+        self.partition_ids().len()
     }
 }
 
@@ -97,6 +98,7 @@ pub fn load(seed: &mut StoreSeed, options: &StoreOptions, arena: Arena) -> Loade
             shard,
             numbers,
             scrub_place: scrub,
+            damage: Default::default(),
             journal: Journal::new(seed.namespace, seed.journal, ring, policy, options.marker_delay),
             memory: Memory::new(arena),
             requests: DeviceRequests::new(seed.geometry.transfer_max, options.write_deadline),

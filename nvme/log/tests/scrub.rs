@@ -1,5 +1,7 @@
 //! Tests of the scrub: it finds each class of damaged block, repairs what it can, and costs only the damaged batches.
 
+mod repair;
+
 use crate::common::*;
 use base::*;
 use batch::{BatchBuilder, HeaderView};

@@ -41,6 +41,7 @@ pub use export::{TransferSummary, export, export_all};
 pub use import::{import, import_device};
 pub use inspect::{Inspection, inspect};
 pub use nvme_log::OpenError;
+pub use ownership::{BlockKind, StoredBlock, stored_blocks};
 pub use repair::{RepairOptions, RepairPlan, plan_repair, repair, repair_device};
 pub use report::{
     CheckReport, CheckStatus, Finding, GivenUpOffsets, LaneReport, Loss, Prediction, RepairReport, Severity,

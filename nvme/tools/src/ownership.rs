@@ -1,8 +1,13 @@
-//! Checks that every block has at most one owner, and lies where data may be.
+//! Tells what each block holds. Checks that every block has at most one owner, and lies where data may be.
 
-use crate::image::ShardImage;
+use crate::error::ToolError;
+use crate::image::{self, ShardImage};
+use crate::overlay::Overlay;
 use crate::report::{Finding, Severity};
-use base::{BlockRange, Offset, PartitionId, ShardId};
+use crate::source::BlockSource;
+use base::{BLOCK_SIZE, Block, BlockRange, Offset, PartitionId, ShardId};
+use nvme_format::BlockMap;
+use nvme_format::index::IndexEntry;
 use nvme_format::region::RegionMap;
 use std::fmt;
 
@@ -83,4 +88,51 @@ pub(crate) fn name_owners(refused: PartitionId, blocks: BlockRange, shards: &[Sh
         }
     };
     claims.into_iter().map(finding).collect()
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum BlockKind {
+    Records,
+    Index,
+    /// A root, a directory, a blob or a page.
+    Checkpoint,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StoredBlock {
+    pub block: Block,
+    pub kind: BlockKind,
+    /// `None` for the block of a checkpoint, which partitions may share.
+    pub partition: Option<PartitionId>,
+}
+
+/// Lists the blocks of both checkpoints, and those of the records and indexes that the newest usable one names, in
+/// order. It only reads. If a node uses the namespace meanwhile, the list may be incomplete or out of date.
+pub fn stored_blocks(source: impl BlockSource + 'static) -> Result<Vec<StoredBlock>, ToolError> {
+    const BLOCK: u64 = BLOCK_SIZE as u64;
+    let (superblock, shards) = image::load(&mut Overlay::new(source))?;
+    let mut found = Vec::new();
+    let mut add = |blocks: &BlockMap, kind, partition| {
+        let blocks = blocks.ranges().flat_map(|range| range.start.0..range.end().0).map(Block);
+        found.extend(blocks.map(|block| StoredBlock { block, kind, partition }));
+    };
+    for (root, checkpoint) in shards.iter().flat_map(ShardImage::current) {
+        add(&BlockRange::new(superblock.map.root(root.shard, root.slot.into()), 1).into(), BlockKind::Checkpoint, None);
+        for place in root.directory.iter().chain(checkpoint.contents().into_iter().flat_map(|all| all.places())) {
+            add(&place.blocks, BlockKind::Checkpoint, None);
+        }
+    }
+    for blob in image::partitions(&shards) {
+        for extent in blob.all_extents() {
+            // The last stretch of an active extent is in the blob.
+            let closed = extent.entries.iter().map(IndexEntry::end).rfind(|end| *end <= extent.submitted);
+            let len = if extent.sealed { extent.len } else { closed.unwrap_or(0) / BLOCK * BLOCK };
+            add(&extent.blocks.holding(0..len), BlockKind::Records, Some(blob.id));
+            let index = extent.index.map_or(0..0, |place| u64::from(place.block) * BLOCK..place.end() * BLOCK);
+            add(&extent.blocks.holding(index), BlockKind::Index, Some(blob.id));
+        }
+    }
+    found.sort_by_key(|stored| stored.block);
+    found.dedup_by_key(|stored| stored.block);
+    Ok(found)
 }

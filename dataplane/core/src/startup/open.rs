@@ -359,6 +359,9 @@ pub(crate) fn open_namespace(shared: &Shared, queue: &mut DeviceQueue) -> Result
     let generation = Generation(random_bits()?);
     let recover = |queue: &mut DeviceQueue| {
         let mut opening = Opening::with_generation(open.clone(), &device.geometry(), arena.clone(), generation);
+        if options.is_member {
+            opening = opening.for_member();
+        }
         drive(queue, |now, plan, completion| match completion {
             Some(completion) => {
                 opening.on_completion(now, completion);
@@ -383,6 +386,12 @@ pub(crate) fn open_namespace(shared: &Shared, queue: &mut DeviceQueue) -> Result
 fn warn_of_changes(report: &RecoveryReport) {
     if let Some(warning) = report.upgrade_warning() {
         tracing::warn!("{warning}");
+    }
+    for shard in &report.unreadable_shards {
+        tracing::error!(
+            shard = shard.0,
+            "both checkpoints of a core are damaged, so its partitions are suspect; the node fetches them from other replicas"
+        );
     }
     for partition in &report.undone_imports {
         tracing::warn!(%partition, "an import into this partition did not end, so its records were removed; stop the node and run `pollux import` again");

@@ -15,6 +15,8 @@ pub struct DataplaneOptions {
     pub ephemeral: bool,
     /// The node has run before. Then an empty namespace has lost its records, and must not be formatted.
     pub has_run: bool,
+    /// The cluster has other nodes, which may have replicas of what this one has lost.
+    pub is_member: bool,
     pub cluster_id: String,
     pub directory_id: Uuid,
     /// The Unix socket to which the control plane connects.

@@ -43,6 +43,7 @@ pub fn options(directory: &Path, ephemeral: bool, set: &[&str]) -> DataplaneOpti
         config: NodeConfig::laptop(&overrides).unwrap(),
         namespace: base::DeviceName::Path(directory.join("namespace")),
         ephemeral,
+        is_member: false,
         has_run: directory.join("namespace").exists(),
         cluster_id: CLUSTER.into(),
         directory_id: Uuid(99),

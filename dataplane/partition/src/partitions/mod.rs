@@ -270,6 +270,7 @@ impl Partitions {
             | LogEvent::Cleaned { .. }
             | LogEvent::Unreadable { .. }
             | LogEvent::Damaged { .. }
+            | LogEvent::DamageChanged { .. }
             | LogEvent::Repaired { .. }
             | LogEvent::Unrepaired { .. }
             | LogEvent::Scrubbed { .. }

@@ -139,6 +139,10 @@ impl CheckpointStorage {
         self.directory.push(place);
     }
 
+    pub fn retire_blocks(&mut self, range: BlockRange) {
+        self.retired_now.add(range);
+    }
+
     pub fn retire_page(&mut self, page: &PagePlace) {
         page.copies.iter().flat_map(|copy| copy.blocks.ranges()).for_each(|range| self.retired_now.add(range));
     }

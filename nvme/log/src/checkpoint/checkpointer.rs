@@ -139,6 +139,19 @@ impl Checkpointer {
         self.wanted = 2;
     }
 
+    /// An extent has given these blocks up without a journal record. Two rounds follow, and then the blocks are free.
+    pub fn retire(&mut self, blocks: BlockRange) {
+        assert!(!self.is_running(), "the next checkpoint does not name the blocks");
+        self.storage.retire_blocks(blocks);
+        self.wanted = 2;
+    }
+
+    /// A page of the saved view is lost. The view is only a cache, so the next checkpoints have none.
+    pub fn drop_view(&mut self) {
+        self.view.forget(&mut self.storage);
+        self.rewrite_all(BlockClass::Page);
+    }
+
     /// An opening chooses which blobs its checkpoint writes.
     pub fn begin_run(&mut self, rewrites_all: bool) {
         self.scope = Some(if rewrites_all { Scope::All } else { Scope::Changed });

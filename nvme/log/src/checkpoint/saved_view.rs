@@ -43,6 +43,11 @@ impl ViewPages {
         self.queued = Some(view);
     }
 
+    /// Gives up the stored view.
+    pub fn forget(&mut self, storage: &mut CheckpointStorage) {
+        self.place.take().iter().flat_map(|place| &place.pages).for_each(|page| storage.retire_page(page));
+    }
+
     /// A checkpoint begins to write the queued view, if there is one.
     pub fn begin(&mut self) {
         self.writing = self.queued.take().map(|view| (view, Vec::new()));

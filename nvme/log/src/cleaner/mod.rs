@@ -16,6 +16,7 @@ mod worker;
 
 use crate::api::{LogEvent, LogSlot};
 use crate::cleaning::{PassError, PassOptions, PassPhase, PassStep};
+use crate::damage::FailedRead;
 use crate::deletion::truncations::Truncations;
 use crate::device::device_requests::CleanerRead;
 use crate::read::read_scheduler::ReadScheduler;
@@ -109,6 +110,9 @@ impl Cleaner {
         let Some(pass) = &mut self.pass else { return false };
         let must_end = self.is_stopping || truncations.is_running(pass.slot());
         let Some(result) = pass.poll(now, must_end, resources, reads) else { return false };
+        if let Err(PassError::Unreadable { from, .. }) = result {
+            resources.damage.on_failed_read(FailedRead::From { slot: pass.slot(), offset: from });
+        }
         match &result {
             Ok(report) => self.surveyor.on_cleaned(now.monotonic, pass.slot(), report),
             Err(error) => self.surveyor.on_failed(now.monotonic, pass.slot(), error, pass.took(now.monotonic)),

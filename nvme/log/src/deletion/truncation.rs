@@ -19,6 +19,7 @@ use crate::write::changes::{change, change_reserved};
 use arena::BufferRef;
 use base::{Now, Offset};
 use nvme_format::record::{JournalChange, Truncated};
+use nvme_plan::DeviceError;
 
 /// A truncation begins no further step in a turn after it has looked at so many batches and producers.
 const ITEMS_A_TURN: usize = 1024;
@@ -46,6 +47,10 @@ pub struct Truncation {
     is_reading: bool,
     /// Batches, or a page of the history, that the search has not looked at.
     input: Option<BufferRef>,
+    /// A repair does not fail. It cuts earlier instead, or empties the log. At its end, the log is not suspect.
+    is_repair: bool,
+    /// A cut at this offset does not need the read that is under way.
+    fallback: Offset,
 }
 
 /// A truncation into the cleaned part goes through these stages twice.
@@ -62,6 +67,8 @@ enum Stage {
         until: u64,
         former: Option<Remains>,
     },
+    /// A repair has cut the log, and ends its suspicion.
+    Acquittal,
 }
 
 /// Why no step follows in this turn.
@@ -126,7 +133,26 @@ impl<'a> TruncationTurn<'a> {
 
 impl Truncation {
     pub fn new(slot: LogSlot, to: Offset) -> Truncation {
-        Truncation { slot, to, stage: Stage::Start, can_go_on: true, budget: 0, is_reading: false, input: None }
+        Truncation {
+            slot,
+            to,
+            stage: Stage::Start,
+            can_go_on: true,
+            budget: 0,
+            is_reading: false,
+            input: None,
+            is_repair: false,
+            fallback: Offset::ZERO,
+        }
+    }
+
+    /// A cut at or before the local start empties the log.
+    pub fn for_repair(slot: LogSlot, to: Offset) -> Truncation {
+        Truncation { is_repair: true, ..Truncation::new(slot, to) }
+    }
+
+    fn begin_again(&mut self, to: Offset) {
+        *self = Truncation::for_repair(self.slot, if to < self.to { to } else { Offset::ZERO });
     }
 
     /// Empties a log and gives it a state. If that is too large for a journal record, checkpoints make it durable as in
@@ -172,6 +198,8 @@ impl Truncation {
             Ok(bytes) => self.input = Some(bytes).filter(|bytes| !bytes.is_empty()),
             // The next step asks for the same read.
             Err(ReadError::NoMemory) => {}
+            Err(ReadError::Device(DeviceError::TimedOut)) if self.is_repair => {}
+            Err(error) if self.is_repair && error != ReadError::Stopped => self.begin_again(self.fallback),
             Err(error) => return Err(error),
         }
         Ok(())
@@ -187,6 +215,7 @@ impl Truncation {
                 Ok(()) => {}
                 Err(Pause::Waits) => self.can_go_on = false,
                 Err(Pause::Done) => return Some(Ok(self.to)),
+                Err(Pause::Full) if self.is_repair => self.begin_again(Offset::ZERO),
                 Err(Pause::Full) => return Some(Err(TruncateError::Full)),
             }
         }
@@ -200,6 +229,12 @@ impl Truncation {
     fn step(&mut self, turn: &mut TruncationTurn<'_>) -> Result<(), Pause> {
         let slot = self.slot;
         match &mut self.stage {
+            Stage::Start if self.is_repair && self.to <= turn.partition(slot).local_start() => self.empty(turn)?,
+            Stage::Start if self.is_repair && self.to == turn.partition(slot).end() => {}
+            Stage::Acquittal => {
+                let accepted = JournalChange::LossAccepted { end: self.to };
+                return Err(change(turn.resources, slot, accepted).map_or(Pause::Waits, |()| Pause::Done));
+            }
             Stage::Start => return self.begin_cut(turn),
             Stage::Search(_) => return self.search(turn),
             Stage::Record(record) => turn.make(slot, record.to, JournalChange::Truncated(record.clone()))?,
@@ -227,8 +262,26 @@ impl Truncation {
                 journal.stage_pending(slot, memory, partitions).map_err(|_| Pause::Waits)?;
             }
         }
-        self.stage = Stage::Start;
-        if turn.partition(slot).end() == self.to { Err(Pause::Done) } else { Ok(()) }
+        self.stage = match turn.partition(slot) {
+            partition if partition.end() != self.to => Stage::Start,
+            partition if self.is_repair && partition.suspect_from().is_some() => Stage::Acquittal,
+            _ => return Err(Pause::Done),
+        };
+        Ok(())
+    }
+
+    /// Needs no read and no space. A suspect log may have lost its log start too.
+    fn empty(&mut self, turn: &mut TruncationTurn<'_>) -> Result<(), Pause> {
+        let partition = turn.partition(self.slot);
+        let at = if partition.suspect_from().is_some() { Offset::ZERO } else { partition.log_start() };
+        if !partition.may_restart_at(at) {
+            return Err(Pause::Waits);
+        }
+        change(turn.resources, self.slot, JournalChange::Restarted { at }).map_err(|_| Pause::Waits)?;
+        // No replay gets to this record while the checkpoints have a lost page.
+        turn.checkpointer.request();
+        self.to = at;
+        Ok(())
     }
 
     /// A truncation into the cleaned part needs three journal records. The first empties the appended part. The second
@@ -260,6 +313,7 @@ impl Truncation {
                 return Ok(());
             }
             Err(page) => {
+                self.fallback = Offset::ZERO;
                 self.is_reading = true;
                 turn.reads.request_page(page, Reader::Truncation(self.slot));
                 return Err(Pause::Waits);
@@ -271,6 +325,7 @@ impl Truncation {
             return Ok(());
         }
         if let Some(next) = search.next(log.partition()) {
+            self.fallback = next;
             // The search itself stops at the cut. `find_batches` would leave out a large batch if the cut lies in a gap
             // behind it.
             match log.find_batches(next..log.partition().end(), 1).map(|(parts, ..)| parts.into_iter().next()) {
@@ -326,6 +381,10 @@ impl Truncation {
         {
             self.input = Some(bytes.clone());
             return Ok(());
+        }
+        if let ReadPlan::Index(index) = plan {
+            let extent = turn.partition(self.slot).parts().extent(index.tenancy);
+            self.fallback = extent.map_or(Offset::ZERO, |extent| extent.state().base_offset);
         }
         self.is_reading = true;
         turn.reads.request(plan, Reader::Truncation(self.slot));

@@ -5,6 +5,7 @@
 use crate::api::ReadPlan;
 use crate::partition::Partition;
 use crate::partition::earlier_states::EarlierStates;
+use crate::partition::entry_list::EntryList;
 use crate::partition::producers::{note_batch, note_marker, transaction_ended, unknown};
 use crate::read::locate::SearchedLog;
 use base::{Offset, Position, WallMillis};
@@ -70,7 +71,8 @@ impl TruncationSearch {
         };
         search.go_to_boundary(partition);
         let Some(extent) = log.index_of(to).and_then(|index| log.extents().get(index)) else { return Ok(search) };
-        let entries = source.entries(extent)?;
+        // A cut at the base of an extent does not need its index, which may be lost.
+        let entries = if extent.state().base_offset < to { source.entries(extent)? } else { EntryList::new(&[], &[]) };
         let largest =
             |entry: &IndexEntry| (WallMillis(entry.largest_timestamp), extent.offset_at(entry.offset_of_largest));
         let last = entries.last_with(|entry| extent.offset_at(entry.offset) < to);

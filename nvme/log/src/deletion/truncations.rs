@@ -61,11 +61,34 @@ impl Truncations {
             }
             return Ok(TruncateOutcome::Done);
         }
+        self.begin(slot, Truncation::new(slot, to), turn)
+    }
+
+    /// As `start`, but the log may lose more, so that neither damage nor a lack of space stops the truncation.
+    pub fn start_repair(
+        &mut self,
+        slot: LogSlot,
+        to: Offset,
+        mut turn: TruncationTurn<'_>,
+    ) -> Result<TruncateOutcome, ChangeError> {
+        if turn.resources().journal.has_ended() {
+            return Err(ChangeError::Stopped);
+        }
+        self.begin(slot, Truncation::for_repair(slot, to), turn)
+    }
+
+    fn begin(
+        &mut self,
+        slot: LogSlot,
+        mut truncation: Truncation,
+        mut turn: TruncationTurn<'_>,
+    ) -> Result<TruncateOutcome, ChangeError> {
+        let resources = turn.resources();
+        let partition = resources.partitions.get(slot).ok_or(ChangeError::Unknown)?;
         if !partition.pending().is_empty() || self.is_running(slot) {
             resources.backpressure.on_refused();
             return Err(ChangeError::Pressure);
         }
-        let mut truncation = Truncation::new(slot, to);
         match truncation.run(&mut turn) {
             Some(Ok(_)) => return Ok(TruncateOutcome::Done),
             Some(result) => turn.resources().events.push(LogEvent::Truncated { slot, result }),

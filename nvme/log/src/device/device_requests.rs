@@ -47,8 +47,8 @@ pub enum Purpose {
     Checkpoint,
     /// A read of the scrub, perhaps from an extent.
     ScrubRead(Option<Tenancy>),
-    /// A write or flush that replaces a damaged copy.
-    ScrubRepair,
+    /// A write or flush that replaces a damaged copy, or patches an extent.
+    ScrubRepair(Option<Tenancy>),
     /// Zeroes for the ring, ahead of its first use.
     RingZeroes,
     /// Drops flushed data from the page cache.
@@ -113,7 +113,7 @@ impl Purpose {
             Purpose::CleanerRead(CleanerRead { tenancy, .. }) | Purpose::CleanerWrite(tenancy) => Some(*tenancy),
             Purpose::CopyRead(read) => Some(read.tenancy),
             Purpose::ReadAhead(span) => Some(span.tenancy),
-            Purpose::ScrubRead(tenancy) => *tenancy,
+            Purpose::ScrubRead(tenancy) | Purpose::ScrubRepair(tenancy) => *tenancy,
             _ => None,
         }
     }
@@ -130,7 +130,7 @@ impl Purpose {
             Purpose::CleanerFlush | Purpose::CommitFlush { .. } | Purpose::PeriodicFlush { .. } => {
                 StopReason::Flush(error)
             }
-            Purpose::ScrubRead(_) | Purpose::ScrubRepair => StopReason::Data(error),
+            Purpose::ScrubRead(_) | Purpose::ScrubRepair(_) => StopReason::Data(error),
             Purpose::Checkpoint => StopReason::Checkpoint(error),
             Purpose::Withdrawal | Purpose::Eviction | Purpose::Trim | Purpose::ReadAhead(_) => return None,
         })

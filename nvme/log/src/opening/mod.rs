@@ -75,6 +75,7 @@ pub struct Opening {
     publishing: Option<Publishing>,
     report: RecoveryReport,
     substitutes: Vec<PageSubstitute>,
+    is_of_member: bool,
 }
 
 /// What the opening waits for, with the state that only this step needs.
@@ -144,12 +145,19 @@ impl Opening {
             publishing: None,
             report: RecoveryReport::default(),
             substitutes: Vec::new(),
+            is_of_member: false,
         }
     }
 
     /// For a repair: the new run has these in the place of lost pages.
     pub fn with_substitutes(self, substitutes: Vec<PageSubstitute>) -> Opening {
         Opening { substitutes, ..self }
+    }
+
+    /// For a node whose partitions may have other replicas: the opening goes on if both checkpoints of a shard are
+    /// damaged. It still fails if the device cannot read them, because a later attempt may succeed.
+    pub fn for_member(self) -> Opening {
+        Opening { is_of_member: true, ..self }
     }
 
     /// Continues as far as possible without waiting for the device. Returns the result at the end.
@@ -286,7 +294,7 @@ impl Opening {
         if let Some(error) = self.io.copy_error().filter(|_| loader.has_loss() && !self.options.accept_loss) {
             return Err(OpenError::Device(error));
         }
-        self.shards = loader.finish(self.options.accept_loss, &mut self.report)?;
+        self.shards = loader.finish(self.options.accept_loss || self.is_of_member, &mut self.report)?;
         if !self.scans.is_empty() {
             // The journal was read before. Only the shards had to be loaded again.
             return Ok(Step::Replay);
@@ -396,13 +404,20 @@ impl Opening {
             ..superblock.clone()
         };
         let mut shards = std::mem::take(&mut self.shards);
+        if self.is_of_member {
+            shards.values_mut().filter(|shard| shard.root().is_none()).for_each(RecoveredShard::suspect_all);
+            self.report.has_unknown_loss = shards.values().any(|it| it.root().is_none() || it.has_loss_guard());
+        }
         if !self.report.damages.is_empty() {
             duplicates::remove_deleted_copies(&mut shards);
         }
         self.report.undone_imports = import_guard::undo_imports(&mut shards, self.superblock());
         let report = &self.report;
         let damaged = [report.damages.len(), report.older_checkpoints.len(), report.unreadable_shards.len()] != [0; 3];
-        let placement = placement::place(shards, self.superblock(), &mut next, self.geometry.blocks, damaged)?;
+        let mut placement = placement::place(shards, self.superblock(), &mut next, self.geometry.blocks, damaged)?;
+        if report.has_unknown_loss {
+            placement.add_loss_guards();
+        }
         if next.map.roots != map.roots {
             self.io.zero(next.map.roots, 2 * u64::from(next.map.shards));
         }

@@ -4,6 +4,7 @@ use super::recovered_shard::{Recovered, RecoveredShards};
 use super::report::OpenError;
 use crate::checkpoint::checkpoint_storage::StoredState;
 use crate::checkpoint::saved_view::SavedView;
+use crate::damage::unknown_loss::loss_guard;
 use crate::partition::Partition;
 use crate::partition::recovery;
 use crate::seed::ShardSeed;
@@ -28,6 +29,16 @@ pub struct Placement {
     pub view: Option<SavedView>,
     /// The partitions have other cores or another format than before, so no blob can stay.
     pub is_new_order: bool,
+}
+
+impl Placement {
+    pub fn add_loss_guards(&mut self) {
+        for (shard, (seed, partitions)) in (0..).map(ShardId).zip(&mut self.cores) {
+            let id = loss_guard(shard);
+            let guard = Partition::new(id, shard, seed.numbers.take_version(), 0);
+            partitions.push((guard, StoredState { id, copies: Vec::new(), pages: Vec::new() }));
+        }
+    }
 }
 
 /// The blocks of a namespace that lie in none of its regions, while the first `lanes` rings are needed.

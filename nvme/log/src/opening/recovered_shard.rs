@@ -5,6 +5,7 @@ use super::lost_pages::PageSubstitute;
 use crate::checkpoint::checkpoint_storage::StoredState;
 use crate::checkpoint::checkpointer::NewestRoot;
 use crate::checkpoint::saved_view::SavedView;
+use crate::damage::unknown_loss::loss_guard;
 use crate::journal::commit_effects::FreedExtent;
 use crate::numbers::Numbers;
 use crate::partition::extent::Extent;
@@ -146,6 +147,18 @@ impl RecoveredShard {
         !self.unreadable.is_empty()
     }
 
+    pub fn has_loss_guard(&self) -> bool {
+        let guard = loss_guard(self.id);
+        self.partitions.contains_key(&guard) || self.unreadable.contains_key(&guard)
+    }
+
+    /// The shard has no checkpoint. The journal alone lacks what only checkpoints store, such as large truncations.
+    pub fn suspect_all(&mut self) {
+        for recovered in self.partitions.values_mut() {
+            recovery::note_continuity(&mut recovered.partition, Continuity::SuspectFromStart);
+        }
+    }
+
     pub fn root(&self) -> Option<&Root> {
         self.root.as_ref()
     }
@@ -265,7 +278,8 @@ impl RecoveredShard {
     }
 
     fn insert(&mut self, partition: Partition, bridged: bool) {
-        let (id, suspicion) = (partition.id(), Suspicion::None);
+        let id = partition.id();
+        let suspicion = if partition.suspect_from().is_some() { Suspicion::Open } else { Suspicion::None };
         let stored = StoredState { id, copies: Vec::new(), pages: Vec::new() };
         self.partitions.insert(id, RecoveredPartition { partition, stored, suspicion, gap: false, bridged });
     }
@@ -320,6 +334,9 @@ impl RecoveredShard {
                 RecordDecision::Apply => {
                     let mut partition = Partition::new(link.partition, self.id, link.version, 0);
                     changes::make(&mut partition, link.version, change);
+                    if self.has_loss_guard() {
+                        recovery::note_continuity(&mut partition, Continuity::SuspectFromStart);
+                    }
                     self.insert(partition, behind_damage);
                 }
             }

@@ -99,6 +99,9 @@ pub struct RecoveryReport {
     pub older_checkpoints: Vec<ShardId>,
     /// Shards without any readable checkpoint.
     pub unreadable_shards: Vec<ShardId>,
+    /// Partitions may be missing, because this opening or an earlier one has given up a shard. Each partition that a
+    /// store creates is suspect, until `Store::end_unknown_loss`.
+    pub has_unknown_loss: bool,
     /// Lanes whose last commits were discarded, and the first of these commits. Data that they refer to was lost with
     /// the power, and none of them had been acknowledged.
     pub rejected: Vec<(LaneId, u64)>,

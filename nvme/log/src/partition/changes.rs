@@ -7,7 +7,7 @@ use super::restart_state::RestartState;
 use super::segments::empty_segment;
 use super::state_size::{EPOCH_BYTES, EXTENT_BYTES, INDEX_ENTRY_BYTES, SEGMENT_BYTES};
 use crate::journal::commit_effects::FreedExtent;
-use base::Offset;
+use base::{BlockRange, Offset, Tenancy};
 use mistakes::Mistake;
 use nvme_format::blob::ExtentState;
 use nvme_format::block_map::RANGE_BYTES;
@@ -85,6 +85,13 @@ fn apply(partition: &mut Partition, change: &JournalChange<'_>) -> Vec<FreedExte
         JournalChange::Rejoined => return rejoin(partition),
     }
     Vec::new()
+}
+
+/// Puts other blocks in the place of an extent's blocks with these numbers. Only checkpoints store this change.
+pub fn replace_blocks(partition: &mut Partition, tenancy: Tenancy, blocks: &[(u32, BlockRange)]) {
+    let replace = |extent: &mut Extent| blocks.iter().for_each(|(number, block)| extent.replace_block(*number, *block));
+    partition.blob_size.add(partition.parts.change_extent(tenancy, replace) + 2 * RANGE_BYTES * blocks.len() as u64);
+    partition.changed = true;
 }
 
 fn roll(partition: &mut Partition) {

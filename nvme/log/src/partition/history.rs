@@ -79,6 +79,11 @@ impl History {
         Some(self.any_boundary_at(offset, segments)).filter(|boundary| boundary.offset >= self.complete_from)
     }
 
+    /// True in a log with other replicas.
+    pub fn keeps_recent(&self) -> bool {
+        self.recent.is_some()
+    }
+
     pub fn keep_recent(&mut self) {
         self.recent.get_or_insert_default();
     }

@@ -115,6 +115,10 @@ impl ReadCache {
         self.unreadable.insert((stretch.tenancy, stretch.position), now).is_none()
     }
 
+    pub fn forget_unreadable(&mut self, tenancy: Tenancy, position: u32) {
+        self.unreadable.remove(&(tenancy, position));
+    }
+
     /// When the last read of the stretch failed, if it did.
     pub fn failed_at(&self, tenancy: Tenancy, position: u32) -> Option<Monotonic> {
         self.unreadable.get(&(tenancy, position)).copied()

@@ -4,11 +4,12 @@
 use super::read_ahead::{ReadAhead, ReadLimits, ResponseBytes, long_read_blocks};
 use super::wanted_read::{LEFT_TO_APPENDS, Outcome, Reader, WantedRead, cached_stretch, extent_blocks};
 use super::wanted_read::{numbers_of, report_unreadable, take_stretch};
-use crate::api::{LogEvent, LogSlot, ReadError, ReadPlan, ReadTicket, Stretch};
+use crate::api::{IndexRead, LogEvent, LogSlot, ReadError, ReadPlan, ReadTicket, Stretch};
+use crate::damage::FailedRead;
 use crate::device::device_requests::{BlockSpan, Purpose, READ_BLOCKS, ReadTarget};
 use crate::resources::Resources;
 use arena::BufferRef;
-use base::{BLOCK_SIZE, BlockRange, IdMap, Monotonic, Now};
+use base::{BLOCK_SIZE, BlockRange, IdMap, Monotonic, Now, Offset};
 use nvme_format::place::PagePlace;
 use nvme_plan::{Class, Completion, DeviceError, Geometry, Operation};
 use std::collections::{BTreeSet, VecDeque};
@@ -334,8 +335,15 @@ impl ReadScheduler {
 
     fn go_on(&mut self, now: Now, target: ReadTarget, outcome: Outcome, resources: &mut Resources) {
         let Some(result) = outcome else { return self.queues.of(class_of(&target, resources)).push_front(target) };
-        if let (ReadTarget::Plan(ReadPlan::Stretch(stretch)), Err(error)) = (&target, &result) {
-            report_unreadable(now.monotonic, stretch, *error, resources);
+        match (target, result.as_ref().err().filter(|error| error.may_be_damage())) {
+            (ReadTarget::Plan(ReadPlan::Stretch(stretch)), Some(error)) => {
+                report_unreadable(now.monotonic, &stretch, *error, resources);
+            }
+            (ReadTarget::Plan(ReadPlan::Index(IndexRead { slot, tenancy, .. })), Some(_)) => {
+                let offsets = Offset::ZERO..Offset::ZERO;
+                resources.damage.on_failed_read(FailedRead::Extent { slot, tenancy, offsets });
+            }
+            _ => {}
         }
         self.finish(&target, result, resources);
     }

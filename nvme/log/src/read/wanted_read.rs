@@ -2,11 +2,12 @@
 //! whose checksum is wrong.
 
 use crate::api::{AbortedRead, IndexRead, LogEvent, LogSlot, ReadError, ReadPlan, ReadTicket, Stretch};
+use crate::damage::FailedRead;
 use crate::device::device_requests::{READ_BLOCKS, ReadTarget};
 use crate::journal::COMMIT_MAX;
 use crate::resources::Resources;
 use arena::BufferRef;
-use base::{BLOCK_SIZE, BlockRange, Monotonic, Tenancy};
+use base::{BLOCK_SIZE, BlockRange, Monotonic, Offset, Tenancy};
 use nvme_format::index::decode_blocks;
 use nvme_format::place::PagePlace;
 use nvme_format::{BlockMap, crc};
@@ -172,6 +173,7 @@ impl WantedRead {
         let len = |blocks: &BufferRef| page.copies[copy].find_in(blocks).map(<[u8]>::len).ok_or(ReadError::Corrupt);
         match (blocks.and_then(|blocks| Ok(blocks.slice(0..len(&blocks)?))), target) {
             (Err(_), _) if copy == 0 => {
+                resources.damage.on_failed_read(FailedRead::Page(page.copies[0].blocks.start()));
                 self.page = Some((page, 1));
                 None
             }
@@ -239,9 +241,7 @@ fn take_index(index: &IndexRead, blocks: &[u8], resources: &mut Resources) -> Re
 
 /// Reports a damaged stretch, once until it can be read again.
 pub fn report_unreadable(now: Monotonic, stretch: &Stretch, error: ReadError, resources: &mut Resources) {
-    let is_damage =
-        matches!(error, ReadError::Device(_) | ReadError::Corrupt) && error != ReadError::Device(DeviceError::Gone);
-    if !is_damage || !resources.read_cache.note_unreadable(now, stretch) {
+    if !resources.read_cache.note_unreadable(now, stretch) {
         return;
     }
     let Some(partition) = resources.partitions.get(stretch.slot) else { return };
@@ -250,5 +250,8 @@ pub fn report_unreadable(now: Monotonic, stretch: &Stretch, error: ReadError, re
     let entry =
         entries.and_then(|entries| entries.get(entries.partition_point(|entry| entry.position < stretch.position)));
     let from = extent.offset_at(entry.map_or(0, |entry| entry.offset));
+    // The stretch before it may share the bad block. Without the index, the offset is not known.
+    let offsets = Offset(from.0 - 1)..if entry.is_some() { from.plus(1) } else { partition.end() };
+    resources.damage.on_failed_read(FailedRead::Extent { slot: stretch.slot, tenancy: stretch.tenancy, offsets });
     resources.events.push(LogEvent::Unreadable { partition: partition.id(), from, error });
 }

@@ -4,6 +4,8 @@ use super::rebuild::IndexRebuild;
 use super::split::{DamagedStretch, split_stretch};
 use super::transfer::{Step, Transfer};
 use crate::api::{BlockClass, LogEvent, LogPart, LogSlot};
+use crate::damage::KnownDamage;
+use crate::damage::place::DamagedPlace;
 use crate::device::device_requests::READ_BLOCKS;
 use crate::partition::Partition;
 use crate::partition::entry_list::EntryList;
@@ -29,6 +31,7 @@ const RECORD_BYTES: usize = 256;
 /// An extent, and its place in the log.
 #[derive(Clone, Copy)]
 pub struct PlacedExtent<'a> {
+    partition: &'a Partition,
     pub extent: &'a Extent,
     /// Its offsets lie below this one.
     pub end: Offset,
@@ -52,6 +55,7 @@ impl<'a> PlacedExtent<'a> {
             let index = extents.index_of(tenancy)?;
             let end = placed.end.unwrap_or(partition.end());
             Some(PlacedExtent {
+                partition,
                 extent: &extents[index],
                 end: extents.get(index + 1).map_or(end, |next| next.state().base_offset.min(end)),
                 has_gaps: placed.kind == LogPart::Cleaned || partition.config().compaction.is_some(),
@@ -149,7 +153,7 @@ impl ExtentCheck {
 
     /// `done` is the transfer that the last step has asked for.
     pub fn step(&mut self, now: Now, done: Option<Transfer>, resources: &mut Resources) -> Step {
-        let Resources { partitions, read_cache, events, .. } = resources;
+        let Resources { partitions, read_cache, events, damage, .. } = resources;
         let Some(partition) = partitions.get(self.slot) else { return Step::Done };
         let Some(placed) = PlacedExtent::find(partition, self.tenancy) else { return Step::Done };
         let (state, (_, cuts)) = (placed.extent.state(), partition.parts().revision());
@@ -164,6 +168,7 @@ impl ExtentCheck {
                     entries.truncate(place.entries as usize);
                     self.place = Some(place);
                     self.stored = entries;
+                    damage.remove(self.slot, &|known| known.is_index(self.tenancy), events);
                 } else if self.has_replaced_index {
                     self.lose_index(resources);
                     return Step::Done;
@@ -185,8 +190,8 @@ impl ExtentCheck {
                 placed.read(u64::from(place.block) * BLOCK..place.end() * BLOCK)
             }
             (Phase::ReadingRecords(positions), Some(read)) => {
+                let damaged = self.check_records(positions, &read, placed, damage, events);
                 let partition = partition.id();
-                let damaged = self.check_records(positions, &read, placed);
                 events.extend(damaged.into_iter().map(|offsets| LogEvent::Damaged { partition, offsets }));
                 Step::Continue
             }
@@ -241,6 +246,8 @@ impl ExtentCheck {
         positions: Range<u64>,
         read: &Transfer,
         placed: PlacedExtent<'_>,
+        known: &mut KnownDamage,
+        events: &mut Vec<LogEvent>,
     ) -> Vec<Range<Offset>> {
         let (extent, entries) = (placed.extent, self.entries(placed.extent));
         let (start, mut position) = (positions.start / BLOCK * BLOCK, positions.start);
@@ -253,6 +260,7 @@ impl ExtentCheck {
             let bytes = &read.bytes()[within.clone()];
             position = entry.end();
             if read.has_read(within) && crc::append_bytes(extent.seed(), bytes) == entry.crc {
+                known.remove(self.slot, &|place| place.is_stretch(self.tenancy, &entry), events);
                 continue;
             }
             let previous = index.checked_sub(1).and_then(|index| entries.get(index)).copied();
@@ -271,6 +279,7 @@ impl ExtentCheck {
                     continue;
                 }
             }
+            known.add(self.slot, DamagedPlace::stretch(placed.partition, extent, entries, entry, next), events);
             if offsets.end > damaged.last().map_or(self.reported, |last| last.end) {
                 damaged.push(offsets);
             }
@@ -278,6 +287,10 @@ impl ExtentCheck {
         self.position = position;
         self.phase = phase;
         self.reported = damaged.last().map_or(self.reported, |last| last.end);
+        if !damaged.is_empty() {
+            // The next stretch may share the bad block.
+            self.offsets.end = self.offsets.end.max(self.reported.plus(1).min(placed.end));
+        }
         damaged
     }
 
@@ -322,6 +335,8 @@ impl ExtentCheck {
         let placed = PlacedExtent::find(partition, self.tenancy).expect("the step has found it");
         let offsets = placed.extent.state().base_offset..placed.end;
         self.is_index_lost = true;
+        let place = DamagedPlace::index(partition, self.tenancy, offsets.clone());
+        resources.damage.add(self.slot, place, &mut resources.events);
         resources.events.push(LogEvent::Unrepaired { class: BlockClass::Index });
         resources.events.push(LogEvent::Damaged { partition: partition.id(), offsets });
     }

@@ -1,6 +1,6 @@
 //! The scrub of a core finds decay before a reader does. In each cycle it reads the superblock and the checkpoint, and then
 //! the state and the records of each partition, in the order of their ids. It repairs what has a second source, and reports
-//! damaged records.
+//! damaged records. Before all that, it writes patches and checks what readers could not read.
 //!
 //! A cycle begins every half `StoreOptions::scrub_interval` and aims to end before the next. So no byte stays unread for a
 //! whole interval, wherever two cycles find it. A turn does one step, which checks one read.
@@ -8,6 +8,7 @@
 mod extent_check;
 mod journal_renewal;
 mod pace;
+mod patch;
 pub mod rebuild;
 pub mod split;
 mod state_check;
@@ -15,11 +16,11 @@ mod transfer;
 
 pub use extent_check::stage_index;
 
-use crate::api::{LogEvent, LogSlot, ReadError, ReadPlan};
+use crate::api::LogEvent;
 use crate::checkpoint::checkpointer::Checkpointer;
 use crate::config::StoreOptions;
+use crate::damage::{FailedRead, KnownDamage};
 use crate::deletion::truncations::Truncations;
-use crate::device::device_requests::ReadTarget;
 use crate::numbers::Numbers;
 use crate::resources::Resources;
 use base::{BLOCK_SIZE, Monotonic, Now, Offset, PartitionId, Tenancy, Uuid};
@@ -29,8 +30,9 @@ use nvme_format::directory::ScrubPlace;
 use nvme_format::region::RegionMap;
 use nvme_plan::Completion;
 use pace::Pace;
+use patch::Patch;
 use state_check::{StateCheck, StatePlace};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use transfer::{Step, Transfer};
 
@@ -44,14 +46,34 @@ const RETRY: Duration = Duration::from_millis(10);
 const TIMEOUT_PAUSE: Duration = Duration::from_secs(10);
 /// For so long, readers cause no further attempt at an index that could not be replaced.
 const LOST_INDEX_PAUSE: Duration = Duration::from_secs(600);
-/// Most checks that readers have caused and that wait. The cycle finds further damage.
-const URGENT_MAX: usize = 64;
+/// For so long, a page or a chunk that fails again gets no further check.
+const RECHECK_PAUSE: Duration = Duration::from_secs(30);
 
 enum Check {
     State(StateCheck),
     Extent(ExtentCheck),
     /// A reader has met damage. This check does not wait for the budget.
     Urgent(ExtentCheck),
+    Patch(Patch),
+}
+
+impl Check {
+    fn holds_off_rounds(&self) -> bool {
+        match self {
+            Check::State(_) => true,
+            Check::Extent(_) | Check::Urgent(_) => false,
+            Check::Patch(patch) => patch.waits_for_round(),
+        }
+    }
+
+    /// False if its blocks may have another owner by now.
+    fn is_needed(&self, resources: &Resources) -> bool {
+        match self {
+            Check::State(_) => true,
+            Check::Extent(check) | Check::Urgent(check) => check.is_needed(resources),
+            Check::Patch(patch) => patch.extent_blocks(resources).is_some(),
+        }
+    }
 }
 
 /// The partition that the cycle is at.
@@ -81,7 +103,8 @@ pub struct Scrub {
     visit: Option<Visit>,
     check: Option<Check>,
     transfer: Option<Transfer>,
-    urgent: VecDeque<ExtentCheck>,
+    /// Failed reads that had a check, and when they may have the next one.
+    checked: Vec<(FailedRead, Monotonic)>,
     /// Extents whose indexes could not be replaced, and when readers may cause the next attempt.
     lost_indexes: BTreeMap<Tenancy, Monotonic>,
 }
@@ -105,7 +128,7 @@ impl Scrub {
             visit: None,
             check: None,
             transfer: None,
-            urgent: VecDeque::new(),
+            checked: Vec::new(),
             lost_indexes: BTreeMap::new(),
         }
     }
@@ -118,7 +141,7 @@ impl Scrub {
         self.is_yielding || self.wakes_at.is_some_and(|at| at <= now)
     }
 
-    /// Does one step. When the store stops, only the check of a state goes on, because the last round waits for it.
+    /// Does one step. When the store stops, only a check goes on for which the last round waits.
     pub fn poll(
         &mut self,
         now: Now,
@@ -128,14 +151,16 @@ impl Scrub {
         resources: &mut Resources,
     ) {
         self.is_yielding = false;
-        if is_stopping && !matches!(self.check, Some(Check::State(_))) {
+        if is_stopping && !self.check.as_ref().is_some_and(Check::holds_off_rounds) {
             self.wakes_at = None;
             return;
         }
-        if !self.urgent.is_empty() && matches!(self.check, None | Some(Check::Extent(_))) {
+        if matches!(self.check, None | Some(Check::Extent(_)))
+            && let Some(urgent) = self.next_urgent(now, checkpointer, resources)
+        {
             // The cycle goes on at `Resources::scrub_place` afterwards.
             self.transfer = None;
-            self.check = self.urgent.pop_front().map(Check::Urgent);
+            self.check = Some(urgent);
         }
         let starts_at = *self.starts_at.get_or_insert(now.monotonic + START_DELAY.min(self.cycle_time / 64));
         let resumes_at = self.pace.resumes_at().max(starts_at);
@@ -150,7 +175,7 @@ impl Scrub {
         } else {
             Some(self.step(now, checkpointer, truncations, resources))
         };
-        checkpointer.hold_off_rounds(matches!(self.check, Some(Check::State(_))));
+        checkpointer.hold_off_rounds(self.check.as_ref().is_some_and(Check::holds_off_rounds));
         if self.pace.is_burst_over() && !is_stopping {
             self.end_burst(now, checkpointer, resources);
         }
@@ -162,7 +187,7 @@ impl Scrub {
 
     /// Returns when to go on, or `None` if the device has got a request.
     fn submit(&mut self, now: Now, resources: &mut Resources) -> Option<Monotonic> {
-        if matches!(&self.check, Some(Check::Extent(check) | Check::Urgent(check)) if !check.is_needed(resources)) {
+        if self.check.as_ref().is_some_and(|check| !check.is_needed(resources)) {
             self.transfer = None;
             return Some(now.monotonic);
         }
@@ -176,7 +201,7 @@ impl Scrub {
         let Some(bytes) = transfer.submit(now, now.monotonic + self.read_deadline, resources) else {
             return Some(now.monotonic + RETRY);
         };
-        if !matches!(self.check, Some(Check::Urgent(_))) {
+        if !matches!(self.check, Some(Check::Urgent(_) | Check::Patch(_))) {
             self.pace.charge(now.monotonic, bytes);
         }
         None
@@ -194,6 +219,7 @@ impl Scrub {
             // A round without space may never end, and the records must not wait for it.
             Check::State(_) if checkpointer.is_running() && resources.space.is_checkpoint_stuck() => Step::Done,
             Check::State(_) if checkpointer.is_running() => Step::Wait,
+            Check::Patch(patch) => patch.step(now, self.transfer.take(), checkpointer, resources),
             Check::State(check) => check.step(self.transfer.take(), checkpointer, resources),
             Check::Extent(check) | Check::Urgent(check) if truncations.is_running(check.slot()) => Step::Wait,
             Check::Extent(check) | Check::Urgent(check) => check.step(now, self.transfer.take(), resources),
@@ -302,34 +328,40 @@ impl Scrub {
         self.transfer.as_mut().expect("it has a request in flight").on_written();
     }
 
-    /// A request for a reader is complete, and has caused these events. Damage that it has met is checked at once.
-    pub fn on_reader_served(&mut self, now: Now, target: ReadTarget, events: &[LogEvent], resources: &Resources) {
-        for event in events {
-            match (event, target) {
-                (LogEvent::Unreadable { from, .. }, ReadTarget::Plan(ReadPlan::Stretch(stretch))) => {
-                    self.check_soon(now, stretch.slot, stretch.tenancy, Some(*from), resources);
-                }
-                (
-                    LogEvent::ReadDone { result: Err(ReadError::Corrupt | ReadError::Device(_)), .. },
-                    ReadTarget::Plan(ReadPlan::Index(index)),
-                ) => self.check_soon(now, index.slot, index.tenancy, None, resources),
-                _ => {}
-            }
+    /// Wakes the scrub if a failed read or a patch waits for it.
+    pub fn notice(&mut self, damage: &KnownDamage) {
+        if damage.has_work() {
+            self.wakes_at = self.wakes_at.map(|_| Monotonic::ZERO);
         }
     }
 
-    /// Queues a check of an extent's index, and of the stretch that begins with `offset`.
-    #[cold]
-    fn check_soon(&mut self, now: Now, slot: LogSlot, tenancy: Tenancy, offset: Option<Offset>, resources: &Resources) {
-        let offsets = offset.map_or(Offset::ZERO..Offset::ZERO, |offset| offset..offset.plus(1));
-        let check = ExtentCheck::new(slot, tenancy, offsets);
-        let running = if let Some(Check::Urgent(check)) = &self.check { Some(check) } else { None };
-        let is_same = |other: &ExtentCheck| other.tenancy() == tenancy && other.offsets() == check.offsets();
-        let is_lost = self.lost_indexes.get(&tenancy).is_some_and(|until| now.monotonic < *until);
-        let is_known = is_lost || self.urgent.iter().chain(running).any(is_same);
-        if !is_known && self.urgent.len() < URGENT_MAX && check.is_needed(resources) {
-            self.urgent.push_back(check);
-            self.wakes_at = self.wakes_at.map(|_| now.monotonic);
+    /// The next patch, or else the check of the next failed read that needs one.
+    fn next_urgent(&mut self, now: Now, checkpointer: &Checkpointer, resources: &mut Resources) -> Option<Check> {
+        if let Some((slot, proven)) = resources.damage.take_proven() {
+            return Some(Check::Patch(Patch::new(slot, proven)));
         }
+        let Resources { damage, partitions, .. } = resources;
+        std::iter::from_fn(|| damage.take_failed_read()).find_map(|read| {
+            self.checked.retain(|(_, until)| now.monotonic < *until);
+            if self.checked.iter().any(|(checked, _)| *checked == read) {
+                return None;
+            }
+            if !matches!(read, FailedRead::Extent { .. }) {
+                self.checked.push((read.clone(), now.monotonic + RECHECK_PAUSE));
+            }
+            let check = match read {
+                FailedRead::Page(start) => {
+                    let place = StatePlace::page_at(start, checkpointer)?;
+                    return Some(Check::State(StateCheck::new(self.namespace, self.map, place)));
+                }
+                FailedRead::Extent { slot, tenancy, offsets } => ExtentCheck::new(slot, tenancy, offsets),
+                FailedRead::From { slot, offset } => {
+                    let placed = PlacedExtent::from_offset(partitions.get(slot)?, offset)?;
+                    ExtentCheck::new(slot, placed.extent.state().tenancy, offset..placed.end)
+                }
+            };
+            let is_lost = self.lost_indexes.get(&check.tenancy()).is_some_and(|until| now.monotonic < *until);
+            (!is_lost).then_some(Check::Urgent(check))
+        })
     }
 }

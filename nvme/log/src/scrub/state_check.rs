@@ -4,6 +4,7 @@
 use super::transfer::{Step, Transfer};
 use crate::api::{BlockClass, LogEvent, LogSlot};
 use crate::checkpoint::checkpointer::Checkpointer;
+use crate::damage::place::DamagedPlace;
 use crate::resources::Resources;
 use base::{BLOCK_SIZE, Block, BlockRange, ShardId, Uuid};
 use nvme_format::BlockMap;
@@ -23,7 +24,7 @@ pub enum StatePlace {
     ViewPage(usize),
     Blob(LogSlot),
     /// A strong reference would keep the checkpoints from freeing the page.
-    Page(Weak<PagePlace>),
+    Page(LogSlot, Weak<PagePlace>),
 }
 
 impl StatePlace {
@@ -35,9 +36,19 @@ impl StatePlace {
         view.chain(directory).chain([StatePlace::Roots]).chain(superblock).collect()
     }
 
+    /// The page of a partition whose first copy begins at this block.
+    pub fn page_at(start: Block, checkpointer: &Checkpointer) -> Option<StatePlace> {
+        let storage = checkpointer.storage();
+        let mut states = std::iter::successors(storage.state_after(None), |(slot, _)| storage.state_after(Some(*slot)));
+        states.find_map(|(slot, state)| {
+            let page = state.pages.iter().find(|page| page.copies[0].blocks.start() == start)?;
+            Some(StatePlace::Page(slot, Arc::downgrade(page)))
+        })
+    }
+
     pub fn of_partition(slot: LogSlot, checkpointer: &Checkpointer) -> Vec<StatePlace> {
         let pages = checkpointer.storage().state(slot).into_iter().flat_map(|state| &state.pages);
-        pages.map(|page| StatePlace::Page(Arc::downgrade(page))).chain([StatePlace::Blob(slot)]).collect()
+        pages.map(|page| StatePlace::Page(slot, Arc::downgrade(page))).chain([StatePlace::Blob(slot)]).collect()
     }
 }
 
@@ -86,6 +97,14 @@ impl StateCheck {
             copy.find_in(blocks).map(|_| blocks)
         });
         let intact: Vec<Option<&[u8]>> = intact.collect();
+        if let StatePlace::Page(slot, page) = &self.place {
+            let Resources { partitions, damage, events, .. } = resources;
+            // The checkpoint alone may hold a page that its partition has dropped.
+            match partitions.get(*slot).filter(|_| intact == [None, None] && page.strong_count() > 1) {
+                Some(partition) => damage.add(*slot, DamagedPlace::page(partition, page.clone()), events),
+                None => damage.remove(*slot, &|place| place.is_page(page), events),
+            }
+        }
         match (&self.place, &intact[..]) {
             (StatePlace::Superblock, _) => return self.check_superblock(done.bytes(), resources),
             (StatePlace::Roots, _) if !self.has_roots(done.bytes(), checkpointer, resources.shard) => {
@@ -96,6 +115,7 @@ impl StateCheck {
             (StatePlace::Blob(_), _) => checkpointer.rewrite_all(BlockClass::Blob),
             (_, [Some(good), None]) => return self.repair(BlockClass::Page, copies[1].blocks.clone(), good.to_vec()),
             (_, [None, Some(good)]) => return self.repair(BlockClass::Page, copies[0].blocks.clone(), good.to_vec()),
+            (StatePlace::ViewPage(_), _) => checkpointer.drop_view(),
             _ => resources.events.push(LogEvent::Unrepaired { class: BlockClass::Page }),
         }
         Step::Done
@@ -108,7 +128,7 @@ impl StateCheck {
             StatePlace::Directory(index) => storage.directory().get(*index).map(|place| vec![place.clone()]),
             StatePlace::ViewPage(index) => view.and_then(|view| view.pages.get(*index)).map(|it| it.copies.to_vec()),
             StatePlace::Blob(slot) => storage.state(*slot).map(|state| state.copies.clone()),
-            StatePlace::Page(page) => page.upgrade().map(|page| page.copies.to_vec()),
+            StatePlace::Page(_, page) => page.upgrade().map(|page| page.copies.to_vec()),
         };
         let Some(copies) = copies else { return Step::Done };
         let blocks = match self.place {
@@ -122,7 +142,7 @@ impl StateCheck {
 
     fn repair(&mut self, class: BlockClass, blocks: BlockMap, bytes: Vec<u8>) -> Step {
         self.phase = Phase::Repairing(class);
-        Step::Transfer(Transfer::write(blocks, bytes))
+        Step::Transfer(Transfer::write(blocks, bytes, None))
     }
 
     fn has_roots(&self, blocks: &[u8], checkpointer: &Checkpointer, shard: ShardId) -> bool {

@@ -43,7 +43,7 @@ pub struct Transfer {
 enum Direction {
     /// The blocks may belong to an extent.
     Read(Option<Tenancy>),
-    Write,
+    Write(Option<Tenancy>),
     Flush,
     Flushed,
 }
@@ -55,9 +55,9 @@ impl Transfer {
     }
 
     /// A flush follows the write.
-    pub fn write(blocks: BlockMap, bytes: Vec<u8>) -> Transfer {
+    pub fn write(blocks: BlockMap, bytes: Vec<u8>, extent: Option<Tenancy>) -> Transfer {
         assert_eq!(blocks.bytes(), bytes.len() as u64, "the bytes fill their blocks");
-        Transfer::new(blocks, Direction::Write, bytes)
+        Transfer::new(blocks, Direction::Write(extent), bytes)
     }
 
     fn new(blocks: BlockMap, direction: Direction, bytes: Vec<u8>) -> Transfer {
@@ -93,20 +93,20 @@ impl Transfer {
     /// Gives the next request to the device. Returns the bytes that it reads, or `None` if there is no memory.
     pub fn submit(&mut self, now: Now, read_deadline: Monotonic, resources: &mut Resources) -> Option<u64> {
         let Resources { memory, requests, .. } = resources;
-        if self.direction == Direction::Flush {
-            requests.flush(now, Class::Background, Purpose::ScrubRepair);
+        let (Direction::Read(extent) | Direction::Write(extent)) = self.direction else {
+            requests.flush(now, Class::Background, Purpose::ScrubRepair(None));
             return Some(0);
-        }
+        };
         let most = if self.done < self.singly_until { 1 } else { READ_BLOCKS.min(requests.transfer_max()) };
         let range = self.blocks.range_at(self.done, most);
         let mut buffer = memory.allocate_for_read(range.bytes() as usize, LEFT_TO_APPENDS)?;
         self.requested = range.count;
-        if let Direction::Read(extent) = self.direction {
+        if let Direction::Read(_) = self.direction {
             requests.read(Class::Background, Some(read_deadline), Purpose::ScrubRead(extent), range, buffer);
             return Some(range.bytes());
         }
         buffer.copy_from_slice(&self.bytes[self.done as usize * BLOCK_SIZE..][..range.bytes() as usize]);
-        let purpose = |_| Purpose::ScrubRepair;
+        let purpose = |_| Purpose::ScrubRepair(extent);
         requests.write(now, Class::Background, range.start, &buffer.freeze(), Promise::Accepted, purpose);
         Some(0)
     }

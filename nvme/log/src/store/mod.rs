@@ -3,6 +3,7 @@
 
 mod reading;
 pub mod reindexing;
+mod repairing;
 
 use crate::api::*;
 use crate::checkpoint::checkpointer::Checkpointer;
@@ -153,6 +154,7 @@ impl Store {
             let has_pass_ended =
                 self.cleaner.is_busy() && self.cleaner.poll(now, resources, &mut self.reads, &self.truncations);
             if has_pass_ended && !self.is_stopping {
+                self.scrub.notice(&resources.damage);
                 self.retention.on_pass_ended(now, resources, &self.truncations);
             }
             self.producer_expiry.poll(now, &self.truncations, resources);
@@ -179,6 +181,7 @@ impl Store {
     #[inline(never)]
     fn poll_tier(&mut self, now: Now) {
         self.tier.reads_mut().poll(now, &mut self.reads, &mut self.resources);
+        self.scrub.notice(&self.resources.damage);
         if self.takes_changes() {
             self.tier.delete(now, &self.truncations, &mut self.resources);
             if self.resources.space.level() != SpaceLevel::Plenty {
@@ -238,9 +241,8 @@ impl Store {
         let is_gone = completion.result == Err(DeviceError::Gone);
         match (purpose, completion.result) {
             (Purpose::Read(target), _) => {
-                let earlier = self.resources.events.len();
                 self.reads.on_read(now, target, completion, &mut self.resources);
-                self.scrub.on_reader_served(now, target, &self.resources.events[earlier..], &self.resources);
+                self.scrub.notice(&self.resources.damage);
             }
             (Purpose::ReadAhead(span), _) => self.reads.on_read_ahead(now, span, completion, &mut self.resources),
             (Purpose::ScrubRead(_), _) => self.scrub.on_read(now, completion, &mut self.checkpointer),
@@ -287,7 +289,7 @@ impl Store {
             Purpose::Checkpoint => self.checkpointer.on_written(),
             Purpose::RingZeroes => self.ring_zeroes.on_written(resources),
             Purpose::CleanerWrite(_) | Purpose::CleanerFlush => self.cleaner.on_written(),
-            Purpose::ScrubRepair => self.scrub.on_written(now),
+            Purpose::ScrubRepair(_) => self.scrub.on_written(now),
             Purpose::Withdrawal => {}
             Purpose::Read(_)
             | Purpose::ReadAhead(_)

@@ -4,6 +4,7 @@ use super::Store;
 use crate::api::*;
 use crate::checkpoint::phase::CheckpointPhase;
 use crate::cleaning::{PassPhase, PassStep};
+use crate::damage::unknown_loss::is_loss_guard;
 use crate::partition::Partition;
 use crate::read::block_cache::BlockCacheUse;
 use crate::read::locate::{SearchedLog, give_back_lease, locate, relocate};
@@ -39,7 +40,8 @@ impl Store {
 
     /// The partitions from a slot on, in an order that does not change while none is created or deleted.
     pub fn slots_from(&self, first: Option<LogSlot>) -> impl Iterator<Item = (LogSlot, PartitionId)> {
-        self.resources.partitions.iter_from(first).map(|(slot, partition)| (slot, partition.id()))
+        let all = self.resources.partitions.iter_from(first).map(|(slot, partition)| (slot, partition.id()));
+        all.filter(|(_, id)| !is_loss_guard(*id))
     }
 
     pub fn partition_count(&self) -> usize {

@@ -3,6 +3,7 @@
 use super::chunk_reads::{Chunk, ChunkBytes, ChunkReads};
 use super::past_producers::PastProducers;
 use crate::api::{LogEvent, LogSlot, ReadError, ReadPlan, ReadTicket, SegmentAnswer, SegmentRequest};
+use crate::damage::FailedRead;
 use crate::device::device_requests::CopyRead;
 use crate::lists::archived_list::{Archived, Section};
 use crate::partition::Partition;
@@ -221,6 +222,7 @@ impl SegmentReads {
         for bytes in &job.bytes {
             if let Err(error) = bytes.add_to(&mut buffers) {
                 let partition = resources.partitions.get(job.slot).ok_or(GONE)?.id();
+                resources.damage.on_failed_read(FailedRead::From { slot: job.slot, offset: bytes.offset() });
                 resources.events.push(LogEvent::Unreadable { partition, from: bytes.offset(), error });
                 return Err(Halt::Failed(error));
             }

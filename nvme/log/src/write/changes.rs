@@ -1,16 +1,18 @@
 //! Changes of partitions that are not appends: each is made at once, and its journal record is staged.
 
 use crate::api::{ChangeError, LogEvent, LogSlot};
+use crate::damage::unknown_loss::{is_loss_guard, loss_guard};
 use crate::journal::commit_effects::CommitEffect;
 use crate::journal::{NoRoom, RingShare};
 use crate::partition::pending_records::PendingRecord;
 use crate::partition::state_size::StateSize;
-use crate::partition::{Partition, changes};
+use crate::partition::{Partition, changes, recovery};
 use crate::partition_table::PartitionTable;
 use crate::resources::Resources;
 use crate::space::core_space::NoSpace;
 use crate::space::reserves::{Claimant, Reserves};
 use base::{Monotonic, Now, Offset, PartitionId};
+use nvme_format::decisions::Continuity;
 use nvme_format::record::{Continued, JournalChange, JournalRecord, JournalRecordView, Link, Version};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -43,7 +45,10 @@ pub fn create(resources: &mut Resources, now: Now, id: PartitionId, created_at: 
     if journal.has_ended() {
         return Err(ChangeError::Stopped);
     }
-    let partition = Partition::new(id, resources.shard, Version(0), created_at);
+    let mut partition = Partition::new(id, resources.shard, Version(0), created_at);
+    if partitions.find(loss_guard(resources.shard)).is_some() {
+        recovery::note_continuity(&mut partition, Continuity::SuspectFromStart);
+    }
     let size = partition.state_size();
     let room = space.ensure(now, Claimant::Data, Reserves::cost_of(size));
     if room == Err(NoSpace::Full) || space.is_checkpoint_stuck() {
@@ -88,6 +93,9 @@ pub fn change_reserved(resources: &mut Resources, slot: LogSlot, change: Journal
     let (link, mut extents) = changes::make(partition, version, &change);
     space.on_resized(before, partition.state_size());
     space.quarantine_mut().announce(&mut extents);
+    if !resources.damage.is_empty() {
+        resources.damage.on_changed(slot, partition, &change, &mut resources.events);
+    }
     let (changed, effect) = match &change {
         JournalChange::Truncated(_) => {
             (partition.bytes().extents().back(), Some(CommitEffect::Truncated { slot, version }))
@@ -102,6 +110,7 @@ pub fn change_reserved(resources: &mut Resources, slot: LogSlot, change: Journal
             partition.on_log_start_staged();
             (None, Some(CommitEffect::LogStartMoved { slot, to: *to }))
         }
+        JournalChange::Deleted if is_loss_guard(partition.id()) => (None, None),
         JournalChange::Deleted => (None, Some(CommitEffect::Event(LogEvent::Deleted { partition: partition.id() }))),
         _ => (None, None),
     };

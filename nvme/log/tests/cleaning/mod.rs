@@ -2,7 +2,7 @@
 //! model of `model.rs` under faults and power cuts. `scheduling.rs` tests the choice of a log and the limits of a pass.
 
 mod full_namespace;
-mod harness;
+pub mod harness;
 mod history;
 mod kafka;
 mod kafka_log;

@@ -144,11 +144,32 @@ pub fn try_open_through(
     now: &mut Now,
     steps: usize,
 ) -> Option<Result<Node, OpenError>> {
+    run_opening(driver, |opening| opening, disk, options, random, now, steps)
+}
+
+pub fn open_member(
+    disk: &SimDisk,
+    options: &OpenOptions,
+    random: &mut Random,
+    now: &mut Now,
+) -> Result<Node, OpenError> {
+    run_opening(Driver::Direct, Opening::for_member, disk, options, random, now, 1_000_000).expect("the opening ends")
+}
+
+fn run_opening(
+    driver: Driver,
+    adjust: fn(Opening) -> Opening,
+    disk: &SimDisk,
+    options: &OpenOptions,
+    random: &mut Random,
+    now: &mut Now,
+    steps: usize,
+) -> Option<Result<Node, OpenError>> {
     let attach = driver.connect(disk);
     let mut queue = attach(CoreId(0));
     let arena = arena(&*queue, CoreId(0), 20 << 20);
     let seed = Random::from_seed(random.next_u64());
-    let mut opening = Opening::new(options.clone(), queue.geometry(), arena, seed);
+    let mut opening = adjust(Opening::new(options.clone(), queue.geometry(), arena, seed));
     let mut plan = Plan::new();
     let mut completions = Vec::new();
     for _ in 0..steps {

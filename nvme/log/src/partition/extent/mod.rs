@@ -217,6 +217,15 @@ impl Extent {
         blocks.ranges().for_each(|range| self.state.blocks.push(range));
     }
 
+    /// The new block has the contents that the block with this number should have.
+    pub fn replace_block(&mut self, number: u32, block: BlockRange) {
+        assert!(number > 0 && block.count == 1, "the checksums depend on the place of the first block");
+        assert!(u64::from(number + 1) * BLOCK <= self.written(), "no write to the old block follows");
+        let later = self.state.blocks.split_off(number).split_off(1);
+        self.state.blocks.push(block);
+        self.grow(&later);
+    }
+
     /// Keeps so many blocks, and returns the others.
     pub fn shrink(&mut self, blocks: u32) -> FreedExtent {
         let kept = u64::from(blocks) * BLOCK;
