@@ -27,6 +27,10 @@ pub use admin::topic_changes::{
 };
 pub use admin::topics::{PartitionDescription, TopicDescription, TopicSummary, list_topics, topic_details};
 pub use admin::users::{User, UserCredential, delete_user, describe_user, list_users, set_password};
+pub use admin::voters::{
+    ControllerEndpoint, NewVoter, QuorumMember, QuorumMembers, add_voter, quorum_members, remove_voter,
+    unregister_broker, unregister_controller, upgrade_quorum,
+};
 pub use cluster::fan_out::PerKey;
 pub use cluster::metadata::{Broker, Metadata, PartitionMetadata, TopicMetadata, TopicPartition};
 pub use cluster::offsets::{

@@ -1,7 +1,7 @@
 //! Opens the directory with the metadata files, and reads its ids and its topics.
 
 use crate::error::DaemonError;
-use base::{FileError, LockError, TopicId, Uuid};
+use base::{FileError, LockError, NodeId, TopicId, Uuid};
 use quorum::{MetaProperties, MetadataDirectory};
 use std::io::ErrorKind;
 use std::path::Path;
@@ -14,6 +14,15 @@ const LOCK_PAUSE: Duration = Duration::from_millis(100);
 
 /// The cluster id and the directory id, if the directory is formatted.
 pub fn formatted_ids(directory: &Path) -> Result<Option<(String, Uuid)>, DaemonError> {
+    Ok(read_meta(directory)?.map(|meta| (meta.cluster_id, meta.directory_id)))
+}
+
+/// The node id, if the directory is formatted.
+pub fn formatted_node(directory: &Path) -> Result<Option<NodeId>, DaemonError> {
+    Ok(read_meta(directory)?.map(|meta| meta.node_id))
+}
+
+fn read_meta(directory: &Path) -> Result<Option<MetaProperties>, DaemonError> {
     let path = directory.join(META_FILE);
     let bytes = match std::fs::read(&path) {
         Ok(bytes) => bytes,
@@ -21,7 +30,7 @@ pub fn formatted_ids(directory: &Path) -> Result<Option<(String, Uuid)>, DaemonE
         Err(error) => return Err(FileError::new("reading", &path, error).into()),
     };
     match MetaProperties::decode(&bytes) {
-        Ok(meta) => Ok(Some((meta.cluster_id, meta.directory_id))),
+        Ok(meta) => Ok(Some(meta)),
         Err(error) => Err(DaemonError::Unreadable { path, reason: error.to_string() }),
     }
 }
@@ -42,6 +51,23 @@ pub fn logged_topics(directory: &Path) -> Result<Option<LoggedTopics>, DaemonErr
     let image = image.map_err(|error| DaemonError::Load { path: directory.to_owned(), error })?;
     let topics = image.topics.names().map(|(name, id)| (name.as_str().to_owned(), id)).collect();
     Ok(Some(LoggedTopics { cluster_id, metadata_offset: image.provenance.offset, topics }))
+}
+
+/// The partitions, as TOPIC-INDEX, for which the metadata log of a stopped node names no other replica with every
+/// acknowledged record.
+pub fn sole_copies(directory: &Path, node: NodeId) -> Result<Vec<String>, DaemonError> {
+    let image = node::stored_image(&MetadataDirectory::reader(directory));
+    let image = image.map_err(|error| DaemonError::Load { path: directory.to_owned(), error })?;
+    let mut names = Vec::new();
+    for topic in image.topics.names().filter_map(|(_, id)| image.topics.get(id)) {
+        for (index, partition) in topic.partitions.iter() {
+            let mut complete = partition.isr.iter().chain(&partition.eligible_leader_replicas);
+            if partition.replicas.contains(&node) && complete.all(|replica| *replica == node) {
+                names.push(format!("{}-{}", topic.name, index.0));
+            }
+        }
+    }
+    Ok(names)
 }
 
 /// The space that the control plane has kept in the directory, for a start on a full file system.

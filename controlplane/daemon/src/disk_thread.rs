@@ -107,6 +107,16 @@ pub fn has_run(directory: &Path) -> bool {
     run_file(directory).exists()
 }
 
+/// Makes the broker of a stopped node register as a new one, which has none of its records.
+pub fn forget_run(directory: &Path) -> Result<(), FileError> {
+    let path = run_file(directory);
+    let removed = match std::fs::remove_file(&path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        _ => File::open(directory).and_then(|directory| directory.sync_all()),
+    };
+    removed.map_err(FileError::on("removing", &path))
+}
+
 fn run_file(directory: &Path) -> PathBuf {
     directory.join(RUN_FILE)
 }

@@ -6,6 +6,7 @@ use crate::directory;
 use crate::disk_thread::{self, DiskThread};
 use crate::error::{DaemonError, system};
 use crate::job_threads::{JobPools, JobThreads};
+use crate::joined_mark::{mark_as_joined, was_joined};
 use crate::link_client::{self, LinkEvent, Writer};
 use crate::metrics::ProcessMetrics;
 use crate::metrics::event_timer::EventTimer;
@@ -195,7 +196,8 @@ struct Process {
 
 impl Process {
     async fn serve(mut self, options: DaemonOptions, on_ready: impl FnOnce()) -> Result<(), DaemonError> {
-        self.network.listen(&options.config.broker).await?;
+        let mut is_member = options.config.broker.cluster().has_peers || was_joined(&options.directory);
+        self.network.listen(&options.config.broker, is_member).await?;
         let has_dataplane = options.config.broker.cluster().is_broker;
         let mut link = if has_dataplane { link_client::start(options.link.clone()) } else { mpsc::channel(1).1 };
         if options.config.tier.is_some() {
@@ -235,6 +237,10 @@ impl Process {
             }
             self.flush();
             self.clock.note_work();
+            if !is_member && self.node.has_other_nodes() {
+                is_member = true;
+                mark_as_joined(options.directory.clone());
+            }
             if on_ready.is_some() && self.node.is_ready() {
                 tracing::debug!("the node can serve clients");
                 on_ready.take().into_iter().for_each(|on_ready| on_ready());

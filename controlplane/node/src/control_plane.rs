@@ -108,6 +108,10 @@ impl ControlPlane {
         self.shared.metadata.cluster_id()
     }
 
+    pub fn has_other_nodes(&self) -> bool {
+        self.shared.metadata.has_other_nodes()
+    }
+
     /// The settings for TLS and SASL, with those that are stored in the cluster.
     pub fn settings(&self) -> &BrokerSettings {
         self.shared.metadata.rules().stored_settings().unwrap_or(self.shared.settings.current())
@@ -557,8 +561,8 @@ impl ControlPlane {
 
     fn begin_stop(&mut self, now: Now) {
         let settings = self.shared.settings.current();
-        // The supervisor also takes its deadline from the settings.
-        if self.shutdown.begin(now.monotonic, settings.cluster().has_peers) {
+        // The supervisor chooses its deadline in the same way.
+        if self.shutdown.begin(now.monotonic, settings.cluster().has_peers || self.has_other_nodes()) {
             tracing::info!("stopping");
             let is_controlled = settings.typed().controlled_shutdown_enable || !self.shared.metadata.has_other_nodes();
             self.broker.life_cycle_mut().leave(is_controlled);

@@ -1,7 +1,7 @@
 //! The arguments of the command line, and the configuration that they give a node.
 
 use crate::cluster::initial_controller::InitialController;
-use crate::cluster::marks::ensure_knows_peers;
+use crate::cluster::marks::{ensure_knows_peers, expects_peers, servers_with_own};
 use crate::console::args::{ConsoleArgs, NodeConsoleArgs};
 use crate::directories::contents;
 use crate::host::container::{is_container, mounted_config};
@@ -57,6 +57,11 @@ pub enum Command {
     /// Format a data directory and its device without starting the node. `start` does this too, but only for a file,
     /// and never for one of several voters.
     Format(Deferred<FormatArgs>),
+    /// Give a stopped node an empty device in place of a lost one. Its replicas then fill from the other nodes.
+    #[command(after_help = "Give the options of `pollux start`. Examples:
+  pollux replace-device --config pollux.toml
+  pollux replace-device --config pollux.toml --set data.device=/dev/nvme1n1")]
+    ReplaceDevice(Deferred<ReplaceDeviceArgs>),
     /// Print a random id, for a new cluster or for the directory of one of its initial controllers.
     RandomUuid,
     /// Run only the data plane, which serves clients. Use this to run each process as its own service.
@@ -178,17 +183,32 @@ pub struct FormatArgs {
     #[command(flatten)]
     pub node: NodeArgs,
     /// The cluster id: 22 characters of URL-safe Base64, the same for all nodes [default: a random id for a lone node].
-    #[arg(long, value_name = "ID")]
+    #[arg(long, short = 't', value_name = "ID")]
     pub cluster_id: Option<String>,
+    /// Make this node the only voter of a new cluster. Other nodes can join it later.
+    #[arg(long, short = 's', conflicts_with_all = ["initial_controllers", "no_initial_controllers"])]
+    pub standalone: bool,
     /// The voters of a new cluster, as ID@HOST:PORT:DIRECTORY-ID with commas between them. Give each voter the same list.
-    #[arg(long, value_name = "VOTERS", value_delimiter = ',', env = "POLLUX_INITIAL_CONTROLLERS")]
+    #[arg(long, short = 'I', value_name = "VOTERS", value_delimiter = ',', env = "POLLUX_INITIAL_CONTROLLERS")]
     pub initial_controllers: Vec<InitialController>,
-    /// Format a node that joins a cluster without a vote.
-    #[arg(long, conflicts_with = "initial_controllers")]
+    /// Format a node that joins a cluster without a vote. `pollux cluster add-voter` can give it one.
+    #[arg(long, short = 'N', conflicts_with = "initial_controllers")]
     pub no_initial_controllers: bool,
     /// Format a device that holds data. Give its serial number (see `pollux doctor`), or its name if it has none.
     #[arg(long, value_name = "SERIAL")]
     pub erase: Option<String>,
+}
+
+#[derive(Args, Debug, Clone)]
+pub struct ReplaceDeviceArgs {
+    #[command(flatten)]
+    pub node: NodeArgs,
+    /// Use a device that holds data. Give its serial number (see `pollux doctor`), or its name if it has none.
+    #[arg(long, value_name = "SERIAL")]
+    pub erase: Option<String>,
+    /// Go on although some partitions have no other complete replica. The command otherwise only lists them.
+    #[arg(long)]
+    pub accept_loss: bool,
 }
 
 #[derive(Args, Debug, Clone, Default)]
@@ -250,6 +270,21 @@ impl NodeArgs {
 
     /// Reads the node's configuration and chooses its data directory. Every refusal of a configuration happens here.
     pub fn config(&self) -> Result<NodeConfig, StartError> {
+        let mut config = self.written_config()?;
+        if let Some(servers) = servers_with_own(&config).filter(|_| expects_peers(&config)) {
+            let mut completed = self.clone();
+            completed.set.push(servers);
+            config = completed.written_config()?;
+        }
+        if !self.ephemeral {
+            ensure_same_cluster(&config, "CLUSTER_ID")?;
+            ensure_knows_peers(&config)?;
+        }
+        Ok(config)
+    }
+
+    /// The configuration, whether or not it fits the cluster of its data directory.
+    pub fn written_config(&self) -> Result<NodeConfig, StartError> {
         let home = std::env::home_dir();
         let mut host = HostPaths { home: home.as_deref(), contents, chosen: self.chosen_data.as_deref() };
         let path = self.config_file();
@@ -260,19 +295,14 @@ impl NodeArgs {
             // The node will use none of the configured directories.
             host.contents = |_| PathContents::Missing;
         }
-        let config = NodeConfig::from_sources(&ConfigSources {
+        Ok(NodeConfig::from_sources(&ConfigSources {
             file: name.as_deref().zip(text.as_deref()).map(|(name, text)| ConfigFile { name, text }),
             variables: settings::process_variables(),
             uses_variables: self.env || is_container(),
             is_container: is_container(),
             overrides: &self.overrides(),
             host,
-        })?;
-        if !self.ephemeral {
-            ensure_same_cluster(&config, "CLUSTER_ID")?;
-            ensure_knows_peers(&config)?;
-        }
-        Ok(config)
+        })?)
     }
 
     /// As `config`, and logs the warnings. Only the process that the user has started calls this, and only once.

@@ -1,10 +1,12 @@
 //! Which device a node uses, and whether it may be formatted.
 
 use crate::cluster::marks::ensure_no_local_cluster;
+use crate::cluster::namespace_id::NamespaceId;
 use crate::directories::{controlplane_path, member_path, namespace_path};
 use crate::start_error::StartError;
 use base::{DeviceName, FileError, NodeId};
 use nvme_format::contents::DeviceContents;
+use nvme_tools::Inspection;
 use settings::NodeConfig;
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -104,6 +106,7 @@ pub fn exists(device: &DeviceName) -> bool {
 /// `pollux format` would refuse that directory afterwards.
 pub fn ensure_startable(config: &NodeConfig) -> Result<(), StartError> {
     ensure_no_local_cluster(&config.data.directory)?;
+    NamespaceId::of(&config.data.directory).ensure_settled()?;
     let device = configured(config)?;
     if device.is_raw() && config.broker.cluster().is_broker && !is_formatted(config)? {
         return Err(StartError::Invalid(format!(
@@ -118,17 +121,25 @@ pub fn ensure_startable(config: &NodeConfig) -> Result<(), StartError> {
 /// Refuses a format that would destroy anything, unless `serial` is the device's serial number.
 pub fn ensure_formattable(config: &NodeConfig, serial: Option<&str>) -> Result<(), StartError> {
     let (device, data) = (configured(config)?, config.data.directory.display());
-    let refuse = |reason: String| Err(StartError::Invalid(format!("nothing was changed: {reason}")));
     if is_formatted(config)? {
         return refuse(format!(
-            "{data} is formatted already; to give up that node and its records, delete the directory"
+            "{data} is formatted already; to give up that node and its records, delete the directory. `pollux \
+             replace-device` replaces only its device"
         ));
     }
     ensure_no_local_cluster(&config.data.directory)?;
     if !exists(&device) || !config.broker.cluster().is_broker {
         return Ok(());
     }
-    let found = nvme_tools::inspect(&device)?;
+    ensure_erasable(&device, nvme_tools::inspect(&device)?, serial)
+}
+
+pub fn refuse(reason: String) -> Result<(), StartError> {
+    Err(StartError::Invalid(format!("nothing was changed: {reason}")))
+}
+
+/// Refuses a device that holds anything, unless `serial` is its serial number.
+pub fn ensure_erasable(device: &DeviceName, found: Inspection, serial: Option<&str>) -> Result<(), StartError> {
     let advice = match &found.serial {
         Some(_) => format!("give its serial number with --erase; `pollux doctor '{device}'` shows it"),
         None => format!("give its name, because it has no serial number: --erase '{device}'"),

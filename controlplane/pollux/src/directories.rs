@@ -62,7 +62,11 @@ pub fn contents(path: &Path) -> PathContents {
     if !path.exists() {
         PathContents::Missing
     } else if has("controlplane/meta.properties") && matches!(member_path(path).try_exists(), Ok(false)) {
-        PathContents::LoneNodeData
+        if daemon::was_joined(&controlplane_path(path)) {
+            PathContents::JoinedNodeData
+        } else {
+            PathContents::LoneNodeData
+        }
     } else if controlplane_path(path).is_dir() || namespace_path(path).exists() || has("device") {
         PathContents::PolluxData
     } else if KAFKAS_FILES.into_iter().any(has) || has_partition_folder(path) {

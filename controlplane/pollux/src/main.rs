@@ -88,6 +88,7 @@ fn run(command: Command) -> Result<ExitCode, StartError> {
         Command::Everyday(command) => Ok(commands::exit_code(command.run())),
         Command::Tier(args) => Ok(commands::exit_code(args.0.run())),
         Command::Format(args) => format(*args.0),
+        Command::ReplaceDevice(args) => cluster::replace_device::replace_device(&args),
         Command::Dataplane(args) => processes::dataplane(&prepared(args)?),
         Command::Controlplane(args) => processes::controlplane(&prepared(args)?),
         Command::TierProcess(args) => processes::tier_process(&args),
@@ -119,6 +120,7 @@ fn start_log(command: &Command) -> WorkerGuard {
         Command::Start(args) if args.nodes > 1 => (args.node.log_format, "launcher"),
         Command::Start(args) => (args.node.log_format, "supervisor"),
         Command::Format(args) => (args.node.log_format, "format"),
+        Command::ReplaceDevice(args) => (args.node.log_format, "format"),
         Command::Dataplane(args) => (args.node.log_format, "dataplane"),
         Command::Controlplane(args) => (args.node.log_format, "controlplane"),
         Command::TierProcess(args) => (args.node.log_format, "tier-process"),
@@ -130,6 +132,9 @@ fn start_log(command: &Command) -> WorkerGuard {
 }
 
 fn format(mut args: FormatArgs) -> Result<ExitCode, StartError> {
+    if args.no_initial_controllers {
+        args.node.set.extend(cluster::marks::servers_with_own(&args.node.config()?));
+    }
     let config = args.node.config_with_warnings()?;
     security::checks::warn_of_readable_passwords(&config, &args.node.add_scram);
     args.cluster_id = args.cluster_id.or(config.node.cluster_id.map(|id| id.to_string()));

@@ -2,8 +2,9 @@
 //! and run it.
 
 use crate::cli::{FormatArgs, NodeArgs, ProcessArgs};
-use crate::cluster::marks::mark_as_member;
+use crate::cluster::marks::{is_member, mark_as_member};
 use crate::cluster::membership::{NewMember, cluster_to_join};
+use crate::cluster::namespace_id::NamespaceId;
 use crate::device;
 use crate::directories::{
     RunDirectory, controlplane_path, counters_path, create, inspection_path, link_path, metrics_path, random, run_path,
@@ -90,7 +91,7 @@ pub fn tier_process(args: &ProcessArgs) -> Result<ExitCode, StartError> {
         tracing::warn!(%error, "cannot lower the priority of the tier process");
     }
     let run_dir = run_directory(args, &config.data.directory)?;
-    if let Err(error) = prepare_store(store, &config.data.directory, config.broker.cluster().has_peers) {
+    if let Err(error) = prepare_store(store, &config.data.directory, is_member(&config)) {
         tracing::error!(%error, "cannot prepare the store of tiered storage");
     }
     tier_process::run_tier_process(store, run_dir.path(), &|| print_event(serde_json::json!({ "event": "ready" })))?;
@@ -182,7 +183,7 @@ fn end_with_supervisor(args: &ProcessArgs) -> Result<TemporaryData, StartError> 
 }
 
 /// Lets a write beyond `ulimit -f` return an error instead of killing this process.
-fn survive_file_size_limit() -> Result<(), StartError> {
+pub fn survive_file_size_limit() -> Result<(), StartError> {
     let handler = signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Default::default());
     handler.map(drop).map_err(system("a signal handler"))
 }
@@ -261,7 +262,7 @@ impl Environment {
             is_member: self.config.broker.cluster().has_peers,
             has_run: !ephemeral && daemon::has_run(&controlplane_path(&self.data)),
             cluster_id: self.ids.cluster_id.clone(),
-            directory_id: self.ids.directory_id,
+            directory_id: NamespaceId::of(&self.data).current()?.unwrap_or(self.ids.directory_id),
             link: link_path(self.run_dir.path()),
             counters: counters_path(self.run_dir.path()),
             ledgers: self.run_dir.path().to_owned(),

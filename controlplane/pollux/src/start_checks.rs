@@ -1,5 +1,6 @@
 //! Finds out why `pollux start` would fail with a configuration, apart from the hardware that `host/` looks at.
 
+use crate::cluster::marks::is_member;
 use crate::cluster::membership::cluster_to_join;
 use crate::device;
 use crate::directories::{controlplane_path, run_path};
@@ -53,7 +54,7 @@ pub fn start_obstacles(config: &NodeConfig) -> Vec<String> {
     }
     obstacles.extend(cluster_to_join(config).err().map(|error| error.to_string()));
     let cluster = config.broker.cluster();
-    obstacles.extend(cluster.controller_listeners.iter().filter(|_| cluster.has_peers).filter_map(unusable_address));
+    obstacles.extend(cluster.controller_listeners.iter().filter(|_| is_member(config)).filter_map(unusable_address));
     if !cluster.is_broker {
         let metadata = controlplane_path(&config.data.directory);
         obstacles.extend(unusable_folder(&metadata).filter(|_| metadata.exists()));

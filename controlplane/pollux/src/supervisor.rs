@@ -4,6 +4,7 @@
 
 use crate::announcement::Announcement;
 use crate::cli::NodeArgs;
+use crate::directories::controlplane_path;
 use crate::own_executable::own_executable;
 use crate::security::hidden_arguments::add_arguments;
 use crate::start_error::{EXIT_CONFIG, EXIT_CORRUPTION, EXIT_DEVICE_LOST, EXIT_FAILURE, StartError, system};
@@ -102,7 +103,9 @@ impl Process {
 }
 
 fn restart_pause_max(config: &NodeConfig) -> Duration {
-    if !config.broker.cluster().has_peers {
+    let cluster = config.broker.cluster();
+    // Other nodes can join through a controller listener at any time.
+    if !cluster.has_peers && cluster.controller_listeners.is_empty() {
         return RESTART_PAUSE_MAX;
     }
     let session = Duration::from_millis(config.broker.typed().broker_session_timeout_ms.try_into().unwrap_or(0));
@@ -155,7 +158,8 @@ pub struct Supervisor {
     cpus: Option<Placement>,
     has_tier: bool,
     pause_max: Duration,
-    stop_timeout: Duration,
+    has_peers: bool,
+    metadata_dir: PathBuf,
     /// `None` once the node has been ready.
     announcement: Option<Announcement>,
     run_dir: PathBuf,
@@ -182,7 +186,8 @@ impl Supervisor {
             cpus,
             has_tier: config.tier.is_some(),
             pause_max: restart_pause_max(config),
-            stop_timeout: if cluster.has_peers { MEMBER_STOP_TIMEOUT } else { STOP_TIMEOUT },
+            has_peers: cluster.has_peers,
+            metadata_dir: controlplane_path(&config.data.directory),
             announcement: Some(announcement),
             run_dir,
             reports,
@@ -266,7 +271,8 @@ impl Supervisor {
         }
         // The control plane stops the data plane cleanly. The signal to the data plane is for the case that the control
         // plane does not run.
-        let deadline = Instant::now() + self.stop_timeout;
+        let is_member = self.has_peers || daemon::was_joined(&self.metadata_dir);
+        let deadline = Instant::now() + if is_member { MEMBER_STOP_TIMEOUT } else { STOP_TIMEOUT };
         let reserved = if failure.is_some() { Duration::ZERO } else { DATAPLANE_STOP_TIMEOUT };
         stop(&mut controlplane, deadline - reserved).await;
         stop(&mut dataplane, deadline).await;

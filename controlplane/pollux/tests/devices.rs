@@ -48,6 +48,13 @@ fn erase_and_use(folder: &tempfile::TempDir, device: &str, serial: &str, holds: 
     expect(folder, &["import", device, "AAAAAAAAAAAAAAAAAAAD6A-0", "segment"], 0, counts);
     expect(folder, &["repair", device, "--extents", "--accept-loss"], 0, "");
     expect(folder, &["check", "data"], 0, "");
+    let replace = ["replace-device", "--data", "data", "--set", "size=256MiB", "--accept-loss"];
+    expect(folder, &replace, 78, "the log of Pollux node 1");
+    expect(folder, &[&replace[..], &["--erase", serial]].concat(), 0, "stored-0");
+    assert_eq!(expect(folder, &["dump", "data", "partitions"], 0, ""), "");
+    let mut node = Running::start(&folder.path().join("data"), &[]).ready();
+    node.produce("later", 200.0, 0.1);
+    assert!(node.stop().success());
     std::fs::rename(folder.path().join("data"), folder.path().join("copy")).unwrap();
     expect(folder, &["start", "--data", "copy"], 78, "a copy of that directory must not use it");
     // Nothing of the old log is left after another format.

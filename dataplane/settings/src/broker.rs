@@ -6,6 +6,7 @@ use crate::catalog::{Catalog, DefaultValue, Setting, listener_suffix};
 use crate::consistency::{connections_per_ip, ensure_consistent};
 use crate::kind::{Mutability, Scope};
 use crate::node::cluster::ClusterSettings;
+use crate::node::internal_replicas::UnsetReplicas;
 use crate::security::authorizer::AuthorizerSettings;
 use crate::security::dynamic::{ensure_permitted, provided_passwords};
 use crate::security::java_options::JavaOptions;
@@ -29,12 +30,13 @@ pub struct BrokerSettings {
 }
 
 /// What the node's own configuration gives. It does not change while the node runs.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct Static {
     texts: SettingTexts,
     providers: ConfigProviders,
     java: JavaOptions,
     client_telemetry: bool,
+    unset_replicas: UnsetReplicas,
 }
 
 struct Inner {
@@ -79,9 +81,22 @@ impl BrokerSettings {
         providers: ConfigProviders,
         java: JavaOptions,
         client_telemetry: bool,
+        unset_replicas: UnsetReplicas,
     ) -> BrokerSettings {
-        let file = Arc::new(Static { texts: self.file().clone(), providers, java, client_telemetry });
+        let file = Arc::new(Static { texts: self.file().clone(), providers, java, client_telemetry, unset_replicas });
         BrokerSettings::build(file, SettingTexts::new(), SettingTexts::new(), Capped::No).expect("the file was checked")
+    }
+
+    /// The settings with which to create an internal topic in a cluster of so many brokers. The defaults of a node without
+    /// peers rise to Kafka's as brokers join it.
+    pub fn for_brokers(&self, brokers: usize) -> BrokerSettings {
+        if brokers <= 1 || self.cluster().has_peers {
+            return self.clone();
+        }
+        let mut file = Static::clone(&self.inner.file);
+        file.unset_replicas.fit(&mut file.texts, brokers);
+        BrokerSettings::build(Arc::new(file), self.cluster_defaults().clone(), self.own().clone(), Capped::Yes)
+            .unwrap_or_else(|_| self.clone())
     }
 
     /// The same file with other dynamic settings. Invalid or contradictory ones are left out, and returned.

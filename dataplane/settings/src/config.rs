@@ -14,6 +14,7 @@ use crate::input::written::Written;
 use crate::node::cluster_rules::{Member, ignore_peers, listen_as_voter};
 use crate::node::data_directory::{HostPaths, PathContents, data_directory, report_only};
 use crate::node::group_rules::warn_of_group_settings;
+use crate::node::internal_replicas::UnsetReplicas;
 use crate::node::kafka_settings::{
     add_defaults, add_lone_defaults, broker_settings, item_named_in, kafka_texts, warn_of_missing_nodes,
 };
@@ -161,7 +162,8 @@ impl NodeConfig {
         let mut config = NodeConfig { warnings, ..config.expect("each step that gives up has noted an error") };
         config.secret_files = secret_files;
         let java = JavaOptions::new(&sources.variables, config.node.jaas_file.clone());
-        config.broker = config.broker.for_node(providers, java, config.node.client_telemetry);
+        config.broker =
+            config.broker.for_node(providers, java, config.node.client_telemetry, UnsetReplicas::of(&items));
         config.network.caches_grow = !["tail_cache", "read_cache"].iter().any(|key| sources.is_given(&items, key));
         Ok(config)
     }
@@ -181,7 +183,8 @@ impl NodeConfig {
         if let Some(directory) = &directory {
             report_only(directory, &mut kafka);
         }
-        let lone_directory = directory.clone().filter(|path| (host.contents)(path) == PathContents::LoneNodeData);
+        let contents = directory.as_deref().map(host.contents);
+        let lone_directory = directory.clone().filter(|_| contents == Some(PathContents::LoneNodeData));
         let data = own.data(directory, host, findings);
         let network = own.network(findings);
         let ports = read_ports(items, findings);
@@ -196,7 +199,7 @@ impl NodeConfig {
         check_authorizer(items, &broker, findings);
         warn_of_group_settings(items, &broker, findings);
         let cluster = broker.cluster();
-        if cluster.is_broker && !cluster.has_peers {
+        if cluster.is_broker && !cluster.has_peers && contents != Some(PathContents::JoinedNodeData) {
             warn_of_missing_nodes(items, &broker, findings);
         }
 
@@ -264,7 +267,7 @@ fn secret_files(items: &[Item], providers: &ConfigProviders, variables: &BTreeMa
 }
 
 /// Adds the defaults that depend on whether the node has peers. `lone_directory` is the data directory, if that was
-/// formatted for a node without peers.
+/// formatted for a node without peers, and no other node has joined it.
 fn fitted_to_cluster(
     items: &[Item],
     given: &BrokerSettings,

@@ -76,6 +76,28 @@ fn the_directory_of_a_lone_node_outweighs_the_quorum_settings() {
 }
 
 #[test]
+fn a_lone_node_that_others_have_joined_is_a_member() {
+    let host = || HostPaths { contents: |_| PathContents::JoinedNodeData, ..HostPaths::default() };
+    let own = "listeners=PLAINTEXT://a:1,CONTROLLER://a:2 default.replication.factor=3";
+    assert_eq!(read_on(host(), own).unwrap().warnings, [""; 0]);
+    let config = read_on(host(), &format!("{own} controller.quorum.bootstrap.servers=a:2,b:2")).unwrap();
+    assert!(config.broker.cluster().has_peers);
+}
+
+#[test]
+fn the_unset_replicas_of_a_lone_node_follow_the_number_of_brokers() {
+    let lone = read("offsets.topic.replication.factor=1").broker;
+    for (brokers, replicas, min_isr) in [(1, 1, 1), (2, 2, 1), (3, 3, 2), (9, 3, 2)] {
+        let grown = lone.for_brokers(brokers);
+        assert_eq!(grown.typed().offsets_topic_replication_factor, 1);
+        assert_eq!(grown.typed().transaction_state_log_replication_factor, replicas);
+        assert_eq!(grown.typed().share_state_topic_min_isr, min_isr);
+        assert_eq!(i32::from(settings::TierSettings::of(&grown).metadata_topic.replication_factor), replicas);
+    }
+    assert_eq!(read(VOTERS).broker.for_brokers(2).typed().offsets_topic_replication_factor, 3);
+}
+
+#[test]
 fn mistakes_of_a_member_are_refused() {
     let assert_refused = |set: &str, expected: &str| {
         let reason = read_on(HostPaths::default(), set).unwrap_err().reason;

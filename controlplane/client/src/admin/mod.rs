@@ -12,3 +12,4 @@ pub(crate) mod tier;
 pub(crate) mod topic_changes;
 pub(crate) mod topics;
 pub(crate) mod users;
+pub(crate) mod voters;

@@ -5,7 +5,7 @@ use crate::error::{Result, Subject, check, only_entry};
 use serde::Serialize;
 use wire::messages::DescribeQuorumRequest;
 use wire::messages::describe_quorum_request::{PartitionData, TopicData};
-use wire::messages::describe_quorum_response::ReplicaState;
+use wire::messages::describe_quorum_response::{Node as VoterListeners, PartitionData as LogState, ReplicaState};
 
 /// A voter fetches twice in a second. After this time without a fetch, it counts as down.
 const SILENCE_MAX_MS: i64 = 10_000;
@@ -27,16 +27,21 @@ pub struct ControllerVoter {
     pub in_contact: bool,
 }
 
-pub(super) fn describe_quorum(cluster: &mut Cluster) -> Result<ControllerQuorum> {
+/// What the active controller knows of the metadata log, and the listeners of the voters.
+pub(super) fn quorum_state(cluster: &mut Cluster) -> Result<(LogState, Vec<VoterListeners>)> {
     let mut log = TopicData { topic_name: "__cluster_metadata".into(), ..Default::default() };
     log.partitions.push(PartitionData::default());
     let request = DescribeQuorumRequest { topics: vec![log], ..Default::default() };
-    let state = cluster.retry(|cluster| {
-        let response = cluster.call(Target::Any, 1, &request)?;
+    cluster.retry(|cluster| {
+        let response = cluster.call(Target::Any, 2, &request)?;
         check(response.error_code, None, Subject::Cluster)?;
         let state = only_entry(only_entry(response.topics, Subject::Cluster)?.partitions, Subject::Cluster)?;
-        check(state.error_code, None, Subject::Cluster).map(|()| state)
-    })?;
+        check(state.error_code, None, Subject::Cluster).map(|()| (state, response.nodes))
+    })
+}
+
+pub(super) fn describe_quorum(cluster: &mut Cluster) -> Result<ControllerQuorum> {
+    let (state, _) = quorum_state(cluster)?;
     // The leader reports its present time for itself, so the clock of this host does not matter.
     let now = state.current_voters.iter().map(|voter| voter.last_fetch_timestamp).max().unwrap_or(0);
     let is_recent = |voter: &ReplicaState| now.saturating_sub(voter.last_fetch_timestamp) <= SILENCE_MAX_MS;

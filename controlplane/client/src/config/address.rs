@@ -27,7 +27,7 @@ impl Address {
         })
     }
 
-    fn parse(text: &str) -> Option<Address> {
+    pub(crate) fn parse(text: &str) -> Option<Address> {
         // Kafka's clients ignore the name of a listener too.
         let text = text.split_once("://").map_or(text, |(_, rest)| rest);
         let (host, port) = match text.rsplit_once(':') {

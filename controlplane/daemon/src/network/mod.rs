@@ -96,8 +96,8 @@ impl Network {
         self.logins
     }
 
-    /// Binds the controller listeners. A node without peers needs none, so it goes on if it cannot bind one.
-    pub async fn listen(&self, settings: &BrokerSettings) -> Result<(), DaemonError> {
+    /// Binds the controller listeners. A lone node needs none, so it goes on if it cannot bind one.
+    pub async fn listen(&self, settings: &BrokerSettings, is_member: bool) -> Result<(), DaemonError> {
         let cluster = settings.cluster();
         for listener in cluster.controller_listeners {
             let secured = Arc::new(Listener::new(settings, listener.name).map_err(DaemonError::Refused)?);
@@ -106,7 +106,7 @@ impl Network {
                 Err(error) => {
                     let address = listener.bind.to_string();
                     let error = DaemonError::ControllerListener { address, error };
-                    if cluster.has_peers {
+                    if is_member {
                         return Err(error);
                     }
                     tracing::warn!(%error, "this node serves clients, but no other node can join it");

@@ -139,7 +139,7 @@ impl AdminRequests {
     /// Creates those of the topics that do not exist, with the rights and the quota of `sender`. Without a sender, the
     /// node asks for itself.
     pub fn create_topics(&mut self, names: &[String], sender: Option<Sender>, node: &Surroundings<'_>) {
-        if let Some(request) = self.topic_creation.create(names, &node.metadata.image().topics, node.settings) {
+        if let Some(request) = self.topic_creation.create(names, node.metadata.image(), node.settings) {
             let origin = sender.map(|sender| Origin { sender, head: CREATION_ON_USE });
             self.controller.call(AdminCall { request: request.into(), origin, client: None }, node.now.monotonic);
         }

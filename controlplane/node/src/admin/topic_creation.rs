@@ -1,7 +1,7 @@
 //! Topics that are created on use: those that a client has named in a Metadata request, and the node's own.
 
 use base::{GROUP_TOPIC, SHARE_TOPIC, TRANSACTION_TOPIC};
-use image::TopicsImage;
+use image::MetadataImage;
 use settings::{BrokerSettings, TierSettings};
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -21,15 +21,16 @@ impl TopicCreation {
     pub fn create(
         &mut self,
         names: &[String],
-        existing: &TopicsImage,
+        image: &MetadataImage,
         settings: &BrokerSettings,
     ) -> Option<CreateTopicsRequest> {
-        let is_new = |name: &&String| existing.id(name).is_none() && !self.pending.contains(name.as_str());
-        let topics: Vec<CreatableTopic> =
-            names.iter().filter(is_new).map(|name| topic_to_create(name, settings)).collect();
-        if topics.is_empty() {
+        let is_new = |name: &&String| image.topics.id(name).is_none() && !self.pending.contains(name.as_str());
+        let new: Vec<&String> = names.iter().filter(is_new).collect();
+        if new.is_empty() {
             return None;
         }
+        let settings = settings.for_brokers(image.cluster.brokers.len());
+        let topics: Vec<CreatableTopic> = new.iter().map(|name| topic_to_create(name, &settings)).collect();
         self.pending.extend(topics.iter().map(|topic| topic.name.to_string()));
         Some(CreateTopicsRequest { topics, timeout_ms: settings.typed().request_timeout_ms, ..Default::default() })
     }
@@ -115,7 +116,7 @@ mod tests {
         let settings = settings::NodeConfig::laptop(&[]).unwrap().broker;
         let mut creation = TopicCreation::default();
         let names = [GROUP_TOPIC.to_owned(), TRANSACTION_TOPIC.to_owned(), "t".to_owned()];
-        let create = |creation: &mut TopicCreation| creation.create(&names, &TopicsImage::default(), &settings);
+        let create = |creation: &mut TopicCreation| creation.create(&names, &MetadataImage::default(), &settings);
         assert_eq!(create(&mut creation).unwrap().topics.len(), 3);
         assert_eq!(create(&mut creation), None);
         creation.on_lost(&names);

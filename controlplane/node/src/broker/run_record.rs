@@ -17,7 +17,7 @@ pub(crate) struct RunRecord {
     pub previous_epoch: Option<i64>,
     pub unserved: Option<UnservedTail>,
     /// A power cut may lose records that this run has acknowledged. The next run cannot always tell: a run between the
-    /// two may have stopped cleanly without ever registering. Only a node with peers sets this.
+    /// two may have stopped cleanly without ever registering. A node that no other can join never sets this.
     pub is_unflushed: bool,
 }
 

@@ -83,7 +83,10 @@ impl LocalNodes {
         if let Some(stored) = stored_count(data)? {
             return if stored == count { Ok(()) } else { Err(other_count(data, &stored)) };
         }
-        if matches!(contents(data), PathContents::PolluxData | PathContents::LoneNodeData) {
+        if matches!(
+            contents(data),
+            PathContents::PolluxData | PathContents::LoneNodeData | PathContents::JoinedNodeData
+        ) {
             return Err(other_count(data, "1"));
         }
         let mut new = Vec::new();

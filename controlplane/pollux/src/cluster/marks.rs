@@ -3,7 +3,7 @@
 use crate::directories::{controlplane_path, create, local_cluster_path, member_path};
 use crate::start_error::StartError;
 use base::FileError;
-use settings::NodeConfig;
+use settings::{ClusterSettings, HostAndPort, NodeConfig, Value};
 use std::fs::File;
 use std::io::Write;
 use std::path::Path;
@@ -19,6 +19,32 @@ pub fn mark_as_member(data: &Path) -> Result<(), StartError> {
         File::open(data)?.sync_all()
     };
     Ok(write().map_err(FileError::on("writing", &path))?)
+}
+
+/// The settings name other nodes, or other nodes have joined this one.
+pub fn is_member(config: &NodeConfig) -> bool {
+    config.broker.cluster().has_peers || daemon::was_joined(&controlplane_path(&config.data.directory))
+}
+
+/// A single bootstrap server on the host of a controller counts as that controller. For a node that is known to join, this
+/// returns a setting that says otherwise: it lists the node's own address as a second server.
+pub fn servers_with_own(config: &NodeConfig) -> Option<String> {
+    let cluster = config.broker.cluster();
+    let server = unbound_server(&cluster)?;
+    let own = &cluster.controller_listeners.first()?.advertised;
+    (own != server).then(|| format!("controller.quorum.bootstrap.servers={server},{own}"))
+}
+
+/// The bootstrap server of a lone node, if the node does not listen on that port.
+pub fn unbound_server(cluster: &ClusterSettings) -> Option<&HostAndPort> {
+    let server = cluster.bootstrap_servers.first().filter(|_| !cluster.has_peers && cluster.voters.is_empty())?;
+    cluster.controller_listeners.iter().all(|own| own.bind.port != server.port).then_some(server)
+}
+
+/// The directory was formatted with peers, or the node is to add itself to the voters of a cluster.
+pub fn expects_peers(config: &NodeConfig) -> bool {
+    let joins = config.broker.value("controller.quorum.auto.join.enable").and_then(Value::as_boolean);
+    joins == Some(true) || member_path(&config.data.directory).exists()
 }
 
 /// Refuses to run a member without its peers. It would elect itself, and write a second history of its cluster.

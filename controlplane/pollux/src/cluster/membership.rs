@@ -4,6 +4,7 @@
 //! step creates a voter. A start on an empty directory at most creates an observer, with a new directory id.
 
 use super::initial_controller::InitialController;
+use super::marks::unbound_server;
 use crate::cli::FormatArgs;
 use crate::device;
 use crate::directories::{controlplane_path, random};
@@ -11,7 +12,7 @@ use crate::node_ids::NodeIds;
 use crate::start_error::StartError;
 use base::{NodeId, Uuid};
 use daemon::InitialVoter;
-use settings::{ClusterSettings, HostAndPort, NodeConfig};
+use settings::NodeConfig;
 
 const MANUAL: &str = "controlplane/pollux/docs/cluster.md";
 
@@ -32,17 +33,32 @@ impl NewMember {
     /// What the arguments of `pollux format` ask for. `None` for a lone node.
     pub fn of_format(args: &FormatArgs, config: &NodeConfig) -> Result<Option<NewMember>, StartError> {
         let cluster = config.broker.cluster();
-        if !cluster.has_peers && args.initial_controllers.is_empty() && !args.no_initial_controllers {
+        // Without a controller listener, a standalone voter is what every lone node is.
+        let has_quorum_settings =
+            cluster.has_peers || !cluster.controller_listeners.is_empty() || !cluster.voters.is_empty();
+        let is_standalone = args.standalone && has_quorum_settings;
+        if !cluster.has_peers && args.initial_controllers.is_empty() && !args.no_initial_controllers && !is_standalone {
             return Ok(None);
         }
         let refusal = |reason: &str| StartError::Invalid(format!("nothing was changed: {reason}"));
-        ensure_voters_fit(args, config).map_err(|reason| refusal(&reason))?;
-        let cluster_id = args.cluster_id.as_deref().ok_or_else(|| {
-            refusal("all nodes of a cluster need the same --cluster-id; `pollux random-uuid` prints a new one")
-        })?;
-        let cluster_id = cluster_id.parse().map_err(|error| refusal(&format!("--cluster-id: {error}")))?;
+        let mut random = random()?;
+        let initial = match is_standalone {
+            true => standalone_voter(config, Uuid::random(&mut random)).map(|own| vec![own]),
+            false => ensure_voters_fit(args, config).map(|()| args.initial_controllers.clone()),
+        };
+        let initial = initial.map_err(|reason| refusal(&reason))?;
+        let cluster_id = match &args.cluster_id {
+            Some(given) => given.parse().map_err(|error| refusal(&format!("--cluster-id: {error}")))?,
+            None if is_standalone => Uuid::random(&mut random),
+            None => {
+                return Err(refusal(
+                    "all nodes of a cluster need the same --cluster-id; `pollux cluster quorum` shows that of a running \
+                     cluster, and `pollux random-uuid` prints a new one",
+                ));
+            }
+        };
         let mut member = NewMember::of_cluster(cluster_id)?;
-        for InitialController { node, address, directory_id } in args.initial_controllers.iter().cloned() {
+        for InitialController { node, address, directory_id } in initial {
             if node.0 == config.node.id {
                 member.ids.directory_id = directory_id;
             }
@@ -64,8 +80,8 @@ fn ensure_voters_fit(args: &FormatArgs, config: &NodeConfig) -> Result<(), Strin
     if initial.is_empty() {
         if cluster.is_controller && cluster.voters.is_empty() && !args.no_initial_controllers {
             return Err(
-                "without controller.quorum.voters, a controller needs --initial-controllers to found a cluster, \
-                        or --no-initial-controllers to observe one"
+                "without controller.quorum.voters, a controller needs --initial-controllers or --standalone to found a \
+                 cluster, or --no-initial-controllers to join one"
                     .into(),
             );
         }
@@ -95,10 +111,16 @@ fn ensure_voters_fit(args: &FormatArgs, config: &NodeConfig) -> Result<(), Strin
     Ok(())
 }
 
-/// The bootstrap server of a lone node, if the node does not listen on that port.
-fn unbound_server(cluster: &ClusterSettings) -> Option<&HostAndPort> {
-    let server = cluster.bootstrap_servers.first().filter(|_| !cluster.has_peers && cluster.voters.is_empty())?;
-    cluster.controller_listeners.iter().all(|own| own.bind.port != server.port).then_some(server)
+/// This node as the only voter of a new cluster.
+fn standalone_voter(config: &NodeConfig, directory_id: Uuid) -> Result<InitialController, String> {
+    let cluster = config.broker.cluster();
+    if !cluster.voters.is_empty() {
+        return Err("--standalone and controller.quorum.voters both name the voters; give only one".into());
+    }
+    let listener = cluster.controller_listeners.first().filter(|_| cluster.is_controller);
+    let listener =
+        listener.ok_or("--standalone is for a controller; add controller to process.roles, or leave the flag out")?;
+    Ok(InitialController { node: NodeId(config.node.id), address: listener.advertised.clone(), directory_id })
 }
 
 /// The cluster that a start would join as a new observer. `None` if the node is formatted or has no peers.
@@ -110,7 +132,7 @@ pub fn cluster_to_join(config: &NodeConfig) -> Result<Option<Uuid>, StartError> 
     {
         tracing::warn!(
             "this node founds a cluster of its own, because {server} in controller.quorum.bootstrap.servers is on its \
-             host; to join a controller there, start with process.roles=broker and an empty data directory"
+             host; to join a controller there, run `pollux format --no-initial-controllers` on an empty data directory"
         );
     }
     if !cluster.has_peers || device::is_formatted(config)? {

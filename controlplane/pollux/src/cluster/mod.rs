@@ -1,8 +1,10 @@
-//! Formats and starts the nodes of a cluster.
+//! Formats and starts the nodes of a cluster, and replaces their devices.
 
 pub mod initial_controller;
 pub mod launcher;
 mod local_nodes;
 pub mod marks;
 pub mod membership;
+pub mod namespace_id;
+pub mod replace_device;
 pub mod unformatted;

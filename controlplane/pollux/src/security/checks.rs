@@ -1,5 +1,6 @@
 //! What a start and `pollux doctor` check about the security of a configuration. Nothing is changed.
 
+use crate::cluster::marks::is_member;
 use crate::device;
 use crate::directories::{controlplane_path, run_path};
 use crate::security::audit_log::audit_directory;
@@ -41,7 +42,7 @@ pub fn security_obstacles(config: &NodeConfig) -> Vec<String> {
     };
     let mut obstacles: Vec<String> = config.listeners.iter().filter_map(as_server).collect();
     let cluster = broker.cluster();
-    if obstacles.is_empty() && cluster.has_peers {
+    if obstacles.is_empty() && is_member(config) {
         let as_client = |name: &String| {
             let error = tls::ClientTls::new(&with_tls(name)?).err()?;
             Some(format!("connections to the listener {name} of other nodes cannot use TLS: {error}"))

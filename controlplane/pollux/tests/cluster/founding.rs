@@ -44,6 +44,11 @@ fn a_format_with_unclear_voters_changes_nothing() {
         (fixed.clone(), "the same --cluster-id"),
         (dynamic.clone(), "needs --initial-controllers"),
         ("--no-initial-controllers".to_owned(), "name no other node"),
+        (format!("{fixed} --standalone"), "give only one"),
+        (
+            "-s --set=process.roles=broker --set=controller.quorum.bootstrap.servers=localhost:1".to_owned(),
+            "for a controller",
+        ),
         (format!("{fixed} --initial-controllers {second}"), "give only one"),
         (format!("{dynamic} --initial-controllers {second}"), "node 1 is no controller"),
         (format!("{dynamic} --initial-controllers 1@127.0.0.1:1:{CLUSTER_ID},{second}"), "1 and 2 share"),

@@ -1,6 +1,8 @@
 //! Clusters of real processes. `tests/src/cluster` at the root of the repository has the long campaigns.
 
 mod founding;
+mod growing;
+mod lost_device;
 mod one_host;
 mod replication;
 mod secured;

@@ -90,13 +90,14 @@ pub enum DataplaneError {
     #[error("cannot {what}: {error}")]
     System { what: &'static str, error: std::io::Error },
     #[error(
-        "the namespace belongs to {namespace}, but node.id and meta.properties name {expected}; correct node.id, or \
-         give each node its own data directory and check data.device with `pollux doctor`"
+        "the namespace belongs to {namespace}, but node.id and the data directory name {expected}; correct node.id, or \
+         give each node its own data directory and check data.device with `pollux doctor`. A node cannot go back to a \
+         device that was replaced"
     )]
     Identity { namespace: String, expected: String },
     #[error(
-        "{0} is missing or empty, but this node has stored records in it; restore the file or device, or a copy of it. To give up all \
-         records, delete the node's whole data directory"
+        "{0} is missing or empty, but this node has stored records in it; restore the file or device, or a copy of it. To go on \
+         with an empty one, run `pollux replace-device` with the options of this start"
     )]
     Lost(DeviceName),
     #[error(

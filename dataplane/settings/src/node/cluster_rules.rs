@@ -22,8 +22,8 @@ pub(crate) fn ignore_peers(items: &[Item], texts: &mut SettingTexts, directory: 
     for name in [VOTERS, BOOTSTRAP_SERVERS] {
         if texts.remove(name).is_some() {
             let text = format!(
-                "{name} is ignored, because {} was formatted for a node that forms a cluster of its own; a member of \
-                 another cluster needs a new data directory",
+                "{name} is ignored until another node joins this one, because {} was formatted for a cluster of its \
+                 own; a member of another cluster needs a new data directory",
                 directory.display()
             );
             findings.warn(about(items, name, text));

@@ -16,6 +16,8 @@ pub enum PathContents {
     Missing,
     /// A data directory of Pollux that was formatted for a node without peers.
     LoneNodeData,
+    /// The same after another node has joined its cluster.
+    JoinedNodeData,
     /// Any other data directory of Pollux, whatever else it holds.
     PolluxData,
     /// A log directory of Apache Kafka.
@@ -67,7 +69,10 @@ impl HostPaths<'_> {
     }
 
     fn holds_data(&self, directory: &Path) -> bool {
-        matches!((self.contents)(directory), PathContents::PolluxData | PathContents::LoneNodeData)
+        matches!(
+            (self.contents)(directory),
+            PathContents::PolluxData | PathContents::LoneNodeData | PathContents::JoinedNodeData
+        )
     }
 
     fn ensure_not_kafkas(&self, directory: &Path, place: &Place) -> Result<(), Finding> {

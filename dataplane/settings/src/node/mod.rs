@@ -4,6 +4,7 @@ pub(crate) mod cluster;
 pub(crate) mod cluster_rules;
 pub(crate) mod data_directory;
 pub(crate) mod group_rules;
+pub(crate) mod internal_replicas;
 pub(crate) mod kafka_settings;
 pub(crate) mod listener_list;
 pub(crate) mod listeners;

@@ -18,7 +18,7 @@ pub enum OpenError {
     NotFormatted,
     #[error(
         "the namespace has no intact superblock, and nothing was changed: put the right file or a copy of it there; \
-         `pollux check` shows what this one holds; to start with an empty namespace, move this one away"
+         `pollux check` shows what this one holds; `pollux replace-device` gives the node an empty namespace"
     )]
     Unreadable,
     #[error(transparent)]
@@ -42,8 +42,8 @@ pub enum OpenError {
     ShardUnreadable { shard: ShardId },
     #[error(
         "partition {partition} has records in {blocks}, which have another owner too, and nothing was changed, because one \
-         would overwrite the other: `pollux check` names both; restore a copy of the namespace, or move it away to start \
-         with an empty one"
+         would overwrite the other: `pollux check` names both; restore a copy of the namespace, or get an empty one \
+         with `pollux replace-device`"
     )]
     TwoOwners { partition: PartitionId, blocks: BlockRange },
     /// The reserves prevent this, except in a namespace that an older release could not open either.

@@ -2,6 +2,8 @@
 
 mod health;
 mod settings;
+mod unregister;
+mod voters;
 
 use super::context::Context;
 use crate::error::CommandResult;
@@ -21,6 +23,17 @@ enum ClusterCommand {
     /// List the brokers and controllers with their partitions and space.
     #[command(after_help = "Examples:\n  pollux cluster nodes\n  pollux cluster nodes --json | jq '.[].free_bytes'")]
     Nodes,
+    /// List the voters and observers of the metadata log, with their directory ids.
+    #[command(after_help = "Examples:\n  pollux cluster quorum\n  pollux cluster quorum --json | jq -r .cluster_id")]
+    Quorum,
+    /// Give a running controller a vote.
+    AddVoter(voters::AddVoter),
+    /// Take the vote from a controller. It may be down, or be the active one.
+    RemoveVoter(voters::RemoveVoter),
+    /// Raise kraft.version to 1, so that the voters of controller.quorum.voters can change. There is no way back.
+    UpgradeQuorum(voters::UpgradeQuorum),
+    /// Make the cluster forget a node that has stopped for good.
+    Unregister(unregister::Unregister),
     /// Show or change the settings of the brokers.
     Settings(settings::Settings),
 }
@@ -30,6 +43,11 @@ impl ClusterArgs {
         match self.command {
             ClusterCommand::Health(check) => check.run(&self.context),
             ClusterCommand::Nodes => health::list_nodes(&mut self.context),
+            ClusterCommand::Quorum => voters::show_quorum(&mut self.context),
+            ClusterCommand::AddVoter(addition) => addition.run(&mut self.context),
+            ClusterCommand::RemoveVoter(removal) => removal.run(&mut self.context),
+            ClusterCommand::UpgradeQuorum(upgrade) => upgrade.run(&mut self.context),
+            ClusterCommand::Unregister(removal) => removal.run(&mut self.context),
             ClusterCommand::Settings(settings) => settings.run(&mut self.context),
         }
     }

@@ -345,7 +345,8 @@ impl LifeCycle {
             (_, Some(last)) => (last.incarnation, last.previous_epoch),
             (_, None) => unreachable!("only the registration of a recorded run is kept or fenced"),
         };
-        let is_unflushed = context.hello.durability_cache && context.has_other_nodes;
+        let may_be_joined = !context.settings.cluster().controller_listeners.is_empty();
+        let is_unflushed = context.hello.durability_cache && (context.has_other_nodes || may_be_joined);
         self.registration = Some(RunRecord { run, boot_id, incarnation, previous_epoch, unserved: None, is_unflushed });
         // Another node may run under the same id. Its session has to end by itself. After catching up, the image has all
         // that an earlier run saw, so a broker that it shows as fenced needs no second fence.

@@ -29,7 +29,7 @@ fn a_newer_format_is_named_and_left_alone() {
             text.contains(&format!("media format {}", MEDIA_FORMAT + 1)) && text.contains("newer release"),
             "{text}"
         );
-        assert!(!text.contains("intact superblock") && !text.contains("move this one away"), "{text}");
+        assert!(!text.contains("intact superblock") && !text.contains("replace-device"), "{text}");
     };
 
     let pollux = Executable::current();

@@ -1,0 +1,9 @@
+//! Who belongs to a cluster: the voters and observers of the metadata log (KIP-853), and the registered nodes.
+
+mod changes;
+mod members;
+mod registrations;
+
+pub use changes::{NewVoter, add_voter, remove_voter, upgrade_quorum};
+pub use members::{ControllerEndpoint, QuorumMember, QuorumMembers, quorum_members};
+pub use registrations::{unregister_broker, unregister_controller};
