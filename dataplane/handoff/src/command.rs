@@ -104,10 +104,20 @@ pub enum ReaderKind {
     Debugging,
 }
 
+/// Which replica may answer a Fetch (KIP-392).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReadFrom {
+    Leader,
+    AnyReplica,
+    /// The same, but a leader sends the reader to a follower on one of these brokers if it can.
+    Nearest(Arc<Vec<NodeId>>),
+}
+
 #[derive(Debug)]
 pub struct Fetch {
     pub request_id: PendingRequestId,
     pub reader: ReaderKind,
+    pub read_from: ReadFrom,
     pub follower: Option<Box<FollowerFetch>>,
     /// What earlier commands have left of the response's limit. No core knows what the others find, so the session cuts
     /// the answers to this limit and to those of the entries.

@@ -6,7 +6,7 @@ use crate::error::*;
 use crate::leading::{FollowerNews, FollowerSessionId};
 use crate::share::{AcquiredRange, ShareConsumer, ShareError, ShareSupply};
 use arena::Parcel;
-use base::{LeaderEpoch, Monotonic, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence};
+use base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence};
 use std::sync::Arc;
 
 #[derive(Debug)]
@@ -154,6 +154,8 @@ pub struct FetchedRecords {
     pub is_watched: bool,
     /// A follower has asked for records that only tiered storage has. It gets an error, but with the offsets.
     pub is_moved_to_tier: bool,
+    /// The consumer gets no records, and should read from this broker.
+    pub preferred_replica: Option<NodeId>,
 }
 
 impl FetchedRecords {

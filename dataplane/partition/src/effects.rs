@@ -2,14 +2,16 @@
 //! `Effects` remembers which request a job, a read or a timer belongs to.
 
 use crate::changes::retries::RetryQueue;
+use crate::leader::catch_ups::CatchUps;
 use crate::leader::unannounced::Unannounced;
+use crate::pace::give_way::ClientActivity;
 use crate::remote::calls::{Caller, Reply, TierCalls, TierRequest};
 use crate::remote::read_ahead::{RemoteRange, RemoteReadAhead};
 use crate::remote::waits::RemoteWaits;
 use crate::tokens::{QueuedBatchId, ReadOwner, RequestToken};
 use arena::BufferRef;
 use base::{CoreId, IdMap, Monotonic, Now, TimerToken, TimerWheel, WallMillis, Work};
-use handoff::{DirectAnswer, EntryIndex, Outcome, PartitionNotice, PendingRequestId, Verification};
+use handoff::{DirectAnswer, EntryIndex, FetchProgress, Outcome, PartitionNotice, PendingRequestId, Verification};
 use link::TierToControlPlane;
 use nvme_log::{ReadTicket, Store};
 use std::collections::VecDeque;
@@ -49,8 +51,19 @@ pub struct PartitionCounts {
     pub fetch_waits: u64,
     /// None while there is nothing to count, so that other requests pay one comparison.
     pub transactions: Option<TransactionCounts>,
+    pub replicas: Option<ReplicaCounts>,
     /// When the acknowledged batches of producers were appended, and how many at each time.
     pub append_times: Vec<(Monotonic, u64)>,
+}
+
+/// What a leader has done about its other replicas.
+#[derive(Debug, Default)]
+pub struct ReplicaCounts {
+    pub throttled_bytes: u64,
+    /// Reads of followers that gave way to clients.
+    pub yields: u64,
+    /// Reads of consumers that were sent to a follower.
+    pub redirects: u64,
 }
 
 #[derive(Debug, Default)]
@@ -129,6 +142,9 @@ pub(crate) enum Timer {
     Review,
     /// More followers have to be woken than one turn may.
     Announce,
+    /// A throttled follower may get its portion.
+    ServeHeld,
+    UpdateThrottles,
     Shares,
     /// Requests to the tier process may be due.
     TierCalls,
@@ -149,6 +165,8 @@ pub(crate) struct Effects {
     next_job: u64,
     reads: IdMap<ReadTicket, (ReadOwner, Option<usize>)>,
     unannounced: Unannounced,
+    catch_ups: CatchUps,
+    clients: ClientActivity,
     /// What the store refused for lack of room.
     pub(crate) retries: RetryQueue,
     pub(crate) tier: TierCalls,
@@ -159,7 +177,7 @@ pub(crate) struct Effects {
 }
 
 impl Effects {
-    pub(crate) fn new(now: Now, link_core: CoreId) -> Effects {
+    pub(crate) fn new(now: Now, link_core: CoreId, catch_ups: CatchUps) -> Effects {
         Effects {
             link_core,
             outputs: PartitionOutputs::default(),
@@ -169,6 +187,8 @@ impl Effects {
             next_job: 0,
             reads: IdMap::default(),
             unannounced: Unannounced::default(),
+            catch_ups,
+            clients: ClientActivity::default(),
             retries: RetryQueue::default(),
             tier: TierCalls::default(),
             tier_timer: None,
@@ -183,6 +203,18 @@ impl Effects {
 
     pub(crate) fn unannounced(&mut self) -> &mut Unannounced {
         &mut self.unannounced
+    }
+
+    pub(crate) fn catch_ups(&mut self) -> &mut CatchUps {
+        &mut self.catch_ups
+    }
+
+    pub(crate) fn clients(&mut self) -> &mut ClientActivity {
+        &mut self.clients
+    }
+
+    pub(crate) fn replica_counts(&mut self) -> &mut ReplicaCounts {
+        self.outputs.counts.replicas.get_or_insert_default()
     }
 
     pub(crate) fn counts(&mut self) -> &mut PartitionCounts {
@@ -204,6 +236,12 @@ impl Effects {
 
     pub(crate) fn answer(&mut self, to: CoreId, outcome: Outcome) {
         self.outputs.outcomes.push((to, outcome));
+    }
+
+    /// Ends the wait of a fetch, so that it reads all its partitions again.
+    pub(crate) fn repeat_fetch(&mut self, request_id: PendingRequestId, index: EntryIndex) {
+        let entries = vec![FetchProgress { index, readable: 0, urgent: true }];
+        self.answer(request_id.core, Outcome::FetchProgress { request_id, entries });
     }
 
     pub(crate) fn answer_coordinator(&mut self, outcome: Outcome) {

@@ -17,6 +17,7 @@ mod effects;
 mod fetch;
 mod follower;
 mod leader;
+mod pace;
 mod partition_table;
 mod partitions;
 mod produce;
@@ -32,7 +33,11 @@ mod transactions;
 
 pub use changes::assignments::{AssignmentError, ReplicaAssignment, ReplicaRemoval};
 pub use changes::stray_search::{DROPPED_PER_TURN, SEARCHED_PER_TURN, StraySearch};
-pub use effects::{JobId, LeaderMetrics, PartitionCounts, PartitionOutputs, TransactionCounts, TransactionGauges};
-pub use follower::{Cut, FetchPosition, FollowChange, FollowError, FollowedLog, RemoteState};
+pub use effects::{
+    JobId, LeaderMetrics, PartitionCounts, PartitionOutputs, ReplicaCounts, TransactionCounts, TransactionGauges,
+};
+pub use follower::{Cut, FetchPosition, FollowChange, FollowError, FollowedLog, FollowerStanding, RemoteState};
+pub use pace::give_way::{GIVE_WAY_BYTES, LogEnds};
+pub use pace::throttle::{ReplicationThrottles, Throttle, ThrottleTicket};
 pub use partitions::{PartitionOptions, Partitions};
 pub use remote::calls::TierFrame;

@@ -1,6 +1,7 @@
 //! The partitions of one core, found by id, by log, or by token.
 
 use crate::fetch::byte_count::ByteCount;
+use crate::follower::standing::FollowingState;
 use crate::produce::acknowledgements::Acknowledgements;
 use crate::produce::append_queue::AppendQueue;
 use crate::replica::Replica;
@@ -14,6 +15,7 @@ use nvme_log::LogSlot;
 #[derive(Debug)]
 pub(crate) struct Partition {
     pub replica: Replica,
+    pub following: FollowingState,
     /// Batches that are not in the log yet.
     pub append_queue: AppendQueue,
     /// Batches that are in the log and not acknowledged yet.
@@ -78,6 +80,7 @@ impl PartitionTable {
         let (id, log) = (replica.id(), replica.log());
         let partition = Box::new(Partition {
             replica,
+            following: FollowingState::default(),
             append_queue: AppendQueue::default(),
             acknowledgements: Acknowledgements::default(),
             fetch_waiters: Vec::new(),

@@ -9,8 +9,15 @@ const NO_SESSION: i32 = 0;
 /// The epoch of a full request. It closes the session that it names, and asks for a new one.
 const FULL: i32 = 0;
 
+/// What a Fetch asks of one partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Wanted {
+    pub position: FetchPosition,
+    pub bytes_max: i32,
+}
+
 struct Member {
-    position: FetchPosition,
+    wanted: Wanted,
     /// A request has named the partition since it joined. An earlier answer for it belongs to a former membership.
     is_sent: bool,
 }
@@ -34,7 +41,7 @@ pub(crate) struct FetchSession {
 pub(crate) struct SessionRequest {
     pub id: i32,
     pub epoch: i32,
-    pub partitions: Vec<(PartitionId, FetchPosition)>,
+    pub partitions: Vec<(PartitionId, Wanted)>,
     pub forgotten: BTreeSet<PartitionId>,
 }
 
@@ -53,10 +60,10 @@ impl FetchSession {
         self.members.get(&partition).is_some_and(|member| member.is_sent)
     }
 
-    pub(crate) fn set(&mut self, partition: PartitionId, position: FetchPosition) {
-        let member = self.members.entry(partition).or_insert(Member { position, is_sent: false });
-        if !member.is_sent || member.position != position {
-            member.position = position;
+    pub(crate) fn set(&mut self, partition: PartitionId, wanted: Wanted) {
+        let member = self.members.entry(partition).or_insert(Member { wanted, is_sent: false });
+        if !member.is_sent || member.wanted != wanted {
+            member.wanted = wanted;
             self.changed.push(partition);
         }
     }
@@ -87,7 +94,7 @@ impl FetchSession {
             let Some(member) = self.members.get_mut(id) else { return false };
             member.is_sent = !forgotten.contains(id);
             if member.is_sent {
-                partitions.push((*id, member.position));
+                partitions.push((*id, member.wanted));
             }
             !member.is_sent
         });
@@ -135,8 +142,14 @@ mod tests {
         PartitionId { index: PartitionIndex(index), ..PartitionId::default() }
     }
 
-    fn at(offset: i64) -> FetchPosition {
-        FetchPosition { leader_epoch: LeaderEpoch(1), offset: Offset(offset), last_epoch: None, log_start: Offset(0) }
+    fn at(offset: i64) -> Wanted {
+        let position = FetchPosition {
+            leader_epoch: LeaderEpoch(1),
+            offset: Offset(offset),
+            last_epoch: None,
+            log_start: Offset(0),
+        };
+        Wanted { position, bytes_max: 1 }
     }
 
     fn named(request: &SessionRequest) -> Vec<i32> {

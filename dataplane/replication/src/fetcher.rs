@@ -267,6 +267,10 @@ impl Fetcher {
         if self.partitions.session().has_changes() {
             return Duration::ZERO;
         }
+        if self.partitions.take_awaits_high_watermark() {
+            // A leader of Apache Kafka does not end a wait for a new high watermark.
+            self.burst_ends_at = now + BURST_TIME;
+        }
         let until_retry = self.partitions.next_retry().map_or(Duration::MAX, |at| at.since(now));
         let in_burst = if now < self.burst_ends_at { NEW_PARTITION_WAITS } else { Duration::MAX };
         let wait = self.options.wait_max.min(until_retry).min(in_burst);

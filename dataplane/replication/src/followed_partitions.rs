@@ -1,10 +1,11 @@
 //! The partitions that a core follows from one leader, and what the leader's answers do to them.
 //!
-//! A partition is in the fetch session, or paused after a setback, or asks where to continue. No step visits a
-//! partition that has not changed.
+//! A partition is in the fetch session, or paused after a setback, or asks where to continue, or waits for its turn
+//! to catch up. No step visits a partition that has not changed.
 
-use crate::fetch_session::FetchSession;
+use crate::fetch_session::{FetchSession, Wanted};
 use crate::options::Options;
+use crate::pace::Pace;
 use crate::requests::{LeaderAnswer, LogBound, Question, QuestionsRequest, QuestionsResponse};
 use crate::setback::{Setback, Trouble};
 use crate::tiered::state_load::{Next, StateLoad};
@@ -32,6 +33,8 @@ struct Followed {
     trouble: Option<Trouble>,
     /// Set while the partition loads its state from tiered storage.
     load: Option<Box<StateLoad>>,
+    /// The bytes of an answer that the log has taken, until they are durable.
+    copied: Option<u32>,
 }
 
 /// How far the answer for a partition was applied.
@@ -49,6 +52,9 @@ pub(crate) struct FollowedPartitions {
     options: Rc<Options>,
     all: IdMap<PartitionId, Followed>,
     session: FetchSession,
+    pace: Pace,
+    /// A log of this round has records for which its consumers wait.
+    awaits_high_watermark: bool,
     /// Partitions whose position the session has to learn before the next Fetch.
     unsettled: Vec<PartitionId>,
     /// Those of them that were not durable when they were looked at.
@@ -68,6 +74,8 @@ impl FollowedPartitions {
     pub(crate) fn new(leader: NodeId, options: Rc<Options>) -> FollowedPartitions {
         FollowedPartitions {
             leader,
+            pace: Pace::new(Rc::clone(&options)),
+            awaits_high_watermark: false,
             options,
             all: IdMap::default(),
             session: FetchSession::default(),
@@ -84,7 +92,8 @@ impl FollowedPartitions {
 
     pub(crate) fn add(&mut self, log: FollowedLog) {
         self.unsettled.push(log.id());
-        let former = self.all.insert(log.id(), Followed { log, paused_until: None, trouble: None, load: None });
+        let former =
+            self.all.insert(log.id(), Followed { log, paused_until: None, trouble: None, load: None, copied: None });
         debug_assert!(former.is_none(), "a partition is followed under one epoch at a time");
     }
 
@@ -93,6 +102,7 @@ impl FollowedPartitions {
             self.paused.remove(&(until, id));
         }
         self.session.remove(id);
+        self.pace.remove(id);
         self.questions.remove(&id);
         self.tier_requests.cancel(id);
         self.failed.remove(&id);
@@ -119,20 +129,28 @@ impl FollowedPartitions {
         &self.tier_requests
     }
 
-    /// When the first pause ends.
+    /// When the first pause or wait ends.
     pub(crate) fn next_retry(&self) -> Option<Monotonic> {
-        self.paused.first().map(|(until, _)| *until)
+        let release = self.pace.next_release().filter(|_| self.is_settled());
+        Monotonic::earliest([self.paused.first().map(|(until, _)| *until), release])
+    }
+
+    pub(crate) fn take_awaits_high_watermark(&mut self) -> bool {
+        std::mem::take(&mut self.awaits_high_watermark)
+    }
+
+    fn is_settled(&self) -> bool {
+        self.unsettled.is_empty() && self.not_durable.is_empty()
     }
 
     /// Whether a request can be sent: there is something to ask, and all positions are durable.
     pub(crate) fn has_request(&self) -> bool {
-        let is_settled = self.unsettled.is_empty() && self.not_durable.is_empty();
-        is_settled && !(self.session.is_empty() && self.questions.is_empty())
+        self.is_settled() && !(self.session.is_empty() && self.questions.is_empty())
     }
 
     /// Ends the pauses that are over, and gives the session the positions that have become durable.
     pub(crate) fn settle<S>(&mut self, turn: &mut FollowerTurn<'_, S>, budget: &mut Budget) {
-        while self.next_retry().is_some_and(|at| at <= turn.now.monotonic)
+        while self.paused.first().is_some_and(|(at, _)| *at <= turn.now.monotonic)
             && let Some((_, id)) = self.paused.pop_first()
         {
             self.all.get_mut(&id).expect("`remove` ends a pause").paused_until = None;
@@ -154,6 +172,21 @@ impl FollowedPartitions {
             budget.spend(0);
             self.not_durable.pop();
         }
+        if self.pace.next_release().is_some() && self.is_settled() {
+            self.take_turns(turn);
+        }
+    }
+
+    /// Of the partitions that catch up, leaves only those in the session whose turn it is.
+    #[inline(never)]
+    fn take_turns<S>(&mut self, turn: &mut FollowerTurn<'_, S>) {
+        let standing = |id| turn.partitions.follower_standing(turn.store, &self.all[&id].log);
+        for id in self.pace.release(turn, &standing) {
+            if !self.settle_one(turn, id) {
+                self.not_durable.push(id);
+            }
+        }
+        self.pace.take_waiting().for_each(|id| self.session.remove(id));
     }
 
     /// Returns false if the partition is not durable yet.
@@ -162,7 +195,17 @@ impl FollowedPartitions {
         let Some(followed) = followed.filter(|_| !self.questions.contains_key(&id)) else { return true };
         match followed.log.settle(turn.now, turn.store) {
             Ok(None) => return false,
-            Ok(Some(position)) => self.session.set(id, position),
+            Ok(Some(position)) => {
+                let copied = followed.copied.take();
+                if let Some(bytes) = copied {
+                    turn.partitions.on_answer_stored(turn.now.monotonic, turn.store, &followed.log, bytes);
+                }
+                let standing = turn.partitions.follower_standing(turn.store, &followed.log);
+                self.awaits_high_watermark |= standing.awaits_high_watermark;
+                if let Some(bytes_max) = self.pace.admit(turn, &followed.log, standing, copied) {
+                    self.session.set(id, Wanted { position, bytes_max });
+                }
+            }
             Err(error) => self.pause(turn.now.monotonic, id, error.into()),
         }
         true
@@ -189,7 +232,7 @@ impl FollowedPartitions {
             if answer.records.as_ref().is_some_and(|records| !records.is_empty()) {
                 self.session.on_records(id);
             }
-            let appended = append(turn, &mut followed.log, answer, budget);
+            let appended = append(turn, followed, answer, budget);
             match followed.log.lag(turn.store) {
                 0 => self.lags.remove(&id),
                 lag => self.lags.insert(id, lag),
@@ -375,10 +418,12 @@ impl FollowedPartitions {
 
 fn append<S>(
     turn: &mut FollowerTurn<'_, S>,
-    log: &mut FollowedLog,
+    followed: &mut Followed,
     answer: &mut PartitionData,
     budget: &mut Budget,
 ) -> Result<Applied, FollowError> {
+    let log = &mut followed.log;
+    let copied = followed.copied.get_or_insert(0);
     log.on_accepted(Offset(answer.high_watermark), Offset(answer.log_start_offset));
     let Some(records) = &mut answer.records else { return Ok(Applied::All) };
     while !records.is_empty() {
@@ -392,6 +437,7 @@ fn append<S>(
             Err(error) => return Err(error),
         };
         records.advance(size);
+        *copied = copied.saturating_add(size as u32);
         budget.spend(size);
         turn.counters.add(Counter::FollowerBytes, size as u64);
     }

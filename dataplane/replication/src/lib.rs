@@ -17,6 +17,7 @@ mod fetcher;
 mod followed_partitions;
 mod login_job;
 mod options;
+mod pace;
 mod replication;
 mod requests;
 mod response_buffer;

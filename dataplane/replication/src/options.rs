@@ -22,6 +22,8 @@ pub(crate) struct Options {
     pub response_bytes_max: i32,
     /// The largest response that is received at all.
     pub frame_bytes_max: usize,
+    /// `replica.lag.time.max.ms`.
+    pub lag_max: Duration,
     pub backoff: Duration,
     pub socket_timeout: Duration,
     pub receive_buffer: Option<usize>,
@@ -45,6 +47,7 @@ impl Options {
             partition_bytes_max: values.replica_fetch_max_bytes,
             response_bytes_max: values.replica_fetch_response_max_bytes,
             frame_bytes_max: bytes(values.replica_fetch_response_max_bytes) + excess,
+            lag_max: Duration::from_millis(values.replica_lag_time_max_ms.try_into().unwrap_or(0)),
             backoff: millis(values.replica_fetch_backoff_ms),
             socket_timeout: millis(values.replica_socket_timeout_ms),
             receive_buffer: Some(bytes(values.replica_socket_receive_buffer_bytes)).filter(|bytes| *bytes > 0),

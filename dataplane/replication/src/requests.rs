@@ -1,10 +1,10 @@
 //! The requests that a follower sends, and the answers to its questions.
 
-use crate::fetch_session::SessionRequest;
+use crate::fetch_session::{SessionRequest, Wanted};
 use crate::options::Options;
 use crate::setback::Setback;
 use base::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionId};
-use partition::{FetchPosition, FollowError, FollowedLog};
+use partition::{FollowError, FollowedLog};
 use std::time::Duration;
 use view::View;
 use wire::ErrorCode;
@@ -45,13 +45,13 @@ pub(crate) fn fetch_request(
     wait: Duration,
     session: SessionRequest,
 ) -> FetchRequest {
-    let partition = |(id, position): &(PartitionId, FetchPosition)| FetchPartition {
+    let partition = |(id, Wanted { position, bytes_max }): &(PartitionId, Wanted)| FetchPartition {
         partition: id.index.0,
         current_leader_epoch: position.leader_epoch.0,
         fetch_offset: position.offset.0,
         last_fetched_epoch: position.last_epoch.map_or(-1, |epoch| epoch.0),
         log_start_offset: position.log_start.0,
-        partition_max_bytes: options.partition_bytes_max,
+        partition_max_bytes: *bytes_max,
         ..FetchPartition::default()
     };
     let topics = session.partitions.chunk_by(|(one, _), (next, _)| one.topic == next.topic).map(|of_topic| {

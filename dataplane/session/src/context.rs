@@ -6,7 +6,7 @@ use access::Authorizer;
 use arena::Arena;
 use base::{ListenerId, Monotonic, NodeId, Now, Random};
 use sasl::NodeSasl;
-use settings::{BrokerSettings, ShareDelivery};
+use settings::{BrokerSettings, ReplicationSettings, ShareDelivery};
 use std::sync::Arc;
 use view::View;
 
@@ -57,6 +57,8 @@ pub(crate) struct NodeContext {
     pub settings: BrokerSettings,
     /// None of its settings is dynamic.
     pub share_delivery: Arc<ShareDelivery>,
+    /// `replica.selector.class` is set. It is not dynamic.
+    pub selects_by_rack: bool,
     pub view: Arc<View>,
     /// It has the ACLs of the view.
     pub authorizer: Authorizer,
@@ -80,6 +82,7 @@ impl NodeContext {
             cores,
             facts,
             share_delivery: Arc::new(ShareDelivery::from_broker(&settings)),
+            selects_by_rack: ReplicationSettings::of(&settings).selects_by_rack,
             settings,
             view: Arc::default(),
             authorizer,

@@ -59,6 +59,7 @@ pub use node::listener_list::{Listener, ListenerOnPort};
 pub use node::options::{AuditLog, Cores, DataOptions, IoEngine, NetworkOptions, NodeOptions, SyncMethod};
 pub use node::port_device::PortDeviceName;
 pub use node::ports::PortSettings;
+pub use node::replication::ReplicationSettings;
 pub use offset_reset::ShareOffsetReset;
 pub use requests::alter::{
     AlterOperation, ConfigChange, apply_changes, check_broker_change, controller_refusal, ensure_well_formed,

@@ -41,6 +41,16 @@ pub enum ThrottledReplicas {
     These(Arc<[(i32, i32)]>),
 }
 
+impl ThrottledReplicas {
+    pub fn contains(&self, partition: base::PartitionIndex, broker: base::NodeId) -> bool {
+        match self {
+            ThrottledReplicas::None => false,
+            ThrottledReplicas::All => true,
+            ThrottledReplicas::These(pairs) => pairs.contains(&(partition.0, broker.0)),
+        }
+    }
+}
+
 /// All 38 settings of a topic. Cloning is cheap: it copies numbers and at most two reference counts.
 #[derive(Clone, PartialEq, Debug)]
 pub struct TopicSettings {

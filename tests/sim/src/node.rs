@@ -285,6 +285,7 @@ impl<D: Disk> Node<D> {
         let mut cores = Vec::new();
         let attach = |network: &PortNetwork| network.attach_node(count.into(), self.options.receive_bytes / 4, random);
         let mut ports = self.port.iter().flat_map(attach).collect::<Vec<_>>().into_iter();
+        let throttles = partition::ReplicationThrottles::new(&self.options.broker);
         for (seed, mesh) in opened.seeds.into_iter().zip(meshes(&sleepers)) {
             let id = seed.core;
             let mut random = Random::from_seed(random.next_u64());
@@ -301,6 +302,7 @@ impl<D: Disk> Node<D> {
                 link_core: CoreId(0),
                 inflate_max: 64 * MIB,
                 share_budget: 64 * MIB,
+                throttles: throttles.clone(),
             };
             let share = self.options.receive_bytes / 2;
             let sessions = Sessions::new(now, id, count, Arc::clone(&facts), broker.clone(), share);

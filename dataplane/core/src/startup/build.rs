@@ -90,6 +90,7 @@ pub(crate) fn build(
         link_core: CoreId(0),
         inflate_max: INFLATE_BYTES_MAX,
         share_budget: shared.share(shared.options.config.network.share_budget),
+        throttles: shared.throttles.clone(),
     };
     let monitor = seed.ports.start(shared, id, &mut net, receive)?;
     let services = start_services(&mut net, &mut random, store_arena.clone())?;

@@ -44,6 +44,7 @@ pub(crate) struct Shared {
     pub(crate) terminate: Arc<AtomicBool>,
     /// The metadata offset that created the newest stored partition, once all cores are built. Negative without one.
     pub(crate) newest_creation: AtomicI64,
+    pub(crate) throttles: partition::ReplicationThrottles,
 }
 
 pub(crate) const MIB: usize = 1 << 20;
@@ -90,6 +91,7 @@ impl Shared {
             memory: (options.config.network.caches_grow && !options.ephemeral).then(HostMemory::look).flatten(),
             terminate: Arc::default(),
             newest_creation: AtomicI64::new(-1),
+            throttles: partition::ReplicationThrottles::new(&options.config.broker),
             plan,
             lanes,
             options,

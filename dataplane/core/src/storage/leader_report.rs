@@ -2,7 +2,7 @@
 
 use base::CoreId;
 use base::counters::{CoreCounters, Counter};
-use partition::LeaderMetrics;
+use partition::{LeaderMetrics, ReplicaCounts};
 
 pub(crate) fn count_leaders(counters: &CoreCounters, metrics: LeaderMetrics) {
     counters.set(Counter::UnderReplicated, metrics.under_replicated);
@@ -28,4 +28,10 @@ pub(crate) fn log_cut_off(core: CoreId, is_cut_off: bool) {
     } else {
         tracing::info!(core = core.0, "this node is in contact with the cluster again, and serves clients");
     }
+}
+
+pub(crate) fn count_replicas(counters: &CoreCounters, counts: &ReplicaCounts) {
+    counters.add(Counter::LeaderThrottledBytes, counts.throttled_bytes);
+    counters.add(Counter::FollowerYields, counts.yields);
+    counters.add(Counter::FetchRedirects, counts.redirects);
 }

@@ -19,7 +19,7 @@ use crate::storage::assignments_in_progress::{AssignmentsInProgress, LocalPartit
 use crate::storage::cache_growth::CacheGrowth;
 use crate::storage::cleaner_report::{count_pass, count_survey};
 use crate::storage::following::{FollowStep, Following};
-use crate::storage::leader_report::{count_leaders, log_cut_off};
+use crate::storage::leader_report::{count_leaders, count_replicas, log_cut_off};
 use crate::storage::log_event_queue::LogEventQueue;
 use crate::storage::partition_report::PartitionReport;
 use crate::storage::share_report::count_shares;
@@ -140,7 +140,11 @@ impl Storage {
         if !self.following.is_active() && !self.partitions.has_follow_changes() {
             return 0;
         }
-        self.following.run(step, core, &mut self.partitions, &mut self.store, view)
+        let count = self.following.run(step, core, &mut self.partitions, &mut self.store, view);
+        if self.partitions.has_fetch_news() {
+            self.send_outputs(core);
+        }
+        count
     }
 
     pub(crate) fn scrub_report_mut(&mut self) -> &mut ScrubReport {
@@ -376,6 +380,9 @@ impl Storage {
         }
         if let Some(counts) = counts.transactions.take() {
             count_transactions(&core.counters, &counts);
+        }
+        if let Some(counts) = counts.replicas.take() {
+            count_replicas(&core.counters, &counts);
         }
         for (appended_at, batches) in counts.append_times.drain(..) {
             let took = core.now.monotonic.since(appended_at) + core.watchdog.elapsed();

@@ -2,8 +2,10 @@
 
 pub(crate) mod byte_count;
 pub(crate) mod fetch_answer;
+mod follower_limits;
 pub(crate) mod found_records;
 mod limits;
+pub(crate) mod nearest;
 pub(crate) mod read_window;
 pub(crate) mod stored_ranges;
 pub(crate) mod waiting_fetches;
@@ -12,8 +14,11 @@ use crate::effects::{Context, Effects, Timer};
 use crate::fetch::fetch_answer::{NamedPart, split_answer};
 use crate::fetch::found_records::{FoundRecords, Wanted};
 use crate::fetch::limits::Limits;
-use crate::fetch::stored_ranges::{range_of_log, range_of_remote, range_of_stretch};
+use crate::fetch::nearest::{preferred_replica, serving_replica};
+use crate::fetch::stored_ranges::{LogPlace, range_of_log, range_of_remote, range_of_stretch};
 use crate::fetch::waiting_fetches::{EntryToWait, FetchToWait};
+use crate::leader::throttling::count_throttled;
+use crate::pace::give_way::GIVE_WAY_BYTES;
 use crate::partition_table::PartitionTable;
 use crate::read::log_read::{LogRead, Progress};
 use crate::read::pieces::{header_at, total};
@@ -24,6 +29,7 @@ use crate::remote::records::{RemoteBatches, RemoteRead, RemoteStep, RemoteWanted
 use crate::remote::waits::CACHED_ANSWER_TIME;
 use crate::replica::Replica;
 use crate::replica::epochs::{Continuity, continuity};
+use crate::replica::follower_progress::FollowerProgress;
 use arena::BufferRef;
 use base::{CoreId, LeaderEpoch, Monotonic, Offset};
 use handoff::*;
@@ -35,8 +41,11 @@ pub(crate) struct FetchRequest {
     core: CoreId,
     request_id: PendingRequestId,
     reader: ReaderKind,
-    /// The session of a follower that takes news.
-    session: Option<FollowerSessionId>,
+    read_from: ReadFrom,
+    /// Set for a follower whose session takes news.
+    round: Option<FollowerRound>,
+    /// Bytes that are left for the entries that give way to clients.
+    give_way_left: u32,
     /// The fetch may wait if it gets less than `bytes_min`.
     may_wait: bool,
     bytes_min: u32,
@@ -66,7 +75,11 @@ struct Entry {
     /// The answer without its records. Its offsets are taken before the records are located.
     answer: FetchedRecords,
     /// The position in the log of the records that are being read.
-    position: LogPosition,
+    place: LogPlace,
+    /// The replica follows another broker, and has accepted the fetch offset.
+    is_on_follower: bool,
+    is_throttled: bool,
+    gives_way: bool,
     /// The answer only names these records, which follow.
     rest: Vec<NamedPart>,
 }
@@ -74,13 +87,15 @@ struct Entry {
 impl FetchRequest {
     pub(crate) fn new(core: CoreId, command: Fetch) -> FetchRequest {
         let limits = Limits::new(&command);
-        let Fetch { request_id, reader, follower, wait, bytes_min, delayed_since, entries, .. } = command;
+        let Fetch { request_id, reader, read_from, follower, wait, bytes_min, delayed_since, entries, .. } = command;
         let count = entries.len();
         FetchRequest {
             core,
             request_id,
             reader,
-            session: follower.and_then(|follower| follower.round).map(|round| round.session),
+            read_from,
+            round: follower.and_then(|follower| follower.round),
+            give_way_left: GIVE_WAY_BYTES,
             may_wait: wait,
             bytes_min,
             limits,
@@ -130,8 +145,17 @@ impl FetchRequest {
         if let Some(found) = entry.found.take() {
             found.release(context.store);
         }
+        if entry.is_on_follower && entry.needs_leader(context.store, table, &result) {
+            result = Err(FetchError::Partition(PartitionError::NotLeader));
+        }
         match &mut result {
             Ok(records) => {
+                if entry.is_throttled
+                    && records.bytes > 0
+                    && let ReaderKind::Follower(node) = self.reader
+                {
+                    count_throttled(context, (entry.asked.partition, node), entry.asked.offset, records.bytes);
+                }
                 // As in Kafka, only the newest segment is worth a wait. So a fetch from the cleaned part of a log never
                 // waits, although its answer ends where that part ends.
                 let has_records = entry.to_wait.is_some_and(|to_wait| to_wait.available > 0);
@@ -198,6 +222,9 @@ impl FetchRequest {
         let span = found.span();
         limits.take_room(number, found.bytes(), span.first_batch_max, own_limit);
         let (log, len) = (found.log(), found.bytes());
+        if entry.gives_way {
+            self.give_way_left = self.give_way_left.saturating_sub(len as u32);
+        }
         let (parts, aborted) = found.into_parts();
         let is_behind = matches!(parts.first(), Some(Part::Device(_))) || matches!(parts.get(1), Some(Part::Device(_)));
         let answer = split_answer(context.store, parts, limits.window(), limits.ranges_left());
@@ -208,7 +235,7 @@ impl FetchRequest {
         }
         entry.answer.aborted = aborted;
         entry.answer.first_batch = u32::try_from(span.first_batch_max).unwrap_or(u32::MAX);
-        entry.position = span.position;
+        entry.place.position = span.position;
         entry.rest = answer.rest;
         read.read_parts(context, answer.ready);
         Ok(())
@@ -223,41 +250,52 @@ impl FetchRequest {
         read: &mut LogRead,
     ) -> Result<(), FetchError> {
         let number = read.owner().entry;
-        let FetchRequest { reader, session, limits, entries, .. } = self;
+        let FetchRequest { read_from, round, limits, entries, .. } = self;
+        let reader = self.reader;
         let entry = &mut entries[number];
         read.count_locate().map_err(FetchError::Partition)?;
         let FetchEntry { index, partition, current_epoch, offset, bytes_max, .. } = entry.asked;
         let store = &*context.store;
-        let (token, replica) = table.leader(partition, current_epoch).map_err(FetchError::Partition)?;
-        let watcher = check_reader(replica, *reader, current_epoch).map_err(FetchError::Partition)?;
-        let (log, visible_end) = (replica.log(), replica.visible_end(store, *reader));
+        let of_followers = (!matches!(read_from, ReadFrom::Leader)).then_some(reader);
+        let (token, replica) =
+            serving_replica(store, table, partition, current_epoch, of_followers).map_err(FetchError::Partition)?;
+        let follower = check_reader(replica, reader, current_epoch).map_err(FetchError::Partition)?;
+        let watcher = follower.and_then(FollowerProgress::watcher);
+        let (log, visible_end) = (replica.log(), replica.visible_end(store, reader));
         entry.answer = FetchedRecords {
             high_watermark: replica.high_watermark(),
             last_stable_offset: replica.last_stable_offset(store),
             log_start: store.partition(log).log_start(),
-            is_watched: watcher.is_some() && watcher == *session,
+            is_watched: watcher.is_some() && watcher == round.map(|round| round.session),
             diverging: check_offset(store, replica, &entry.asked)?,
             ..FetchedRecords::default()
         };
+        entry.place.cuts = store.partition(log).cuts();
+        entry.is_on_follower = !replica.leadership().is_leader();
+        if let ReadFrom::Nearest(brokers) = read_from
+            && let Some(preferred) = preferred_replica(replica, brokers, offset)
+        {
+            entry.answer.preferred_replica = Some(preferred);
+            entry.answer.ends_wait = true;
+            context.effects.replica_counts().redirects += 1;
+        }
         let is_full = limits.room(number) == 0 && !limits.may_be_first(number) && bytes_max.is_some();
-        if entry.answer.diverging.is_some() || is_full || entry.answer.is_watched {
+        let is_answered = entry.answer.diverging.is_some() || entry.answer.is_watched || entry.answer.ends_wait;
+        if is_answered || is_full || follower.is_some_and(|it| !self.limit_follower(context, replica, it, number)) {
             read.read_parts(context, Vec::new());
             return Ok(());
         }
-        if matches!(reader, ReaderKind::Follower(_)) {
-            // A follower of Apache Kafka gives up a partition whose answer does not fit into one segment.
-            entry.asked.bytes_max = bytes_max.map(|bytes| bytes.min(replica.rules().segment_bytes));
-        }
+        let entry = &mut self.entries[number];
         let limit = entry.asked.bytes_max.unwrap_or(0);
         entry.to_wait =
             Some(EntryToWait { partition: token, index, offset, limit, visible_end, available: 0, reported: 0 });
-        let lists_aborted = *reader == ReaderKind::Consumer(Isolation::ReadCommitted);
+        let lists_aborted = reader == ReaderKind::Consumer(Isolation::ReadCommitted);
         let wanted = Wanted { log, from: entry.from, visible_end, lists_aborted };
-        if is_remote(store, log, entry.from) {
+        if is_remote(context.store, log, entry.from) {
             self.begin_remote(context, replica, read);
             return Ok(());
         }
-        match wanted.locate(context, limits.room(number).min(limit as usize)) {
+        match wanted.locate(context, self.limits.room(number).min(limit as usize)) {
             Located::OutOfRange => return Err(FetchError::OutOfRange),
             Located::Nothing => read.read_parts(context, Vec::new()),
             _ if bytes_max.is_none() => return Err(FetchError::NegativeSize),
@@ -275,12 +313,6 @@ enum RemoteWait {
     Short(Monotonic),
     /// The session knows of the delay, and finished entries keep no records in memory.
     Long(Monotonic),
-}
-
-/// Ends the wait of a fetch, so that it reads all its partitions again.
-pub(crate) fn repeat_fetch(effects: &mut Effects, request_id: PendingRequestId, index: EntryIndex) {
-    let entries = vec![FetchProgress { index, readable: 0, urgent: true }];
-    effects.answer(request_id.core, Outcome::FetchProgress { request_id, entries });
 }
 
 /// The entries that lie before the local start.
@@ -402,9 +434,20 @@ impl Entry {
             found: None,
             to_wait: None,
             answer: FetchedRecords::default(),
-            position: LogPosition(0),
+            place: LogPlace { position: LogPosition(0), cuts: 0 },
+            is_on_follower: false,
+            is_throttled: false,
+            gives_way: false,
             rest: Vec::new(),
         }
+    }
+
+    /// Whether a follower has failed to read the records, or has cut its log meanwhile. The leader may have them.
+    #[inline(never)]
+    fn needs_leader(&self, store: &Store, table: &PartitionTable, result: &Result<FetchedRecords, FetchError>) -> bool {
+        let cuts = table.replica(self.asked.partition).map(|replica| store.partition(replica.log()).cuts());
+        cuts != Some(self.place.cuts)
+            || !matches!(result, Ok(_) | Err(FetchError::NegativeSize | FetchError::RemoteDamaged))
     }
 
     /// Whether a segment begins between the first batch of the answer and the end of what the reader may see.
@@ -438,15 +481,13 @@ impl Entry {
             Some(error) if ready.is_empty() || !is_whole => return Err(of_read(error)),
             _ => {}
         }
-        let (partition, position) = (self.asked.partition, self.position);
+        let partition = self.asked.partition;
         let named = |part| match part {
             NamedPart::Device(stretch) => range_of_stretch(core, partition, stretch),
-            NamedPart::Log { at, length } => {
-                range_of_log(core, partition, LogPosition(position.0 + at as u64), length as u32)
-            }
+            NamedPart::Log { at, length } => range_of_log(core, partition, self.place.after(at), length as u32),
         };
         Ok(Some(FetchedRecords {
-            again: (ready_bytes > 0).then(|| range_of_log(core, partition, self.position, ready_bytes as u32)),
+            again: (ready_bytes > 0).then(|| range_of_log(core, partition, self.place, ready_bytes as u32)),
             ready: ready.into_iter().map(BufferRef::into_parcel).collect(),
             rest: self.rest.drain(..).map(named).collect(),
             bytes: u32::try_from(length).unwrap_or(u32::MAX),
@@ -456,19 +497,19 @@ impl Entry {
     }
 }
 
-/// Checks that the leader serves this reader. Returns the session that watches the partition for a follower.
+/// Checks that the replica serves this reader. Returns the progress of a reader that is a follower.
 fn check_reader(
     replica: &Replica,
     reader: ReaderKind,
     epoch: Option<LeaderEpoch>,
-) -> Result<Option<FollowerSessionId>, PartitionError> {
+) -> Result<Option<&FollowerProgress>, PartitionError> {
     let leadership = replica.leadership();
     let ReaderKind::Follower(node) = reader else {
         return if leadership.is_cut_off() { Err(PartitionError::NotLeader) } else { Ok(None) };
     };
     // A new replica may learn of its assignment before the leader does. With this error it tries again, as in Kafka.
     let unknown = if epoch.is_some() { PartitionError::UnknownEpoch } else { PartitionError::NotLeader };
-    Ok(leadership.followers().and_then(|followers| followers.get(node)).ok_or(unknown)?.watcher())
+    leadership.followers().and_then(|followers| followers.get(node)).ok_or(unknown).map(Some)
 }
 
 /// Checks that the fetch offset lies in the log. Returns an epoch and its end offset if the reader's log diverges from

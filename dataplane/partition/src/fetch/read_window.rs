@@ -115,8 +115,8 @@ impl WindowRequest {
                 Some(RangeSource::Extent(stretch, skip)) if stretch.slot() == log => {
                     add((Part::Device(stretch), skip..skip + wanted.length as usize));
                 }
-                Some(RangeSource::Log(position)) => {
-                    match context.store.relocate(context.now, log, position, wanted.length as usize) {
+                Some(RangeSource::Log(place)) if place.cuts == context.store.partition(log).cuts() => {
+                    match context.store.relocate(context.now, log, place.position, wanted.length as usize) {
                         Relocated::Found(found) => found.into_iter().for_each(add),
                         // The window ends before a range whose index has to be read.
                         Relocated::NeedsRead(_) if !parts.is_empty() => {}

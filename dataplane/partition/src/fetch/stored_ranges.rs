@@ -18,7 +18,20 @@ pub(crate) enum RangeSource {
     /// A stretch of an extent. So many of its first bytes are not wanted.
     Extent(Stretch, usize),
     /// Bytes of the log from this position on. The store has to locate them.
-    Log(LogPosition),
+    Log(LogPlace),
+}
+
+/// A position, and the number of cuts of its log. After a further cut, other records may lie there.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LogPlace {
+    pub position: LogPosition,
+    pub cuts: u64,
+}
+
+impl LogPlace {
+    pub(crate) fn after(self, bytes: usize) -> LogPlace {
+        LogPlace { position: LogPosition(self.position.0 + bytes as u64), ..self }
+    }
 }
 
 pub(crate) fn range_of_stretch(owner: CoreId, partition: PartitionId, stretch: Stretch) -> StoredRange {
@@ -27,8 +40,8 @@ pub(crate) fn range_of_stretch(owner: CoreId, partition: PartitionId, stretch: S
 }
 
 /// Names bytes that are in memory now. A reader that cannot take them gives the memory back, and asks for them again.
-pub(crate) fn range_of_log(owner: CoreId, partition: PartitionId, from: LogPosition, length: u32) -> StoredRange {
-    StoredRange { owner, partition, length, location: [from.0, BY_POSITION, 0, 0, 0, 0] }
+pub(crate) fn range_of_log(owner: CoreId, partition: PartitionId, from: LogPlace, length: u32) -> StoredRange {
+    StoredRange { owner, partition, length, location: [from.position.0, BY_POSITION, from.cuts, 0, 0, 0] }
 }
 
 pub(crate) fn range_of_remote(owner: CoreId, range: RemoteRange) -> StoredRange {
@@ -48,7 +61,7 @@ pub(crate) fn remote_source_of(range: &StoredRange) -> Option<RemoteRange> {
 pub(crate) fn source_of(range: &StoredRange) -> Option<RangeSource> {
     let [a, b, c, d, e, skip] = range.location;
     if b == BY_POSITION {
-        return Some(RangeSource::Log(LogPosition(a.checked_add(skip)?)));
+        return Some(RangeSource::Log(LogPlace { position: LogPosition(a.checked_add(skip)?), cuts: c }));
     }
     let stretch = Stretch::from_words([a, b, c, d, e])?;
     let skip = usize::try_from(skip).ok()?;

@@ -124,6 +124,10 @@ impl WaitingFetches {
         self.by_request.len()
     }
 
+    pub(crate) fn has_news(&self) -> bool {
+        !self.with_news.is_empty()
+    }
+
     /// True if `continue_work` has something to do.
     pub(crate) fn has_work(&self) -> bool {
         !self.ended.is_empty() || !self.notifications.is_empty() || !self.orphans.is_empty()

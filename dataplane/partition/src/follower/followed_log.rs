@@ -73,6 +73,14 @@ impl FollowedLog {
         self.leader_epoch
     }
 
+    pub fn slot(&self) -> LogSlot {
+        self.log
+    }
+
+    pub fn leader_high_watermark(&self) -> Offset {
+        self.leader_high_watermark
+    }
+
     pub fn is_tiered(&self, store: &Store) -> bool {
         store.partition(self.log).config().tiering.is_on()
     }

@@ -4,10 +4,12 @@
 mod follow_error;
 mod followed_log;
 mod remote_state;
+pub(crate) mod standing;
 
 pub use follow_error::FollowError;
 pub use followed_log::{Cut, FetchPosition, FollowedLog};
 pub use remote_state::RemoteState;
+pub use standing::FollowerStanding;
 
 use crate::changes::assignments::ReplicaAssignment;
 use crate::replica::Replica;

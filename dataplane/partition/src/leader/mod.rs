@@ -1,8 +1,10 @@
 //! What a core does for the followers of the partitions that it leads: it counts their fetches, wakes them, and asks the
 //! controller to change the ISR (dataplane/REPLICATION.md). The state of one partition is in `replica/followers.rs`.
 
+pub(crate) mod catch_ups;
 mod news;
 mod review;
+pub(crate) mod throttling;
 pub(crate) mod unannounced;
 
 use crate::effects::{Context, Effects, LeaderMetrics, Timer};

@@ -1,6 +1,7 @@
 //! All partitions of one core. `Partitions` hands each input (a command, an assignment, an event of the store, a
 //! finished job, a timer) to the component that it concerns, and collects the outputs.
 
+mod following;
 mod roles;
 mod usage;
 
@@ -8,11 +9,14 @@ use crate::changes::delete_records::Deletions;
 use crate::changes::retries::Retry;
 use crate::changes::settings_updates::SettingsUpdates;
 use crate::effects::{Context, Effects, JobId, JobOwner, PartitionOutputs, Timer};
+use crate::fetch::FetchRequest;
 use crate::fetch::read_window::WindowRequest;
 use crate::fetch::waiting_fetches::{Change, WaitingFetches};
-use crate::fetch::{FetchRequest, repeat_fetch};
 use crate::follower::{FollowChange, FollowedLeaders};
+use crate::leader::catch_ups::CatchUps;
+use crate::leader::throttling::{end_catch_ups, serve_held};
 use crate::leader::{Leader, tell_offsets};
+use crate::pace::throttle::ReplicationThrottles;
 use crate::partition_table::PartitionTable;
 use crate::produce::append::Appender;
 use crate::produce::append_queue::ProduceId;
@@ -58,6 +62,8 @@ pub struct PartitionOptions {
     pub inflate_max: usize,
     /// The memory for share partitions.
     pub share_budget: usize,
+    /// All cores of a node get the same.
+    pub throttles: ReplicationThrottles,
 }
 
 pub struct Partitions {
@@ -73,6 +79,8 @@ pub struct Partitions {
     shares: Shares,
     followed: FollowedLeaders,
     leader: Leader,
+    throttles: ReplicationThrottles,
+    throttle_releases: u64,
     settings: SettingsUpdates,
     producer_expiry: ProducerExpiry,
     effects: Effects,
@@ -94,7 +102,7 @@ pub struct Partitions {
 
 impl Partitions {
     pub fn new(now: Now, options: PartitionOptions, broker: BrokerSettings) -> Partitions {
-        let mut effects = Effects::new(now, options.link_core);
+        let mut effects = Effects::new(now, options.link_core, CatchUps::new(options.throttles.leader.clone()));
         effects.remote_waits().set(&broker);
         Partitions {
             node: options.node,
@@ -109,6 +117,8 @@ impl Partitions {
             copy_reads: CopyReads::default(),
             followed: FollowedLeaders::default(),
             leader: Leader::new(&broker),
+            throttles: options.throttles,
+            throttle_releases: 0,
             producer_expiry: ProducerExpiry::new(now, &broker, &mut effects),
             settings: SettingsUpdates::new(broker, options.inflate_max),
             effects,
@@ -128,7 +138,10 @@ impl Partitions {
         let Partitions { table, appender, effects, .. } = self;
         let context = &mut Context { now, store, effects };
         match command {
-            Command::Produce(produce) => on_produce(context, table, appender, produce),
+            Command::Produce(produce) => {
+                context.effects.clients().note(now.monotonic);
+                on_produce(context, table, appender, produce);
+            }
             Command::NoteRefusals(refusals) => on_note_refusals(context, appender, refusals),
             Command::Fetch(fetch) => self.on_fetch(now, store, fetch),
             Command::ReadWindow(window) => self.read(now, store, ReadRequest::Window(WindowRequest::new(window))),
@@ -149,6 +162,7 @@ impl Partitions {
                 self.shares.tell(context, table, |shares, now, logs| shares.on_command(now, logs, command))
             }
             Command::ShareAcquire(command) => {
+                effects.clients().note(now.monotonic);
                 self.read(now, store, ReadRequest::ShareAcquire(Box::new(AcquireRequest::new(self.core, command))));
             }
             Command::Internal(Internal::ListEnds { id, partitions }) => on_list_ends(effects, table, id, partitions),
@@ -221,6 +235,7 @@ impl Partitions {
     pub fn append_directly(&mut self, now: Now, store: &mut Store, append: DirectAppend) {
         let Partitions { table, appender, effects, .. } = self;
         let context = &mut Context { now, store, effects };
+        context.effects.clients().note(now.monotonic);
         on_direct_append(context, table, appender, append);
         appender.run_checks(context, table);
     }
@@ -337,7 +352,9 @@ impl Partitions {
                 Timer::Shares => self.shares.on_timer(context, table),
                 Timer::TierCalls => self.on_tier_timer(now, store),
                 Timer::FetchDelayed(request) => self.reads.on_fetch_delayed(effects, request),
-                Timer::RepeatFetch(request_id, index) => repeat_fetch(effects, request_id, index),
+                Timer::RepeatFetch(request_id, index) => effects.repeat_fetch(request_id, index),
+                Timer::ServeHeld => serve_held(context),
+                Timer::UpdateThrottles => self.throttles.set_rates(now.monotonic, settings.broker()),
                 Timer::Review => self.review_some(now, store),
                 Timer::Announce => _ = self.wake_followers(now, store),
                 Timer::RetryRefused => self.retry_some(now, store),
@@ -362,6 +379,7 @@ impl Partitions {
     pub fn set_broker_settings(&mut self, broker: BrokerSettings) {
         self.appender.set_verifies(broker.typed().transaction_partition_verification_enable);
         self.effects.remote_waits().set(&broker);
+        self.effects.set_timer(Monotonic::ZERO, Timer::UpdateThrottles);
         self.settings.set_broker(broker, &self.table, &mut self.effects);
     }
 
@@ -404,6 +422,8 @@ impl Partitions {
         }
         if let ReaderKind::Follower(follower) = fetch.reader {
             self.count_fetch(now, store, follower, &fetch);
+        } else {
+            self.effects.clients().note(now.monotonic);
         }
         self.read(now, store, ReadRequest::Fetch(FetchRequest::new(self.core, fetch)));
     }
@@ -522,6 +542,7 @@ impl Partitions {
     fn refuse_new_requests(&mut self, now: Now, store: &mut Store, token: PartitionToken, error: PartitionError) {
         let Some(partition) = self.table.get_mut(token) else { return };
         self.leader.wake_all(&mut self.effects, &mut partition.replica);
+        end_catch_ups(&mut self.effects, partition.replica.id());
         self.appender.refuse_queue(&mut Context { now, store, effects: &mut self.effects }, partition, error);
         self.shares.on_epoch_ended(&mut self.effects, partition.replica.id(), error);
         self.tier_steps.refuse_waiting(&mut self.effects, partition.replica.id());

@@ -9,6 +9,7 @@ use crate::effects::{Context, LeaderMetrics};
 use crate::fetch::byte_count::ByteCount;
 use crate::fetch::waiting_fetches::Change;
 use crate::leader::tell_offsets;
+use crate::leader::throttling::end_catch_ups;
 use crate::partition_table::Partition;
 use crate::remote::calls::{CALL_TIME_MAX, CallError, CallLimit, Caller, Reply, TierFrame, TierRequest};
 use crate::replica::{Replica, RoleChange};
@@ -94,12 +95,16 @@ impl Partitions {
         token: PartitionToken,
         assignment: ReplicaAssignment,
     ) -> Result<(), AssignmentError> {
-        let Partition { replica, byte_count, .. } = self.table.get_mut(token).expect("it was just found or created");
+        let Partition { replica, following, byte_count, .. } =
+            self.table.get_mut(token).expect("it was just found or created");
         let led = replica.leadership().is_leader();
         if !led {
             *byte_count = ByteCount::default();
         }
         self.leader.wake_all(&mut self.effects, replica);
+        end_catch_ups(&mut self.effects, assignment.partition);
+        self.throttle_releases += u64::from(replica.throttled().as_follower && !following.is_in_sync());
+        following.on_assigned(self.node, &assignment);
         self.leader.count_change(replica.assign(store, self.node, self.image, &assignment));
         let change = replica.take_role(store, self.node, &assignment);
         self.leader.on_assigned(&mut Context { now, store, effects: &mut self.effects }, token, replica);
@@ -110,7 +115,7 @@ impl Partitions {
         }
         let epoch = assignment.leader_epoch;
         match change? {
-            RoleChange::None => {}
+            RoleChange::None => self.notify_fetches(store, token, Change::Role),
             RoleChange::StillLeads => self.advance_watermarks(now, store, token),
             RoleChange::BeganToLead => {
                 // Waiting fetches learn the new epoch. Batches that are in the log keep waiting for their

@@ -197,7 +197,7 @@ mod tests {
 
     #[test]
     fn a_produce_request_is_answered_once_with_its_last_entry() {
-        let (mut requests, mut effects) = (AppendRequests::default(), Effects::new(NOW, CoreId(0)));
+        let (mut requests, mut effects) = (AppendRequests::default(), Effects::new(NOW, CoreId(0), Default::default()));
         let token = requests.begin_produce(PendingRequestId { core: CoreId(1), slot: 2, generation: 3 }, 2, Vec::new());
         requests.answer_entry(&mut effects, token, refused(1));
         requests.await_produce(&mut effects, token, NOW.monotonic, vec![partition(), partition()], Vec::new());
@@ -214,7 +214,8 @@ mod tests {
         for (appended, expected) in
             [(0, InternalAppendError::Refused(error())), (1, InternalAppendError::Unknown { from: Offset(7) })]
         {
-            let (mut requests, mut effects) = (AppendRequests::default(), Effects::new(NOW, CoreId(0)));
+            let (mut requests, mut effects) =
+                (AppendRequests::default(), Effects::new(NOW, CoreId(0), Default::default()));
             let token = requests.begin_coordinator(5, partition(), 2);
             (0..appended).for_each(|_| assert!(!requests.on_coordinator_batch(token, Offset(7))));
             requests.answer_coordinator(&mut effects, token, Err(error()));

@@ -93,7 +93,8 @@ mod tests {
 
     #[test]
     fn the_loop_checks_in_order_within_its_time_and_one_helper_works_beside_it() {
-        let (mut queue, mut effects) = (CheckQueue::default(), Effects::new(Now::default(), CoreId(0)));
+        let (mut queue, mut effects) =
+            (CheckQueue::default(), Effects::new(Now::default(), CoreId(0), Default::default()));
         (0..5).for_each(|number| push(&mut queue, &mut effects, number));
         let outputs: PartitionOutputs = std::mem::take(effects.outputs());
         assert_eq!(outputs.work.len(), 1);

@@ -2,6 +2,7 @@
 //! leads to a stretch of batches, their headers lead to a batch, and the batch is searched for the record.
 
 use crate::effects::{Context, Effects, JobOwner, Timer};
+use crate::fetch::nearest::serving_replica;
 use crate::partition_table::PartitionTable;
 use crate::read::log_read::{LogRead, Progress};
 use crate::read::pieces::total;
@@ -44,6 +45,8 @@ enum State {
 struct Search {
     partition: PartitionId,
     epoch: Option<LeaderEpoch>,
+    /// Set if a follower may answer too.
+    of_followers: Option<ReaderKind>,
     log: LogSlot,
     target: Target,
     /// The end of what the client may see.
@@ -145,8 +148,9 @@ fn begin_entry(
     if !is_supported(entry.query, version) {
         return Err(ListOffsetsError::UnsupportedVersion);
     }
-    let leader = table.leader(entry.partition, entry.current_epoch);
-    let (_, replica) = leader.map_err(ListOffsetsError::Partition)?;
+    let of_followers = (reader == ReaderKind::Debugging).then_some(reader);
+    let serving = serving_replica(store, table, entry.partition, entry.current_epoch, of_followers);
+    let (_, replica) = serving.map_err(ListOffsetsError::Partition)?;
     let (log, visible_end) = (replica.log(), replica.visible_end(store, reader));
     let is_end_uncertain = matches!(reader, ReaderKind::Consumer(_)) && replica.leadership().is_watermark_uncertain();
     let done = |offset, epoch| State::Done(Ok(ListedOffset { offset: Some(offset), timestamp: None, epoch }));
@@ -171,6 +175,7 @@ fn begin_entry(
     let search = Search {
         partition: entry.partition,
         epoch: entry.current_epoch,
+        of_followers,
         log,
         target: at.map_or(Target::Largest(NO_TIMESTAMP), Target::AtOrAfter),
         visible_end,
@@ -201,7 +206,8 @@ impl Search {
         table: &PartitionTable,
         read: &mut LogRead,
     ) -> Progress<ListedOffset, ListOffsetsError> {
-        let (_, replica) = table.leader(self.partition, self.epoch).map_err(ListOffsetsError::Partition)?;
+        let serving = serving_replica(context.store, table, self.partition, self.epoch, self.of_followers);
+        let (_, replica) = serving.map_err(ListOffsetsError::Partition)?;
         // The log may have been deleted and created again while the search waited.
         if replica.log() != self.log {
             return Err(ListOffsetsError::Partition(PartitionError::NotLeader));

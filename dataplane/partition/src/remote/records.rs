@@ -126,7 +126,9 @@ impl RemoteRead {
             let failure = read.take().and_then(|(_, failure)| failure);
             return failure.map_or(RemoteStep::Waiting, |error| RemoteStep::Failed(of_read(error)));
         }
-        let Ok((_, replica)) = table.leader(self.partition, Some(self.epoch)) else {
+        // The reader has checked the role, which lasts as long as the epoch.
+        let is_unchanged = |replica: &&Replica| replica.leadership().epoch() == self.epoch && !replica.has_failed();
+        let Some(replica) = table.replica(self.partition).filter(is_unchanged) else {
             return RemoteStep::Failed(FetchError::Partition(PartitionError::NotLeader));
         };
         match reply.map_or(Ok(()), |reply| self.take_reply(reply)) {

@@ -295,6 +295,12 @@ impl Leadership {
         moved
     }
 
+    /// Takes the high watermark of a follower. It falls if the log was cut.
+    pub(crate) fn follow_high_watermark(&mut self, high_watermark: Offset) {
+        debug_assert!(!self.is_leader());
+        self.high_watermark = high_watermark;
+    }
+
     /// The local log starts at `start` now. That may be above the high watermark: on a follower because the leader has
     /// deleted the records before it, and on a leader because it has adopted restored records.
     pub(crate) fn raise_high_watermark(&mut self, start: Offset) {

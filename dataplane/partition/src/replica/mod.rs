@@ -9,7 +9,7 @@ pub(crate) mod topic_config;
 
 use crate::changes::assignments::{AssignmentError, ReplicaAssignment};
 use crate::replica::leadership::{Leadership, Role};
-use crate::replica::topic_config::TopicConfig;
+use crate::replica::topic_config::{ThrottledRoles, TopicConfig};
 use base::{LeaderEpoch, NodeId, Now, Offset, PartitionId, SHARE_TOPIC, is_internal_topic};
 use batch::AppendRules;
 use handoff::{Isolation, LeaderOffsets, PartitionError, ReaderKind};
@@ -24,6 +24,7 @@ pub(crate) struct Replica {
     log: LogSlot,
     leadership: Leadership,
     config: TopicConfig,
+    throttled: ThrottledRoles,
     /// The storage of the partition failed or is suspect. Every request gets an error.
     failed: bool,
     /// The number of the last image of assignments that named the partition.
@@ -58,6 +59,7 @@ impl Replica {
             log,
             leadership: Leadership::new(assignment.leader_epoch, stored.end(), high_watermark),
             config,
+            throttled: ThrottledRoles::default(),
             failed: false,
             image: 0,
         }
@@ -83,13 +85,17 @@ impl Replica {
         &mut self.leadership
     }
 
-    /// The high watermark of a leader. That of a follower is only in the store.
+    /// On a follower, as of the leader's last answer.
     pub(crate) fn high_watermark(&self) -> Offset {
         self.leadership.high_watermark()
     }
 
     pub(crate) fn config(&self) -> &TopicConfig {
         &self.config
+    }
+
+    pub(crate) fn throttled(&self) -> ThrottledRoles {
+        self.throttled
     }
 
     pub(crate) fn rules(&self) -> &AppendRules {
@@ -190,6 +196,7 @@ impl Replica {
         assignment: &ReplicaAssignment,
     ) -> isize {
         self.image = image;
+        self.throttled = self.config.throttled(self.id.index, node);
         if *self.topic_name == *tier_link::TIER_TOPIC {
             // Only a recorded copy frees the space of a tiered log. Other brokers write these records as producers.
             store.allow_reserve(self.log, ReserveUse::Whole);

@@ -1,6 +1,6 @@
 //! The settings of one topic, in the forms that the store and the checks of batches need.
 
-use base::is_internal_topic;
+use base::{NodeId, PartitionIndex, is_internal_topic};
 use batch::{AppendOrigin, AppendRules, Codec, Compression, InflateLimits};
 use nvme_log::{CompactionConfig, LogConfig, Tiering};
 use settings::{CompressionType, RetentionLimit, SettingTexts, TopicSettings};
@@ -18,6 +18,13 @@ pub(crate) struct TopicConfig {
     may_be_tiered: bool,
     /// Its records let other logs delete their segments, so no power cut may take one back.
     is_tier_metadata: bool,
+}
+
+/// In which roles the bytes of a replica count towards the replication throttles.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ThrottledRoles {
+    pub as_leader: bool,
+    pub as_follower: bool,
 }
 
 impl TopicConfig {
@@ -57,6 +64,13 @@ impl TopicConfig {
     /// What a batch of a client has to obey. `zstd_allowed` depends on the version of each request.
     pub(crate) fn rules(&self) -> &AppendRules {
         &self.rules
+    }
+
+    pub(crate) fn throttled(&self, partition: PartitionIndex, node: NodeId) -> ThrottledRoles {
+        ThrottledRoles {
+            as_leader: self.settings.leader_replication_throttled_replicas.contains(partition, node),
+            as_follower: self.settings.follower_replication_throttled_replicas.contains(partition, node),
+        }
     }
 
     pub(crate) fn min_insync_replicas(&self) -> u32 {

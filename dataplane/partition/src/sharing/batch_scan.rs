@@ -3,7 +3,7 @@
 
 use crate::effects::Context;
 use crate::fetch::found_records::{Wanted, release};
-use crate::fetch::stored_ranges::{range_of_log, range_of_remote};
+use crate::fetch::stored_ranges::{LogPlace, range_of_log, range_of_remote};
 use crate::partition_table::PartitionTable;
 use crate::read::log_read::LogRead;
 use crate::read::pieces::header_at;
@@ -41,7 +41,7 @@ pub(super) struct BatchScan {
     bytes_max: usize,
     locates: u32,
     /// Where the first batch lies in the log. The others follow it.
-    position: LogPosition,
+    place: LogPlace,
     batches: Vec<ReadBatch>,
     /// The bytes up to the end of each batch.
     ends: Vec<usize>,
@@ -61,7 +61,7 @@ impl BatchScan {
             offsets,
             bytes_max: SCAN_BYTES_MAX.min(bytes_max as usize),
             locates: 0,
-            position: LogPosition(0),
+            place: LogPlace { position: LogPosition(0), cuts: 0 },
             batches: Vec::new(),
             ends: Vec::new(),
             aborted: Vec::new(),
@@ -177,9 +177,9 @@ impl BatchScan {
             Located::NeedsRead(plan) => read.read_index(context, plan),
             Located::Found(parts, span) => {
                 let fits = parts.iter().map(Part::len).sum::<usize>() <= room;
-                let follows = span.position.0 == self.position.0 + self.bytes() as u64;
+                let follows = span.position.0 == self.place.position.0 + self.bytes() as u64;
                 if self.batches.is_empty() {
-                    self.position = span.position;
+                    self.place = LogPlace { position: span.position, cuts: context.store.partition(wanted.log).cuts() };
                 } else if !(fits && follows) {
                     release(context.store, parts);
                     return Some(Scanned::Done);
@@ -272,7 +272,7 @@ impl BatchScan {
         }
         let stored = match self.remote {
             Some(range) => range_of_remote(core, range.after(from as u32).first(length as u32)),
-            None => range_of_log(core, command.partition, LogPosition(self.position.0 + from as u64), length as u32),
+            None => range_of_log(core, command.partition, self.place.after(from), length as u32),
         };
         Some(Box::new(AcquiredRecords { ranges, stored, ready }))
     }

@@ -122,6 +122,7 @@ impl Node {
         Fetch {
             request_id: self.request_id(),
             reader: ReaderKind::Consumer(Isolation::ReadUncommitted),
+            read_from: ReadFrom::Leader,
             follower: None,
             bytes_max: 50 << 20,
             ready_max: base::limits::RESPONSE_WINDOW as u32,

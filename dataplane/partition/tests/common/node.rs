@@ -107,8 +107,14 @@ impl Node {
         let seed = opened.seeds.into_iter().next().expect("one core");
         let store_random = Random::from_seed(random.next_u64());
         let store = Store::from_seed(seed, options.store, Arena::heap(CORE, 64 << 20), store_random);
-        let own =
-            PartitionOptions { node: NODE, core: CORE, link_core: CORE, inflate_max: 8 << 20, share_budget: 8 << 20 };
+        let own = PartitionOptions {
+            node: NODE,
+            core: CORE,
+            link_core: CORE,
+            inflate_max: 8 << 20,
+            share_budget: 8 << 20,
+            throttles: pollux_partition::ReplicationThrottles::new(broker),
+        };
         Node {
             disk: disk.clone(),
             store,

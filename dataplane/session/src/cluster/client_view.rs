@@ -45,6 +45,27 @@ impl ClientView<'_> {
         core.map(|core| (id, core)).ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
+    /// As `locate`, but this node may also follow the partition.
+    #[inline]
+    pub(crate) fn locate_replica(
+        &self,
+        topic: Option<&Topic>,
+        index: i32,
+        by_id: bool,
+    ) -> Result<(PartitionId, CoreId), ErrorCode> {
+        self.locate(topic, index, by_id).or_else(|error| {
+            let id = PartitionId { topic: topic.ok_or(error)?.id, index: PartitionIndex(index) };
+            self.view.core_of(id).map(|core| (id, core)).ok_or(error)
+        })
+    }
+
+    /// The brokers in the client's rack that it can reach. `None` if there is none, or if this node is among them.
+    pub(crate) fn nearer_brokers(&self, rack: &str) -> Option<Vec<NodeId>> {
+        let in_rack = self.view.brokers().filter(|broker| broker.rack.as_deref() == Some(rack));
+        let brokers: Vec<NodeId> = in_rack.map(|broker| broker.id).filter(|node| self.is_reachable(*node)).collect();
+        (!brokers.is_empty() && !brokers.contains(&self.node)).then_some(brokers)
+    }
+
     pub(crate) fn locate_by_name(&self, topic: &str, index: i32) -> Result<(PartitionId, CoreId), ErrorCode> {
         self.locate(self.view.topic(topic).map(|topic| &**topic), index, false)
     }

@@ -14,6 +14,8 @@ pub const TOPIC_IDS_SINCE: i16 = 13;
 const SESSIONS_SINCE: i16 = 7;
 /// From this version on, the id of a follower is in a tagged field.
 const REPLICA_STATE_SINCE: i16 = 15;
+/// From this version on, a follower may answer a consumer (KIP-392).
+const RACK_SINCE: i16 = 11;
 const READ_COMMITTED: i8 = 1;
 const DEBUGGING_REPLICA: i32 = -2;
 
@@ -24,6 +26,9 @@ pub struct DecodedFetch {
     /// Partitions that the session drops.
     pub forgotten: Vec<PartitionKey>,
     pub reader: ReaderKind,
+    pub accepts_followers: bool,
+    /// The `client.rack` of a consumer.
+    pub rack: Option<Box<str>>,
     pub follower: Option<FollowerFetch>,
     pub is_isolation_level_valid: bool,
     pub min_bytes: i32,
@@ -53,6 +58,8 @@ impl DecodedFetch {
                 _ if request.isolation_level == READ_COMMITTED => ReaderKind::Consumer(Isolation::ReadCommitted),
                 _ => ReaderKind::Consumer(Isolation::ReadUncommitted),
             },
+            accepts_followers: replica == DEBUGGING_REPLICA || replica < 0 && version >= RACK_SINCE,
+            rack: (replica < 0).then(|| request.rack_id.lossy()).filter(|rack| !rack.is_empty()).map(Box::from),
             follower: (replica >= 0).then(|| FollowerFetch {
                 broker_epoch: Some(BrokerEpoch(request.replica_state.replica_epoch)).filter(|epoch| epoch.0 >= 0),
                 max_wait: Duration::from_millis(request.max_wait_ms.max(0) as u64),

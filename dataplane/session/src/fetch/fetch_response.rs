@@ -293,14 +293,16 @@ impl PartitionResponse {
         data.high_watermark = records.high_watermark.0;
         data.last_stable_offset = records.last_stable_offset.0;
         data.log_start_offset = records.log_start.0;
-        data.aborted_transactions = (committed && records.diverging.is_none()).then(|| {
-            let aborted = records.aborted.iter().map(|(producer, first)| AbortedTransaction {
-                producer_id: producer.0,
-                first_offset: first.0,
-                ..Default::default()
+        data.aborted_transactions = (committed && records.diverging.is_none() && records.preferred_replica.is_none())
+            .then(|| {
+                let aborted = records.aborted.iter().map(|(producer, first)| AbortedTransaction {
+                    producer_id: producer.0,
+                    first_offset: first.0,
+                    ..Default::default()
+                });
+                aborted.collect()
             });
-            aborted.collect()
-        });
+        data.preferred_read_replica = records.preferred_replica.map_or(-1, |node| node.0);
         if records.is_moved_to_tier {
             data.error_code = ErrorCode::OffsetMovedToTieredStorage.code();
             data.last_stable_offset = -1;
@@ -413,7 +415,8 @@ fn update_session(
                     let summary = ResponseSummary {
                         has_records: partition.record_bytes > 0,
                         has_error: partition.data.error_code != 0,
-                        is_diverging: partition.data.diverging_epoch.epoch >= 0,
+                        redirects: partition.data.diverging_epoch.epoch >= 0
+                            || partition.data.preferred_read_replica >= 0,
                         offsets: offsets(partition),
                     };
                     session.include_in_response(&requested.key, summary)

@@ -79,7 +79,8 @@ pub struct SentOffsets {
 pub struct ResponseSummary {
     pub has_records: bool,
     pub has_error: bool,
-    pub is_diverging: bool,
+    /// The client is sent to another offset or another replica.
+    pub redirects: bool,
     pub offsets: SentOffsets,
 }
 
@@ -198,7 +199,7 @@ impl FetchSession {
         if summary.has_records {
             self.move_to_end(key);
         }
-        summary.has_records || summary.has_error || summary.is_diverging || has_changed
+        summary.has_records || summary.has_error || summary.redirects || has_changed
     }
 
     /// Whether a new session may take the place of this one (dataplane/README.md rule 16): if this one was not used for
@@ -277,7 +278,7 @@ pub(crate) mod tests {
 
     fn unchanged(high_watermark: i64) -> ResponseSummary {
         let offsets = SentOffsets { high_watermark, log_start: 0 };
-        ResponseSummary { has_records: false, has_error: false, is_diverging: false, offsets }
+        ResponseSummary { has_records: false, has_error: false, redirects: false, offsets }
     }
 
     #[test]

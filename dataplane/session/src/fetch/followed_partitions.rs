@@ -120,6 +120,10 @@ impl FollowedPartitions {
         self.left_out.push(id);
     }
 
+    pub fn has_untold_offsets(&self) -> bool {
+        !self.untold.is_empty()
+    }
+
     /// Whether the request must not wait for long: the follower lacks new offsets, or a partition will send no news.
     pub fn needs_next_request(&self) -> bool {
         !self.untold.is_empty() || !self.left_out.is_empty()

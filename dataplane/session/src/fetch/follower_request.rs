@@ -12,7 +12,9 @@ use crate::outputs::{Effects, Timer};
 use crate::request::entry_queue::{group_by_core, send_batch};
 use crate::request::errors;
 use base::{CoreId, Monotonic, PartitionId, TimerToken};
-use handoff::{Command, Fetch, FetchedPartition, FetchedRecords, FollowerFetch, PendingRequestId, ReaderKind};
+use handoff::{
+    Command, Fetch, FetchedPartition, FetchedRecords, FollowerFetch, PendingRequestId, ReadFrom, ReaderKind,
+};
 use std::time::Duration;
 use std::vec::IntoIter;
 use wire::ErrorCode;
@@ -29,6 +31,8 @@ pub struct FollowerRequest {
     forgotten: IntoIter<PartitionKey>,
     /// The end of the wait. `None` if the request waits no longer.
     deadline: Option<Monotonic>,
+    /// Consumers read from followers, so a new high watermark does not wait for records.
+    hurries_offsets: bool,
     timer: Option<(TimerToken, Monotonic)>,
     room: ResponseRoom,
     /// The partitions of the last commands with their limits, by `EntryIndex`.
@@ -42,7 +46,13 @@ pub struct FollowerRequest {
 
 impl FollowerRequest {
     /// `bytes_max` is the limit of the response.
-    pub fn new(now: Monotonic, id: PendingRequestId, fetch: DecodedFetch, bytes_max: u32) -> FollowerRequest {
+    pub fn new(
+        now: Monotonic,
+        id: PendingRequestId,
+        fetch: DecodedFetch,
+        bytes_max: u32,
+        hurries_offsets: bool,
+    ) -> FollowerRequest {
         let follower = fetch.follower.expect("the request is a follower's");
         FollowerRequest {
             id,
@@ -51,6 +61,7 @@ impl FollowerRequest {
             changed: fetch.fetches.into_iter(),
             forgotten: fetch.forgotten.into_iter(),
             deadline: (fetch.min_bytes > 0 && fetch.max_wait_ms > 0).then(|| now + follower.max_wait),
+            hurries_offsets,
             timer: None,
             room: ResponseRoom::new(bytes_max),
             asked: Vec::new(),
@@ -119,7 +130,8 @@ impl FollowerRequest {
         if self.outstanding > 0 {
             return false;
         }
-        let until = match self.deadline.filter(|_| self.answers.is_empty() && partitions.len() > 0) {
+        let has_answer = !self.answers.is_empty() || self.hurries_offsets && partitions.has_untold_offsets();
+        let until = match self.deadline.filter(|_| !has_answer && partitions.len() > 0) {
             _ if budget == 0 => now + Duration::from_nanos(1),
             Some(deadline) if partitions.needs_next_request() => deadline.min(now + FOLLOWER_OFFSETS_DELAY),
             Some(deadline) => deadline,
@@ -169,6 +181,7 @@ impl FollowerRequest {
             Command::Fetch(Fetch {
                 request_id: self.id,
                 reader: self.reader,
+                read_from: ReadFrom::Leader,
                 follower: Some(Box::new(self.follower)),
                 bytes_max: self.room.bytes_left(),
                 ready_max: self.room.ready_left(),

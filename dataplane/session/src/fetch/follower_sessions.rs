@@ -96,7 +96,7 @@ impl FollowerSessions {
         }
         let bytes_max = context.node.settings.typed().fetch_max_bytes.min(fetch.max_bytes).max(0) as u32;
         debug_assert!(session.request.is_none(), "a connection has one Fetch at a time");
-        session.request = Some(FollowerRequest::new(context.now, id, fetch, bytes_max));
+        session.request = Some(FollowerRequest::new(context.now, id, fetch, bytes_max, context.node.selects_by_rack));
         Ok(token)
     }
 

@@ -17,7 +17,7 @@ use crate::request::entry_queue::{group_by_core, send_batch};
 use base::{CoreId, Monotonic, PartitionId, PartitionIndex, Principal, TimerToken};
 use handoff::{
     Command, EntryIndex, Fetch, FetchEntry, FetchError, FetchProgress, FetchedPartition, FetchedRecords, FollowerFetch,
-    PendingRequestId, ReaderKind, counted_bytes,
+    PendingRequestId, ReadFrom, ReaderKind, counted_bytes,
 };
 use std::sync::Arc;
 use wire::ErrorCode;
@@ -48,6 +48,7 @@ pub struct FetchClient {
 pub struct PendingFetch {
     options: FetchOptions,
     client: Box<FetchClient>,
+    read_from: ReadFrom,
     follower: Option<Box<FollowerFetch>>,
     partitions: Vec<LocatedPartition>,
     /// The cores of the partitions.
@@ -117,13 +118,13 @@ impl PendingFetch {
         mut session: Option<&mut FetchSession>,
         bytes_max: u32,
     ) -> PendingFetch {
-        let reader = fetch.reader;
+        let DecodedFetch { reader, accepts_followers, .. } = fetch;
         let mut rights = ReadRights::new(requester, reader, session.as_mut().and_then(|it| it.take_readable()));
         let partitions: Vec<LocatedPartition> = match &mut session {
             Some(session) => session.update(fetch.fetches, &fetch.forgotten, |key, fetch, topic_name| {
                 remember_name(cluster, key, topic_name);
                 let requested = RequestedPartition { key: key.clone(), fetch: fetch.clone(), topic_name: None };
-                locate(cluster, &mut rights, requested, topic_name.as_deref(), reader)
+                locate(cluster, &mut rights, requested, topic_name.as_deref(), reader, accepts_followers)
             }),
             None => {
                 let make = |(key, fetch): (PartitionKey, PartitionFetch)| {
@@ -131,7 +132,14 @@ impl PendingFetch {
                     if matches!(context, FetchContext::Full { .. }) {
                         remember_name(cluster, &key, &mut topic_name);
                     }
-                    locate(cluster, &mut rights, RequestedPartition { key, fetch, topic_name }, None, reader)
+                    locate(
+                        cluster,
+                        &mut rights,
+                        RequestedPartition { key, fetch, topic_name },
+                        None,
+                        reader,
+                        accepts_followers,
+                    )
                 };
                 fetch.fetches.into_iter().map(make).collect()
             }
@@ -161,6 +169,11 @@ impl PendingFetch {
                 principal: requester.rights.caller().principal.clone(),
                 quotas: requester.quotas,
             }),
+            read_from: match fetch.rack.and_then(|rack| cluster.nearer_brokers(&rack)) {
+                Some(brokers) => ReadFrom::Nearest(Arc::new(brokers)),
+                None if accepts_followers => ReadFrom::AnyReplica,
+                None => ReadFrom::Leader,
+            },
             follower: fetch.follower.map(Box::new),
             is_urgent: partitions.iter().all(LocatedPartition::is_unknown_or_denied)
                 || partitions.iter().any(has_error),
@@ -348,6 +361,7 @@ impl PendingFetch {
                 Command::Fetch(Fetch {
                     request_id: id,
                     reader: self.options.reader,
+                    read_from: self.read_from.clone(),
                     follower: self.follower.clone(),
                     bytes_max: self.room.bytes_left(),
                     ready_max: self.room.ready_left(),
@@ -424,6 +438,7 @@ fn locate(
     requested: RequestedPartition,
     name: Option<&str>,
     reader: ReaderKind,
+    accepts_followers: bool,
 ) -> LocatedPartition {
     let key = &requested.key;
     let (topic, by_id) = (key.topic.find(cluster.view), matches!(key.topic, TopicKey::Id(_)));
@@ -437,7 +452,12 @@ fn locate(
     let replicas = topic.and_then(|topic| topic.partition(key.index)).map(|partition| &partition.replicas);
     let is_no_replica =
         matches!((reader, replicas), (ReaderKind::Follower(node), Some(replicas)) if !replicas.contains(&node));
-    let location = match cluster.locate(topic.map(|topic| &**topic), key.index.0, by_id) {
+    let topic = topic.map(|topic| &**topic);
+    let location = match accepts_followers {
+        true => cluster.locate_replica(topic, key.index.0, by_id),
+        false => cluster.locate(topic, key.index.0, by_id),
+    };
+    let location = match location {
         Ok(_) if is_no_replica => Err(ErrorCode::NotLeaderOrFollower),
         Err(ErrorCode::UnknownTopicId) => Err(unknown_id(cluster, name, key.index)),
         location => location,
@@ -477,6 +497,8 @@ mod tests {
             fetches: vec![(key(0), fetch_from(0))],
             forgotten: vec![],
             reader: ReaderKind::Consumer(Isolation::ReadUncommitted),
+            accepts_followers: false,
+            rack: None,
             follower: None,
             is_isolation_level_valid: true,
             min_bytes,

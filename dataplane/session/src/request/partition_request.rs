@@ -262,7 +262,13 @@ fn list_offsets(
                 leader_epoch: -1,
                 ..Default::default()
             };
-            match (cluster.locate_by_name(&topic.name, index), offset_query(partition.timestamp, version)) {
+            let location = match reader {
+                ReaderKind::Debugging => {
+                    cluster.locate_replica(cluster.view.topic(&topic.name).map(|it| &**it), index, false)
+                }
+                _ => cluster.locate_by_name(&topic.name, index),
+            };
+            match (location, offset_query(partition.timestamp, version)) {
                 _ if !is_allowed => answer.error_code = ErrorCode::TopicAuthorizationFailed.code(),
                 _ if times[&(topic.name.as_str(), index)] > 1 => {
                     answer.error_code = ErrorCode::InvalidRequest.code();

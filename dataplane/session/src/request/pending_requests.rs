@@ -415,10 +415,11 @@ impl PendingRequests {
         &mut self,
         context: &mut Context<'_, S>,
         id: PendingRequestId,
-        fetch: DecodedFetch,
+        mut fetch: DecodedFetch,
         requester: Requester,
     ) -> Option<Answer> {
         let info = self.requests.get(to_token(id))?.info;
+        fetch.rack.take_if(|_| !context.node.selects_by_rack);
         fetch_quota::note_work(context, requester.quotas, 0);
         let found = match fetch.is_isolation_level_valid {
             true => {

@@ -6,6 +6,7 @@ use crate::consistency::connections_per_ip;
 use crate::input::findings::{Finding, Findings, Place};
 use crate::input::item::{Item, kafka_item};
 use crate::input::keys::Key;
+use crate::security::classes::{SELECTOR_CLASS, ensure_known_class};
 use crate::status::SettingStatus;
 use crate::value::{SettingTexts, Value};
 
@@ -42,6 +43,9 @@ fn checked_text(item: &Item, setting: &Setting, name: &str) -> Result<String, Fi
     let value = setting.parse(&text).or_else(|error| item.refuse(error.0))?;
     if let (SettingStatus::Refused { why }, true) = (setting.status, value != setting.default_value()) {
         return item.refuse(format!("{name} is refused: {why}"));
+    }
+    if name == SELECTOR_CLASS {
+        ensure_known_class(name, &text).or_else(|reason| item.refuse(reason))?;
     }
     if name == "broker.id" && value.as_integer() < Some(0) {
         return item.refuse("broker.id has to be at least 0, because no id is generated");

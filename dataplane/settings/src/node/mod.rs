@@ -12,4 +12,5 @@ pub(crate) mod moved_listener;
 pub(crate) mod options;
 pub(crate) mod port_device;
 pub(crate) mod ports;
+pub(crate) mod replication;
 pub(crate) mod security_rules;

@@ -4,8 +4,11 @@
 use crate::java;
 use crate::security::authorizer::AUTHORIZER_CLASS;
 
+pub(crate) const SELECTOR_CLASS: &str = "replica.selector.class";
+
 /// Each setting, with the values that Pollux stands in for.
-pub(crate) const KNOWN_CLASSES: [(&str, &[&str]); 5] = [
+pub(crate) const KNOWN_CLASSES: [(&str, &[&str]); 6] = [
+    (SELECTOR_CLASS, &["org.apache.kafka.common.replica.RackAwareReplicaSelector"]),
     (AUTHORIZER_CLASS, &["org.apache.kafka.metadata.authorizer.StandardAuthorizer"]),
     ("principal.builder.class", &["org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"]),
     ("ssl.engine.factory.class", &["org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"]),

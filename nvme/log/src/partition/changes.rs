@@ -177,6 +177,7 @@ fn move_local_start(partition: &mut Partition, to: Offset) -> Vec<FreedExtent> {
 fn truncate(partition: &mut Partition, truncated: &Truncated) -> Vec<FreedExtent> {
     let to = truncated.to;
     partition.end = to;
+    partition.cuts += 1;
     partition.tiered_end = partition.tiered_end.filter(|end| *end <= to);
     partition.durable.truncate(partition.version, to);
     partition.staged = partition.staged.map(|(version, up_to)| (version, up_to.min(to)));

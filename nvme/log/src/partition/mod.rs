@@ -94,6 +94,7 @@ pub struct Partition {
     /// The newest high watermark in the journal, and whether another is about to be written.
     journaled_high_watermark: Offset,
     high_watermark_queued: bool,
+    cuts: u64,
     /// Records that were appended since the last flush for `flush.messages`.
     unflushed_records: u64,
 }
@@ -212,6 +213,11 @@ impl Partition {
     /// end is not below the high watermark. It is never below the log start.
     pub fn first_unstable(&self, high_watermark: Offset) -> Option<Offset> {
         self.transactions.first_unstable(&self.producers, high_watermark).map(|first| first.max(self.log_start))
+    }
+
+    /// How often this run has truncated or emptied the log. After that, a `LogPosition` may name other bytes.
+    pub fn cuts(&self) -> u64 {
+        self.cuts
     }
 
     /// The size of the log as Kafka counts it.
@@ -534,6 +540,7 @@ impl Partition {
 
     /// As `restart`, but the pending records stay.
     fn clear(&mut self, at: Offset) -> Vec<FreedExtent> {
+        self.cuts += 1;
         self.epochs = EpochTable::default();
         self.producers = ProducerTable::default();
         self.transactions.truncate(Offset(i64::MIN));
