@@ -13,7 +13,7 @@ use crate::security::mutation_quota::MutationBuckets;
 use crate::security::requester::Requester;
 use crate::security::token_hmacs::TokenHmacs;
 use crate::state_history::StateHistory;
-use base::{Monotonic, Now};
+use base::{Monotonic, NodeId, Now};
 use image::{MetadataImage, MetadataRecord, ReplayError};
 use wire::{ErrorCode, RequestKind, ResponseKind};
 
@@ -147,6 +147,18 @@ impl Controller {
     pub fn renounce(&mut self) {
         self.leadership = None;
         self.history.roll_back();
+    }
+
+    /// The quorum has appended control records of its own, and the log now ends at `log_end`.
+    pub fn skip_to(&mut self, log_end: i64) {
+        self.history.skip_to(log_end);
+    }
+
+    pub fn set_voters(&mut self, voters: Vec<NodeId>, now: Monotonic) {
+        self.options.quorum_nodes = voters;
+        if let Some(leadership) = &mut self.leadership {
+            leadership.schedule.on_voters_changed(&self.options, now);
+        }
     }
 
     /// The active controller's records up to `offset` are committed.

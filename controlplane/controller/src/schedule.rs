@@ -53,6 +53,10 @@ impl Timer {
     fn new(interval: Duration, now: Monotonic) -> Timer {
         Timer { interval, next: now + interval }
     }
+
+    fn for_no_ops(options: &ControllerOptions, now: Monotonic) -> Option<Timer> {
+        options.idle_interval.filter(|_| options.quorum_nodes.len() > 1).map(|interval| Timer::new(interval, now))
+    }
 }
 
 impl Schedule {
@@ -64,7 +68,7 @@ impl Schedule {
             leaderless_from: None,
             fence: timer((options.session_timeout / 8).max(Duration::from_millis(1))),
             balance: options.leader_balance_interval.map(timer),
-            no_op: options.idle_interval.filter(|_| options.quorum_nodes.len() > 1).map(timer),
+            no_op: Timer::for_no_ops(options, now),
             unclean: timer(options.unclean_election_interval),
             tokens: token_secret(&options.settings).map(|_| timer(sweep_interval)),
         }
@@ -77,6 +81,10 @@ impl Schedule {
         }
         let optional = self.balance.iter().chain(&self.no_op).chain(&self.tokens).map(|timer| timer.next);
         optional.fold(self.fence.next.min(self.unclean.next), Monotonic::min)
+    }
+
+    pub fn on_voters_changed(&mut self, options: &ControllerOptions, now: Monotonic) {
+        self.no_op = Timer::for_no_ops(options, now);
     }
 
     /// Elects leaders for partitions without one in the next events, beginning with this partition.

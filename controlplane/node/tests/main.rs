@@ -15,3 +15,4 @@ mod requests;
 mod security;
 mod settings;
 mod tier;
+mod voters;

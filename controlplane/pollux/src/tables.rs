@@ -50,7 +50,6 @@ fn left_out(api: ApiKey) -> Option<&'static str> {
         StreamsGroupTopologyDescriptionUpdate => {
             "always refused, as by a Kafka without a plugin for topology descriptions"
         }
-        AddRaftVoter | RemoveRaftVoter | UnregisterController => "the voters are fixed when a cluster is formatted",
         _ => return None,
     })
 }

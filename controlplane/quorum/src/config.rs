@@ -1,6 +1,6 @@
 //! The configuration of a quorum. Names in backquotes are Kafka's settings.
 
-use crate::ids::{ReplicaKey, VoterEndpoint, VoterSet};
+use crate::ids::{KRaftVersionRange, ReplicaKey, Voter, VoterEndpoint, VoterSet};
 use std::time::Duration;
 
 /// The largest batch of the metadata log, in bytes. The records of one append are in one batch, so that they are
@@ -126,5 +126,9 @@ impl Config {
             snapshots: SnapshotPolicy::default(),
             log: LogLimits::default(),
         }
+    }
+
+    pub(crate) fn local_voter(&self) -> Voter {
+        Voter { key: self.local, endpoints: self.endpoints.clone(), versions: KRaftVersionRange::OURS }
     }
 }

@@ -74,6 +74,10 @@ impl Follower {
         (self.leader, &self.endpoints)
     }
 
+    pub(crate) fn set_leader_endpoints(&mut self, endpoints: Vec<VoterEndpoint>) {
+        self.endpoints = endpoints;
+    }
+
     pub(crate) fn has_fetched(&self) -> bool {
         self.has_fetched
     }
@@ -114,6 +118,8 @@ impl Follower {
     pub(crate) fn on_fetch_failed(&mut self, now: Now) {
         self.is_fetching = false;
         self.next_fetch = now.monotonic + self.timing.retry_backoff;
+        // An observer may be a voter in the logs of others. They need its pre-vote when the leader is gone.
+        self.has_fetched &= !self.is_leader_late(now);
     }
 
     fn on_leader_answered(&mut self, now: Now) {

@@ -4,12 +4,10 @@ use crate::disk::{Folder, StateFile, Step, replace};
 use crate::ids::{SnapshotId, VoterSet};
 use crate::snapshot_file::SnapshotFile;
 use crate::state_files::{MetaProperties, encode_partition_metadata};
-use crate::voter_history::Membership;
+use crate::voters::changes::DYNAMIC_KRAFT_VERSION;
+use crate::voters::history::Membership;
 use base::{NodeId, Now, Uuid};
 use bytes::Bytes;
-
-/// From this level on, the voters are in the log.
-const KRAFT_VERSION: i16 = 1;
 
 #[derive(Clone, Debug)]
 pub struct QuorumFormatOptions {
@@ -26,7 +24,7 @@ pub struct QuorumFormatOptions {
 /// formatted.
 pub fn format_directory(options: &QuorumFormatOptions, now: Now) -> Vec<Step> {
     let mut steps = vec![Step::CreateFolder, Step::SyncFolder(Folder::Root)];
-    let kraft_version = if options.voters.is_empty() { 0 } else { KRAFT_VERSION };
+    let kraft_version = if options.voters.is_empty() { 0 } else { DYNAMIC_KRAFT_VERSION };
     let membership = Membership { kraft_version, voters: options.voters.clone() };
     let mut snapshot = SnapshotFile::new(SnapshotId::BOOTSTRAP, now.wall, &membership, now.wall);
     snapshot.append(&options.bootstrap);

@@ -94,6 +94,12 @@ pub struct Voter {
     pub versions: KRaftVersionRange,
 }
 
+impl Voter {
+    pub fn endpoint(&self, listener: &str) -> Option<&VoterEndpoint> {
+        self.endpoints.iter().find(|endpoint| endpoint.listener == listener)
+    }
+}
+
 /// The replicas that elect the leader and whose copies count for a commit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VoterSet {
@@ -133,6 +139,23 @@ impl VoterSet {
 
     pub fn contains(&self, key: &ReplicaKey) -> bool {
         self.voters.get(&key.id).is_some_and(|v| v.key.matches(key))
+    }
+
+    /// Whether the set has this voter with these levels and listeners. Kafka keeps listeners in no fixed order.
+    pub fn is_current(&self, voter: &Voter) -> bool {
+        self.voters.get(&voter.key.id).is_some_and(|known| {
+            known.key == voter.key
+                && known.versions == voter.versions
+                && known.endpoints.iter().all(|endpoint| voter.endpoints.contains(endpoint))
+                && voter.endpoints.iter().all(|endpoint| known.endpoints.contains(endpoint))
+        })
+    }
+
+    /// The set in which `voter` is added, or replaces the one with its id.
+    pub(crate) fn with(&self, voter: &Voter) -> VoterSet {
+        let mut changed = self.clone();
+        changed.voters.insert(voter.key.id, voter.clone());
+        changed
     }
 
     pub fn is_only(&self, key: &ReplicaKey) -> bool {

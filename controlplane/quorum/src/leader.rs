@@ -1,16 +1,19 @@
 //! What a leader knows of the other replicas: how far their logs are, and whether they still follow.
 
 use crate::config::Timing;
-use crate::ids::{ReplicaKey, VoterEndpoint, VoterSet};
+use crate::ids::{ReplicaKey, Voter, VoterEndpoint, VoterSet};
 use crate::message::{QuorumDescription, ReplicaDescription};
 use crate::records::ControlRecord;
 use crate::replicated_log::ReplicatedLog;
+use crate::voters::changes::{VoterChange, VoterChangeError, VoterChanges};
 use base::{LeaderEpoch, Monotonic, NodeId, Now, Offset, WallMillis};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How long after its last fetch a replica outside the voter set is still listed as an observer, as in Kafka.
 const OBSERVER_SESSION: Duration = Duration::from_secs(300);
+/// An observer can become a voter if it was at the end of the log within this time.
+const NEW_VOTER_LAG_MAX_MS: i64 = 5_000;
 
 #[derive(Clone, Debug, Default)]
 struct Progress {
@@ -39,21 +42,23 @@ pub(crate) struct Leader {
     /// is cut off and resigns.
     fetched: BTreeSet<ReplicaKey>,
     check_deadline: Monotonic,
+    changes: VoterChanges,
 }
 
 impl Leader {
     /// The epoch starts at the end of the log.
-    pub(crate) fn new(local: ReplicaKey, timing: &Timing, log: &ReplicatedLog, now: Now) -> Leader {
-        let others = log.voters().iter().map(|voter| voter.key).filter(|key| !key.matches(&local));
+    pub(crate) fn new(local: Voter, timing: &Timing, log: &ReplicatedLog, now: Now) -> Leader {
         let mut leader = Leader {
-            local,
+            local: local.key,
             fetch_timeout: timing.fetch_timeout,
             epoch_start: log.end().offset,
-            replicas: others.map(|key| (key, Progress::default())).collect(),
+            replicas: BTreeMap::new(),
             tell_at: now.monotonic,
             fetched: BTreeSet::new(),
             check_deadline: now.monotonic,
+            changes: VoterChanges::new(local, log.end().offset),
         };
+        leader.track_replicas(log.voters(), now);
         leader.check_deadline = now.monotonic + leader.check_period();
         leader
     }
@@ -91,6 +96,36 @@ impl Leader {
 
     pub(crate) fn epoch_start(&self) -> Offset {
         self.epoch_start
+    }
+
+    /// A new voter counts for commits at once. So it must have caught up, or it would hold them up.
+    pub(crate) fn check_change(
+        &self,
+        change: &VoterChange,
+        log: &ReplicatedLog,
+        now: Now,
+    ) -> Result<(), VoterChangeError> {
+        self.changes.records(change, log)?;
+        let VoterChange::Add(voter) = change else { return Ok(()) };
+        match self.replicas.get(&voter.key).and_then(|progress| progress.last_caught_up) {
+            Some(at) if now.wall.0.saturating_sub(at.0) <= NEW_VOTER_LAG_MAX_MS => Ok(()),
+            _ => Err(VoterChangeError::Lagging(voter.key)),
+        }
+    }
+
+    pub(crate) fn change_voters(
+        &mut self,
+        change: &VoterChange,
+        log: &mut ReplicatedLog,
+        now: Now,
+    ) -> Result<Offset, VoterChangeError> {
+        self.check_change(change, log, now)?;
+        self.changes.append(change, log, now)
+    }
+
+    /// A leader that is no voter leads until the record that says so is committed.
+    pub(crate) fn is_removed(&self, log: &ReplicatedLog) -> bool {
+        !log.voters().contains(&self.local) && self.changes.are_committed(log)
     }
 
     /// Takes note of a fetch. The fetch offset says that the replica has everything before it on disk.
@@ -153,7 +188,7 @@ impl Leader {
     pub(crate) fn is_cut_off(&mut self, voters: &VoterSet, now: Now) -> bool {
         // The leader is part of the majority, unless it was removed from the voters (KIP-853).
         let needed = voters.majority() - usize::from(voters.contains(&self.local));
-        self.fetched.retain(|key| voters.contains(key));
+        self.fetched.retain(|key| has_exactly(voters, key));
         if self.fetched.len() >= needed {
             self.fetched.clear();
             self.check_deadline = now.monotonic + self.check_period();
@@ -193,9 +228,16 @@ impl Leader {
         (!self.replicas.is_empty()).then(|| self.tell_at.min(self.check_deadline))
     }
 
-    pub(crate) fn forget_silent_observers(&mut self, voters: &VoterSet, now: Now) {
+    /// Follows a change of the voters, and forgets silent observers.
+    pub(crate) fn track_replicas(&mut self, voters: &VoterSet, now: Now) {
         let is_recent = |at: Monotonic| now.monotonic.since(at) < OBSERVER_SESSION;
-        self.replicas.retain(|key, p| voters.contains(key) || p.last_fetch.is_some_and(|(at, _)| is_recent(at)));
+        self.replicas.retain(|key, progress| match voters.contains(key) {
+            true => has_exactly(voters, key),
+            false => progress.last_fetch.is_some_and(|(at, _)| is_recent(at)),
+        });
+        for voter in voters.iter().filter(|voter| !voter.key.matches(&self.local)) {
+            self.replicas.entry(voter.key).or_default();
+        }
     }
 
     /// The other voters, those with the longest logs first.
@@ -218,16 +260,22 @@ impl Leader {
                 last_caught_up: if is_local { Some(now.wall) } else { progress.last_caught_up },
             }
         };
+        let observers = self.replicas.keys().chain([&self.local]).filter(|key| !voters.contains(key));
         QuorumDescription {
             leader: self.local.id,
             epoch,
             // Until this epoch has a committed record, the last leader may have committed more than this replica knows.
             high_watermark: log.high_watermark().filter(|offset| *offset > self.epoch_start),
             voters: voters.iter().map(|voter| describe(voter.key)).collect(),
-            observers: self.replicas.keys().filter(|key| !voters.contains(key)).map(|key| describe(*key)).collect(),
+            observers: observers.map(|key| describe(*key)).collect(),
             nodes: voters.iter().map(|voter| (voter.key.id, voter.endpoints.clone())).collect(),
         }
     }
+}
+
+/// A voter's key gains its directory when kraft.version is raised. The old key must not count as a second voter.
+fn has_exactly(voters: &VoterSet, key: &ReplicaKey) -> bool {
+    voters.get(key.id).is_some_and(|voter| voter.key == *key)
 }
 
 #[cfg(test)]
@@ -240,13 +288,17 @@ mod tests {
         Now { monotonic: Monotonic::ZERO + Duration::from_millis(millis), wall: WallMillis(millis as i64) }
     }
 
+    fn first_voter_leads(log: &ReplicatedLog) -> Leader {
+        Leader::new(log.voters().get(NodeId(1)).unwrap().clone(), &Timing::default(), log, at(0))
+    }
+
     #[test]
     fn a_majority_commits_only_together_with_a_record_of_the_epoch() {
         let mut out = Outbox::default();
         let mut log = empty_log(3, &mut out);
         append(&mut log, 1, &mut out);
         log.on_written();
-        let mut leader = Leader::new(key(1), &Timing::default(), &log, at(0));
+        let mut leader = first_voter_leads(&log);
         leader.on_fetch(key(2), Offset(1), &mut log, at(1));
         assert_eq!(log.high_watermark(), None, "the record is of an earlier epoch");
         append(&mut log, 2, &mut out);
@@ -261,7 +313,7 @@ mod tests {
     #[test]
     fn a_leader_is_cut_off_if_no_majority_fetches() {
         let mut log = empty_log(5, &mut Outbox::default());
-        let mut leader = Leader::new(key(1), &Timing::default(), &log, at(0));
+        let mut leader = first_voter_leads(&log);
         leader.on_fetch(key(2), Offset(0), &mut log, at(10));
         leader.on_fetch(key(9), Offset(0), &mut log, at(10));
         assert!(!leader.is_cut_off(log.voters(), at(2999)));
@@ -274,7 +326,7 @@ mod tests {
     #[test]
     fn voters_are_told_until_they_answer_and_fetch() {
         let mut log = empty_log(3, &mut Outbox::default());
-        let mut leader = Leader::new(key(1), &Timing::default(), &log, at(0));
+        let mut leader = first_voter_leads(&log);
         assert_eq!(leader.voters_to_tell(log.voters(), at(0)), [key(2), key(3)]);
         assert_eq!(leader.voters_to_tell(log.voters(), at(1000)), []);
         leader.on_answer(key(2), true);

@@ -40,7 +40,7 @@ mod snapshot_writer;
 mod space_reserve;
 mod state_files;
 mod stored_records;
-mod voter_history;
+mod voters;
 
 pub use append_queue::QuorumAppendError;
 pub use config::{BATCH_BYTES_MAX, BATCHES_WAITING_MAX, Config, LogLimits, SnapshotPolicy, Timing};
@@ -66,3 +66,4 @@ pub use snapshot_writer::SnapshotError;
 pub use space_reserve::{RESERVE_BYTES, RESERVE_FILE};
 pub use state_files::{MetaProperties, StoredFileError};
 pub use stored_records::{StoredRecords, read_stored_records};
+pub use voters::changes::{DYNAMIC_KRAFT_VERSION, VoterChange, VoterChangeError};

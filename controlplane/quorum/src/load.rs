@@ -14,7 +14,7 @@ use crate::snapshot_file::SnapshotHeader;
 use crate::state_files::{
     ElectionState, MetaProperties, StoredFileError, decode_static_voters, encode_epochs, encode_partition_metadata,
 };
-use crate::voter_history::VoterHistory;
+use crate::voters::history::VoterHistory;
 use base::{FileError, LeaderEpoch, Offset, WallMillis};
 use batch::{BATCH_HEADER_SIZE, BatchError, BatchView};
 use bytes::Bytes;
@@ -104,7 +104,8 @@ pub(crate) fn load_directory(config: &Config, source: &dyn DirectoryReader) -> R
 
 /// With kraft.version 0, only the settings name the voters. A voter must keep those with which it has run.
 fn check_static_voters(config: &Config, files: &Files, voters: &VoterHistory) -> Result<(), QuorumLoadError> {
-    let Some(found) = files.decoded(StateFile::QuorumState, decode_static_voters)? else { return Ok(()) };
+    // The file may be of kraft.version 1, if the uncommitted record that raised the level was cut off later.
+    let Some(found) = files.decoded(StateFile::QuorumState, decode_static_voters)?.flatten() else { return Ok(()) };
     let found: Vec<i32> = found.iter().map(|id| id.0).collect();
     let configured: Vec<i32> = config.static_voters.iter().map(|voter| voter.key.id.0).collect();
     let is_static_voter = voters.latest().kraft_version == 0 && config.static_voters.contains(&config.local);

@@ -95,19 +95,26 @@ impl Peers {
         self.last_leader = Some((leader, endpoints));
     }
 
-    /// A server that may know the leader: another voter or a bootstrap server. Each `turn` gives the next one.
+    /// A server that may know the leader. Each `turn` gives the next one.
     pub(crate) fn server(&self, turn: usize, voters: &VoterSet) -> Option<Destination> {
+        let mut servers = self.servers(voters);
+        if servers.is_empty() { None } else { Some(servers.swap_remove(turn % servers.len())) }
+    }
+
+    /// The other voters, then the bootstrap servers and the last leader. Only the voters have node ids.
+    pub(crate) fn servers(&self, voters: &VoterSet) -> Vec<Destination> {
         let others = voters.iter().filter(|voter| voter.key.id != self.local);
         let mut servers: Vec<Destination> =
             others.filter_map(|voter| self.destination(voter.key.id, &voter.endpoints)).collect();
         let same = |a: &VoterEndpoint, b: &VoterEndpoint| a.host == b.host && a.port == b.port;
-        for server in &self.bootstrap_servers {
-            let is_voter = servers.iter().any(|known| known.node.is_some() && same(&known.endpoint, server));
-            if !is_voter && !self.own_endpoints.iter().any(|own| same(own, server)) {
+        let last_leader = self.last_leader.as_ref().and_then(|(id, endpoints)| self.destination(*id, endpoints));
+        for server in self.bootstrap_servers.iter().chain(last_leader.as_ref().map(|leader| &leader.endpoint)) {
+            let is_listed = servers.iter().any(|known| same(&known.endpoint, server));
+            if !is_listed && !self.own_endpoints.iter().any(|own| same(own, server)) {
                 servers.push(Destination { node: None, endpoint: server.clone() });
             }
         }
-        if servers.is_empty() { None } else { Some(servers.swap_remove(turn % servers.len())) }
+        servers
     }
 }
 

@@ -7,7 +7,7 @@ use crate::config::Config;
 use crate::context::Context;
 use crate::disk::{DirectoryReader, Ticket};
 use crate::event::{DiskFailed, QuorumEvent, QuorumOutputs};
-use crate::ids::{OffsetAndEpoch, ReplicaKey, SnapshotId, VoterEndpoint, VoterSet};
+use crate::ids::{OffsetAndEpoch, ReplicaKey, SnapshotId, Voter, VoterEndpoint, VoterSet};
 use crate::load::{LoadReport, QuorumLoadError, load_directory};
 use crate::message::QuorumDescription;
 use crate::outbox::{JobPurpose, Outbox};
@@ -15,6 +15,7 @@ use crate::participant::Participant;
 use crate::replicated_log::ReplicatedLog;
 use crate::role::StateName;
 use crate::snapshot_writer::{SnapshotError, SnapshotWriter};
+use crate::voters::changes::{VoterChange, VoterChangeError};
 use base::{LeaderEpoch, Monotonic, NodeId, Now, Offset, Random, WallMillis};
 use bytes::Bytes;
 
@@ -107,6 +108,22 @@ impl Quorum {
         self.log.append(records, now)
     }
 
+    /// Whether `change_voters` would succeed now.
+    pub fn check_voter_change(&self, change: &VoterChange, now: Now) -> Result<(), VoterChangeError> {
+        self.participant.check_voter_change(change, &self.log, now)
+    }
+
+    /// Changes the voters as the leader. The change is final when the returned offset is committed in this epoch. Its
+    /// records take offsets like those of `append`.
+    pub fn change_voters(&mut self, change: &VoterChange, now: Now) -> Result<Offset, VoterChangeError> {
+        self.participant.change_voters(change, &mut self.log, now)
+    }
+
+    /// The offset that the next appended record gets.
+    pub fn next_offset(&self) -> Offset {
+        self.log.next_offset()
+    }
+
     /// Whether the state machines should write a snapshot of their state.
     pub fn is_snapshot_due(&self, now: Now) -> bool {
         self.snapshots.is_due(&self.feed, now)
@@ -187,6 +204,11 @@ impl Quorum {
     /// The records that formatting has left for the first controller. It appends them if the log holds no others.
     pub fn bootstrap_records(&self) -> &[Bytes] {
         &self.bootstrap
+    }
+
+    /// This replica as the voter that it is or would be.
+    pub fn local_voter(&self) -> Voter {
+        self.participant.local_voter()
     }
 
     pub fn local(&self) -> ReplicaKey {

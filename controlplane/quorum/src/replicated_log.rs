@@ -10,7 +10,7 @@ use crate::log::{FetchPosition, SnapshotInfo, StoredLog};
 use crate::outbox::{JobPurpose, Outbox};
 use crate::records::{self, BatchInfo, ControlRecord};
 use crate::snapshot_file::SnapshotHeader;
-use crate::voter_history::VoterHistory;
+use crate::voters::history::VoterHistory;
 use base::{LeaderEpoch, Now, Offset};
 use bytes::Bytes;
 
@@ -45,6 +45,11 @@ impl ReplicatedLog {
 
     pub(crate) fn end(&self) -> OffsetAndEpoch {
         self.stored.end()
+    }
+
+    /// The offset after the last accepted record, which may still wait for the disk.
+    pub(crate) fn next_offset(&self) -> Offset {
+        self.stored.end().offset.plus(self.queue.len())
     }
 
     /// The voters that the log names at its end.

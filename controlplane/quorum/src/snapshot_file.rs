@@ -7,7 +7,7 @@ use crate::config::BATCH_BYTES_MAX;
 use crate::disk::{FileName, Folder, Step};
 use crate::ids::{OffsetAndEpoch, SnapshotId};
 use crate::records::{self, CommittedBatch, ControlRecord, RECORD_OVERHEAD_MAX};
-use crate::voter_history::Membership;
+use crate::voters::history::Membership;
 use base::{Offset, WallMillis};
 use batch::BATCH_HEADER_SIZE;
 use bytes::Bytes;

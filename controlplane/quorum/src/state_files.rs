@@ -2,7 +2,7 @@
 //! `partition.metadata`. They are those of Kafka 4.4.
 
 use crate::ids::{EPOCH_MAX, ReplicaKey};
-use crate::voter_history::Membership;
+use crate::voters::history::Membership;
 use base::{LeaderEpoch, NodeId, Offset, Uuid};
 use bytes::Bytes;
 use serde_json::Value;
@@ -81,14 +81,14 @@ impl ElectionState {
     }
 }
 
-/// The ids of the voters that `quorum-state` names, in their order. It names none from kraft.version 1 on.
-pub(crate) fn decode_static_voters(bytes: &[u8]) -> Result<Vec<NodeId>, StoredFileError> {
+/// The ids of the voters that `quorum-state` names, in their order. `None` from kraft.version 1 on.
+pub(crate) fn decode_static_voters(bytes: &[u8]) -> Result<Option<Vec<NodeId>>, StoredFileError> {
     let value: Value = serde_json::from_slice(bytes).or_else(|error| bad(format!("not JSON: {error}")))?;
     let voters = value["currentVoters"].as_array().into_iter().flatten();
     let mut ids: Vec<NodeId> =
         voters.filter_map(|it| i32::try_from(it["voterId"].as_i64()?).ok()).map(NodeId).collect();
     ids.sort_unstable();
-    Ok(ids)
+    Ok(Some(ids).filter(|_| value["data_version"] != 1))
 }
 
 /// The content of `meta.properties`, version 1.

@@ -7,9 +7,11 @@ use crate::common;
 use base::{LeaderEpoch, Now, Random};
 use bytes::Bytes;
 use common::disk::SimDisk;
-use common::{Replica, at, config, endpoint, formatted};
+use common::{Replica, at, config, endpoint, formatted, key};
+use mistakes::Mistake;
 use pollux_quorum::{
     Config, DiskFailed, DiskLane, IncomingRequestId, QuorumEvent, QuorumRequest, Reply, RequestId, StateName,
+    VoterChange,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,6 +39,7 @@ enum Packet {
 
 struct Cluster {
     random: Random,
+    /// The members that may vote.
     voters: Vec<i32>,
     members: Vec<Member>,
     packets: BTreeMap<(u64, u64), Packet>,
@@ -54,6 +57,8 @@ struct Cluster {
     faults: bool,
     crashes: u32,
     drop_in_100: u64,
+    /// How many changes of the voters were appended. `None` if leaders make none.
+    voter_changes: Option<u32>,
 }
 
 fn small(id: i32, voters: &[i32]) -> Config {
@@ -86,6 +91,7 @@ impl Cluster {
             faults: true,
             crashes: 0,
             drop_in_100: 2,
+            voter_changes: None,
         };
         for id in voters.iter().chain(observers) {
             let disk = formatted(*id, if voters.contains(id) { voters } else { &[] });
@@ -212,7 +218,7 @@ impl Cluster {
         let latest = self.leaders.last_key_value().map(|(epoch, _)| *epoch);
         match model.leads {
             Some((epoch, _)) if Some(epoch) == latest => {
-                assert!(records.len() >= self.acknowledged, "a leader lacks acknowledged records");
+                assert!(records.len() >= self.acknowledged, "the leader of epoch {epoch} lacks acknowledged records");
                 self.acknowledged = records.len();
             }
             _ => (),
@@ -315,7 +321,28 @@ impl Cluster {
         }
     }
 
+    /// Asks a random member to add or remove another one, or itself. Often that member then fails.
+    fn change_voters(&mut self) {
+        let now = self.now();
+        let [i, other] = [(); 2].map(|()| self.random.below(self.members.len() as u64) as usize);
+        let id = self.members[other].id;
+        let Some(replica) = &mut self.members[i].replica else { return };
+        let change = match replica.quorum.voters().contains(&key(id)) {
+            true => VoterChange::Remove(key(id)),
+            false => VoterChange::Add(common::voters(&[id]).iter().next().unwrap().clone()),
+        };
+        if replica.quorum.change_voters(&change, now).is_ok() {
+            replica.poll(now);
+            self.voter_changes = self.voter_changes.map(|count| count + 1);
+            // Without `collect`, the leader's messages are lost, so that only its own disk may have the change.
+            if self.random.chance(1, 12) { self.crash(i) } else { self.collect(i) }
+        }
+    }
+
     fn faults(&mut self) {
+        if self.voter_changes.is_some() && self.random.chance(1, 40) {
+            self.change_voters();
+        }
         if self.random.chance(1, 2500) {
             let i = self.random.below(self.members.len() as u64) as usize;
             self.crash(i);
@@ -395,6 +422,50 @@ fn all_have(cluster: &Cluster, count: usize) -> bool {
     cluster.members.iter().all(|m| m.replica.as_ref().is_some_and(|r| r.model.records.len() >= count))
 }
 
+fn suffer_and_recover(cluster: &mut Cluster, millis: u64) {
+    while cluster.clock < millis {
+        cluster.tick();
+    }
+    cluster.heal();
+    cluster.run_until(20_000, |c| c.leader().is_some());
+    let before = cluster.acknowledged;
+    cluster.run_until(20_000, |c| c.acknowledged > before + 10 && all_have(c, before + 10));
+}
+
+/// Returns the number of changes. `VOTER_SEEDS` sets the number of clusters.
+fn change_voters_under_faults() -> u32 {
+    let seeds = std::env::var("VOTER_SEEDS").map_or(16, |text| text.parse().expect("VOTER_SEEDS is a number"));
+    let run = |seed: u64| {
+        println!("seed {seed}");
+        let members: Vec<i32> = (1..=5 - (seed % 4) as i32).collect();
+        let (voters, observers) = members.split_at(1 + seed as usize / 4 % members.len());
+        let mut cluster =
+            Cluster { voters: members.clone(), voter_changes: Some(0), ..Cluster::new(seed, voters, observers) };
+        suffer_and_recover(&mut cluster, 30_000);
+        cluster.voter_changes.unwrap()
+    };
+    (0..seeds).map(run).sum()
+}
+
+#[test]
+fn changes_of_the_voters_lose_no_acknowledged_record() {
+    let changes = change_voters_under_faults();
+    println!("{changes} changes");
+    assert!(changes > 200, "{changes}");
+}
+
+#[test]
+fn overlapping_changes_of_the_voters_are_found() {
+    let mistaken = std::thread::spawn(|| {
+        Mistake::OverlappingVoterChanges.make_on_this_thread();
+        change_voters_under_faults()
+    });
+    let failure = mistaken.join().expect_err("the mistake stays unnoticed");
+    let text = failure.downcast_ref::<String>().expect("the failure has a formatted text");
+    let signs = ["two leaders", " record ", "CutBelowWatermark", "lacks acknowledged"];
+    assert!(signs.iter().any(|sign| text.contains(sign)), "{text}");
+}
+
 #[test]
 fn faults_lose_no_acknowledged_record() {
     let (mut crashes, mut epochs, mut records, mut fetched_snapshots) = (0, 0, 0, 0);
@@ -402,13 +473,7 @@ fn faults_lose_no_acknowledged_record() {
         println!("seed {seed}");
         let voters: &[i32] = if seed % 3 == 0 { &[1, 2, 3, 4, 5] } else { &[1, 2, 3] };
         let mut cluster = Cluster::new(seed, voters, if seed % 2 == 0 { &[9] } else { &[] });
-        while cluster.clock < 60_000 {
-            cluster.tick();
-        }
-        cluster.heal();
-        cluster.run_until(20_000, |c| c.leader().is_some());
-        let before = cluster.acknowledged;
-        cluster.run_until(20_000, |c| c.acknowledged > before + 10 && all_have(c, before + 10));
+        suffer_and_recover(&mut cluster, 60_000);
         crashes += cluster.crashes;
         epochs += cluster.leaders.len();
         records += cluster.history.len();

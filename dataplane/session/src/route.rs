@@ -77,6 +77,8 @@ const TABLE: &[(ApiKey, Route)] = &[
     (ApiKey::ShareGroupDescribe, Route::ControlPlane),
     (ApiKey::ShareFetch, Route::Partitions),
     (ApiKey::ShareAcknowledge, Route::Partitions),
+    (ApiKey::AddRaftVoter, Route::ControlPlane),
+    (ApiKey::RemoveRaftVoter, Route::ControlPlane),
     (ApiKey::InitializeShareGroupState, Route::ControlPlane),
     (ApiKey::ReadShareGroupState, Route::ControlPlane),
     (ApiKey::WriteShareGroupState, Route::ControlPlane),
@@ -88,6 +90,7 @@ const TABLE: &[(ApiKey, Route)] = &[
     (ApiKey::AlterShareGroupOffsets, Route::ControlPlane),
     (ApiKey::DeleteShareGroupOffsets, Route::ControlPlane),
     (ApiKey::StreamsGroupTopologyDescriptionUpdate, Route::ControlPlane),
+    (ApiKey::UnregisterController, Route::ControlPlane),
 ];
 
 /// The APIs that every node serves, in the order of their keys.

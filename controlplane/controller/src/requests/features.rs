@@ -100,18 +100,11 @@ fn update_feature(
     }
     match name {
         MetadataVersion::FEATURE => metadata_version_record(state, level, upgrade_type).map(Some),
-        // The level is in the quorum's control records. An upgrade to the present level only has to be answered after
-        // the next commit, so a record without content is written.
-        FEATURE_KRAFT if level == current && upgrade_type == UpgradeType::Upgrade => {
-            Ok(Some(MetadataRecord::v0(NoOpRecord::default())))
-        }
+        // The level is in the quorum's control records, which the caller appends first. The response has to wait for
+        // their commit, so a record without content follows.
+        FEATURE_KRAFT if upgrade_type == UpgradeType::Upgrade => Ok(Some(MetadataRecord::v0(NoOpRecord::default()))),
         FEATURE_KRAFT if level == current => Ok(None),
-        FEATURE_KRAFT if level < current => {
-            Err(invalid_level(name, level, "Can't downgrade the version of this feature."))
-        }
-        FEATURE_KRAFT => {
-            Err(invalid_level(name, level, "The voters of this quorum cannot be moved to it while it runs."))
-        }
+        FEATURE_KRAFT => Err(invalid_level(name, level, "Can't downgrade the version of this feature.")),
         _ => {
             check_dependencies(name, level, proposed)?;
             Ok(Some(feature_level(name, level)))

@@ -89,7 +89,8 @@ pub(crate) fn decide(controller: &mut ActiveController<'_>, request: &RequestKin
     }
 }
 
-/// The response to a request that fails as a whole. It is of the `CONTROLLER_APIS`, or it describes the cluster.
+/// The response to a request that fails as a whole. It is of the `CONTROLLER_APIS`, changes the voters, or describes
+/// the cluster.
 pub fn refusal(version: i16, request: &RequestKind, error: &ApiError) -> ResponseKind {
     use RequestKind as Kind;
     let (error_code, error_message) = (error.code(), error.message());
@@ -123,6 +124,9 @@ pub fn refusal(version: i16, request: &RequestKind, error: &ApiError) -> Respons
         Kind::UnregisterController(_) => {
             UnregisterControllerResponse { error_code, error_message, ..Default::default() }.into()
         }
+        Kind::AddRaftVoter(_) => AddRaftVoterResponse { error_code, error_message, ..Default::default() }.into(),
+        Kind::RemoveRaftVoter(_) => RemoveRaftVoterResponse { error_code, error_message, ..Default::default() }.into(),
+        Kind::UpdateRaftVoter(_) => UpdateRaftVoterResponse { error_code, ..Default::default() }.into(),
         Kind::CreateAcls(r) => acls::creation_refusal(r, error).into(),
         Kind::DeleteAcls(r) => acls::deletion_refusal(r, error).into(),
         Kind::AlterUserScramCredentials(r) => scram::refusal(r, error).into(),

@@ -4,7 +4,8 @@
 use crate::events::DiskWork;
 use crate::security::audit::{RefusalAudit, record_changes};
 use crate::security::rules::Rules;
-use base::{LeaderEpoch, Monotonic, Now, Random, WallMillis};
+use access::Caller;
+use base::{LeaderEpoch, Monotonic, Now, Offset, Random, WallMillis};
 use bytes::Bytes;
 use controller::{Controller, ControllerOutcome, MetadataAppend, RequestContext, Requester};
 use image::{
@@ -13,7 +14,7 @@ use image::{
 use quorum::protocol::describe_quorum_response;
 use quorum::{
     CommittedBatch, Delivery, IncomingRequestId, Leadership, Quorum, QuorumAppendError, QuorumEvent, QuorumOutputs,
-    Reply, SentRequest, SnapshotId, VoterEndpoint,
+    ReplicaKey, Reply, SentRequest, SnapshotId, VoterChange, VoterChangeError, VoterEndpoint,
 };
 use std::collections::VecDeque;
 use wire::messages::DescribeQuorumRequest;
@@ -48,6 +49,10 @@ pub(crate) struct Uncommitted {
 }
 
 impl Uncommitted {
+    pub fn response(&self) -> &ResponseKind {
+        &self.response
+    }
+
     pub fn into_response(self) -> ResponseKind {
         self.response
     }
@@ -94,6 +99,10 @@ pub(crate) struct MetadataPipeline {
     loaded: i64,
     /// The end of the last batch that the loader has, and the time of its append.
     last_batch: Option<(SnapshotId, WallMillis)>,
+    /// The voters that the controller was last told.
+    voters: Vec<ReplicaKey>,
+    /// The kraft.version at the last publication.
+    published_kraft_version: i16,
     /// Set while this node leads the quorum.
     leader_epoch: Option<LeaderEpoch>,
     /// Why the records that formatting left cannot start a new cluster.
@@ -118,6 +127,8 @@ impl MetadataPipeline {
     ) -> MetadataPipeline {
         MetadataPipeline {
             cluster_id,
+            voters: quorum.voters().iter().map(|voter| voter.key).collect(),
+            published_kraft_version: quorum.kraft_version(),
             quorum,
             controller,
             loader: MetadataLoader::default(),
@@ -200,6 +211,24 @@ impl MetadataPipeline {
         }
     }
 
+    pub fn check_voter_change(&self, change: &VoterChange, now: Now) -> Result<(), VoterChangeError> {
+        self.quorum.check_voter_change(change, now)?;
+        // The controller has chosen the offsets of its unsent records, so no control record may pass them.
+        if self.is_controller() && self.unsent.is_empty() { Ok(()) } else { Err(VoterChangeError::Busy) }
+    }
+
+    /// Returns the offset that has to be committed.
+    pub fn change_voters(&mut self, change: &VoterChange, now: Now) -> Result<Offset, VoterChangeError> {
+        self.check_voter_change(change, now)?;
+        let offset = self.quorum.change_voters(change, now)?;
+        self.controller.skip_to(self.quorum.next_offset().0);
+        Ok(offset)
+    }
+
+    pub fn audit_refusal(&mut self, caller: &Caller, response: &ResponseKind, now: Monotonic) {
+        self.refusals.on_response(caller, response, now);
+    }
+
     /// `None` while the records are on their way.
     pub fn fate(&self, decided: &Uncommitted) -> Option<Fate> {
         if decided.deactivations != self.deactivations {
@@ -240,7 +269,12 @@ impl MetadataPipeline {
     }
 
     fn publish(&mut self) -> Option<Publication> {
-        self.loader.poll_publication().inspect(|publication| self.rules.on_publication(publication))
+        let mut publication = self.loader.poll_publication()?;
+        // Clients see kraft.version among the features, although no metadata record has it.
+        publication.delta.features |= self.published_kraft_version != self.quorum.kraft_version();
+        self.published_kraft_version = self.quorum.kraft_version();
+        self.rules.on_publication(&publication);
+        Some(publication)
     }
 
     pub fn rules(&self) -> &Rules {
@@ -324,6 +358,10 @@ impl MetadataPipeline {
         self.stage = self.stage.max(Stage::Stopping);
     }
 
+    pub fn is_stopping(&self) -> bool {
+        self.stage > Stage::Running
+    }
+
     pub fn close(&mut self, now: Now) {
         self.stage = Stage::Closing;
         self.handle(QuorumEvent::Stop, now);
@@ -364,6 +402,7 @@ impl MetadataPipeline {
         self.outputs.disk.extend(outputs.reads.into_iter().map(DiskWork::Read));
         self.quorum_requests.extend(outputs.requests);
         self.quorum_replies.extend(outputs.replies);
+        self.follow_voters(now);
         for delivery in outputs.deliveries {
             if self.outputs.fault.is_none() {
                 self.on_delivery(delivery, now);
@@ -373,6 +412,16 @@ impl MetadataPipeline {
             self.fail(fault);
         }
         has_any
+    }
+
+    fn follow_voters(&mut self, now: Now) {
+        let keys = || self.quorum.voters().iter().map(|voter| voter.key);
+        if !keys().eq(self.voters.iter().copied()) {
+            self.voters = keys().collect();
+            self.controller.set_voters(keys().map(|key| key.id).collect(), now.monotonic);
+            let voters: Vec<String> = keys().map(|key| key.to_string()).collect();
+            tracing::info!(voters = voters.join(", "), "the voters of the quorum have changed");
+        }
     }
 
     fn on_delivery(&mut self, delivery: Delivery, now: Now) {
@@ -447,7 +496,7 @@ impl MetadataPipeline {
     /// The leader of the quorum becomes the controller when it has loaded the whole log.
     fn activate_controller(&mut self, now: Now) -> bool {
         let Some(epoch) = self.leader_epoch else { return false };
-        let end = self.quorum.log_end().offset.0;
+        let end = self.quorum.next_offset().0;
         let last_stage = if self.is_sole_voter() { Stage::Running } else { Stage::Stopping };
         if self.controller.is_active() || self.loaded + 1 != end || self.stage > last_stage {
             return false;

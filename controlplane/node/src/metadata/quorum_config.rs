@@ -25,9 +25,11 @@ pub(super) fn quorum_config(options: &ControlPlaneOptions, meta: &MetaProperties
     let listeners = cluster.controller_listeners.iter();
     let endpoints = listeners.map(|listener| endpoint(&listener.name, &listener.advertised)).collect();
     let mut config = Config::voter(&meta.cluster_id, local, endpoints);
+    let of_peer = |address: &HostAndPort| endpoint(&cluster.controller_listener_name, address);
+    // Once the log names the voters, the static ones only help to find the leader.
+    let other_voters = cluster.voters.iter().filter(|(id, _)| *id != options.node).map(|(_, address)| address);
+    config.bootstrap_servers = cluster.bootstrap_servers.iter().chain(other_voters).map(of_peer).collect();
     if cluster.has_peers {
-        let of_peer = |address: &HostAndPort| endpoint(&cluster.controller_listener_name, address);
-        config.bootstrap_servers = cluster.bootstrap_servers.iter().map(of_peer).collect();
         config.static_voters = VoterSet::new(cluster.voters.iter().map(|(id, address)| Voter {
             key: ReplicaKey { id: *id, directory: None },
             endpoints: vec![of_peer(address)],

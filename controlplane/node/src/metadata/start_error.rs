@@ -8,7 +8,8 @@ pub enum ControlPlaneStartError {
     Load(#[from] QuorumLoadError),
     #[error(
         "this node is one of the voters {0}, but it is not configured as a controller with peers: give it the role \
-         controller in process.roles, a controller listener, and the quorum settings of its cluster"
+         controller in process.roles, a controller listener, and the quorum settings of its cluster. If it was removed \
+         from the voters while it was stopped, start it once as a controller, so that it learns of that"
     )]
     VoterWithoutListener(String),
     #[error(

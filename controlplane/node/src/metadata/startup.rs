@@ -109,7 +109,9 @@ pub(crate) fn load_metadata(
         let voters: Vec<String> = voters.iter().map(NodeId::to_string).collect();
         return Err(ControlPlaneStartError::VoterWithoutListener(voters.join(", ")));
     }
-    if !cluster.has_peers && !quorum.voters().contains(&quorum.local()) {
+    // The first node of a cluster may have left the voters. It finds the others in its log.
+    let has_left = is_reachable && !voters.contains(&options.node);
+    if !cluster.has_peers && !has_left && !quorum.voters().contains(&quorum.local()) {
         let voters: Vec<String> = quorum.voters().iter().map(|voter| voter.key.to_string()).collect();
         return Err(ControlPlaneStartError::OtherVoters(voters.join(", ")));
     }

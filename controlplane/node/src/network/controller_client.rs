@@ -8,6 +8,7 @@ use crate::metadata::pipeline::{ControllerPlace, Fate, MetadataPipeline, Uncommi
 use crate::network::envelope::{Origin, wrap};
 use crate::network::peer_client::{PeerClient, PeerRequest};
 use crate::network::sockets::{PeerAddress, Sockets};
+use crate::network::voters::request::{VoterRequest, says_not_leader};
 use base::{Monotonic, Now};
 use quorum::protocol::METADATA_TOPIC;
 use std::collections::VecDeque;
@@ -77,6 +78,8 @@ pub(crate) struct ControllerClient<T> {
     unsent: VecDeque<OpenCall<T>>,
     /// This node's controller has decided these. In the order of their offsets.
     local: VecDeque<(OpenCall<T>, Uncommitted)>,
+    /// This node's quorum replica works on these.
+    voter_requests: Vec<(OpenCall<T>, VoterRequest)>,
     remote: PeerClient<OpenCall<T>>,
     /// Where the calls in `remote` have gone.
     remote_address: Option<PeerAddress>,
@@ -93,6 +96,7 @@ impl<T: ControllerCall> ControllerClient<T> {
             timeout,
             unsent: VecDeque::new(),
             local: VecDeque::new(),
+            voter_requests: Vec::new(),
             remote: PeerClient::new(client_id, timeout.max(EXPIRY_INTERVAL)),
             remote_address: None,
             catching_up: VecDeque::new(),
@@ -111,6 +115,9 @@ impl<T: ControllerCall> ControllerClient<T> {
     pub fn cancel(&mut self, sockets: &mut Sockets, is_meant: impl Fn(&T) -> bool) {
         self.unsent.retain(|open| !is_meant(&open.call));
         self.local.retain(|(open, _)| !is_meant(&open.call));
+        for (_, mut request) in self.voter_requests.extract_if(.., |(open, _)| is_meant(&open.call)) {
+            request.abandon(sockets);
+        }
         self.remote.abandon(sockets, |open| is_meant(&open.call));
         self.catching_up.retain(|(open, _)| !is_meant(&open.call));
     }
@@ -119,6 +126,7 @@ impl<T: ControllerCall> ControllerClient<T> {
     pub fn advance(&mut self, metadata: &mut MetadataPipeline, sockets: &mut Sockets, now: Now) -> bool {
         self.finish_local(metadata);
         let mut has_work = self.send(metadata, sockets, now);
+        has_work |= self.advance_voter_requests(metadata, sockets, now);
         for (open, response) in self.remote.advance(sockets, now.monotonic) {
             self.on_response(open, response, now.monotonic);
             has_work = true;
@@ -141,7 +149,23 @@ impl<T: ControllerCall> ControllerClient<T> {
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        Monotonic::earliest([self.remote.next_deadline(), self.paused_until, self.next_expiry])
+        let voter_request = self.voter_requests.iter().map(|(_, request)| request.deadline()).min();
+        Monotonic::earliest([self.remote.next_deadline(), self.paused_until, self.next_expiry, voter_request])
+    }
+
+    /// Returns true if a request has appended records.
+    fn advance_voter_requests(&mut self, metadata: &mut MetadataPipeline, sockets: &mut Sockets, now: Now) -> bool {
+        let end = metadata.controller().next_offset();
+        for (open, mut request) in std::mem::take(&mut self.voter_requests) {
+            match request.advance(metadata, sockets, now) {
+                None => self.voter_requests.push((open, request)),
+                Some(response) if says_not_leader(&response) && !metadata.is_controller() => {
+                    self.unsent.push_back(open)
+                }
+                Some(response) => self.results.push((open.call, Ok(response))),
+            }
+        }
+        metadata.controller().next_offset() != end
     }
 
     fn finish_local(&mut self, metadata: &MetadataPipeline) {
@@ -189,6 +213,11 @@ impl<T: ControllerCall> ControllerClient<T> {
                 (Some(_), _) => metadata.request(0, &describe_quorum(), None, now),
                 (None, Some(from)) => {
                     let requester = metadata.rules().forwarded(request.api(), &from.sender);
+                    if VoterRequest::is_needed(request, metadata) {
+                        let request = VoterRequest::new(from.head.version, request.clone(), requester, now.monotonic);
+                        self.voter_requests.push((open, request));
+                        continue;
+                    }
                     metadata.request(from.head.version, request, Some(&requester), now)
                 }
                 (None, None) => metadata.request(request.api().stable_versions().max, request, None, now),
@@ -210,6 +239,7 @@ impl<T: ControllerCall> ControllerClient<T> {
             let head = from.head;
             let frame = envelope.response_data.as_ref().filter(|_| envelope.error_code == 0);
             match frame.and_then(|frame| head.decode_response(frame).ok()) {
+                Some(inner) if says_not_leader(&inner) => return self.on_response(open, None, now),
                 Some(inner) => response = inner,
                 None => {
                     tracing::warn!(api = %head.api, error_code = envelope.error_code, "the controller refused a forwarded request");

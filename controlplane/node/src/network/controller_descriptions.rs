@@ -2,9 +2,11 @@
 
 use crate::metadata::features::supported_features;
 use crate::metadata::pipeline::MetadataPipeline;
+use crate::network::voters::request::VOTER_APIS;
 use access::{AclOperation, AclResource, Rights};
 use controller::CONTROLLER_APIS;
 use image::FEATURE_KRAFT;
+use std::collections::BTreeMap;
 use wire::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
 use wire::messages::{ApiVersionsResponse, DescribeClusterRequest, DescribeClusterResponse};
@@ -24,13 +26,13 @@ const OTHER_APIS: [ApiKey; 8] = [
 ];
 
 /// From this version of ApiVersions on, clients accept a feature whose lowest level is 0.
-const ZERO_LEVELS_SINCE: i16 = 4;
+pub(super) const ZERO_LEVELS_SINCE: i16 = 4;
 /// The endpoint types of DescribeCluster.
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
 pub(crate) fn is_served(api: ApiKey) -> bool {
-    QUORUM_APIS.contains(&api) || OTHER_APIS.contains(&api) || CONTROLLER_APIS.contains(&api)
+    [&QUORUM_APIS[..], &OTHER_APIS, &CONTROLLER_APIS, &VOTER_APIS].iter().any(|apis| apis.contains(&api))
 }
 
 fn versions_of(api: ApiKey) -> ApiVersion {
@@ -70,7 +72,7 @@ pub(crate) fn api_versions(metadata: &MetadataPipeline, version: i16) -> ApiVers
     }
 }
 
-/// Lists the voters with their addresses on the listener that got the request.
+/// Lists the voters and the other registered controllers, with their addresses on the listener that got the request.
 pub(crate) fn describe_cluster(
     metadata: &MetadataPipeline,
     version: i16,
@@ -87,14 +89,19 @@ pub(crate) fn describe_cluster(
         let error_message = Some("This is a controller listener. Connect to the listener of a broker.".into());
         return DescribeClusterResponse { error_code: error.code(), error_message, ..Default::default() };
     }
-    let voters = metadata.quorum().voters().iter().filter_map(|voter| {
-        let endpoint = voter.endpoints.iter().find(|endpoint| endpoint.listener == listener)?;
-        Some(DescribeClusterBroker {
-            broker_id: voter.key.id.0,
-            host: endpoint.host.clone(),
-            port: endpoint.port.into(),
-            ..Default::default()
-        })
+    let registered = metadata.image().cluster.controllers.iter().filter_map(|(id, registration)| {
+        let endpoint = registration.end_points.iter().find(|endpoint| endpoint.name == listener)?;
+        Some((*id, (&endpoint.host, endpoint.port)))
+    });
+    let mut addresses: BTreeMap<_, _> = registered.collect();
+    for voter in metadata.quorum().voters().iter() {
+        addresses.extend(voter.endpoint(listener).map(|endpoint| (voter.key.id, (&endpoint.host, endpoint.port))));
+    }
+    let controllers = addresses.into_iter().map(|(id, (host, port))| DescribeClusterBroker {
+        broker_id: id.0,
+        host: host.clone(),
+        port: port.into(),
+        ..Default::default()
     });
     let cluster_authorized_operations = match request.include_cluster_authorized_operations {
         true if rights.allows(AclOperation::Describe, AclResource::Cluster) => {
@@ -108,7 +115,7 @@ pub(crate) fn describe_cluster(
         endpoint_type: CONTROLLERS,
         cluster_id: metadata.cluster_id().into(),
         controller_id: metadata.quorum().leader().map_or(-1, |leader| leader.0),
-        brokers: voters.collect(),
+        brokers: controllers.collect(),
         ..Default::default()
     }
 }

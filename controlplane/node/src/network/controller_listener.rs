@@ -9,6 +9,7 @@ use crate::network::envelope::{client_of, is_forwarded};
 use crate::network::events::{ControllerAnswer, SocketId};
 use crate::network::frames::{FrameHead, RequestFrame, decode_request};
 use crate::network::peer_client::SOFTWARE_NAME;
+use crate::network::voters::request::{VOTER_APIS, VoterRequest, name_leader, says_not_leader};
 use crate::security::sender::Sender;
 use crate::surroundings::Surroundings;
 use access::{AclOperation, AclResource, Caller};
@@ -49,6 +50,13 @@ struct DecidedRequest {
     outcome: Uncommitted,
 }
 
+struct OpenVoterRequest {
+    connection: u64,
+    /// Of the request itself, if it came in an envelope.
+    enveloped_head: Option<FrameHead>,
+    request: VoterRequest,
+}
+
 /// The response if it is known at once, or why the connection has to be closed.
 type Handled = Result<Option<ResponseKind>, String>;
 
@@ -58,6 +66,7 @@ pub(crate) struct ControllerListener {
     connections: BTreeMap<u64, Connection>,
     /// In the order of their offsets.
     decided: VecDeque<DecidedRequest>,
+    voter_requests: Vec<OpenVoterRequest>,
     /// The requests of muted connections, by the end of the throttle time and the connection.
     muted: BTreeMap<(Monotonic, u64), Bytes>,
     bad_requests: RepeatedEvents,
@@ -101,7 +110,7 @@ impl ControllerListener {
         }
     }
 
-    /// Sends the responses that have become valid. Returns true if it has handled a request that was muted.
+    /// Sends the responses that have become valid. Returns true if another component may have got work.
     pub fn advance(&mut self, context: &mut Surroundings<'_>) -> bool {
         for (IncomingRequestId(connection), reply) in context.metadata.take_quorum_replies() {
             if let Some(Connection { listener, open: Some(head), .. }) = self.connections.get(&connection) {
@@ -112,6 +121,9 @@ impl ControllerListener {
         while let Some(fate) = self.decided.front().and_then(|decided| context.metadata.fate(&decided.outcome)) {
             let decided = self.decided.pop_front().expect("it was just looked at");
             self.respond(decided.connection, Ok(decided.into_response(fate)), context);
+        }
+        if self.advance_voter_requests(context) {
+            return true;
         }
         let Some(due) = self.muted.first_entry().filter(|it| it.key().0 <= context.now.monotonic) else { return false };
         let ((_, connection), frame) = due.remove_entry();
@@ -124,7 +136,32 @@ impl ControllerListener {
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        self.muted.keys().next().map(|(until, _)| *until)
+        let voter_requests = self.voter_requests.iter().map(|open| open.request.deadline());
+        voter_requests.chain(self.muted.keys().next().map(|(until, _)| *until)).min()
+    }
+
+    /// Returns true if a request has appended records.
+    fn advance_voter_requests(&mut self, context: &mut Surroundings<'_>) -> bool {
+        let end = context.metadata.controller().next_offset();
+        for mut open in std::mem::take(&mut self.voter_requests) {
+            // The sender has given up. A late change could undo what it asks for next.
+            let Some(connection) = self.connections.get(&open.connection) else {
+                open.request.abandon(context.sockets);
+                continue;
+            };
+            let Some(mut response) = open.request.advance(context.metadata, context.sockets, context.now) else {
+                self.voter_requests.push(open);
+                continue;
+            };
+            name_leader(&mut response, context.metadata, &connection.listener);
+            let response = match open.enveloped_head {
+                Some(_) if says_not_leader(&response) => refused_envelope(ErrorCode::NotController),
+                Some(head) => enveloped(head, &response),
+                None => response,
+            };
+            self.respond(open.connection, Ok(response), context);
+        }
+        context.metadata.controller().next_offset() != end
     }
 
     /// Answers what needs no right.
@@ -208,7 +245,7 @@ impl ControllerListener {
                     Err(refusal) => protocol::refuse(&request, refusal),
                 }
             }
-            _ if !metadata.is_controller() => {
+            _ if !metadata.is_controller() && !VOTER_APIS.contains(&head.api) => {
                 let denial = requester.check_cluster(head.api).err();
                 controller::refusal(version, &request, &denial.unwrap_or(ApiError::code_only(ErrorCode::NotController)))
             }
@@ -245,8 +282,12 @@ impl ControllerListener {
         context: &mut Surroundings<'_>,
     ) -> Option<ResponseKind> {
         let timed_out = controller::timeout_response(head.version, &request);
-        if timed_out.is_none() {
-            let is_enveloped = self.connections[&connection].open.is_some_and(|outer| outer.api == ApiKey::Envelope);
+        let is_enveloped = self.connections[&connection].open.is_some_and(|outer| outer.api == ApiKey::Envelope);
+        if VoterRequest::is_needed(&request, context.metadata) {
+            let request = VoterRequest::new(head.version, request, requester.clone(), context.now.monotonic);
+            let enveloped_head = is_enveloped.then_some(head);
+            self.voter_requests.push(OpenVoterRequest { connection, enveloped_head, request });
+        } else if timed_out.is_none() {
             let outcome = context.metadata.request(head.version, &request, Some(requester), context.now);
             self.decided.push_back(DecidedRequest { connection, head, request, is_enveloped, outcome });
         }

@@ -66,7 +66,7 @@ impl ControllerRegistration {
         let image = metadata.image();
         let is_possible = image.features.metadata_version.is_some_and(|level| level.has_controller_registration());
         self.repeat_at = self.repeat_at.filter(|at| *at > now.monotonic);
-        if is_possible && !self.is_in(image) && self.repeat_at.is_none() {
+        if is_possible && !self.is_in(image) && self.repeat_at.is_none() && is_wanted(metadata) {
             self.repeat_at = Some(now.monotonic + INTERVAL);
             self.client.call(RegistrationCall(self.request.clone().into()), now.monotonic);
         }
@@ -84,4 +84,12 @@ impl ControllerRegistration {
     pub fn next_deadline(&self) -> Option<Monotonic> {
         Monotonic::earliest([self.repeat_at, self.client.next_deadline()])
     }
+}
+
+/// A sole voter has nobody to tell. A node must not replace the registration of a voter that only shares its id.
+fn is_wanted(metadata: &MetadataPipeline) -> bool {
+    let local = metadata.quorum().local();
+    metadata.has_caught_up()
+        && !metadata.is_sole_voter()
+        && metadata.quorum().voters().get(local.id).is_none_or(|voter| voter.key.matches(&local))
 }

@@ -46,6 +46,9 @@ pub(super) fn missing_right(response: &ResponseKind) -> Option<&'static str> {
             return is_denied.then_some("Create");
         }
         Kind::DescribeQuorum(r) => return (r.error_code == denial).then_some("Describe"),
+        Kind::AddRaftVoter(r) => return (r.error_code == denial).then_some("Alter"),
+        Kind::RemoveRaftVoter(r) => return (r.error_code == denial).then_some("Alter"),
+        Kind::UpdateRaftVoter(r) => r.error_code,
         Kind::Vote(r) => r.error_code,
         Kind::BeginQuorumEpoch(r) => r.error_code,
         Kind::EndQuorumEpoch(r) => r.error_code,

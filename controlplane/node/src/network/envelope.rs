@@ -13,7 +13,7 @@ use wire::{ApiKey, Decoder, ErrorCode, Message, RequestKind};
 pub(crate) const CREATION_ON_USE: FrameHead = FrameHead { api: ApiKey::CreateTopics, version: 7, correlation_id: 0 };
 
 /// The APIs of the controller that clients may use through a broker. Its other APIs are for brokers.
-const FORWARDED_APIS: [ApiKey; 18] = [
+const FORWARDED_APIS: [ApiKey; 21] = [
     ApiKey::CreateTopics,
     ApiKey::DeleteTopics,
     ApiKey::AlterConfigs,
@@ -25,6 +25,9 @@ const FORWARDED_APIS: [ApiKey; 18] = [
     ApiKey::DescribeQuorum,
     ApiKey::UpdateFeatures,
     ApiKey::UnregisterBroker,
+    ApiKey::UnregisterController,
+    ApiKey::AddRaftVoter,
+    ApiKey::RemoveRaftVoter,
     ApiKey::CreateAcls,
     ApiKey::DeleteAcls,
     ApiKey::AlterUserScramCredentials,

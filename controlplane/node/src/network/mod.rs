@@ -13,6 +13,7 @@ pub(crate) mod partition_leader;
 pub(crate) mod peer_client;
 mod quorum_client;
 pub(crate) mod sockets;
+mod voters;
 
 use crate::metadata::pipeline::MetadataPipeline;
 use crate::surroundings::Surroundings;
@@ -22,23 +23,27 @@ use controller_registration::ControllerRegistration;
 use events::{ControllerAnswer, NetworkEvent, SocketId};
 use quorum_client::QuorumClient;
 use settings::BrokerSettings;
+use voters::own_voter::OwnVoter;
 
 /// What this node's quorum replica and controller say to other nodes, and hear from them.
 pub(crate) struct Network {
     listener: ControllerListener,
     quorum: QuorumClient,
-    /// `None` on a node that is no voter, or the only one.
+    /// `None` on a node without a controller listener, like `own_voter`.
     registration: Option<ControllerRegistration>,
+    own_voter: Option<OwnVoter>,
 }
 
 impl Network {
     pub fn new(metadata: &MetadataPipeline, settings: &BrokerSettings, mut random: Random) -> Network {
         let node = metadata.quorum().local().id;
-        let registers = metadata.quorum().voters().contains(&metadata.quorum().local()) && !metadata.is_sole_voter();
+        let voter = metadata.quorum().local_voter();
+        let can_vote = settings.cluster().is_controller && !voter.endpoints.is_empty();
         Network {
             listener: ControllerListener::default(),
             quorum: QuorumClient::new(node, metadata.cluster_id(), settings),
-            registration: registers.then(|| ControllerRegistration::new(node, Uuid::random(&mut random), settings)),
+            registration: can_vote.then(|| ControllerRegistration::new(node, Uuid::random(&mut random), settings)),
+            own_voter: can_vote.then(|| OwnVoter::new(voter, settings)),
         }
     }
 
@@ -64,6 +69,9 @@ impl Network {
         let has_requests = self.listener.advance(node);
         let Surroundings { metadata, sockets, now, .. } = node;
         let has_work = self.registration.as_mut().is_some_and(|it| it.advance(metadata, sockets, *now));
+        if let Some(own_voter) = &mut self.own_voter {
+            own_voter.advance(metadata, sockets, *now);
+        }
         self.quorum.advance(metadata, sockets, *now) || has_work || has_requests
     }
 
@@ -71,13 +79,14 @@ impl Network {
         self.listener.take_answers()
     }
 
-    /// The image has the registration of this run as a voter, so it has everything that was committed at the start.
+    /// The image has the registration of this run, so it has everything that was committed at the start.
     pub fn has_registered(&self, metadata: &MetadataPipeline) -> bool {
         self.registration.as_ref().is_some_and(|registration| registration.is_in(metadata.image()))
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {
         let registration = self.registration.as_ref().and_then(ControllerRegistration::next_deadline);
-        Monotonic::earliest([self.quorum.next_deadline(), self.listener.next_deadline(), registration])
+        let own_voter = self.own_voter.as_ref().and_then(OwnVoter::next_deadline);
+        Monotonic::earliest([self.quorum.next_deadline(), self.listener.next_deadline(), registration, own_voter])
     }
 }

@@ -224,11 +224,7 @@ impl<T: PeerRequest> Connection<T> {
                 self.head = FrameHead { api, version: common_version(api, versions)?, correlation_id };
                 request.in_version(self.head.version)?
             }
-            None => RequestKind::from(ApiVersionsRequest {
-                client_software_name: SOFTWARE_NAME.into(),
-                client_software_version: env!("CARGO_PKG_VERSION").into(),
-                ..Default::default()
-            }),
+            None => versions_request(),
         };
         turn.sockets.send(self.socket, self.head.encode_request(Some(turn.client_id), &body)?);
         Ok(())
@@ -264,6 +260,14 @@ impl<T: PeerRequest> Connection<T> {
             }
         }
     }
+}
+
+pub(super) fn versions_request() -> RequestKind {
+    RequestKind::from(ApiVersionsRequest {
+        client_software_name: SOFTWARE_NAME.into(),
+        client_software_version: env!("CARGO_PKG_VERSION").into(),
+        ..Default::default()
+    })
 }
 
 fn common_version(api: ApiKey, theirs: &[ApiVersion]) -> Result<i16, String> {

@@ -171,6 +171,8 @@ fn error_codes(response: &ResponseKind) -> BTreeSet<i16> {
         Kind::UpdateFeatures(r) => [r.error_code].into(),
         Kind::UnregisterBroker(r) => [r.error_code].into(),
         Kind::UnregisterController(r) => [r.error_code].into(),
+        Kind::AddRaftVoter(r) => [r.error_code].into(),
+        Kind::RemoveRaftVoter(r) => [r.error_code].into(),
         Kind::CreateDelegationToken(r) => [r.error_code].into(),
         Kind::RenewDelegationToken(r) => [r.error_code].into(),
         Kind::ExpireDelegationToken(r) => [r.error_code].into(),

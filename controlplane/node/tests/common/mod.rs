@@ -316,6 +316,9 @@ from_kind! {
     DescribeQuorum DescribeQuorumResponse;
     UpdateFeatures UpdateFeaturesResponse;
     UnregisterBroker UnregisterBrokerResponse;
+    UnregisterController UnregisterControllerResponse;
+    AddRaftVoter AddRaftVoterResponse;
+    RemoveRaftVoter RemoveRaftVoterResponse;
     OffsetCommit OffsetCommitResponse;
     OffsetFetch OffsetFetchResponse;
     JoinGroup JoinGroupResponse;

@@ -10,8 +10,9 @@ use wire::messages::describe_quorum_request::{PartitionData, TopicData};
 use wire::messages::incremental_alter_configs_request as incremental;
 use wire::messages::update_features_request::FeatureUpdateKey;
 use wire::messages::{
-    AlterConfigsRequest, ApiVersionsRequest, DescribeClusterRequest, DescribeConfigsRequest, DescribeQuorumRequest,
-    IncrementalAlterConfigsRequest, ListConfigResourcesRequest, UnregisterBrokerRequest, UpdateFeaturesRequest,
+    AddRaftVoterRequest, AlterConfigsRequest, ApiVersionsRequest, DescribeClusterRequest, DescribeConfigsRequest,
+    DescribeQuorumRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest, RemoveRaftVoterRequest,
+    UnregisterBrokerRequest, UnregisterControllerRequest, UpdateFeaturesRequest,
 };
 
 const TOPIC: i8 = 2;
@@ -225,6 +226,27 @@ pub fn update_features(s: &mut Script<'_>) -> Result<()> {
         odd.feature_updates[0].upgrade_type = 9;
         s.send("unknown kind of upgrade", odd)?;
     }
+    Ok(())
+}
+
+pub fn add_raft_voter(s: &mut Script<'_>) -> Result<()> {
+    let voter = AddRaftVoterRequest { cluster_id: None, timeout_ms: 9000, voter_id: 9, ..Default::default() };
+    s.send("other cluster", AddRaftVoterRequest { cluster_id: Some("other".into()), ..voter.clone() })?;
+    s.send("no directory", voter.clone())?;
+    s.send("no listener", AddRaftVoterRequest { voter_directory_id: base::Uuid(900), ..voter })?;
+    Ok(())
+}
+
+pub fn remove_raft_voter(s: &mut Script<'_>) -> Result<()> {
+    let voter = RemoveRaftVoterRequest { cluster_id: None, voter_id: 9, ..Default::default() };
+    s.send("other cluster", RemoveRaftVoterRequest { cluster_id: Some("other".into()), ..voter.clone() })?;
+    s.send("no directory", voter.clone())?;
+    s.send("missing voter", RemoveRaftVoterRequest { voter_directory_id: base::Uuid(900), ..voter })?;
+    Ok(())
+}
+
+pub fn unregister_controller(s: &mut Script<'_>) -> Result<()> {
+    s.send("missing controller", UnregisterControllerRequest { controller_id: 9, ..Default::default() })?;
     Ok(())
 }
 

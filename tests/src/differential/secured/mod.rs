@@ -133,6 +133,7 @@ fn make_comparable(value: &mut Value, api: ApiKey, keeps_messages: bool) {
             ("HighWatermark" | "LogEndOffset" | "LeaderEpoch" | "Host", _) if api == ApiKey::DescribeQuorum => {
                 *field = Value::Null;
             }
+            ("LeaderEpoch" | "Host", _) if api == ApiKey::UpdateRaftVoter => *field = Value::Null,
             ("Leader", _) if api == ApiKey::JoinGroup => *field = json!(*field != ""),
             _ => make_comparable(field, api, keeps_messages),
         }

@@ -2,24 +2,24 @@
 //!
 //! A single voter elects itself without a message. The rest is for clusters: see controlplane/README.md rule 9.
 
+mod messages;
+
 use crate::config::{Config, FAREWELL_WAIT_MAX};
 use crate::context::Context;
 use crate::disk::{DiskLane, FileName, StateFile, Step, Ticket, replace};
 use crate::election::{ElectionTimer, VoterPoll};
 use crate::event::{DiskFailed, Leadership};
-use crate::fetch_server::{Answer, FetchServer, refuse_fetch, refuse_snapshot};
+use crate::fetch_server::FetchServer;
 use crate::follower::{Follower, fetch_request};
-use crate::ids::{EPOCH_MAX, EPOCH_STEP_MAX, ReplicaKey, SnapshotId, VoterEndpoint, next_epoch};
+use crate::ids::{ReplicaKey, SnapshotId, Voter, VoterEndpoint, next_epoch};
 use crate::leader::Leader;
-use crate::message::{
-    BeginEpochRequest, EndEpochRequest, FetchRequest, IncomingRequestId, QuorumDescription, QuorumError, QuorumRequest,
-    Reply, ReplyBody, RequestId, VoteRequest,
-};
+use crate::message::{FetchRequest, QuorumDescription, QuorumRequest};
 use crate::outbox::JobPurpose;
 use crate::peers::{Peers, RequestPurpose};
 use crate::replicated_log::ReplicatedLog;
 use crate::role::{Role, StateName, Unattached, may_follow};
 use crate::state_files::ElectionState;
+use crate::voters::changes::{VoterChange, VoterChangeError};
 use base::{LeaderEpoch, Monotonic, NodeId, Now, Offset, Random};
 use bytes::Bytes;
 
@@ -65,87 +65,26 @@ impl Participant {
         self.poll_role(cx);
         cx.log.flush(self.election.epoch, cx.out);
         if let Role::Leader(leader) = &mut self.role {
+            leader.track_replicas(cx.log.voters(), cx.now);
             let answers = self.fetches.poll(leader, cx);
-            leader.forget_silent_observers(cx.log.voters(), cx.now);
             self.answer(answers, cx);
         }
     }
 
     pub(crate) fn next_deadline(&self, log: &ReplicatedLog) -> Option<Monotonic> {
-        let is_voter = self.is_voter(log);
+        let may_lead = self.may_lead(log);
         let role = match &self.role {
             Role::Unattached(unattached) => {
                 let has_servers = self.peers.server(0, log.voters()).is_some();
-                unattached.next_deadline(has_servers, is_voter)
+                unattached.next_deadline(has_servers, may_lead)
             }
             Role::Leader(leader) => leader.next_deadline(),
-            Role::Follower(follower) => follower.next_deadline(log, is_voter),
+            Role::Follower(follower) => follower.next_deadline(log, may_lead),
             // A node that is stopping stays in this role.
             Role::Resigned { poll, .. } if self.is_stopping => poll.next_due(),
             Role::Prospective(poll) | Role::Candidate(poll) | Role::Resigned { poll, .. } => Some(poll.next_deadline()),
         };
         [role, self.peers.next_timeout(), self.fetches.next_deadline()].into_iter().flatten().min()
-    }
-
-    /// Takes a request of another replica.
-    pub(crate) fn on_request(&mut self, id: IncomingRequestId, request: QuorumRequest, cx: &mut Context) {
-        let answer = |refusal, body| Some(Answer { id, refusal, body });
-        let answer = match request {
-            QuorumRequest::Vote(request) => {
-                let granted = self.on_vote(&request, cx);
-                answer(granted.err(), ReplyBody::Vote { granted: granted.unwrap_or(false) })
-            }
-            QuorumRequest::BeginEpoch(request) => {
-                answer(self.on_begin_epoch(&request, cx).err(), ReplyBody::BeginEpoch)
-            }
-            QuorumRequest::EndEpoch(request) => answer(self.on_end_epoch(&request, cx).err(), ReplyBody::EndEpoch),
-            QuorumRequest::Fetch(request) => match self.fetch_server(request.epoch) {
-                Ok((server, leader)) => server.fetch(id, request, leader, cx),
-                Err(refusal) => Some(refuse_fetch(id, refusal)),
-            },
-            QuorumRequest::FetchSnapshot(request) => match self.fetch_server(request.epoch) {
-                Ok((server, leader)) => server.fetch_snapshot(id, &request, leader, cx),
-                Err(refusal) => Some(refuse_snapshot(id, request.id, refusal)),
-            },
-        };
-        self.answer(answer, cx);
-    }
-
-    /// Takes the answer of another replica.
-    pub(crate) fn on_reply(&mut self, id: RequestId, reply: Reply, cx: &mut Context) {
-        let Some(purpose) = self.peers.finish(id) else { return };
-        let is_accepted = reply.refusal.is_none() && (self.election.epoch..=EPOCH_MAX).contains(&reply.epoch);
-        if self.learn_epoch(reply.epoch, reply.leader, &reply.leader_endpoints, cx) {
-            return;
-        }
-        match (purpose, reply.body, &mut self.role) {
-            (RequestPurpose::AskVoter(voter), body, role) => {
-                let answer = role.answer_in(&body, reply.refusal, is_accepted);
-                self.on_voter_answer(voter, answer, cx);
-            }
-            (RequestPurpose::Fetch, ReplyBody::Fetch(reply), Role::Follower(follower)) if is_accepted => {
-                follower.on_fetched(reply, cx);
-            }
-            (RequestPurpose::FetchSnapshot, ReplyBody::FetchSnapshot(piece), Role::Follower(follower))
-                if is_accepted =>
-            {
-                follower.on_piece(piece, cx.out, cx.now);
-            }
-            (RequestPurpose::FetchSnapshot, _, Role::Follower(follower)) if reply.refusal.is_some() => {
-                follower.abandon_download(cx.out);
-                follower.on_fetch_failed(cx.now);
-            }
-            _ => self.on_fetch_failed(cx.now),
-        }
-    }
-
-    /// A request of this replica will not be answered.
-    pub(crate) fn on_no_reply(&mut self, id: RequestId, cx: &mut Context) {
-        match self.peers.finish(id) {
-            Some(RequestPurpose::AskVoter(voter)) => self.on_voter_answer(voter, None, cx),
-            Some(_) => self.on_fetch_failed(cx.now),
-            None => (),
-        }
     }
 
     pub(crate) fn on_read(&mut self, ticket: Ticket, result: Result<Bytes, DiskFailed>, cx: &mut Context) {
@@ -195,6 +134,30 @@ impl Participant {
         matches!(self.role, Role::Leader(_)) && epoch == self.election.epoch && !self.is_stopping
     }
 
+    pub(crate) fn check_voter_change(
+        &self,
+        change: &VoterChange,
+        log: &ReplicatedLog,
+        now: Now,
+    ) -> Result<(), VoterChangeError> {
+        match &self.role {
+            Role::Leader(leader) if !self.is_stopping => leader.check_change(change, log, now),
+            _ => Err(VoterChangeError::NotLeader),
+        }
+    }
+
+    pub(crate) fn change_voters(
+        &mut self,
+        change: &VoterChange,
+        log: &mut ReplicatedLog,
+        now: Now,
+    ) -> Result<Offset, VoterChangeError> {
+        match &mut self.role {
+            Role::Leader(leader) if !self.is_stopping => leader.change_voters(change, log, now),
+            _ => Err(VoterChangeError::NotLeader),
+        }
+    }
+
     pub(crate) fn election(&self) -> ElectionState {
         self.election
     }
@@ -207,6 +170,10 @@ impl Participant {
 
     pub(crate) fn local(&self) -> ReplicaKey {
         self.config.local
+    }
+
+    pub(crate) fn local_voter(&self) -> Voter {
+        self.config.local_voter()
     }
 
     pub(crate) fn state(&self, log: &ReplicatedLog) -> StateName {
@@ -238,6 +205,14 @@ impl Participant {
 
     fn is_voter(&self, log: &ReplicatedLog) -> bool {
         self.config.can_vote && log.voters().contains(&self.config.local)
+    }
+
+    /// A removed voter still begins elections until it knows that its removal is committed. It may have the longest
+    /// log, while the others lack the removal and need its vote. Its own vote does not count (Raft thesis, 4.2.2).
+    fn may_lead(&self, log: &ReplicatedLog) -> bool {
+        let is_controller = self.config.can_vote && !self.config.endpoints.is_empty();
+        let earlier = || log.voter_history().before_uncommitted_change(log.high_watermark());
+        self.is_voter(log) || (is_controller && earlier().is_some_and(|voters| voters.contains(&self.config.local)))
     }
 }
 
@@ -314,6 +289,19 @@ impl Participant {
         let role = Role::Prospective(self.voter_poll(cx));
         self.change_to(role, self.election, cx);
         self.count_votes(cx);
+        if matches!(self.role, Role::Prospective(_)) {
+            self.ask_other_servers(cx);
+        }
+    }
+
+    /// All voters that this replica knows may have been replaced while it was away.
+    fn ask_other_servers(&mut self, cx: &mut Context) {
+        // The end of the log may not be durable yet, so the request names no replica.
+        let request =
+            FetchRequest { replica: None, wait_ms: 0, ..fetch_request(self.config.local, self.election.epoch, cx.log) };
+        for to in self.peers.servers(cx.log.voters()).into_iter().filter(|to| to.node.is_none()) {
+            self.peers.send(to, QuorumRequest::Fetch(request.clone()), RequestPurpose::FindLeader, cx);
+        }
     }
 
     fn become_candidate(&mut self, cx: &mut Context) {
@@ -359,7 +347,7 @@ impl Participant {
 
     /// `granting` are the nodes that have voted for this replica.
     fn become_leader(&mut self, granting: Vec<NodeId>, cx: &mut Context) {
-        let leader = Leader::new(self.config.local, &self.config.timing, cx.log, cx.now);
+        let leader = Leader::new(self.config.local_voter(), &self.config.timing, cx.log, cx.now);
         let records = leader.first_records(granting, &self.config.endpoints, cx.log);
         let election = ElectionState { leader: Some(self.config.local.id), voted: None, ..self.election };
         self.timer.on_leader_elected();
@@ -379,18 +367,19 @@ impl Participant {
 /// Actions that are due at a certain time.
 impl Participant {
     fn poll_role(&mut self, cx: &mut Context) {
-        let (now, is_voter) = (cx.now, self.is_voter(cx.log));
+        let now = cx.now;
+        let may_lead = self.may_lead(cx.log);
         match &mut self.role {
-            Role::Unattached(unattached) if is_voter && unattached.is_election_due(now) => self.ask_for_pre_votes(cx),
+            Role::Unattached(unattached) if may_lead && unattached.is_election_due(now) => self.ask_for_pre_votes(cx),
             Role::Unattached(unattached) if unattached.may_ask(now) => self.find_leader(cx),
-            Role::Follower(follower) if is_voter && follower.is_leader_late(now) => self.ask_for_pre_votes(cx),
+            Role::Follower(follower) if may_lead && follower.is_leader_late(now) => self.ask_for_pre_votes(cx),
             Role::Follower(follower) if follower.may_fetch(cx.log, now) => self.fetch(cx),
             Role::Prospective(poll) if poll.has_expired(now) => self.give_up_pre_votes(cx),
             Role::Candidate(poll) if poll.has_expired(now) => self.ask_for_pre_votes(cx),
             Role::Leader(leader) => match self.is_stopping {
                 // The records that were accepted are synced first, so that the successors can get them.
                 true if cx.log.is_writing() => (),
-                false if !leader.is_cut_off(cx.log.voters(), now) => self.ask_voters(cx),
+                false if !leader.is_removed(cx.log) && !leader.is_cut_off(cx.log.voters(), now) => self.ask_voters(cx),
                 _ => self.resign(cx),
             },
             // A former leader of this epoch cannot vote in it. So it goes on to the next epoch.
@@ -439,148 +428,5 @@ impl Participant {
         }
         self.peers.send(to, request, purpose, cx);
         follower.on_fetch_sent();
-    }
-}
-
-/// Messages of other replicas.
-impl Participant {
-    /// Follows a later epoch, or a leader that was not known. Returns whether this replica's role has changed. A leader
-    /// without an address counts as unknown.
-    fn learn_epoch(
-        &mut self,
-        epoch: LeaderEpoch,
-        leader: Option<NodeId>,
-        endpoints: &[VoterEndpoint],
-        cx: &mut Context,
-    ) -> bool {
-        if epoch < self.election.epoch || epoch > EPOCH_MAX {
-            return false;
-        }
-        let leader = leader.filter(|id| *id != self.config.local.id).and_then(|id| {
-            let endpoints = Some(endpoints.to_vec()).filter(|endpoints| !endpoints.is_empty());
-            Some((id, endpoints.or_else(|| cx.log.voters().endpoints(id))?))
-        });
-        let is_new_epoch = epoch > self.election.epoch;
-        // After a start, an observer may know the id of the leader, but not its address.
-        let is_sought = |id| self.election.leader.is_none_or(|it| it == id && matches!(self.role, Role::Unattached(_)));
-        match leader {
-            Some((leader, endpoints)) if is_new_epoch || is_sought(leader) => {
-                self.peers.remember_leader(leader, endpoints.clone());
-                self.timer.on_leader_elected();
-                let voted = self.election.voted.filter(|_| !is_new_epoch);
-                let follower = Follower::new(leader, endpoints, &self.config.timing, cx.now);
-                self.change_to(Role::Follower(follower), ElectionState { epoch, leader: Some(leader), voted }, cx);
-                true
-            }
-            _ if is_new_epoch => {
-                self.become_unattached(ElectionState { epoch, leader: None, voted: None }, cx);
-                true
-            }
-            _ => false,
-        }
-    }
-
-    fn check_epoch(&self, epoch: LeaderEpoch) -> Result<(), QuorumError> {
-        if self.is_stopping {
-            Err(QuorumError::BrokerNotAvailable)
-        } else if epoch < self.election.epoch {
-            Err(QuorumError::FencedLeaderEpoch)
-        } else if epoch > EPOCH_MAX || epoch.0 - self.election.epoch.0 > EPOCH_STEP_MAX {
-            Err(QuorumError::InvalidRequest)
-        } else {
-            Ok(())
-        }
-    }
-
-    fn check_voter(&self, voter: Option<ReplicaKey>) -> Result<(), QuorumError> {
-        match voter {
-            Some(voter) if !voter.matches(&self.config.local) => Err(QuorumError::InvalidVoterKey),
-            _ => Ok(()),
-        }
-    }
-
-    /// Decides a vote or pre-vote. Returns whether it is granted.
-    fn on_vote(&mut self, request: &VoteRequest, cx: &mut Context) -> Result<bool, QuorumError> {
-        self.check_epoch(request.epoch)?;
-        let last = request.last;
-        // A candidate has begun a new epoch, which is not in its log yet. A pre-vote comes before that.
-        let is_epoch_valid = last.epoch < request.epoch || (request.pre_vote && last.epoch == request.epoch);
-        if last.offset < Offset::ZERO || last.epoch.0 < 0 || !is_epoch_valid {
-            return Err(QuorumError::InvalidRequest);
-        }
-        if request.epoch > self.election.epoch {
-            self.become_unattached(ElectionState { epoch: request.epoch, leader: None, voted: None }, cx);
-        }
-        self.check_voter(request.voter)?;
-        let is_granted = self.role.votes_for(request, &self.election, cx.log.end());
-        if is_granted && !request.pre_vote && self.election.voted.is_none() {
-            let election = ElectionState { voted: Some(request.candidate), ..self.election };
-            match &self.role {
-                // This replica's own pre-votes go on, because they do not need its vote.
-                Role::Prospective(_) => self.store_election(election, cx),
-                _ => self.become_unattached(election, cx),
-            }
-        }
-        Ok(is_granted)
-    }
-
-    /// Another replica says that it leads.
-    fn on_begin_epoch(&mut self, request: &BeginEpochRequest, cx: &mut Context) -> Result<(), QuorumError> {
-        self.check_epoch(request.epoch)?;
-        let known = self.election.leader.filter(|_| request.epoch == self.election.epoch);
-        if request.leader == self.config.local.id || known.is_some_and(|leader| leader != request.leader) {
-            return Err(QuorumError::InvalidRequest);
-        }
-        self.learn_epoch(request.epoch, Some(request.leader), &request.endpoints, cx);
-        self.check_voter(request.voter)
-    }
-
-    /// The leader has resigned.
-    fn on_end_epoch(&mut self, request: &EndEpochRequest, cx: &mut Context) -> Result<(), QuorumError> {
-        self.check_epoch(request.epoch)?;
-        if request.leader == self.config.local.id {
-            return Err(QuorumError::InvalidRequest);
-        }
-        self.learn_epoch(request.epoch, Some(request.leader), &request.endpoints, cx);
-        let backoff = self.timer.successor_backoff(&self.config.local, &request.successors);
-        if let Role::Follower(follower) = &mut self.role
-            && follower.leader().0 == request.leader
-        {
-            follower.on_leader_resigned(backoff, cx.now);
-        }
-        Ok(())
-    }
-
-    /// The components that answer fetches. Fails unless this replica leads exactly this epoch.
-    fn fetch_server(&mut self, epoch: LeaderEpoch) -> Result<(&mut FetchServer, &mut Leader), QuorumError> {
-        match &mut self.role {
-            _ if self.is_stopping => Err(QuorumError::BrokerNotAvailable),
-            _ if epoch < self.election.epoch => Err(QuorumError::FencedLeaderEpoch),
-            _ if epoch > self.election.epoch => Err(QuorumError::UnknownLeaderEpoch),
-            Role::Leader(leader) => Ok((&mut self.fetches, leader)),
-            _ => Err(QuorumError::NotLeaderOrFollower),
-        }
-    }
-
-    fn answer(&mut self, answers: impl IntoIterator<Item = Answer>, cx: &mut Context) {
-        let ElectionState { epoch, leader, .. } = self.election;
-        for Answer { id, refusal, body } in answers {
-            let endpoints = leader.and_then(|leader| self.peers.leader_endpoints(leader, cx.log.voters()));
-            let leader_endpoints = endpoints.unwrap_or_default();
-            cx.out.reply(id, Reply { refusal, epoch, leader, leader_endpoints, body });
-        }
-    }
-
-    fn on_voter_answer(&mut self, voter: ReplicaKey, answer: Option<bool>, cx: &mut Context) {
-        self.role.on_answer(voter, answer, cx.now.monotonic + self.config.timing.retry_backoff);
-        self.count_votes(cx);
-    }
-
-    fn on_fetch_failed(&mut self, now: Now) {
-        match &mut self.role {
-            Role::Follower(follower) => follower.on_fetch_failed(now),
-            Role::Unattached(unattached) => unattached.on_answer(now.monotonic + self.config.timing.retry_backoff),
-            _ => (),
-        }
     }
 }

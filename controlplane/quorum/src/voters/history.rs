@@ -48,6 +48,13 @@ impl VoterHistory {
         self.changes.range(..end).next_back().map_or(&self.configured, |(_, membership)| membership)
     }
 
+    /// The voters before the last change in the log, unless that change is known to be committed.
+    pub(crate) fn before_uncommitted_change(&self, high_watermark: Option<Offset>) -> Option<&VoterSet> {
+        let mut changes = self.changes.iter().rev();
+        changes.next().filter(|(offset, _)| high_watermark <= Some(**offset))?;
+        changes.next().map(|(_, membership)| &membership.voters)
+    }
+
     /// Whether the membership comes from the snapshot that formatting wrote, and from no record of the log.
     pub(crate) fn is_formatted(&self) -> bool {
         self.changes.last_key_value().is_some_and(|(offset, _)| *offset < Offset::ZERO)
