@@ -182,7 +182,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
                 LogEvent::Unreadable { partition, from, error } => self.warn_of_unreadable(partition, from, error),
                 LogEvent::Damaged { partition, offsets } => {
                     let topic = self.clients.view().topic_by_id(partition.topic).map(|topic| &*topic.name);
-                    self.storage.scrub_report_mut().on_damaged(&self.context.counters, topic, partition, offsets);
+                    self.storage.scrub_report_mut().on_damaged(topic, partition, offsets);
                 }
                 event => self.storage.on_event(&mut self.context, event),
             }
@@ -202,8 +202,8 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
             %partition,
             from = from.0,
             %error,
-            "cannot read records from about this offset on; fetches of other records continue. If this repeats, stop the \
-             node and run `pollux repair --extents`, which prints the damaged offsets"
+            "cannot read records from about this offset on; fetches of other records continue. If no other replica \
+             repairs them, stop the node and run `pollux repair --extents`, which prints the damaged offsets"
         );
     }
 

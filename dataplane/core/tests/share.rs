@@ -36,8 +36,12 @@ impl Node {
             changes,
         })));
         plane.wait(|up| matches!(up, ToControlPlane::ViewApplied { .. }));
-        let second_end =
-            ControlPlane { socket: plane.socket.try_clone().unwrap(), framer: Framer::default(), hello: None };
+        let second_end = ControlPlane {
+            report: None,
+            socket: plane.socket.try_clone().unwrap(),
+            framer: Framer::default(),
+            hello: None,
+        };
         Node { dataplane, plane: second_end, coordinator: std::thread::spawn(|| coordinate(plane)) }
     }
 

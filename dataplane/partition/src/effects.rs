@@ -12,7 +12,7 @@ use crate::tokens::{QueuedBatchId, ReadOwner, RequestToken};
 use arena::BufferRef;
 use base::{CoreId, IdMap, Monotonic, Now, TimerToken, TimerWheel, WallMillis, Work};
 use handoff::{DirectAnswer, EntryIndex, FetchProgress, Outcome, PartitionNotice, PendingRequestId, Verification};
-use link::TierToControlPlane;
+use link::{ReplicaReport, TierToControlPlane};
 use nvme_log::{ReadTicket, Store};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -27,13 +27,19 @@ pub struct PartitionOutputs {
     pub notices: Vec<PartitionNotice>,
     /// The answers to `Partitions::on_tier_call`.
     pub surveys: VecDeque<TierToControlPlane>,
+    /// Changes of defects and repairs, for the control plane.
+    pub reports: Vec<ReplicaReport>,
     pub counts: PartitionCounts,
 }
 
 impl PartitionOutputs {
     /// True if there is nothing to send. There may still be counts.
     pub fn is_empty(&self) -> bool {
-        self.outcomes.is_empty() && self.work.is_empty() && self.notices.is_empty() && self.surveys.is_empty()
+        self.outcomes.is_empty()
+            && self.work.is_empty()
+            && self.notices.is_empty()
+            && self.surveys.is_empty()
+            && self.reports.is_empty()
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::common::*;
 use base::*;
 use nvme_log::StoreOptions;
-use pollux_partition::{FollowChange, FollowedLog, ReplicaAssignment, ReplicaRemoval};
+use pollux_partition::{FollowChange, FollowError, FollowedLog, ReplicaAssignment, ReplicaRemoval};
 use std::time::Duration;
 
 fn led_by_another(epoch: i32) -> ReplicaAssignment {
@@ -71,4 +71,53 @@ fn following_begins_anew_with_each_leader_epoch_and_ends_with_the_partition() {
         .remove(node.now, &mut node.store, ReplicaRemoval { partition: partition(1), removed_at: 99 })
         .unwrap();
     assert!(matches!(node.partitions.take_follow_changes()[..], [FollowChange::Stop { .. }]));
+}
+
+/// A new replica of a compacted topic, whose leader sends old batches with a gap before each.
+fn follow_compacted(node: &mut Node, retention_ms: &str) -> FollowedLog {
+    let compacted =
+        assignment(partition(1), 3, &[("cleanup.policy", "compact"), ("delete.retention.ms", retention_ms)]);
+    node.apply(ReplicaAssignment { config: compacted.config, ..led_by_another(3) }).unwrap();
+    let change = node.wait_for(|node| node.partitions.take_follow_changes().pop());
+    let FollowChange::Start { log, .. } = change else { panic!("{change:?}") };
+    log
+}
+
+/// Returns whether the replica takes a batch that comes after a gap, and so many seconds after its Fetch.
+fn takes_gap(node: &mut Node, log: &mut FollowedLog, seconds: u64, lag: i64) -> bool {
+    let next = node.wait_for(|node| log.settle(node.now, &mut node.store).unwrap()).offset.0 + 1;
+    let record = batch::BatchBuilder::new().append(WallMillis(1), Some(b"key"), None, &[]).build();
+    node.pass(Duration::from_secs(seconds));
+    log.on_accepted(Offset(next + 1 + lag), Offset::ZERO);
+    node.wait_for(|node| match log.append(node.now, &mut node.store, &stamped(&record, next, 3)) {
+        Err(FollowError::Pressure) => None,
+        Err(FollowError::Stale) => Some(false),
+        appended => appended.unwrap().map(|_| true),
+    })
+}
+
+#[test]
+fn a_replica_is_stale_after_a_long_lag_or_pause_but_not_after_a_slow_fill() {
+    let lagging = [(0, 0), (6, 9), (6, 9)];
+    let slow_then_paused = [(0, 9), (6, 9), (6, 9), (6, 9), (11, 9)];
+    let suspended_with_an_answer = [(11, 0), (0, 0)];
+    for steps in [&lagging[..], &slow_then_paused, &suspended_with_an_answer] {
+        let mut node = Node::new(64, 1);
+        let mut log = follow_compacted(&mut node, "10000");
+        let refused = steps.iter().position(|(seconds, lag)| !takes_gap(&mut node, &mut log, *seconds, *lag));
+        assert_eq!(refused, Some(steps.len() - 1), "{steps:?}");
+    }
+}
+
+#[test]
+fn refills_end_even_if_each_fetch_takes_longer_than_the_retention() {
+    let mut node = Node::new(64, 1);
+    let mut log = follow_compacted(&mut node, "0");
+    let slot = node.store.find(partition(1)).unwrap();
+    let refills = (0..10).position(|_| {
+        node.wait_for(|node| node.store.empty(node.now, slot).ok());
+        node.wait_for(|node| (!node.store.is_truncating(slot)).then_some(()));
+        (0..3).all(|_| takes_gap(&mut node, &mut log, 3, 9))
+    });
+    assert_eq!(refills, Some(2));
 }

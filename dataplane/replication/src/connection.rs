@@ -166,7 +166,7 @@ impl Connection {
         let Some(frame) = self.response.take() else { return Ok(()) };
         match login.on_frame(now, &frame)? {
             ClientStep::Send(frame) => self.send_login_frame(now, net, &frame),
-            ClientStep::Work(job) => self.login_job = Some(LoginJob { leader: self.leader, stream: *stream, job }),
+            ClientStep::Work(job) => self.login_job = Some(LoginJob { stream: *stream, job }),
             ClientStep::Done => {}
         }
         Ok(())
@@ -187,6 +187,10 @@ impl Connection {
 
     pub(crate) fn take_lookup(&mut self) -> Option<HostLookup> {
         if let State::Resolving(lookup) = &mut self.state { lookup.take() } else { None }
+    }
+
+    pub(crate) fn awaits_addresses_of(&self, leader: NodeId) -> bool {
+        self.leader == leader && matches!(self.state, State::Resolving(None))
     }
 
     pub(crate) fn on_resolved(&mut self, result: io::Result<Vec<SocketAddr>>) {

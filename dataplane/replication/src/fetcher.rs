@@ -5,6 +5,7 @@ use crate::followed_partitions::{Applied, FollowedPartitions};
 use crate::options::Options;
 use crate::requests::{EPOCH_ENDS_VERSION, QuestionsRequest, QuestionsResponse, fetch_request, fetch_version};
 use crate::turn::{Budget, FollowerTurn};
+use crate::withdrawn::WITHDRAWN_EPOCH;
 use base::counters::Counter;
 use base::{Monotonic, NodeId, PartitionId, PartitionIndex, TopicId};
 use net::Streams;
@@ -103,6 +104,8 @@ impl Answers {
 
 pub(crate) struct Fetcher {
     leader: NodeId,
+    /// Withdrawn replicas have a fetcher of their own, because their requests name another broker epoch.
+    is_withdrawn: bool,
     options: Rc<Options>,
     connection: Connection,
     partitions: FollowedPartitions,
@@ -111,9 +114,10 @@ pub(crate) struct Fetcher {
 }
 
 impl Fetcher {
-    pub(crate) fn new(leader: NodeId, options: &Rc<Options>) -> Fetcher {
+    pub(crate) fn new(leader: NodeId, is_withdrawn: bool, options: &Rc<Options>) -> Fetcher {
         Fetcher {
             leader,
+            is_withdrawn,
             options: Rc::clone(options),
             connection: Connection::new(leader, Rc::clone(options)),
             partitions: FollowedPartitions::new(leader, Rc::clone(options)),
@@ -122,8 +126,8 @@ impl Fetcher {
         }
     }
 
-    pub(crate) fn leader(&self) -> NodeId {
-        self.leader
+    pub(crate) fn is_for(&self, leader: NodeId, is_withdrawn: bool) -> bool {
+        self.leader == leader && self.is_withdrawn == is_withdrawn
     }
 
     pub(crate) fn connection(&mut self) -> &mut Connection {
@@ -253,6 +257,7 @@ impl Fetcher {
         }
         let node = self.options.node;
         let broker_epoch = turn.view.broker(node).ok_or(ConnectionError::Unregistered(node))?.epoch;
+        let broker_epoch = if self.is_withdrawn { WITHDRAWN_EPOCH } else { broker_epoch };
         let version = fetch_version(turn.view);
         let session = self.partitions.session().next_request();
         let wait = self.longest_wait(turn.now.monotonic);

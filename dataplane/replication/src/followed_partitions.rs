@@ -11,6 +11,7 @@ use crate::setback::{Setback, Trouble};
 use crate::tiered::state_load::{Next, StateLoad};
 use crate::tiered::tier_requests::TierRequests;
 use crate::turn::{Budget, FollowerTurn};
+use crate::withdrawn::offer_answer;
 use base::counters::{CoreCounters, Counter};
 use base::{IdMap, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, RepeatedEvents};
 use bytes::Buf;
@@ -193,7 +194,11 @@ impl FollowedPartitions {
     fn settle_one<S>(&mut self, turn: &mut FollowerTurn<'_, S>, id: PartitionId) -> bool {
         let followed = self.all.get_mut(&id).filter(|it| it.paused_until.is_none() && it.load.is_none());
         let Some(followed) = followed.filter(|_| !self.questions.contains_key(&id)) else { return true };
-        match followed.log.settle(turn.now, turn.store) {
+        let position = match followed.log.is_withdrawn() {
+            true => turn.partitions.settle_withdrawn(turn.now, turn.store, turn.counters, &mut followed.log),
+            false => followed.log.settle(turn.now, turn.store),
+        };
+        match position {
             Ok(None) => return false,
             Ok(Some(position)) => {
                 let copied = followed.copied.take();
@@ -220,6 +225,14 @@ impl FollowedPartitions {
         budget: &mut Budget,
     ) -> Applied {
         let Some(followed) = self.all.get_mut(&id).filter(|_| self.session.expects(id)) else { return Applied::All };
+        if followed.log.is_withdrawn() {
+            let is_taken = offer_answer(turn, id, answer, budget);
+            if is_taken != Ok(false) {
+                followed.copied = answer.records.as_ref().map(|records| records.len() as u32);
+                self.on_repair_answer(turn.now.monotonic, id, is_taken.err());
+                return Applied::All;
+            }
+        }
         let diverging = &answer.diverging_epoch;
         if answer.error_code != ErrorCode::None.code() {
             self.on_error(turn, id, answer.error_code);
@@ -250,6 +263,17 @@ impl FollowedPartitions {
             }
         }
         Applied::All
+    }
+
+    /// The partition joins the session anew, so that the leader answers for it even without news.
+    fn on_repair_answer(&mut self, now: Monotonic, id: PartitionId, error: Option<FollowError>) {
+        if let Some(error) = error {
+            return self.pause(now, id, error.into());
+        }
+        self.all.get_mut(&id).expect("the leader has answered for it").trouble = None;
+        self.failed.remove(&id);
+        self.session.remove(id);
+        self.unsettled.push(id);
     }
 
     fn on_error<S>(&mut self, turn: &FollowerTurn<'_, S>, id: PartitionId, code: i16) {
@@ -434,6 +458,10 @@ fn append<S>(
             Ok(Some(size)) => size,
             Ok(None) => break,
             Err(FollowError::Pressure) => return Ok(Applied::UntilPressure),
+            Err(FollowError::Stale) => {
+                turn.partitions.on_stale(turn.store, log.id());
+                return Err(FollowError::Stale);
+            }
             Err(error) => return Err(error),
         };
         records.advance(size);

@@ -24,6 +24,7 @@ mod response_buffer;
 mod setback;
 mod tiered;
 mod turn;
+mod withdrawn;
 
 pub use addresses::HostLookup;
 pub use login_job::{LoginJob, LoginJobResult};

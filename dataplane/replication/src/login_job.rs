@@ -1,25 +1,22 @@
 //! The work of a login at a leader that must not run on the loop: PBKDF2, or waiting for an access token.
 
-use base::NodeId;
 use net::StreamId;
 use sasl::{ClientJob, ClientJobResult};
 
 /// The core runs it on a helper thread that may block. `Replication::on_login_job` takes the result.
 pub struct LoginJob {
-    pub(crate) leader: NodeId,
     /// The result counts only while this stream is open.
     pub(crate) stream: StreamId,
     pub(crate) job: ClientJob,
 }
 
 pub struct LoginJobResult {
-    pub(crate) leader: NodeId,
     pub(crate) stream: StreamId,
     pub(crate) result: ClientJobResult,
 }
 
 impl LoginJob {
     pub fn run(self) -> LoginJobResult {
-        LoginJobResult { leader: self.leader, stream: self.stream, result: self.job.run() }
+        LoginJobResult { stream: self.stream, result: self.job.run() }
     }
 }

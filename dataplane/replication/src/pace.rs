@@ -106,7 +106,8 @@ impl Pace {
         let now = turn.now.monotonic;
         let bytes_max = self.options.partition_bytes_max;
         let ends = LogEnds { follower: turn.store.partition(log.slot()).end(), leader: log.leader_high_watermark() };
-        let is_complete = copied.is_some() && ends.follower >= ends.leader;
+        // No leader waits for a withdrawn replica.
+        let is_complete = copied.is_some() && ends.follower >= ends.leader && !log.is_withdrawn();
         // An answer without the missing records ends no turn: the response was full, or the leader throttles too.
         if let Some(bytes) = copied.filter(|bytes| *bytes > 0 || is_complete) {
             self.end_turn(turn, id, standing, bytes);

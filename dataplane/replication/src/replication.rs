@@ -28,19 +28,22 @@ impl Replication {
         Replication { options: Rc::new(Options::of(broker, sasl)), fetchers: Vec::new(), has_left_over: false }
     }
 
-    fn fetcher(&mut self, leader: NodeId) -> &mut Fetcher {
-        let index = self.fetchers.iter().position(|fetcher| fetcher.leader() == leader).unwrap_or_else(|| {
-            self.fetchers.push(Fetcher::new(leader, &self.options));
-            self.fetchers.len() - 1
-        });
+    fn fetcher(&mut self, leader: NodeId, is_withdrawn: bool) -> &mut Fetcher {
+        let index =
+            self.fetchers.iter().position(|fetcher| fetcher.is_for(leader, is_withdrawn)).unwrap_or_else(|| {
+                self.fetchers.push(Fetcher::new(leader, is_withdrawn, &self.options));
+                self.fetchers.len() - 1
+            });
         &mut self.fetchers[index]
     }
 
     /// The caller passes on all changes before it calls `apply_responses` or `send_requests`.
     pub fn on_change(&mut self, now: Monotonic, net: &mut impl Streams, change: FollowChange) {
         match change {
-            FollowChange::Start { leader, log } => self.fetcher(leader).follow(now, log),
-            FollowChange::Stop { leader, partition } => self.fetcher(leader).unfollow(net, partition),
+            FollowChange::Start { leader, log } => self.fetcher(leader, log.is_withdrawn()).follow(now, log),
+            FollowChange::Stop { leader, partition, is_withdrawn } => {
+                self.fetcher(leader, is_withdrawn).unfollow(net, partition)
+            }
         }
     }
 
@@ -99,7 +102,8 @@ impl Replication {
     }
 
     pub fn on_resolved(&mut self, leader: NodeId, addresses: io::Result<Vec<SocketAddr>>) {
-        self.fetcher(leader).connection().on_resolved(addresses);
+        let mut connections = self.fetchers.iter_mut().map(Fetcher::connection);
+        connections.find(|it| it.awaits_addresses_of(leader)).expect("one has asked").on_resolved(addresses);
     }
 
     /// The caller asks after `apply_responses`.
@@ -109,7 +113,10 @@ impl Replication {
 
     /// `apply_responses` has to follow in the same turn.
     pub fn on_login_job(&mut self, now: Monotonic, net: &mut impl Streams, result: LoginJobResult) {
-        self.fetcher(result.leader).connection().on_login_job(now, net, result);
+        let mut connections = self.fetchers.iter_mut().map(Fetcher::connection);
+        if let Some(connection) = connections.find(|connection| connection.stream() == Some(result.stream)) {
+            connection.on_login_job(now, net, result);
+        }
     }
 
     /// Closes all connections, because the node stops.

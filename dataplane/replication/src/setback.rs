@@ -59,6 +59,7 @@ impl Setback {
                     error,
                     FollowError::Pressure
                         | FollowError::Truncating
+                        | FollowError::Repairing
                         | FollowError::NewerEpoch(_)
                         | FollowError::NotTiered
                 )

@@ -137,6 +137,7 @@ pub(crate) const PLAIN_DATA: &[(&str, &[&str])] = &[
             "AnswerParts",
             "CallLimit",
             "ClientBatch",
+            "Condition",
             "EntryToWait",
             "FetchPosition",
             "FetchToWait",

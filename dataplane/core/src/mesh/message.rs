@@ -5,8 +5,8 @@ use arena::Parcel;
 use base::{CoreId, ListenerId, PartitionId};
 use handoff::{ClusterNews, Command, Internal, Outcome, ProposedIsr, RefusedBatch, ShareCommand};
 use link::{
-    PartitionAssignment, PartitionRemoval, ShareAnswer, ShareCall, StoredPartition, TierCall, TierToControlPlane,
-    ToControlPlane, USAGE_PAGE_ITEMS, UsageCursor, VerificationMessage,
+    PartitionAssignment, PartitionRemoval, RepairOrder, ReplicaReport, ShareAnswer, ShareCall, StoredPartition,
+    TierCall, TierToControlPlane, ToControlPlane, USAGE_PAGE_ITEMS, UsageCursor, VerificationMessage,
 };
 use net::StreamId;
 use nvme_log::{PassError, PassOptions, PassReport, SlabPoolReply, SlabPoolRequest, StopReason};
@@ -133,6 +133,7 @@ pub enum StorageMessage {
     ReportPartitions {
         number: u64,
     },
+    RepairOrder(Box<RepairOrder>),
     Slabs(SlabPoolReply),
     /// Store the view, so that this node can answer clients after a restart without a control plane.
     SaveView {
@@ -240,6 +241,11 @@ pub enum NodeMessage {
         number: u64,
         partitions: Vec<StoredPartition>,
         last: bool,
+    },
+    /// `number` is that of the last `StorageMessage::ReportPartitions`.
+    ReplicaReports {
+        number: u64,
+        reports: Vec<ReplicaReport>,
     },
     SocketsDrained {
         drain: u64,

@@ -2,8 +2,9 @@
 
 use crate::context::CoreContext;
 use crate::mesh::message::{ClientsMessage, CoreMessage, StorageMessage};
+use crate::node::assignment_distributor::AssignmentDistributor;
 use base::CoreId;
-use link::{ShareToDataplane, ToDataplane, UsageCursor};
+use link::{RepairOrder, ShareToDataplane, ToDataplane, UsageCursor};
 use net::Streams;
 use offload::Offload;
 use session::core_of_forward;
@@ -23,6 +24,19 @@ pub(crate) fn send_verified(core: &mut CoreContext<impl Streams, impl Offload>, 
     core.mesh.send(core_of_forward(id), CoreMessage::Storage(StorageMessage::TransactionVerified { id, error_codes }));
 }
 
+/// Sends each order to the core of its partition.
+pub(crate) fn send_orders(
+    core: &mut CoreContext<impl Streams, impl Offload>,
+    assignments: &AssignmentDistributor,
+    orders: Vec<RepairOrder>,
+) {
+    for order in orders {
+        if let Some(owner) = assignments.core_of(order.partition) {
+            core.mesh.send(owner, CoreMessage::Storage(StorageMessage::RepairOrder(Box::new(order))));
+        }
+    }
+}
+
 /// Asks a core for a page of its topics. A question to a core that does not exist gets no answer.
 pub(crate) fn read_usage(core: &mut CoreContext<impl Streams, impl Offload>, to: CoreId, from: UsageCursor) {
     if usize::from(to.0) < core.mesh.cores() {
@@ -34,6 +48,7 @@ pub(crate) fn read_usage(core: &mut CoreContext<impl Streams, impl Offload>, to:
 pub(crate) fn items(message: &ToDataplane) -> usize {
     match message {
         ToDataplane::Assignments(part) => part.assignments.len() + part.removals.len(),
+        ToDataplane::RepairOrders(orders) => orders.len(),
         ToDataplane::IsrAnswers(answers) => answers.len(),
         ToDataplane::Share(ShareToDataplane::Answers(answers)) => answers.len(),
         ToDataplane::View(part) => part.changes.len(),

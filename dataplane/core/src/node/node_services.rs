@@ -13,7 +13,7 @@ use crate::node::control_plane_link::ControlPlaneLink;
 use crate::node::coordinator_requests::{CoordinatorRequests, send_outcome};
 use crate::node::effective_settings::EffectiveSettings;
 use crate::node::leader_link::{LeaderLink, send_answers, tell_all};
-use crate::node::link_messages::{forward, items, read_usage, send_verified};
+use crate::node::link_messages::{forward, items, read_usage, send_orders, send_verified};
 use crate::node::producer_id_supply::ProducerIdSupply;
 use crate::node::share_link::{on_share_message, send_share_calls};
 use crate::node::tier_calls::{send_tier_answer, send_tier_call};
@@ -302,7 +302,7 @@ impl NodeServices {
             }
             ToDataplane::Tier(call) => send_tier_call(core, &self.assignments, &mut self.coordinator_requests, call),
             ToDataplane::ReadUsage { core: to, from } => read_usage(core, to, from),
-            ToDataplane::RepairOrders(_) => {}
+            ToDataplane::RepairOrders(orders) => send_orders(core, &self.assignments, orders),
             ToDataplane::CountErrors { api_key, error_codes } => core.counters.record_errors(api_key, error_codes),
             ToDataplane::Stop => self.stop(core),
             ToDataplane::Ping(number) => self.link.stage(&ToControlPlane::Pong(number)),
@@ -362,6 +362,8 @@ impl NodeServices {
                     self.link.stage(&ToControlPlane::StoredPartitions { partitions, last });
                 }
             }
+            NodeMessage::ReplicaReports { number, .. } if !self.reports.is_current(number) => {}
+            NodeMessage::ReplicaReports { reports, .. } => self.link.stage(&ToControlPlane::ReplicaReports(reports)),
             NodeMessage::SocketsDrained { drain } => {
                 if let Some(number) = self.drains.on_done(drain) {
                     self.link.stage(&ToControlPlane::SocketsDrained(number));

@@ -426,10 +426,10 @@ fn boot_uuid(text: &str) -> Uuid {
 }
 
 /// Whether acknowledged records of the last run may be lost: recovery found damage, or `pollux repair` has changed the
-/// namespace.
+/// namespace. A suspect partition alone does not count, because it is reported by name.
 pub(crate) fn may_have_lost(report: &RecoveryReport) -> bool {
     let repaired = !report.first && report.previous_boot == Uuid::ZERO;
-    repaired || !report.suspects.is_empty() || !report.damages.is_empty() || !report.unreadable_shards.is_empty()
+    repaired || report.has_unknown_loss || !report.damages.is_empty() || !report.unreadable_shards.is_empty()
 }
 
 /// Formats the namespace, and does nothing else. Refuses one that is not empty, unless it `erases`.
@@ -452,7 +452,7 @@ mod tests {
         assert!(!may_have_lost(&RecoveryReport { first: true, previous_boot: Uuid::ZERO, ..sound.clone() }));
         assert!(may_have_lost(&RecoveryReport { previous_boot: Uuid::ZERO, ..sound.clone() }));
         let suspects = vec![(base::PartitionId::default(), base::Offset(4))];
-        assert!(may_have_lost(&RecoveryReport { suspects, ..sound }));
+        assert!(!may_have_lost(&RecoveryReport { suspects, ..sound }));
         assert_ne!(boot_uuid(""), Uuid::ZERO, "a host without a boot id does not look like a repair");
     }
 }

@@ -47,6 +47,10 @@ impl AssignmentsInProgress {
         self.number
     }
 
+    pub(crate) fn is_image(&self) -> bool {
+        self.image
+    }
+
     /// Whether all assignments were applied.
     pub(crate) fn is_applied(&self) -> bool {
         self.is_applied
@@ -141,7 +145,8 @@ fn log_error(partition: PartitionId, error: &AssignmentError) {
             tracing::error!(
                 %partition,
                 from = from.0,
-                "the partition is offline: records may be lost from this offset on; repair it with `pollux repair`"
+                "the partition is offline: records may be lost from this offset on, and no other replica leads; start \
+                 another replica, or repair it with `pollux repair`"
             );
         }
     }

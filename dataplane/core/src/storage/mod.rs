@@ -11,6 +11,7 @@ pub(crate) mod log_event_queue;
 pub(crate) mod partition_report;
 pub(crate) mod scrub_report;
 mod share_report;
+mod transaction_report;
 
 use crate::context::CoreContext;
 use crate::mesh::jobs::JobOwner;
@@ -21,19 +22,20 @@ use crate::storage::cleaner_report::{count_pass, count_survey};
 use crate::storage::following::{FollowStep, Following};
 use crate::storage::leader_report::{count_leaders, count_replicas, log_cut_off};
 use crate::storage::log_event_queue::LogEventQueue;
-use crate::storage::partition_report::PartitionReport;
+use crate::storage::partition_report::{PartitionReport, send_replica_reports};
 use crate::storage::share_report::count_shares;
+use crate::storage::transaction_report::{count_transactions, verification_message};
 use crate::tier::TierConnection;
 use arena::{Arena, Buffer};
 use base::counters::{CoreCounters, Counter, Histogram};
 use base::{CoreId, Monotonic, Now, PartitionId, RepeatedEvents, TopicId, Uuid, Work};
-use handoff::{Command, DirectAnswer, DirectAppend, DirectRequestId, PartitionNotice, Verification};
-use link::{ShareAnswer, ToControlPlane, TopicUsage, VerificationMessage};
+use handoff::{Command, DirectAnswer, DirectAppend, DirectRequestId, PartitionNotice};
+use link::{ShareAnswer, ToControlPlane, TopicUsage};
 use net::{StreamEvent, Streams};
 use nvme_log::{LogEvent, NamespaceSpace, PressureLevel, ReadError, SlabPoolReply, StopReason, Store};
 use nvme_plan::{Completion, DeviceError, Plan};
 use offload::Offload;
-use partition::{JobId, Partitions, TransactionCounts};
+use partition::{JobId, Partitions};
 use scrub_report::{ScrubReport, report_repaired, report_unrepaired};
 use session::{ArrivingBatch, first_id_of};
 use settings::BrokerSettings;
@@ -62,6 +64,8 @@ pub(crate) struct Storage {
     /// Assignments that are not applied and durable yet.
     assignments: Option<AssignmentsInProgress>,
     report: Option<PartitionReport>,
+    /// The number of the last request for a report.
+    report_number: u64,
     scrub_report: ScrubReport,
     pressure: PressureLevel,
     /// Keeps a full namespace from filling the log with warnings.
@@ -86,6 +90,7 @@ impl Storage {
             events: LogEventQueue::default(),
             assignments: None,
             report: None,
+            report_number: 0,
             scrub_report: ScrubReport::default(),
             pressure: PressureLevel::None,
             refused_slabs: RepeatedEvents::default(),
@@ -141,7 +146,7 @@ impl Storage {
             return 0;
         }
         let count = self.following.run(step, core, &mut self.partitions, &mut self.store, view);
-        if self.partitions.has_fetch_news() {
+        if self.partitions.has_fetch_news() || self.partitions.has_reports() {
             self.send_outputs(core);
         }
         count
@@ -191,7 +196,13 @@ impl Storage {
                 let mut target = LocalPartitions { now, partitions: &mut self.partitions, store: &mut self.store };
                 self.assignments = Some(AssignmentsInProgress::begin(assignments, &mut target));
             }
-            StorageMessage::ReportPartitions { number } => self.report = Some(PartitionReport::new(number)),
+            StorageMessage::ReportPartitions { number } => {
+                self.report = Some(PartitionReport::new(number));
+                self.report_number = number;
+                self.partitions.report_defects(&mut self.store);
+                self.send_outputs(core);
+            }
+            StorageMessage::RepairOrder(order) => self.partitions.on_repair_order(now, &mut self.store, *order),
             StorageMessage::Slabs(reply) => {
                 if matches!(reply, SlabPoolReply::Blocks { is_refused: true, .. })
                     && self.refused_slabs.begins(now.monotonic, ())
@@ -323,6 +334,8 @@ impl Storage {
                 page.record(Histogram::Commit, *took + core.watchdog.elapsed());
             }
             LogEvent::ReadDone { result: Err(ReadError::Corrupt), .. } => core.counters.add(Counter::ReadsCorrupt, 1),
+            LogEvent::DamageChanged { slot } => self.scrub_report.on_changed(&core.counters, &self.store, *slot),
+            LogEvent::Deleted { partition } => self.scrub_report.count(&core.counters, *partition, &[]),
             LogEvent::Room => self.following.on_room(),
             _ => {}
         }
@@ -400,6 +413,9 @@ impl Storage {
         while let Some(answer) = outputs.surveys.pop_front() {
             core.send_to_node(NodeMessage::TierAnswer(answer));
         }
+        if !outputs.reports.is_empty() {
+            send_replica_reports(core, self.report_number, &mut outputs.reports);
+        }
         for notice in outputs.notices.drain(..) {
             match notice {
                 PartitionNotice::ProposeIsr { link, proposals } => {
@@ -449,9 +465,12 @@ impl Storage {
     /// records before those of any later append, so nobody can act on an assignment that a power cut then undoes.
     /// It also waits until removals are durable, because the control plane forgets a removal that is confirmed.
     pub(crate) fn confirm_assignments(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
-        let partitions = &self.partitions;
-        let is_done =
-            |assignments: &mut AssignmentsInProgress| assignments.is_applied() && partitions.waiting_assignments() == 0;
+        let Storage { partitions, store, .. } = self;
+        let is_done = |set: &mut AssignmentsInProgress| {
+            set.is_applied()
+                && partitions.waiting_assignments() == 0
+                && (!set.is_image() || partitions.on_image_applied(store))
+        };
         if let Some(done) = self.assignments.take_if(is_done) {
             core.send_to_node(NodeMessage::AssignmentsApplied { core: core.id, number: done.number() });
         }
@@ -554,30 +573,6 @@ impl Storage {
         ] {
             counters.set(gauge, value);
         }
-    }
-}
-
-const _: () = assert!(handoff::VERIFIED_PARTITIONS_MAX <= link::TRANSACTION_PARTITIONS_MAX);
-
-/// As with forwarded requests, the id names the core that waits for the answer.
-fn verification_message(core: CoreId, verification: Verification) -> VerificationMessage {
-    let Verification { number, transactional_id, producer_id, producer_epoch, adds, partitions } = verification;
-    let id = first_id_of(core) + number;
-    VerificationMessage { id, transactional_id, producer_id, producer_epoch, adds, partitions }
-}
-
-fn count_transactions(counters: &CoreCounters, counts: &TransactionCounts) {
-    let page = counters.page();
-    page.add(Counter::Verifications, counts.verifications);
-    page.add(Counter::VerificationFailures, counts.verification_failures);
-    page.add(Counter::CommitMarkers, counts.commit_markers);
-    page.add(Counter::AbortMarkers, counts.abort_markers);
-    page.add(Counter::MarkersRefused, counts.markers_refused);
-    if let Some(gauges) = counts.gauges {
-        counters.set(Counter::OpenTransactions, gauges.open);
-        counters.set(Counter::OldestTransaction, gauges.oldest_began.map_or(0, |at| at.0.max(1).unsigned_abs()));
-        counters.set(Counter::StableOffsetLag, gauges.stable_lag_max);
-        counters.set(Counter::LateTransactions, gauges.late_partitions);
     }
 }
 

@@ -1,10 +1,13 @@
 //! After the control plane has connected, every core reports which partitions it stores. A core reports some of them in
 //! each turn, and core 0 passes the parts on to the control plane.
 
+use crate::context::CoreContext;
 use crate::mesh::message::NodeMessage;
 use base::{CoreId, Uuid};
-use link::{IMAGE_ITEMS_MAX, StoredPartition};
+use link::{IMAGE_ITEMS_MAX, ReplicaReport, StoredPartition};
+use net::Streams;
 use nvme_log::{LogSlot, Store};
+use offload::Offload;
 use std::collections::BTreeSet;
 
 /// The part of a core's report that is still to be sent.
@@ -42,6 +45,18 @@ impl PartitionReport {
     }
 }
 
+/// Sends changes of defects and repairs for the control plane whose request had this number.
+#[cold]
+pub(crate) fn send_replica_reports(
+    core: &mut CoreContext<impl Streams, impl Offload>,
+    number: u64,
+    reports: &mut Vec<ReplicaReport>,
+) {
+    for part in std::mem::take(reports).chunks(IMAGE_ITEMS_MAX) {
+        core.send_to_node(NodeMessage::ReplicaReports { number, reports: part.to_vec() });
+    }
+}
+
 /// On core 0: the cores whose reports are not complete.
 #[derive(Debug, Default)]
 pub(crate) struct PartitionReportCollector {
@@ -58,6 +73,11 @@ impl PartitionReportCollector {
         self.number
     }
 
+    /// Whether this is the number of the present control plane's request.
+    pub(crate) fn is_current(&self, number: u64) -> bool {
+        number == self.number
+    }
+
     pub(crate) fn on_link_down(&mut self) {
         self.missing.clear();
     }
@@ -65,7 +85,7 @@ impl PartitionReportCollector {
     /// Takes note of a part of a core's report. Returns whether it completes the reports of all cores, and `None` if an
     /// earlier control plane had asked for it.
     pub(crate) fn on_part(&mut self, core: CoreId, number: u64, last: bool) -> Option<bool> {
-        if number != self.number || !self.missing.contains(&core) {
+        if !self.is_current(number) || !self.missing.contains(&core) {
             return None;
         }
         if last {

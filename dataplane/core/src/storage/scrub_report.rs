@@ -2,51 +2,52 @@
 
 use base::counters::{CoreCounters, Counter};
 use base::{Offset, PartitionId, WallMillis};
-use nvme_log::BlockClass;
-use std::collections::BTreeSet;
+use nvme_log::{BlockClass, LogSlot, Store};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-/// Most ranges that one cycle logs and remembers. A further range counts each time that it is found.
+/// Most ranges that one cycle logs and remembers.
 const RANGES_MAX: usize = 10_000;
 
 #[derive(Default)]
 pub(crate) struct ScrubReport {
     /// The first offsets of the damaged ranges that this cycle has found.
     found: BTreeSet<(PartitionId, Offset)>,
-    /// The damaged offsets that this cycle and the one before have found.
-    offsets: u64,
-    offsets_before: u64,
+    /// The number of damaged offsets in each log that has some.
+    offsets: BTreeMap<PartitionId, u64>,
 }
 
 impl ScrubReport {
-    pub(crate) fn on_damaged(
-        &mut self,
-        counters: &CoreCounters,
-        topic: Option<&str>,
-        partition: PartitionId,
-        offsets: Range<Offset>,
-    ) {
-        if self.found.contains(&(partition, offsets.start)) {
-            return;
+    pub(crate) fn on_changed(&mut self, counters: &CoreCounters, store: &Store, log: LogSlot) {
+        if store.is_open(log) {
+            self.count(counters, store.partition(log).id(), &store.damaged_offsets(log));
         }
-        self.offsets += offsets.end.0.abs_diff(offsets.start.0);
-        counters.set(Counter::ScrubDamagedOffsets, self.offsets.max(self.offsets_before));
-        if self.found.len() < RANGES_MAX {
-            self.found.insert((partition, offsets.start));
+    }
+
+    /// Takes all damaged ranges of a partition.
+    pub(crate) fn count(&mut self, counters: &CoreCounters, partition: PartitionId, damaged: &[Range<Offset>]) {
+        match damaged.iter().map(|range| range.end.0.abs_diff(range.start.0)).sum() {
+            0 => self.offsets.remove(&partition),
+            count => self.offsets.insert(partition, count),
+        };
+        counters.set(Counter::ScrubDamagedOffsets, self.offsets.values().sum());
+    }
+
+    pub(crate) fn on_damaged(&mut self, topic: Option<&str>, partition: PartitionId, offsets: Range<Offset>) {
+        if self.found.len() < RANGES_MAX && self.found.insert((partition, offsets.start)) {
             tracing::error!(
                 topic,
                 %partition,
                 first = offsets.start.0,
                 last = offsets.end.0 - 1,
-                "the scrub has found damaged records; fetches of other records continue. To give them up, stop the node \
-                 and run `pollux repair --extents --accept-loss`"
+                "the scrub has found damaged records; fetches of other records continue. If no other replica repairs \
+                 them, stop the node and give them up with `pollux repair --extents --accept-loss`"
             );
         }
     }
 
     pub(crate) fn on_cycle_ended(&mut self, counters: &CoreCounters, began: WallMillis) {
-        *self = ScrubReport { offsets_before: self.offsets, ..ScrubReport::default() };
-        counters.set(Counter::ScrubDamagedOffsets, self.offsets_before);
+        self.found.clear();
         counters.set(Counter::ScrubCycleBegan, u64::try_from(began.0 / 1000).unwrap_or(0));
     }
 }
@@ -66,20 +67,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn damaged_offsets_count_once_until_a_whole_cycle_no_longer_finds_them() {
+    fn damaged_offsets_count_until_they_are_repaired() {
         let mut report = ScrubReport::default();
         let counters = CoreCounters::new(base::counters::heap_words(1), base::CoreId(0));
-        let damaged = || counters.get(Counter::ScrubDamagedOffsets);
-        for _ in 0..2 {
-            for offsets in [10..15, 10..15, 40..42] {
-                report.on_damaged(&counters, None, PartitionId::default(), Offset(offsets.start)..Offset(offsets.end));
-            }
-            assert_eq!(damaged(), 7);
-            report.on_cycle_ended(&counters, WallMillis(5000));
-            assert_eq!(damaged(), 7);
+        let ranges = [Offset(10)..Offset(15), Offset(40)..Offset(42)];
+        for (repaired, damaged) in [(0, 7), (0, 7), (1, 2), (2, 0)] {
+            report.count(&counters, PartitionId::default(), &ranges[repaired..]);
+            report.on_cycle_ended(&counters, WallMillis(9000));
+            assert_eq!(counters.get(Counter::ScrubDamagedOffsets), damaged);
         }
-        report.on_cycle_ended(&counters, WallMillis(9000));
-        assert_eq!(damaged(), 0);
         assert_eq!(counters.get(Counter::ScrubCycleBegan), 9);
     }
 }

@@ -119,13 +119,15 @@ pub struct ControlPlane {
     pub socket: UnixStream,
     pub framer: Framer,
     pub hello: Option<Box<DataplaneHello>>,
+    /// The last one that has come.
+    pub report: Option<ReplicaReport>,
 }
 
 impl ControlPlane {
     pub fn connect(directory: &Path) -> ControlPlane {
         let socket = UnixStream::connect(directory.join("link.sock")).unwrap();
         socket.set_read_timeout(Some(DEADLINE)).unwrap();
-        let mut plane = ControlPlane { socket, framer: Framer::default(), hello: None };
+        let mut plane = ControlPlane { socket, framer: Framer::default(), hello: None, report: None };
         let ToControlPlane::Hello(hello) = plane.next() else { panic!("hello comes first") };
         plane.hello = Some(hello);
         plane
@@ -134,6 +136,9 @@ impl ControlPlane {
     pub fn next(&mut self) -> ToControlPlane {
         loop {
             if let Some(message) = self.framer.poll_message().unwrap() {
+                if let ToControlPlane::ReplicaReports(reports) = &message {
+                    self.report = reports.last().copied();
+                }
                 return message;
             }
             let mut bytes = [0; 65536];

@@ -2,6 +2,7 @@
 
 mod logins;
 mod logs;
+mod repair;
 mod rounds;
 mod script;
 mod tiered;

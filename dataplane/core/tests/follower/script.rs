@@ -25,7 +25,7 @@ pub const EPOCH: i32 = 5;
 
 pub struct Script {
     pub dataplane: Dataplane,
-    plane: ControlPlane,
+    pub plane: ControlPlane,
     counters: counters::Words,
     metadata_offset: i64,
     /// The settings of the topic in later assignments.
@@ -43,10 +43,16 @@ pub struct Script {
 impl Script {
     /// Broker 1 follows so many partitions of topic `t`, and its first Fetch is not read yet.
     pub fn start(partitions: i32, set: &[&str]) -> Script {
-        let directory = TempDir::new().unwrap();
-        let dataplane = start(directory.path(), true, &[&["cores=[0]"], set].concat());
+        let mut script = Script::open(TempDir::new().unwrap(), true, 10, set);
+        script.assign(0..partitions, 2, EPOCH);
+        script
+    }
+
+    /// Broker 1 has no assignment yet.
+    pub fn open(directory: TempDir, ephemeral: bool, metadata_offset: i64, set: &[&str]) -> Script {
+        let dataplane = start(directory.path(), ephemeral, &[&["cores=[0]"], set].concat());
         let mut plane = ControlPlane::connect(directory.path());
-        plane.state(10, 0, 0);
+        plane.state(metadata_offset, 0, 0);
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         rustix::net::sockopt::set_socket_timeout(&listener, rustix::net::sockopt::Timeout::Recv, Some(DEADLINE))
             .unwrap();
@@ -64,7 +70,7 @@ impl Script {
             dataplane,
             plane,
             counters: Arc::new(arena::SharedPages::open(&directory.path().join("counters")).unwrap()),
-            metadata_offset: 10,
+            metadata_offset,
             config: Vec::new(),
             listener,
             socket: None,
@@ -74,7 +80,6 @@ impl Script {
             directory,
         };
         script.change_view(vec![ViewChange::Broker(leader), metadata_version(33)]);
-        script.assign(0..partitions, 2, EPOCH);
         script
     }
 
@@ -87,11 +92,15 @@ impl Script {
 
     /// Only the leader is in sync.
     pub fn assign(&mut self, partitions: std::ops::Range<i32>, leader: i32, epoch: i32) {
+        self.assign_with_isr(partitions, leader, epoch, &[leader]);
+    }
+
+    pub fn assign_with_isr(&mut self, partitions: std::ops::Range<i32>, leader: i32, epoch: i32, isr: &[i32]) {
         self.metadata_offset += 1;
         let assigned = |index| PartitionAssignment {
             leader: Some(NodeId(leader)),
             replicas: vec![NodeId(1), NodeId(2)],
-            isr: vec![NodeId(leader)],
+            isr: isr.iter().copied().map(NodeId).collect(),
             config: self.config.clone(),
             ..assignment(TOPIC, index, epoch)
         };

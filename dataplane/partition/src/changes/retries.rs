@@ -66,6 +66,10 @@ impl RetryQueue {
         self.refused.iter().filter(|retry| matches!(retry, Retry::Assign(_) | Retry::Remove(_))).count()
     }
 
+    pub(crate) fn any_waits_for_space(&self) -> bool {
+        self.refused.iter().any(|retry| matches!(retry, Retry::AssignWhenSpaceIsFree(_)))
+    }
+
     /// Forgets the assignments for which the namespace is full.
     pub(crate) fn forget_full(&mut self) {
         self.refused.retain(|retry| !matches!(retry, Retry::AssignWhenSpaceIsFree(_)));

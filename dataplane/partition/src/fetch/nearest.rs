@@ -33,7 +33,7 @@ fn follower_serves(store: &Store, partition: &Partition, reader: ReaderKind) -> 
         ReaderKind::Debugging => following.has_leader(),
         ReaderKind::Follower(_) => false,
     };
-    is_allowed && !store.is_truncating(replica.log())
+    is_allowed && replica.is_whole() && !store.is_truncating(replica.log())
 }
 
 /// Among the in-sync followers on `brokers` that have the offset, the one with the most records.

@@ -34,6 +34,12 @@ pub enum FollowError {
     NotTruncated(Offset),
     #[error("the leader has remote records, but this node's metadata lacks remote.storage.enable=true for the topic")]
     NotTiered,
+    #[error("it was away for longer than delete.retention.ms, and may have missed tombstones; it will be filled anew")]
+    Stale,
+    #[error("it waits for the next step of its repair")]
+    Repairing,
+    #[error("its repair would drop offset {0}, which the leader does not have; elect another leader")]
+    LeaderLacks(Offset),
 }
 
 impl From<AppendError> for FollowError {

@@ -4,9 +4,12 @@ use crate::follower::follow_error::FollowError;
 use crate::follower::remote_state::RemoteState;
 use crate::replica::Replica;
 use crate::replica::epochs::end_of;
-use base::{LeaderEpoch, Now, Offset, PartitionId};
+use crate::replica::freshness::Freshness;
+use base::{LeaderEpoch, Now, Offset, PartitionId, WallMillis};
 use batch::{BatchError, BatchHeader, CheckedBatch};
 use nvme_log::{AppendMode, LogSlot, Store};
+use std::cell::Cell;
+use std::rc::Rc;
 use std::sync::Arc;
 
 /// The right to change the log of a partition as a follower, under one leader epoch. Nobody else appends to that log.
@@ -23,6 +26,10 @@ pub struct FollowedLog {
     leader_log_start: Offset,
     /// The offset of a truncation whose result has not been looked at.
     truncates_to: Option<Offset>,
+    is_withdrawn: bool,
+    freshness: Rc<Cell<Freshness>>,
+    /// The leader has made its next answer after this time.
+    asked_at: WallMillis,
 }
 
 /// What a Fetch says about one partition. The records before its offset are durable, and so is its log start.
@@ -58,6 +65,9 @@ impl FollowedLog {
             leader_high_watermark: Offset::ZERO,
             leader_log_start: Offset::ZERO,
             truncates_to: None,
+            is_withdrawn: replica.is_withdrawn(),
+            freshness: replica.freshness(),
+            asked_at: WallMillis(0),
         }
     }
 
@@ -79,6 +89,11 @@ impl FollowedLog {
 
     pub fn leader_high_watermark(&self) -> Offset {
         self.leader_high_watermark
+    }
+
+    /// Whether the replica is under repair. Then `Partitions` says where it fetches, and sees each answer first.
+    pub fn is_withdrawn(&self) -> bool {
+        self.is_withdrawn
     }
 
     pub fn is_tiered(&self, store: &Store) -> bool {
@@ -121,6 +136,7 @@ impl FollowedLog {
             store.set_log_start(self.log, log_start)?;
             return Ok(None);
         }
+        self.asked_at = now.wall;
         Ok(Some(position))
     }
 
@@ -145,8 +161,36 @@ impl FollowedLog {
         if header.base_offset < store.partition(self.log).end() {
             self.restart_for(store, header)?;
         }
-        store.append_batch(now, self.log, &batch, AppendMode::Follower)?;
+        if store.partition(self.log).config().compaction.is_some() {
+            self.append_compacted(now, store, &batch)?;
+        } else {
+            store.append_batch(now, self.log, &batch, AppendMode::Follower)?;
+        }
         Ok(Some(batch.bytes().len()))
+    }
+
+    #[inline(never)]
+    fn append_compacted(&mut self, now: Now, store: &mut Store, batch: &CheckedBatch<'_>) -> Result<(), FollowError> {
+        let mut freshness = self.freshness.get();
+        let is_admitted = freshness.admits(now.wall, store.partition(self.log), batch.header());
+        self.freshness.set(freshness);
+        if !is_admitted {
+            return Err(FollowError::Stale);
+        }
+        store.append_batch(now, self.log, batch, AppendMode::Follower)?;
+        let log = store.partition(self.log);
+        // The answer may be much older than `now`, for example if this process was suspended.
+        let answered_after = self.asked_at.max(batch.header().max_timestamp).min(now.wall);
+        if log.end() >= self.leader_high_watermark && freshness.on_caught_up(answered_after, log) {
+            tracing::warn!(
+                topic = self.topic_name(),
+                partition = self.id.index.0,
+                "the replica took longer than delete.retention.ms to fill, so it may keep keys that were deleted \
+                 meanwhile; raise that setting or the throttle"
+            );
+        }
+        self.freshness.set(freshness);
+        Ok(())
     }
 
     /// DeleteRecords can move a log start into a batch. A log that ends there has no record that is still needed, so it
@@ -232,6 +276,7 @@ impl FollowedLog {
         };
         store.truncate(now, self.log, to)?;
         self.truncates_to = Some(to);
+        self.freshness.take();
         Ok(cut)
     }
 }

@@ -16,7 +16,7 @@ use crate::replica::Replica;
 use base::{IdMap, LeaderEpoch, NodeId, PartitionId};
 use nvme_log::Store;
 
-/// A change of what this core follows. A new leader epoch is a `Stop` and then a `Start`.
+/// A change of what this core follows. A new leader epoch or a withdrawal is a `Stop` and then a `Start`.
 #[derive(Debug)]
 pub enum FollowChange {
     Start {
@@ -27,6 +27,7 @@ pub enum FollowChange {
     Stop {
         leader: NodeId,
         partition: PartitionId,
+        is_withdrawn: bool,
     },
 }
 
@@ -34,6 +35,7 @@ pub enum FollowChange {
 struct Leader {
     node: NodeId,
     epoch: LeaderEpoch,
+    is_withdrawn: bool,
 }
 
 /// The leader of each followed partition.
@@ -44,19 +46,18 @@ pub(crate) struct FollowedLeaders {
 }
 
 impl FollowedLeaders {
-    /// The replica on `node` has taken the role of this assignment.
-    pub(crate) fn on_assigned(
-        &mut self,
-        store: &mut Store,
-        node: NodeId,
-        replica: &Replica,
-        assignment: &ReplicaAssignment,
-    ) {
+    /// The replica has taken the role of this assignment.
+    pub(crate) fn on_assigned(&mut self, store: &mut Store, replica: &Replica, assignment: &ReplicaAssignment) {
         if assignment.replicas.len() > 1 {
             store.mark_replicated(replica.log());
         }
-        let leader = assignment.leader.filter(|leader| *leader != node && !replica.has_failed());
-        let leader = leader.map(|node| Leader { node, epoch: assignment.leader_epoch });
+        self.update(store, replica);
+    }
+
+    /// The role or the condition of the replica may have changed.
+    pub(crate) fn update(&mut self, store: &mut Store, replica: &Replica) {
+        let epoch = replica.leadership().epoch();
+        let leader = replica.source().map(|node| Leader { node, epoch, is_withdrawn: replica.is_withdrawn() });
         if self.leaders.get(&replica.id()) == leader.as_ref() {
             return;
         }
@@ -69,7 +70,7 @@ impl FollowedLeaders {
 
     pub(crate) fn stop(&mut self, partition: PartitionId) {
         if let Some(leader) = self.leaders.remove(&partition) {
-            self.changes.push(FollowChange::Stop { leader: leader.node, partition });
+            self.changes.push(FollowChange::Stop { leader: leader.node, partition, is_withdrawn: leader.is_withdrawn });
         }
     }
 

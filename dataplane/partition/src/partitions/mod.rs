@@ -2,6 +2,7 @@
 //! finished job, a timer) to the component that it concerns, and collects the outputs.
 
 mod following;
+mod repairs;
 mod roles;
 mod usage;
 
@@ -26,6 +27,7 @@ use crate::producers::producer_expiry::ProducerExpiry;
 use crate::read::describe::{on_describe_logs, on_describe_producers, on_epoch_ends};
 use crate::read::list_offsets::OffsetLookup;
 use crate::read::read_requests::{ReadRequest, ReadRequests};
+use crate::repair::replica_repair::ReplicaRepair;
 use crate::sharing::acquire::AcquireRequest;
 use crate::sharing::coordinator_commands::{on_list_ends, on_prune};
 use crate::sharing::shares::Shares;
@@ -45,6 +47,7 @@ use nvme_log::{LogEvent, LogSlot, NamespaceSpace, Store};
 use settings::BrokerSettings;
 use share::{ShareCounts, SharePartitions};
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::ops::Range;
 use tier_link::{RemoteAnswer, RemoteError};
 use usage::UsageCollector;
@@ -78,6 +81,8 @@ pub struct Partitions {
     copy_reads: CopyReads,
     shares: Shares,
     followed: FollowedLeaders,
+    /// The replicas that have a defect or are withdrawn.
+    repairs: BTreeMap<PartitionId, ReplicaRepair>,
     leader: Leader,
     throttles: ReplicationThrottles,
     throttle_releases: u64,
@@ -116,6 +121,7 @@ impl Partitions {
             tier_steps: TierSteps::default(),
             copy_reads: CopyReads::default(),
             followed: FollowedLeaders::default(),
+            repairs: BTreeMap::new(),
             leader: Leader::new(&broker),
             throttles: options.throttles,
             throttle_releases: 0,
@@ -194,6 +200,7 @@ impl Partitions {
 
     /// The control plane is gone, and answers no `Verification` and no `ShareCall` that it got.
     pub fn on_link_down(&mut self, now: Now, store: &mut Store) {
+        self.forget_orders(store);
         let context = &mut Context { now, store, effects: &mut self.effects };
         self.shares.tell(context, &self.table, SharePartitions::on_link_down);
         for number in self.appender.parked.open_questions() {
@@ -280,12 +287,11 @@ impl Partitions {
                     self.retry_some(now, store);
                 }
             }
-            LogEvent::Truncated { .. }
-            | LogEvent::Surveyed(_)
+            LogEvent::DamageChanged { slot } | LogEvent::Truncated { slot, .. } => self.on_log_changed(store, slot),
+            LogEvent::Surveyed(_)
             | LogEvent::Cleaned { .. }
             | LogEvent::Unreadable { .. }
             | LogEvent::Damaged { .. }
-            | LogEvent::DamageChanged { .. }
             | LogEvent::Repaired { .. }
             | LogEvent::Unrepaired { .. }
             | LogEvent::Scrubbed { .. }

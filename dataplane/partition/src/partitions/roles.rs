@@ -108,11 +108,12 @@ impl Partitions {
         self.leader.count_change(replica.assign(store, self.node, self.image, &assignment));
         let change = replica.take_role(store, self.node, &assignment);
         self.leader.on_assigned(&mut Context { now, store, effects: &mut self.effects }, token, replica);
-        self.followed.on_assigned(store, self.node, replica, &assignment);
+        self.followed.on_assigned(store, replica, &assignment);
         self.leaders = self.leaders + usize::from(replica.leadership().is_leader()) - usize::from(led);
         if store.partition(replica.log()).producers().first_open().is_some() {
             self.appender.transaction_watch.watch(now.monotonic, &mut self.effects, assignment.partition);
         }
+        self.review_defects(store, assignment.partition);
         let epoch = assignment.leader_epoch;
         match change? {
             RoleChange::None => self.notify_fetches(store, token, Change::Role),
@@ -157,6 +158,7 @@ impl Partitions {
         }
         self.unrecorded_removals += 1;
         deleted.map_err(|_| AssignmentError::Stopped)?;
+        self.forget_repair(partition);
         if let Some(token) = self.table.token(partition) {
             self.drop_partition(now, store, token);
         }

@@ -3,11 +3,13 @@
 pub(crate) mod epochs;
 pub(crate) mod follower_progress;
 pub(crate) mod followers;
+pub(crate) mod freshness;
 pub(crate) mod leadership;
 pub(crate) mod peers;
 pub(crate) mod topic_config;
 
 use crate::changes::assignments::{AssignmentError, ReplicaAssignment};
+use crate::replica::freshness::Freshness;
 use crate::replica::leadership::{Leadership, Role};
 use crate::replica::topic_config::{ThrottledRoles, TopicConfig};
 use base::{LeaderEpoch, NodeId, Now, Offset, PartitionId, SHARE_TOPIC, is_internal_topic};
@@ -15,6 +17,8 @@ use batch::AppendRules;
 use handoff::{Isolation, LeaderOffsets, PartitionError, ReaderKind};
 use nvme_log::{ChangeError, LogSlot, ReserveUse, Store};
 use settings::TopicSettings;
+use std::cell::Cell;
+use std::rc::Rc;
 use std::sync::Arc;
 
 #[derive(Debug)]
@@ -25,10 +29,23 @@ pub(crate) struct Replica {
     leadership: Leadership,
     config: TopicConfig,
     throttled: ThrottledRoles,
-    /// The storage of the partition failed or is suspect. Every request gets an error.
+    /// The storage of the partition failed. Every request gets an error.
     failed: bool,
+    condition: Condition,
+    /// The leader, if that is another node.
+    source: Option<NodeId>,
+    /// Shared with the `FollowedLog` of each leader epoch.
+    freshness: Rc<Cell<Freshness>>,
     /// The number of the last image of assignments that named the partition.
     image: u64,
+}
+
+/// What keeps a replica from its usual work (dataplane/REPAIR.md). Damage alone does not.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Condition {
+    pub is_suspect: bool,
+    pub is_stale: bool,
+    pub is_withdrawn: bool,
 }
 
 /// What an assignment changed for the requests that wait for the partition.
@@ -61,6 +78,9 @@ impl Replica {
             config,
             throttled: ThrottledRoles::default(),
             failed: false,
+            condition: Condition::default(),
+            source: None,
+            freshness: Rc::default(),
             image: 0,
         }
     }
@@ -107,7 +127,28 @@ impl Replica {
     }
 
     pub(crate) fn has_failed(&self) -> bool {
-        self.failed
+        self.failed || self.condition.is_suspect
+    }
+
+    pub(crate) fn is_whole(&self) -> bool {
+        self.condition == Condition::default()
+    }
+
+    pub(crate) fn is_withdrawn(&self) -> bool {
+        self.condition.is_withdrawn
+    }
+
+    pub(crate) fn set_condition(&mut self, condition: Condition) {
+        self.condition = condition;
+    }
+
+    /// The node to fetch from. A suspect or stale replica waits until it is withdrawn, so that it cannot join the ISR.
+    pub(crate) fn source(&self) -> Option<NodeId> {
+        self.source.filter(|_| !self.failed && (self.is_whole() || self.is_withdrawn()))
+    }
+
+    pub(crate) fn freshness(&self) -> Rc<Cell<Freshness>> {
+        Rc::clone(&self.freshness)
     }
 
     /// Returns false if the replica had failed before.
@@ -118,7 +159,7 @@ impl Replica {
     /// Checks that this node leads the partition, and that the leader epoch in the request is the current one. Produce
     /// requests have no epoch (`None`). The order of the checks is Kafka's.
     pub(crate) fn check_leader(&self, clients_epoch: Option<LeaderEpoch>) -> Result<(), PartitionError> {
-        if self.failed {
+        if self.has_failed() {
             return Err(PartitionError::Storage);
         }
         let epoch = self.leadership.epoch();
@@ -223,8 +264,11 @@ impl Replica {
         node: NodeId,
         assignment: &ReplicaAssignment,
     ) -> Result<RoleChange, AssignmentError> {
-        if let Some(from) = store.partition(self.log).suspect_from() {
-            self.failed = true;
+        self.source = assignment.leader.filter(|leader| *leader != node);
+        let suspect_from = store.partition(self.log).suspect_from();
+        self.condition.is_suspect = suspect_from.is_some();
+        if let Some(from) = suspect_from.filter(|_| self.source.is_none()) {
+            self.leadership.wait_to_lead(assignment.leader_epoch);
             return Err(AssignmentError::Suspect { from });
         }
         let (before, epoch) = (self.leadership.role(), assignment.leader_epoch);
@@ -245,6 +289,7 @@ impl Replica {
                 let stored = store.partition(self.log);
                 self.leadership.lead(node, assignment, log_end, stored.high_watermark().max(stored.local_start()));
                 tracing::debug!(partition = %self.id, epoch = epoch.0, from = log_end.0, isr = ?assignment.isr, "leading");
+                self.freshness.take();
                 Ok(RoleChange::BeganToLead)
             }
             Err(ChangeError::Stopped) => Err(AssignmentError::Stopped),

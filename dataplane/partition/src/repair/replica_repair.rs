@@ -1,0 +1,313 @@
+//! The repair of one replica: what it reports, what it fetches, and when it drops records.
+
+use crate::follower::{FetchPosition, FollowError, FollowedLog};
+use crate::repair::source_check::SourceCheck;
+use base::counters::{CoreCounters, Counter};
+use base::{LeaderEpoch, Now, Offset};
+use link::{Defect, DefectKind, RepairOrder, RepairProgress, RepairStep, ReplicaReport};
+use nvme_log::{LogSlot, Remedy, Store};
+
+/// What the leader has answered to the Fetch of a withdrawn replica.
+#[derive(Clone, Copy, Debug)]
+pub enum SourceAnswer<'a> {
+    Records {
+        records: &'a [u8],
+        high_watermark: Offset,
+    },
+    /// The offset is not in the leader's local log, or the logs diverge before it.
+    Outside,
+    /// The leader cannot read its own copy.
+    Unreadable,
+    /// Any other error.
+    Refused,
+}
+
+/// What the Fetch of a withdrawn replica is for.
+#[derive(Clone, Copy, Debug)]
+enum Purpose {
+    Follow,
+    Patch { from: Offset },
+    Check { from: Offset },
+}
+
+/// How far a replica has come with the leader of one epoch.
+#[derive(Debug, Default)]
+struct Attempt {
+    epoch: Option<LeaderEpoch>,
+    check: SourceCheck,
+    missing: Missing,
+    /// The leader's last high watermark, if that came after the last drop.
+    goal: Option<Offset>,
+    progress: RepairProgress,
+}
+
+/// A patch that the leader does not have. One ordinary Fetch comes before the second try, because the leader's log
+/// start or a truncation may remove the damage.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Missing {
+    #[default]
+    Nothing,
+    Once(Offset),
+    AfterFollowing(Offset),
+    Twice(Offset),
+}
+
+#[derive(Debug)]
+pub(crate) struct ReplicaRepair {
+    slot: LogSlot,
+    round: u64,
+    step: RepairStep,
+    is_stale: bool,
+    /// The defect whose records are being dropped.
+    dropping: Option<Defect>,
+    purpose: Purpose,
+    attempt: Attempt,
+    reported: Option<ReplicaReport>,
+}
+
+impl ReplicaRepair {
+    pub(crate) fn new(slot: LogSlot) -> ReplicaRepair {
+        ReplicaRepair {
+            slot,
+            round: 0,
+            step: RepairStep::Serve,
+            is_stale: false,
+            dropping: None,
+            purpose: Purpose::Follow,
+            attempt: Attempt::default(),
+            reported: None,
+        }
+    }
+
+    pub(crate) fn is_withdrawn(&self) -> bool {
+        self.step != RepairStep::Serve
+    }
+
+    /// Whether the replica has found damage while it waits for new records, which may never come.
+    pub(crate) fn has_to_turn_back(&self, store: &Store) -> bool {
+        self.is_withdrawn() && matches!(self.purpose, Purpose::Follow) && self.remedy(store) != Remedy::Nothing
+    }
+
+    pub(crate) fn is_stale(&self) -> bool {
+        self.is_stale
+    }
+
+    pub(crate) fn set_stale(&mut self, is_stale: bool) {
+        self.is_stale = is_stale;
+    }
+
+    /// Whether the replica is whole, and the control plane knows that.
+    pub(crate) fn is_over(&self) -> bool {
+        !self.is_withdrawn() && self.reported.is_none_or(|report| report.defect.is_none())
+    }
+
+    pub(crate) fn on_order(&mut self, order: RepairOrder) {
+        self.round = order.round;
+        self.step = order.step;
+        if !self.is_withdrawn() {
+            self.attempt = Attempt::default();
+            self.dropping = None;
+        }
+    }
+
+    /// The next control plane has given no order, and has had no report.
+    pub(crate) fn on_new_link(&mut self) {
+        *self = ReplicaRepair { is_stale: self.is_stale, ..ReplicaRepair::new(self.slot) };
+    }
+
+    /// The report, if it has changed.
+    pub(crate) fn take_report(&mut self, store: &Store) -> Option<ReplicaReport> {
+        let defect = self.defect(store);
+        let holds = match self.attempt.progress {
+            RepairProgress::CaughtUp => defect.is_none(),
+            RepairProgress::Paused => defect.is_some_and(|defect| defect.needs_drop),
+            RepairProgress::Working | RepairProgress::Blocked => true,
+        };
+        if !holds {
+            self.attempt.progress = RepairProgress::Working;
+        }
+        if defect.is_none() && self.is_over() {
+            return None;
+        }
+        let partition = store.partition(self.slot).id();
+        let report = ReplicaReport { partition, defect, round: self.round, progress: self.attempt.progress };
+        (self.reported.replace(report) != Some(report)).then_some(report)
+    }
+
+    /// The report after the log was deleted.
+    pub(crate) fn into_last_report(self) -> Option<ReplicaReport> {
+        self.reported.map(|report| ReplicaReport { defect: None, progress: RepairProgress::Working, ..report })
+    }
+
+    fn defect(&self, store: &Store) -> Option<Defect> {
+        if self.dropping.is_some() {
+            return self.dropping;
+        }
+        let log = store.partition(self.slot);
+        let (kind, offsets) = if let Some(from) = log.suspect_from() {
+            (DefectKind::Suspect, from..log.end().max(from))
+        } else if self.is_stale {
+            (DefectKind::Stale, log.log_start()..log.end())
+        } else {
+            let damaged = store.damaged_offsets(self.slot);
+            (DefectKind::Damaged, damaged.first()?.start..damaged.last()?.end)
+        };
+        let is_unfit = kind == DefectKind::Suspect;
+        let needs_drop = is_unfit || matches!(self.remedy(store), Remedy::Drop { .. });
+        Some(Defect { kind, from: offsets.start, to: offsets.end, needs_drop, is_unfit })
+    }
+
+    fn remedy(&self, store: &Store) -> Remedy {
+        let log = store.partition(self.slot);
+        match store.remedy(self.slot) {
+            _ if self.is_stale => Remedy::Drop { from: log.local_start() },
+            Remedy::Fetch { from, .. } if self.attempt.missing == Missing::Twice(from) => {
+                Remedy::Drop { from: if log.config().compaction.is_some() { log.local_start() } else { from } }
+            }
+            remedy => remedy,
+        }
+    }
+
+    /// As `FollowedLog::settle`, for a withdrawn replica. Drops records if all conditions for that hold.
+    pub(crate) fn settle(
+        &mut self,
+        now: Now,
+        store: &mut Store,
+        counters: &CoreCounters,
+        log: &mut FollowedLog,
+        is_in_isr: bool,
+    ) -> Result<Option<FetchPosition>, FollowError> {
+        let leader_epoch = log.leader_epoch();
+        if self.attempt.epoch != Some(leader_epoch) {
+            self.attempt = Attempt { epoch: Some(leader_epoch), ..Attempt::default() };
+        }
+        let Some(at_end) = log.settle(now, store)? else { return Ok(None) };
+        self.dropping = None;
+        self.purpose = match self.remedy(store) {
+            Remedy::Nothing => {
+                if self.attempt.goal.is_some_and(|goal| at_end.offset >= goal) {
+                    self.attempt.progress = RepairProgress::CaughtUp;
+                }
+                Purpose::Follow
+            }
+            Remedy::Wait => return Err(FollowError::Repairing),
+            Remedy::Fetch { from, .. } if self.attempt.missing == Missing::Once(from) => Purpose::Follow,
+            Remedy::Fetch { from, .. } => Purpose::Patch { from },
+            Remedy::Drop { from } => match self.attempt.check.next(store, self.slot, from) {
+                Some(from) => Purpose::Check { from },
+                None => {
+                    self.attempt.progress = RepairProgress::Paused;
+                    if self.step == (RepairStep::Drop { leader_epoch }) && !is_in_isr {
+                        self.drop_records(now, store, counters, log)?;
+                    }
+                    return Err(FollowError::Repairing);
+                }
+            },
+        };
+        Ok(Some(match self.purpose {
+            Purpose::Follow => at_end,
+            Purpose::Patch { from } | Purpose::Check { from } => self.position_at(store, at_end, from),
+        }))
+    }
+
+    /// The leader takes any fetch offset as an acknowledgement. So above the high watermark it has to compare the epochs.
+    fn position_at(&self, store: &Store, at_end: FetchPosition, from: Offset) -> FetchPosition {
+        let log = store.partition(self.slot);
+        let offset = from.max(at_end.log_start);
+        debug_assert!(offset <= at_end.offset);
+        let last_epoch = log.epochs().epoch_at(Offset(offset.0 - 1)).filter(|_| offset > log.high_watermark());
+        FetchPosition { offset, last_epoch, ..at_end }
+    }
+
+    fn drop_records(
+        &mut self,
+        now: Now,
+        store: &mut Store,
+        counters: &CoreCounters,
+        log: &FollowedLog,
+    ) -> Result<(), FollowError> {
+        let defect = self.defect(store);
+        if self.is_stale {
+            store.empty(now, self.slot)?;
+            counters.add(Counter::StaleRefills, 1);
+        } else {
+            store.drop_damaged(now, self.slot)?;
+            counters.add(Counter::RepairTruncations, 1);
+        }
+        let (topic, partition) = (log.topic_name(), log.id().index.0);
+        tracing::info!(topic, partition, "the replica drops the records that it cannot trust, and fetches them again");
+        self.dropping = defect;
+        self.is_stale = false;
+        self.step = RepairStep::Repair;
+        self.attempt = Attempt::default();
+        Ok(())
+    }
+
+    /// Returns false if the caller has to treat the answer as any follower does.
+    pub(crate) fn on_answer(
+        &mut self,
+        now: Now,
+        store: &mut Store,
+        counters: &CoreCounters,
+        answer: SourceAnswer<'_>,
+    ) -> Result<bool, FollowError> {
+        let attempt = &mut self.attempt;
+        let from = match (self.purpose, answer) {
+            (Purpose::Follow, _) => {
+                attempt.on_followed(answer);
+                return Ok(false);
+            }
+            (_, SourceAnswer::Unreadable | SourceAnswer::Refused) => {
+                attempt.progress = RepairProgress::Blocked;
+                return Ok(false);
+            }
+            (Purpose::Patch { from } | Purpose::Check { from }, _) => from,
+        };
+        let records = match answer {
+            // A throttle or the limit of the response has left the records out.
+            SourceAnswer::Records { records: [], high_watermark } if from < high_watermark => {
+                attempt.progress = RepairProgress::Blocked;
+                return Ok(true);
+            }
+            SourceAnswer::Records { records, .. } => records,
+            _ => &[],
+        };
+        attempt.progress = RepairProgress::Working;
+        match (self.purpose, records) {
+            (Purpose::Patch { .. }, []) => {
+                let may_follow = store.partition(self.slot).suspect_from().is_none();
+                let is_first = may_follow && attempt.missing != Missing::AfterFollowing(from);
+                attempt.missing = if is_first { Missing::Once(from) } else { Missing::Twice(from) };
+            }
+            (Purpose::Patch { .. }, _) => {
+                counters.add(Counter::RepairPatchedBytes, store.patch(self.slot, from, records));
+            }
+            (_, []) => attempt.check.skip_segment(store, self.slot),
+            _ => {
+                let checked = attempt.check.on_records(now, store, self.slot, records);
+                checked.inspect_err(|_| attempt.progress = RepairProgress::Blocked)?;
+            }
+        }
+        Ok(true)
+    }
+}
+
+impl Attempt {
+    fn on_followed(&mut self, answer: SourceAnswer<'_>) {
+        let progress = match answer {
+            SourceAnswer::Refused => return,
+            SourceAnswer::Unreadable => RepairProgress::Blocked,
+            SourceAnswer::Outside => RepairProgress::Working,
+            SourceAnswer::Records { high_watermark, .. } => {
+                self.goal = Some(high_watermark).filter(|known| *known >= Offset::ZERO);
+                RepairProgress::Working
+            }
+        };
+        if self.progress != RepairProgress::CaughtUp {
+            self.progress = progress;
+        }
+        if let Missing::Once(from) = self.missing {
+            self.missing = Missing::AfterFollowing(from);
+        }
+    }
+}
