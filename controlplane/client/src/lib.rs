@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod admin;
+mod balancing;
 mod cluster;
 mod config;
 pub mod connection;
@@ -31,6 +32,8 @@ pub use admin::voters::{
     ControllerEndpoint, NewVoter, QuorumMember, QuorumMembers, add_voter, quorum_members, remove_voter,
     unregister_broker, unregister_controller, upgrade_quorum,
 };
+pub use balancing::execution::{Execution, OngoingMove, ongoing_moves, remove_spent_throttles};
+pub use balancing::survey::{PlacementSurvey, set_cordon, survey_placement};
 pub use cluster::fan_out::PerKey;
 pub use cluster::metadata::{Broker, Metadata, PartitionMetadata, TopicMetadata, TopicPartition};
 pub use cluster::offsets::{

@@ -50,6 +50,11 @@ impl IndexedImage {
         &self.settings
     }
 
+    /// Whether any partition is being reassigned.
+    pub fn is_reassigning(&self) -> bool {
+        !self.index.reassigning().is_empty()
+    }
+
     /// min.insync.replicas of a topic, but at most the number of its replicas.
     pub fn min_isr(&self, topic: TopicId) -> usize {
         min_isr(&self.image, &self.settings, topic)

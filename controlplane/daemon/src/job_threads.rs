@@ -1,4 +1,4 @@
-//! Runs jobs beside the main loop: assignors, regular expressions and batches of dead letters.
+//! Runs jobs beside the main loop: assignors, regular expressions, batches of dead letters and plans for balancing.
 //!
 //! A thread starts when a job finds no idle one, and ends when it stays idle. It inherits the CPUs of the main loop.
 
@@ -14,6 +14,7 @@ pub(crate) struct JobPools {
     assignors: Runtime,
     patterns: Runtime,
     dead_letters: Runtime,
+    balancing: Runtime,
 }
 
 impl JobPools {
@@ -23,7 +24,12 @@ impl JobPools {
             let runtime = Builder::new_current_thread().max_blocking_threads(threads).thread_name(name).build();
             runtime.map_err(system("a runtime for jobs"))
         };
-        Ok(JobPools { assignors: pool("assignors")?, patterns: pool("patterns")?, dead_letters: pool("dead-letters")? })
+        Ok(JobPools {
+            assignors: pool("assignors")?,
+            patterns: pool("patterns")?,
+            dead_letters: pool("dead-letters")?,
+            balancing: pool("balancing")?,
+        })
     }
 
     /// Does not wait for running jobs.
@@ -31,6 +37,7 @@ impl JobPools {
         self.assignors.shutdown_background();
         self.patterns.shutdown_background();
         self.dead_letters.shutdown_background();
+        self.balancing.shutdown_background();
     }
 }
 
@@ -39,6 +46,7 @@ pub(crate) struct JobThreads<T> {
     assignors: Handle,
     patterns: Handle,
     dead_letters: Handle,
+    balancing: Handle,
     jobs: JoinSet<T>,
 }
 
@@ -48,6 +56,7 @@ impl<T: Send + 'static> JobThreads<T> {
             assignors: pools.assignors.handle().clone(),
             patterns: pools.patterns.handle().clone(),
             dead_letters: pools.dead_letters.handle().clone(),
+            balancing: pools.balancing.handle().clone(),
             jobs: JoinSet::new(),
         }
     }
@@ -57,6 +66,7 @@ impl<T: Send + 'static> JobThreads<T> {
             JobPool::Assignors => &self.assignors,
             JobPool::Patterns => &self.patterns,
             JobPool::DeadLetters => &self.dead_letters,
+            JobPool::Balancing => &self.balancing,
         };
         self.jobs.spawn_blocking_on(job, pool);
     }

@@ -4,6 +4,7 @@
 use crate::admin::AdminRequests;
 use crate::admin::client_request::decode;
 use crate::admin::config_changes::StoreCheck;
+use crate::balancing::Balancing;
 use crate::broker::life_cycle::LifeCycle;
 use crate::broker::requests::{BrokerIdentity, is_of_other_node, missing_producer_id_blocks};
 use crate::broker::run_record::RunRecord;
@@ -43,6 +44,7 @@ pub struct ControlPlane {
     network: Network,
     broker: Broker,
     admin: AdminRequests,
+    balancing: Balancing,
     coordination: Coordination,
     strays: StrayPartitions,
     dead_letters: DeadLetters,
@@ -81,6 +83,7 @@ impl ControlPlane {
             is_broker: settings.cluster().is_broker,
             broker: Broker::new(life_cycle, settings),
             admin: AdminRequests::new(node),
+            balancing: Balancing::default(),
             coordination: Coordination::new(node, settings.clone(), seed()),
             network: Network::new(&metadata, settings, seed()),
             tiering: Tiering::new(node, metadata.cluster_id(), settings, &mut seed, now),
@@ -155,6 +158,7 @@ impl ControlPlane {
             ControlPlaneEvent::JobDone(ControlPlaneJobResult::DeadLetters(built)) => {
                 self.dead_letters.on_built(built, &mut self.shared.lend(now));
             }
+            ControlPlaneEvent::JobDone(ControlPlaneJobResult::Balancing(plan)) => self.balancing.on_planned(plan),
             ControlPlaneEvent::MeasureLag { series_max } => self.coordination.measure_lag(series_max),
             ControlPlaneEvent::Stop => self.begin_stop(now),
             ControlPlaneEvent::Time => {}
@@ -182,6 +186,7 @@ impl ControlPlane {
             self.broker.next_deadline(self.shared.link.is_connected()),
             self.telemetry.as_ref().and_then(TelemetryReceiver::next_deadline),
             self.admin.next_deadline(),
+            self.balancing.next_deadline(),
             self.coordination.next_deadline(),
             self.dead_letters.next_deadline(),
             self.tiering.next_deadline(&self.shared.link),
@@ -268,6 +273,7 @@ impl ControlPlane {
             has_work |= self.advance_broker(now);
             has_work |= self.shared.metadata.advance_controller(now);
             has_work |= self.admin.advance(&mut self.shared.lend(now));
+            has_work |= self.balancing.advance(self.shutdown.has_begun(), &mut self.shared.lend(now));
             has_work |= self.coordination.advance(&mut self.shared.lend(now));
             has_work |= self.dead_letters.advance(&mut self.shared.lend(now));
             has_work |= self.tiering.advance(&mut self.shared.lend(now));
@@ -314,7 +320,8 @@ impl ControlPlane {
 
     fn take_jobs(&mut self) -> Vec<ControlPlaneJob> {
         let letters = self.dead_letters.take_jobs().into_iter().map(Box::new).map(ControlPlaneJob::DeadLetters);
-        self.coordination.take_jobs().into_iter().map(ControlPlaneJob::Coordinator).chain(letters).collect()
+        let plan = self.balancing.take_job().map(ControlPlaneJob::Balancing);
+        self.coordination.take_jobs().into_iter().map(ControlPlaneJob::Coordinator).chain(letters).chain(plan).collect()
     }
 
     fn take_metadata_outputs(&mut self) {
@@ -334,6 +341,7 @@ impl ControlPlane {
             client_telemetry::update_subscriptions(receiver, publication);
         }
         if self.shared.settings.on_publication(publication) {
+            self.balancing.on_settings_changed();
             self.coordination.on_settings_changed(self.shared.settings.current().clone());
         }
         self.coordination.on_publication(publication, self.shared.settings.current());

@@ -1,5 +1,6 @@
 //! Computations that take too long for the control plane's loop. The caller runs them on other threads.
 
+use crate::balancing::plan_job::{FinishedPlan, PlanJob};
 use crate::dead_letters::letter_job::{BuiltLetters, LetterJob};
 use coordinators::{CoordinatorJob, JobKind, JobResult};
 
@@ -9,6 +10,7 @@ pub enum JobPool {
     Assignors,
     Patterns,
     DeadLetters,
+    Balancing,
 }
 
 /// A pure computation that owns its input.
@@ -16,12 +18,14 @@ pub enum JobPool {
 pub enum ControlPlaneJob {
     Coordinator(CoordinatorJob),
     DeadLetters(Box<LetterJob>),
+    Balancing(Box<PlanJob>),
 }
 
 #[derive(Clone, Debug)]
 pub enum ControlPlaneJobResult {
     Coordinator(JobResult),
     DeadLetters(BuiltLetters),
+    Balancing(FinishedPlan),
 }
 
 impl ControlPlaneJob {
@@ -32,6 +36,7 @@ impl ControlPlaneJob {
                 JobKind::Pattern => JobPool::Patterns,
             },
             ControlPlaneJob::DeadLetters(_) => JobPool::DeadLetters,
+            ControlPlaneJob::Balancing(_) => JobPool::Balancing,
         }
     }
 
@@ -39,6 +44,7 @@ impl ControlPlaneJob {
         match self {
             ControlPlaneJob::Coordinator(job) => ControlPlaneJobResult::Coordinator(job.run()),
             ControlPlaneJob::DeadLetters(job) => ControlPlaneJobResult::DeadLetters(job.run()),
+            ControlPlaneJob::Balancing(job) => ControlPlaneJobResult::Balancing(job.run()),
         }
     }
 }

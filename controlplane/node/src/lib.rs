@@ -13,6 +13,7 @@
 #![forbid(unsafe_code)]
 
 mod admin;
+mod balancing;
 mod broker;
 mod client_telemetry;
 mod control_plane;

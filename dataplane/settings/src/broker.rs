@@ -219,6 +219,11 @@ impl BrokerSettings {
         self.by_name().text(name)
     }
 
+    /// A node has one log directory, so any entry of `cordoned.log.dirs` cordons the whole node.
+    pub fn is_cordoned(&self) -> bool {
+        !self.list("cordoned.log.dirs").is_empty()
+    }
+
     /// Pollux's setting `client_telemetry`. It stands in for a receiver plugin in Kafka's `metric.reporters`.
     pub fn receives_telemetry(&self) -> bool {
         self.inner.file.client_telemetry
@@ -402,7 +407,7 @@ pub(crate) fn check_dynamic_value(name: &str, value: &str) -> Result<(), Invalid
     let catalog = Catalog::get();
     let base = listener_suffix(name).unwrap_or(name);
     let plain = catalog.find(Scope::Broker, base).filter(|setting| setting.mutability != Mutability::ReadOnly);
-    match plain.or_else(|| catalog.broker_quotas().iter().find(|quota| quota.name == base)) {
+    match plain.or_else(|| catalog.find_unlisted(base)) {
         Some(setting) => setting.parse(value).map(|_| ()),
         None => Ok(()),
     }

@@ -88,6 +88,7 @@ pub struct Catalog {
     /// Quotas of replication. They are dynamic settings of a broker, and cannot be in its file.
     broker_quotas: Vec<Setting>,
     /// Settings of a broker's file that its authorizer and its providers read. DescribeConfigs takes them as unknown.
+    /// Also the dynamic settings of Pollux's balancing.
     plugins: Vec<Setting>,
     topic: Vec<Setting>,
     group: Vec<Setting>,
@@ -133,11 +134,15 @@ impl Catalog {
         self.settings(scope).binary_search_by(|setting| setting.name.cmp(name)).ok()
     }
 
+    /// A dynamic setting that a broker lists only while it is set.
+    pub(crate) fn find_unlisted(&self, name: &str) -> Option<&Setting> {
+        let mut unlisted = self.broker_quotas.iter().chain(&self.plugins);
+        unlisted.find(|setting| setting.name == name && setting.mutability != Mutability::ReadOnly)
+    }
+
     /// Finds a dynamic setting of a broker by the name in a request, which may have the prefix of a listener.
     pub fn find_broker_dynamic(&self, name: &str) -> Option<&Setting> {
-        let plain = |name: &str| {
-            self.find(Scope::Broker, name).or_else(|| self.broker_quotas.iter().find(|quota| quota.name == name))
-        };
+        let plain = |name: &str| self.find(Scope::Broker, name).or_else(|| self.find_unlisted(name));
         plain(name).or_else(|| plain(self.listener_base(name)?))
     }
 

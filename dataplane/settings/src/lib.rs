@@ -53,6 +53,7 @@ pub use input::java_properties::{JavaProperty, MalformedEscape, java_properties}
 pub use input::text::read_settings_file;
 pub use kind::{ConfigSource, ConfigType, Importance, Mutability, Scope};
 pub use markdown::{pollux_settings_markdown, settings_markdown};
+pub use node::balancing::BalanceSettings;
 pub use node::cluster::{ClusterSettings, ControllerListener, HostAndPort, is_loopback};
 pub use node::data_directory::{DEFAULT_DATA_DIRECTORY, HostPaths, PathContents};
 pub use node::listener_list::{Listener, ListenerOnPort};

@@ -156,7 +156,7 @@ pub(super) fn survey(cluster: &mut Cluster) -> Result<Survey> {
     })
 }
 
-fn describe_cluster(cluster: &mut Cluster) -> Result<DescribeClusterResponse> {
+pub(crate) fn describe_cluster(cluster: &mut Cluster) -> Result<DescribeClusterResponse> {
     cluster.retry(|cluster| {
         let session = cluster.session(Target::Any)?;
         let version = session.version(ApiKey::DescribeCluster, FENCED_BROKERS_VERSION)?;

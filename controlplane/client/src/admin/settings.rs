@@ -82,7 +82,7 @@ impl<'a> SettingsOwner<'a> {
 }
 
 impl SettingEntry {
-    fn read(found: &DescribeConfigsResourceResult) -> SettingEntry {
+    pub(crate) fn read(found: &DescribeConfigsResourceResult) -> SettingEntry {
         let shown = |value: &Option<KafkaString>| value.as_deref().filter(|_| !found.is_sensitive).map(str::to_owned);
         let next = found.synonyms.iter().find(|synonym| synonym.source != found.config_source);
         // A synonym such as log.retention.hours has another unit.

@@ -69,7 +69,7 @@ impl Context {
         shown
     }
 
-    fn cluster(&mut self) -> client::ClientResult<&mut Cluster> {
+    pub(crate) fn cluster(&mut self) -> client::ClientResult<&mut Cluster> {
         let cluster = match self.cluster.take() {
             Some(cluster) => cluster,
             None => {

@@ -8,3 +8,4 @@ mod waiting;
 
 pub use consume::ConsumeArgs;
 pub use produce::ProduceArgs;
+pub(crate) use waiting::stop_flag;

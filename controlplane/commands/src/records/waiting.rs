@@ -13,7 +13,7 @@ use std::time::Duration;
 pub(super) const WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// SIGINT and SIGTERM set the flag. A second SIGINT ends the process at once.
-pub(super) fn stop_flag() -> CommandResult<Arc<AtomicBool>> {
+pub(crate) fn stop_flag() -> CommandResult<Arc<AtomicBool>> {
     let stop = Arc::new(AtomicBool::new(false));
     // A second SIGTERM does not, because `timeout` sends one to the process and another to its group.
     flag::register_conditional_default(SIGINT, stop.clone())

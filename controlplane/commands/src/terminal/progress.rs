@@ -1,6 +1,7 @@
 //! A line on the standard error that shows how long work advances.
 
 use super::escaping::escape;
+use super::output::note;
 use crate::values::parse_duration;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::fs::File;
@@ -50,6 +51,11 @@ impl Progress {
         let bar = ProgressBar::hidden().with_style(style(template)).with_message(escape(activity).into_owned());
         let painter = io::stderr().is_terminal().then(|| Painter::start(bar.clone())).flatten();
         Progress { bar, bounded_template, painter }
+    }
+
+    /// Prints a line above the progress.
+    pub(crate) fn note(&self, line: &str) {
+        self.bar.suspend(|| note(line));
     }
 
     pub fn advance(&self, amount: u64) {

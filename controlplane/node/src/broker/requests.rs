@@ -2,8 +2,8 @@
 
 use crate::broker::run_record::RunRecord;
 use crate::metadata::features::supported_features;
-use base::NodeId;
-use image::{BrokerRegistration, FeatureRange};
+use base::{NodeId, Uuid};
+use image::{BrokerRegistration, FeatureRange, MetadataImage};
 use link::{BoundListener, DataplaneHello};
 use settings::BrokerSettings;
 use wire::messages::broker_registration_request::{Feature, Listener};
@@ -66,6 +66,14 @@ impl BrokerIdentity {
             current_metadata_offset: metadata_offset,
             ..Default::default()
         }
+    }
+
+    /// The directories that take no new replicas. `None` if the controller knows them, or cannot store them.
+    pub fn cordon(&self, image: &MetadataImage, settings: &BrokerSettings) -> Option<Vec<Uuid>> {
+        let own = image.cluster.broker(self.node)?;
+        let is_supported = image.features.metadata_version?.has_cordoned_directories();
+        let cordoned = if settings.is_cordoned() { &own.directories[..] } else { &[] };
+        (is_supported && own.cordoned_directories.as_deref().unwrap_or_default() != cordoned).then(|| cordoned.to_vec())
     }
 
     pub fn producer_ids(&self, epoch: i64) -> AllocateProducerIdsRequest {

@@ -15,7 +15,6 @@ use base::{CoreId, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, Partitio
 use handoff::*;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
-use view::View;
 use wire::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use wire::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
@@ -209,7 +208,7 @@ impl PartitionRequest {
                 let error_code = ErrorCode::ClusterAuthorizationFailed.code();
                 response_bytes(info, &DescribeLogDirsResponse { error_code, ..Default::default() })
             }
-            PartitionRequest::LogDirs(query) => response_bytes(info, &query.response(&node.view, &node.facts.log_dir)),
+            PartitionRequest::LogDirs(query) => response_bytes(info, &query.response(node)),
         };
         (Some(bytes.frame), bytes.errors)
     }
@@ -419,13 +418,13 @@ fn describe_log_dirs(
 }
 
 impl LogDirsQuery {
-    fn response(&self, view: &View, log_dir: &str) -> DescribeLogDirsResponse {
+    fn response(&self, node: &NodeContext) -> DescribeLogDirsResponse {
         let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
         for log in &self.logs {
             if self.partitions.as_ref().is_some_and(|partitions| !partitions.contains(&log.partition)) {
                 continue;
             }
-            let Some(topic) = view.topic_by_id(log.partition.topic) else { continue };
+            let Some(topic) = node.view.topic_by_id(log.partition.topic) else { continue };
             topics.entry(&*topic.name).or_default().push(DescribeLogDirsPartition {
                 partition_index: log.partition.index.0,
                 partition_size: log.size as i64,
@@ -439,7 +438,8 @@ impl LogDirsQuery {
             DescribeLogDirsTopic { name: KafkaString::from(name), partitions, ..Default::default() }
         });
         let result = DescribeLogDirsResult {
-            log_dir: KafkaString::from(log_dir),
+            log_dir: KafkaString::from(&*node.facts.log_dir),
+            is_cordoned: node.settings.is_cordoned(),
             topics: topics.collect(),
             total_bytes: self.total_bytes as i64,
             usable_bytes: self.usable_bytes as i64,

@@ -1,5 +1,6 @@
 //! Turns the items of a configuration into the options of a node, and checks them.
 
+pub(crate) mod balancing;
 pub(crate) mod cluster;
 pub(crate) mod cluster_rules;
 pub(crate) mod data_directory;

@@ -1,5 +1,6 @@
 //! `pollux cluster`.
 
+mod balancing;
 mod health;
 mod settings;
 mod unregister;
@@ -34,6 +35,14 @@ enum ClusterCommand {
     UpgradeQuorum(voters::UpgradeQuorum),
     /// Make the cluster forget a node that has stopped for good.
     Unregister(unregister::Unregister),
+    /// Even out the bytes and leaders of the brokers, and spread replicas over racks.
+    Balance(balancing::Balance),
+    /// Move all replicas away from brokers.
+    Drain(balancing::Drain),
+    /// Change the number of replicas of topics.
+    Replicate(balancing::Replicate),
+    /// List the partitions that are moving, wait for them, or cancel their moves.
+    Moves(balancing::Moves),
     /// Show or change the settings of the brokers.
     Settings(settings::Settings),
 }
@@ -42,6 +51,10 @@ impl ClusterArgs {
     pub fn run(mut self) -> CommandResult {
         match self.command {
             ClusterCommand::Health(check) => check.run(&self.context),
+            ClusterCommand::Balance(balance) => balance.run(&mut self.context),
+            ClusterCommand::Drain(drain) => drain.run(&mut self.context),
+            ClusterCommand::Replicate(replicate) => replicate.run(&mut self.context),
+            ClusterCommand::Moves(moves) => moves.run(&mut self.context),
             ClusterCommand::Nodes => health::list_nodes(&mut self.context),
             ClusterCommand::Quorum => voters::show_quorum(&mut self.context),
             ClusterCommand::AddVoter(addition) => addition.run(&mut self.context),

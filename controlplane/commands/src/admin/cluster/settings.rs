@@ -7,7 +7,10 @@ use client::{SettingChange, SettingEntry, SettingsOwner};
 
 const LISTING_ADVICE: &str = "see `pollux cluster settings show --all`";
 /// A broker lists settings that begin like this only while they are set.
-const UNLISTED: [&str; 4] = [
+const UNLISTED: [&str; 7] = [
+    "balance.absence.ms",
+    "balance.auto",
+    "balance.throttle.bytes",
     "listener.name.",
     "leader.replication.throttled.rate",
     "follower.replication.throttled.rate",

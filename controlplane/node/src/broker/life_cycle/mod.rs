@@ -453,6 +453,7 @@ impl LifeCycle {
         let Some(epoch) = self.epoch else { return Vec::new() };
         let offset = context.image.provenance.offset;
         let request = BrokerHeartbeatRequest {
+            cordoned_log_dirs: self.identity.cordon(context.image, context.settings),
             want_shut_down: self.is_leaving,
             want_fence: context.dataplane_is_silent,
             offline_log_dirs: self.failed_directories.clone(),

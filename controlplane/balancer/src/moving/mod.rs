@@ -1,0 +1,5 @@
+//! Carries out a plan. The caller looks at the cluster and sends the requests.
+
+pub(crate) mod mover;
+pub(crate) mod requests;
+pub(crate) mod throttles;

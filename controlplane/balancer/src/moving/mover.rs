@@ -1,0 +1,333 @@
+//! Starts a few moves at a time, and follows each to its end.
+//!
+//! Every step follows from what the cluster shows, so a request that was lost is simply made again.
+
+use crate::model::{Move, PartitionName, ReplicaState, without};
+use base::Monotonic;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
+use std::time::Duration;
+use wire::ErrorCode;
+use wire::messages::AlterPartitionReassignmentsResponse;
+
+/// It also keeps a topic's list of throttled replicas below the 32,767 characters of a setting.
+const RUNNING_MAX: usize = 256;
+/// The waiting moves that one step looks at.
+const CANDIDATES_MAX: usize = 1024;
+/// A broker takes part in more copies than this only while they are too small to keep it busy.
+const COPIES_PER_BROKER: usize = 4;
+const BUSY_SECONDS: u64 = 5;
+const BUSY_BYTES_MAX: u64 = 1 << 30;
+/// How long a broker's metadata may lack a change that the controller has confirmed.
+const METADATA_LAG: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Debug, Default)]
+pub struct Observation {
+    /// At least those of `Mover::watched` that exist.
+    pub partitions: BTreeMap<PartitionName, ReplicaState>,
+    /// The brokers that are not fenced.
+    pub up: BTreeSet<i32>,
+}
+
+impl Observation {
+    pub fn is_moving(&self, name: &PartitionName) -> bool {
+        self.partitions.get(name).is_some_and(ReplicaState::is_moving)
+    }
+}
+
+/// What to ask of the controller, after the throttles of `Mover::running` are set.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct MoveStep {
+    /// `None` cancels the reassignment.
+    pub reassign: Vec<(PartitionName, Option<Vec<i32>>)>,
+    pub elect: Vec<PartitionName>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum MoveFailure {
+    Cancelled,
+    Superseded,
+    TargetDown(i32),
+    NoLeader,
+    NotElected,
+    StillRunning,
+    NotStarted(String),
+}
+
+impl fmt::Display for MoveFailure {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            MoveFailure::Cancelled => out.write_str("the move was cancelled"),
+            MoveFailure::Superseded => out.write_str("somebody else has reassigned the partition"),
+            MoveFailure::TargetDown(node) => write!(out, "node {node} is down"),
+            MoveFailure::NoLeader => out.write_str("the partition has no leader"),
+            MoveFailure::NotElected => out.write_str("the preferred replica has not become the leader"),
+            MoveFailure::StillRunning => out.write_str("the move goes on, because it cannot be cancelled safely"),
+            MoveFailure::NotStarted(reason) => write!(out, "the move could not start: {reason}"),
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct MoveTally {
+    pub moved: usize,
+    /// By the sizes in the plan.
+    pub copied_bytes: u64,
+    /// Moves whose topics were deleted.
+    pub vanished: usize,
+    pub failures: Vec<(PartitionName, MoveFailure)>,
+}
+
+impl MoveTally {
+    pub fn add(&mut self, other: MoveTally) {
+        self.moved += other.moved;
+        self.copied_bytes += other.copied_bytes;
+        self.vanished += other.vanished;
+        self.failures.extend(other.failures);
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Phase {
+    Starting,
+    Copying,
+    /// The controller has accepted the move, but the metadata shows neither it nor its result.
+    Missing,
+    Leaderless,
+    Electing,
+    Cancelling(MoveFailure),
+}
+
+struct Running {
+    planned: Move,
+    source: Option<i32>,
+    phase: Phase,
+    since: Monotonic,
+    refusal: Option<String>,
+}
+
+pub struct Mover {
+    waiting: VecDeque<Move>,
+    running: BTreeMap<PartitionName, Running>,
+    /// Every broker that gains a replica, and since when it is down.
+    targets: BTreeMap<i32, Option<Monotonic>>,
+    busy_bytes: u64,
+    patience: Duration,
+    tally: MoveTally,
+}
+
+impl Mover {
+    /// `rate` is the throttle. A move fails if a broker that it needs is down for `patience`.
+    pub fn new(moves: Vec<Move>, rate: u64, patience: Duration) -> Mover {
+        Mover {
+            targets: moves.iter().flat_map(Move::added).map(|node| (node, None)).collect(),
+            waiting: moves.into(),
+            running: BTreeMap::new(),
+            busy_bytes: rate.saturating_mul(BUSY_SECONDS).min(BUSY_BYTES_MAX),
+            patience,
+            tally: MoveTally::default(),
+        }
+    }
+
+    /// Follows a reassignment that is running already.
+    pub fn adopt(&mut self, planned: Move, now: Monotonic) {
+        self.targets.extend(planned.added().map(|node| (node, None)));
+        let running = Running { planned, source: None, phase: Phase::Copying, since: now, refusal: None };
+        self.running.insert(running.planned.name.clone(), running);
+    }
+
+    /// The partitions that the next observation has to cover.
+    pub fn watched(&self) -> impl Iterator<Item = &PartitionName> {
+        self.running.keys().chain(self.waiting.iter().take(CANDIDATES_MAX).map(|planned| &planned.name))
+    }
+
+    pub fn running(&self) -> impl Iterator<Item = &Move> {
+        self.running.values().map(|running| &running.planned)
+    }
+
+    pub fn moves_left(&self) -> usize {
+        self.waiting.len() + self.running.len()
+    }
+
+    pub fn tally(&self) -> &MoveTally {
+        &self.tally
+    }
+
+    /// Drops the moves that have not begun.
+    pub fn start_no_more(&mut self) {
+        self.tally.failures.extend(self.waiting.drain(..).map(|planned| (planned.name, MoveFailure::Cancelled)));
+    }
+
+    /// Also takes back the running moves.
+    pub fn cancel(&mut self, now: Monotonic) {
+        self.start_no_more();
+        for running in
+            self.running.values_mut().filter(|it| !matches!(it.phase, Phase::Cancelling(_) | Phase::Electing))
+        {
+            running.enter(Phase::Cancelling(MoveFailure::Cancelled), now);
+        }
+    }
+
+    pub fn advance(&mut self, seen: &Observation, now: Monotonic) -> MoveStep {
+        for (node, down_since) in &mut self.targets {
+            *down_since = (!seen.up.contains(node)).then(|| down_since.unwrap_or(now));
+        }
+        let mut step = MoveStep::default();
+        for running in std::mem::take(&mut self.running).into_values() {
+            self.follow(running, seen, &mut step, now);
+        }
+        // Somebody may have cancelled a missing move, and then wants no further ones.
+        if self.running.values().all(|running| running.phase != Phase::Missing) {
+            self.admit(seen, &mut step, now);
+        }
+        step
+    }
+
+    pub fn on_response(&mut self, response: &AlterPartitionReassignmentsResponse, now: Monotonic) {
+        for topic in &response.responses {
+            for result in &topic.partitions {
+                let name = PartitionName { topic: topic.name.clone(), index: result.partition_index };
+                let Some(running) = self.running.get_mut(&name).filter(|it| it.phase == Phase::Starting) else {
+                    continue;
+                };
+                match (result.error_code, &result.error_message) {
+                    (0, _) => running.enter(Phase::Copying, now),
+                    (_, Some(message)) => running.refusal = Some(message.to_string()),
+                    (code, None) => running.refusal = Some(ErrorCode::name_of(code).to_string()),
+                }
+            }
+        }
+    }
+
+    /// Takes the starts out of a step, because a request for them has failed.
+    pub fn postpone_starts(&mut self, step: &mut MoveStep, reason: &str) {
+        for (name, _) in step.reassign.extract_if(.., |(_, target)| target.is_some()) {
+            self.running.entry(name).and_modify(|running| running.refusal = Some(reason.to_owned()));
+        }
+    }
+
+    fn lost_target(&self, planned: &Move, now: Monotonic) -> Option<i32> {
+        planned.added().find(|node| self.targets[node].is_some_and(|since| now >= since + self.patience))
+    }
+
+    fn follow(&mut self, mut running: Running, seen: &Observation, step: &mut MoveStep, now: Monotonic) {
+        let name = running.planned.name.clone();
+        let Some(state) = seen.partitions.get(&name).filter(|state| state.topic_id == running.planned.topic_id) else {
+            self.tally.vanished += 1;
+            return;
+        };
+        if let Some(node) = self.lost_target(&running.planned, now)
+            && matches!(running.phase, Phase::Starting | Phase::Copying)
+        {
+            running.enter(Phase::Cancelling(MoveFailure::TargetDown(node)), now);
+        }
+        match running.advance(state, self.patience, step, now) {
+            Ok(false) => _ = self.running.insert(name, running),
+            Ok(true) => {
+                self.tally.moved += 1;
+                self.tally.copied_bytes += running.planned.copied_bytes();
+            }
+            Err(failure) => {
+                if failure == MoveFailure::Cancelled {
+                    self.start_no_more();
+                }
+                self.tally.failures.push((name, failure));
+            }
+        }
+    }
+
+    fn admit(&mut self, seen: &Observation, step: &mut MoveStep, now: Monotonic) {
+        let mut copies: BTreeMap<i32, Vec<u64>> = BTreeMap::new();
+        for running in self.running.values().filter(|running| running.phase != Phase::Electing) {
+            running.brokers().for_each(|node| copies.entry(node).or_default().push(running.planned.bytes));
+        }
+        for _ in 0..self.waiting.len().min(CANDIDATES_MAX) {
+            let Some(planned) = self.waiting.pop_front_if(|_| self.running.len() < RUNNING_MAX) else { return };
+            let source = seen.partitions.get(&planned.name).and_then(|state| state.leader);
+            let next = Running { planned, source, phase: Phase::Starting, since: now, refusal: None };
+            let is_busy =
+                |sizes: &Vec<u64>| sizes.len() >= COPIES_PER_BROKER && sizes.iter().sum::<u64>() >= self.busy_bytes;
+            let has_to_wait =
+                next.brokers().any(|node| !seen.up.contains(&node) || copies.get(&node).is_some_and(is_busy));
+            if has_to_wait && self.lost_target(&next.planned, now).is_none() {
+                self.waiting.push_back(next.planned);
+                continue;
+            }
+            next.brokers().for_each(|node| copies.entry(node).or_default().push(next.planned.bytes));
+            self.follow(next, seen, step, now);
+        }
+    }
+}
+
+impl Running {
+    /// The receiver and the sender of each copy.
+    fn brokers(&self) -> impl Iterator<Item = i32> + '_ {
+        self.planned.added().flat_map(|node| [Some(node), self.source]).flatten()
+    }
+
+    fn enter(&mut self, phase: Phase, now: Monotonic) {
+        if self.phase != phase {
+            self.phase = phase;
+            self.since = now;
+        }
+    }
+
+    /// Returns true when the move is complete.
+    fn advance(
+        &mut self,
+        state: &ReplicaState,
+        patience: Duration,
+        step: &mut MoveStep,
+        now: Monotonic,
+    ) -> Result<bool, MoveFailure> {
+        self.source = state.leader;
+        self.enter(self.phase_in(state)?, now);
+        let Move { name, from, to, .. } = &self.planned;
+        let is_overdue = now >= self.since + patience;
+        match &self.phase {
+            Phase::Starting if is_overdue && state.leader.is_none() => return Err(MoveFailure::NoLeader),
+            Phase::Starting if is_overdue && self.refusal.is_some() => {
+                return Err(MoveFailure::NotStarted(self.refusal.take().unwrap_or_default()));
+            }
+            Phase::Starting if state.leader.is_some() => step.reassign.push((name.clone(), Some(to.clone()))),
+            Phase::Missing if now >= self.since + METADATA_LAG && state.replicas == *to => return Ok(true),
+            Phase::Missing if now >= self.since + METADATA_LAG => {
+                let is_as_before =
+                    state.replicas.len() == from.len() && without(from, &state.replicas).next().is_none();
+                return Err(if is_as_before { MoveFailure::Cancelled } else { MoveFailure::Superseded });
+            }
+            Phase::Leaderless if is_overdue => self.enter(Phase::Cancelling(MoveFailure::NoLeader), now),
+            Phase::Electing if state.leader == Some(to[0]) || !state.in_sync.contains(&to[0]) => return Ok(true),
+            Phase::Electing if is_overdue => return Err(MoveFailure::NotElected),
+            Phase::Electing => step.elect.push(name.clone()),
+            Phase::Cancelling(_) if is_overdue || depends_on_new_replica(state) => {
+                return Err(MoveFailure::StillRunning);
+            }
+            Phase::Cancelling(_) => step.reassign.push((name.clone(), None)),
+            Phase::Starting | Phase::Copying | Phase::Missing | Phase::Leaderless => {}
+        }
+        Ok(false)
+    }
+
+    fn phase_in(&self, state: &ReplicaState) -> Result<Phase, MoveFailure> {
+        let has_target = state.target() == self.planned.to;
+        // Metadata that lags shows the new replicas of a cancelled move, but not in sync.
+        let is_filled = self.planned.added().all(|node| state.in_sync.contains(&node));
+        match (&self.phase, state.is_moving()) {
+            (_, true) if !has_target => Err(MoveFailure::Superseded),
+            (Phase::Cancelling(_), true) => Ok(self.phase.clone()),
+            (_, true) if state.leader.is_none() => Ok(Phase::Leaderless),
+            (_, true) => Ok(Phase::Copying),
+            (_, false) if has_target && is_filled => Ok(Phase::Electing),
+            (Phase::Cancelling(failure), false) => Err(failure.clone()),
+            (Phase::Starting, false) if state.replicas == self.planned.from => Ok(Phase::Starting),
+            (_, false) => Ok(Phase::Missing),
+        }
+    }
+}
+
+/// A new replica is in sync while an old one is not. To cancel would drop a copy that the partition needs.
+fn depends_on_new_replica(state: &ReplicaState) -> bool {
+    state.adding.iter().any(|node| state.in_sync.contains(node))
+        && without(&state.replicas, &state.adding).any(|node| !state.in_sync.contains(&node))
+}

@@ -1,0 +1,91 @@
+//! Makes a plan: first the required changes, then racks, bytes, small partitions and leaders. No step undoes what an
+//! earlier one has reached.
+
+mod draft;
+mod leaders;
+mod levelling;
+mod required;
+pub(crate) mod sizes;
+
+use crate::model::{BrokerFacts, Inventory, Move, PartitionName};
+use draft::{Draft, Measure};
+pub use required::Obstacle;
+use std::collections::BTreeMap;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BalanceGoal {
+    /// Without this, the plan only empties brokers and changes numbers of replicas.
+    pub evens_out: bool,
+    /// Whether new replicas may use the space that balancing leaves free.
+    pub uses_reserve: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BrokerShare {
+    pub bytes: u64,
+    pub replicas: usize,
+    pub leaders: usize,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BalancePlan {
+    pub moves: Vec<Move>,
+    /// By the id of the broker.
+    pub before: BTreeMap<i32, BrokerShare>,
+    pub after: BTreeMap<i32, BrokerShare>,
+    /// The required changes that the plan lacks, wholly or in part.
+    pub blocked: Vec<(PartitionName, Obstacle)>,
+    /// Partitions that balancing has left alone, because they are moving or have a replica that is not in sync.
+    pub unsettled: usize,
+    /// Partitions that end in fewer racks although they keep their number of replicas.
+    pub losing_racks: usize,
+}
+
+pub fn plan_moves(inventory: &Inventory, goal: BalanceGoal) -> BalancePlan {
+    let brokers = all_brokers(inventory);
+    let mut draft = Draft::new(&brokers, &inventory.partitions, goal.uses_reserve);
+    let mut plan = BalancePlan { blocked: required::place(&mut draft), ..BalancePlan::default() };
+    if goal.evens_out {
+        draft.release_settled();
+        required::spread_over_racks(&mut draft);
+        levelling::even_out(&mut draft, Measure::Bytes);
+        levelling::even_out(&mut draft, Measure::SmallReplicas);
+    }
+    leaders::even_out(&mut draft);
+    plan.before = brokers.iter().map(|broker| (broker.id, BrokerShare::default())).collect();
+    plan.after = plan.before.clone();
+    for (partition, facts) in inventory.partitions.iter().enumerate() {
+        let from = facts.state.target();
+        let to: Vec<i32> = draft.replicas(partition).iter().map(|broker| brokers[*broker].id).collect();
+        let elects = draft.is_free(partition) && draft.may_lead(partition, draft.replicas(partition)[0]);
+        let leader = if elects { Some(to[0]) } else { facts.state.leader };
+        add_shares(&mut plan.before, &from, facts.state.leader, facts.bytes);
+        add_shares(&mut plan.after, &to, leader.filter(|id| to.contains(id)).or(to.first().copied()), facts.bytes);
+        plan.unsettled += usize::from(goal.evens_out && !draft.is_free(partition) && !facts.state.is_settled());
+        if from != to || leader != facts.state.leader {
+            debug_assert!(to.len() >= from.len() || Some(to.len()) == facts.wanted_replicas);
+            plan.losing_racks += usize::from(to.len() >= from.len() && draft.loses_racks(partition));
+            let topic_id = facts.state.topic_id;
+            plan.moves.push(Move { name: facts.name.clone(), topic_id, bytes: facts.bytes, from, to });
+        }
+    }
+    plan
+}
+
+/// Sorted by id.
+fn all_brokers(inventory: &Inventory) -> Vec<BrokerFacts> {
+    let mut brokers: BTreeMap<i32, BrokerFacts> = inventory.brokers.iter().map(|it| (it.id, it.clone())).collect();
+    for &id in inventory.partitions.iter().flat_map(|partition| &partition.state.replicas) {
+        brokers.entry(id).or_insert_with(|| BrokerFacts { id, ..BrokerFacts::default() });
+    }
+    brokers.into_values().collect()
+}
+
+fn add_shares(shares: &mut BTreeMap<i32, BrokerShare>, replicas: &[i32], leader: Option<i32>, bytes: u64) {
+    for id in replicas {
+        let share = shares.entry(*id).or_default();
+        share.bytes += bytes;
+        share.replicas += 1;
+        share.leaders += usize::from(leader == Some(*id));
+    }
+}

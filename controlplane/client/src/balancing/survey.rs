@@ -1,0 +1,87 @@
+//! All that a plan needs to know.
+
+use super::observation::observe;
+use super::stored::read_throttles;
+use crate::admin::nodes::describe_cluster;
+use crate::admin::settings::{SettingChange, SettingsOwner, change_settings, describe_settings};
+use crate::cluster::metadata::Metadata;
+use crate::cluster::{Cluster, Target};
+use crate::error::{ErrorKind, Result, Subject, check};
+use balancer::{BrokerFacts, BrokerRole, Initiator, Inventory, PartitionFacts, ReplicaSizes, ThrottleHolder};
+use std::collections::{BTreeMap, BTreeSet};
+use wire::messages::DescribeLogDirsRequest;
+
+const CORDON: &str = "cordoned.log.dirs";
+
+pub struct PlacementSurvey {
+    /// It has every broker. Those that are down, or have no directory that works, are `BrokerRole::Kept`.
+    pub inventory: Inventory,
+    pub metadata: Metadata,
+    /// The running brokers that know the setting `cordoned.log.dirs`.
+    pub can_cordon: BTreeSet<i32>,
+    /// The brokers for which an operator has set a rate of replication.
+    pub own_rates: BTreeSet<i32>,
+    /// The brokers that have topics which this user may not describe.
+    pub hiding: BTreeSet<i32>,
+}
+
+/// Fails unless every running broker answers.
+pub fn survey_placement(cluster: &mut Cluster) -> Result<PlacementSurvey> {
+    cluster.retry(|cluster| {
+        let (seen, metadata) = observe(cluster, None)?;
+        let mut survey = PlacementSurvey {
+            inventory: Inventory::default(),
+            metadata,
+            can_cordon: BTreeSet::new(),
+            own_rates: BTreeSet::new(),
+            hiding: BTreeSet::new(),
+        };
+        let mut racks: BTreeMap<i32, Option<String>> = BTreeMap::new();
+        racks.extend(seen.partitions.values().flat_map(|state| &state.replicas).map(|id| (*id, None)));
+        for broker in describe_cluster(cluster)?.brokers {
+            racks.insert(broker.broker_id, broker.rack.as_deref().map(str::to_owned));
+        }
+        let mut sizes = ReplicaSizes::default();
+        for (id, rack) in racks {
+            let role =
+                if seen.up.contains(&id) { survey.ask_broker(cluster, id, &mut sizes)? } else { BrokerRole::Kept };
+            survey.inventory.brokers.push(BrokerFacts { id, rack, role, space: sizes.space(id) });
+        }
+        for (name, state) in seen.partitions {
+            let bytes = sizes.of_partition(&name, &state);
+            survey.inventory.partitions.push(PartitionFacts { name, state, bytes, wanted_replicas: None });
+        }
+        Ok(survey)
+    })
+}
+
+impl PlacementSurvey {
+    fn ask_broker(&mut self, cluster: &mut Cluster, id: i32, sizes: &mut ReplicaSizes) -> Result<BrokerRole> {
+        let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
+        let response = cluster.call(Target::Node(id), 5, &request)?;
+        check(response.error_code, None, Subject::Node(id))?;
+        sizes.add(id, &response.results);
+        let topics = response.results.iter().flat_map(|directory| &directory.topics).map(|topic| topic.name.as_str());
+        let unlisted: Vec<&str> = topics.filter(|name| !self.metadata.topics.contains_key(*name)).collect();
+        let mut answers = cluster.metadata(Some(&unlisted))?.topics.into_values();
+        self.hiding.extend(answers.any(|it| it.is_err_and(|error| error.kind() == ErrorKind::Denied)).then_some(id));
+        let mut rates = read_throttles(cluster, &[ThrottleHolder::Node(id)])?.into_values().flatten().flatten();
+        self.own_rates.extend(rates.any(|rate| Initiator::of_value(&rate).is_none()).then_some(id));
+        let settings = describe_settings(cluster, SettingsOwner::Node(id))?;
+        let cordon = settings.into_iter().find(|setting| setting.name == CORDON && !setting.read_only);
+        self.can_cordon.extend(cordon.is_some().then_some(id));
+        let is_cordoned = cordon.is_some_and(|setting| setting.value.as_deref() == Some("*"))
+            || response.results.iter().all(|directory| directory.is_cordoned || directory.error_code != 0);
+        Ok(match sizes.knows(id) {
+            true if is_cordoned => BrokerRole::Cordoned,
+            true => BrokerRole::Open,
+            false => BrokerRole::Kept,
+        })
+    }
+}
+
+/// The controller places no new replica on a cordoned broker.
+pub fn set_cordon(cluster: &mut Cluster, node: i32, is_cordoned: bool) -> Result<()> {
+    let change = SettingChange { name: CORDON.to_owned(), value: is_cordoned.then(|| "*".to_owned()) };
+    change_settings(cluster, SettingsOwner::Node(node), &[change])
+}

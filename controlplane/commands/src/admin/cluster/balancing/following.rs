@@ -1,0 +1,133 @@
+//! Stays with moves until they end: shows their progress, and cancels them after a signal.
+
+use crate::admin::context::{Context, counted};
+use crate::error::{CommandError, CommandResult};
+use crate::records::stop_flag;
+use crate::terminal::{Progress, note};
+use crate::values::{format_size, parse_size};
+use balancer::{Initiator, Move, MoveTally};
+use client::{ClientResult, Cluster, Execution};
+use std::io::IsTerminal;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+pub(super) const THROTTLE_DEFAULT: u64 = 100 << 20;
+pub(super) const UNTHROTTLED: u64 = u64::MAX;
+/// A smaller number is most likely one without its unit.
+const THROTTLE_MIN: u64 = 1024;
+const BETWEEN_STEPS: Duration = Duration::from_millis(200);
+const BETWEEN_MEASUREMENTS: Duration = Duration::from_secs(1);
+/// Longer than Kafka's quota window, within which a throttled replica may get nothing.
+const BETWEEN_REVIEWS: Duration = Duration::from_secs(15);
+/// Another command that still runs starts its next moves within this time.
+const QUIET_TIME: Duration = Duration::from_secs(1);
+
+pub(super) fn parse_throttle(text: &str) -> Result<u64, String> {
+    let rate = if text == "none" { Ok(UNTHROTTLED) } else { parse_size(text.trim_end_matches("/s")) };
+    rate.ok()
+        .filter(|rate| *rate >= THROTTLE_MIN)
+        .ok_or_else(|| "write a size of at least 1KiB, such as 50MiB, or none".to_owned())
+}
+
+pub(super) struct Follower {
+    throttle: Option<u64>,
+    stop: Arc<AtomicBool>,
+}
+
+#[derive(Clone, Copy)]
+struct Measurement {
+    at: Instant,
+    moves_left: usize,
+    missing_bytes: u64,
+}
+
+impl Follower {
+    pub fn new(throttle: Option<u64>) -> CommandResult<Follower> {
+        Ok(Follower { throttle, stop: stop_flag()? })
+    }
+
+    pub fn ensure_not_stopped(&self) -> CommandResult {
+        match self.stop.load(Ordering::Relaxed) {
+            true => Err(CommandError::Failed("a signal has stopped the command; run it again to go on".to_owned())),
+            false => Ok(()),
+        }
+    }
+
+    pub fn carry_out(&self, context: &mut Context, moves: Vec<Move>) -> CommandResult<MoveTally> {
+        let cluster = context.cluster()?;
+        let bytes = moves.iter().map(Move::copied_bytes).sum();
+        let execution = Execution::of_plan(cluster, moves, self.throttle.unwrap_or(THROTTLE_DEFAULT));
+        self.follow(cluster, execution, bytes)
+    }
+
+    /// Waits for the moves of other commands, whether those still run or not. `None` if there were no such moves.
+    pub fn finish_earlier_moves(&self, context: &mut Context) -> CommandResult<Option<MoveTally>> {
+        let mut total: Option<MoveTally> = None;
+        while total.as_ref().is_none_or(|total| total.failures.is_empty()) {
+            let ongoing = context.work("Listing the moves", client::ongoing_moves)?.into_iter();
+            let moves: Vec<Move> =
+                ongoing.filter(|it| it.initiator == Some(Initiator::Command)).map(|it| it.change).collect();
+            if moves.is_empty() {
+                break;
+            }
+            note(&format!("Waiting for {} of an earlier command.", counted(moves.len(), "move")));
+            let cluster = context.cluster()?;
+            let bytes = moves.iter().map(Move::copied_bytes).sum();
+            let execution = Execution::of_ongoing(cluster, moves, self.throttle);
+            total.get_or_insert_default().add(self.follow(cluster, execution, bytes)?);
+            std::thread::sleep(QUIET_TIME);
+        }
+        Ok(total)
+    }
+
+    pub fn follow(&self, cluster: &mut Cluster, mut execution: Execution, bytes: u64) -> CommandResult<MoveTally> {
+        let outcome = self.step_to_end(cluster, &mut execution, bytes);
+        let advice = "moves that have begun go on: run the command again, or `pollux cluster moves --cancel`";
+        outcome.and(client::remove_spent_throttles(cluster)).map_err(|error| error.with_advice(advice))?;
+        Ok(execution.mover().tally().clone())
+    }
+
+    fn step_to_end(&self, cluster: &mut Cluster, execution: &mut Execution, bytes: u64) -> ClientResult<()> {
+        let progress = Progress::bytes("Moving");
+        let mut measure_at = Instant::now();
+        let mut reviewed = None;
+        while execution.mover().moves_left() > 0 {
+            if self.stop.load(Ordering::Relaxed) {
+                execution.cancel();
+            }
+            execution.step(cluster)?;
+            let mover = execution.mover();
+            if Instant::now() >= measure_at {
+                let missing_bytes = execution.missing_bytes(cluster);
+                let now = Measurement { at: Instant::now(), moves_left: mover.moves_left(), missing_bytes };
+                let running: u64 = mover.running().map(Move::copied_bytes).sum();
+                let done = mover.tally().copied_bytes + running.saturating_sub(missing_bytes);
+                progress.set(done, bytes);
+                let before: Measurement = *reviewed.get_or_insert(now);
+                if now.at >= before.at + BETWEEN_REVIEWS {
+                    now.review(before, &progress, &format!("{} of {}", format_size(done), format_size(bytes)));
+                    reviewed = Some(now);
+                }
+                measure_at = now.at + BETWEEN_MEASUREMENTS;
+            }
+            std::thread::sleep(BETWEEN_STEPS);
+        }
+        Ok(())
+    }
+}
+
+impl Measurement {
+    fn review(self, before: Measurement, progress: &Progress, copied: &str) {
+        if !std::io::stderr().is_terminal() {
+            note(&format!("Copied {copied}; {} left.", counted(self.moves_left, "partition")));
+        }
+        if self.moves_left == before.moves_left && self.missing_bytes >= before.missing_bytes.max(1) {
+            progress.note(&format!(
+                "warning: the new replicas lack {}, and do not catch up; if all brokers run, the throttle is too low for \
+                 what producers write: raise it with `pollux cluster moves --wait --throttle SIZE`",
+                format_size(self.missing_bytes)
+            ));
+        }
+    }
+}

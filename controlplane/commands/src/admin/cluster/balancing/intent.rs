@@ -1,0 +1,200 @@
+//! Turns what the user wants into a plan, and into the changes of settings that belong to it.
+
+use crate::admin::context::{Context, counted};
+use crate::error::{CommandError, CommandResult};
+use crate::terminal::{joined, note};
+use balancer::{BalanceGoal, BalancePlan, BrokerFacts, BrokerRole, Obstacle, plan_moves};
+use client::{ErrorKind, PlacementSurvey, SettingChange, SettingsOwner};
+use std::collections::BTreeSet;
+
+const MIN_ISR: &str = "min.insync.replicas";
+
+#[derive(clap::Args, Debug)]
+pub(super) struct Replication {
+    /// The topics [default: the internal ones].
+    #[arg(value_name = "TOPIC")]
+    topics: Vec<String>,
+    /// All topics, also the internal ones.
+    #[arg(long, conflicts_with = "topics")]
+    all: bool,
+    /// The replicas of each partition.
+    #[arg(long, short, value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..))]
+    replicas: u16,
+    /// Also remove replicas from partitions that have more.
+    #[arg(long)]
+    reduce: bool,
+}
+
+pub(super) enum Intent {
+    Balance,
+    Drain(Vec<i32>),
+    Replicate(Replication),
+}
+
+#[derive(Default)]
+pub(super) struct Proposal {
+    pub plan: BalancePlan,
+    pub brokers: Vec<BrokerFacts>,
+    pub cordon: Vec<i32>,
+    pub uncordon: Vec<i32>,
+    /// The topics whose min.insync.replicas becomes 2.
+    pub raise_min_isr: Vec<String>,
+    pub warnings: Vec<String>,
+}
+
+impl Intent {
+    /// Changes nothing. Without `targets`, all open brokers take replicas.
+    pub fn propose(&self, context: &mut Context, targets: &[i32]) -> CommandResult<Proposal> {
+        let mut survey = context.work("Measuring the partitions", client::survey_placement)?;
+        let mut proposal = Proposal::default();
+        let drained = if let Intent::Drain(nodes) = self { &nodes[..] } else { &[] };
+        proposal.assign_roles(&mut survey, drained, targets)?;
+        if let Intent::Replicate(replication) = self {
+            replication.apply(context, &mut survey, &mut proposal)?;
+        }
+        let evens_out = matches!(self, Intent::Balance);
+        proposal.plan = plan_moves(&survey.inventory, BalanceGoal { evens_out, uses_reserve: !evens_out });
+        if let Some((name, _)) = proposal.plan.blocked.iter().find(|(_, why)| *why == Obstacle::TooFewBrokers) {
+            let open = survey.inventory.brokers.iter().filter(|broker| broker.role == BrokerRole::Open);
+            return Err(CommandError::Failed(format!(
+                "each replica of {name} needs a broker of its own, but only the brokers [{}] may take one; add a broker, \
+                 name more with --to, or keep fewer replicas with `pollux cluster replicate --reduce`",
+                joined(open.map(|broker| broker.id))
+            )));
+        }
+        proposal.add_warnings(&survey);
+        Ok(Proposal { brokers: survey.inventory.brokers, ..proposal })
+    }
+}
+
+impl Replication {
+    fn apply(&self, context: &mut Context, survey: &mut PlacementSurvey, proposal: &mut Proposal) -> CommandResult {
+        for name in self.topics.iter().filter(|name| !survey.metadata.topics.contains_key(*name)) {
+            context.work("Finding the topic", |cluster| cluster.topic(name))?;
+        }
+        let mut chosen = BTreeSet::new();
+        for topic in survey.metadata.topics.values().flatten() {
+            if self.all || self.topics.contains(&topic.name) || (self.topics.is_empty() && topic.is_internal) {
+                chosen.insert(topic.name.as_str());
+                if topic.is_internal && self.replicas >= 3 {
+                    proposal.check_min_isr(context, &topic.name)?;
+                }
+            }
+        }
+        let wanted = usize::from(self.replicas);
+        let mut larger = 0;
+        for partition in survey.inventory.partitions.iter_mut().filter(|it| chosen.contains(it.name.topic.as_str())) {
+            partition.wanted_replicas = (self.reduce || partition.state.target().len() <= wanted).then_some(wanted);
+            larger += usize::from(partition.wanted_replicas.is_none());
+        }
+        if larger > 0 {
+            proposal.warnings.push(format!(
+                "the plan keeps more replicas of {}; --reduce removes them",
+                counted(larger, "partition")
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl Proposal {
+    fn assign_roles(&mut self, survey: &mut PlacementSurvey, drained: &[i32], targets: &[i32]) -> CommandResult {
+        let fail = |id: i32, text: &str| Err(CommandError::Failed(format!("node {id} {text}")));
+        let brokers = &mut survey.inventory.brokers;
+        if let Some(id) = drained.iter().chain(targets).find(|id| brokers.iter().all(|broker| broker.id != **id)) {
+            return fail(*id, "is no broker of this cluster; see `pollux cluster nodes`");
+        }
+        for BrokerFacts { id, role, .. } in brokers {
+            let mut warn = |text: &str| self.warnings.push(format!("node {id} {text}"));
+            if drained.contains(id) {
+                match role {
+                    _ if survey.hiding.contains(id) => {
+                        return fail(*id, "has topics that you may not describe; log in as another user");
+                    }
+                    BrokerRole::Cordoned => {}
+                    _ if survey.can_cordon.contains(id) => self.cordon.push(*id),
+                    _ => warn("is down or too old for a cordon, so new topics may still use it"),
+                }
+                *role = BrokerRole::Emptied;
+                continue;
+            }
+            match (*role, targets.contains(id)) {
+                (BrokerRole::Kept, true) => return fail(*id, "is down; start it, or take it out of --to"),
+                (BrokerRole::Kept, false) => warn("is down, and keeps its replicas; `pollux cluster drain` moves them"),
+                (BrokerRole::Cordoned, true) => {
+                    self.uncordon.push(*id);
+                    *role = BrokerRole::Open;
+                }
+                (BrokerRole::Cordoned, false) if targets.is_empty() => {
+                    warn("is cordoned; it takes replicas only if --to names it")
+                }
+                (BrokerRole::Open, false) if !targets.is_empty() => *role = BrokerRole::Kept,
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// A lone node gives its internal topics the value 1, where Kafka's default is 2.
+    fn check_min_isr(&mut self, context: &mut Context, topic: &str) -> CommandResult {
+        let settings = context
+            .work("Reading the settings", |cluster| client::describe_settings(cluster, SettingsOwner::Topic(topic)))?;
+        match settings.iter().find(|setting| setting.name == MIN_ISR && setting.value.as_deref() == Some("1")) {
+            Some(setting) if setting.source == "topic" => self.raise_min_isr.push(topic.to_owned()),
+            Some(_) => self.warnings.push(format!(
+                "{topic} inherits {MIN_ISR}=1, so one replica may acknowledge a write; afterwards, run `pollux cluster \
+                 settings set {MIN_ISR}=2`"
+            )),
+            None => {}
+        }
+        Ok(())
+    }
+
+    fn add_warnings(&mut self, survey: &PlacementSurvey) {
+        if !survey.hiding.is_empty() {
+            self.warnings.push("the plan ignores the topics that you may not describe".to_owned());
+        }
+        if self.plan.unsettled > 0 {
+            let partitions = counted(self.plan.unsettled, "partition");
+            self.warnings
+                .push(format!("the plan leaves out {partitions} with a replica that is moving or not in sync"));
+        }
+        if self.plan.losing_racks > 0 {
+            self.warnings
+                .push(format!("{} will be in fewer racks than now", counted(self.plan.losing_racks, "partition")));
+        }
+        for id in survey.own_rates.iter().filter(|_| !self.plan.moves.is_empty()) {
+            self.warnings.push(format!(
+                "node {id} has its own replication.throttled.rate, which holds instead of --throttle; see `pollux cluster \
+                 settings --node {id}`"
+            ));
+        }
+    }
+
+    pub fn change_cordons(&self, context: &mut Context) -> CommandResult {
+        for node in &self.uncordon {
+            context.work("Ending a cordon", |cluster| client::set_cordon(cluster, *node, false))?;
+        }
+        for node in &self.cordon {
+            match context.work("Cordoning a broker", |cluster| client::set_cordon(cluster, *node, true)) {
+                // Apache Kafka refuses it under an older metadata.version.
+                Err(error) if matches!(error.kind(), ErrorKind::Refused | ErrorKind::Unsupported) => {
+                    note(&format!("warning: new topics may still use a broker that takes no cordon: {error}"));
+                }
+                outcome => outcome?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Call it only when the new replicas are in sync, because writes would fail before.
+    pub fn raise_min_isr(&self, context: &mut Context) -> CommandResult {
+        let change = [SettingChange { name: MIN_ISR.to_owned(), value: Some("2".to_owned()) }];
+        for topic in &self.raise_min_isr {
+            context.work("Changing the settings", |cluster| {
+                client::change_settings(cluster, SettingsOwner::Topic(topic), &change)
+            })?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,130 @@
+//! `pollux cluster balance`, `drain`, `replicate` and `moves`.
+
+mod following;
+mod intent;
+mod moves;
+mod report;
+
+use crate::admin::context::Context;
+use crate::error::{CommandError, CommandResult};
+use following::{Follower, THROTTLE_DEFAULT, parse_throttle};
+use intent::{Intent, Proposal, Replication};
+pub(super) use moves::Moves;
+use report::Report;
+
+/// Topics may be created on a broker while it is being drained. So many plans are made at most.
+const DRAIN_ROUNDS_MAX: usize = 5;
+
+#[derive(clap::Args, Debug)]
+struct Conduct {
+    /// Carry out the plan, and wait for its end. Ctrl-C cancels the moves that are not complete.
+    #[arg(long)]
+    execute: bool,
+    /// The bytes that each broker may send, and receive, in a second for the moves, or `none` [default: 100MiB].
+    #[arg(long, value_name = "SIZE", value_parser = parse_throttle)]
+    throttle: Option<u64>,
+    /// Only these brokers take replicas, separated by commas. This ends their cordon [default: all without one].
+    #[arg(long, value_name = "NODE", value_delimiter = ',')]
+    to: Vec<i32>,
+}
+
+#[derive(clap::Args, Debug)]
+#[command(after_help = "Examples:\n  pollux cluster balance\n  pollux cluster balance --execute --throttle 50MiB")]
+pub(super) struct Balance {
+    #[command(flatten)]
+    conduct: Conduct,
+}
+
+#[derive(clap::Args, Debug)]
+#[command(after_help = "Examples:\n  pollux cluster drain 4\n  pollux cluster drain 1 2 3 --to 4,5,6 --execute")]
+pub(super) struct Drain {
+    /// The ids of the brokers. They may be down.
+    #[arg(required = true, value_name = "NODE", value_delimiter = ',')]
+    nodes: Vec<i32>,
+    #[command(flatten)]
+    conduct: Conduct,
+}
+
+#[derive(clap::Args, Debug)]
+#[command(after_help = "Examples:
+  pollux cluster replicate --all --execute
+  pollux cluster replicate orders payments --replicas 2")]
+pub(super) struct Replicate {
+    #[command(flatten)]
+    replication: Replication,
+    #[command(flatten)]
+    conduct: Conduct,
+}
+
+impl Balance {
+    pub fn run(self, context: &mut Context) -> CommandResult {
+        self.conduct.run(context, &Intent::Balance)
+    }
+}
+
+impl Drain {
+    pub fn run(self, context: &mut Context) -> CommandResult {
+        if let Some(node) = self.nodes.iter().find(|node| self.conduct.to.contains(node)) {
+            return Err(CommandError::Usage(format!("node {node} is to be drained; take it out of --to")));
+        }
+        self.conduct.run(context, &Intent::Drain(self.nodes))
+    }
+}
+
+impl Replicate {
+    pub fn run(self, context: &mut Context) -> CommandResult {
+        self.conduct.run(context, &Intent::Replicate(self.replication))
+    }
+}
+
+impl Conduct {
+    fn run(&self, context: &mut Context, intent: &Intent) -> CommandResult {
+        let output = context.output;
+        let mut proposal = intent.propose(context, &self.to)?;
+        let follower = self.execute.then(|| Follower::new(self.throttle)).transpose()?;
+        if let Some(follower) = &follower
+            && follower.finish_earlier_moves(context)?.is_some()
+        {
+            follower.ensure_not_stopped()?;
+            proposal = intent.propose(context, &self.to)?;
+        }
+        let mut report = Report::of(&proposal, self.throttle.unwrap_or(THROTTLE_DEFAULT));
+        if !output.json || !self.execute {
+            output.show(&report, |page| report.describe_plan(page, self.execute))?;
+        }
+        if let Some(follower) = &follower {
+            self.carry_out(context, intent, proposal, follower, &mut report)?;
+            output.show(&report, |page| report.describe_result(page))?;
+        }
+        if report.is_complete() { Ok(()) } else { Err(CommandError::Reported) }
+    }
+
+    fn carry_out(
+        &self,
+        context: &mut Context,
+        intent: &Intent,
+        mut proposal: Proposal,
+        follower: &Follower,
+        report: &mut Report,
+    ) -> CommandResult {
+        for _ in 0..DRAIN_ROUNDS_MAX {
+            follower.ensure_not_stopped()?;
+            proposal.change_cordons(context)?;
+            report.add_tally(&follower.carry_out(context, std::mem::take(&mut proposal.plan.moves))?);
+            if !report.is_complete() {
+                return Ok(());
+            }
+            if !matches!(intent, Intent::Drain(_)) {
+                return proposal.raise_min_isr(context);
+            }
+            proposal = intent.propose(context, &self.to)?;
+            report.set_blocked(&proposal.plan);
+            if proposal.plan.moves.is_empty() {
+                return Ok(());
+            }
+        }
+        Err(CommandError::Failed(
+            "the brokers keep getting new replicas; create no topics, and drain them again".to_owned(),
+        ))
+    }
+}

@@ -1,0 +1,64 @@
+//! Makes a plan beside the main loop, because that visits every partition.
+
+use balancer::{
+    BalanceGoal, BalancePlan, BrokerFacts, BrokerRole, Inventory, PartitionFacts, PartitionName, ReplicaSizes,
+    ReplicaState, plan_moves,
+};
+use base::NodeId;
+use image::topics::ids;
+use image::{MetadataImage, PartitionRegistration, TopicImage};
+use std::collections::BTreeMap;
+use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
+
+#[derive(Clone, Debug)]
+pub struct PlanJob {
+    pub(super) image: MetadataImage,
+    pub(super) roles: BTreeMap<i32, BrokerRole>,
+    pub(super) directories: BTreeMap<i32, Vec<DescribeLogDirsResult>>,
+    pub(super) evens_out: bool,
+}
+
+#[derive(Clone, Debug)]
+pub struct FinishedPlan {
+    pub(super) plan: BalancePlan,
+    /// Every open broker and every partition has taken part in evening out.
+    pub(super) is_even: bool,
+}
+
+pub(super) fn replica_state(topic: &TopicImage, partition: &PartitionRegistration) -> ReplicaState {
+    ReplicaState {
+        topic_id: topic.id.0,
+        replicas: ids(&partition.replicas),
+        in_sync: ids(&partition.isr),
+        leader: partition.leader.map(|leader| leader.0),
+        adding: ids(&partition.adding),
+        removing: ids(&partition.removing),
+    }
+}
+
+impl PlanJob {
+    pub(crate) fn run(self) -> FinishedPlan {
+        let mut sizes = ReplicaSizes::default();
+        self.directories.iter().for_each(|(node, directories)| sizes.add(*node, directories));
+        let mut inventory = Inventory::default();
+        let mut evens_out = self.evens_out;
+        for (id, mut role) in self.roles {
+            if role == BrokerRole::Open && !sizes.knows(id) {
+                role = BrokerRole::Kept;
+                evens_out = false;
+            }
+            let rack = self.image.cluster.broker(NodeId(id)).and_then(|it| it.rack.as_deref().map(str::to_owned));
+            inventory.brokers.push(BrokerFacts { id, rack, role, space: sizes.space(id) });
+        }
+        for topic in self.image.topics.names().filter_map(|(_, id)| self.image.topics.get(id)) {
+            for (index, partition) in &topic.partitions {
+                let name = PartitionName { topic: topic.name.clone(), index: index.0 };
+                let state = replica_state(topic, partition);
+                let bytes = sizes.of_partition(&name, &state);
+                inventory.partitions.push(PartitionFacts { name, state, bytes, wanted_replicas: None });
+            }
+        }
+        let plan = plan_moves(&inventory, BalanceGoal { evens_out, uses_reserve: false });
+        FinishedPlan { is_even: evens_out && plan.unsettled == 0, plan }
+    }
+}
