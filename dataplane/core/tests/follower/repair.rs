@@ -109,6 +109,12 @@ impl Script {
         self.report_when(|report| report.defect.is_some()).defect.unwrap()
     }
 
+    fn progress(&mut self) -> RepairProgress {
+        self.plane.say(ToDataplane::Ping(1));
+        self.plane.wait(|message| matches!(message, ToControlPlane::Pong(_)));
+        self.plane.report.unwrap().progress
+    }
+
     fn await_progress(&mut self, progress: RepairProgress) {
         self.report_when(|report| report.progress == progress);
     }
@@ -133,6 +139,16 @@ impl Script {
         assert_eq!(fetch.replica_state.replica_epoch, i64::MAX);
         assert_eq!(self.session[&0].fetch_offset, offset);
         self.answer(vec![answer]);
+    }
+
+    /// After a gap, the replica asks again until it has read its own log there.
+    fn supply_until(&mut self, progress: RepairProgress, offset: i64, batches: &[Vec<u8>]) {
+        wait_until("the replica decides about the gap", || {
+            if rustix::io::ioctl_fionread(self.socket.as_ref().unwrap()).unwrap() > 0 {
+                self.supply(offset, committed(8, batches));
+            }
+            self.progress() == progress
+        });
     }
 
     fn allow_drop(&mut self) {
@@ -165,9 +181,13 @@ fn a_patch_waits_for_a_leader_that_can_read_the_batch_and_drops_nothing() {
     let log = log_of(100_000);
     let mut script = Script::damaged(&log, &[]);
     script.withdraw();
-    script.supply(3, with_error(0, ErrorCode::KafkaStorageError));
-    script.await_progress(Blocked);
+    // Neither a leader that is not ready nor its throttle blocks the repair.
+    script.supply(3, with_error(0, ErrorCode::UnknownLeaderEpoch));
     script.supply(3, committed(8, &[]));
+    script.position(0);
+    assert_eq!(script.progress(), RepairProgress::Working);
+    script.answer(vec![with_error(0, ErrorCode::KafkaStorageError)]);
+    script.await_progress(Blocked);
     script.supply(3, committed(8, &log[3..]));
     script.supply(8, committed(8, &[]));
     assert!((1..=log[3].len() as u64).contains(&script.counter(Counter::RepairPatchedBytes)));
@@ -194,6 +214,22 @@ fn the_last_copy_drops_nothing_serves_the_rest_and_tells_each_control_plane() {
 }
 
 #[test]
+fn a_removal_ends_a_repair_whose_answer_is_on_its_way() {
+    let log = log_of(100_000);
+    let mut script = Script::damaged(&log, &[]);
+    script.withdraw();
+    script.position(0);
+    let removals = vec![PartitionRemoval { partition: script.plane.report.unwrap().partition, removed_at: 900 }];
+    let part =
+        AssignmentsPart { provenance: provenance(900), is_whole: false, last: true, assignments: vec![], removals };
+    script.plane.say(ToDataplane::Assignments(Box::new(part)));
+    script.report_when(|report| report.defect.is_none());
+    script.answer(vec![committed(8, &log[3..])]);
+    wait_until("no damage is left", || script.counter(Counter::ScrubDamagedOffsets) == 0);
+    script.stop();
+}
+
+#[test]
 fn damage_that_the_leader_has_deleted_goes_with_the_log_start() {
     let log = log_of(100_000);
     let mut script = Script::damaged(&log, &[]);
@@ -215,7 +251,7 @@ fn damage_that_the_leader_has_only_in_tiered_storage_is_cut_off() {
     script.allow_drop();
     script.supply(3, moved());
     script.list_offset(-4, 8);
-    assert_eq!(script.plane.report.map(|report| report.progress == CaughtUp), Some(false));
+    assert_eq!(script.progress(), RepairProgress::Working);
     script.stop();
 }
 
@@ -229,20 +265,11 @@ fn intact_records_are_dropped_only_when_the_leader_has_supplied_them() {
     log.remove(3);
     script.withdraw();
     script.supply(3, committed(8, &log[3..]));
-    script.supply(3, committed(8, &log[4..]));
-    script.await_progress(Blocked);
+    script.supply_until(Blocked, 3, &log[4..]);
     script.supply(3, committed(8, &log[3..4]));
     script.supply(5, with_error(0, ErrorCode::KafkaStorageError));
     script.supply(5, committed(8, &log[4..]));
-    // The replica asks again until it has read its own log around the gap.
-    wait_until("the check ends", || {
-        if rustix::io::ioctl_fionread(script.socket.as_ref().unwrap()).unwrap() > 0 {
-            script.supply(6, committed(8, &log[5..]));
-        }
-        script.plane.say(ToDataplane::Ping(1));
-        script.plane.wait(|message| matches!(message, ToControlPlane::Pong(_)));
-        script.plane.report.unwrap().progress == Paused
-    });
+    script.supply_until(Paused, 6, &log[5..]);
     script.allow_drop();
     script.supply(3, committed(8, &log[3..]));
     script.assert_repaired(0, &log, 1);

@@ -3,9 +3,14 @@
 use crate::follower::{FetchPosition, FollowError, FollowedLog};
 use crate::repair::source_check::SourceCheck;
 use base::counters::{CoreCounters, Counter};
-use base::{LeaderEpoch, Now, Offset};
+use base::{LeaderEpoch, Monotonic, Now, Offset};
 use link::{Defect, DefectKind, RepairOrder, RepairProgress, RepairStep, ReplicaReport};
 use nvme_log::{LogSlot, Remedy, Store};
+use std::time::Duration;
+
+/// A repair counts as blocked when answers have brought it no further for this long. A throttle or a change of the leader
+/// causes such answers for a shorter time.
+const FRUITLESS_MAX: Duration = Duration::from_secs(30);
 
 /// What the leader has answered to the Fetch of a withdrawn replica.
 #[derive(Clone, Copy, Debug)]
@@ -38,6 +43,7 @@ struct Attempt {
     missing: Missing,
     /// The leader's last high watermark, if that came after the last drop.
     goal: Option<Offset>,
+    fruitless_since: Option<Monotonic>,
     progress: RepairProgress,
 }
 
@@ -257,7 +263,11 @@ impl ReplicaRepair {
                 attempt.on_followed(answer);
                 return Ok(false);
             }
-            (_, SourceAnswer::Unreadable | SourceAnswer::Refused) => {
+            (_, SourceAnswer::Refused) => {
+                attempt.on_fruitless(now.monotonic);
+                return Ok(false);
+            }
+            (_, SourceAnswer::Unreadable) => {
                 attempt.progress = RepairProgress::Blocked;
                 return Ok(false);
             }
@@ -266,13 +276,12 @@ impl ReplicaRepair {
         let records = match answer {
             // A throttle or the limit of the response has left the records out.
             SourceAnswer::Records { records: [], high_watermark } if from < high_watermark => {
-                attempt.progress = RepairProgress::Blocked;
+                attempt.on_fruitless(now.monotonic);
                 return Ok(true);
             }
             SourceAnswer::Records { records, .. } => records,
             _ => &[],
         };
-        attempt.progress = RepairProgress::Working;
         match (self.purpose, records) {
             (Purpose::Patch { .. }, []) => {
                 let may_follow = store.partition(self.slot).suspect_from().is_none();
@@ -285,14 +294,25 @@ impl ReplicaRepair {
             (_, []) => attempt.check.skip_segment(store, self.slot),
             _ => {
                 let checked = attempt.check.on_records(now, store, self.slot, records);
-                checked.inspect_err(|_| attempt.progress = RepairProgress::Blocked)?;
+                checked.inspect_err(|error| match error {
+                    FollowError::Repairing => attempt.on_fruitless(now.monotonic),
+                    _ => attempt.progress = RepairProgress::Blocked,
+                })?;
             }
         }
+        attempt.progress = RepairProgress::Working;
+        attempt.fruitless_since = None;
         Ok(true)
     }
 }
 
 impl Attempt {
+    fn on_fruitless(&mut self, now: Monotonic) {
+        if now.since(*self.fruitless_since.get_or_insert(now)) >= FRUITLESS_MAX {
+            self.progress = RepairProgress::Blocked;
+        }
+    }
+
     fn on_followed(&mut self, answer: SourceAnswer<'_>) {
         let progress = match answer {
             SourceAnswer::Refused => return,

@@ -62,10 +62,9 @@ impl SourceCheck {
 
 /// The leader has given up these offsets. Fails if this log has a readable record among them.
 fn check_gap(now: Now, store: &mut Store, slot: LogSlot, gap: Range<Offset>) -> Result<(), FollowError> {
-    if store.damaged_offsets(slot).iter().any(|damaged| damaged.start <= gap.start && gap.end <= damaged.end) {
-        return Ok(());
-    }
-    match store.locate(now, slot, gap.start, gap.end, 1) {
+    let damaged = store.damaged_offsets(slot).into_iter().find(|damaged| damaged.contains(&gap.start));
+    let from = damaged.map_or(gap.start, |damaged| damaged.end);
+    match store.locate(now, slot, from, gap.end, 1) {
         Located::Nothing | Located::OutOfRange => Ok(()),
         Located::NeedsRead(plan) => {
             store.read(plan);
@@ -73,7 +72,7 @@ fn check_gap(now: Now, store: &mut Store, slot: LogSlot, gap: Range<Offset>) -> 
         }
         Located::Found(parts, _) => {
             release(store, parts);
-            Err(FollowError::LeaderLacks(gap.start))
+            Err(FollowError::LeaderLacks(from))
         }
     }
 }
