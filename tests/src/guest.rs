@@ -8,10 +8,10 @@ use crate::node::{
     BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, free_ports, scratch_folder, wait_until_ready,
 };
 use crate::process::{self, Process, prefixed};
-use crate::{Result, subject, wait};
+use crate::{Result, metric, subject, wait};
 use clap::{Args, ValueEnum};
-use std::io::{Read, Write};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
+use std::io::Write;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::unix::net::UnixStream;
 use std::process::Command;
 
@@ -159,14 +159,7 @@ impl Guest {
 
     /// The sum of a metric of the port over all cores.
     fn port_metric(&self, name: &str) -> Result<u64> {
-        let (name, mut stream, mut page) =
-            (format!("pollux_port_{name}"), TcpStream::connect(self.forwarded)?, String::new());
-        stream.set_read_timeout(Some(NODE_PATIENCE))?;
-        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
-        stream.read_to_string(&mut page)?;
-        let by_core = page.lines().filter(|line| line.split(['{', ' ']).next() == Some(&name));
-        let values = by_core.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok());
-        Ok(values.reduce(|sum, value| sum + value).ok_or_else(|| format!("the metrics have no {name}"))?)
+        metric::sum(self.forwarded, &format!("pollux_port_{name}"))
     }
 }
 

@@ -18,6 +18,7 @@ pub mod crash;
 pub mod differential;
 pub mod guest;
 pub mod jvm;
+mod metric;
 pub mod outage;
 pub mod raw;
 pub mod raw_share;

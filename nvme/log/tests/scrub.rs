@@ -199,6 +199,15 @@ impl Fixture {
         offsets.filter(is_lost).collect()
     }
 
+    /// The block of the journal in which the batch with this offset ends.
+    fn commit_with(&self, offset: usize) -> Block {
+        let (map, medium) = (self.node.superblock.map, self.node.disk.seen());
+        let value_end = self.batches[offset].last_chunk::<64>().expect("it is longer");
+        let has_value =
+            |block: &Block| medium.read_range(BlockRange::new(*block, 1)).windows(64).any(|it| it == value_end);
+        (map.ring(LaneId(0)).0..).map(Block).find(has_value).expect("the journal has the batch")
+    }
+
     fn bytes_at(&self, place: &BlobPlace) -> Vec<u8> {
         let medium = self.node.disk.seen();
         let blocks: Vec<u8> = place.blocks.ranges().flat_map(|range| medium.read_range(range)).collect();
@@ -398,11 +407,7 @@ fn any_block_of_the_journal_of_a_quiet_node_may_decay() {
 fn both_checkpoints_of_a_quiet_node_have_its_changes() {
     for slot in [0, 1] {
         let mut fixture = quiet_node();
-        let (map, medium) = (fixture.node.superblock.map, fixture.node.disk.seen());
-        let value_end = fixture.batches[0].last_chunk::<64>().expect("it is longer");
-        let has_value =
-            |block: &Block| medium.read_range(BlockRange::new(*block, 1)).windows(64).any(|it| it == value_end);
-        let commit = (map.ring(LaneId(0)).0..).map(Block).find(has_value).expect("the journal has the batch");
+        let (map, commit) = (fixture.node.superblock.map, fixture.commit_with(0));
         fixture.node.disk.set_faults(FaultPlan { bad_blocks: vec![commit], ..FaultPlan::none() });
         fixture.flip(map.root(ShardId(0), slot));
         assert_eq!(fixture.kill().lost(), [0; 0]);

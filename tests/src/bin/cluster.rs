@@ -3,6 +3,7 @@
 
 use clap::{Parser, Subcommand};
 use pollux_tests::applications::{self, ExactlyOnce};
+use pollux_tests::cluster::changes::decay::Decay;
 use pollux_tests::cluster::faults::{self, LoadedCluster, SHORT_TIMEOUTS, Victims};
 use pollux_tests::cluster::groups::GroupRounds;
 use pollux_tests::cluster::share::ShareRounds;
@@ -65,6 +66,8 @@ enum Campaign {
         #[arg(long, default_value_t = 20)]
         kills: u32,
     },
+    /// Damage random blocks of one node under load, and wait until the cluster has repaired them
+    Decay(Decay),
     /// Migrate groups under load, and move or kill their coordinator during rebalances
     Groups(GroupRounds),
     /// Move, pause or kill the leaders and coordinators of share groups
@@ -98,6 +101,9 @@ fn options(arguments: &Arguments, product: Product) -> ClusterOptions {
     }
     if let Campaign::Groups(_) = arguments.campaign {
         options.settings.extend(GroupRounds::settings());
+    }
+    if let Campaign::Decay(_) = arguments.campaign {
+        options.settings.extend(Decay::settings());
     }
     if let Campaign::Share(_) = arguments.campaign {
         options.settings.extend(ShareRounds::settings());
@@ -146,6 +152,7 @@ fn run(arguments: &Arguments) -> Result<()> {
         Campaign::Application { which, kills } => {
             with_cluster(arguments, |cluster| faults::application(cluster, which, kills, victims))
         }
+        Campaign::Decay(decay) => with_cluster(arguments, |cluster| decay.run(cluster, arguments.rate, arguments.seed)),
         Campaign::Groups(rounds) => with_cluster(arguments, |cluster| rounds.run(cluster, arguments.seed)),
         Campaign::Share(rounds) => with_cluster(arguments, |cluster| rounds.run(cluster, arguments.seed)),
         Campaign::TierReplicas => tier_replicas::run(options(arguments, arguments.against)),

@@ -320,3 +320,46 @@ fn only_a_member_starts_without_a_checkpoint_and_then_suspects_what_it_creates()
     fixture = fixture.cut_power();
     assert_eq!((fixture.node.store().suspects(), fixture.lost()), (vec![], vec![]));
 }
+
+#[test]
+fn a_log_that_has_lost_a_commit_keeps_the_records_before_it() {
+    let mut fixture = Fixture::new(32 * MIB);
+    fixture.checkpoint();
+    for _ in 0..6 {
+        fixture.append(300);
+        fixture.node.turns(100);
+    }
+    let commit = fixture.commit_with(3);
+    (0..300).for_each(|_| fixture.flip(commit));
+    fixture = fixture.kill();
+    assert_eq!((fixture.remedy(), fixture.drop_damaged()), (Remedy::Drop { from: Offset(3) }, 3));
+    fixture.refill();
+    fixture = fixture.cut_power();
+    assert_eq!((fixture.remedy(), fixture.lost()), (Remedy::Nothing, vec![]));
+}
+
+#[test]
+fn a_tiered_log_in_a_full_namespace_takes_a_patch_and_is_emptied_to_its_log_start() {
+    let mut fixture = Fixture::new(32 * MIB);
+    let (slot, now) = (fixture.slot(), fixture.node.now);
+    let mut state = RestartState::new(Offset(2), Offset(5), [EpochStart { epoch: LeaderEpoch(1), offset: Offset(2) }]);
+    fixture.node.store().restart_with(now, slot, &mut state).expect("there is room");
+    fixture.batches.resize(5, Vec::new());
+    (0..60).for_each(|_| fixture.append(700));
+    fixture = fixture.restart();
+    let (slot, filler) = (fixture.slot(), fixture.node.create(2, LogConfig::default()));
+    fixture.node.store().allow_reserve(filler, ReserveUse::Whole);
+    let large = batch(&mut fixture.random, 1, 200_000, START.wall);
+    while fixture.node.append(filler, &large, 0).is_ok() {}
+    let block = fixture.block(0, 4);
+    fixture.flip(block);
+    let damaged = fixture.scrub().damaged[0];
+    assert_eq!((fixture.patch_all(1), fixture.block(0, 4)), (Remedy::Nothing, block));
+    assert!(fixture.fetch(damaged).as_ref() == Ok(&fixture.batches[damaged as usize]));
+    let now = fixture.node.now;
+    assert_eq!(fixture.node.store().empty(now, slot), Ok(TruncateOutcome::Done));
+    fixture.wait_for(|event| matches!(event, LogEvent::LogStartMoved { .. }));
+    fixture = fixture.cut_power();
+    let log = fixture.log();
+    assert!(log.log_start() == Offset(2) && log.end() == Offset(2) && log.epochs().latest().is_none());
+}

@@ -1,1 +1,3 @@
 //! Campaigns in which a cluster changes under load: it grows, repairs its replicas, and balances them.
+
+pub mod decay;

@@ -1,14 +1,14 @@
 //! Campaigns for tiered storage with real nodes (tests/TIER.md). `bin/tier.rs` has the command line.
 
-mod client;
+pub(super) mod client;
 mod damage;
 mod kills;
 mod large;
 mod ledger;
 mod operations;
 mod outage;
-mod setup;
-mod writer;
+pub(super) mod setup;
+pub(super) mod writer;
 
 pub use damage::damage;
 pub use kills::kills;

@@ -1,0 +1,116 @@
+//! Two topics whose old records are read again and again, and compared with what was written.
+
+use crate::Result;
+use crate::cluster::nodes::{Cluster, RECOVERY};
+use crate::cluster::tier::client::{Isolation, TopicClient};
+use crate::cluster::tier::setup::ensure;
+use crate::cluster::tier::writer::Writer;
+use crate::compacted::{CompactedPartition, TOPIC_SETTINGS};
+use crate::node::{NODE_PATIENCE, common_settings};
+use crate::wait;
+use base::{Offset, TopicId};
+use batch::Batches;
+use perf::client::{CallError, Connection};
+use std::collections::BTreeMap;
+use wire::messages::MetadataRequest;
+
+/// Has transactions, and many segments with an index each.
+pub const HISTORY: &str = "history";
+/// Is compacted all the time.
+const TABLE: &str = "table";
+const VALUE_BYTES: usize = 100_000;
+/// The internal topics, and the settings with their numbers of partitions.
+const INTERNAL: [(&str, &str); 2] = [
+    ("__consumer_offsets", "offsets.topic.num.partitions"),
+    ("__transaction_state", "transaction.state.log.num.partitions"),
+];
+
+pub struct CheckedTopics {
+    history: Writer,
+    reader: TopicClient,
+    table: CompactedPartition,
+}
+
+impl CheckedTopics {
+    /// Writes enough for so many damaged blocks.
+    pub fn fill(cluster: &mut Cluster, blocks: u32, seed: u64) -> Result<CheckedTopics> {
+        cluster.create_topic(HISTORY, 1, &[("segment.bytes", "1048576")])?;
+        cluster.create_topic(TABLE, 1, &TOPIC_SETTINGS)?;
+        let mut topics = CheckedTopics {
+            history: Writer::new(&cluster.addresses(), HISTORY, VALUE_BYTES, seed)?,
+            reader: TopicClient::new(&cluster.addresses(), HISTORY),
+            table: CompactedPartition::new(TABLE),
+        };
+        for _ in 0..blocks.clamp(10, 200) {
+            (0..3).try_for_each(|_| topics.history.write())?;
+            topics.advance(cluster)?;
+        }
+        topics.history.finish(0)?;
+        Ok(topics)
+    }
+
+    /// Writes and reads a little of the compacted topic.
+    pub fn advance(&mut self, cluster: &Cluster) -> Result<()> {
+        wait::until("an answer for the compacted topic", RECOVERY, || {
+            for mut connection in cluster.addresses().into_iter().flat_map(|node| Connection::open(node, NODE_PATIENCE))
+            {
+                match self.table.advance(&mut connection) {
+                    Err(fault) if fault.is::<CallError>() => {}
+                    result => return result.map(Some),
+                }
+            }
+            Ok(None)
+        })
+    }
+
+    /// Ends the read that is under way, and reads the whole log once more.
+    pub fn read_table(&mut self, cluster: &Cluster) -> Result<()> {
+        let wanted = self.table.complete_reads() + 2;
+        while self.table.complete_reads() < wanted {
+            self.advance(cluster)?;
+        }
+        Ok(())
+    }
+
+    pub fn read_history(&mut self) -> Result<()> {
+        let ledger = self.history.ledger();
+        ledger.verify(&mut self.reader, 0..ledger.end(), Isolation::Committed).map(drop)
+    }
+}
+
+pub fn names(cluster: &Cluster) -> Result<BTreeMap<TopicId, String>> {
+    let topics = cluster.connect()?.call(12, &MetadataRequest { topics: None, ..Default::default() })?.topics;
+    Ok(topics.iter().filter_map(|topic| Some((TopicId(topic.topic_id), topic.name.as_deref()?.to_owned()))).collect())
+}
+
+/// The nodes must not run. Each cleans by itself, so compacted replicas agree only in the newest record of each key.
+pub fn compare_replicas(cluster: &Cluster) -> Result<()> {
+    let mut partitions = vec![format!("{HISTORY}-0"), format!("{TABLE}-0")];
+    for (topic, setting) in INTERNAL {
+        partitions.extend((0..common_settings()[setting].parse::<u32>()?).map(|index| format!("{topic}-{index}")));
+    }
+    for name in &partitions {
+        let copies = cluster.brokers().map(|member| member.stored_batches(name)).collect::<Result<Vec<_>>>()?;
+        for copy in copies.iter().filter(|copy| **copy != copies[0]) {
+            let agree = !name.starts_with(HISTORY) && newest_records(copy)? == newest_records(&copies[0])?;
+            ensure(agree, format!("the replicas of {name} differ"))?;
+        }
+    }
+    println!("so are those of {HISTORY}, and the newest records of {TABLE} and of the internal topics");
+    Ok(())
+}
+
+/// The offset and the value of each key.
+type NewestRecords<'a> = BTreeMap<Option<&'a [u8]>, (Offset, Option<&'a [u8]>)>;
+
+fn newest_records(batches: &[u8]) -> Result<NewestRecords<'_>> {
+    let mut newest = BTreeMap::new();
+    for batch in Batches::new(batches) {
+        let batch = batch?;
+        for record in batch.records().ok_or("a batch is compressed")? {
+            let record = record?;
+            newest.insert(record.key, (batch.header().offset_at(record.offset_delta), record.value));
+        }
+    }
+    Ok(newest)
+}
