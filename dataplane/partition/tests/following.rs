@@ -115,7 +115,7 @@ fn refills_end_even_if_each_fetch_takes_longer_than_the_retention() {
     let mut log = follow_compacted(&mut node, "0");
     let slot = node.store.find(partition(1)).unwrap();
     let refills = (0..10).position(|_| {
-        node.wait_for(|node| node.store.empty(node.now, slot).ok());
+        node.wait_for(|node| node.store.repairs().empty(node.now, slot).ok());
         node.wait_for(|node| (!node.store.is_truncating(slot)).then_some(()));
         (0..3).all(|_| takes_gap(&mut node, &mut log, 3, 9))
     });

@@ -259,9 +259,9 @@ pub enum Remedy {
     Nothing,
     /// The store writes a patch. `LogEvent::DamageChanged` follows.
     Wait,
-    /// `Store::patch` needs so many bytes of another replica's batches, from this offset on.
+    /// `LogRepairs::patch` needs so many bytes of another replica's batches, from this offset on.
     Fetch { from: Offset, bytes: usize },
-    /// No patch can work. `Store::drop_damaged` would remove at least the records from this offset on.
+    /// No patch can work. `LogRepairs::drop_damaged` would remove at least the records from this offset on.
     Drop { from: Offset },
 }
 

@@ -67,3 +67,4 @@ pub use seed::StoreSeed;
 pub use space::slab_pool::SlabPool;
 pub use store::Store;
 pub use store::reindexing::reindex_extent;
+pub use store::repairing::LogRepairs;

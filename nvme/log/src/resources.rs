@@ -14,7 +14,6 @@ use crate::space::core_space::CoreSpace;
 use crate::space::replaced_extents::ReplacedExtents;
 use crate::write::backpressure::Backpressure;
 use base::ShardId;
-use nvme_format::directory::ScrubPlace;
 
 pub struct Resources {
     pub partitions: PartitionTable,
@@ -27,8 +26,6 @@ pub struct Resources {
     /// The shard of this core.
     pub shard: ShardId,
     pub numbers: Numbers,
-    /// Where the scrub is. Each checkpoint stores that.
-    pub scrub_place: Option<ScrubPlace>,
     pub damage: KnownDamage,
     pub journal: Journal,
     pub memory: Memory,

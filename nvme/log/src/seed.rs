@@ -5,6 +5,7 @@ use crate::checkpoint::checkpoint_storage::StoredState;
 use crate::checkpoint::checkpointer::{Checkpointer, NewestRoot};
 use crate::checkpoint::saved_view::ViewPages;
 use crate::config::StoreOptions;
+use crate::damage::KnownDamage;
 use crate::damage::unknown_loss::is_loss_guard;
 use crate::device::device_requests::DeviceRequests;
 use crate::journal::commits::CommitPolicy;
@@ -97,8 +98,7 @@ pub fn load(seed: &mut StoreSeed, options: &StoreOptions, arena: Arena) -> Loade
             space: CoreSpace::new(seed.core, SpaceLimits::new(map, seed.cores), free, trims, options.lease_time),
             shard,
             numbers,
-            scrub_place: scrub,
-            damage: Default::default(),
+            damage: KnownDamage::new(scrub),
             journal: Journal::new(seed.namespace, seed.journal, ring, policy, options.marker_delay),
             memory: Memory::new(arena),
             requests: DeviceRequests::new(seed.geometry.transfer_max, options.write_deadline),

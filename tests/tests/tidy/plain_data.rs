@@ -31,6 +31,7 @@ pub(crate) const PLAIN_DATA: &[(&str, &[&str])] = &[
             "JournalDamage",
             "JournalMark",
             "LoadedStore",
+            "ProvenBytes",
             "LogConfig",
             "LogEnd",
             "NamespaceSpace",

@@ -40,7 +40,7 @@ impl Partitions {
             // The replica follows anew, which ends its pause.
             self.followed.stop(id);
             if let Some(log) = store.find(id).filter(|_| Mistake::LastCopyEmptied.is_made()) {
-                _ = store.empty(now, log);
+                _ = store.repairs().empty(now, log);
             }
         }
         self.publish_repair(store, id);
@@ -49,7 +49,8 @@ impl Partitions {
     /// All partitions of an image have their logs, unless the namespace is full. So no later log replaces one that the
     /// start has lost. Returns false if the caller has to try again.
     pub fn on_image_applied(&mut self, store: &mut Store) -> bool {
-        self.effects.retries.any_waits_for_space() || store.end_unknown_loss() != Err(nvme_log::ChangeError::Pressure)
+        self.effects.retries.any_waits_for_space()
+            || store.repairs().end_unknown_loss() != Err(nvme_log::ChangeError::Pressure)
     }
 
     /// `FollowedLog::append` has returned `FollowError::Stale`.

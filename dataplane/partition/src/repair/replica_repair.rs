@@ -234,10 +234,10 @@ impl ReplicaRepair {
     ) -> Result<(), FollowError> {
         let defect = self.defect(store);
         if self.is_stale {
-            store.empty(now, self.slot)?;
+            store.repairs().empty(now, self.slot)?;
             counters.add(Counter::StaleRefills, 1);
         } else {
-            store.drop_damaged(now, self.slot)?;
+            store.repairs().drop_damaged(now, self.slot)?;
             counters.add(Counter::RepairTruncations, 1);
         }
         let (topic, partition) = (log.topic_name(), log.id().index.0);
@@ -289,7 +289,7 @@ impl ReplicaRepair {
                 attempt.missing = if is_first { Missing::Once(from) } else { Missing::Twice(from) };
             }
             (Purpose::Patch { .. }, _) => {
-                counters.add(Counter::RepairPatchedBytes, store.patch(self.slot, from, records));
+                counters.add(Counter::RepairPatchedBytes, store.repairs().patch(self.slot, from, records));
             }
             (_, []) => attempt.check.skip_segment(store, self.slot),
             _ => {

@@ -425,8 +425,7 @@ impl Round {
         } else {
             let Directory { parts, entries, view, .. } = &self.directory;
             if !parts.is_empty() || !entries.is_empty() || view.is_some() {
-                self.directory.scrub =
-                    resources.scrub_place.map(|it| resources.damage.rewind(it, &resources.partitions));
+                self.directory.scrub = resources.damage.place_after_restart(&resources.partitions);
                 self.root.directory = Some(self.write_part(now, self.directory.encode(), storage, resources)?);
             }
             return Ok(true);

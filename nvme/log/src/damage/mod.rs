@@ -1,5 +1,6 @@
 //! The damage that a store knows of, and what can mend it (nvme/DECAY.md#repair-from-a-replica). Readers report failed
-//! reads. The scrub reads these places again, and notes what is damaged. None of this is stored.
+//! reads. The scrub reads these places again, and notes what is damaged. Checkpoints store only where
+//! the scrub is.
 
 pub mod place;
 pub mod unknown_loss;
@@ -33,6 +34,8 @@ pub enum FailedRead {
 
 #[derive(Default)]
 pub struct KnownDamage {
+    /// How far the cycle of the scrub has searched.
+    scrub_place: Option<ScrubPlace>,
     /// The places of each log, in the order of their offsets.
     logs: BTreeMap<LogSlot, Vec<DamagedPlace>>,
     failed_reads: VecDeque<FailedRead>,
@@ -40,6 +43,18 @@ pub struct KnownDamage {
 }
 
 impl KnownDamage {
+    pub fn new(scrub_place: Option<ScrubPlace>) -> KnownDamage {
+        KnownDamage { scrub_place, ..KnownDamage::default() }
+    }
+
+    pub fn scrub_place(&self) -> Option<ScrubPlace> {
+        self.scrub_place
+    }
+
+    pub fn set_scrub_place(&mut self, place: ScrubPlace) {
+        self.scrub_place = Some(place);
+    }
+
     pub fn is_empty(&self) -> bool {
         self.logs.is_empty()
     }
@@ -162,11 +177,11 @@ impl KnownDamage {
     }
 
     /// Where the scrub has to go on after a restart, so that it soon finds the damage again that a replica can mend.
-    pub fn rewind(&self, place: ScrubPlace, partitions: &PartitionTable) -> ScrubPlace {
+    pub fn place_after_restart(&self, partitions: &PartitionTable) -> Option<ScrubPlace> {
         let damaged = self.logs.iter().filter_map(|(slot, places)| {
             let partition = partitions.get(*slot).filter(|partition| partition.history().keeps_recent())?;
             Some((partition.id(), places.first()?.offsets().start))
         });
-        ScrubPlace { next: damaged.chain(place.next).min(), ..place }
+        self.scrub_place.map(|place| ScrubPlace { next: damaged.chain(place.next).min(), ..place })
     }
 }

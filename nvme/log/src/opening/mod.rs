@@ -416,7 +416,7 @@ impl Opening {
         let damaged = [report.damages.len(), report.older_checkpoints.len(), report.unreadable_shards.len()] != [0; 3];
         let mut placement = placement::place(shards, self.superblock(), &mut next, self.geometry.blocks, damaged)?;
         if report.has_unknown_loss {
-            placement.add_loss_guards();
+            placement::add_loss_guards(&mut placement);
         }
         if next.map.roots != map.roots {
             self.io.zero(next.map.roots, 2 * u64::from(next.map.shards));

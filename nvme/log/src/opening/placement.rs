@@ -31,13 +31,11 @@ pub struct Placement {
     pub is_new_order: bool,
 }
 
-impl Placement {
-    pub fn add_loss_guards(&mut self) {
-        for (shard, (seed, partitions)) in (0..).map(ShardId).zip(&mut self.cores) {
-            let id = loss_guard(shard);
-            let guard = Partition::new(id, shard, seed.numbers.take_version(), 0);
-            partitions.push((guard, StoredState { id, copies: Vec::new(), pages: Vec::new() }));
-        }
+pub fn add_loss_guards(placement: &mut Placement) {
+    for (shard, (seed, partitions)) in (0..).map(ShardId).zip(&mut placement.cores) {
+        let id = loss_guard(shard);
+        let guard = Partition::new(id, shard, seed.numbers.take_version(), 0);
+        partitions.push((guard, StoredState { id, copies: Vec::new(), pages: Vec::new() }));
     }
 }
 

@@ -273,7 +273,7 @@ impl RecoveryStore {
             newest: checkpointer.newest(),
             directory: storage.directory().to_vec(),
             view: checkpointer.view().place().cloned(),
-            scrub: resources.scrub_place,
+            scrub: resources.damage.scrub_place(),
             ..ShardSeed::default()
         };
         let free_before = free.count();

@@ -100,7 +100,7 @@ pub struct RecoveryReport {
     /// Shards without any readable checkpoint.
     pub unreadable_shards: Vec<ShardId>,
     /// Partitions may be missing, because this opening or an earlier one has given up a shard. Each partition that a
-    /// store creates is suspect, until `Store::end_unknown_loss`.
+    /// store creates is suspect, until `LogRepairs::end_unknown_loss`.
     pub has_unknown_loss: bool,
     /// Lanes whose last commits were discarded, and the first of these commits. Data that they refer to was lost with
     /// the power, and none of them had been acknowledged.

@@ -31,7 +31,7 @@ const RECORD_BYTES: usize = 256;
 /// An extent, and its place in the log.
 #[derive(Clone, Copy)]
 pub struct PlacedExtent<'a> {
-    partition: &'a Partition,
+    pub partition: &'a Partition,
     pub extent: &'a Extent,
     /// Its offsets lie below this one.
     pub end: Offset,

@@ -158,7 +158,7 @@ impl Scrub {
         if matches!(self.check, None | Some(Check::Extent(_)))
             && let Some(urgent) = self.next_urgent(now, checkpointer, resources)
         {
-            // The cycle goes on at `Resources::scrub_place` afterwards.
+            // The cycle goes on at `KnownDamage::scrub_place` afterwards.
             self.transfer = None;
             self.check = Some(urgent);
         }
@@ -224,10 +224,11 @@ impl Scrub {
             Check::Extent(check) | Check::Urgent(check) if truncations.is_running(check.slot()) => Step::Wait,
             Check::Extent(check) | Check::Urgent(check) => check.step(now, self.transfer.take(), resources),
         };
-        if let (Some(Check::Extent(check)), Some(ScrubPlace { next: Some((_, offset)), .. })) =
-            (&self.check, &mut resources.scrub_place)
+        if let (Some(Check::Extent(check)), Some(ScrubPlace { cycle_began, next: Some((id, _)) })) =
+            (&self.check, resources.damage.scrub_place())
         {
-            *offset = if matches!(step, Step::Done) { check.offsets().end } else { check.offsets().start };
+            let offset = if matches!(step, Step::Done) { check.offsets().end } else { check.offsets().start };
+            resources.damage.set_scrub_place(ScrubPlace { cycle_began, next: Some((id, offset)) });
         }
         match step {
             Step::Transfer(transfer) => self.transfer = Some(transfer),
@@ -247,11 +248,11 @@ impl Scrub {
 
     /// Moves the cycle on, to its next check if there is one. Returns when to go on.
     fn begin_check(&mut self, now: Now, checkpointer: &mut Checkpointer, resources: &mut Resources) -> Monotonic {
-        let Some(ScrubPlace { cycle_began, next: Some((id, offset)) }) = resources.scrub_place else {
+        let Some(ScrubPlace { cycle_began, next: Some((id, offset)) }) = resources.damage.scrub_place() else {
             let left = self.time_left(now, resources);
             if left.is_zero() {
                 let next = Some((PartitionId::default(), Offset::ZERO));
-                resources.scrub_place = Some(ScrubPlace { cycle_began: now.wall, next });
+                resources.damage.set_scrub_place(ScrubPlace { cycle_began: now.wall, next });
             }
             return now.monotonic + left;
         };
@@ -280,7 +281,7 @@ impl Scrub {
             (None, _) => {}
         }
         let next = resources.partitions.id_after(id).map(|id| (id, Offset::ZERO));
-        resources.scrub_place = Some(ScrubPlace { cycle_began, next });
+        resources.damage.set_scrub_place(ScrubPlace { cycle_began, next });
         self.visit = None;
         if next.is_none() {
             self.is_in_cycle = false;
@@ -293,8 +294,10 @@ impl Scrub {
 
     /// The time until the next cycle is due. A clock that was set back does not delay it.
     fn time_left(&self, now: Now, resources: &Resources) -> Duration {
-        let passed =
-            resources.scrub_place.and_then(|it| u64::try_from(now.wall.0.saturating_sub(it.cycle_began.0)).ok());
+        let passed = resources
+            .damage
+            .scrub_place()
+            .and_then(|it| u64::try_from(now.wall.0.saturating_sub(it.cycle_began.0)).ok());
         passed.map_or(Duration::ZERO, |passed| self.cycle_time.saturating_sub(Duration::from_millis(passed)))
     }
 

@@ -3,7 +3,7 @@
 
 mod reading;
 pub mod reindexing;
-mod repairing;
+pub mod repairing;
 
 use crate::api::*;
 use crate::checkpoint::checkpointer::Checkpointer;
@@ -38,6 +38,7 @@ use batch::{BatchHeader, CheckedBatch};
 use nvme_format::blob::GivenUp;
 use nvme_format::record::JournalChange;
 use nvme_plan::{Completion, DeviceError, Plan};
+use repairing::LogRepairs;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -519,6 +520,11 @@ impl Store {
     /// Forgets producers that wrote nothing since `before`. Thousands of them take several turns.
     pub fn expire_producers(&mut self, now: Now, slot: LogSlot, before: WallMillis) {
         self.producer_expiry.begin(now, slot, before, &self.truncations, &mut self.resources);
+    }
+
+    pub fn repairs(&mut self) -> LogRepairs<'_> {
+        let Store { resources, reads, truncations, checkpointer, scrub, .. } = self;
+        LogRepairs::new(resources, reads, truncations, checkpointer, scrub)
     }
 
     /// Ends the suspicion that records are lost: the operator accepts the log as it is.

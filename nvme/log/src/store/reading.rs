@@ -10,6 +10,7 @@ use crate::read::block_cache::BlockCacheUse;
 use crate::read::locate::{SearchedLog, give_back_lease, locate, relocate};
 use crate::read::read_ahead::ResponseBytes;
 use crate::read::wanted_read::cached_stretch;
+use crate::resources::Resources;
 use arena::BufferRef;
 use base::{Monotonic, Now, Offset, PartitionId, WallMillis};
 use nvme_format::blob::AbortedRange;
@@ -28,6 +29,17 @@ impl Store {
     /// The partitions whose records may be lost, and from which offset on.
     pub fn suspects(&self) -> Vec<(PartitionId, Offset)> {
         self.resources.partitions.suspects()
+    }
+
+    /// The offsets that are known to be damaged, in order. `LogEvent::DamageChanged` tells of changes.
+    pub fn damaged_offsets(&self, slot: LogSlot) -> Vec<Range<Offset>> {
+        self.resources.damage.offsets(slot)
+    }
+
+    /// The next step towards a log that is neither damaged nor suspect.
+    pub fn remedy(&self, slot: LogSlot) -> Remedy {
+        let Resources { partitions, damage, .. } = &self.resources;
+        partitions.get(slot).map_or(Remedy::Nothing, |partition| damage.remedy(slot, partition))
     }
 
     pub fn find(&self, partition: PartitionId) -> Option<LogSlot> {

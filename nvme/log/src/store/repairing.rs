@@ -1,23 +1,34 @@
-//! The functions of `Store` with which a replica mends its log (nvme/DECAY.md#repair-from-a-replica).
+//! The changes with which a replica mends its log (nvme/DECAY.md#repair-from-a-replica).
 
-use super::Store;
 use crate::api::{ChangeError, LogSlot, Remedy, TruncateOutcome};
+use crate::checkpoint::checkpointer::Checkpointer;
 use crate::damage::unknown_loss::loss_guard;
 use crate::deletion::truncation::TruncationTurn;
+use crate::deletion::truncations::Truncations;
+use crate::read::read_scheduler::ReadScheduler;
 use crate::resources::Resources;
+use crate::scrub::Scrub;
+use crate::write::changes::delete;
 use base::{Now, Offset};
-use std::ops::Range;
 
-impl Store {
-    /// The offsets that are known to be damaged, in order. `LogEvent::DamageChanged` tells of changes.
-    pub fn damaged_offsets(&self, slot: LogSlot) -> Vec<Range<Offset>> {
-        self.resources.damage.offsets(slot)
-    }
+/// The components of a store that a repair needs. `Store::remedy` says which change is due.
+pub struct LogRepairs<'a> {
+    resources: &'a mut Resources,
+    reads: &'a mut ReadScheduler,
+    truncations: &'a mut Truncations,
+    checkpointer: &'a mut Checkpointer,
+    scrub: &'a mut Scrub,
+}
 
-    /// The next step towards a log that is neither damaged nor suspect.
-    pub fn remedy(&self, slot: LogSlot) -> Remedy {
-        let Resources { partitions, damage, .. } = &self.resources;
-        partitions.get(slot).map_or(Remedy::Nothing, |partition| damage.remedy(slot, partition))
+impl<'a> LogRepairs<'a> {
+    pub(super) fn new(
+        resources: &'a mut Resources,
+        reads: &'a mut ReadScheduler,
+        truncations: &'a mut Truncations,
+        checkpointer: &'a mut Checkpointer,
+        scrub: &'a mut Scrub,
+    ) -> LogRepairs<'a> {
+        LogRepairs { resources, reads, truncations, checkpointer, scrub }
     }
 
     /// Takes the records that another replica has sent for a fetch from this offset. They may end anywhere. Only bytes
@@ -30,10 +41,10 @@ impl Store {
     }
 
     /// Removes the records from the first damage on, and ends the suspicion. Removes more if it meets further damage
-    /// or lacks space, so it fails only if the namespace stops. Otherwise as `truncate`.
+    /// or lacks space, so it fails only if the namespace stops. Otherwise as `Store::truncate`.
     pub fn drop_damaged(&mut self, now: Now, slot: LogSlot) -> Result<TruncateOutcome, ChangeError> {
         let partition = self.resources.partitions.get(slot).ok_or(ChangeError::Unknown)?;
-        if self.remedy(slot) == Remedy::Nothing {
+        if self.resources.damage.remedy(slot, partition) == Remedy::Nothing {
             return Ok(TruncateOutcome::Done);
         }
         self.drop_from(now, slot, self.resources.damage.sound_until(slot, partition))
@@ -46,7 +57,7 @@ impl Store {
     }
 
     fn drop_from(&mut self, now: Now, slot: LogSlot, from: Offset) -> Result<TruncateOutcome, ChangeError> {
-        let Store { resources, reads, truncations, checkpointer, .. } = self;
+        let LogRepairs { resources, reads, truncations, checkpointer, .. } = self;
         let outcome = truncations.start_repair(slot, from, TruncationTurn::new(now, resources, reads, checkpointer));
         reads.poll(now, resources);
         outcome
@@ -55,6 +66,7 @@ impl Store {
     /// This core has all partitions that the metadata gives it. So a partition that is created from now on is new, and
     /// not suspect. See `RecoveryReport::has_unknown_loss`.
     pub fn end_unknown_loss(&mut self) -> Result<(), ChangeError> {
-        self.find(loss_guard(self.resources.shard)).map_or(Ok(()), |guard| self.delete(guard))
+        let guard = self.resources.partitions.find(loss_guard(self.resources.shard));
+        guard.map_or(Ok(()), |guard| delete(self.resources, guard))
     }
 }

@@ -32,7 +32,7 @@ impl Fixture {
         let mut records: Vec<u8> = self.batches[from.0 as usize..].iter().take(count).flatten().copied().collect();
         records.extend(self.batches.get(from.0 as usize + count).iter().flat_map(|next| &next[..100]));
         let slot = self.slot();
-        self.node.store().patch(slot, from, &records)
+        self.node.store().repairs().patch(slot, from, &records)
     }
 
     /// Patches as long as that works, and returns the remedy that is left.
@@ -57,7 +57,7 @@ impl Fixture {
     /// Returns the new end.
     fn drop_damaged(&mut self) -> i64 {
         let (slot, now) = (self.slot(), self.node.now);
-        if self.node.store().drop_damaged(now, slot).expect("it begins") == TruncateOutcome::Reading {
+        if self.node.store().repairs().drop_damaged(now, slot).expect("it begins") == TruncateOutcome::Reading {
             self.wait_for(|event| matches!(event, LogEvent::Truncated { result: Ok(_), .. }));
         }
         self.node.turns(200);
@@ -186,10 +186,10 @@ fn other_bytes_are_never_written_and_a_compacted_log_is_then_emptied() {
     fixture.flip(block);
     let from = Offset(fixture.scrub().damaged[0]);
     assert_eq!(fixture.answer(from.plus(1), 5), 0, "a later fetch says nothing about this batch");
-    assert_eq!(fixture.node.store().patch(slot, from, b"no batch"), 0);
+    assert_eq!(fixture.node.store().repairs().patch(slot, from, b"no batch"), 0);
     assert!(matches!(fixture.remedy(), Remedy::Fetch { .. }));
     let of_other_epoch = stamped(&fixture.batches[from.0 as usize], from, 4);
-    assert_eq!(fixture.node.store().patch(slot, from, &of_other_epoch), 0);
+    assert_eq!(fixture.node.store().repairs().patch(slot, from, &of_other_epoch), 0);
     assert_eq!((fixture.remedy(), fixture.lost()), (Remedy::Drop { from }, vec![from.0]));
     let config = LogConfig { compaction: Some(EAGER), ..LogConfig::default() };
     fixture.node.store().configure(slot, config).expect("it exists");
@@ -308,7 +308,7 @@ fn only_a_member_starts_without_a_checkpoint_and_then_suspects_what_it_creates()
     }
     fixture.checkpoint();
     fixture.node.create(1, LogConfig::default());
-    fixture.node.store().end_unknown_loss().expect("there is room");
+    fixture.node.store().repairs().end_unknown_loss().expect("there is room");
     fixture.node.create(2, LogConfig::default());
     fixture.node.turns(200);
     let suspects = [(partition(1), Offset::ZERO)];
@@ -357,7 +357,7 @@ fn a_tiered_log_in_a_full_namespace_takes_a_patch_and_is_emptied_to_its_log_star
     assert_eq!((fixture.patch_all(1), fixture.block(0, 4)), (Remedy::Nothing, block));
     assert!(fixture.fetch(damaged).as_ref() == Ok(&fixture.batches[damaged as usize]));
     let now = fixture.node.now;
-    assert_eq!(fixture.node.store().empty(now, slot), Ok(TruncateOutcome::Done));
+    assert_eq!(fixture.node.store().repairs().empty(now, slot), Ok(TruncateOutcome::Done));
     fixture.wait_for(|event| matches!(event, LogEvent::LogStartMoved { .. }));
     fixture = fixture.cut_power();
     let log = fixture.log();
