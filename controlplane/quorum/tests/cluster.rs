@@ -73,6 +73,10 @@ fn small(id: i32, voters: &[i32]) -> Config {
     config
 }
 
+fn addition(id: i32) -> VoterChange {
+    VoterChange::Add(common::voters(&[id]).iter().next().unwrap().clone())
+}
+
 impl Cluster {
     fn new(seed: u64, voters: &[i32], observers: &[i32]) -> Cluster {
         let mut cluster = Cluster {
@@ -163,7 +167,9 @@ impl Cluster {
             disk.cut_power(&mut self.random);
         }
         member.disk = Some(disk);
-        member.back_at = self.clock + 200 + self.random.below(6000);
+        // Few voters would rarely have a leader if members stayed away for long.
+        let longest = if self.voter_changes.is_some() { 1500 } else { 6000 };
+        member.back_at = self.clock + 200 + self.random.below(longest);
     }
 
     /// Sends the messages of a member, and checks its state.
@@ -321,26 +327,32 @@ impl Cluster {
         }
     }
 
-    /// Asks a random member to add or remove another one, or itself. Often that member then fails.
+    /// Asks a random member to add or remove another one, or itself. Sometimes it then crashes or is cut off.
     fn change_voters(&mut self) {
         let now = self.now();
         let [i, other] = [(); 2].map(|()| self.random.below(self.members.len() as u64) as usize);
         let id = self.members[other].id;
         let Some(replica) = &mut self.members[i].replica else { return };
         let change = match replica.quorum.voters().contains(&key(id)) {
+            true if !self.random.chance(1, if i == other { 6 } else { 2 }) => return,
             true => VoterChange::Remove(key(id)),
-            false => VoterChange::Add(common::voters(&[id]).iter().next().unwrap().clone()),
+            false => addition(id),
         };
         if replica.quorum.change_voters(&change, now).is_ok() {
             replica.poll(now);
             self.voter_changes = self.voter_changes.map(|count| count + 1);
-            // Without `collect`, the leader's messages are lost, so that only its own disk may have the change.
-            if self.random.chance(1, 12) { self.crash(i) } else { self.collect(i) }
+            let leader = self.members[i].id;
+            match self.random.below(25) {
+                0 => return self.crash(i),
+                1 => self.cut.extend(self.voters.iter().flat_map(|other| [(leader, *other), (*other, leader)])),
+                _ => (),
+            }
+            self.collect(i);
         }
     }
 
     fn faults(&mut self) {
-        if self.voter_changes.is_some() && self.random.chance(1, 40) {
+        if self.voter_changes.is_some() && self.random.chance(1, 10) {
             self.change_voters();
         }
         if self.random.chance(1, 2500) {
@@ -432,38 +444,69 @@ fn suffer_and_recover(cluster: &mut Cluster, millis: u64) {
     cluster.run_until(20_000, |c| c.acknowledged > before + 10 && all_have(c, before + 10));
 }
 
-/// Returns the number of changes. `VOTER_SEEDS` sets the number of clusters.
-fn change_voters_under_faults() -> u32 {
-    let seeds = std::env::var("VOTER_SEEDS").map_or(16, |text| text.parse().expect("VOTER_SEEDS is a number"));
-    let run = |seed: u64| {
-        println!("seed {seed}");
-        let members: Vec<i32> = (1..=5 - (seed % 4) as i32).collect();
-        let (voters, observers) = members.split_at(1 + seed as usize / 4 % members.len());
-        let mut cluster =
-            Cluster { voters: members.clone(), voter_changes: Some(0), ..Cluster::new(seed, voters, observers) };
-        suffer_and_recover(&mut cluster, 30_000);
-        cluster.voter_changes.unwrap()
-    };
-    (0..seeds).map(run).sum()
+/// Returns the number of changes.
+fn change_voters_under_faults(seed: u64) -> u32 {
+    println!("seed {seed}");
+    let members: Vec<i32> = (1..=5 - (seed % 4) as i32).collect();
+    let (voters, observers) = members.split_at(1 + seed as usize / 4 % members.len());
+    let mut cluster =
+        Cluster { voters: members.clone(), voter_changes: Some(0), ..Cluster::new(seed, voters, observers) };
+    suffer_and_recover(&mut cluster, 30_000);
+    cluster.voter_changes.unwrap()
 }
 
 #[test]
 fn changes_of_the_voters_lose_no_acknowledged_record() {
-    let changes = change_voters_under_faults();
+    let seeds = std::env::var("VOTER_SEEDS").map_or(16, |text| text.parse().expect("VOTER_SEEDS is a number"));
+    let changes: u32 = (0..seeds).map(change_voters_under_faults).sum();
     println!("{changes} changes");
     assert!(changes > 200, "{changes}");
 }
 
 #[test]
 fn overlapping_changes_of_the_voters_are_found() {
-    let mistaken = std::thread::spawn(|| {
-        Mistake::OverlappingVoterChanges.make_on_this_thread();
-        change_voters_under_faults()
-    });
-    let failure = mistaken.join().expect_err("the mistake stays unnoticed");
-    let text = failure.downcast_ref::<String>().expect("the failure has a formatted text");
     let signs = ["two leaders", " record ", "CutBelowWatermark", "lacks acknowledged"];
-    assert!(signs.iter().any(|sign| text.contains(sign)), "{text}");
+    // The mistake also leaves some clusters without a leader. That alone does not count.
+    let loses_records = |seed| {
+        let mistaken = std::thread::spawn(move || {
+            Mistake::OverlappingVoterChanges.make_on_this_thread();
+            change_voters_under_faults(seed)
+        });
+        let failure = mistaken.join().err().and_then(|failure| failure.downcast::<String>().ok());
+        failure.is_some_and(|text| signs.iter().any(|sign| text.contains(sign)))
+    };
+    assert!((0..40).any(loses_records));
+}
+
+/// The leader makes a change that some members do not get, and crashes. Returns its place.
+fn change_unheard(cluster: &mut Cluster, unaware: &[i32], change: impl Fn(i32) -> VoterChange) -> usize {
+    cluster.faults = false;
+    cluster.run_until(10_000, |c| all_have(c, 20));
+    let leader = cluster.leader().expect("there is a leader");
+    let id = cluster.members[leader].id;
+    cluster.cut.extend(unaware.iter().map(|other| (id, *other)));
+    let now = cluster.now();
+    cluster.members[leader].replica.as_mut().unwrap().quorum.change_voters(&change(id), now).unwrap();
+    (0..700).for_each(|_| cluster.tick());
+    cluster.crash(leader);
+    leader
+}
+
+#[test]
+fn a_leader_whose_removal_is_only_in_its_own_log_is_elected_to_finish_it() {
+    let mut cluster = Cluster::new(1, &[1, 2], &[]);
+    let old = change_unheard(&mut cluster, &[1, 2], |id| VoterChange::Remove(key(id)));
+    suffer_and_recover(&mut cluster, 0);
+    assert_eq!(cluster.members[old].replica.as_ref().unwrap().quorum.state(), StateName::Observer);
+}
+
+#[test]
+fn a_voter_that_has_not_heard_of_its_addition_helps_to_elect_a_leader() {
+    let mut cluster = Cluster { voters: vec![1, 2, 3, 4], ..Cluster::new(1, &[1, 2, 3], &[4]) };
+    let old = change_unheard(&mut cluster, &[4], |_| addition(4));
+    cluster.members[old].back_at = u64::MAX;
+    cluster.run_until(20_000, |c| c.leader().is_some());
+    assert_eq!(cluster.members[3].replica.as_ref().unwrap().quorum.state(), StateName::Follower);
 }
 
 #[test]

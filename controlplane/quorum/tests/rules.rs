@@ -6,9 +6,9 @@ use base::{LeaderEpoch, NodeId, Offset, Random};
 use bytes::Bytes;
 use common::{Replica, at, config, endpoint, formatted, key};
 use pollux_quorum::{
-    BeginEpochRequest, DiskLane, EndEpochRequest, FetchReply, FetchRequest, FetchSnapshotReply, FetchSnapshotRequest,
-    FetchedLog, FileName, IncomingRequestId, OffsetAndEpoch, QuorumError, QuorumEvent, QuorumFault, QuorumRequest,
-    Reply, ReplyBody, SentRequest, StateName, VoteRequest,
+    BeginEpochRequest, Config, DiskLane, EndEpochRequest, FetchReply, FetchRequest, FetchSnapshotReply,
+    FetchSnapshotRequest, FetchedLog, FileName, IncomingRequestId, OffsetAndEpoch, QuorumError, QuorumEvent,
+    QuorumFault, QuorumRequest, Reply, ReplyBody, SentRequest, StateName, VoteRequest,
 };
 
 const VOTERS: [i32; 3] = [1, 2, 3];
@@ -528,4 +528,21 @@ fn random_messages_never_cause_a_panic() {
         }
     }
     assert!(states.len() >= 5, "{states:?}");
+}
+
+#[test]
+fn a_static_voter_starts_again_after_a_raise_of_kraft_version_was_cut_off() {
+    let config = Config { static_voters: common::voters(&VOTERS), ..config(1) };
+    let mut replica = Replica::load(config.clone(), formatted(1, &[]), at(0), 1).unwrap();
+    ask(&mut replica, begin(2, 1), 1);
+    let level_1 = [(batch::ControlKind::KraftVersion, &[0, 0, 0, 1, 0][..])];
+    let raise = batch::control::quorum_batch(Offset(1), LeaderEpoch(1), base::WallMillis(1), level_1);
+    let fetch = last_sent(&mut replica);
+    answer_fetch(&mut replica, &fetch, FetchedLog::Batches(vec![batch(0), raise.into()]), 1);
+    ask(&mut replica, begin(3, 2), 2);
+    assert_eq!(replica.quorum.kraft_version(), 1);
+    let fetch = last_sent(&mut replica);
+    answer_fetch(&mut replica, &fetch, FetchedLog::Diverging(end(1, 1)), 1);
+    replica.settle(at(2));
+    assert_eq!(Replica::load(config, replica.disk, at(3), 1).unwrap().quorum.kraft_version(), 0);
 }
