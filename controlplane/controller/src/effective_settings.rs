@@ -18,7 +18,7 @@ pub fn effective_broker_settings(
 }
 
 /// min.insync.replicas of a topic, but at most the number of its replicas.
-pub(crate) fn min_isr(image: &MetadataImage, broker: &BrokerSettings, topic: TopicId) -> usize {
+pub fn min_isr(image: &MetadataImage, broker: &BrokerSettings, topic: TopicId) -> usize {
     let Some(topic) = image.topics.get(topic) else { return 1 };
     let value = topic_setting(image, broker, &topic.name, "min.insync.replicas").and_then(|value| value.as_integer());
     let configured = value.and_then(|value| usize::try_from(value).ok()).unwrap_or(1);
@@ -26,7 +26,7 @@ pub(crate) fn min_isr(image: &MetadataImage, broker: &BrokerSettings, topic: Top
     configured.min(replicas)
 }
 
-pub(crate) fn allows_unclean_election(image: &MetadataImage, broker: &BrokerSettings, topic: TopicId) -> bool {
+pub fn allows_unclean_election(image: &MetadataImage, broker: &BrokerSettings, topic: TopicId) -> bool {
     let Some(topic) = image.topics.get(topic) else { return false };
     let value = topic_setting(image, broker, &topic.name, "unclean.leader.election.enable");
     value.and_then(|value| value.as_boolean()).unwrap_or(false)

@@ -33,7 +33,7 @@ mod topic_names;
 
 pub use controller::{Controller, ControllerOutcome, MetadataAppend};
 pub use describe::ReadContext;
-pub use effective_settings::effective_broker_settings;
+pub use effective_settings::{allows_unclean_election, effective_broker_settings, min_isr};
 pub use error::ApiError;
 pub use first_records::bootstrap_records;
 pub use indexed_image::IndexedImage;

@@ -62,6 +62,7 @@ impl Plane {
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
         let mut plane = Plane { stream, framer: Framer::default(), incarnation: None };
         plane.say(&hello(run));
+        plane.say(&ToControlPlane::StoredPartitions { partitions: Vec::new(), last: true });
         plane
     }
 

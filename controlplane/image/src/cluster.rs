@@ -11,11 +11,21 @@ use wire::messages::register_broker_record::{BrokerEndpoint, BrokerFeature, Regi
 use wire::messages::register_controller_record::RegisterControllerRecord;
 
 /// Reserved directory ids (KIP-858). The broker has replicas in a directory without an id.
-pub(crate) const DIRECTORY_MIGRATING: Uuid = Uuid(0);
+pub const DIRECTORY_MIGRATING: Uuid = Uuid(0);
 /// The broker has not reported a directory yet.
 pub const DIRECTORY_UNASSIGNED: Uuid = Uuid(1);
 /// The directory has failed.
 const DIRECTORY_LOST: Uuid = Uuid(2);
+
+/// No broker has this directory, so a replica in it is offline. The replica is under repair and has dropped nothing.
+/// Tools print the id as `pollux-withdrawn-AAAAA`.
+pub const DIRECTORY_WITHDRAWN: Uuid = Uuid(0xa68965bb_1fb08ad8_5dadac27_f8000000);
+/// As `DIRECTORY_WITHDRAWN`, but the replica may have dropped records. Tools print `pollux-refilling-AAAAA`.
+pub const DIRECTORY_REFILLING: Uuid = Uuid(0xa68965bb_1fab79f8_a59629e0_f8000000);
+
+pub fn directory_is_for_repair(directory: Uuid) -> bool {
+    matches!(directory, DIRECTORY_WITHDRAWN | DIRECTORY_REFILLING)
+}
 
 /// Kafka reserves the first hundred ids.
 pub fn directory_is_reserved(directory: Uuid) -> bool {

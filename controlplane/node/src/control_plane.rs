@@ -13,7 +13,6 @@ use crate::broker::{Broker, BrokerOutput, ProducerIdUser};
 use crate::client_telemetry;
 use crate::coordination::Coordination;
 use crate::dataplane::link_end::DataplaneLink;
-use crate::dataplane::stray_partitions::StrayPartitions;
 use crate::dead_letters::DeadLetters;
 use crate::events::{ControlPlaneEvent, ControlPlaneOptions, ControlPlaneOutputs, DiskWork, ExitReason};
 use crate::jobs::{ControlPlaneJob, ControlPlaneJobResult};
@@ -46,7 +45,6 @@ pub struct ControlPlane {
     admin: AdminRequests,
     balancing: Balancing,
     coordination: Coordination,
-    strays: StrayPartitions,
     dead_letters: DeadLetters,
     tiering: Tiering,
     shutdown: Shutdown,
@@ -72,12 +70,13 @@ impl ControlPlane {
         let (node, settings) = (options.node, &options.settings);
         let mut seed = || Random::from_seed(random.next_u64());
         let stored = record.as_ref().and_then(|record| record.unserved);
-        let unserved = UnservedTail::at_load(stored, metadata.quorum().log_end().offset, &report, now.wall);
+        let log_end = metadata.quorum().log_end().offset;
+        let unserved = UnservedTail::at_load(stored, log_end, &report, now.wall);
         let unserved = metadata.is_sole_voter().then_some(unserved);
         let identity = BrokerIdentity::new(node, metadata.cluster_id(), settings);
         let mut life_cycle = LifeCycle::new(identity, record, unserved, seed());
         // The disk does its work in order, so this write precedes those of the quorum.
-        let disk = life_cycle.record_unserved_tail().map(DiskWork::StoreRun).into_iter().collect();
+        let disk = life_cycle.record_load(log_end).map(DiskWork::StoreRun).into_iter().collect();
         let control_plane = ControlPlane {
             node,
             is_broker: settings.cluster().is_broker,
@@ -93,7 +92,6 @@ impl ControlPlane {
                 sockets: Sockets::default(),
                 settings: EffectiveSettings::new(node, settings.clone()),
             },
-            strays: StrayPartitions::default(),
             dead_letters: DeadLetters::new(node, settings),
             shutdown: Shutdown::default(),
             telemetry: settings
@@ -210,7 +208,7 @@ impl ControlPlane {
     pub fn status(&self, now: Now) -> ControlPlaneStatus {
         ControlPlaneStatus {
             broker: self.broker.life_cycle().phase(),
-            stray_partitions: self.strays.count(),
+            repairs: self.broker.repair_statistics(),
             dead_letters: self.dead_letters.statistics(),
             pending_responses: self.admin.held() + self.broker.held(),
             forwarded_requests: self.forwarded_requests,
@@ -329,6 +327,8 @@ impl ControlPlane {
         self.disk.extend(outputs.disk);
         if let Some(publication) = outputs.snapshot {
             self.publish(&publication);
+            // A snapshot only lacks topics. Whether they were deleted depends on its lineage.
+            self.shared.metadata.forget_removed_until(publication.image.provenance.offset);
         }
         if let Some(error) = outputs.fault {
             self.fail(error);
@@ -345,6 +345,7 @@ impl ControlPlane {
             self.coordination.on_settings_changed(self.shared.settings.current().clone());
         }
         self.coordination.on_publication(publication, self.shared.settings.current());
+        self.broker.on_publication(publication);
         self.tiering.on_publication(publication, self.shared.settings.current());
         if !self.is_broker {
             self.shared.metadata.forget_removed_until(i64::MAX);
@@ -388,10 +389,7 @@ impl ControlPlane {
         let Some(message) = self.tiering.take_own(message, now) else { return };
         match message {
             ToControlPlane::Hello(hello) => self.on_hello(*hello, now),
-            ToControlPlane::StoredPartitions { partitions, last } => {
-                self.strays.add_stored(partitions, last);
-                self.check_strays();
-            }
+            ToControlPlane::StoredPartitions { partitions, last } => self.shared.link.on_stored(partitions, last),
             ToControlPlane::Forward(request) => {
                 if let Some(request) = self.shared.link.admit_request(*request) {
                     self.on_request(request, now);
@@ -411,7 +409,7 @@ impl ControlPlane {
                     receiver.on_connection_closed(id);
                 }
             }
-            ToControlPlane::ReplicaReports(_) => {}
+            ToControlPlane::ReplicaReports(reports) => self.broker.on_reports(&reports, now.monotonic),
             ToControlPlane::Pong(_) | ToControlPlane::Usage(_) | ToControlPlane::Tier(_) => {}
             ToControlPlane::AutoCreateTopics { topics, principal, token_authenticated, client_host, client_id } => {
                 match Sender::parse(&principal, token_authenticated, &client_host, client_id) {
@@ -457,7 +455,6 @@ impl ControlPlane {
             return self.shared.link.refuse(reason);
         }
         self.shared.link.connect(hello, now.monotonic);
-        self.strays = StrayPartitions::default();
         self.broker.life_cycle_mut().on_connection_changed();
     }
 
@@ -466,7 +463,6 @@ impl ControlPlane {
         if self.shared.link.disconnect() && !self.shutdown.has_begun() {
             tracing::warn!("lost the connection to the data plane");
         }
-        self.strays = StrayPartitions::default();
         if let Some(receiver) = &mut self.telemetry {
             receiver.on_link_lost();
         }
@@ -493,25 +489,18 @@ impl ControlPlane {
         let (origin, image) = (self.shared.metadata.image_origin(), self.shared.metadata.image());
         // A new run does not know which removals the last run had recorded, so it gets all that are still in memory.
         let removed = self.shared.metadata.removed_since(known.unwrap_or(-1));
-        self.shared.link.send_images(image, removed, self.node, &origin);
+        self.shared.link.send_images(image, removed, self.broker.life_cycle().strays_in_doubt(), self.node, &origin);
         self.shared.settings.report_invalid(image, image.configs.keys());
         tracing::debug!(
             metadata_offset = image.provenance.offset,
             "sent the data plane its partitions and the cluster's metadata"
         );
-        self.check_strays();
         if self.shared.metadata.has_other_nodes() {
             self.shared.link.send(ToDataplane::SessionRenewed);
         }
         self.broker.allocate_producer_ids(ProducerIdUser::Dataplane, missing_producer_id_blocks(producer_ids));
         for request in self.shared.link.take_early_requests() {
             self.on_request(request, now);
-        }
-    }
-
-    fn check_strays(&mut self) {
-        if self.shared.link.is_initialized() {
-            self.strays.check(&self.shared.metadata.image().topics, self.node);
         }
     }
 }

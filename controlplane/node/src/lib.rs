@@ -31,6 +31,7 @@ mod surroundings;
 mod tier;
 
 pub use admin::config_changes::StoreCheck;
+pub use broker::custody::RepairStatistics;
 pub use broker::life_cycle::BrokerPhase;
 pub use control_plane::ControlPlane;
 pub use coordinators::{GroupStatistics, LagReport};

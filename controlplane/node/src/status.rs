@@ -1,5 +1,6 @@
 //! The state of the control plane for metrics and readiness.
 
+use crate::broker::custody::RepairStatistics;
 use crate::broker::life_cycle::BrokerPhase;
 use crate::dataplane::link_end::{DataplaneLink, LinkOffsets};
 use crate::dead_letters::DeadLetterStatistics;
@@ -30,6 +31,7 @@ pub struct ControlPlaneStatus {
     pub sent: LinkOffsets,
     pub applied: LinkOffsets,
     pub stray_partitions: usize,
+    pub repairs: RepairStatistics,
     pub dead_letters: DeadLetterStatistics,
     pub active_brokers: usize,
     pub fenced_brokers: usize,
@@ -79,7 +81,8 @@ impl ControlPlaneStatus {
             link_silence: link.silence(now.monotonic),
             sent: link.sent(),
             applied: link.applied(),
-            stray_partitions: 0,
+            stray_partitions: link.strays(),
+            repairs: RepairStatistics::default(),
             dead_letters: DeadLetterStatistics::default(),
             active_brokers: image.cluster.brokers.len() - fenced_brokers,
             fenced_brokers,

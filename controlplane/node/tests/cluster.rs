@@ -1,15 +1,14 @@
 //! Several control planes: the quorum over the wire, remote brokers, and forwarded requests.
 
 use crate::common::cluster::{
-    BOOTSTRAP_SERVERS, Cluster, STATIC_VOTERS, member_disk, member_options, plane_of, replicated,
+    BOOTSTRAP_SERVERS, Cluster, STATIC_VOTERS, disk_with, member_disk, member_options, plane_of, replicated,
 };
-use crate::common::disk::MemoryDisk;
-use crate::common::{CLUSTER, World, options};
+use crate::common::{World, options};
 use base::{BrokerEpoch, NodeId, Now, Uuid};
 use image::{MetadataRecord, MetadataVersion};
 use link::{IsrMember, IsrOutcome, IsrProposal, ToControlPlane, ToDataplane};
 use pollux_node::{BrokerPhase, ControlPlaneEvent, ExitReason, NetworkEvent, NetworkWork};
-use quorum::{QuorumFormatOptions, StateName};
+use quorum::StateName;
 use std::time::Duration;
 use wire::ErrorCode;
 use wire::messages::IncrementalAlterConfigsRequest;
@@ -322,15 +321,7 @@ fn a_voter_that_is_started_without_its_quorum_settings_founds_no_cluster() {
 fn a_node_without_an_authorizer_refuses_a_cluster_with_acls() {
     let mut records = controller::bootstrap_records(MetadataVersion::LATEST, &Default::default());
     records.push(MetadataRecord::v0(AccessControlEntryRecord { id: Uuid(9), ..Default::default() }));
-    let format = QuorumFormatOptions {
-        cluster_id: CLUSTER.to_owned(),
-        node_id: NodeId(1),
-        directory_id: Uuid(0x5001),
-        voters: Default::default(),
-        bootstrap: records.iter().map(MetadataRecord::encode).collect(),
-    };
-    let mut disk = MemoryDisk::default();
-    disk.files.apply(&quorum::format_directory(&format, Now::default()));
+    let disk = disk_with(&records);
     let voter = "controller.quorum.voters=1@node-1:9093";
     let mut cluster = Cluster::default();
     cluster.start(1, member_options(1, &[voter]), disk);

@@ -2,12 +2,12 @@
 
 use crate::common;
 
-use base::{NodeId, PartitionId, PartitionIndex, TopicId, Uuid};
+use base::{NodeId, Uuid};
 use bytes::Bytes;
 use common::disk::MemoryDisk;
 use common::plane::Plane;
 use common::{World, count_downs, options};
-use link::{DataplaneHello, StoredPartition, ToControlPlane, ToDataplane};
+use link::{DataplaneHello, ToControlPlane, ToDataplane};
 use pollux_node::{BrokerPhase, ControlPlaneEvent, ExitReason};
 use std::time::Duration;
 use wire::messages::create_topics_request::CreatableTopic;
@@ -327,38 +327,6 @@ fn a_disk_that_fails_ends_the_node() {
         !world.plane().answers.contains_key(&id),
         "the request is not answered, because its records are not on the disk"
     );
-}
-
-#[test]
-fn stray_partitions_are_counted_and_kept() {
-    let mut world = World::served();
-    create(&mut world, "t", 2);
-    let held: Vec<StoredPartition> = world.plane().assignments.keys().map(|partition| held(*partition)).collect();
-    let stray = PartitionId { topic: TopicId(Uuid(777)), index: PartitionIndex(0) };
-    // The data plane reports its partitions before the restarted control plane has read its log.
-    let plane = world.plane.take().unwrap().reconnected();
-    let mut world = world.restart_node_stalled();
-    world.connect(plane);
-    world.event(ControlPlaneEvent::Message(ToControlPlane::StoredPartitions { partitions: held, last: false }));
-    world.event(ControlPlaneEvent::Message(ToControlPlane::StoredPartitions {
-        partitions: vec![self::held(stray)],
-        last: true,
-    }));
-    world.disk_stalls = false;
-    world.settle();
-    assert!(world.status().ready);
-    assert_eq!(world.status().stray_partitions, 1);
-    assert!(world.plane().removed.is_empty());
-}
-
-fn held(partition: PartitionId) -> StoredPartition {
-    StoredPartition {
-        partition,
-        directory: Uuid(0x7000),
-        leader_epoch: None,
-        log_start: base::Offset(0),
-        end: base::Offset(0),
-    }
 }
 
 #[test]

@@ -4,6 +4,7 @@ mod chaos;
 mod cluster;
 mod common;
 mod controller_listener;
+mod custody;
 mod dead_letters;
 mod group_protocols;
 mod groups;

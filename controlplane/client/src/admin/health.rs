@@ -53,6 +53,7 @@ impl Health {
         health.offline_partitions = health.check_partitions(survey, "without a leader", |found| found.leader.is_none());
         health.under_replicated_partitions =
             health.check_partitions(survey, "with a replica out of sync", PartitionMetadata::is_under_replicated);
+        health.check_repairs(survey);
         health.healthy = health.problems.is_empty();
         health
     }
@@ -66,6 +67,18 @@ impl Health {
                 (NodeState::Up, _) => {}
                 (_, Some(Err(error))) => self.problems.push(format!("node {id} is unreachable: {error}")),
                 _ => self.problems.push(format!("node {id} is down; start it, or look at its log")),
+            }
+        }
+    }
+
+    /// A replica that is offline although its broker is up. It is out of sync too, which is a problem of its own.
+    fn check_repairs(&mut self, survey: &Survey) {
+        for Node { id, .. } in self.nodes.iter().filter(|node| node.state == NodeState::Up) {
+            let partitions = survey.metadata.topics.values().flatten().flat_map(|topic| &topic.partitions);
+            let count = partitions.filter(|found| found.offline_replicas.contains(id)).count();
+            if count > 0 {
+                self.warnings
+                    .push(format!("replicas of node {id} that are under repair or lost: {count}; its log names them"));
             }
         }
     }
@@ -210,6 +223,7 @@ mod tests {
         expect_finding(false, "out of sync: t/0", |survey| partition(survey).in_sync_replicas.truncate(1));
         expect_finding(false, "is offline", |survey| directory(survey).error_code = 56);
         expect_finding(false, "is full", |survey| directory(survey).usable_bytes = 9);
+        expect_finding(true, "node 2 that are under repair", |survey| partition(survey).offline_replicas.push(2));
         expect_finding(true, "needs 3 brokers", |survey| survey.default_replication_factor = Some(3));
         expect_finding(true, "less than 10% free", |survey| directory(survey).usable_bytes = 99);
         expect_finding(true, "not checked", |survey| survey.quorum = failure(ErrorKind::Denied));

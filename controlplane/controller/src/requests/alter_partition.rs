@@ -126,7 +126,10 @@ fn check_proposal(
     }
     let is_eligible = |(node, epoch): &Member| {
         let broker = state.image.cluster.broker(*node);
-        broker.is_some_and(|broker| broker.is_active() && epoch.is_none_or(|epoch| epoch == broker.epoch))
+        // A Fetch from before a repair says nothing about what the replica has now.
+        let is_under_repair = partition.directory(*node).is_some_and(image::cluster::directory_is_for_repair);
+        (partition.isr.contains(node) || !is_under_repair)
+            && broker.is_some_and(|broker| broker.is_active() && epoch.is_none_or(|epoch| epoch == broker.epoch))
     };
     if isr.iter().all(is_eligible) { Ok(()) } else { Err(ErrorCode::IneligibleReplica) }
 }

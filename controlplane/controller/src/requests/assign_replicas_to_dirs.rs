@@ -24,6 +24,11 @@ pub(super) fn decide(state: &ClusterState<'_>, request: &AssignReplicasToDirsReq
         if !partition.replicas.contains(&broker.id) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
+        // The other replicas have left the ISR since the broker decided to repair this one.
+        let is_last = partition.leader == Some(broker.id) && partition.isr.len() == 1;
+        if is_last && image::cluster::directory_is_for_repair(directory) {
+            return Err(ErrorCode::NotEnoughReplicas);
+        }
         records.push(state.change_partition(id, partition, |target| target.directories.push((broker.id, directory))));
         if !broker.has_online_directory(directory) {
             offline.insert(id);

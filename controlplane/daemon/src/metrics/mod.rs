@@ -180,6 +180,7 @@ pub(crate) fn metrics(
     put_dataplane(&mut page, counters, true);
     put_quorum(&mut page, status);
     put_cluster(&mut page, status);
+    put_repairs(&mut page, status);
     put_link(&mut page, status, own);
     dead_letters::put_dead_letters(&mut page, &status.dead_letters);
     put_events(&mut page, own);
@@ -239,6 +240,17 @@ fn put_cluster(page: &mut Page, status: &ControlPlaneStatus) {
     ] {
         page.sample("broker_state", &format!("state=\"{name}\""), flag(state == status.broker));
     }
+}
+
+fn put_repairs(page: &mut Page, status: &ControlPlaneStatus) {
+    let repairs = status.repairs;
+    page.gauge("defective_replicas", "Replicas of this node that are damaged, suspect or stale.", repairs.defective);
+    page.gauge("repairing_replicas", "Replicas of this node that are offline for a repair.", repairs.repairing);
+    let withheld = "Replicas of this node that may lack records, and so do not lead a partition without a leader.";
+    page.gauge("withheld_replicas", withheld, repairs.withheld);
+    page.counter("repairs_total", "Times that a replica was whole again after a repair.", repairs.completed);
+    let postponed = "Times that a replica returned with its defect, to be repaired later.";
+    page.counter("repairs_postponed_total", postponed, repairs.postponed);
 }
 
 fn put_link(page: &mut Page, status: &ControlPlaneStatus, own: &ProcessMetrics) {

@@ -1,9 +1,12 @@
-//! This node's broker as the controller sees it: its life cycle, its ISR changes and its producer ids. Their requests
-//! have connections of their own, so that the requests of clients cannot delay a heartbeat.
+//! This node's broker as the controller sees it: its life cycle, its ISR changes, the directories of its replicas and
+//! its producer ids. Their requests have connections of their own, so that the requests of clients cannot delay a
+//! heartbeat.
 
+pub(crate) mod custody;
 mod heartbeats;
 mod isr_proposals;
 pub(crate) mod life_cycle;
+mod lineage;
 mod registration_decision;
 pub(crate) mod requests;
 pub(crate) mod run_record;
@@ -13,9 +16,11 @@ use crate::network::controller_client::{ControllerCall, ControllerClient};
 use crate::surroundings::Surroundings;
 use base::{Monotonic, Uuid};
 use bytes::Bytes;
+use custody::{Custody, RepairStatistics};
+use image::Publication;
 use isr_proposals::IsrProposals;
 use life_cycle::{BrokerAction, BrokerContext, BrokerStep, LifeCycle};
-use link::{IMAGE_ITEMS_MAX, IsrProposal, ToDataplane};
+use link::{IMAGE_ITEMS_MAX, IsrProposal, ReplicaReport, ToDataplane};
 use mistakes::Mistake;
 use requests::producer_id_block;
 use settings::BrokerSettings;
@@ -51,6 +56,7 @@ pub(crate) enum BrokerOutput {
 enum Purpose {
     LifeCycle(BrokerStep),
     Isr,
+    Directories,
     ProducerIds(ProducerIdUser),
 }
 
@@ -66,7 +72,7 @@ impl ControllerCall for BrokerCall {
 
     fn awaits_records(&self) -> bool {
         let is_step = matches!(self.purpose, Purpose::LifeCycle(step) if step != BrokerStep::Heartbeat);
-        is_step && !Mistake::RestartTrustsLocalImage.is_made()
+        (is_step && !Mistake::RestartTrustsLocalImage.is_made()) || self.purpose == Purpose::Directories
     }
 }
 
@@ -74,6 +80,7 @@ pub(crate) struct Broker {
     life_cycle: LifeCycle,
     controller: ControllerClient<BrokerCall>,
     proposals: IsrProposals,
+    custody: Custody,
     /// One entry for each block of producer ids that has not been asked for yet.
     wanted_blocks: Vec<ProducerIdUser>,
     blocks_paused_until: Option<Monotonic>,
@@ -88,6 +95,7 @@ impl Broker {
             // A heartbeat that is lost leaves time for another within the session.
             controller: ControllerClient::new(client_id, session_timeout(settings) / 2),
             proposals: IsrProposals::default(),
+            custody: Custody::default(),
             wanted_blocks: Vec::new(),
             blocks_paused_until: None,
             outputs: Vec::new(),
@@ -106,6 +114,18 @@ impl Broker {
         self.proposals.add(proposals);
     }
 
+    pub fn on_reports(&mut self, reports: &[ReplicaReport], now: Monotonic) {
+        self.custody.on_reports(reports, now);
+    }
+
+    pub fn on_publication(&mut self, publication: &Publication) {
+        self.custody.on_publication(self.life_cycle.identity().node(), publication);
+    }
+
+    pub fn repair_statistics(&self) -> RepairStatistics {
+        self.custody.statistics()
+    }
+
     /// The broker asks until it gets the blocks.
     pub fn allocate_producer_ids(&mut self, user: ProducerIdUser, blocks: u32) {
         self.wanted_blocks.extend(std::iter::repeat_n(user, blocks as usize));
@@ -113,9 +133,10 @@ impl Broker {
 
     /// The data plane has disconnected. The next one says anew what it needs.
     pub fn on_link_lost(&mut self, node: &mut Surroundings<'_>) {
-        let of_dataplane = [Purpose::Isr, Purpose::ProducerIds(ProducerIdUser::Dataplane)];
+        let of_dataplane = [Purpose::Isr, Purpose::Directories, Purpose::ProducerIds(ProducerIdUser::Dataplane)];
         self.controller.cancel(node.sockets, |call| of_dataplane.contains(&call.purpose));
         self.proposals = IsrProposals::default();
+        self.custody.on_link_lost();
         self.wanted_blocks.retain(|user| *user != ProducerIdUser::Dataplane);
         let actions = self.life_cycle.on_link_lost(node.metadata.image());
         self.carry_out(actions, node);
@@ -127,6 +148,7 @@ impl Broker {
         let actions = context(node).map(|context| self.life_cycle.advance(&context)).unwrap_or_default();
         let mut has_work = !actions.is_empty();
         self.carry_out(actions, node);
+        has_work |= self.advance_custody(node);
         let (identity, epoch) = (self.life_cycle.identity(), self.life_cycle.epoch());
         if let Some(request) =
             self.proposals.next_request(identity.node(), epoch.filter(|_| node.link.is_initialized()), now)
@@ -146,6 +168,23 @@ impl Broker {
         has_work
     }
 
+    /// Returns true if the life cycle has a next step.
+    fn advance_custody(&mut self, node: &mut Surroundings<'_>) -> bool {
+        let epoch = self.life_cycle.epoch().filter(|_| !self.life_cycle.has_failed_directory());
+        if let Some(request) = self.custody.advance(epoch, node) {
+            let call = BrokerCall { purpose: Purpose::Directories, request: request.into() };
+            self.controller.call(call, node.now.monotonic);
+        }
+        if self.custody.take_wish_for_unclean_registration() {
+            self.life_cycle.register_unclean();
+            return true;
+        }
+        // If the registration is gone or the device has failed, the heartbeats deal with that.
+        let own = node.metadata.image().cluster.broker(self.life_cycle.identity().node());
+        let own = own.filter(|own| Some(own.epoch.0) == epoch);
+        self.life_cycle.end_placing_if(|| own.is_none_or(|own| !own.fenced || self.custody.has_placed_all(own)))
+    }
+
     pub fn take_outputs(&mut self) -> Vec<BrokerOutput> {
         std::mem::take(&mut self.outputs)
     }
@@ -161,6 +200,7 @@ impl Broker {
             self.life_cycle.next_deadline().filter(|_| has_dataplane),
             self.controller.next_deadline(),
             self.proposals.next_deadline(),
+            self.custody.next_deadline(),
             self.blocks_paused_until,
         ])
     }
@@ -198,6 +238,10 @@ impl Broker {
                     node.link.send(ToDataplane::IsrAnswers(answers.to_vec()));
                 }
             }
+            Purpose::Directories => match &response {
+                Some(ResponseKind::AssignReplicasToDirs(response)) => self.custody.on_response(Some(response), node),
+                _ => self.custody.on_response(None, node),
+            },
             Purpose::ProducerIds(user) => match (response.as_ref().and_then(producer_id_block), user) {
                 (Some((first, count)), ProducerIdUser::Coordinators) => {
                     self.outputs.push(BrokerOutput::ProducerIds { first, count });
@@ -219,6 +263,8 @@ fn context<'a>(node: &'a Surroundings<'_>) -> Option<BrokerContext<'a>> {
     Some(BrokerContext {
         now: node.now.monotonic,
         hello: node.link.hello()?,
+        stored: node.link.stored(),
+        is_served: node.link.is_initialized(),
         image: node.metadata.image(),
         settings: node.settings,
         has_other_nodes: node.metadata.has_other_nodes(),

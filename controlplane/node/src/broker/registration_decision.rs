@@ -1,6 +1,7 @@
 //! Decides how to register a run of the data plane, so that it never leads a partition under an epoch of another run
 //! (controlplane/README.md rule 3).
 
+use crate::broker::requests::is_of_other_node;
 use crate::broker::run_record::RunRecord;
 use base::Uuid;
 use image::BrokerRegistration;
@@ -32,6 +33,10 @@ pub(crate) fn decide(
     match (registered, last) {
         (None, Some(last)) if is_same_run => {
             Decision::Register { chosen: Some(last.incarnation), previous_epoch: None }
+        }
+        // The device was replaced.
+        (Some(registered), _) if !is_same_run && is_of_other_node(registered, hello) => {
+            Decision::Register { chosen: None, previous_epoch: None }
         }
         (Some(registered), Some(last)) if registered.incarnation == last.incarnation => {
             match registered.in_controlled_shutdown {
@@ -90,8 +95,7 @@ mod tests {
             boot_id,
             incarnation: Uuid(incarnation),
             previous_epoch: Some(7),
-            unserved: None,
-            is_unflushed: false,
+            ..RunRecord::default()
         }
     }
 

@@ -2,11 +2,12 @@
 //! control plane that restarts knows whether the data plane has restarted too (controlplane/README.md rule 3).
 //! From a start until the broker registers, the file also says where the unserved tail of the metadata log begins.
 
+use crate::broker::lineage::Lineage;
 use crate::broker::unserved_tail::UnservedTail;
 use base::{Offset, Uuid, WallMillis};
 use bytes::Bytes;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RunRecord {
     pub run: Uuid,
     /// The kernel's id of the host's last start.
@@ -19,6 +20,8 @@ pub(crate) struct RunRecord {
     /// A power cut may lose records that this run has acknowledged. The next run cannot always tell: a run between the
     /// two may have stopped cleanly without ever registering. A node that no other can join never sets this.
     pub is_unflushed: bool,
+    /// `None` if nothing proves that the metadata continues what the data plane has applied.
+    pub lineage: Option<Lineage>,
 }
 
 impl RunRecord {
@@ -27,8 +30,9 @@ impl RunRecord {
         let lines = |tail: UnservedTail| format!("unserved.start={}\nunserved.since={}\n", tail.start.0, tail.since.0);
         let unserved = self.unserved.map(lines).unwrap_or_default();
         let unflushed = if self.is_unflushed { "unflushed=true\n" } else { "" };
+        let lineage = self.lineage.as_ref().map(|it| format!("lineage={}\n", it.encode())).unwrap_or_default();
         Bytes::from(format!(
-            "# The last run of the dataplane, written by pollux\nversion=1\nrun={}\nboot={}\nincarnation={}\nprevious.epoch={previous}\n{unserved}{unflushed}",
+            "# The last run of the dataplane, written by pollux\nversion=1\nrun={}\nboot={}\nincarnation={}\nprevious.epoch={previous}\n{unserved}{unflushed}{lineage}",
             self.run,
             self.boot_id.replace(['\n', '\r'], " "),
             self.incarnation,
@@ -39,15 +43,7 @@ impl RunRecord {
     pub fn read(bytes: &[u8]) -> RunRecord {
         RunRecord::decode(bytes).unwrap_or_else(|error| {
             tracing::warn!(error, "the file dataplane-run is invalid; the broker registers as if the node were new");
-            let unknown = Uuid::ZERO;
-            RunRecord {
-                run: unknown,
-                boot_id: String::new(),
-                incarnation: unknown,
-                previous_epoch: None,
-                unserved: None,
-                is_unflushed: false,
-            }
+            RunRecord::default()
         })
     }
 
@@ -74,6 +70,7 @@ impl RunRecord {
             previous_epoch: (previous >= 0).then_some(previous),
             unserved,
             is_unflushed: value("unflushed").is_ok(),
+            lineage: value("lineage").ok().and_then(Lineage::decode),
         })
     }
 }
@@ -87,13 +84,13 @@ mod tests {
         for previous_epoch in [None, Some(17)] {
             let boot_id = "6f1c-8\n=x".to_owned();
             let incarnation = Uuid(u128::MAX);
-            let record =
-                RunRecord { run: Uuid(500), boot_id, incarnation, previous_epoch, unserved: None, is_unflushed: false };
+            let record = RunRecord { run: Uuid(500), boot_id, incarnation, previous_epoch, ..RunRecord::default() };
             let read = RunRecord::decode(&record.encode()).unwrap();
             assert_eq!(read, RunRecord { boot_id: "6f1c-8 =x".to_owned(), ..record.clone() });
             let starting = RunRecord {
                 unserved: Some(UnservedTail { start: Offset(3), since: WallMillis(9) }),
                 is_unflushed: true,
+                lineage: Some(Lineage::default()),
                 ..read
             };
             assert_eq!(RunRecord::decode(&starting.encode()).unwrap(), starting);

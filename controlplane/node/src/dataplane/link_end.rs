@@ -1,15 +1,17 @@
 //! The control plane's end of the link: which data plane is connected, what it has applied, and the messages to it.
 
 use crate::dataplane::large_requests::LargeRequests;
-use base::{Monotonic, NodeId};
+use crate::dataplane::stored_partitions::StoredPartitions;
+use base::{Monotonic, NodeId, PartitionId};
 use bytes::{Bytes, BytesMut};
 use image::assignments::{all_assignments, changed_assignments, removed_replicas};
 use image::client_view::{changed_view, whole_view};
 use image::{ImageOrigin, MetadataImage, Publication, RemovedTopic};
 use link::{
     AssignmentsPart, DataplaneHello, ForwardedRequest, IMAGE_ITEMS_MAX, InternalAppendMessage, PART_BYTES,
-    PROTOCOL_VERSION, PartitionRemoval, ToDataplane,
+    PROTOCOL_VERSION, PartitionRemoval, StoredPartition, ToDataplane,
 };
+use std::collections::BTreeSet;
 use std::time::Duration;
 use wire::{ApiKey, ErrorSet, ResponseKind};
 
@@ -64,6 +66,9 @@ struct Connection {
     /// Requests that came before the data plane was initialized. The link's credit limits them.
     early_requests: Vec<ForwardedRequest>,
     large_requests: LargeRequests,
+    stored: StoredPartitions,
+    /// The stray partitions that the data plane keeps.
+    strays: usize,
 }
 
 #[derive(Debug, Default)]
@@ -152,27 +157,48 @@ impl DataplaneLink {
         std::mem::take(&mut self.messages)
     }
 
+    pub fn on_stored(&mut self, partitions: Vec<StoredPartition>, is_last: bool) {
+        self.connection.stored.add(partitions, is_last);
+    }
+
+    /// `Some` from the end of the data plane's report until it gets its images.
+    pub fn stored(&self) -> Option<&StoredPartitions> {
+        Some(&self.connection.stored).filter(|stored| stored.is_complete())
+    }
+
+    pub fn strays(&self) -> usize {
+        self.connection.strays
+    }
+
     /// Sends the whole state to a data plane that has just connected. An image deletes no partitions
-    /// (controlplane/README.md rule 2), so the removals that the data plane may have missed follow it.
+    /// (controlplane/README.md rule 2), so the removals that the data plane may have missed come with it. Stray
+    /// partitions are removed, unless they are `in_doubt` and no record has removed their topic.
     pub fn send_images<'a>(
         &mut self,
         image: &MetadataImage,
         removed: impl Iterator<Item = &'a RemovedTopic>,
+        mut in_doubt: BTreeSet<PartitionId>,
         node: NodeId,
         origin: &ImageOrigin,
     ) {
-        for part in all_assignments(image, node, origin) {
-            self.send(ToDataplane::Assignments(Box::new(part)));
-        }
-        let removals: Vec<PartitionRemoval> = removed.flat_map(|topic| removed_replicas(topic, node)).collect();
+        let mut removals: Vec<PartitionRemoval> = removed.flat_map(|topic| removed_replicas(topic, node)).collect();
+        let recorded: BTreeSet<PartitionId> = removals.iter().map(|removal| removal.partition).collect();
+        in_doubt.retain(|id| !recorded.contains(id));
+        let (obsolete, kept) = std::mem::take(&mut self.connection.stored).sort_out(&image.topics, node, &in_doubt);
+        self.connection.strays = kept;
+        let removal = |id: &PartitionId| PartitionRemoval { partition: *id, removed_at: image.provenance.offset };
+        removals.extend(obsolete.iter().filter(|id| !recorded.contains(id)).map(removal));
         for removals in removals.chunks(IMAGE_ITEMS_MAX) {
             let part = AssignmentsPart {
                 provenance: origin.provenance(image),
-                is_whole: false,
-                last: true,
+                is_whole: true,
+                last: false,
                 assignments: Vec::new(),
                 removals: removals.to_vec(),
             };
+            self.send(ToDataplane::Assignments(Box::new(part)));
+        }
+        for part in all_assignments(image, node, origin) {
             self.send(ToDataplane::Assignments(Box::new(part)));
         }
         for part in whole_view(image, origin) {

@@ -2,4 +2,4 @@
 
 mod large_requests;
 pub(crate) mod link_end;
-pub(crate) mod stray_partitions;
+pub(crate) mod stored_partitions;

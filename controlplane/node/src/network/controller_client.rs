@@ -293,6 +293,7 @@ fn says_not_controller(response: &ResponseKind) -> bool {
         ResponseKind::Envelope(response) => response.error_code,
         ResponseKind::AllocateProducerIds(response) => response.error_code,
         ResponseKind::AlterPartition(response) => response.error_code,
+        ResponseKind::AssignReplicasToDirs(response) => response.error_code,
         ResponseKind::BrokerHeartbeat(response) => response.error_code,
         ResponseKind::BrokerRegistration(response) => response.error_code,
         ResponseKind::ControllerRegistration(response) => response.error_code,

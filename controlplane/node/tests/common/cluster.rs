@@ -48,6 +48,20 @@ pub fn member_disk(id: i32, voters: &[InitialVoter]) -> MemoryDisk {
     disk
 }
 
+/// The disk of node 1, whose cluster begins with these records.
+pub fn disk_with(records: &[image::MetadataRecord]) -> MemoryDisk {
+    let format = quorum::QuorumFormatOptions {
+        cluster_id: CLUSTER.to_owned(),
+        node_id: NodeId(1),
+        directory_id: Uuid(0x5001),
+        voters: Default::default(),
+        bootstrap: records.iter().map(image::MetadataRecord::encode).collect(),
+    };
+    let mut disk = MemoryDisk::default();
+    disk.files.apply(&quorum::format_directory(&format, Now::default()));
+    disk
+}
+
 pub fn plane_of(id: i32) -> Plane {
     let mut plane = Plane::new(1);
     plane.hello.node_id = NodeId(id);

@@ -111,8 +111,10 @@ impl World {
 
     pub fn connect(&mut self, plane: Plane) {
         let hello = plane.hello();
+        let inventory = plane.inventory();
         self.plane = Some(plane);
         self.event(ControlPlaneEvent::Message(hello));
+        inventory.into_iter().for_each(|message| self.event(ControlPlaneEvent::Message(message)));
     }
 
     pub fn plane(&mut self) -> &mut Plane {
@@ -305,6 +307,7 @@ macro_rules! from_kind {
 }
 
 from_kind! {
+    AlterPartitionReassignments AlterPartitionReassignmentsResponse;
     CreateTopics CreateTopicsResponse;
     DeleteTopics DeleteTopicsResponse;
     CreatePartitions CreatePartitionsResponse;

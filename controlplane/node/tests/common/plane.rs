@@ -26,6 +26,10 @@ pub struct Plane {
     pub hello: DataplaneHello,
     pub incarnation: Option<Uuid>,
     pub assignments: BTreeMap<PartitionId, PartitionAssignment>,
+    /// Also those that are no longer assigned, each with its last leader epoch.
+    pub stored: BTreeMap<PartitionId, LeaderEpoch>,
+    /// Reported on each new connection.
+    pub defects: BTreeMap<PartitionId, link::Defect>,
     pub removed: Vec<PartitionRemoval>,
     pub topics: BTreeMap<String, ViewTopic>,
     pub brokers: Vec<ViewBroker>,
@@ -87,6 +91,8 @@ impl Plane {
             hello,
             incarnation: None,
             assignments: BTreeMap::new(),
+            stored: BTreeMap::new(),
+            defects: BTreeMap::new(),
             removed: Vec::new(),
             topics: BTreeMap::new(),
             brokers: Vec::new(),
@@ -114,6 +120,27 @@ impl Plane {
     /// The first message of a connection.
     pub fn hello(&self) -> ToControlPlane {
         ToControlPlane::Hello(Box::new(self.hello.clone()))
+    }
+
+    /// The messages that follow the hello.
+    pub fn inventory(&self) -> [ToControlPlane; 2] {
+        let reports = self.defects.iter().map(|(id, defect)| link::ReplicaReport {
+            partition: *id,
+            defect: Some(*defect),
+            round: 0,
+            progress: link::RepairProgress::Working,
+        });
+        let stored = self.stored.iter().map(|(id, epoch)| link::StoredPartition {
+            partition: *id,
+            directory: self.hello.directories[0],
+            leader_epoch: Some(*epoch),
+            log_start: Offset::ZERO,
+            end: Offset::ZERO,
+        });
+        [
+            ToControlPlane::ReplicaReports(reports.collect()),
+            ToControlPlane::StoredPartitions { partitions: stored.collect(), last: true },
+        ]
     }
 
     /// The data plane connects again without a restart.
@@ -172,11 +199,13 @@ impl Plane {
                     self.assignments.clear();
                 }
                 for assignment in part.assignments {
+                    self.stored.insert(assignment.partition, assignment.leader_epoch);
                     self.assignments.insert(assignment.partition, assignment);
                 }
                 for removal in part.removals {
                     let known = self.assignments.remove(&removal.partition);
                     assert!(known.is_none_or(|assignment| removal.removed_at > assignment.created_at), "{removal:?}");
+                    self.stored.remove(&removal.partition);
                     self.logs.remove(&removal.partition);
                     self.removed.push(removal);
                 }

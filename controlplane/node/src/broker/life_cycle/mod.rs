@@ -1,19 +1,22 @@
 //! The life cycle of this node's broker, from the connection of a data plane to its heartbeats. The broker does nothing
 //! itself: it returns actions, and later gets their results.
 
+mod context;
+
+pub(crate) use context::BrokerContext;
+
 use crate::broker::heartbeats::Heartbeats;
 use crate::broker::registration_decision::{Decision, decide};
 use crate::broker::requests::{BrokerIdentity, is_of_other_node, is_registered_as};
 use crate::broker::run_record::RunRecord;
 use crate::broker::unserved_tail::UnservedTail;
 use crate::network::controller_client::describe_quorum;
-use base::{Monotonic, Random, Uuid};
+use base::{Monotonic, Offset, PartitionId, Random, Uuid};
 use bytes::Bytes;
 use image::{BrokerRegistration, MetadataImage};
-use link::DataplaneHello;
 use mistakes::Mistake;
 use settings::BrokerSettings;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use wire::messages::{
     BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationResponse, DescribeQuorumResponse,
@@ -68,21 +71,6 @@ pub enum BrokerPhase {
     Serving,
 }
 
-/// The state of other components that the broker's decisions depend on.
-#[derive(Clone, Copy)]
-pub(crate) struct BrokerContext<'a> {
-    pub now: Monotonic,
-    pub hello: &'a DataplaneHello,
-    pub image: &'a MetadataImage,
-    pub settings: &'a BrokerSettings,
-    /// The cluster has another voter or another broker.
-    pub has_other_nodes: bool,
-    /// The image includes everything that is committed.
-    pub has_caught_up: bool,
-    /// The data plane has not answered for a whole session timeout.
-    pub dataplane_is_silent: bool,
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     /// Nothing is decided for this connection yet.
@@ -94,6 +82,8 @@ enum State {
     StoringRun,
     RunStored,
     Registering,
+    /// The replicas get their directories, so that none is elected that lacks records.
+    Placing,
     /// Heartbeats ask the controller to unfence the broker.
     Unfencing,
     /// Unfenced. The data plane gets its images when they say so too.
@@ -120,6 +110,8 @@ pub(crate) struct LifeCycle {
     /// Heartbeats ask the controller to release the broker.
     is_leaving: bool,
     has_left: bool,
+    /// The next registration takes the broker out of all eligible leader replicas.
+    is_unclean: bool,
 }
 
 impl LifeCycle {
@@ -142,15 +134,21 @@ impl LifeCycle {
             failed_directories: Vec::new(),
             is_leaving: false,
             has_left: false,
+            is_unclean: false,
         }
     }
 
     /// The new content of the run file at a start. It must be durable before the log grows. Call `on_run_stored` then.
-    pub fn record_unserved_tail(&mut self) -> Option<Bytes> {
-        let record = self.record.as_mut().filter(|record| record.unserved != self.unserved)?;
-        record.unserved = self.unserved;
+    pub fn record_load(&mut self, log_end: Offset) -> Option<Bytes> {
+        let mut record = RunRecord { unserved: self.unserved, ..self.record.clone()? };
+        record.lineage.iter_mut().for_each(|lineage| lineage.on_load(log_end.0));
+        self.amend_record(record)
+    }
+
+    fn amend_record(&mut self, record: RunRecord) -> Option<Bytes> {
+        self.record.take_if(|stored| *stored != record)?;
         self.state = State::StoringRun;
-        Some(record.encode())
+        Some(self.record.insert(record).encode())
     }
 
     /// The new content of the run file after the data plane has made all records durable.
@@ -164,13 +162,18 @@ impl LifeCycle {
     pub fn advance(&mut self, context: &BrokerContext<'_>) -> Vec<BrokerAction> {
         match self.state {
             State::New => self.catch_up(context.now),
-            State::CaughtUp => self.choose_registration(context),
+            State::CaughtUp if context.stored.is_some() || context.is_served => self.choose_registration(context),
             State::RunStored => self.register(context),
             State::Unfenced if context.has_caught_up && self.image_shows(context, |own| !own.fenced) => {
                 self.state = State::Serving;
                 self.unserved = None;
                 let registration = self.registration.as_ref().expect("the broker has registered");
                 vec![BrokerAction::Serve { incarnation: registration.incarnation }]
+            }
+            // metadata.version was raised to a level that has directories.
+            State::Serving if !self.is_leaving && context.lacks_directories() => {
+                self.start_over();
+                self.catch_up(context.now)
             }
             State::Unfencing | State::Unfenced | State::Serving => self.heartbeat_if_due(context),
             _ => Vec::new(),
@@ -245,6 +248,31 @@ impl LifeCycle {
         self.heartbeats = Heartbeats::default();
     }
 
+    pub fn register_unclean(&mut self) {
+        if !self.is_leaving {
+            self.is_unclean = true;
+            self.start_over();
+        }
+    }
+
+    /// Returns true if the broker now asks to be unfenced.
+    pub fn end_placing_if(&mut self, is_done: impl FnOnce() -> bool) -> bool {
+        let ends = self.state == State::Placing && is_done();
+        if ends {
+            self.state = State::Unfencing;
+        }
+        ends
+    }
+
+    /// The stray partitions that must not be deleted. Call this when the broker has registered.
+    pub fn strays_in_doubt(&self) -> BTreeSet<PartitionId> {
+        self.registration.as_ref().and_then(|it| it.lineage.as_ref()).expect("the lineage was checked").kept().clone()
+    }
+
+    pub fn has_failed_directory(&self) -> bool {
+        !self.failed_directories.is_empty()
+    }
+
     pub fn on_directory_failed(&mut self, directory: Uuid) {
         if !self.failed_directories.contains(&directory) {
             self.failed_directories.push(directory);
@@ -286,7 +314,7 @@ impl LifeCycle {
         match self.state {
             State::New | State::CatchingUp | State::CaughtUp => BrokerPhase::Waiting,
             State::Fencing | State::StoringRun | State::RunStored | State::Registering => BrokerPhase::Registering,
-            State::Unfencing | State::Unfenced => BrokerPhase::Unfencing,
+            State::Placing | State::Unfencing | State::Unfenced => BrokerPhase::Unfencing,
             State::Serving => BrokerPhase::Serving,
         }
     }
@@ -330,11 +358,19 @@ impl LifeCycle {
     fn choose_registration(&mut self, context: &BrokerContext<'_>) -> Vec<BrokerAction> {
         let applied = context.hello.assignments_offset.max(context.hello.view_offset);
         if let Some(reason) = self.missing_metadata(applied, context.image) {
-            return vec![BrokerAction::RefuseDataplane(reason)];
+            let broken = self.record.clone().and_then(|last| self.amend_record(RunRecord { lineage: None, ..last }));
+            return broken
+                .map(BrokerAction::StoreRun)
+                .into_iter()
+                .chain([BrokerAction::RefuseDataplane(reason)])
+                .collect();
         }
         let (run, boot_id) = (context.hello.run_id, context.hello.boot_id.clone());
         let known = context.image.cluster.broker(self.identity.node());
-        let decision = decide(known, self.record.as_ref(), context.hello);
+        let decision = match self.is_unclean {
+            true => Decision::Register { chosen: None, previous_epoch: None },
+            false => decide(known, self.record.as_ref(), context.hello),
+        };
         if known.is_some() {
             tracing::info!(?decision, %run, "chose how to register this run of the data plane");
         }
@@ -347,7 +383,9 @@ impl LifeCycle {
         };
         let may_be_joined = !context.settings.cluster().controller_listeners.is_empty();
         let is_unflushed = context.hello.durability_cache && (context.has_other_nodes || may_be_joined);
-        self.registration = Some(RunRecord { run, boot_id, incarnation, previous_epoch, unserved: None, is_unflushed });
+        let lineage = context.lineage(self.record.as_ref(), applied);
+        self.registration =
+            Some(RunRecord { run, boot_id, incarnation, previous_epoch, unserved: None, is_unflushed, lineage });
         // Another node may run under the same id. Its session has to end by itself. After catching up, the image has all
         // that an earlier run saw, so a broker that it shows as fenced needs no second fence.
         match known.filter(|known| !context.has_other_nodes || !is_of_other_node(known, context.hello)) {
@@ -379,6 +417,7 @@ impl LifeCycle {
             return self.register(context);
         }
         self.state = State::StoringRun;
+        self.is_unclean = false;
         let content = chosen.encode();
         self.record = self.registration.clone();
         vec![BrokerAction::StoreRun(content)]
@@ -391,8 +430,8 @@ impl LifeCycle {
         match context.image.cluster.broker(self.identity.node()) {
             Some(known) if is_registered_as(known, &request) => {
                 self.epoch = Some(known.epoch.0);
-                self.state = State::Unfencing;
-                self.heartbeat(context)
+                self.state = State::Placing;
+                Vec::new()
             }
             _ => {
                 self.state = State::Registering;
@@ -416,8 +455,8 @@ impl LifeCycle {
         }
         tracing::debug!(epoch = response.broker_epoch, "registered the broker");
         self.epoch = Some(response.broker_epoch);
-        self.state = State::Unfencing;
-        self.heartbeat(context)
+        self.state = State::Placing;
+        Vec::new()
     }
 
     fn retry(&mut self, step: BrokerStep, code: i16, now: Monotonic) -> Vec<BrokerAction> {

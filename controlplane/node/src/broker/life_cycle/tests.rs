@@ -13,6 +13,8 @@ fn with_broker(test: impl FnOnce(&mut LifeCycle, BrokerContext<'_>)) {
     let context = BrokerContext {
         now: Monotonic::ZERO,
         hello: &hello(),
+        stored: Some(&Default::default()),
+        is_served: false,
         image: &MetadataImage::default(),
         settings: &settings,
         has_other_nodes: false,
@@ -43,8 +45,10 @@ fn image(broker_epoch: i64, fenced: bool) -> MetadataImage {
 
 fn serve(broker: &mut LifeCycle, context: BrokerContext<'_>) {
     let registered = BrokerRegistrationResponse { broker_epoch: 7, ..Default::default() }.into();
-    let actions = broker.on_result(BrokerStep::Register, Some(&registered), &context);
-    assert_eq!(requested(&actions), [BrokerStep::Heartbeat]);
+    broker.on_result(BrokerStep::Register, Some(&registered), &context);
+    assert_eq!(broker.advance(&context), [], "the replicas have no directories yet");
+    assert!(broker.end_placing_if(|| true));
+    assert_eq!(requested(&broker.advance(&context)), [BrokerStep::Heartbeat]);
     let unfenced = BrokerHeartbeatResponse { is_fenced: false, ..Default::default() }.into();
     assert_eq!(broker.on_result(BrokerStep::Heartbeat, Some(&unfenced), &context), []);
     for image in [&image(6, false), &image(7, true)] {

@@ -1,0 +1,180 @@
+//! Decides the next step for one replica (controlplane/README.md rules 25 to 29). The controller carries out a request
+//! later and without conditions, so each decision also mends what an earlier one may have left.
+
+use super::case::Case;
+use super::standing::{Place, Standing};
+use base::Monotonic;
+use link::RepairStep;
+use mistakes::Mistake;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// The replica stays where it is, and is not repaired now.
+    Serve,
+    /// Assign it to this node's directory. If it is there already, the request makes the controller elect a leader.
+    Restore,
+    /// As `Restore`, but the defect remains. The next repair begins after a pause.
+    StepBack,
+    /// Assign it to the offline directory for replicas that have dropped nothing.
+    Withdraw,
+    /// Assign it to the offline directory for replicas that may have dropped records.
+    MarkRefilling,
+    Repair,
+    Drop,
+    /// Only a registration as after an unclean shutdown takes a replica out of the ELR.
+    LeaveElr,
+    /// The partition has no leader, and this replica must not become it.
+    Hold,
+}
+
+pub(super) struct Situation<'a> {
+    pub case: &'a Case,
+    pub standing: Standing<'a>,
+    /// A replica that leaves an ISR of this size or less joins the ELR. 0 in a cluster without ELR.
+    pub min_isr: usize,
+    pub allows_unclean_election: bool,
+    /// Whether no other partition would lose its leader through `Verdict::LeaveElr`. It visits all partitions.
+    pub is_broker_dispensable: &'a dyn Fn() -> bool,
+    pub now: Monotonic,
+}
+
+impl Situation<'_> {
+    pub fn decide(&self) -> Verdict {
+        let Situation { case, standing, .. } = self;
+        if Mistake::LastCopyEmptied.is_made() && case.defect().is_some() && standing.successors() == 0 {
+            return Verdict::Drop;
+        }
+        match standing.place() {
+            _ if standing.is_only_replica() => self.stay_online(),
+            _ if standing.partition.leader.is_none() => self.without_leader(),
+            Place::Unsupported => self.without_directories(),
+            Place::Withdrawn | Place::Refilling if standing.follows() => self.while_offline(),
+            // The record that moves the leadership follows the one with the directory. A new controller may lack it.
+            Place::Withdrawn | Place::Refilling if !case.is_whole() && standing.successors() > 0 => self.go_offline(),
+            _ if self.may_begin() => Verdict::Withdraw,
+            _ => self.stay_online(),
+        }
+    }
+
+    fn stay_online(&self) -> Verdict {
+        let needs_election = self.standing.place() == Place::Own && self.standing.awaits_election();
+        if self.standing.is_misplaced() || needs_election { Verdict::Restore } else { Verdict::Serve }
+    }
+
+    fn go_offline(&self) -> Verdict {
+        if self.case.may_be_emptied() { Verdict::MarkRefilling } else { Verdict::Withdraw }
+    }
+
+    fn may_begin(&self) -> bool {
+        let Situation { case, standing, now, .. } = self;
+        if case.defect().is_none() || standing.successors() == 0 {
+            return false;
+        }
+        if case.is_unfit() || (standing.leads() && case.is_overdue(*now)) {
+            return true;
+        }
+        let would_be_eligible = standing.is_trusted() && standing.successors() < self.min_isr;
+        let is_in_vain = case.needs_drop() && would_be_eligible && self.others_can_fill_isr();
+        case.is_due(*now) && !standing.is_other_under_repair() && !is_in_vain
+    }
+
+    /// The ELR empties by itself when the other replicas are in sync.
+    fn others_can_fill_isr(&self) -> bool {
+        self.standing.partition.replicas.len() > self.min_isr
+    }
+
+    fn without_leader(&self) -> Verdict {
+        let Situation { case, standing, now, .. } = self;
+        let is_last_resort = self.allows_unclean_election && !standing.has_alternative();
+        match standing.place() {
+            _ if !case.may_lack_records() || is_last_resort => self.stay_online(),
+            // To the controller, it is a follower that lags.
+            Place::Foreign | Place::Unassigned | Place::Unsupported if !standing.is_trusted() && !case.is_unfit() => {
+                self.stay_online()
+            }
+            Place::Own | Place::Unassigned => self.go_offline(),
+            _ if standing.blocks_last_leader() && case.is_stuck(*now) => Verdict::LeaveElr,
+            _ => Verdict::Hold,
+        }
+    }
+
+    fn while_offline(&self) -> Verdict {
+        let Situation { case, standing, now, .. } = self;
+        let may_return = !case.is_unfit() && (!case.may_be_emptied() || !standing.is_trusted());
+        let must_wait = case.defect().is_some() && !standing.has_turn();
+        if case.is_whole() {
+            return Verdict::Restore;
+        }
+        if may_return && (must_wait || self.has_no_source()) {
+            return Verdict::StepBack;
+        }
+        // The leader has added it again, on the strength of an earlier Fetch.
+        if standing.is_in_isr() {
+            return self.go_offline();
+        }
+        if must_wait {
+            return Verdict::Serve;
+        }
+        if !case.needs_drop() {
+            return Verdict::Repair;
+        }
+        if standing.is_in_elr() {
+            return self.while_eligible();
+        }
+        if self.has_permit() && !case.is_stuck(*now) {
+            return Verdict::Drop;
+        }
+        if !self.asks_for_permit() {
+            return Verdict::Repair;
+        }
+        if standing.place() == Place::Refilling && case.is_excluded() {
+            return Verdict::Drop;
+        }
+        Verdict::MarkRefilling
+    }
+
+    /// The replica has to drop records, but the cluster still counts it as a copy.
+    fn while_eligible(&self) -> Verdict {
+        let is_intact = !self.case.may_lack_records();
+        if is_intact && self.others_can_fill_isr() {
+            return Verdict::StepBack;
+        }
+        if !self.case.is_stuck(self.now) || self.case.paused_round().is_none() {
+            return Verdict::Repair;
+        }
+        if is_intact && !(self.is_broker_dispensable)() {
+            return Verdict::StepBack;
+        }
+        Verdict::LeaveElr
+    }
+
+    /// A leader cannot leave. A follower leaves the ISR when it has paused for `replica.lag.time.max.ms`.
+    fn without_directories(&self) -> Verdict {
+        let Situation { case, standing, now, .. } = self;
+        if standing.leads() || case.is_whole() || !case.is_due(*now) {
+            return Verdict::Serve;
+        }
+        if self.has_no_source() {
+            return Verdict::StepBack;
+        }
+        if standing.is_in_isr() || !case.needs_drop() {
+            return Verdict::Repair;
+        }
+        if self.asks_for_permit() || (self.has_permit() && !case.is_stuck(*now)) {
+            return Verdict::Drop;
+        }
+        Verdict::Repair
+    }
+
+    fn has_no_source(&self) -> bool {
+        self.case.is_blocked() && (self.standing.partition.replicas.len() == 2 || self.case.is_stuck(self.now))
+    }
+
+    fn has_permit(&self) -> bool {
+        self.case.step() == RepairStep::Drop { leader_epoch: self.standing.partition.leader_epoch }
+    }
+
+    fn asks_for_permit(&self) -> bool {
+        self.case.step() == RepairStep::Repair && self.case.paused_round().is_some() && self.standing.successors() > 0
+    }
+}
