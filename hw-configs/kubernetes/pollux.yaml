@@ -62,7 +62,7 @@ kind: StatefulSet
 metadata:
   name: pollux
 spec:
-  # The voters are fixed when the cluster is formatted.
+  # POLLUX_INITIAL_CONTROLLERS below names exactly these pods.
   replicas: 3
   serviceName: pollux-nodes
   # One pod alone never gets ready.

@@ -4,6 +4,7 @@
 use clap::{Parser, Subcommand};
 use pollux_tests::applications::{self, ExactlyOnce};
 use pollux_tests::cluster::changes::decay::Decay;
+use pollux_tests::cluster::changes::growth::Growth;
 use pollux_tests::cluster::faults::{self, LoadedCluster, SHORT_TIMEOUTS, Victims};
 use pollux_tests::cluster::groups::GroupRounds;
 use pollux_tests::cluster::share::ShareRounds;
@@ -72,6 +73,8 @@ enum Campaign {
     Groups(GroupRounds),
     /// Move, pause or kill the leaders and coordinators of share groups
     Share(ShareRounds),
+    /// Grow an old lone node to three, or raise --static-voters. Then change voters, wipe a node and replace a device
+    Growth(Growth),
     /// Move tiered partitions between brokers that share a directory
     TierReplicas,
     /// Run Kafka's tools for the quorum, features, reassignments and elections, under load
@@ -155,6 +158,7 @@ fn run(arguments: &Arguments) -> Result<()> {
         Campaign::Decay(decay) => with_cluster(arguments, |cluster| decay.run(cluster, arguments.rate, arguments.seed)),
         Campaign::Groups(rounds) => with_cluster(arguments, |cluster| rounds.run(cluster, arguments.seed)),
         Campaign::Share(rounds) => with_cluster(arguments, |cluster| rounds.run(cluster, arguments.seed)),
+        Campaign::Growth(growth) => growth.run(options(arguments, Product::Pollux), arguments.rate),
         Campaign::TierReplicas => tier_replicas::run(options(arguments, arguments.against)),
         Campaign::Tools => with_cluster(arguments, |cluster| admin_tools::run(cluster, arguments.rate)),
         Campaign::Commands => with_cluster(arguments, commands::run),
