@@ -3,6 +3,7 @@
 use crate::start_error::{StartError, system};
 use base::{DirectoryLock, FileError, LockError, Random};
 use settings::PathContents;
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
@@ -150,6 +151,19 @@ pub fn lock_data(data: &Path) -> Result<Option<DirectoryLock>, StartError> {
 
 pub fn create(path: &Path) -> Result<(), StartError> {
     Ok(base::private_files::create_dir_all(path).map_err(FileError::on("making the directory", path))?)
+}
+
+/// Creates or replaces a small file. A crash leaves the old content or the new one.
+pub fn write_durably(path: &Path, content: &str) -> Result<(), FileError> {
+    let folder = path.parent().expect("the file lies in a directory of the node");
+    let write = || {
+        let mut file = tempfile::NamedTempFile::new_in(folder)?;
+        file.write_all(content.as_bytes())?;
+        file.as_file().sync_all()?;
+        file.persist(path)?;
+        std::fs::File::open(folder)?.sync_all()
+    };
+    write().map_err(FileError::on("writing", path))
 }
 
 /// A generator with a seed from the system.

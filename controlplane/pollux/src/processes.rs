@@ -259,7 +259,7 @@ impl Environment {
             config: self.config.clone(),
             namespace: device::configured(&self.config)?,
             ephemeral,
-            is_member: self.config.broker.cluster().has_peers,
+            is_member: is_member(&self.config),
             has_run: !ephemeral && daemon::has_run(&controlplane_path(&self.data)),
             cluster_id: self.ids.cluster_id.clone(),
             directory_id: NamespaceId::of(&self.data).current()?.unwrap_or(self.ids.directory_id),

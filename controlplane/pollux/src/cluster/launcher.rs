@@ -38,6 +38,7 @@ pub fn start(args: &StartArgs) -> Result<ExitCode, StartError> {
     } else {
         let lock = lock_data(&config.data.directory)?;
         local.found_once(&config.data.directory, cluster_id)?;
+        local.remember_ports(&config.data.directory);
         lock
     };
     let console = NodeConsole::bind(&args.console, &args.node, &config)?;

@@ -3,7 +3,7 @@
 use super::marks::{other_count, store_count, stored_count};
 use super::membership::NewMember;
 use crate::cli::NodeArgs;
-use crate::directories::{contents, controlplane_path, local_cluster_path, random};
+use crate::directories::{contents, controlplane_path, local_cluster_path, random, write_durably};
 use crate::processes::format_member_metadata;
 use crate::security::listeners::has_secured_listener;
 use crate::start_error::{StartError, system};
@@ -16,6 +16,8 @@ use std::path::Path;
 use tokio::net::TcpSocket;
 
 const INTER_BROKER_LISTENER: &str = "inter.broker.listener.name";
+/// In the directory of the cluster. The controllers keep their ports, because with kraft.version 1 the metadata log has them.
+const PORTS_FILE: &str = "controller-ports";
 
 /// Each node gets its own value of these settings, derived from the user's.
 const DERIVED: [&str; 11] = [
@@ -38,6 +40,7 @@ pub struct LocalNodes {
     /// These sockets are bound and do not listen. Linux lets a controller listen on such a port, and gives it to no
     /// other program that asks for a free one.
     _controller_ports: Vec<TcpSocket>,
+    controllers: Vec<SocketAddr>,
 }
 
 impl LocalNodes {
@@ -47,8 +50,11 @@ impl LocalNodes {
         let mut sockets = Vec::new();
         let mut voters = Vec::new();
         let mut controllers = Vec::new();
+        let stored = std::fs::read_to_string(config.data.directory.join(PORTS_FILE)).unwrap_or_default();
+        let mut last_ports = stored.lines().filter(|_| !args.ephemeral).filter_map(|line| line.parse().ok());
         for id in 1..=count {
-            let (socket, address) = reserve_port().map_err(system("a port for a controller"))?;
+            let reserved = reserve_port(last_ports.next().unwrap_or(0)).or_else(|_| reserve_port(0));
+            let (socket, address) = reserved.map_err(system("a port for a controller"))?;
             sockets.push(socket);
             voters.push(format!("{id}@{address}"));
             controllers.push(address);
@@ -74,7 +80,18 @@ impl LocalNodes {
         let nodes =
             (0..count).map(|index| node_args(&shared, config, index, &controllers)).collect::<Result<_, _>>()?;
         config.tier.iter().try_for_each(create_store_directory)?;
-        Ok(LocalNodes { nodes, _controller_ports: sockets })
+        Ok(LocalNodes { nodes, _controller_ports: sockets, controllers })
+    }
+
+    /// The nodes also start on a full file system, so a failure is only logged.
+    pub fn remember_ports(&self, data: &Path) {
+        let path = data.join(PORTS_FILE);
+        let ports: String = self.controllers.iter().map(|address| format!("{}\n", address.port())).collect();
+        if !std::fs::read_to_string(&path).is_ok_and(|stored| stored == ports)
+            && let Err(error) = write_durably(&path, &ports)
+        {
+            tracing::warn!(%error, "the controllers may get other ports at the next start");
+        }
     }
 
     /// Formats all voters before the first one runs, and never again. `data` holds the directories of the nodes.
@@ -132,10 +149,10 @@ fn ensure_shareable(config: &NodeConfig) -> Result<(), StartError> {
     }
 }
 
-fn reserve_port() -> io::Result<(TcpSocket, SocketAddr)> {
+fn reserve_port(port: u16) -> io::Result<(TcpSocket, SocketAddr)> {
     let socket = TcpSocket::new_v4()?;
     socket.set_reuseaddr(true)?;
-    socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
+    socket.bind((Ipv4Addr::LOCALHOST, port).into())?;
     let address = socket.local_addr()?;
     Ok((socket, address))
 }

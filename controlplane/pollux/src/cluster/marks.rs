@@ -1,11 +1,10 @@
 //! The files that say for which kind of cluster a directory was formatted, and the starts that they refuse.
 
-use crate::directories::{controlplane_path, create, local_cluster_path, member_path};
+use crate::directories::{controlplane_path, create, local_cluster_path, member_path, write_durably};
 use crate::start_error::StartError;
 use base::FileError;
 use settings::{ClusterSettings, HostAndPort, NodeConfig, Value};
 use std::fs::File;
-use std::io::Write;
 use std::path::Path;
 
 /// Notes that the directory is for a node with peers. This is durable before the directory is formatted.
@@ -80,13 +79,5 @@ pub fn other_count(data: &Path, stored: &str) -> StartError {
 }
 
 pub fn store_count(data: &Path, count: &str) -> Result<(), StartError> {
-    let path = local_cluster_path(data);
-    let write = || {
-        let mut file = tempfile::NamedTempFile::new_in(data)?;
-        writeln!(file, "{count}")?;
-        file.as_file().sync_all()?;
-        file.persist(&path)?;
-        File::open(data)?.sync_all()
-    };
-    Ok(write().map_err(FileError::on("writing", &path))?)
+    Ok(write_durably(&local_cluster_path(data), &format!("{count}\n"))?)
 }

@@ -1,11 +1,11 @@
 //! The directory id of a namespace that has replaced another. The first namespace of a node shares the id in
 //! `meta.properties`, which the node keeps as a voter.
 
-use crate::directories::controlplane_path;
+use crate::directories::{controlplane_path, write_durably};
 use crate::start_error::StartError;
 use base::{FileError, Uuid};
 use std::fs::{self, File};
-use std::io::{ErrorKind, Write};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 const CURRENT_FILE: &str = "namespace-id";
@@ -37,13 +37,7 @@ impl NamespaceId {
     }
 
     pub fn begin(&self, id: Uuid) -> Result<(), FileError> {
-        self.change_pending("writing", |path| {
-            let mut file = tempfile::NamedTempFile::new_in(&self.folder)?;
-            writeln!(file, "{id}")?;
-            file.as_file().sync_all()?;
-            file.persist(path)?;
-            Ok(())
-        })
+        write_durably(&self.folder.join(PENDING_FILE), &format!("{id}\n"))
     }
 
     pub fn abandon(&self) -> Result<(), FileError> {

@@ -1,7 +1,8 @@
 //! `pollux start --nodes 3`.
 
-use super::{assert_refused, command, create_topic, metadata, values, write};
+use super::{assert_refused, assert_succeeds, command, create_topic, metadata, values, write};
 use crate::common::{PATIENCE, STOP_TIME_MAX, is_alive, until};
+use crate::promises::executable::Executable;
 use perf::client::Connection;
 use perf::nodes::process::Process;
 use std::path::Path;
@@ -22,17 +23,23 @@ fn start(command: Command, log: &Path, mark: &str) -> (Process, Vec<Connection>)
 }
 
 #[test]
-fn three_nodes_keep_their_records_over_a_restart() {
+fn three_nodes_keep_their_records_over_a_restart_with_a_new_device() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
     let run = |log: &str| start(command(START, &data), &folder.path().join(log), "cluster is ready bootstrap=\"");
     let (mut cluster, mut nodes) = run("first");
     assert_eq!(create_topic(&mut nodes[0]).isr_nodes.len(), 3);
     write(&mut nodes, b"a");
+    let broker = nodes[0].stream().peer_addr().unwrap().to_string();
+    let raised = Executable::current().run(&["cluster", "upgrade-quorum", "-b", &broker]);
+    assert!(raised.out.contains("Raised kraft.version"), "{}", raised.log);
     let began = Instant::now();
     assert!(cluster.stop().unwrap().success());
     assert!(began.elapsed() < STOP_TIME_MAX, "{}", cluster.tail());
 
+    std::fs::remove_file(data.join("node-2/namespace")).unwrap();
+    assert_refused("replace-device", &data, "holds several nodes");
+    assert_succeeds("replace-device", &data.join("node-2"));
     let (mut cluster, mut nodes) = run("second");
     assert_eq!(values(write(&mut nodes, b"b")), [b"a", b"b"]);
     assert!(cluster.stop().unwrap().success());

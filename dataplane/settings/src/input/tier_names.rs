@@ -3,6 +3,7 @@
 use crate::pollux_settings::TIER_SETTINGS;
 
 pub(crate) const ENABLE: &str = "remote.log.storage.system.enable";
+pub(crate) const REPLICATION_FACTOR: &str = "rlmm.config.remote.log.metadata.topic.replication.factor";
 pub(crate) const STORAGE_PREFIX: &str = "rsm.config.";
 const METADATA_PREFIX: &str = "rlmm.config.";
 

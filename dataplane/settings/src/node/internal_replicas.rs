@@ -1,7 +1,7 @@
 //! The replicas of the internal topics on a node that has started without peers. Other brokers may join it at any time.
 
 use crate::input::item::{Item, kafka_item};
-use crate::tier::budgets::REPLICATION_FACTOR;
+use crate::input::tier_names::REPLICATION_FACTOR;
 use crate::value::SettingTexts;
 
 /// Kafka's default.

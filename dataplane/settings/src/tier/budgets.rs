@@ -1,6 +1,7 @@
 //! Kafka's broker settings for tiered storage as plain data. Most of them can change while the node runs.
 
 use crate::broker::BrokerSettings;
+use crate::input::tier_names::REPLICATION_FACTOR;
 use crate::java;
 use crate::value::Value;
 use std::ops::RangeInclusive;
@@ -10,7 +11,6 @@ use std::time::Duration;
 const INTERVAL_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 const PARTITIONS: &str = "rlmm.config.remote.log.metadata.topic.num.partitions";
-pub(crate) const REPLICATION_FACTOR: &str = "rlmm.config.remote.log.metadata.topic.replication.factor";
 const MIN_ISR: &str = "rlmm.config.remote.log.metadata.topic.min.isr";
 const RETENTION: &str = "rlmm.config.remote.log.metadata.topic.retention.ms";
 

@@ -3,12 +3,12 @@
 use crate::broker::BrokerSettings;
 use crate::input::findings::{Findings, Place};
 use crate::input::item::Item;
-use crate::input::tier_names::ENABLE;
+use crate::input::tier_names::{ENABLE, REPLICATION_FACTOR};
 use crate::node::data_directory::HostPaths;
 use crate::node::kafka_settings::{broker_settings, item_named_in};
 use crate::requests::reconfigure::ensure_retention;
 use crate::security::providers::ConfigProviders;
-use crate::tier::budgets::{REPLICATION_FACTOR, TierSettings};
+use crate::tier::budgets::TierSettings;
 use crate::tier::store::StoreSettings;
 use crate::tier::texts::TierTexts;
 
