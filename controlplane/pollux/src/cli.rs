@@ -1,7 +1,7 @@
 //! The arguments of the command line, and the configuration that they give a node.
 
 use crate::cluster::initial_controller::InitialController;
-use crate::cluster::marks::{ensure_knows_peers, expects_peers, servers_with_own};
+use crate::cluster::marks::{ensure_knows_peers, expects_peers, unbound_server};
 use crate::console::args::{ConsoleArgs, NodeConsoleArgs};
 use crate::directories::contents;
 use crate::host::container::{is_container, mounted_config};
@@ -271,16 +271,29 @@ impl NodeArgs {
     /// Reads the node's configuration and chooses its data directory. Every refusal of a configuration happens here.
     pub fn config(&self) -> Result<NodeConfig, StartError> {
         let mut config = self.written_config()?;
-        if let Some(servers) = servers_with_own(&config).filter(|_| expects_peers(&config)) {
-            let mut completed = self.clone();
-            completed.set.push(servers);
-            config = completed.written_config()?;
+        if expects_peers(&config)
+            && let Some(joining) = self.as_joining(&config)
+        {
+            config = joining.written_config()?;
         }
         if !self.ephemeral {
             ensure_same_cluster(&config, "CLUSTER_ID")?;
             ensure_knows_peers(&config)?;
         }
         Ok(config)
+    }
+
+    /// A single bootstrap server on the host of a controller counts as that controller. For a node that is known to join, this
+    /// returns arguments that say otherwise: they list the node's own address as a second server.
+    pub fn as_joining(&self, config: &NodeConfig) -> Option<NodeArgs> {
+        const SERVERS: &str = "controller.quorum.bootstrap.servers";
+        let cluster = config.broker.cluster();
+        let server = unbound_server(&cluster)?;
+        let own = &cluster.controller_listeners.first().filter(|own| own.advertised != *server)?.advertised;
+        let mut args = self.clone();
+        args.set.retain(|set| set.split_once('=').is_none_or(|(key, _)| !key.trim().ends_with(SERVERS)));
+        args.set.push(format!("{SERVERS}={server},{own}"));
+        Some(args)
     }
 
     /// The configuration, whether or not it fits the cluster of its data directory.

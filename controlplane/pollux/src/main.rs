@@ -133,7 +133,7 @@ fn start_log(command: &Command) -> WorkerGuard {
 
 fn format(mut args: FormatArgs) -> Result<ExitCode, StartError> {
     if args.no_initial_controllers {
-        args.node.set.extend(cluster::marks::servers_with_own(&args.node.config()?));
+        args.node = args.node.as_joining(&args.node.config()?).unwrap_or(args.node);
     }
     let config = args.node.config_with_warnings()?;
     security::checks::warn_of_readable_passwords(&config, &args.node.add_scram);

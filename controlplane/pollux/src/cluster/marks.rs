@@ -25,15 +25,6 @@ pub fn is_member(config: &NodeConfig) -> bool {
     config.broker.cluster().has_peers || daemon::was_joined(&controlplane_path(&config.data.directory))
 }
 
-/// A single bootstrap server on the host of a controller counts as that controller. For a node that is known to join, this
-/// returns a setting that says otherwise: it lists the node's own address as a second server.
-pub fn servers_with_own(config: &NodeConfig) -> Option<String> {
-    let cluster = config.broker.cluster();
-    let server = unbound_server(&cluster)?;
-    let own = &cluster.controller_listeners.first()?.advertised;
-    (own != server).then(|| format!("controller.quorum.bootstrap.servers={server},{own}"))
-}
-
 /// The bootstrap server of a lone node, if the node does not listen on that port.
 pub fn unbound_server(cluster: &ClusterSettings) -> Option<&HostAndPort> {
     let server = cluster.bootstrap_servers.first().filter(|_| !cluster.has_peers && cluster.voters.is_empty())?;

@@ -72,7 +72,7 @@ fn a_node_of_the_first_release_grows_and_shrinks() {
 
     let request = FindCoordinatorRequest { key: "id".into(), key_type: 1, ..Default::default() };
     until("a coordinator", || (first.client().call(3, &request).unwrap().error_code == 0).then_some(()));
-    one.expect("topic describe __transaction_state", 0, "min.insync.replicas 2");
+    one.expect("topic describe __transaction_state", 0, "min.insync.replicas topic 2");
     one.expect("cluster unregister 3 --broker", 1, "has 1 replica");
     one.expect("cluster unregister 3 --broker --force", 1, "stop it first");
 

@@ -26,7 +26,7 @@ pub(super) struct AddVoter {
 }
 
 #[derive(clap::Args, Debug)]
-#[command(after_help = "A node with controller.quorum.auto.join.enable=true may add itself again, so stop it first.
+#[command(after_help = "A node with controller.quorum.auto.join.enable=true adds itself again, so stop it first.
 
 Examples:
   pollux cluster remove-voter 3")]

@@ -49,7 +49,7 @@ impl Operator<'_> {
                 self.cluster.partitions(topic)?.iter().try_for_each(|one| expect_equal(one.isr_nodes.len(), 3))
             })?;
         }
-        expect_text(&self.pollux("topic describe __transaction_state").text()?, "min.insync.replicas 2")?;
+        expect_text(&self.pollux("topic describe __transaction_state").text()?, "min.insync.replicas topic 2")?;
         (1..=3).try_for_each(|id| self.cluster.configure(&plan(id)))?;
         self.end_step("one node has become three")
     }
