@@ -34,10 +34,10 @@ impl Leader {
             id: NodeId(2),
             epoch: BrokerEpoch(22),
             incarnation: Uuid(6),
-            rack: None,
+            rack: Some("near".into()),
             fenced: false,
             in_controlled_shutdown: false,
-            listeners: Vec::new(),
+            listeners: vec![("PLAINTEXT".into(), "follower.invalid".into(), 9092, 0)],
         })];
         plane.say(ToDataplane::View(Box::new(ViewPart {
             provenance: provenance(11),
@@ -271,4 +271,32 @@ fn a_hundred_thousand_waiting_requests_are_all_answered() {
     Follower::connect(&leader).copy_until(CONNECTIONS * 64);
     clients.iter_mut().for_each(|client| assert_acknowledged(client, 64));
     leader.stop();
+}
+
+#[test]
+fn a_consumer_is_sent_to_an_in_sync_follower_in_its_rack() {
+    let selector = ["replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector"];
+    for (set, preferred) in [(&selector[..], 2), (&[], -1)] {
+        let mut leader = Leader::start(1, &BOTH, set);
+        assert_eq!(leader.write(0), 0);
+        Follower::connect(&leader).copy_until(1);
+        assert_eq!(leader.write(0), 0);
+        let from = |rack: &str, offset, wait_ms| FetchRequest {
+            rack_id: rack.into(),
+            ..fetch_request(0, offset, wait_ms, 1000)
+        };
+        for unserved in [from("", 0, 0), from("far", 0, 0), from("near", 2, 0)] {
+            assert_eq!(leader.client.ask(11, &unserved).responses[0].partitions[0].preferred_read_replica, -1);
+        }
+        let mut request = from("near", 0, FOR_EVER_MS);
+        for session_epoch in 0..2 {
+            request.session_epoch = session_epoch;
+            let response = leader.client.ask(11, &request);
+            let answer = &response.responses[0].partitions[0];
+            assert_eq!((answer.preferred_read_replica, answer.high_watermark), (preferred, 1));
+            assert_eq!(values(answer).is_empty(), preferred == 2);
+            request.session_id = response.session_id;
+        }
+        leader.stop();
+    }
 }

@@ -2,6 +2,8 @@
 
 use crate::common::*;
 use base::*;
+use handoff::*;
+use nvme_device::sim::{FaultPlan, PerMillion};
 use nvme_log::StoreOptions;
 use pollux_partition::{FollowChange, FollowError, FollowedLog, ReplicaAssignment, ReplicaRemoval};
 use std::time::Duration;
@@ -120,4 +122,58 @@ fn refills_end_even_if_each_fetch_takes_longer_than_the_retention() {
         (0..3).all(|_| takes_gap(&mut node, &mut log, 3, 9))
     });
     assert_eq!(refills, Some(2));
+}
+
+/// An in-sync follower with so many committed batches of ten records.
+fn serving(node: &mut Node, batches: i64) -> FollowedLog {
+    node.apply(led_by_another(3)).unwrap();
+    let change = node.wait_for(|node| node.partitions.take_follow_changes().pop());
+    let FollowChange::Start { mut log, .. } = change else { panic!("{change:?}") };
+    fill(node, &mut log, batches);
+    log
+}
+
+fn fill(node: &mut Node, log: &mut FollowedLog, batches: i64) {
+    log.on_accepted(Offset(10 * batches), Offset::ZERO);
+    for number in 0..batches {
+        let bytes = stamped(&batch(10, 1000), 10 * number, 3);
+        node.wait_for(|node| log.append(node.now, &mut node.store, &bytes).ok());
+        node.wait_for(|node| log.settle(node.now, &mut node.store).unwrap());
+    }
+    node.partitions.on_answer_stored(node.now.monotonic, &node.store, log, 0);
+}
+
+fn consume(node: &mut Node, offset: i64) -> Result<FetchedRecords, FetchError> {
+    let command = node.fetch_command(vec![entry(partition(1), offset, 1 << 20)], false);
+    let request_id = command.request_id;
+    node.send(Command::Fetch(Fetch { read_from: ReadFrom::AnyReplica, ..command }));
+    node.fetched(request_id).remove(0).result
+}
+
+const TO_THE_LEADER: FetchError = FetchError::Partition(PartitionError::NotLeader);
+
+#[test]
+fn a_response_does_not_go_on_with_the_records_that_replace_truncated_ones() {
+    let mut node = Node::new(64, 1);
+    let mut log = serving(&mut node, 2);
+    let begun = consume(&mut node, 0).unwrap();
+    let ranges = node.give_back(begun).rest;
+    log.on_leader_end(node.now, &mut node.store, Offset::ZERO).unwrap();
+    node.wait_for(|node| log.settle(node.now, &mut node.store).ok().flatten());
+    assert_eq!(consume(&mut node, 10).unwrap_err(), TO_THE_LEADER);
+    fill(&mut node, &mut log, 2);
+    assert!(node.window(ranges, 1 << 20).is_err());
+    let again = consume(&mut node, 0).unwrap();
+    let ranges = node.give_back(again).rest;
+    assert!(node.window(ranges, 1 << 20).is_ok());
+}
+
+#[test]
+fn a_follower_that_cannot_read_sends_the_consumer_to_the_leader() {
+    let mut node = tight_node(12);
+    serving(&mut node, 200);
+    node.turns(200);
+    assert!(consume(&mut node, 1000).is_ok());
+    node.disk.set_faults(FaultPlan { read_error: PerMillion::ALWAYS, ..FaultPlan::none() });
+    assert_eq!(consume(&mut node, 0).unwrap_err(), TO_THE_LEADER);
 }

@@ -114,6 +114,16 @@ impl Script {
         self.plane.wait(|message| matches!(message, ToControlPlane::AssignmentsApplied { .. }));
     }
 
+    /// Broker 1 is an in-sync follower of partition 0. Returns a client of it.
+    pub fn join_isr(&mut self) -> Client {
+        self.assign_with_isr(0..1, 2, EPOCH, &[1, 2]);
+        let ViewChange::Topic(mut topic) = view_topic(TOPIC, 1, EPOCH) else { unreachable!() };
+        topic.partitions[0].leader = Some(NodeId(2));
+        topic.partitions[0].replicas.push(NodeId(2));
+        self.change_view(vec![ViewChange::Topic(topic)]);
+        Client::connect(&self.dataplane)
+    }
+
     /// Broker 1 leads partition 0. Returns a client of it.
     pub fn lead(&mut self, epoch: i32) -> Client {
         self.assign(0..1, 1, epoch);

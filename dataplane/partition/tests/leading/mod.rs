@@ -2,6 +2,7 @@
 
 mod adoption;
 mod isr;
+mod pace;
 mod waiting;
 mod watermark;
 
