@@ -7,7 +7,7 @@ use crate::options::Options;
 use crate::turn::FollowerTurn;
 use base::counters::Counter;
 use base::{IdMap, Monotonic, Offset, PartitionId};
-use partition::{FollowedLog, FollowerStanding, GIVE_WAY_BYTES, LogEnds, ThrottleTicket};
+use partition::{FollowedLog, FollowerStanding, GIVE_WAY_BYTES, LogEnds, ThrottlePortion, ThrottleTicket};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
@@ -33,7 +33,7 @@ enum Stage {
 struct CatchUp {
     stage: Stage,
     /// The bytes that the throttle has counted in advance.
-    portion: Option<u32>,
+    portion: Option<ThrottlePortion>,
     gives_way: bool,
     /// The last answer had records.
     is_served: bool,
@@ -154,7 +154,7 @@ impl Pace {
             portion = catch_up.portion.take();
         }
         match portion {
-            Some(counted) => turn.partitions.follower_throttle().correct(counted, bytes),
+            Some(mut portion) => turn.partitions.follower_throttle().correct(&mut portion, bytes),
             None if standing.is_throttled => turn.partitions.follower_throttle().count(turn.now.monotonic, bytes),
             None => return,
         }
@@ -219,7 +219,7 @@ impl CatchUp {
     }
 
     fn limit(&self, bytes_max: i32) -> i32 {
-        let own = self.portion.or(self.gives_way.then_some(GIVE_WAY_BYTES));
+        let own = self.portion.map(ThrottlePortion::bytes).or(self.gives_way.then_some(GIVE_WAY_BYTES));
         own.map_or(bytes_max, |own| bytes_max.min(own as i32))
     }
 }

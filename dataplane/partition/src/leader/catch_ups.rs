@@ -1,7 +1,7 @@
 //! The followers that catch up with the partitions of a core, and their turns at the throttle.
 
 use crate::pace::give_way::LogEnds;
-use crate::pace::throttle::{Throttle, ThrottleTicket};
+use crate::pace::throttle::{Throttle, ThrottlePortion, ThrottleTicket};
 use base::{Monotonic, NodeId, Offset, PartitionId, TimerToken};
 use handoff::{EntryIndex, FollowerRound, PendingRequestId};
 use std::collections::BTreeMap;
@@ -26,9 +26,8 @@ enum Turn {
     /// The portion lasts until the follower asks for another offset, because a full response may leave it out.
     Portion {
         offset: Offset,
-        bytes_max: u32,
-        counted: u32,
-        is_read: bool,
+        portion: ThrottlePortion,
+        read_bytes: u32,
     },
 }
 
@@ -58,7 +57,7 @@ impl CatchUps {
     pub(crate) fn admit(&mut self, now: Monotonic, key: FollowerKey, request: HeldRequest) -> Option<u32> {
         debug_assert!(self.starts.contains_key(&key), "`forget` has to find it");
         match self.turns.get_mut(&key) {
-            Some(Turn::Portion { offset, bytes_max, .. }) if *offset == request.offset => Some(*bytes_max),
+            Some(Turn::Portion { offset, portion, .. }) if *offset == request.offset => Some(portion.bytes()),
             // An earlier request may still wait on a connection that the follower has given up.
             Some(Turn::Held(_, known)) if request.round.is_some() && request.round < known.round => None,
             Some(Turn::Held(_, known)) => {
@@ -78,19 +77,18 @@ impl CatchUps {
     pub(crate) fn serve_first(&mut self, now: Monotonic) -> Option<(PartitionId, HeldRequest)> {
         let first = self.held.first_entry()?;
         let Turn::Held(ticket, request) = self.turns[first.get()] else { unreachable!("both tables hold it") };
-        let bytes_max = self.throttle.take_portion(now, ticket, request.bytes_max)?;
+        let portion = self.throttle.take_portion(now, ticket, request.bytes_max)?;
         let key = first.remove();
-        self.turns.insert(key, Turn::Portion { offset: request.offset, bytes_max, counted: bytes_max, is_read: false });
-        Some((key.0, HeldRequest { bytes_max, ..request }))
+        self.turns.insert(key, Turn::Portion { offset: request.offset, portion, read_bytes: 0 });
+        Some((key.0, HeldRequest { bytes_max: portion.bytes(), ..request }))
     }
 
     /// Returns how many of the bytes were not read before.
     pub(crate) fn count(&mut self, now: Monotonic, key: FollowerKey, from: Offset, bytes: u32) -> u32 {
         match self.turns.get_mut(&key) {
-            Some(Turn::Portion { offset, counted, is_read, .. }) if *offset == from => {
-                let before = std::mem::replace(counted, bytes);
-                self.throttle.correct(before, bytes);
-                if std::mem::replace(is_read, true) { bytes.saturating_sub(before) } else { bytes }
+            Some(Turn::Portion { offset, portion, read_bytes }) if *offset == from => {
+                self.throttle.correct(portion, bytes);
+                bytes.saturating_sub(std::mem::replace(read_bytes, bytes))
             }
             _ => {
                 self.throttle.count(now, bytes);
@@ -100,9 +98,10 @@ impl CatchUps {
     }
 
     /// Returns the requests that were held.
-    pub(crate) fn forget(&mut self, partition: PartitionId) -> Vec<HeldRequest> {
+    pub(crate) fn forget(&mut self, partition: PartitionId, goes_on: &dyn Fn(NodeId) -> bool) -> Vec<HeldRequest> {
         let mut requests = Vec::new();
-        while let Some((&key, _)) = self.starts.range((partition, NodeId(0))..=(partition, NodeId(i32::MAX))).next() {
+        let followers = (partition, NodeId(0))..=(partition, NodeId(i32::MAX));
+        while let Some((&key, _)) = self.starts.range(followers.clone()).find(|((_, node), _)| !goes_on(*node)) {
             self.starts.remove(&key);
             if let Some(Turn::Held(ticket, request)) = self.turns.remove(&key) {
                 self.held.remove(&ticket);

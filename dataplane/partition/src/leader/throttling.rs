@@ -3,7 +3,7 @@
 use crate::effects::{Context, Effects, Timer};
 use crate::leader::catch_ups::{FollowerKey, HeldRequest};
 use crate::leader::news::tell;
-use base::{Offset, PartitionId};
+use base::{NodeId, Offset, PartitionId};
 use handoff::FollowerNews;
 
 /// Followers that get their portion in one turn.
@@ -32,9 +32,9 @@ pub(crate) fn serve_held(context: &mut Context<'_>) {
     set_timer(context);
 }
 
-/// The role, the replicas or the settings of a partition may have changed. Its held followers ask again.
-pub(crate) fn end_catch_ups(effects: &mut Effects, partition: PartitionId) {
-    for request in effects.catch_ups().forget(partition) {
+/// The partition has changed. Its held followers ask again, apart from those whose wait `goes_on`.
+pub(crate) fn end_catch_ups(effects: &mut Effects, partition: PartitionId, goes_on: &dyn Fn(NodeId) -> bool) {
+    for request in effects.catch_ups().forget(partition, goes_on) {
         wake(effects, partition, request);
     }
 }

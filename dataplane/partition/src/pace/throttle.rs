@@ -53,6 +53,20 @@ impl ReplicationThrottles {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ThrottleTicket(u64);
 
+/// Bytes that a partition may copy.
+#[derive(Clone, Copy, Debug)]
+pub struct ThrottlePortion {
+    bytes: u32,
+    /// What the throttle has counted for it. The rate may have changed since.
+    nanos: u64,
+}
+
+impl ThrottlePortion {
+    pub fn bytes(self) -> u32 {
+        self.bytes
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct Throttle {
     window: Duration,
@@ -92,18 +106,19 @@ impl Throttle {
     }
 
     /// Returns how many bytes the partition may copy, if it is its turn. They count at once, and `correct` follows.
-    pub fn take_portion(&self, now: Monotonic, ticket: ThrottleTicket, bytes_max: u32) -> Option<u32> {
+    pub fn take_portion(&self, now: Monotonic, ticket: ThrottleTicket, bytes_max: u32) -> Option<ThrottlePortion> {
         let bytes = (self.rate.load(Relaxed) / PORTIONS_A_SECOND).min(bytes_max.into()).max(1) as u32;
         let take = |until| (self.due_at(until, ticket) <= now).then(|| self.with_bytes(now, until, bytes));
         self.used_until.fetch_update(Relaxed, Relaxed, take).ok()?;
         self.called_ticket.fetch_max(ticket.0 + 1, Relaxed);
         self.credit_ends_at.store((now + self.window).0, Relaxed);
-        Some(bytes)
+        Some(ThrottlePortion { bytes, nanos: self.nanos_for(bytes) })
     }
 
     /// A partition has copied another number of bytes than were counted for it.
-    pub fn correct(&self, counted: u32, copied: u32) {
-        self.change(|until| until.saturating_add(self.nanos_for(copied)).saturating_sub(self.nanos_for(counted)));
+    pub fn correct(&self, portion: &mut ThrottlePortion, copied: u32) {
+        let counted = std::mem::replace(&mut portion.nanos, self.nanos_for(copied));
+        self.change(|until| until.saturating_add(portion.nanos).saturating_sub(counted));
     }
 
     /// Counts bytes of a replica that never waits. As in Kafka, they are forgotten after all windows.
@@ -163,9 +178,9 @@ mod tests {
             let mut looks = 0;
             while let Some((now, queue)) = cores.iter_mut().min().filter(|(now, _)| *now < at(10_000)) {
                 looks += 1;
-                if let Some(counted) = throttle.take_portion(*now, queue[0].0, u32::MAX) {
+                if let Some(mut portion) = throttle.take_portion(*now, queue[0].0, u32::MAX) {
                     let (_, partition) = queue.pop_front().unwrap();
-                    throttle.correct(counted, batch);
+                    throttle.correct(&mut portion, batch);
                     portions[partition] += 1;
                     queue.push_back(waiting(partition));
                 }

@@ -548,7 +548,7 @@ impl Partitions {
     fn refuse_new_requests(&mut self, now: Now, store: &mut Store, token: PartitionToken, error: PartitionError) {
         let Some(partition) = self.table.get_mut(token) else { return };
         self.leader.wake_all(&mut self.effects, &mut partition.replica);
-        end_catch_ups(&mut self.effects, partition.replica.id());
+        end_catch_ups(&mut self.effects, partition.replica.id(), &|_| false);
         self.appender.refuse_queue(&mut Context { now, store, effects: &mut self.effects }, partition, error);
         self.shares.on_epoch_ended(&mut self.effects, partition.replica.id(), error);
         self.tier_steps.refuse_waiting(&mut self.effects, partition.replica.id());

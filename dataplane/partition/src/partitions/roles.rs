@@ -102,11 +102,13 @@ impl Partitions {
             *byte_count = ByteCount::default();
         }
         self.leader.wake_all(&mut self.effects, replica);
-        end_catch_ups(&mut self.effects, assignment.partition);
         self.throttle_releases += u64::from(replica.throttled().as_follower && !following.is_in_sync());
         following.on_assigned(self.node, &assignment);
         self.leader.count_change(replica.assign(store, self.node, self.image, &assignment));
         let change = replica.take_role(store, self.node, &assignment);
+        let still_throttles = matches!(change, Ok(RoleChange::StillLeads)) && replica.throttled().as_leader;
+        let goes_on = |node| still_throttles && assignment.replicas.contains(&node) && !assignment.isr.contains(&node);
+        end_catch_ups(&mut self.effects, assignment.partition, &goes_on);
         self.leader.on_assigned(&mut Context { now, store, effects: &mut self.effects }, token, replica);
         self.followed.on_assigned(store, replica, &assignment);
         self.leaders = self.leaders + usize::from(replica.leadership().is_leader()) - usize::from(led);

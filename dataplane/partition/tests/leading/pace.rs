@@ -5,8 +5,13 @@ use settings::SettingTexts;
 
 const THROTTLED: [(&str, &str); 1] = [("leader.replication.throttled.replicas", "0:1")];
 
-fn lagging(topic: usize, config: &[(&str, &str)]) -> ReplicaAssignment {
-    let alone = assignment(partition(topic as u128 + 1), 0, config);
+/// The first is `P`.
+fn of_topic(topic: u32) -> PartitionId {
+    PartitionId { topic: TopicId(Uuid(u128::from(topic) + 1)), ..P }
+}
+
+fn lagging(topic: u32, config: &[(&str, &str)]) -> ReplicaAssignment {
+    let alone = assignment(of_topic(topic), 0, config);
     ReplicaAssignment { replicas: nodes(&[1, 2, 3]), isr: nodes(&[1, 2]), ..alone }
 }
 
@@ -16,8 +21,9 @@ fn filled(config: &[(&str, &str)]) -> Node {
     for topic in 0..4 {
         node.assign(lagging(topic, config));
         for _ in 0..100 {
-            node.produce(Acks::Leader, partition(topic as u128 + 1), batch(1, 15_000)).unwrap();
+            node.produce(Acks::Leader, of_topic(topic), batch(1, 15_000)).unwrap();
         }
+        node.copy_with(2, entry(of_topic(topic), 100, 1)).unwrap();
     }
     node.seconds(1);
     node
@@ -34,7 +40,7 @@ impl Node {
     fn catch_up(&mut self, offsets: &mut [i64; 4]) -> u32 {
         let asked = |index: u32| FetchEntry {
             index: EntryIndex(index),
-            ..entry(partition(u128::from(index) + 1), offsets[index as usize], 1 << 20)
+            ..entry(of_topic(index), offsets[index as usize], 1 << 20)
         };
         let command = Fetch { entries: (0..4).map(asked).collect(), ..self.follower_command(3, asked(0)) };
         let request_id = command.request_id;
@@ -59,6 +65,8 @@ fn throttled_partitions_share_the_rate_and_others_do_not_wait() {
     assert!(bytes <= 40_000, "no burst: {bytes}");
     while node.now.monotonic < end {
         node.pass(Duration::from_millis(7));
+        // An assignment takes neither a place nor a portion.
+        node.assign(lagging(0, &THROTTLED));
         if !node.news_for(3).is_empty() {
             let portion = node.catch_up(&mut offsets);
             assert!(portion > 0, "the follower is not woken in vain");
@@ -69,6 +77,7 @@ fn throttled_partitions_share_the_rate_and_others_do_not_wait() {
     assert!(bytes.abs_diff(4_000_000) <= 60_000, "{bytes}");
     assert!(offsets.iter().all(|offset| offset.abs_diff(offsets[0]) <= 2), "{offsets:?}");
 
+    node.catch_up(&mut offsets);
     let in_sync = node.copy(2, 0).bytes + node.copy(2, 1).bytes;
     assert!(in_sync > 2_000_000, "a follower in sync is never held");
     node.seconds(4);

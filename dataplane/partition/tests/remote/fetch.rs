@@ -1,6 +1,7 @@
 //! Fetch, its windows, and the reads of coordinators.
 
 use super::*;
+use pollux_partition::FollowChange;
 
 #[test]
 fn a_large_batch_comes_in_windows_that_were_read_ahead() {
@@ -136,4 +137,22 @@ fn read_as_coordinator(node: &mut Node) {
         bytes_max: 1,
     };
     node.send(Command::Internal(Internal::Read(read)));
+}
+
+#[test]
+fn a_follower_serves_remote_records_and_leaves_a_missing_segment_to_the_leader() {
+    let (mut node, tier) = with_remote(&[10]);
+    let mut follows = assignment(partition(1), 2, TIERED);
+    follows.leader = Some(NodeId(2));
+    node.apply(follows).unwrap();
+    let Some(FollowChange::Start { log, .. }) = node.partitions.take_follow_changes().pop() else {
+        panic!("it follows")
+    };
+    node.partitions.on_answer_stored(node.now.monotonic, &node.store, &log, 0);
+    let request = node.begin_fetch(CONSUMER, &[0]);
+    tier.serve(&mut node);
+    assert_eq!(node.fetched(request).remove(0).result.unwrap().ready[0][..], tier.bytes);
+    let request = node.begin_fetch(CONSUMER, &[0]);
+    node.reply_next(Err(RemoteError::NoSegment));
+    assert_eq!(node.fetched(request).remove(0).result.unwrap_err(), FetchError::Partition(PartitionError::NotLeader));
 }

@@ -138,7 +138,7 @@ impl Node {
         };
         let command = self.fetch_command(offsets.iter().zip(0..).map(entry).collect(), true);
         let request_id = command.request_id;
-        self.send(Command::Fetch(Fetch { reader, ..command }));
+        self.send(Command::Fetch(Fetch { reader, read_from: ReadFrom::AnyReplica, ..command }));
         request_id
     }
 
