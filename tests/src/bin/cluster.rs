@@ -5,6 +5,7 @@ use clap::{Parser, Subcommand};
 use pollux_tests::applications::{self, ExactlyOnce};
 use pollux_tests::cluster::changes::decay::Decay;
 use pollux_tests::cluster::changes::growth::Growth;
+use pollux_tests::cluster::changes::nearest::Nearest;
 use pollux_tests::cluster::faults::{self, LoadedCluster, SHORT_TIMEOUTS, Victims};
 use pollux_tests::cluster::groups::GroupRounds;
 use pollux_tests::cluster::share::ShareRounds;
@@ -79,6 +80,8 @@ enum Campaign {
     TierReplicas,
     /// Run Kafka's tools for the quorum, features, reassignments and elections, under load
     Tools,
+    /// Read from the replica in the own rack, and move replicas with a throttle, under load
+    Nearest(Nearest),
     /// Run `pollux cluster` and `pollux topic` while nodes fail
     Commands,
     /// Measure the time from a failure to the first acknowledged record, with the default timeouts
@@ -161,6 +164,7 @@ fn run(arguments: &Arguments) -> Result<()> {
         Campaign::Growth(growth) => growth.run(options(arguments, Product::Pollux), arguments.rate),
         Campaign::TierReplicas => tier_replicas::run(options(arguments, arguments.against)),
         Campaign::Tools => with_cluster(arguments, |cluster| admin_tools::run(cluster, arguments.rate)),
+        Campaign::Nearest(nearest) => nearest.run(&options(arguments, arguments.against), arguments.rate),
         Campaign::Commands => with_cluster(arguments, commands::run),
         Campaign::Failover { partitions, pairs } => failover::measure(&mut both()?, partitions, pairs),
         Campaign::Throughput(throughput) => throughput.measure(&mut both()?),

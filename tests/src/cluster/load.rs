@@ -36,6 +36,7 @@ impl Load {
         topics.iter().try_for_each(|topic| cluster.create_topic(topic, PARTITIONS, &[]))?;
         let mut command = JavaProgram::compile("load", cluster.scratch.path())?.command("OrderedLoad")?;
         command.args([&cluster.bootstrap(), TOPIC, &PARTITIONS.to_string(), &rate.to_string()]).args(&topics[1..]);
+        command.envs(cluster.client_rack.map(|rack| ("JDK_JAVA_OPTIONS", format!("-Dclient.client.rack={rack}"))));
         let mut process = Process::start(command, "the load", &cluster.scratch.path().join("load.log"), true)?;
         let answers = BufReader::new(process.child().stdout.take().ok_or("the output is piped")?);
         let mut load = Load { process, answers, topics };

@@ -58,7 +58,7 @@ impl DecodedFetch {
                 _ if request.isolation_level == READ_COMMITTED => ReaderKind::Consumer(Isolation::ReadCommitted),
                 _ => ReaderKind::Consumer(Isolation::ReadUncommitted),
             },
-            accepts_followers: replica == DEBUGGING_REPLICA || replica < 0 && version >= RACK_SINCE,
+            accepts_followers: replica < 0 && version >= RACK_SINCE,
             rack: (replica < 0).then(|| request.rack_id.lossy()).filter(|rack| !rack.is_empty()).map(Box::from),
             follower: (replica >= 0).then(|| FollowerFetch {
                 broker_epoch: Some(BrokerEpoch(request.replica_state.replica_epoch)).filter(|epoch| epoch.0 >= 0),

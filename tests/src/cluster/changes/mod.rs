@@ -2,3 +2,4 @@
 
 pub mod decay;
 pub mod growth;
+pub mod nearest;

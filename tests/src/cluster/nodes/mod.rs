@@ -58,6 +58,8 @@ pub struct Cluster {
     pub(super) members: Vec<Member>,
     pub(super) network: Option<Network>,
     pub(super) scratch: tempfile::TempDir,
+    /// The `client.rack` of a load that starts later.
+    pub(super) client_rack: Option<&'static str>,
     options: ClusterOptions,
     listeners: BTreeMap<i32, Listeners>,
 }
@@ -70,6 +72,7 @@ impl Cluster {
             members: Vec::new(),
             network: options.namespaces.then(|| Network::enter_new(count)).transpose()?,
             scratch: scratch_folder("cluster")?,
+            client_rack: None,
             options: options.clone(),
             listeners: BTreeMap::new(),
         })
