@@ -16,6 +16,7 @@ use crate::dataplane::link_end::DataplaneLink;
 use crate::dead_letters::DeadLetters;
 use crate::events::{ControlPlaneEvent, ControlPlaneOptions, ControlPlaneOutputs, DiskWork, ExitReason};
 use crate::jobs::{ControlPlaneJob, ControlPlaneJobResult};
+use crate::joining::{CaughtUp, JoinChecks};
 use crate::metadata::effective_settings::EffectiveSettings;
 use crate::metadata::start_error::ControlPlaneStartError;
 use crate::metadata::startup::load_metadata;
@@ -41,6 +42,7 @@ pub struct ControlPlane {
     is_broker: bool,
     shared: SharedParts,
     network: Network,
+    join_checks: JoinChecks,
     broker: Broker,
     admin: AdminRequests,
     balancing: Balancing,
@@ -81,6 +83,7 @@ impl ControlPlane {
             node,
             is_broker: settings.cluster().is_broker,
             broker: Broker::new(life_cycle, settings),
+            join_checks: JoinChecks::new(run_file.is_none()),
             admin: AdminRequests::new(node),
             balancing: Balancing::default(),
             coordination: Coordination::new(node, settings.clone(), seed()),
@@ -263,7 +266,7 @@ impl ControlPlane {
                 self.publish(&publication);
                 has_work = true;
             }
-            self.refuse_acls();
+            self.check_cluster();
             if self.exit.is_some() {
                 return;
             }
@@ -295,24 +298,11 @@ impl ControlPlane {
         }
     }
 
-    /// Without an authorizer, this node would be a way around the ACLs of the others. That holds for a controller too,
-    /// because it checks the requests that brokers forward. An image that is still catching up may have ACLs that were
-    /// deleted later.
-    fn refuse_acls(&mut self) {
-        let metadata = &self.shared.metadata;
-        let count = metadata.image().acls.len();
-        if count > 0
-            && !metadata.rules().authorizer().is_enabled()
-            && metadata.has_other_nodes()
-            && (self.broker.life_cycle().has_caught_up()
-                || metadata.is_controller()
-                || self.network.has_registered(metadata))
-        {
-            self.refuse(format!(
-                "the cluster has {count} ACLs, but this node has no authorizer, so it would allow every request. Set \
-                 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer and super.users, or delete \
-                 the ACLs with kafka-acls"
-            ));
+    fn check_cluster(&mut self) {
+        let broker = self.broker.life_cycle().has_caught_up();
+        let controller = self.network.has_registered(&self.shared.metadata);
+        if let Some(reason) = self.join_checks.refusal(&self.shared, CaughtUp { broker, controller }) {
+            self.refuse(reason);
         }
     }
 
@@ -329,6 +319,9 @@ impl ControlPlane {
             self.publish(&publication);
             // A snapshot only lacks topics. Whether they were deleted depends on its lineage.
             self.shared.metadata.forget_removed_until(publication.image.provenance.offset);
+        }
+        if let Some(reason) = outputs.refusal {
+            self.refuse(reason);
         }
         if let Some(error) = outputs.fault {
             self.fail(error);

@@ -22,6 +22,7 @@ mod dataplane;
 mod dead_letters;
 mod events;
 mod jobs;
+mod joining;
 mod metadata;
 mod network;
 mod security;

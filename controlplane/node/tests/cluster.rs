@@ -1,20 +1,19 @@
 //! Several control planes: the quorum over the wire, remote brokers, and forwarded requests.
 
 use crate::common::cluster::{
-    BOOTSTRAP_SERVERS, Cluster, STATIC_VOTERS, disk_with, member_disk, member_options, plane_of, replicated,
+    BOOTSTRAP_SERVERS, Cluster, STATIC_VOTERS, member_disk, member_options, plane_of, replicated,
 };
 use crate::common::{World, options};
 use base::{BrokerEpoch, NodeId, Now, Uuid};
-use image::{MetadataRecord, MetadataVersion};
 use link::{IsrMember, IsrOutcome, IsrProposal, ToControlPlane, ToDataplane};
 use pollux_node::{BrokerPhase, ControlPlaneEvent, ExitReason, NetworkEvent, NetworkWork};
 use quorum::StateName;
 use std::time::Duration;
 use wire::ErrorCode;
 use wire::messages::IncrementalAlterConfigsRequest;
+use wire::messages::UpdateFeaturesRequest;
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use wire::messages::update_features_request::FeatureUpdateKey;
-use wire::messages::{AccessControlEntryRecord, UpdateFeaturesRequest};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -315,21 +314,6 @@ fn a_voter_that_is_started_without_its_quorum_settings_founds_no_cluster() {
         let error = World::start(options(&[]), old.disk, old.now).err().expect("the start is refused").to_string();
         assert!(error.contains(cure), "{error}");
     }
-}
-
-#[test]
-fn a_node_without_an_authorizer_refuses_a_cluster_with_acls() {
-    let mut records = controller::bootstrap_records(MetadataVersion::LATEST, &Default::default());
-    records.push(MetadataRecord::v0(AccessControlEntryRecord { id: Uuid(9), ..Default::default() }));
-    let disk = disk_with(&records);
-    let voter = "controller.quorum.voters=1@node-1:9093";
-    let mut cluster = Cluster::default();
-    cluster.start(1, member_options(1, &[voter]), disk);
-    cluster.start(4, member_options(4, &[voter]), member_disk(4, &[])).connect(plane_of(4));
-    cluster.until(|cluster| cluster.node(4).end.is_some());
-    assert!(matches!(&cluster.node(4).end, Some(ExitReason::Refused(why)) if why.contains("has no authorizer")));
-    assert_eq!(cluster.node(4).plane().heard, []);
-    assert_eq!(cluster.node(1).status().fenced_brokers, 0, "the broker has not registered");
 }
 
 /// The times between the connections that a voter opens to node 2, which never answers or refuses them.

@@ -8,6 +8,7 @@ mod custody;
 mod dead_letters;
 mod group_protocols;
 mod groups;
+mod joining;
 mod large;
 mod life;
 mod log;

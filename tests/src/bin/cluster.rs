@@ -8,6 +8,7 @@ use pollux_tests::cluster::changes::growth::Growth;
 use pollux_tests::cluster::changes::nearest::Nearest;
 use pollux_tests::cluster::faults::{self, LoadedCluster, SHORT_TIMEOUTS, Victims};
 use pollux_tests::cluster::groups::GroupRounds;
+use pollux_tests::cluster::mixed::{Migration, OlderKafka};
 use pollux_tests::cluster::share::ShareRounds;
 use pollux_tests::cluster::throughput::Throughput;
 use pollux_tests::cluster::{
@@ -76,6 +77,11 @@ enum Campaign {
     Share(ShareRounds),
     /// Grow an old lone node to three, or raise --static-voters. Then change voters, wipe a node and replace a device
     Growth(Growth),
+    /// Turn three secured nodes of Apache Kafka into three of Pollux and back, under load
+    Migration(Migration),
+    /// Kill a broker of Pollux and its neighbours in a cluster of Kafka 3.9, under load
+    #[command(name = "kafka-3.9")]
+    Kafka39(OlderKafka),
     /// Move tiered partitions between brokers that share a directory
     TierReplicas,
     /// Run Kafka's tools for the quorum, features, reassignments and elections, under load
@@ -162,6 +168,8 @@ fn run(arguments: &Arguments) -> Result<()> {
         Campaign::Groups(rounds) => with_cluster(arguments, |cluster| rounds.run(cluster, arguments.seed)),
         Campaign::Share(rounds) => with_cluster(arguments, |cluster| rounds.run(cluster, arguments.seed)),
         Campaign::Growth(growth) => growth.run(options(arguments, Product::Pollux), arguments.rate),
+        Campaign::Migration(migration) => migration.run(options(arguments, Product::Kafka), arguments.rate),
+        Campaign::Kafka39(older) => older.run(&options(arguments, Product::Kafka), arguments.rate),
         Campaign::TierReplicas => tier_replicas::run(options(arguments, arguments.against)),
         Campaign::Tools => with_cluster(arguments, |cluster| admin_tools::run(cluster, arguments.rate)),
         Campaign::Nearest(nearest) => nearest.run(&options(arguments, arguments.against), arguments.rate),

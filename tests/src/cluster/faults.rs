@@ -163,7 +163,7 @@ pub fn application(cluster: &mut Cluster, which: ExactlyOnce, kills: u32, mut vi
 }
 
 /// Shows that a run tests each node in both roles.
-fn ensure_all_lead_and_follow(cluster: &mut Cluster, topics: &[&str]) -> Result<()> {
+pub(super) fn ensure_all_lead_and_follow(cluster: &mut Cluster, topics: &[&str]) -> Result<()> {
     for topic in topics {
         eventually(|| cluster.partitions(topic))?;
         cluster.recover()?;

@@ -24,18 +24,24 @@ pub(super) struct Load {
 impl Load {
     /// Creates the topic, and returns when records flow. `rate` is in records per second.
     pub(super) fn start(cluster: &mut Cluster, rate: u32) -> Result<Load> {
-        Load::start_on(cluster, rate, &[TOPIC])
+        Load::start_on(cluster, rate, &[TOPIC], &[])
     }
 
     /// The same with an application that copies each record into `COPIES` in transactions, and aborts some of them.
     pub(super) fn start_with_transactions(cluster: &mut Cluster, rate: u32) -> Result<Load> {
-        Load::start_on(cluster, rate, &[TOPIC, COPIES])
+        Load::start_with_groups(cluster, rate, &[])
     }
 
-    fn start_on(cluster: &mut Cluster, rate: u32, topics: &'static [&'static str]) -> Result<Load> {
+    /// The same with a busy and an idle group of each of these kinds, which have to keep their offsets.
+    pub(super) fn start_with_groups(cluster: &mut Cluster, rate: u32, kinds: &[&str]) -> Result<Load> {
+        Load::start_on(cluster, rate, &[TOPIC, COPIES], kinds)
+    }
+
+    fn start_on(cluster: &mut Cluster, rate: u32, topics: &'static [&'static str], kinds: &[&str]) -> Result<Load> {
         topics.iter().try_for_each(|topic| cluster.create_topic(topic, PARTITIONS, &[]))?;
         let mut command = JavaProgram::compile("load", cluster.scratch.path())?.command("OrderedLoad")?;
         command.args([&cluster.bootstrap(), TOPIC, &PARTITIONS.to_string(), &rate.to_string()]).args(&topics[1..]);
+        command.args(kinds);
         command.envs(cluster.client_rack.map(|rack| ("JDK_JAVA_OPTIONS", format!("-Dclient.client.rack={rack}"))));
         let mut process = Process::start(command, "the load", &cluster.scratch.path().join("load.log"), true)?;
         let answers = BufReader::new(process.child().stdout.take().ok_or("the output is piped")?);
@@ -52,7 +58,7 @@ impl Load {
         }
     }
 
-    /// The acknowledged records of each partition, and then its committed copies.
+    /// The acknowledged records of each partition, and then its committed copies and the offsets of the groups.
     fn acknowledged(&mut self) -> Result<Vec<u64>> {
         self.process.child().stdin.as_mut().ok_or("the input is piped")?.write_all(b"?")?;
         Ok(serde_json::from_str(&self.answer()?)?)

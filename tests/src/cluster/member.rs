@@ -198,8 +198,12 @@ impl Member {
         Ok(())
     }
 
+    pub(super) fn logged(&self) -> Result<String> {
+        Ok(fs::read_to_string(self.folder.join("log"))?)
+    }
+
     pub(super) fn ensure_no_crash(&self) -> Result<()> {
-        let log = fs::read_to_string(self.folder.join("log"))?;
+        let log = self.logged()?;
         let ends = log.lines().filter(|line| CRASH_LINES.iter().any(|words| line.contains(words)));
         let (kills, others): (Vec<&str>, Vec<&str>) = ends.partition(|line| line.contains("signal=9"));
         let crash = others.first().or(kills.get(self.killed_planes));

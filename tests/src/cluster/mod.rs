@@ -11,6 +11,7 @@ pub mod groups;
 mod leaders;
 mod load;
 mod member;
+pub mod mixed;
 mod network;
 mod nodes;
 pub mod share;

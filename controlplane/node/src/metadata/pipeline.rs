@@ -2,6 +2,7 @@
 //! images of what is committed.
 
 use crate::events::DiskWork;
+use crate::metadata::features::unsupported_level_in;
 use crate::security::audit::{RefusalAudit, record_changes};
 use crate::security::rules::Rules;
 use access::Caller;
@@ -30,6 +31,8 @@ pub(crate) struct MetadataOutputs {
     /// The quorum delivered a snapshot, and this is its image.
     pub snapshot: Option<Publication>,
     pub fault: Option<String>,
+    /// The cause of the fault, if no restart can help.
+    pub refusal: Option<String>,
 }
 
 /// Where the active controller is, as far as this node knows.
@@ -456,6 +459,7 @@ impl MetadataPipeline {
         let offset = id.offset.0 - 1;
         let provenance = MetadataProvenance { offset, epoch: id.epoch.0, append_time: -1 };
         if let Err(error) = self.loader.load_snapshot(provenance, &records) {
+            self.outputs.refusal = unsupported_level_in(&records);
             return self.fail(format!("the metadata snapshot {id} cannot be loaded: {error}"));
         }
         self.loaded = offset;
@@ -472,6 +476,7 @@ impl MetadataPipeline {
         if self.controller.is_active() {
             self.controller.on_committed(last);
         } else if let Err(error) = self.load_into_controller(batch) {
+            self.outputs.refusal = unsupported_level_in(&batch.records);
             return self.fail(error);
         }
         if let Err(error) = self.loader.load_batch(batch.base_offset.0, provenance, &batch.records) {

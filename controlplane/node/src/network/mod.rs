@@ -5,6 +5,7 @@ pub(crate) mod controller_client;
 mod controller_descriptions;
 mod controller_listener;
 mod controller_registration;
+pub(crate) mod controller_software;
 mod denials;
 pub(crate) mod envelope;
 pub(crate) mod events;

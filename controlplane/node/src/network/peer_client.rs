@@ -249,6 +249,7 @@ impl<T: PeerRequest> Connection<T> {
             }
             ResponseKind::ApiVersions(response) => {
                 T::LISTENER_SERVES.map(|api| common_version(api, &response.api_keys)).transpose()?;
+                turn.sockets.on_api_versions(&response.api_keys);
                 self.versions = Some(response.api_keys);
                 self.send(turn)
             }

@@ -1,11 +1,13 @@
 //! The sockets that the components share. It collects their work for the caller, and keeps what has arrived until the
 //! component that has opened the socket takes it.
 
+use crate::network::controller_software::ControllerSoftware;
 use crate::network::events::{NetworkWork, PeerKind, SocketId};
 use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use wire::KafkaString;
+use wire::messages::api_versions_response::ApiVersion;
 
 /// Where another node listens.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,6 +37,7 @@ pub(crate) struct Sockets {
     /// Has an entry for each open socket that this node has dialed.
     arrivals: BTreeMap<SocketId, VecDeque<Arrival>>,
     work: Vec<NetworkWork>,
+    controller_software: ControllerSoftware,
 }
 
 impl Sockets {
@@ -63,6 +66,15 @@ impl Sockets {
 
     pub fn next_arrival(&mut self, socket: SocketId) -> Option<Arrival> {
         self.arrivals.get_mut(&socket)?.pop_front()
+    }
+
+    /// The most restrictive among the controllers that have answered since the start.
+    pub fn controller_software(&self) -> ControllerSoftware {
+        self.controller_software
+    }
+
+    pub fn on_api_versions(&mut self, apis: &[ApiVersion]) {
+        self.controller_software = self.controller_software.max(ControllerSoftware::of(apis).unwrap_or_default());
     }
 
     pub fn take_work(&mut self) -> Vec<NetworkWork> {

@@ -20,6 +20,21 @@ pub const SUPPORTED_FEATURES: &[(&str, i16, i16)] = &[
 /// From this version on, clients accept a feature whose lowest level is 0.
 const ZERO_LEVELS_SINCE: i16 = 4;
 
+/// A version of a forwarded request that the controllers of Kafka 3.9 lack.
+struct NewerVersion {
+    api: ApiKey,
+    version: i16,
+    /// From this `metadata.version` on, every controller has it.
+    level: i16,
+}
+
+const NEWER_VERSIONS: [NewerVersion; 4] = [
+    NewerVersion { api: ApiKey::UpdateFeatures, version: 2, level: 22 }, // 4.0-IV0
+    NewerVersion { api: ApiKey::AlterPartitionReassignments, version: 1, level: 26 }, // 4.1-IV0
+    NewerVersion { api: ApiKey::AddRaftVoter, version: 1, level: 28 },   // 4.2-IV0
+    NewerVersion { api: ApiKey::UnregisterController, version: 0, level: 31 }, // 4.4-IV0
+];
+
 /// The response to an unsupported version of ApiVersions. It has to be encoded as version 0, and names the supported
 /// versions of ApiVersions.
 pub fn unsupported_version() -> ApiVersionsResponse {
@@ -65,7 +80,7 @@ pub fn answer(cluster: ClientView<'_>, request: &ApiVersionsRequest, version: i1
         })
         .collect();
     ApiVersionsResponse {
-        api_keys: route::served().map(entry).collect(),
+        api_keys: route::served().filter_map(|api| usable_entry(cluster, api)).collect(),
         supported_features,
         finalized_features_epoch: epoch,
         finalized_features,
@@ -74,9 +89,9 @@ pub fn answer(cluster: ClientView<'_>, request: &ApiVersionsRequest, version: i1
 }
 
 /// Adds the APIs of client telemetry to a response without an error. Clients push metrics only to a node that has them.
-pub fn advertise_telemetry(response: &mut ApiVersionsResponse) {
+pub fn advertise_telemetry(cluster: ClientView<'_>, response: &mut ApiVersionsResponse) {
     if response.error_code == ErrorCode::None.code() {
-        response.api_keys = route::served_with_telemetry().map(entry).collect();
+        response.api_keys = route::served_with_telemetry().filter_map(|api| usable_entry(cluster, api)).collect();
     }
 }
 
@@ -90,6 +105,17 @@ fn check_destination(cluster: ClientView<'_>, request: &ApiVersionsRequest) -> R
     }
 }
 
+/// A request goes to the controller in the client's version. So clients must not choose one that it may lack.
+fn usable_entry(cluster: ClientView<'_>, api: ApiKey) -> Option<ApiVersion> {
+    let (_, levels) = cluster.view.features();
+    let is_below = |needed: i16| levels.iter().any(|(name, level)| name == "metadata.version" && *level < needed);
+    let mut usable = entry(api);
+    if let Some(newer) = NEWER_VERSIONS.iter().find(|newer| newer.api == api && is_below(newer.level)) {
+        usable.max_version = newer.version - 1;
+    }
+    (usable.min_version <= usable.max_version).then_some(usable)
+}
+
 fn entry(api: ApiKey) -> ApiVersion {
     let versions = api.advertised_versions();
     ApiVersion { api_key: api.code(), min_version: versions.min, max_version: versions.max, ..Default::default() }
@@ -100,6 +126,17 @@ mod tests {
     use super::*;
     use crate::api::test_view;
     use base::NodeId;
+
+    #[test]
+    fn a_cluster_of_kafka_3_9_gets_only_the_forwarded_versions_of_its_controllers() {
+        let apis = [ApiKey::UpdateFeatures, ApiKey::AlterPartitionReassignments, ApiKey::UnregisterController];
+        for (level, expected) in [(21, [Some(1), Some(0), None]), (33, [Some(2), Some(1), Some(0)])] {
+            let levels = vec![("metadata.version".to_owned(), level)];
+            let view = test_view::view(vec![link::ViewChange::Features { epoch: 1, levels }]);
+            let cluster = ClientView { view: &view, node: NodeId(1), cluster_id: "c", listener_name: "PLAINTEXT" };
+            assert_eq!(apis.map(|api| usable_entry(cluster, api).map(|usable| usable.max_version)), expected);
+        }
+    }
 
     #[test]
     fn a_client_has_to_name_its_software() {

@@ -74,7 +74,7 @@ pub fn api_versions(
     }
     let mut response = api_versions::answer(node.client_view(info.listener), &body, info.version);
     if node.settings.receives_telemetry() {
-        api_versions::advertise_telemetry(&mut response);
+        api_versions::advertise_telemetry(node.client_view(info.listener), &mut response);
     }
     if info.version >= 1 {
         response.throttle_time_ms = info.throttle_ms as i32;

@@ -2,7 +2,7 @@
 // ends, it reads the whole topic again. It ends with the code 1 if a send fails, if a record is missing, doubled or out of
 // order, or if a committed offset goes back.
 // Arguments: the bootstrap addresses, the topic, its partitions, the records per second, and optionally the output topic
-// of `TransactionalCopy`.
+// of `TransactionalCopy` and the kinds of groups for `GroupWatch`.
 
 import java.nio.ByteBuffer;
 import java.time.Duration;
@@ -181,6 +181,10 @@ public final class OrderedLoad {
             readers.addAll(List.of(new Thread(copy::copy), new Thread(copy::check)));
             progress.add(copy.copied);
         }
+        Arrays.stream(arguments).skip(5).map(kind -> new GroupWatch(load, kind)).forEach(watch -> {
+            readers.add(watch);
+            progress.add(watch.committed);
+        });
         readers.forEach(Thread::start);
         // Each byte of the input asks for the progress of all partitions.
         while (System.in.read() >= 0) {

@@ -16,7 +16,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use wire::messages::describe_quorum_request::{PartitionData, TopicData};
 use wire::messages::metadata_response::MetadataResponsePartition;
-use wire::messages::{DescribeQuorumRequest, ElectLeadersRequest, MetadataRequest, MetadataResponse};
+use wire::messages::{
+    DescribeQuorumRequest, ElectLeadersRequest, MetadataRequest, MetadataResponse, describe_quorum_response,
+};
 
 pub(super) const VOTERS: i32 = 3;
 /// The time in which a cluster has to recover from a fault.
@@ -141,6 +143,11 @@ impl Cluster {
     }
 
     pub(super) fn active_controller(&self) -> Result<i32> {
+        Ok(self.quorum()?.leader_id)
+    }
+
+    /// Waits until the quorum has a leader, and returns its description.
+    pub(super) fn quorum(&self) -> Result<describe_quorum_response::PartitionData> {
         let partitions = vec![PartitionData::default()];
         let topic = TopicData { topic_name: "__cluster_metadata".into(), partitions, ..Default::default() };
         let request = DescribeQuorumRequest { topics: vec![topic], ..Default::default() };
@@ -148,7 +155,7 @@ impl Cluster {
             let response = self.connect()?.call(1, &request)?;
             let quorum = response.topics.first().and_then(|topic| topic.partitions.first());
             let quorum = quorum.filter(|quorum| quorum.error_code == 0);
-            Ok(quorum.ok_or_else(|| format!("DescribeQuorum answered {response:?}"))?.leader_id)
+            Ok(quorum.ok_or_else(|| format!("DescribeQuorum answered {response:?}"))?.clone())
         })
     }
 

@@ -1,0 +1,92 @@
+// Watches two groups of one kind. The busy one reads the whole load, and its offsets must never go back. But its next commit
+// could hide a loss. So the member of the idle one leaves early, and its offsets must stay as they are.
+
+import java.util.Arrays;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.ExecutionException;
+import java.util.concurrent.atomic.AtomicLongArray;
+import org.apache.kafka.clients.admin.Admin;
+import org.apache.kafka.clients.admin.AlterConfigOp;
+import org.apache.kafka.clients.admin.ConfigEntry;
+import org.apache.kafka.common.config.ConfigResource;
+
+final class GroupWatch extends Thread {
+    private static final int LOOK_INTERVAL_MS = 300;
+
+    /** The offsets of the busy group. They advance only after a look that has found all offsets of the idle one. */
+    final AtomicLongArray committed;
+    private final OrderedLoad load;
+    private final GroupReader busy;
+    private final GroupReader idle;
+
+    GroupWatch(OrderedLoad load, String kind) {
+        this.load = load;
+        busy = new GroupReader(load, kind, "busy-" + kind);
+        idle = new GroupReader(load, kind, "idle-" + kind);
+        committed = new AtomicLongArray(load.partitions.size());
+    }
+
+    @Override
+    public void run() {
+        var settings = load.settings();
+        // Only its age makes an admin client renew its list of brokers.
+        settings.putAll(Map.of("metadata.max.age.ms", 1000, "default.api.timeout.ms", 10_000));
+        try (Admin admin = Admin.create(settings)) {
+            begin(admin, busy);
+            begin(admin, idle);
+            completeOffsets(admin, idle);
+            idle.leave();
+            idle.join();
+            long[] kept = completeOffsets(admin, idle);
+            while (load.hasMoreThan(busy::firstMissing)) {
+                look(admin, kept);
+            }
+            busy.leave();
+        } catch (ExecutionException | InterruptedException failure) {
+            throw new IllegalStateException(failure);
+        }
+    }
+
+    private static void begin(Admin admin, GroupReader reader) throws ExecutionException, InterruptedException {
+        if (reader.kind.equals("share")) {
+            var earliest = new AlterConfigOp(new ConfigEntry("share.auto.offset.reset", "earliest"), AlterConfigOp.OpType.SET);
+            var group = new ConfigResource(ConfigResource.Type.GROUP, reader.group);
+            admin.incrementalAlterConfigs(Map.of(group, List.of(earliest))).all().get();
+        }
+        reader.start();
+    }
+
+    private void look(Admin admin, long[] kept) throws InterruptedException {
+        long[] advanced = completeOffsets(admin, busy);
+        long[] found = completeOffsets(admin, idle);
+        if (!Arrays.equals(found, kept)) {
+            OrderedLoad.fail(idle.group + " has the offsets " + Arrays.toString(found) + " instead of " + Arrays.toString(kept));
+        }
+        for (int partition = 0; partition < advanced.length; partition++) {
+            if (advanced[partition] < committed.get(partition)) {
+                OrderedLoad.fail(busy.group + " has the offsets " + Arrays.toString(advanced) + " after " + committed);
+            }
+            committed.set(partition, advanced[partition]);
+        }
+    }
+
+    /**
+     * Waits until each partition has an offset. The admin client leaves out those with an error, which is normal while leaders
+     * move. An offset that is lost for good stops `committed`, and so fails the run.
+     */
+    private static long[] completeOffsets(Admin admin, GroupReader reader) throws InterruptedException {
+        while (true) {
+            Thread.sleep(LOOK_INTERVAL_MS / 2);
+            try {
+                long[] offsets = reader.storedOffsets(admin);
+                if (Arrays.stream(offsets).allMatch(offset -> offset > 0)) {
+                    return offsets;
+                }
+                System.err.println(reader.group + " lacks offsets: " + Arrays.toString(offsets));
+            } catch (ExecutionException failure) {
+                System.err.println(reader.group + " cannot be described: " + failure);
+            }
+        }
+    }
+}

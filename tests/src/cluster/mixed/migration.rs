@@ -1,0 +1,210 @@
+//! Three secured nodes of Apache Kafka become three nodes of Pollux, and then nodes of Kafka again. The steps are those
+//! of `controlplane/pollux/docs/migration.md`.
+
+use super::operator::{expect_refusal, pollux};
+use super::rights;
+use crate::Result;
+use crate::cluster::load::Load;
+use crate::cluster::member::{Member, Product};
+use crate::cluster::nodes::{Cluster, ClusterOptions, NodePlan, Quorum, Roles, eventually};
+use crate::commands::invocation::expect_equal;
+use crate::node::secured_run::{Protection, SecuredRun};
+use std::time::Instant;
+
+const GROUP_KINDS: [&str; 4] = ["classic", "consumer", "streams", "share"];
+const SETTINGS: [&str; 6] = [
+    "share.coordinator.state.topic.replication.factor=3",
+    "share.coordinator.state.topic.min.isr=2",
+    "share.coordinator.state.topic.num.partitions=4",
+    // Each new node then begins with a snapshot.
+    "metadata.log.max.record.bytes.between.snapshots=4096",
+    // Records that were acquired at a leader which has moved come back after this time.
+    "group.share.min.record.lock.duration.ms=5000",
+    "group.share.record.lock.duration.ms=5000",
+];
+
+/// The nodes of one product.
+#[derive(Clone, Copy)]
+struct Side {
+    product: Product,
+    ids: [i32; 3],
+}
+
+const KAFKA: Side = Side { product: Product::Kafka, ids: [1, 2, 3] };
+const POLLUX: Side = Side { product: Product::Pollux, ids: [4, 5, 6] };
+
+#[derive(Clone, Copy, clap::Args)]
+pub struct Migration {
+    /// Kills of the active controller in each of the four mixed quorums
+    #[arg(long, default_value_t = 2)]
+    kills: u32,
+    /// With --static-voters: raise kraft.version first, instead of replacing each controller at its address
+    #[arg(long)]
+    upgrade_quorum: bool,
+}
+
+impl Migration {
+    pub fn run(self, mut options: ClusterOptions, rate: u32) -> Result<()> {
+        let began = Instant::now();
+        let _client_file = SecuredRun::begin(Protection::TlsAndLogins, true)?;
+        let heartbeats = GROUP_KINDS[1..].iter().flat_map(|kind| {
+            ["min.heartbeat", "heartbeat"].map(|interval| format!("group.{kind}.{interval}.interval.ms=500"))
+        });
+        options
+            .settings
+            .splice(0..0, SETTINGS.into_iter().chain(rights::SETTINGS).map(str::to_owned).chain(heartbeats));
+        let mut cluster = Cluster::start_new(&options)?;
+        let result = rights::create(&cluster).and_then(|()| {
+            let load = Load::start_with_groups(&mut cluster, rate, &GROUP_KINDS)?;
+            let mut run = Migrating { cluster: &mut cluster, load, kills: self.kills, began };
+            run.check("Kafka serves")?;
+            run.refuse_wrong_settings()?;
+            if self.upgrade_quorum {
+                eventually(|| pollux(run.cluster, "cluster upgrade-quorum"))?;
+            }
+            if options.static_voters && !self.upgrade_quorum {
+                run.with_static_voters()?;
+            } else {
+                run.with_dynamic_voters(KAFKA, POLLUX)?;
+                run.with_dynamic_voters(POLLUX, KAFKA)?;
+            }
+            println!("groups of all kinds have kept their offsets: {}", GROUP_KINDS.join(", "));
+            run.load.verify(run.cluster)
+        });
+        result.map_err(|fault| cluster.explain(&fault))
+    }
+}
+
+struct Migrating<'a> {
+    cluster: &'a mut Cluster,
+    load: Load,
+    kills: u32,
+    began: Instant,
+}
+
+impl Migrating<'_> {
+    fn refuse_wrong_settings(&mut self) -> Result<()> {
+        let mut plan = NodePlan::new(POLLUX.ids[0], Product::Pollux, Roles::Broker, Quorum::Joining);
+        let protocols = "listener.security.protocol.map=PLAINTEXT:SSL,CONTROLLER:SASL_SSL";
+        plan.settings = ["authorizer.class.name=", protocols].map(str::to_owned).into();
+        self.cluster.add(&plan)?;
+        expect_refusal(self.cluster, plan.id, &["has no authorizer", "have the listener PLAINTEXT"])?;
+        self.cluster.wipe(plan.id)
+    }
+
+    fn with_dynamic_voters(&mut self, from: Side, to: Side) -> Result<()> {
+        self.add_nodes(to, Roles::Both, Quorum::Joining)?;
+        self.drain(from, to)?;
+        let mut left = from.ids.to_vec();
+        for new in to.ids {
+            let listener = self.cluster.listeners(new)?.controller;
+            pollux(self.cluster, &format!("cluster add-voter {new} CONTROLLER://{listener}"))?;
+            let old = self.take_follower_first(&mut left)?;
+            pollux(self.cluster, &format!("cluster remove-voter {old}"))?;
+            self.retire(old)?;
+            self.check_quorum(&format!("voter {new} has replaced voter {old}"), &left)?;
+        }
+        Ok(())
+    }
+
+    /// The controllers keep the ids 1 to 3. So Pollux has them apart from its brokers.
+    fn with_static_voters(&mut self) -> Result<()> {
+        self.add_nodes(POLLUX, Roles::Broker, Quorum::Static)?;
+        self.drain(KAFKA, POLLUX)?;
+        self.replace_static_voters(Product::Pollux, Roles::Controller)?;
+        self.replace_static_voters(Product::Kafka, Roles::Both)?;
+        self.drain(POLLUX, KAFKA)?;
+        POLLUX.ids.into_iter().try_for_each(|id| self.retire(id))?;
+        self.check("only Kafka is left")
+    }
+
+    fn replace_static_voters(&mut self, product: Product, roles: Roles) -> Result<()> {
+        let mut left = KAFKA.ids.to_vec();
+        while !left.is_empty() {
+            let id = self.take_follower_first(&mut left)?;
+            let was_broker = self.cluster.member(id).is_broker;
+            self.stop_and_remove(id)?;
+            if was_broker {
+                pollux(self.cluster, &format!("cluster unregister {id} --broker"))?;
+            }
+            // The others have a leader before the empty voter can vote.
+            self.cluster.active_controller()?;
+            self.cluster.add(&NodePlan::new(id, product, roles, Quorum::Static))?;
+            self.cluster.recover()?;
+            eventually(|| ensure_began_with_snapshot(self.cluster.member(id)))?;
+            self.check_quorum(&format!("voter {id} runs {product:?}"), &left)?;
+        }
+        Ok(())
+    }
+
+    /// The active controller leaves last. So each product leads voters of the other, also without kills.
+    fn take_follower_first(&self, left: &mut Vec<i32>) -> Result<i32> {
+        let active = self.cluster.active_controller()?;
+        Ok(left.remove(left.iter().position(|id| *id != active).unwrap_or(0)))
+    }
+
+    fn add_nodes(&mut self, side: Side, roles: Roles, quorum: Quorum) -> Result<()> {
+        let plans = side.ids.map(|id| NodePlan::new(id, side.product, roles, quorum));
+        // Each node then gets the addresses of all old and new controllers.
+        plans.iter().try_for_each(|plan| self.cluster.configure(plan))?;
+        plans.iter().try_for_each(|plan| self.cluster.add(plan))?;
+        self.check(&format!("the nodes of {:?} have joined", side.product))?;
+        side.ids.into_iter().try_for_each(|id| ensure_began_with_snapshot(self.cluster.member(id)))
+    }
+
+    fn drain(&mut self, from: Side, to: Side) -> Result<()> {
+        let list = |side: Side, separator| side.ids.map(|id| id.to_string()).join(separator);
+        pollux(self.cluster, &format!("cluster drain {} --to {} --execute", list(from, " "), list(to, ",")))?;
+        self.check(&format!("{:?} has all replicas", to.product))
+    }
+
+    fn stop_and_remove(&mut self, id: i32) -> Result<()> {
+        self.cluster.member(id).begin_stop()?;
+        self.cluster.member(id).wait_for_end()?;
+        self.cluster.remove(id)
+    }
+
+    fn retire(&mut self, id: i32) -> Result<()> {
+        self.stop_and_remove(id)?;
+        pollux(self.cluster, &format!("cluster unregister {id}"))
+    }
+
+    /// `left` are the voters of the old product.
+    fn check_quorum(&mut self, step: &str, left: &[i32]) -> Result<()> {
+        self.check(step)?;
+        for _ in (0..self.kills).filter(|_| !left.is_empty()) {
+            let active = self.cluster.active_controller()?;
+            self.cluster.member(active).kill()?;
+            self.cluster.active_controller()?;
+            self.check(&format!("  node {active} was killed"))?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the cluster is whole and all clients advance.
+    fn check(&mut self, step: &str) -> Result<()> {
+        self.cluster.recover()?;
+        eventually(|| {
+            let quorum = self.cluster.quorum()?;
+            let current = quorum.current_voters.iter().filter(|voter| voter.log_end_offset >= quorum.high_watermark);
+            expect_equal(current.count(), KAFKA.ids.len())
+        })?;
+        self.load.wait_for_progress()?;
+        rights::ensure_enforced(self.cluster)?;
+        let active = self.cluster.active_controller()?;
+        let product = self.cluster.member(active).product;
+        println!("{:4} s: {step}; node {active} ({product:?}) leads the quorum", self.began.elapsed().as_secs());
+        Ok(())
+    }
+}
+
+/// Fails unless the node's metadata log begins after offset 0. Retention has deleted nothing yet.
+fn ensure_began_with_snapshot(member: &Member) -> Result<()> {
+    let parent = if member.product == Product::Pollux { member.data().join("controlplane") } else { member.data() };
+    let files = std::fs::read_dir(parent.join("__cluster_metadata-0"))?.flatten();
+    let starts = files.filter_map(|file| file.file_name().to_str()?.strip_suffix(".log")?.parse::<i64>().ok());
+    match starts.min() {
+        Some(1..) => Ok(()),
+        start => Err(format!("node {} has got no snapshot: its metadata log begins at {start:?}", member.id).into()),
+    }
+}

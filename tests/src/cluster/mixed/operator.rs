@@ -1,0 +1,29 @@
+//! The steps of an operator that both campaigns take.
+
+use crate::cluster::nodes::Cluster;
+use crate::commands::invocation::{Invocation, expect_equal, expect_text};
+use crate::node::NODE_PATIENCE;
+use crate::node::secured_run::tool_arguments;
+use crate::{Result, process};
+
+const REFUSED: i32 = 78;
+
+/// Runs a command of `pollux`, which has to succeed.
+pub(super) fn pollux(cluster: &Cluster, line: &str) -> Result<()> {
+    let invocation = Invocation::at(cluster.addresses()[0], line).env("POLLUX_BOOTSTRAP_SERVER", &cluster.bootstrap());
+    tool_arguments().iter().fold(invocation, |invocation, word| invocation.arg(word)).text().map(drop)
+}
+
+/// Starts a node twice. It has to refuse the cluster with all these words, also when it has files of its first try.
+pub(super) fn expect_refusal(cluster: &mut Cluster, id: i32, reasons: &[&str]) -> Result<()> {
+    let member = cluster.member(id);
+    for _ in 0..2 {
+        let mut command = member.pollux("start")?;
+        command.arg("--config").arg(member.settings_path());
+        let finished = process::run(command, "a node that has to refuse its cluster", b"", NODE_PATIENCE)?;
+        reasons.iter().try_for_each(|reason| expect_text(&finished.err, reason))?;
+        expect_equal(finished.code, Some(REFUSED))?;
+    }
+    println!("node {id} refuses to join: {}", reasons.join("; "));
+    Ok(())
+}
