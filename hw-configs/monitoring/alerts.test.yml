@@ -270,6 +270,20 @@ tests:
           - {labels: '{job="pollux", instance="a", severity="critical"}', value: 1}
           - {labels: '{job="pollux", instance="b", severity="critical"}', value: 1}
 
+  - name: PolluxReplicaNotRepaired
+    interval: 1m
+    input_series:
+      - series: pollux_defective_replicas{job="pollux", instance="a"}
+        values: 0x19 1x40
+      - series: pollux_defective_replicas{job="pollux", instance="b"}
+        values: 0x49 1x10
+    promql_expr_test:
+      - {eval_time: 18m, expr: 'ALERTS{alertname="PolluxReplicaNotRepaired"}', exp_samples: []}
+      - eval_time: 60m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxReplicaNotRepaired", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", instance="a", severity="critical"}', value: 1}
+
   - name: PolluxCompactionFails
     interval: 1m
     input_series:

@@ -177,8 +177,18 @@ groups:
         annotations:
           summary: "Stored data of {{ $labels.instance }} has failed its checksum."
           description: >-
-            Check the drive. In a cluster, replace the node as cluster.md says. Stop a lone node, and run `pollux repair
-            --extents`.
+            Check the drive. A cluster repairs the records from another replica. Stop a lone node, and run
+            `pollux repair --extents`.
+
+      - alert: PolluxReplicaNotRepaired
+        expr: pollux_defective_replicas > 0
+        for: 30m
+        labels: {severity: critical}
+        annotations:
+          summary: "A replica on {{ $labels.instance }} is still damaged, suspect or stale."
+          description: >-
+            The node's log names the partition. A repair needs another replica in sync that has the records, so start
+            the nodes that are down. repair.md says what to do without one.
 
       - alert: PolluxCompactionFails
         expr: sum by (job, instance) (pollux_cleaner_uncleanable_partitions) > 0

@@ -1,4 +1,4 @@
-//! How the two planes of a node repair a replica from the partition's leader (controlplane/README.md rules 25 to 29).
+//! How the two planes of a node repair a replica from the partition's leader (controlplane/README.md rules 25 to 28).
 //!
 //! The data plane reports the state of a replica, and the control plane orders what it may do. Both messages carry a
 //! state and not an event, so the latest one for a partition replaces all earlier ones.

@@ -14,7 +14,7 @@ const DAMAGED: u8 = 7;
 /// Such a batch is written directly to its extent.
 const VALUE_BYTES: usize = 100_000;
 
-fn value(offset: u8) -> Vec<u8> {
+pub fn value(offset: u8) -> Vec<u8> {
     vec![b'A' + offset; VALUE_BYTES]
 }
 
@@ -34,7 +34,7 @@ fn write_records(data: &Path) {
 }
 
 /// Changes one byte in the middle of a record.
-fn damage(namespace: &Path, offset: u8) {
+pub fn damage(namespace: &Path, offset: u8) {
     let (bytes, value) = (fs::read(namespace).expect("the namespace"), value(offset));
     let at = bytes.chunks(4096).position(|block| block == &value[..4096]).expect("a block of the record") * 4096;
     let file = File::options().write(true).open(namespace).expect("the namespace");

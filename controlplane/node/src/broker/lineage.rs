@@ -1,5 +1,5 @@
 //! Whether the metadata continues the history that the data plane has followed. Only then does the absence of a
-//! partition prove that it was moved or deleted (controlplane/README.md rule 2).
+//! partition prove that it was moved or deleted (controlplane/README.md rule 29).
 //!
 //! A restored or newly formatted log soon has higher offsets and epochs than the lost one. So the evidence is stored
 //! before the log grows, and a partition that was once in doubt stays so.

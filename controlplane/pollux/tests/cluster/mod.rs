@@ -1,5 +1,6 @@
 //! Clusters of real processes. `tests/src/cluster` at the root of the repository has the long campaigns.
 
+mod absence;
 mod founding;
 mod growing;
 mod lost_device;

@@ -17,12 +17,12 @@ const SHARED: &str = "inter.broker.listener.name=BROKERS default.replication.fac
     listener.security.protocol.map=PLAINTEXT:PLAINTEXT,BROKERS:PLAINTEXT,CONTROLLER:PLAINTEXT \
     broker.heartbeat.interval.ms=200 broker.session.timeout.ms=2000 controller.quorum.election.timeout.ms=300";
 
-struct Voter {
-    data: PathBuf,
+pub(super) struct Voter {
+    pub data: PathBuf,
     port: u16,
     controller: SocketAddr,
     /// Spaces separate them.
-    settings: String,
+    pub settings: String,
 }
 
 impl Voter {
@@ -30,7 +30,7 @@ impl Voter {
         self.settings.split_whitespace().collect()
     }
 
-    fn start(&self) -> Running {
+    pub fn start(&self) -> Running {
         let mut running = Running::start_with_flags(&self.data, &["--cluster-id", CLUSTER_ID], &self.settings());
         running.port = self.port;
         running
@@ -42,7 +42,7 @@ fn random_uuid() -> String {
     String::from_utf8(printed).unwrap().trim().to_owned()
 }
 
-fn format_voters(folder: &std::path::Path) -> Vec<Voter> {
+pub(super) fn format_voters(folder: &std::path::Path) -> Vec<Voter> {
     let controllers: Vec<String> = free_ports(3).unwrap().iter().map(|port| format!("127.0.0.1:{port}")).collect();
     let initial: Vec<_> = (1..).zip(&controllers).map(|(id, at)| format!("{id}@{at}:{}", random_uuid())).collect();
     let format = format!("format --cluster-id {CLUSTER_ID} --initial-controllers {}", initial.join(","));
@@ -62,7 +62,7 @@ fn format_voters(folder: &std::path::Path) -> Vec<Voter> {
     (1..).zip(&controllers).map(format_one).collect()
 }
 
-fn kill(node: Running) {
+pub(super) fn kill(node: Running) {
     let children = ["dataplane", "controlplane"].map(|part| node.part(part).unwrap());
     signal(node.child.id(), Signal::STOP);
     children.into_iter().for_each(|pid| signal(pid, Signal::KILL));
@@ -70,7 +70,7 @@ fn kill(node: Running) {
 }
 
 /// Gives the partition these replicas, and waits until they are in sync.
-fn reassign(node: &mut Connection, replicas: &[i32]) {
+pub(super) fn reassign(node: &mut Connection, replicas: &[i32]) {
     let partitions = vec![ReassignablePartition { replicas: Some(replicas.to_vec()), ..Default::default() }];
     let topics = vec![ReassignableTopic { name: TOPIC.into(), partitions, ..Default::default() }];
     let response = node.call(0, &AlterPartitionReassignmentsRequest { topics, ..Default::default() }).unwrap();
@@ -81,7 +81,7 @@ fn reassign(node: &mut Connection, replicas: &[i32]) {
     });
 }
 
-fn stored_topics(node: &mut Connection) -> usize {
+pub(super) fn stored_topics(node: &mut Connection) -> usize {
     node.call(4, &DescribeLogDirsRequest { topics: None, ..Default::default() }).unwrap().results[0].topics.len()
 }
 

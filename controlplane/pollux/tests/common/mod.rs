@@ -150,8 +150,8 @@ impl Running {
 
     /// The sum of a metric over all cores.
     pub fn metric(&self, name: &str) -> u64 {
-        let (page, start) = (self.metrics(), format!("pollux_{name}{{"));
-        let samples = page.lines().filter(|line| line.starts_with(&start));
+        let (page, start) = (self.metrics(), format!("pollux_{name}"));
+        let samples = page.lines().filter(|line| line.split(['{', ' ']).next() == Some(&start));
         samples.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
     }
 

@@ -1,4 +1,4 @@
-//! Decides the next step for one replica (controlplane/README.md rules 25 to 29). The controller carries out a request
+//! Decides the next step for one replica (controlplane/README.md rules 25 to 28). The controller carries out a request
 //! later and without conditions, so each decision also mends what an earlier one may have left.
 
 use super::case::Case;
