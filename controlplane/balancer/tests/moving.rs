@@ -128,7 +128,10 @@ fn described(edits: &[ThrottleEdit]) -> Vec<String> {
 fn a_later_process_removes_only_the_throttles_of_its_kind() {
     let stored = |rates: [&str; 2], lists: [&str; 2]| {
         let values = |texts: [&str; 2]| texts.map(|text| (!text.is_empty()).then(|| text.to_owned()));
-        StoredThrottles::from([(ThrottleHolder::Node(1), values(rates)), (ThrottleHolder::Topic("t".into()), values(lists))])
+        StoredThrottles::from([
+            (ThrottleHolder::Node(1), values(rates)),
+            (ThrottleHolder::Topic("t".into()), values(lists)),
+        ])
     };
     let name = PartitionName { topic: "t".into(), index: 0 };
     let planned = Move { name: name.clone(), topic_id: Uuid(1), bytes: 1, from: vec![1], to: vec![2] };

@@ -1,8 +1,8 @@
 //! Properties of plans. `BALANCE_SEEDS` sets the number of random clusters.
 
 use balancer::{
-    BalanceGoal, BalancePlan, BrokerFacts, BrokerRole, BrokerShare, DiskSpace, Inventory, Move, Obstacle, PartitionFacts,
-    PartitionName, ReplicaState, plan_moves,
+    BalanceGoal, BalancePlan, BrokerFacts, BrokerRole, BrokerShare, DiskSpace, Inventory, Move, Obstacle,
+    PartitionFacts, PartitionName, ReplicaState, plan_moves,
 };
 use base::Random;
 use std::collections::BTreeSet;
@@ -21,12 +21,18 @@ fn seeds() -> impl Iterator<Item = (u64, Random)> {
 pub fn grown(old: usize, new: usize, replicas: usize, sizes: &[u64]) -> Inventory {
     let broker = |id| BrokerFacts { id: id as i32, role: BrokerRole::Open, ..Default::default() };
     let partition = |(number, bytes): (usize, &u64)| PartitionFacts {
-        name: PartitionName { topic: format!("t{:05}", number / TOPIC_PARTITIONS).into(), index: (number % TOPIC_PARTITIONS) as i32 },
+        name: PartitionName {
+            topic: format!("t{:05}", number / TOPIC_PARTITIONS).into(),
+            index: (number % TOPIC_PARTITIONS) as i32,
+        },
         state: settled((number..number + replicas).map(|broker| (broker % old) as i32).collect()),
         bytes: *bytes,
         wanted_replicas: None,
     };
-    Inventory { brokers: (0..old + new).map(broker).collect(), partitions: sizes.iter().enumerate().map(partition).collect() }
+    Inventory {
+        brokers: (0..old + new).map(broker).collect(),
+        partitions: sizes.iter().enumerate().map(partition).collect(),
+    }
 }
 
 pub fn settled(replicas: Vec<i32>) -> ReplicaState {
@@ -108,7 +114,10 @@ fn racks_come_before_bytes() {
         let racks = 2 + random.below(3) as i32;
         set_racks(&mut inventory, racks);
         let after = carried_out(&inventory, &plan_moves(&inventory, BALANCE));
-        assert!(after.partitions.iter().all(|it| racks_of(&after, &it.state.replicas) == racks.min(3) as usize), "seed {seed}");
+        assert!(
+            after.partitions.iter().all(|it| racks_of(&after, &it.state.replicas) == racks.min(3) as usize),
+            "seed {seed}"
+        );
         assert_eq!(plan_moves(&after, BALANCE).moves, [], "seed {seed}");
     }
 }
@@ -150,16 +159,25 @@ fn no_plan_breaks_a_rule() {
             if from == to {
                 continue;
             }
-            assert!(old.state.leader.is_some() && !old.state.is_moving() && !has(to, BrokerRole::Cordoned), "{context}");
+            assert!(
+                old.state.leader.is_some() && !old.state.is_moving() && !has(to, BrokerRole::Cordoned),
+                "{context}"
+            );
             if wanted == from.len() && !has(from, BrokerRole::Emptied) {
-                assert!(racks_of(&inventory, to) >= racks_of(&inventory, from) && old.state.in_sync == *from, "{context}");
+                assert!(
+                    racks_of(&inventory, to) >= racks_of(&inventory, from) && old.state.in_sync == *from,
+                    "{context}"
+                );
                 assert!(from.iter().all(|id| to.contains(id) || has(&[*id], BrokerRole::Open)), "{context}");
             }
         }
         for broker in &inventory.brokers {
             let gains = plan.moves.iter().filter(|it| it.added().any(|id| id == broker.id));
             if let Some(bytes) = gains.map(|it| it.bytes).reduce(|sum, bytes| sum + bytes) {
-                assert!(broker.role == BrokerRole::Open && bytes + 150 * MIB <= broker.space.unwrap().free, "seed {seed}");
+                assert!(
+                    broker.role == BrokerRole::Open && bytes + 150 * MIB <= broker.space.unwrap().free,
+                    "seed {seed}"
+                );
             }
         }
     }

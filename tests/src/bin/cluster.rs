@@ -3,6 +3,7 @@
 
 use clap::{Parser, Subcommand};
 use pollux_tests::applications::{self, ExactlyOnce};
+use pollux_tests::cluster::changes::balance::Balancing;
 use pollux_tests::cluster::changes::decay::Decay;
 use pollux_tests::cluster::changes::growth::Growth;
 use pollux_tests::cluster::changes::nearest::Nearest;
@@ -71,6 +72,8 @@ enum Campaign {
     },
     /// Damage random blocks of one node under load, and wait until the cluster has repaired them
     Decay(Decay),
+    /// Give a fourth broker its share under load, drain it, and let the controller do both
+    Balance(Balancing),
     /// Migrate groups under load, and move or kill their coordinator during rebalances
     Groups(GroupRounds),
     /// Move, pause or kill the leaders and coordinators of share groups
@@ -165,6 +168,7 @@ fn run(arguments: &Arguments) -> Result<()> {
             with_cluster(arguments, |cluster| faults::application(cluster, which, kills, victims))
         }
         Campaign::Decay(decay) => with_cluster(arguments, |cluster| decay.run(cluster, arguments.rate, arguments.seed)),
+        Campaign::Balance(size) => size.run(&options(arguments, Product::Pollux), arguments.rate, arguments.seed),
         Campaign::Groups(rounds) => with_cluster(arguments, |cluster| rounds.run(cluster, arguments.seed)),
         Campaign::Share(rounds) => with_cluster(arguments, |cluster| rounds.run(cluster, arguments.seed)),
         Campaign::Growth(growth) => growth.run(options(arguments, Product::Pollux), arguments.rate),

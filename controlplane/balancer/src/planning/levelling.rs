@@ -47,15 +47,21 @@ fn move_sample(draft: &mut Draft<'_>, goal: &Draft<'_>, measure: Measure, order:
         for &broker in &givers {
             owed[broker] += weight as f64 * at_start[broker] as f64 / movable[broker] as f64;
         }
-        givers.retain(|broker| owed[*broker] > 0.0 && surplus(draft, *broker) >= weight);
+        givers.retain(|broker| surplus(draft, *broker) >= weight);
         givers.sort_by(|one, other| owed[*other].total_cmp(&owed[*one]));
+        // If all replicas moved together, old and new brokers would share no partition, and could not pass on leaders.
+        let mut threshold = 0.0;
         for from in givers {
+            if owed[from] <= threshold {
+                break;
+            }
             let fits = |to: &usize| -surplus(draft, *to) >= weight && draft.may_move(partition, from, *to);
             let lack = |to: &usize| surplus(draft, *to) as f64 / at_start[*to] as f64;
             if let Some(to) = takers.iter().copied().filter(fits).max_by(|one, other| lack(one).total_cmp(&lack(other)))
             {
                 draft.replace(partition, from, to);
                 owed[from] -= weight as f64;
+                threshold += weight as f64 / 2.0;
             }
         }
     }

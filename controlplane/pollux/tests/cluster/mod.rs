@@ -1,6 +1,7 @@
 //! Clusters of real processes. `tests/src/cluster` at the root of the repository has the long campaigns.
 
 mod absence;
+mod balancing;
 mod founding;
 mod growing;
 mod lost_device;

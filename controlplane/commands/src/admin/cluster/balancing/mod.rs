@@ -7,6 +7,7 @@ mod report;
 
 use crate::admin::context::Context;
 use crate::error::{CommandError, CommandResult};
+use balancer::MoveFailure;
 use following::{Follower, THROTTLE_DEFAULT, parse_throttle};
 use intent::{Intent, Proposal, Replication};
 pub(super) use moves::Moves;
@@ -83,9 +84,13 @@ impl Conduct {
         let mut proposal = intent.propose(context, &self.to)?;
         let follower = self.execute.then(|| Follower::new(self.throttle)).transpose()?;
         if let Some(follower) = &follower
-            && follower.finish_earlier_moves(context)?.is_some()
+            && let Some(earlier) = follower.finish_earlier_moves(context)?
         {
-            follower.ensure_not_stopped()?;
+            if earlier.failures.iter().any(|(_, failure)| *failure == MoveFailure::Cancelled) {
+                return Err(CommandError::Failed(
+                    "the earlier moves were cancelled; run the command again to go on".to_owned(),
+                ));
+            }
             proposal = intent.propose(context, &self.to)?;
         }
         let mut report = Report::of(&proposal, self.throttle.unwrap_or(THROTTLE_DEFAULT));

@@ -1,0 +1,219 @@
+//! Balancing with small brokers and a separate controller. The campaign `cluster balance` runs it under load.
+
+use super::{CLUSTER_ID, assert_succeeds, flags};
+use crate::common::records::one_record;
+use crate::common::{PATIENCE, Running, ports, signal, until};
+use perf::client::produce_request;
+use perf::nodes::process::{FinishedProcess, Process, run};
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::process::Command;
+
+const CONTROLLER: i32 = 9;
+const SHARED: &str = "cores=1 broker.heartbeat.interval.ms=200 offsets.topic.replication.factor=1";
+
+struct Site {
+    folder: tempfile::TempDir,
+    controller_port: u16,
+    bootstrap_port: u16,
+}
+
+impl Site {
+    fn new() -> Site {
+        let (controller_port, bootstrap_port) = ports();
+        Site { folder: tempfile::tempdir().unwrap(), controller_port, bootstrap_port }
+    }
+
+    fn start(&self, id: i32) -> Running {
+        let (port, metrics) = ports();
+        let port = if id == 1 { self.bootstrap_port } else { port };
+        let controller = format!("127.0.0.1:{}", self.controller_port);
+        let role = match id {
+            CONTROLLER => format!("controller listeners=CONTROLLER://{controller}"),
+            _ => format!("broker listen={port}"),
+        };
+        let settings =
+            format!("{SHARED} id={id} controller.quorum.voters={CONTROLLER}@{controller} process.roles={role}");
+        let settings: Vec<&str> = settings.split(' ').collect();
+        let data = self.folder.path().join(id.to_string());
+        if !data.exists() {
+            assert_succeeds(&format!("format --cluster-id {CLUSTER_ID} {}", flags(&settings)), &data);
+        }
+        Running::start_on(&data, port, metrics, &settings)
+    }
+
+    fn command(&self, line: &str) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
+        command.args(line.split(' ')).args(["--json", "-b", &format!("127.0.0.1:{}", self.bootstrap_port)]);
+        command
+    }
+
+    fn run(&self, line: &str) -> FinishedProcess {
+        run(self.command(line), line, b"", PATIENCE).unwrap()
+    }
+
+    #[track_caller]
+    fn json(&self, line: &str) -> Value {
+        let finished = self.run(line);
+        assert!(finished.success, "{line}: {finished:?}");
+        serde_json::from_str(&finished.out).unwrap()
+    }
+
+    /// Creates `t` on the only broker. It has six partitions of 300 kB each, in batches that a throttle can hold back.
+    fn fill(&self, broker: &Running) {
+        self.json("topic create t -p 6 -r 1");
+        let mut client = broker.client();
+        for number in 0..180 {
+            let request = produce_request("t", number % 6, one_record(&[b'x'; 10_000]).into(), -1, PATIENCE / 2);
+            assert_eq!(client.call(12, &request).unwrap().responses[0].partition_responses[0].error_code, 0);
+        }
+    }
+
+    fn await_moves(&self, initiator: &str) {
+        until("a move", || (self.json("cluster moves")[0]["started_by"] == initiator).then_some(()));
+    }
+
+    /// Returns when moves run that would take minutes.
+    fn begin_slowly(&self, line: &str) -> Process {
+        let command = self.command(&format!("{line} --execute --throttle 1KiB"));
+        let process = Process::start(command, line, &self.folder.path().join("commands.log"), false).unwrap();
+        self.await_moves("command");
+        process
+    }
+
+    #[track_caller]
+    fn await_replicas(&self, counts: [u64; 3]) {
+        until(&format!("the replicas {counts:?}"), || {
+            let nodes = self.json("cluster nodes");
+            (0..3).all(|at| nodes[at]["replica_count"] == counts[at] && nodes[at]["broker"] == true).then_some(())
+        });
+    }
+
+    /// The values that are set for the topic `t`, and for the brokers 1 and 2.
+    #[track_caller]
+    fn await_throttles(&self, expected: &[&str]) {
+        until("the removal of the throttles", || {
+            let topic = self.json("topic describe t")["settings"].take();
+            let lists = [topic, self.json("cluster settings --node 1"), self.json("cluster settings --node 2")];
+            let set = lists.iter().flat_map(|list| list.as_array().unwrap()).filter(|it| it["source"] != "default");
+            set.filter(|it| it["name"].to_string().contains("throttled"))
+                .map(|it| &it["value"])
+                .eq(expected)
+                .then_some(())
+        });
+    }
+}
+
+/// The exit code, and the field `result`.
+fn result_of(mut command: Process) -> (Option<i32>, Value) {
+    let status = until("the end of a command", || command.ended().unwrap());
+    let log = std::fs::read_to_string(command.log()).unwrap();
+    (status.code(), serde_json::from_str::<Value>(log.lines().last().unwrap()).expect(&log)["result"].take())
+}
+
+fn check_refusals(site: &Site) {
+    for (line, code, reason) in [
+        ("drain 7", 1, "node 7 is no broker"),
+        ("drain 1 --to 1,2", 2, "take it out of --to"),
+        ("drain 1 2", 1, "only the brokers [3] may take one"),
+        ("replicate t --replicas 4", 1, "needs a broker of its own"),
+        ("replicate missing", 1, "does not exist"),
+        ("balance --throttle 50", 2, "at least 1KiB"),
+    ] {
+        let finished = site.run(&format!("cluster {line} --execute"));
+        assert!(finished.code == Some(code) && finished.err.contains(reason), "{line}: {finished:?}");
+    }
+}
+
+#[test]
+fn commands_move_replicas_and_leave_the_settings_of_the_operator() {
+    let site = Site::new();
+    let [_controller, first] = [CONTROLLER, 1].map(|id| site.start(id)).map(Running::ready);
+    site.fill(&first);
+    site.json("topic alter t --set follower.replication.throttled.replicas=0:2");
+    site.json("cluster settings set leader.replication.throttled.rate=90000000 --node 1");
+    let [_second, mut third] = [2, 3].map(|id| site.start(id)).map(Running::ready);
+    let assert_state = |replicas| {
+        site.await_replicas(replicas);
+        site.await_throttles(&["0:2", "90000000"]);
+    };
+    assert_state([6, 0, 0]);
+
+    let interrupted = site.begin_slowly("cluster balance");
+    signal(interrupted.id(), Signal::INT);
+    let (code, result) = result_of(interrupted);
+    assert_eq!((code, &result["cancelled"]), (Some(1), &json!(4)));
+    assert_state([6, 0, 0]);
+
+    site.begin_slowly("cluster balance").kill().unwrap();
+    assert_eq!(site.json("cluster moves --cancel")["cancelled"], 4);
+    assert_state([6, 0, 0]);
+
+    site.begin_slowly("cluster replicate t --replicas 2").kill().unwrap();
+    site.json("cluster replicate t --replicas 2 --execute --throttle none");
+    assert_state([6, 3, 3]);
+    check_refusals(&site);
+
+    assert_eq!(site.json("cluster drain 3 --execute")["cordon"], json!([3]));
+    assert_state([6, 6, 0]);
+    until("the cordon", || {
+        site.json("topic delete wide --if-exists");
+        site.run("topic create wide -r 3").err.contains("cordoned").then_some(())
+    });
+    assert_eq!(site.json("cluster balance")["copy_bytes"], 0);
+    site.json("cluster balance --to 1,2,3 --execute");
+    assert_state([4, 4, 4]);
+    assert_eq!(site.json("cluster balance")["moves"], json!([]));
+
+    site.json("topic create __transaction_state -p 1 -r 1 --set min.insync.replicas=1");
+    assert_eq!(site.json("cluster replicate --execute")["raise_min_isr"], json!(["__transaction_state"]));
+    assert_eq!(site.json("cluster replicate")["raise_min_isr"], json!([]));
+    site.json("cluster replicate --replicas 2 --reduce --execute");
+    third.stop();
+    site.json("cluster drain 3 --execute");
+    assert_state([7, 7, 0]);
+    assert_eq!(site.run("consume t --from start --until end").out.lines().count(), 180);
+
+    let _third = site.start(3).ready();
+    let orphaned = site.begin_slowly("cluster replicate t --to 3");
+    site.json("topic delete t");
+    let (code, result) = result_of(orphaned);
+    assert_eq!((code, &result["deleted"]), (Some(0), &json!(6)));
+}
+
+#[test]
+fn the_controller_fills_a_new_broker_and_replaces_a_lost_one() {
+    let site = Site::new();
+    let [mut controller, first] = [CONTROLLER, 1].map(|id| site.start(id)).map(Running::ready);
+    site.fill(&first);
+    let _second = site.start(2).ready();
+    until("two replicas", || site.run("cluster replicate t --replicas 2 --execute").success.then_some(()));
+    assert!(site.run("cluster settings set balance.auto=maybe").err.contains("true or false"));
+    site.json("cluster settings set balance.auto=true balance.absence.ms=1s balance.throttle.bytes=1KiB");
+    let mut third = site.start(3).ready();
+    site.await_moves("controller");
+
+    // The next controller has to find the moves, to raise their throttle.
+    controller.stop();
+    let controller = site.start(CONTROLLER).ready();
+    site.json("cluster settings set balance.throttle.bytes=100MiB");
+    site.await_replicas([4, 4, 4]);
+    until("the end of balancing", || site.json("cluster settings").to_string().contains("\"1,2,3\"").then_some(()));
+    site.await_throttles(&[]);
+
+    site.json("cluster settings set balance.absence.ms=1h");
+    let plans = || controller.log().matches("balancing begins").count();
+    let before = plans();
+    third.stop();
+    let mut third = site.start(3).ready();
+    site.json("cluster health --wait");
+    site.json("cluster settings set balance.absence.ms=1s");
+    third.stop();
+    site.await_replicas([6, 6, 0]);
+    site.await_throttles(&[]);
+    assert_eq!(plans(), before + 1, "the restart has moved nothing");
+
+    let _third = site.start(3).ready();
+    site.await_replicas([4, 4, 4]);
+    assert_eq!(site.run("consume t --from start --until end").out.lines().count(), 180);
+}
