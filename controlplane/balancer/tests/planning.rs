@@ -108,6 +108,18 @@ fn a_new_broker_gets_a_part_of_every_topic() {
 }
 
 #[test]
+fn new_replicas_spread_the_leaders_of_each_topic() {
+    let mut inventory = grown(1, 2, 1, &[0; 60]);
+    for (number, partition) in inventory.partitions.iter_mut().enumerate() {
+        partition.name = PartitionName { topic: format!("t{:02}", number / 3).into(), index: number as i32 % 3 };
+        partition.wanted_replicas = Some(3);
+    }
+    for topic in carried_out(&inventory, &plan_moves(&inventory, REQUIRED)).partitions.chunks(3) {
+        assert_eq!(topic.iter().map(|partition| partition.state.leader).collect::<BTreeSet<_>>().len(), 3);
+    }
+}
+
+#[test]
 fn racks_come_before_bytes() {
     for (seed, mut random) in seeds() {
         let mut inventory = grown(3 + random.below(6) as usize, 1, 3, &uneven(&mut random, 60));

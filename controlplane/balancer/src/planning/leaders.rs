@@ -5,6 +5,7 @@
 use super::draft::Draft;
 use super::levelling::TOLERANCE_PERCENT;
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 
 /// 2^32 divided by the golden ratio. Sorting by multiples of it takes evenly from all topics.
 const SCATTER: u32 = 0x9E37_79B9;
@@ -16,6 +17,7 @@ struct Handovers {
 }
 
 pub(super) fn even_out(draft: &mut Draft<'_>) {
+    spread_within_topics(draft);
     let brokers = draft.brokers.len();
     let mut handovers = Handovers { counts: vec![0; brokers], offers: vec![BTreeMap::new(); brokers] };
     let mut order: Vec<usize> = (0..draft.partitions.len()).collect();
@@ -29,6 +31,38 @@ pub(super) fn even_out(draft: &mut Draft<'_>) {
     while let Some(from) = givers.iter().copied().max_by_key(|broker| handovers.counts[*broker]) {
         if !handovers.relieve(draft, from) {
             givers.retain(|broker| *broker != from);
+        }
+    }
+}
+
+/// One topic may have all the traffic. So a partition that gains a replica gets the leader with the least of it.
+fn spread_within_topics(draft: &mut Draft<'_>) {
+    let count = |draft: &Draft<'_>, partitions: Range<usize>| {
+        let mut counts = vec![0; draft.brokers.len()];
+        partitions.filter_map(|partition| draft.replicas(partition).first()).for_each(|leader| counts[*leader] += 1);
+        counts
+    };
+    let mut in_all = count(draft, 0..draft.partitions.len());
+    let mut topic = 0..0;
+    for partitions in draft.partitions.chunk_by(|one, next| one.name.topic == next.name.topic) {
+        topic = topic.end..topic.end + partitions.len();
+        let mut in_topic = count(draft, topic.clone());
+        for partition in topic.clone() {
+            let replicas = draft.replicas(partition);
+            if !draft.is_free(partition)
+                || !replicas.iter().any(|broker| draft.is_new(partition, *broker))
+                || !draft.is_open(replicas[0])
+            {
+                continue;
+            }
+            in_topic[replicas[0]] -= 1;
+            in_all[replicas[0]] -= 1;
+            let candidates = replicas.iter().copied().filter(|broker| draft.may_lead(partition, *broker));
+            let leader =
+                candidates.min_by_key(|broker| (in_topic[*broker], in_all[*broker])).expect("a new replica may lead");
+            in_topic[leader] += 1;
+            in_all[leader] += 1;
+            draft.prefer(partition, leader);
         }
     }
 }

@@ -174,8 +174,9 @@ fn commands_move_replicas_and_leave_the_settings_of_the_operator() {
     assert_state([7, 7, 0]);
     assert_eq!(site.run("consume t --from start --until end").out.lines().count(), 180);
 
-    let _third = site.start(3).ready();
-    let orphaned = site.begin_slowly("cluster replicate t --to 3");
+    let _fourth = site.start(4).ready();
+    until("the fourth broker", || site.run("cluster replicate t --to 4").success.then_some(()));
+    let orphaned = site.begin_slowly("cluster replicate t --to 4");
     site.json("topic delete t");
     let (code, result) = result_of(orphaned);
     assert_eq!((code, &result["deleted"]), (Some(0), &json!(6)));

@@ -20,6 +20,8 @@ use std::time::{Duration, Instant};
 const NEW: i32 = VOTERS + 1;
 const UNEVEN: &str = "uneven";
 const RECORD_BYTES: u64 = 64 << 10;
+/// More frequent scrapes would slow the node that is being measured.
+const BETWEEN_SAMPLES: Duration = Duration::from_millis(250);
 const MIB: f64 = (1 << 20) as f64;
 
 #[derive(Clone, Copy, clap::Args)]
@@ -146,6 +148,7 @@ impl Campaign {
     fn check_rate(&self, part: RangeInclusive<f64>, necessary: f64) -> Result<()> {
         let reach = |part: f64| {
             wait::until("throttled bytes", self.patience(), || {
+                std::thread::sleep(BETWEEN_SAMPLES);
                 let before = Instant::now();
                 let bytes = metric::sum(self.metrics[VOTERS as usize], "pollux_follower_throttled_bytes_total")? as f64;
                 Ok((bytes >= part * necessary).then(|| (bytes, before..Instant::now())))
