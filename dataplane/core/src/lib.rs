@@ -28,7 +28,7 @@ pub use node::node_services::{LINK_LISTENER, NodeServices, NodeServicesOptions};
 pub use startup::affinity::{allowed_cpus, restrict_this_thread};
 pub use startup::calibration::FuaStandIn;
 pub use startup::cpus::{ClaimedCpus, CpuPlan, claim_cpus, keep_off_data_cores};
-pub use startup::open::format_namespace;
+pub use startup::open::{format_namespace, may_have_lost};
 pub use startup::options::{DataplaneError, DataplaneOptions};
 pub use startup::rehearsal::rehearse_start;
 pub use startup::start::run_dataplane;

@@ -55,6 +55,12 @@ impl Medium {
         self.written.len()
     }
 
+    /// Returns the blocks that differ from `earlier`, unless they are all zeroes now.
+    pub fn changed_since(&self, earlier: &Medium) -> Vec<Block> {
+        let changed = self.written.iter().filter(|(block, bytes)| earlier.get(**block) != Some(bytes));
+        changed.map(|(block, _)| Block(*block)).collect()
+    }
+
     pub fn grow_to(&mut self, blocks: u64) {
         self.blocks = self.blocks.max(blocks);
     }

@@ -2,7 +2,7 @@
 //! everything else is production code. Clients behave well and badly, a simulated control plane comes and goes, and a
 //! model checks every response. The seeds of `transactions` run the real control plane, too. Those of
 //! `multi_node` run a cluster of such nodes (CLUSTER.md). Those of `groups` and `share` run groups on it, and those
-//! of `tier` add tiered storage.
+//! of `tier` add tiered storage. Those of `upkeep` change its voters and damage its devices.
 //!
 //! The executable `sim` and the tests use this crate. It knows a node only by its listener, its link and its device.
 //! The seed decides everything, so a failure can be repeated. Whatever a client has seen must fit all later responses,
@@ -41,6 +41,7 @@ mod tier;
 mod times;
 mod trace;
 mod transactions;
+mod upkeep;
 mod wall_clock;
 
 pub use fault_kinds::{FaultCounts, SimFault};
@@ -55,6 +56,7 @@ pub use stats::Stats;
 pub use tier::{run_tier_seed, tier_campaign};
 pub use trace::Trace;
 pub use transactions::{TransactionOutcome, run_transaction_seed};
+pub use upkeep::{run_upkeep_seed, upkeep_campaign};
 
 use simulator::Simulator;
 use std::time::Duration;

@@ -41,8 +41,11 @@ struct Arguments {
     /// Run a cluster with tiered storage. Each seed has 15 simulated seconds of faults
     #[arg(long, conflicts_with_all = ["plain", "steps", "transactions", "cluster", "groups", "share"])]
     tier: bool,
-    /// With --verbose and --transactions, --cluster, --groups, --share or --tier: also print every request, response
-    /// and link message
+    /// Run a cluster whose voters change, and whose devices decay or are lost. Each seed has 20 simulated seconds of
+    /// faults
+    #[arg(long, conflicts_with_all = ["plain", "steps", "transactions", "cluster", "groups", "share", "tier"])]
+    upkeep: bool,
+    /// With --verbose and one of the flags from --transactions on: also print every request, response and link message
     #[arg(long)]
     messages: bool,
 }
@@ -95,6 +98,9 @@ fn main() -> ExitCode {
     }
     if arguments.tier {
         return run_campaign(&arguments, pollux_sim::tier_campaign());
+    }
+    if arguments.upkeep {
+        return run_campaign(&arguments, pollux_sim::upkeep_campaign());
     }
     let mut failed = Vec::new();
     for seed in arguments.seed..arguments.seed + arguments.count {

@@ -73,11 +73,12 @@ pub struct NodeIdentity {
     pub id: NodeId,
     pub directory: Uuid,
     pub advertised_host: String,
+    pub has_peers: bool,
 }
 
 impl NodeIdentity {
     pub fn lone() -> NodeIdentity {
-        NodeIdentity { id: NODE, directory: DIRECTORY, advertised_host: "localhost".into() }
+        NodeIdentity { id: NODE, directory: DIRECTORY, advertised_host: "localhost".into(), has_peers: false }
     }
 }
 
@@ -163,6 +164,7 @@ impl<D: Disk> Node<D> {
         let arena = log_arena(&queue, CoreId(0), 128 * MIB);
         let random = Random::from_seed(random.next_u64());
         let opening = Opening::new(self.options.open.clone(), queue.geometry(), arena, random);
+        let opening = if self.options.identity.has_peers { opening.for_member() } else { opening };
         let _ = now;
         self.state = State::Opening { opening: Box::new(opening), queue, plan: Plan::new(), turns: 0 };
     }
@@ -359,7 +361,7 @@ impl<D: Disk> Node<D> {
             run_id: Uuid::random(random),
             boot_id: self.options.open.boot.to_string(),
             clean_stop: report.clean,
-            damaged: !report.suspects.is_empty() || !report.damages.is_empty(),
+            damaged: data_core::may_have_lost(report),
             durability_cache: self.options.open.store.durability == Durability::Cache,
             assignments_offset: None,
             view_offset: None,

@@ -9,3 +9,4 @@ mod seeds;
 mod share;
 mod tier;
 mod transactions;
+mod upkeep;

@@ -427,7 +427,7 @@ fn boot_uuid(text: &str) -> Uuid {
 
 /// Whether acknowledged records of the last run may be lost: recovery found damage, or `pollux repair` has changed the
 /// namespace. A suspect partition alone does not count, because it is reported by name.
-pub(crate) fn may_have_lost(report: &RecoveryReport) -> bool {
+pub fn may_have_lost(report: &RecoveryReport) -> bool {
     let repaired = !report.first && report.previous_boot == Uuid::ZERO;
     repaired || report.has_unknown_loss || !report.damages.is_empty() || !report.unreadable_shards.is_empty()
 }

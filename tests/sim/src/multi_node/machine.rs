@@ -6,9 +6,10 @@ use super::clock::MachineClock;
 use super::fabric::{CONTROLLER_PORT, End, Fabric, Host, Packet};
 use super::scenario::ClusterScenario;
 use super::sockets::{ControlSockets, DataSockets};
+use crate::cluster::CLUSTER;
 use crate::node::Node;
 use crate::processes::{ControlProcess, DataProcess, MetadataDisk, Objects, StoreClient, StoreTrouble, TierProcess};
-use base::{Monotonic, NodeId, Now, Random};
+use base::{Monotonic, NodeId, Now, Random, Uuid};
 use net::sim::SimNetwork;
 use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, TierEvent};
 use nvme_device::sim::FaultPlan;
@@ -308,6 +309,23 @@ impl Machine {
             data.set_device_faults(faults);
             self.device_heals_at = Some(until);
         }
+    }
+
+    /// From now on, a start may find damage.
+    pub fn expect_damage(&mut self) {
+        self.data.iter_mut().for_each(DataProcess::expect_damage);
+    }
+
+    /// The machine must be down.
+    pub fn replace_device(&mut self, scenario: &ClusterScenario, directory: Uuid, time: Monotonic) {
+        let now = self.clock.read(time);
+        self.data.iter_mut().for_each(|data| data.replace_device(scenario.disk.clone(), directory, now));
+    }
+
+    /// Formats the metadata directory anew, without voters. The machine must be down.
+    pub fn wipe_metadata(&mut self, directory: Uuid, time: Monotonic) {
+        let steps = node::format_member_steps(CLUSTER, self.id, directory, &[], &[], self.clock.read(time));
+        self.control.replace_disk(MetadataDisk::formatted(&steps));
     }
 
     pub fn step_wall_clock(&mut self, millis: i64) {

@@ -15,12 +15,13 @@ mod sockets;
 mod world;
 
 pub use campaign::ClusterCampaign;
-pub use checks::{DOOMED, LogMarks, SharedLedger, TierTask, Topic};
-pub use clients::{ACKS_ALL, Consumer, Pace, Subject, delete_records_request, move_and_elect, produce_to};
-pub use fabric::Host;
+pub use checks::{DOOMED, FLEETING, Log, LogMarks, SharedLedger, TierTask, Topic};
+pub use clients::{ACKS_ALL, Consumer, Errand, Pace, Subject, delete_records_request, move_and_elect, produce_to};
+pub use clock::true_wall;
+pub use fabric::{CONTROLLER_PORT, Host};
 pub use faults::{Faults, fault_names};
 pub use machine::Machine;
-pub use scenario::{COORDINATOR_PARTITIONS, ClusterScenario, REPLICAS};
+pub use scenario::{CONTROLLER_LISTENER, COORDINATOR_PARTITIONS, ClusterScenario, REPLICAS, directory_of, node_ids};
 pub use shared::Shared;
 pub use simulation::{
     ClusterOutcome, audit_cluster, end_workload, run_cluster_seed, run_world, set_up_cluster, start_workload,

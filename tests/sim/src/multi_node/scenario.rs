@@ -41,6 +41,10 @@ const LAYOUTS: [Layout; 7] = [
 pub struct ClusterScenario {
     pub seed: u64,
     pub voters: Vec<NodeId>,
+    /// Controllers that are no voters at first.
+    pub spare_controllers: Vec<NodeId>,
+    /// The controllers have `controller.quorum.auto.join.enable`.
+    pub joins_automatically: bool,
     pub brokers: Vec<NodeId>,
     /// The voters are in `controller.quorum.voters`. Otherwise they are in the log, with their directory ids.
     pub has_static_voters: bool,
@@ -64,6 +68,8 @@ impl ClusterScenario {
             seed: 0,
             tier: None,
             voters: node_ids(LAYOUTS[0].voters),
+            spare_controllers: Vec::new(),
+            joins_automatically: false,
             brokers: node_ids(LAYOUTS[0].brokers),
             has_static_voters: false,
             cores_max: 1,
@@ -158,8 +164,12 @@ impl ClusterScenario {
         }
     }
 
+    pub fn controllers(&self) -> impl Iterator<Item = NodeId> {
+        self.voters.iter().chain(&self.spare_controllers).copied()
+    }
+
     pub fn nodes(&self) -> Vec<NodeId> {
-        let last = self.voters.iter().chain(&self.brokers).map(|node| node.0).max().unwrap_or_default();
+        let last = self.controllers().chain(self.brokers.iter().copied()).map(|node| node.0).max().unwrap_or_default();
         (1..=last).map(NodeId).collect()
     }
 
@@ -171,7 +181,8 @@ impl ClusterScenario {
             roles.push("broker");
             listeners.push(format!("PLAINTEXT://{host}:{BROKER_PORT}"));
         }
-        if self.voters.contains(&node) {
+        let is_controller = self.controllers().any(|controller| controller == node);
+        if is_controller {
             roles.push("controller");
             listeners.push(format!("{CONTROLLER_LISTENER}://{host}:{CONTROLLER_PORT}"));
         }
@@ -182,6 +193,7 @@ impl ClusterScenario {
             format!("listeners={}", listeners.join(",")),
             format!("controller.listener.names={CONTROLLER_LISTENER}"),
             self.quorum_setting(),
+            format!("controller.quorum.auto.join.enable={}", is_controller && self.joins_automatically),
             format!("broker.session.timeout.ms={}", self.session_timeout.as_millis()),
             format!("default.replication.factor={replicas}"),
             format!("min.insync.replicas={}", replicas / 2 + 1),
@@ -193,18 +205,19 @@ impl ClusterScenario {
     }
 
     fn quorum_setting(&self) -> String {
-        let entry = |voter: &NodeId| {
-            let address = format!("{}:{CONTROLLER_PORT}", Host::Node(*voter).address());
+        let entry = |voter: NodeId| {
+            let address = format!("{}:{CONTROLLER_PORT}", Host::Node(voter).address());
             if self.has_static_voters { format!("{}@{address}", voter.0) } else { address }
         };
         let name = if self.has_static_voters { "voters" } else { "bootstrap.servers" };
-        format!("controller.quorum.{name}={}", self.voters.iter().map(entry).collect::<Vec<_>>().join(","))
+        format!("controller.quorum.{name}={}", self.controllers().map(entry).collect::<Vec<_>>().join(","))
     }
 
     pub fn node_options(&self, id: NodeId, broker: BrokerSettings) -> NodeOptions {
         let open = OpenOptions { cores: self.cores_max, store: self.store.clone(), boot: Uuid(1), accept_loss: false };
         let advertised_host = Host::Node(id).address().to_string();
-        let identity = NodeIdentity { id, directory: directory_of(id), advertised_host };
+        let identity =
+            NodeIdentity { id, directory: directory_of(id), advertised_host, has_peers: self.nodes().len() > 1 };
         NodeOptions { identity, broker, ..NodeOptions::new(open) }
     }
 
@@ -223,10 +236,11 @@ impl ClusterScenario {
     }
 }
 
-fn node_ids(ids: &[i32]) -> Vec<NodeId> {
+pub fn node_ids(ids: &[i32]) -> Vec<NodeId> {
     ids.iter().copied().map(NodeId).collect()
 }
 
-fn directory_of(node: NodeId) -> Uuid {
+/// The directory id with which a node is formatted at first.
+pub fn directory_of(node: NodeId) -> Uuid {
     Uuid(DIRECTORY.0 + node.0 as u128)
 }

@@ -10,6 +10,7 @@ use crate::processes::Objects;
 use crate::trace::Trace;
 use base::{Monotonic, NodeId, Now, Random};
 use nvme_log::Durability;
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::time::Duration;
 use transaction_model::{Checked, History, ModelClient, Violation};
@@ -38,6 +39,8 @@ pub struct World {
     calm_since: Option<Monotonic>,
     /// The node that has lost its page cache since the cluster was last healthy.
     lossy: Option<NodeId>,
+    /// The nodes whose devices may have damage. Full ISRs do not prove that it is repaired.
+    damaged: BTreeSet<NodeId>,
     trace: Trace,
 }
 
@@ -65,6 +68,7 @@ impl World {
             clock_advance: Duration::ZERO,
             calm_since: None,
             lossy: None,
+            damaged: BTreeSet::new(),
             trace: Trace::default(),
         }
     }
@@ -99,9 +103,33 @@ impl World {
         self.clients.last().is_none_or(Carrier::is_done)
     }
 
-    /// With `cache`, a power cut loses data. The cluster survives that on fewer nodes than `min.insync.replicas`.
+    /// With `cache`, a power cut loses data.
     pub fn survives_power_cut(&self, node: NodeId) -> bool {
-        !self.uses_page_cache(node) || self.lossy.is_none_or(|lossy| lossy == node) || self.is_healthy()
+        !self.uses_page_cache(node) || self.survives_loss(node)
+    }
+
+    /// The cluster survives a loss of data on fewer nodes than `min.insync.replicas`.
+    pub fn survives_loss(&self, node: NodeId) -> bool {
+        self.damaged().all(|damaged| damaged == node)
+            && (self.lossy.is_none_or(|lossy| lossy == node) || self.is_healthy())
+    }
+
+    pub fn damaged(&self) -> impl Iterator<Item = NodeId> {
+        self.damaged.iter().copied()
+    }
+
+    pub fn on_damaged(&mut self, node: NodeId) {
+        self.damaged.insert(node);
+    }
+
+    pub fn on_repaired(&mut self) {
+        self.damaged.clear();
+    }
+
+    pub fn kill_data_plane(&mut self, node: NodeId, absence: Duration) {
+        let machine = &mut self.machines[index_of(node)];
+        machine.kill_data_plane(self.time + absence, &mut self.fabric);
+        machine.wake();
     }
 
     pub fn cut_power(&mut self, node: NodeId, until: Monotonic) {

@@ -110,6 +110,11 @@ impl ControlProcess {
         self.disk.interrupt(&mut self.random);
     }
 
+    pub fn replace_disk(&mut self, disk: MetadataDisk) {
+        assert!(self.plane.is_none());
+        self.disk = disk;
+    }
+
     /// The process gets no CPU for a while.
     pub fn suspend(&mut self, until: Monotonic) {
         self.runs_from = self.runs_from.max(until);

@@ -1,7 +1,7 @@
 //! The data plane with a supervisor, which starts it again whenever it has ended.
 
 use crate::node::{Node, NodeOptions, TurnResult, format};
-use base::{Monotonic, Now, Random};
+use base::{Monotonic, Now, Random, Uuid};
 use net::sim::SimNetwork;
 use nvme_device::sim::{FaultPlan, SimDisk, SimOptions};
 use std::time::Duration;
@@ -16,6 +16,8 @@ pub struct DataProcess {
     starts_at: Monotonic,
     /// The device was told to fail at some time. Without that, the namespace must open and must not stop.
     may_fail: bool,
+    /// Without this, recovery must find no damage.
+    may_be_damaged: bool,
 }
 
 impl DataProcess {
@@ -31,7 +33,7 @@ impl DataProcess {
         let cores_max = options.open.cores;
         format(&disk, &options.identity, cores_max, 0, &mut random, now);
         let node = Node::new(disk, network, None, options);
-        DataProcess { node, cores_max, random, starts_at: now.monotonic, may_fail: false }
+        DataProcess { node, cores_max, random, starts_at: now.monotonic, may_fail: false, may_be_damaged: false }
     }
 
     pub fn node(&self) -> &Node {
@@ -45,6 +47,20 @@ impl DataProcess {
     pub fn set_device_faults(&mut self, faults: FaultPlan) {
         self.may_fail |= faults != FaultPlan::none();
         self.node.disk.set_faults(faults);
+    }
+
+    pub fn expect_damage(&mut self) {
+        self.may_be_damaged = true;
+    }
+
+    /// Formats a new device for the next start.
+    pub fn replace_device(&mut self, disk: SimOptions, directory: Uuid, mut now: Now) {
+        assert!(self.node.is_down());
+        self.node.disk = SimDisk::new(disk, Random::from_seed(self.random.next_u64()));
+        self.node.options.identity.directory = directory;
+        format(&self.node.disk, &self.node.options.identity, self.cores_max, 0, &mut self.random, &mut now);
+        self.starts_at = self.starts_at.max(now.monotonic);
+        self.may_be_damaged = false;
     }
 
     /// Kills the process. The next one starts at `until`.
@@ -78,6 +94,10 @@ impl DataProcess {
             TurnResult::Went(_) if self.node.has_failed(now) => ("namespaces stopped by the device", true),
             TurnResult::Went(work) => return Ok(work > 0),
             TurnResult::Opened(report) if report.damages.is_empty() && report.suspects.is_empty() => return Ok(true),
+            TurnResult::Opened(report) if self.may_be_damaged => {
+                tracing::info!(?report, "recovery finds damage");
+                return Ok(true);
+            }
             TurnResult::Opened(report) => return Err(Violation(format!("recovery finds damage: {report:?}"))),
             TurnResult::Refused(_) => ("openings that failed", true),
             TurnResult::Ended => ("clean stops", false),

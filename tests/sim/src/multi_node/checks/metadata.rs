@@ -14,6 +14,8 @@ use transaction_model::{COMPACTED_TOPIC, Checked, Situations, Violation};
 
 /// A topic with this name may be deleted at any time, so its replicas are not checked.
 pub const DOOMED: &str = "doomed";
+/// A topic with this name is compacted, and keeps its tombstones only for a short time.
+pub const FLEETING: &str = "fleeting";
 
 #[derive(Debug, Default)]
 struct PartitionHistory {
@@ -50,6 +52,9 @@ impl CommittedMetadata {
         tracing::info!("STATE {}: {}", self.name(id), describe_state(&state));
         self.on_leader(id, state.leader_epoch, state.leader)?;
         if let Some(before) = self.state_at(id, PartitionEpoch(state.partition_epoch.0 - 1)) {
+            if state.replicas.len() < before.replicas.len().min(REPLICAS) {
+                return Err(Violation(format!("{} loses a replica: {}", self.name(id), describe_state(&state))));
+            }
             count_changes(before, &state, situations);
         }
         let history = self.partitions.entry(id).or_default();
@@ -112,7 +117,7 @@ impl CommittedMetadata {
     }
 
     pub fn is_compacted(&self, id: PartitionId) -> bool {
-        [GROUP_TOPIC, TRANSACTION_TOPIC, COMPACTED_TOPIC, Topic::Keyed.name()].contains(&self.topic_name(id))
+        [GROUP_TOPIC, TRANSACTION_TOPIC, COMPACTED_TOPIC, FLEETING, Topic::Keyed.name()].contains(&self.topic_name(id))
     }
 
     pub fn allows_unclean_elections(&self, id: PartitionId) -> bool {

@@ -11,6 +11,6 @@ mod replicas;
 pub use audit::audit_replicas;
 pub use copies::TierTask;
 pub use ledger::{Log, SharedLedger, Topic};
-pub use metadata::{CommittedMetadata, DOOMED};
+pub use metadata::{CommittedMetadata, DOOMED, FLEETING};
 pub use observer::{Moment, Observer};
 pub use replicas::LogMarks;

@@ -12,8 +12,8 @@ use base::{
     Uuid,
 };
 use link::{
-    InternalSliceMessage, IsrAnswer, IsrOutcome, IsrProposal, PartitionAssignment, ToControlPlane, ToDataplane,
-    ViewChange, ViewPartition,
+    InternalSliceMessage, IsrAnswer, IsrOutcome, IsrProposal, PartitionAssignment, RepairOrder, RepairStep,
+    ReplicaReport, ToControlPlane, ToDataplane, ViewChange, ViewPartition,
 };
 use node::ControlPlaneStatus;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,10 +28,14 @@ pub enum Moment {
     IsrProposed,
     CoordinatorCommitted,
     DataPlaneConnected,
+    DefectReported,
+    RepairOrdered,
+    DropOrdered,
 }
 
 impl Moment {
-    pub const ALL: [Moment; 6] = [
+    /// These occur without damage.
+    pub const USUAL: [Moment; 6] = [
         Moment::Elected,
         Moment::Appended,
         Moment::Truncated,
@@ -66,6 +70,8 @@ pub struct Observer {
     unconfirmed: Vec<IsrProposal>,
     /// By quorum epoch.
     controllers: BTreeMap<i32, NodeId>,
+    /// The highest high watermark of the metadata log, by quorum epoch.
+    metadata_commits: BTreeMap<i32, i64>,
     /// They see the links of their nodes, too.
     watchers: BTreeMap<NodeId, Box<dyn LinkWatcher>>,
     has_coordinator_changed: bool,
@@ -185,11 +191,23 @@ impl Observer {
         }
         let end_before = std::mem::replace(&mut self.nodes.entry(node).or_default().metadata_log_end, status.log_end);
         self.situations.count_if(status.log_start > end_before, "metadata snapshots fetched");
+        self.check_metadata_log(node, &status)?;
         let Some(leader) = status.quorum_leader.map(NodeId) else { return Ok(()) };
         match self.controllers.insert(status.quorum_epoch, leader) {
             None => self.situations.count("elections of an active controller"),
             Some(known) if known == leader => {}
             Some(_) => return Err(Violation(format!("epoch {} of the quorum has two leaders", status.quorum_epoch))),
+        }
+        Ok(())
+    }
+
+    /// The active controller has all metadata that was committed in its own epoch or before.
+    fn check_metadata_log(&mut self, node: NodeId, status: &ControlPlaneStatus) -> Checked<()> {
+        let committed = self.metadata_commits.entry(status.quorum_epoch).or_default();
+        *committed = status.high_watermark.max(*committed);
+        let mut commits = self.metadata_commits.range(..=status.quorum_epoch);
+        if status.active_controller && commits.any(|(_, committed)| *committed > status.log_end) {
+            return Err(Violation(format!("node {node} is the active controller, but lacks committed metadata")));
         }
         Ok(())
     }
@@ -253,15 +271,12 @@ impl Observer {
         self.check_electable(id)
     }
 
-    /// Every replica that can become the leader has every committed record.
+    /// Every replica that can become the leader has every committed record. A suspect one may stay in the metadata, but
+    /// `on_assignment` does not let it lead.
     fn check_electable(&self, id: PartitionId) -> Checked<()> {
         let Some(replicas) = self.partitions.get(&id) else { return Ok(()) };
-        match self
-            .metadata
-            .electable(id)
-            .iter()
-            .find(|node| !replicas.is_complete(**node) && !self.lossy.contains(node))
-        {
+        let is_excused = |node| self.lossy.contains(&node) || replicas.marks_of(node).is_some_and(|it| it.is_suspect);
+        match self.metadata.electable(id).iter().find(|node| !replicas.is_complete(**node) && !is_excused(**node)) {
             Some(node) => {
                 Err(self.violation(id, &format!("node {} can be elected, but lacks committed records", node.0)))
             }
@@ -344,6 +359,22 @@ impl Observer {
         self.nodes.entry(node).or_default().open_proposals.insert(proposal.partition, proposal.clone());
     }
 
+    fn on_report(&mut self, node: NodeId, report: &ReplicaReport) {
+        tracing::debug!("REPAIR {}: {report:?}", self.metadata.name(report.partition));
+        if report.defect.is_some() {
+            self.note(Moment::DefectReported, node);
+        }
+    }
+
+    fn on_order(&mut self, node: NodeId, order: &RepairOrder) {
+        tracing::debug!("REPAIR {}: {:?}", self.metadata.name(order.partition), order.step);
+        match order.step {
+            RepairStep::Serve => {}
+            RepairStep::Repair => self.note(Moment::RepairOrdered, node),
+            RepairStep::Drop { .. } => self.note(Moment::DropOrdered, node),
+        }
+    }
+
     /// A coordinator loads everything that its predecessors have committed.
     fn on_slice(&mut self, node: NodeId, read: u64, slice: &InternalSliceMessage) -> Checked<()> {
         let Some((id, epoch)) = self.nodes.entry(node).or_default().reads.remove(&read) else { return Ok(()) };
@@ -374,6 +405,9 @@ impl LinkWatcher for WatchedLink<'_> {
             ToControlPlane::ProposeIsr(proposals) => {
                 proposals.iter().for_each(|proposal| self.observer.on_isr_proposal(self.node, proposal));
             }
+            ToControlPlane::ReplicaReports(reports) => {
+                reports.iter().for_each(|report| self.observer.on_report(self.node, report));
+            }
             ToControlPlane::InternalAppended { result: Ok(_), .. } => {
                 self.observer.note(Moment::CoordinatorCommitted, self.node);
             }
@@ -396,6 +430,10 @@ impl LinkWatcher for WatchedLink<'_> {
             }
             ToDataplane::IsrAnswers(answers) => {
                 answers.iter().try_for_each(|answer| observer.on_isr_answer(*node, answer))
+            }
+            ToDataplane::RepairOrders(orders) => {
+                orders.iter().for_each(|order| observer.on_order(*node, order));
+                Ok(())
             }
             ToDataplane::InternalRead(read) => {
                 observer.nodes.entry(*node).or_default().reads.insert(read.id, (read.partition, read.expected_epoch));

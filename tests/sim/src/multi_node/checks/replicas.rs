@@ -32,6 +32,7 @@ pub struct LogMarks {
     pub high_watermark: Offset,
     pub durable_end: Offset,
     pub end: Offset,
+    pub is_suspect: bool,
     last_epoch: Option<LeaderEpoch>,
 }
 
@@ -43,6 +44,7 @@ impl LogMarks {
             high_watermark: log.high_watermark().max(log.log_start()),
             durable_end: log.durable_end(),
             end: log.end(),
+            is_suspect: log.suspect_from().is_some(),
             last_epoch: log.epochs().latest().map(|start| start.epoch),
         }
     }

@@ -21,17 +21,23 @@ pub struct Consumer {
     pace: Pace,
     positions: BTreeMap<Log, i64>,
     rewinds: bool,
+    has_rack: bool,
 }
 
 impl Consumer {
     pub fn new(ledger: SharedLedger, pace: Pace) -> Consumer {
         let positions = Log::all().filter(|log| log.topic != Topic::Unclean).map(|log| (log, 0)).collect();
-        Consumer { ledger, pace, positions, rewinds: false }
+        Consumer { ledger, pace, positions, rewinds: false, has_rack: false }
     }
 
     /// Until the workload ends, the consumer often goes back to any earlier offset.
     pub fn rewinding(self) -> Consumer {
         Consumer { rewinds: true, ..self }
+    }
+
+    /// The consumer reads from any broker, and so from followers too (KIP-392).
+    pub fn with_rack(self) -> Consumer {
+        Consumer { has_rack: true, ..self }
     }
 
     fn rewind(&mut self) {
@@ -55,9 +61,10 @@ impl Consumer {
             ..Default::default()
         };
         let topics = Topic::ALL.map(topic).into();
+        let rack_id = if self.has_rack { "rack" } else { "" }.into();
         VersionedRequest::new(
             12,
-            FetchRequest { max_wait_ms: FETCH_WAIT_MS, min_bytes: 1, topics, ..Default::default() },
+            FetchRequest { max_wait_ms: FETCH_WAIT_MS, min_bytes: 1, topics, rack_id, ..Default::default() },
         )
     }
 
@@ -70,6 +77,10 @@ impl Consumer {
         {
             *position = log_start;
             return Ok(true);
+        }
+        // A follower's log may end before the position. Kafka's clients ask the leader then.
+        if data.error_code == ErrorCode::OffsetOutOfRange.code() && self.has_rack {
+            return Ok(false);
         }
         for batch in Batches::new(data.records.as_deref().unwrap_or_default()).map_while(Result::ok) {
             let skips = batch.base_offset().0 > *position && log.topic != Topic::Keyed;

@@ -45,6 +45,7 @@ pub fn split(request: &VersionedRequest, routes: &mut Routes, brokers: &[NodeId]
         RequestKind::Produce(body) => {
             by_leader!(body, topic_data, partition_data, |topic, one| routes.leader(topic.name.as_str(), one.index))
         }
+        RequestKind::Fetch(body) if !body.rack_id.is_empty() => vec![(Some(any), request.body.clone())],
         RequestKind::Fetch(body) => {
             version = FETCH_VERSION;
             let mut body = body.clone();

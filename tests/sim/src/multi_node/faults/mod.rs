@@ -132,13 +132,28 @@ impl<'a> Faults<'a> {
     }
 
     /// Runs until some moment, or a little beyond it. Returns the node to hit.
-    fn aim(&mut self, world: &mut World) -> Checked<NodeId> {
+    pub fn aim(&mut self, world: &mut World) -> Checked<NodeId> {
         let any = pick(&mut self.random, &self.scenario.nodes());
         match self.random.below(8) {
-            0 => return Ok(world.observer.active_controller().unwrap_or(any)),
-            1 | 2 => return Ok(any),
-            _ => world.observer.watch_for(pick(&mut self.random, &Moment::ALL)),
+            0 => Ok(world.observer.active_controller().unwrap_or(any)),
+            1 | 2 => Ok(any),
+            _ => {
+                let moment = pick(&mut self.random, &Moment::USUAL);
+                Ok(self.wait_for(world, moment)?.unwrap_or(any))
+            }
         }
+    }
+
+    /// Runs until a step of a repair. Returns the node that repairs, or any other.
+    pub fn aim_at_repair(&mut self, world: &mut World) -> Checked<NodeId> {
+        let any = pick(&mut self.random, &self.scenario.nodes());
+        let moment = pick(&mut self.random, &[Moment::DefectReported, Moment::RepairOrdered, Moment::DropOrdered]);
+        Ok(self.wait_for(world, moment)?.filter(|_| self.random.chance(1, 2)).unwrap_or(any))
+    }
+
+    /// Returns the node that has had the moment.
+    fn wait_for(&mut self, world: &mut World, moment: Moment) -> Checked<Option<NodeId>> {
+        world.observer.watch_for(moment);
         world.step_until(AIMING_TIME_MAX, |world| world.observer.sighting().is_some())?;
         if self.random.chance(1, 2) {
             world.run_for(some_time(
@@ -146,7 +161,7 @@ impl<'a> Faults<'a> {
                 2 * (self.scenario.weather.delay + self.scenario.weather.jitter),
             ))?;
         }
-        Ok(world.observer.sighting().unwrap_or(any))
+        Ok(world.observer.sighting())
     }
 
     fn is_survivable(&self, world: &World, fault: Fault, node: NodeId) -> bool {

@@ -104,10 +104,7 @@ impl<'a> Stage<'a> {
 
     fn joining_follower_stalls(&mut self) -> Checked<bool> {
         let Stage { id, leader, follower, .. } = *self;
-        let until = self.world.time() + SHORT_TIME;
-        let machine = &mut self.world.machines[index_of(follower)];
-        machine.kill_data_plane(until, &mut self.world.fabric);
-        machine.wake();
+        self.world.kill_data_plane(follower, SHORT_TIME);
         if !self.wait(STEP_TIME_MAX, |world| world.observer.has_open_proposal(id, leader))? {
             return Ok(false);
         }
