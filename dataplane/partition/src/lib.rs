@@ -42,4 +42,5 @@ pub use pace::give_way::{GIVE_WAY_BYTES, LogEnds};
 pub use pace::throttle::{ReplicationThrottles, Throttle, ThrottlePortion, ThrottleTicket};
 pub use partitions::{PartitionOptions, Partitions};
 pub use remote::calls::TierFrame;
+pub use repair::repairs::Repairs;
 pub use repair::replica_repair::SourceAnswer;

@@ -195,7 +195,7 @@ impl FollowedPartitions {
         let followed = self.all.get_mut(&id).filter(|it| it.paused_until.is_none() && it.load.is_none());
         let Some(followed) = followed.filter(|_| !self.questions.contains_key(&id)) else { return true };
         let position = match followed.log.is_withdrawn() {
-            true => turn.partitions.settle_withdrawn(turn.now, turn.store, turn.counters, &mut followed.log),
+            true => turn.partitions.repairs().settle_withdrawn(turn.now, turn.store, turn.counters, &mut followed.log),
             false => followed.log.settle(turn.now, turn.store),
         };
         match position {
@@ -459,7 +459,7 @@ fn append<S>(
             Ok(None) => break,
             Err(FollowError::Pressure) => return Ok(Applied::UntilPressure),
             Err(FollowError::Stale) => {
-                turn.partitions.on_stale(turn.store, log.id());
+                turn.partitions.repairs().on_stale(turn.store, log.id());
                 return Err(FollowError::Stale);
             }
             Err(error) => return Err(error),

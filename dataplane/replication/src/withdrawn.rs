@@ -29,7 +29,7 @@ pub(crate) fn offer_answer<S>(
         Some(ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage) => SourceAnswer::Unreadable,
         _ => SourceAnswer::Refused,
     };
-    let is_taken = turn.partitions.on_source_answer(turn.now, turn.store, turn.counters, id, answer);
+    let is_taken = turn.partitions.repairs().on_source_answer(turn.now, turn.store, turn.counters, id, answer);
     if is_taken != Ok(false) {
         budget.spend(records.len());
     }

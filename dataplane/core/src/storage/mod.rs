@@ -199,10 +199,12 @@ impl Storage {
             StorageMessage::ReportPartitions { number } => {
                 self.report = Some(PartitionReport::new(number));
                 self.report_number = number;
-                self.partitions.report_defects(&mut self.store);
+                self.partitions.repairs().report_defects(&mut self.store);
                 self.send_outputs(core);
             }
-            StorageMessage::RepairOrder(order) => self.partitions.on_repair_order(now, &mut self.store, *order),
+            StorageMessage::RepairOrder(order) => {
+                self.partitions.repairs().on_repair_order(now, &mut self.store, *order)
+            }
             StorageMessage::Slabs(reply) => {
                 if matches!(reply, SlabPoolReply::Blocks { is_refused: true, .. })
                     && self.refused_slabs.begins(now.monotonic, ())
@@ -469,7 +471,7 @@ impl Storage {
         let is_done = |set: &mut AssignmentsInProgress| {
             set.is_applied()
                 && partitions.waiting_assignments() == 0
-                && (!set.is_image() || partitions.on_image_applied(store))
+                && (!set.is_image() || partitions.repairs().on_image_applied(store))
         };
         if let Some(done) = self.assignments.take_if(is_done) {
             core.send_to_node(NodeMessage::AssignmentsApplied { core: core.id, number: done.number() });

@@ -2,7 +2,6 @@
 //! finished job, a timer) to the component that it concerns, and collects the outputs.
 
 mod following;
-mod repairs;
 mod roles;
 mod usage;
 
@@ -200,7 +199,7 @@ impl Partitions {
 
     /// The control plane is gone, and answers no `Verification` and no `ShareCall` that it got.
     pub fn on_link_down(&mut self, now: Now, store: &mut Store) {
-        self.forget_orders(store);
+        self.repairs().forget_orders(store);
         let context = &mut Context { now, store, effects: &mut self.effects };
         self.shares.tell(context, &self.table, SharePartitions::on_link_down);
         for number in self.appender.parked.open_questions() {
@@ -287,7 +286,9 @@ impl Partitions {
                     self.retry_some(now, store);
                 }
             }
-            LogEvent::DamageChanged { slot } | LogEvent::Truncated { slot, .. } => self.on_log_changed(store, slot),
+            LogEvent::DamageChanged { slot } | LogEvent::Truncated { slot, .. } => {
+                self.repairs().on_log_changed(store, slot)
+            }
             LogEvent::Surveyed(_)
             | LogEvent::Cleaned { .. }
             | LogEvent::Unreadable { .. }

@@ -12,6 +12,7 @@ use crate::leader::tell_offsets;
 use crate::leader::throttling::end_catch_ups;
 use crate::partition_table::Partition;
 use crate::remote::calls::{CALL_TIME_MAX, CallError, CallLimit, Caller, Reply, TierFrame, TierRequest};
+use crate::repair::repairs::Repairs;
 use crate::replica::{Replica, RoleChange};
 use crate::tokens::PartitionToken;
 use arena::BufferRef;
@@ -23,6 +24,15 @@ use tier_link::{RemoteAnswer, RemoteError, RemoteRequest, TierToCore};
 
 /// Assignments create and remove partitions, and change their roles.
 impl Partitions {
+    pub fn repairs(&mut self) -> Repairs<'_> {
+        Repairs::new(self.node, &mut self.repairs, &mut self.table, &mut self.followed, &mut self.effects)
+    }
+
+    #[inline]
+    pub fn has_reports(&mut self) -> bool {
+        !self.effects.outputs().reports.is_empty()
+    }
+
     /// Begins an image, which is a complete list of assignments. `end_image` finds the partitions that it does not
     /// name.
     pub fn begin_image(&mut self) {
@@ -115,7 +125,7 @@ impl Partitions {
         if store.partition(replica.log()).producers().first_open().is_some() {
             self.appender.transaction_watch.watch(now.monotonic, &mut self.effects, assignment.partition);
         }
-        self.review_defects(store, assignment.partition);
+        self.repairs().review_defects(store, assignment.partition);
         let epoch = assignment.leader_epoch;
         match change? {
             RoleChange::None => self.notify_fetches(store, token, Change::Role),
@@ -160,7 +170,7 @@ impl Partitions {
         }
         self.unrecorded_removals += 1;
         deleted.map_err(|_| AssignmentError::Stopped)?;
-        self.forget_repair(partition);
+        self.repairs().forget_repair(partition);
         if let Some(token) = self.table.token(partition) {
             self.drop_partition(now, store, token);
         }

@@ -1,16 +1,37 @@
-//! The inputs of `Partitions` that concern defects and their repair (dataplane/REPAIR.md).
+//! The inputs of a core that concern defects and their repair (dataplane/REPAIR.md).
 
-use super::Partitions;
-use crate::follower::{FetchPosition, FollowError, FollowedLog};
+use crate::effects::Effects;
+use crate::follower::{FetchPosition, FollowError, FollowedLeaders, FollowedLog};
+use crate::partition_table::PartitionTable;
 use crate::repair::replica_repair::{ReplicaRepair, SourceAnswer};
 use crate::replica::Condition;
 use base::counters::CoreCounters;
-use base::{Now, PartitionId};
+use base::{NodeId, Now, PartitionId};
 use link::{RepairOrder, RepairStep};
 use mistakes::Mistake;
 use nvme_log::{LogSlot, Store};
+use std::collections::BTreeMap;
 
-impl Partitions {
+/// The repairs of one core, with the parts of `Partitions` that they change.
+pub struct Repairs<'a> {
+    node: NodeId,
+    all: &'a mut BTreeMap<PartitionId, ReplicaRepair>,
+    table: &'a mut PartitionTable,
+    followed: &'a mut FollowedLeaders,
+    effects: &'a mut Effects,
+}
+
+impl<'a> Repairs<'a> {
+    pub(crate) fn new(
+        node: NodeId,
+        all: &'a mut BTreeMap<PartitionId, ReplicaRepair>,
+        table: &'a mut PartitionTable,
+        followed: &'a mut FollowedLeaders,
+        effects: &'a mut Effects,
+    ) -> Repairs<'a> {
+        Repairs { node, all, table, followed, effects }
+    }
+
     /// A control plane has connected. Reports all defects, also those of partitions without an assignment.
     pub fn report_defects(&mut self, store: &mut Store) {
         self.effects.outputs().reports.clear();
@@ -20,14 +41,9 @@ impl Partitions {
         self.forget_orders(store);
     }
 
-    #[inline]
-    pub fn has_reports(&mut self) -> bool {
-        !self.effects.outputs().reports.is_empty()
-    }
-
-    pub(super) fn forget_orders(&mut self, store: &mut Store) {
-        self.repairs.values_mut().for_each(ReplicaRepair::on_new_link);
-        for id in Vec::from_iter(self.repairs.keys().copied()) {
+    pub(crate) fn forget_orders(&mut self, store: &mut Store) {
+        self.all.values_mut().for_each(ReplicaRepair::on_new_link);
+        for id in Vec::from_iter(self.all.keys().copied()) {
             self.publish_repair(store, id);
         }
     }
@@ -69,7 +85,7 @@ impl Partitions {
     ) -> Result<Option<FetchPosition>, FollowError> {
         let leadership = self.table.replica(log.id()).expect("a followed replica is assigned").leadership();
         assert!(!leadership.is_leader() && leadership.epoch() == log.leader_epoch(), "another replica leads");
-        let repair = self.repairs.get_mut(&log.id()).expect("a withdrawn replica has an order");
+        let repair = self.all.get_mut(&log.id()).expect("a withdrawn replica has an order");
         let position = repair.settle(now, store, counters, log, leadership.isr().contains(&self.node));
         self.publish_repair(store, log.id());
         position
@@ -84,14 +100,14 @@ impl Partitions {
         id: PartitionId,
         answer: SourceAnswer<'_>,
     ) -> Result<bool, FollowError> {
-        let repair = self.repairs.get_mut(&id).expect("a withdrawn replica has an order");
+        let repair = self.all.get_mut(&id).expect("a withdrawn replica has an order");
         let is_taken = repair.on_answer(now, store, counters, answer);
         self.publish_repair(store, id);
         is_taken
     }
 
     /// The store may have found or removed a defect of this log.
-    pub(super) fn on_log_changed(&mut self, store: &mut Store, log: LogSlot) {
+    pub(crate) fn on_log_changed(&mut self, store: &mut Store, log: LogSlot) {
         if store.is_open(log) {
             let id = store.partition(log).id();
             if self.repair_of(store, id).is_some_and(|repair| repair.has_to_turn_back(store)) {
@@ -102,11 +118,11 @@ impl Partitions {
     }
 
     /// The replica has taken an assignment.
-    pub(super) fn review_defects(&mut self, store: &mut Store, id: PartitionId) {
+    pub(crate) fn review_defects(&mut self, store: &mut Store, id: PartitionId) {
         let Some(replica) = self.table.replica(id) else { return };
         let log = store.partition(replica.log());
         // What a leader has is the truth, also after an unclean election.
-        if let Some(repair) = self.repairs.get_mut(&id).filter(|_| replica.leadership().is_leader()) {
+        if let Some(repair) = self.all.get_mut(&id).filter(|_| replica.leadership().is_leader()) {
             repair.set_stale(false);
         }
         if log.suspect_from().is_some() {
@@ -116,19 +132,19 @@ impl Partitions {
     }
 
     /// The log is deleted, and its defect with it.
-    pub(super) fn forget_repair(&mut self, id: PartitionId) {
-        let last_report = self.repairs.remove(&id).and_then(ReplicaRepair::into_last_report);
+    pub(crate) fn forget_repair(&mut self, id: PartitionId) {
+        let last_report = self.all.remove(&id).and_then(ReplicaRepair::into_last_report);
         self.effects.outputs().reports.extend(last_report);
     }
 
     fn repair_of(&mut self, store: &Store, id: PartitionId) -> Option<&mut ReplicaRepair> {
         let log = store.find(id)?;
-        Some(self.repairs.entry(id).or_insert_with(|| ReplicaRepair::new(log)))
+        Some(self.all.entry(id).or_insert_with(|| ReplicaRepair::new(log)))
     }
 
     /// Tells the control plane, the replica and its fetcher what has changed.
     fn publish_repair(&mut self, store: &mut Store, id: PartitionId) {
-        let Some(repair) = self.repairs.get_mut(&id) else { return };
+        let Some(repair) = self.all.get_mut(&id) else { return };
         self.effects.outputs().reports.extend(repair.take_report(store));
         if let Some((_, partition)) = self.table.find_mut(id) {
             let replica = &mut partition.replica;
@@ -140,7 +156,7 @@ impl Partitions {
             self.followed.update(store, replica);
         }
         if repair.is_over() {
-            self.repairs.remove(&id);
+            self.all.remove(&id);
         }
     }
 }
