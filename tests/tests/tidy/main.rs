@@ -113,7 +113,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "tier-service",
         ],
     ),
-    ("quorum", &["base", "batch", "wire"]),
+    ("quorum", &["base", "batch", "mistakes", "wire"]),
     // The assignments and the view that an image is told as are the link's messages.
     ("image", &["base", "access", "wire", "settings", "link"]),
     ("controller", &["base", "access", "sasl", "batch", "wire", "image", "settings", "tier-link"]),

@@ -26,7 +26,7 @@ const OTHER_APIS: [ApiKey; 8] = [
 ];
 
 /// From this version of ApiVersions on, clients accept a feature whose lowest level is 0.
-pub(super) const ZERO_LEVELS_SINCE: i16 = 4;
+const ZERO_LEVELS_SINCE: i16 = 4;
 /// The endpoint types of DescribeCluster.
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;

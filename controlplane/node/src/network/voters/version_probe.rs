@@ -1,6 +1,5 @@
 //! Asks a future voter which levels of kraft.version it supports. The answer also proves that the leader can reach it.
 
-use crate::network::controller_descriptions::ZERO_LEVELS_SINCE;
 use crate::network::events::{PeerKind, SocketId};
 use crate::network::frames::FrameHead;
 use crate::network::peer_client::versions_request;
@@ -10,7 +9,8 @@ use image::FEATURE_KRAFT;
 use quorum::KRaftVersionRange;
 use wire::{ApiKey, ErrorCode, ResponseKind};
 
-const HEAD: FrameHead = FrameHead { api: ApiKey::ApiVersions, version: ZERO_LEVELS_SINCE, correlation_id: 0 };
+/// Older versions leave out kraft.version, because its lowest level is 0.
+const HEAD: FrameHead = FrameHead { api: ApiKey::ApiVersions, version: 4, correlation_id: 0 };
 
 pub(super) struct VersionProbe {
     address: PeerAddress,
