@@ -73,7 +73,7 @@ pub struct LoadedCluster<'a> {
 impl<'a> LoadedCluster<'a> {
     /// Runs `faults` under a load of `rate` records per second, and then checks all records and replicas.
     pub fn run(cluster: &'a mut Cluster, rate: u32, faults: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
-        let mut loaded = LoadedCluster { load: Load::start(cluster, rate)?, cluster };
+        let mut loaded = LoadedCluster { load: Load::start_with_transactions(cluster, rate)?, cluster };
         ensure_all_lead_and_follow(loaded.cluster, &[TOPIC, "__consumer_offsets"])?;
         faults(&mut loaded)?;
         loaded.load.verify(loaded.cluster)

@@ -18,34 +18,24 @@ const PROGRESS: u64 = 20;
 pub(super) struct Load {
     process: Process,
     answers: BufReader<ChildStdout>,
-    topics: &'static [&'static str],
 }
 
 impl Load {
-    /// Creates the topic, and returns when records flow. `rate` is in records per second.
-    pub(super) fn start(cluster: &mut Cluster, rate: u32) -> Result<Load> {
-        Load::start_on(cluster, rate, &[TOPIC], &[])
-    }
-
-    /// The same with an application that copies each record into `COPIES` in transactions, and aborts some of them.
+    /// Creates the topics, and returns when records flow. `rate` is in records per second.
+    /// An application copies each record into `COPIES` in transactions, and aborts some of them.
     pub(super) fn start_with_transactions(cluster: &mut Cluster, rate: u32) -> Result<Load> {
         Load::start_with_groups(cluster, rate, &[])
     }
 
     /// The same with a busy and an idle group of each of these kinds, which have to keep their offsets.
     pub(super) fn start_with_groups(cluster: &mut Cluster, rate: u32, kinds: &[&str]) -> Result<Load> {
-        Load::start_on(cluster, rate, &[TOPIC, COPIES], kinds)
-    }
-
-    fn start_on(cluster: &mut Cluster, rate: u32, topics: &'static [&'static str], kinds: &[&str]) -> Result<Load> {
-        topics.iter().try_for_each(|topic| cluster.create_topic(topic, PARTITIONS, &[]))?;
+        [TOPIC, COPIES].iter().try_for_each(|topic| cluster.create_topic(topic, PARTITIONS, &[]))?;
         let mut command = JavaProgram::compile("load", cluster.scratch.path())?.command("OrderedLoad")?;
-        command.args([&cluster.bootstrap(), TOPIC, &PARTITIONS.to_string(), &rate.to_string()]).args(&topics[1..]);
-        command.args(kinds);
+        command.args([&cluster.bootstrap(), TOPIC, &PARTITIONS.to_string(), &rate.to_string(), COPIES]).args(kinds);
         command.envs(cluster.client_rack.map(|rack| ("JDK_JAVA_OPTIONS", format!("-Dclient.client.rack={rack}"))));
         let mut process = Process::start(command, "the load", &cluster.scratch.path().join("load.log"), true)?;
         let answers = BufReader::new(process.child().stdout.take().ok_or("the output is piped")?);
-        let mut load = Load { process, answers, topics };
+        let mut load = Load { process, answers };
         load.wait_for_progress()?;
         Ok(load)
     }
@@ -88,7 +78,7 @@ impl Load {
         let records = ended.and_then(|_| self.answer());
         let records = self.explained(records)?;
         cluster.members.iter().try_for_each(Member::ensure_no_crash)?;
-        let bytes = cluster.compare_replicas(self.topics)?;
+        let bytes = cluster.compare_replicas(&[TOPIC, COPIES])?;
         println!("{}", records.trim());
         println!("the replicas are equal in all {bytes} bytes");
         Ok(())

@@ -1,8 +1,8 @@
 // Writes numbered records with acks=all, and meanwhile reads them and commits the offsets. When the input of the process
 // ends, it reads the whole topic again. It ends with the code 1 if a send fails, if a record is missing, doubled or out of
 // order, or if a committed offset goes back.
-// Arguments: the bootstrap addresses, the topic, its partitions, the records per second, and optionally the output topic
-// of `TransactionalCopy` and the kinds of groups for `GroupWatch`.
+// Arguments: the bootstrap addresses, the topic, its partitions, the records per second, the output topic
+// of `TransactionalCopy`, and the kinds of groups for `GroupWatch`.
 
 import java.nio.ByteBuffer;
 import java.time.Duration;
@@ -174,13 +174,9 @@ public final class OrderedLoad {
         });
         OrderedLoad load = new OrderedLoad(arguments[0], arguments[1], Integer.parseInt(arguments[2]));
         new Thread(() -> load.produce(Integer.parseInt(arguments[3]))).start();
-        List<Thread> readers = new ArrayList<>(List.of(new Thread(() -> load.consume(true))));
-        List<AtomicLongArray> progress = new ArrayList<>(List.of(load.acknowledged));
-        TransactionalCopy copy = arguments.length > 4 ? new TransactionalCopy(load, arguments[4]) : null;
-        if (copy != null) {
-            readers.addAll(List.of(new Thread(copy::copy), new Thread(copy::check)));
-            progress.add(copy.copied);
-        }
+        TransactionalCopy copy = new TransactionalCopy(load, arguments[4]);
+        var readers = new ArrayList<>(List.of(new Thread(() -> load.consume(true)), new Thread(copy::copy), new Thread(copy::check)));
+        var progress = new ArrayList<>(List.of(load.acknowledged, copy.copied));
         Arrays.stream(arguments).skip(5).map(kind -> new GroupWatch(load, kind)).forEach(watch -> {
             readers.add(watch);
             progress.add(watch.committed);
@@ -194,11 +190,7 @@ public final class OrderedLoad {
         for (Thread reader : readers) {
             reader.join();
         }
-        String summary = load.consume(false) + " records are there once and in order, and no send has failed";
-        if (copy != null) {
-            copy.check();
-            summary += "; " + copy;
-        }
-        System.out.println(summary);
+        copy.check();
+        System.out.println(load.consume(false) + " records are there once and in order, and no send has failed; " + copy);
     }
 }
