@@ -2,7 +2,7 @@
 //!
 //! A trial moves the heaviest replicas between pairs of brokers, and so finds the levels that racks and space allow.
 //! That would give a new broker all of the largest topic. So a second attempt reaches the same levels with an equal
-//! part of the partitions of every size. Each step between a pair lowers the sum of the squared loads, so the search ends.
+//! part of the partitions of every size. Each step lowers the sum of the squared loads, so the search ends.
 
 use super::draft::{Draft, Measure};
 use std::collections::BTreeSet;

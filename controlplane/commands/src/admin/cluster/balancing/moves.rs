@@ -14,7 +14,7 @@ use client::{Execution, OngoingMove};
   pollux cluster moves
   pollux cluster moves --wait --throttle 200MiB
   pollux cluster moves --cancel")]
-pub(in crate::admin::cluster) struct Moves {
+pub struct Moves {
     /// Wait for the moves of `balance`, `drain` and `replicate`, and remove their throttles. Ctrl-C cancels them.
     #[arg(long, conflicts_with = "cancel")]
     wait: bool,
