@@ -340,6 +340,10 @@ fn check_state(
             faults
         };
         for fault in faults {
+            // Deleted records are no loss, and no replica can repair them.
+            if matches!(fault.remedy, Remedy::GiveUp(_, range) if range.next <= blob.local_start) {
+                continue;
+            }
             let severity = if fault.remedy == Remedy::NewIndex { Severity::Recoverable } else { Severity::Damage };
             let finding = Finding::new(severity, format!("partition {}", blob.id), fault.text);
             report.findings.push(finding.at(blob.id, fault.from));

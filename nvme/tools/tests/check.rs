@@ -277,6 +277,13 @@ fn a_damaged_stretch_is_reported_and_cannot_be_read() {
     assert_eq!(node.read(partition(0), from).err(), Some((from, ReadError::Corrupt)));
     // A replica may have the record, so a repair does not give it up.
     assert!(plan_repair(damaged, RepairOptions::default()).expect("a plan").report.losses.is_empty());
+    let (core, slot) = node.find(partition(0));
+    let last = Offset(node.stores[core].partition(slot).end().0 - 1);
+    let kept = blob.extents.iter().map(|it| Offset(it.base_offset.0 - 1)).find(|it| *it > from).unwrap_or(last);
+    node.stores[core].set_log_start(slot, kept).expect("it is in the log");
+    assert!(node.stores[core].partition(slot).extents().any(|it| it.state().tenancy == extent.tenancy));
+    let report = checked(&node.stop());
+    assert_eq!(report.status, CheckStatus::Clean, "deleted records are no loss: {report}");
 }
 
 #[test]

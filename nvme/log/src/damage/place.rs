@@ -54,6 +54,11 @@ pub struct ProvenBytes {
     pub bytes: Vec<u8>,
 }
 
+/// The timestamps of an entry may be corrected while its stretch is damaged.
+fn has_same_bytes(one: &IndexEntry, other: &IndexEntry) -> bool {
+    (one.position, one.length, one.crc) == (other.position, other.length, other.crc)
+}
+
 impl DamagedPlace {
     fn new(partition: &Partition, offsets: Range<Offset>, contents: Contents) -> DamagedPlace {
         DamagedPlace { offsets, found_at_start: partition.local_start(), contents, patch: PatchState::Impossible }
@@ -91,7 +96,7 @@ impl DamagedPlace {
     }
 
     pub fn is_stretch(&self, tenancy: Tenancy, entry: &IndexEntry) -> bool {
-        matches!(&self.contents, Contents::Stretch(extent, own) if *extent == tenancy && own == entry)
+        matches!(&self.contents, Contents::Stretch(extent, own) if *extent == tenancy && has_same_bytes(own, entry))
     }
 
     pub fn is_index(&self, tenancy: Tenancy) -> bool {
@@ -131,7 +136,8 @@ impl DamagedPlace {
             Contents::Stretch(tenancy, entry) => extent(*tenancy).is_some_and(|extent| {
                 let entries = &extent.state().entries;
                 let listed = entries.get(entries.partition_point(|other| other.position < entry.position));
-                (extent.state().index.is_some() || listed == Some(entry)) && !extent.is_given_up(entry.position.into())
+                (extent.state().index.is_some() || listed.is_some_and(|listed| has_same_bytes(listed, entry)))
+                    && !extent.is_given_up(entry.position.into())
             }),
             Contents::Index(tenancy) => extent(*tenancy).is_some_and(|extent| extent.state().index.is_some()),
             Contents::Page(page) => page.strong_count() > 0,

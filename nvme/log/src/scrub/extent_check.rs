@@ -1,7 +1,7 @@
 //! Checks the index and the records of one extent. It replaces a damaged index, and splits damaged stretches.
 
 use super::rebuild::IndexRebuild;
-use super::split::{DamagedStretch, split_stretch};
+use super::split::{DamagedStretch, corrected_entry, replace_entry, split_stretch};
 use super::transfer::{Step, Transfer};
 use crate::api::{BlockClass, LogEvent, LogPart, LogSlot};
 use crate::damage::KnownDamage;
@@ -197,8 +197,7 @@ impl ExtentCheck {
             }
             (Phase::Split(parts), _) => {
                 let mut entries: Vec<IndexEntry> = self.entries(placed.extent).iter().copied().collect();
-                let index = entries.partition_point(|entry| entry.position < parts[0].position);
-                entries.splice(index..=index, parts.iter().copied());
+                replace_entry(&mut entries, &parts);
                 let last = placed.extent.offset_at(parts[parts.len() - 1].offset);
                 match stage_index(now, self.slot, self.tenancy, entries, resources) {
                     Ok(()) => self.offsets.end = self.offsets.end.max(last.plus(1)),
@@ -259,14 +258,17 @@ impl ExtentCheck {
             let within = (position - start) as usize..(entry.end() - start) as usize;
             let bytes = &read.bytes()[within.clone()];
             position = entry.end();
+            let previous = index.checked_sub(1).and_then(|index| entries.get(index)).copied();
+            let is_piece = previous.iter().chain(entries.get(index + 1)).any(|other| other.offset == entry.offset);
             if read.has_read(within) && crc::append_bytes(extent.seed(), bytes) == entry.crc {
                 known.remove(self.slot, &|place| place.is_stretch(self.tenancy, &entry), events);
+                if !is_piece && let Some(right) = corrected_entry(entry, bytes, extent.state().base_offset) {
+                    phase = Phase::Split(vec![right]);
+                }
                 continue;
             }
-            let previous = index.checked_sub(1).and_then(|index| entries.get(index)).copied();
             let next = placed.offset_after(entries, &entry);
             let mut offsets = extent.offset_at(entry.offset)..next;
-            let is_piece = previous.iter().chain(entries.get(index + 1)).any(|other| other.offset == entry.offset);
             if !is_piece && self.may_split {
                 let (extent_base, seed, has_gaps) = (extent.state().base_offset, extent.seed(), placed.has_gaps);
                 let split =

@@ -234,14 +234,14 @@ impl Scrub {
             Step::Transfer(transfer) => self.transfer = Some(transfer),
             Step::Continue => {}
             Step::Wait => return now.monotonic + RETRY,
-            Step::Done => {
-                if let Some(Check::Extent(check) | Check::Urgent(check)) = self.check.take()
-                    && check.is_index_lost()
-                {
+            Step::Done => match self.check.take() {
+                Some(Check::Extent(check) | Check::Urgent(check)) if check.is_index_lost() => {
                     self.lost_indexes.retain(|_, until| *until > now.monotonic);
                     self.lost_indexes.insert(check.tenancy(), now.monotonic + LOST_INDEX_PAUSE);
                 }
-            }
+                Some(Check::Patch(patch)) => self.check = patch.finish(resources).map(Check::Urgent),
+                _ => {}
+            },
         }
         now.monotonic
     }

@@ -2,6 +2,7 @@
 //! its place in the extent when it is flushed and read back. Checkpoints make that durable, and then free the old block.
 //! A crash before that leaves the extent as it was.
 
+use super::extent_check::ExtentCheck;
 use super::transfer::{Step, Transfer};
 use crate::api::LogSlot;
 use crate::checkpoint::checkpointer::Checkpointer;
@@ -16,6 +17,8 @@ use nvme_format::BlockMap;
 
 /// The most by which a patch lets a blob grow: the page of its extent returns to the blob.
 const BLOB_GROWTH: u64 = 64 * 1024;
+/// A patch tries other new blocks until it has rejected so many.
+const REJECTED_MAX: usize = 64;
 
 pub struct Patch {
     slot: LogSlot,
@@ -28,6 +31,8 @@ pub struct Patch {
     targets: BlockMap,
     /// The new blocks among the targets, by their numbers in the extent.
     taken: Vec<(u32, BlockRange)>,
+    /// New blocks that were not read back right. The patch holds them, so that it does not get them again.
+    rejected: Vec<BlockRange>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -49,6 +54,7 @@ impl Patch {
             contents: Vec::new(),
             targets: BlockMap::default(),
             taken: Vec::new(),
+            rejected: Vec::new(),
         }
     }
 
@@ -56,6 +62,14 @@ impl Patch {
     pub fn extent_blocks<'a>(&self, resources: &'a Resources) -> Option<&'a BlockMap> {
         let state = resources.partitions.get(self.slot)?.parts().extent(self.proven.tenancy)?.state();
         (self.proven.entry.end() <= state.len).then_some(&state.blocks)
+    }
+
+    /// Ends the patch. Returns the check that gives the index the timestamps of the patched batches.
+    pub fn finish(self, resources: &mut Resources) -> Option<ExtentCheck> {
+        self.rejected.iter().for_each(|block| resources.space.free(*block));
+        let ProvenBytes { tenancy, entry, .. } = self.proven;
+        let first = resources.partitions.get(self.slot)?.parts().extent(tenancy)?.offset_at(entry.offset);
+        Some(ExtentCheck::new(self.slot, tenancy, first..first.plus(1)))
     }
 
     /// Returns whether the next step needs a moment between two rounds.
@@ -90,6 +104,10 @@ impl Patch {
                 return Step::Transfer(Transfer::read(self.targets.clone(), Some(tenancy)));
             }
             (Phase::Verifying, Some(read)) if read.bytes() == self.contents => self.phase = Phase::Replacing,
+            (Phase::Verifying, Some(_)) if !self.taken.is_empty() && self.rejected.len() < REJECTED_MAX => {
+                self.rejected.extend(self.taken.drain(..).map(|(_, block)| block));
+                self.phase = Phase::Placing;
+            }
             (Phase::Verifying, Some(_)) => {
                 self.free_taken(resources);
                 resources.damage.on_patch_failed(self.slot, &self.proven, &mut resources.events);

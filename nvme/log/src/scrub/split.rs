@@ -58,6 +58,32 @@ pub(super) fn header_at(bytes: &[u8], at: usize) -> Option<BatchHeader> {
     (header.size as usize >= BATCH_HEADER_SIZE && header.last_offset_delta >= 0).then_some(header)
 }
 
+/// A split knows neither the timestamps of the damaged batches, nor a gap before them. Returns the right entry for a
+/// stretch of whole batches that is intact again, if it differs.
+pub(super) fn corrected_entry(entry: IndexEntry, bytes: &[u8], extent_base: Offset) -> Option<IndexEntry> {
+    let mut right = IndexEntry { offset: (header_at(bytes, 0)?.base_offset.0 - extent_base.0) as u32, ..entry };
+    let mut at = 0;
+    while let Some(header) = header_at(bytes, at) {
+        if header.max_timestamp.0 > right.largest_timestamp {
+            right.largest_timestamp = header.max_timestamp.0;
+            right.offset_of_largest = (header.base_offset.0 - extent_base.0) as u32;
+        }
+        at += header.size as usize;
+    }
+    (right != entry).then_some(right)
+}
+
+/// Puts `parts` in the place of the entry at their position. No later entry keeps a lower largest timestamp.
+pub(super) fn replace_entry(entries: &mut Vec<IndexEntry>, parts: &[IndexEntry]) {
+    let index = entries.partition_point(|entry| entry.position < parts[0].position);
+    let last = parts[parts.len() - 1];
+    for later in entries[index + 1..].iter_mut().take_while(|later| later.largest_timestamp <= last.largest_timestamp) {
+        later.largest_timestamp = last.largest_timestamp;
+        later.offset_of_largest = last.offset_of_largest;
+    }
+    entries.splice(index..=index, parts.iter().copied());
+}
+
 /// Finds the batches of a stretch that the damage has not touched.
 pub fn split_stretch(stretch: &DamagedStretch<'_>) -> SplitStretch {
     assert_eq!(stretch.bytes.len(), stretch.entry.length as usize, "the bytes are those of the entry");

@@ -363,3 +363,31 @@ fn a_tiered_log_in_a_full_namespace_takes_a_patch_and_is_emptied_to_its_log_star
     let log = fixture.log();
     assert!(log.log_start() == Offset(2) && log.end() == Offset(2) && log.epochs().latest().is_none());
 }
+
+#[test]
+fn a_search_by_time_finds_batches_that_are_patched_or_readable_again() {
+    for is_patched in [true, false] {
+        let mut fixture = Fixture::new(32 * MIB);
+        for _ in 0..60 {
+            fixture.node.now = advance(fixture.node.now, Duration::from_millis(1));
+            fixture.append(700);
+        }
+        fixture = fixture.restart();
+        let (slot, block) = (fixture.slot(), fixture.block(0, 4));
+        fixture.make_unreadable(vec![block]);
+        let damaged = fixture.scrub().damaged;
+        if is_patched {
+            assert_eq!(fixture.patch_all(1), Remedy::Nothing);
+            fixture.node.turns(100);
+        } else {
+            fixture.make_unreadable(Vec::new());
+            fixture.scrub();
+        }
+        assert!(damaged.len() > 3 && fixture.remedy() == Remedy::Nothing);
+        for offset in damaged {
+            let time = checked(&fixture.batches[offset as usize]).header().max_timestamp;
+            let found = fixture.node.store().locate_time(slot, time);
+            assert!(matches!(found, Ok(Some(from)) if from.0 <= offset), "{found:?} for {offset}");
+        }
+    }
+}

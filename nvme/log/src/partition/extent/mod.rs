@@ -513,6 +513,9 @@ impl Extent {
     /// Replaces the index. That of a sealed extent is written again where there is room for it.
     pub fn reindex(&mut self, entries: &[IndexEntry]) {
         debug_assert!(entries.windows(2).all(|pair| pair[0].end() == u64::from(pair[1].position)));
+        if let Some(last) = entries.last().filter(|last| last.largest_timestamp > self.state.largest_timestamp) {
+            self.set_largest((WallMillis(last.largest_timestamp), self.offset_at(last.offset_of_largest)));
+        }
         self.state.entries = entries.to_vec();
         self.state.index = None;
         self.index_write = match self.index_write {

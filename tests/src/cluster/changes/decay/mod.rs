@@ -53,8 +53,8 @@ impl Decay {
     }
 
     pub fn run(self, cluster: &mut Cluster, rate: u32, seed: u64) -> Result<()> {
-        let mut load = Load::start_with_transactions(cluster, rate)?;
         let topics = CheckedTopics::fill(cluster, self.blocks, seed)?;
+        let mut load = Load::start_with_transactions(cluster, rate)?;
         let victim = cluster.partitions(topics::HISTORY)?[0].leader_id;
         let metrics = SocketAddr::from((Ipv4Addr::LOCALHOST, free_ports(1)?[0]));
         cluster.member(victim).add_setting(&format!("metrics={metrics}"))?;

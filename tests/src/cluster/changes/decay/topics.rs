@@ -18,7 +18,8 @@ use wire::messages::MetadataRequest;
 pub const HISTORY: &str = "history";
 /// Is compacted all the time.
 const TABLE: &str = "table";
-const VALUE_BYTES: usize = 100_000;
+const VALUE_BYTES: usize = 250_000;
+const TABLE_BATCHES: usize = 12;
 /// The internal topics, and the settings with their numbers of partitions.
 const INTERNAL: [(&str, &str); 2] = [
     ("__consumer_offsets", "offsets.topic.num.partitions"),
@@ -41,10 +42,8 @@ impl CheckedTopics {
             reader: TopicClient::new(&cluster.addresses(), HISTORY),
             table: CompactedPartition::new(TABLE),
         };
-        for _ in 0..blocks.clamp(10, 200) {
-            (0..3).try_for_each(|_| topics.history.write())?;
-            topics.advance(cluster)?;
-        }
+        (0..blocks.clamp(20, 300)).try_for_each(|_| topics.history.write())?;
+        (0..TABLE_BATCHES).try_for_each(|_| topics.advance(cluster))?;
         topics.history.finish(0)?;
         Ok(topics)
     }
@@ -63,9 +62,9 @@ impl CheckedTopics {
         })
     }
 
-    /// Ends the read that is under way, and reads the whole log once more.
+    /// Reads to the end of the log, where the consumer must have the newest record of each key.
     pub fn read_table(&mut self, cluster: &Cluster) -> Result<()> {
-        let wanted = self.table.complete_reads() + 2;
+        let wanted = self.table.complete_reads() + 1;
         while self.table.complete_reads() < wanted {
             self.advance(cluster)?;
         }
