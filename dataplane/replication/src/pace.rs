@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// A round takes one of so many partitions that give way.
+/// So many partitions that give way share `GIVE_WAY_BYTES` of a round.
 const PARTITIONS_A_PLACE: usize = 32;
 /// How long these wait for a round that the leader holds back.
 const ROUND_WAIT_MAX: Duration = Duration::from_millis(5);
@@ -128,7 +128,8 @@ impl Pace {
                 return Some(bytes_max);
             }
             let is_gaining = catch_up.start.is_none_or(|start| ends.has_gained_since(start));
-            catch_up.gives_way = is_gaining && turn.partitions.has_clients(now);
+            let is_behind = standing.is_throttled && turn.partitions.follower_throttle().is_behind(now);
+            catch_up.gives_way = is_gaining && !is_behind && turn.partitions.has_clients(now);
             turn.counters.add(Counter::FollowerYields, catch_up.gives_way.into());
             if standing.is_throttled {
                 let ticket = turn.partitions.follower_throttle().draw_ticket();
@@ -186,9 +187,13 @@ impl Pace {
             catch_up.pass_throttle(id, &mut self.giving_way);
             released.extend((catch_up.stage == Stage::Fetching).then_some(id));
         }
-        for id in self.giving_way.drain(..self.giving_way.len().div_ceil(PARTITIONS_A_PLACE)) {
+        let mut bytes_left = self.giving_way.len().div_ceil(PARTITIONS_A_PLACE) as i64 * i64::from(GIVE_WAY_BYTES);
+        while bytes_left > 0
+            && let Some(id) = self.giving_way.pop_front()
+        {
             if let Some(catch_up) = self.catch_ups.get_mut(&id).filter(|it| it.stage == Stage::GivingWay) {
                 catch_up.stage = Stage::Fetching;
+                bytes_left -= i64::from(catch_up.limit(self.options.partition_bytes_max));
                 released.push(id);
             }
         }

@@ -22,7 +22,7 @@ impl FetchRequest {
         let entry = &mut self.entries[number];
         // A follower of Apache Kafka gives up a partition whose answer does not fit into one segment.
         entry.asked.bytes_max = entry.asked.bytes_max.map(|bytes| bytes.min(replica.rules().segment_bytes));
-        entry.is_throttled = replica.throttled().as_leader && context.effects.catch_ups().has_rate();
+        entry.is_throttled = replica.throttled().as_leader && context.effects.catch_ups().throttle().has_rate();
         // Producers wait for a follower that the high watermark waits for, also before it has joined the ISR.
         follower.watermark_limit().is_some() || self.limit_catch_up(context, replica, follower.node(), number)
     }
@@ -39,6 +39,7 @@ impl FetchRequest {
         let is_gaining = context.effects.catch_ups().is_gaining(key, ends);
         entry.gives_way = is_gaining && context.effects.clients().is_recent(context.now.monotonic);
         if entry.is_throttled {
+            entry.gives_way &= !context.effects.catch_ups().throttle().is_behind(context.now.monotonic);
             let request = HeldRequest {
                 round: self.round,
                 request_id: self.request_id,

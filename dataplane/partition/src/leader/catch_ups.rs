@@ -46,8 +46,8 @@ impl CatchUps {
         CatchUps { throttle, ..CatchUps::default() }
     }
 
-    pub(crate) fn has_rate(&self) -> bool {
-        self.throttle.has_rate()
+    pub(crate) fn throttle(&self) -> &Throttle {
+        &self.throttle
     }
 
     pub(crate) fn is_gaining(&mut self, key: FollowerKey, ends: LogEnds) -> bool {

@@ -14,7 +14,7 @@ use std::time::Duration;
 const UNLIMITED: u64 = u64::MAX;
 const PORTIONS_A_SECOND: u64 = 10;
 /// Unused time that a running move may make up for.
-const CREDIT_MAX: Duration = Duration::from_millis(250);
+const CREDIT_MAX: Duration = Duration::from_millis(500);
 /// A ticket loses its place if it leaves the rate unused for this long. So nobody has to give a ticket back.
 const PATIENCE: Duration = Duration::from_millis(20);
 /// Other cores give bytes back without a message, so a waiting core looks again after this time.
@@ -23,8 +23,8 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// The throttles of a node. Clones share them.
 #[derive(Clone, Debug)]
 pub struct ReplicationThrottles {
-    pub(crate) leader: Arc<Throttle>,
-    pub(crate) follower: Arc<Throttle>,
+    leader: Arc<Throttle>,
+    follower: Arc<Throttle>,
 }
 
 impl ReplicationThrottles {
@@ -40,6 +40,14 @@ impl ReplicationThrottles {
             leader: Arc::new(throttle(settings.leader_rate)),
             follower: Arc::new(throttle(settings.follower_rate)),
         }
+    }
+
+    pub(crate) fn leader(&self) -> Arc<Throttle> {
+        Arc::clone(&self.leader)
+    }
+
+    pub(crate) fn follower(&self) -> &Throttle {
+        &self.follower
     }
 
     pub(crate) fn set_rates(&self, now: Monotonic, broker: &BrokerSettings) {
@@ -94,6 +102,11 @@ impl Throttle {
             let shortened = |wait: u64| (u128::from(wait) * u128::from(before) / u128::from(rate)) as u64;
             self.change(|until| now.0 + shortened(until.saturating_sub(now.0)));
         }
+    }
+
+    /// Whether the replicas leave the rate unused. They then give way to no client, because an operator has chosen it.
+    pub fn is_behind(&self, now: Monotonic) -> bool {
+        Monotonic(self.used_until.load(Relaxed)) + 2 * PATIENCE < now
     }
 
     pub fn draw_ticket(&self) -> ThrottleTicket {
@@ -197,7 +210,7 @@ mod tests {
     fn the_windows_limit_credit_and_the_debt_of_replicas_in_sync() {
         let throttle =
             throttle(&["replication.quota.window.num=3".into(), "replication.quota.window.size.seconds=2".into()]);
-        assert_eq!([0, 1900, 4000].map(|millis| portions_at(&throttle, millis)), [1, 3, 1]);
+        assert_eq!([0, 1900, 4000].map(|millis| portions_at(&throttle, millis)), [1, 6, 1]);
         throttle.count(at(5000), 100 * RATE);
         assert_eq!([10_900, 11_100].map(|millis| portions_at(&throttle, millis)), [0, 1]);
     }

@@ -1,7 +1,6 @@
 //! All partitions of one core. `Partitions` hands each input (a command, an assignment, an event of the store, a
 //! finished job, a timer) to the component that it concerns, and collects the outputs.
 
-mod following;
 mod roles;
 mod usage;
 
@@ -106,7 +105,7 @@ pub struct Partitions {
 
 impl Partitions {
     pub fn new(now: Now, options: PartitionOptions, broker: BrokerSettings) -> Partitions {
-        let mut effects = Effects::new(now, options.link_core, CatchUps::new(options.throttles.leader.clone()));
+        let mut effects = Effects::new(now, options.link_core, CatchUps::new(options.throttles.leader()));
         effects.remote_waits().set(&broker);
         Partitions {
             node: options.node,

@@ -104,6 +104,20 @@ fn a_held_fetch_without_a_session_waits_until_the_rate_rises() {
 }
 
 #[test]
+fn giving_way_does_not_keep_a_move_below_its_throttle() {
+    let mut node = filled(&THROTTLED);
+    node.set_rate(4_000_000);
+    let mut offsets = [0; 4];
+    let slow_round = |_| {
+        node.pass(Duration::from_millis(200));
+        node.committed();
+        node.catch_up(&mut offsets)
+    };
+    let bytes: u32 = (0..6).map(slow_round).sum();
+    assert!(bytes > 3_000_000, "{bytes}");
+}
+
+#[test]
 fn a_follower_gives_way_to_clients_only_while_it_gains_on_the_producers() {
     let mut node = filled(&[]);
     assert!(node.catch_up(&mut [0; 4]) > 4_000_000);
