@@ -131,11 +131,10 @@ impl Operator<'_> {
         self.cluster.recover()?;
         let directories = (1..=3).map(|id| self.own_directory(id)).collect::<Result<Vec<_>>>()?;
         eventually(|| expect_equal(column(&self.quorum()?["voters"], "directory_id"), json!(directories)))?;
-        // `recover` has seen the preferred replicas lead.
-        let partitions = self.cluster.partitions(TOPIC)?;
-        if let Some(id) = (1..=3).find(|id| partitions.iter().all(|one| one.replica_nodes[0] != *id)) {
-            return Err(format!("node {id} leads no partition of the load").into());
-        }
+        eventually(|| {
+            let leaders = column(&self.pollux("cluster nodes").json()?, "leader_count");
+            expect_equal([0, 1, 2].map(|node| leaders[node].as_u64() > Some(0)), [true; 3])
+        })?;
         self.load.wait_for_progress()?;
         self.cluster.members.iter().try_for_each(Member::ensure_no_crash)?;
         println!("{what} ({:.1?})", self.step_began.elapsed());
