@@ -247,7 +247,7 @@ fn damage_that_the_leader_has_only_in_tiered_storage_is_cut_off() {
     script.supply(3, moved());
     script.supply(8, committed(8, &[]));
     script.supply(3, moved());
-    script.supply(3, moved());
+    script.supply(0, moved());
     script.allow_drop();
     script.supply(3, moved());
     script.list_offset(-4, 8);
@@ -265,6 +265,8 @@ fn intact_records_are_dropped_only_when_the_leader_has_supplied_them() {
     log.remove(3);
     script.withdraw();
     script.supply(3, committed(8, &log[3..]));
+    // The cut may take the records before the damage too.
+    script.supply(0, committed(8, &log[..3]));
     script.supply_until(Blocked, 3, &log[4..]);
     script.supply(3, committed(8, &log[3..4]));
     script.supply(5, with_error(0, ErrorCode::KafkaStorageError));

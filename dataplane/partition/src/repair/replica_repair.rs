@@ -165,11 +165,12 @@ impl ReplicaRepair {
 
     fn remedy(&self, store: &Store) -> Remedy {
         let log = store.partition(self.slot);
+        // A cut that meets further damage, or lacks space, removes more than it planned. So it risks all records.
+        let whole_log = Remedy::Drop { from: log.local_start() };
         match store.remedy(self.slot) {
-            _ if self.is_stale => Remedy::Drop { from: log.local_start() },
-            Remedy::Fetch { from, .. } if self.attempt.missing == Missing::Twice(from) => {
-                Remedy::Drop { from: if log.config().compaction.is_some() { log.local_start() } else { from } }
-            }
+            _ if self.is_stale => whole_log,
+            Remedy::Fetch { from, .. } if self.attempt.missing == Missing::Twice(from) => whole_log,
+            Remedy::Drop { from } if from < log.end() => whole_log,
             remedy => remedy,
         }
     }

@@ -68,7 +68,7 @@ enum Stage {
         former: Option<Remains>,
     },
     /// A repair has cut the log, and ends its suspicion.
-    Acquittal,
+    EndSuspicion,
 }
 
 /// Why no step follows in this turn.
@@ -231,7 +231,7 @@ impl Truncation {
         match &mut self.stage {
             Stage::Start if self.is_repair && self.to <= turn.partition(slot).local_start() => self.empty(turn)?,
             Stage::Start if self.is_repair && self.to == turn.partition(slot).end() => {}
-            Stage::Acquittal => {
+            Stage::EndSuspicion => {
                 let accepted = JournalChange::LossAccepted { end: self.to };
                 return Err(change(turn.resources, slot, accepted).map_or(Pause::Waits, |()| Pause::Done));
             }
@@ -264,7 +264,7 @@ impl Truncation {
         }
         self.stage = match turn.partition(slot) {
             partition if partition.end() != self.to => Stage::Start,
-            partition if self.is_repair && partition.suspect_from().is_some() => Stage::Acquittal,
+            partition if self.is_repair && partition.suspect_from().is_some() => Stage::EndSuspicion,
             _ => return Err(Pause::Done),
         };
         Ok(())
