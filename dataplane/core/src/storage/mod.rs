@@ -194,7 +194,11 @@ impl Storage {
         match message {
             StorageMessage::Assign(assignments) => {
                 let mut target = LocalPartitions { now, partitions: &mut self.partitions, store: &mut self.store };
-                self.assignments = Some(AssignmentsInProgress::begin(assignments, &mut target));
+                let set = self.assignments.insert(AssignmentsInProgress::begin(assignments, &mut target));
+                // The last image may have waited for space. The partitions that this delta creates are new.
+                if !set.is_image() {
+                    self.partitions.repairs().end_unknown_loss(&mut self.store);
+                }
             }
             StorageMessage::ReportPartitions { number } => {
                 self.report = Some(PartitionReport::new(number));
@@ -469,9 +473,7 @@ impl Storage {
     pub(crate) fn confirm_assignments(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
         let Storage { partitions, store, .. } = self;
         let is_done = |set: &mut AssignmentsInProgress| {
-            set.is_applied()
-                && partitions.waiting_assignments() == 0
-                && (!set.is_image() || partitions.repairs().on_image_applied(store))
+            set.is_applied() && partitions.waiting_assignments() == 0 && partitions.repairs().end_unknown_loss(store)
         };
         if let Some(done) = self.assignments.take_if(is_done) {
             core.send_to_node(NodeMessage::AssignmentsApplied { core: core.id, number: done.number() });

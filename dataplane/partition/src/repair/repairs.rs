@@ -62,9 +62,9 @@ impl<'a> Repairs<'a> {
         self.publish_repair(store, id);
     }
 
-    /// All partitions of an image have their logs, unless the namespace is full. So no later log replaces one that the
-    /// start has lost. Returns false if the caller has to try again.
-    pub fn on_image_applied(&mut self, store: &mut Store) -> bool {
+    /// After a start that may have lost whole logs, each new log is suspect. This ends that state, once all assigned
+    /// partitions have their logs. Returns false if the caller has to try again.
+    pub fn end_unknown_loss(&mut self, store: &mut Store) -> bool {
         self.effects.retries.any_waits_for_space()
             || store.repairs().end_unknown_loss() != Err(nvme_log::ChangeError::Pressure)
     }
