@@ -91,11 +91,11 @@ impl Broker {
     pub fn new(life_cycle: LifeCycle, settings: &BrokerSettings) -> Broker {
         let client_id = format!("broker-{}", life_cycle.identity().node());
         Broker {
+            custody: Custody::new(life_cycle.is_first_start()),
             life_cycle,
             // A heartbeat that is lost leaves time for another within the session.
             controller: ControllerClient::new(client_id, session_timeout(settings) / 2),
             proposals: IsrProposals::default(),
-            custody: Custody::default(),
             wanted_blocks: Vec::new(),
             blocks_paused_until: None,
             outputs: Vec::new(),

@@ -48,6 +48,20 @@ fn an_empty_replica_leads_only_if_the_topic_allows_unclean_elections() {
 }
 
 #[test]
+fn a_replica_that_is_lost_under_its_old_directory_id_does_not_lead() {
+    for is_wiped in [true, false] {
+        let mut scene = Scene::new(&[4, 5], "1", None);
+        scene.propose_isr(&[4]);
+        let (disk, _) = scene.stop(4);
+        let mut plane = plane_of(4).restarted(77);
+        plane.hello.damaged = !is_wiped;
+        scene.start(4, if is_wiped { member_disk(4, &[]) } else { disk }, plane);
+        scene.cluster.pass(10 * SECOND);
+        assert_eq!((scene.leader(), scene.cluster.node(4).status().repairs.withheld), (None, 1), "{is_wiped}");
+    }
+}
+
+#[test]
 fn the_old_device_leads_again_after_a_start_with_a_wrong_one() {
     let mut scene = Scene::new(&[4, 5], "1", None);
     scene.propose_isr(&[4]);

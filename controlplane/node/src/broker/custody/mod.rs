@@ -49,14 +49,20 @@ pub(super) struct Custody {
     /// The registration under which all partitions were visited.
     surveyed: Option<BrokerEpoch>,
     wants_unclean_registration: bool,
+    /// The node has never served from this data directory. It may have been wiped, and have its old directory id.
+    is_first_start: bool,
     log: RepairLog,
     completed: u64,
     postponed: u64,
 }
 
 impl Custody {
+    pub fn new(is_first_start: bool) -> Custody {
+        Custody { is_first_start, ..Custody::default() }
+    }
+
     pub fn on_link_lost(&mut self) {
-        *self = Custody { completed: self.completed, postponed: self.postponed, ..Custody::default() };
+        *self = Custody { completed: self.completed, postponed: self.postponed, ..Custody::new(self.is_first_start) };
     }
 
     pub fn on_reports(&mut self, reports: &[ReplicaReport], now: Monotonic) {
@@ -95,6 +101,7 @@ impl Custody {
     /// Decides what is due, and returns the request to send. `epoch` is that of the broker's registration.
     pub fn advance(&mut self, epoch: Option<i64>, node: &mut Surroundings<'_>) -> Option<AssignReplicasToDirsRequest> {
         let now = node.now.monotonic;
+        self.is_first_start &= !node.link.is_initialized();
         self.placements.advance(now);
         while self.timers.first().is_some_and(|(at, _)| *at <= now) {
             self.undecided.extend(self.timers.pop_first().map(|(_, id)| id));
@@ -159,6 +166,10 @@ impl Custody {
     fn survey(&mut self, own: &BrokerRegistration, node: &Surroundings<'_>) {
         self.undecided.extend(self.cases.keys());
         let is_new_device = node.link.hello().is_some_and(|hello| hello.view_offset.is_none());
+        // Otherwise, a missing log was created just before a crash, and has never had a record. Once the data plane
+        // serves, its list of stored logs is out of date.
+        let has_lost_logs =
+            self.is_first_start || (!node.link.is_initialized() && node.link.hello().is_some_and(|it| it.damaged));
         let mut foreign = 0;
         for (id, standing) in replicas(own, node.metadata.image()) {
             let is_missing = || standing.is_trusted() && node.link.stored().is_some_and(|all| !all.contains(id));
@@ -166,7 +177,7 @@ impl Custody {
                 Place::Foreign | Place::Refilling => true,
                 Place::Unassigned => is_missing(),
                 Place::Unsupported => is_new_device && is_missing(),
-                Place::Own | Place::Withdrawn => false,
+                Place::Own | Place::Withdrawn => has_lost_logs && is_missing(),
             };
             foreign += usize::from(standing.place() == Place::Foreign);
             if may_be_emptied {
@@ -197,8 +208,7 @@ impl Custody {
             self.orders.remove(&id);
             return self.close(id);
         };
-        // From here on, the ISR says what the replica has.
-        if standing.place() == Place::Own || (standing.place() == Place::Unsupported && standing.leads()) {
+        if standing.is_judged_by_isr() {
             case.set_emptied(false);
         }
         let has_permit = matches!(case.step(), RepairStep::Drop { .. });

@@ -79,6 +79,15 @@ impl<'a> Standing<'a> {
         self.is_in_isr() || self.is_in_elr() || self.is_last_leader()
     }
 
+    /// From now on, the ISR says whether the replica has all records.
+    pub fn is_judged_by_isr(&self) -> bool {
+        match self.place() {
+            Place::Own => self.partition.leader.is_some() || !self.is_trusted(),
+            Place::Unsupported => self.leads(),
+            _ => false,
+        }
+    }
+
     /// The partition has no leader, but an election would choose this replica.
     pub fn awaits_election(&self) -> bool {
         let is_candidate = match (&*self.partition.isr, &*self.partition.eligible_leader_replicas) {

@@ -145,6 +145,10 @@ impl LifeCycle {
         self.amend_record(record)
     }
 
+    pub fn is_first_start(&self) -> bool {
+        self.record.is_none()
+    }
+
     fn amend_record(&mut self, record: RunRecord) -> Option<Bytes> {
         self.record.take_if(|stored| *stored != record)?;
         self.state = State::StoringRun;
