@@ -48,7 +48,8 @@ impl FetchRequest {
                 bytes_max: *bytes_max,
             };
             let Some(portion) = admit(context, key, request) else {
-                entry.answer.is_watched = self.round.is_some();
+                entry.answer.is_watched =
+                    self.round.is_some() && self.round == context.effects.catch_ups().held_round(key);
                 return false;
             };
             *bytes_max = portion.min(*bytes_max);

@@ -54,6 +54,11 @@ impl CatchUps {
         ends.has_gained_since(*self.starts.entry(key).or_insert(ends))
     }
 
+    /// The request of the session that is told when the follower's wait is over.
+    pub(crate) fn held_round(&self, key: FollowerKey) -> Option<FollowerRound> {
+        if let Turn::Held(_, request) = self.turns.get(&key)? { request.round } else { None }
+    }
+
     pub(crate) fn admit(&mut self, now: Monotonic, key: FollowerKey, request: HeldRequest) -> Option<u32> {
         debug_assert!(self.starts.contains_key(&key), "`forget` has to find it");
         match self.turns.get_mut(&key) {

@@ -9,9 +9,15 @@ use handoff::FollowerNews;
 /// Followers that get their portion in one turn.
 const PORTIONS_PER_TURN: usize = 128;
 
-/// Returns how many bytes a throttled follower may read now. After `None`, the request is told when to ask again.
+/// Returns how many bytes a throttled follower may read now. After `None`, its newest request is told when to ask.
 pub(crate) fn admit(context: &mut Context<'_>, key: FollowerKey, request: HeldRequest) -> Option<u32> {
+    let watcher = |effects: &mut Effects| effects.catch_ups().held_round(key).map(|round| round.session);
+    let before = watcher(context.effects);
     let portion = context.effects.catch_ups().admit(context.now.monotonic, key, request);
+    // The newest request may have come late, on a connection that the follower has given up.
+    if let Some(displaced) = before.filter(|_| before != watcher(context.effects)) {
+        tell(context.effects, displaced, key.0, FollowerNews::AskAgain);
+    }
     set_timer(context);
     portion
 }

@@ -104,6 +104,23 @@ fn a_held_fetch_without_a_session_waits_until_the_rate_rises() {
 }
 
 #[test]
+fn a_late_request_of_an_abandoned_session_does_not_take_the_news_of_a_held_follower() {
+    let mut node = filled(&THROTTLED);
+    node.set_rate(10_000);
+    node.copy(3, 0);
+    let same_request = node.follower_command(3, entry(P, 1, 1));
+    assert!(node.copy(3, 1).is_watched);
+    let late = Fetch { reader: ReaderKind::Follower(NodeId(3)), ..node.follower_command(9, entry(P, 1, 1)) };
+    node.run_fetch(late).unwrap();
+    assert_eq!(node.news_for(3), [FollowerNews::AskAgain]);
+    assert!(!node.run_fetch(same_request).unwrap().is_watched);
+    node.pass(Duration::from_millis(10));
+    assert!(node.copy(3, 1).is_watched);
+    node.seconds(2);
+    assert_eq!(node.news_for(3), [FollowerNews::AskAgain]);
+}
+
+#[test]
 fn giving_way_does_not_keep_a_move_below_its_throttle() {
     let mut node = filled(&THROTTLED);
     node.set_rate(4_000_000);
