@@ -87,6 +87,8 @@ pub struct BrokerFacts {
     /// All brokers without a rack count as one rack.
     pub rack: Option<String>,
     pub role: BrokerRole,
+    /// For an emptied broker: a controller may refuse each assignment that names it, as for `BrokerRole::Cordoned`.
+    pub is_barred: bool,
     /// `None` sets no limit.
     pub space: Option<DiskSpace>,
 }

@@ -2,11 +2,14 @@
 
 use crate::planning::{BALANCE, grown, settled};
 use balancer::{
-    Initiator, Move, MoveFailure, Mover, Observation, PartitionName, ReplicaState, StoredThrottles, ThrottleEdit,
-    ThrottleHolder, Throttler, plan_moves, throttle_request,
+    Initiator, Move, MoveFailure, Mover, Observation, PartitionName, ReplicaSizes, ReplicaState, StoredThrottles,
+    ThrottleEdit, ThrottleHolder, Throttler, plan_moves, throttle_request,
 };
 use base::{Monotonic, Random, Uuid};
 use std::time::Duration;
+use wire::messages::describe_log_dirs_response::{
+    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+};
 
 const NEW: i32 = 3;
 
@@ -62,6 +65,21 @@ impl Model {
         assert!(self.seen.partitions.values().filter(|state| state.is_moving()).count() <= 4);
     }
 
+    /// Lets time pass while the first move's new replica has this size. With `None`, its broker tells no sizes.
+    fn stand_still(&mut self, seconds: u32, size: Option<i64>) {
+        let mut sizes = ReplicaSizes::default();
+        if let Some(partition_size) = size {
+            let PartitionName { topic: name, index: partition_index } = self.planned[0].name.clone();
+            let partitions = vec![DescribeLogDirsPartition { partition_index, partition_size, ..Default::default() }];
+            let topics = vec![DescribeLogDirsTopic { name, partitions, ..Default::default() }];
+            sizes.add(NEW, &[DescribeLogDirsResult { topics, ..Default::default() }]);
+        }
+        for _ in 0..seconds {
+            self.mover.on_measured(&sizes, self.now);
+            self.step(false);
+        }
+    }
+
     fn finish(&mut self, copies: bool) -> Vec<MoveFailure> {
         (0..200).for_each(|_| self.step(copies));
         assert_eq!(self.mover.moves_left(), 0);
@@ -94,6 +112,18 @@ fn only_a_target_that_stays_down_ends_its_moves() {
     model.seen.up.remove(&NEW);
     assert_eq!(model.finish(false), vec![MoveFailure::TargetDown(NEW); 30]);
     assert!(model.seen.partitions.values().all(|state| !state.replicas.contains(&NEW)));
+}
+
+#[test]
+fn moves_that_copy_nothing_make_room_for_the_others() {
+    let mut model = Model::started();
+    model.stand_still(400, None);
+    (1..4).for_each(|size| model.stand_still(290, Some(size)));
+    assert_eq!(model.mover.moves_left(), 30, "slow or unmeasured moves go on");
+    model.stand_still(30, Some(3));
+    assert_eq!(model.finish(true), vec![MoveFailure::Stalled; 4]);
+    assert_eq!(model.mover.tally().moved, 26);
+    assert!(!model.state(0).replicas.contains(&NEW));
 }
 
 #[test]

@@ -208,3 +208,17 @@ fn a_drain_copies_only_what_the_broker_has() {
     inventory.brokers.iter_mut().for_each(|broker| broker.space = Some(DiskSpace { free: MIB, total: MIB }));
     assert_eq!(plan_moves(&inventory, REQUIRED).blocked[0].1, Obstacle::NoSpace);
 }
+
+#[test]
+fn a_partial_drain_names_no_broker_that_the_controller_refuses() {
+    for (is_barred, moves) in [(false, 1), (true, 0)] {
+        let mut inventory = grown(2, 2, 2, &[10 * MIB]);
+        inventory.brokers[3].space = Some(DiskSpace { free: MIB, total: MIB });
+        for broker in &mut inventory.brokers[..2] {
+            broker.role = BrokerRole::Emptied;
+            broker.is_barred = is_barred;
+        }
+        let plan = plan_moves(&inventory, REQUIRED);
+        assert_eq!((plan.moves.len(), plan.blocked[0].1), (moves, Obstacle::NoSpace));
+    }
+}

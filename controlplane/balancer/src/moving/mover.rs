@@ -2,7 +2,9 @@
 //!
 //! Every step follows from what the cluster shows, so a request that was lost is simply made again.
 
+use super::standstill::{STANDSTILL_MAX, Standstill};
 use crate::model::{Move, PartitionName, ReplicaState, without};
+use crate::planning::sizes::ReplicaSizes;
 use base::Monotonic;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -49,6 +51,7 @@ pub enum MoveFailure {
     Superseded,
     TargetDown(i32),
     NoLeader,
+    Stalled,
     NotElected,
     StillRunning,
     NotStarted(String),
@@ -61,6 +64,12 @@ impl fmt::Display for MoveFailure {
             MoveFailure::Superseded => out.write_str("somebody else has reassigned the partition"),
             MoveFailure::TargetDown(node) => write!(out, "node {node} is down"),
             MoveFailure::NoLeader => out.write_str("the partition has no leader"),
+            MoveFailure::Stalled => write!(
+                out,
+                "nothing was copied for {} minutes; check the leader for damaged records, the new brokers for free \
+                 space, and the throttle",
+                STANDSTILL_MAX.as_secs() / 60
+            ),
             MoveFailure::NotElected => out.write_str("the preferred replica has not become the leader"),
             MoveFailure::StillRunning => out.write_str("the move goes on, because it cannot be cancelled safely"),
             MoveFailure::NotStarted(reason) => write!(out, "the move could not start: {reason}"),
@@ -113,6 +122,7 @@ pub struct Mover {
     targets: BTreeMap<i32, Option<Monotonic>>,
     busy_bytes: u64,
     patience: Duration,
+    standstill: Standstill,
     tally: MoveTally,
 }
 
@@ -125,6 +135,7 @@ impl Mover {
             running: BTreeMap::new(),
             busy_bytes: rate.saturating_mul(BUSY_SECONDS).min(BUSY_BYTES_MAX),
             patience,
+            standstill: Standstill::default(),
             tally: MoveTally::default(),
         }
     }
@@ -196,6 +207,15 @@ impl Mover {
                     (code, None) => running.refusal = Some(ErrorCode::name_of(code).to_string()),
                 }
             }
+        }
+    }
+
+    /// Takes back the running copies if all of them stand still. The waiting moves then get their turn.
+    pub fn on_measured(&mut self, sizes: &ReplicaSizes, now: Monotonic) {
+        let copying: Vec<&mut Running> = self.running.values_mut().filter(|it| it.phase == Phase::Copying).collect();
+        let moves: Vec<&Move> = copying.iter().map(|running| &running.planned).collect();
+        if self.standstill.update(&moves, sizes, now) {
+            copying.into_iter().for_each(|running| running.enter(Phase::Cancelling(MoveFailure::Stalled), now));
         }
     }
 

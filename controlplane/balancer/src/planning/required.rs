@@ -41,7 +41,8 @@ pub(super) fn place(draft: &mut Draft<'_>) -> Vec<(PartitionName, Obstacle)> {
         };
         blocked.push((draft.partitions[partition].name.clone(), obstacle));
         // A part of the change is better than none, if the controller accepts it.
-        if draft.has_replica_in_role(partition, BrokerRole::Cordoned) {
+        let is_barred = draft.replicas(partition).iter().any(|broker| draft.brokers[*broker].is_barred);
+        if is_barred || draft.has_replica_in_role(partition, BrokerRole::Cordoned) {
             while let Some(&broker) = draft.replicas(partition).last() {
                 draft.remove(partition, broker);
             }

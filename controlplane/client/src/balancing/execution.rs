@@ -96,9 +96,10 @@ impl Execution {
         self.mover.cancel(self.now());
     }
 
-    /// What the new replicas of the running moves still lack.
-    pub fn missing_bytes(&self, cluster: &mut Cluster) -> u64 {
+    /// Returns the bytes that the new replicas still lack. Call it regularly, so that stalled moves end.
+    pub fn measure_progress(&mut self, cluster: &mut Cluster) -> u64 {
         let sizes = measure(cluster, &mut self.mover.running(), &self.seen.up);
+        self.mover.on_measured(&sizes, self.now());
         self.mover.running().filter_map(|it| Some(missing_bytes(it, self.seen.partitions.get(&it.name)?, &sizes))).sum()
     }
 

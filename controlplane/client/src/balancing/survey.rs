@@ -45,7 +45,7 @@ pub fn survey_placement(cluster: &mut Cluster) -> Result<PlacementSurvey> {
         for (id, rack) in racks {
             let role =
                 if seen.up.contains(&id) { survey.ask_broker(cluster, id, &mut sizes)? } else { BrokerRole::Kept };
-            survey.inventory.brokers.push(BrokerFacts { id, rack, role, space: sizes.space(id) });
+            survey.inventory.brokers.push(BrokerFacts { id, rack, role, is_barred: false, space: sizes.space(id) });
         }
         for (name, state) in seen.partitions {
             let bytes = sizes.of_partition(&name, &state);

@@ -37,9 +37,14 @@ pub(super) fn replica_state(topic: &TopicImage, partition: &PartitionRegistratio
 }
 
 impl PlanJob {
-    pub(crate) fn run(self) -> FinishedPlan {
+    pub(super) fn sizes(&self) -> ReplicaSizes {
         let mut sizes = ReplicaSizes::default();
         self.directories.iter().for_each(|(node, directories)| sizes.add(*node, directories));
+        sizes
+    }
+
+    pub(crate) fn run(self) -> FinishedPlan {
+        let sizes = self.sizes();
         let mut inventory = Inventory::default();
         let mut evens_out = self.evens_out;
         for (id, mut role) in self.roles {
@@ -47,8 +52,10 @@ impl PlanJob {
                 role = BrokerRole::Kept;
                 evens_out = false;
             }
-            let rack = self.image.cluster.broker(NodeId(id)).and_then(|it| it.rack.as_deref().map(str::to_owned));
-            inventory.brokers.push(BrokerFacts { id, rack, role, space: sizes.space(id) });
+            let broker = self.image.cluster.broker(NodeId(id));
+            let is_barred = broker.is_none_or(|it| !it.has_uncordoned_directory());
+            let rack = broker.and_then(|it| it.rack.as_deref().map(str::to_owned));
+            inventory.brokers.push(BrokerFacts { id, rack, role, is_barred, space: sizes.space(id) });
         }
         for topic in self.image.topics.names().filter_map(|(_, id)| self.image.topics.get(id)) {
             for (index, partition) in &topic.partitions {

@@ -5,7 +5,7 @@ use crate::network::events::PeerKind;
 use crate::network::peer_client::{PeerClient, PeerRequest};
 use crate::network::sockets::{PeerAddress, Sockets};
 use crate::surroundings::Surroundings;
-use balancer::BrokerRole;
+use balancer::{BrokerRole, ReplicaSizes};
 use base::{Monotonic, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,11 +38,17 @@ enum Stage {
 pub(super) struct Planner {
     brokers: PeerClient<SizesOf>,
     stage: Stage,
+    /// No plan follows the answers.
+    only_measures: bool,
 }
 
 impl Default for Planner {
     fn default() -> Planner {
-        Planner { brokers: PeerClient::new("balancer".to_owned(), REQUEST_TIMEOUT), stage: Stage::Idle }
+        Planner {
+            brokers: PeerClient::new("balancer".to_owned(), REQUEST_TIMEOUT),
+            stage: Stage::Idle,
+            only_measures: false,
+        }
     }
 }
 
@@ -67,6 +73,29 @@ impl Planner {
         }
         let job = Box::new(PlanJob { image, roles, directories: BTreeMap::new(), evens_out });
         self.stage = Stage::Asking { job, unanswered };
+        self.only_measures = false;
+    }
+
+    /// Asks for the sizes that `take_sizes` returns.
+    pub fn measure(&mut self, node: &Surroundings<'_>) {
+        self.begin(BTreeMap::new(), false, node);
+        self.only_measures = true;
+    }
+
+    pub fn take_sizes(&mut self) -> Option<ReplicaSizes> {
+        let sizes = match &self.stage {
+            Stage::Asking { job, unanswered: 0 } if self.only_measures => job.sizes(),
+            _ => return None,
+        };
+        self.stage = Stage::Idle;
+        Some(sizes)
+    }
+
+    /// Lets a measurement go on.
+    pub fn abandon_plan(&mut self, sockets: &mut Sockets) {
+        if !self.only_measures {
+            self.abandon(sockets);
+        }
     }
 
     pub fn abandon(&mut self, sockets: &mut Sockets) {
@@ -93,7 +122,7 @@ impl Planner {
 
     pub fn take_job(&mut self) -> Option<Box<PlanJob>> {
         match std::mem::replace(&mut self.stage, Stage::Computing { is_wanted: true }) {
-            Stage::Asking { job, unanswered: 0 } => return Some(job),
+            Stage::Asking { job, unanswered: 0 } if !self.only_measures => return Some(job),
             other => self.stage = other,
         }
         None

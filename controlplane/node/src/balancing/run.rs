@@ -4,6 +4,7 @@
 //! throttles which moves it has to follow.
 
 use super::plan_job::replica_state;
+use super::planner::Planner;
 use crate::surroundings::Surroundings;
 use balancer::{
     Initiator, Move, Mover, Observation, PartitionName, ReplicaState, StoredThrottles, ThrottleEdit, ThrottleHolder,
@@ -17,11 +18,13 @@ use wire::{RequestKind, ResponseKind};
 
 /// The log warns if no move ends for this long, plus twice the time that the throttle imposes on the running ones.
 const SLOW_AFTER: Duration = Duration::from_secs(300);
+const BETWEEN_MEASUREMENTS: Duration = Duration::from_secs(60);
 
 pub(super) struct Run {
     pub mover: Mover,
     throttler: Throttler,
     progressed_at: Monotonic,
+    measured_at: Monotonic,
 }
 
 impl Run {
@@ -30,6 +33,7 @@ impl Run {
             mover: Mover::new(moves, settings.throttle, settings.absence),
             throttler: Throttler::new(Initiator::Controller, settings.throttle),
             progressed_at: now,
+            measured_at: now,
         }
     }
 
@@ -42,6 +46,18 @@ impl Run {
             }
         }
         run
+    }
+
+    /// Tells the mover the sizes of the replicas while no move ends, so that it gives up stalled ones.
+    pub fn measure(&mut self, planner: &mut Planner, node: &Surroundings<'_>) {
+        let now = node.now.monotonic;
+        if let Some(sizes) = planner.take_sizes() {
+            self.mover.on_measured(&sizes, now);
+        }
+        if planner.is_idle() && now >= self.measured_at.max(self.progressed_at) + BETWEEN_MEASUREMENTS {
+            self.measured_at = now;
+            planner.measure(node);
+        }
     }
 
     /// The last step removes the throttles.
@@ -84,7 +100,7 @@ impl Run {
             self.progressed_at = now;
             tracing::warn!(
                 left,
-                "balancing is slow; if `pollux cluster moves` shows no progress, raise balance.throttle.bytes"
+                "balancing is slow; if `pollux cluster moves` shows slow copies, raise balance.throttle.bytes"
             );
         }
     }

@@ -55,7 +55,7 @@ impl Term {
             self.roster = Roster::default();
         }
         if !settings.is_automatic || self.roster.update(state.image(), &settings, now) {
-            planner.abandon(node.sockets);
+            planner.abandon_plan(node.sockets);
             self.pause = FIRST_PAUSE.min(settings.absence / 4);
             self.plan_at = now + self.pause;
             if let Some(run) = self.run.as_mut().filter(|_| !is_first_look) {
@@ -76,11 +76,13 @@ impl Term {
             self.start(finished, &settings, now);
         }
         if let Some(run) = &mut self.run {
+            run.measure(planner, node);
             run.step(settings.throttle, node);
         } else if planner.is_idle() && now >= self.plan_at {
             self.plan_if_needed(&balanced, planner, node);
         }
         if let Some(run) = self.run.take_if(|run| run.mover.moves_left() == 0) {
+            planner.abandon(node.sockets);
             self.finish(run.mover.tally(), &mut balanced, now);
         }
         if balanced != settings.balanced_brokers {

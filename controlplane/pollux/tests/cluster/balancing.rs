@@ -111,6 +111,18 @@ fn result_of(mut command: Process) -> (Option<i32>, Value) {
     (status.code(), serde_json::from_str::<Value>(log.lines().last().unwrap()).expect(&log)["result"].take())
 }
 
+/// A command that waits for four slow moves neither speeds them up nor cancels them.
+fn check_second_command(site: &Site) {
+    let command = site.command("cluster balance --execute --throttle none");
+    let log = site.folder.path().join("second.log");
+    let mut second = Process::start(command, "a second command", &log, false).unwrap();
+    until("its wait", || std::fs::read_to_string(&log).unwrap().contains("Waiting for").then_some(()));
+    assert!(site.json("cluster settings --node 2").to_string().contains("01024"));
+    signal(second.id(), Signal::INT);
+    assert_eq!(until("its end", || second.ended().unwrap()).code(), Some(1));
+    assert_eq!(site.json("cluster moves").as_array().unwrap().len(), 4);
+}
+
 fn check_refusals(site: &Site) {
     for (line, code, reason) in [
         ("drain 7", 1, "node 7 is no broker"),
@@ -140,6 +152,7 @@ fn commands_move_replicas_and_leave_the_settings_of_the_operator() {
     assert_state([6, 0, 0]);
 
     let interrupted = site.begin_slowly("cluster balance");
+    check_second_command(&site);
     signal(interrupted.id(), Signal::INT);
     let (code, result) = result_of(interrupted);
     assert_eq!((code, &result["cancelled"]), (Some(1), &json!(4)));
@@ -150,6 +163,7 @@ fn commands_move_replicas_and_leave_the_settings_of_the_operator() {
     assert_state([6, 0, 0]);
 
     site.begin_slowly("cluster replicate t --replicas 2").kill().unwrap();
+    site.json("cluster moves --wait --throttle none");
     site.json("cluster replicate t --replicas 2 --execute --throttle none");
     assert_state([6, 3, 3]);
     check_refusals(&site);

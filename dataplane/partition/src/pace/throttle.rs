@@ -1,8 +1,8 @@
 //! One replication rate for all cores of a node.
 //!
 //! The throttle keeps the time until which the copied bytes have used up the rate. A partition that has to wait draws a
-//! ticket. When that time has passed, the oldest ticket of the node gets one *portion* of bytes. Each word stands for
-//! itself, so relaxed atomic operations are enough, and no core waits for another.
+//! ticket. When that time has passed, the oldest ticket of the node gets one *portion* of bytes. No atomic value
+//! guards other memory, so relaxed operations are enough, and no core waits for another.
 
 use base::Monotonic;
 use settings::{BrokerSettings, ReplicationSettings};
@@ -81,8 +81,9 @@ pub struct Throttle {
     all_windows: Duration,
     /// In bytes per second.
     rate: AtomicU64,
-    /// These two are times.
+    /// The `Monotonic` time until which the copied bytes have used up the rate.
     used_until: AtomicU64,
+    /// The `Monotonic` time after which unused rate is lost.
     credit_ends_at: AtomicU64,
     drawn_tickets: AtomicU64,
     /// Later tickets than this one give way.

@@ -81,7 +81,7 @@ impl HostPaths<'_> {
         }
         Err(place.says(format!(
             "{} holds the logs of Apache Kafka, which Pollux cannot open. Name another directory, or give one with \
-             --data. controlplane/pollux/docs/migration.md says how to copy the topics",
+             --data. controlplane/pollux/docs/migration.md says how to move from Kafka",
             directory.display()
         )))
     }

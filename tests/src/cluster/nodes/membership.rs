@@ -61,7 +61,7 @@ impl NodePlan {
 
 /// The listeners of a node id. They stay when another member takes that id.
 #[derive(Clone, Copy)]
-pub(in crate::cluster) struct Listeners {
+pub(crate) struct Listeners {
     pub broker: SocketAddr,
     pub controller: SocketAddr,
 }
@@ -130,7 +130,7 @@ impl Cluster {
     }
 
     /// Reserves the ports at the first call.
-    pub(in crate::cluster) fn listeners(&mut self, id: i32) -> Result<Listeners> {
+    pub(crate) fn listeners(&mut self, id: i32) -> Result<Listeners> {
         if let Some(known) = self.listeners.get(&id) {
             return Ok(*known);
         }

@@ -60,7 +60,7 @@ impl Unregister {
             Some(format!("node {id} is a voter; first run `pollux cluster remove-voter {id}`"))
         } else if loses_broker && node.replica_count > 0 && !self.force {
             let replicas = counted(node.replica_count, "replica");
-            Some(format!("node {id} has {replicas}; first run `pollux cluster drain {id}`, or add --force"))
+            Some(format!("node {id} has {replicas}; first run `pollux cluster drain {id} --execute`, or add --force"))
         } else if loses_broker && node.state == NodeState::Up {
             Some(format!("node {id} runs, and would register again; stop it first"))
         } else {

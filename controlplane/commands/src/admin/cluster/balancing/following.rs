@@ -33,6 +33,8 @@ pub(super) fn parse_throttle(text: &str) -> Result<u64, String> {
 pub(super) struct Follower {
     throttle: Option<u64>,
     stop: Arc<AtomicBool>,
+    /// Whether a signal cancels the moves, or only ends the wait.
+    owns_moves: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -44,7 +46,12 @@ struct Measurement {
 
 impl Follower {
     pub fn new(throttle: Option<u64>) -> CommandResult<Follower> {
-        Ok(Follower { throttle, stop: stop_flag()? })
+        Ok(Follower { throttle, stop: stop_flag()?, owns_moves: true })
+    }
+
+    /// A follower that changes no rate, and leaves the moves running after a signal.
+    pub fn as_bystander(&self) -> Follower {
+        Follower { throttle: None, stop: self.stop.clone(), owns_moves: false }
     }
 
     pub fn ensure_not_stopped(&self) -> CommandResult {
@@ -72,6 +79,9 @@ impl Follower {
                 break;
             }
             note(&format!("Waiting for {} of an earlier command.", counted(moves.len(), "move")));
+            if !self.owns_moves {
+                note("They keep their rate, unless you run `pollux cluster moves --wait --throttle SIZE`.");
+            }
             let cluster = context.cluster()?;
             let bytes = moves.iter().map(Move::copied_bytes).sum();
             let execution = Execution::of_ongoing(cluster, moves, self.throttle);
@@ -83,6 +93,9 @@ impl Follower {
 
     pub fn follow(&self, cluster: &mut Cluster, mut execution: Execution, bytes: u64) -> CommandResult<MoveTally> {
         let outcome = self.step_to_end(cluster, &mut execution, bytes);
+        if !self.owns_moves {
+            self.ensure_not_stopped()?;
+        }
         let advice = "moves that have begun go on: run the command again, or `pollux cluster moves --cancel`";
         outcome.and(client::remove_spent_throttles(cluster)).map_err(|error| error.with_advice(advice))?;
         Ok(execution.mover().tally().clone())
@@ -94,12 +107,15 @@ impl Follower {
         let mut reviewed = None;
         while execution.mover().moves_left() > 0 {
             if self.stop.load(Ordering::Relaxed) {
+                if !self.owns_moves {
+                    break;
+                }
                 execution.cancel();
             }
             execution.step(cluster)?;
-            let mover = execution.mover();
             if Instant::now() >= measure_at {
-                let missing_bytes = execution.missing_bytes(cluster);
+                let missing_bytes = execution.measure_progress(cluster);
+                let mover = execution.mover();
                 let now = Measurement { at: Instant::now(), moves_left: mover.moves_left(), missing_bytes };
                 let running: u64 = mover.running().map(Move::copied_bytes).sum();
                 let done = mover.tally().copied_bytes + running.saturating_sub(missing_bytes);
@@ -124,8 +140,9 @@ impl Measurement {
         }
         if self.moves_left == before.moves_left && self.missing_bytes >= before.missing_bytes.max(1) {
             progress.note(&format!(
-                "warning: the new replicas lack {}, and do not catch up; if all brokers run, the throttle is too low for \
-                 what producers write: raise it with `pollux cluster moves --wait --throttle SIZE`",
+                "warning: the new replicas lack {}, and do not catch up; a broker may be down or full, or a leader \
+                 may have damaged records: see the logs of the brokers. If producers write more than the throttle \
+                 allows, raise it with `pollux cluster moves --wait --throttle SIZE`",
                 format_size(self.missing_bytes)
             ));
         }

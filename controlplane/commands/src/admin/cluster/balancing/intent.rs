@@ -58,7 +58,8 @@ impl Intent {
             let open = survey.inventory.brokers.iter().filter(|broker| broker.role == BrokerRole::Open);
             return Err(CommandError::Failed(format!(
                 "each replica of {name} needs a broker of its own, but only the brokers [{}] may take one; add a broker, \
-                 name more with --to, or keep fewer replicas with `pollux cluster replicate --reduce`",
+                 name more with --to, or keep fewer replicas with \
+                 `pollux cluster replicate --all --replicas COUNT --reduce --execute`",
                 joined(open.map(|broker| broker.id))
             )));
         }
@@ -104,7 +105,7 @@ impl Proposal {
         if let Some(id) = drained.iter().chain(targets).find(|id| brokers.iter().all(|broker| broker.id != **id)) {
             return fail(*id, "is no broker of this cluster; see `pollux cluster nodes`");
         }
-        for BrokerFacts { id, role, .. } in brokers {
+        for BrokerFacts { id, role, is_barred, .. } in brokers {
             let mut warn = |text: &str| self.warnings.push(format!("node {id} {text}"));
             if drained.contains(id) {
                 match role {
@@ -116,6 +117,7 @@ impl Proposal {
                     _ => warn("is down or too old for a cordon, so new topics may still use it"),
                 }
                 *role = BrokerRole::Emptied;
+                *is_barred = true;
                 continue;
             }
             match (*role, targets.contains(id)) {

@@ -84,7 +84,7 @@ impl Conduct {
         let mut proposal = intent.propose(context, &self.to)?;
         let follower = self.execute.then(|| Follower::new(self.throttle)).transpose()?;
         if let Some(follower) = &follower
-            && let Some(earlier) = follower.finish_earlier_moves(context)?
+            && let Some(earlier) = follower.as_bystander().finish_earlier_moves(context)?
         {
             if earlier.failures.iter().any(|(_, failure)| *failure == MoveFailure::Cancelled) {
                 return Err(CommandError::Failed(
