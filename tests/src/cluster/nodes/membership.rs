@@ -1,5 +1,6 @@
 //! Adds, wipes and removes the members of a cluster. Nothing here starts a node, or tells the other nodes.
 
+use super::plan::{Listeners, NodePlan, Quorum, Roles};
 use super::{Cluster, VOTERS};
 use crate::Result;
 use crate::cluster::member::{Member, Product};
@@ -7,7 +8,6 @@ use crate::cluster::network::Network;
 use crate::node::{common_settings, free_ports, secured_run};
 use base::{Random, Uuid};
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
 
 const REPLICATED: [&str; 5] = [
     "default.replication.factor=3",
@@ -19,52 +19,6 @@ const REPLICATED: [&str; 5] = [
 /// Three nodes of Pollux share a small machine.
 const SMALL: [&str; 6] =
     ["cores=1", "metrics=off", "size=2GiB", "lane_ring=32MiB", "tail_cache=32MiB", "read_cache=32MiB"];
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Roles {
-    Both,
-    Broker,
-    Controller,
-}
-
-/// How a node learns who the voters are.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Quorum {
-    /// `controller.quorum.voters` names the nodes 1 to 3.
-    Static,
-    /// `--initial-controllers` names the nodes 1 to 3.
-    Initial,
-    /// `--standalone`: the node is the first voter.
-    Standalone,
-    /// `--no-initial-controllers`: the node asks the controllers that the cluster has when it is configured.
-    Joining,
-}
-
-/// What a member runs, and how it is configured.
-#[derive(Clone, Debug)]
-pub struct NodePlan {
-    pub id: i32,
-    pub product: Product,
-    /// Another executable of Pollux, or another folder with the jars of Kafka.
-    pub program: Option<PathBuf>,
-    pub roles: Roles,
-    pub quorum: Quorum,
-    /// Lines of `server.properties`, such as `broker.rack=a`. They win over those of the cluster.
-    pub settings: Vec<String>,
-}
-
-impl NodePlan {
-    pub fn new(id: i32, product: Product, roles: Roles, quorum: Quorum) -> NodePlan {
-        NodePlan { id, product, program: None, roles, quorum, settings: Vec::new() }
-    }
-}
-
-/// The listeners of a node id. They stay when another member takes that id.
-#[derive(Clone, Copy)]
-pub(crate) struct Listeners {
-    pub broker: SocketAddr,
-    pub controller: SocketAddr,
-}
 
 impl Cluster {
     /// Configures and formats a member. `recover` starts it.

@@ -1,16 +1,17 @@
 //! A cluster of real processes. It usually begins with three voters that are also brokers.
 
 mod membership;
+mod plan;
 
-pub use membership::{NodePlan, Quorum, Roles};
+pub use plan::{NodePlan, Quorum, Roles};
 
 use super::member::{Member, Product};
 use super::network::Network;
 use crate::cases::Skip;
 use crate::node::{BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, java, scratch_folder, succeeded};
 use crate::{Fault, Result, wait};
-use membership::Listeners;
 use perf::client::Connection;
+use plan::Listeners;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
