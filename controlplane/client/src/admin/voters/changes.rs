@@ -5,11 +5,14 @@ use super::members::{ControllerEndpoint, QuorumMembers, quorum_members};
 use crate::cluster::{Cluster, Target};
 use crate::error::{ClientError, ErrorKind, Result, Subject, check};
 use base::Uuid;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use wire::ErrorCode;
 use wire::messages::add_raft_voter_request::Listener;
 use wire::messages::update_features_request::FeatureUpdateKey;
 use wire::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest, UpdateFeaturesRequest};
+
+/// A leader holds a fetch this long, and counts it again when it answers. So a voter seems to fetch after its death.
+const FETCH_WAIT: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Debug)]
 pub struct NewVoter {
@@ -124,8 +127,8 @@ fn changeable_quorum(cluster: &mut Cluster) -> Result<QuorumMembers> {
 
 /// The leader lists the old directory of a wiped node for some minutes.
 fn running_directory(quorum: &QuorumMembers, id: i32, since: Instant) -> Result<Uuid> {
-    let members = quorum.voters.iter().chain(&quorum.observers);
-    let running = members.filter(|member| member.id == id && member.has_fetched_since(since));
+    let voter = quorum.voter(id).filter(|voter| voter.has_fetched_since(since + FETCH_WAIT));
+    let running = quorum.observers.iter().filter(|one| one.id == id && one.has_fetched_since(since)).chain(voter);
     match running.filter_map(|member| member.directory_id).collect::<Vec<_>>()[..] {
         [only] => Ok(only),
         [] => Err(refusal(format!("node {id} does not fetch the metadata log"))
@@ -154,7 +157,7 @@ fn listener(quorum: &QuorumMembers, endpoint: &ControllerEndpoint) -> Result<Lis
 
 fn ensure_majority_without(quorum: &QuorumMembers, id: i32, since: Instant) -> Result<()> {
     let others = || quorum.voters.iter().filter(|voter| voter.id != id);
-    let silent = others().filter(|voter| !voter.has_fetched_since(since));
+    let silent = others().filter(|voter| !voter.has_fetched_since(since + FETCH_WAIT));
     let silent: Vec<String> = silent.map(|voter| voter.id.to_string()).collect();
     match others().count() {
         0 => Err(refusal(format!("node {id} is the only voter")).with_advice("add another one first")),

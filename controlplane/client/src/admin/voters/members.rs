@@ -34,6 +34,9 @@ pub struct QuorumMember {
     pub silence_ms: Option<u64>,
     /// Known only of voters.
     pub endpoints: Vec<ControllerEndpoint>,
+    /// The leader has measured `silence_ms` after this moment.
+    #[serde(skip)]
+    asked_at: Instant,
 }
 
 /// `LISTENER://HOST:PORT`. A user may leave the listener out.
@@ -51,7 +54,7 @@ impl QuorumMembers {
 
 impl QuorumMember {
     pub(super) fn has_fetched_since(&self, moment: Instant) -> bool {
-        self.silence_ms.is_some_and(|silence| u128::from(silence) <= moment.elapsed().as_millis())
+        self.silence_ms.is_some_and(|silence| u128::from(silence) <= self.asked_at.duration_since(moment).as_millis())
     }
 }
 
@@ -84,6 +87,7 @@ impl Serialize for ControllerEndpoint {
 
 pub fn quorum_members(cluster: &mut Cluster) -> Result<QuorumMembers> {
     let cluster_id = cluster.metadata(Some(&[]))?.cluster_id;
+    let asked_at = Instant::now();
     let (state, nodes) = quorum_state(cluster)?;
     // The leader reports its present time for itself. It is an observer while it removes itself.
     let all = state.current_voters.iter().chain(&state.observers);
@@ -94,6 +98,7 @@ pub fn quorum_members(cluster: &mut Cluster) -> Result<QuorumMembers> {
         lag: state.high_watermark.saturating_sub(replica.log_end_offset.max(0)).max(0),
         silence_ms: (replica.last_fetch_timestamp >= 0).then(|| now.abs_diff(replica.last_fetch_timestamp)),
         endpoints: Vec::new(),
+        asked_at,
     };
     let [mut voters, observers] = [&state.current_voters, &state.observers].map(|replicas| {
         let mut members: Vec<QuorumMember> = replicas.iter().map(member).collect();
