@@ -1,65 +1,52 @@
-//! How many bytes an entry of a follower's fetch may read.
+//! How many bytes a follower that is not in sync may read.
 
-use super::FetchRequest;
 use crate::effects::Context;
 use crate::leader::catch_ups::HeldRequest;
 use crate::leader::throttling::admit;
 use crate::pace::give_way::LogEnds;
 use crate::replica::Replica;
-use crate::replica::follower_progress::FollowerProgress;
 use base::NodeId;
 
-impl FetchRequest {
-    /// Lowers the limit of the entry. Returns false if it gets no records now.
-    #[inline]
-    pub(super) fn limit_follower(
-        &mut self,
-        context: &mut Context<'_>,
-        replica: &Replica,
-        follower: &FollowerProgress,
-        number: usize,
-    ) -> bool {
-        let entry = &mut self.entries[number];
-        // A follower of Apache Kafka gives up a partition whose answer does not fit into one segment.
-        entry.asked.bytes_max = entry.asked.bytes_max.map(|bytes| bytes.min(replica.rules().segment_bytes));
-        entry.is_throttled = replica.throttled().as_leader && context.effects.catch_ups().throttle().has_rate();
-        // Producers wait for a follower that the high watermark waits for, also before it has joined the ISR.
-        follower.watermark_limit().is_some() || self.limit_catch_up(context, replica, follower.node(), number)
-    }
+pub(super) enum CatchUpLimit {
+    /// The follower asks for an offset without local records.
+    None,
+    /// The throttle gives it no records now. With `is_watched`, it wakes this request later.
+    Held {
+        is_watched: bool,
+    },
+    Portion {
+        bytes_max: u32,
+        gives_way: bool,
+    },
+}
 
-    #[inline(never)]
-    fn limit_catch_up(&mut self, context: &mut Context<'_>, replica: &Replica, node: NodeId, number: usize) -> bool {
-        let entry = &mut self.entries[number];
-        let log = context.store.partition(replica.log());
-        let offset = entry.asked.offset;
-        let has_records = (log.local_start()..log.readable_end()).contains(&offset);
-        let Some(bytes_max) = entry.asked.bytes_max.as_mut().filter(|_| has_records) else { return true };
-        let key = (replica.id(), node);
-        let ends = LogEnds { follower: offset, leader: log.readable_end() };
-        let is_gaining = context.effects.catch_ups().is_gaining(key, ends);
-        entry.gives_way = is_gaining && context.effects.clients().is_recent(context.now.monotonic);
-        if entry.is_throttled {
-            entry.gives_way &= !context.effects.catch_ups().throttle().is_behind(context.now.monotonic);
-            let request = HeldRequest {
-                round: self.round,
-                request_id: self.request_id,
-                index: entry.asked.index,
-                offset,
-                bytes_max: *bytes_max,
-            };
-            let Some(portion) = admit(context, key, request) else {
-                entry.answer.is_watched =
-                    self.round.is_some() && self.round == context.effects.catch_ups().held_round(key);
-                return false;
-            };
-            *bytes_max = portion.min(*bytes_max);
-        }
-        if entry.gives_way {
-            context.effects.replica_counts().yields += 1;
-            *bytes_max = self.give_way_left.min(*bytes_max);
-        }
-        // The lower limit may never reach `replica.fetch.min.bytes`.
-        entry.answer.ends_wait = entry.is_throttled || entry.gives_way;
-        !entry.gives_way || self.give_way_left > 0
+#[inline(never)]
+pub(super) fn catch_up_limit(
+    context: &mut Context<'_>,
+    replica: &Replica,
+    node: NodeId,
+    request: HeldRequest,
+    is_throttled: bool,
+) -> CatchUpLimit {
+    let log = context.store.partition(replica.log());
+    if !(log.local_start()..log.readable_end()).contains(&request.offset) {
+        return CatchUpLimit::None;
     }
+    let key = (replica.id(), node);
+    let ends = LogEnds { follower: request.offset, leader: log.readable_end() };
+    let is_gaining = context.effects.catch_ups().is_gaining(key, ends);
+    let mut gives_way = is_gaining && context.effects.clients().is_recent(context.now.monotonic);
+    let mut bytes_max = request.bytes_max;
+    if is_throttled {
+        gives_way &= !context.effects.catch_ups().throttle().is_behind(context.now.monotonic);
+        let Some(portion) = admit(context, key, request) else {
+            let is_watched = request.round.is_some() && request.round == context.effects.catch_ups().held_round(key);
+            return CatchUpLimit::Held { is_watched };
+        };
+        bytes_max = portion.min(bytes_max);
+    }
+    if gives_way {
+        context.effects.replica_counts().yields += 1;
+    }
+    CatchUpLimit::Portion { bytes_max, gives_way }
 }

@@ -12,11 +12,13 @@ pub(crate) mod waiting_fetches;
 
 use crate::effects::{Context, Effects, Timer};
 use crate::fetch::fetch_answer::{NamedPart, split_answer};
+use crate::fetch::follower_limits::{CatchUpLimit, catch_up_limit};
 use crate::fetch::found_records::{FoundRecords, Wanted};
 use crate::fetch::limits::Limits;
 use crate::fetch::nearest::{preferred_replica, serving_replica};
 use crate::fetch::stored_ranges::{LogPlace, range_of_log, range_of_remote, range_of_stretch};
 use crate::fetch::waiting_fetches::{EntryToWait, FetchToWait};
+use crate::leader::catch_ups::HeldRequest;
 use crate::leader::throttling::count_throttled;
 use crate::pace::give_way::GIVE_WAY_BYTES;
 use crate::partition_table::PartitionTable;
@@ -313,6 +315,49 @@ enum RemoteWait {
     Short(Monotonic),
     /// The session knows of the delay, and finished entries keep no records in memory.
     Long(Monotonic),
+}
+
+/// The entries of a follower.
+impl FetchRequest {
+    /// Lowers the limit of the entry. Returns false if it gets no records now.
+    #[inline]
+    fn limit_follower(
+        &mut self,
+        context: &mut Context<'_>,
+        replica: &Replica,
+        follower: &FollowerProgress,
+        number: usize,
+    ) -> bool {
+        let entry = &mut self.entries[number];
+        // A follower of Apache Kafka gives up a partition whose answer does not fit into one segment.
+        entry.asked.bytes_max = entry.asked.bytes_max.map(|bytes| bytes.min(replica.rules().segment_bytes));
+        entry.is_throttled = replica.throttled().as_leader && context.effects.catch_ups().throttle().has_rate();
+        // Producers wait for a follower that the high watermark waits for, also before it has joined the ISR.
+        let Some(bytes_max) = entry.asked.bytes_max.filter(|_| follower.watermark_limit().is_none()) else {
+            return true;
+        };
+        let request = HeldRequest {
+            round: self.round,
+            request_id: self.request_id,
+            index: entry.asked.index,
+            offset: entry.asked.offset,
+            bytes_max,
+        };
+        match catch_up_limit(context, replica, follower.node(), request, entry.is_throttled) {
+            CatchUpLimit::None => true,
+            CatchUpLimit::Held { is_watched } => {
+                entry.answer.is_watched = is_watched;
+                false
+            }
+            CatchUpLimit::Portion { bytes_max, gives_way } => {
+                entry.gives_way = gives_way;
+                entry.asked.bytes_max = Some(if gives_way { self.give_way_left.min(bytes_max) } else { bytes_max });
+                // The lower limit may never reach `replica.fetch.min.bytes`.
+                entry.answer.ends_wait = entry.is_throttled || gives_way;
+                !gives_way || self.give_way_left > 0
+            }
+        }
+    }
 }
 
 /// The entries that lie before the local start.

@@ -5,6 +5,9 @@
 //! has index blocks.
 
 mod given_up;
+mod index;
+
+pub use index::{OpenStretch, STRETCH_MAX, STRETCH_TARGET, entries_for};
 
 use super::entry_list::EntryList;
 use super::tail::Tail;
@@ -14,29 +17,18 @@ use crate::read::read_cache::ReadCache;
 use crate::write::sum::Sum;
 use base::{BLOCK_SIZE, BlockRange, Monotonic, Offset, PartitionId, WallMillis};
 use batch::{BatchHeader, NO_TIMESTAMP};
-use nvme_format::blob::{ExtentState, IndexPlace};
+use index::IndexWrite;
+use nvme_format::blob::{ExtentState, GivenUp, IndexPlace};
 use nvme_format::index::{IndexEntry, encode_blocks, index_blocks};
 use nvme_format::record::{ExtentTaken, JournalChange};
 use nvme_format::{BlockMap, crc};
 use std::ops::Range;
 
 const BLOCK: u64 = BLOCK_SIZE as u64;
-/// A stretch ends when it has this many bytes.
-pub const STRETCH_TARGET: u64 = 8 * 1024;
-/// No stretch is longer. A larger batch has several.
-pub const STRETCH_MAX: u64 = 64 * 1024;
 /// Most bytes that one copy-out writes.
 const COPY_OUT_MAX: u64 = 512 * 1024;
 /// An extent takes no further batch when its blocks lie in so many ranges.
 const RANGES_MAX: usize = 256;
-
-/// The last stretch, while it still takes batches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OpenStretch {
-    pub start: u64,
-    pub base: Offset,
-    pub crc: u32,
-}
 
 #[derive(Clone, Debug)]
 pub struct Extent {
@@ -54,17 +46,6 @@ pub struct Extent {
     seed: u32,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum IndexWrite {
-    NotYet,
-    InFlight,
-    /// The extent was truncated while its index was being written. The index has to be written again.
-    Void,
-    Done,
-    /// The extent has no room for index blocks. The entries stay in memory and in checkpoints.
-    NoRoom,
-}
-
 /// A write of whole blocks that came with an append (nvme/README.md#write-once-blocks).
 pub struct DirectWrite {
     pub range: Range<u64>,
@@ -72,11 +53,6 @@ pub struct DirectWrite {
     pub written: Sum,
     /// The extent's index entries from this one on are new: those of the batch, and of the stretch that it ended.
     pub first_entry: usize,
-}
-
-/// The most index entries that a batch of `len` bytes adds, with the one that a later seal adds.
-pub const fn entries_for(len: u64) -> usize {
-    (len / STRETCH_MAX) as usize + 3
 }
 
 /// The blocks of an extent with so many bytes and index entries.
@@ -565,5 +541,47 @@ impl Extent {
         let (start, crc) = (self.indexed_until(), self.seed);
         let open = self.open.get_or_insert(OpenStretch { start, base, crc });
         open.crc = crc::append_bytes(open.crc, bytes);
+    }
+}
+
+/// The bytes that an operator has given up.
+impl Extent {
+    /// Returns whether the byte at `position` was given up.
+    pub fn is_given_up(&self, position: u64) -> bool {
+        self.given_up_at(position).is_some()
+    }
+
+    /// Returns the range that was given up with the byte at `position`.
+    pub fn given_up_at(&self, position: u64) -> Option<&GivenUp> {
+        given_up::find(&self.state.given_up, position)
+    }
+
+    /// A truncation has ended the log at `end`. The offsets from there on will belong to new records.
+    pub fn end_given_up_at(&mut self, end: Offset) {
+        if let Some(last) = self.state.given_up.last_mut() {
+            last.next = last.next.min(end);
+        }
+    }
+
+    /// Returns whether all bytes were given up.
+    pub fn is_lost(&self) -> bool {
+        self.state.given_up.first().is_some_and(|range| range.from == 0 && u64::from(range.to) == self.state.len)
+    }
+
+    /// Gives up ranges that cannot be read.
+    pub fn give_up(&mut self, ranges: &[GivenUp]) {
+        for range in ranges.iter().filter(|range| u64::from(range.to) <= self.state.len) {
+            given_up::add(&mut self.state.given_up, *range);
+        }
+        self.forget_lost_index();
+    }
+
+    /// The index of a lost extent is not needed. It may be the reason for the loss, so nothing must try to read it.
+    fn forget_lost_index(&mut self) {
+        if self.state.sealed && self.is_lost() {
+            self.state.entries.clear();
+            self.state.index = None;
+            self.index_write = IndexWrite::NoRoom;
+        }
     }
 }
