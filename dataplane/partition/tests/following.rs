@@ -112,6 +112,21 @@ fn a_replica_is_stale_after_a_long_lag_or_pause_but_not_after_a_slow_fill() {
 }
 
 #[test]
+fn a_fill_goes_on_across_a_gap_only_under_the_same_leader() {
+    for leader in [2, 3] {
+        let mut node = Node::new(64, 1);
+        let mut log = follow_compacted(&mut node, "10000");
+        assert!(takes_gap(&mut node, &mut log, 0, 9));
+        let config = assignment(partition(1), 4, &[("cleanup.policy", "compact")]).config;
+        let replicas = vec![NODE, NodeId(2), NodeId(3)];
+        node.apply(ReplicaAssignment { config, leader: Some(NodeId(leader)), replicas, ..led_by_another(4) }).unwrap();
+        let change = node.wait_for(|node| node.partitions.take_follow_changes().pop());
+        let FollowChange::Start { mut log, .. } = change else { panic!("{change:?}") };
+        assert_eq!(takes_gap(&mut node, &mut log, 0, 9), leader == 2);
+    }
+}
+
+#[test]
 fn refills_end_even_if_each_fetch_takes_longer_than_the_retention() {
     let mut node = Node::new(64, 1);
     let mut log = follow_compacted(&mut node, "0");

@@ -49,6 +49,15 @@ impl Freshness {
         !has_gap || !matches!(self.state, State::CurrentAt(at) if age(at, now) >= retention)
     }
 
+    /// Each replica cleans by itself. So the new leader may long have removed the tombstone of a key that the former one
+    /// has just supplied.
+    pub(crate) fn under_new_leader(self) -> Freshness {
+        match self.state {
+            State::Filling { .. } => Freshness { state: State::Unknown, ..self },
+            _ => self,
+        }
+    }
+
     /// The log has all records that were committed at this time. Returns whether that ends a fill which took so long that
     /// a tombstone may have come and gone meanwhile.
     pub(crate) fn on_caught_up(&mut self, at: WallMillis, log: &Partition) -> bool {

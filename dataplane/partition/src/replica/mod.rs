@@ -264,7 +264,10 @@ impl Replica {
         node: NodeId,
         assignment: &ReplicaAssignment,
     ) -> Result<RoleChange, AssignmentError> {
-        self.source = assignment.leader.filter(|leader| *leader != node);
+        let source = assignment.leader.filter(|leader| *leader != node);
+        if std::mem::replace(&mut self.source, source) != source {
+            self.freshness.update(Freshness::under_new_leader);
+        }
         let suspect_from = store.partition(self.log).suspect_from();
         self.condition.is_suspect = suspect_from.is_some();
         if let Some(from) = suspect_from.filter(|_| self.source.is_none()) {
