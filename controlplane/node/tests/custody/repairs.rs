@@ -165,6 +165,19 @@ fn a_suspect_replica_is_offline_before_its_broker_is_unfenced() {
 }
 
 #[test]
+fn an_unclean_election_does_not_choose_a_suspect_replica() {
+    let mut scene = Scene::new(&[4, 5], "1", None);
+    scene.set("unclean.leader.election.enable", "true");
+    let (disk, mut plane) = scene.stop(4);
+    let (other_disk, other_plane) = scene.stop(5);
+    plane.defects.insert(scene.id, SUSPECT);
+    scene.start(4, disk, plane);
+    assert_eq!(scene.leader(), None);
+    scene.start(5, other_disk, other_plane);
+    assert_eq!(scene.leader(), Some(5));
+}
+
+#[test]
 fn without_directories_a_follower_drops_records_once_it_is_out_of_sync() {
     let mut scene = Scene::new(&[4, 5, 6], "1", KAFKA_3_6);
     scene.report(5, Some(STALE), Working);

@@ -67,6 +67,9 @@ impl Situation<'_> {
 
     fn may_begin(&self) -> bool {
         let Situation { case, standing, now, .. } = self;
+        if case.is_unfit() && standing.follows() {
+            return true;
+        }
         if case.defect().is_none() || standing.successors() == 0 {
             return false;
         }
@@ -85,7 +88,8 @@ impl Situation<'_> {
 
     fn without_leader(&self) -> Verdict {
         let Situation { case, standing, now, .. } = self;
-        let is_last_resort = self.allows_unclean_election && !standing.has_alternative();
+        // An unfit leader would serve nobody, and keep the others from being elected.
+        let is_last_resort = self.allows_unclean_election && !case.is_unfit() && !standing.has_alternative();
         match standing.place() {
             _ if !case.may_lack_records() || is_last_resort => self.stay_online(),
             // To the controller, it is a follower that lags.
