@@ -341,7 +341,7 @@ fn check_state(
         };
         for fault in faults {
             // Deleted records are no loss, and no replica can repair them.
-            if matches!(fault.remedy, Remedy::GiveUp(_, range) if range.next <= blob.local_start) {
+            if fault.ends_by(blob.local_start) {
                 continue;
             }
             let severity = if fault.remedy == Remedy::NewIndex { Severity::Recoverable } else { Severity::Damage };

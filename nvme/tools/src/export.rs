@@ -83,7 +83,8 @@ fn export_opened(
     });
     result?;
     overlay.ensure_readable()?;
-    match reading.faults.into_iter().find(|fault| fault.from < offsets.end && fault.remedy != Remedy::NewIndex) {
+    let mut faults = reading.faults.into_iter().filter(|fault| !fault.ends_by(blob.local_start));
+    match faults.find(|fault| fault.from < offsets.end && fault.remedy != Remedy::NewIndex) {
         Some(fault) => Err(ToolError::Damaged(format!("from offset {} on: {}", fault.from, fault.text))),
         None => Ok(done),
     }

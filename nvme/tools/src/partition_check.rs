@@ -19,6 +19,13 @@ pub(crate) struct Fault {
     pub remedy: Remedy,
 }
 
+impl Fault {
+    /// Whether the fault concerns only records before this offset.
+    pub(crate) fn ends_by(&self, offset: Offset) -> bool {
+        matches!(self.remedy, Remedy::GiveUp(_, range) if range.next <= offset)
+    }
+}
+
 /// What a repair can do about a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Remedy {

@@ -282,8 +282,10 @@ fn a_damaged_stretch_is_reported_and_cannot_be_read() {
     let kept = blob.extents.iter().map(|it| Offset(it.base_offset.0 - 1)).find(|it| *it > from).unwrap_or(last);
     node.stores[core].set_log_start(slot, kept).expect("it is in the log");
     assert!(node.stores[core].partition(slot).extents().any(|it| it.state().tenancy == extent.tenancy));
-    let report = checked(&node.stop());
+    let trimmed = node.stop();
+    let report = checked(&trimmed);
     assert_eq!(report.status, CheckStatus::Clean, "deleted records are no loss: {report}");
+    assert!(!nvme_tools::export_all(trimmed).expect("an export passes them")[&partition(0)].is_empty());
 }
 
 #[test]
