@@ -8,6 +8,7 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.atomic.AtomicLongArray;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
+import org.apache.kafka.clients.admin.AlterConfigsOptions;
 import org.apache.kafka.clients.admin.ConfigEntry;
 import org.apache.kafka.common.config.ConfigResource;
 
@@ -17,30 +18,36 @@ final class GroupWatch extends Thread {
     /** The offsets of the busy group. They advance only after a look that has found all offsets of the idle one. */
     final AtomicLongArray committed;
     private final OrderedLoad load;
+    private final Admin admin;
     private final GroupReader busy;
     private final GroupReader idle;
 
-    GroupWatch(OrderedLoad load, String kind) {
+    GroupWatch(OrderedLoad load, Admin admin, String kind) {
+        this.admin = admin;
         this.load = load;
         busy = new GroupReader(load, kind, "busy-" + kind);
         idle = new GroupReader(load, kind, "idle-" + kind);
         committed = new AtomicLongArray(load.partitions.size());
     }
 
+    /** All watches share one client, because logins are costly. */
+    static Admin newAdmin(Map<String, Object> settings) {
+        // Brokers come and go within seconds here, so a look must not wait long for one.
+        settings.putAll(Map.of("metadata.max.age.ms", 1000, "default.api.timeout.ms", 10_000));
+        return Admin.create(settings);
+    }
+
     @Override
     public void run() {
-        var settings = load.settings();
-        // Only its age makes an admin client renew its list of brokers.
-        settings.putAll(Map.of("metadata.max.age.ms", 1000, "default.api.timeout.ms", 10_000));
-        try (Admin admin = Admin.create(settings)) {
-            begin(admin, busy);
-            begin(admin, idle);
-            completeOffsets(admin, idle);
+        try {
+            begin(busy);
+            begin(idle);
+            completeOffsets(idle);
             idle.leave();
             idle.join();
-            long[] kept = completeOffsets(admin, idle);
+            long[] kept = completeOffsets(idle);
             while (load.hasMoreThan(busy::firstMissing)) {
-                look(admin, kept);
+                look(kept);
             }
             busy.leave();
         } catch (ExecutionException | InterruptedException failure) {
@@ -48,18 +55,19 @@ final class GroupWatch extends Thread {
         }
     }
 
-    private static void begin(Admin admin, GroupReader reader) throws ExecutionException, InterruptedException {
+    private void begin(GroupReader reader) throws ExecutionException, InterruptedException {
         if (reader.kind.equals("share")) {
             var earliest = new AlterConfigOp(new ConfigEntry("share.auto.offset.reset", "earliest"), AlterConfigOp.OpType.SET);
             var group = new ConfigResource(ConfigResource.Type.GROUP, reader.group);
-            admin.incrementalAlterConfigs(Map.of(group, List.of(earliest))).all().get();
+            var patient = new AlterConfigsOptions().timeoutMs(OrderedLoad.PATIENCE_MS);
+            admin.incrementalAlterConfigs(Map.of(group, List.of(earliest)), patient).all().get();
         }
         reader.start();
     }
 
-    private void look(Admin admin, long[] kept) throws InterruptedException {
-        long[] advanced = completeOffsets(admin, busy);
-        long[] found = completeOffsets(admin, idle);
+    private void look(long[] kept) throws InterruptedException {
+        long[] advanced = completeOffsets(busy);
+        long[] found = completeOffsets(idle);
         if (!Arrays.equals(found, kept)) {
             OrderedLoad.fail(idle.group + " has the offsets " + Arrays.toString(found) + " instead of " + Arrays.toString(kept));
         }
@@ -75,7 +83,7 @@ final class GroupWatch extends Thread {
      * Waits until each partition has an offset. The admin client leaves out those with an error, which is normal while leaders
      * move. An offset that is lost for good stops `committed`, and so fails the run.
      */
-    private static long[] completeOffsets(Admin admin, GroupReader reader) throws InterruptedException {
+    private long[] completeOffsets(GroupReader reader) throws InterruptedException {
         while (true) {
             Thread.sleep(LOOK_INTERVAL_MS / 2);
             try {

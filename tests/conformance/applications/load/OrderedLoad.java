@@ -73,6 +73,10 @@ public final class OrderedLoad {
 
     Map<String, Object> settings() {
         Map<String, Object> all = new HashMap<>(Map.of("bootstrap.servers", bootstrap, "request.timeout.ms", REQUEST_TIMEOUT_MS));
+        // In a new JVM, dozens of handshakes and logins compete for the CPU.
+        if (System.getProperty("client.security.protocol") != null) {
+            all.put("socket.connection.setup.timeout.ms", 30_000);
+        }
         // A secured run gives its settings as system properties.
         System.getProperties().stringPropertyNames().stream().filter(name -> name.startsWith("client."))
             .forEach(name -> all.put(name.substring("client.".length()), System.getProperty(name)));
@@ -177,7 +181,8 @@ public final class OrderedLoad {
         TransactionalCopy copy = new TransactionalCopy(load, arguments[4]);
         var readers = new ArrayList<>(List.of(new Thread(() -> load.consume(true)), new Thread(copy::copy), new Thread(copy::check)));
         var progress = new ArrayList<>(List.of(load.acknowledged, copy.copied));
-        Arrays.stream(arguments).skip(5).map(kind -> new GroupWatch(load, kind)).forEach(watch -> {
+        var admin = arguments.length > 5 ? GroupWatch.newAdmin(load.settings()) : null;
+        Arrays.stream(arguments).skip(5).map(kind -> new GroupWatch(load, admin, kind)).forEach(watch -> {
             readers.add(watch);
             progress.add(watch.committed);
         });
