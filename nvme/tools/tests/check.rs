@@ -285,7 +285,7 @@ fn a_damaged_stretch_is_reported_and_cannot_be_read() {
     let trimmed = node.stop();
     let report = checked(&trimmed);
     assert_eq!(report.status, CheckStatus::Clean, "deleted records are no loss: {report}");
-    assert!(!nvme_tools::export_all(trimmed).expect("an export passes them")[&partition(0)].is_empty());
+    assert!(!export_all(trimmed).expect("an export passes them")[&partition(0)].is_empty());
 }
 
 #[test]
