@@ -63,10 +63,13 @@ final class GroupReader extends Thread {
 
     @Override
     public void run() {
+        var settings = load.settings();
+        // Few large fetches spare the CPU.
+        settings.putAll(Map.of("fetch.min.bytes", 100_000, "fetch.max.wait.ms", COMMIT_INTERVAL_MS));
         switch (kind) {
-            case "share" -> share(load.settings());
-            case "streams" -> stream(load.settings());
-            default -> consume(load.settings());
+            case "share" -> share(settings);
+            case "streams" -> stream(settings);
+            default -> consume(settings);
         }
     }
 

@@ -4,14 +4,20 @@ use crate::cluster::nodes::Cluster;
 use crate::commands::invocation::{Invocation, expect_equal, expect_text};
 use crate::node::NODE_PATIENCE;
 use crate::node::secured_run::tool_arguments;
+use crate::tools::need;
 use crate::{Result, process};
+use std::time::Duration;
 
 const REFUSED: i32 = 78;
+/// A drain to new JVMs takes minutes on a busy machine.
+const COMMAND_PATIENCE: Duration = Duration::from_secs(600);
 
 /// Runs a command of `pollux`, which has to succeed.
 pub(super) fn pollux(cluster: &Cluster, line: &str) -> Result<()> {
     let invocation = Invocation::at(cluster.addresses()[0], line).env("POLLUX_BOOTSTRAP_SERVER", &cluster.bootstrap());
-    tool_arguments().iter().fold(invocation, |invocation, word| invocation.arg(word)).text().map(drop)
+    let mut command = invocation.command()?;
+    command.args(tool_arguments());
+    need(process::run(command, line, b"", COMMAND_PATIENCE)?, line).map(drop)
 }
 
 /// Starts a node twice. It has to refuse the cluster with all these words, also when it has files of its first try.
