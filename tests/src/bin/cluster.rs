@@ -112,6 +112,8 @@ fn options(arguments: &Arguments, product: Product) -> ClusterOptions {
     options.namespaces = matches!(arguments.campaign, Campaign::Cuts { .. });
     match arguments.campaign {
         Campaign::Failover { .. } | Campaign::Throughput(_) => options.jvm_options = jvm::kafka_options(),
+        // On a small machine, new JVMs with TLS would miss the short timeouts.
+        Campaign::Migration(_) => options.settings.push("broker.heartbeat.interval.ms=500".to_owned()),
         _ => options.settings.extend(SHORT_TIMEOUTS.map(str::to_owned)),
     }
     if let Campaign::Groups(_) = arguments.campaign {

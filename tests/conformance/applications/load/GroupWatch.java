@@ -6,6 +6,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.atomic.AtomicLongArray;
+import java.util.stream.IntStream;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.AlterConfigOp;
 import org.apache.kafka.clients.admin.AlterConfigsOptions;
@@ -33,7 +34,7 @@ final class GroupWatch extends Thread {
     /** All watches share one client, because logins are costly. */
     static Admin newAdmin(Map<String, Object> settings) {
         // Brokers come and go within seconds here, so a look must not wait long for one.
-        settings.putAll(Map.of("metadata.max.age.ms", 1000, "default.api.timeout.ms", 10_000));
+        settings.putAll(Map.of("metadata.max.age.ms", 1000, "request.timeout.ms", 10_000, "default.api.timeout.ms", 10_000));
         return Admin.create(settings);
     }
 
@@ -68,7 +69,8 @@ final class GroupWatch extends Thread {
     private void look(long[] kept) throws InterruptedException {
         long[] advanced = completeOffsets(busy);
         long[] found = completeOffsets(idle);
-        if (!Arrays.equals(found, kept)) {
+        // A commit that had timed out may still arrive, but none reaches beyond the records that the member has got.
+        if (IntStream.range(0, kept.length).anyMatch(at -> found[at] < kept[at] || found[at] > idle.firstMissing(at))) {
             OrderedLoad.fail(idle.group + " has the offsets " + Arrays.toString(found) + " instead of " + Arrays.toString(kept));
         }
         for (int partition = 0; partition < advanced.length; partition++) {

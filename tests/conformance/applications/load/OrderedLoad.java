@@ -73,10 +73,6 @@ public final class OrderedLoad {
 
     Map<String, Object> settings() {
         Map<String, Object> all = new HashMap<>(Map.of("bootstrap.servers", bootstrap, "request.timeout.ms", REQUEST_TIMEOUT_MS));
-        // In a new JVM, dozens of handshakes and logins compete for the CPU.
-        if (System.getProperty("client.security.protocol") != null) {
-            all.put("socket.connection.setup.timeout.ms", 30_000);
-        }
         // A secured run gives its settings as system properties.
         System.getProperties().stringPropertyNames().stream().filter(name -> name.startsWith("client."))
             .forEach(name -> all.put(name.substring("client.".length()), System.getProperty(name)));
@@ -176,12 +172,18 @@ public final class OrderedLoad {
             thrown.printStackTrace();
             fail(thrown.toString());
         });
+        boolean hasGroups = arguments.length > 5;
+        if (hasGroups) {
+            // Dozens of connections compete for the CPU. Each timeout would add a handshake and a login.
+            System.setProperty("client.request.timeout.ms", "30000");
+            System.setProperty("client.socket.connection.setup.timeout.ms", "30000");
+        }
         OrderedLoad load = new OrderedLoad(arguments[0], arguments[1], Integer.parseInt(arguments[2]));
         new Thread(() -> load.produce(Integer.parseInt(arguments[3]))).start();
         TransactionalCopy copy = new TransactionalCopy(load, arguments[4]);
         var readers = new ArrayList<>(List.of(new Thread(() -> load.consume(true)), new Thread(copy::copy), new Thread(copy::check)));
         var progress = new ArrayList<>(List.of(load.acknowledged, copy.copied));
-        var admin = arguments.length > 5 ? GroupWatch.newAdmin(load.settings()) : null;
+        var admin = hasGroups ? GroupWatch.newAdmin(load.settings()) : null;
         Arrays.stream(arguments).skip(5).map(kind -> new GroupWatch(load, admin, kind)).forEach(watch -> {
             readers.add(watch);
             progress.add(watch.committed);
