@@ -22,16 +22,21 @@ const SETTINGS: [&str; 6] = [
     "group.share.min.record.lock.duration.ms=5000",
     "group.share.record.lock.duration.ms=5000",
 ];
+const UNREPLICATED: [&str; 3] = [
+    "offsets.topic.replication.factor=1",
+    "transaction.state.log.replication.factor=1",
+    "share.coordinator.state.topic.replication.factor=1",
+];
 
 /// The nodes of one product.
 #[derive(Clone, Copy)]
 struct Side {
     product: Product,
-    ids: [i32; 3],
+    ids: &'static [i32],
 }
 
-const KAFKA: Side = Side { product: Product::Kafka, ids: [1, 2, 3] };
-const POLLUX: Side = Side { product: Product::Pollux, ids: [4, 5, 6] };
+const KAFKA: Side = Side { product: Product::Kafka, ids: &[1, 2, 3] };
+const POLLUX: Side = Side { product: Product::Pollux, ids: &[4, 5, 6] };
 
 #[derive(Clone, Copy, clap::Args)]
 pub struct Migration {
@@ -41,6 +46,9 @@ pub struct Migration {
     /// With --static-voters: raise kraft.version first, instead of replacing each controller at its address
     #[arg(long)]
     upgrade_quorum: bool,
+    /// One node on each side, with one replica and no kills
+    #[arg(long, conflicts_with_all = ["kills", "upgrade_quorum", "static_voters"])]
+    single: bool,
 }
 
 impl Migration {
@@ -53,10 +61,12 @@ impl Migration {
         options
             .settings
             .splice(0..0, SETTINGS.into_iter().chain(rights::SETTINGS).map(str::to_owned).chain(heartbeats));
-        let mut cluster = Cluster::start_new(&options)?;
-        let result = rights::create(&cluster).and_then(|()| {
+        let mut cluster = if self.single { single_node(options.clone())? } else { Cluster::start_new(&options)? };
+        let [old, new] =
+            [KAFKA, POLLUX].map(|side| if self.single { Side { ids: &side.ids[..1], ..side } } else { side });
+        let result = cluster.recover().and_then(|()| rights::create(&cluster)).and_then(|()| {
             let load = Load::start_with_groups(&mut cluster, rate, &GROUP_KINDS)?;
-            let mut run = Migrating { cluster: &mut cluster, load, kills: self.kills, began };
+            let mut run = Migrating { cluster: &mut cluster, load, kills: self.kills, voters: old.ids.len(), began };
             run.check("Kafka serves")?;
             run.refuse_wrong_settings()?;
             if self.upgrade_quorum {
@@ -65,8 +75,8 @@ impl Migration {
             if options.static_voters && !self.upgrade_quorum {
                 run.with_static_voters()?;
             } else {
-                run.with_dynamic_voters(KAFKA, POLLUX)?;
-                run.with_dynamic_voters(POLLUX, KAFKA)?;
+                run.with_dynamic_voters(old, new)?;
+                run.with_dynamic_voters(new, old)?;
             }
             println!("groups of all kinds have kept their offsets: {}", GROUP_KINDS.join(", "));
             run.load.verify(run.cluster)
@@ -75,10 +85,18 @@ impl Migration {
     }
 }
 
+fn single_node(mut options: ClusterOptions) -> Result<Cluster> {
+    options.settings.extend(UNREPLICATED.map(str::to_owned));
+    let mut cluster = Cluster::empty(&options)?;
+    cluster.add(&NodePlan::new(KAFKA.ids[0], Product::Kafka, Roles::Both, Quorum::Standalone))?;
+    Ok(cluster)
+}
+
 struct Migrating<'a> {
     cluster: &'a mut Cluster,
     load: Load,
     kills: u32,
+    voters: usize,
     began: Instant,
 }
 
@@ -96,7 +114,7 @@ impl Migrating<'_> {
         self.add_nodes(to, Roles::Both, Quorum::Joining)?;
         self.drain(from, to)?;
         let mut left = from.ids.to_vec();
-        for new in to.ids {
+        for &new in to.ids {
             let listener = self.cluster.listeners(new)?.controller;
             pollux(self.cluster, &format!("cluster add-voter {new} CONTROLLER://{listener}"))?;
             let old = self.take_follower_first(&mut left)?;
@@ -114,7 +132,7 @@ impl Migrating<'_> {
         self.replace_static_voters(Product::Pollux, Roles::Controller)?;
         self.replace_static_voters(Product::Kafka, Roles::Both)?;
         self.drain(POLLUX, KAFKA)?;
-        POLLUX.ids.into_iter().try_for_each(|id| self.retire(id))?;
+        POLLUX.ids.iter().copied().try_for_each(|id| self.retire(id))?;
         self.check("only Kafka is left")
     }
 
@@ -144,16 +162,16 @@ impl Migrating<'_> {
     }
 
     fn add_nodes(&mut self, side: Side, roles: Roles, quorum: Quorum) -> Result<()> {
-        let plans = side.ids.map(|id| NodePlan::new(id, side.product, roles, quorum));
+        let plans = Vec::from_iter(side.ids.iter().map(|id| NodePlan::new(*id, side.product, roles, quorum)));
         // Each node then gets the addresses of all old and new controllers.
         plans.iter().try_for_each(|plan| self.cluster.configure(plan))?;
         plans.iter().try_for_each(|plan| self.cluster.add(plan))?;
         self.check(&format!("the nodes of {:?} have joined", side.product))?;
-        side.ids.into_iter().try_for_each(|id| ensure_began_with_snapshot(self.cluster.member(id)))
+        side.ids.iter().copied().try_for_each(|id| ensure_began_with_snapshot(self.cluster.member(id)))
     }
 
     fn drain(&mut self, from: Side, to: Side) -> Result<()> {
-        let list = |side: Side, separator| side.ids.map(|id| id.to_string()).join(separator);
+        let list = |side: Side, separator| Vec::from_iter(side.ids.iter().map(i32::to_string)).join(separator);
         pollux(self.cluster, &format!("cluster drain {} --to {} --execute", list(from, " "), list(to, ",")))?;
         self.check(&format!("{:?} has all replicas", to.product))
     }
@@ -187,7 +205,7 @@ impl Migrating<'_> {
         eventually(|| {
             let quorum = self.cluster.quorum()?;
             let current = quorum.current_voters.iter().filter(|voter| voter.log_end_offset >= quorum.high_watermark);
-            expect_equal(current.count(), KAFKA.ids.len())
+            expect_equal(current.count(), self.voters)
         })?;
         self.load.wait_for_progress()?;
         rights::ensure_enforced(self.cluster)?;
