@@ -22,7 +22,8 @@ const SETTINGS: [&str; 6] = [
     "group.share.min.record.lock.duration.ms=5000",
     "group.share.record.lock.duration.ms=5000",
 ];
-const UNREPLICATED: [&str; 3] = [
+const UNREPLICATED: [&str; 4] = [
+    "min.insync.replicas=1",
     "offsets.topic.replication.factor=1",
     "transaction.state.log.replication.factor=1",
     "share.coordinator.state.topic.replication.factor=1",
@@ -61,9 +62,9 @@ impl Migration {
         options
             .settings
             .splice(0..0, SETTINGS.into_iter().chain(rights::SETTINGS).map(str::to_owned).chain(heartbeats));
-        let mut cluster = if self.single { single_node(options.clone())? } else { Cluster::start_new(&options)? };
         let [old, new] =
             [KAFKA, POLLUX].map(|side| if self.single { Side { ids: &side.ids[..1], ..side } } else { side });
+        let mut cluster = self.format_kafka(options.clone(), old, new)?;
         let result = cluster.recover().and_then(|()| rights::create(&cluster)).and_then(|()| {
             let load = Load::start_with_groups(&mut cluster, rate, &GROUP_KINDS)?;
             let mut run = Migrating { cluster: &mut cluster, load, kills: self.kills, voters: old.ids.len(), began };
@@ -83,13 +84,28 @@ impl Migration {
         });
         result.map_err(|fault| cluster.explain(&fault))
     }
-}
 
-fn single_node(mut options: ClusterOptions) -> Result<Cluster> {
-    options.settings.extend(UNREPLICATED.map(str::to_owned));
-    let mut cluster = Cluster::empty(&options)?;
-    cluster.add(&NodePlan::new(KAFKA.ids[0], Product::Kafka, Roles::Both, Quorum::Standalone))?;
-    Ok(cluster)
+    fn format_kafka(self, mut options: ClusterOptions, old: Side, new: Side) -> Result<Cluster> {
+        let mut quorum = if options.static_voters { Quorum::Static } else { Quorum::Initial };
+        if self.single {
+            quorum = Quorum::Standalone;
+            options.settings.extend(UNREPLICATED.map(str::to_owned));
+        }
+        let mut cluster = Cluster::empty(&options)?;
+        let mut settings = Vec::new();
+        if quorum != Quorum::Static || self.upgrade_quorum {
+            // A node of Kafka that has lost its vote looks for the leader only at these addresses.
+            let all = cluster.controller_list([old.ids, new.ids].concat(), |_, address| address.to_string())?;
+            settings.push(format!("controller.quorum.bootstrap.servers={all}"));
+        }
+        for id in old.ids {
+            cluster.add(&NodePlan {
+                settings: settings.clone(),
+                ..NodePlan::new(*id, old.product, Roles::Both, quorum)
+            })?;
+        }
+        Ok(cluster)
+    }
 }
 
 struct Migrating<'a> {
