@@ -283,8 +283,11 @@ fn the_process_serves_a_data_plane_and_stops() {
     let config = settings::NodeConfig::laptop(&tiered).unwrap();
     let (process, ready) = start(DaemonOptions { seed: 8, config, ..options.clone() });
     let mut plane = Plane::accept(&listener, 2);
-    plane.next(|down| matches!(down, ToDataplane::View(_)));
-    ready.recv_timeout(PATIENCE).unwrap();
+    // The node creates a topic at once, and is ready only when the data plane has confirmed all metadata so far.
+    wait_for("readiness", || {
+        plane.next(|_| true);
+        ready.try_recv().ok()
+    });
     assert_ne!(plane.incarnation, incarnation, "after a clean stop, the broker registers under a new incarnation id");
     // The second topic is `__remote_log_metadata`.
     let (_, page) =

@@ -180,7 +180,7 @@ fn the_error_names_a_feature_level_that_is_not_supported() {
     let mut used = World::start(options(&[]), MemoryDisk::read_from(&dir.path().join("data")), now()).unwrap();
     used.connect(Plane::new(1));
     used.settle();
-    assert!(matches!(&used.end, Some(ExitReason::Fault(why)) if why.contains("metadata.version")), "{:?}", used.end);
+    assert!(matches!(&used.end, Some(ExitReason::Refused(why)) if why.contains("metadata.version")), "{:?}", used.end);
 }
 
 #[test]

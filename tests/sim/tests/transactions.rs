@@ -8,7 +8,7 @@ use pollux_sim::{TransactionOutcome, run_transaction_seed};
 use std::panic::catch_unwind;
 use transaction_model::Situations;
 
-const SEEDS: u64 = 24;
+const SEEDS: u64 = 32;
 /// A mistake must be found within so many seeds.
 const SEARCH_SEEDS: u64 = 48;
 /// From so many seeds on, the rare situations must occur, too.

@@ -23,7 +23,7 @@ fn start(command: Command, log: &Path, mark: &str) -> (Process, Vec<Connection>)
 }
 
 #[test]
-fn three_nodes_keep_their_records_over_a_restart_with_a_new_device() {
+fn three_nodes_keep_their_records_over_a_restart() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
     let run = |log: &str| start(command(START, &data), &folder.path().join(log), "cluster is ready bootstrap=\"");

@@ -262,7 +262,8 @@ impl Observer {
         }
         let replicas = self.partitions.entry(id).or_default();
         replicas.update(node, log, self.metadata.is_compacted(id));
-        if !self.metadata.allows_unclean_elections(id) && !replicas.commit(node) {
+        // A suspect log that has lost its beginning starts at its end, whether that was committed or not.
+        if log.suspect_from().is_none() && !self.metadata.allows_unclean_elections(id) && !replicas.commit(node) {
             return Err(self.violation(id, "the logs differ below the high watermark"));
         }
         if let Some(offset) = self.copies.on_log(node, log) {
