@@ -299,7 +299,10 @@ fn a_suspect_replica_serves_nobody_until_it_has_fetched_what_it_lost() {
     damage(crashed.path());
     let mut script = Script::run_in(crashed, 2, &[]);
     assert!(matches!(script.defect(), Defect { kind: DefectKind::Suspect, from: Offset(3), is_unfit: true, .. }));
+    // The control plane forgets a report about a log that is not assigned to the node.
+    script.plane.report = None;
     script.assign(0..1, 1, EPOCH + 1);
+    assert_eq!(script.defect().kind, DefectKind::Suspect);
     script.change_view(vec![view_topic(TOPIC, 1, EPOCH + 1)]);
     assert_eq!(Client::connect(&script.dataplane).fetch(0, 7, 0).error_code, ErrorCode::KafkaStorageError.code());
     script.assign(0..1, 2, LATER);

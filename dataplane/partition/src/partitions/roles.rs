@@ -83,6 +83,10 @@ impl Partitions {
                         if self.stopped {
                             replica.fail();
                         }
+                        // The control plane ignores the defects of a stray log.
+                        if let Some(repair) = self.repairs.get_mut(&id) {
+                            repair.report_again();
+                        }
                         self.table.insert(replica)
                     }
                     Err(ChangeError::Pressure) => {

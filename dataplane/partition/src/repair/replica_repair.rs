@@ -69,6 +69,8 @@ pub(crate) struct ReplicaRepair {
     purpose: Purpose,
     attempt: Attempt,
     reported: Option<ReplicaReport>,
+    /// The next report is sent even if it equals the last one.
+    must_report: bool,
 }
 
 impl ReplicaRepair {
@@ -82,6 +84,7 @@ impl ReplicaRepair {
             purpose: Purpose::Follow,
             attempt: Attempt::default(),
             reported: None,
+            must_report: false,
         }
     }
 
@@ -121,6 +124,10 @@ impl ReplicaRepair {
         *self = ReplicaRepair { is_stale: self.is_stale, ..ReplicaRepair::new(self.slot) };
     }
 
+    pub(crate) fn report_again(&mut self) {
+        self.must_report = true;
+    }
+
     /// The report, if it has changed.
     pub(crate) fn take_report(&mut self, store: &Store) -> Option<ReplicaReport> {
         let defect = self.defect(store);
@@ -137,7 +144,8 @@ impl ReplicaRepair {
         }
         let partition = store.partition(self.slot).id();
         let report = ReplicaReport { partition, defect, round: self.round, progress: self.attempt.progress };
-        (self.reported.replace(report) != Some(report)).then_some(report)
+        let has_changed = self.reported.replace(report) != Some(report);
+        (std::mem::take(&mut self.must_report) || has_changed).then_some(report)
     }
 
     /// The report after the log was deleted.
