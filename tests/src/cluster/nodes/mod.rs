@@ -312,7 +312,7 @@ impl Cluster {
         Ok(listeners)
     }
 
-    pub(in crate::cluster) fn controller_list(
+    pub(super) fn controller_list(
         &mut self,
         ids: impl IntoIterator<Item = i32>,
         entry: impl Fn(i32, SocketAddr) -> String,
