@@ -13,7 +13,7 @@ mod topics;
 mod topology;
 
 pub use campaign::group_campaign;
-pub use operator::{GROUP_RESOURCE, Operator, TOPIC_RESOURCE, configure, create_topic, move_leaders};
+pub use operator::{GROUP_RESOURCE, Operator, TOPIC_RESOURCE, configure, create_topic, delete_topic, move_leaders};
 pub use scenario::some_nodes;
 pub use simulation::run_group_seed;
 pub use terms::true_time;

@@ -13,7 +13,9 @@ use transaction_model::{
 use wire::messages::create_partitions_request::CreatePartitionsTopic;
 use wire::messages::create_topics_request::CreatableTopic;
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use wire::messages::{CreatePartitionsRequest, CreateTopicsRequest, IncrementalAlterConfigsRequest};
+use wire::messages::{
+    CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest,
+};
 use wire::{ErrorCode, ResponseKind};
 
 const TIMEOUT_MS: i32 = 1000;
@@ -94,6 +96,11 @@ pub fn create_topic(topic: &str, num_partitions: i32) -> VersionedRequest {
         ..Default::default()
     }];
     VersionedRequest::new(7, CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() })
+}
+
+pub fn delete_topic(topic: &str) -> VersionedRequest {
+    let topic_names = vec![topic.into()];
+    VersionedRequest::new(5, DeleteTopicsRequest { topic_names, timeout_ms: TIMEOUT_MS, ..Default::default() })
 }
 
 fn grow(topic: &str) -> VersionedRequest {

@@ -51,11 +51,9 @@ pub fn run_world(
     });
     let simulated = world.time().since(Monotonic::ZERO);
     result.map_err(|Violation(what)| Violation(format!("at {simulated:.6?}: {what}")))?;
+    world.count_totals(&COUNTED);
     let mut situations = world.observer.take_situations();
     situations.add(world.history.situations());
-    for node in world.machines.iter().filter_map(Machine::data_plane) {
-        COUNTED.iter().for_each(|(counter, name)| situations.raise(name, node.total(*counter)));
-    }
     Ok(ClusterOutcome { simulated, trace: world.trace(), situations })
 }
 

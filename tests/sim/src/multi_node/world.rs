@@ -8,6 +8,7 @@ use super::machine::Machine;
 use super::scenario::ClusterScenario;
 use crate::processes::Objects;
 use crate::trace::Trace;
+use base::counters::Counter;
 use base::{Monotonic, NodeId, Now, Random};
 use nvme_log::Durability;
 use std::collections::BTreeSet;
@@ -79,6 +80,13 @@ impl World {
 
     pub fn trace(&self) -> Trace {
         self.trace
+    }
+
+    /// Adds the totals of these counters, over all data planes, to the situations with these names.
+    pub fn count_totals(&mut self, counted: &[(Counter, &str)]) {
+        for node in self.machines.iter().filter_map(Machine::data_plane) {
+            counted.iter().for_each(|(counter, name)| self.observer.situations().raise(name, node.total(*counter)));
+        }
     }
 
     pub fn add_client(&mut self, client: Box<dyn ModelClient>) {

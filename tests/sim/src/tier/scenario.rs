@@ -1,6 +1,6 @@
 //! What a seed decides before it runs: the settings of tiering, and the operator's requests.
 
-use crate::groups::{TOPIC_RESOURCE, configure, create_topic, move_leaders};
+use crate::groups::{TOPIC_RESOURCE, configure, create_topic, delete_topic, move_leaders};
 use crate::multi_node::{ClusterScenario, DOOMED, REPLICAS, Topic};
 use crate::processes::REQUEST_TIMEOUT;
 use crate::scenario::pick;
@@ -9,7 +9,6 @@ use tier_format::Layout;
 use tier_manager::TIER_TOPIC;
 use tier_service::ServiceOptions;
 use transaction_model::{PLAIN_TOPIC, VersionedRequest};
-use wire::messages::DeleteTopicsRequest;
 
 /// Has `RETENTION_BYTES`.
 pub const SIZED: &str = "sized";
@@ -46,7 +45,7 @@ pub fn tiered_topics() -> impl Iterator<Item = &'static str> {
     [Topic::Kept, Topic::Trimmed, Topic::Unclean].map(Topic::name).into_iter().chain([PLAIN_TOPIC]).chain(OWN_TOPICS)
 }
 
-/// The topics of `multi_node` exist already.
+/// The requests that create and configure the topics. Send them after `set_up_cluster`.
 pub fn setup(random: &mut Random) -> Vec<VersionedRequest> {
     let mut requests = Vec::from(OWN_TOPICS.map(|topic| create_topic(topic, 1)));
     for topic in tiered_topics() {
@@ -74,8 +73,7 @@ pub fn changes(scenario: &ClusterScenario, random: &mut Random) -> Vec<Vec<Versi
         vec![configure(TOPIC_RESOURCE, SWITCHED, &settings)]
     };
     let mut changes = Vec::from(["false", "true", "true"].map(switch));
-    let deletion = DeleteTopicsRequest { topic_names: vec![DOOMED.into()], timeout_ms: 1000, ..Default::default() };
-    changes.push(vec![VersionedRequest::new(5, deletion)]);
+    changes.push(vec![delete_topic(DOOMED)]);
     for topic in [SIZED, SIZED, AGED, SWITCHED, PLAIN_TOPIC, PLAIN_TOPIC, TIER_TOPIC] {
         let partitions = if OWN_TOPICS.contains(&topic) { 1 } else { METADATA_PARTITIONS };
         let first = random.below((scenario.brokers.len() - REPLICAS + 1) as u64) as usize;

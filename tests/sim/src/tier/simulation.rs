@@ -188,11 +188,9 @@ impl Simulation<'_> {
     }
 
     fn count_situations(&mut self) {
-        let situations = self.world.observer.situations();
-        for machine in &self.world.machines {
-            let Some((node, store)) = machine.data_plane().zip(machine.store()) else { continue };
-            situations.add(&store.take_situations());
-            COUNTED.iter().for_each(|(counter, name)| situations.raise(name, node.total(*counter)));
+        self.world.count_totals(&COUNTED);
+        for store in self.world.machines.iter().filter_map(Machine::store) {
+            self.world.observer.situations().add(&store.take_situations());
         }
     }
 }

@@ -1,12 +1,11 @@
 //! What a seed decides before it runs: who may vote, how fast the scrub is, and the operator's requests.
 
-use crate::groups::{TOPIC_RESOURCE, configure, create_topic, move_leaders};
+use crate::groups::{TOPIC_RESOURCE, configure, create_topic, delete_topic, move_leaders};
 use crate::multi_node::{ClusterScenario, DOOMED, FLEETING, REPLICAS, Topic, node_ids};
 use crate::scenario::pick;
 use base::{NodeId, Random};
 use std::time::Duration;
 use transaction_model::{PLAIN_TOPIC, VersionedRequest};
-use wire::messages::DeleteTopicsRequest;
 
 const BROKER_RESOURCE: i8 = 4;
 const BROKERS: [i32; 4] = [1, 2, 3, 4];
@@ -56,7 +55,7 @@ pub fn changing_cluster(seed: u64, random: &mut Random) -> ClusterScenario {
     scenario
 }
 
-/// The topics of `multi_node` exist already.
+/// The requests that create and configure the topics. Send them after `set_up_cluster`.
 pub fn setup(random: &mut Random) -> Vec<VersionedRequest> {
     let fleeting = [
         ("cleanup.policy", "compact"),
@@ -79,8 +78,7 @@ pub fn setup(random: &mut Random) -> Vec<VersionedRequest> {
 
 /// What the operator does during the faults, in any order. The admin of `multi_node` moves the other topics.
 pub fn changes(random: &mut Random) -> Vec<Vec<VersionedRequest>> {
-    let deletion = DeleteTopicsRequest { topic_names: vec![DOOMED.into()], timeout_ms: 1000, ..Default::default() };
-    let mut changes = vec![vec![VersionedRequest::new(5, deletion)]];
+    let mut changes = vec![vec![delete_topic(DOOMED)]];
     for (topic, partitions) in [(FLEETING, 1), (PLAIN_TOPIC, 2)] {
         let first = random.below(2) as usize;
         changes.push(move_leaders(topic, partitions, &node_ids(&BROKERS[first..first + REPLICAS]), random));

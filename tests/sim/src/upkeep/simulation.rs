@@ -7,8 +7,8 @@ use super::scenario::{Electorate, TOMBSTONE_TIME, changes, changing_cluster, set
 use super::voters::{Roster, VoterOperator};
 use crate::groups::Operator;
 use crate::multi_node::{
-    ClusterOutcome, ClusterScenario, Consumer, Errand, Faults, Log, Machine, Pace, SharedLedger, Topic, World,
-    audit_cluster, directory_of, end_workload, index_of, run_world, set_up_cluster, start_workload, true_wall,
+    ClusterOutcome, ClusterScenario, Consumer, Errand, Faults, Log, Pace, SharedLedger, Topic, World, audit_cluster,
+    directory_of, end_workload, index_of, run_world, set_up_cluster, start_workload, true_wall,
 };
 use crate::scenario::pick;
 use base::counters::Counter;
@@ -92,10 +92,7 @@ impl Simulation<'_> {
         self.world.run_until("the removal of stray logs", |world| first_stray(world).is_none())?;
         let random = self.fork();
         audit_cluster(self.world, &ledger, random)?;
-        for node in self.world.machines.iter().filter_map(Machine::data_plane) {
-            let situations = self.world.observer.situations();
-            COUNTED.iter().for_each(|(counter, name)| situations.raise(name, node.total(*counter)));
-        }
+        self.world.count_totals(&COUNTED);
         audit_tombstones(self.world)
     }
 
