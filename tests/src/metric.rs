@@ -7,7 +7,8 @@ use std::net::{SocketAddr, TcpStream};
 
 /// The sum of a metric over all its labels.
 pub(crate) fn sum(address: SocketAddr, name: &str) -> Result<u64> {
-    let (mut stream, mut page) = (TcpStream::connect(address)?, String::new());
+    let mut stream = TcpStream::connect(address)?;
+    let mut page = String::new();
     stream.set_read_timeout(Some(NODE_PATIENCE))?;
     stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
     stream.read_to_string(&mut page)?;

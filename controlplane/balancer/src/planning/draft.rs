@@ -22,7 +22,7 @@ pub(super) struct Draft<'a> {
     pub brokers: &'a [BrokerFacts],
     pub partitions: &'a [PartitionFacts],
     replicas: Vec<Vec<usize>>,
-    /// The partitions that the optional steps may change.
+    /// For each partition, whether the plan may move it only to even out the brokers.
     free: Vec<bool>,
     /// For each broker, the first broker of its rack.
     racks: Vec<usize>,

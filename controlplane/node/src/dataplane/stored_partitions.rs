@@ -48,7 +48,8 @@ impl StoredPartitions {
         let (kept, obsolete): (Vec<_>, Vec<_>) =
             self.strays(topics, node).partition(|it| to_keep.contains(&it.partition));
         for stored in kept.iter().take(LOGGED_MAX) {
-            let (start, end) = (stored.log_start, stored.end);
+            let start = stored.log_start;
+            let end = stored.end;
             tracing::warn!(partition = %stored.partition, %start, %end, "clients cannot read this stored partition, because the metadata does not assign it to this node; the node keeps its records, and on a stopped node `pollux export` copies them to a file");
         }
         if kept.len() > LOGGED_MAX {

@@ -40,7 +40,8 @@ impl JoinChecks {
 
     /// Why the node has to stop.
     pub fn refusal(&mut self, shared: &SharedParts, caught_up: CaughtUp) -> Option<String> {
-        // The first response of a controller comes before any record. So a refused node keeps its empty log.
+        // A node learns the software of a controller before it fetches records. So the log of a refused node stays
+        // empty, and its next start is refused too.
         if shared.sockets.controller_software() == ControllerSoftware::OlderKafka
             && shared.metadata.quorum().log_end().offset.0 == 0
             && shared.settings.current().cluster().is_controller

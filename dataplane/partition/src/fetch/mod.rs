@@ -263,7 +263,8 @@ impl FetchRequest {
             serving_replica(store, table, partition, current_epoch, of_followers).map_err(FetchError::Partition)?;
         let follower = check_reader(replica, reader, current_epoch).map_err(FetchError::Partition)?;
         let watcher = follower.and_then(FollowerProgress::watcher);
-        let (log, visible_end) = (replica.log(), replica.visible_end(store, reader));
+        let log = replica.log();
+        let visible_end = replica.visible_end(store, reader);
         entry.answer = FetchedRecords {
             high_watermark: replica.high_watermark(),
             last_stable_offset: replica.last_stable_offset(store),

@@ -391,7 +391,7 @@ impl Partitions {
         })
     }
 
-    /// Rises when a partition that waits for the follower throttle may no longer have to.
+    /// Counts the assignments that may have ended a partition's wait for the follower throttle.
     pub fn throttle_releases(&self) -> u64 {
         self.throttle_releases
     }

@@ -249,7 +249,8 @@ impl ReplicaRepair {
             store.repairs().drop_damaged(now, self.slot)?;
             counters.add(Counter::RepairTruncations, 1);
         }
-        let (topic, partition) = (log.topic_name(), log.id().index.0);
+        let topic = log.topic_name();
+        let partition = log.id().index.0;
         tracing::info!(topic, partition, "the replica drops the records that it cannot trust, and fetches them again");
         self.dropping = defect;
         self.is_stale = false;

@@ -16,7 +16,7 @@ use place::{DamagedPlace, ProvenBytes};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
-/// Most damaged places of a log that can be patched. The last one stands for all further damage.
+/// A log remembers at most this many damaged places for patches. The last place also covers all further damage.
 const PLACES_MAX: usize = 4096;
 /// Most failed reads that wait for their check. The cycle of the scrub finds further damage.
 const FAILED_READS_MAX: usize = 64;

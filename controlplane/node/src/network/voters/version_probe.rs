@@ -9,7 +9,7 @@ use image::FEATURE_KRAFT;
 use quorum::KRaftVersionRange;
 use wire::{ApiKey, ErrorCode, ResponseKind};
 
-/// Older versions leave out kraft.version, because its lowest level is 0.
+/// Before version 4, ApiVersions omits features whose lowest level is 0, such as kraft.version.
 const HEAD: FrameHead = FrameHead { api: ApiKey::ApiVersions, version: 4, correlation_id: 0 };
 
 pub(super) struct VersionProbe {

@@ -13,8 +13,10 @@ pub(super) fn add(ranges: &mut Vec<GivenUp>, range: GivenUp) {
     let end = ranges.partition_point(|other| other.from < range.to).max(index);
     let mut whole = range;
     for other in ranges.drain(index..end) {
-        (whole.from, whole.to) = (whole.from.min(other.from), whole.to.max(other.to));
-        (whole.first, whole.next) = (whole.first.min(other.first), whole.next.max(other.next));
+        whole.from = whole.from.min(other.from);
+        whole.to = whole.to.max(other.to);
+        whole.first = whole.first.min(other.first);
+        whole.next = whole.next.max(other.next);
     }
     ranges.insert(index, whole);
 }
