@@ -6,6 +6,7 @@ pub(crate) mod plan_job;
 mod planner;
 mod roster;
 mod run;
+mod survey;
 mod term;
 
 use crate::surroundings::Surroundings;
@@ -13,6 +14,7 @@ use base::Monotonic;
 use plan_job::{FinishedPlan, PlanJob};
 use planner::Planner;
 use std::time::Duration;
+use survey::SizeSurvey;
 use term::Term;
 
 const BETWEEN_STEPS: Duration = Duration::from_millis(250);
@@ -20,6 +22,8 @@ const BETWEEN_STEPS: Duration = Duration::from_millis(250);
 #[derive(Default)]
 pub(crate) struct Balancing {
     planner: Planner,
+    /// Measures the running moves.
+    progress: SizeSurvey,
     /// `None` unless this node is the active controller.
     term: Option<Term>,
     step_at: Option<Monotonic>,
@@ -36,14 +40,17 @@ impl Balancing {
         let is_active = node.metadata.is_controller() && !is_stopping;
         let is_due = is_active && (self.term.is_none() || self.step_at.is_some_and(|at| at <= now));
         if is_due {
-            let goes_on = self.term.get_or_insert_with(|| Term::begin(node)).step(&mut self.planner, node);
+            let term = self.term.get_or_insert_with(|| Term::begin(node));
+            let goes_on = term.step(&mut self.planner, &mut self.progress, node);
             self.step_at = goes_on.then(|| now + BETWEEN_STEPS);
         } else if !is_active {
             self.term = None;
             self.step_at = None;
             self.planner.abandon(node.sockets);
+            self.progress.abandon(node.sockets);
         }
         self.planner.advance(node.sockets, now);
+        self.progress.advance(node.sockets, now);
         is_due
     }
 
@@ -56,6 +63,6 @@ impl Balancing {
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        Monotonic::earliest([self.step_at, self.planner.next_deadline()])
+        Monotonic::earliest([self.step_at, self.planner.next_deadline(), self.progress.next_deadline()])
     }
 }

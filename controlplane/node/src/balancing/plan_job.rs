@@ -1,20 +1,20 @@
 //! Makes a plan beside the main loop, because that visits every partition.
 
+use super::survey::SurveyAnswers;
 use balancer::{
-    BalanceGoal, BalancePlan, BrokerFacts, BrokerRole, Inventory, PartitionFacts, PartitionName, ReplicaSizes,
-    ReplicaState, plan_moves,
+    BalanceGoal, BalancePlan, BrokerFacts, BrokerRole, Inventory, PartitionFacts, PartitionName, ReplicaState,
+    plan_moves,
 };
 use base::NodeId;
 use image::topics::ids;
 use image::{MetadataImage, PartitionRegistration, TopicImage};
 use std::collections::BTreeMap;
-use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
 #[derive(Clone, Debug)]
 pub struct PlanJob {
     pub(super) image: MetadataImage,
     pub(super) roles: BTreeMap<i32, BrokerRole>,
-    pub(super) directories: BTreeMap<i32, Vec<DescribeLogDirsResult>>,
+    pub(super) answers: SurveyAnswers,
     pub(super) evens_out: bool,
 }
 
@@ -37,14 +37,8 @@ pub(super) fn replica_state(topic: &TopicImage, partition: &PartitionRegistratio
 }
 
 impl PlanJob {
-    pub(super) fn sizes(&self) -> ReplicaSizes {
-        let mut sizes = ReplicaSizes::default();
-        self.directories.iter().for_each(|(node, directories)| sizes.add(*node, directories));
-        sizes
-    }
-
     pub(crate) fn run(self) -> FinishedPlan {
-        let sizes = self.sizes();
+        let sizes = self.answers.sizes();
         let mut inventory = Inventory::default();
         let mut evens_out = self.evens_out;
         for (id, mut role) in self.roles {

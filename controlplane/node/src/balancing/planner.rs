@@ -1,55 +1,28 @@
-//! Asks the brokers for their sizes, and then has a plan made.
+//! Has a plan made from a new survey.
 
 use super::plan_job::{FinishedPlan, PlanJob};
-use crate::network::events::PeerKind;
-use crate::network::peer_client::{PeerClient, PeerRequest};
-use crate::network::sockets::{PeerAddress, Sockets};
+use super::survey::{SizeSurvey, SurveyAnswers};
+use crate::network::sockets::Sockets;
 use crate::surroundings::Surroundings;
-use balancer::{BrokerRole, ReplicaSizes};
-use base::{Monotonic, NodeId};
+use balancer::BrokerRole;
+use base::Monotonic;
 use std::collections::BTreeMap;
-use std::time::Duration;
-use wire::messages::DescribeLogDirsRequest;
-use wire::{ApiKey, ErrorCode, RequestKind, ResponseKind};
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-
-struct SizesOf(NodeId);
-
-impl PeerRequest for SizesOf {
-    const PEER: PeerKind = PeerKind::Broker;
-
-    fn api(&self) -> ApiKey {
-        ApiKey::DescribeLogDirs
-    }
-
-    fn in_version(&self, _: i16) -> Result<RequestKind, String> {
-        Ok(DescribeLogDirsRequest { topics: None, ..Default::default() }.into())
-    }
-}
-
+#[derive(Default)]
 enum Stage {
+    #[default]
     Idle,
-    Asking { job: Box<PlanJob>, unanswered: usize },
-    Computing { is_wanted: bool },
+    Asking(Box<PlanJob>),
+    Computing {
+        is_wanted: bool,
+    },
     Done(FinishedPlan),
 }
 
+#[derive(Default)]
 pub(super) struct Planner {
-    brokers: PeerClient<SizesOf>,
+    survey: SizeSurvey,
     stage: Stage,
-    /// No plan follows the answers.
-    only_measures: bool,
-}
-
-impl Default for Planner {
-    fn default() -> Planner {
-        Planner {
-            brokers: PeerClient::new("balancer".to_owned(), REQUEST_TIMEOUT),
-            stage: Stage::Idle,
-            only_measures: false,
-        }
-    }
 }
 
 impl Planner {
@@ -60,46 +33,12 @@ impl Planner {
     pub fn begin(&mut self, roles: BTreeMap<i32, BrokerRole>, evens_out: bool, node: &Surroundings<'_>) {
         debug_assert!(self.is_idle());
         let image = node.metadata.controller().image().clone();
-        let listener = node.settings.cluster().inter_broker_listener;
-        let mut unanswered = 0;
-        for broker in image.cluster.brokers.values().filter(|broker| broker.is_active()) {
-            let Some(endpoint) = broker.endpoints.iter().find(|endpoint| endpoint.name == listener.as_str()) else {
-                report_unmeasured(broker.id, &format!("it has no listener {listener}"));
-                continue;
-            };
-            let address = PeerAddress { host: endpoint.host.clone(), port: endpoint.port };
-            self.brokers.send(address, SizesOf(broker.id), node.now.monotonic);
-            unanswered += 1;
-        }
-        let job = Box::new(PlanJob { image, roles, directories: BTreeMap::new(), evens_out });
-        self.stage = Stage::Asking { job, unanswered };
-        self.only_measures = false;
-    }
-
-    /// Asks for the sizes that `take_sizes` returns.
-    pub fn measure(&mut self, node: &Surroundings<'_>) {
-        self.begin(BTreeMap::new(), false, node);
-        self.only_measures = true;
-    }
-
-    pub fn take_sizes(&mut self) -> Option<ReplicaSizes> {
-        let sizes = match &self.stage {
-            Stage::Asking { job, unanswered: 0 } if self.only_measures => job.sizes(),
-            _ => return None,
-        };
-        self.stage = Stage::Idle;
-        Some(sizes)
-    }
-
-    /// Lets a measurement go on.
-    pub fn abandon_plan(&mut self, sockets: &mut Sockets) {
-        if !self.only_measures {
-            self.abandon(sockets);
-        }
+        self.survey.begin(node);
+        self.stage = Stage::Asking(Box::new(PlanJob { image, roles, answers: SurveyAnswers::default(), evens_out }));
     }
 
     pub fn abandon(&mut self, sockets: &mut Sockets) {
-        self.brokers.abandon(sockets, |_| true);
+        self.survey.abandon(sockets);
         self.stage = match self.stage {
             Stage::Computing { .. } => Stage::Computing { is_wanted: false },
             _ => Stage::Idle,
@@ -107,25 +46,16 @@ impl Planner {
     }
 
     pub fn advance(&mut self, sockets: &mut Sockets, now: Monotonic) {
-        for (SizesOf(broker), response) in self.brokers.advance(sockets, now) {
-            let Stage::Asking { job, unanswered } = &mut self.stage else { unreachable!("nothing was asked") };
-            *unanswered -= 1;
-            match response {
-                Some(ResponseKind::DescribeLogDirs(response)) => match response.error_code {
-                    0 => _ = job.directories.insert(broker.0, response.results),
-                    code => report_unmeasured(broker, &ErrorCode::name_of(code).to_string()),
-                },
-                _ => report_unmeasured(broker, "it does not answer"),
-            }
-        }
+        self.survey.advance(sockets, now);
     }
 
     pub fn take_job(&mut self) -> Option<Box<PlanJob>> {
-        match std::mem::replace(&mut self.stage, Stage::Computing { is_wanted: true }) {
-            Stage::Asking { job, unanswered: 0 } if !self.only_measures => return Some(job),
-            other => self.stage = other,
-        }
-        None
+        let answers = self.survey.take_answers()?;
+        let Stage::Asking(mut job) = std::mem::replace(&mut self.stage, Stage::Computing { is_wanted: true }) else {
+            unreachable!("only a plan begins a survey")
+        };
+        job.answers = answers;
+        Some(job)
     }
 
     pub fn on_planned(&mut self, plan: FinishedPlan) {
@@ -143,15 +73,6 @@ impl Planner {
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        self.brokers.next_deadline()
+        self.survey.next_deadline()
     }
-}
-
-fn report_unmeasured(broker: NodeId, reason: &str) {
-    tracing::warn!(
-        %broker,
-        reason,
-        "balancing cannot read the sizes of a broker, and gives it no replicas. Check that this node has the brokers' \
-         inter.broker.listener.name with its security settings, and the right to describe the cluster"
-    );
 }

@@ -4,7 +4,7 @@
 //! throttles which moves it has to follow.
 
 use super::plan_job::replica_state;
-use super::planner::Planner;
+use super::survey::SizeSurvey;
 use crate::surroundings::Surroundings;
 use balancer::{
     Initiator, Move, Mover, Observation, PartitionName, ReplicaState, StoredThrottles, ThrottleEdit, ThrottleHolder,
@@ -49,14 +49,14 @@ impl Run {
     }
 
     /// Tells the mover the sizes of the replicas while no move ends, so that it gives up stalled ones.
-    pub fn measure(&mut self, planner: &mut Planner, node: &Surroundings<'_>) {
+    pub fn measure(&mut self, survey: &mut SizeSurvey, node: &Surroundings<'_>) {
         let now = node.now.monotonic;
-        if let Some(sizes) = planner.take_sizes() {
-            self.mover.on_measured(&sizes, now);
+        if let Some(answers) = survey.take_answers() {
+            self.mover.on_measured(&answers.sizes(), now);
         }
-        if planner.is_idle() && now >= self.measured_at.max(self.progressed_at) + BETWEEN_MEASUREMENTS {
+        if survey.is_idle() && now >= self.measured_at.max(self.progressed_at) + BETWEEN_MEASUREMENTS {
             self.measured_at = now;
-            planner.measure(node);
+            survey.begin(node);
         }
     }
 

@@ -4,6 +4,7 @@ use super::plan_job::FinishedPlan;
 use super::planner::Planner;
 use super::roster::Roster;
 use super::run::{Run, decide};
+use super::survey::SizeSurvey;
 use crate::surroundings::Surroundings;
 use balancer::{BrokerRole, Move, MoveFailure, MoveTally};
 use base::{Monotonic, NodeId};
@@ -46,7 +47,7 @@ impl Term {
     }
 
     /// Returns false if there is nothing to do until the settings change.
-    pub fn step(&mut self, planner: &mut Planner, node: &mut Surroundings<'_>) -> bool {
+    pub fn step(&mut self, planner: &mut Planner, progress: &mut SizeSurvey, node: &mut Surroundings<'_>) -> bool {
         let now = node.now.monotonic;
         let state = node.metadata.controller().state();
         let settings = BalanceSettings::of(state.settings());
@@ -55,7 +56,7 @@ impl Term {
             self.roster = Roster::default();
         }
         if !settings.is_automatic || self.roster.update(state.image(), &settings, now) {
-            planner.abandon_plan(node.sockets);
+            planner.abandon(node.sockets);
             self.pause = FIRST_PAUSE.min(settings.absence / 4);
             self.plan_at = now + self.pause;
             if let Some(run) = self.run.as_mut().filter(|_| !is_first_look) {
@@ -76,13 +77,13 @@ impl Term {
             self.start(finished, &settings, now);
         }
         if let Some(run) = &mut self.run {
-            run.measure(planner, node);
+            run.measure(progress, node);
             run.step(settings.throttle, node);
         } else if planner.is_idle() && now >= self.plan_at {
             self.plan_if_needed(&balanced, planner, node);
         }
         if let Some(run) = self.run.take_if(|run| run.mover.moves_left() == 0) {
-            planner.abandon(node.sockets);
+            progress.abandon(node.sockets);
             self.finish(run.mover.tally(), &mut balanced, now);
         }
         if balanced != settings.balanced_brokers {

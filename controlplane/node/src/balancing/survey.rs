@@ -1,0 +1,113 @@
+//! Asks the brokers for the sizes of their replicas.
+
+use crate::network::events::PeerKind;
+use crate::network::peer_client::{PeerClient, PeerRequest};
+use crate::network::sockets::{PeerAddress, Sockets};
+use crate::surroundings::Surroundings;
+use balancer::ReplicaSizes;
+use base::{Monotonic, NodeId};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use wire::messages::DescribeLogDirsRequest;
+use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
+use wire::{ApiKey, ErrorCode, RequestKind, ResponseKind};
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+
+struct SizesOf(NodeId);
+
+impl PeerRequest for SizesOf {
+    const PEER: PeerKind = PeerKind::Broker;
+
+    fn api(&self) -> ApiKey {
+        ApiKey::DescribeLogDirs
+    }
+
+    fn in_version(&self, _: i16) -> Result<RequestKind, String> {
+        Ok(DescribeLogDirsRequest { topics: None, ..Default::default() }.into())
+    }
+}
+
+/// The log directories of each broker that has answered.
+#[derive(Clone, Debug, Default)]
+pub(super) struct SurveyAnswers(BTreeMap<NodeId, Vec<DescribeLogDirsResult>>);
+
+impl SurveyAnswers {
+    pub fn sizes(&self) -> ReplicaSizes {
+        let mut sizes = ReplicaSizes::default();
+        self.0.iter().for_each(|(node, directories)| sizes.add(node.0, directories));
+        sizes
+    }
+}
+
+pub(super) struct SizeSurvey {
+    brokers: PeerClient<SizesOf>,
+    /// `None` between two surveys.
+    answers: Option<SurveyAnswers>,
+    unanswered: usize,
+}
+
+impl Default for SizeSurvey {
+    fn default() -> SizeSurvey {
+        SizeSurvey { brokers: PeerClient::new("balancer".to_owned(), REQUEST_TIMEOUT), answers: None, unanswered: 0 }
+    }
+}
+
+impl SizeSurvey {
+    pub fn is_idle(&self) -> bool {
+        self.answers.is_none()
+    }
+
+    pub fn begin(&mut self, node: &Surroundings<'_>) {
+        debug_assert!(self.is_idle());
+        self.answers = Some(SurveyAnswers::default());
+        let listener = node.settings.cluster().inter_broker_listener;
+        for broker in node.metadata.controller().image().cluster.brokers.values().filter(|broker| broker.is_active()) {
+            let Some(endpoint) = broker.endpoints.iter().find(|endpoint| endpoint.name == listener.as_str()) else {
+                report_unmeasured(broker.id, &format!("it has no listener {listener}"));
+                continue;
+            };
+            let address = PeerAddress { host: endpoint.host.clone(), port: endpoint.port };
+            self.brokers.send(address, SizesOf(broker.id), node.now.monotonic);
+            self.unanswered += 1;
+        }
+    }
+
+    pub fn abandon(&mut self, sockets: &mut Sockets) {
+        self.brokers.abandon(sockets, |_| true);
+        self.answers = None;
+        self.unanswered = 0;
+    }
+
+    pub fn advance(&mut self, sockets: &mut Sockets, now: Monotonic) {
+        for (SizesOf(broker), response) in self.brokers.advance(sockets, now) {
+            let answers = self.answers.as_mut().expect("a survey has asked");
+            self.unanswered -= 1;
+            match response {
+                Some(ResponseKind::DescribeLogDirs(response)) => match response.error_code {
+                    0 => _ = answers.0.insert(broker, response.results),
+                    code => report_unmeasured(broker, &ErrorCode::name_of(code).to_string()),
+                },
+                _ => report_unmeasured(broker, "it does not answer"),
+            }
+        }
+    }
+
+    /// Ends the survey once no request is open.
+    pub fn take_answers(&mut self) -> Option<SurveyAnswers> {
+        self.answers.take_if(|_| self.unanswered == 0)
+    }
+
+    pub fn next_deadline(&self) -> Option<Monotonic> {
+        self.brokers.next_deadline()
+    }
+}
+
+fn report_unmeasured(broker: NodeId, reason: &str) {
+    tracing::warn!(
+        %broker,
+        reason,
+        "balancing cannot read the sizes of a broker, and gives it no replicas. Check that this node has the brokers' \
+         inter.broker.listener.name with its security settings, and the right to describe the cluster"
+    );
+}
