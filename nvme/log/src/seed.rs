@@ -67,7 +67,16 @@ pub(crate) struct ShardSeed {
 impl StoreSeed {
     /// The partitions of this core.
     pub fn partition_ids(&self) -> Vec<PartitionId> {
-        self.shard.partitions.iter().map(|(blob, _)| blob.id).filter(|id| !is_loss_guard(*id)).collect()
+        self.blobs().map(|blob| blob.id).collect()
+    }
+
+    /// The metadata offset that created the newest partition of this core.
+    pub fn newest_creation(&self) -> Option<i64> {
+        self.blobs().map(|blob| blob.created_at).max().filter(|offset| *offset >= 0)
+    }
+
+    fn blobs(&self) -> impl Iterator<Item = &PartitionBlob> {
+        self.shard.partitions.iter().map(|(blob, _)| blob).filter(|blob| !is_loss_guard(blob.id))
     }
 
     pub fn partitions(&self) -> usize {

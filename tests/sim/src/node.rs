@@ -39,9 +39,15 @@ fn log_arena(queue: &impl Namespace, core: CoreId, bytes: usize) -> Arena {
     Arena::for_device(core, size, queue.dma()).expect("the system has memory")
 }
 
-type Held = Vec<(CoreId, Vec<base::PartitionId>)>;
 /// What core 0 gets from an opened namespace.
-type Recovered = (SuperblockWriter, SlabPool, Option<nvme_log::SavedView>, Held);
+struct Recovered {
+    superblock: SuperblockWriter,
+    slab_pool: SlabPool,
+    saved: Option<nvme_log::SavedView>,
+    partitions: Vec<(CoreId, Vec<base::PartitionId>)>,
+    newest_creation: Option<i64>,
+}
+
 type NodeCore<D> = Core<SimStreams, <D as Disk>::Queue, InlineOffload>;
 
 /// The device of a node.
@@ -281,9 +287,14 @@ impl<D: Disk> Node<D> {
             log_dir: "/data".into(),
             sasl: Default::default(),
         });
-        let held: Held = opened.seeds.iter().map(|seed| (seed.core, seed.partition_ids())).collect();
         let report = opened.report.clone();
-        let mut recovered = Some((SuperblockWriter::new(opened.superblock), opened.slab_pool, opened.view, held));
+        let mut recovered = Some(Recovered {
+            superblock: SuperblockWriter::new(opened.superblock),
+            slab_pool: opened.slab_pool,
+            saved: opened.view,
+            partitions: opened.seeds.iter().map(|seed| (seed.core, seed.partition_ids())).collect(),
+            newest_creation: opened.seeds.iter().filter_map(|seed| seed.newest_creation()).max(),
+        });
         let mut cores = Vec::new();
         let attach = |network: &PortNetwork| network.attach_node(count.into(), self.options.receive_bytes / 4, random);
         let mut ports = self.port.iter().flat_map(attach).collect::<Vec<_>>().into_iter();
@@ -347,7 +358,7 @@ impl<D: Disk> Node<D> {
         net: &mut SimStreams,
         random: &mut Random,
         report: &RecoveryReport,
-        (superblock, slab_pool, saved, partitions): Recovered,
+        Recovered { superblock, slab_pool, saved, partitions, newest_creation }: Recovered,
         memory: Arena,
     ) -> NodeServices {
         net.listen_local(LINK_LISTENER, Path::new(LINK)).expect("the path is free");
@@ -364,7 +375,7 @@ impl<D: Disk> Node<D> {
             damaged: data_core::may_have_lost(report),
             durability_cache: self.options.open.store.durability == Durability::Cache,
             assignments_offset: None,
-            view_offset: None,
+            view_offset: newest_creation,
             producer_ids_in_hand: 0,
             listeners: vec![link::BoundListener {
                 id: ListenerId(0),

@@ -79,9 +79,8 @@ pub(crate) fn build(
     // The log is loaded before a listener is bound, so that nobody waits for it.
     let keeps_written_blocks = store_arena.capacity() < store_arena.capacity_max();
     let store_options = StoreOptions { keeps_written_blocks, ..shared.store_options() };
+    shared.newest_creation.fetch_max(seed.store.newest_creation().unwrap_or(-1), Ordering::AcqRel);
     let store = Store::from_seed(seed.store, store_options, store_arena.clone(), store_random);
-    let newest_creation = store.slots().map(|(slot, _)| store.partition(slot).created_at()).max();
-    shared.newest_creation.fetch_max(newest_creation.unwrap_or(-1), Ordering::AcqRel);
     let counters = CoreCounters::new(Arc::clone(&shared.words), id);
     let settings = shared.options.config.broker.clone();
     let partition_options = PartitionOptions {
