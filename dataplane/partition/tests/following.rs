@@ -103,7 +103,8 @@ fn a_replica_is_stale_after_a_long_lag_or_pause_but_not_after_a_slow_fill() {
     let lagging = [(0, 0), (6, 9), (6, 9)];
     let slow_then_paused = [(0, 9), (6, 9), (6, 9), (6, 9), (11, 9)];
     let suspended_with_an_answer = [(11, 0), (0, 0)];
-    for steps in [&lagging[..], &slow_then_paused, &suspended_with_an_answer] {
+    let suspended_with_a_part = [(11, 9), (0, 0)];
+    for steps in [&lagging[..], &slow_then_paused, &suspended_with_an_answer, &suspended_with_a_part] {
         let mut node = Node::new(64, 1);
         let mut log = follow_compacted(&mut node, "10000");
         let refused = steps.iter().position(|(seconds, lag)| !takes_gap(&mut node, &mut log, *seconds, *lag));
@@ -136,7 +137,7 @@ fn refills_end_even_if_each_fetch_takes_longer_than_the_retention() {
         node.wait_for(|node| (!node.store.is_truncating(slot)).then_some(()));
         (0..3).all(|_| takes_gap(&mut node, &mut log, 3, 9))
     });
-    assert_eq!(refills, Some(2));
+    assert_eq!(refills, Some(3));
 }
 
 /// An in-sync follower with so many committed batches of ten records.

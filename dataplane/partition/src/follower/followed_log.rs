@@ -171,16 +171,16 @@ impl FollowedLog {
 
     #[inline(never)]
     fn append_compacted(&mut self, now: Now, store: &mut Store, batch: &CheckedBatch<'_>) -> Result<(), FollowError> {
+        // The answer may be much older than `now`, for example if this process was suspended.
+        let answered_after = self.asked_at.max(batch.header().max_timestamp).min(now.wall);
         let mut freshness = self.freshness.get();
-        let is_admitted = freshness.admits(now.wall, store.partition(self.log), batch.header());
+        let is_admitted = freshness.admits(now.wall, answered_after, store.partition(self.log), batch.header());
         self.freshness.set(freshness);
         if !is_admitted {
             return Err(FollowError::Stale);
         }
         store.append_batch(now, self.log, batch, AppendMode::Follower)?;
         let log = store.partition(self.log);
-        // The answer may be much older than `now`, for example if this process was suspended.
-        let answered_after = self.asked_at.max(batch.header().max_timestamp).min(now.wall);
         if log.end() >= self.leader_high_watermark && freshness.on_caught_up(answered_after, log) {
             tracing::warn!(
                 topic = self.topic_name(),

@@ -30,15 +30,21 @@ enum State {
 }
 
 impl Freshness {
-    /// Whether the log may take this batch next. If not, the replica is stale.
-    pub(crate) fn admits(&mut self, now: WallMillis, log: &Partition, header: &BatchHeader) -> bool {
+    /// Whether the log may take this batch next. If not, the replica is stale. The leader has read the batch after
+    /// `answered_after`.
+    pub(crate) fn admits(
+        &mut self,
+        now: WallMillis,
+        answered_after: WallMillis,
+        log: &Partition,
+        header: &BatchHeader,
+    ) -> bool {
         let retention = retention_of(log);
         let pause_max = retention.max(FILL_PAUSE_MIN * 2u32.saturating_pow(self.fills.saturating_sub(1)));
         self.state = match self.state {
-            State::Filling { .. } if log.size() == 0 => State::Filling { began: now, last_batch: now },
-            _ if log.size() == 0 => {
-                self.fills += 1;
-                State::Filling { began: now, last_batch: now }
+            former if log.size() == 0 => {
+                self.fills += u32::from(!matches!(former, State::Filling { .. }));
+                State::Filling { began: answered_after, last_batch: answered_after }
             }
             State::Unknown => State::CurrentAt(last_written(log)),
             State::Filling { began, last_batch } if age(last_batch, now) > pause_max => State::CurrentAt(began),
