@@ -3,6 +3,7 @@
 
 use crate::changes::retries::RetryQueue;
 use crate::leader::catch_ups::CatchUps;
+use crate::leader::redirects::Redirects;
 use crate::leader::unannounced::Unannounced;
 use crate::pace::give_way::ClientActivity;
 use crate::remote::calls::{Caller, Reply, TierCalls, TierRequest};
@@ -172,6 +173,7 @@ pub(crate) struct Effects {
     reads: IdMap<ReadTicket, (ReadOwner, Option<usize>)>,
     unannounced: Unannounced,
     catch_ups: CatchUps,
+    redirects: Redirects,
     clients: ClientActivity,
     /// What the store refused for lack of room.
     pub(crate) retries: RetryQueue,
@@ -194,6 +196,7 @@ impl Effects {
             reads: IdMap::default(),
             unannounced: Unannounced::default(),
             catch_ups,
+            redirects: Redirects::default(),
             clients: ClientActivity::default(),
             retries: RetryQueue::default(),
             tier: TierCalls::default(),
@@ -295,6 +298,10 @@ impl Effects {
         let id = self.tier.ask(now.monotonic, caller, request);
         self.arm_tier_timer();
         id
+    }
+
+    pub(crate) fn redirects(&mut self) -> &mut Redirects {
+        &mut self.redirects
     }
 
     pub(crate) fn remote_waits(&mut self) -> &mut RemoteWaits {

@@ -278,9 +278,15 @@ impl FetchRequest {
         if let ReadFrom::Nearest(brokers) = read_from
             && let Some(preferred) = preferred_replica(replica, brokers, offset)
         {
-            entry.answer.preferred_replica = Some(preferred);
-            entry.answer.ends_wait = true;
-            context.effects.replica_counts().redirects += 1;
+            if offset < visible_end && !context.effects.redirects().admit(context.now.monotonic, partition, offset) {
+                // Neither a second search nor a wait may turn this answer into a redirect.
+                *read_from = ReadFrom::AnyReplica;
+                self.may_wait = false;
+            } else {
+                entry.answer.preferred_replica = Some(preferred);
+                entry.answer.ends_wait = true;
+                context.effects.replica_counts().redirects += 1;
+            }
         }
         let is_full = limits.room(number) == 0 && !limits.may_be_first(number) && bytes_max.is_some();
         let is_answered = entry.answer.diverging.is_some() || entry.answer.is_watched || entry.answer.ends_wait;

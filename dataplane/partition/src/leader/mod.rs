@@ -3,6 +3,7 @@
 
 pub(crate) mod catch_ups;
 mod news;
+pub(crate) mod redirects;
 mod review;
 pub(crate) mod throttling;
 pub(crate) mod unannounced;

@@ -3,6 +3,7 @@
 mod adoption;
 mod isr;
 mod pace;
+mod redirects;
 mod waiting;
 mod watermark;
 
