@@ -2,10 +2,11 @@
 
 use balancer::{
     BalanceGoal, BalancePlan, BrokerFacts, BrokerRole, BrokerShare, DiskSpace, Inventory, Move, Obstacle,
-    PartitionFacts, PartitionName, ReplicaState, plan_moves,
+    PartitionFacts, PartitionName, ReplicaSizes, ReplicaState, plan_moves,
 };
 use base::Random;
 use std::collections::BTreeSet;
+use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
 pub const BALANCE: BalanceGoal = BalanceGoal { evens_out: true, uses_reserve: false };
 const REQUIRED: BalanceGoal = BalanceGoal { evens_out: false, uses_reserve: true };
@@ -221,4 +222,14 @@ fn a_partial_drain_names_no_broker_that_the_controller_refuses() {
         let plan = plan_moves(&inventory, REQUIRED);
         assert_eq!((plan.moves.len(), plan.blocked[0].1), (moves, Obstacle::NoSpace));
     }
+}
+
+#[test]
+fn cordoned_directories_count_as_space_only_if_the_broker_has_no_others() {
+    let directory =
+        |is_cordoned| DescribeLogDirsResult { is_cordoned, usable_bytes: 5, total_bytes: 9, ..Default::default() };
+    let mut sizes = ReplicaSizes::default();
+    sizes.add(1, &[true, false].map(directory));
+    sizes.add(2, &[true, true].map(directory));
+    assert_eq!([1, 2].map(|node| sizes.space(node).map(|space| space.free)), [Some(5), Some(10)]);
 }

@@ -14,7 +14,10 @@ pub struct ReplicaSizes {
 
 impl ReplicaSizes {
     pub fn add(&mut self, node: i32, directories: &[DescribeLogDirsResult]) {
-        for directory in directories.iter().filter(|directory| directory.error_code == 0) {
+        let working = directories.iter().filter(|directory| directory.error_code == 0);
+        // A plan may end the cordon of a whole broker.
+        let is_broker_cordoned = working.clone().all(|directory| directory.is_cordoned);
+        for directory in working {
             for topic in &directory.topics {
                 let sizes = self.replicas.entry(topic.name.detached()).or_default();
                 for replica in topic.partitions.iter().filter(|replica| !replica.is_future_key) {
@@ -22,7 +25,10 @@ impl ReplicaSizes {
                 }
             }
             let space = self.space.entry(node).or_default();
-            if directory.total_bytes > 0 && directory.usable_bytes >= 0 && !directory.is_cordoned {
+            if directory.total_bytes > 0
+                && directory.usable_bytes >= 0
+                && (is_broker_cordoned || !directory.is_cordoned)
+            {
                 let space = space.get_or_insert(DiskSpace { free: 0, total: 0 });
                 space.free = space.free.saturating_add(directory.usable_bytes as u64);
                 space.total = space.total.saturating_add(directory.total_bytes as u64);
