@@ -13,6 +13,13 @@ use wire::messages::describe_log_dirs_response::{
 
 const NEW: i32 = 3;
 
+fn directory_with(name: &PartitionName, partition_size: i64) -> DescribeLogDirsResult {
+    let partitions =
+        vec![DescribeLogDirsPartition { partition_index: name.index, partition_size, ..Default::default() }];
+    let topics = vec![DescribeLogDirsTopic { name: name.topic.clone(), partitions, ..Default::default() }];
+    DescribeLogDirsResult { topics, ..Default::default() }
+}
+
 struct Model {
     planned: Vec<Move>,
     mover: Mover,
@@ -68,11 +75,8 @@ impl Model {
     /// Lets time pass while the first move's new replica has this size. With `None`, its broker tells no sizes.
     fn stand_still(&mut self, seconds: u32, size: Option<i64>) {
         let mut sizes = ReplicaSizes::default();
-        if let Some(partition_size) = size {
-            let PartitionName { topic: name, index: partition_index } = self.planned[0].name.clone();
-            let partitions = vec![DescribeLogDirsPartition { partition_index, partition_size, ..Default::default() }];
-            let topics = vec![DescribeLogDirsTopic { name, partitions, ..Default::default() }];
-            sizes.add(NEW, &[DescribeLogDirsResult { topics, ..Default::default() }]);
+        if let Some(size) = size {
+            sizes.add(NEW, &[directory_with(&self.planned[0].name, size)]);
         }
         for _ in 0..seconds {
             self.mover.on_measured(&sizes, self.now);
@@ -124,6 +128,25 @@ fn moves_that_copy_nothing_make_room_for_the_others() {
     assert_eq!(model.finish(true), vec![MoveFailure::Stalled; 4]);
     assert_eq!(model.mover.tally().moved, 26);
     assert!(!model.state(0).replicas.contains(&NEW));
+}
+
+#[test]
+fn a_new_replica_that_is_in_sync_does_not_hide_one_that_stands_still() {
+    let name = PartitionName { topic: "t".into(), index: 0 };
+    let state = ReplicaState { replicas: vec![1, 2, 3], adding: vec![2, 3], ..settled(vec![1, 2]) };
+    let mut mover = Mover::new(Vec::new(), 1 << 20, Duration::from_secs(30));
+    mover.adopt(Move::running(name.clone(), &state, 0), Monotonic::ZERO);
+    let seen = Observation { partitions: [(name.clone(), state)].into(), up: (1..=3).collect() };
+    let cancelled_at = (0..400).find(|second| {
+        let now = Monotonic::ZERO + Duration::from_secs(*second);
+        let step = mover.advance(&seen, now);
+        let mut sizes = ReplicaSizes::default();
+        sizes.add(2, &[directory_with(&name, 1000 + *second as i64)]);
+        sizes.add(3, &[directory_with(&name, 500)]);
+        mover.on_measured(&sizes, now);
+        step.reassign == [(name.clone(), None)]
+    });
+    assert_eq!(cancelled_at, Some(301));
 }
 
 #[test]

@@ -110,6 +110,8 @@ enum Phase {
 struct Running {
     planned: Move,
     source: Option<i32>,
+    /// The new replicas that were not in sync at the last step.
+    filling: Vec<i32>,
     phase: Phase,
     since: Monotonic,
     refusal: Option<String>,
@@ -143,7 +145,7 @@ impl Mover {
     /// Follows a reassignment that is running already.
     pub fn adopt(&mut self, planned: Move, now: Monotonic) {
         self.targets.extend(planned.added().map(|node| (node, None)));
-        let running = Running { planned, source: None, phase: Phase::Copying, since: now, refusal: None };
+        let running = Running::new(planned, None, Phase::Copying, now);
         self.running.insert(running.planned.name.clone(), running);
     }
 
@@ -213,8 +215,8 @@ impl Mover {
     /// Takes back the running copies if all of them stand still. The waiting moves then get their turn.
     pub fn on_measured(&mut self, sizes: &ReplicaSizes, now: Monotonic) {
         let copying: Vec<&mut Running> = self.running.values_mut().filter(|it| it.phase == Phase::Copying).collect();
-        let moves: Vec<&Move> = copying.iter().map(|running| &running.planned).collect();
-        if self.standstill.update(&moves, sizes, now) {
+        let filling = copying.iter().flat_map(|it| it.filling.iter().map(|node| (it.planned.name.clone(), *node)));
+        if self.standstill.update(filling.collect(), sizes, now) {
             copying.into_iter().for_each(|running| running.enter(Phase::Cancelling(MoveFailure::Stalled), now));
         }
     }
@@ -264,7 +266,7 @@ impl Mover {
         for _ in 0..self.waiting.len().min(CANDIDATES_MAX) {
             let Some(planned) = self.waiting.pop_front_if(|_| self.running.len() < RUNNING_MAX) else { return };
             let source = seen.partitions.get(&planned.name).and_then(|state| state.leader);
-            let next = Running { planned, source, phase: Phase::Starting, since: now, refusal: None };
+            let next = Running::new(planned, source, Phase::Starting, now);
             let is_busy =
                 |sizes: &Vec<u64>| sizes.len() >= COPIES_PER_BROKER && sizes.iter().sum::<u64>() >= self.busy_bytes;
             let has_to_wait =
@@ -280,6 +282,10 @@ impl Mover {
 }
 
 impl Running {
+    fn new(planned: Move, source: Option<i32>, phase: Phase, now: Monotonic) -> Running {
+        Running { filling: planned.added().collect(), planned, source, phase, since: now, refusal: None }
+    }
+
     /// The receiver and the sender of each copy.
     fn brokers(&self) -> impl Iterator<Item = i32> + '_ {
         self.planned.added().flat_map(|node| [Some(node), self.source]).flatten()
@@ -301,6 +307,7 @@ impl Running {
         now: Monotonic,
     ) -> Result<bool, MoveFailure> {
         self.source = state.leader;
+        self.filling = self.planned.added().filter(|node| !state.in_sync.contains(node)).collect();
         self.enter(self.phase_in(state)?, now);
         let Move { name, from, to, .. } = &self.planned;
         let is_overdue = now >= self.since + patience;

@@ -2,7 +2,7 @@
 //!
 //! One idle move proves nothing, because throttled partitions wait for each other.
 
-use crate::model::{Move, PartitionName};
+use crate::model::PartitionName;
 use crate::planning::sizes::ReplicaSizes;
 use base::Monotonic;
 use std::time::Duration;
@@ -11,17 +11,17 @@ pub(super) const STANDSTILL_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Default)]
 pub(super) struct Standstill {
-    /// The bytes that the new replicas of each move have.
-    copied: Vec<(PartitionName, u64)>,
+    /// The bytes that each filling replica has.
+    copied: Vec<(Option<u64>, PartitionName)>,
     since: Option<Monotonic>,
 }
 
 impl Standstill {
-    /// Returns true if the same moves have had the same sizes for `STANDSTILL_MAX`.
-    pub fn update(&mut self, moves: &[&Move], sizes: &ReplicaSizes, now: Monotonic) -> bool {
-        let bytes = |planned: &Move| planned.added().filter_map(|node| sizes.of_replica(&planned.name, node)).sum();
-        let copied: Vec<_> = moves.iter().map(|planned| (planned.name.clone(), bytes(planned))).collect();
-        let is_measured = moves.iter().all(|planned| planned.added().all(|node| sizes.knows(node)));
+    /// Returns true if the same replicas have had the same sizes for `STANDSTILL_MAX`. They are the new ones that are not
+    /// in sync, because the others grow with each write.
+    pub fn update(&mut self, filling: Vec<(PartitionName, i32)>, sizes: &ReplicaSizes, now: Monotonic) -> bool {
+        let is_measured = filling.iter().all(|(_, node)| sizes.knows(*node));
+        let copied: Vec<_> = filling.into_iter().map(|(name, node)| (sizes.of_replica(&name, node), name)).collect();
         if !is_measured || copied != self.copied {
             *self = Standstill { copied, since: Some(now) };
         }
