@@ -13,7 +13,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 /// So many partitions that give way share `GIVE_WAY_BYTES` of a round.
-const PARTITIONS_A_PLACE: usize = 32;
+const PARTITIONS_SHARING: usize = 32;
 /// How long these wait for a round that the leader holds back.
 const ROUND_WAIT_MAX: Duration = Duration::from_millis(5);
 /// Partitions that get their portion in one round.
@@ -38,7 +38,8 @@ struct CatchUp {
     /// The last answer had records.
     is_served: bool,
     start: Option<LogEnds>,
-    /// The log had all committed records, up to this offset. So the leader's high watermark may wait for it until then.
+    /// The log had all committed records, up to this offset. The leader's high watermark may wait for it, so it is not
+    /// held back before this time.
     awaited: Option<(Offset, Monotonic)>,
 }
 
@@ -128,8 +129,8 @@ impl Pace {
                 return Some(bytes_max);
             }
             let is_gaining = catch_up.start.is_none_or(|start| ends.has_gained_since(start));
-            let is_behind = standing.is_throttled && turn.partitions.follower_throttle().is_behind(now);
-            catch_up.gives_way = is_gaining && !is_behind && turn.partitions.has_clients(now);
+            let has_unused_rate = standing.is_throttled && turn.partitions.follower_throttle().has_unused_rate(now);
+            catch_up.gives_way = is_gaining && !has_unused_rate && turn.partitions.has_clients(now);
             turn.counters.add(Counter::FollowerYields, catch_up.gives_way.into());
             if standing.is_throttled {
                 let ticket = turn.partitions.follower_throttle().draw_ticket();
@@ -187,7 +188,7 @@ impl Pace {
             catch_up.pass_throttle(id, &mut self.giving_way);
             released.extend((catch_up.stage == Stage::Fetching).then_some(id));
         }
-        let mut bytes_left = self.giving_way.len().div_ceil(PARTITIONS_A_PLACE) as i64 * i64::from(GIVE_WAY_BYTES);
+        let mut bytes_left = self.giving_way.len().div_ceil(PARTITIONS_SHARING) as i64 * i64::from(GIVE_WAY_BYTES);
         while bytes_left > 0
             && let Some(id) = self.giving_way.pop_front()
         {

@@ -12,7 +12,7 @@ use std::time::Duration;
 use wire::ErrorCode;
 use wire::messages::AlterPartitionReassignmentsResponse;
 
-/// It also keeps a topic's list of throttled replicas below the 32,767 characters of a setting.
+/// Moves at one time. So few keep a topic's list of throttled replicas below the 32,767 characters of a setting.
 const RUNNING_MAX: usize = 256;
 /// The waiting moves that one step looks at.
 const CANDIDATES_MAX: usize = 1024;

@@ -35,7 +35,8 @@ pub(super) fn even_out(draft: &mut Draft<'_>) {
     }
 }
 
-/// One topic may have all the traffic. So a partition that gains a replica gets the leader with the least of it.
+/// One topic may have all the traffic. So a partition that gains a replica prefers the broker that leads the fewest
+/// partitions of its topic.
 fn spread_within_topics(draft: &mut Draft<'_>) {
     let count = |draft: &Draft<'_>, partitions: Range<usize>| {
         let mut counts = vec![0; draft.brokers.len()];

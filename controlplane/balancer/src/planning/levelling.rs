@@ -50,6 +50,7 @@ fn move_sample(draft: &mut Draft<'_>, goal: &Draft<'_>, measure: Measure, order:
         givers.retain(|broker| surplus(draft, *broker) >= weight);
         givers.sort_by(|one, other| owed[*other].total_cmp(&owed[*one]));
         // If all replicas moved together, old and new brokers would share no partition, and could not pass on leaders.
+        // So each further broker gives its replica only if it owes half a replica more.
         let mut threshold = 0.0;
         for from in givers {
             if owed[from] <= threshold {

@@ -38,7 +38,7 @@ pub(super) fn catch_up_limit(
     let mut gives_way = is_gaining && context.effects.clients().is_recent(context.now.monotonic);
     let mut bytes_max = request.bytes_max;
     if is_throttled {
-        gives_way &= !context.effects.catch_ups().throttle().is_behind(context.now.monotonic);
+        gives_way &= !context.effects.catch_ups().throttle().has_unused_rate(context.now.monotonic);
         let Some(portion) = admit(context, key, request) else {
             let is_watched = request.round.is_some() && request.round == context.effects.catch_ups().held_round(key);
             return CatchUpLimit::Held { is_watched };

@@ -106,7 +106,7 @@ impl Throttle {
     }
 
     /// Whether the replicas leave the rate unused. They then give way to no client, because an operator has chosen it.
-    pub fn is_behind(&self, now: Monotonic) -> bool {
+    pub fn has_unused_rate(&self, now: Monotonic) -> bool {
         Monotonic(self.used_until.load(Relaxed)) + 2 * PATIENCE < now
     }
 
