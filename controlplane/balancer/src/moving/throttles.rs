@@ -23,7 +23,8 @@ pub enum ThrottleHolder {
     Topic(KafkaString),
 }
 
-/// The values of `ThrottleHolder::settings` that are set for the holder itself. An unknown holder gets no edits.
+/// The values of `ThrottleHolder::settings` that are set for the holder itself, or for all nodes. An unknown
+/// holder gets no edits.
 pub type StoredThrottles = BTreeMap<ThrottleHolder, [Option<String>; 2]>;
 
 /// The operations of IncrementalAlterConfigs.

@@ -51,7 +51,7 @@ pub(super) fn read_throttles(cluster: &mut Cluster, holders: &[ThrottleHolder]) 
                 checked(&holders[0], &result.resource_name, result.error_code, result.error_message.as_deref())?;
             let own = |name: &str| {
                 let entry = SettingEntry::read(result.configs.iter().find(|config| config.name == name)?);
-                matches!(entry.source, "topic" | "node").then(|| entry.value.unwrap_or_default())
+                matches!(entry.source, "topic" | "node" | "cluster").then(|| entry.value.unwrap_or_default())
             };
             stored.extend(holder.map(|holder| (holder, holders[0].settings().map(own))));
         }

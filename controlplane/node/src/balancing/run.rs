@@ -134,7 +134,9 @@ fn throttles_of(image: &MetadataImage, holders: &mut dyn Iterator<Item = Throttl
     let read = |holder: ThrottleHolder| {
         let (resource_type, name) = holder.resource();
         let overrides = image.overrides(&Resource { resource_type, name });
-        let values = holder.settings().map(|setting| overrides?.get(setting).cloned());
+        let of_all = image.overrides(&Resource { resource_type, name: "".into() });
+        let values =
+            holder.settings().map(|setting| [overrides, of_all].into_iter().find_map(|it| it?.get(setting).cloned()));
         (holder, values)
     };
     holders.filter(exists).map(read).collect()

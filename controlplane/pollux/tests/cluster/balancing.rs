@@ -123,6 +123,15 @@ fn check_second_command(site: &Site) {
     assert_eq!(site.json("cluster moves").as_array().unwrap().len(), 4);
 }
 
+/// Leaves four slow moves of a killed command.
+fn check_rate_of_all_brokers(site: &Site) {
+    site.json("cluster settings set leader.replication.throttled.rate=80000000");
+    until("a warning", || site.json("cluster balance")["warnings"].to_string().contains("node 2 has").then_some(()));
+    site.begin_slowly("cluster balance").kill().unwrap();
+    assert_eq!(site.json("cluster settings show leader.replication.throttled.rate --node 2")[0]["value"], "80000000");
+    site.json("cluster settings reset leader.replication.throttled.rate");
+}
+
 fn check_refusals(site: &Site) {
     for (line, code, reason) in [
         ("drain 7", 1, "node 7 is no broker"),
@@ -158,7 +167,7 @@ fn commands_move_replicas_and_leave_the_settings_of_the_operator() {
     assert_eq!((code, &result["cancelled"]), (Some(1), &json!(4)));
     assert_state([6, 0, 0]);
 
-    site.begin_slowly("cluster balance").kill().unwrap();
+    check_rate_of_all_brokers(&site);
     assert_eq!(site.json("cluster moves --cancel")["cancelled"], 4);
     assert_state([6, 0, 0]);
 
@@ -205,8 +214,11 @@ fn the_controller_fills_a_new_broker_and_replaces_a_lost_one() {
     until("two replicas", || site.run("cluster replicate t --replicas 2 --execute").success.then_some(()));
     assert!(site.run("cluster settings set balance.auto=maybe").err.contains("true or false"));
     site.json("cluster settings set balance.auto=true balance.absence.ms=1s balance.throttle.bytes=1KiB");
+    site.json("cluster settings set leader.replication.throttled.rate=80000000");
     let mut third = site.start(3).ready();
     site.await_moves("controller");
+    assert_eq!(site.json("cluster settings show leader.replication.throttled.rate")[0]["value"], "80000000");
+    site.json("cluster settings reset leader.replication.throttled.rate");
 
     // The next controller has to find the moves, to raise their throttle.
     controller.stop();
