@@ -137,7 +137,8 @@ fn check_refusals(site: &Site) {
         ("drain 7", 1, "node 7 is no broker"),
         ("drain 1 --to 1,2", 2, "take it out of --to"),
         ("drain 1 2", 1, "only the brokers [3] may take one"),
-        ("replicate t --replicas 4", 1, "needs a broker of its own"),
+        ("drain 1 2 3", 1, "no broker may take"),
+        ("replicate t --replicas 4", 1, "lower --replicas"),
         ("replicate missing", 1, "does not exist"),
         ("balance --throttle 50", 2, "at least 1KiB"),
     ] {

@@ -57,7 +57,10 @@ impl AddVoter {
         let id = self.node;
         let new = NewVoter { id, directory_id: self.directory_id, endpoints: self.endpoints };
         let changed = context.work("Adding the voter", |cluster| client::add_voter(cluster, &new))?;
-        let sentence = if changed { format!("Added voter {id}.") } else { format!("Node {id} is a voter already.") };
+        let sentence = match changed {
+            true => format!("Added voter {id}."),
+            false => format!("Node {id} is a voter already. Its address changes only with its own `listeners`."),
+        };
         report(context, changed, &sentence)
     }
 }

@@ -3,7 +3,7 @@
 use crate::admin::context::{Context, counted};
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::{joined, note};
-use balancer::{BalanceGoal, BalancePlan, BrokerFacts, BrokerRole, Obstacle, plan_moves};
+use balancer::{BalanceGoal, BalancePlan, BrokerFacts, BrokerRole, Obstacle, PartitionName, plan_moves};
 use client::{ErrorKind, PlacementSurvey, SettingChange, SettingsOwner};
 use std::collections::BTreeSet;
 
@@ -55,16 +55,26 @@ impl Intent {
         let evens_out = matches!(self, Intent::Balance);
         proposal.plan = plan_moves(&survey.inventory, BalanceGoal { evens_out, uses_reserve: !evens_out });
         if let Some((name, _)) = proposal.plan.blocked.iter().find(|(_, why)| *why == Obstacle::TooFewBrokers) {
-            let open = survey.inventory.brokers.iter().filter(|broker| broker.role == BrokerRole::Open);
-            return Err(CommandError::Failed(format!(
-                "each replica of {name} needs a broker of its own, but only the brokers [{}] may take one; add a broker, \
-                 name more with --to, or keep fewer replicas with \
-                 `pollux cluster replicate --all --replicas COUNT --reduce --execute`",
-                joined(open.map(|broker| broker.id))
-            )));
+            return Err(CommandError::Failed(self.lack_of_brokers(name, &survey.inventory.brokers)));
         }
         proposal.add_warnings(&survey);
         Ok(Proposal { brokers: survey.inventory.brokers, ..proposal })
+    }
+
+    fn lack_of_brokers(&self, name: &PartitionName, brokers: &[BrokerFacts]) -> String {
+        let open: Vec<i32> = brokers.iter().filter(|it| it.role == BrokerRole::Open).map(|it| it.id).collect();
+        let cure = match self {
+            _ if open.is_empty() => {
+                return format!("no broker may take {name}; add one, or name a cordoned one with --to");
+            }
+            Intent::Replicate(_) => "lower --replicas",
+            _ => "keep fewer replicas with `pollux cluster replicate --all --replicas COUNT --reduce --execute`",
+        };
+        format!(
+            "each replica of {name} needs a broker of its own, but only the brokers [{}] may take one; add a broker, \
+             name more with --to, or {cure}",
+            joined(open)
+        )
     }
 }
 
