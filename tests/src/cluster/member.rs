@@ -198,6 +198,14 @@ impl Member {
         Ok(())
     }
 
+    /// Stops the node cleanly, and waits until it is ready again.
+    pub(super) fn restart(&mut self) -> Result<()> {
+        self.begin_stop()?;
+        self.wait_for_end()?;
+        self.launch()?;
+        self.wait_until_ready()
+    }
+
     pub(super) fn logged(&self) -> Result<String> {
         Ok(fs::read_to_string(self.folder.join("log"))?)
     }

@@ -14,6 +14,10 @@ use blocks::NamespaceFile;
 use std::net::{Ipv4Addr, SocketAddr};
 use topics::CheckedTopics;
 
+const BUSY_SCRUB: &str = "scrub_interval_s=2";
+/// The scrub then begins five minutes after the start.
+const LATE_SCRUB: &str = "scrub_interval_s=86400";
+
 #[derive(Clone, Copy, clap::Args)]
 pub struct Decay {
     /// Blocks with records, indexes or checkpoints that each round damages
@@ -34,6 +38,8 @@ enum Round {
     Killed,
     /// The node runs
     Running,
+    /// The node runs without its scrub, so that a consumer meets the damage
+    Read,
 }
 
 struct Campaign<'a> {
@@ -48,7 +54,7 @@ struct Campaign<'a> {
 impl Decay {
     /// With small caches, consumers read from the device.
     pub fn settings() -> [String; 5] {
-        ["scrub_interval_s=2", "size=512MiB", "tail_cache=4MiB", "read_cache=4MiB", "log.cleaner.backoff.ms=500"]
+        [BUSY_SCRUB, "size=512MiB", "tail_cache=4MiB", "read_cache=4MiB", "log.cleaner.backoff.ms=500"]
             .map(str::to_owned)
     }
 
@@ -62,6 +68,9 @@ impl Decay {
         campaign.stop_and_check()?;
         for round in self.only.as_ref().map_or(clap::ValueEnum::value_variants(), std::slice::from_ref) {
             campaign.damage(*round, self.blocks as usize)?;
+            if *round == Round::Read {
+                campaign.read_before_scrub()?;
+            }
             campaign.wait_for_repair()?;
             load.wait_for_progress()?;
             campaign.stop_and_check()?;
@@ -75,7 +84,10 @@ impl Decay {
 impl Campaign<'_> {
     /// The victim is stopped before, and runs afterwards.
     fn damage(&mut self, round: Round, count: usize) -> Result<()> {
-        if matches!(round, Round::Killed | Round::Running) {
+        if round == Round::Read {
+            self.cluster.member(self.victim).add_setting(LATE_SCRUB)?;
+        }
+        if matches!(round, Round::Killed | Round::Running | Round::Read) {
             self.cluster.recover()?;
         }
         let names = topics::names(self.cluster)?;
@@ -85,7 +97,7 @@ impl Campaign<'_> {
         }
         let file = NamespaceFile::open(&member.data().join("namespace"))?;
         // A start that finds no checkpoint drops all records, and would hide the other damage.
-        let checkpoint_part = if matches!(round, Round::Stopped | Round::Killed) { 8 } else { 1 };
+        let checkpoint_part = if round == Round::Running { 1 } else { 8 };
         let chosen = match round {
             Round::Checkpoints => file.checkpoint_blocks()?,
             _ => file.choose(count, checkpoint_part, &mut self.random)?,
@@ -101,18 +113,31 @@ impl Campaign<'_> {
         member.wait_until_ready()
     }
 
+    /// Afterwards, the victim restarts with its scrub, which has to find the rest.
+    fn read_before_scrub(&mut self) -> Result<()> {
+        let member = self.cluster.member(self.victim);
+        self.topics.read_history(member.address)?;
+        let patched = metric::sum(self.metrics, "pollux_repair_patched_bytes_total")?;
+        let dropped = metric::sum(self.metrics, "pollux_repair_truncations_total")?;
+        println!("  reads alone: {patched} bytes patched, {dropped} logs cut or emptied");
+        ensure(patched + dropped > 0, "no read has met the damage")?;
+        member.add_setting(BUSY_SCRUB)?;
+        member.restart()
+    }
+
     /// Reads and writes until a whole cycle of the scrub has found nothing, and all replicas are in sync.
     fn wait_for_repair(&mut self) -> Result<()> {
         let metrics = self.metrics;
         let value = |name: &str| metric::sum(metrics, &format!("pollux_{name}"));
+        let address = self.cluster.member(self.victim).address;
         let damaged_at = wall_millis() as u64 / 1000;
-        self.topics.read_history()?;
+        self.topics.read_history(address)?;
         wait::until("a cycle of the scrub without damage", 3 * RECOVERY, || {
             self.topics.advance(self.cluster)?;
             Ok((value("scrub_cycle_began_seconds")? > damaged_at && value("scrub_damaged_offsets")? == 0).then_some(()))
         })?;
         self.cluster.recover()?;
-        self.topics.read_history()?;
+        self.topics.read_history(address)?;
         self.topics.read_table(self.cluster)?;
         let patched = value("repair_patched_bytes_total")?;
         let dropped = value("repair_truncations_total")?;

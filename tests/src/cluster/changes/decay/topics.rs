@@ -12,6 +12,7 @@ use base::{Offset, TopicId};
 use batch::Batches;
 use perf::client::{CallError, Connection};
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use wire::messages::MetadataRequest;
 
 /// Has transactions, and many segments with an index each.
@@ -28,7 +29,6 @@ const INTERNAL: [(&str, &str); 2] = [
 
 pub struct CheckedTopics {
     history: Writer,
-    reader: TopicClient,
     table: CompactedPartition,
 }
 
@@ -39,7 +39,6 @@ impl CheckedTopics {
         cluster.create_topic(TABLE, 1, &TOPIC_SETTINGS)?;
         let mut topics = CheckedTopics {
             history: Writer::new(&cluster.addresses(), HISTORY, VALUE_BYTES, seed)?,
-            reader: TopicClient::new(&cluster.addresses(), HISTORY),
             table: CompactedPartition::new(TABLE),
         };
         (0..blocks.clamp(20, 300)).try_for_each(|_| topics.history.write())?;
@@ -71,9 +70,10 @@ impl CheckedTopics {
         Ok(())
     }
 
-    pub fn read_history(&mut self) -> Result<()> {
+    /// Reads only from this node, whether it leads or follows.
+    pub fn read_history(&self, node: SocketAddr) -> Result<()> {
         let ledger = self.history.ledger();
-        ledger.verify(&mut self.reader, 0..ledger.end(), Isolation::Committed).map(drop)
+        ledger.verify(&mut TopicClient::new(&[node], HISTORY), 0..ledger.end(), Isolation::Committed).map(drop)
     }
 }
 
