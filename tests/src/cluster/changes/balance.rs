@@ -10,8 +10,8 @@ use crate::node::free_ports;
 use crate::process::Process;
 use crate::{Result, metric, wait};
 use base::{Random, WallMillis};
-use batch::BatchBuilder;
-use perf::client::{Connection, produce_request};
+use batch::{BatchBuilder, Batches};
+use perf::client::{Connection, fetch_request, produce_request};
 use serde_json::{Value, json};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;
@@ -45,11 +45,14 @@ struct Campaign {
     cluster: Cluster,
     /// In the order of the nodes' ids.
     metrics: Vec<SocketAddr>,
+    /// The checksums of the batches in each partition of `UNEVEN`.
+    written: Vec<Vec<u32>>,
 }
 
 impl Balancing {
     pub fn run(self, options: &ClusterOptions, rate: u32, seed: u64) -> Result<()> {
-        let mut campaign = Campaign { size: self, cluster: Cluster::empty(options)?, metrics: Vec::new() };
+        let mut campaign =
+            Campaign { size: self, cluster: Cluster::empty(options)?, metrics: Vec::new(), written: Vec::new() };
         campaign.run(rate, seed).map_err(|fault| campaign.cluster.explain(&fault))
     }
 }
@@ -63,11 +66,13 @@ impl Campaign {
         self.add(NEW, Roles::Broker)?;
         self.cluster.recover()?;
         self.balance()?;
+        self.read_back()?;
         load.wait_for_progress()?;
         if !self.size.quick {
             for step in [Campaign::drain, Campaign::lose_target, Campaign::fill_automatically, Campaign::replace_absent]
             {
                 step(self)?;
+                self.read_back()?;
                 load.wait_for_progress()?;
             }
         }
@@ -97,12 +102,41 @@ impl Campaign {
         let mut value = vec![0; RECORD_BYTES as usize];
         for (partition, weight) in self.cluster.partitions(UNEVEN)?.into_iter().zip(weights) {
             let mut leader = Connection::open(self.cluster.member(partition.leader_id).address, RECOVERY)?;
+            let mut written = Vec::new();
             for _ in 0..((self.size.mebibytes << 20) * weight / total).div_ceil(RECORD_BYTES) {
                 random.fill(&mut value[..16]);
                 let mut batch = BatchBuilder::new();
                 batch.append(WallMillis(0), None, Some(&value), &[]);
-                let request = produce_request(UNEVEN, partition.partition_index, batch.build().into(), 1, RECOVERY);
+                let batch = batch.build();
+                written.extend(checksums(&batch));
+                let request = produce_request(UNEVEN, partition.partition_index, batch.into(), 1, RECOVERY);
                 expect_equal(leader.call(12, &request)?.responses[0].partition_responses[0].error_code, 0)?;
+            }
+            self.written.push(written);
+        }
+        Ok(())
+    }
+
+    /// Reads `UNEVEN` from each of its replicas.
+    fn read_back(&mut self) -> Result<()> {
+        for (partition, written) in self.cluster.partitions(UNEVEN)?.into_iter().zip(&self.written) {
+            for node in partition.replica_nodes {
+                let mut replica = Connection::open(self.cluster.member(node).address, RECOVERY)?;
+                let mut read = Vec::new();
+                while read.len() < written.len() {
+                    let request =
+                        fetch_request(UNEVEN, partition.partition_index, read.len() as i64, 8 << 20, Duration::ZERO);
+                    read.extend(eventually(|| {
+                        let answer = replica.call(12, &request)?.responses[0].partitions.remove(0);
+                        let found = checksums(&answer.records.unwrap_or_default());
+                        if found.is_empty() {
+                            Err(format!("node {node} has nothing for {request:?}").into())
+                        } else {
+                            Ok(found)
+                        }
+                    })?);
+                }
+                expect_equal(&read, written)?;
             }
         }
         Ok(())
@@ -177,8 +211,9 @@ impl Campaign {
     fn await_rest(&self) -> Result<()> {
         wait::until_success("the end of all moves", self.patience(), || {
             expect_equal(self.pollux("cluster moves").json()?, json!([]))?;
-            let mut lines = (1..=VOTERS)
-                .map(|id| format!("cluster settings --node {id}"))
+            let running = self.cluster.brokers().filter(|broker| broker.process.is_some());
+            let mut lines = running
+                .map(|broker| format!("cluster settings --node {}", broker.id))
                 .chain([format!("topic describe {UNEVEN}")]);
             lines.try_for_each(|line| expect_equal(self.pollux(&line).text()?.contains(".throttled."), false))
         })
@@ -257,6 +292,12 @@ impl Campaign {
         println!("balance.auto: the others have replaced the replicas of a lost broker");
         self.await_rest()
     }
+}
+
+/// Of the intact batches at the beginning.
+fn checksums(batches: &[u8]) -> Vec<u32> {
+    let intact = Batches::new(batches).map_while(|batch| batch.ok().filter(|batch| batch.check().is_ok()));
+    intact.map(|batch| batch.header().crc).collect()
 }
 
 fn within(what: &str, ratio: f64, allowed: RangeInclusive<f64>) -> Result<()> {
