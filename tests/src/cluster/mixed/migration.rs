@@ -1,10 +1,10 @@
 //! Three secured nodes of Apache Kafka become three nodes of Pollux, and then nodes of Kafka again. The steps are those
 //! of `controlplane/pollux/docs/migration.md`.
 
-use super::operator::{expect_refusal, pollux};
+use super::operator::{expect_refusal, move_replicas, pollux};
 use super::rights;
 use crate::Result;
-use crate::cluster::load::Load;
+use crate::cluster::load::{Load, TOPIC};
 use crate::cluster::member::{Member, Product};
 use crate::cluster::nodes::{Cluster, ClusterOptions, NodePlan, Quorum, Roles, eventually};
 use crate::commands::invocation::expect_equal;
@@ -34,6 +34,12 @@ const UNREPLICATED: [&str; 4] = [
 struct Side {
     product: Product,
     ids: &'static [i32],
+}
+
+impl Side {
+    fn plans(self, roles: Roles, quorum: Quorum) -> Vec<NodePlan> {
+        self.ids.iter().map(|id| NodePlan::new(*id, self.product, roles, quorum)).collect()
+    }
 }
 
 const KAFKA: Side = Side { product: Product::Kafka, ids: &[1, 2, 3] };
@@ -76,8 +82,14 @@ impl Migration {
             if options.static_voters && !self.upgrade_quorum {
                 run.with_static_voters()?;
             } else {
-                run.with_dynamic_voters(old, new)?;
-                run.with_dynamic_voters(new, old)?;
+                if self.single {
+                    run.join_in_both_roles(old, new)?;
+                } else {
+                    run.join_as_brokers_first(old, new)?;
+                }
+                run.replace_dynamic_voters(old, new)?;
+                run.join_in_both_roles(new, old)?;
+                run.replace_dynamic_voters(new, old)?;
             }
             println!("groups of all kinds have kept their offsets: {}", GROUP_KINDS.join(", "));
             run.load.verify(run.cluster)
@@ -93,7 +105,7 @@ impl Migration {
         }
         let mut cluster = Cluster::empty(&options)?;
         let mut settings = Vec::new();
-        if quorum != Quorum::Static || self.upgrade_quorum {
+        if self.single {
             // A node of Kafka that has lost its vote looks for the leader only at these addresses.
             let all = cluster.controller_list([old.ids, new.ids].concat(), |_, address| address.to_string())?;
             settings.push(format!("controller.quorum.bootstrap.servers={all}"));
@@ -126,9 +138,28 @@ impl Migrating<'_> {
         self.cluster.wipe(plan.id)
     }
 
-    fn with_dynamic_voters(&mut self, from: Side, to: Side) -> Result<()> {
+    fn join_in_both_roles(&mut self, from: Side, to: Side) -> Result<()> {
         self.add_nodes(to, Roles::Both, Quorum::Joining)?;
+        self.drain(from, to)
+    }
+
+    /// At the end, all nodes restart in both roles, and with the addresses of all controllers.
+    fn join_as_brokers_first(&mut self, from: Side, to: Side) -> Result<()> {
+        self.add_nodes(to, Roles::Broker, Quorum::Joining)?;
+        move_replicas(self.cluster, "balance", TOPIC)?;
+        self.check("both products have their share")?;
         self.drain(from, to)?;
+        let plans = [to, from].map(|side| side.plans(Roles::Both, Quorum::Joining)).concat();
+        plans.iter().try_for_each(|plan| self.cluster.configure(plan))?;
+        for plan in plans {
+            self.cluster.configure(&plan)?;
+            self.cluster.member(plan.id).restart()?;
+            self.check(&format!("node {} has restarted", plan.id))?;
+        }
+        Ok(())
+    }
+
+    fn replace_dynamic_voters(&mut self, from: Side, to: Side) -> Result<()> {
         let mut left = from.ids.to_vec();
         for &new in to.ids {
             let listener = self.cluster.listeners(new)?.controller;
@@ -178,7 +209,7 @@ impl Migrating<'_> {
     }
 
     fn add_nodes(&mut self, side: Side, roles: Roles, quorum: Quorum) -> Result<()> {
-        let plans = Vec::from_iter(side.ids.iter().map(|id| NodePlan::new(*id, side.product, roles, quorum)));
+        let plans = side.plans(roles, quorum);
         // Each node then gets the addresses of all old and new controllers.
         plans.iter().try_for_each(|plan| self.cluster.configure(plan))?;
         plans.iter().try_for_each(|plan| self.cluster.add(plan))?;
@@ -188,7 +219,7 @@ impl Migrating<'_> {
 
     fn drain(&mut self, from: Side, to: Side) -> Result<()> {
         let list = |side: Side, separator| Vec::from_iter(side.ids.iter().map(i32::to_string)).join(separator);
-        pollux(self.cluster, &format!("cluster drain {} --to {} --execute", list(from, " "), list(to, ",")))?;
+        move_replicas(self.cluster, &format!("drain {} --to {}", list(from, " "), list(to, ",")), TOPIC)?;
         self.check(&format!("{:?} has all replicas", to.product))
     }
 

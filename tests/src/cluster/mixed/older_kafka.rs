@@ -1,6 +1,6 @@
 //! A broker of Pollux leads and follows in a cluster of Kafka 3.9.
 
-use super::operator::{expect_refusal, pollux};
+use super::operator::{expect_refusal, move_replicas, pollux};
 use crate::Result;
 use crate::cluster::faults::ensure_all_lead_and_follow;
 use crate::cluster::load::{COPIES, Load, TOPIC};
@@ -17,6 +17,7 @@ use wire::messages::{
 use wire::{ApiKey, ErrorCode};
 
 const POLLUX: i32 = VOTERS + 1;
+const MOVED: &str = "moved";
 /// Kafka 3.9 takes these settings of a topic, and Pollux cannot serve them.
 const OBSTACLES: [(&str, &str); 3] =
     [("segment.bytes", "100000"), ("max.message.bytes", "200000000"), ("message.timestamp.difference.max.ms", "1000")];
@@ -36,7 +37,9 @@ impl OlderKafka {
             cluster
                 .add(&NodePlan { program: Some(jars()?), ..NodePlan::new(id, Product::Kafka, Roles::Both, quorum) })?;
         }
-        let result = join(&mut cluster, quorum).and_then(|()| self.kill_under_load(&mut cluster, rate));
+        let result = join(&mut cluster, quorum)
+            .and_then(|()| drain_and_return(&mut cluster))
+            .and_then(|()| self.kill_under_load(&mut cluster, rate));
         result.map_err(|fault| cluster.explain(&fault))
     }
 
@@ -83,6 +86,20 @@ fn join(cluster: &mut Cluster, quorum: Quorum) -> Result<()> {
     cluster.recover()?;
     let (mut connection, version) = connect_for(cluster, ApiKey::UpdateFeatures)?;
     succeeded("UpdateFeatures", Some(connection.call(version, &UpdateFeaturesRequest::default())?.error_code))
+}
+
+fn drain_and_return(cluster: &mut Cluster) -> Result<()> {
+    cluster.create_topic(MOVED, 4, &[])?;
+    for (command, replicas) in [("drain 4", 0), ("balance --to 1,2,3,4", 3)] {
+        move_replicas(cluster, command, MOVED)?;
+        eventually(|| {
+            expect_equal(
+                cluster.partitions(MOVED)?.iter().filter(|it| it.replica_nodes.contains(&POLLUX)).count(),
+                replicas,
+            )
+        })?;
+    }
+    Ok(())
 }
 
 /// A connection to Pollux, and the version that a new client would choose on it.
