@@ -18,7 +18,6 @@ pub mod crash;
 pub mod differential;
 pub mod guest;
 pub mod jvm;
-mod metric;
 pub mod outage;
 pub mod raw;
 pub mod raw_share;
@@ -32,4 +31,4 @@ pub mod topics;
 mod transactional;
 pub mod wait;
 
-pub use perf::nodes::{self as node, Fault, Result, process, reference, subject};
+pub use perf::nodes::{self as node, Fault, Result, metric, process, reference, subject};

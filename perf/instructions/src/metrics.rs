@@ -1,9 +1,7 @@
 //! The metrics of a node, with one sample for each core.
 
-use crate::lockstep::PATIENCE;
-use perf::nodes::Result;
+use perf::nodes::{Result, metric};
 use std::collections::BTreeMap;
-use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
 pub struct Metrics {
@@ -23,12 +21,7 @@ impl Metrics {
     }
 
     pub fn read(address: SocketAddr) -> Result<Metrics> {
-        let mut stream = TcpStream::connect(address)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
-        let mut page = String::new();
-        stream.read_to_string(&mut page)?;
-        Ok(Metrics::parse(&page))
+        Ok(Metrics::parse(&metric::page(TcpStream::connect(address)?)?))
     }
 
     /// Reads the text format of Prometheus.

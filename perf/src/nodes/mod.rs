@@ -4,6 +4,7 @@ mod broker;
 mod error;
 pub mod java;
 pub mod memory_file;
+pub mod metric;
 pub mod network_namespace;
 pub mod nvme_target;
 pub mod process;

@@ -5,6 +5,7 @@ use super::broker::{
     common_settings, free_ports, scratch_folder, wait_until_ready,
 };
 use super::error::Result;
+use super::metric;
 use super::nvme_target::{NvmeTarget, TargetOptions};
 use super::process::{self, Process, prefixed};
 use super::wait;
@@ -13,7 +14,6 @@ use rustix::process::Signal;
 use settings::{Cores, NodeConfig};
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::io::{Read, Write as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -258,22 +258,15 @@ impl BrokerProcess for Pollux {
 
     fn metrics_page(&self) -> Result<String> {
         let address = (Ipv4Addr::LOCALHOST, self.metrics_port);
-        let mut stream = match &self.wiring {
+        let stream = match &self.wiring {
             Some(wiring) => wiring.node().namespace.inside(|| Ok(TcpStream::connect(address)?))?,
             None => TcpStream::connect(address)?,
         };
-        stream.set_read_timeout(Some(NODE_PATIENCE))?;
-        stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
-        let mut page = String::new();
-        stream.read_to_string(&mut page)?;
-        Ok(page)
+        metric::page(stream)
     }
 
     fn metric(&self, name: &str) -> Result<f64> {
-        let page = self.metrics_page()?;
-        let by_labels = page.lines().filter(|line| line.split(['{', ' ']).next() == Some(name));
-        let values = by_labels.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok());
-        Ok(values.reduce(|sum, value| sum + value).ok_or_else(|| format!("the metrics have no {name}"))?)
+        metric::sum_in(&self.metrics_page()?, name)
     }
 
     fn launch(&mut self) -> Result<()> {

@@ -34,7 +34,7 @@ fn output_of(cluster: &Cluster, line: &str) -> Result<String> {
     let invocation = Invocation::at(cluster.addresses()[0], line).env("POLLUX_BOOTSTRAP_SERVER", &cluster.bootstrap());
     let mut command = invocation.command()?;
     command.args(tool_arguments());
-    need(process::run(command, line, b"", COMMAND_PATIENCE)?, line)
+    need(process::run(command, line, b"", COMMAND_PATIENCE)?, line).map(|finished| finished.out)
 }
 
 /// Starts a node twice. It has to refuse the cluster with all these words, also when it has files of its first try.
