@@ -279,17 +279,17 @@ impl FetchRequest {
             && let Some(preferred) = preferred_replica(replica, brokers, offset)
         {
             if offset < visible_end && !context.effects.redirects().admit(context.now.monotonic, partition, offset) {
-                // Neither a second search nor a wait may turn this answer into a redirect.
+                // The entry may have to be located a second time.
                 *read_from = ReadFrom::AnyReplica;
-                self.may_wait = false;
             } else {
                 entry.answer.preferred_replica = Some(preferred);
-                entry.answer.ends_wait = true;
                 context.effects.replica_counts().redirects += 1;
             }
+            entry.answer.ends_wait = true;
         }
         let is_full = limits.room(number) == 0 && !limits.may_be_first(number) && bytes_max.is_some();
-        let is_answered = entry.answer.diverging.is_some() || entry.answer.is_watched || entry.answer.ends_wait;
+        let is_answered =
+            entry.answer.diverging.is_some() || entry.answer.is_watched || entry.answer.preferred_replica.is_some();
         if is_answered || is_full || follower.is_some_and(|it| !self.limit_follower(context, replica, it, number)) {
             read.read_parts(context, Vec::new());
             return Ok(());

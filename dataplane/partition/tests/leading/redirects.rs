@@ -6,6 +6,7 @@ fn is_redirected(node: &mut Node, offset: i64) -> bool {
     let command = node.fetch_command(vec![entry(P, offset, 1 << 20)], false);
     let answer = node.run_fetch(Fetch { read_from: ReadFrom::Nearest(nodes(&[2]).into()), ..command }).unwrap();
     assert_eq!(answer.preferred_replica.is_none(), answer.bytes > 0);
+    assert!(answer.ends_wait);
     answer.preferred_replica.is_some()
 }
 
