@@ -15,6 +15,7 @@ pub(crate) struct ScrubReport {
     found: BTreeSet<(PartitionId, Offset)>,
     /// The number of damaged offsets in each log that has some.
     offsets: BTreeMap<PartitionId, u64>,
+    total: u64,
 }
 
 impl ScrubReport {
@@ -26,11 +27,10 @@ impl ScrubReport {
 
     /// Takes all damaged ranges of a partition.
     pub(crate) fn count(&mut self, counters: &CoreCounters, partition: PartitionId, damaged: &[Range<Offset>]) {
-        match damaged.iter().map(|range| range.end.0.abs_diff(range.start.0)).sum() {
-            0 => self.offsets.remove(&partition),
-            count => self.offsets.insert(partition, count),
-        };
-        counters.set(Counter::ScrubDamagedOffsets, self.offsets.values().sum());
+        let count: u64 = damaged.iter().map(|range| range.end.0.abs_diff(range.start.0)).sum();
+        let before = if count == 0 { self.offsets.remove(&partition) } else { self.offsets.insert(partition, count) };
+        self.total = self.total - before.unwrap_or(0) + count;
+        counters.set(Counter::ScrubDamagedOffsets, self.total);
     }
 
     pub(crate) fn on_damaged(&mut self, topic: Option<&str>, partition: PartitionId, offsets: Range<Offset>) {
