@@ -495,7 +495,14 @@ impl MetadataPipeline {
             }
             Err(error) => Err(error.to_string()),
         };
-        loaded.map_err(|error| format!("the metadata batch at offset {} cannot be loaded: {error}", batch.base_offset))
+        loaded.map_err(|error| {
+            format!(
+                "the metadata batch at offset {} cannot be loaded: {error}. If other nodes load it, this one has \
+                 another history, for example from `format --standalone`: see \
+                 controlplane/pollux/docs/growing.md#replace-a-whole-node",
+                batch.base_offset
+            )
+        })
     }
 
     /// The leader of the quorum becomes the controller when it has loaded the whole log.
