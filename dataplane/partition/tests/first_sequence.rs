@@ -4,7 +4,7 @@ use crate::common::*;
 use base::*;
 use batch::{BatchProducer, Codec};
 use handoff::*;
-use pollux_partition::ReplicaAssignment;
+use pollux_partition::{ReplicaAssignment, ReplicaRemoval};
 use std::time::Duration;
 
 const P: fn(u128) -> PartitionId = partition;
@@ -86,4 +86,24 @@ fn a_batch_that_was_being_checked_when_the_leader_resigned_is_not_overtaken() {
     assert_eq!(node.produced(request_id)[0].result, Err(ProduceError::Partition(PartitionError::NotLeader)));
     node.lead(P(1), 2, &[]);
     assert!(!accepts(&mut node, 1, 0, 5) && accepts(&mut node, 1, 0, 0));
+}
+
+#[test]
+fn batches_behind_one_that_had_no_room_get_the_same_error() {
+    let mut node = Node::new(24, 7);
+    node.lead(P(1), 0, &[]);
+    node.lead(P(2), 0, &[]);
+    assert!(accepts(&mut node, 1, 0, 0));
+    for (partition, size) in [(2, 100_000), (1, 1000), (1, 1)] {
+        while node.produce(Acks::All, P(partition), batch(1, size)).is_ok() {}
+    }
+    let send =
+        |node: &mut Node, producer, sequence| node.produce(Acks::All, P(1), producer_batch(5, producer, 0, sequence));
+    for (producer, sequence) in [(1, 5), (1, 10), (2, 0)] {
+        assert_eq!(send(&mut node, producer, sequence), Err(ProduceError::Full));
+    }
+    node.partitions.remove(node.now, &mut node.store, ReplicaRemoval { partition: P(2), removed_at: 99 }).unwrap();
+    node.wait_for(|node| send(node, 1, 5).ok());
+    assert_eq!(send(&mut node, 2, 5), Err(ProduceError::Full), "the first batch must not be overtaken");
+    assert!([(1, 10), (2, 0), (2, 5)].iter().all(|(producer, sequence)| accepts(&mut node, *producer, 0, *sequence)));
 }

@@ -347,7 +347,7 @@ impl Partitions {
                 Timer::DeleteRecordsDeadline(request) => deletions.on_deadline(effects, table, leader.peers(), request),
                 Timer::ContinueSearch(owner) => self.continue_entry(now, store, owner),
                 Timer::ExpireProducers => {
-                    appender.refused.expire(now.monotonic);
+                    appender.expire_refusals(now.monotonic);
                     self.producer_expiry.check_some(context, table, &mut appender.guards, settings.broker());
                 }
                 Timer::WatchTransactions => {

@@ -9,7 +9,7 @@ use crate::produce::append_queue::{AppendOwner, BatchBytes, BatchState, ProduceI
 use crate::produce::append_requests::AppendRequests;
 use crate::produce::check_queue::CheckQueue;
 use crate::producers::producer_checks::KnownProducer;
-use crate::producers::refused_batches::RefusedBatches;
+use crate::producers::refused_batches::{RefusedBatches, refused_batch};
 use crate::refusals::{of_append, of_validation};
 use crate::replica::Replica;
 use crate::tokens::{PartitionToken, QueuedBatchId, RequestToken};
@@ -30,6 +30,8 @@ pub(crate) struct Appender {
     pub(crate) guards: Guards,
     pub(crate) refused: RefusedBatches,
     pub(crate) transaction_watch: TransactionWatch,
+    /// Batches that a full namespace has refused. Only this core needs to know them.
+    without_room: RefusedBatches,
     checks: CheckQueue,
     /// `transaction.partition.verification.enable`.
     verifies: bool,
@@ -46,6 +48,7 @@ impl Appender {
             parked: ParkedBatches::default(),
             guards: Guards::default(),
             refused: RefusedBatches::default(),
+            without_room: RefusedBatches::default(),
             transaction_watch: TransactionWatch::default(),
             verifies,
             scratch: Vec::new(),
@@ -59,6 +62,11 @@ impl Appender {
 
     pub(crate) fn set_verifies(&mut self, verifies: bool) {
         self.verifies = verifies;
+    }
+
+    pub(crate) fn expire_refusals(&mut self, now: Monotonic) {
+        self.refused.expire(now);
+        self.without_room.expire(now);
     }
 
     /// Appends the batches at the front of the queue, up to the first one that is still being checked, or for which the
@@ -354,13 +362,17 @@ impl Appender {
             let known = KnownProducer::find(replica.id(), store.partition(log).producers(), producer.id);
             if owner.origin() == AppendOrigin::Client {
                 is_first_of_producer = known.is_unknown();
-                let overtaken = || self.refused.overtaken_by(now.monotonic, replica, &producer);
+                let lacked_room = || self.without_room.overtaken_by(now.monotonic, replica, &producer);
+                let overtaken = || self.refused.overtaken_by(now.monotonic, replica, &producer).or_else(lacked_room);
                 match known.check_client_batch((header, &producer), overtaken, &self.guards, self.verifies) {
                     Ok(None) => {}
                     Ok(Some((base_offset, last, timestamp))) => {
                         // Kafka tells the timestamp of a duplicate on CreateTime topics too.
                         let answer = AppendedBatch { base_offset, append_time: Some(timestamp.0), log_start };
                         return Some(Ok((pending(last.plus(1), answer), 0)));
+                    }
+                    Err(ProduceError::OutOfOrderSequence(_)) if lacked_room().is_some() => {
+                        return Some(Err(ProduceError::Full));
                     }
                     Err(error) => return Some(Err(error)),
                 }
@@ -385,8 +397,22 @@ impl Appender {
                 let answer = AppendedBatch { base_offset: appended.first, append_time, log_start };
                 Some(Ok((pending(appended.last.plus(1), answer), checked.size())))
             }
-            Err(error) => of_append(error).map(Err),
+            Err(error) => self.on_write_failed(now.monotonic, replica, header, error).map(Err),
         }
+    }
+
+    #[cold]
+    fn on_write_failed(
+        &mut self,
+        now: Monotonic,
+        replica: &Replica,
+        header: &BatchHeader,
+        error: AppendError,
+    ) -> Option<ProduceError> {
+        if let Some(producer) = header.producer().filter(|it| error == AppendError::Full && it.base_sequence.0 >= 0) {
+            self.without_room.note(now, refused_batch(replica.id(), &producer));
+        }
+        of_append(error)
     }
 
     /// Gives a batch that has passed all checks to the store.

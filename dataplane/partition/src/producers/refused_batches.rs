@@ -1,5 +1,5 @@
-//! The batches that this node has just refused because their partition was not ready. A partition accepts any first
-//! sequence of a producer, unless that would overtake one of these (dataplane/FIRST_SEQUENCE.md).
+//! The batches that this node has just refused because their partition was not ready, or had no room. A partition accepts
+//! any first sequence of a producer, unless that would overtake one of these (dataplane/FIRST_SEQUENCE.md).
 
 use crate::effects::Effects;
 use crate::replica::Replica;
@@ -50,13 +50,7 @@ impl RefusedBatches {
         partition: PartitionId,
         stamp: &ProducerStamp,
     ) {
-        let batch = RefusedBatch {
-            topic: RefusedTopic::Id(partition.topic),
-            partition: partition.index,
-            producer: stamp.id,
-            epoch: stamp.epoch,
-            sequence: stamp.base_sequence,
-        };
+        let batch = refused_batch(partition, stamp);
         self.note(now, batch.clone());
         effects.notify(PartitionNotice::Refused(batch));
     }
@@ -148,6 +142,16 @@ impl RefusedBatches {
             };
             self.batches.range(lowest..=highest)
         })
+    }
+}
+
+pub(crate) fn refused_batch(partition: PartitionId, stamp: &ProducerStamp) -> RefusedBatch {
+    RefusedBatch {
+        topic: RefusedTopic::Id(partition.topic),
+        partition: partition.index,
+        producer: stamp.id,
+        epoch: stamp.epoch,
+        sequence: stamp.base_sequence,
     }
 }
 
