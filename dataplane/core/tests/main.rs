@@ -14,6 +14,7 @@ mod first_sequence;
 mod follower;
 mod leading;
 mod link;
+mod lost_checkpoints;
 #[path = "../../partition/tests/common/node.rs"]
 mod partitions;
 mod random_ids;

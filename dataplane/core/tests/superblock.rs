@@ -24,8 +24,7 @@ struct Copies {
     are_equal: bool,
 }
 
-/// `None` if no copy is intact, which a read beside the node's writes may find.
-fn copies(directory: &Path) -> Option<Copies> {
+pub fn read_superblock(directory: &Path) -> SuperblockReading {
     let namespace = File::open(directory.join("namespace")).unwrap();
     let blocks = namespace.metadata().unwrap().len() / BLOCK_SIZE as u64;
     let block = |at: Block| {
@@ -37,8 +36,13 @@ fn copies(directory: &Path) -> Option<Copies> {
         let copies = places.map(block);
         (places, read(copies.each_ref().map(Vec::as_slice)))
     });
-    match choose(blocks, places) {
-        (_, SuperblockReading::Present { superblock, differing }) => {
+    choose(blocks, places).1
+}
+
+/// `None` if no copy is intact, which a read beside the node's writes may find.
+fn copies(directory: &Path) -> Option<Copies> {
+    match read_superblock(directory) {
+        SuperblockReading::Present { superblock, differing } => {
             Some(Copies { flush: superblock.flush, are_equal: differing.is_empty() })
         }
         _ => None,

@@ -3,7 +3,7 @@
 use crate::changes::assignments::{ReplicaAssignment, ReplicaRemoval};
 use crate::tokens::{PartitionToken, RequestToken};
 use base::PartitionId;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 /// Retries of one turn. An assignment takes up to 20 us.
 const RETRIES_PER_TURN: usize = 8;
@@ -13,9 +13,6 @@ pub(crate) enum Retry {
     /// Append the batches that wait in the queue of this partition.
     Append(PartitionToken),
     Assign(Box<ReplicaAssignment>),
-    /// As `Assign`, but the whole namespace is full. Space may become free only by a removal, so nothing else waits
-    /// until this assignment is applied.
-    AssignWhenSpaceIsFree(Box<ReplicaAssignment>),
     Remove(ReplicaRemoval),
     /// Move the log starts that a DeleteRecords request asks for.
     DeleteRecords(RequestToken),
@@ -26,6 +23,10 @@ pub(crate) struct RetryQueue {
     refused: VecDeque<Retry>,
     /// So many at the front were refused before the store had room again, and are due.
     due: usize,
+    /// New partitions for which the whole namespace was full. Space may become free only by a removal, so nothing else
+    /// waits for these. After the other retries, they are tried up to the first refusal.
+    unplaced: BTreeMap<PartitionId, ReplicaAssignment>,
+    is_placing: bool,
 }
 
 impl RetryQueue {
@@ -35,16 +36,35 @@ impl RetryQueue {
 
     /// An assignment for which the namespace is full replaces the one that waits for the same partition.
     pub(crate) fn push_until_space_is_free(&mut self, assignment: ReplicaAssignment) {
-        let partition = assignment.partition;
-        let same = |retry: &Retry| matches!(retry, Retry::AssignWhenSpaceIsFree(old) if old.partition == partition);
-        self.refused.retain(|retry| !same(retry));
-        self.refused.push_back(Retry::AssignWhenSpaceIsFree(Box::new(assignment)));
+        self.forget_unplaced(&assignment);
+        self.unplaced.entry(assignment.partition).or_insert(assignment);
+    }
+
+    pub(crate) fn is_unplaced(&self, partition: PartitionId) -> bool {
+        self.unplaced.contains_key(&partition)
+    }
+
+    /// Forgets the assignment that waits for space, unless it is newer than this one.
+    pub(crate) fn forget_unplaced(&mut self, assignment: &ReplicaAssignment) {
+        if self.unplaced.get(&assignment.partition).is_some_and(|old| old.partition_epoch <= assignment.partition_epoch)
+        {
+            self.unplaced.remove(&assignment.partition);
+        }
+    }
+
+    pub(crate) fn first_unplaced(&self) -> Option<ReplicaAssignment> {
+        self.unplaced.values().next().cloned()
+    }
+
+    /// Whether the next turn tries a further partition that waits for space.
+    pub(crate) fn set_placing(&mut self, is_placing: bool) {
+        self.is_placing = is_placing;
     }
 
     /// The store has room: everything that waits is due. Returns true if the caller has to start the retries; false if
     /// earlier ones still go on.
     pub(crate) fn on_room(&mut self) -> bool {
-        let starts = self.due == 0;
+        let starts = self.due == 0 && !self.is_placing;
         self.due = self.refused.len();
         starts
     }
@@ -67,19 +87,22 @@ impl RetryQueue {
     }
 
     pub(crate) fn any_waits_for_space(&self) -> bool {
-        self.refused.iter().any(|retry| matches!(retry, Retry::AssignWhenSpaceIsFree(_)))
+        !self.unplaced.is_empty()
     }
 
     /// Forgets the assignments for which the namespace is full.
     pub(crate) fn forget_full(&mut self) {
-        self.refused.retain(|retry| !matches!(retry, Retry::AssignWhenSpaceIsFree(_)));
+        self.unplaced.clear();
     }
 
     /// Forgets the assignments of a partition that was created before the removal.
     pub(crate) fn forget_removed(&mut self, partition: PartitionId, removed_at: i64) {
         let is_removed = |old: &ReplicaAssignment| old.partition == partition && old.created_at <= removed_at;
+        if self.unplaced.get(&partition).is_some_and(is_removed) {
+            self.unplaced.remove(&partition);
+        }
         self.refused.retain(|retry| match retry {
-            Retry::Assign(old) | Retry::AssignWhenSpaceIsFree(old) => !is_removed(old),
+            Retry::Assign(old) => !is_removed(old),
             Retry::Append(_) | Retry::Remove(_) | Retry::DeleteRecords(_) => true,
         });
     }

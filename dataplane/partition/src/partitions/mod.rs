@@ -471,11 +471,8 @@ impl Partitions {
     /// Tries again some of what the store refused for lack of room.
     fn retry_some(&mut self, now: Now, store: &mut Store) {
         let (count, more) = self.effects.retries.begin_turn();
-        if more {
-            self.effects.set_timer_for_next_turn(now, Timer::RetryRefused);
-        }
         for _ in 0..count {
-            let Some(retry) = self.effects.retries.pop() else { return };
+            let Some(retry) = self.effects.retries.pop() else { break };
             let Partitions { table, appender, effects, .. } = self;
             let context = &mut Context { now, store, effects };
             match retry {
@@ -486,12 +483,13 @@ impl Partitions {
                     }
                 }
                 // The first attempt has reported all errors but this one, and nobody waits for the result.
-                Retry::Assign(assignment) | Retry::AssignWhenSpaceIsFree(assignment) => {
-                    drop(self.apply(now, store, *assignment));
-                }
+                Retry::Assign(assignment) => drop(self.apply(now, store, *assignment)),
                 Retry::Remove(removal) => drop(self.remove(now, store, removal)),
                 Retry::DeleteRecords(request) => self.deletions.delete(context, table, request),
             }
+        }
+        if more || self.place_next(now, store) {
+            self.effects.set_timer_for_next_turn(now, Timer::RetryRefused);
         }
     }
 

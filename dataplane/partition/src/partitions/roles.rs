@@ -63,6 +63,7 @@ impl Partitions {
         let known = self.table.token(assignment.partition);
         let partition = known.and_then(|token| self.table.get_mut(token));
         if partition.as_ref().is_some_and(|known| known.replica.leadership().is_newer_than(&assignment)) {
+            self.effects.retries.forget_unplaced(&assignment);
             return Err(AssignmentError::Old);
         }
         let config = self.settings.topic_config(&assignment.topic_name, assignment.config.iter().cloned().collect());
@@ -89,11 +90,12 @@ impl Partitions {
                         }
                         self.table.insert(replica)
                     }
-                    Err(ChangeError::Pressure) => {
+                    // A full store also answers so while it asks for blocks again.
+                    Err(ChangeError::Pressure) if !self.effects.retries.is_unplaced(id) => {
                         self.effects.retries.push(Retry::Assign(Box::new(assignment)));
                         return Ok(());
                     }
-                    Err(ChangeError::Full) => {
+                    Err(ChangeError::Pressure | ChangeError::Full) => {
                         self.effects.retries.push_until_space_is_free(assignment);
                         return Err(AssignmentError::Full);
                     }
@@ -101,7 +103,19 @@ impl Partitions {
                 }
             }
         };
+        self.effects.retries.forget_unplaced(&assignment);
         self.take_role(now, store, token, assignment)
+    }
+
+    /// Tries one of the partitions for which the namespace was full. Returns true if it has its log now.
+    pub(super) fn place_next(&mut self, now: Now, store: &mut Store) -> bool {
+        let is_placed = self.effects.retries.first_unplaced().is_some_and(|assignment| {
+            let id = assignment.partition;
+            drop(self.apply(now, store, assignment));
+            !self.effects.retries.is_unplaced(id)
+        });
+        self.effects.retries.set_placing(is_placed);
+        is_placed
     }
 
     fn take_role(
