@@ -1,9 +1,10 @@
 //! The partitions that a node is assigned, as messages to its data plane.
 
-use crate::delta::{MetadataDelta, RemovedTopic};
-use crate::image::{MetadataImage, Resource, resource_type};
+use crate::delta::RemovedTopic;
+use crate::image::{MetadataImage, resource_type};
 use crate::loader::Publication;
-use crate::parts::{ImageOrigin, Parts, config_entries, entries_bytes};
+use crate::parts::{ImageOrigin, Parts, entries_bytes};
+use crate::replica_settings::ReplicaSettings;
 use crate::topics::{PartitionRegistration, TopicImage};
 use base::{NodeId, PartitionId, PartitionIndex, TopicId};
 use link::{AssignmentsPart, PartitionAssignment, PartitionRemoval, Provenance};
@@ -16,9 +17,10 @@ pub fn all_assignments<'a>(
     origin: &ImageOrigin,
 ) -> impl Iterator<Item = AssignmentsPart> + use<'a> {
     let assigned = image.topics.iter().flat_map(move |topic| {
+        let settings = ReplicaSettings::of(image, topic, node);
         let partitions = topic.partitions.iter().filter(move |(_, partition)| partition.replicas.contains(&node));
         partitions
-            .map(move |(index, partition)| Item::Assignment(Box::new(assignment(image, topic, *index, partition))))
+            .map(move |(index, partition)| Item::Assignment(Box::new(assignment(&settings, topic, *index, partition))))
     });
     assignments_parts(assigned, origin.provenance(image), true)
 }
@@ -38,15 +40,11 @@ pub fn changed_assignments<'a>(
         let unique: BTreeSet<PartitionId> = replicas.collect();
         unique.into_iter().map(|partition| Item::Removal(PartitionRemoval { partition, removed_at: *removed_at }))
     });
-    let changed = changed_partitions(image, delta).filter_map(move |(topic, index, changed_at)| {
-        let partition = topic.partition(index)?;
-        let id = PartitionId { topic: topic.id, index };
-        if partition.replicas.contains(&node) {
-            return Some(Item::Assignment(Box::new(assignment(image, topic, index, partition))));
-        }
-        let had = before.topics.partition(id).is_some_and(|old| old.replicas.contains(&node));
-        had.then_some(Item::Removal(PartitionRemoval { partition: id, removed_at: changed_at }))
-    });
+    let named = delta.configs.iter().filter(|resource| resource.resource_type == resource_type::TOPIC);
+    let configured = named.filter_map(|resource| image.topics.id(&resource.name));
+    let topics: BTreeSet<TopicId> = configured.chain(delta.partitions.keys().copied()).collect();
+    let changed = topics.into_iter().filter_map(|id| image.topics.get(id));
+    let changed = changed.flat_map(move |topic| changes_of_topic(publication, topic, node));
     let parts = assignments_parts(removed.chain(changed), origin.provenance(image), false);
     parts.filter(|part| !part.assignments.is_empty() || !part.removals.is_empty())
 }
@@ -62,23 +60,26 @@ pub(crate) fn replicas_on(topic: &TopicImage, node: NodeId) -> impl Iterator<Ite
     held.map(|(index, _)| PartitionId { topic: topic.id, index: *index })
 }
 
-/// The partitions that a delta changed, each with the offset of the change. If it changed a topic's configuration, this
-/// includes all partitions of the topic.
-fn changed_partitions<'a>(
-    image: &'a MetadataImage,
-    delta: &'a MetadataDelta,
-) -> impl Iterator<Item = (&'a TopicImage, PartitionIndex, i64)> {
-    let named = delta.configs.iter().filter(|resource| resource.resource_type == resource_type::TOPIC);
-    let configured: BTreeSet<TopicId> = named.filter_map(|resource| image.topics.id(&resource.name)).collect();
-    let reconfigured = configured.clone().into_iter().flat_map(move |id| {
-        let topic = image.topics.get(id).expect("the id comes from this image");
-        topic.partitions.keys().map(move |index| (&**topic, *index, image.provenance.offset))
-    });
-    let changed = delta.partitions.iter().filter(move |(id, _)| !configured.contains(id));
-    let changed = changed.filter_map(|(id, partitions)| Some((&**image.topics.get(*id)?, partitions)));
-    let changed =
-        changed.flat_map(|(topic, partitions)| partitions.iter().map(move |(index, at)| (topic, *index, *at)));
-    reconfigured.chain(changed)
+/// The replicas of a topic on this node whose state or settings a publication changes.
+fn changes_of_topic<'a>(
+    publication: &'a Publication,
+    topic: &'a TopicImage,
+    node: NodeId,
+) -> impl Iterator<Item = Item> + 'a {
+    let Publication { before, image, delta } = publication;
+    let settings = ReplicaSettings::of(image, topic, node);
+    let mut changed = delta.partitions.get(&topic.id).cloned().unwrap_or_default();
+    let reconfigured = settings.changed_since(&ReplicaSettings::of(before, topic, node), topic);
+    changed.extend(reconfigured.into_iter().map(|index| (index, image.provenance.offset)));
+    changed.into_iter().filter_map(move |(index, changed_at)| {
+        let partition = topic.partition(index)?;
+        let id = PartitionId { topic: topic.id, index };
+        if partition.replicas.contains(&node) {
+            return Some(Item::Assignment(Box::new(assignment(&settings, topic, index, partition))));
+        }
+        let had = before.topics.partition(id).is_some_and(|old| old.replicas.contains(&node));
+        had.then_some(Item::Removal(PartitionRemoval { partition: id, removed_at: changed_at }))
+    })
 }
 
 /// An element of an `AssignmentsPart`.
@@ -88,7 +89,7 @@ enum Item {
 }
 
 fn assignment(
-    image: &MetadataImage,
+    settings: &ReplicaSettings,
     topic: &TopicImage,
     index: PartitionIndex,
     partition: &PartitionRegistration,
@@ -103,7 +104,7 @@ fn assignment(
         replicas: partition.replicas.to_vec(),
         isr: partition.isr.to_vec(),
         recovering: partition.recovering,
-        config: config_entries(image, &Resource::topic(topic.name.clone())),
+        config: settings.of_partition(index),
     }
 }
 

@@ -17,6 +17,7 @@ mod loader;
 mod parts;
 mod record;
 mod replay;
+mod replica_settings;
 mod security;
 mod snapshot;
 pub mod topics;

@@ -222,6 +222,25 @@ fn a_node_gets_its_assignments_and_their_changes() {
     assert_eq!(missed.iter().map(|removed| removed_replicas(removed, NodeId(1)).count()).sum::<usize>(), 2000);
 }
 
+#[test]
+fn a_list_of_throttled_replicas_concerns_only_those_that_it_gains_or_loses() {
+    let mut log = Log::new();
+    log.publish([topic(10, "a")].into_iter().chain((0..4).map(|index| partition(10, index, &[1, 2]))).collect());
+    for (list, expected) in [
+        (Some("00:1,1:2, 2:1,9:1"), "0=0:1 2=2:1"),
+        (Some("2:1,3:1"), "0= 3=3:1"),
+        (None, "2= 3="),
+        (Some("*"), "0=* 1=* 2=* 3=*"),
+        (Some("1:1"), "0= 1=1:1 2= 3="),
+    ] {
+        let next = log.publish(vec![config(2, "a", "leader.replication.throttled.replicas", list)]);
+        let changed = joined(changed_assignments(&next, NodeId(1), &origin())).unwrap().assignments;
+        let shown =
+            changed.iter().map(|it| format!("{}={}", it.partition.index.0, it.config.first().map_or("", |it| &it.1)));
+        assert_eq!(shown.collect::<Vec<_>>().join(" "), expected);
+    }
+}
+
 fn changes(parts: impl Iterator<Item = ViewPart>) -> Vec<ViewChange> {
     let parts: Vec<ViewPart> = parts.collect();
     for (at, part) in parts.iter().enumerate() {
