@@ -274,7 +274,10 @@ pub(super) fn versions_request() -> RequestKind {
 fn common_version(api: ApiKey, theirs: &[ApiVersion]) -> Result<i16, String> {
     let ours = api.stable_versions();
     let Some(theirs) = theirs.iter().find(|one| one.api_key == api.code()) else {
-        return Err(format!("this listener does not serve {api}; the ports of broker and controller may be mixed up"));
+        return Err(format!(
+            "this listener does not serve {api}; the ports of broker and controller may be mixed up, or the \
+             node runs an older release"
+        ));
     };
     let version = ours.max.min(theirs.max_version);
     if version < ours.min.max(theirs.min_version) {

@@ -177,6 +177,10 @@ fn commands_move_replicas_and_leave_the_settings_of_the_operator() {
     site.json("cluster replicate t --replicas 2 --execute --throttle none");
     assert_state([6, 3, 3]);
     check_refusals(&site);
+    site.json("cluster settings set cordoned.log.dirs=* --node 1");
+    assert!(site.run("cluster drain 2").err.contains("node 1, which is cordoned"));
+    site.json("cluster settings reset cordoned.log.dirs --node 1");
+    until("the end of the cordon", || site.run("cluster drain 2").success.then_some(()));
 
     assert_eq!(site.json("cluster drain 3 --execute")["cordon"], json!([3]));
     assert_state([6, 6, 0]);

@@ -13,6 +13,7 @@ use wire::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest, UpdateFeatures
 
 /// A leader holds a fetch this long, and counts it again when it answers. So a voter seems to fetch after its death.
 const FETCH_WAIT: Duration = Duration::from_millis(500);
+const UPGRADE_ADVICE: &str = "all voters must run, with a release that can change voters; see `pollux cluster quorum`";
 
 #[derive(Clone, Debug)]
 pub struct NewVoter {
@@ -89,16 +90,15 @@ pub fn upgrade_quorum(cluster: &mut Cluster) -> Result<bool> {
         let feature_updates = vec![update.clone()];
         let request = UpdateFeaturesRequest { timeout_ms: cluster.timeout_ms(), feature_updates, ..Default::default() };
         has_asked = true;
-        let response = cluster.call(Target::Controller, 2, &request)?;
+        let response =
+            cluster.call(Target::Controller, 2, &request).map_err(|error| error.with_advice(UPGRADE_ADVICE))?;
         let (code, message) = match response.results.first().filter(|_| response.error_code == 0) {
             Some(result) => (result.error_code, &result.error_message),
             None => (response.error_code, &response.error_message),
         };
         check(code, message.as_deref(), Subject::Cluster).map(|()| true).map_err(|error| match error.code() {
             // A new leader refuses until each voter has told it its directory id.
-            Some(ErrorCode::InvalidUpdateVersion) => {
-                error.retriable(true).with_advice("all voters must run, with a release that can change voters")
-            }
+            Some(ErrorCode::InvalidUpdateVersion) => error.retriable(true).with_advice(UPGRADE_ADVICE),
             _ => error,
         })
     })

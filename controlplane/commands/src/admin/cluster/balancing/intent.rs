@@ -3,7 +3,7 @@
 use crate::admin::context::{Context, counted};
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::{joined, note};
-use balancer::{BalanceGoal, BalancePlan, BrokerFacts, BrokerRole, Obstacle, PartitionName, plan_moves};
+use balancer::{BalanceGoal, BalancePlan, BrokerFacts, BrokerRole, Inventory, Obstacle, PartitionName, plan_moves};
 use client::{ErrorKind, PlacementSurvey, SettingChange, SettingsOwner};
 use std::collections::BTreeSet;
 
@@ -55,14 +55,23 @@ impl Intent {
         let evens_out = matches!(self, Intent::Balance);
         proposal.plan = plan_moves(&survey.inventory, BalanceGoal { evens_out, uses_reserve: !evens_out });
         if let Some((name, _)) = proposal.plan.blocked.iter().find(|(_, why)| *why == Obstacle::TooFewBrokers) {
-            return Err(CommandError::Failed(self.lack_of_brokers(name, &survey.inventory.brokers)));
+            return Err(CommandError::Failed(self.lack_of_brokers(name, &survey.inventory)));
         }
         proposal.add_warnings(&survey);
         Ok(Proposal { brokers: survey.inventory.brokers, ..proposal })
     }
 
-    fn lack_of_brokers(&self, name: &PartitionName, brokers: &[BrokerFacts]) -> String {
-        let open: Vec<i32> = brokers.iter().filter(|it| it.role == BrokerRole::Open).map(|it| it.id).collect();
+    fn lack_of_brokers(&self, name: &PartitionName, inventory: &Inventory) -> String {
+        let in_role = |role: BrokerRole| inventory.brokers.iter().filter(move |it| it.role == role).map(|it| it.id);
+        let has_replica =
+            |id: &i32| inventory.partitions.iter().any(|it| it.name == *name && it.state.replicas.contains(id));
+        if let Some(id) = in_role(BrokerRole::Cordoned).find(has_replica) {
+            return format!(
+                "{name} also has to leave node {id}, which is cordoned, and too few brokers may take its replicas; name \
+                 node {id} with --to to end its cordon, or name more brokers"
+            );
+        }
+        let open: Vec<i32> = in_role(BrokerRole::Open).collect();
         let cure = match self {
             _ if open.is_empty() => {
                 return format!("no broker may take {name}; add one, or name a cordoned one with --to");
