@@ -2,6 +2,7 @@
 //!
 //! All that the next controller needs is in the metadata: `balance.brokers`, the reassignments, and their throttles.
 
+mod answers;
 pub(crate) mod plan_job;
 mod planner;
 mod roster;

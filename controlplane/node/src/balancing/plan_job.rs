@@ -1,6 +1,6 @@
 //! Makes a plan beside the main loop, because that visits every partition.
 
-use super::survey::SurveyAnswers;
+use super::answers::SurveyAnswers;
 use balancer::{
     BalanceGoal, BalancePlan, BrokerFacts, BrokerRole, Inventory, PartitionFacts, PartitionName, ReplicaState,
     plan_moves,

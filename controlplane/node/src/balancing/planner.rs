@@ -1,7 +1,8 @@
 //! Has a plan made from a new survey.
 
+use super::answers::SurveyAnswers;
 use super::plan_job::{FinishedPlan, PlanJob};
-use super::survey::{SizeSurvey, SurveyAnswers};
+use super::survey::SizeSurvey;
 use crate::network::sockets::Sockets;
 use crate::surroundings::Surroundings;
 use balancer::BrokerRole;

@@ -1,15 +1,13 @@
 //! Asks the brokers for the sizes of their replicas.
 
+use super::answers::SurveyAnswers;
 use crate::network::events::PeerKind;
 use crate::network::peer_client::{PeerClient, PeerRequest};
 use crate::network::sockets::{PeerAddress, Sockets};
 use crate::surroundings::Surroundings;
-use balancer::ReplicaSizes;
 use base::{Monotonic, NodeId};
-use std::collections::BTreeMap;
 use std::time::Duration;
 use wire::messages::DescribeLogDirsRequest;
-use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use wire::{ApiKey, ErrorCode, RequestKind, ResponseKind};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -25,18 +23,6 @@ impl PeerRequest for SizesOf {
 
     fn in_version(&self, _: i16) -> Result<RequestKind, String> {
         Ok(DescribeLogDirsRequest { topics: None, ..Default::default() }.into())
-    }
-}
-
-/// The log directories of each broker that has answered.
-#[derive(Clone, Debug, Default)]
-pub(super) struct SurveyAnswers(BTreeMap<NodeId, Vec<DescribeLogDirsResult>>);
-
-impl SurveyAnswers {
-    pub fn sizes(&self) -> ReplicaSizes {
-        let mut sizes = ReplicaSizes::default();
-        self.0.iter().for_each(|(node, directories)| sizes.add(node.0, directories));
-        sizes
     }
 }
 
@@ -85,7 +71,7 @@ impl SizeSurvey {
             self.unanswered -= 1;
             match response {
                 Some(ResponseKind::DescribeLogDirs(response)) => match response.error_code {
-                    0 => _ = answers.0.insert(broker, response.results),
+                    0 => answers.add(broker, response.results),
                     code => report_unmeasured(broker, &ErrorCode::name_of(code).to_string()),
                 },
                 _ => report_unmeasured(broker, "it does not answer"),
