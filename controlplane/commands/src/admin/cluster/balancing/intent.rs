@@ -146,8 +146,8 @@ impl Proposal {
                     self.uncordon.push(*id);
                     *role = BrokerRole::Open;
                 }
-                (BrokerRole::Cordoned, false) if targets.is_empty() => {
-                    warn("is cordoned; it takes replicas only if --to names it")
+                (BrokerRole::Cordoned, false) => {
+                    warn("is cordoned; unless --to names it, it takes no replicas, and loses those that have to change")
                 }
                 (BrokerRole::Open, false) if !targets.is_empty() => *role = BrokerRole::Kept,
                 _ => {}
