@@ -140,6 +140,26 @@ fn refills_end_even_if_each_fetch_takes_longer_than_the_retention() {
     assert_eq!(refills, Some(3));
 }
 
+#[test]
+fn a_compacted_log_that_is_behind_drops_an_end_which_the_leader_cannot_prove() {
+    for (policy, committed, next_epoch, end) in
+        [("compact", 9, 4, 3), ("compact", 9, 3, 6), ("compact", 6, 4, 6), ("delete", 9, 4, 6)]
+    {
+        let mut node = Node::new(64, 1);
+        let mut log = follow_and_append(&mut node);
+        log.on_accepted(Offset(3), Offset::ZERO);
+        node.wait_for(|node| log.append(node.now, &mut node.store, &stamped(&batch(3, 10), 3, 3)).ok());
+        node.wait_for(|node| log.settle(node.now, &mut node.store).unwrap());
+        let config = assignment(partition(1), 5, &[("cleanup.policy", policy)]).config;
+        node.apply(ReplicaAssignment { config, ..led_by_another(5) }).unwrap();
+        let Some(FollowChange::Start { mut log, .. }) = node.partitions.take_follow_changes().pop() else { panic!() };
+        let next = stamped(&batch(1, 10), 8, next_epoch);
+        log.cut_unproven(node.now, &mut node.store, Offset(committed), &next).transpose().unwrap();
+        let position = node.wait_for(|node| log.settle(node.now, &mut node.store).ok().flatten());
+        assert_eq!(position.offset, Offset(end), "{policy} {committed} {next_epoch}");
+    }
+}
+
 /// An in-sync follower with so many committed batches of ten records.
 fn serving(node: &mut Node, batches: i64) -> FollowedLog {
     node.apply(led_by_another(3)).unwrap();

@@ -234,6 +234,8 @@ impl FollowedPartitions {
             }
         }
         let diverging = &answer.diverging_epoch;
+        let committed = Offset(answer.high_watermark);
+        let records = answer.records.as_deref().unwrap_or_default();
         if answer.error_code != ErrorCode::None.code() {
             self.on_error(turn, id, answer.error_code);
         } else if diverging.epoch >= 0 {
@@ -241,8 +243,11 @@ impl FollowedPartitions {
             let cut = followed.log.on_diverging(turn.now, turn.store, LeaderEpoch(diverging.epoch), leader_end);
             budget.spend(CUT_WEIGHT);
             self.on_cut(turn, id, cut);
+        } else if let Some(cut) = followed.log.cut_unproven(turn.now, turn.store, committed, records) {
+            budget.spend(CUT_WEIGHT);
+            self.on_cut(turn, id, cut);
         } else {
-            if answer.records.as_ref().is_some_and(|records| !records.is_empty()) {
+            if !records.is_empty() {
                 self.session.on_records(id);
             }
             let appended = append(turn, followed, answer, budget);
@@ -492,6 +497,17 @@ fn report_cut(counters: &CoreCounters, leader: NodeId, log: &FollowedLog, cut: C
             } else {
                 tracing::info!(topic, partition, leader, ?offsets, "removing records that the leader does not have");
             }
+        }
+        Cut::Unproven { to, former_end } => {
+            counters.add(Counter::FollowerTruncations, 1);
+            let offsets = to.0..former_end.0;
+            tracing::info!(
+                topic,
+                partition,
+                leader,
+                ?offsets,
+                "fetching records again that may not have been committed"
+            );
         }
         Cut::Remote { end } => {
             counters.add(Counter::FollowerRemoteStates, 1);

@@ -6,7 +6,7 @@ use crate::replica::Replica;
 use crate::replica::epochs::end_of;
 use crate::replica::freshness::Freshness;
 use base::{LeaderEpoch, Now, Offset, PartitionId, WallMillis};
-use batch::{BatchError, BatchHeader, CheckedBatch};
+use batch::{BatchError, BatchHeader, BatchView, CheckedBatch};
 use nvme_log::{AppendMode, LogSlot, Store};
 use std::cell::Cell;
 use std::rc::Rc;
@@ -27,6 +27,8 @@ pub struct FollowedLog {
     /// The offset of a truncation whose result has not been looked at.
     truncates_to: Option<Offset>,
     is_withdrawn: bool,
+    /// The leader has accepted a Fetch in this epoch.
+    was_accepted: bool,
     freshness: Rc<Cell<Freshness>>,
     /// The leader has made its next answer after this time.
     asked_at: WallMillis,
@@ -49,6 +51,8 @@ pub enum Cut {
     EmptyEpoch,
     /// The records from `to` on. Committed ones are among them after an unclean election.
     Records { to: Offset, former_end: Offset, were_committed: bool },
+    /// The records from `to` on, which the leader may or may not have.
+    Unproven { to: Offset, former_end: Offset },
     /// The whole log. It continues at this offset.
     Everything { at: Offset },
     /// All local records. The log continues after remote ones, which end here.
@@ -66,6 +70,7 @@ impl FollowedLog {
             leader_log_start: Offset::ZERO,
             truncates_to: None,
             is_withdrawn: replica.is_withdrawn(),
+            was_accepted: false,
             freshness: replica.freshness(),
             asked_at: WallMillis(0),
         }
@@ -140,8 +145,40 @@ impl FollowedLog {
         Ok(Some(position))
     }
 
+    /// Call it before `on_accepted`. A leader that was filled from a cleaned log knows each epoch only from its first
+    /// remaining batch on. So it may accept records that were never committed (dataplane/FOLLOWERS.md#truncation).
+    #[inline]
+    pub fn cut_unproven(
+        &mut self,
+        now: Now,
+        store: &mut Store,
+        committed: Offset,
+        records: &[u8],
+    ) -> Option<Result<Cut, FollowError>> {
+        if self.was_accepted {
+            return None;
+        }
+        let to = self.proven_end(store, committed, records)?;
+        Some(self.cut(now, store, to).map(|cut| match cut {
+            Cut::Records { to, former_end, .. } => Cut::Unproven { to, former_end },
+            other => other,
+        }))
+    }
+
+    /// `None` if all records may stay. A log that lacks committed ones cannot be elected, so it may lose more.
+    #[cold]
+    fn proven_end(&self, store: &Store, committed: Offset, records: &[u8]) -> Option<Offset> {
+        let log = store.partition(self.log);
+        let last_epoch = log.epochs().latest()?.epoch;
+        let goes_on = last_epoch == self.leader_epoch
+            || BatchView::parse(records).is_ok_and(|(next, _)| next.header().partition_leader_epoch == last_epoch);
+        let proven = log.high_watermark().max(log.log_start());
+        (log.config().compaction.is_some() && !goes_on && proven < log.end() && log.end() < committed).then_some(proven)
+    }
+
     /// The leader has answered without an error and without a diverging epoch.
     pub fn on_accepted(&mut self, high_watermark: Offset, log_start: Offset) {
+        self.was_accepted = true;
         self.leader_high_watermark = high_watermark.max(Offset::ZERO);
         self.leader_log_start = log_start;
     }
