@@ -469,8 +469,9 @@ fn split(batches: &[Vec<u8>], damage: impl FnOnce(&mut [u8])) -> Range<i64> {
     let mut bytes = written.clone();
     damage(&mut bytes);
     let (extent_base, next) = (Offset::ZERO, Offset(10 + batches.len() as i64));
+    let epochs = &[nvme_format::blob::EpochStart { epoch: base::LeaderEpoch(3), offset: extent_base }];
     let stretch =
-        DamagedStretch { bytes: &bytes, entry, previous: None, extent_base, seed: SEED, next, has_gaps: false };
+        DamagedStretch { bytes: &bytes, entry, previous: None, extent_base, seed: SEED, next, has_gaps: false, epochs };
     let SplitStretch { entries, damaged } = split_stretch(&stretch);
     assert_eq!(entries.iter().map(|entry| entry.length).sum::<u32>(), length);
     for entry in entries {
@@ -488,6 +489,19 @@ fn any_flipped_bit_costs_exactly_its_batch() {
     for bit in 0..4 * batches[0].len() * 8 {
         let offset = 10 + (bit / 8 / batches[0].len()) as i64;
         assert_eq!(split(&batches, |bytes| bytes[bit / 8] ^= 1 << (bit % 8)), offset..offset + 1, "bit {bit}");
+    }
+}
+
+#[test]
+fn a_wrong_leader_epoch_beside_other_damage_is_damage_too() {
+    const EPOCH_BYTE: usize = 15;
+    let plain = batch(&mut Random::from_seed(3), 1, 20, WallMillis(5));
+    for (with_wrong_epoch, expected) in [(1, 11..13), (3, 12..14)] {
+        let damaged = split(&vec![plain.clone(); 5], |bytes| {
+            bytes[with_wrong_epoch * plain.len() + EPOCH_BYTE] ^= 1;
+            bytes[3 * plain.len() - 1] ^= 1;
+        });
+        assert_eq!(damaged, expected);
     }
 }
 

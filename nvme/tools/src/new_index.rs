@@ -21,6 +21,7 @@ pub(crate) struct LoggedExtent<'a> {
     pub seed: u32,
     /// Offsets may be missing between two batches, as after a compaction.
     pub has_gaps: bool,
+    pub epochs: &'a [nvme_log::EpochStart],
 }
 
 impl LoggedExtent<'_> {
@@ -65,6 +66,7 @@ impl LoggedExtent<'_> {
             seed: self.seed,
             next,
             has_gaps: self.has_gaps,
+            epochs: self.epochs,
         };
         Some(split_stretch(&stretch).entries).filter(|entries| entries.len() > 1)
     }

@@ -250,7 +250,8 @@ impl Reading<'_> {
             return;
         }
         let seed = crc::stretch_seed(self.blob.id, extent.blocks.start(), extent.tenancy);
-        let logged = LoggedExtent { state: extent, seed, has_gaps: !self.blob.cleaned.is_empty() };
+        let logged =
+            LoggedExtent { epochs: &self.blob.epochs, state: extent, seed, has_gaps: !self.blob.cleaned.is_empty() };
         let stored = self.entries(extent);
         let mut is_index_new = stored.is_err();
         let Some(mut entries) = stored.map_or_else(|why| self.replace_index(logged, next, &why), Some) else {

@@ -271,8 +271,17 @@ impl ExtentCheck {
             let mut offsets = extent.offset_at(entry.offset)..next;
             if !is_piece && self.may_split {
                 let (extent_base, seed, has_gaps) = (extent.state().base_offset, extent.seed(), placed.has_gaps);
-                let split =
-                    split_stretch(&DamagedStretch { bytes, entry, previous, extent_base, seed, next, has_gaps });
+                let epochs = &Vec::from_iter(placed.partition.epochs().starts().iter().copied());
+                let split = split_stretch(&DamagedStretch {
+                    bytes,
+                    entry,
+                    previous,
+                    extent_base,
+                    seed,
+                    next,
+                    has_gaps,
+                    epochs,
+                });
                 offsets = split.damaged;
                 if split.entries.len() > 1 {
                     // The damaged batches are reported when they are read again, in their own stretch.

@@ -2,10 +2,11 @@
 //!
 //! The CRC of a batch proves its length, but neither its base offset nor its leader epoch. And a record may contain the
 //! image of a batch. So a batch counts as intact only in an unbroken chain of batches and offsets from the start of the
-//! stretch, or in such a chain to its end.
+//! stretch, or in such a chain to its end. Each batch of a chain has the epoch that the log lists for its offset.
 
 use base::{BLOCK_SIZE, Offset};
 use batch::{BATCH_HEADER_SIZE, BatchHeader, CRC_COVERS_FROM};
+use nvme_format::blob::EpochStart;
 use nvme_format::crc;
 use nvme_format::index::IndexEntry;
 use std::collections::BTreeMap;
@@ -29,6 +30,8 @@ pub struct DamagedStretch<'a> {
     pub next: Offset,
     /// Offsets may be missing between two batches, as after a compaction.
     pub has_gaps: bool,
+    /// The leader epochs of the log, in order.
+    pub epochs: &'a [EpochStart],
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -101,7 +104,7 @@ pub fn split_stretch(stretch: &DamagedStretch<'_>) -> SplitStretch {
         let follows = if batch.at == 0 { batch.header.base_offset == next } else { stretch.follows(next, batch) };
         let is_in_order = follows && (next.plus(1)..stretch.next).contains(&batch.header.next_offset());
         next = batch.header.next_offset();
-        is_in_order
+        is_in_order && stretch.has_listed_epoch(&batch.header)
     });
     front.truncate(in_order.count());
     let back = stretch.first_after_damage(front.last());
@@ -120,6 +123,11 @@ impl DamagedStretch<'_> {
     fn batch_at(&self, at: usize) -> Option<Found> {
         let batch = Found { at, header: header_at(self.bytes, at)? };
         (crc::crc32c(self.bytes.get(at + CRC_COVERS_FROM..batch.end())?) == batch.header.crc).then_some(batch)
+    }
+
+    fn has_listed_epoch(&self, header: &BatchHeader) -> bool {
+        let begun = &self.epochs[..self.epochs.partition_point(|start| start.offset <= header.base_offset)];
+        begun.last().is_none_or(|start| start.epoch == header.partition_leader_epoch)
     }
 
     fn follows(&self, next: Offset, batch: &Found) -> bool {
@@ -185,7 +193,7 @@ impl DamagedStretch<'_> {
             }
             let Some(left) = effort.checked_sub(header.size as usize) else { break };
             effort = left;
-            chains.extend(self.batch_at(at).map(|batch| (at, batch)));
+            chains.extend(self.batch_at(at).filter(|_| self.has_listed_epoch(&header)).map(|batch| (at, batch)));
         }
         chains
     }
