@@ -84,5 +84,7 @@ fn age(at: WallMillis, now: WallMillis) -> Duration {
 /// clock may be ahead. So the earlier of the two times counts.
 fn last_written(log: &Partition) -> WallMillis {
     let times = log.segments().map(|(segment, _)| segment.largest_timestamp.min(segment.modified));
-    times.max().unwrap_or(WallMillis(0))
+    // If this node's clock was set back, older segments have later times than the last append.
+    let last_append = log.segments().map(|(segment, _)| segment.modified).filter(|at| at.0 > 0).last();
+    times.max().min(last_append).unwrap_or(WallMillis(0))
 }
