@@ -169,6 +169,9 @@ impl Machine {
         let has_worked = data.turn(now, observer.situations())?;
         tracing::trace!(has_worked, "the data plane has had a turn");
         self.data_sockets.transmit(fabric);
+        if data.take_loss_of_logs() {
+            observer.on_data_lost(self.id);
+        }
         if has_worked {
             observer.inspect(self.id, data.node())?;
         }

@@ -18,6 +18,7 @@ pub struct DataProcess {
     may_fail: bool,
     /// Without this, recovery must find no damage.
     may_be_damaged: bool,
+    has_lost_logs: bool,
 }
 
 impl DataProcess {
@@ -33,7 +34,15 @@ impl DataProcess {
         let cores_max = options.open.cores;
         format(&disk, &options.identity, cores_max, 0, &mut random, now);
         let node = Node::new(disk, network, None, options);
-        DataProcess { node, cores_max, random, starts_at: now.monotonic, may_fail: false, may_be_damaged: false }
+        DataProcess {
+            node,
+            cores_max,
+            random,
+            starts_at: now.monotonic,
+            may_fail: false,
+            may_be_damaged: false,
+            has_lost_logs: false,
+        }
     }
 
     pub fn node(&self) -> &Node {
@@ -51,6 +60,11 @@ impl DataProcess {
 
     pub fn expect_damage(&mut self) {
         self.may_be_damaged = true;
+    }
+
+    /// Whether a start since the last call has found both checkpoints of a core damaged.
+    pub fn take_loss_of_logs(&mut self) -> bool {
+        std::mem::take(&mut self.has_lost_logs)
     }
 
     /// Formats a new device for the next start.
@@ -93,6 +107,11 @@ impl DataProcess {
         let (ending, is_failure) = match self.node.turn(now, &mut self.random) {
             TurnResult::Went(_) if self.node.has_failed(now) => ("namespaces stopped by the device", true),
             TurnResult::Went(work) => return Ok(work > 0),
+            TurnResult::Opened(report) if self.may_be_damaged && report.has_unknown_loss => {
+                tracing::info!(?report, "recovery finds no checkpoint");
+                self.has_lost_logs = true;
+                return Ok(true);
+            }
             TurnResult::Opened(report) if report.damages.is_empty() && report.suspects.is_empty() => return Ok(true),
             TurnResult::Opened(report) if self.may_be_damaged => {
                 tracing::info!(?report, "recovery finds damage");
