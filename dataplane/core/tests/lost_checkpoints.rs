@@ -1,10 +1,10 @@
 //! A member of a cluster starts without the checkpoints of its second core.
 
 use crate::common::*;
+use crate::superblock::read_superblock;
 use base::{BLOCK_SIZE, ShardId};
 use link::{AssignmentsPart, PartitionRemoval, ToControlPlane, ToDataplane};
 use nvme_format::superblock::SuperblockReading;
-use crate::superblock::read_superblock;
 use pollux_data_core::DataplaneOptions;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
@@ -15,7 +15,8 @@ const TOO_MANY: i32 = 2_000;
 const STORAGE_ERROR: i16 = wire::ErrorCode::KafkaStorageError.code();
 
 fn start_member(directory: &Path) -> (Dataplane, ControlPlane) {
-    let options = options(directory, false, &["listen=\"127.0.0.1:0\"", "cores=2", "log.retention.ms=-1", "size=\"64MiB\""]);
+    let options =
+        options(directory, false, &["listen=\"127.0.0.1:0\"", "cores=2", "log.retention.ms=-1", "size=\"64MiB\""]);
     (run(DataplaneOptions { is_member: true, ..options }), ControlPlane::connect(directory))
 }
 
@@ -64,7 +65,7 @@ fn new_logs_are_trusted_again_when_a_full_namespace_has_room() {
     plane.state(20, 0, TOO_MANY);
     plane = ControlPlane::connect(directory.path());
     assert!(plane.hello.as_ref().unwrap().damaged);
-    let stored = count_stored(&mut plane); 
+    let stored = count_stored(&mut plane);
     assert!(stored < TOO_MANY as usize);
     plane.state(20, 0, TOO_MANY);
     change(&mut plane, 21, 0..0, 0..TOO_MANY);
