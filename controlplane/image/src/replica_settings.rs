@@ -37,7 +37,7 @@ impl ReplicaSettings {
         self.common.iter().cloned().chain(own).collect()
     }
 
-    /// The partitions whose settings differ. The topic may lack some of them.
+    /// The partitions whose settings differ. A list of throttled replicas may name partitions that do not exist.
     pub(crate) fn changed_since(&self, before: &ReplicaSettings, topic: &TopicImage) -> Vec<PartitionIndex> {
         if self.common != before.common {
             return topic.partitions.keys().copied().collect();

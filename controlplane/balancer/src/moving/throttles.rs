@@ -23,8 +23,8 @@ pub enum ThrottleHolder {
     Topic(KafkaString),
 }
 
-/// The values of `ThrottleHolder::settings` that are set for the holder itself, or for all nodes. An unknown
-/// holder gets no edits.
+/// The two throttle settings of each topic or node. A node without its own rate has that of the cluster, if one is set.
+/// The throttler edits only the holders in this map.
 pub type StoredThrottles = BTreeMap<ThrottleHolder, [Option<String>; 2]>;
 
 /// The operations of IncrementalAlterConfigs.

@@ -79,7 +79,7 @@ impl SizeSurvey {
         }
     }
 
-    /// Ends the survey once no request is open.
+    /// Returns the answers when each broker has answered or failed. That ends the survey.
     pub fn take_answers(&mut self) -> Option<SurveyAnswers> {
         self.answers.take_if(|_| self.unanswered == 0)
     }

@@ -90,7 +90,7 @@ impl Partitions {
                         }
                         self.table.insert(replica)
                     }
-                    // A full store also answers so while it asks for blocks again.
+                    // A full store also returns `Pressure`, each time that it asks for free blocks again.
                     Err(ChangeError::Pressure) if !self.effects.retries.is_unplaced(id) => {
                         self.effects.retries.push(Retry::Assign(Box::new(assignment)));
                         return Ok(());

@@ -30,8 +30,8 @@ enum State {
 }
 
 impl Freshness {
-    /// Whether the log may take this batch next. If not, the replica is stale. The leader has read the batch after
-    /// `answered_after`.
+    /// Whether the log may take this batch next. If not, the replica is stale.
+    /// `answered_after` is the earliest time at which the leader can have sent the batch.
     pub(crate) fn admits(
         &mut self,
         now: WallMillis,
