@@ -88,7 +88,7 @@ pub fn run(brokers: &[TieredBroker], chosen: &[&str], known: &KnownDifferences, 
                 let threads = brokers.iter().map(|TieredBroker { process, directory }| {
                     let broker = process.name().to_owned();
                     let address = process.address();
-                    scope.spawn(move || BrokerResult { broker, result: play(name, address, directory) })
+                    scope.spawn(move || BrokerResult { result: play(name, &broker, address, directory), broker })
                 });
                 running.push((name, threads.collect::<Vec<_>>()));
             }
@@ -106,12 +106,14 @@ pub fn run(brokers: &[TieredBroker], chosen: &[&str], known: &KnownDifferences, 
     Ok(summary)
 }
 
-fn play(name: &str, address: SocketAddr, directory: &TierDirectory) -> Result<Value> {
+fn play(name: &str, broker: &str, address: SocketAddr, directory: &TierDirectory) -> Result<Value> {
     if name == RECORDS {
         let decode = || metadata_topic::decoded_by_kafka(&mut RawConnection::new(address));
         let decoded = wait::until_success("the records of all segments", NODE_PATIENCE, decode)?;
         let is_empty = decoded.as_object().is_none_or(serde_json::Map::is_empty);
         return if is_empty { Err("no other case has copied a segment".into()) } else { Ok(decoded) };
     }
-    play_tiered(&format!("{name}.txt"), TierSetup { directory, nodes: &[address], roles: [1, 1] })
+    let nodes = &[address][..];
+    let kafka_nodes = if broker == "kafka" { nodes } else { &[] };
+    play_tiered(&format!("{name}.txt"), TierSetup { directory, nodes, kafka_nodes, roles: [1, 1] })
 }

@@ -59,6 +59,8 @@ fn play(cluster: &mut Cluster, directory: &TierDirectory) -> Result<()> {
 /// Plays each scenario with each pair of nodes. All pairs must get the same answers.
 fn play_stage(cluster: &Cluster, directory: &TierDirectory, files: &[&str]) -> Result<()> {
     let nodes = &cluster.addresses();
+    let of_kafka = cluster.brokers().filter(|broker| broker.product != Product::Pollux);
+    let kafka_nodes = &of_kafka.map(|broker| broker.address).collect::<Vec<_>>();
     let can_play = |file: &str, [a, b]: [usize; 2]| {
         a.max(b) <= nodes.len() && (file != PRODUCERS || cluster.members[b - 1].product == Product::Pollux)
     };
@@ -67,7 +69,7 @@ fn play_stage(cluster: &Cluster, directory: &TierDirectory, files: &[&str]) -> R
         let mut running = Vec::new();
         for file in files {
             for roles in PAIRS.into_iter().filter(|roles| can_play(file, *roles)) {
-                let setup = TierSetup { directory, nodes, roles };
+                let setup = TierSetup { directory, nodes, kafka_nodes, roles };
                 running.push((file, roles, scope.spawn(move || play_tiered(file, setup))));
             }
         }

@@ -31,6 +31,8 @@ pub(crate) struct TierSetup<'a> {
     pub directory: &'a TierDirectory,
     /// In the order of their ids, from 1 on.
     pub nodes: &'a [SocketAddr],
+    /// Those of the nodes that run Apache Kafka.
+    pub kafka_nodes: &'a [SocketAddr],
     /// The ids of the nodes `$a` and `$b`.
     pub roles: [usize; 2],
 }
@@ -166,7 +168,10 @@ impl<'a, 'b> Player<'a, 'b> {
                     std::thread::sleep(TIERED_PAUSE);
                 }
                 told = self.exchange(s, request, *version)?;
-                Ok(told.to_string().contains(&request.until).then_some(()))
+                let text = told.to_string();
+                let is_kafka = self.tier.is_some_and(|tier| tier.kafka_nodes.contains(&s.raw.address()));
+                let is_void = is_kafka && is_unexpected_search_timeout(request, &text);
+                Ok((text.contains(&request.until) && !is_void).then_some(()))
             });
             waited.map_err(|fault| wait::reworded(&fault, format!("{fault}: {told}")))?;
             if let Some(missing) = request.expected.iter().find(|text| !told.to_string().contains(*text)) {
@@ -218,4 +223,11 @@ impl<'a, 'b> Player<'a, 'b> {
         make_comparable(&mut value, self.variables.only_counts());
         Ok(value)
     }
+}
+
+/// Now and then, Kafka answers a remote search with REQUEST_TIMED_OUT at once (tier/README.md#faults-of-kafka-44).
+fn is_unexpected_search_timeout(request: &Request, response: &str) -> bool {
+    const TIMED_OUT: &str = r#""ErrorCode":7,"#;
+    let is_expected = request.expected.iter().chain([&request.until]).any(|text| text.contains(TIMED_OUT));
+    request.api == ApiKey::ListOffsets && response.contains(TIMED_OUT) && !is_expected
 }
