@@ -2,6 +2,7 @@
 //!
 //! No figure comes from the planner. Sizes are those of DescribeLogDirs, and traffic is that of the nodes' counters.
 
+use crate::cluster::command_line::{expect_no_throttle, invocation};
 use crate::cluster::load::Load;
 use crate::cluster::member::Product;
 use crate::cluster::nodes::{Cluster, ClusterOptions, NodePlan, Quorum, RECOVERY, Roles, VOTERS, eventually};
@@ -91,7 +92,7 @@ impl Campaign {
     }
 
     fn pollux(&self, line: &str) -> Invocation {
-        Invocation::at(self.cluster.addresses()[0], line).env("POLLUX_BOOTSTRAP_SERVER", &self.cluster.bootstrap())
+        invocation(&self.cluster, line)
     }
 
     fn fill(&mut self, random: &mut Random) -> Result<()> {
@@ -211,11 +212,7 @@ impl Campaign {
     fn await_rest(&self) -> Result<()> {
         wait::until_success("the end of all moves", self.patience(), || {
             expect_equal(self.pollux("cluster moves").json()?, json!([]))?;
-            let running = self.cluster.brokers().filter(|broker| broker.process.is_some());
-            let mut lines = running
-                .map(|broker| format!("cluster settings --node {}", broker.id))
-                .chain([format!("topic describe {UNEVEN}")]);
-            lines.try_for_each(|line| expect_equal(self.pollux(&line).text()?.contains(".throttled."), false))
+            expect_no_throttle(&self.cluster, UNEVEN)
         })
     }
 

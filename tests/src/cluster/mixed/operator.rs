@@ -1,16 +1,12 @@
 //! The steps of an operator that both campaigns take.
 
+use crate::cluster::command_line::{expect_no_throttle, output_of};
 use crate::cluster::nodes::{Cluster, eventually};
-use crate::commands::invocation::{Invocation, expect_equal, expect_text};
+use crate::commands::invocation::{expect_equal, expect_text};
 use crate::node::NODE_PATIENCE;
-use crate::node::secured_run::tool_arguments;
-use crate::tools::need;
 use crate::{Result, process};
-use std::time::Duration;
 
 const REFUSED: i32 = 78;
-/// A drain to new JVMs takes minutes on a busy machine.
-const COMMAND_PATIENCE: Duration = Duration::from_secs(600);
 
 /// Runs a command of `pollux`, which has to succeed.
 pub(super) fn pollux(cluster: &Cluster, line: &str) -> Result<()> {
@@ -20,21 +16,7 @@ pub(super) fn pollux(cluster: &Cluster, line: &str) -> Result<()> {
 /// Carries out the plan of `balance` or `drain`. No broker may keep a throttle afterwards, and neither may the topic.
 pub(super) fn move_replicas(cluster: &Cluster, command: &str, topic: &str) -> Result<()> {
     expect_text(&output_of(cluster, &format!("cluster {command} --execute"))?, "The plan changes")?;
-    let of_brokers = cluster.brokers().map(|broker| format!("cluster settings --node {}", broker.id));
-    for line in of_brokers.chain([format!("topic describe {topic}")]) {
-        eventually(|| match output_of(cluster, &line)? {
-            shown if shown.contains(".throttled.") => Err(format!("{line} shows a throttle:\n{shown}").into()),
-            _ => Ok(()),
-        })?;
-    }
-    Ok(())
-}
-
-fn output_of(cluster: &Cluster, line: &str) -> Result<String> {
-    let invocation = Invocation::at(cluster.addresses()[0], line).env("POLLUX_BOOTSTRAP_SERVER", &cluster.bootstrap());
-    let mut command = invocation.command()?;
-    command.args(tool_arguments());
-    need(process::run(command, line, b"", COMMAND_PATIENCE)?, line).map(|finished| finished.out)
+    eventually(|| expect_no_throttle(cluster, topic))
 }
 
 /// Starts a node twice. It has to refuse the cluster with all these words, also when it has files of its first try.
