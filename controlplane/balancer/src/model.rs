@@ -123,6 +123,11 @@ impl Move {
         without(&self.to, &self.from)
     }
 
+    /// The new replicas that are not in sync yet.
+    pub fn filling(&self, state: &ReplicaState) -> impl Iterator<Item = i32> {
+        self.added().filter(|node| !state.in_sync.contains(node))
+    }
+
     pub fn copied_bytes(&self) -> u64 {
         self.bytes * self.added().count() as u64
     }

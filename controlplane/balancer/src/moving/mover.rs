@@ -307,7 +307,7 @@ impl Running {
         now: Monotonic,
     ) -> Result<bool, MoveFailure> {
         self.source = state.leader;
-        self.filling = self.planned.added().filter(|node| !state.in_sync.contains(node)).collect();
+        self.filling = self.planned.filling(state).collect();
         self.enter(self.phase_in(state)?, now);
         let Move { name, from, to, .. } = &self.planned;
         let is_overdue = now >= self.since + patience;
@@ -339,7 +339,7 @@ impl Running {
     fn phase_in(&self, state: &ReplicaState) -> Result<Phase, MoveFailure> {
         let has_target = state.target() == self.planned.to;
         // Metadata that lags shows the new replicas of a cancelled move, but not in sync.
-        let is_filled = self.planned.added().all(|node| state.in_sync.contains(&node));
+        let is_filled = self.planned.filling(state).next().is_none();
         match (&self.phase, state.is_moving()) {
             (_, true) if !has_target => Err(MoveFailure::Superseded),
             (Phase::Cancelling(_), true) => Ok(self.phase.clone()),

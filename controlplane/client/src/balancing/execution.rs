@@ -52,8 +52,7 @@ pub fn ongoing_moves(cluster: &mut Cluster) -> Result<Vec<OngoingMove>> {
 
 fn missing_bytes(planned: &Move, state: &ReplicaState, sizes: &ReplicaSizes) -> u64 {
     let whole = sizes.of_partition(&planned.name, state);
-    let filling = planned.added().filter(|node| !state.in_sync.contains(node));
-    filling.map(|node| whole.saturating_sub(sizes.of_replica(&planned.name, node).unwrap_or(0))).sum()
+    planned.filling(state).map(|node| whole.saturating_sub(sizes.of_replica(&planned.name, node).unwrap_or(0))).sum()
 }
 
 /// Removes the throttles that commands have set for moves which have ended.
