@@ -1,7 +1,7 @@
 //! The partitions that a node is assigned, as messages to its data plane.
 
 use crate::delta::RemovedTopic;
-use crate::image::{MetadataImage, resource_type};
+use crate::image::{MetadataImage, Resource, resource_type};
 use crate::loader::Publication;
 use crate::parts::{ImageOrigin, Parts, entries_bytes};
 use crate::replica_settings::ReplicaSettings;
@@ -69,8 +69,10 @@ fn changes_of_topic<'a>(
     let Publication { before, image, delta } = publication;
     let settings = ReplicaSettings::of(image, topic, node);
     let mut changed = delta.partitions.get(&topic.id).cloned().unwrap_or_default();
-    let reconfigured = settings.changed_since(&ReplicaSettings::of(before, topic, node), topic);
-    changed.extend(reconfigured.into_iter().map(|index| (index, image.provenance.offset)));
+    if delta.configs.contains(&Resource::topic(topic.name.clone())) {
+        let reconfigured = settings.changed_since(&ReplicaSettings::of(before, topic, node), topic);
+        changed.extend(reconfigured.into_iter().map(|index| (index, image.provenance.offset)));
+    }
     changed.into_iter().filter_map(move |(index, changed_at)| {
         let partition = topic.partition(index)?;
         let id = PartitionId { topic: topic.id, index };
