@@ -128,6 +128,32 @@ fn a_fill_goes_on_across_a_gap_only_under_the_same_leader() {
 }
 
 #[test]
+fn a_clock_that_was_set_back_between_two_segments_hides_no_absence() {
+    let settings = [("cleanup.policy", "compact"), ("delete.retention.ms", "10000"), ("internal.segment.bytes", "100")];
+    let follow = |node: &mut Node| {
+        let config = assignment(partition(1), 3, &settings).config;
+        node.apply(ReplicaAssignment { config, ..led_by_another(3) }).unwrap();
+        let change = node.wait_for(|node| node.partitions.take_follow_changes().pop());
+        let FollowChange::Start { log, .. } = change else { panic!("{change:?}") };
+        log
+    };
+    for (seconds_away, is_current) in [(5, true), (11, false)] {
+        let mut node = Node::new(64, 1);
+        let mut log = follow(&mut node);
+        for offset in 0..2 {
+            node.now.wall.0 -= 3_600_000;
+            let record = batch::BatchBuilder::new().append(node.now.wall, Some(b"key"), None, &[]).build();
+            node.wait_for(|node| log.append(node.now, &mut node.store, &stamped(&record, offset, 3)).ok());
+            node.wait_for(|node| log.settle(node.now, &mut node.store).unwrap());
+        }
+        let (disk, now) = node.kill();
+        let mut node = Node::open(&disk, 2, now, &broker(&[]), store_options());
+        let mut log = follow(&mut node);
+        assert_eq!(takes_gap(&mut node, &mut log, seconds_away, 0), is_current);
+    }
+}
+
+#[test]
 fn refills_end_even_if_each_fetch_takes_longer_than_the_retention() {
     let mut node = Node::new(64, 1);
     let mut log = follow_compacted(&mut node, "0");
