@@ -16,11 +16,16 @@ fn led_by_another(epoch: i32) -> ReplicaAssignment {
     }
 }
 
+fn start_following(node: &mut Node, assignment: ReplicaAssignment) -> FollowedLog {
+    node.apply(assignment).unwrap();
+    let change = node.wait_for(|node| node.partitions.take_follow_changes().pop());
+    let FollowChange::Start { log, .. } = change else { panic!("{change:?}") };
+    log
+}
+
 /// Follows a partition, and appends three records of which two are committed.
 fn follow_and_append(node: &mut Node) -> FollowedLog {
-    node.apply(led_by_another(3)).unwrap();
-    let change = node.wait_for(|node| node.partitions.take_follow_changes().pop());
-    let FollowChange::Start { mut log, .. } = change else { panic!("{change:?}") };
+    let mut log = start_following(node, led_by_another(3));
     log.on_accepted(Offset(2), Offset::ZERO);
     node.wait_for(|node| log.append(node.now, &mut node.store, &stamped(&batch(3, 10), 0, 3)).ok());
     log
@@ -79,10 +84,7 @@ fn following_begins_anew_with_each_leader_epoch_and_ends_with_the_partition() {
 fn follow_compacted(node: &mut Node, retention_ms: &str) -> FollowedLog {
     let compacted =
         assignment(partition(1), 3, &[("cleanup.policy", "compact"), ("delete.retention.ms", retention_ms)]);
-    node.apply(ReplicaAssignment { config: compacted.config, ..led_by_another(3) }).unwrap();
-    let change = node.wait_for(|node| node.partitions.take_follow_changes().pop());
-    let FollowChange::Start { log, .. } = change else { panic!("{change:?}") };
-    log
+    start_following(node, ReplicaAssignment { config: compacted.config, ..led_by_another(3) })
 }
 
 /// Returns whether the replica takes a batch that comes after a gap, and so many seconds after its Fetch.
@@ -120,9 +122,10 @@ fn a_fill_goes_on_across_a_gap_only_under_the_same_leader() {
         assert!(takes_gap(&mut node, &mut log, 0, 9));
         let config = assignment(partition(1), 4, &[("cleanup.policy", "compact")]).config;
         let replicas = vec![NODE, NodeId(2), NodeId(3)];
-        node.apply(ReplicaAssignment { config, leader: Some(NodeId(leader)), replicas, ..led_by_another(4) }).unwrap();
-        let change = node.wait_for(|node| node.partitions.take_follow_changes().pop());
-        let FollowChange::Start { mut log, .. } = change else { panic!("{change:?}") };
+        let mut log = start_following(
+            &mut node,
+            ReplicaAssignment { config, leader: Some(NodeId(leader)), replicas, ..led_by_another(4) },
+        );
         assert_eq!(takes_gap(&mut node, &mut log, 0, 9), leader == 2);
     }
 }
@@ -132,10 +135,7 @@ fn a_clock_that_was_set_back_between_two_segments_hides_no_absence() {
     let settings = [("cleanup.policy", "compact"), ("delete.retention.ms", "10000"), ("internal.segment.bytes", "100")];
     let follow = |node: &mut Node| {
         let config = assignment(partition(1), 3, &settings).config;
-        node.apply(ReplicaAssignment { config, ..led_by_another(3) }).unwrap();
-        let change = node.wait_for(|node| node.partitions.take_follow_changes().pop());
-        let FollowChange::Start { log, .. } = change else { panic!("{change:?}") };
-        log
+        start_following(node, ReplicaAssignment { config, ..led_by_another(3) })
     };
     for (seconds_away, is_current) in [(5, true), (11, false)] {
         let mut node = Node::new(64, 1);
@@ -188,9 +188,7 @@ fn a_compacted_log_that_is_behind_drops_an_end_which_the_leader_cannot_prove() {
 
 /// An in-sync follower with so many committed batches of ten records.
 fn serving(node: &mut Node, batches: i64) -> FollowedLog {
-    node.apply(led_by_another(3)).unwrap();
-    let change = node.wait_for(|node| node.partitions.take_follow_changes().pop());
-    let FollowChange::Start { mut log, .. } = change else { panic!("{change:?}") };
+    let mut log = start_following(node, led_by_another(3));
     fill(node, &mut log, batches);
     log
 }
