@@ -1,5 +1,6 @@
-//! Runs commands of `pollux` against all brokers of a cluster.
+//! Runs commands of `pollux` against a cluster. Each broker is a bootstrap server.
 
+use super::member::Member;
 use super::nodes::Cluster;
 use crate::commands::invocation::Invocation;
 use crate::node::secured_run::tool_arguments;
@@ -7,7 +8,7 @@ use crate::tools::need;
 use crate::{Result, process};
 use std::time::Duration;
 
-/// A drain to new JVMs takes minutes on a busy machine.
+/// Moving all replicas to Kafka brokers that have just started takes minutes on a busy machine.
 const COMMAND_PATIENCE: Duration = Duration::from_secs(600);
 
 pub(super) fn invocation(cluster: &Cluster, line: &str) -> Invocation {
@@ -21,12 +22,15 @@ pub(super) fn output_of(cluster: &Cluster, line: &str) -> Result<String> {
     need(process::run(command, line, b"", COMMAND_PATIENCE)?, line).map(|finished| finished.out)
 }
 
-/// Fails if the topic or a running broker has a setting that throttles replication.
-pub(super) fn expect_no_throttle(cluster: &Cluster, topic: &str) -> Result<()> {
-    let running = cluster.brokers().filter(|broker| broker.process.is_some());
-    let of_brokers = running.map(|broker| format!("cluster settings --node {}", broker.id));
+/// Fails if the topic or one of the brokers has a replication throttle. `run` returns the output of a command.
+pub(super) fn expect_no_throttle<'a>(
+    brokers: impl Iterator<Item = &'a Member>,
+    topic: &str,
+    run: impl Fn(&str) -> Result<String>,
+) -> Result<()> {
+    let of_brokers = brokers.map(|broker| format!("cluster settings --node {}", broker.id));
     for line in of_brokers.chain([format!("topic describe {topic}")]) {
-        let shown = output_of(cluster, &line)?;
+        let shown = run(&line)?;
         if shown.contains(".throttled.") {
             return Err(format!("{line} shows a throttle:\n{shown}").into());
         }

@@ -212,7 +212,8 @@ impl Campaign {
     fn await_rest(&self) -> Result<()> {
         wait::until_success("the end of all moves", self.patience(), || {
             expect_equal(self.pollux("cluster moves").json()?, json!([]))?;
-            expect_no_throttle(&self.cluster, UNEVEN)
+            let running = self.cluster.brokers().filter(|broker| broker.process.is_some());
+            expect_no_throttle(running, UNEVEN, |line| self.pollux(line).text())
         })
     }
 

@@ -16,7 +16,7 @@ pub(super) fn pollux(cluster: &Cluster, line: &str) -> Result<()> {
 /// Carries out the plan of `balance` or `drain`. No broker may keep a throttle afterwards, and neither may the topic.
 pub(super) fn move_replicas(cluster: &Cluster, command: &str, topic: &str) -> Result<()> {
     expect_text(&output_of(cluster, &format!("cluster {command} --execute"))?, "The plan changes")?;
-    eventually(|| expect_no_throttle(cluster, topic))
+    eventually(|| expect_no_throttle(cluster.brokers(), topic, |line| output_of(cluster, line)))
 }
 
 /// Starts a node twice. It has to refuse the cluster with all these words, also when it has files of its first try.

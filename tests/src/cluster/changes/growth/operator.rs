@@ -1,6 +1,7 @@
 //! The steps of an operator. After each, all replicas are in sync, every node leads, and the load makes progress.
 
 use crate::Result;
+use crate::cluster::command_line::invocation;
 use crate::cluster::load::{Load, TOPIC};
 use crate::cluster::member::{Member, Product};
 use crate::cluster::nodes::{Cluster, NodePlan, Quorum, Roles, eventually};
@@ -175,6 +176,6 @@ impl Operator<'_> {
     }
 
     fn pollux(&self, line: &str) -> Invocation {
-        Invocation::at(self.cluster.members[0].address, line).env("POLLUX_BOOTSTRAP_SERVER", &self.cluster.bootstrap())
+        invocation(self.cluster, line)
     }
 }
