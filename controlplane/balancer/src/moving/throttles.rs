@@ -23,7 +23,7 @@ pub enum ThrottleHolder {
     Topic(KafkaString),
 }
 
-/// The two throttle settings of each topic or node. A node without its own rate has that of the cluster, if one is set.
+/// The leader and follower throttles of each topic or node. A node without its own rate inherits the cluster's default.
 /// The throttler edits only the holders in this map.
 pub type StoredThrottles = BTreeMap<ThrottleHolder, [Option<String>; 2]>;
 

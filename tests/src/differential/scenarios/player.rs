@@ -31,7 +31,7 @@ pub(crate) struct TierSetup<'a> {
     pub directory: &'a TierDirectory,
     /// In the order of their ids, from 1 on.
     pub nodes: &'a [SocketAddr],
-    /// Those of the nodes that run Apache Kafka.
+    /// The addresses of the nodes that run Apache Kafka.
     pub kafka_nodes: &'a [SocketAddr],
     /// The ids of the nodes `$a` and `$b`.
     pub roles: [usize; 2],
