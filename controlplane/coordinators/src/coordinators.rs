@@ -132,7 +132,7 @@ impl Coordinators {
                 flows.router().on_link_lost(now.monotonic);
             }
             CoordinatorEvent::Topic(CoordinatorKind::Group, event) => {
-                calls.on_groups_moved();
+                calls.on_group_topic_event(&event);
                 turn.groups.on_topic_event(&mut turn.context, event);
             }
             CoordinatorEvent::Topic(CoordinatorKind::Transaction, event) => {
@@ -269,7 +269,7 @@ fn deliver(
             }
         }
         for order in orders {
-            calls.on_marker(order.producer.id);
+            calls.on_marker(order.producer, order.raises_epoch, &order.partitions);
             markers.write_for_coordinator(turn, order);
         }
     }

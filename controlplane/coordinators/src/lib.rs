@@ -18,6 +18,7 @@ mod lag;
 mod marker_writes;
 mod messages;
 mod modern_requests;
+mod offset_guards;
 mod pattern;
 mod remote_calls;
 mod requests;

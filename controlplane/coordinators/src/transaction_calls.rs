@@ -2,14 +2,15 @@
 //! answer to a partition's question, or a commit of offsets.
 
 use crate::group::{TransactionalCommit, commit_transactional_offsets};
-use crate::messages::{Output, RequestToken};
-use crate::remote_calls::{RemoteCalls, remote_answer};
+use crate::messages::{Output, RequestToken, TopicEvent};
+use crate::offset_guards::OffsetGuards;
+use crate::remote_calls::{ask_other_broker, remote_answer};
 use crate::response::{CombinedId, Reply, ResponsePart, WaitingClient};
 use crate::runtime::{ShardContext, Timers};
 use crate::transaction::TransactionCall;
-use crate::transaction_terms::{CallAnswer, CallId, PartitionName, ProducerIdentity};
+use crate::transaction_terms::{CallAnswer, CallId, PartitionName, PartitionNames, ProducerIdentity};
 use crate::turn::CoordinatorTurn;
-use base::{Monotonic, PartitionId, ProducerId};
+use base::{Monotonic, PartitionId, PartitionIndex, ProducerId};
 use link::VerificationMessage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -45,7 +46,6 @@ pub(crate) enum TransactionCaller {
         version: i16,
         request: AddPartitionsToTxnTransaction,
     },
-    Offsets(Box<TransactionalCommit>),
     Partitions(Box<PartitionsQuestion>),
 }
 
@@ -70,7 +70,9 @@ pub(crate) struct TransactionCalls {
     retries: Timers<CallId>,
     /// The calls in `retries`, each with its transactional id.
     waiting: BTreeSet<(KafkaString, CallId)>,
-    remote: RemoteCalls,
+    /// The TxnOffsetCommit requests that wait for a coordinator.
+    commits: BTreeMap<CallId, TransactionalCommit>,
+    guards: OffsetGuards,
 }
 
 impl TransactionCalls {
@@ -79,7 +81,8 @@ impl TransactionCalls {
             callers: BTreeMap::new(),
             retries: Timers::new(),
             waiting: BTreeSet::new(),
-            remote: RemoteCalls::default(),
+            commits: BTreeMap::new(),
+            guards: OffsetGuards::default(),
         }
     }
 
@@ -92,11 +95,23 @@ impl TransactionCalls {
         call: &TransactionCall,
     ) {
         let call_id = CallId(turn.context.next_id());
-        match caller {
-            TransactionCaller::Offsets(_) => send_verification(&mut self.remote, turn, call_id, id, call),
-            _ => send(turn, call_id, id, call),
-        }
+        send(turn, call_id, id, call);
         self.callers.insert(call_id, caller);
+    }
+
+    /// Commits offsets to a partition of `__consumer_offsets` when the coordinator has confirmed their transaction.
+    pub fn verify_offsets(
+        &mut self,
+        turn: &mut CoordinatorTurn<'_>,
+        commit: TransactionalCommit,
+        partition: PartitionIndex,
+        call: &TransactionCall,
+    ) {
+        let call_id = CallId(turn.context.next_id());
+        let producer = ProducerIdentity::new(commit.request.producer_id, commit.request.producer_epoch);
+        self.guards.begin(call_id, producer, partition, matches!(call, TransactionCall::Add { .. }));
+        send_verification(turn, call_id, &commit.request.transactional_id, call);
+        self.commits.insert(call_id, commit);
     }
 
     /// Answers the question of partitions whether they belong to a transaction.
@@ -119,13 +134,17 @@ impl TransactionCalls {
         };
         let transactional_id = KafkaString::from(verification.transactional_id);
         let call_id = CallId(turn.context.next_id());
-        send_verification(&mut self.remote, turn, call_id, &transactional_id, &call);
+        send_verification(turn, call_id, &transactional_id, &call);
         let question =
             PartitionsQuestion { token, transactional_id, call, partitions: named, retry_until, remote_pause: None };
         self.callers.insert(call_id, TransactionCaller::Partitions(Box::new(question)));
     }
 
     pub fn on_answer(&mut self, turn: &mut CoordinatorTurn<'_>, id: CallId, answer: &CallAnswer) {
+        if let Some(commit) = self.commits.remove(&id) {
+            let guard = self.guards.finish(id, ProducerId(commit.request.producer_id));
+            return commit_offsets(turn, commit, answer, guard, true);
+        }
         let now = turn.context.now.monotonic;
         if let Some(TransactionCaller::Partitions(question)) = self.callers.get(&id)
             && answer.error() == ErrorCode::ConcurrentTransactions
@@ -142,29 +161,24 @@ impl TransactionCalls {
     /// Takes the answer of a coordinator on another broker.
     pub fn on_remote_answer(&mut self, turn: &mut CoordinatorTurn<'_>, id: u64, error_codes: &[(PartitionId, i16)]) {
         let id = CallId(id);
-        let Some(answered) = self.remote.finish(id) else { return };
         let answer = remote_answer(error_codes, turn.context.topics);
-        // A partition of the data plane has a guard of its own against outdated answers.
-        if let Some(TransactionCaller::Partitions(question)) = self.callers.get_mut(&id) {
+        if let Some(commit) = self.commits.remove(&id) {
+            let guard = self.guards.finish(id, ProducerId(commit.request.producer_id));
+            commit_offsets(turn, commit, &answer, guard, false);
+        } else if let Some(TransactionCaller::Partitions(question)) = self.callers.get_mut(&id) {
+            // A partition of the data plane has a guard of its own.
             question.remote_pause = Some(question.remote_pause.map_or(REMOTE_PAUSE_MIN, |last| last.saturating_mul(2)));
-            return self.on_answer(turn, id, &answer);
+            self.on_answer(turn, id, &answer);
         }
-        if answered.is_outdated {
-            return send_verification(&mut self.remote, turn, id, &answered.transactional_id, &answered.call);
-        }
-        let Some(TransactionCaller::Offsets(commit)) = self.callers.remove(&id) else {
-            unreachable!("only verifications go to other brokers")
-        };
-        commit_offsets(turn, *commit, &answer, false);
     }
 
-    /// A marker of this producer is about to be written on this node.
-    pub fn on_marker(&mut self, producer: ProducerId) {
-        self.remote.on_marker(producer);
+    /// A marker of this producer is about to be written to these partitions.
+    pub fn on_marker(&mut self, producer: ProducerIdentity, raises_epoch: bool, partitions: &PartitionNames) {
+        self.guards.on_marker(producer, raises_epoch, partitions);
     }
 
-    pub fn on_groups_moved(&mut self) {
-        self.remote.on_groups_moved();
+    pub fn on_group_topic_event(&mut self, event: &TopicEvent) {
+        self.guards.on_topic_event(event);
     }
 
     /// The last transaction of this id has its markers. The calls that wait for that are repeated at once.
@@ -188,7 +202,7 @@ impl TransactionCalls {
             unreachable!("only the calls of partitions are repeated")
         };
         self.waiting.remove(&(question.transactional_id.clone(), id));
-        send_verification(&mut self.remote, turn, id, &question.transactional_id, &question.call);
+        send_verification(turn, id, &question.transactional_id, &question.call);
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {
@@ -197,14 +211,8 @@ impl TransactionCalls {
 }
 
 /// Asks the coordinator of the id, on this node or on another.
-fn send_verification(
-    remote: &mut RemoteCalls,
-    turn: &mut CoordinatorTurn<'_>,
-    call_id: CallId,
-    id: &str,
-    call: &TransactionCall,
-) {
-    if !remote.send(turn, call_id, id, call) {
+fn send_verification(turn: &mut CoordinatorTurn<'_>, call_id: CallId, id: &str, call: &TransactionCall) {
+    if !ask_other_broker(turn, call_id, id, call) {
         send(turn, call_id, id, call);
     }
 }
@@ -243,7 +251,6 @@ pub(crate) fn answer_caller(turn: &mut CoordinatorTurn<'_>, caller: TransactionC
                 |partition: &PartitionName| fenced_as(answer.error_of(partition), version >= KNOWS_FENCED_SINCE);
             add_result(&mut turn.context, (response, position), &request, error);
         }
-        TransactionCaller::Offsets(commit) => commit_offsets(turn, *commit, answer, true),
         TransactionCaller::Partitions(question) => {
             let error = |partition: &Option<PartitionName>| match partition {
                 Some(partition) => answer.error_of(partition).code(),
@@ -282,6 +289,7 @@ fn commit_offsets(
     turn: &mut CoordinatorTurn<'_>,
     mut commit: TransactionalCommit,
     answer: &CallAnswer,
+    guard: Result<(), ErrorCode>,
     has_current_epoch: bool,
 ) {
     commit.refuse_deleted(turn.context.topics);
@@ -291,7 +299,9 @@ fn commit_offsets(
             let is_known = commit.client.version >= COMMIT_KNOWS_ABORTABLE_SINCE;
             Err(if is_known { ErrorCode::TransactionAbortable } else { ErrorCode::InvalidTxnState })
         }
-        CallAnswer::Done(_) | CallAnswer::Outside(_) => turn.groups.of_key(&commit.request.group_id),
+        CallAnswer::Done(_) | CallAnswer::Outside(_) => {
+            guard.and_then(|()| turn.groups.of_key(&commit.request.group_id))
+        }
     };
     match shard {
         Ok(at) => turn

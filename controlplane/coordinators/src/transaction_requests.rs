@@ -242,7 +242,7 @@ impl TransactionHandler<'_, '_> {
                 .turn
                 .run_groups(at, |groups, context| commit_transactional_offsets(context, groups, commit, false));
         };
-        self.call(TransactionCaller::Offsets(Box::new(commit)), &id, Ok(call));
+        self.calls.verify_offsets(self.turn, commit, at, &call);
     }
 
     /// Refuses the partitions that the client may not read or that do not exist. The rest gets both the name and the id
@@ -298,7 +298,8 @@ impl TransactionHandler<'_, '_> {
                 coordinator_epoch: entry.coordinator_epoch,
                 raises_epoch: i16::from(entry.transaction_version) >= TRANSACTION_VERSION_2,
             };
-            self.calls.on_marker(marker.producer_id);
+            let producer = ProducerIdentity::new(entry.producer_id, entry.producer_epoch);
+            self.calls.on_marker(producer, marker.raises_epoch, &names);
             markers.write_for_request(self.turn, response, marker, names);
         }
     }

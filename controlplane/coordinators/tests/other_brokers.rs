@@ -98,7 +98,7 @@ fn offsets_are_committed_when_the_other_broker_confirms_the_transaction() {
 
 #[test]
 fn a_confirmation_that_a_marker_may_have_overtaken_opens_no_transaction() {
-    for has_moved in [false, true] {
+    for (has_moved, refusal) in [(false, ErrorCode::InvalidTxnState), (true, ErrorCode::NotCoordinator)] {
         let mut world = with_remote_coordinator();
         let token = world.ask(4, commit_offset(PRODUCER, 5));
         if has_moved {
@@ -110,8 +110,30 @@ fn a_confirmation_that_a_marker_may_have_overtaken_opens_no_transaction() {
         }
         let end = world.logs[&OFFSETS.index].end;
         answer(&mut world, ErrorCode::None);
-        answer(&mut world, ErrorCode::TransactionAbortable);
-        assert_eq!(errors(world.answer(token).unwrap()), [ErrorCode::TransactionAbortable]);
+        assert!(world.questions.is_empty(), "the next transaction would confirm a second question");
+        assert_eq!(errors(world.answer(token).unwrap()), [refusal]);
         assert_eq!(world.logs[&OFFSETS.index].end, end);
+    }
+}
+
+#[test]
+fn only_a_marker_that_may_end_their_transaction_refuses_waiting_offsets() {
+    for (version, topic, marker_epoch, transaction_version, expected) in [
+        (4, GROUP_TOPIC, 2, 0, ErrorCode::None),
+        (4, "orders", 3, 0, ErrorCode::None),
+        (4, GROUP_TOPIC, 3, 0, ErrorCode::InvalidTxnState),
+        (4, GROUP_TOPIC, 4, 0, ErrorCode::InvalidProducerEpoch),
+        (5, GROUP_TOPIC, 3, 2, ErrorCode::None),
+        (5, GROUP_TOPIC, 3, 0, ErrorCode::CoordinatorLoadInProgress),
+        (5, GROUP_TOPIC, 4, 2, ErrorCode::InvalidProducerEpoch),
+    ] {
+        let mut world = with_remote_coordinator();
+        let token = world.ask(version, commit_offset((PRODUCER.0, 3), 5));
+        let mut request = abort_marker(topic);
+        request.markers[0].producer_epoch = marker_epoch;
+        request.markers[0].transaction_version = transaction_version;
+        assert_eq!(errors(world.call(2, request.clone())), [ErrorCode::None]);
+        answer(&mut world, ErrorCode::None);
+        assert_eq!(errors(world.answer(token).unwrap()), [expected], "v{version} after {request:?}");
     }
 }

@@ -25,6 +25,10 @@ pub enum Mistake {
     StableOffsetPassesOpenTransaction,
     /// The group coordinator shows the offsets of a transaction without waiting for its marker.
     OffsetsBeforeMarker,
+    /// The producer's next transaction confirms offsets that have waited while their own transaction ended.
+    OffsetsOutliveTransaction,
+    /// A parked batch asks the coordinator anew, although its transaction has ended while it waited.
+    BatchOutlivesTransaction,
     /// A leader counts a follower's fetch offset without checking that the follower's log agrees with its own.
     DivergedFollowerCounts,
     /// A new leader keeps the followers' offsets from the last time that it led.

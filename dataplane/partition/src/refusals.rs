@@ -2,12 +2,18 @@
 
 use crate::producers::sequence::Verdict;
 use crate::remote::calls::CallError;
-use base::PartitionId;
+use base::{PartitionId, ProducerId};
 use batch::header::ProducerStamp;
 use batch::{BatchError, BatchRefusal, InvalidBatch};
 use handoff::{InvalidRecord, MalformedRecords, PartitionError, ProduceError};
 use nvme_log::{AppendError, ReadError};
 use tier_link::RemoteError;
+
+#[cold]
+pub(crate) fn of_ended_transaction(producer: ProducerId, partition: PartitionId) -> ProduceError {
+    let message = format!("the transaction of producer {producer} ended before its batch reached {partition}");
+    ProduceError::InvalidTransactionState(message)
+}
 
 pub(crate) fn of_validation(refusal: BatchRefusal) -> ProduceError {
     let message = refusal.to_string();

@@ -21,6 +21,7 @@ use base::{Monotonic, Now, Offset};
 use batch::long_check::CheckOutcome;
 use batch::{AppendOrigin, AppendRules, BatchHeader, BatchView, EndTransaction, TimestampType, ValidationResult};
 use handoff::{Acks, AppendedBatch, DirectAnswer, PartitionError, ProduceError, Produced};
+use mistakes::Mistake;
 use nvme_log::{AppendError, AppendMode, Appended, Store};
 
 pub(crate) struct Appender {
@@ -459,6 +460,9 @@ impl Appender {
             return self.transaction_watch.watch(now, effects, replica.id());
         };
         self.guards.on_marker(replica.id(), header.producer_id, header.producer_epoch, owner.raises_epoch());
+        if !owner.raises_epoch() && !Mistake::BatchOutlivesTransaction.is_made() {
+            self.parked.on_marker(replica.id(), header.producer_id, header.producer_epoch);
+        }
         let counts = effects.transaction_counts();
         *if marker.committed { &mut counts.commit_markers } else { &mut counts.abort_markers } += 1;
     }

@@ -3,7 +3,7 @@
 
 use crate::tokens::RequestToken;
 use arena::{BufferRef, Parcel};
-use base::WallMillis;
+use base::{ProducerEpoch, ProducerId, WallMillis};
 use batch::header::ProducerStamp;
 use batch::long_check::{CheckOutcome, LongCheck};
 use batch::{AppendOrigin, AppendRules, BatchRefusal, BatchView, ValidationResult};
@@ -181,6 +181,12 @@ impl AppendQueue {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.batches.is_empty()
+    }
+
+    /// Whether a batch waits here that a client has sent with this producer id and epoch.
+    pub(crate) fn has_client_batch(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
+        let of_clients = self.batches.iter().filter(|batch| batch.owner.origin() == AppendOrigin::Client);
+        of_clients.filter_map(QueuedBatch::producer).any(|stamp| stamp.id == id && stamp.epoch == epoch)
     }
 
     pub(crate) fn first_mut(&mut self) -> Option<&mut QueuedBatch> {

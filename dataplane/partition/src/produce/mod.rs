@@ -14,7 +14,7 @@ use crate::partition_table::{Partition, PartitionTable};
 use crate::produce::append::Appender;
 use crate::produce::append_queue::{AppendOwner, BatchBytes, ProduceId};
 use crate::producers::producer_checks::KnownProducer;
-use crate::refusals::of_validation;
+use crate::refusals::{of_ended_transaction, of_validation};
 use crate::tokens::PartitionToken;
 use crate::transactions::parked_batches::{ClientBatch, ParkedBatch};
 use base::{Offset, PartitionId};
@@ -160,6 +160,10 @@ pub(crate) fn on_verified(
     for (number, (id, batches)) in released.batches.into_iter().enumerate() {
         let Some((token, partition)) = table.find_mut(id).filter(|_| !batches.is_empty()) else { continue };
         let error = match error_codes.get(number) {
+            // A queued batch is from before the last marker. The confirmation would let it into this transaction.
+            Some(0) if partition.append_queue.has_client_batch(released.producer, released.epoch) => {
+                Some(VerificationError::NoAnswer)
+            }
             Some(0) => None,
             Some(code) => Some(VerificationError::Refused(*code)),
             None => Some(VerificationError::NoAnswer),
@@ -168,14 +172,21 @@ pub(crate) fn on_verified(
             None => appender.guards.on_verified(id, released.producer, released.epoch),
             Some(_) => context.effects.transaction_counts().verification_failures += 1,
         }
-        for (place, ParkedBatch { batch, transactional_id, is_overdue }) in batches.into_iter().enumerate() {
+        for (place, parked) in batches.into_iter().enumerate() {
+            let ParkedBatch { batch, transactional_id, is_overdue, has_outlived_transaction } = parked;
             let owner = batch.owner;
-            // The answer is about the first batch. The others begin again, as if they arrived now.
+            // The answer is about the first batch. The others begin again, unless their transaction has ended.
             match error.filter(|error| place == 0 || *error == VerificationError::NoAnswer) {
                 Some(error) => {
                     appender.finish(context, &partition.replica, owner, Err(ProduceError::Unverified(error)))
                 }
                 None if place == 0 => append_batch(context, appender, (token, partition), batch),
+                None if has_outlived_transaction => appender.finish(
+                    context,
+                    &partition.replica,
+                    owner,
+                    Err(of_ended_transaction(released.producer, id)),
+                ),
                 None => park_or_append(context, appender, (token, partition), batch, transactional_id.as_deref()),
             }
             if let Some(request) = owner.produce_id().filter(|_| is_overdue) {

@@ -2,7 +2,7 @@
 //! the checks is Kafka's.
 
 use crate::producers::sequence::{Verdict, judge};
-use crate::refusals::of_sequence;
+use crate::refusals::{of_ended_transaction, of_sequence};
 use crate::transactions::guards::Guards;
 use base::{Offset, PartitionId, ProducerEpoch, ProducerId, Sequence, WallMillis};
 use batch::header::ProducerStamp;
@@ -59,8 +59,7 @@ impl<'a> KnownProducer<'a> {
         let (guard, is_transactional) = (guards.get(partition, id), header.attributes.is_transactional());
         let is_verified = || guard.is_some_and(|guard| guard.is_verified(batch.epoch));
         if is_transactional && verifies && !self.has_open_transaction(batch.epoch) && !is_verified() {
-            let message = format!("the transaction of producer {id} ended before its batch reached {partition}");
-            return Err(ProduceError::InvalidTransactionState(message));
+            return Err(of_ended_transaction(id, partition));
         }
         let has_batches = || self.state.is_some_and(|state| !state.batches.is_empty());
         if let Some(highest) = guard.and_then(|guard| guard.highest_first_sequence(batch.epoch, has_batches()))

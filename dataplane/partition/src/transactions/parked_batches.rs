@@ -50,6 +50,8 @@ pub(crate) struct ParkedBatch {
     pub transactional_id: Option<Box<str>>,
     /// The time that the request gives the replicas has passed while the batch was parked.
     pub is_overdue: bool,
+    /// A marker has ended the transaction of the batch. The coordinator could confirm only the next one.
+    pub has_outlived_transaction: bool,
 }
 
 /// The batches of one producer for one partition, in the order in which they came.
@@ -126,7 +128,7 @@ impl ParkedBatches {
         let bytes = batch.bytes.as_ref().map(copy).map(BatchBytes::Received);
         let (batch, transactional_id) = (ClientBatch { bytes, ..batch }, transactional_id.map(Box::from));
         let queue = self.queues.get_mut(&(partition, producer.id)).expect("it was just found or made");
-        queue.batches.push(ParkedBatch { batch, transactional_id, is_overdue: false });
+        queue.batches.push(ParkedBatch { batch, transactional_id, is_overdue: false, has_outlived_transaction: false });
         true
     }
 
@@ -178,6 +180,17 @@ impl ParkedBatches {
             (partition, if waits { self.take_queue(partition, producer) } else { Vec::new() })
         };
         Some(Released { producer, epoch, batches: partitions.into_iter().map(take).collect() })
+    }
+
+    /// A marker that has kept the producer's epoch is in the log. Under transaction version 2, a batch with the epoch of
+    /// a marker belongs to the next transaction.
+    pub(crate) fn on_marker(&mut self, partition: PartitionId, producer: ProducerId, epoch: ProducerEpoch) {
+        let Some(queue) = self.queues.get_mut(&(partition, producer)) else { return };
+        for parked in &mut queue.batches {
+            parked.has_outlived_transaction |= parked.transactional_id.is_some()
+                && !parked.batch.adds_partition()
+                && parked.batch.producer().is_some_and(|stamp| stamp.epoch == epoch);
+        }
     }
 
     /// The numbers of the questions without an answer.

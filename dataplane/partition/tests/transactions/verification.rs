@@ -45,17 +45,41 @@ fn batches_behind_one_that_a_helper_checks_need_no_second_question() {
 #[test]
 fn a_late_answer_lets_no_batch_pass_after_its_transaction_has_ended() {
     let mut node = node();
-    let (late, next) = (node.offer(VERIFIES, (7, 0), 0), node.offer(VERIFIES, (7, 0), 0));
+    let late = [0, 0, 1].map(|sequence| node.offer(VERIFIES, (7, 0), sequence));
     let question = node.question();
     node.end((7, 0), false);
+    let next = node.offer(VERIFIES, (7, 0), 0);
     node.answer(&question, 0);
-    assert!(matches!(node.offset(late), Err(InvalidTransactionState(_))));
+    late.into_iter().for_each(|request| assert!(matches!(node.offset(request), Err(InvalidTransactionState(_)))));
     // The same answer again is not taken for that of the next transaction.
     node.answer(&question, 0);
     node.turns(100);
     assert!(node.outcomes.is_empty());
     node.confirm();
     assert_eq!(node.offset(next), Ok(1));
+}
+
+#[test]
+fn the_next_transaction_does_not_confirm_a_batch_that_is_queued_after_a_marker() {
+    let mut node = node();
+    node.lead(P(1), 0, &[("compression.type", "gzip")]);
+    assert_eq!(node.write(VERIFIES, (7, 0), 0), Ok(0));
+    node.hold_work = true;
+    let large = |sequence| sized_batch((7, 0), sequence, 100_000).compression(Compression::from(Codec::Lz4)).build();
+    let early = node.send_in_transaction(VERIFIES, vec![(P(1), large(1))]);
+    node.send(Command::Internal(Internal::WriteMarkers(node.marker((7, 0), false))));
+    let late = node.send_in_transaction(VERIFIES, vec![(P(1), large(2))]);
+    node.turns(100);
+    let late_check = node.work.split_off(1);
+    node.hold_work = false;
+    assert_eq!(node.offset(early), Ok(1));
+    assert_eq!(node.markers_written(), [Ok(())]);
+    let next = node.offer(VERIFIES, (7, 0), 2);
+    node.confirm();
+    node.work.extend(late_check);
+    assert!(matches!(node.offset(late), Err(InvalidTransactionState(_))));
+    assert_eq!(node.offset(next), NO_ANSWER);
+    assert_eq!(node.write(VERIFIES, (7, 0), 2), Ok(3));
 }
 
 #[test]
