@@ -70,3 +70,13 @@ fn the_simulation_finds_a_restarted_broker_that_trusts_its_own_image() {
 fn the_simulation_finds_a_follower_that_joins_with_the_fetch_of_its_earlier_run() {
     expect_found(Mistake::BrokerEpochFromMetadata, 6, &["lacks committed records"]);
 }
+
+#[test]
+fn the_simulation_finds_aborted_offsets_in_the_next_transaction() {
+    expect_found(Mistake::OffsetsOutliveTransaction, 1, &["is committed (OffsetFetch returns its offset) and aborted"]);
+}
+
+#[test]
+fn the_simulation_finds_an_aborted_batch_in_the_next_transaction() {
+    expect_found(Mistake::BatchOutlivesTransaction, 1, &["and aborted (its producer has aborted it)"]);
+}

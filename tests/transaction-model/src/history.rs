@@ -138,7 +138,11 @@ impl History {
         self.delayed.push_back(request);
     }
 
-    pub(crate) fn take_delayed(&mut self) -> Option<VersionedRequest> {
+    pub fn has_delayed(&self) -> bool {
+        !self.delayed.is_empty()
+    }
+
+    pub fn take_delayed(&mut self) -> Option<VersionedRequest> {
         self.delayed.pop_front()
     }
 }

@@ -36,6 +36,7 @@ pub use state_records::{StateRecord, StoredState};
 pub use vocabulary::{Checked, Situations, VersionedRequest, Violation, all_succeed, some_time};
 
 use base::Random;
+use std::time::Duration;
 
 /// The clients that run side by side once `Setup` is done. Each needs a connection of its own.
 pub fn workload_clients(options: &WorkloadOptions, random: &mut Random) -> Vec<Box<dyn ModelClient>> {
@@ -52,4 +53,24 @@ pub fn workload_clients(options: &WorkloadOptions, random: &mut Random) -> Vec<B
     clients.push(Box::new(offset_reader::OffsetReader::new(options.pause_max, seed())));
     clients.push(Box::new(straggler::Straggler::new(options.pause_max, seed())));
     clients
+}
+
+/// A producer of the old protocol for the time after the workload. It leaves its writes in `History::take_delayed`, aborts
+/// after `patience`, and keeps the next transaction open for `open_time`.
+///
+/// The caller must bring the writes to their brokers within `patience`. No broker could tell a later one from a write of
+/// the next transaction.
+pub fn impatient_producer(
+    options: &WorkloadOptions,
+    history: &mut History,
+    patience: Duration,
+    open_time: Duration,
+    random: Random,
+) -> Box<dyn ModelClient> {
+    let id = options.ids.iter().position(|one| one.protocol == TransactionProtocol::Old);
+    let id = id.expect("the workload has an id with the old protocol");
+    let mut options = options.clone();
+    options.ids[id].timeout = 10 * (patience + open_time);
+    let instance = history.ownership(id).instance;
+    Box::new(producer::Producer::new(&options, id, instance, random).impatient(patience, open_time))
 }

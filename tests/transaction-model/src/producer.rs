@@ -5,7 +5,7 @@ use crate::client::{ClientAction, ClientProgress, ModelClient};
 use crate::history::{History, Ownership, TransactionNumber};
 use crate::layout::{OUTPUTS, TransactionProtocol, TransactionalIdOptions, WorkloadOptions};
 use crate::producer_requests::{BuiltBatch, ProducerRequests};
-use crate::transaction_plan::{Step, plan_transaction};
+use crate::transaction_plan::{Step, plan_impatient_transactions, plan_transaction};
 use crate::vocabulary::{Checked, VersionedRequest, Violation, some_time};
 use base::{Monotonic, Random};
 use std::collections::VecDeque;
@@ -89,6 +89,15 @@ impl Producer {
         }
     }
 
+    /// The producer begins with `plan_impatient_transactions`.
+    pub fn impatient(self, patience: Duration, open_time: Duration) -> Producer {
+        Producer { steps: plan_impatient_transactions(self.id, patience, open_time), ..self }
+    }
+
+    fn begin(&mut self, history: &mut History) {
+        self.transaction = Some((history.begin(self.id), history.now().monotonic));
+    }
+
     fn is_zombie(&self, history: &mut History) -> bool {
         history.ownership(self.id).instance != self.instance
     }
@@ -106,7 +115,7 @@ impl Producer {
             let must_abort = self.transaction.is_some() && !is_zombie && !self.options.lets_time_out;
             self.steps.extend(must_abort.then_some(initialize));
         } else if self.has_epoch {
-            self.transaction = Some((history.begin(self.id), history.now().monotonic));
+            self.begin(history);
             self.steps = plan_transaction(self.id, self.options, &mut self.random);
             let idle_max = self.id_expiration.filter(|_| self.random.chance(1, 30)).map(|time| time * 2);
             self.steps.push_back(Step::Wait(some_time(&mut self.random, idle_max.unwrap_or(self.pause_max))));
@@ -139,7 +148,7 @@ impl Producer {
                 }
                 self.requests.end(*commits)
             }
-            Step::Delayed(_) | Step::Wait(_) | Step::Abandon => unreachable!("{step:?} has no request"),
+            Step::Begin | Step::Delayed(_) | Step::Wait(_) | Step::Abandon => unreachable!("{step:?} has no request"),
         };
         vec![request]
     }
@@ -315,6 +324,7 @@ impl ModelClient for Producer {
                     self.finish_step();
                     return ClientAction::Wait(time);
                 }
+                Step::Begin => self.begin(history),
                 Step::Abandon => {
                     history.count("transactions abandoned");
                     self.has_epoch = false;

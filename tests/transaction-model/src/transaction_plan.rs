@@ -17,6 +17,8 @@ pub(crate) enum Step {
     Initialize {
         keeps_identity: bool,
     },
+    /// The next steps belong to a new transaction.
+    Begin,
     AddPartitions(Vec<usize>),
     /// So many requests, each with a batch for each of the outputs.
     Produce {
@@ -69,6 +71,21 @@ pub(crate) fn plan_transaction(id: usize, options: TransactionalIdOptions, rando
         10 if !is_old => steps = VecDeque::from([Step::End { commits: false }]),
         _ => steps.push_back(Step::End { commits: true }),
     }
+    steps
+}
+
+/// Gives up on its writes after `patience`, aborts, and keeps its epoch, as librdkafka does. The next transaction has the
+/// same partitions, writes nothing, and commits after `open_time`.
+pub(crate) fn plan_impatient_transactions(id: usize, patience: Duration, open_time: Duration) -> VecDeque<Step> {
+    let outputs: Vec<usize> = (0..OUTPUTS.len()).collect();
+    let beginning = [Step::Begin, Step::AddPartitions(outputs.clone()), Step::AddOffsets];
+    let writes = [Step::Produce { outputs, requests: 1 }, Step::CommitOffsets(inputs_of(id).collect())];
+    let mut steps = VecDeque::from([Step::Initialize { keeps_identity: false }]);
+    steps.extend(beginning.clone());
+    steps.extend(writes.map(|write| Step::Delayed(Box::new(write))));
+    steps.extend([Step::Wait(patience), Step::End { commits: false }]);
+    steps.extend(beginning);
+    steps.extend([Step::Wait(open_time), Step::End { commits: true }]);
     steps
 }
 

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 use transaction_model::some_time;
+use wire::ApiKey;
 
 pub const BROKER_PORT: u16 = 9092;
 pub const CONTROLLER_PORT: u16 = 9093;
@@ -96,6 +97,15 @@ struct Direction {
     is_closed: bool,
 }
 
+impl Direction {
+    fn begins_broker_request(&self, api: ApiKey) -> bool {
+        let Some((_, Packet::Data(bytes))) = self.packets.front() else { return false };
+        let is_between_nodes = matches!((self.from, self.to), (Host::Node(_), Host::Node(_)));
+        // The API key follows the size of the frame.
+        is_between_nodes && self.port == BROKER_PORT && bytes.get(4..6) == Some(&(api as i16).to_be_bytes())
+    }
+}
+
 pub struct Fabric {
     random: Random,
     weather: Weather,
@@ -106,6 +116,7 @@ pub struct Fabric {
     arrivals: BinaryHeap<Reverse<(Monotonic, End)>>,
     resets: VecDeque<Delivery>,
     cuts: Vec<Cut>,
+    stalled_api: Option<ApiKey>,
     next_end: u64,
 }
 
@@ -119,6 +130,7 @@ impl Fabric {
             arrivals: BinaryHeap::new(),
             resets: VecDeque::new(),
             cuts: Vec::new(),
+            stalled_api: None,
             next_end: 0,
         }
     }
@@ -135,6 +147,11 @@ impl Fabric {
     /// Ends a cut before its time.
     pub fn lift(&mut self, cut: Cut) {
         self.cuts.retain(|other| *other != cut);
+    }
+
+    /// Loses the packets in which one broker begins a request of this API to another. Other connections go on.
+    pub fn stall_between_brokers(&mut self, api: Option<ApiKey>) {
+        self.stalled_api = api;
     }
 
     pub fn connect(&mut self, from: Host, to: Host, port: u16) -> End {
@@ -223,6 +240,7 @@ impl Fabric {
         let needs_way_back = matches!(direction.packets.front()?.1, Packet::Open { .. });
         let is_lost = is_cut(direction.from, direction.to)
             || (needs_way_back && is_cut(direction.to, direction.from))
+            || self.stalled_api.is_some_and(|api| direction.begins_broker_request(api))
             || self.weather.loss.is_some_and(|one_in| self.random.chance(1, one_in));
         if is_lost {
             self.arrivals.push(Reverse((self.now + direction.retransmission, end)));

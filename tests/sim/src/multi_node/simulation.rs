@@ -3,7 +3,7 @@
 use super::checks::{SharedLedger, audit_replicas};
 use super::clients::{TopicSetup, record_clients};
 use super::fabric::{RETRANSMISSION_MAX, Weather};
-use super::faults::Faults;
+use super::faults::{Faults, delay_verifications};
 use super::machine::Machine;
 use super::scenario::{COORDINATOR_PARTITIONS, ClusterScenario};
 use super::world::World;
@@ -62,6 +62,7 @@ fn run_phases(world: &mut World, scenario: &ClusterScenario, mut random: Random)
     let ledger = start_workload(world, scenario, &mut random);
     Faults::new(scenario, Random::from_seed(random.next_u64())).run(world, &ledger, TIME_WITH_FAULTS)?;
     end_workload(world, scenario, &ledger)?;
+    delay_verifications(world, &scenario.workload, Random::from_seed(random.next_u64()))?;
     audit_cluster(world, &ledger, random)
 }
 

@@ -14,6 +14,10 @@ const PADDING_BYTES: usize = 100;
 pub struct Errand(Option<Vec<VersionedRequest>>);
 
 impl Errand {
+    pub fn send(request: VersionedRequest) -> Errand {
+        Errand(Some(vec![request]))
+    }
+
     /// Sends one batch with acks=1.
     pub fn append(log: Log, records: usize, wall: WallMillis, ledger: &SharedLedger) -> Errand {
         let mut builder = BatchBuilder::new();

@@ -1,6 +1,9 @@
 //! Chooses faults, and the moments at which they hurt most. Faults overlap, and each ends by itself.
 
+mod late_verifications;
 mod plots;
+
+pub use late_verifications::delay_verifications;
 
 use super::checks::{Moment, SharedLedger};
 use super::fabric::{BROKER_PORT, CONTROLLER_PORT, Cut, Host};
