@@ -127,12 +127,18 @@ pub fn java_options() -> Vec<String> {
     properties.map(|(name, value)| format!("-Dclient.{name}={value}")).collect()
 }
 
-/// Further arguments of kcat, for `Protection::Tls`.
+/// Further arguments of kcat, and of other programs with librdkafka.
 pub fn kcat_arguments() -> Vec<String> {
     let Some(run) = RUN.get() else { return Vec::new() };
-    vec![
-        "-Xsecurity.protocol=SSL".to_owned(),
+    let mut arguments = vec![
+        format!("-Xsecurity.protocol={}", run.protocol()),
         format!("-Xssl.ca.location={}", tls_file("ca.pem")),
         format!("-Xssl.endpoint.identification.algorithm={}", if run.is_on_loopback { "https" } else { "none" }),
-    ]
+    ];
+    if run.protection == Protection::TlsAndLogins {
+        arguments.push(format!("-Xsasl.mechanism={MECHANISM}"));
+        arguments.push(format!("-Xsasl.username={CLIENT_USER}"));
+        arguments.push(format!("-Xsasl.password={CLIENT_USER}-secret"));
+    }
+    arguments
 }

@@ -21,10 +21,14 @@ const PROGRAM_PATIENCE: Duration = Duration::from_secs(120);
 const INPUT_RECORDS: u64 = 3;
 
 pub(super) fn python(context: &mut CaseContext<'_>) -> Result<Value> {
-    let mut command = installed("python/bin/python")?;
-    command.arg(sources("python").join("transactions.py"));
     // librdkafka has a code of its own for a fenced producer.
-    run(context, command, "_FENCED")
+    run(context, python_program("transactions.py")?, "_FENCED")
+}
+
+pub(crate) fn python_program(name: &str) -> Result<Command> {
+    let mut command = installed("python/bin/python")?;
+    command.arg(sources("python").join(name));
+    Ok(command)
 }
 
 pub(super) fn go(context: &mut CaseContext<'_>) -> Result<Value> {

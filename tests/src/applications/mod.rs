@@ -22,6 +22,7 @@ use consumers::Library;
 pub use groups::broker_settings;
 pub(crate) use groups::quick_rebalances;
 pub(crate) use instance::JavaProgram;
+pub(crate) use libraries::python_program;
 
 /// The applications that also run through the faults of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, clap::ValueEnum)]

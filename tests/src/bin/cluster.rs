@@ -13,7 +13,7 @@ use pollux_tests::cluster::mixed::{Migration, OlderKafka};
 use pollux_tests::cluster::share::ShareRounds;
 use pollux_tests::cluster::throughput::Throughput;
 use pollux_tests::cluster::{
-    Cluster, ClusterOptions, Product, SideBySide, admin_tools, commands, failover, tier_replicas,
+    Addressing, Cluster, ClusterOptions, Product, SideBySide, admin_tools, commands, failover, tier_replicas,
 };
 use pollux_tests::node::secured_run::{Protection, SecuredRun};
 use pollux_tests::{Result, jvm};
@@ -30,7 +30,7 @@ struct Arguments {
     /// Add a broker of Apache Kafka as node 4. It takes every second kill
     #[arg(long, global = true)]
     kafka_broker: bool,
-    /// Give all listeners TLS and SCRAM, and all nodes the authorizer. For kills, cuts and tools
+    /// Give all listeners TLS and SCRAM, and all nodes the authorizer. For kills, cuts, addresses and tools
     #[arg(long, global = true)]
     secure: bool,
     /// Name the voters in controller.quorum.voters, instead of formatting with --initial-controllers
@@ -62,6 +62,15 @@ enum Campaign {
         /// Also cut links in only one direction: 63 combinations instead of 7
         #[arg(long)]
         one_way: bool,
+    },
+    /// Restart nodes with host names in turn, each time at a new address or at that of another node. Needs root
+    Addresses {
+        /// How often each node restarts
+        #[arg(long, default_value_t = 20)]
+        rounds: u8,
+        /// The nodes have only IPv6 addresses
+        #[arg(long)]
+        ipv6: bool,
     },
     /// Kill nodes beneath an application with transactions
     Application {
@@ -105,15 +114,28 @@ enum Campaign {
     Throughput(Throughput),
 }
 
+impl Campaign {
+    fn namespaces(self) -> Option<Addressing> {
+        match self {
+            Campaign::Cuts { .. } => Some(Addressing::Ipv4),
+            Campaign::Addresses { ipv6: false, .. } => Some(Addressing::NamesOnIpv4),
+            Campaign::Addresses { ipv6: true, .. } => Some(Addressing::NamesOnIpv6),
+            _ => None,
+        }
+    }
+}
+
 fn options(arguments: &Arguments, product: Product) -> ClusterOptions {
     let mut options = ClusterOptions::of(product);
     options.kafka_broker = arguments.kafka_broker;
     options.static_voters = arguments.static_voters;
-    options.namespaces = matches!(arguments.campaign, Campaign::Cuts { .. });
+    options.namespaces = arguments.campaign.namespaces();
     match arguments.campaign {
         Campaign::Failover { .. } | Campaign::Throughput(_) => options.jvm_options = jvm::kafka_options(),
         // On a small machine, new JVMs with TLS would miss the short timeouts.
         Campaign::Migration(_) => options.settings.push("broker.heartbeat.interval.ms=500".to_owned()),
+        // A short replica lag would hide a follower that cannot find its leader.
+        Campaign::Addresses { .. } => {}
         _ => options.settings.extend(SHORT_TIMEOUTS.map(str::to_owned)),
     }
     if let Campaign::Groups(_) = arguments.campaign {
@@ -150,11 +172,14 @@ fn under_load(arguments: &Arguments, faults: impl FnOnce(&mut LoadedCluster<'_>)
 
 fn run(arguments: &Arguments) -> Result<()> {
     if arguments.secure
-        && !matches!(arguments.campaign, Campaign::Kills { .. } | Campaign::Cuts { .. } | Campaign::Tools)
+        && !matches!(
+            arguments.campaign,
+            Campaign::Kills { .. } | Campaign::Cuts { .. } | Campaign::Addresses { .. } | Campaign::Tools
+        )
     {
-        return Err("--secure works with kills, cuts and tools".into());
+        return Err("--secure works with kills, cuts, addresses and tools".into());
     }
-    let is_on_loopback = !matches!(arguments.campaign, Campaign::Cuts { .. });
+    let is_on_loopback = arguments.campaign.namespaces().is_none();
     let _client_file =
         arguments.secure.then(|| SecuredRun::begin(Protection::TlsAndLogins, is_on_loopback)).transpose()?;
     let victims = Victims::new(arguments.seed);
@@ -166,6 +191,7 @@ fn run(arguments: &Arguments) -> Result<()> {
             loaded.restart_in_turn()
         }),
         Campaign::Cuts { one_way } => under_load(arguments, |loaded| loaded.cut_links(one_way)),
+        Campaign::Addresses { rounds, .. } => under_load(arguments, |loaded| loaded.restart_at_other_addresses(rounds)),
         Campaign::Application { which, kills } => {
             with_cluster(arguments, |cluster| faults::application(cluster, which, kills, victims))
         }

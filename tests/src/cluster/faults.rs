@@ -1,4 +1,4 @@
-//! Kills, restarts and cut links, under load or beneath an application with transactions.
+//! Kills, restarts, new addresses and cut links, under load or beneath an application with transactions.
 
 use super::load::{Load, TOPIC};
 use super::member::{Member, Product};
@@ -22,6 +22,8 @@ pub const SHORT_TIMEOUTS: [&str; 4] = [
 ];
 /// A cut outlasts an election and each of these timeouts.
 const CUT_TIME: Duration = Duration::from_secs(10);
+/// While nodes restart under new addresses, no record and no transaction may take longer.
+const WRITE_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Chooses the nodes to kill.
 pub struct Victims {
@@ -117,7 +119,37 @@ impl<'a> LoadedCluster<'a> {
         Ok(())
     }
 
+    /// Each node restarts once in a round. One of four restarts gets a new address. The others get the address that the
+    /// node before them has left.
+    pub fn restart_at_other_addresses(&mut self, rounds: u8) -> Result<()> {
+        let nodes = self.cluster.members.len() as u16;
+        let mut free = 0;
+        let mut longest = Duration::ZERO;
+        self.load.wait_for_progress()?;
+        self.load.take_longest_wait()?;
+        for restart in 0..u16::from(rounds) * nodes {
+            let id = i32::from(1 + restart % nodes);
+            self.cluster.member(id).begin_stop()?;
+            self.cluster.member(id).wait_for_end()?;
+            let network = self.cluster.network.as_mut().ok_or("the nodes have no network namespaces")?;
+            free = network.move_node(id, if restart % 4 == 0 { nodes + 1 + restart } else { free })?;
+            let address = network.address(id);
+            self.cluster.member(id).address.set_ip(address);
+            println!("restart {}: node {id} at {address}", restart + 1);
+            self.recover()?;
+            let waited = self.load.take_longest_wait()?;
+            println!("  the slowest write took {waited:.1?}");
+            if waited > WRITE_TIME_MAX {
+                return Err(format!("a write has waited {waited:.1?}, and the limit is {WRITE_TIME_MAX:?}").into());
+            }
+            longest = longest.max(waited);
+        }
+        println!("the slowest write of all restarts took {longest:.1?}");
+        Ok(())
+    }
+
     pub fn cut_links(&mut self, one_way: bool) -> Result<()> {
+        self.load.add_impatient_copier(self.cluster)?;
         for links in all_cuts(one_way) {
             let names: Vec<String> = links.iter().map(|Link { from, to }| format!("{from}>{to}")).collect();
             println!("cutting {}; the active controller is {}", names.join(" "), self.cluster.active_controller()?);

@@ -1,23 +1,29 @@
-//! Runs `OrderedLoad.java`, which writes, reads and checks records with Kafka's Java client.
+//! Runs `OrderedLoad.java`, which writes, reads and checks records with Kafka's Java client. A copier with librdkafka may join it.
 
 use super::member::Member;
+use super::network::Network;
 use super::nodes::{Cluster, RECOVERY};
-use crate::applications::JavaProgram;
+use crate::applications::{JavaProgram, python_program};
+use crate::node::secured_run;
 use crate::process::Process;
 use crate::{Result, wait};
 use std::io::{BufRead, BufReader, Write};
-use std::process::ChildStdout;
+use std::path::Path;
+use std::process::{ChildStdout, Command};
+use std::time::Duration;
 
 pub(super) const TOPIC: &str = "load";
 /// The output of the transactional application. Its group and its transactional id have the same name.
 pub(super) const COPIES: &str = "copies";
+/// The same for the copier with librdkafka.
+const IMPATIENT_COPIES: &str = "impatient-copies";
 const PARTITIONS: i32 = 12;
 /// A partition has made progress after so many acknowledged records. Fewer may have been on their way before a fault.
 const PROGRESS: u64 = 20;
 
 pub(super) struct Load {
-    process: Process,
-    answers: BufReader<ChildStdout>,
+    java: LoadProgram,
+    librdkafka: Option<LoadProgram>,
 }
 
 impl Load {
@@ -32,12 +38,69 @@ impl Load {
         [TOPIC, COPIES].iter().try_for_each(|topic| cluster.create_topic(topic, PARTITIONS, &[]))?;
         let mut command = JavaProgram::compile("load", cluster.scratch.path())?.command("OrderedLoad")?;
         command.args([&cluster.bootstrap(), TOPIC, &PARTITIONS.to_string(), &rate.to_string(), COPIES]).args(kinds);
-        command.envs(cluster.client_rack.map(|rack| ("JDK_JAVA_OPTIONS", format!("-Dclient.client.rack={rack}"))));
-        let mut process = Process::start(command, "the load", &cluster.scratch.path().join("load.log"), true)?;
+        let rack = cluster.client_rack.map(|rack| format!("-Dclient.client.rack={rack}"));
+        let options: Vec<String> =
+            rack.into_iter().chain(cluster.network.iter().flat_map(Network::java_options)).collect();
+        command.envs((!options.is_empty()).then(|| ("JDK_JAVA_OPTIONS", options.join(" "))));
+        Ok(Load { java: LoadProgram::start(command, &cluster.scratch.path().join("load.log"))?, librdkafka: None })
+    }
+
+    /// Adds a copier whose transactions use the protocol from before transaction version 2.
+    pub(super) fn add_impatient_copier(&mut self, cluster: &mut Cluster) -> Result<()> {
+        cluster.create_topic(IMPATIENT_COPIES, PARTITIONS, &[])?;
+        let mut command = python_program("impatient_copier.py")?;
+        command.args([TOPIC, &PARTITIONS.to_string(), IMPATIENT_COPIES]);
+        command.arg(format!("-Xbootstrap.servers={}", cluster.bootstrap())).args(secured_run::kcat_arguments());
+        self.librdkafka = Some(LoadProgram::start(command, &cluster.scratch.path().join("copier.log"))?);
+        Ok(())
+    }
+
+    fn programs(&mut self) -> impl Iterator<Item = &mut LoadProgram> {
+        std::iter::once(&mut self.java).chain(&mut self.librdkafka)
+    }
+
+    /// Waits until every partition has acknowledged more records, and committed more copies.
+    pub(super) fn wait_for_progress(&mut self) -> Result<()> {
+        self.programs().try_for_each(LoadProgram::wait_for_progress)
+    }
+
+    /// The longest time that a record or a whole transaction of the Java client has taken since the last call.
+    pub(super) fn take_longest_wait(&mut self) -> Result<Duration> {
+        Ok(Duration::from_millis(self.java.ask(b'w')?.trim().parse()?))
+    }
+
+    /// Ends the load and the cluster, and checks all records and replicas.
+    pub(super) fn verify(mut self, cluster: &mut Cluster) -> Result<()> {
+        let records = self.programs().map(LoadProgram::finish).collect::<Result<String>>()?;
+        cluster.members.iter().try_for_each(Member::ensure_no_crash)?;
+        let mut topics = vec![TOPIC, COPIES];
+        topics.extend(self.librdkafka.is_some().then_some(IMPATIENT_COPIES));
+        let bytes = cluster.compare_replicas(&topics)?;
+        println!("{}", records.trim());
+        println!("the replicas are equal in all {bytes} bytes");
+        Ok(())
+    }
+}
+
+/// A client that answers each byte of its input with a line, and checks its records when the input ends.
+struct LoadProgram {
+    process: Process,
+    answers: BufReader<ChildStdout>,
+}
+
+impl LoadProgram {
+    /// Returns when records flow.
+    fn start(command: Command, log: &Path) -> Result<LoadProgram> {
+        let mut process = Process::start(command, "the load", log, true)?;
         let answers = BufReader::new(process.child().stdout.take().ok_or("the output is piped")?);
-        let mut load = Load { process, answers };
-        load.wait_for_progress()?;
-        Ok(load)
+        let mut program = LoadProgram { process, answers };
+        program.wait_for_progress()?;
+        Ok(program)
+    }
+
+    fn ask(&mut self, question: u8) -> Result<String> {
+        self.process.child().stdin.as_mut().ok_or("the input is piped")?.write_all(&[question])?;
+        self.answer()
     }
 
     fn answer(&mut self) -> Result<String> {
@@ -50,16 +113,14 @@ impl Load {
 
     /// The acknowledged records of each partition, and then its committed copies and the offsets of the groups.
     fn acknowledged(&mut self) -> Result<Vec<u64>> {
-        self.process.child().stdin.as_mut().ok_or("the input is piped")?.write_all(b"?")?;
-        Ok(serde_json::from_str(&self.answer()?)?)
+        Ok(serde_json::from_str(&self.ask(b'?')?)?)
     }
 
     fn explained<T>(&self, result: Result<T>) -> Result<T> {
         result.map_err(|fault| format!("--- the load\n{}\n{fault}", self.process.tail()).into())
     }
 
-    /// Waits until every partition has acknowledged more records, and committed more copies.
-    pub(super) fn wait_for_progress(&mut self) -> Result<()> {
+    fn wait_for_progress(&mut self) -> Result<()> {
         let result = self.acknowledged().and_then(|before| {
             let mut now = before.clone();
             let waited = wait::until("records in every partition", RECOVERY, || {
@@ -71,16 +132,11 @@ impl Load {
         self.explained(result)
     }
 
-    /// Ends the load and the cluster, and checks all records and replicas.
-    pub(super) fn verify(mut self, cluster: &mut Cluster) -> Result<()> {
+    /// Returns the line with the result.
+    fn finish(&mut self) -> Result<String> {
         drop(self.process.child().stdin.take());
         let ended = wait::until("the load to read all records", 3 * RECOVERY, || self.process.ended());
         let records = ended.and_then(|_| self.answer());
-        let records = self.explained(records)?;
-        cluster.members.iter().try_for_each(Member::ensure_no_crash)?;
-        let bytes = cluster.compare_replicas(&[TOPIC, COPIES])?;
-        println!("{}", records.trim());
-        println!("the replicas are equal in all {bytes} bytes");
-        Ok(())
+        self.explained(records)
     }
 }

@@ -23,5 +23,6 @@ pub mod tier_replicas;
 
 pub use as_broker::for_conformance;
 pub use member::Product;
+pub use network::Addressing;
 pub use nodes::{Cluster, ClusterOptions, NodePlan, Quorum, Roles};
 pub use side_by_side::SideBySide;

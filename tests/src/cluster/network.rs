@@ -1,9 +1,36 @@
 //! A network namespace for each node, and one with the router between them. The clients run beside the router, so they
-//! reach every node whichever links are cut.
+//! reach every node whichever links are cut. A node may have a host name, and move to another address.
 
 use crate::Result;
 use crate::node::network_namespace::NetworkNamespace;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::os::unix::fs::FileExt;
+use tempfile::NamedTempFile;
+
+/// How nodes and clients find the nodes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Addressing {
+    Ipv4,
+    NamesOnIpv4,
+    NamesOnIpv6,
+}
+
+impl Addressing {
+    /// The router has the number 0. At first, each node has its id as its number.
+    fn address(self, number: u16) -> IpAddr {
+        let [high, low] = number.to_be_bytes();
+        match self {
+            Addressing::Ipv4 | Addressing::NamesOnIpv4 => Ipv4Addr::new(10, 36 + high, low, 2).into(),
+            Addressing::NamesOnIpv6 => Ipv6Addr::new(0xfd36, 0, 0, 0, 0, 0, number, 2).into(),
+        }
+    }
+
+    /// The command that gives an interface an address at once.
+    fn assignment(self, number: u16, interface: &str) -> String {
+        let flag = if self == Addressing::NamesOnIpv6 { "nodad" } else { "" };
+        format!("ip address add {} dev {interface} {flag}", self.address(number))
+    }
+}
 
 /// One direction between two nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -12,38 +39,100 @@ pub(super) struct Link {
     pub to: i32,
 }
 
+struct Host {
+    namespace: NetworkNamespace,
+    /// For `Addressing::address`.
+    number: u16,
+}
+
 pub(super) struct Network {
+    addressing: Addressing,
     router: NetworkNamespace,
-    nodes: Vec<NetworkNamespace>,
+    hosts: Vec<Host>,
+    /// Stands for `/etc/hosts` if the nodes have names.
+    names: Option<NamedTempFile>,
 }
 
 impl Network {
     /// Also moves the calling thread into the router's namespace. This needs root.
-    pub(super) fn enter_new(count: i32) -> Result<Network> {
+    pub(super) fn enter_new(count: i32, addressing: Addressing) -> Result<Network> {
         let router = NetworkNamespace::new()?;
         router.enter()?;
-        std::fs::write("/proc/sys/net/ipv4/ip_forward", "1")?;
-        let mut nodes = Vec::new();
-        for id in 1..=count {
-            let node = NetworkNamespace::new()?;
-            router.run(&format!("ip link add node{id} type veth peer name uplink netns {}", node.path()))?;
-            router.run(&format!("ip address add 10.36.{id}.1/24 dev node{id}"))?;
-            router.run(&format!("ip link set node{id} up"))?;
-            node.run(&format!("ip address add {}/24 dev uplink", Network::address(id)))?;
-            node.run("ip link set uplink up")?;
-            node.run(&format!("ip route add default via 10.36.{id}.1"))?;
-            nodes.push(node);
+        // Nobody answers at an address that no node has.
+        if addressing == Addressing::NamesOnIpv6 {
+            std::fs::write("/proc/sys/net/ipv6/conf/all/forwarding", "1")?;
+            std::fs::write("/proc/sys/net/ipv6/conf/default/accept_dad", "0")?;
+            router.run("ip route add blackhole ::/0")?;
+        } else {
+            std::fs::write("/proc/sys/net/ipv4/ip_forward", "1")?;
+            router.run("ip route add blackhole 0.0.0.0/0")?;
         }
-        Ok(Network { router, nodes })
+        let names = (addressing != Addressing::Ipv4).then(NamedTempFile::new).transpose()?;
+        let mut network = Network { addressing, router, hosts: Vec::new(), names };
+        for id in 1..=count {
+            let namespace = NetworkNamespace::new()?;
+            network
+                .router
+                .run(&format!("ip link add node{id} type veth peer name uplink netns {}", namespace.path()))?;
+            network.router.run(&addressing.assignment(0, &format!("node{id}")))?;
+            network.router.run(&format!("ip link set node{id} up"))?;
+            namespace.run("ip link set uplink up")?;
+            network.hosts.push(Host { namespace, number: id as u16 });
+            network.attach(id)?;
+        }
+        Ok(network)
     }
 
-    pub(super) fn address(id: i32) -> Ipv4Addr {
-        Ipv4Addr::new(10, 36, id as u8, 2)
+    fn host(&self, id: i32) -> &Host {
+        &self.hosts[id as usize - 1]
+    }
+
+    /// Gives a node its address and its routes, and points its name there.
+    fn attach(&self, id: i32) -> Result<()> {
+        let Host { namespace, number } = self.host(id);
+        let gateway = self.addressing.address(0);
+        namespace.run(&self.addressing.assignment(*number, "uplink"))?;
+        namespace.run(&format!("ip route replace {gateway} dev uplink"))?;
+        namespace.run(&format!("ip route replace default via {gateway}"))?;
+        self.router.run(&format!("ip route add {} dev node{id}", self.address(id)))?;
+        let Some((file, name)) = self.names.as_ref().zip(self.name(id)) else { return Ok(()) };
+        // The file is mounted, so it must change in place. All lines have the same length.
+        let line = format!("{:<40}{name:<20}\n", self.address(id));
+        Ok(file.as_file().write_all_at(line.as_bytes(), (id as u64 - 1) * line.len() as u64)?)
+    }
+
+    /// Moves a stopped node to the address with this number. Returns the number that it has left.
+    pub(super) fn move_node(&mut self, id: i32, number: u16) -> Result<u16> {
+        self.router.run(&format!("ip route del {}", self.address(id)))?;
+        self.host(id).namespace.run("ip address flush dev uplink scope global")?;
+        let left = std::mem::replace(&mut self.hosts[id as usize - 1].number, number);
+        self.attach(id)?;
+        Ok(left)
+    }
+
+    pub(super) fn address(&self, id: i32) -> IpAddr {
+        self.addressing.address(self.host(id).number)
+    }
+
+    pub(super) fn name(&self, id: i32) -> Option<String> {
+        self.names.as_ref().map(|_| format!("node-{id}.test"))
     }
 
     /// The words before a command that runs in the namespace of a node.
     pub(super) fn prefix(&self, id: i32) -> Vec<String> {
-        self.nodes[id as usize - 1].prefix()
+        let mut words = self.host(id).namespace.prefix();
+        if let Some(names) = &self.names {
+            let script = r#"mount --bind "$0" /etc/hosts && exec "$@""#;
+            words.extend(["unshare", "--mount", "sh", "-c", script].map(str::to_owned));
+            words.push(names.path().display().to_string());
+        }
+        words
+    }
+
+    /// With these options, a Java client knows the names, and looks one up for each connection.
+    pub(super) fn java_options(&self) -> Option<String> {
+        let names = self.names.as_ref()?;
+        Some(format!("-Djdk.net.hosts.file={} -Dsun.net.inetaddr.ttl=0", names.path().display()))
     }
 
     /// The router drops the packets, and tells nobody.
@@ -57,7 +146,7 @@ impl Network {
 
     fn change_rules(&self, verb: &str, links: &[Link]) -> Result<()> {
         for link in links {
-            let [from, to] = [link.from, link.to].map(Network::address);
+            let [from, to] = [link.from, link.to].map(|id| self.address(id));
             self.router.run(&format!("ip rule {verb} from {from} to {to} blackhole"))?;
         }
         Ok(())

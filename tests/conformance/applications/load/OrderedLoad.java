@@ -14,6 +14,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Random;
 import java.util.concurrent.Future;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.atomic.AtomicLongArray;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.IntToLongFunction;
@@ -40,6 +41,7 @@ public final class OrderedLoad {
     final String topic;
     final List<TopicPartition> partitions;
     private final AtomicLongArray acknowledged;
+    private final AtomicLong longestWaitMs = new AtomicLong();
     private volatile boolean isEnding;
     private volatile boolean hasSentAll;
 
@@ -69,6 +71,11 @@ public final class OrderedLoad {
             fail("partition %d has record %d at offset %d, where record %d belongs"
                 .formatted(record.partition(), ByteBuffer.wrap(record.value()).getLong(), record.offset(), offset));
         }
+    }
+
+    /** A write that began at this `System.nanoTime` has its answer. */
+    void noteWait(long began) {
+        longestWaitMs.accumulateAndGet((System.nanoTime() - began) / 1_000_000, Math::max);
     }
 
     Map<String, Object> settings() {
@@ -110,10 +117,12 @@ public final class OrderedLoad {
                 }
                 long number = sent[partition]++;
                 var record = new ProducerRecord<byte[], byte[]>(topic, partition, null, value(partition, number));
+                long began = System.nanoTime();
                 answers.add((isSerial ? serial : pipelined).send(record, (stored, error) -> {
                     if (error != null || stored.offset() != number) {
                         fail("record " + number + " was answered with " + stored + " and " + error);
                     }
+                    noteWait(began);
                     acknowledged.incrementAndGet(partition);
                 }));
             }
@@ -189,8 +198,12 @@ public final class OrderedLoad {
             progress.add(watch.committed);
         });
         readers.forEach(Thread::start);
-        // Each byte of the input asks for the progress of all partitions.
-        while (System.in.read() >= 0) {
+        // A `w` asks for the longest wait of a write since the last `w`. Other bytes ask for the progress of all partitions.
+        for (int question; (question = System.in.read()) >= 0; ) {
+            if (question == 'w') {
+                System.out.println(load.longestWaitMs.getAndSet(0));
+                continue;
+            }
             System.out.println(progress.stream().flatMap(counts -> IntStream.range(0, counts.length()).mapToObj(counts::get)).toList());
         }
         load.isEnding = true;

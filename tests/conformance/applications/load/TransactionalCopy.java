@@ -42,13 +42,16 @@ final class TransactionalCopy {
                 if (records.isEmpty()) {
                     continue;
                 }
+                long began = System.nanoTime();
                 producer.beginTransaction();
                 if (tryToCommit(records, consumer, producer)) {
+                    load.noteWait(began);
                     commits++;
                     records.forEach(record -> copied.incrementAndGet(record.partition()));
                 } else {
                     aborts++;
                     producer.abortTransaction();
+                    load.noteWait(began);
                     returnToCommittedOffsets(consumer);
                 }
                 LockSupport.parkNanos(OrderedLoad.STEP.toNanos());

@@ -107,7 +107,7 @@ impl Migration {
         let mut settings = Vec::new();
         if self.single {
             // A node of Kafka that has lost its vote looks for the leader only at these addresses.
-            let all = cluster.controller_list([old.ids, new.ids].concat(), |_, address| address.to_string())?;
+            let all = cluster.controller_list([old.ids, new.ids].concat(), |_, address| address)?;
             settings.push(format!("controller.quorum.bootstrap.servers={all}"));
         }
         for id in old.ids {

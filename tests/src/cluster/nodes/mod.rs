@@ -5,7 +5,7 @@ mod plan;
 pub use plan::{NodePlan, Quorum, Roles};
 
 use super::member::{Member, Product};
-use super::network::Network;
+use super::network::{Addressing, Network};
 use crate::cases::Skip;
 use crate::node::{
     BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, common_settings, free_ports, java, scratch_folder,
@@ -28,6 +28,8 @@ pub(super) const VOTERS: i32 = 3;
 /// The time in which a cluster has to recover from a fault.
 pub(super) const RECOVERY: Duration = Duration::from_secs(90);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// The ports of each node that has a network namespace. So a node answers at an address that another one has left.
+const NAMESPACE_PORTS: [u16; 2] = [9092, 9093];
 const REPLICATED: [&str; 5] = [
     "default.replication.factor=3",
     "min.insync.replicas=2",
@@ -48,7 +50,7 @@ pub struct ClusterOptions {
     /// `controller.quorum.voters` names the voters, instead of `--initial-controllers`.
     pub static_voters: bool,
     /// Each node runs in a network namespace of its own.
-    pub namespaces: bool,
+    pub namespaces: Option<Addressing>,
     /// Lines of `server.properties`. Later ones win, and Apache Kafka ignores those of Pollux.
     pub settings: Vec<String>,
     pub jvm_options: Vec<String>,
@@ -61,7 +63,7 @@ impl ClusterOptions {
             product,
             kafka_broker: false,
             static_voters: false,
-            namespaces: false,
+            namespaces: None,
             settings: Vec::new(),
             jvm_options: java::quick_options(),
             cluster_id: "cG9sbHV4LXRlc3QtMDAwMA".to_owned(),
@@ -86,7 +88,7 @@ impl Cluster {
         let count = VOTERS + i32::from(options.kafka_broker);
         Ok(Cluster {
             members: Vec::new(),
-            network: options.namespaces.then(|| Network::enter_new(count)).transpose()?,
+            network: options.namespaces.map(|addressing| Network::enter_new(count, addressing)).transpose()?,
             scratch: scratch_folder("cluster")?,
             client_rack: None,
             options: options.clone(),
@@ -125,7 +127,13 @@ impl Cluster {
     }
 
     pub(super) fn bootstrap(&self) -> String {
-        self.brokers().map(|member| member.address.to_string()).collect::<Vec<_>>().join(",")
+        self.brokers().map(|member| self.endpoint(member.id, member.address)).collect::<Vec<_>>().join(",")
+    }
+
+    /// A listener of a node as settings name it.
+    fn endpoint(&self, id: i32, address: SocketAddr) -> String {
+        let name = self.network.as_ref().and_then(|network| network.name(id));
+        name.map_or_else(|| address.to_string(), |name| format!("{name}:{}", address.port()))
     }
 
     /// Adds the last lines of all nodes to an error.
@@ -305,8 +313,8 @@ impl Cluster {
         if let Some(known) = self.listeners.get(&id) {
             return Ok(*known);
         }
-        let host = if self.network.is_some() { Network::address(id) } else { Ipv4Addr::LOCALHOST };
-        let ports = free_ports(2)?;
+        let host = self.network.as_ref().map_or(Ipv4Addr::LOCALHOST.into(), |network| network.address(id));
+        let ports = if self.network.is_some() { NAMESPACE_PORTS.to_vec() } else { free_ports(2)? };
         let listeners = Listeners { broker: (host, ports[0]).into(), controller: (host, ports[1]).into() };
         self.listeners.insert(id, listeners);
         Ok(listeners)
@@ -315,9 +323,12 @@ impl Cluster {
     pub(super) fn controller_list(
         &mut self,
         ids: impl IntoIterator<Item = i32>,
-        entry: impl Fn(i32, SocketAddr) -> String,
+        entry: impl Fn(i32, String) -> String,
     ) -> Result<String> {
-        let entries = ids.into_iter().map(|id| Ok(entry(id, self.listeners(id)?.controller)));
+        let entries = ids.into_iter().map(|id| {
+            let address = self.listeners(id)?.controller;
+            Ok(entry(id, self.endpoint(id, address)))
+        });
         Ok(entries.collect::<Result<Vec<_>>>()?.join(","))
     }
 
@@ -328,7 +339,7 @@ impl Cluster {
         };
         let (name, list) = match quorum {
             Quorum::Static => ("voters", self.controller_list(ids, |id, address| format!("{id}@{address}"))?),
-            _ => ("bootstrap.servers", self.controller_list(ids, |_, address| address.to_string())?),
+            _ => ("bootstrap.servers", self.controller_list(ids, |_, address| address)?),
         };
         Ok(format!("controller.quorum.{name}={list}"))
     }
@@ -340,6 +351,7 @@ impl Cluster {
             lines.extend(SMALL.map(str::to_owned));
         }
         let Listeners { broker, controller } = self.listeners(plan.id)?;
+        let [broker, controller] = [broker, controller].map(|address| self.endpoint(plan.id, address));
         let (roles, listeners) = match plan.roles {
             Roles::Both => ("broker,controller", format!("PLAINTEXT://{broker},CONTROLLER://{controller}")),
             Roles::Broker => ("broker", format!("PLAINTEXT://{broker}")),
