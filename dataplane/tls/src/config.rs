@@ -1,5 +1,7 @@
 //! Kafka's `ssl.*` settings as configurations of rustls.
 
+use crate::algorithms::p521::P521;
+use crate::algorithms::pss_keys;
 use crate::error::TlsError;
 use crate::expiry::{CertificateExpiry, expiries};
 use crate::identity::certificate::Certificate;
@@ -149,6 +151,7 @@ fn algorithms(
     properties: &SecurityProperties,
 ) -> Result<(Arc<CryptoProvider>, Vec<&'static SupportedProtocolVersion>), TlsError> {
     let mut provider = rustls::crypto::aws_lc_rs::default_provider();
+    provider.kx_groups.push(&P521);
     let known = provider.cipher_suites.clone();
     let suites = properties.list("ssl.cipher.suites");
     if !suites.is_empty() {
@@ -187,10 +190,11 @@ struct OwnKey {
 impl OwnKey {
     fn new(KeyEntry { key, chain }: KeyEntry, provider: &CryptoProvider) -> Result<OwnKey, TlsError> {
         let refusal = |cause| TlsError::new(format!("the private key for {:?} {cause}", chain[0].subject()));
-        let key = provider
-            .key_provider
-            .load_private_key(key)
-            .map_err(|_| refusal("is not supported; use RSA with 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519"))?;
+        let key = pss_keys::load(&key, chain[0].key_info())
+            .or_else(|| provider.key_provider.load_private_key(key).ok())
+            .ok_or_else(|| {
+                refusal("is not supported; use RSA with 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519")
+            })?;
         if key.public_key().is_some_and(|public| *public != chain[0].public_key()) {
             return Err(refusal("does not belong to this certificate; put the key's own certificate first"));
         }

@@ -1,7 +1,10 @@
 //! When the certificates of a listener expire.
 
 use crate::identity::certificate::Certificate;
+use crate::stores;
 use crate::stores::contents::KeyEntry;
+use rustls::pki_types::UnixTime;
+use settings::SecurityProperties;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CertificateExpiry {
@@ -27,4 +30,23 @@ pub(crate) fn expiries(keys: &[KeyEntry], trusted: &[Certificate]) -> Vec<Certif
     all.sort();
     all.dedup_by(|one, other| (one.store, &one.subject, &one.serial) == (other.store, &other.subject, &other.serial));
     all
+}
+
+/// Names the certificates in the stores that are not valid now. Reads the stores, and skips one that cannot be read.
+pub fn date_warnings(properties: &SecurityProperties, now: UnixTime) -> Vec<String> {
+    let describe = |store, certificate: &Certificate| {
+        let fault = certificate.date_fault(now)?;
+        Some(format!("the certificate {:?} in the {store} store {fault}", certificate.subject()))
+    };
+    let keys = stores::own_keys(properties).unwrap_or_default();
+    let mut warnings: Vec<_> =
+        keys.iter().flat_map(|entry| &entry.chain).filter_map(|it| describe("key", it)).collect();
+    // A bundle of public authorities may have dozens.
+    let trusted = stores::trusted(properties).ok().flatten().unwrap_or_default();
+    let mut outdated = trusted.iter().filter_map(|it| describe("trust", it));
+    warnings.extend(outdated.next().map(|first| match outdated.count() {
+        0 => first,
+        more => format!("{first}. The same store has {more} more outside of their dates"),
+    }));
+    warnings
 }

@@ -1,6 +1,6 @@
 //! The errors of rustls in an operator's words.
 
-use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, PeerIncompatible};
+use rustls::{AlertDescription, CertificateError, Error, InvalidMessage, PeerIncompatible, PeerMisbehaved};
 
 /// The cause of a failed connection, and its cure.
 pub fn explain(error: &Error) -> String {
@@ -23,6 +23,9 @@ pub fn explain(error: &Error) -> String {
                  TLSv1.3 in ssl.enabled.protocols on both sides"
             );
         }
+        Error::PeerMisbehaved(PeerMisbehaved::ServerNameMustContainOneHostName) => {
+            "the peer asks for a server name (SNI) that is no valid host name; use a name whose last label is not a number"
+        }
         Error::DecryptError => "a record was changed on its way; check the network and any proxy in it",
         error => return format!("{error}; check the peer's TLS library and any proxy before it"),
     };
@@ -31,7 +34,10 @@ pub fn explain(error: &Error) -> String {
 
 fn of_certificate(error: &CertificateError) -> String {
     let text = match error {
-        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+        CertificateError::Other(refusal) => return refusal.to_string(),
+        CertificateError::BadEncoding => "is not valid DER; issue it again",
+        CertificateError::BadSignature => "does not belong to the key that the peer uses; correct the peer's key store",
+        CertificateError::UnknownIssuer => {
             "is not signed by a trusted authority; add its authority to this side's trust store, and let the peer send \
              its whole chain"
         }
@@ -47,8 +53,7 @@ fn of_certificate(error: &CertificateError) -> String {
         }
         error => {
             return format!(
-                "the peer's certificate is refused ({error}); issue it again as X.509 version 3 without CA:TRUE, \
-                 signed with SHA-256 or better (`openssl x509 -req` needs -extfile for version 3)"
+                "the peer's certificate is refused ({error}); give it a key of RSA, P-256, P-384, P-521 or Ed25519"
             );
         }
     };

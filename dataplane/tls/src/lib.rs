@@ -6,6 +6,7 @@
 //! meant for a loop, because everything else may read files or take a millisecond. Tests: `tests/`.
 #![forbid(unsafe_code)]
 
+mod algorithms;
 mod config;
 mod error;
 mod expiry;
@@ -18,7 +19,7 @@ mod stores;
 
 pub use config::{ClientTls, ServerTls, server_name};
 pub use error::TlsError;
-pub use expiry::CertificateExpiry;
+pub use expiry::{CertificateExpiry, date_warnings};
 pub use explain::explain;
 pub use identity::certificate::Certificate;
 pub use identity::principal_rules::PrincipalRules;

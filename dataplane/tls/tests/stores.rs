@@ -15,6 +15,7 @@ fn key_stores_of_each_format_serve_a_client() {
         "key=node.p12|keystore.password=store-secret|keystore.type=JKS",
         "key=node-wide.p12|keystore.password=pässwörd-密码",
         "key=node-legacy-wide.p12|keystore.password=pässwörd-密码",
+        "key=node-pbmac1-wide.p12|keystore.password=pässwörd-密码",
         "key=node-open.p12",
         "key=node-ber.p12|keystore.password=store-secret",
         "key=node.jceks|keystore.password=store-secret",
@@ -35,8 +36,21 @@ fn trust_stores_of_each_format_admit_a_server() {
         expect("key=node.pem", &format!("trust={file}|truststore.password=wrong"), "the password is wrong");
     }
     expect("key=node.pem", "trust=trust.jks", "User:ANONYMOUS");
+    expect("key=node.pem", "trust=trust-marked.pem", "User:ANONYMOUS");
+    expect("key=node.pem", "trust=trust-rejected.pem", "not signed by a trusted");
     // As in the JDK, the chain of a key gives no trust.
     expect("key=node.pem", "trust=alice.p12|truststore.password=store-secret", "not signed by a trusted");
+}
+
+#[test]
+fn pbmac1_notices_a_changed_store() {
+    let mut bytes = std::fs::read(golden("node-pbmac1-wide.p12")).unwrap();
+    let passwords = Passwords { store: Some("pässwörd-密码"), key: None };
+    assert!(read_key_store(&bytes, passwords).is_ok());
+    // A trust store does not decrypt the key, so only the MAC covers this byte.
+    let within_key = bytes.len() - 600;
+    bytes[within_key] ^= 1;
+    assert!(read_key_store(&bytes, passwords).is_err());
 }
 
 #[test]

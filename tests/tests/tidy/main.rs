@@ -33,7 +33,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("wire", &["base", "codec", "wire-codegen"]),
     ("wire-codegen", &[]),
     ("access", &["base", "link", "settings", "wire"]),
-    ("tls", &["base", "settings"]),
+    ("tls", &["base", "settings", "x509-sys"]),
     ("sasl", &["base", "link", "settings", "tls", "wire"]),
     ("packet", &["arena", "checksum"]),
     ("tcp", &["base", "arena", "packet"]),
@@ -85,6 +85,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("dpdk-sys", &["base", "arena", "packet"]),
     ("tap-sys", &[]),
+    ("x509-sys", &[]),
     ("spdk-sys", &["base", "dpdk-sys"]),
     ("nvme-format", &["base", "checksum"]),
     ("nvme-plan", &["base", "arena"]),
@@ -177,7 +178,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
 const FREE: &[&str] = &["pollux", "tests", "perf", "instructions", "sim", "fuzz-targets"];
 
 /// Rooms where unsafe code has a place; each block of it carries its reason.
-const UNSAFE_ALLOWED: &[&str] = &["dpdk-sys", "spdk-sys", "tap-sys", "checksum", "arena", "handoff", "nvme-device"];
+const UNSAFE_ALLOWED: &[&str] =
+    &["dpdk-sys", "spdk-sys", "tap-sys", "x509-sys", "checksum", "arena", "handoff", "nvme-device"];
 
 /// Tests that change their whole process, such as its limit of file descriptors, have an executable of their own.
 const OWN_PROCESS: &[(&str, &str)] = &[("net", "descriptors")];

@@ -2,16 +2,22 @@
 
 use super::java_name::java_name;
 use crate::error::TlsError;
-use der::asn1::{Any, AnyRef};
+use der::asn1::{Any, AnyRef, BmpString};
 use der::oid::AssociatedOid;
 use der::oid::db::rfc4519::COMMON_NAME;
-use der::{Decode, Encode, Reader, SliceReader};
+use der::{Decode, Encode, Reader, SliceReader, Tag, Tagged};
 use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
-use rustls::{CertificateError, DistinguishedName};
+use rustls::{CertificateError, DistinguishedName, OtherError};
+use std::fmt::Display;
+use std::sync::Arc;
 use x509_cert::certificate::{CertificateInner, Raw, TbsCertificateInner, Version};
+use x509_cert::ext::Extension;
 use x509_cert::ext::pkix::name::GeneralName;
-use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, KeyUsage, NameConstraints, SubjectAltName};
-use x509_cert::spki::AlgorithmIdentifierOwned;
+use x509_cert::ext::pkix::{BasicConstraints, KeyUsage, SubjectAltName};
+use x509_cert::spki::{AlgorithmIdentifierOwned, SubjectPublicKeyInfoOwned};
+
+/// Characters of a subject in an error. A stranger chooses that text.
+const SHOWN_SUBJECT_MAX: usize = 256;
 
 #[derive(Clone, Debug)]
 pub struct Certificate {
@@ -53,6 +59,15 @@ impl Certificate {
         if now.as_secs() > self.expires_at() { Err(CertificateError::Expired) } else { Ok(()) }
     }
 
+    /// Completes a sentence about this certificate, if it is not valid now.
+    pub(crate) fn date_fault(&self, now: UnixTime) -> Option<String> {
+        let validity = self.fields().validity();
+        Some(match self.check_dates(now).err()? {
+            CertificateError::Expired => format!("has expired at {}; renew it", validity.not_after),
+            _ => format!("is not valid before {}; check the clock of this host", validity.not_before),
+        })
+    }
+
     pub(crate) fn is_version_1(&self) -> bool {
         self.fields().version() == Version::V1 && self.fields().extensions().is_none()
     }
@@ -68,17 +83,26 @@ impl Certificate {
         }
     }
 
-    /// Whether the certificate limits the names in those that it signs.
-    pub(crate) fn has_name_constraints(&self) -> bool {
-        self.fields().extensions().into_iter().flatten().any(|extension| extension.extn_id == NameConstraints::OID)
+    pub(crate) fn extensions(&self) -> impl Iterator<Item = &Extension> {
+        self.fields().extensions().into_iter().flatten()
     }
 
-    /// Whether no extension restricts the use of the key.
-    pub(crate) fn is_for_any_purpose(&self) -> bool {
-        self.fields().extensions().into_iter().flatten().all(|extension| match extension.extn_id {
-            id if id == KeyUsage::OID || id == ExtendedKeyUsage::OID => false,
-            id => id == BasicConstraints::OID || !extension.critical,
-        })
+    pub(crate) fn extension<'a, T: Decode<'a> + AssociatedOid>(&'a self) -> Result<Option<T>, CertificateError> {
+        match self.fields().get_extension::<T>() {
+            Ok(found) => Ok(found.map(|(_is_critical, value)| value)),
+            Err(_) => Err(self.refusal(format_args!("has a damaged or repeated extension {}; issue it again", T::OID))),
+        }
+    }
+
+    /// `fault` completes a sentence about this certificate, and names the cure.
+    pub(crate) fn refusal(&self, fault: impl Display) -> CertificateError {
+        let subject: String = self.subject().chars().take(SHOWN_SUBJECT_MAX).collect();
+        let error = TlsError::new(format!("the certificate {subject:?} in the peer's chain {fault}"));
+        CertificateError::Other(OtherError(Arc::new(error)))
+    }
+
+    pub(crate) fn demand(&self, holds: bool, fault: &str) -> Result<(), CertificateError> {
+        if holds { Ok(()) } else { Err(self.refusal(fault)) }
     }
 
     /// `names` are in DER.
@@ -91,13 +115,24 @@ impl Certificate {
         Some(self.fields().get_extension::<SubjectAltName>().ok()?.map_or_else(Vec::new, |(_, names)| names.0))
     }
 
-    /// The most specific common name, which the JDK takes as the host if no alternative name has one.
-    pub(crate) fn common_name_as_host(&self) -> Option<&str> {
-        if self.alternative_names()?.iter().any(|name| matches!(name, GeneralName::DnsName(_))) {
-            return None;
+    /// The most specific one.
+    pub(crate) fn common_name(&self) -> Option<String> {
+        let parts = self.fields().subject().iter_rdn();
+        let name = &parts.filter_map(|part| part.iter().find(|attribute| attribute.oid == COMMON_NAME)).last()?.value;
+        let bytes = name.value();
+        // `java_name` reads every string type as UTF-8. So the constraints must see that text, if it can be a host.
+        if name.tag() == Tag::BmpString && bytes.contains(&0) {
+            return name.decode_as::<BmpString>().ok().map(|text| text.to_string());
         }
-        let name = self.fields().subject().iter().filter(|attribute| attribute.oid == COMMON_NAME).last()?;
-        std::str::from_utf8(name.value.value()).ok()
+        Some(String::from_utf8_lossy(bytes).into_owned())
+    }
+
+    pub(crate) fn signature_algorithm(&self) -> &AlgorithmIdentifierOwned {
+        self.fields().signature()
+    }
+
+    pub(crate) fn key_info(&self) -> &SubjectPublicKeyInfoOwned {
+        self.fields().subject_public_key_info()
     }
 
     /// The SubjectPublicKeyInfo in DER.

@@ -21,6 +21,12 @@ use x509_cert::spki::AlgorithmIdentifierOwned as Algorithm;
 /// The JDK has the same limit.
 const ITERATIONS_MAX: i32 = 5_000_000;
 const PBKDF2: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.5.12");
+const HMAC_SHA1: &str = "1.2.840.113549.2.7";
+const HMAC_SHA256: &str = "1.2.840.113549.2.9";
+const HMAC_SHA384: &str = "1.2.840.113549.2.10";
+const HMAC_SHA512: &str = "1.2.840.113549.2.11";
+/// The bytes of a key for PBMAC1. A shorter key could be guessed, and HMAC would hash a longer one.
+const MAC_KEY_LENS: std::ops::RangeInclusive<u16> = 20..=128;
 
 #[derive(Sequence)]
 struct Pbes2Parameters {
@@ -34,6 +40,34 @@ struct Pbkdf2Parameters {
     iterations: i32,
     key_len: Option<u16>,
     function: Option<Algorithm>,
+}
+
+#[derive(Sequence)]
+struct Pbmac1Parameters {
+    derivation: Algorithm,
+    authentication: Algorithm,
+}
+
+impl Pbkdf2Parameters {
+    fn of(derivation: &Algorithm) -> Result<Pbkdf2Parameters, TlsError> {
+        if derivation.oid != PBKDF2 {
+            return Err(unsupported(&derivation.oid.to_string()));
+        }
+        Ok(parameters(derivation)?.decode_as()?)
+    }
+
+    fn derive(&self, password: &str, len: usize) -> Result<Vec<u8>, TlsError> {
+        let function = match self.function.as_ref().map(|function| function.oid.to_string()).as_deref() {
+            None | Some(HMAC_SHA1) => pbkdf2::PBKDF2_HMAC_SHA1,
+            Some(HMAC_SHA256) => pbkdf2::PBKDF2_HMAC_SHA256,
+            Some(HMAC_SHA384) => pbkdf2::PBKDF2_HMAC_SHA384,
+            Some(HMAC_SHA512) => pbkdf2::PBKDF2_HMAC_SHA512,
+            Some(other) => return Err(unsupported(other)),
+        };
+        let mut key = vec![0; len];
+        pbkdf2::derive(function, checked(self.iterations)?, self.salt.as_bytes(), password.as_bytes(), &mut key);
+        Ok(key)
+    }
 }
 
 /// Decrypts an EncryptedPrivateKeyInfo of PKCS #8.
@@ -62,21 +96,8 @@ pub(super) fn decrypt(algorithm: &Algorithm, data: &[u8], password: &str) -> Res
 }
 
 fn decrypt_pbes2(scheme: &Pbes2Parameters, data: &[u8], password: &str) -> Result<Option<Vec<u8>>, TlsError> {
-    if scheme.derivation.oid != PBKDF2 {
-        return Err(unsupported(&scheme.derivation.oid.to_string()));
-    }
-    let derivation: Pbkdf2Parameters = parameters(&scheme.derivation)?.decode_as()?;
-    let function = match derivation.function.map(|function| function.oid.to_string()).as_deref() {
-        None | Some("1.2.840.113549.2.7") => pbkdf2::PBKDF2_HMAC_SHA1,
-        Some("1.2.840.113549.2.9") => pbkdf2::PBKDF2_HMAC_SHA256,
-        Some("1.2.840.113549.2.10") => pbkdf2::PBKDF2_HMAC_SHA384,
-        Some("1.2.840.113549.2.11") => pbkdf2::PBKDF2_HMAC_SHA512,
-        Some(other) => return Err(unsupported(other)),
-    };
-    let iterations = checked(derivation.iterations)?;
     // A shorter key is the beginning of a longer one.
-    let mut key = [0; 32];
-    pbkdf2::derive(function, iterations, derivation.salt.as_bytes(), password.as_bytes(), &mut key);
+    let key = Pbkdf2Parameters::of(&scheme.derivation)?.derive(password, 32)?;
     let iv = parameters(&scheme.encryption)?.value();
     match scheme.encryption.oid.to_string().as_str() {
         "2.16.840.1.101.3.4.1.2" => Ok(aes_cbc(&cipher::AES_128, &key[..16], iv, data)),
@@ -150,6 +171,7 @@ fn other_cbc<C: KeyInit + BlockCipherDecrypt>(key: &[u8], iv: &[u8], data: &[u8]
 pub(super) fn has_mac(data: &[u8], mac: &MacData, password: &str) -> Result<bool, TlsError> {
     type Derive = fn(&[u8], &[u8], Pkcs12KeyType, i32, usize) -> der::Result<Vec<u8>>;
     let (derive, algorithm): (Derive, _) = match mac.mac.algorithm.oid.to_string().as_str() {
+        "1.2.840.113549.1.5.14" => return has_pbmac1(data, mac, password),
         "1.3.14.3.2.26" => (derive_key::<Sha1>, hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY),
         "2.16.840.1.101.3.4.2.1" => (derive_key::<Sha256>, hmac::HMAC_SHA256),
         "2.16.840.1.101.3.4.2.2" => (derive_key::<Sha384>, hmac::HMAC_SHA384),
@@ -159,6 +181,22 @@ pub(super) fn has_mac(data: &[u8], mac: &MacData, password: &str) -> Result<bool
     checked(mac.iterations)?;
     let len = algorithm.digest_algorithm().output_len();
     let key = derive(&terminated(password), mac.mac_salt.as_bytes(), Pkcs12KeyType::Mac, mac.iterations, len)?;
+    Ok(hmac::verify(&hmac::Key::new(algorithm, &key), data, mac.mac.digest.as_bytes()).is_ok())
+}
+
+/// RFC 9579. The salt and the iterations beside the MAC do not count.
+fn has_pbmac1(data: &[u8], mac: &MacData, password: &str) -> Result<bool, TlsError> {
+    let scheme: Pbmac1Parameters = parameters(&mac.mac.algorithm)?.decode_as()?;
+    let algorithm = match scheme.authentication.oid.to_string().as_str() {
+        HMAC_SHA1 => hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY,
+        HMAC_SHA256 => hmac::HMAC_SHA256,
+        HMAC_SHA384 => hmac::HMAC_SHA384,
+        HMAC_SHA512 => hmac::HMAC_SHA512,
+        other => return Err(unsupported(other)),
+    };
+    let derivation = Pbkdf2Parameters::of(&scheme.derivation)?;
+    let len = derivation.key_len.filter(|len| MAC_KEY_LENS.contains(len));
+    let key = derivation.derive(password, len.ok_or_else(|| unsupported("PBMAC1 with this key length"))?.into())?;
     Ok(hmac::verify(&hmac::Key::new(algorithm, &key), data, mac.mac.digest.as_bytes()).is_ok())
 }
 

@@ -6,8 +6,12 @@ use crate::stores::ciphers;
 use crate::stores::contents::{KeyEntry, KeyStore, key_without_certificate};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use der::asn1::{AnyRef, ObjectIdentifier};
+use der::oid::db::rfc5280::{ANY_EXTENDED_KEY_USAGE, ID_KP_CLIENT_AUTH, ID_KP_SERVER_AUTH};
+use der::{Decode, Reader, SliceReader, Tag, TagNumber, Tagged};
 use rustls::pki_types::PrivateKeyDer;
 
+const CERTIFICATE_LABELS: [&str; 3] = ["CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE"];
 const DASHES: &str = "-----";
 
 struct Block<'a> {
@@ -18,14 +22,37 @@ struct Block<'a> {
 /// Leaves the key out if there is no `key_password`. A key that is not encrypted takes any password.
 pub(super) fn read(text: &str, key_password: Option<&str>) -> Result<KeyStore, TlsError> {
     let blocks = blocks(text)?;
-    let certificates = blocks.iter().filter(|block| matches!(block.label, "CERTIFICATE" | "X509 CERTIFICATE"));
-    let trusted = certificates.map(|block| Certificate::parse(&block.bytes()?)).collect::<Result<Vec<_>, _>>()?;
+    let mut chain = Vec::new();
+    let mut trusted = Vec::new();
+    for block in blocks.iter().filter(|block| CERTIFICATE_LABELS.contains(&block.label)) {
+        let bytes = block.bytes()?;
+        let der = SliceReader::new(&bytes)?.tlv_bytes()?;
+        let certificate = Certificate::parse(der)?;
+        if rejects_tls(&bytes[der.len()..])? {
+            tracing::warn!(subject = ?certificate.subject(), "a certificate is marked as rejected for TLS, so it gives no trust");
+        } else {
+            trusted.push(certificate.clone());
+        }
+        chain.push(certificate);
+    }
     let keys = match key_password.map(|password| only_key(&blocks, password)).transpose()?.flatten() {
-        Some(_) if trusted.is_empty() => return Err(key_without_certificate()),
-        Some(key) => vec![KeyEntry { key, chain: trusted.clone() }],
+        Some(_) if chain.is_empty() => return Err(key_without_certificate()),
+        Some(key) => vec![KeyEntry { key, chain }],
         None => Vec::new(),
     };
     Ok(KeyStore { keys, trusted })
+}
+
+/// `marks` follow the certificate in OpenSSL's TRUSTED CERTIFICATE. Some bundles list distrusted authorities in this way.
+fn rejects_tls(marks: &[u8]) -> der::Result<bool> {
+    const REJECTED: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(0) };
+    if marks.is_empty() {
+        return Ok(false);
+    }
+    let fields = Vec::<AnyRef<'_>>::from_der(marks)?;
+    let Some(rejected) = fields.iter().find(|field| field.tag() == REJECTED) else { return Ok(false) };
+    let purposes: Vec<ObjectIdentifier> = AnyRef::new(Tag::Sequence, rejected.value())?.decode_as()?;
+    Ok(purposes.iter().any(|it| [ANY_EXTENDED_KEY_USAGE, ID_KP_CLIENT_AUTH, ID_KP_SERVER_AUTH].contains(it)))
 }
 
 pub fn private_key_from_pem(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'static>, TlsError> {

@@ -1,0 +1,95 @@
+//! Searches a valid path from a peer's certificate to the trust store. AWS-LC alone would try only the first issuer
+//! with the right name, but an authority that was renewed or cross-signed has several certificates.
+
+use super::certificate::Certificate;
+use super::path_rules::{Link, check_path};
+use super::purpose::Purpose;
+use rustls::CertificateError;
+use rustls::pki_types::{CertificateDer, UnixTime};
+
+/// Certificates of a path, without the one in the trust store. The JDK has the same limit.
+const PATH_LEN_MAX: usize = 10;
+/// Issuers that the search tries for one peer.
+const ATTEMPTS_MAX: usize = 100;
+
+#[derive(Debug)]
+pub(super) struct Trust(Vec<Link>);
+
+impl Trust {
+    pub(super) fn new(certificates: Vec<Certificate>) -> Trust {
+        Trust(certificates.into_iter().filter_map(Link::new).collect())
+    }
+
+    /// Returns the peer's certificate if it is trusted.
+    pub(super) fn check(
+        &self,
+        peer: &CertificateDer<'_>,
+        sent: &[CertificateDer<'_>],
+        purpose: Purpose<'_>,
+        now: UnixTime,
+    ) -> Result<Certificate, CertificateError> {
+        let parse = |der: &CertificateDer<'_>| Link::new(Certificate::parse(der).ok()?);
+        let peer = parse(peer).ok_or(CertificateError::BadEncoding)?;
+        peer.fields.check_dates(now)?;
+        peer.check_key()?;
+        if self.0.contains(&peer) {
+            return Ok(peer.fields);
+        }
+        let sent: Vec<Link> = sent.iter().filter_map(parse).collect();
+        let mut search =
+            Search { trusted: &self.0, sent: &sent, purpose, now, attempts: 0, fault: None, obstacle: None };
+        if !search.completes(&[&peer]) {
+            return Err(search.fault.or(search.obstacle).unwrap_or(CertificateError::UnknownIssuer));
+        }
+        purpose.check(&peer.fields)?;
+        Ok(peer.fields)
+    }
+}
+
+struct Search<'a> {
+    trusted: &'a [Link],
+    sent: &'a [Link],
+    purpose: Purpose<'a>,
+    now: UnixTime,
+    attempts: usize,
+    /// Why the first path that reaches the trust store is not valid.
+    fault: Option<CertificateError>,
+    /// Why the search could not try an issuer.
+    obstacle: Option<CertificateError>,
+}
+
+impl Search<'_> {
+    /// Whether a valid path begins with these certificates.
+    fn completes(&mut self, path: &[&Link]) -> bool {
+        for anchor in self.trusted {
+            if self.continues(path, anchor) {
+                let Err(fault) = check_path(path, anchor, self.purpose.host(), self.now) else { return true };
+                self.fault.get_or_insert(fault);
+            }
+        }
+        self.sent.iter().any(|issuer| self.continues(path, issuer) && self.completes(&[path, &[issuer]].concat()))
+    }
+
+    /// Whether the issuer has signed the last certificate of the path.
+    fn continues(&mut self, path: &[&Link], issuer: &Link) -> bool {
+        let last = path.last().expect("a path begins with the peer");
+        if !last.native.names_as_issuer(&issuer.native) || path.contains(&issuer) {
+            return false;
+        }
+        self.attempts += 1;
+        if self.attempts > ATTEMPTS_MAX || path.len() > PATH_LEN_MAX {
+            self.obstacle.get_or_insert_with(|| {
+                path[0].fields.refusal(format_args!(
+                    "has a chain of more than {PATH_LEN_MAX} certificates, or more than {ATTEMPTS_MAX} possible \
+                     issuers; shorten the chain"
+                ))
+            });
+            return false;
+        }
+        if let Err(obstacle) = last.check_signature_algorithm().and_then(|()| issuer.check_key()) {
+            self.obstacle.get_or_insert(obstacle);
+            return false;
+        }
+        last.native.is_signed_by(&issuer.native)
+    }
+}

@@ -1,0 +1,12 @@
+//! A safe interface to the validation of certificate paths in AWS-LC (dataplane/TLS.md#certificates).
+//!
+//! aws-lc-rs links that code, but has no interface to it. Invariants: no certificate changes after it is parsed, and each
+//! function leaves the thread's queue of errors empty. Tests: `chains.rs` in the tests of `tls`.
+
+mod bindings;
+mod certificate;
+mod owned;
+mod validation;
+
+pub use certificate::{PublicKeyKind, X509};
+pub use validation::{PathFault, PathRule, validate_path};
