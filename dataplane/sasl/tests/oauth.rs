@@ -138,6 +138,18 @@ fn a_new_key_works_at_once_and_unknown_keys_cause_one_fetch() {
     assert_eq!(verdict(&server, &new.token(&claims())), "User:alice");
     (0..20).for_each(|_| assert_has(verdict(&server, &old.token(&claims())), "names a key"));
     assert_eq!(http.requests().len(), 2);
+    assert!(http.requests()[0].contains("accept: application/jwk-set+json, application/json, */*\r\n"));
+}
+
+#[test]
+fn a_key_counts_for_all_signatures_of_its_kind() {
+    let [keys, tokens] =
+        ["keys.json", "tokens.txt"].map(|name| std::fs::read_to_string(format!("{GOLDEN}/../sasl/{name}")).unwrap());
+    let with_ps384 = tokens.lines().nth(1).unwrap();
+    for (published, counts) in [("PS384", true), ("RS256", true), ("RSA-OAEP", false), ("HS256", false)] {
+        let keys = KeySet::parse(&keys.replace(r#""kid""#, &format!(r#""alg":"{published}","kid""#))).unwrap();
+        assert_eq!(keys.verify(with_ps384).is_ok(), counts, "{published}");
+    }
 }
 
 #[test]

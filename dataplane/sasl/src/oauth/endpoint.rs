@@ -23,6 +23,8 @@ const DOCUMENT_BYTES_MAX: u64 = 1 << 20;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Redirects that a request for keys follows. A request with credentials follows none.
 const REDIRECTS_MAX: u32 = 5;
+/// Kubernetes offers its keys only under the first type (RFC 7517, section 8.5).
+const KEY_SET_TYPES: &str = "application/jwk-set+json, application/json, */*";
 
 pub(super) enum Endpoint {
     File(PathBuf),
@@ -72,7 +74,9 @@ impl Endpoint {
     pub fn get(&self) -> Result<String, SaslError> {
         match self {
             Endpoint::File(path) => read_file(path),
-            Endpoint::Http(http) => read_response(http.agent(REDIRECTS_MAX)?.get(&http.uri).call()),
+            Endpoint::Http(http) => {
+                read_response(http.agent(REDIRECTS_MAX)?.get(&http.uri).header("Accept", KEY_SET_TYPES).call())
+            }
         }
     }
 }
@@ -82,7 +86,6 @@ impl HttpEndpoint {
     fn agent(&self, redirects_max: u32) -> Result<Agent, SaslError> {
         let config = Agent::config_builder()
             .proxy(self.proxy.clone())
-            .accept("application/json")
             .http_status_as_error(false)
             .https_only(self.tls.is_some())
             .max_redirects(redirects_max)
@@ -97,7 +100,8 @@ impl HttpEndpoint {
     }
 
     pub fn post(&self, authorization: Option<&str>, form: &[(&str, &str)]) -> Result<String, SaslError> {
-        let mut request = self.agent(0)?.post(&self.uri).header("Cache-Control", "no-cache");
+        let mut request =
+            self.agent(0)?.post(&self.uri).header("Accept", "application/json").header("Cache-Control", "no-cache");
         if let Some(authorization) = authorization {
             request = request.header("Authorization", authorization);
         }

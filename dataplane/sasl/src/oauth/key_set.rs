@@ -17,8 +17,8 @@ pub struct KeySet {
 
 struct Key {
     id: Option<String>,
-    /// The key decides which algorithms count, and not the token. So `none` and HMAC never do.
-    algorithms: Vec<&'static str>,
+    /// The kind of the key decides which algorithms count, and not the token. So `none` and HMAC never do.
+    algorithms: &'static [&'static str],
     public: DecodingKey,
 }
 
@@ -76,8 +76,9 @@ impl Key {
             ("OKP", Some("Ed25519")) => (&["EdDSA"], DecodingKey::from_ed_components(&digits("x")?).ok()?),
             _ => return None,
         };
-        let algorithms = algorithms.iter().copied().filter(|name| text("alg").is_none_or(|only| only == *name));
-        Some(Key { id: key["kid"].as_str().map(str::to_owned), algorithms: algorithms.collect(), public })
+        // As in Kafka, a key that is published for RS256 also counts for PS256. One for encryption counts for nothing.
+        let algorithms = if text("alg").is_none_or(|name| algorithms.contains(&name)) { algorithms } else { &[] };
+        Some(Key { id: key["kid"].as_str().map(str::to_owned), algorithms, public })
     }
 
     /// `None` if the key or the signature is malformed.
