@@ -4,6 +4,7 @@
 use crate::acceptor::{CONNECTIONS_MAX, serve_connections};
 use crate::certificates::Certificates;
 use crate::error::DaemonError;
+use crate::http_request::{Series, request_line};
 use crate::metrics::lag::LagMetrics;
 use crate::metrics::telemetry::telemetry_metrics;
 use crate::metrics::tier::TierScrape;
@@ -16,12 +17,11 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::sync::oneshot;
 
-const REQUEST_BYTES_MAX: usize = 8 << 10;
 /// Deadline for a whole connection.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a scrape waits for the lag of the groups. After that, it shows the measurement before.
@@ -44,25 +44,6 @@ pub(crate) struct LoopStatus {
     pub settings: BrokerSettings,
     pub clients: TelemetrySnapshot,
     pub tier: Option<TierScrape>,
-}
-
-/// What a scrape asks for.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Series {
-    All,
-    /// Without topics, the lag of groups, and the metrics of clients.
-    Node,
-}
-
-impl Series {
-    /// Ignores other parameters than `series`.
-    fn of_query(query: &str) -> Option<Series> {
-        match query.split('&').find_map(|parameter| parameter.strip_prefix("series=")) {
-            None => Some(Series::All),
-            Some("node") => Some(Series::Node),
-            Some(_) => None,
-        }
-    }
 }
 
 /// The metrics that come from files.
@@ -97,7 +78,7 @@ pub(crate) async fn start(
             Ok(listener) => {
                 tracing::info!(%address, "serving metrics and readiness");
                 tokio::spawn(async move {
-                    let serve = |(stream, _)| handle(stream, ask.clone(), Arc::clone(&files));
+                    let serve = move |stream, head| handle(stream, head, ask.clone(), Arc::clone(&files));
                     serve_connections("controlplane", CONNECTION_TIMEOUT, || listener.accept(), serve).await;
                 });
             }
@@ -113,7 +94,7 @@ pub(crate) async fn start(
             }
             let listener = UnixListener::bind(&path).map_err(FileError::on("listening on", &path))?;
             tokio::spawn(async move {
-                let serve = |(stream, _)| handle(stream, ask.clone(), Arc::clone(&files));
+                let serve = move |stream, head| handle(stream, head, ask.clone(), Arc::clone(&files));
                 serve_connections("controlplane", CONNECTION_TIMEOUT, || listener.accept(), serve).await;
             });
         }
@@ -121,12 +102,13 @@ pub(crate) async fn start(
     Ok(requests)
 }
 
-async fn handle<S: AsyncRead + AsyncWrite + Unpin>(
-    mut stream: S,
+async fn handle<S: AsyncWrite + Unpin>(
+    stream: S,
+    head: Option<Vec<u8>>,
     ask: Sender<StatusRequest>,
     files: Arc<FileSources>,
 ) -> std::io::Result<()> {
-    let Some(head) = read_request_head(&mut stream).await? else {
+    let Some(head) = head else {
         return respond(stream, true, "431 Request Header Fields Too Large", "the request is too long\n").await;
     };
     let (method, path, query) = request_line(&head);
@@ -194,29 +176,6 @@ fn ready(status: &ControlPlaneStatus) -> (&'static str, String) {
     ("503 Service Unavailable", format!("{reason}\n"))
 }
 
-/// Reads a request up to the empty line after its headers. Returns `None` if it is longer than the limit.
-pub async fn read_request_head<S: AsyncRead + Unpin>(stream: &mut S) -> std::io::Result<Option<Vec<u8>>> {
-    let mut head = Vec::with_capacity(1024);
-    while head.len() < REQUEST_BYTES_MAX {
-        if stream.read_buf(&mut head).await? == 0 {
-            return Ok(Some(head));
-        }
-        if head.windows(4).any(|four| four == b"\r\n\r\n") || head.windows(2).any(|two| two == b"\n\n") {
-            return Ok(Some(head));
-        }
-    }
-    Ok(None)
-}
-
-/// The method, the path and the query.
-fn request_line(head: &[u8]) -> (&str, &str, &str) {
-    let line = head.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    let mut words = std::str::from_utf8(line).unwrap_or_default().split_ascii_whitespace();
-    let (method, target) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
-    let (path, query) = target.split_once('?').unwrap_or((target, ""));
-    (method, path, query)
-}
-
 async fn respond<S: AsyncWrite + Unpin>(
     mut stream: S,
     with_body: bool,
@@ -235,17 +194,4 @@ pub fn http_response(status: &str, body: &str, with_body: bool) -> String {
          Connection: close\r\n\r\n{shown}",
         body.len()
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn any_request_line_can_be_read() {
-        assert_eq!(request_line(b"GET /metrics?x=1 HTTP/1.1\r\nHost: a\r\n\r\n"), ("GET", "/metrics", "x=1"));
-        assert_eq!(request_line(b""), ("", "", ""));
-        assert_eq!(request_line(b"GET"), ("GET", "", ""));
-        assert_eq!(request_line(&[0xFF, b'\n']), ("", "", ""));
-    }
 }

@@ -22,14 +22,13 @@ pub async fn serve(address: SocketAddr, run_dir: PathBuf) -> std::io::Result<Soc
     tracing::info!(%address, "serving metrics and readiness");
     let run_dir: Arc<Path> = run_dir.into();
     tokio::spawn(async move {
-        let serve = |(stream, _)| answer(stream, Arc::clone(&run_dir));
+        let serve = move |stream, request| answer(stream, request, Arc::clone(&run_dir));
         daemon::serve_connections("metrics", REQUEST_TIMEOUT, || listener.accept(), serve).await;
     });
     Ok(address)
 }
 
-async fn answer(mut stream: TcpStream, run_dir: Arc<Path>) -> std::io::Result<()> {
-    let request = daemon::read_request_head(&mut stream).await?;
+async fn answer(mut stream: TcpStream, request: Option<Vec<u8>>, run_dir: Arc<Path>) -> std::io::Result<()> {
     // A health probe may connect and send nothing.
     let Some(request) = request.filter(|head| !head.is_empty()) else { return Ok(()) };
     let forwarded = tokio::time::timeout(CONTROLPLANE_TIMEOUT, forward(&run_dir, &request)).await;
