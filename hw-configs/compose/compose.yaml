@@ -16,6 +16,8 @@ x-node: &node
   command: [start, --wait-for-format]
   restart: unless-stopped
   stop_grace_period: 30s
+  # Containers do not see which CPUs the others pin. With this limit, a node has one data core, which does not spin.
+  cpus: 1
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

@@ -27,6 +27,7 @@ def compose() -> list[Definition]:
             arguments=service["command"],
             variables=service["environment"],
             volume=service["volumes"][0]["target"],
+            cpus=int(service["cpus"]),
             published_ports={int(port["published"]): port["target"] for port in service["ports"]},
             readiness=service["healthcheck"]["test"][1:],
         )
