@@ -171,6 +171,10 @@ pub struct StartArgs {
     /// Never format an empty data directory. Wait until `pollux format` has done that, and start then.
     #[arg(long, conflicts_with_all = ["nodes", "ephemeral"])]
     pub wait_for_format: bool,
+    /// End with exit code 75 instead of 78 if a file that the settings name is missing, such as a key store. A service
+    /// manager then tries again.
+    #[arg(long, conflicts_with_all = ["nodes", "wait_for_format"])]
+    pub expect_late_files: bool,
     /// The process id of the `start --nodes` that runs this node. The node ends when that process ends.
     #[arg(long, hide = true, value_name = "PID")]
     pub launcher: Option<i32>,

@@ -80,7 +80,9 @@ fn run(command: Command) -> Result<ExitCode, StartError> {
             if args.nodes > 1 {
                 return cluster::launcher::start(&args);
             }
-            let ended = start(args);
+            let expects_late_files = args.expect_late_files;
+            let ended =
+                start(args).map_err(|error| if expects_late_files { error.excusing_late_file() } else { error });
             log_output::wait_for_last_lines();
             ended
         }

@@ -44,6 +44,8 @@ pub enum StartError {
     TakenAway(PathBuf),
     #[error("{0}")]
     Invalid(String),
+    #[error("{0}")]
+    LateFile(String),
     #[error("the system refused {what}: {error}")]
     System { what: &'static str, error: std::io::Error },
 }
@@ -54,6 +56,20 @@ pub fn system(what: &'static str) -> impl FnOnce(std::io::Error) -> StartError {
 }
 
 impl StartError {
+    /// Makes a refusal temporary if a missing file is among its reasons. The reasons come from many readers as text, and
+    /// each quotes the error of the system.
+    pub fn excusing_late_file(self) -> StartError {
+        let missing = std::io::Error::from(rustix::io::Errno::NOENT).to_string();
+        match self {
+            StartError::Config(settings::ConfigError { reason }) | StartError::Invalid(reason)
+                if reason.contains(&missing) =>
+            {
+                StartError::LateFile(reason)
+            }
+            other => other,
+        }
+    }
+
     pub fn exit_code(&self) -> ExitCode {
         ExitCode::from(match self {
             StartError::Config(_) | StartError::ConfigFile(_) | StartError::Invalid(_) => EXIT_CONFIG,
@@ -66,6 +82,7 @@ impl StartError {
             StartError::ControlPlane(daemon::DaemonError::Fault(_)) => EXIT_TEMPORARY,
             // The other process may still serve clients.
             StartError::TakenAway(_) => EXIT_TEMPORARY,
+            StartError::LateFile(_) => EXIT_TEMPORARY,
             _ => EXIT_FAILURE,
         })
     }

@@ -14,6 +14,7 @@ use settings::{Listener, NodeConfig};
 use std::collections::BTreeSet;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use tls::rustls::pki_types::UnixTime;
 
 /// Settings that may name a file with which this node logs in.
 const OAUTH_FILES: [&str; 3] = [
@@ -54,13 +55,26 @@ pub fn security_obstacles(config: &NodeConfig) -> Vec<String> {
     obstacles
 }
 
-/// Where strangers can get in, or read.
+/// Where strangers can get in or read, and which certificates are not valid now.
 pub fn security_warnings(config: &NodeConfig) -> Vec<String> {
     let mut warnings = Vec::new();
     for warning in [open_listener, open_controller, unprotected_url, public_authorities, unchecked_revocation] {
         warnings.extend(config.listeners.iter().filter_map(|listener| warning(config, listener)));
     }
     warnings.extend(readable(private_paths(config)));
+    warnings.extend(outdated_certificates(config));
+    warnings
+}
+
+/// The node starts with them, because it takes a renewed store without a restart.
+fn outdated_certificates(config: &NodeConfig) -> Vec<String> {
+    let mut names: BTreeSet<String> = config.listeners.iter().map(|listener| listener.name.clone()).collect();
+    names.extend(is_member(config).then(|| config.broker.cluster().controller_listener_name));
+    let mut warnings = Vec::new();
+    for name in names.iter().filter(|name| config.broker.security_protocol(name).has_tls()) {
+        let found = tls::date_warnings(&config.broker.security_properties(name), UnixTime::now());
+        warnings.extend(found.iter().map(|warning| format!("listener {name}: {warning}")));
+    }
     warnings
 }
 

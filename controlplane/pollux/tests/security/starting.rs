@@ -2,6 +2,7 @@
 
 use super::{ADD_ADMIN, PASSWORD, configure, log_in, pollux, printed};
 use crate::common::{Running, until};
+use perf::nodes::secured_run::tls_file;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 
@@ -22,6 +23,42 @@ fn start_and_doctor_name_the_setting_that_cannot_work() {
     }
     printed(folder.path(), "format --config node.properties --add-scram SCRAM-SHA-256=[name=a]", 78);
     assert!(!folder.path().join("data/namespace").exists());
+}
+
+#[test]
+fn a_service_manager_may_try_again_only_if_a_file_is_missing() {
+    let folder = tempfile::tempdir().unwrap();
+    configure(folder.path());
+    let provider = |class| {
+        format!(
+            "config.providers.env.class=org.apache.kafka.common.config.provider.{class} --set ssl.key.password=${{env:late:key}}"
+        )
+    };
+    let store = "remote.log.storage.system.enable=true --set tier.store=s3://b --set tier.endpoint=http://127.0.0.1:1";
+    for (set, code) in [
+        ("ssl.keystore.location=late", 75),
+        ("ssl.truststore.location=late", 75),
+        (&provider("FileConfigProvider"), 75),
+        (&provider("DirectoryConfigProvider"), 75),
+        (&format!("{store} --set tier.credentials_file=late"), 75),
+        ("ssl.keystore.password=wrong", 78),
+    ] {
+        printed(folder.path(), &format!("start --config node.properties --expect-late-files --set {set}"), code);
+    }
+    fs::remove_file(folder.path().join("jaas.conf")).unwrap();
+    printed(folder.path(), "start --config node.properties --expect-late-files", 75);
+}
+
+#[test]
+fn start_and_doctor_name_an_expired_certificate() {
+    let folder = tempfile::tempdir().unwrap();
+    configure(folder.path());
+    let options = format!("--config node.properties --set ssl.keystore.location={}", tls_file("expired.pem"));
+    // The mechanism ends the start after its warnings.
+    for (command, code) in [("start --set sasl.enabled.mechanisms=GSSAPI", 78), ("doctor", 0)] {
+        let told = printed(folder.path(), &format!("{command} {options}"), code);
+        assert!(told.contains("\"CN=expired\" in the key store has expired at 2021-01-01"), "{told}");
+    }
 }
 
 #[test]
