@@ -37,7 +37,8 @@ fn records_that_were_reported_as_sent_are_in_the_topic() {
     let folder = tempfile::tempdir().unwrap();
     let node = Running::start(&folder.path().join("data"), &["durability=cache"]).ready();
     let address = node.address().to_string();
-    let cluster = ["--bootstrap-server", &address, "--topic", "measured"];
+    let with_protocol = format!("PLAINTEXT://{address}");
+    let cluster = ["--bootstrap-server", &with_protocol, "--topic", "measured"];
     let missing = perf(&[&["produce"], &cluster[..]].concat());
     assert!(!missing.success && missing.err.contains("add --create-topic"), "{}", missing.err);
 

@@ -51,6 +51,7 @@ pub use input::environment::process_variables;
 pub use input::findings::ConfigError;
 pub use input::java_properties::{JavaProperty, MalformedEscape, java_properties};
 pub use input::text::read_settings_file;
+pub use input::written::without_quotes;
 pub use kind::{ConfigSource, ConfigType, Importance, Mutability, Scope};
 pub use markdown::{pollux_settings_markdown, settings_markdown};
 pub use node::balancing::BalanceSettings;

@@ -4,7 +4,7 @@ use crate::admin::{Admin, NewTopic};
 use crate::error::PerfError;
 use crate::links::SocketBuffers;
 use clap::Args;
-use client::Properties;
+use client::{Address, Properties};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -29,7 +29,8 @@ impl ClusterArgs {
         let mut properties = Properties::read(self.command_config.as_deref(), &self.command_property)?;
         let servers = properties.take("bootstrap.servers");
         let servers = self.bootstrap_server.clone().or(servers).unwrap_or_else(|| DEFAULT_SERVER.to_owned());
-        Ok((properties, servers))
+        let servers: Vec<String> = Address::parse_list(&servers)?.iter().map(Address::to_string).collect();
+        Ok((properties, servers.join(",")))
     }
 }
 

@@ -19,7 +19,7 @@ impl Address {
     }
 
     /// Reads a list such as `one:9092,[::1]:9093,three`.
-    pub(crate) fn parse_list(list: &str) -> Result<Vec<Address>> {
+    pub fn parse_list(list: &str) -> Result<Vec<Address>> {
         let entries = list.split(',').map(str::trim).filter(|entry| !entry.is_empty());
         let addresses: Option<Vec<Address>> = entries.map(Address::parse).collect();
         addresses.filter(|addresses| !addresses.is_empty()).ok_or_else(|| {

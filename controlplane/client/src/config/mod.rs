@@ -1,6 +1,8 @@
 //! Where a client connects, and as whom.
 
 pub(crate) mod address;
+mod librdkafka;
+mod login;
 pub(crate) mod options;
 pub(crate) mod properties;
 mod sourced;
@@ -9,19 +11,15 @@ pub(crate) mod visitors;
 use crate::connection::ClientSecurity;
 use crate::error::{ClientError, Result};
 use address::Address;
+use login::{LOGIN, MECHANISM, PASSWORD_MECHANISMS, PROTOCOL, password_login};
 use properties::Properties;
 use std::time::Duration;
 
 const DEFAULT_BOOTSTRAP: &str = "127.0.0.1:9092";
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
-/// The first is the default.
-const PASSWORD_MECHANISMS: [&str; 3] = ["SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN"];
 
 const BOOTSTRAP: &str = "bootstrap.servers";
-const LOGIN: &str = "sasl.jaas.config";
-const MECHANISM: &str = "sasl.mechanism";
-const PROTOCOL: &str = "security.protocol";
 const TIMEOUT: &str = "default.api.timeout.ms";
 
 /// All that `Cluster` needs. Its files have been read.
@@ -59,9 +57,7 @@ impl ClientConfig {
             )));
         }
         upgrade_protocol(&mut properties, [("PLAINTEXT", "SASL_PLAINTEXT"), ("SSL", "SASL_SSL")]);
-        let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
-        let entry = format!("{module} required username={} password={};", jaas_quoted(user), jaas_quoted(password));
-        properties.set(LOGIN, &entry);
+        properties.set(LOGIN, &password_login(user, password));
         Ok(ClientConfig { user: Some(user.to_owned()), ..ClientConfig::new(properties)? })
     }
 
@@ -99,15 +95,6 @@ fn upgrade_protocol(properties: &mut Properties, steps: [(&str, &str); 2]) {
     if let Some((_, upgraded)) = steps.iter().find(|(from, _)| from.eq_ignore_ascii_case(protocol)) {
         properties.set(PROTOCOL, upgraded);
     }
-}
-
-/// Escapes all punctuation, so that the text can neither end its quotes nor name a config provider.
-fn jaas_quoted(text: &str) -> String {
-    let escape = |c: char| match c.is_ascii() && !c.is_ascii_alphanumeric() {
-        true => format!("\\{:03o}", u32::from(c)),
-        false => c.to_string(),
-    };
-    format!("\"{}\"", text.chars().map(escape).collect::<String>())
 }
 
 #[cfg(test)]

@@ -1,8 +1,9 @@
 //! The properties of Kafka's clients, such as `linger.ms`, from files and from the command line.
 
+use super::librdkafka;
 use crate::connection::ClientSecurity;
 use crate::error::ClientError;
-use settings::{SecurityProperties, is_security_setting, java_properties, read_settings_file};
+use settings::{SecurityProperties, is_security_setting, java_properties, read_settings_file, without_quotes};
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 use std::path::Path;
@@ -47,8 +48,11 @@ impl Properties {
             for property in java_properties(&read_settings_file("reading the properties in", path)?) {
                 let property = property
                     .map_err(|error| ClientError::usage(format!("{}:{}: {error}", path.display(), error.line)))?;
-                properties.set(&property.name, &property.value);
+                let value =
+                    if keeps_quotes(&property.name) { &property.value } else { without_quotes(&property.value) };
+                properties.set(&property.name, value);
             }
+            librdkafka::translate(&mut properties.0)?;
         }
         for pair in pairs {
             let (name, value) =
@@ -126,6 +130,11 @@ impl Properties {
     }
 }
 
+/// Any text is a valid password or id, so quotes are a part of it, as in Java.
+fn keeps_quotes(name: &str) -> bool {
+    [".password", ".secret", ".id"].iter().any(|end| name.ends_with(end))
+}
+
 /// The name at the start of a text, if it looks like one. After a missing quote or backslash, the text may be a part of
 /// a password or a key.
 fn shown(text: &str) -> &str {
@@ -164,6 +173,37 @@ mod tests {
             assert_eq!(found.take(name).as_deref(), Some(value), "{name}");
         }
         assert_eq!(found, Properties::default());
+    }
+
+    #[test]
+    fn quotes_are_removed_except_from_passwords() {
+        let found = from_file(b"security.protocol=\"PLAINTEXT\"\nacks='1'\nssl.key.password=\"a\"").expect("valid");
+        assert_eq!(found.get("acks"), Some("1"));
+        assert_eq!(found.get("ssl.key.password"), Some("\"a\""));
+        assert!(found.security().is_ok());
+    }
+
+    #[test]
+    fn the_names_of_librdkafka_count_unless_the_file_has_those_of_java() {
+        let key = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(&key, "PEM").expect("written");
+        let text = format!(
+            "security.protocol=sasl_ssl\nmetadata.broker.list=a:1\nsasl.mechanisms=PLAIN\nsasl.username=ann\n\
+             sasl.password=first\nssl.ca.location=ca.pem\nssl.key.location={}\n",
+            key.path().display()
+        );
+        for (name, end) in [
+            ("bootstrap.servers", "a:1"),
+            ("sasl.mechanism", "PLAIN"),
+            ("sasl.jaas.config", "username=\"ann\" password=\"first\";"),
+            ("ssl.truststore.location", "ca.pem"),
+            ("ssl.keystore.key", "PEM"),
+        ] {
+            assert!(from_file(text.as_bytes()).expect("valid").get(name).expect(name).ends_with(end), "{name}");
+            assert_eq!(from_file(format!("{name}=own\n{text}").as_bytes()).expect("valid").get(name), Some("own"));
+        }
+        let error = from_file(b"security.protocol=SASL_SSL\nsasl.username=ann").expect_err("no password");
+        assert!(error.to_string().contains("sasl.password"));
     }
 
     #[test]

@@ -56,9 +56,7 @@ impl Written {
     /// A value of a properties file or a variable. Quotes around it are removed: `docker run --env-file` keeps those
     /// that a shell would remove.
     pub(crate) fn plain(value: &str) -> Written {
-        let value = value.trim();
-        let within = |quote: char| value.strip_prefix(quote)?.strip_suffix(quote).filter(|text| !text.contains(quote));
-        Written::Text(within('"').or_else(|| within('\'')).unwrap_or(value).to_owned())
+        Written::Text(without_quotes(value).to_owned())
     }
 
     /// Whether the value is this word, in any case.
@@ -114,6 +112,13 @@ impl Written {
             }
         })
     }
+}
+
+/// The value without the spaces around it, and without one pair of quotes that encloses all of it.
+pub fn without_quotes(value: &str) -> &str {
+    let value = value.trim();
+    let within = |quote: char| value.strip_prefix(quote)?.strip_suffix(quote).filter(|text| !text.contains(quote));
+    within('"').or_else(|| within('\'')).unwrap_or(value)
 }
 
 fn has_unit(text: &str, setting: &Setting) -> bool {

@@ -1,0 +1,57 @@
+//! Translates the names in a file for librdkafka or kcat. Where the file has Java's name too, that one counts.
+
+use super::login::{LOGIN, MECHANISM, PASSWORD_MECHANISMS, PROTOCOL, password_login};
+use crate::error::{ClientError, Result};
+use settings::{SettingTexts, read_settings_file};
+use std::path::Path;
+
+pub(super) fn translate(properties: &mut SettingTexts) -> Result<()> {
+    for (theirs, javas) in [("metadata.broker.list", "bootstrap.servers"), ("sasl.mechanisms", MECHANISM)] {
+        if let Some(value) = properties.remove(theirs) {
+            properties.entry(javas.to_owned()).or_insert(value);
+        }
+    }
+    let protocol = properties.get(PROTOCOL).map(|name| name.to_ascii_uppercase()).unwrap_or_default();
+    if protocol.starts_with("SASL_") {
+        translate_login(properties)?;
+    }
+    if protocol.ends_with("SSL") {
+        translate_certificates(properties)?;
+    }
+    Ok(())
+}
+
+fn translate_login(properties: &mut SettingTexts) -> Result<()> {
+    let uses_password = properties.get(MECHANISM).is_none_or(|name| PASSWORD_MECHANISMS.contains(&name.as_str()));
+    if !uses_password || properties.contains_key(LOGIN) {
+        return Ok(());
+    }
+    match (properties.remove("sasl.username"), properties.remove("sasl.password")) {
+        (Some(user), Some(password)) => {
+            properties.entry(MECHANISM.to_owned()).or_insert_with(|| PASSWORD_MECHANISMS[0].to_owned());
+            properties.insert(LOGIN.to_owned(), password_login(&user, &password));
+            Ok(())
+        }
+        (None, None) => Ok(()),
+        _ => Err(ClientError::usage("set both sasl.username and sasl.password, or neither")),
+    }
+}
+
+fn translate_certificates(properties: &mut SettingTexts) -> Result<()> {
+    // A folder and the word `probe` stand for the authorities of the host, which are the default.
+    let authorities = properties.remove("ssl.ca.location").filter(|path| path != "probe" && !Path::new(path).is_dir());
+    if let Some(path) = authorities.filter(|_| !properties.contains_key("ssl.truststore.certificates")) {
+        properties.entry("ssl.truststore.location".to_owned()).or_insert(path);
+    }
+    if properties.contains_key("ssl.keystore.location") || properties.contains_key("ssl.keystore.key") {
+        return Ok(());
+    }
+    for (theirs, javas) in
+        [("ssl.certificate.location", "ssl.keystore.certificate.chain"), ("ssl.key.location", "ssl.keystore.key")]
+    {
+        if let Some(path) = properties.remove(theirs) {
+            properties.insert(javas.to_owned(), read_settings_file("reading the PEM file", Path::new(&path))?);
+        }
+    }
+    Ok(())
+}
