@@ -22,6 +22,7 @@ mod metrics_server;
 mod network;
 mod process;
 mod prometheus;
+mod reading_mark;
 mod tier_client;
 
 pub use acceptor::serve_connections;
@@ -33,3 +34,4 @@ pub use metrics::dataplane_metrics;
 pub use metrics_server::{MetricsListener, http_response};
 pub use node::{InitialUser, InitialVoter};
 pub use process::{DaemonOptions, check_control_plane, format_cluster_member, format_control_plane, run_control_plane};
+pub use reading_mark::formatted_reading;

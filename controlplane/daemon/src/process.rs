@@ -15,6 +15,7 @@ use crate::metrics::tier::TierScrape;
 use crate::metrics::topics::TopicReader;
 use crate::metrics_server::{self, LoopStatus, MetricsListener, StatusRequest};
 use crate::network::Network;
+use crate::reading_mark::mark_reading;
 use crate::tier_client::TierClient;
 use base::{Monotonic, NodeId, Now, Random, Uuid};
 use link::ToDataplane;
@@ -76,12 +77,14 @@ pub fn format_cluster_member(options: &DaemonOptions, voters: &[InitialVoter]) -
     }
     let node = NodeId(options.config.node.id);
     let now = Clock::start().now();
+    mark_reading(&options.directory, options.config.node.reading)?;
     let steps = node::format_member_steps(&options.cluster_id, node, options.directory_id, voters, &options.users, now);
     files.run_steps(&steps).map_err(|error| DaemonError::Format(error.to_string()))
 }
 
 fn format_files(files: &mut MetadataDirectory, options: &DaemonOptions) -> Result<(), DaemonError> {
     let node = NodeId(options.config.node.id);
+    mark_reading(&options.directory, options.config.node.reading)?;
     let steps =
         node::format_steps(&options.cluster_id, node, options.directory_id, &options.users, Clock::start().now());
     files.run_steps(&steps).map_err(|error| DaemonError::Format(error.to_string()))
@@ -197,7 +200,7 @@ struct Process {
 impl Process {
     async fn serve(mut self, options: DaemonOptions, on_ready: impl FnOnce()) -> Result<(), DaemonError> {
         let mut is_member = options.config.broker.cluster().has_peers || was_joined(&options.directory);
-        self.network.listen(&options.config.broker, is_member).await?;
+        self.network.listen(&options.config, is_member)?;
         let has_dataplane = options.config.broker.cluster().is_broker;
         let mut link = if has_dataplane { link_client::start(options.link.clone()) } else { mpsc::channel(1).1 };
         if options.config.tier.is_some() {

@@ -3,7 +3,7 @@
 use crate::cluster::initial_controller::InitialController;
 use crate::cluster::marks::{ensure_knows_peers, expects_peers, unbound_server};
 use crate::console::args::{ConsoleArgs, NodeConsoleArgs};
-use crate::directories::contents;
+use crate::directories::{contents, stored_node};
 use crate::host::container::{is_container, mounted_config};
 use crate::log_output::LogFormat;
 use crate::manuals::COMPLETIONS_HELP;
@@ -16,7 +16,8 @@ use clap::{Args, Parser, Subcommand};
 use commands::{Deferred, EverydayCommand};
 use perf_tool::PerfCommand;
 use settings::{
-    ConfigFile, ConfigSources, DEFAULT_DATA_DIRECTORY, HostPaths, NodeConfig, PathContents, read_settings_file,
+    ConfigFile, ConfigSources, DEFAULT_DATA_DIRECTORY, GivenClusterId, HostPaths, NodeConfig, PathContents,
+    read_settings_file,
 };
 use std::path::{Path, PathBuf};
 
@@ -166,8 +167,8 @@ pub struct StartArgs {
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=LOCAL_NODES_MAX))]
     pub nodes: u16,
     /// The cluster of this node. With it, a new node that is no voter joins a cluster without `pollux format`.
-    #[arg(long, value_name = "ID", allow_hyphen_values = true)]
-    pub cluster_id: Option<Uuid>,
+    #[arg(long, value_name = "ID", allow_hyphen_values = true, value_parser = parse_cluster_id)]
+    pub cluster_id: Option<GivenClusterId>,
     /// Never format an empty data directory. Wait until `pollux format` has done that, and start then.
     #[arg(long, conflicts_with_all = ["nodes", "ephemeral"])]
     pub wait_for_format: bool,
@@ -186,7 +187,7 @@ pub struct StartArgs {
 pub struct FormatArgs {
     #[command(flatten)]
     pub node: NodeArgs,
-    /// The cluster id: 22 characters of URL-safe Base64, the same for all nodes [default: a random id for a lone node].
+    /// The cluster id: any text, the same for all nodes [default: a random id for a lone node].
     #[arg(long, short = 't', value_name = "ID")]
     pub cluster_id: Option<String>,
     /// Make this node the only voter of a new cluster. Other nodes can join it later.
@@ -266,7 +267,7 @@ impl NodeArgs {
     /// The file of `--config`, or else that of a container, or else `pollux.toml` in the data directory if that exists.
     pub fn config_file(&self) -> Option<PathBuf> {
         let home = std::env::home_dir();
-        let host = HostPaths { home: home.as_deref(), contents, chosen: None };
+        let host = HostPaths { home: home.as_deref(), contents, stored_node, chosen: None };
         let expanded = |path: &Path| host.expanded(path).unwrap_or_else(|| path.to_owned());
         let in_data = expanded(self.data.as_deref().unwrap_or(Path::new(DEFAULT_DATA_DIRECTORY))).join("pollux.toml");
         self.config.as_deref().map(expanded).or_else(mounted_config).or_else(|| in_data.is_file().then_some(in_data))
@@ -281,7 +282,8 @@ impl NodeArgs {
             config = joining.written_config()?;
         }
         if !self.ephemeral {
-            ensure_same_cluster(&config, "CLUSTER_ID")?;
+            let warning = ensure_same_cluster(&config)?;
+            config.warnings.extend(warning);
             ensure_knows_peers(&config)?;
         }
         Ok(config)
@@ -303,7 +305,7 @@ impl NodeArgs {
     /// The configuration, whether or not it fits the cluster of its data directory.
     pub fn written_config(&self) -> Result<NodeConfig, StartError> {
         let home = std::env::home_dir();
-        let mut host = HostPaths { home: home.as_deref(), contents, chosen: self.chosen_data.as_deref() };
+        let mut host = HostPaths { home: home.as_deref(), contents, stored_node, chosen: self.chosen_data.as_deref() };
         let path = self.config_file();
         let text = path.as_ref().map(|path| read_settings_file("reading the configuration", path));
         let text = text.transpose().map_err(StartError::ConfigFile)?;
@@ -311,6 +313,7 @@ impl NodeArgs {
         if self.ephemeral {
             // The node will use none of the configured directories.
             host.contents = |_| PathContents::Missing;
+            host.stored_node = |_| None;
         }
         Ok(NodeConfig::from_sources(&ConfigSources {
             file: name.as_deref().zip(text.as_deref()).map(|(name, text)| ConfigFile { name, text }),
@@ -372,6 +375,14 @@ impl NodeArgs {
         args.extend(self.ephemeral.then(|| "--ephemeral".to_owned()));
         args
     }
+}
+
+/// A random id may begin with dashes. But after an empty variable of the shell, the next flag must not become the id.
+fn parse_cluster_id(text: &str) -> Result<GivenClusterId, String> {
+    if text.starts_with("--") && text.parse::<Uuid>().is_err() {
+        return Err("this looks like a flag; put the id before it".to_owned());
+    }
+    text.parse()
 }
 
 /// Formats a string as TOML.

@@ -121,10 +121,11 @@ pub fn ensure_startable(config: &NodeConfig) -> Result<(), StartError> {
 /// Refuses a format that would destroy anything, unless `serial` is the device's serial number.
 pub fn ensure_formattable(config: &NodeConfig, serial: Option<&str>) -> Result<(), StartError> {
     let (device, data) = (configured(config)?, config.data.directory.display());
-    if is_formatted(config)? {
+    if let Some(NodeId(owner)) = daemon::formatted_node(&controlplane_path(&config.data.directory))? {
+        // Even with the same id, the directory may belong to another node than the user means.
         return refuse(format!(
-            "{data} is formatted already; to give up that node and its records, delete the directory. `pollux \
-             replace-device` replaces only its device"
+            "{data} is formatted already, and holds the data of node {owner}. For a new node, name an empty directory \
+             with --data. `pollux replace-device` replaces only the device of a node"
         ));
     }
     ensure_no_local_cluster(&config.data.directory)?;
@@ -146,7 +147,10 @@ pub fn ensure_erasable(device: &DeviceName, found: Inspection, serial: Option<&s
     };
     match serial {
         None if found.contents == DeviceContents::Zeroes => Ok(()),
-        None => refuse(format!("{device} holds {}. To destroy that, {advice}", found.contents)),
+        None => refuse(format!(
+            "{device} holds {}. Name another device in data.device. Only if nobody needs that data, {advice}",
+            found.contents
+        )),
         Some(given) if given == found.serial.unwrap_or_else(|| device.to_string()) => Ok(()),
         Some(given) => refuse(format!("{device} is not the device {given}. If you do mean it, {advice}")),
     }

@@ -2,7 +2,7 @@
 
 use crate::start_error::{StartError, system};
 use base::{DirectoryLock, FileError, LockError, Random};
-use settings::PathContents;
+use settings::{PathContents, StoredNode};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
@@ -26,6 +26,11 @@ pub fn member_path(data: &Path) -> PathBuf {
 /// In the directory of `start --nodes`. It has the number of nodes, and is written when all of them are formatted.
 pub fn local_cluster_path(data: &Path) -> PathBuf {
     data.join("local-cluster")
+}
+
+/// The data directory of one node of `start --nodes`.
+pub fn local_node_path(data: &Path, id: u16) -> PathBuf {
+    data.join(format!("node-{id}"))
 }
 
 pub fn namespace_path(data: &Path) -> PathBuf {
@@ -75,6 +80,22 @@ pub fn contents(path: &Path) -> PathContents {
     } else {
         PathContents::Other
     }
+}
+
+/// The node in a data directory. For the directory of `start --nodes`, that is the first node.
+pub fn stored_node(data: &Path) -> Option<StoredNode> {
+    let node = if local_cluster_path(data).exists() { local_node_path(data, 1) } else { data.to_owned() };
+    let metadata = controlplane_path(&node);
+    // A directory that this user cannot read is not that of this node.
+    if !metadata.is_dir() {
+        return None;
+    }
+    let id = match daemon::formatted_node(&metadata) {
+        Ok(None) if !daemon::has_run(&metadata) => return None,
+        // The start reports a lost or damaged file later.
+        found => found.ok().flatten().map(|id| id.0),
+    };
+    Some(StoredNode { id, reading: daemon::formatted_reading(&metadata) })
 }
 
 /// Kafka keeps a partition in a folder such as `orders-0`, with segments such as `00000000000000000000.log`.

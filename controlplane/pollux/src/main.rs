@@ -139,7 +139,6 @@ fn format(mut args: FormatArgs) -> Result<ExitCode, StartError> {
     }
     let config = args.node.config_with_warnings()?;
     security::checks::warn_of_readable_passwords(&config, &args.node.add_scram);
-    args.cluster_id = args.cluster_id.or(config.node.cluster_id.map(|id| id.to_string()));
     args.node.chosen_data = Some(config.data.directory);
     processes::format(&args)
 }
@@ -158,7 +157,7 @@ fn prepared(mut args: ProcessArgs) -> Result<ProcessArgs, StartError> {
     let data = config.data.directory;
     if let Some(cluster_id) = config.node.cluster_id {
         let run_dir = processes::run_directory(&args, &data)?;
-        node_ids::reserve_cluster_id(cluster_id, &data, run_dir.path())?;
+        node_ids::reserve_cluster_id(cluster_id.text(), &data, run_dir.path())?;
     }
     args.node.chosen_data = Some(data);
     Ok(args)
@@ -167,7 +166,7 @@ fn prepared(mut args: ProcessArgs) -> Result<ProcessArgs, StartError> {
 fn start(StartArgs { node: mut args, cluster_id, launcher, console, .. }: StartArgs) -> Result<ExitCode, StartError> {
     launcher.map(processes::end_with).transpose()?;
     let mut config = args.config_with_warnings()?;
-    config.node.cluster_id = cluster_id.or(config.node.cluster_id);
+    config.node.cluster_id = cluster_id.clone().or(config.node.cluster_id);
     let temporary = args.ephemeral.then(RunDirectory::temporary).transpose()?;
     let _lock = match &temporary {
         Some(directory) => {
@@ -179,7 +178,7 @@ fn start(StartArgs { node: mut args, cluster_id, launcher, console, .. }: StartA
             None
         }
         None => {
-            node_ids::ensure_same_cluster(&config, "--cluster-id")?;
+            node_ids::ensure_same_cluster(&config)?;
             let lock = directories::lock_data(&config.data.directory)?;
             device::ensure_startable(&config)?;
             lock
@@ -193,7 +192,7 @@ fn start(StartArgs { node: mut args, cluster_id, launcher, console, .. }: StartA
     match cluster_id.filter(|_| launcher.is_some() && args.ephemeral) {
         // The launcher starts each voter of a temporary cluster only once.
         Some(cluster_id) => {
-            processes::format_member_metadata(&config, NewMember::of_cluster(cluster_id)?, &args.add_scram)?
+            processes::format_member_metadata(&config, NewMember::of_cluster(cluster_id.text())?, &args.add_scram)?
         }
         None => join_if_new(&config)?,
     }
@@ -203,8 +202,8 @@ fn start(StartArgs { node: mut args, cluster_id, launcher, console, .. }: StartA
     let data = config.data.directory.as_path();
     args.chosen_data = Some(data.to_owned());
     let run_dir = RunDirectory::of(data)?;
-    if let Some(cluster_id) = config.node.cluster_id {
-        node_ids::reserve_cluster_id(cluster_id, data, run_dir.path())?;
+    if let Some(cluster_id) = &config.node.cluster_id {
+        node_ids::reserve_cluster_id(cluster_id.text(), data, run_dir.path())?;
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(system("a runtime"))?;
     runtime.block_on(async {

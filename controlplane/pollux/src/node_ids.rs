@@ -46,37 +46,41 @@ impl NodeIds {
         }
         let path = run_dir.join(IDS_FILE);
         let cluster_id = match cluster_id {
-            Some(given) => {
-                Uuid::from_str(given).map_err(|error| StartError::Invalid(format!("--cluster-id: {error}")))?
-            }
-            None => Uuid::random(&mut random()?),
+            Some(given) => given.to_owned(),
+            None => random_cluster_id()?,
         };
-        write_first(&path, cluster_id, Uuid::random(&mut random()?))?;
+        write_first(&path, &cluster_id, Uuid::random(&mut random()?))?;
         read(&path)
     }
 }
 
-/// Refuses a data directory of another cluster than the configured one. `source` is the variable or flag with that id.
-pub fn ensure_same_cluster(config: &NodeConfig, source: &str) -> Result<(), StartError> {
-    let Some(wanted) = config.node.cluster_id else { return Ok(()) };
-    match daemon::formatted_ids(&controlplane_path(&config.data.directory))? {
-        Some((found, _)) if found != wanted.to_string() => Err(StartError::Invalid(format!(
-            "{source} is {wanted}, but {} belongs to the cluster {found}: correct or remove {source}, or name \
-             another directory",
-            config.data.directory.display()
-        ))),
-        _ => Ok(()),
+pub fn random_cluster_id() -> Result<String, StartError> {
+    Ok(Uuid::random(&mut random()?).to_string())
+}
+
+/// Refuses a data directory of another cluster than the configured one. Returns a warning if the stored id differs from
+/// the written one in a way that is allowed.
+pub fn ensure_same_cluster(config: &NodeConfig) -> Result<Option<String>, StartError> {
+    let Some(wanted) = &config.node.cluster_id else { return Ok(None) };
+    let stored = daemon::formatted_ids(&controlplane_path(&config.data.directory))?;
+    let Some((found, _)) = stored.filter(|(found, _)| found != wanted.text()) else { return Ok(None) };
+    let source = wanted.source();
+    let difference =
+        format!("{source} is {wanted}, but {} belongs to the cluster {found}", config.data.directory.display());
+    if wanted.allows(&found) {
+        return Ok(Some(format!("{difference}; the node keeps that id, so write it into {source}")));
     }
+    Err(StartError::Invalid(format!("{difference}: correct or remove {source}, or name another directory")))
 }
 
 /// Gives a new node the configured cluster id, before one of its processes chooses a random one.
-pub fn reserve_cluster_id(cluster_id: Uuid, data: &Path, run_dir: &Path) -> Result<(), StartError> {
-    NodeIds::load(data, run_dir, Some(&cluster_id.to_string())).map(drop)
+pub fn reserve_cluster_id(cluster_id: &str, data: &Path, run_dir: &Path) -> Result<(), StartError> {
+    NodeIds::load(data, run_dir, Some(cluster_id)).map(drop)
 }
 
 /// Writes the ids unless the other process has already done so.
-fn write_first(path: &Path, cluster_id: Uuid, directory_id: Uuid) -> Result<(), StartError> {
-    let ids = serde_json::json!({ "cluster_id": cluster_id.to_string(), "directory_id": directory_id.to_string() });
+fn write_first(path: &Path, cluster_id: &str, directory_id: Uuid) -> Result<(), StartError> {
+    let ids = serde_json::json!({ "cluster_id": cluster_id, "directory_id": directory_id.to_string() });
     let own = path.with_extension(format!("json.{}", std::process::id()));
     // A hard link fails if the file exists. Otherwise the file appears with its whole content.
     let linked = std::fs::write(&own, ids.to_string()).and_then(|()| std::fs::hard_link(&own, path));

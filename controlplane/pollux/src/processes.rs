@@ -2,6 +2,7 @@
 //! and run it.
 
 use crate::cli::{FormatArgs, NodeArgs, ProcessArgs};
+use crate::cluster::id_inquiry::id_to_join;
 use crate::cluster::marks::{is_member, mark_as_member};
 use crate::cluster::membership::{NewMember, cluster_to_join};
 use crate::cluster::namespace_id::NamespaceId;
@@ -10,7 +11,7 @@ use crate::directories::{
     RunDirectory, controlplane_path, counters_path, create, inspection_path, link_path, metrics_path, random, run_path,
 };
 use crate::host::{HostFiles, device_obstacles, start_refusal};
-use crate::node_ids::NodeIds;
+use crate::node_ids::{NodeIds, random_cluster_id};
 use crate::security::audit_log;
 use crate::security::initial_users::initial_users;
 use crate::standard_output::{print_event, print_result};
@@ -18,7 +19,7 @@ use crate::start_error::{StartError, system};
 use crate::starter::end_with_parent_thread;
 use crate::tier_store::prepare_store;
 use base::Uuid;
-use settings::NodeConfig;
+use settings::{GivenClusterId, NodeConfig};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -108,7 +109,11 @@ pub fn run_directory(args: &ProcessArgs, data: &Path) -> Result<RunDirectory, St
 
 /// Formats namespace and metadata of a data directory. Fails if the directory is in use or already formatted.
 pub fn format(args: &FormatArgs) -> Result<ExitCode, StartError> {
-    let config = args.node.config()?;
+    let mut config = args.node.config()?;
+    if let Some(text) = &args.cluster_id {
+        let given = text.parse().map_err(|reason| StartError::Invalid(format!("--cluster-id: {reason}")))?;
+        config.node.cluster_id = Some(given);
+    }
     if !args.node.ephemeral {
         device::ensure_formattable(&config, args.erase.as_deref())?;
     }
@@ -117,7 +122,7 @@ pub fn format(args: &FormatArgs) -> Result<ExitCode, StartError> {
     let process = ProcessArgs { node: args.node.clone(), ..ProcessArgs::default() };
     let environment = match &member {
         Some(member) => Environment::of_new_member(&config, member.ids.clone())?,
-        None => Environment::prepare(&process, args.cluster_id.as_deref())?,
+        None => Environment::prepare(&process, config.node.cluster_id.as_ref().map(GivenClusterId::text))?,
     };
     if config.broker.cluster().is_broker {
         let options = environment.dataplane_options(args.node.ephemeral)?;
@@ -145,9 +150,10 @@ pub fn format_member_metadata(config: &NodeConfig, member: NewMember, add_scram:
 /// Formats the empty directory of a node with peers as that of an observer.
 pub fn join_if_new(config: &NodeConfig) -> Result<(), StartError> {
     let join = || {
-        let Some(cluster_id) = cluster_to_join(config)? else { return Ok(()) };
+        let Some(given) = cluster_to_join(config)? else { return Ok(()) };
+        let cluster_id = id_to_join(given, config)?;
         tracing::info!(cluster = %cluster_id, "the data directory is new, so this node joins its cluster without a vote");
-        format_member_metadata(config, NewMember::of_cluster(cluster_id)?, &[])
+        format_member_metadata(config, NewMember::of_cluster(&cluster_id)?, &[])
     };
     // Without a supervisor, the other process of the node may have been faster.
     join().or_else(|error| if device::is_formatted(config)? { Ok(()) } else { Err(error) })
@@ -159,7 +165,7 @@ pub fn planned_options(config: &NodeConfig) -> Result<data_core::DataplaneOption
     let run_dir = RunDirectory::existing(run_path(&data));
     let ids = match NodeIds::stored(&data, run_dir.path())? {
         Some(ids) => ids,
-        None => NodeIds { cluster_id: Uuid::random(&mut random()?).to_string(), directory_id: Uuid::ZERO },
+        None => NodeIds { cluster_id: random_cluster_id()?, directory_id: Uuid::ZERO },
     };
     Environment { config: config.clone(), data, run_dir, ids }.dataplane_options(false)
 }

@@ -14,7 +14,7 @@ use data_core::{DataplaneError, DataplaneOptions};
 use nvme_tools::{OpenError, StoredTopics, ToolError};
 use rustix::fs::Access;
 use rustix::process::{Resource, getrlimit};
-use settings::{ControllerListener, NodeConfig, PortDeviceName};
+use settings::{BindAddresses, HostAndPort, Listener, NodeConfig, PortDeviceName};
 use std::net::TcpListener;
 use std::path::Path;
 
@@ -54,7 +54,8 @@ pub fn start_obstacles(config: &NodeConfig) -> Vec<String> {
     }
     obstacles.extend(cluster_to_join(config).err().map(|error| error.to_string()));
     let cluster = config.broker.cluster();
-    obstacles.extend(cluster.controller_listeners.iter().filter(|_| is_member(config)).filter_map(unusable_address));
+    let of_controller = config.listeners.iter().filter(|listener| listener.controller && is_member(config));
+    obstacles.extend(of_controller.filter_map(unusable_address));
     if !cluster.is_broker {
         let metadata = controlplane_path(&config.data.directory);
         obstacles.extend(unusable_folder(&metadata).filter(|_| metadata.exists()));
@@ -76,9 +77,11 @@ pub fn start_obstacles(config: &NodeConfig) -> Vec<String> {
     obstacles
 }
 
-fn unusable_address(ControllerListener { name, bind, .. }: &ControllerListener) -> Option<String> {
-    let host = if bind.host.is_empty() { "0.0.0.0" } else { &bind.host };
-    let error = TcpListener::bind((host, bind.port)).err()?;
+fn unusable_address(listener: &Listener) -> Option<String> {
+    let bound = BindAddresses::of(listener).and_then(|found| found.bind(TcpListener::bind).map_err(|(_, error)| error));
+    let error = bound.err()?;
+    let name = &listener.name;
+    let bind = HostAndPort { host: listener.host.clone(), port: listener.port };
     Some(format!("the listener {name} cannot use {bind}: {error}; give it another address in listeners"))
 }
 

@@ -9,7 +9,7 @@ use perf::committed::CommittedReader;
 use perf::topics::prepare_topic;
 use rustix::process::Signal;
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::UNIX_EPOCH;
@@ -82,6 +82,11 @@ impl Node {
         let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
         let answer = self.client().call(4, &request).expect("answered");
         answer.results[0].configs[0].value.as_deref().expect("a value").to_owned()
+    }
+
+    fn cluster_id(&self) -> String {
+        let metadata = self.client().call(12, &MetadataRequest::default()).expect("answered");
+        metadata.cluster_id.as_deref().expect("an id").to_owned()
     }
 
     fn children(&self) -> Vec<u32> {
@@ -249,6 +254,68 @@ fn variables_alone_give_a_working_node() {
     let refused = command.env("CLUSTER_ID", "AAECAwQFBgcICQoLDA0ODw").stderr(Stdio::piped()).output().expect("it runs");
     assert_eq!(refused.status.code(), Some(78));
     assert!(String::from_utf8_lossy(&refused.stderr).contains(&format!("belongs to the cluster {CLUSTER}")));
+}
+
+#[test]
+fn a_new_node_reads_as_kafka_and_an_old_one_keeps_its_reading() {
+    let (port, controller) = ports();
+    let folder = TempDir::new().expect("a folder");
+    // A superblock has no room for all of it, and ends within a character.
+    let cluster = format!("shop: a=b\\c{}", "é".repeat(40));
+    let mut command = pollux(folder.path(), &["start", "--env"]);
+    command
+        .env("CLUSTER_ID", &cluster)
+        .env("KAFKA_LISTENERS", format!("PLAINTEXT://:{port},CONTROLLER://0.0.0.0:{controller}"))
+        .env("KAFKA_ADVERTISED_LISTENERS", format!("PLAINTEXT://127.0.0.1:{port}"))
+        .env("KAFKA_CFG_NUM_PARTITIONS", "6");
+    let has_ipv6 = TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
+    let takes = |host: std::net::IpAddr| [port, controller].map(|port| TcpStream::connect((host, port)).is_ok());
+    let node = Node::start(&mut command, port);
+    assert_eq!(node.cluster_id(), cluster);
+    assert_eq!(node.setting(1, "num.partitions"), "6");
+    assert_eq!(takes(Ipv4Addr::LOCALHOST.into()), [true; 2]);
+    assert_eq!(takes(Ipv6Addr::LOCALHOST.into()), [has_ipv6; 2]);
+    assert!(node.stop().matches("(IPv4 and IPv6)").count() == 2 || !has_ipv6);
+
+    fs::remove_file(folder.path().join("pollux-data/controlplane/kafka-reading")).expect("the format has written it");
+    let node = Node::start(&mut command, port);
+    assert_eq!(node.cluster_id(), cluster);
+    assert_eq!(node.setting(1, "num.partitions"), "1");
+    assert_eq!(takes(Ipv6Addr::LOCALHOST.into()), [false; 2]);
+    assert_eq!(node.stop().matches("KAFKA_CFG_NUM_PARTITIONS: this variable is ignored").count(), 1);
+}
+
+#[test]
+fn new_nodes_join_a_cluster_that_has_stored_another_spelling_of_its_id() {
+    const WRITTEN: &str = "abcdefghijklmnopqrstuv";
+    const STORED: &str = "abcdefghijklmnopqrstug";
+    let (port, controller) = ports();
+    let folder = TempDir::new().expect("a folder");
+    let said = |command: &mut Command| {
+        let output = command.output().expect("it runs");
+        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
+    };
+    assert!(said(&mut pollux(folder.path(), &["format", "--cluster-id", STORED])).contains(STORED));
+    let listeners = format!("--set=listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}");
+    let first = Node::start(pollux(folder.path(), &["start", "--env", &listeners]).env("CLUSTER_ID", WRITTEN), port);
+    assert_eq!(first.cluster_id(), STORED);
+
+    let port = ports().0;
+    let broker = |word: &str, id: &str| {
+        let mut command = pollux(folder.path(), &[word, "--env", "--listen", &port.to_string()]);
+        command
+            .env("CLUSTER_ID", WRITTEN)
+            .env("KAFKA_NODE_ID", id)
+            .env("KAFKA_LOG_DIRS", format!("node-{id}"))
+            .env("KAFKA_PROCESS_ROLES", "broker")
+            .env("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS", format!("127.0.0.1:{controller}"));
+        command
+    };
+    assert!(said(broker("start", "2").env("CLUSTER_ID", "shop")).contains("the controllers have another cluster id"));
+    assert_eq!(Node::start(&mut broker("start", "2"), port).cluster_id(), STORED);
+    assert!(said(&mut broker("format", "3")).contains(&format!("formatted node-3 for cluster {STORED}")));
+    let refusal = said(broker("format", "4").env_remove("KAFKA_LOG_DIRS"));
+    assert!(refusal.contains("holds the data of node 1") && !refusal.contains("delete"), "{refusal}");
 }
 
 #[test]

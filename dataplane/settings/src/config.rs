@@ -3,14 +3,15 @@
 use crate::broker::BrokerSettings;
 use crate::input::command_line::read_override;
 use crate::input::container::container_defaults;
-use crate::input::environment::{
-    cluster_id, file_named_by, listeners_for, read_secret_files, read_variables, warn_of_unused,
-};
+use crate::input::environment::{file_named_by, listeners_for, read_secret_files, read_variables, warn_of_unused};
 use crate::input::file::read_file;
-use crate::input::findings::{ConfigError, Findings, Place};
+use crate::input::findings::{ConfigError, Finding, Findings, Place};
 use crate::input::item::{Item, kafka_item, overlay, written_texts};
 use crate::input::placeholders::{check_providers_exist, resolved};
+use crate::input::reading::ConfigReading;
 use crate::input::written::Written;
+use crate::node::binding::choose_families;
+use crate::node::cluster_id::GivenClusterId;
 use crate::node::cluster_rules::{Member, ignore_peers, listen_as_voter};
 use crate::node::data_directory::{HostPaths, PathContents, data_directory, report_only};
 use crate::node::group_rules::warn_of_group_settings;
@@ -23,13 +24,14 @@ use crate::node::listeners::{ListenerPorts, listeners};
 use crate::node::moved_listener::keep_secured_listener;
 use crate::node::options::{DataOptions, NetworkOptions, NodeOptions, OwnSettings};
 use crate::node::ports::{PortSettings, read_ports};
+use crate::node::reading_choice::DirectoryByReading;
 use crate::node::security_rules::{check_authorizer, check_listeners};
 use crate::security::java_options::JavaOptions;
 use crate::security::providers::ConfigProviders;
 use crate::tier::rules::store_of_node;
 use crate::tier::store::StoreSettings;
 use crate::tier::texts::TierTexts;
-use base::{NodeId, Uuid};
+use base::NodeId;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -65,15 +67,18 @@ struct Combined {
     items: Vec<Item>,
     providers: ConfigProviders,
     secret_files: Vec<PathBuf>,
+    reading: ConfigReading,
+    /// A source gives the address for clients in `listen`, and not in `listeners`.
+    has_listen: bool,
 }
 
 impl ConfigSources<'_> {
-    fn file_and_variables(&self, findings: &mut Findings) -> Vec<Item> {
+    fn file_and_variables(&self, reading: ConfigReading, findings: &mut Findings) -> Vec<Item> {
         let mut items = Vec::new();
         let file = self.file.unwrap_or(ConfigFile { name: "laptop.toml", text: LAPTOP });
         overlay(&mut items, read_file(file.name, file.text, findings), findings);
         if self.uses_variables {
-            let mut variables = read_variables(&self.variables, findings);
+            let mut variables = read_variables(&self.variables, reading, findings);
             let from_file = if self.file.is_some() { items.as_slice() } else { &[] };
             if from_file.iter().chain(&variables).all(|item| item.key.identity() != "listeners") {
                 variables.extend(kafka_item(&variables, "advertised.listeners").and_then(listeners_for));
@@ -87,10 +92,30 @@ impl ConfigSources<'_> {
     }
 
     fn combined(&self, findings: &mut Findings) -> Combined {
-        let mut items = self.file_and_variables(findings);
+        let reading = findings.keep(self.reading()).unwrap_or(ConfigReading::Kafka);
+        self.combined_with(reading, findings)
+    }
+
+    /// The reading depends on the data directory, and that may depend on the reading. So this tries both.
+    fn reading(&self) -> Result<ConfigReading, Finding> {
+        let items = |reading| self.combined_with(reading, &mut Findings::default()).items;
+        let directory = |items: &[Item]| {
+            let unreported = &mut Findings::default();
+            let kafka = kafka_texts(items, unreported);
+            data_directory(items, &kafka, OwnSettings::new(items).id(&kafka).ok(), &self.host, unreported)
+        };
+        let as_kafka = items(ConfigReading::Kafka);
+        let kafka = directory(&as_kafka);
+        let legacy = if self.uses_variables { directory(&items(ConfigReading::Legacy)) } else { kafka.clone() };
+        DirectoryByReading { kafka, legacy }.choose(ConfigReading::set_in(&as_kafka)?, &self.host)
+    }
+
+    fn combined_with(&self, reading: ConfigReading, findings: &mut Findings) -> Combined {
+        let mut items = self.file_and_variables(reading, findings);
         let earlier_listeners = kafka_item(&items, "listeners").cloned();
         let overrides = self.overrides.iter().filter_map(|text| findings.keep(read_override(text))).collect();
         overlay(&mut items, overrides, findings);
+        let has_listen = self.is_given(&items, "listen");
         if self.is_container {
             let defaults = container_defaults(items.iter().filter(|item| !self.is_built_in(item)));
             overlay(&mut items, defaults, findings);
@@ -106,7 +131,7 @@ impl ConfigSources<'_> {
             keep_secured_listener(&mut items, &replaced);
         }
         check_providers_exist(&items, &providers, findings);
-        Combined { items, providers, secret_files }
+        Combined { items, providers, secret_files, reading, has_listen }
     }
 
     /// Whether the user has set this setting of Pollux. The built-in file does not count.
@@ -155,9 +180,15 @@ impl NodeConfig {
     /// Reads and checks a configuration. The error lists everything that is wrong with it.
     pub fn from_sources(sources: &ConfigSources<'_>) -> Result<NodeConfig, ConfigError> {
         let mut findings = Findings::default();
-        let Combined { items, providers, secret_files } = sources.combined(&mut findings);
-        let cluster_id = sources.uses_variables.then(|| cluster_id(&sources.variables, &mut findings)).flatten();
-        let config = NodeConfig::from_items(&items, cluster_id, &providers, &sources.host, &mut findings);
+        let Combined { items, providers, secret_files, reading, has_listen } = sources.combined(&mut findings);
+        let cluster_id = sources
+            .uses_variables
+            .then(|| GivenClusterId::of_variables(&sources.variables, reading, &mut findings))
+            .flatten();
+        let mut config = NodeConfig::from_items(&items, cluster_id, reading, &providers, &sources.host, &mut findings);
+        if let Some(config) = &mut config {
+            choose_families(&mut config.listeners, &items, reading, has_listen, &mut findings);
+        }
         let warnings = findings.finish()?;
         let mut config = NodeConfig { warnings, ..config.expect("each step that gives up has noted an error") };
         config.secret_files = secret_files;
@@ -171,15 +202,16 @@ impl NodeConfig {
     /// Goes on after an error as far as further checks make sense.
     fn from_items(
         items: &[Item],
-        cluster_id: Option<Uuid>,
+        cluster_id: Option<GivenClusterId>,
+        reading: ConfigReading,
         providers: &ConfigProviders,
         host: &HostPaths<'_>,
         findings: &mut Findings,
     ) -> Option<NodeConfig> {
         let own = OwnSettings::new(items);
         let mut kafka = kafka_texts(items, findings);
-        let node = own.node(&kafka, cluster_id, host, findings);
-        let directory = data_directory(items, &kafka, host, findings);
+        let node = own.node(&kafka, cluster_id, reading, host, findings);
+        let directory = data_directory(items, &kafka, own.id(&kafka).ok(), host, findings);
         if let Some(directory) = &directory {
             report_only(directory, &mut kafka);
         }

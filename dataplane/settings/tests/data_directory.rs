@@ -1,6 +1,6 @@
 //! Which data directory a configuration means.
 
-use settings::{ConfigError, ConfigSources, HostPaths, NodeConfig, PathContents};
+use settings::{ConfigError, ConfigReading, ConfigSources, HostPaths, NodeConfig, PathContents, StoredNode};
 use std::path::{Path, PathBuf};
 
 /// The name of a path says what it holds.
@@ -22,7 +22,7 @@ fn read(host: HostPaths<'_>, set: &[&str]) -> Result<NodeConfig, ConfigError> {
 }
 
 fn new_host() -> HostPaths<'static> {
-    HostPaths { home: Some(Path::new("/home/u")), contents: by_name, chosen: None }
+    HostPaths { home: Some(Path::new("/home/u")), contents: by_name, ..HostPaths::default() }
 }
 
 /// Checks the directory, that Kafka's settings report it, and the only warning.
@@ -58,6 +58,16 @@ fn a_node_keeps_its_data_in_the_default_directory() {
     assert_uses(host, &["log.dirs=/kafka"], "./pollux-data", Some("keeps using ./pollux-data"));
     assert_uses(host, &["log.dirs=/pollux"], "/pollux", None);
     assert_uses(host, &["directory=/a"], "/a", None);
+}
+
+#[test]
+fn the_default_directory_of_another_node_is_left_alone() {
+    let first = |path: &Path| {
+        path.ends_with("pollux-data").then_some(StoredNode { id: Some(1), reading: ConfigReading::Legacy })
+    };
+    let host = HostPaths { contents: with_data_in_the_default, stored_node: first, ..new_host() };
+    assert_uses(host, &["log.dirs=/a", "node.id=2"], "/a", None);
+    assert_uses(host, &["log.dirs=/a", "node.id=1"], "./pollux-data", Some("keeps using ./pollux-data"));
 }
 
 #[test]

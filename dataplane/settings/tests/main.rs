@@ -6,6 +6,7 @@ mod data_directory;
 mod golden;
 mod groups;
 mod honoured;
+mod readings;
 mod security;
 mod sources;
 mod tier;

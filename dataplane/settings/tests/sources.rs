@@ -11,7 +11,7 @@ fn refusal(name: &str, text: &str) -> String {
 }
 
 /// The sources for `--env` and variables in the form `NAME=VALUE`.
-fn environment(variables: &[&str]) -> ConfigSources<'static> {
+pub(crate) fn environment(variables: &[&str]) -> ConfigSources<'static> {
     let pairs = variables.iter().map(|variable| variable.split_once('=').unwrap());
     let variables = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     ConfigSources { variables, uses_variables: true, ..ConfigSources::default() }
@@ -43,9 +43,9 @@ fn a_properties_file_has_settings_of_kafka_and_of_pollux() {
 
 #[test]
 fn unknown_properties_give_warnings() {
-    let config = file("s.properties", "zookeeper.connect=z:2181\nport=1\nnum.partition=2\nsecret.word=hidden\n");
+    let config = file("s.properties", "zookeeper.set.acl=false\nport=1\nnum.partition=2\nsecret.word=hidden\n");
     let expected = [
-        "s.properties:1: unknown setting zookeeper.connect is ignored; Pollux needs no ZooKeeper",
+        "s.properties:1: unknown setting zookeeper.set.acl is ignored; Pollux needs no ZooKeeper",
         "s.properties:2: unknown setting port is ignored; did you mean listeners?",
         "s.properties:3: unknown setting num.partition is ignored; did you mean num.partitions?",
         "s.properties:4: unknown setting secret.word is ignored",
@@ -150,13 +150,30 @@ fn only_variables_that_are_meant_as_settings_give_warnings() {
 }
 
 #[test]
-fn the_cluster_id_comes_from_its_variable() {
-    let read = |id: &str| NodeConfig::from_sources(&environment(&[&format!("CLUSTER_ID={id}")])).unwrap();
-    assert_eq!(read("AAECAwQFBgcICQoLDA0ODw").node.cluster_id.unwrap().to_string(), "AAECAwQFBgcICQoLDA0ODw");
-    assert_eq!(read("AAECAwQFBgcICQoLDA0ODk").node.cluster_id.unwrap().to_string(), "AAECAwQFBgcICQoLDA0ODg");
-    let invalid = read("my-cluster");
-    assert_eq!(invalid.node.cluster_id, None);
-    assert!(invalid.warnings[0].starts_with("CLUSTER_ID: my-cluster is ignored"));
+fn a_cluster_id_is_any_text_and_allows_what_older_releases_stored() {
+    const RANDOM: &str = "AAECAwQFBgcICQoLDA0ODw";
+    let read = |variable: &str| NodeConfig::from_sources(&environment(&[variable])).map(|it| it.node.cluster_id);
+    for (written, allowed, refused) in [
+        ("abcdefghijklmnopqrstuv", "abcdefghijklmnopqrstug", RANDOM),
+        ("q1Sh-9_ISia_zwGINzRvyQ==", "q1Sh-9_ISia_zwGINzRvyQ", RANDOM),
+        ("shop-events", RANDOM, "shop"),
+    ] {
+        let id = read(&format!("CLUSTER_ID={written}")).unwrap().unwrap();
+        assert_eq!(id.text(), written);
+        assert!(id.allows(written) && id.allows(allowed) && !id.allows(refused), "{written}");
+    }
+    assert!(!"shop-events".parse::<settings::GivenClusterId>().unwrap().allows(RANDOM));
+    assert_eq!(read("KAFKA_KRAFT_CLUSTER_ID='a b'").unwrap().unwrap().spellings(), ["a b", "'a b'"]);
+    assert_eq!(read("CLUSTER_ID="), Ok(None));
+    for wrong in ["a\nb", &"a".repeat(1001)] {
+        assert!(read(&format!("CLUSTER_ID={wrong}")).unwrap_err().reason.contains("1 to 1000 bytes"));
+    }
+}
+
+#[test]
+fn a_broker_of_a_cluster_with_zookeeper_learns_that_it_runs_alone() {
+    let config = NodeConfig::from_sources(&environment(&["KAFKA_BROKER_ID=2", "KAFKA_ZOOKEEPER_CONNECT=z:1"])).unwrap();
+    assert!(config.warnings[0].contains("runs alone") && config.warnings[0].contains("To join others"));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use crate::error::ClientError;
 use base::Monotonic;
 use sasl::{ClientLogin, SaslClient};
-use settings::SecurityProperties;
+use settings::{BrokerSettings, SecurityProperties};
 use std::io;
 use std::sync::{Arc, LazyLock};
 use std::time::Instant;
@@ -20,12 +20,18 @@ pub struct ClientSecurity {
 impl ClientSecurity {
     /// Reads the stores and the JAAS file.
     pub fn new(properties: &SecurityProperties) -> Result<ClientSecurity, ClientError> {
-        let tls = properties.protocol().has_tls().then(|| ClientTls::new(properties));
         let sasl = properties.protocol().has_sasl().then(|| SaslClient::new(properties));
         Ok(ClientSecurity {
-            tls: tls.transpose().map_err(|error| ClientError::usage(error.to_string()))?.map(|tls| tls.config()),
+            tls: tls_config(properties)?,
             sasl: sasl.transpose().map_err(|error| ClientError::usage(error.to_string()))?,
         })
+    }
+
+    /// How a node with these settings connects to controllers.
+    pub fn towards_controllers(node: &BrokerSettings) -> Result<ClientSecurity, ClientError> {
+        let properties = node.security_properties(&node.cluster().controller_listener_name);
+        let sasl = sasl::controller_client(node).map_err(|error| ClientError::usage(error.to_string()))?;
+        Ok(ClientSecurity { tls: tls_config(&properties)?, sasl })
     }
 
     /// Reads a client's properties from pairs, such as `("security.protocol", "SSL")`.
@@ -54,6 +60,11 @@ impl ClientSecurity {
     pub fn new_login(&self) -> Option<ClientLogin> {
         self.sasl.clone().map(ClientLogin::new)
     }
+}
+
+fn tls_config(properties: &SecurityProperties) -> Result<Option<Arc<ClientConfig>>, ClientError> {
+    let tls = properties.protocol().has_tls().then(|| ClientTls::new(properties));
+    Ok(tls.transpose().map_err(|error| ClientError::usage(error.to_string()))?.map(|tls| tls.config()))
 }
 
 /// The clock of logins. That of a measurement begins only after the connections are open.

@@ -1,6 +1,7 @@
 //! The TCP connections with other nodes. Each has a task that passes whole frames between its socket and the main loop.
 //! The tasks also do TLS and SASL (dataplane/LOGIN.md).
 
+mod binding;
 mod failures;
 mod frames;
 mod handshake_thread;
@@ -19,7 +20,7 @@ use node::{ControlPlane, Credentials, NetworkEvent, NetworkWork, PeerKind, Socke
 use outgoing::Dialer;
 use rustix::process::{Resource, getrlimit};
 use sasl::{Credential, CredentialQuery, Strangers};
-use settings::{BrokerSettings, HostAndPort};
+use settings::{BrokerSettings, HostAndPort, NodeConfig};
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::io;
@@ -97,15 +98,12 @@ impl Network {
     }
 
     /// Binds the controller listeners. A lone node needs none, so it goes on if it cannot bind one.
-    pub async fn listen(&self, settings: &BrokerSettings, is_member: bool) -> Result<(), DaemonError> {
-        let cluster = settings.cluster();
-        for listener in cluster.controller_listeners {
-            let secured = Arc::new(Listener::new(settings, listener.name).map_err(DaemonError::Refused)?);
-            match bind(&listener.bind).await {
+    pub fn listen(&self, config: &NodeConfig, is_member: bool) -> Result<(), DaemonError> {
+        for listener in config.listeners.iter().filter(|listener| listener.controller) {
+            let secured = Arc::new(Listener::new(&config.broker, listener.name.clone()).map_err(DaemonError::Refused)?);
+            match binding::bind(listener) {
                 Ok(socket) => drop(tokio::spawn(accept(socket, secured, self.sender.clone()))),
                 Err(error) => {
-                    let address = listener.bind.to_string();
-                    let error = DaemonError::ControllerListener { address, error };
                     if is_member {
                         return Err(error);
                     }
@@ -223,17 +221,6 @@ fn look_up(credentials: &Credentials, query: &CredentialQuery) -> Option<Credent
 /// Leaves half of the file descriptors to the metadata files and to the node's own requests.
 fn connections_max() -> u64 {
     getrlimit(Resource::Nofile).current.map_or(CONNECTIONS_MAX, |limit| CONNECTIONS_MAX.min(limit / 2))
-}
-
-/// As in Kafka, a listener without a host takes all addresses.
-async fn bind(address: &HostAndPort) -> io::Result<TcpListener> {
-    if !address.host.is_empty() {
-        return TcpListener::bind((address.host.as_str(), address.port)).await;
-    }
-    match TcpListener::bind(("::", address.port)).await {
-        Err(error) if error.kind() != io::ErrorKind::AddrInUse => TcpListener::bind(("0.0.0.0", address.port)).await,
-        bound => bound,
-    }
 }
 
 async fn accept(socket: TcpListener, listener: Arc<Listener>, sender: Sender<Notice>) {

@@ -5,14 +5,15 @@ use super::local_nodes::LocalNodes;
 use crate::announcement::{Announcement, Audience};
 use crate::cli::{NodeArgs, StartArgs};
 use crate::console::beside_node::NodeConsole;
-use crate::directories::{lock_data, random};
+use crate::directories::lock_data;
 use crate::log_output::wait_for_last_lines;
+use crate::node_ids::random_cluster_id;
 use crate::own_executable::own_executable;
 use crate::security::hidden_arguments::add_arguments;
 use crate::start_error::{EXIT_FAILURE, StartError, system};
 use crate::starter::end_with_starter;
 use crate::supervisor::{StopSignals, terminate};
-use base::{FileError, Uuid};
+use base::FileError;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -30,14 +31,18 @@ pub fn start(args: &StartArgs) -> Result<ExitCode, StartError> {
     // Each node logs the warnings about its own configuration.
     let config = args.node.config()?;
     let local = LocalNodes::plan(&args.node, &config, args.nodes)?;
-    let mut cluster_id = args.cluster_id.or(config.node.cluster_id);
+    let cluster_id = match args.cluster_id.as_ref().or(config.node.cluster_id.as_ref()) {
+        Some(given) => given.to_string(),
+        None => random_cluster_id()?,
+    };
+    // Nodes with a directory have stored their id, and read the variables themselves.
+    let passed_id = (args.node.ephemeral || args.cluster_id.is_some()).then_some(cluster_id.as_str());
     let _lock = if args.node.ephemeral {
         end_with_starter()?;
-        cluster_id.get_or_insert(Uuid::random(&mut random()?));
         None
     } else {
         let lock = lock_data(&config.data.directory)?;
-        local.found_once(&config.data.directory, cluster_id)?;
+        local.found_once(&config.data.directory, cluster_id.clone())?;
         local.remember_ports(&config.data.directory);
         lock
     };
@@ -54,7 +59,7 @@ pub fn start(args: &StartArgs) -> Result<ExitCode, StartError> {
                 .log_format
                 .stderr_of_node(node)
                 .map_err(system("a pipe and a thread for the log of a node"))?;
-            tokio::spawn(watch_node(node, spawn(node_args, cluster_id, log)?, events.clone(), stopped.clone()));
+            tokio::spawn(watch_node(node, spawn(node_args, passed_id, log)?, events.clone(), stopped.clone()));
         }
         drop(events);
         let code = tokio::select! {
@@ -107,7 +112,7 @@ async fn follow(
     ExitCode::from(EXIT_FAILURE)
 }
 
-fn spawn(args: &NodeArgs, cluster_id: Option<Uuid>, log: io::PipeWriter) -> Result<Child, StartError> {
+fn spawn(args: &NodeArgs, cluster_id: Option<&str>, log: io::PipeWriter) -> Result<Child, StartError> {
     let executable = own_executable()?;
     let mut command = Command::new(&executable);
     add_arguments(command.arg("start").as_std_mut(), args.to_args());

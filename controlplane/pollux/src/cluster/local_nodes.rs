@@ -3,12 +3,11 @@
 use super::marks::{other_count, store_count, stored_count};
 use super::membership::NewMember;
 use crate::cli::NodeArgs;
-use crate::directories::{contents, controlplane_path, local_cluster_path, random, write_durably};
+use crate::directories::{contents, controlplane_path, local_cluster_path, local_node_path, write_durably};
 use crate::processes::format_member_metadata;
 use crate::security::listeners::has_secured_listener;
 use crate::start_error::{StartError, system};
 use crate::tier_store::create_store_directory;
-use base::Uuid;
 use settings::{AuditLog, Cores, HostAndPort, NodeConfig, PathContents};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -95,7 +94,7 @@ impl LocalNodes {
     }
 
     /// Formats all voters before the first one runs, and never again. `data` holds the directories of the nodes.
-    pub fn found_once(&self, data: &Path, mut cluster_id: Option<Uuid>) -> Result<(), StartError> {
+    pub fn found_once(&self, data: &Path, mut cluster_id: String) -> Result<(), StartError> {
         let count = self.nodes.len().to_string();
         if let Some(stored) = stored_count(data)? {
             return if stored == count { Ok(()) } else { Err(other_count(data, &stored)) };
@@ -118,13 +117,12 @@ impl LocalNodes {
             }
             // An earlier start may have ended half way.
             match daemon::formatted_ids(&metadata)? {
-                Some((found, _)) => cluster_id = found.parse().ok(),
+                Some((found, _)) => cluster_id = found,
                 None => new.push(config),
             }
         }
-        let cluster_id = cluster_id.unwrap_or(Uuid::random(&mut random()?));
         let users = &self.nodes[0].add_scram;
-        new.iter().try_for_each(|config| format_member_metadata(config, NewMember::of_cluster(cluster_id)?, users))?;
+        new.iter().try_for_each(|config| format_member_metadata(config, NewMember::of_cluster(&cluster_id)?, users))?;
         store_count(data, &count)
     }
 }
@@ -190,7 +188,7 @@ fn node_args(
     };
     let id = index + 1;
     let mut args = shared.clone();
-    args.data = Some(config.data.directory.join(format!("node-{id}")));
+    args.data = Some(local_node_path(&config.data.directory, id));
     let first = &config.advertised[0];
     let address = HostAndPort { host: first.host.clone(), port: port_after(first.port)? };
     if has_secured_listener(config) {

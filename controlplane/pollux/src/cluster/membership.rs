@@ -3,16 +3,17 @@
 //! A voter that has lost its files has forgotten its votes and the records that it acknowledged. So only an explicit
 //! step creates a voter. A start on an empty directory at most creates an observer, with a new directory id.
 
+use super::id_inquiry::id_to_format;
 use super::initial_controller::InitialController;
 use super::marks::unbound_server;
 use crate::cli::FormatArgs;
 use crate::device;
 use crate::directories::{controlplane_path, random};
-use crate::node_ids::NodeIds;
+use crate::node_ids::{NodeIds, random_cluster_id};
 use crate::start_error::StartError;
 use base::{NodeId, Uuid};
 use daemon::InitialVoter;
-use settings::NodeConfig;
+use settings::{GivenClusterId, NodeConfig};
 
 const MANUAL: &str = "controlplane/pollux/docs/cluster.md";
 
@@ -25,8 +26,8 @@ pub struct NewMember {
 
 impl NewMember {
     /// A member that is no initial controller.
-    pub fn of_cluster(cluster_id: Uuid) -> Result<NewMember, StartError> {
-        let ids = NodeIds { cluster_id: cluster_id.to_string(), directory_id: Uuid::random(&mut random()?) };
+    pub fn of_cluster(cluster_id: &str) -> Result<NewMember, StartError> {
+        let ids = NodeIds { cluster_id: cluster_id.to_owned(), directory_id: Uuid::random(&mut random()?) };
         Ok(NewMember { ids, voters: Vec::new() })
     }
 
@@ -47,9 +48,10 @@ impl NewMember {
             false => ensure_voters_fit(args, config).map(|()| args.initial_controllers.clone()),
         };
         let initial = initial.map_err(|reason| refusal(&reason))?;
-        let cluster_id = match &args.cluster_id {
-            Some(given) => given.parse().map_err(|error| refusal(&format!("--cluster-id: {error}")))?,
-            None if is_standalone => Uuid::random(&mut random),
+        let cluster_id = match &config.node.cluster_id {
+            Some(given) if is_standalone => given.to_string(),
+            Some(given) => id_to_format(given, config),
+            None if is_standalone => random_cluster_id()?,
             None => {
                 return Err(refusal(
                     "all nodes of a cluster need the same --cluster-id; `pollux cluster quorum` shows that of a running \
@@ -57,7 +59,7 @@ impl NewMember {
                 ));
             }
         };
-        let mut member = NewMember::of_cluster(cluster_id)?;
+        let mut member = NewMember::of_cluster(&cluster_id)?;
         for InitialController { node, address, directory_id } in initial {
             if node.0 == config.node.id {
                 member.ids.directory_id = directory_id;
@@ -124,7 +126,7 @@ fn standalone_voter(config: &NodeConfig, directory_id: Uuid) -> Result<InitialCo
 }
 
 /// The cluster that a start would join as a new observer. `None` if the node is formatted or has no peers.
-pub fn cluster_to_join(config: &NodeConfig) -> Result<Option<Uuid>, StartError> {
+pub fn cluster_to_join(config: &NodeConfig) -> Result<Option<&GivenClusterId>, StartError> {
     let cluster = config.broker.cluster();
     let data = &config.data.directory;
     if let Some(server) = unbound_server(&cluster).filter(|_| config.node.cluster_id.is_some())
@@ -148,7 +150,7 @@ pub fn cluster_to_join(config: &NodeConfig) -> Result<Option<Uuid>, StartError> 
          found a cluster, run `pollux format` on each voter. If this node is alone, name it as localhost in \
          controller.quorum.bootstrap.servers"
     } else {
-        return Ok(config.node.cluster_id);
+        return Ok(config.node.cluster_id.as_ref());
     };
     Err(StartError::Invalid(format!("{} is not formatted, {reason}; see {MANUAL}", data.display())))
 }

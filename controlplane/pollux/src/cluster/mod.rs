@@ -1,5 +1,6 @@
 //! Formats and starts the nodes of a cluster, and replaces their devices.
 
+pub mod id_inquiry;
 pub mod initial_controller;
 pub mod launcher;
 mod local_nodes;

@@ -7,8 +7,9 @@ use base::ListenerId;
 use link::BoundListener;
 use net::Streams;
 use net::kernel_socket::{KernelStreams, SharedListener};
-use settings::Listener;
-use std::net::{SocketAddr, ToSocketAddrs};
+use settings::{BindAddresses, Listener};
+use std::io;
+use std::net::SocketAddr;
 
 /// The sockets that core 0 has bound, for another core.
 #[derive(Clone, Debug)]
@@ -33,7 +34,7 @@ pub(crate) fn bind_listeners(shared: &Shared, net: &mut KernelStreams) -> Result
     let mut shown = Vec::new();
     for (id, listener) in shared.options.client_listeners() {
         let addresses = bind(net, id, listener)?;
-        shown.extend(addresses.iter().map(|address| format!("{}://{address}", listener.name)));
+        shown.extend(addresses.iter().map(|address| BindAddresses::describe(listener, *address)));
         bound.push(as_advertised(shared, id, listener, addresses[0]));
     }
     tracing::info!(addresses = shown.join(","), "listening");
@@ -46,9 +47,7 @@ fn bind(net: &mut KernelStreams, id: ListenerId, listener: &Listener) -> Result<
     if let Some(on_port) = &listener.on_port {
         return Ok(on_port.addresses.clone());
     }
-    let address = resolve(listener)?;
-    let failed = |error| DataplaneError::Listen { name: listener.name.clone(), address, error };
-    Ok(vec![net.listen(id, address).map_err(failed)?])
+    Ok(vec![bind_with(listener, |address| net.listen(id, address))?])
 }
 
 fn as_advertised(shared: &Shared, id: ListenerId, listener: &Listener, address: SocketAddr) -> BoundListener {
@@ -69,14 +68,20 @@ fn as_advertised(shared: &Shared, id: ListenerId, listener: &Listener, address: 
     }
 }
 
-pub(crate) fn resolve(listener: &Listener) -> Result<SocketAddr, DataplaneError> {
-    let host = if listener.host.is_empty() { "0.0.0.0" } else { listener.host.as_str() };
-    let failed = |error| DataplaneError::Resolve {
+/// Resolves the host of a listener, and lets `bind` make its socket.
+pub(crate) fn bind_with<T>(
+    listener: &Listener,
+    bind: impl FnMut(SocketAddr) -> io::Result<T>,
+) -> Result<T, DataplaneError> {
+    let addresses = BindAddresses::of(listener).map_err(|error| DataplaneError::Resolve {
         name: listener.name.clone(),
-        host: host.to_owned(),
+        host: listener.host.clone(),
         port: listener.port,
         error,
-    };
-    let mut addresses = (host, listener.port).to_socket_addrs().map_err(failed)?;
-    addresses.next().ok_or_else(|| failed(std::io::ErrorKind::AddrNotAvailable.into()))
+    })?;
+    addresses.bind(bind).map_err(|(address, error)| DataplaneError::Listen {
+        name: listener.name.clone(),
+        address,
+        error,
+    })
 }

@@ -328,7 +328,7 @@ fn format_device(
     queue: &mut DeviceQueue,
 ) -> Result<(), DataplaneError> {
     let node = NodeId(options.config.node.id);
-    let mut format = FormatOptions::new(&options.cluster_id, node, options.directory_id, lanes);
+    let mut format = FormatOptions::new(options.cluster_in_superblock(), node, options.directory_id, lanes);
     format.ring_bytes = options.config.data.lane_ring;
     format.slab_bytes = options.config.data.slab;
     format.erases = erases;

@@ -35,11 +35,20 @@ pub struct DataplaneOptions {
 }
 
 impl DataplaneOptions {
+    /// A superblock has room for only the beginning of a long cluster id. `meta.properties` has the whole id.
+    pub(crate) fn cluster_in_superblock(&self) -> &str {
+        &self.cluster_id[..self.cluster_id.floor_char_boundary(nvme_format::superblock::CLUSTER_ID_MAX)]
+    }
+
     /// Refuses the namespace of another cluster or node.
     pub(crate) fn check_identity(&self, found: &nvme_format::Superblock) -> Result<(), DataplaneError> {
         let namespace = format!("cluster {}, node {}, directory {}", found.cluster, found.node, found.directory);
-        let expected =
-            format!("cluster {}, node {}, directory {}", self.cluster_id, self.config.node.id, self.directory_id);
+        let expected = format!(
+            "cluster {}, node {}, directory {}",
+            self.cluster_in_superblock(),
+            self.config.node.id,
+            self.directory_id
+        );
         if namespace == expected { Ok(()) } else { Err(DataplaneError::Identity { namespace, expected }) }
     }
 

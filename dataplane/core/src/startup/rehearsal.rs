@@ -2,7 +2,7 @@
 //! listeners of the kernel for a moment, and opens no network device.
 
 use crate::startup::cpus::{count_data_cores, lanes_to_format};
-use crate::startup::listeners::resolve;
+use crate::startup::listeners::bind_with;
 use crate::startup::namespace_file::{ensure_room, ensure_within_limit, first_size, is_lost, present_size, size_max};
 use crate::startup::open::probe;
 use crate::startup::options::{DataplaneError, DataplaneOptions, system};
@@ -14,7 +14,6 @@ use nvme_format::Superblock;
 use nvme_format::region::{FormatPlan, RegionMap};
 use nvme_format::superblock::SuperblockReading;
 use nvme_log::{FormatError, OpenError};
-use settings::Listener;
 use std::net::TcpListener;
 use std::path::Path;
 
@@ -31,7 +30,7 @@ pub fn rehearse_start(options: &DataplaneOptions) -> Vec<DataplaneError> {
     errors.extend(check_memory(options).err());
     // All sockets are bound at the same time, because two listeners may want one address.
     let on_kernel = options.client_listeners().filter(|(_, listener)| listener.on_port.is_none());
-    let sockets: Vec<_> = on_kernel.map(|(_, listener)| bind(listener)).collect();
+    let sockets: Vec<_> = on_kernel.map(|(_, listener)| bind_with(listener, TcpListener::bind)).collect();
     errors.extend(sockets.into_iter().filter_map(Result::err));
     errors
 }
@@ -45,11 +44,6 @@ fn check_memory(options: &DataplaneOptions) -> Result<(), DataplaneError> {
         Region::anonymous(share.max(1)).map_err(system("map memory for the budgets in [network]; lower them"))?;
     }
     Ok(())
-}
-
-fn bind(listener: &Listener) -> Result<TcpListener, DataplaneError> {
-    let address = resolve(listener)?;
-    TcpListener::bind(address).map_err(|error| DataplaneError::Listen { name: listener.name.clone(), address, error })
 }
 
 fn check_namespace(options: &DataplaneOptions, lanes: u16) -> Result<(), DataplaneError> {

@@ -125,7 +125,7 @@ impl Listener {
         for _ in 0..GONE_CLIENTS_MAX {
             let accepted = self.socket.accept().and_then(|(socket, peer)| {
                 socket.set_nonblocking(true)?;
-                Ok((socket.into(), peer.as_socket()))
+                Ok((socket.into(), peer.as_socket().map(unmapped)))
             });
             match accepted.as_ref().map_err(io::Error::kind) {
                 Ok(_) => {}
@@ -154,6 +154,12 @@ impl Drop for Listener {
             let _ = std::fs::remove_file(path);
         }
     }
+}
+
+/// A socket for both families reports a client of IPv4 as `::ffff:a.b.c.d`.
+fn unmapped(mut peer: SocketAddr) -> SocketAddr {
+    peer.set_ip(peer.ip().to_canonical());
+    peer
 }
 
 /// Whether the path is a Unix socket on which no process listens.

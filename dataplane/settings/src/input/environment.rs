@@ -1,17 +1,19 @@
-//! Reads variables by the rules of the container image apache/kafka.
+//! Reads variables by the rules of the container image apache/kafka, and `KAFKA_CFG_*` beneath them.
 
+use crate::input::bitnami::{BITNAMI_PREFIX, security_replacement, with_whole_listener};
 use crate::input::findings::{Findings, Place};
-use crate::input::item::Item;
+use crate::input::item::{Item, overlay};
+use crate::input::java_properties::java_value;
 use crate::input::keys::{Key, advice, kafka_names};
+use crate::input::reading::{ConfigReading, LEGACY_ADVICE};
 use crate::input::written::Written;
+use crate::node::cluster_id::CLUSTER_ID_VARIABLES;
 use crate::security::providers::read_secret_file;
-use base::Uuid;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 const PREFIX: &str = "KAFKA_";
-const CLUSTER_ID: &str = "CLUSTER_ID";
 
 /// Variables for Kafka's scripts, its JVM and its logging, without the prefix.
 const FOR_JAVA: [&str; 3] = ["VERSION", "HOME", "DEBUG"];
@@ -59,7 +61,11 @@ pub(crate) fn read_secret_files(variables: &BTreeMap<String, String>, findings: 
 
 /// The setting that a variable names. `_` stands for a dot, `__` for an underscore, and `___` for a dash.
 fn setting_name(variable: &str) -> Option<String> {
-    Some(variable.strip_prefix(PREFIX)?.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_"))
+    let dotted = |name: &str| name.to_lowercase().replace('_', ".").replace("...", "-").replace("..", "_");
+    match variable.strip_prefix(BITNAMI_PREFIX) {
+        Some(name) => Some(with_whole_listener(dotted(name))),
+        None => variable.strip_prefix(PREFIX).map(dotted),
+    }
 }
 
 /// Whether a variable is known to have another purpose than a setting.
@@ -76,23 +82,58 @@ fn is_for_others(variable: &str, value: &str) -> bool {
     is_for_java || is_service || SECRET_FILES.iter().any(|(known, _)| *known == variable)
 }
 
-/// The settings in the variables.
-pub(crate) fn read_variables(variables: &BTreeMap<String, String>, findings: &mut Findings) -> Vec<Item> {
+/// The settings in the variables. `KAFKA_NAME` overrides `KAFKA_CFG_NAME`.
+pub(crate) fn read_variables(
+    variables: &BTreeMap<String, String>,
+    reading: ConfigReading,
+    findings: &mut Findings,
+) -> Vec<Item> {
     let mut items = Vec::new();
-    for (variable, value) in variables {
-        let Some(name) = setting_name(variable) else { continue };
-        let place = Place::Variable { name: variable.clone() };
-        match Key::of_kafka(&name) {
-            // The scripts of the image take these two as not set if they are empty.
-            Some(_) if value.is_empty() && matches!(name.as_str(), "listeners" | "advertised.listeners") => {}
-            Some(key) => items.push(Item { key, value: Written::plain(value), place }),
-            None if is_for_others(variable, value) => {}
-            None => {
-                findings.warn(place.says(format!("unknown setting {name} is ignored{}", advice(&name, kafka_names()))));
-            }
-        }
+    for is_bitnamis in [true, false] {
+        let layer = variables.iter().filter(|(variable, _)| variable.starts_with(BITNAMI_PREFIX) == is_bitnamis);
+        let layer = layer.filter_map(|(variable, value)| read_variable(variable, value, reading, findings)).collect();
+        overlay(&mut items, layer, findings);
     }
     items
+}
+
+/// No message has the value, because it may be a password.
+fn read_variable(variable: &str, value: &str, reading: ConfigReading, findings: &mut Findings) -> Option<Item> {
+    let name = setting_name(variable)?;
+    let place = Place::Variable { name: variable.to_owned() };
+    let is_cluster_id = CLUSTER_ID_VARIABLES.contains(&variable);
+    let replacement = security_replacement(variable, value);
+    if reading == ConfigReading::Legacy
+        && (variable.starts_with(BITNAMI_PREFIX) || is_cluster_id || replacement.is_some())
+    {
+        findings.warn(place.says(format!("this variable is ignored, {LEGACY_ADVICE}")));
+        return None;
+    }
+    if let Some(instead) = replacement {
+        let reason = format!("Pollux cannot set up the security that this variable asks for; remove it, and {instead}");
+        findings.refuse(place.says(reason));
+        return None;
+    }
+    let Some(key) = Key::of_kafka(&name) else {
+        if !is_cluster_id && !is_for_others(variable, value) {
+            findings.warn(place.says(format!("unknown setting {name} is ignored{}", advice(&name, kafka_names()))));
+        }
+        return None;
+    };
+    // The scripts of the image take these two as not set if they are empty.
+    if value.is_empty() && matches!(name.as_str(), "listeners" | "advertised.listeners") {
+        return None;
+    }
+    let text = match reading {
+        ConfigReading::Kafka => findings.keep(java_value(value).map_err(|error| place.says(error.to_string())))?,
+        ConfigReading::Legacy => {
+            if value.contains('\\') {
+                findings.warn(place.says(format!("its backslashes count as ordinary characters, {LEGACY_ADVICE}")));
+            }
+            value.to_owned()
+        }
+    };
+    Some(Item { key, value: Written::plain(&text), place })
 }
 
 /// Warns about the variables that `read_variables` would take.
@@ -103,30 +144,6 @@ pub(crate) fn warn_of_unused(variables: &BTreeMap<String, String>, findings: &mu
         let text = format!("these variables are settings of Kafka, and only --env uses them: {}", unused.join(", "));
         findings.warn(Place::Whole.says(text));
     }
-}
-
-/// The id for a new cluster.
-pub(crate) fn cluster_id(variables: &BTreeMap<String, String>, findings: &mut Findings) -> Option<Uuid> {
-    let text = variables.get(CLUSTER_ID)?.trim().trim_matches(['"', '\'']);
-    let id = text.parse().ok().or_else(|| without_spare_bits(text)?.parse().ok());
-    if id.is_none() && !text.is_empty() {
-        let reason = format!("{text} is ignored, because a cluster id has 22 characters of URL-safe Base64");
-        findings.warn(Place::Variable { name: CLUSTER_ID.to_owned() }.says(reason));
-    }
-    id
-}
-
-/// The last character of an id has four bits that mean nothing. They are set in an id that many guides use.
-fn without_spare_bits(id: &str) -> Option<String> {
-    let mut chars = id.chars();
-    let last = match chars.next_back()? {
-        'A'..='P' => 'A',
-        'Q'..='Z' | 'a'..='f' => 'Q',
-        'g'..='v' => 'g',
-        'w'..='z' | '0'..='9' | '-' | '_' => 'w',
-        _ => return None,
-    };
-    Some(format!("{}{last}", chars.as_str()))
 }
 
 /// The listeners that the image opens if only the advertised ones are set: the same ports on all addresses.

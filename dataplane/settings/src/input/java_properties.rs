@@ -41,6 +41,20 @@ pub fn java_properties(text: &str) -> Vec<Result<JavaProperty, MalformedEscape>>
     properties
 }
 
+/// Reads a variable as the value of a property. A line end without a backslash stays in the value, where Java would
+/// drop the remaining lines.
+pub(crate) fn java_value(text: &str) -> Result<String, MalformedEscape> {
+    let mut whole = String::new();
+    let mut is_continued = false;
+    for line in text.split_inclusive('\n') {
+        let line = if is_continued { line.trim_start_matches([' ', '\t', '\u{c}']) } else { line };
+        let continued = without_continuation(line.trim_end_matches(['\r', '\n']));
+        is_continued = continued.is_some();
+        whole.push_str(continued.unwrap_or(line));
+    }
+    unescaped(&whole).ok_or(MalformedEscape { line: 1 })
+}
+
 /// A line continues if it ends with an odd number of backslashes.
 fn without_continuation(line: &str) -> Option<&str> {
     let backslashes = line.len() - line.trim_end_matches('\\').len();

@@ -97,6 +97,12 @@ pub(crate) fn unknown(name: &str, known: impl Iterator<Item = &'static str>) -> 
 
 /// The end of a sentence about an unknown name. Empty if there is no advice.
 pub(crate) fn advice(name: &str, known: impl Iterator<Item = &'static str>) -> String {
+    if name == "zookeeper.connect" {
+        return "; Pollux needs no ZooKeeper, so this node runs alone unless its quorum settings name other nodes. To join \
+                others, set controller.quorum.bootstrap.servers and give the cluster id \
+                (controlplane/pollux/docs/cluster.md)"
+            .to_owned();
+    }
     if name.starts_with("zookeeper.") {
         return "; Pollux needs no ZooKeeper".to_owned();
     }

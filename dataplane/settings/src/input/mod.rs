@@ -1,6 +1,7 @@
 //! Reads the sources of a configuration: a file in TOML or Java's properties format, variables, and the command line.
 //! Each source becomes a list of items. An item remembers its place, so that a message can name it.
 
+pub(crate) mod bitnami;
 pub(crate) mod command_line;
 pub(crate) mod container;
 pub(crate) mod environment;
@@ -10,6 +11,7 @@ pub(crate) mod item;
 pub(crate) mod java_properties;
 pub(crate) mod keys;
 pub(crate) mod placeholders;
+pub(crate) mod reading;
 pub(crate) mod size;
 pub(crate) mod text;
 pub(crate) mod tier_names;

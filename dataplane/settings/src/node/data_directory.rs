@@ -2,6 +2,7 @@
 
 use crate::input::findings::{Finding, Findings, Place};
 use crate::input::item::{Item, kafka_item};
+use crate::input::reading::ConfigReading;
 use crate::input::written::Written;
 use crate::java;
 use crate::value::SettingTexts;
@@ -25,12 +26,21 @@ pub enum PathContents {
     Other,
 }
 
+/// The node for which a data directory was formatted.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct StoredNode {
+    /// None if the id cannot be read.
+    pub id: Option<i32>,
+    pub reading: ConfigReading,
+}
+
 /// What a configuration needs to know about the host's files.
 #[derive(Clone, Copy, Debug)]
 pub struct HostPaths<'a> {
     /// The user's home directory.
     pub home: Option<&'a Path>,
     pub contents: fn(&Path) -> PathContents,
+    pub stored_node: fn(&Path) -> Option<StoredNode>,
     /// The data directory, if another process of the node has chosen it.
     pub chosen: Option<&'a Path>,
 }
@@ -38,7 +48,7 @@ pub struct HostPaths<'a> {
 impl Default for HostPaths<'_> {
     /// A host without files.
     fn default() -> Self {
-        HostPaths { home: None, contents: |_| PathContents::Missing, chosen: None }
+        HostPaths { home: None, contents: |_| PathContents::Missing, stored_node: |_| None, chosen: None }
     }
 }
 
@@ -103,10 +113,11 @@ impl<'a> LogDirs<'a> {
         Some(LogDirs { name, place: &kafka_item(items, name)?.place, paths })
     }
 
-    fn choose(&self, host: &HostPaths<'_>, findings: &mut Findings) -> Option<PathBuf> {
+    fn choose(&self, node_id: Option<i32>, host: &HostPaths<'_>, findings: &mut Findings) -> Option<PathBuf> {
         let (name, default) = (self.name, Path::new(DEFAULT_DATA_DIRECTORY));
         let holds_data = host.expanded(&self.paths[0]).is_some_and(|first| host.holds_data(&first));
-        if !holds_data && host.holds_data(default) {
+        let is_other_node = |stored: StoredNode| stored.id.is_some() && stored.id != node_id;
+        if !holds_data && host.holds_data(default) && !(host.stored_node)(default).is_some_and(is_other_node) {
             findings.warn(self.place.says(format!(
                 "{name} is not used: {} holds no data of Pollux, so the node keeps using {DEFAULT_DATA_DIRECTORY}. To \
                  change that, stop the node and move its data there",
@@ -143,6 +154,7 @@ impl<'a> LogDirs<'a> {
 pub(crate) fn data_directory(
     items: &[Item],
     kafka: &SettingTexts,
+    node_id: Option<i32>,
     host: &HostPaths<'_>,
     findings: &mut Findings,
 ) -> Option<PathBuf> {
@@ -161,7 +173,7 @@ pub(crate) fn data_directory(
             }
             directory
         }
-        (None, Some(log_dirs)) => log_dirs.choose(host, findings)?,
+        (None, Some(log_dirs)) => log_dirs.choose(node_id, host, findings)?,
         (None, None) => {
             findings.keep(host.ensure_not_kafkas(Path::new(DEFAULT_DATA_DIRECTORY), &Place::Whole))?;
             DEFAULT_DATA_DIRECTORY.into()

@@ -16,6 +16,8 @@ pub struct Listener {
     pub controller: bool,
     /// None if the listener uses a socket of the kernel. The addresses for clients do not have this part.
     pub on_port: Option<ListenerOnPort>,
+    /// If true, a wildcard takes IPv4 and IPv6, and a name prefers IPv4.
+    pub(crate) binds_as_kafka: bool,
 }
 
 /// Where a listener accepts clients without the kernel.
@@ -49,5 +51,5 @@ fn parse_listener(setting: &str, text: &str, controllers: &[String]) -> Result<L
         return Err(malformed());
     }
     let controller = controllers.contains(&name);
-    Ok(Listener { name, host, port, controller, on_port: None })
+    Ok(Listener { name, host, port, controller, on_port: None, binds_as_kafka: false })
 }

@@ -1,7 +1,9 @@
 //! Turns the items of a configuration into the options of a node, and checks them.
 
 pub(crate) mod balancing;
+pub(crate) mod binding;
 pub(crate) mod cluster;
+pub(crate) mod cluster_id;
 pub(crate) mod cluster_rules;
 pub(crate) mod data_directory;
 pub(crate) mod group_rules;
@@ -13,5 +15,6 @@ pub(crate) mod moved_listener;
 pub(crate) mod options;
 pub(crate) mod port_device;
 pub(crate) mod ports;
+pub(crate) mod reading_choice;
 pub(crate) mod replication;
 pub(crate) mod security_rules;

@@ -3,11 +3,13 @@
 use crate::input::findings::{Finding, Findings, Place};
 use crate::input::item::Item;
 use crate::input::keys::Key;
+use crate::input::reading::ConfigReading;
 use crate::input::written::Written;
+use crate::node::cluster_id::GivenClusterId;
 use crate::node::data_directory::HostPaths;
 use crate::pollux_settings::{POLLUX_SETTINGS, PolluxSetting};
 use crate::value::SettingTexts;
-use base::{DeviceName, DmaAddresses, Durability, Uuid};
+use base::{DeviceName, DmaAddresses, Durability};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -53,7 +55,8 @@ pub enum AuditLog {
 pub struct NodeOptions {
     pub id: i32,
     /// The id that the cluster has to have. None if any will do.
-    pub cluster_id: Option<Uuid>,
+    pub cluster_id: Option<GivenClusterId>,
+    pub reading: ConfigReading,
     pub cores: Cores,
     /// None if the node offers no metrics.
     pub metrics: Option<SocketAddr>,
@@ -184,7 +187,8 @@ impl OwnSettings {
     pub(crate) fn node(
         &self,
         kafka: &SettingTexts,
-        cluster_id: Option<Uuid>,
+        cluster_id: Option<GivenClusterId>,
+        reading: ConfigReading,
         host: &HostPaths<'_>,
         findings: &mut Findings,
     ) -> Option<NodeOptions> {
@@ -205,6 +209,7 @@ impl OwnSettings {
         Some(NodeOptions {
             id: id?,
             cluster_id,
+            reading,
             cores: cores?,
             metrics: metrics?,
             metrics_required,
@@ -239,7 +244,7 @@ impl OwnSettings {
         Ok(if self.boolean("physical_addresses")? { DmaAddresses::Physical } else { DmaAddresses::Virtual })
     }
 
-    fn id(&self, kafka: &SettingTexts) -> Result<i32, Finding> {
+    pub(crate) fn id(&self, kafka: &SettingTexts) -> Result<i32, Finding> {
         let item = self.item("id");
         let in_kafka = kafka.get("node.id").or_else(|| kafka.get("broker.id"));
         let in_kafka = in_kafka.and_then(|text| text.trim().parse().ok());
