@@ -68,7 +68,7 @@ pub fn ensure_same_cluster(config: &NodeConfig) -> Result<Option<String>, StartE
     let difference =
         format!("{source} is {wanted}, but {} belongs to the cluster {found}", config.data.directory.display());
     if wanted.allows(&found) {
-        return Ok(Some(format!("{difference}; the node keeps that id, so write it into {source}")));
+        return Ok(Some(format!("{difference}; the node keeps that id")));
     }
     Err(StartError::Invalid(format!("{difference}: correct or remove {source}, or name another directory")))
 }

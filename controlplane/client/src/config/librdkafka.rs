@@ -2,7 +2,7 @@
 
 use super::login::{LOGIN, MECHANISM, PASSWORD_MECHANISMS, PROTOCOL, password_login};
 use crate::error::{ClientError, Result};
-use settings::{SettingTexts, read_settings_file};
+use settings::{SettingTexts, read_settings_file, without_quotes};
 use std::path::Path;
 
 pub(super) fn translate(properties: &mut SettingTexts) -> Result<()> {
@@ -28,6 +28,9 @@ fn translate_login(properties: &mut SettingTexts) -> Result<()> {
     }
     match (properties.remove("sasl.username"), properties.remove("sasl.password")) {
         (Some(user), Some(password)) => {
+            if without_quotes(&password) != password {
+                tracing::warn!("the quotes around sasl.password count as a part of the password, as in librdkafka");
+            }
             properties.entry(MECHANISM.to_owned()).or_insert_with(|| PASSWORD_MECHANISMS[0].to_owned());
             properties.insert(LOGIN.to_owned(), password_login(&user, &password));
             Ok(())
