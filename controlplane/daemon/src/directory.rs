@@ -70,6 +70,15 @@ pub fn sole_copies(directory: &Path, node: NodeId) -> Result<Vec<String>, Daemon
     Ok(names)
 }
 
+/// Whether the metadata log names this node as the only voter.
+pub fn is_sole_voter(directory: &Path) -> Result<bool, DaemonError> {
+    if read_meta(directory)?.is_none() {
+        return Ok(false);
+    }
+    quorum::is_stored_as_sole_voter(&MetadataDirectory::reader(directory))
+        .map_err(|error| DaemonError::Load { path: directory.to_owned(), error: error.into() })
+}
+
 /// The space that the control plane has kept in the directory, for a start on a full file system.
 pub fn reserved_bytes(directory: &Path) -> u64 {
     std::fs::metadata(directory.join(quorum::RESERVE_FILE)).map_or(0, |found| found.len())

@@ -26,10 +26,12 @@ mod reading_mark;
 mod tier_client;
 
 pub use acceptor::serve_connections;
-pub use directory::{LoggedTopics, formatted_ids, formatted_node, logged_topics, reserved_bytes, sole_copies};
+pub use directory::{
+    LoggedTopics, formatted_ids, formatted_node, is_sole_voter, logged_topics, reserved_bytes, sole_copies,
+};
 pub use disk_thread::{forget_run, has_run};
 pub use error::DaemonError;
-pub use joined_mark::was_joined;
+pub use joined_mark::{was_joined, write_joined_mark};
 pub use metrics::dataplane_metrics;
 pub use metrics_server::{MetricsListener, http_response};
 pub use node::{InitialUser, InitialVoter};

@@ -154,6 +154,7 @@ fn prepared(mut args: ProcessArgs) -> Result<ProcessArgs, StartError> {
         device::ensure_startable(&config)?;
     }
     join_if_new(&config)?;
+    cluster::marks::mark_if_last_voter(&config)?;
     let data = config.data.directory;
     if let Some(cluster_id) = config.node.cluster_id {
         let run_dir = processes::run_directory(&args, &data)?;
@@ -196,6 +197,7 @@ fn start(StartArgs { node: mut args, cluster_id, launcher, console, .. }: StartA
         }
         None => join_if_new(&config)?,
     }
+    cluster::marks::mark_if_last_voter(&config)?;
     if launcher.is_none() {
         security::initial_users::warn_if_unused(&args.add_scram, &config)?;
     }

@@ -65,5 +65,5 @@ pub use snapshot_file::snapshot_id;
 pub use snapshot_writer::SnapshotError;
 pub use space_reserve::{RESERVE_BYTES, RESERVE_FILE};
 pub use state_files::{MetaProperties, StoredFileError};
-pub use stored_records::{StoredRecords, read_stored_records};
+pub use stored_records::{StoredRecords, is_stored_as_sole_voter, read_stored_records};
 pub use voters::changes::{DYNAMIC_KRAFT_VERSION, VoterChange, VoterChangeError};

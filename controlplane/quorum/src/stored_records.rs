@@ -6,6 +6,7 @@ use crate::disk::{DirectoryReader, FileName};
 use crate::ids::{ReplicaKey, SnapshotId};
 use crate::load::{QuorumLoadError, load_directory, read_meta};
 use crate::records::{self, CommittedBatch};
+use crate::voters::changes::DYNAMIC_KRAFT_VERSION;
 use base::Offset;
 use bytes::Bytes;
 
@@ -23,9 +24,7 @@ pub fn read_stored_records<E: From<QuorumLoadError>>(
     source: &dyn DirectoryReader,
     mut take: impl FnMut(StoredRecords) -> Result<(), E>,
 ) -> Result<(), E> {
-    let meta = read_meta(source)?.ok_or(QuorumLoadError::NotFormatted)?;
-    let local = ReplicaKey { id: meta.node_id, directory: Some(meta.directory_id) };
-    let log = load_directory(&Config::voter(&meta.cluster_id, local, Vec::new()), source)?.log;
+    let log = load_directory(&stored_config(source)?, source)?.log;
     let mut next = Offset::ZERO;
     if let Some(id) = log.latest_state() {
         let size = log.snapshot(id).expect("the log lists its latest snapshot").size;
@@ -54,6 +53,21 @@ pub fn read_stored_records<E: From<QuorumLoadError>>(
         }
     }
     Ok(())
+}
+
+/// Whether the log itself names this directory as the only voter. With static voters, it names none.
+pub fn is_stored_as_sole_voter(source: &dyn DirectoryReader) -> Result<bool, QuorumLoadError> {
+    let config = stored_config(source)?;
+    let history = load_directory(&config, source)?.voters;
+    let latest = history.latest();
+    let is_sole = latest.voters.contains(&config.local) && latest.voters.iter().all(|it| it.key.id == config.local.id);
+    Ok(latest.kraft_version >= DYNAMIC_KRAFT_VERSION && is_sole)
+}
+
+fn stored_config(source: &dyn DirectoryReader) -> Result<Config, QuorumLoadError> {
+    let meta = read_meta(source)?.ok_or(QuorumLoadError::NotFormatted)?;
+    let local = ReplicaKey { id: meta.node_id, directory: Some(meta.directory_id) };
+    Ok(Config::voter(&meta.cluster_id, local, Vec::new()))
 }
 
 fn read_piece(source: &dyn DirectoryReader, reader: &mut BatchReader) -> Result<Vec<CommittedBatch>, QuorumLoadError> {

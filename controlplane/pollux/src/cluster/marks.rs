@@ -20,9 +20,10 @@ pub fn mark_as_member(data: &Path) -> Result<(), StartError> {
     Ok(write().map_err(FileError::on("writing", &path))?)
 }
 
-/// The settings name other nodes, or other nodes have joined this one.
+/// The settings name other nodes, or did so at the formatting, or other nodes have joined this one.
 pub fn is_member(config: &NodeConfig) -> bool {
-    config.broker.cluster().has_peers || daemon::was_joined(&controlplane_path(&config.data.directory))
+    let data = &config.data.directory;
+    config.broker.cluster().has_peers || member_path(data).exists() || daemon::was_joined(&controlplane_path(data))
 }
 
 /// The bootstrap server of a lone node, if the node does not listen on that port.
@@ -39,14 +40,36 @@ pub fn expects_peers(config: &NodeConfig) -> bool {
 
 /// Refuses to run a member without its peers. It would elect itself, and write a second history of its cluster.
 pub fn ensure_knows_peers(config: &NodeConfig) -> Result<(), StartError> {
-    if member_path(&config.data.directory).exists() && !config.broker.cluster().has_peers {
+    if lacks_its_peers(config) && !is_last_voter(config)? {
         return Err(StartError::Invalid(format!(
             "{} belongs to a cluster of several nodes, but the settings name no other node; set \
-             controller.quorum.voters or controller.quorum.bootstrap.servers as when it was formatted",
+             controller.quorum.voters or controller.quorum.bootstrap.servers as when it was formatted. The last voter \
+             of a dynamic quorum needs only its own controller listener",
             config.data.directory.display()
         )));
     }
     Ok(())
+}
+
+/// The log says who votes in a dynamic quorum, so its last voter needs no peers in its settings. Other nodes may then
+/// join it at its controller listener, as they join a lone node.
+fn is_last_voter(config: &NodeConfig) -> Result<bool, StartError> {
+    let metadata = controlplane_path(&config.data.directory);
+    let is_reachable = !config.broker.cluster().controller_listeners.is_empty();
+    Ok(is_reachable && (daemon::was_joined(&metadata) || daemon::is_sole_voter(&metadata)?))
+}
+
+/// Notes that `ensure_knows_peers` has let a last voter pass. So its processes need not read the log while it changes.
+pub fn mark_if_last_voter(config: &NodeConfig) -> Result<(), StartError> {
+    let metadata = controlplane_path(&config.data.directory);
+    if lacks_its_peers(config) && !daemon::was_joined(&metadata) && is_last_voter(config)? {
+        daemon::write_joined_mark(&metadata)?;
+    }
+    Ok(())
+}
+
+fn lacks_its_peers(config: &NodeConfig) -> bool {
+    member_path(&config.data.directory).exists() && !config.broker.cluster().has_peers
 }
 
 /// Refuses to run one node in the directory of several. It would look as if their topics were lost.

@@ -29,6 +29,8 @@ fn a_start_never_creates_a_voter() {
     assert_succeeds(&format!("format {fixed} --cluster-id {CLUSTER_ID}"), data);
     assert_succeeds(&format!("doctor {fixed}"), data);
     assert_refused("start --listen 127.0.0.1:0", data, "the settings name no other node");
+    let (only_itself, _) = fixed.rsplit_once(',').unwrap();
+    assert_refused(&format!("start {only_itself}"), data, "the settings name no other node");
     assert_refused(&format!("start {fixed} --cluster-id AAECAwQFBgcICQoLDA0ODw"), data, "belongs to the cluster");
     std::fs::remove_dir_all(data.join("controlplane")).unwrap();
     assert_refused(&format!("start {dynamic} --cluster-id {CLUSTER_ID}"), data, "has other data of a node");

@@ -87,17 +87,27 @@ fn a_node_of_the_first_release_grows_and_shrinks() {
 fn a_standalone_voter_hands_its_cluster_over_and_goes_on_as_an_observer() {
     let folder = tempfile::tempdir().unwrap();
     let mut one = Host::new(folder.path(), 1, None);
-    let two = Host::new(folder.path(), 2, Some(&one));
+    let mut two = Host::new(folder.path(), 2, Some(&one));
     let mut first = one.format_and_start("--standalone", CLUSTER_ID);
     assert_refused(&format!("format -N {}", flags(&two.settings())), &two.data, "the same --cluster-id");
-    let _second = two.format_and_start("--no-initial-controllers", CLUSTER_ID);
+    let mut second = two.format_and_start("--no-initial-controllers", CLUSTER_ID);
+    two.settings[2] = format!("controller.quorum.bootstrap.servers={}", two.controller);
+    let start_alone = format!("start {}", flags(&two.settings()));
+    assert_refused(&start_alone, &two.data, "name no other node");
     one.expect(&format!("cluster add-voter 2 {}", two.controller), 0, "Added voter 2");
     one.expect("cluster remove-voter 1", 0, "Voters: 2");
     assert!(first.stop().success());
     assert!(one.start().stop().success());
 
     one.settings[2] += &format!(",{}", two.controller);
-    let first = one.start();
+    let mut first = one.start();
     one.expect("cluster quorum", 0, "1 observer");
     assert!(!first.log().contains("is ignored"), "{}", first.log());
+
+    // The last voter needs no other node in its settings.
+    two.expect("topic create kept --replication-factor 1", 0, "kept");
+    assert!(first.stop().success());
+    assert!(second.stop().success());
+    let _second = two.start();
+    two.expect("topic list", 0, "kept");
 }
