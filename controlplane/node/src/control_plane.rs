@@ -90,9 +90,9 @@ impl ControlPlane {
             network: Network::new(&metadata, settings, seed()),
             tiering: Tiering::new(node, metadata.cluster_id(), settings, &mut seed, now),
             shared: SharedParts {
+                sockets: Sockets::new(metadata.cluster_id()),
                 metadata,
                 link: DataplaneLink::default(),
-                sockets: Sockets::default(),
                 settings: EffectiveSettings::new(node, settings.clone()),
             },
             dead_letters: DeadLetters::new(node, settings),

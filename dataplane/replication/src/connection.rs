@@ -8,14 +8,15 @@ use crate::setback::Trouble;
 use crate::turn::FollowerTurn;
 use base::{Monotonic, NodeId};
 use bytes::{Bytes, BytesMut};
+use names::{Suspicion, attempt_time, ip_literal};
 use net::{Close, CloseReason, StreamId, Streams};
 use sasl::{ClientLogin, ClientStep, SaslError};
-use settings::SecurityProtocol;
+use settings::{HostAndPort, SecurityProtocol};
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
-use wire::{DecodeError, Decoder, ErrorCode, Request, Response};
+use wire::{DecodeError, Decoder, ErrorCode, ErrorSet, Request, Response};
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConnectionError {
@@ -38,6 +39,8 @@ pub(crate) enum ConnectionError {
     Malformed(#[from] DecodeError),
     #[error("it refuses the request with {}; look at its log", ErrorCode::name_of(*.0))]
     Refused(i16),
+    #[error("the node at its address leads none of its partitions; check DNS and advertised.listeners")]
+    Disowned,
 }
 
 enum State {
@@ -54,6 +57,10 @@ pub(crate) struct Connection {
     options: Rc<Options>,
     state: State,
     addresses: Addresses,
+    /// When the address of a name fails, unless it has accepted the connection.
+    accepts_by: Option<Monotonic>,
+    /// `None` once the node on the open stream has answered as the leader.
+    suspicion: Option<Suspicion>,
     /// The login on the open stream. `None` if the leader's listener has no SASL.
     login: Option<ClientLogin>,
     /// The job of the login, until the core takes it.
@@ -78,6 +85,8 @@ impl Connection {
             options,
             state: State::Closed { retry_at: Monotonic::ZERO },
             addresses: Addresses::default(),
+            accepts_by: None,
+            suspicion: None,
             login: None,
             login_job: None,
             request: BytesMut::new(),
@@ -105,7 +114,7 @@ impl Connection {
     }
 
     pub(crate) fn times_out_at(&self) -> Option<Monotonic> {
-        self.times_out_at
+        Monotonic::earliest([self.times_out_at, self.accepts_by])
     }
 
     /// Whether a request is in flight, and no byte of its response has arrived.
@@ -127,17 +136,21 @@ impl Connection {
             let Some((_, host, port, _)) = listener.filter(|(.., id)| *id == protocol.id()) else {
                 return Err(ConnectionError::NoListener(wanted.clone(), protocol));
             };
-            let advertised = HostLookup { leader: self.leader, host: host.clone(), port: *port };
-            self.state = match self.addresses.choose(&advertised) {
-                Some(address) => {
+            let advertised = HostAndPort { host: host.clone(), port: *port };
+            self.state = match self.addresses.choose(self.leader, advertised) {
+                Ok(address) => {
                     let login = self.options.sasl.clone()?.map(ClientLogin::new);
                     let stream = turn.net.connect(address, self.options.receive_buffer);
                     let stream = stream.map_err(ConnectionError::Network)?;
                     turn.net.start_client_tls(stream, host);
                     self.login = login;
+                    let now = turn.now.monotonic;
+                    let time = attempt_time(self.trouble.map_or(Duration::ZERO, |trouble| trouble.duration(now)));
+                    self.accepts_by = ip_literal(host).is_none().then_some(now + time);
+                    self.suspicion = Some(Suspicion::default());
                     State::Open(stream)
                 }
-                None => State::Resolving(Some(advertised)),
+                Err(lookup) => State::Resolving(Some(lookup)),
             };
         }
         if let Some(frame) = self.login.as_mut().and_then(|login| login.begin_if_due(turn.now.monotonic)) {
@@ -197,8 +210,7 @@ impl Connection {
         debug_assert!(matches!(self.state, State::Resolving(None)));
         self.state = State::Closed { retry_at: Monotonic::ZERO };
         match result {
-            Ok(addresses) if !addresses.is_empty() => self.addresses.on_resolved(addresses),
-            Ok(_) => self.error = Some(ConnectionError::Network(io::ErrorKind::AddrNotAvailable.into())),
+            Ok(addresses) => self.addresses.on_resolved(addresses),
             Err(error) => self.error = Some(ConnectionError::Network(error)),
         }
     }
@@ -234,6 +246,7 @@ impl Connection {
             Ok(None) => self.times_out_at = Some(now + self.options.socket_timeout),
             Ok(response) => {
                 self.response = response;
+                self.accepts_by = None;
                 self.times_out_at = None;
             }
             Err(error) => self.error = Some(error.into()),
@@ -250,7 +263,11 @@ impl Connection {
     }
 
     /// Returns the reason if the connection has failed. `fail` has to follow.
-    pub(crate) fn check(&mut self, now: Monotonic) -> Result<(), ConnectionError> {
+    pub(crate) fn check(&mut self, now: Monotonic, net: &impl Streams) -> Result<(), ConnectionError> {
+        // The first request stays in the queue until TCP and TLS are set up.
+        if self.accepts_by.take_if(|at| *at <= now).is_some() && self.stream().is_some_and(|it| net.queued(it) > 0) {
+            return Err(ConnectionError::Network(io::ErrorKind::TimedOut.into()));
+        }
         if self.times_out_at.is_some_and(|at| at <= now) {
             return Err(ConnectionError::TimedOut);
         }
@@ -267,11 +284,30 @@ impl Connection {
         Ok(Some(R::decode(&mut decoder, self.version)?))
     }
 
-    /// The leader has served a request.
-    pub(crate) fn on_served(&mut self) {
+    /// Takes the error codes of the partitions in a Fetch response. Only the leader can serve one of them, so the first
+    /// such answer proves who has the address (dataplane/NAMES.md rule 4).
+    pub(crate) fn on_fetched(
+        &mut self,
+        now: Monotonic,
+        codes: impl Iterator<Item = i16>,
+    ) -> Result<(), ConnectionError> {
+        let mut codes = codes.peekable();
+        if let Some(suspicion) = &mut self.suspicion
+            && let Some(&first) = codes.peek()
+        {
+            if codes.all(Suspicion::disowns) {
+                return if suspicion.condemns(now, ErrorSet::of(first)) {
+                    Err(ConnectionError::Disowned)
+                } else {
+                    Ok(())
+                };
+            }
+            self.suspicion = None;
+        }
         if self.trouble.take().is_some_and(|trouble| trouble.is_logged()) {
             tracing::info!(leader = self.leader.0, "fetching from the leader again");
         }
+        Ok(())
     }
 
     pub(crate) fn fail(&mut self, now: Monotonic, net: &mut impl Streams, error: &ConnectionError) {
@@ -295,12 +331,18 @@ impl Connection {
             self.state = State::Closed { retry_at: Monotonic::ZERO };
         }
         self.times_out_at = None;
+        self.accepts_by = None;
         self.login = None;
         self.login_job = None;
         self.request = BytesMut::new();
         self.buffer = ResponseBuffer::default();
         self.response = None;
         self.error = None;
+    }
+
+    /// The leader may have moved while this core had no connection to it.
+    pub(crate) fn forget_addresses(&mut self) {
+        self.addresses.forget();
     }
 
     /// The broker was elected for a partition, so earlier failures no longer tell whether it runs.

@@ -147,6 +147,9 @@ impl Fetcher {
     }
 
     pub(crate) fn follow(&mut self, now: Monotonic, log: FollowedLog) {
+        if self.partitions.count() == 0 {
+            self.connection.forget_addresses();
+        }
         self.partitions.add(log);
         self.connection.forget_trouble();
         self.burst_ends_at = now + BURST_TIME;
@@ -186,7 +189,7 @@ impl Fetcher {
         match &mut self.round {
             Round::Fetching { gives_up_at, .. } => {
                 if let Some(response) = self.connection.take_response()? {
-                    self.on_fetched(response)?;
+                    self.on_fetched(turn.now.monotonic, response)?;
                 } else if gives_up_at.take_if(|at| *at <= turn.now.monotonic).is_some()
                     && self.connection.is_unanswered()
                 {
@@ -206,16 +209,17 @@ impl Fetcher {
             Round::Settling => self.connection.take_login_response(turn.now.monotonic, turn.net)?,
             Round::Applying(_) => {}
         }
-        self.connection.check(turn.now.monotonic)
+        self.connection.check(turn.now.monotonic, turn.net)
     }
 
-    fn on_fetched(&mut self, response: FetchResponse) -> Result<(), ConnectionError> {
+    fn on_fetched(&mut self, now: Monotonic, response: FetchResponse) -> Result<(), ConnectionError> {
         let session = self.partitions.session();
         self.round = Round::Settling;
         match ErrorCode::from_code(response.error_code) {
             Some(ErrorCode::None) => {
                 session.on_response(response.session_id);
-                self.connection.on_served();
+                let answers = response.responses.iter().flat_map(|topic| &topic.partitions);
+                self.connection.on_fetched(now, answers.map(|answer| answer.error_code))?;
                 self.round = Round::Applying(Answers::new(response.responses));
             }
             // The same request would fail again, so it has to pause.

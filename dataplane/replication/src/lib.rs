@@ -1,7 +1,7 @@
 //! The follower's side of replication: one core fetches its replicas from their leaders (dataplane/FOLLOWERS.md).
 //!
 //! `dataplane/core` hands `Replication` the changes of what the core follows, the events of its streams, and the time.
-//! This crate makes no system call: each call gets the streams and the store as arguments. `partition::FollowedLog`
+//! Only its jobs make system calls: each call gets the streams and the store as arguments. `partition::FollowedLog`
 //! decides what an answer does to a log.
 //!
 //! Invariants: each leader has at most one request in flight. A Fetch names only offsets that are durable. An answer

@@ -99,6 +99,10 @@ impl Trouble {
         (now.since(self.since) / PAUSE_PART).min(backoff).max(PAUSE_MIN)
     }
 
+    pub(crate) fn duration(&self, now: Monotonic) -> Duration {
+        now.since(self.since)
+    }
+
     /// True once, when the trouble has lasted long enough for a warning.
     pub(crate) fn takes_warning(&mut self, now: Monotonic) -> bool {
         now.since(self.since) >= QUIET_FOR && !std::mem::replace(&mut self.is_logged, true)

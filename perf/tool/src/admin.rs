@@ -2,14 +2,18 @@
 
 use crate::cluster::{Broker, Cluster};
 use crate::error::PerfError;
-use base::{ProducerEpoch, ProducerId};
+use base::{NodeId, ProducerEpoch, ProducerId};
+use client::Address;
 use client::connection::{CallError, ClientSecurity, Connection, api_versions_request};
+use names::{DialError, ExpectedBroker, FIRST_ANSWER_WAIT, Resolver, WRONG_PEER, dial};
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
+use std::io;
+use std::net::TcpStream;
 use std::time::{Duration, Instant};
 use wire::messages::create_topics_request::CreatableTopic;
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use wire::messages::metadata_request::MetadataRequestTopic;
+use wire::messages::metadata_response::MetadataResponseBroker;
 use wire::messages::{
     CreateTopicsRequest, InitProducerIdRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse,
 };
@@ -47,13 +51,32 @@ pub(crate) struct Admin {
     session: Option<Session>,
     /// Brokers from the metadata. They are asked if no bootstrap server answers.
     brokers: Vec<Broker>,
+    cluster_id: Option<KafkaString>,
 }
 
 impl Session {
-    fn open(host: &str, address: SocketAddr, security: &ClientSecurity) -> Result<Session, CallError> {
-        let stream = TcpStream::connect_timeout(&address, CALL_TIME_MAX)?;
+    /// Tries each address of the name.
+    fn open(to: &Address, expected: Option<&ExpectedBroker>, security: &ClientSecurity) -> Result<Session, CallError> {
+        let greet = |stream| Session::greet(stream, &to.host, expected, security);
+        dial(Resolver::system(), &to.host, to.port, CALL_TIME_MAX, greet).map_err(|error| match error {
+            DialError::Connect(error) => error.into(),
+            DialError::Greeting(error) => error,
+        })
+    }
+
+    fn greet(
+        stream: TcpStream,
+        host: &str,
+        expected: Option<&ExpectedBroker>,
+        security: &ClientSecurity,
+    ) -> Result<Session, CallError> {
         let mut connection = Connection::over_secured(stream, host, CALL_TIME_MAX, security)?;
         let response = connection.call(API_VERSIONS_VERSION, &api_versions_request())?;
+        if let Some(expected) = expected.filter(|_| ExpectedBroker::can_ask(&response.api_keys))
+            && ExpectedBroker::is_denied_by(connection.call(ExpectedBroker::VERSION, &expected.request())?.error_code)
+        {
+            return Err(CallError::Io(io::Error::other(WRONG_PEER)));
+        }
         let versions = response.api_keys.iter();
         let versions = versions.map(|api| (api.api_key, VersionRange { min: api.min_version, max: api.max_version }));
         Ok(Session { versions: versions.collect(), connection, has_worked: false })
@@ -84,8 +107,13 @@ impl Session {
 impl Admin {
     /// `bootstrap` is a list such as `host1:9092,host2:9092`.
     pub fn connect(bootstrap: &str, security: &ClientSecurity) -> Result<Admin, PerfError> {
-        let mut admin =
-            Admin { bootstrap: bootstrap.to_owned(), security: security.clone(), session: None, brokers: Vec::new() };
+        let mut admin = Admin {
+            bootstrap: bootstrap.to_owned(),
+            security: security.clone(),
+            session: None,
+            brokers: Vec::new(),
+            cluster_id: None,
+        };
         admin.session()?;
         Ok(admin)
     }
@@ -102,20 +130,13 @@ impl Admin {
     fn open(&self) -> Result<Session, PerfError> {
         let mut reasons = Vec::new();
         for server in self.bootstrap.split(',').map(str::trim).filter(|server| !server.is_empty()) {
-            let host = server.rsplit_once(':').map_or(server, |(host, _)| host);
-            match server.to_socket_addrs() {
-                Ok(addresses) => {
-                    for address in addresses {
-                        match Session::open(host, address, &self.security) {
-                            Ok(session) => return Ok(session),
-                            Err(error) if error.is_failed_login() && self.brokers.is_empty() => {
-                                return Err(PerfError::Cluster(format!("cannot log in at {server}: {error}")));
-                            }
-                            Err(error) => reasons.push(format!("{server}: {}", explained(&error))),
-                        }
-                    }
+            match Address::parse(server).map(|address| Session::open(&address, None, &self.security)) {
+                Some(Ok(session)) => return Ok(session),
+                Some(Err(error)) if error.is_failed_login() && self.brokers.is_empty() => {
+                    return Err(PerfError::Cluster(format!("cannot log in at {server}: {error}")));
                 }
-                Err(error) => reasons.push(format!("{server}: {error}")),
+                Some(Err(error)) => reasons.push(format!("{server}: {}", explained(&error))),
+                None => reasons.push(format!("{server}: write it as HOST:PORT, such as one:9092 or [::1]:9092")),
             }
         }
         if let Some(session) = self.brokers.iter().find_map(|broker| self.connect_to(broker).ok()) {
@@ -125,10 +146,26 @@ impl Admin {
         Err(PerfError::Cluster(format!("no broker answers ({}): check --bootstrap-server", reasons.join("; "))))
     }
 
-    pub fn connect_to(&self, broker: &Broker) -> Result<Session, PerfError> {
-        Session::open(&broker.host, broker.address, &self.security).map_err(|error| {
-            PerfError::Cluster(format!("broker {} at {}: {}", broker.id, broker.address, explained(&error)))
-        })
+    fn connect_to(&self, broker: &Broker) -> Result<Session, PerfError> {
+        self.connect_to_node(broker.id, &Address { host: broker.host.clone(), port: broker.address.port() })
+    }
+
+    pub fn connect_to_node(&self, id: i32, advertised: &Address) -> Result<Session, PerfError> {
+        let expected = self.cluster_id.clone().map(|cluster_id| ExpectedBroker { cluster_id, node: NodeId(id) });
+        Session::open(advertised, expected.as_ref(), &self.security)
+            .map_err(|error| PerfError::Cluster(format!("broker {id} at {advertised}: {}", explained(&error))))
+    }
+
+    /// Chooses the address for the connections that measure. Of several, it takes the one at which the broker answers.
+    fn locate(&self, broker: &MetadataResponseBroker) -> Result<Broker, PerfError> {
+        let id = broker.node_id;
+        let advertised = Address::advertised(&broker.host, broker.port);
+        let addresses = Resolver::system().addresses(&advertised.host, advertised.port, FIRST_ANSWER_WAIT);
+        let addresses = addresses
+            .map_err(|error| PerfError::Cluster(format!("broker {id} says that it is at {advertised}, but {error}")))?;
+        let session = if addresses.len() > 1 { self.connect_to_node(id, &advertised).ok() } else { None };
+        let answering = session.and_then(|session| session.connection.stream().peer_addr().ok());
+        Ok(Broker { id, host: advertised.host, address: answering.unwrap_or(addresses[0]) })
     }
 
     pub fn version(&mut self, api: ApiKey, newest: i16) -> Result<i16, PerfError> {
@@ -162,7 +199,9 @@ impl Admin {
                 return Err(PerfError::Cluster(format!("the metadata of the topic {topic}: {name}")));
             }
         }
-        let cluster = cluster(&response)?;
+        self.cluster_id = response.cluster_id.clone();
+        let brokers = response.brokers.iter().map(|broker| self.locate(broker)).collect::<Result<_, _>>()?;
+        let cluster = cluster(&response, brokers)?;
         self.brokers = cluster.brokers.clone();
         Ok(cluster)
     }
@@ -286,17 +325,7 @@ fn explained(error: &CallError) -> String {
     }
 }
 
-fn cluster(response: &MetadataResponse) -> Result<Cluster, PerfError> {
-    let mut brokers = Vec::new();
-    for broker in &response.brokers {
-        let name = format!("{}:{}", broker.host.as_str(), broker.port);
-        let resolved = name.to_socket_addrs().map(|mut addresses| addresses.next());
-        let address = resolved.ok().flatten().ok_or_else(|| {
-            let id = broker.node_id;
-            PerfError::Cluster(format!("broker {id} says that it is at {name}, and this host cannot resolve that"))
-        })?;
-        brokers.push(Broker { id: broker.node_id, host: broker.host.to_string(), address });
-    }
+fn cluster(response: &MetadataResponse, brokers: Vec<Broker>) -> Result<Cluster, PerfError> {
     let topic = response.topics.first().ok_or_else(|| PerfError::Cluster("the metadata names no topic".to_owned()))?;
     let mut leaders = vec![None; topic.partitions.len()];
     for partition in &topic.partitions {

@@ -136,11 +136,17 @@ impl Fetchers {
     }
 
     fn check_timeouts(&mut self, links: &mut Links, now: Monotonic) {
+        if self.routes.asks_for_addresses(links, now) {
+            self.background.ask(Question::Cluster);
+        }
         for client in 0..self.fetchers.len() {
             for lane in 0..self.fetchers[client].lanes() {
-                if self.fetchers[client].is_overdue(lane, self.request_timeout, now) {
+                let owner = Owner { client, lane };
+                if self.routes.has_moved(owner, self.cluster.broker(self.fetchers[client].broker(lane))) {
+                    self.disconnected(owner, &"the broker has another address", links, now);
+                } else if self.fetchers[client].is_overdue(lane, self.request_timeout, now) {
                     let reason = "no answer within request.timeout.ms";
-                    self.disconnected(Owner { client, lane }, &reason, links, now);
+                    self.disconnected(owner, &reason, links, now);
                 }
             }
         }

@@ -1,9 +1,8 @@
 //! The offsets that a consumer group has committed. `pollux perf consume` continues there without joining the group.
 
 use crate::admin::{Admin, Session, retry};
-use crate::cluster::Broker;
 use crate::error::PerfError;
-use std::net::ToSocketAddrs;
+use client::Address;
 use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use wire::messages::offset_fetch_request::OffsetFetchRequestTopic;
 use wire::messages::{FindCoordinatorRequest, OffsetCommitRequest, OffsetFetchRequest};
@@ -23,13 +22,7 @@ impl Group {
         if response.error_code != ErrorCode::None.code() {
             return Err(refused(name, response.error_code));
         }
-        let address = format!("{}:{}", response.host.as_str(), response.port);
-        let resolved = address.to_socket_addrs().ok().and_then(|mut addresses| addresses.next());
-        let resolved = resolved.ok_or_else(|| {
-            PerfError::Cluster(format!("this host cannot resolve {address}, the group's coordinator"))
-        })?;
-        let session =
-            admin.connect_to(&Broker { id: response.node_id, host: response.host.to_string(), address: resolved })?;
+        let session = admin.connect_to_node(response.node_id, &Address::advertised(&response.host, response.port))?;
         Ok(Group { name: name.to_owned(), session })
     }
 

@@ -186,12 +186,18 @@ impl Producers {
     }
 
     fn check_timeouts(&mut self, links: &mut Links, now: Monotonic, sink: &mut impl DeliverySink) {
+        if self.routes.asks_for_addresses(links, now) {
+            self.background.ask(Question::Cluster);
+        }
         for producer in 0..self.producers.len() {
             self.producers[producer].expire(now, sink);
             for lane in 0..self.producers[producer].lanes() {
-                if self.producers[producer].is_overdue(lane, now) {
+                let owner = Owner { client: producer, lane };
+                if self.routes.has_moved(owner, self.cluster.broker(self.producers[producer].broker(lane))) {
+                    self.disconnected(owner, &"the broker has another address", links, now, sink);
+                } else if self.producers[producer].is_overdue(lane, now) {
                     let reason = "no answer within request.timeout.ms";
-                    self.disconnected(Owner { client: producer, lane }, &reason, links, now, sink);
+                    self.disconnected(owner, &reason, links, now, sink);
                 }
             }
         }

@@ -3,7 +3,9 @@
 use crate::cluster::Broker;
 use crate::links::Links;
 use base::Monotonic;
+use names::attempt_time;
 use std::fmt::Display;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// After a connection has failed.
@@ -19,6 +21,8 @@ pub(crate) struct Owner {
 #[derive(Clone, Copy, Debug, Default)]
 struct Route {
     link: Option<usize>,
+    /// Where the connection leads.
+    address: Option<SocketAddr>,
     /// After a failure, the next attempt.
     retry_at: Monotonic,
     /// The log names a failure once, until a connection works again.
@@ -30,11 +34,13 @@ pub(crate) struct Routes {
     routes: Vec<Vec<Route>>,
     /// By the number of the connection.
     owners: Vec<Option<Owner>>,
+    /// When to look whether the new connections have opened.
+    check_at: Option<Monotonic>,
 }
 
 impl Routes {
     pub fn new(clients: usize) -> Routes {
-        Routes { routes: vec![Vec::new(); clients], owners: Vec::new() }
+        Routes { routes: vec![Vec::new(); clients], owners: Vec::new(), check_at: None }
     }
 
     /// The connection of a lane, or the time at which to try again. A new one opens while requests are already written
@@ -65,9 +71,28 @@ impl Routes {
             }
         };
         route.link = Some(link);
+        route.address = Some(broker.address);
+        self.check_at.get_or_insert(now + attempt_time(Duration::ZERO));
         self.owners.resize(self.owners.len().max(link + 1), None);
         self.owners[link] = Some(owner);
         Ok(link)
+    }
+
+    /// True once a second while a connection does not open. Its broker may have another address by now.
+    pub fn asks_for_addresses(&mut self, links: &mut Links, now: Monotonic) -> bool {
+        if self.check_at.take_if(|at| *at <= now).is_none() {
+            return false;
+        }
+        let mut numbers = self.routes.iter().flatten().filter_map(|route| route.link);
+        let is_waiting = numbers.any(|number| links.get(number).is_some_and(|link| !link.is_open()));
+        self.check_at = is_waiting.then_some(now + attempt_time(Duration::ZERO));
+        is_waiting
+    }
+
+    /// Whether the connection of a lane leads to an address that its broker has left.
+    pub fn has_moved(&self, owner: Owner, broker: Option<&Broker>) -> bool {
+        let route = self.routes[owner.client].get(owner.lane).filter(|route| route.link.is_some());
+        route.zip(broker).is_some_and(|(route, broker)| route.address != Some(broker.address))
     }
 
     /// Whom a connection belongs to.
@@ -101,5 +126,27 @@ impl Routes {
             self.owners[link] = None;
         }
         (route.has_failed, route.retry_at) = (true, now + RECONNECT_AFTER);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::net::TcpListener;
+
+    #[test]
+    fn a_connection_that_does_not_open_asks_for_addresses_and_notices_a_new_one() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut broker = Broker { id: 1, host: "one".into(), address: listener.local_addr().unwrap() };
+        let links = &mut Links::new(Default::default(), Default::default(), false).unwrap();
+        let mut routes = Routes::new(1);
+        let owner = Owner { client: 0, lane: 0 };
+        // The link gets no events, so it never learns that it is open.
+        routes.connect(owner, Some(&broker), links, Monotonic::ZERO).unwrap();
+        let asks = |millis| routes.asks_for_addresses(links, Monotonic::ZERO + Duration::from_millis(millis));
+        assert_eq!([999, 1000, 1999, 2000].map(asks), [false, true, false, true]);
+        assert!(!routes.has_moved(owner, Some(&broker)));
+        broker.address.set_ip([127, 0, 0, 2].into());
+        assert!(routes.has_moved(owner, Some(&broker)));
     }
 }

@@ -39,6 +39,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("tcp", &["base", "arena", "packet"]),
     ("port", &["base", "arena", "packet", "dpdk-sys", "tap-sys"]),
     ("net", &["base", "tls", "arena", "packet", "tcp", "port"]),
+    ("names", &["base", "wire"]),
     ("inspect", &["base", "packet", "port", "link"]),
     ("handoff", &["base", "arena", "batch", "settings"]),
     ("offload", &["base"]),
@@ -52,7 +53,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "partition",
         &["base", "arena", "batch", "handoff", "link", "share", "mistakes", "settings", "nvme-log", "tier-link"],
     ),
-    ("replication", &["base", "sasl", "tls", "wire", "net", "view", "settings", "partition", "nvme-log", "tier-link"]),
+    (
+        "replication",
+        &["base", "names", "sasl", "tls", "wire", "net", "view", "settings", "partition", "nvme-log", "tier-link"],
+    ),
     (
         "data-core",
         &[
@@ -97,7 +101,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("tier-format", &["base", "batch", "tier-link"]),
     ("tier-manager", &["base", "batch", "link", "mistakes", "settings", "tier-link", "wire"]),
     ("tier-service", &["base", "batch", "tier-format", "tier-link"]),
-    ("tier-process", &["base", "settings", "tls", "tier-format", "tier-link", "tier-service"]),
+    ("tier-process", &["base", "names", "settings", "tls", "tier-format", "tier-link", "tier-service"]),
     (
         "tier-tools",
         &[
@@ -126,6 +130,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "node",
         &[
             "base",
+            "names",
             "access",
             "assignors",
             "balancer",
@@ -145,10 +150,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "view",
         ],
     ),
-    ("client", &["base", "balancer", "sasl", "tls", "batch", "settings", "tier-manager", "wire"]),
+    ("client", &["base", "names", "balancer", "sasl", "tls", "batch", "settings", "tier-manager", "wire"]),
     ("commands", &["base", "balancer", "client", "wire"]),
     ("console", &["client", "sasl", "settings", "tls"]),
-    ("perf-tool", &["base", "client", "sasl", "batch", "wire"]),
+    ("perf-tool", &["base", "names", "client", "sasl", "batch", "wire"]),
     ("testkit", &[]),
     ("transaction-model", &["base", "batch", "wire"]),
     // The dataplane's counter pages are mapped by the arena's code.
@@ -156,6 +161,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "daemon",
         &[
             "base",
+            "names",
             "access",
             "sasl",
             "tls",

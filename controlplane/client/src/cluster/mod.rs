@@ -13,14 +13,16 @@ pub use coordinators::CoordinatorType;
 use crate::config::ClientConfig;
 use crate::config::address::Address;
 use crate::error::{ClientError, ErrorKind, Result};
+use base::NodeId;
 use coordinators::find_coordinators;
 use metadata::{Metadata, TopicMetadata};
+use names::ExpectedBroker;
 use session::Session;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use wire::messages::MetadataRequest;
 use wire::messages::metadata_request::MetadataRequestTopic;
-use wire::{ApiKey, Request};
+use wire::{ApiKey, KafkaString, Request};
 
 /// The cache is emptied at this size, because a console may be asked for any number of names.
 const CACHED_COORDINATORS_MAX: usize = 10_000;
@@ -46,6 +48,7 @@ pub struct Cluster {
     sessions: BTreeMap<Address, Session>,
     /// The broker that serves `Target::Any`.
     contact: Option<Address>,
+    cluster_id: Option<KafkaString>,
     brokers: BTreeMap<i32, Address>,
     controller: Option<i32>,
     coordinators: BTreeMap<(CoordinatorType, String), i32>,
@@ -62,6 +65,7 @@ impl Cluster {
             config: config.clone(),
             sessions: BTreeMap::new(),
             contact: None,
+            cluster_id: None,
             brokers: BTreeMap::new(),
             controller: None,
             coordinators: BTreeMap::new(),
@@ -167,6 +171,7 @@ impl Cluster {
         let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
         let response = self.call(target, 12, &request)?;
         let controller = response.controller_id;
+        self.cluster_id = response.cluster_id.as_deref().map(KafkaString::from);
         let metadata = Metadata::read(response);
         self.brokers = metadata.brokers.iter().map(|broker| (broker.id, broker.address.clone())).collect();
         self.controller = Some(controller).filter(|id| self.brokers.contains_key(id));
@@ -224,11 +229,12 @@ impl Cluster {
 
     /// Returns a function for another thread. It yields the open connection to a broker, or else connects.
     pub(crate) fn lend_session(&mut self, address: &Address) -> impl FnOnce() -> Result<Session> + Send + use<> {
-        let open = self.sessions.remove(address).filter(Session::is_ready);
+        let open = self.sessions.remove(address);
+        let expected = self.expected_at(address);
         let address = address.clone();
         let config = self.config.clone();
         let advice = "check that this broker runs, and that this host can reach its advertised.listeners";
-        move || open.map_or_else(|| Session::open(&address, &config, config.timeout(), advice), Ok)
+        move || Session::reuse_or_open(open, expected.as_ref(), &address, &config, config.timeout(), advice)
     }
 
     pub(crate) fn keep(&mut self, mut session: Session) -> &mut Session {
@@ -244,7 +250,9 @@ impl Cluster {
             return Err(ClientError::new(ErrorKind::Unreachable, text));
         };
         let advice = format!("check that node {id} runs, and that this host can reach its advertised.listeners");
-        self.take_session_at(&address, self.patience(), &advice).inspect_err(|_| self.are_brokers_stale = true)
+        let expected = self.expected_at(&address);
+        self.take_session_at(&address, expected.as_ref(), self.patience(), &advice)
+            .inspect_err(|_| self.are_brokers_stale = true)
     }
 
     fn take_any_session(&mut self) -> Result<Session> {
@@ -261,7 +269,7 @@ impl Cluster {
         let mut errors = Vec::new();
         for address in candidates {
             let advice = "start a broker there, or name another with --bootstrap-server";
-            let session = self.take_session_at(&address, patience, advice);
+            let session = self.take_session_at(&address, None, patience, advice);
             let is_running = session.is_ok();
             match session.and_then(|session| session.ensure_serving(&self.config, patience)) {
                 Ok(session) => {
@@ -279,11 +287,21 @@ impl Cluster {
         Err(if others == 0 { error } else { error.with_advice("all other known addresses have failed too") })
     }
 
-    fn take_session_at(&mut self, address: &Address, patience: Duration, advice: &str) -> Result<Session> {
-        match self.sessions.remove(address).filter(Session::is_ready) {
-            Some(session) => Ok(session),
-            None => Session::open(address, &self.config, patience, advice),
-        }
+    fn take_session_at(
+        &mut self,
+        address: &Address,
+        expected: Option<&ExpectedBroker>,
+        patience: Duration,
+        advice: &str,
+    ) -> Result<Session> {
+        Session::reuse_or_open(self.sessions.remove(address), expected, address, &self.config, patience, advice)
+    }
+
+    /// `None` if several brokers advertise the address, as they may behind a proxy.
+    fn expected_at(&self, address: &Address) -> Option<ExpectedBroker> {
+        let mut nodes = self.brokers.iter().filter(|(_, advertised)| *advertised == address).map(|(id, _)| NodeId(*id));
+        let node = nodes.next().filter(|_| nodes.next().is_none())?;
+        Some(ExpectedBroker { cluster_id: self.cluster_id.clone()?, node })
     }
 
     fn refresh_stale_brokers(&mut self) -> Result<()> {

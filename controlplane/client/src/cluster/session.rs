@@ -2,19 +2,18 @@
 
 use crate::config::ClientConfig;
 use crate::config::address::Address;
-use crate::connection::{CallError, Connection};
+use crate::connection::{CallError, Connection, login_clock};
 use crate::error::{ClientError, ErrorKind, Result, Subject, check};
 use bytes::BytesMut;
+use names::{DialError, ExpectedBroker, Resolver, Suspicion, WRONG_PEER, dial};
 use sasl::ScramMechanism;
 use std::io;
-use std::net::{TcpStream, ToSocketAddrs};
+use std::net::TcpStream;
 use std::time::Duration;
 use wire::messages::api_versions_response::ApiVersion;
 use wire::messages::{ApiVersionsRequest, MetadataRequest, SaslHandshakeRequest};
-use wire::{ApiKey, Request};
+use wire::{ApiKey, Request, Response};
 
-/// A host that needs longer to accept a connection is left for the next one.
-const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 /// Every broker understands this version of ApiVersions.
 const GREETING_VERSION: i16 = 0;
 
@@ -25,6 +24,16 @@ pub struct Session {
     versions: Vec<ApiVersion>,
     /// Requests whose response was not read. After a failure, this never returns to 0.
     unanswered: usize,
+    identity: Identity,
+}
+
+/// What is known about the node at the other end (dataplane/NAMES.md rule 4).
+enum Identity {
+    Unknown,
+    Confirmed(ExpectedBroker),
+    /// The broker is too old to say who it is.
+    Assumed(Suspicion),
+    Wrong,
 }
 
 /// A request that awaits its response.
@@ -37,16 +46,84 @@ pub struct Sent {
 impl Session {
     /// `advice` is for the case that nothing listens at the address.
     pub(crate) fn open(address: &Address, config: &ClientConfig, patience: Duration, advice: &str) -> Result<Session> {
+        Session::reuse_or_open(None, None, address, config, patience, advice)
+    }
+
+    /// Keeps the session if it is ready and leads to the expected broker, and else opens a new one.
+    pub(crate) fn reuse_or_open(
+        open: Option<Session>,
+        expected: Option<&ExpectedBroker>,
+        address: &Address,
+        config: &ClientConfig,
+        patience: Duration,
+        advice: &str,
+    ) -> Result<Session> {
+        if let Some(mut session) = open.filter(Session::is_ready) {
+            session.identify(expected, patience)?;
+            if !session.has_wrong_peer() {
+                return Ok(session);
+            }
+        }
+        let unreachable =
+            |reason: &str| ClientError::new(ErrorKind::Unreachable, format!("cannot connect to {address}: {reason}"));
+        let greet = |stream| {
+            let mut session = Session::greet(stream, address, config, patience)?;
+            session.identify(expected, patience)?;
+            if session.has_wrong_peer() { Err(unreachable(WRONG_PEER)) } else { Ok(session) }
+        };
+        dial(Resolver::system(), &address.host, address.port, patience, greet).map_err(|error| match error {
+            DialError::Connect(error) => unreachable(&format!("{error}; {advice}")),
+            DialError::Greeting(error) => error,
+        })
+    }
+
+    fn greet(stream: TcpStream, address: &Address, config: &ClientConfig, patience: Duration) -> Result<Session> {
         let security = config.security();
-        let stream = connect(address, patience.min(CONNECT_TIME_MAX)).map_err(|error| {
-            ClientError::new(ErrorKind::Unreachable, format!("cannot connect to {address}: {error}; {advice}"))
-        })?;
         let explain = |error| greeting_error(&error, address, security.has_tls());
         let mut connection = Connection::over_secured(stream, &address.host, patience, security).map_err(explain)?;
         connection.set_client_id(config.client_id());
         let response = connection.call(GREETING_VERSION, &ApiVersionsRequest::default()).map_err(explain)?;
         check(response.error_code, None, Subject::Cluster)?;
-        Ok(Session { address: address.clone(), connection, versions: response.api_keys, unanswered: 0 })
+        Ok(Session {
+            address: address.clone(),
+            connection,
+            versions: response.api_keys,
+            unanswered: 0,
+            identity: Identity::Unknown,
+        })
+    }
+
+    /// Asks the broker who it is, unless that is known. After a denial, the session is not ready.
+    fn identify(&mut self, expected: Option<&ExpectedBroker>, patience: Duration) -> Result<()> {
+        let Some(expected) = expected else { return Ok(()) };
+        match &self.identity {
+            Identity::Confirmed(known) if known == expected => {}
+            Identity::Assumed(_) => {}
+            _ if !ExpectedBroker::can_ask(&self.versions) => self.identity = Identity::Assumed(Suspicion::default()),
+            _ => {
+                self.set_patience(patience);
+                let response = self.connection.call(ExpectedBroker::VERSION, &expected.request()).map_err(|error| {
+                    let text = format!("cannot talk to {}: {error}; look at the broker's log", self.address);
+                    ClientError::new(ErrorKind::Unreachable, text)
+                })?;
+                match ExpectedBroker::is_denied_by(response.error_code) {
+                    true => self.on_wrong_peer(),
+                    false => self.identity = Identity::Confirmed(expected.clone()),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn on_wrong_peer(&mut self) {
+        self.identity = Identity::Wrong;
+        if let Ok(peer) = self.connection.stream().peer_addr() {
+            Resolver::system().on_failed(&self.address.host, peer);
+        }
+    }
+
+    fn has_wrong_peer(&self) -> bool {
+        matches!(self.identity, Identity::Wrong)
     }
 
     pub(crate) fn address(&self) -> &Address {
@@ -121,13 +198,18 @@ impl Session {
         let response = self.connection.receive::<R>(sent.version, sent.correlation);
         let response = response.map_err(|error| self.call_error(R::API, &error))?;
         self.unanswered -= 1;
+        if let Identity::Assumed(suspicion) = &mut self.identity
+            && suspicion.condemns(login_clock(), response.errors(sent.version))
+        {
+            self.on_wrong_peer();
+        }
         Ok(response)
     }
 
-    /// Whether no response is due, and the broker has not closed the connection.
+    /// Whether no response is due, and the right broker is there and has not closed the connection.
     pub fn is_ready(&self) -> bool {
         let stream = self.connection.stream();
-        if self.unanswered > 0 || stream.set_nonblocking(true).is_err() {
+        if self.unanswered > 0 || self.has_wrong_peer() || stream.set_nonblocking(true).is_err() {
             return false;
         }
         let is_silent = stream.peek(&mut [0]).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock);
@@ -154,15 +236,6 @@ impl Session {
             _ => ClientError::new(ErrorKind::NoResponse, text).with_advice("look at the broker's log"),
         }
     }
-}
-
-/// Tries each IP address of the host.
-fn connect(address: &Address, patience: Duration) -> io::Result<TcpStream> {
-    let mut result = Err(io::Error::other("the name has no IP address"));
-    for candidate in (address.host.as_str(), address.port).to_socket_addrs()? {
-        result = result.or_else(|_| TcpStream::connect_timeout(&candidate, patience));
-    }
-    result
 }
 
 /// A listener with another security protocol closes the connection, or answers with bytes that are no response.

@@ -14,7 +14,7 @@ pub struct Address {
 }
 
 impl Address {
-    pub(crate) fn advertised(host: &str, port: i32) -> Address {
+    pub fn advertised(host: &str, port: i32) -> Address {
         Address { host: host.trim_matches(['[', ']']).to_owned(), port: port.try_into().unwrap_or(0) }
     }
 
@@ -27,7 +27,7 @@ impl Address {
         })
     }
 
-    pub(crate) fn parse(text: &str) -> Option<Address> {
+    pub fn parse(text: &str) -> Option<Address> {
         // Kafka's clients ignore the name of a listener too.
         let text = text.split_once("://").map_or(text, |(_, rest)| rest);
         let (host, port) = match text.rsplit_once(':') {

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use failures::describe;
 use incoming::Incoming;
 use listener::Listener;
+use names::Resolver;
 use node::{ControlPlane, Credentials, NetworkEvent, NetworkWork, PeerKind, SocketId};
 use outgoing::Dialer;
 use rustix::process::{Resource, getrlimit};
@@ -27,7 +28,7 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use task::{Notice, SocketTask, now};
+use task::{DialedAddress, Notice, SocketTask, now};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc::{self, Receiver, Sender, UnboundedSender};
 use tokio::task::AbortHandle;
@@ -53,6 +54,7 @@ struct Connection {
     /// Holds one frame at most, because requests and responses take turns.
     frames: UnboundedSender<Bytes>,
     task: AbortHandle,
+    dialed: Option<DialedAddress>,
 }
 
 impl Drop for Connection {
@@ -133,9 +135,15 @@ impl Network {
                         tracing::warn!(listener = listener.name, %peer, "a peer has failed to authenticate: {reason}");
                     }
                 }
+                Notice::Dialing(socket, address) => {
+                    self.connections.entry(socket).and_modify(|connection| connection.dialed = Some(address));
+                }
                 Notice::Event(event) => {
                     match event {
-                        NetworkEvent::Closed { socket, .. } => self.close(socket),
+                        NetworkEvent::Closed { socket, .. } => {
+                            self.avoid_address(socket);
+                            self.close(socket);
+                        }
                         NetworkEvent::Authenticated { socket: SocketId::Accepted(number), .. } => {
                             self.logins.accepted += 1;
                             self.strangers.remove(number);
@@ -168,6 +176,12 @@ impl Network {
         event
     }
 
+    fn avoid_address(&self, socket: SocketId) {
+        if let Some(dialed) = self.connections.get(&socket).and_then(|connection| connection.dialed.as_ref()) {
+            Resolver::system().on_failed(&dialed.host, dialed.address);
+        }
+    }
+
     fn close(&mut self, socket: SocketId) {
         self.connections.remove(&socket);
         if let SocketId::Accepted(number) = socket {
@@ -188,6 +202,7 @@ impl Network {
                 // If the task has ended, its `Closed` is on the way.
                 let _result = self.connections.get(&socket).map(|connection| connection.frames.send(frame));
             }
+            NetworkWork::AvoidAddress { socket } => self.avoid_address(socket),
             NetworkWork::Close { socket } => self.close(socket),
         }
     }
@@ -205,7 +220,7 @@ impl Network {
             // This fails only when the process ends.
             let _result = sender.send(Notice::Event(NetworkEvent::Closed { socket, reason })).await;
         });
-        self.connections.insert(socket, Connection { frames, task: task.abort_handle() });
+        self.connections.insert(socket, Connection { frames, task: task.abort_handle(), dialed: None });
     }
 }
 

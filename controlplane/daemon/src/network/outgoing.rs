@@ -3,7 +3,8 @@
 use super::failures::{in_time, is_hang_up};
 use super::frames::FrameStream;
 use super::handshake_thread::HandshakeThread;
-use super::task::{SocketTask, now};
+use super::task::{DialedAddress, Notice, SocketTask, now};
+use names::{Resolver, attempt_time};
 use sasl::{ClientLogin, ClientStep, LOGIN_FRAME_BYTES_MAX, SaslClient, SaslError};
 use settings::{BrokerSettings, HostAndPort};
 use std::convert::Infallible;
@@ -12,6 +13,7 @@ use std::sync::Arc;
 use tls::{ClientTls, Renewing, TlsError};
 use tokio::net::TcpStream;
 use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::TlsConnector;
 
 /// The largest response of another node.
@@ -39,14 +41,7 @@ impl Dialer {
         settings: BrokerSettings,
     ) -> io::Result<Infallible> {
         let mut login = self.sasl.clone().map_err(io::Error::other)?.map(ClientLogin::new);
-        let socket = TcpStream::connect((to.host.as_str(), to.port)).await?;
-        socket.set_nodelay(true)?;
-        let mut stream = if settings.security_protocol(&self.listener).has_tls() {
-            let handshake = Arc::clone(&self).handshake(socket, to.host, settings);
-            securing("the TLS handshake", self.thread.run(handshake)).await?
-        } else {
-            FrameStream::new(socket)
-        };
+        let mut stream = self.connect(Resolver::system(), &task, &to, &settings).await?;
         loop {
             let request = tokio::select! {
                 request = task.next_to_send() => request?,
@@ -59,6 +54,52 @@ impl Dialer {
             stream.write(request).await?;
             task.deliver(stream.read(RESPONSE_BYTES_MAX).await?).await?;
         }
+    }
+
+    /// Tries each address (dataplane/NAMES.md rule 3). While one is silent, it repeats that until the socket is closed.
+    async fn connect(
+        self: &Arc<Self>,
+        resolver: &Resolver,
+        task: &SocketTask,
+        to: &HostAndPort,
+        settings: &BrokerSettings,
+    ) -> io::Result<FrameStream> {
+        let began = Instant::now();
+        loop {
+            let time = attempt_time(began.elapsed());
+            let mut handshake_error = None;
+            let mut connect_error = None;
+            let mut is_any_silent = false;
+            for address in resolver.addresses_async(&to.host, to.port, sleep).await? {
+                task.notify(Notice::Dialing(task.socket, DialedAddress { host: to.host.clone(), address })).await?;
+                match timeout(time, TcpStream::connect(address)).await {
+                    Ok(Ok(socket)) => match self.secure(socket, &to.host, settings).await {
+                        Ok(stream) => return Ok(stream),
+                        Err(error) => handshake_error = Some(error),
+                    },
+                    Ok(Err(error)) => connect_error = Some(error),
+                    Err(_) => is_any_silent = true,
+                }
+                resolver.on_failed(&to.host, address);
+            }
+            if let Some(error) = handshake_error.or(connect_error.filter(|_| !is_any_silent)) {
+                return Err(error);
+            }
+        }
+    }
+
+    async fn secure(
+        self: &Arc<Self>,
+        socket: TcpStream,
+        host: &str,
+        settings: &BrokerSettings,
+    ) -> io::Result<FrameStream> {
+        socket.set_nodelay(true)?;
+        if !settings.security_protocol(&self.listener).has_tls() {
+            return Ok(FrameStream::new(socket));
+        }
+        let handshake = Arc::clone(self).handshake(socket, host.to_owned(), settings.clone());
+        securing("the TLS handshake", self.thread.run(handshake)).await
     }
 
     async fn handshake(
@@ -107,5 +148,41 @@ async fn log_in_if_due(stream: &mut FrameStream, login: &mut ClientLogin) -> io:
             }
             ClientStep::Done => return Ok(()),
         };
+    }
+}
+
+/// Other systems have only one loopback address.
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+    use std::net::SocketAddr;
+    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::time::Duration;
+    use tokio::net::{TcpListener, TcpSocket};
+    use tokio::sync::mpsc;
+
+    #[tokio::test]
+    async fn a_connection_to_a_silent_address_follows_the_name_when_it_moves() {
+        let moved = TcpListener::bind("127.0.8.3:0").await.unwrap();
+        let port = moved.local_addr().unwrap().port();
+        let [silent, closed, new] = [1, 2, 3].map(|last| SocketAddr::from(([127, 0, 8, last], port)));
+        // A listener with a full backlog answers no SYN.
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind(silent).unwrap();
+        let _listener = socket.listen(0).unwrap();
+        let _backlog = TcpStream::connect(silent).await.unwrap();
+        let has_moved = AtomicBool::new(false);
+        let resolver = Resolver::new(move |_| {
+            Ok(if has_moved.swap(true, Ordering::Relaxed) { vec![closed, new] } else { vec![silent] })
+        });
+
+        let (sender, _notices) = mpsc::channel(64);
+        let task = SocketTask { socket: node::SocketId::Dialed(1), outgoing: mpsc::unbounded_channel().1, sender };
+        let settings = settings::NodeConfig::laptop(&[]).unwrap().broker;
+        let to = HostAndPort { host: "peer".to_owned(), port };
+        let dialer = Dialer::new("PLAINTEXT".to_owned(), Ok(None));
+        let both = async { tokio::try_join!(dialer.connect(&resolver, &task, &to, &settings), moved.accept()) };
+        timeout(Duration::from_secs(30), both).await.unwrap().unwrap();
+        assert_eq!(resolver.addresses("peer", port, Duration::ZERO).unwrap(), [new, closed]);
     }
 }

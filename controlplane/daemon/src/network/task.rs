@@ -6,7 +6,7 @@ use bytes::Bytes;
 use node::{NetworkEvent, SocketId};
 use sasl::{Credential, CredentialQuery};
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, LazyLock};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use tokio::net::TcpStream;
@@ -26,7 +26,15 @@ pub(super) enum Notice {
         peer: IpAddr,
         reason: String,
     },
+    /// A dialed socket tries this address now.
+    Dialing(SocketId, DialedAddress),
     Event(NetworkEvent),
+}
+
+/// One address of a name.
+pub(super) struct DialedAddress {
+    pub host: String,
+    pub address: SocketAddr,
 }
 
 /// Each call fails if the main loop has closed the connection, or has ended.

@@ -49,11 +49,10 @@ impl SizeSurvey {
         self.answers = Some(SurveyAnswers::default());
         let listener = node.settings.cluster().inter_broker_listener;
         for broker in node.metadata.controller().image().cluster.brokers.values().filter(|broker| broker.is_active()) {
-            let Some(endpoint) = broker.endpoints.iter().find(|endpoint| endpoint.name == listener.as_str()) else {
+            let Some(address) = PeerAddress::of_broker(broker, &listener) else {
                 report_unmeasured(broker.id, &format!("it has no listener {listener}"));
                 continue;
             };
-            let address = PeerAddress { host: endpoint.host.clone(), port: endpoint.port };
             self.brokers.send(address, SizesOf(broker.id), node.now.monotonic);
             self.unanswered += 1;
         }

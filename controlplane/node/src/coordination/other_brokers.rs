@@ -92,8 +92,7 @@ impl OtherBrokers {
         let mut unanswered = Vec::new();
         for Channel { waiting, peers } in [&mut self.markers, &mut self.verifications] {
             for (to, questions) in waiting.iter_mut() {
-                let endpoints = unfenced(*to).map(|broker| broker.endpoints.iter());
-                let Some(endpoint) = endpoints.and_then(|mut all| all.find(|it| it.name == self.listener.as_str()))
+                let Some(address) = unfenced(*to).and_then(|broker| PeerAddress::of_broker(broker, &self.listener))
                 else {
                     if unfenced(*to).is_some() && self.missing_listeners.begins(now, *to) {
                         tracing::error!(
@@ -106,7 +105,6 @@ impl OtherBrokers {
                     unanswered.extend(questions.drain(..));
                     continue;
                 };
-                let address = PeerAddress { host: endpoint.host.clone(), port: endpoint.port };
                 while !questions.is_empty() && peers.has_room(&address) {
                     peers.send(address.clone(), next_call(*to, questions, image), now);
                 }
@@ -263,7 +261,7 @@ mod tests {
             let mut sockets = Sockets::default();
             let request = WriteTxnMarkersRequest::default().into();
             let call = BrokerCall { to: NodeId(2), questions: Vec::new(), request };
-            peers.send(PeerAddress { host: "silent".into(), port: 1 }, call, after(0));
+            peers.send(PeerAddress { host: "silent".into(), port: 1, broker: None }, call, after(0));
             let given_up = [0, 699, 700].map(|millis| peers.advance(&mut sockets, after(millis)).len());
             assert_eq!(given_up, [0, 0, 1]);
         }

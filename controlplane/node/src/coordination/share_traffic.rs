@@ -112,8 +112,7 @@ impl ShareTraffic {
 }
 
 fn address_of(image: &MetadataImage, broker: NodeId, listener: &str) -> Option<PeerAddress> {
-    let endpoint = image.cluster.broker(broker)?.endpoints.iter().find(|endpoint| endpoint.name == listener)?;
-    Some(PeerAddress { host: endpoint.host.clone(), port: endpoint.port })
+    PeerAddress::of_broker(image.cluster.broker(broker)?, listener)
 }
 
 fn send(link: &mut DataplaneLink, message: ShareToDataplane) {

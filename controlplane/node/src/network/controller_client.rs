@@ -188,6 +188,8 @@ impl<T: ControllerCall> ControllerClient<T> {
         };
         if address != self.remote_address {
             self.unsent.extend(self.remote.abandon(sockets, |_| true));
+            // When that controller leads again, its name may have another address.
+            self.remote.close_unused(sockets);
             self.remote_address.clone_from(&address);
             self.paused_until = None;
         }

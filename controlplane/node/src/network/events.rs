@@ -50,6 +50,11 @@ pub enum NetworkWork {
         socket: SocketId,
         frame: Bytes,
     },
+    /// The peer of a dialed socket is silent, or is another node. Further connections try the other addresses of its name
+    /// first. `Close` follows.
+    AvoidAddress {
+        socket: SocketId,
+    },
     /// Frames that are not sent yet may be dropped. The control plane ignores later events of the socket.
     Close {
         socket: SocketId,

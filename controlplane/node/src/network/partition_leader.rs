@@ -38,13 +38,10 @@ impl PartitionLeader {
 
     pub fn address(&self, listener: &str, image: &MetadataImage) -> Result<PeerAddress, CodedError> {
         let broker = image.cluster.broker(self.node).filter(|broker| !broker.fenced);
-        match broker.and_then(|broker| broker.endpoints.iter().find(|endpoint| endpoint.name == listener)) {
-            Some(endpoint) => Ok(PeerAddress { host: endpoint.host.clone(), port: endpoint.port }),
-            None => {
-                let message = format!("broker {} is fenced, or lacks the listener {listener}", self.node);
-                Err(CodedError { code: ErrorCode::BrokerNotAvailable, message })
-            }
-        }
+        broker.and_then(|broker| PeerAddress::of_broker(broker, listener)).ok_or_else(|| {
+            let message = format!("broker {} is fenced, or lacks the listener {listener}", self.node);
+            CodedError { code: ErrorCode::BrokerNotAvailable, message }
+        })
     }
 }
 

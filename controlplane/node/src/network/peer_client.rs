@@ -9,11 +9,12 @@ use crate::network::frames::FrameHead;
 use crate::network::sockets::{PeerAddress, Sockets};
 use base::Monotonic;
 use bytes::Bytes;
+use names::{ExpectedBroker, Suspicion, WRONG_PEER, ip_literal};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use wire::messages::ApiVersionsRequest;
 use wire::messages::api_versions_response::ApiVersion;
-use wire::{ApiKey, RequestKind, ResponseKind};
+use wire::{ApiKey, ErrorCode, RequestKind, ResponseKind};
 
 /// Connections of one client to one address. Further requests wait for a free one.
 pub(crate) const CONNECTIONS_MAX: usize = 8;
@@ -25,6 +26,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) const SOFTWARE_NAME: &str = "pollux";
 /// Every Kafka with KRaft supports this version.
 const NEGOTIATION: FrameHead = FrameHead { api: ApiKey::ApiVersions, version: 3, correlation_id: 0 };
+/// Asks a broker for its versions, and whether it is the expected one.
+const IDENTIFICATION: FrameHead = FrameHead { version: ExpectedBroker::VERSION, ..NEGOTIATION };
 
 pub(crate) trait PeerRequest {
     const PEER: PeerKind = PeerKind::Controller;
@@ -58,6 +61,8 @@ struct Connection<T> {
     socket: SocketId,
     /// What the peer supports. `None` until it has answered ApiVersions.
     versions: Option<Vec<ApiVersion>>,
+    /// `None` if the peer has confirmed who it is, or if it has no name that could lead to another address.
+    suspicion: Option<Suspicion>,
     /// Of the last frame that was sent.
     head: FrameHead,
     request: Option<T>,
@@ -72,6 +77,9 @@ impl<T: PeerRequest> PeerClient<T> {
 
     /// The request leaves in `advance`.
     pub fn send(&mut self, to: PeerAddress, request: T, now: Monotonic) {
+        if !self.peers.contains_key(&to) {
+            self.peers.retain(|_, peer| !peer.is_forgotten(now));
+        }
         let new = || Peer {
             connections: Vec::new(),
             waiting: VecDeque::new(),
@@ -117,6 +125,10 @@ impl<T: PeerRequest> PeerClient<T> {
         abandoned
     }
 
+    pub fn close_unused(&mut self, sockets: &mut Sockets) {
+        self.peers.values_mut().for_each(|peer| peer.close_unused(sockets));
+    }
+
     /// A waiting request has no earlier deadline than those that occupy the connections.
     pub fn next_deadline(&self) -> Option<Monotonic> {
         self.peers.values().flat_map(|peer| &peer.connections).map(|connection| connection.deadline).min()
@@ -151,9 +163,21 @@ impl<T: PeerRequest> Peer<T> {
             }
         }
         // If the peer has lost its power, each unused connection would cost another timeout.
-        for unused in self.connections.extract_if(.., |one| has_failed && one.request.is_none()) {
-            turn.sockets.close(unused.socket);
+        if has_failed {
+            self.close_unused(turn.sockets);
         }
+    }
+
+    fn close_unused(&mut self, sockets: &mut Sockets) {
+        for unused in self.connections.extract_if(.., |one| one.request.is_none()) {
+            sockets.close(unused.socket);
+        }
+    }
+
+    /// Whether nothing is left to remember. That happens to each earlier registration of a broker.
+    fn is_forgotten(&self, now: Monotonic) -> bool {
+        let is_failing = self.report_at.is_some_and(|at| now < at + REPORT_INTERVAL);
+        self.connections.is_empty() && self.waiting.is_empty() && !is_failing && now >= self.denial_report_at
     }
 
     /// Looks at the response that has just come.
@@ -182,7 +206,8 @@ impl<T: PeerRequest> Peer<T> {
                 self.connections.push(Connection {
                     socket,
                     versions: None,
-                    head: NEGOTIATION,
+                    suspicion: ip_literal(&turn.address.host).is_none().then(Suspicion::default),
+                    head: if turn.address.broker.is_some() { IDENTIFICATION } else { NEGOTIATION },
                     request: None,
                     deadline,
                 });
@@ -198,6 +223,9 @@ impl<T: PeerRequest> Peer<T> {
 
     fn close(&mut self, at: usize, reason: &str, turn: &mut PeerTurn<'_, T>) {
         let connection = self.connections.remove(at);
+        if connection.request.is_some() {
+            turn.sockets.avoid_address(connection.socket);
+        }
         turn.sockets.close(connection.socket);
         let Some(request) = connection.request else { return };
         if turn.now >= *self.report_at.get_or_insert(turn.now + FAILING_TO_REPORT) {
@@ -206,7 +234,8 @@ impl<T: PeerRequest> Peer<T> {
                 address = %turn.address,
                 api = %request.api(),
                 reason,
-                "requests to another node fail; this node keeps trying. Check that the other node runs and listens there"
+                "requests to another node fail; this node keeps trying. Check that the other node runs and listens there, \
+                 and that DNS has its address"
             );
         }
         turn.results.push((request, None));
@@ -224,7 +253,10 @@ impl<T: PeerRequest> Connection<T> {
                 self.head = FrameHead { api, version: common_version(api, versions)?, correlation_id };
                 request.in_version(self.head.version)?
             }
-            None => versions_request(),
+            None => match turn.sockets.expected_at(turn.address).filter(|_| self.head == IDENTIFICATION) {
+                Some(broker) => broker.request().into(),
+                None => versions_request(),
+            },
         };
         turn.sockets.send(self.socket, self.head.encode_request(Some(turn.client_id), &body)?);
         Ok(())
@@ -243,24 +275,45 @@ impl<T: PeerRequest> Connection<T> {
     }
 
     fn on_frame(&mut self, frame: &Bytes, turn: &mut PeerTurn<'_, T>) -> Result<(), String> {
+        if self.head == IDENTIFICATION && refuses_version(frame) {
+            self.head = NEGOTIATION;
+            return self.send(turn);
+        }
         match self.head.decode_response(frame)? {
+            ResponseKind::ApiVersions(response) if ExpectedBroker::is_denied_by(response.error_code) => {
+                Err(WRONG_PEER.to_owned())
+            }
             ResponseKind::ApiVersions(response) if response.error_code != 0 => {
                 Err(format!("the node refused ApiVersions with error code {}", response.error_code))
             }
             ResponseKind::ApiVersions(response) => {
                 T::LISTENER_SERVES.map(|api| common_version(api, &response.api_keys)).transpose()?;
                 turn.sockets.on_api_versions(&response.api_keys);
+                self.suspicion = self.suspicion.filter(|_| self.head != IDENTIFICATION);
                 self.versions = Some(response.api_keys);
                 self.send(turn)
             }
             response => {
                 let request = self.request.take().ok_or("the node sent a response twice")?;
+                let suspicion = self.suspicion.as_mut();
+                let is_wrong = suspicion.is_some_and(|it| it.condemns(turn.now, response.errors(self.head.version)));
                 turn.results.push((request, Some(response)));
+                if is_wrong {
+                    turn.sockets.avoid_address(self.socket);
+                    return Err(WRONG_PEER.to_owned());
+                }
                 self.deadline = turn.now + IDLE_MAX;
                 Ok(())
             }
         }
     }
+}
+
+/// A node answers an unknown version of ApiVersions in version 0. In each version, the error follows the correlation id.
+fn refuses_version(frame: &[u8]) -> bool {
+    frame
+        .get(size_of::<i32>()..)
+        .is_some_and(|body| body.starts_with(&ErrorCode::UnsupportedVersion.code().to_be_bytes()))
 }
 
 pub(super) fn versions_request() -> RequestKind {
@@ -290,11 +343,15 @@ fn common_version(api: ApiKey, theirs: &[ApiVersion]) -> Result<i16, String> {
 mod tests {
     use super::*;
     use crate::network::events::NetworkWork;
-    use crate::network::frames::decode_request;
+    use crate::network::frames::{RequestFrame, decode_request};
+    use crate::network::sockets::BrokerRun;
+    use base::{BrokerEpoch, NodeId};
     use wire::messages::{ApiVersionsResponse, BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
     const TIMEOUT: Duration = Duration::from_secs(1);
     const FIRST: SocketId = SocketId::Dialed(1);
+    const AVOIDED: [NetworkWork; 2] =
+        [NetworkWork::AvoidAddress { socket: FIRST }, NetworkWork::Close { socket: FIRST }];
 
     impl PeerRequest for usize {
         fn api(&self) -> ApiKey {
@@ -306,11 +363,35 @@ mod tests {
         }
     }
 
+    /// Broker 2 under this epoch, or a controller.
+    fn peer(epoch: Option<i64>) -> PeerAddress {
+        let broker = epoch.map(|epoch| BrokerRun { node: NodeId(2), epoch: BrokerEpoch(epoch) });
+        PeerAddress { host: "peer".into(), port: 1, broker }
+    }
+
+    fn last_sent(sockets: &mut Sockets) -> RequestFrame {
+        let Some(NetworkWork::Send { frame, .. }) = sockets.take_work().pop() else { panic!("nothing was sent") };
+        decode_request(&frame, |_| true).unwrap()
+    }
+
+    fn sending_to_broker() -> (PeerClient<usize>, Sockets) {
+        let mut client = PeerClient::new("test".to_owned(), TIMEOUT);
+        let mut sockets = Sockets::new("ours");
+        client.send(peer(Some(1)), 0, Monotonic::ZERO);
+        assert_eq!(client.advance(&mut sockets, Monotonic::ZERO), []);
+        (client, sockets)
+    }
+
+    fn refusal(version: i16, error: ErrorCode) -> Result<Bytes, String> {
+        let response = ApiVersionsResponse { error_code: error.code(), ..Default::default() };
+        FrameHead { version, ..NEGOTIATION }.encode_response(&response.into())
+    }
+
     fn sending(requests: usize) -> (PeerClient<usize>, Sockets) {
         let mut client = PeerClient::new("test".to_owned(), TIMEOUT);
         let mut sockets = Sockets::default();
         for request in 0..requests {
-            client.send(PeerAddress { host: "peer".into(), port: 1 }, request, Monotonic::ZERO);
+            client.send(peer(None), request, Monotonic::ZERO);
         }
         assert_eq!(client.advance(&mut sockets, Monotonic::ZERO), []);
         (client, sockets)
@@ -327,8 +408,7 @@ mod tests {
         let (mut client, mut sockets) = sending(1);
         sockets.on_arrival(FIRST, Ok(versions(0, 1)));
         assert_eq!(client.advance(&mut sockets, Monotonic::ZERO), []);
-        let Some(NetworkWork::Send { frame, .. }) = sockets.take_work().pop() else { panic!("nothing was sent") };
-        let head = decode_request(&frame, |_| true).unwrap().head;
+        let head = last_sent(&mut sockets).head;
         assert_eq!(head.version, 1);
         let response = ResponseKind::from(BrokerHeartbeatResponse::default());
         sockets.on_arrival(FIRST, head.encode_response(&response));
@@ -354,5 +434,51 @@ mod tests {
         assert_eq!(connects.count(), CONNECTIONS_MAX);
         assert_eq!(client.next_deadline(), Some(Monotonic::ZERO + TIMEOUT));
         assert_eq!(client.advance(&mut sockets, Monotonic::ZERO + TIMEOUT).len(), 100);
+    }
+
+    #[test]
+    fn another_broker_at_the_address_gets_no_request() {
+        let (mut client, mut sockets) = sending_to_broker();
+        let Some(RequestKind::ApiVersions(asked)) = last_sent(&mut sockets).request else { panic!("another API") };
+        assert_eq!(asked.cluster_id.as_deref(), Some("ours"));
+        assert_eq!(asked.node_id, 2);
+        sockets.on_arrival(FIRST, refusal(5, ErrorCode::RebootstrapRequired));
+        assert_eq!(client.advance(&mut sockets, Monotonic::ZERO), [(0, None)]);
+        assert_eq!(sockets.take_work(), AVOIDED);
+    }
+
+    #[test]
+    fn an_older_broker_is_served_and_its_next_registration_gets_a_new_connection() {
+        let (mut client, mut sockets) = sending_to_broker();
+        sockets.on_arrival(FIRST, refusal(0, ErrorCode::UnsupportedVersion));
+        assert_eq!(client.advance(&mut sockets, Monotonic::ZERO), []);
+        assert_eq!(last_sent(&mut sockets).head, NEGOTIATION);
+        sockets.on_arrival(FIRST, Ok(versions(0, 1)));
+        assert_eq!(client.advance(&mut sockets, Monotonic::ZERO), []);
+        let response = ResponseKind::from(BrokerHeartbeatResponse::default());
+        let frame = last_sent(&mut sockets).head.encode_response(&response);
+        sockets.on_arrival(FIRST, frame);
+        client.send(peer(Some(2)), 1, Monotonic::ZERO);
+        assert_eq!(client.advance(&mut sockets, Monotonic::ZERO), [(0, Some(response))]);
+        assert!(matches!(sockets.take_work()[0], NetworkWork::Connect { .. }));
+    }
+
+    #[test]
+    fn a_controller_that_disowns_requests_for_a_second_is_avoided() {
+        let (mut client, mut sockets) = sending(0);
+        let error_code = ErrorCode::NotController.code();
+        let response = ResponseKind::from(BrokerHeartbeatResponse { error_code, ..Default::default() });
+        for now in [Monotonic::ZERO, Monotonic::ZERO + Duration::from_secs(1)] {
+            client.send(peer(None), 0, now);
+            client.advance(&mut sockets, now);
+            if now == Monotonic::ZERO {
+                sockets.on_arrival(FIRST, Ok(versions(0, 1)));
+                client.advance(&mut sockets, now);
+            }
+            let frame = last_sent(&mut sockets).head.encode_response(&response);
+            sockets.on_arrival(FIRST, frame);
+            assert_eq!(client.advance(&mut sockets, now), [(0, Some(response.clone()))]);
+        }
+        assert_eq!(sockets.take_work(), AVOIDED);
     }
 }

@@ -3,7 +3,10 @@
 
 use crate::network::controller_software::ControllerSoftware;
 use crate::network::events::{NetworkWork, PeerKind, SocketId};
+use base::{BrokerEpoch, NodeId};
 use bytes::Bytes;
+use image::BrokerRegistration;
+use names::ExpectedBroker;
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use wire::KafkaString;
@@ -14,11 +17,29 @@ use wire::messages::api_versions_response::ApiVersion;
 pub(crate) struct PeerAddress {
     pub host: KafkaString,
     pub port: u16,
+    /// `None` for a controller.
+    pub broker: Option<BrokerRun>,
+}
+
+/// Each registration of a broker gets new connections, because the old ones may lead to a host that is gone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct BrokerRun {
+    pub node: NodeId,
+    pub epoch: BrokerEpoch,
+}
+
+impl PeerAddress {
+    /// `None` if the broker lacks the listener.
+    pub fn of_broker(broker: &BrokerRegistration, listener: &str) -> Option<PeerAddress> {
+        let endpoint = broker.endpoints.iter().find(|endpoint| endpoint.name == listener)?;
+        let broker = Some(BrokerRun { node: broker.id, epoch: broker.epoch });
+        Some(PeerAddress { host: endpoint.host.clone(), port: endpoint.port, broker })
+    }
 }
 
 impl From<quorum::VoterEndpoint> for PeerAddress {
     fn from(endpoint: quorum::VoterEndpoint) -> PeerAddress {
-        PeerAddress { host: endpoint.host, port: endpoint.port }
+        PeerAddress { host: endpoint.host, port: endpoint.port, broker: None }
     }
 }
 
@@ -33,6 +54,7 @@ pub(crate) type Arrival = Result<Bytes, String>;
 
 #[derive(Debug, Default)]
 pub(crate) struct Sockets {
+    cluster_id: KafkaString,
     dialed: u64,
     /// Has an entry for each open socket that this node has dialed.
     arrivals: BTreeMap<SocketId, VecDeque<Arrival>>,
@@ -41,6 +63,14 @@ pub(crate) struct Sockets {
 }
 
 impl Sockets {
+    pub fn new(cluster_id: &str) -> Sockets {
+        Sockets { cluster_id: cluster_id.into(), ..Sockets::default() }
+    }
+
+    pub fn expected_at(&self, address: &PeerAddress) -> Option<ExpectedBroker> {
+        address.broker.map(|broker| ExpectedBroker { cluster_id: self.cluster_id.clone(), node: broker.node })
+    }
+
     pub fn connect(&mut self, to: &PeerAddress, peer: PeerKind) -> SocketId {
         self.dialed += 1;
         let socket = SocketId::Dialed(self.dialed);
@@ -51,6 +81,10 @@ impl Sockets {
 
     pub fn send(&mut self, socket: SocketId, frame: Bytes) {
         self.work.push(NetworkWork::Send { socket, frame });
+    }
+
+    pub fn avoid_address(&mut self, socket: SocketId) {
+        self.work.push(NetworkWork::AvoidAddress { socket });
     }
 
     pub fn close(&mut self, socket: SocketId) {

@@ -196,6 +196,7 @@ impl Cluster {
                 let Some(&(to, socket)) = self.ends.get(&(from, socket)) else { return };
                 (to, NetworkEvent::Frame { socket, frame })
             }
+            NetworkWork::AvoidAddress { .. } => return,
             NetworkWork::Close { socket } => {
                 let Some((to, socket)) = self.ends.remove(&(from, socket)) else { return };
                 self.ends.remove(&(to, socket));

@@ -9,10 +9,10 @@ use net::{StreamEvent, Streams};
 use nvme_log::Store;
 use offload::Offload;
 use partition::Partitions;
-use replication::{FollowerTurn, HostLookup, Replication};
+use replication::{FollowerTurn, Replication};
 use sasl::NodeSasl;
 use std::io;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use view::View;
 
 type Resolved = io::Result<Vec<SocketAddr>>;
@@ -70,9 +70,9 @@ impl Following {
             FollowStep::Append => replication.apply_responses(turn),
             FollowStep::Fetch => replication.send_requests(turn),
         };
-        while let Some(HostLookup { leader, host, port }) = replication.take_lookup() {
-            let job = Call::<Resolved>::boxed(move || (host, port).to_socket_addrs().map(Vec::from_iter));
-            core.jobs.submit(core.now.monotonic, JobOwner::HostOfLeader(leader), job);
+        while let Some(lookup) = replication.take_lookup() {
+            let owner = JobOwner::HostOfLeader(lookup.leader());
+            core.jobs.submit(core.now.monotonic, owner, Call::<Resolved>::boxed(|| lookup.run()));
         }
         while let Some(job) = replication.take_login_job() {
             core.jobs.submit(core.now.monotonic, JobOwner::LoginAtLeader, Call::boxed(|| job.run()));

@@ -79,6 +79,23 @@ fn a_leader_that_is_not_ready_is_asked_again_without_the_backoff() {
 }
 
 #[test]
+fn a_node_that_leads_none_of_the_partitions_loses_the_connection() {
+    let mut script = Script::start(1, &[]);
+    script.next_fetch();
+    let follower = |script: &Script| script.socket.as_ref().unwrap().peer_addr().unwrap();
+    let first = follower(&script);
+    let began = Instant::now();
+    while follower(&script) == first {
+        assert!(began.elapsed() < crate::common::DEADLINE, "the follower stays with the wrong node");
+        script.answer(vec![with_error(0, ErrorCode::NotLeaderOrFollower)]);
+        script.next_fetch();
+    }
+    assert!(began.elapsed() >= Duration::from_millis(900));
+    assert_eq!(script.round(with_batches(0, &[batch_at(0..1, 1)])).fetch_offset, 1);
+    script.stop();
+}
+
+#[test]
 fn a_failed_partition_is_fetched_again_after_the_backoff() {
     let mut script = Script::start(2, &["replica.fetch.backoff.ms=1200"]);
     script.position(1);

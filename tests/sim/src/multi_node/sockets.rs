@@ -115,6 +115,8 @@ impl ControlSockets {
                     fabric.send(end, Packet::Data([&(frame.len() as u32).to_be_bytes(), &frame[..]].concat().into()));
                 }
             }
+            // A simulated host has one address.
+            NetworkWork::AvoidAddress { .. } => {}
             NetworkWork::Close { socket } => {
                 if let Some(end) = self.end_of(socket) {
                     self.sockets.remove(&end);

@@ -2,6 +2,7 @@
 
 use crate::credentials::login::{Login, Variables};
 use crate::credentials::sources::{credentials_file, find_login};
+use crate::store::dns::StoreResolver;
 use crate::store::errors::describe;
 use object_store::aws::AmazonS3Builder;
 use object_store::azure::MicrosoftAzureBuilder;
@@ -145,6 +146,7 @@ impl Target {
         let options = ClientOptions::new()
             .with_timeout_disabled()
             .with_allow_http(is_plain)
+            .with_dns_resolver(Arc::new(StoreResolver::default()))
             .with_no_system_certificates(is_plain && !login.asks_for_tokens());
         let Some(path) = &self.settings.ca_file else { return Ok(options) };
         let text = read_settings_file("reading tier.ca_file", path).map_err(|error| error.to_string())?;

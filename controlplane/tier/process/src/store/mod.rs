@@ -4,6 +4,7 @@ pub(crate) mod backend;
 mod client;
 mod cloud;
 mod directory;
+mod dns;
 mod errors;
 mod lane;
 mod multipart;

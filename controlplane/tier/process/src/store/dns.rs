@@ -1,0 +1,25 @@
+//! Gives the HTTP client the addresses of a store (dataplane/NAMES.md).
+
+use names::Resolver;
+use object_store::client::{DnsFuture, DnsResolver};
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// The HTTP client does not say which address has failed. So each connection begins with the next address, which also
+/// spreads the load over the servers of a store.
+#[derive(Debug, Default)]
+pub(super) struct StoreResolver {
+    connections: AtomicUsize,
+}
+
+impl DnsResolver for StoreResolver {
+    fn resolve(&self, host: &str) -> DnsFuture {
+        let host = host.to_owned();
+        let turn = self.connections.fetch_add(1, Ordering::Relaxed);
+        Box::pin(async move {
+            let addresses = Resolver::system().addresses_async(&host, 0, tokio::time::sleep).await?;
+            let (passed, next) = addresses.split_at(turn % addresses.len());
+            Ok(next.iter().chain(passed).map(SocketAddr::ip).collect())
+        })
+    }
+}
