@@ -96,6 +96,20 @@ fn a_node_that_leads_none_of_the_partitions_loses_the_connection() {
 }
 
 #[test]
+fn the_name_of_a_leader_is_looked_up_again_when_it_leads_again() {
+    let mut script = Script::start(1, &PATIENT);
+    script.next_fetch();
+    for epoch in [EPOCH + 1, EPOCH + 3, EPOCH + 5] {
+        script.lead(epoch);
+        let jobs = script.counter(Counter::OffloadJobs);
+        script.assign(0..1, 2, epoch + 1);
+        assert_eq!(script.position(0).current_leader_epoch, epoch + 1);
+        assert!(script.counter(Counter::OffloadJobs) > jobs, "no helper thread has got a lookup");
+    }
+    script.stop();
+}
+
+#[test]
 fn a_failed_partition_is_fetched_again_after_the_backoff() {
     let mut script = Script::start(2, &["replica.fetch.backoff.ms=1200"]);
     script.position(1);
