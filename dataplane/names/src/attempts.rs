@@ -60,7 +60,8 @@ fn is_silence(error: &io::Error) -> bool {
 }
 
 /// Other systems have only one loopback address.
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
     use std::net::{SocketAddr, TcpListener};

@@ -46,12 +46,12 @@ impl ExpectedBroker {
 
 /// Judges the peer of one connection by its responses.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Suspicion {
+pub struct PeerSuspicion {
     /// Since then, each response has disowned its request.
     since: Option<Monotonic>,
 }
 
-impl Suspicion {
+impl PeerSuspicion {
     /// Whether a node may give this error to a request that is meant for another one.
     pub fn disowns(error_code: i16) -> bool {
         matches!(
@@ -72,7 +72,7 @@ impl Suspicion {
 
     /// Takes the errors of a response. Returns whether the address counts as failed.
     pub fn condemns(&mut self, now: Monotonic, errors: ErrorSet) -> bool {
-        self.since = errors.codes().any(Suspicion::disowns).then_some(self.since.unwrap_or(now));
+        self.since = errors.codes().any(PeerSuspicion::disowns).then_some(self.since.unwrap_or(now));
         self.since.is_some_and(|since| now.since(since) >= DISOWNING_TIME_MAX)
     }
 }
@@ -83,7 +83,7 @@ mod tests {
 
     #[test]
     fn only_an_unbroken_second_of_disowning_condemns_an_address() {
-        let mut suspicion = Suspicion::default();
+        let mut suspicion = PeerSuspicion::default();
         for (millis, error, condemns) in [
             (0, ErrorCode::NotController, false),
             (999, ErrorCode::NotController, false),

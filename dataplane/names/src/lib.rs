@@ -11,6 +11,6 @@ mod known_name;
 mod resolver;
 
 pub use attempts::{DialError, attempt_time, dial};
-pub use identity::{ExpectedBroker, Suspicion, WRONG_PEER};
+pub use identity::{ExpectedBroker, PeerSuspicion, WRONG_PEER};
 pub use known_name::FRESH_ANSWER_WAIT;
 pub use resolver::{FIRST_ANSWER_WAIT, Resolver, ip_literal};

@@ -8,7 +8,7 @@ use crate::setback::Trouble;
 use crate::turn::FollowerTurn;
 use base::{Monotonic, NodeId};
 use bytes::{Bytes, BytesMut};
-use names::{Suspicion, attempt_time, ip_literal};
+use names::{PeerSuspicion, attempt_time, ip_literal};
 use net::{Close, CloseReason, StreamId, Streams};
 use sasl::{ClientLogin, ClientStep, SaslError};
 use settings::{HostAndPort, SecurityProtocol};
@@ -60,7 +60,7 @@ pub(crate) struct Connection {
     /// When the address of a name fails, unless it has accepted the connection.
     accepts_by: Option<Monotonic>,
     /// `None` once the node on the open stream has answered as the leader.
-    suspicion: Option<Suspicion>,
+    suspicion: Option<PeerSuspicion>,
     /// The login on the open stream. `None` if the leader's listener has no SASL.
     login: Option<ClientLogin>,
     /// The job of the login, until the core takes it.
@@ -147,7 +147,7 @@ impl Connection {
                     let now = turn.now.monotonic;
                     let time = attempt_time(self.trouble.map_or(Duration::ZERO, |trouble| trouble.duration(now)));
                     self.accepts_by = ip_literal(host).is_none().then_some(now + time);
-                    self.suspicion = Some(Suspicion::default());
+                    self.suspicion = Some(PeerSuspicion::default());
                     State::Open(stream)
                 }
                 Err(lookup) => State::Resolving(Some(lookup)),
@@ -295,7 +295,7 @@ impl Connection {
         if let Some(suspicion) = &mut self.suspicion
             && let Some(&first) = codes.peek()
         {
-            if codes.all(Suspicion::disowns) {
+            if codes.all(PeerSuspicion::disowns) {
                 return if suspicion.condemns(now, ErrorSet::of(first)) {
                     Err(ConnectionError::Disowned)
                 } else {

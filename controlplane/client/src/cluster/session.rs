@@ -5,7 +5,7 @@ use crate::config::address::Address;
 use crate::connection::{CallError, Connection, login_clock};
 use crate::error::{ClientError, ErrorKind, Result, Subject, check};
 use bytes::BytesMut;
-use names::{DialError, ExpectedBroker, Resolver, Suspicion, WRONG_PEER, dial};
+use names::{DialError, ExpectedBroker, PeerSuspicion, Resolver, WRONG_PEER, dial};
 use sasl::ScramMechanism;
 use std::io;
 use std::net::TcpStream;
@@ -32,7 +32,7 @@ enum Identity {
     Unknown,
     Confirmed(ExpectedBroker),
     /// The broker is too old to say who it is.
-    Assumed(Suspicion),
+    Assumed(PeerSuspicion),
     Wrong,
 }
 
@@ -99,7 +99,9 @@ impl Session {
         match &self.identity {
             Identity::Confirmed(known) if known == expected => {}
             Identity::Assumed(_) => {}
-            _ if !ExpectedBroker::can_ask(&self.versions) => self.identity = Identity::Assumed(Suspicion::default()),
+            _ if !ExpectedBroker::can_ask(&self.versions) => {
+                self.identity = Identity::Assumed(PeerSuspicion::default())
+            }
             _ => {
                 self.set_patience(patience);
                 let response = self.connection.call(ExpectedBroker::VERSION, &expected.request()).map_err(|error| {

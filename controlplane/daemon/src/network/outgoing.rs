@@ -152,7 +152,8 @@ async fn log_in_if_due(stream: &mut FrameStream, login: &mut ClientLogin) -> io:
 }
 
 /// Other systems have only one loopback address.
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
     use std::net::SocketAddr;

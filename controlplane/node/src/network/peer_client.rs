@@ -9,7 +9,7 @@ use crate::network::frames::FrameHead;
 use crate::network::sockets::{PeerAddress, Sockets};
 use base::Monotonic;
 use bytes::Bytes;
-use names::{ExpectedBroker, Suspicion, WRONG_PEER, ip_literal};
+use names::{ExpectedBroker, PeerSuspicion, WRONG_PEER, ip_literal};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use wire::messages::ApiVersionsRequest;
@@ -62,7 +62,7 @@ struct Connection<T> {
     /// What the peer supports. `None` until it has answered ApiVersions.
     versions: Option<Vec<ApiVersion>>,
     /// `None` if the peer has confirmed who it is, or if it has no name that could lead to another address.
-    suspicion: Option<Suspicion>,
+    suspicion: Option<PeerSuspicion>,
     /// Of the last frame that was sent.
     head: FrameHead,
     request: Option<T>,
@@ -206,7 +206,7 @@ impl<T: PeerRequest> Peer<T> {
                 self.connections.push(Connection {
                     socket,
                     versions: None,
-                    suspicion: ip_literal(&turn.address.host).is_none().then(Suspicion::default),
+                    suspicion: ip_literal(&turn.address.host).is_none().then(PeerSuspicion::default),
                     head: if turn.address.broker.is_some() { IDENTIFICATION } else { NEGOTIATION },
                     request: None,
                     deadline,

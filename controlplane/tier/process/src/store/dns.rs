@@ -23,3 +23,19 @@ impl DnsResolver for StoreResolver {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_name_gets_its_addresses_and_an_error_names_dns() {
+        let resolver = StoreResolver::default();
+        for _ in 0..3 {
+            assert!(resolver.resolve("localhost").await.unwrap()[0].is_loopback());
+        }
+        // No name server is asked for a name with a zero byte.
+        let error = resolver.resolve("a\0b").await.unwrap_err().to_string();
+        assert!(error.starts_with(r"DNS gives no address for a\0b"), "{error}");
+    }
+}
