@@ -95,6 +95,9 @@ impl Dialer {
         settings: &BrokerSettings,
     ) -> io::Result<FrameStream> {
         socket.set_nodelay(true)?;
+        // Otherwise the kernel goes on sending a request that was given up. A transaction marker could then arrive after
+        // its repetition, and end the producer's next transaction.
+        socket.set_zero_linger()?;
         if !settings.security_protocol(&self.listener).has_tls() {
             return Ok(FrameStream::new(socket));
         }
@@ -161,6 +164,16 @@ mod tests {
     use std::time::Duration;
     use tokio::net::{TcpListener, TcpSocket};
     use tokio::sync::mpsc;
+
+    #[tokio::test]
+    async fn a_connection_that_is_given_up_is_reset() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let mut accepted = FrameStream::new(listener.accept().await.unwrap().0);
+        let settings = settings::NodeConfig::laptop(&[]).unwrap().broker;
+        drop(Dialer::new("PLAINTEXT".to_owned(), Ok(None)).secure(socket, "peer", &settings).await.unwrap());
+        assert_eq!(accepted.failure().await.kind(), io::ErrorKind::ConnectionReset);
+    }
 
     #[tokio::test]
     async fn a_connection_to_a_silent_address_follows_the_name_when_it_moves() {
