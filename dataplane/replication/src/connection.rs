@@ -39,7 +39,7 @@ pub(crate) enum ConnectionError {
     Malformed(#[from] DecodeError),
     #[error("it refuses the request with {}; look at its log", ErrorCode::name_of(*.0))]
     Refused(i16),
-    #[error("the node at its address leads none of its partitions; check DNS and advertised.listeners")]
+    #[error("the node at its address leads none of its partitions; check DNS, and whether its metadata lags")]
     Disowned,
 }
 
@@ -59,7 +59,7 @@ pub(crate) struct Connection {
     addresses: Addresses,
     /// When the address of a name fails, unless it has accepted the connection.
     accepts_by: Option<Monotonic>,
-    /// `None` once the node on the open stream has answered as the leader.
+    /// `None` for an IP address, and once the node on the open stream has answered as the leader.
     suspicion: Option<PeerSuspicion>,
     /// The login on the open stream. `None` if the leader's listener has no SASL.
     login: Option<ClientLogin>,
@@ -146,8 +146,9 @@ impl Connection {
                     self.login = login;
                     let now = turn.now.monotonic;
                     let time = attempt_time(self.trouble.map_or(Duration::ZERO, |trouble| trouble.duration(now)));
-                    self.accepts_by = ip_literal(host).is_none().then_some(now + time);
-                    self.suspicion = Some(PeerSuspicion::default());
+                    let is_name = ip_literal(host).is_none();
+                    self.accepts_by = is_name.then_some(now + time);
+                    self.suspicion = is_name.then(PeerSuspicion::default);
                     State::Open(stream)
                 }
                 Err(lookup) => State::Resolving(Some(lookup)),
