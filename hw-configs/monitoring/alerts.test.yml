@@ -409,6 +409,30 @@ tests:
         exp_samples:
           - {labels: '{job="pollux", instance="a", severity="warning"}', value: 1}
 
+  - name: PolluxDeadLettersDropped
+    interval: 1m
+    input_series:
+      - series: pollux_dead_letters_dropped_total{job="pollux", instance="a"}
+        values: 0x29 1x30
+    promql_expr_test:
+      - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxDeadLettersDropped"}', exp_samples: []}
+      - eval_time: 60m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxDeadLettersDropped", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", instance="a", severity="warning"}', value: 1}
+
+  - name: PolluxDeadLettersFail
+    interval: 1m
+    input_series:
+      - series: pollux_dead_letter_failures_total{job="pollux", instance="a"}
+        values: 0x29 1+1x30
+    promql_expr_test:
+      - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxDeadLettersFail"}', exp_samples: []}
+      - eval_time: 60m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxDeadLettersFail", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", instance="a", severity="warning"}', value: 1}
+
   - name: PolluxTierCopiesLate
     interval: 1m
     input_series:
@@ -444,3 +468,27 @@ tests:
         expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxTierObjectDamaged", alertstate="firing"})
         exp_samples:
           - {labels: '{job="pollux", instance="a", severity="critical"}', value: 1}
+
+  - name: PolluxTierReadsFail
+    interval: 1m
+    input_series:
+      - series: pollux_tier_read_errors_total{job="pollux", instance="a"}
+        values: 0x29 1+1x30
+    promql_expr_test:
+      - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxTierReadsFail"}', exp_samples: []}
+      - eval_time: 60m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxTierReadsFail", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", instance="a", severity="critical"}', value: 1}
+
+  - name: PolluxTierDeletionsFail
+    interval: 1m
+    input_series:
+      - series: pollux_tier_delete_errors_total{job="pollux", instance="a"}
+        values: 0x29 1+1x30
+    promql_expr_test:
+      - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxTierDeletionsFail"}', exp_samples: []}
+      - eval_time: 60m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxTierDeletionsFail", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", instance="a", severity="warning"}', value: 1}

@@ -290,6 +290,24 @@ groups:
           description: >-
             The audit log names the users and their addresses. Correct their passwords, or block the addresses.
 
+      - alert: PolluxDeadLettersDropped
+        expr: increase(pollux_dead_letters_dropped_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has given up records of a share group without a dead letter."
+          description: >-
+            The log names the wrong setting of the group or of its dead-letter topic. Correct it. The records are
+            still in their own topic.
+
+      - alert: PolluxDeadLettersFail
+        expr: increase(pollux_dead_letter_failures_total[5m]) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write dead letters, and keeps trying."
+          description: >-
+            Check that each partition of the dead-letter topic has a leader and enough replicas in sync.
+
   - name: pollux-tier
     rules:
       - alert: PolluxTierCopiesLate
@@ -319,3 +337,22 @@ groups:
           description: >-
             The log names its key. Run `pollux tier check`, put the object back, and check that no lifecycle rule of
             the bucket expires objects.
+
+      - alert: PolluxTierReadsFail
+        expr: increase(pollux_tier_read_errors_total[5m]) > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot read remote segments, so their consumers make no progress."
+          description: >-
+            The log has the answer of the store. Check the credentials and the right to read, and that no lifecycle
+            rule moves objects to an archive.
+
+      - alert: PolluxTierDeletionsFail
+        expr: increase(pollux_tier_delete_errors_total[10m]) > 0
+        for: 20m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot delete remote segments, so they outlive their retention."
+          description: >-
+            The log has the answer of the store. Check the right to delete, and whether the bucket locks its objects.
