@@ -95,7 +95,8 @@ pub fn tier_process(args: &ProcessArgs) -> Result<ExitCode, StartError> {
     if let Err(error) = prepare_store(store, &config.data.directory, is_member(&config)) {
         tracing::error!(%error, "cannot prepare the store of tiered storage");
     }
-    tier_process::run_tier_process(store, run_dir.path(), &|| print_event(serde_json::json!({ "event": "ready" })))?;
+    let on_ready = || print_event(serde_json::json!({ "event": "ready" }));
+    tier_process::run_tier_process(store, run_dir.path(), data_core::usable_memory(), &on_ready)?;
     Ok(ExitCode::SUCCESS)
 }
 

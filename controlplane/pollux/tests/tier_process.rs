@@ -4,6 +4,7 @@ use crate::common::records::read;
 use crate::common::*;
 use perf::topics::prepare_topic;
 use rustix::process::{Pid, Signal, getpriority_process};
+use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 
 const TIERED: [&str; 7] = [
@@ -96,4 +97,20 @@ fn a_node_needs_credentials_and_hides_them_but_does_not_need_its_store() {
 
     node.child.kill().unwrap();
     until("the tier process to end with its supervisor", || (!is_alive(tier)).then_some(()));
+}
+
+#[test]
+fn the_start_tells_a_missing_right_to_list_from_a_failing_store() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoint = format!("tier.endpoint=http://{}", server.local_addr().unwrap());
+    std::thread::spawn(move || {
+        let (mut client, _) = server.accept().unwrap();
+        assert!(BufReader::new(&client).lines().any(|line| line.unwrap().is_empty()));
+        client.write_all(b"HTTP/1.1 403 X\r\nConnection: close\r\n\r\n<Code>AccessDenied</Code>").unwrap();
+    });
+    let set = [TIERED[0], "tier.store=s3://b", &endpoint, "tier.access_key_id=i", "tier.secret_access_key=s"];
+    let node = Running::start_with_flags(&folder.path().join("data"), &["--ephemeral"], &set).ready();
+    until("the advice", || node.log().find("grant s3:ListBucket"));
+    assert!(!node.log().contains("segments stay local"));
 }

@@ -32,4 +32,5 @@ pub use startup::open::{format_namespace, may_have_lost};
 pub use startup::options::{DataplaneError, DataplaneOptions};
 pub use startup::rehearsal::rehearse_start;
 pub use startup::start::run_dataplane;
+pub use storage::host_memory::usable_memory;
 pub use turn::Core;

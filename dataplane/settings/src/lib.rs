@@ -80,6 +80,7 @@ pub use requests::validate::validate_topic_overrides;
 pub use security::authorizer::AuthorizerSettings;
 pub use security::java_options::JavaOptions;
 pub use security::java_pattern::JavaPattern;
+pub use security::java_proxy::JavaProxy;
 pub use security::names::{is_secret_setting, is_security_setting};
 pub use security::properties::SecurityProperties;
 pub use security::protocol::SecurityProtocol;

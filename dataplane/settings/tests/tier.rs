@@ -59,6 +59,7 @@ fn the_files_of_kafkas_plugins_work_unchanged() {
     for (theirs, ours) in [
         ("filesystem.FileSystemStorage root=/d", "store=/d layout=aiven"),
         ("gcs.GcsStorage gcs.bucket.name=b gcs.credentials.path=/c", "store=gs://b credentials_file=/c"),
+        ("gcs.GcsStorage gcs.bucket.name=b gcs.credentials.default=true", "store=gs://b metadata_service=true"),
         ("azure.AzureBlobStorage azure.container.name=b azure.sas.token=t", "store=az://b session_token=t"),
         (
             "s3.S3Storage s3.bucket.name=b s3.region=r s3.endpoint.url=http://h/ aws.access.key.id=i",
@@ -81,6 +82,10 @@ fn mistakes_are_named() {
         ("tier.store=s3://b/a/../c", "a folder whose name is"),
         ("tier.endpoint=h:9000", "has to be a URL"),
         ("tier.metadata_service=yes", "true or false"),
+        ("tier.encryption=kms", "one of AES256, aws:kms"),
+        ("tier.encryption=aes256\ntier.kms_key_id=k", "with tier.kms_key_id"),
+        ("tier.kms_key_id=a b", "without spaces"),
+        ("tier.kms_key_id=k", "only with s3://"),
         ("tier.cache_size=1MiB", "at least 16MiB"),
         ("tier.request_timeout_ms=0\ntier.regoin=r", "did you mean tier.region?"),
         ("rsm.config.compression.enabled=TRUE", "rsm.config.compression.enabled is refused"),
@@ -127,4 +132,22 @@ fn budgets_and_topics_follow_the_broker() {
     let tier = TierSettings::of(&broker.with_dynamic(&dynamic, &SettingTexts::new()).0);
     assert_eq!((tier.copy_quota.bytes_per_second, tier.fetch_quota.bytes_per_second), (Some(100), None));
     assert_eq!((tier.metadata_topic.partitions, tier.metadata_topic.replication_factor), (5, 1));
+}
+
+#[test]
+fn the_lower_of_aivens_upload_rate_and_kafkas_quota_counts() {
+    let config = read(&format!("{ON}tier.store=/d\nrsm.config.upload.rate.limit.bytes.per.second=2000000")).unwrap();
+    assert!(!config.warnings.concat().contains("upload.rate"));
+    for (quota, expected) in [(i64::MAX, 2_000_000), (3_000_000, 2_000_000), (100, 100)] {
+        let dynamic = [("remote.log.manager.copy.max.bytes.per.second".to_owned(), quota.to_string())].into();
+        let tier = TierSettings::of(&config.broker.with_dynamic(&dynamic, &SettingTexts::new()).0);
+        assert_eq!(tier.copy_quota.bytes_per_second, Some(expected));
+    }
+}
+
+#[test]
+fn only_the_default_cache_follows_the_memory() {
+    let sizes = |text| [64, 1024, 8192].map(|mib| store(text).cache_bytes_within(mib << 20) >> 20);
+    assert_eq!(sizes("tier.store=/d"), [16, 128, 256]);
+    assert_eq!(sizes("tier.store=/d\ntier.cache_size=256MiB"), [256; 3]);
 }

@@ -2,11 +2,12 @@
 
 use crate::buffers::BufferPool;
 use crate::connection::{Connection, Frame, Received};
+use crate::store::errors::is_access_denied;
 use crate::store::opening::{StoreAccess, StoreOpenError, TierStore, layout_of};
 use base::{ConnectionId, FileError, Monotonic, Now, WallMillis};
 use bytes::Bytes;
 use futures_util::FutureExt;
-use settings::{StoreRoot, StoreSettings};
+use settings::{Cloud, StoreRoot, StoreSettings};
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::os::unix::net::UnixStream;
@@ -44,7 +45,13 @@ pub enum TierProcessError {
 }
 
 /// Serves the sockets in `run_dir` until SIGTERM or SIGINT. `on_ready` is called when they listen.
-pub fn run_tier_process(settings: &StoreSettings, run_dir: &Path, on_ready: &dyn Fn()) -> Result<(), TierProcessError> {
+/// `memory_bytes` is what the whole node may use, if that is known.
+pub fn run_tier_process(
+    settings: &StoreSettings,
+    run_dir: &Path,
+    memory_bytes: Option<u64>,
+    on_ready: &dyn Fn(),
+) -> Result<(), TierProcessError> {
     let buffers = BufferPool::default();
     let open = |name, access| TierStore::with_threads(name, settings, access, buffers.clone()).map(Rc::new);
     let read = open("tier-read", StoreAccess::ReadOnly)?;
@@ -55,7 +62,10 @@ pub fn run_tier_process(settings: &StoreSettings, run_dir: &Path, on_ready: &dyn
         StoreRoot::Directory(_) => ServiceOptions::for_directory,
         StoreRoot::Bucket(..) => ServiceOptions::for_network,
     };
-    let options = options(layout_of(settings), settings.cache_bytes, settings.request_timeout);
+    let node_memory_bytes = memory_bytes.unwrap_or(u64::MAX);
+    let cache_bytes = settings.cache_bytes_within(node_memory_bytes);
+    let options =
+        ServiceOptions { node_memory_bytes, ..options(layout_of(settings), cache_bytes, settings.request_timeout) };
     let (frames, inbox) = channel(FRAMES_MAX);
     let mut process = Process {
         service: TierService::new(options, Buckets { copy, delete, read }),
@@ -98,7 +108,14 @@ pub fn run_tier_process(settings: &StoreSettings, run_dir: &Path, on_ready: &dyn
 }
 
 async fn report_probe(reply: BucketReply<Bytes>, store: &StoreSettings) {
+    let is_s3 = matches!(store.location.root, StoreRoot::Bucket(Cloud::S3, _));
     match reply.await {
+        Err(BucketError::Failed(error)) if is_s3 && is_access_denied(&error) => tracing::warn!(
+            %store,
+            error,
+            "the store of tiered storage answers, but does not say whether an object exists; grant s3:ListBucket. \
+             If only that right is missing, copies and reads work"
+        ),
         Err(BucketError::Failed(error)) => {
             tracing::warn!(%store, error, "the store of tiered storage fails; segments stay local until it works");
         }

@@ -52,6 +52,10 @@ impl OpenReads {
 
     fn finish(&self, key: RequestKey, answered: Answered) {
         if self.awaited.borrow_mut().remove(&key).is_none() {
+            // A store that hangs or is busy fails only after the fetch has stopped waiting.
+            if answered.is_err() {
+                self.readers.account(&answered);
+            }
             return self.abandoned.borrow_mut().retain(|_, abandoned| *abandoned != key);
         }
         self.readers.account(&answered);

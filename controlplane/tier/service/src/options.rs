@@ -18,6 +18,8 @@ pub struct ServiceOptions {
     pub layout: Layout,
     /// `tier.cache_size`
     pub cache_bytes: u64,
+    /// What the whole node may use. Copies and the cache of indexes each keep to a part of it.
+    pub node_memory_bytes: u64,
     /// The largest download of batches. It is rounded up to whole blocks of checksums.
     pub chunk_bytes: u32,
     /// The most chunks that are downloaded ahead of one reader.
@@ -39,6 +41,7 @@ impl ServiceOptions {
         ServiceOptions {
             layout,
             cache_bytes,
+            node_memory_bytes: u64::MAX,
             chunk_bytes: CHUNK_BYTES_NETWORK,
             read_ahead_chunks: READ_AHEAD_NETWORK,
             request_timeout,

@@ -1,13 +1,13 @@
 //! Takes the messages of the control plane and of the cores, and starts a task for each order and each request.
 
-use crate::copy::copy_segment;
+use crate::copy::{COPY_BYTES_MAX, copy_segment};
 use crate::cores::Cores;
 use crate::delete::delete_segment;
 use crate::open_reads::OpenReads;
 use crate::options::{Buckets, ServiceOptions};
 use crate::output::{Outbox, ServiceOutput};
 use crate::read::Readers;
-use crate::runtime::Executor;
+use crate::runtime::{Budget, Executor};
 use crate::store::Store;
 use base::{ConnectionId, Monotonic, Now};
 use bytes::Bytes;
@@ -25,6 +25,8 @@ use tier_link::{
 
 /// How often idle readers and cache entries are looked for, while there are any.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
+/// All copies together take at most this part of the node's memory. One copy may always run.
+const COPIES_PART: u64 = 8;
 
 /// The caller closes the connection.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -48,6 +50,7 @@ pub struct TierService {
     readers: Rc<Readers>,
     reads: Rc<OpenReads>,
     cores: Rc<Cores>,
+    copy_memory: Budget,
     /// `None` while the control plane is not connected.
     cluster_id: Option<Rc<str>>,
     /// Copies and deletions.
@@ -68,6 +71,7 @@ impl TierService {
         TierService {
             reads: Rc::new(OpenReads::new(readers.clone(), outbox.clone())),
             cores: Rc::new(Cores::new(executor.runtime().clone(), outbox.clone(), options.request_timeout)),
+            copy_memory: Budget::new(options.node_memory_bytes / COPIES_PART),
             executor,
             buckets,
             outbox,
@@ -193,7 +197,9 @@ impl TierService {
         let bucket = self.buckets.copy.clone();
         let layout = self.store.options.layout;
         let cores = self.cores.clone();
+        let memory = self.copy_memory.enqueue(u64::from(order.segment.bytes).min(COPY_BYTES_MAX));
         Box::pin(async move {
+            let _memory = memory.granted().await;
             let RemoteSegment { partition, base, end, .. } = order.segment;
             let source = cores.find(CopySource { partition, leader_epoch: order.leader_epoch, base, end }).await?;
             copy_segment(&*bucket, layout, &cluster_id, &order, &source).await

@@ -21,7 +21,7 @@ pub struct JavaOptions {
 
 impl JavaOptions {
     /// `jaas_file` overrides the file that the options name.
-    pub(crate) fn new(variables: &BTreeMap<String, String>, jaas_file: Option<PathBuf>) -> JavaOptions {
+    pub fn new(variables: &BTreeMap<String, String>, jaas_file: Option<PathBuf>) -> JavaOptions {
         let built_in = BUILT_IN.iter().filter_map(|(name, variable)| Some((*name, variables.get(*variable)?.as_str())));
         let lists = VARIABLES.iter().filter_map(|name| variables.get(*name));
         let words = lists.flat_map(|list| unquoted(list.trim()).split_whitespace());

@@ -6,6 +6,7 @@ pub(crate) mod classes;
 pub(crate) mod dynamic;
 pub(crate) mod java_options;
 pub(crate) mod java_pattern;
+pub(crate) mod java_proxy;
 pub(crate) mod names;
 pub(crate) mod properties;
 pub(crate) mod protocol;

@@ -10,6 +10,9 @@ use std::time::Duration;
 /// A longer interval would overflow a deadline.
 const INTERVAL_MAX: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
+/// A setting of Aiven's plugin. The lower of this and Kafka's quota for copies counts.
+pub(crate) const UPLOAD_RATE: &str = "rsm.config.upload.rate.limit.bytes.per.second";
+
 const PARTITIONS: &str = "rlmm.config.remote.log.metadata.topic.num.partitions";
 const MIN_ISR: &str = "rlmm.config.remote.log.metadata.topic.min.isr";
 const RETENTION: &str = "rlmm.config.remote.log.metadata.topic.retention.ms";
@@ -70,6 +73,9 @@ impl TierSettings {
             windows: positive(&format!("manager.{kind}.quota.window.num")) as u32,
             window_seconds: positive(&format!("manager.{kind}.quota.window.size.seconds")) as u32,
         };
+        let mut copy_quota = quota("copy");
+        let upload_rate = broker.file().get(UPLOAD_RATE).and_then(|rate| rate.parse::<u64>().ok());
+        copy_quota.bytes_per_second = copy_quota.bytes_per_second.into_iter().chain(upload_rate).min();
         TierSettings {
             task_interval: interval("manager.task.interval.ms"),
             retry_backoff: interval("manager.task.retry.backoff.ms"),
@@ -79,7 +85,7 @@ impl TierSettings {
             downloads: positive("reader.threads") as u32,
             waiting_reads: positive("reader.max.pending.tasks") as u32,
             index_cache_bytes: positive("index.file.cache.total.size.bytes"),
-            copy_quota: quota("copy"),
+            copy_quota,
             fetch_quota: quota("fetch"),
             metadata_topic: TierMetadataTopic::of(broker),
         }

@@ -47,6 +47,7 @@ const BACKENDS: [Backend; 4] = [
             ("gcs.endpoint.url", "tier.endpoint"),
             ("gcs.credentials.path", "tier.credentials_file"),
             ("gcs.credentials.json", CREDENTIALS_TEXT),
+            ("gcs.credentials.default", "tier.metadata_service"),
         ],
     },
     Backend {

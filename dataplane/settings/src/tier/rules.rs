@@ -9,10 +9,11 @@ use crate::node::kafka_settings::{broker_settings, item_named_in};
 use crate::requests::reconfigure::ensure_retention;
 use crate::security::providers::ConfigProviders;
 use crate::tier::budgets::TierSettings;
+use crate::tier::location::{Cloud, StoreRoot};
 use crate::tier::store::StoreSettings;
 use crate::tier::texts::TierTexts;
 
-/// The store of a broker with tiered storage. Adds the settings of `__remote_log_metadata` to `broker`.
+/// The store of a broker with tiered storage. Adds the settings of `__remote_log_metadata` and the upload rate to `broker`.
 pub(crate) fn store_of_node(
     items: &[Item],
     broker: &mut BrokerSettings,
@@ -35,6 +36,7 @@ pub(crate) fn store_of_node(
     let mut texts = TierTexts::new(items, providers, findings);
     let mut file = broker.file().clone();
     file.extend(texts.take_metadata_topic(findings));
+    file.extend(texts.take_upload_rate());
     *broker = broker_settings(items, file, findings)?;
     let replicas = TierSettings::of(broker).metadata_topic.replication_factor;
     if let Some(item) = item(REPLICATION_FACTOR).filter(|_| replicas > 1 && !cluster.has_peers) {
@@ -43,5 +45,10 @@ pub(crate) fn store_of_node(
              __remote_log_metadata exists already; set it to 1"
         )));
     }
-    StoreSettings::read(texts, host, findings)
+    let store = StoreSettings::read(texts, host, findings)?;
+    if store.encryption.is_some() && !matches!(store.location.root, StoreRoot::Bucket(Cloud::S3, _)) {
+        let advice = "tier.encryption and tier.kms_key_id work only with s3://; remove them, and let the store encrypt";
+        findings.refuse(Place::Whole.says(advice));
+    }
+    Some(store)
 }

@@ -13,6 +13,8 @@ use std::time::Duration;
 
 const CACHE_BYTES_MIN: u64 = 16 << 20;
 const TIMEOUT_MILLIS_MAX: i64 = 3_600_000;
+/// The default cache takes at most this part of the memory that the node may use.
+const CACHED_PART: u64 = 8;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct StoreSettings {
@@ -23,9 +25,15 @@ pub struct StoreSettings {
     /// None means `auto`.
     pub path_style: Option<bool>,
     pub storage_class: Option<String>,
+    /// None means `auto`.
+    pub upload_checksums: Option<bool>,
+    /// The value of the header `x-amz-server-side-encryption`.
+    pub encryption: Option<&'static str>,
+    pub kms_key_id: Option<String>,
     pub credentials: StoreCredentials,
     pub ca_file: Option<PathBuf>,
     pub cache_bytes: u64,
+    pub is_cache_size_set: bool,
     pub request_timeout: Duration,
 }
 
@@ -42,6 +50,14 @@ pub struct StoreCredentials {
 }
 
 impl StoreSettings {
+    /// The size of the cache on a node that may use so much memory.
+    pub fn cache_bytes_within(&self, memory_bytes: u64) -> u64 {
+        match self.is_cache_size_set {
+            true => self.cache_bytes,
+            false => (memory_bytes / CACHED_PART).clamp(CACHE_BYTES_MIN, self.cache_bytes),
+        }
+    }
+
     /// Reads all settings before it gives up, so that each error is reported.
     pub(crate) fn read(mut texts: TierTexts, host: &HostPaths<'_>, findings: &mut Findings) -> Option<StoreSettings> {
         refuse_unsupported(&mut texts, findings);
@@ -50,8 +66,11 @@ impl StoreSettings {
         let endpoint = findings.keep(texts.take("tier.endpoint").as_ref().map(endpoint).transpose());
         let region = findings.keep(texts.take("tier.region").map(word).transpose());
         let storage_class = findings.keep(texts.take("tier.storage_class").map(word).transpose());
-        let path_style = texts.take("tier.path_style").filter(|given| !given.is_word("auto"));
-        let path_style = findings.keep(path_style.as_ref().map(Given::boolean).transpose());
+        let path_style = findings.keep(boolean_or_auto(&texts.take_or_default("path_style")));
+        let upload_checksums = findings.keep(boolean_or_auto(&texts.take_or_default("upload_checksums")));
+        let kms_key_id = texts.take("tier.kms_key_id");
+        let encryption = findings.keep(encryption(texts.take("tier.encryption"), kms_key_id.as_ref()));
+        let is_cache_size_set = texts.remaining().any(|given| given.name == "tier.cache_size");
         let cache_bytes = findings.keep(cache_bytes(&texts.take_or_default("cache_size")));
         let timeout = findings.keep(texts.take_or_default("request_timeout_ms").integer(1..=TIMEOUT_MILLIS_MAX));
         let metadata_service = findings.keep(texts.take_or_default("metadata_service").boolean());
@@ -77,9 +96,13 @@ impl StoreSettings {
             region: region?,
             path_style: path_style?,
             storage_class: storage_class?,
+            upload_checksums: upload_checksums?,
+            encryption: encryption?,
+            kms_key_id: kms_key_id.map(|given| given.text),
             credentials,
             ca_file,
             cache_bytes: cache_bytes?,
+            is_cache_size_set,
             request_timeout: Duration::from_millis(timeout?.unsigned_abs()),
         })
     }
@@ -106,6 +129,23 @@ fn layout(given: &Given) -> Result<Option<StoreLayout>, Finding> {
         "aiven" => Ok(Some(StoreLayout::Aiven)),
         "local" => Ok(Some(StoreLayout::Local)),
         _ => Err(given.says("has to be one of auto, aiven, local")),
+    }
+}
+
+fn boolean_or_auto(given: &Given) -> Result<Option<bool>, Finding> {
+    if given.is_word("auto") { Ok(None) } else { given.boolean().map(Some) }
+}
+
+fn encryption(kind: Option<Given>, key: Option<&Given>) -> Result<Option<&'static str>, Finding> {
+    const KINDS: [&str; 3] = ["AES256", "aws:kms", "aws:kms:dsse"];
+    if let Some(key) = key.filter(|key| !key.text.bytes().all(|byte| byte.is_ascii_graphic())) {
+        return Err(key.says("has to be the id, the alias or the ARN of a key, without spaces"));
+    }
+    let Some(kind) = kind else { return Ok(key.map(|_| "aws:kms")) };
+    match KINDS.into_iter().find(|known| kind.is_word(known)) {
+        None => Err(kind.says(&format!("has to be one of {}", KINDS.join(", ")))),
+        Some("AES256") if key.is_some() => Err(kind.says("has to be aws:kms or aws:kms:dsse with tier.kms_key_id")),
+        known => Ok(known),
     }
 }
 

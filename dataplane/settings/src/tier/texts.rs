@@ -9,7 +9,7 @@ use crate::input::tier_names::is_secret_name;
 use crate::input::written::Written;
 use crate::pollux_settings::TIER_SETTINGS;
 use crate::security::providers::{ConfigProviders, PROVIDERS};
-use crate::tier::budgets::METADATA_TOPIC_SETTINGS;
+use crate::tier::budgets::{METADATA_TOPIC_SETTINGS, UPLOAD_RATE};
 use crate::value::SettingTexts;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -86,6 +86,12 @@ impl TierTexts {
 
     pub(super) fn remaining(&self) -> impl Iterator<Item = &Given> {
         self.0.values()
+    }
+
+    /// The name and the value of Aiven's limit on uploads. One that is no positive number remains.
+    pub(crate) fn take_upload_rate(&mut self) -> Option<(String, String)> {
+        let rate = self.0.get(UPLOAD_RATE)?.integer(1..=i64::MAX).ok()?;
+        Some((self.take(UPLOAD_RATE)?.name, rate.to_string()))
     }
 
     /// The valid settings of `__remote_log_metadata`.

@@ -39,6 +39,10 @@ pub(super) fn login_in(
         return azure_login(&fields, keys);
     }
     let expected = match cloud {
+        Cloud::Google if fields.get(&["subjecttokentype"]).is_some() => {
+            "the type external_account is not supported; use the key of a service account, or let another program keep \
+             an access_token in tier.credentials_file, or remove the file and set tier.metadata_service=true"
+        }
         Cloud::Google => "there is neither the key of a service account nor an access_token, in JSON",
         _ => {
             "there are neither lines aws_access_key_id=ID and aws_secret_access_key=SECRET, nor those keys in plain JSON"

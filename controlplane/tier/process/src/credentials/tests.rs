@@ -71,6 +71,8 @@ fn each_usual_form_of_a_file_is_read() {
     assert_eq!(of_text(Cloud::S3, profiles, "AWS_PROFILE=b").unwrap(), "access_key_id=j secret_access_key=t");
     assert!(of_text(Cloud::S3, profiles, "AWS_PROFILE=c").unwrap_err().contains("no profile [c]"));
     assert_eq!(of_text(Cloud::Google, r#"{"access_token": "t"}"#, "").unwrap(), "bearer_token=t");
+    let federated = r#"{"type": "external_account", "subject_token_type": "urn:ietf:params:oauth:token-type:jwt"}"#;
+    assert!(of_text(Cloud::Google, federated, "").unwrap_err().contains("external_account is not supported"));
     assert_eq!(
         of_text(Cloud::Azure, "AccountName=a;AccountKey=k==;EndpointSuffix=example", "").unwrap(),
         "access_key=k== account_name=a credential_type=access_key endpoint=https://a.blob.example"

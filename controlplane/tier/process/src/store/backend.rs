@@ -9,8 +9,8 @@ const READ_BYTES_MAX: u64 = i32::MAX as u64;
 
 /// Its keys have the prefix from the settings.
 pub(super) trait Backend: Bucket {
-    /// All objects below a folder, in any order. `folder` is empty or ends with a slash.
-    fn list(&self, folder: &str) -> BucketReply<Vec<ListedObject>>;
+    /// At least the objects whose keys begin with `start`, in any order.
+    fn list(&self, start: &str) -> BucketReply<Vec<ListedObject>>;
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +33,11 @@ impl ListedObject {
 pub(super) fn object_path(key: &str) -> Result<Path, BucketError> {
     let path = Path::parse(key).ok().filter(|path| !key.is_empty() && path.as_ref() == key);
     path.ok_or_else(|| BucketError::Failed(format!("{key:?} is not a valid key")))
+}
+
+/// The folder that has all keys with this start. It is empty or ends with a slash.
+pub(super) fn folder_of(start: &str) -> &str {
+    start.trim_end_matches(|c| c != '/')
 }
 
 pub(super) fn read_length(range: &Range<u64>) -> Result<usize, BucketError> {

@@ -2,21 +2,28 @@
 
 use crate::credentials::login::{Login, Variables};
 use crate::credentials::sources::{credentials_file, find_login};
-use crate::store::dns::StoreResolver;
 use crate::store::errors::describe;
-use object_store::aws::AmazonS3Builder;
+use crate::store::http::{Connector, Trust, java_proxy};
+use object_store::aws::{AmazonS3Builder, Checksum};
 use object_store::azure::MicrosoftAzureBuilder;
 use object_store::gcp::GoogleCloudStorageBuilder;
-use object_store::{Certificate, ClientOptions, ObjectStore, RetryConfig};
+use object_store::list::PaginatedListStore;
+use object_store::{ClientOptions, ObjectStore, RetryConfig};
+use reqwest::Certificate;
 use settings::{Cloud, StoreSettings, read_settings_file};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 /// A request reads the file of credentials if the last reading is older than this.
 const REREAD_INTERVAL: Duration = Duration::from_secs(1);
-/// Consumers and the control plane try again themselves, so a dead store should show soon.
+/// Consumers and the control plane try again themselves, so a dead store should show soon. `Connector` adds
+/// the longer retries for uploads and for a busy store.
 const RETRIES_MAX: usize = 3;
 const KNOWN_OPTION: &str = "object_store has this option";
+
+pub(super) trait CloudStore: ObjectStore + PaginatedListStore {}
+
+impl<T: ObjectStore + PaginatedListStore> CloudStore for T {}
 
 /// All that a client is built from, except for the login.
 pub(super) struct Target {
@@ -32,7 +39,7 @@ pub(super) struct Client {
 }
 
 struct State {
-    store: Arc<dyn ObjectStore>,
+    store: Arc<dyn CloudStore>,
     /// The result of the last reading. After an error, `store` has the login from before.
     login: Result<Login, String>,
     /// None if the credentials do not come from a file.
@@ -48,12 +55,17 @@ impl Client {
         Ok(Client { target, state: Mutex::new(state) })
     }
 
-    pub async fn current(self: &Arc<Self>) -> Arc<dyn ObjectStore> {
+    pub async fn current(self: &Arc<Self>) -> Arc<dyn CloudStore> {
         if self.state().reread_at.take_if(|at| *at <= Instant::now()).is_some() {
             let client = Arc::clone(self);
-            let _panic = tokio::task::spawn_blocking(move || client.reread()).await;
+            let reading = tokio::task::spawn_blocking(move || client.reread());
+            let _late = tokio::time::timeout(self.target.settings.request_timeout, reading).await;
         }
         Arc::clone(&self.state().store)
+    }
+
+    pub fn lists_only_folders(&self) -> bool {
+        self.target.is_s3_express()
     }
 
     fn reread(&self) {
@@ -82,9 +94,11 @@ impl Target {
     }
 
     /// No builder reads the environment itself, so `login` alone decides where the credentials come from.
-    fn build(&self, login: &Login) -> Result<Arc<dyn ObjectStore>, String> {
+    fn build(&self, login: &Login) -> Result<Arc<dyn CloudStore>, String> {
         let endpoint = self.endpoint(login);
-        let options = self.client_options(endpoint, login)?;
+        let options = ClientOptions::new().with_allow_http(is_plain(endpoint));
+        let proxy = java_proxy(self.cloud, is_plain(endpoint), &self.variables)?;
+        let connector = Connector::new(self.settings.request_timeout, self.trust(endpoint, login)?, proxy);
         let retry = RetryConfig {
             max_retries: RETRIES_MAX,
             retry_timeout: self.settings.request_timeout,
@@ -93,21 +107,28 @@ impl Target {
         let failed = |error| format!("cannot build its client: {}", describe(&error));
         Ok(match self.cloud {
             Cloud::S3 => {
-                let mut builder = self.s3(endpoint).with_client_options(options).with_retry(retry);
+                let mut builder =
+                    self.s3(endpoint).with_client_options(options).with_retry(retry).with_http_connector(connector);
                 for (name, value) in login.options() {
                     builder = builder.with_config(name.parse().expect(KNOWN_OPTION), value);
                 }
                 Arc::new(builder.build().map_err(failed)?)
             }
             Cloud::Google => {
-                let mut builder = GoogleCloudStorageBuilder::new().with_client_options(options).with_retry(retry);
+                let mut builder = GoogleCloudStorageBuilder::new()
+                    .with_client_options(options)
+                    .with_retry(retry)
+                    .with_http_connector(connector);
                 for (name, value) in login.options().chain(endpoint.map(|url| ("base_url", url))) {
                     builder = builder.with_config(name.parse().expect(KNOWN_OPTION), value);
                 }
                 Arc::new(builder.with_bucket_name(&self.bucket).with_disable_bulk_delete(true).build().map_err(failed)?)
             }
             Cloud::Azure => {
-                let mut builder = MicrosoftAzureBuilder::new().with_client_options(options).with_retry(retry);
+                let mut builder = MicrosoftAzureBuilder::new()
+                    .with_client_options(options)
+                    .with_retry(retry)
+                    .with_http_connector(connector);
                 for (name, value) in login.options().chain(endpoint.map(|url| ("endpoint", url))) {
                     builder = builder.with_config(name.parse().expect(KNOWN_OPTION), value);
                 }
@@ -123,16 +144,32 @@ impl Target {
         })
     }
 
+    /// Amazon reserves this ending for the directory buckets of S3 Express One Zone.
+    fn is_s3_express(&self) -> bool {
+        self.cloud == Cloud::S3 && self.bucket.ends_with("--x-s3")
+    }
+
     fn s3(&self, endpoint: Option<&str>) -> AmazonS3Builder {
         let region = self.settings.region.as_deref().or(self.variables.first(&["AWS_REGION", "AWS_DEFAULT_REGION"]));
         // Amazon's certificate does not cover a host name with further dots.
         let path_style = self.settings.path_style.unwrap_or(endpoint.is_some() || self.bucket.contains('.'));
-        let builder = AmazonS3Builder::new()
+        let mut builder = AmazonS3Builder::new()
             .with_bucket_name(&self.bucket)
             .with_region(region.unwrap_or("us-east-1"))
             .with_virtual_hosted_style_request(!path_style)
+            .with_s3_express(self.is_s3_express() && is_amazon(endpoint))
             // Not every compatible server has that request.
             .with_disable_bulk_delete(true);
+        if self.settings.upload_checksums.unwrap_or(is_amazon(endpoint)) {
+            // The signature needs this digest anyway.
+            builder = builder.with_checksum_algorithm(Checksum::SHA256);
+        }
+        if let Some(kind) = self.settings.encryption {
+            builder = builder.with_config("server_side_encryption".parse().expect(KNOWN_OPTION), kind);
+        }
+        if let Some(id) = &self.settings.kms_key_id {
+            builder = builder.with_config("sse_kms_key_id".parse().expect(KNOWN_OPTION), id);
+        }
         match endpoint {
             Some(url) if path_style => builder.with_endpoint(url),
             Some(url) => builder.with_endpoint(url.replacen("://", &format!("://{}.", self.bucket), 1)),
@@ -140,20 +177,74 @@ impl Target {
         }
     }
 
-    fn client_options(&self, endpoint: Option<&str>, login: &Login) -> Result<ClientOptions, String> {
-        let is_plain = endpoint.is_some_and(|url| url.starts_with("http://"));
-        // The lane has the deadline. A client that needs no TLS also works on a system without certificates.
-        let options = ClientOptions::new()
-            .with_timeout_disabled()
-            .with_allow_http(is_plain)
-            .with_dns_resolver(Arc::new(StoreResolver::default()))
-            .with_no_system_certificates(is_plain && !login.asks_for_tokens());
-        let Some(path) = &self.settings.ca_file else { return Ok(options) };
+    /// A client that needs no TLS also works on a system without certificates.
+    fn trust(&self, endpoint: Option<&str>, login: &Login) -> Result<Trust, String> {
+        let trust = if is_plain(endpoint) && !login.asks_for_tokens() { Trust::Only } else { Trust::SystemAnd };
+        let Some(path) = &self.settings.ca_file else { return Ok(trust(Vec::new())) };
         let text = read_settings_file("reading tier.ca_file", path).map_err(|error| error.to_string())?;
         let certificates = Certificate::from_pem_bundle(text.as_bytes()).unwrap_or_default();
         if certificates.is_empty() {
             return Err(format!("tier.ca_file: {} has no valid certificate in PEM", path.display()));
         }
-        Ok(certificates.into_iter().fold(options, ClientOptions::with_root_certificate))
+        Ok(trust(certificates))
+    }
+}
+
+fn is_plain(endpoint: Option<&str>) -> bool {
+    endpoint.is_some_and(|url| url.starts_with("http://"))
+}
+
+fn is_amazon(endpoint: Option<&str>) -> bool {
+    let Some(url) = endpoint else { return true };
+    let host = url.split_once("://").and_then(|(_, rest)| rest.split(['/', ':']).next()).unwrap_or_default();
+    [".amazonaws.com", ".amazonaws.com.cn"].iter().any(|domain| host.ends_with(domain))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use object_store::aws::AmazonS3ConfigKey;
+    use settings::ConfigSources;
+    use tokio::io::AsyncReadExt;
+
+    #[tokio::test]
+    async fn requests_go_through_the_proxy_of_java_unless_the_host_is_exempt() {
+        // One listener is the store and the proxy. A proxy gets the whole URL.
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let overrides =
+            ["store=s3://b", "access_key_id=i", "secret_access_key=s", &format!("endpoint=http://{address}")]
+                .map(|set| format!("tier.{set}"));
+        for (exempt, expected) in [("", b"GET http"), ("127.*", b"GET /b/k")] {
+            let java =
+                format!("-Dhttp.proxyHost=127.0.0.1 -Dhttp.proxyPort={} -Dhttp.nonProxyHosts={exempt}", address.port());
+            let variables = Variables([("KAFKA_OPTS".to_owned(), java)].into());
+            let settings = ConfigSources { overrides: &overrides, ..ConfigSources::default() }.store().unwrap();
+            let target = Target { cloud: Cloud::S3, bucket: "b".to_owned(), settings, variables };
+            let store = target.build(&target.login().unwrap()).unwrap();
+            let key = "k".into();
+            let mut start = [0; 8];
+            tokio::select! {
+                result = store.get_opts(&key, Default::default()) => panic!("the listener got no request: {result:?}"),
+                _ = async { listener.accept().await.unwrap().0.read_exact(&mut start).await.unwrap() } => {}
+            }
+            assert_eq!(&start, expected);
+        }
+    }
+
+    /// This builds no client, so it cannot open a connection.
+    #[test]
+    fn only_amazon_gets_checksums_and_sessions_by_default() {
+        let overrides = ["tier.store=s3://b".to_owned()];
+        let settings = ConfigSources { overrides: &overrides, ..ConfigSources::default() }.store().unwrap();
+        let bucket = "b--use1-az4--x-s3".to_owned();
+        let target = Target { cloud: Cloud::S3, bucket, settings, variables: Variables([].into()) };
+        for (endpoint, expected) in
+            [(None, true), (Some("https://s3.eu-west-1.amazonaws.com:443"), true), (Some("http://127.0.0.1:1"), false)]
+        {
+            let builder = target.s3(endpoint);
+            assert_eq!(builder.get_config_value(&AmazonS3ConfigKey::Checksum).is_some(), expected);
+            assert_eq!(builder.get_config_value(&AmazonS3ConfigKey::S3Express), Some(expected.to_string()));
+        }
     }
 }

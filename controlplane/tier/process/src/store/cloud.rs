@@ -1,23 +1,21 @@
 //! S3, Google Cloud Storage or Azure as the store.
 
 use crate::buffers::BufferPool;
-use crate::store::backend::{Backend, ListedObject, object_path, read_length};
+use crate::store::backend::{Backend, ListedObject, folder_of, object_path, read_length};
 use crate::store::client::Client;
 use crate::store::errors::{failure, object_error};
 use crate::store::lane::Lane;
+use crate::store::listing::read_page;
 use crate::store::multipart::PartsUpload;
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt};
+use futures_util::TryStreamExt;
 use object_store::path::Path;
-use object_store::{Attribute, Attributes, GetOptions, GetResult, ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload};
+use object_store::{Attribute, Attributes, GetOptions, GetResult, ObjectStore, ObjectStoreExt, PutPayload};
 use std::io::Write;
 use std::ops::Range;
 use std::rc::Rc;
 use std::sync::Arc;
 use tier_service::bucket::{Bucket, BucketError, BucketReply, Upload};
-
-/// So many objects of a listing have one deadline. A page of S3 has as many.
-const PAGE_OBJECTS: usize = 1000;
 
 pub(super) struct CloudBucket {
     client: Arc<Client>,
@@ -63,7 +61,7 @@ impl Bucket for CloudBucket {
         let options = self.attributes.clone().into();
         let begun = self
             .with_key(key, |store, key| async move { store.put_multipart_opts(&key, options).await.map_err(failure) });
-        PartsUpload::after(begun, Rc::clone(&self.lane))
+        PartsUpload::after(begun, key.to_owned(), Rc::clone(&self.lane))
     }
 
     fn delete(&self, key: &str) -> BucketReply<()> {
@@ -77,32 +75,25 @@ impl Bucket for CloudBucket {
 }
 
 impl Backend for CloudBucket {
-    fn list(&self, folder: &str) -> BucketReply<Vec<ListedObject>> {
+    fn list(&self, start: &str) -> BucketReply<Vec<ListedObject>> {
         let client = Arc::clone(&self.client);
         let lane = Rc::clone(&self.lane);
-        let folder = folder.strip_suffix('/').map(object_path).transpose();
+        let start = if client.lists_only_folders() { folder_of(start) } else { start }.to_owned();
         Box::pin(async move {
-            let mut rest = lane.run(async move { Ok(client.current().await.list(folder?.as_ref())) }).await?;
             let mut objects = Vec::new();
+            let mut token = None;
             loop {
-                let next = lane.run(async move {
-                    let page = rest.by_ref().take(PAGE_OBJECTS).map_ok(listed).try_collect::<Vec<_>>().await;
-                    Ok((page.map_err(failure)?, rest))
-                });
-                let page;
-                (page, rest) = next.await?;
-                let is_last = page.len() < PAGE_OBJECTS;
-                objects.extend(page);
-                if is_last {
+                let client = Arc::clone(&client);
+                let start = start.clone();
+                let page = lane.run(async move { read_page(&*client.current().await, &start, token).await }).await?;
+                objects.extend(page.objects);
+                token = page.next;
+                if token.is_none() {
                     return Ok(objects);
                 }
             }
         })
     }
-}
-
-fn listed(object: ObjectMeta) -> ListedObject {
-    ListedObject { key: object.location.into(), bytes: object.size, modified: object.last_modified.timestamp_millis() }
 }
 
 async fn download(answer: GetResult, buffers: &BufferPool) -> Result<Bytes, BucketError> {

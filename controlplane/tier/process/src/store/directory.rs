@@ -4,7 +4,7 @@
 //! A missing root is a failure of the store, such as a file system that is not mounted. No request creates it.
 
 use crate::buffers::BufferPool;
-use crate::store::backend::{Backend, ListedObject, object_path, read_length};
+use crate::store::backend::{Backend, ListedObject, folder_of, object_path, read_length};
 use crate::store::errors::failure;
 use crate::store::lane::Lane;
 use crate::store::staged_file::{FileUpload, StagedFile};
@@ -84,17 +84,18 @@ impl Bucket for Directory {
 }
 
 impl Backend for Directory {
-    fn list(&self, folder: &str) -> BucketReply<Vec<ListedObject>> {
+    fn list(&self, start: &str) -> BucketReply<Vec<ListedObject>> {
         let root = self.root.clone();
         let lane = Rc::clone(&self.lane);
-        let mut folders = vec![folder.to_owned()];
+        let mut folders = vec![folder_of(start).to_owned()];
+        let start = start.to_owned();
         Box::pin(async move {
             let mut objects = Vec::new();
             while let Some(folder) = folders.pop() {
                 let root = root.clone();
                 let entries = lane.run_blocking(move || root.unless_missing(&folder, root.entries(&folder))).await?;
                 objects.extend(entries.objects);
-                folders.extend(entries.folders);
+                folders.extend(entries.folders.into_iter().filter(|folder| folder.starts_with(&start)));
             }
             Ok(objects)
         })

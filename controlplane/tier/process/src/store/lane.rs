@@ -1,5 +1,6 @@
 //! The threads of one client of the store. Requests that hang there delay no other client.
 
+use crate::store::errors::no_answer;
 use std::io;
 use std::rc::Rc;
 use std::sync::mpsc::{Receiver, channel};
@@ -30,6 +31,10 @@ struct Request<T> {
     _lane: Rc<Lane>,
 }
 
+pub(super) fn timeouts_to_complete(bytes: usize) -> u32 {
+    (1 + bytes / COMPLETED_BYTES_PER_TIMEOUT) as u32
+}
+
 impl Lane {
     pub fn start(name: &str, timeout: Duration) -> io::Result<Rc<Lane>> {
         let mut builder = Builder::new_current_thread();
@@ -46,7 +51,7 @@ impl Lane {
     }
 
     pub fn completion_timeout(&self, bytes: usize) -> Duration {
-        self.timeout * (1 + bytes / COMPLETED_BYTES_PER_TIMEOUT) as u32
+        self.timeout * timeouts_to_complete(bytes)
     }
 
     /// Starts a request at once. Any executor can wait for the reply.
@@ -99,12 +104,7 @@ impl Lane {
         let request = Request { task, _lane: Rc::clone(self) };
         let _timers_of_lane = self.runtime.enter();
         let limited = tokio::time::timeout(timeout, request.result());
-        Box::pin(async move {
-            limited.await.unwrap_or_else(|_| {
-                let millis = timeout.as_millis();
-                Err(BucketError::Failed(format!("the store did not answer in {millis} ms (tier.request_timeout_ms)")))
-            })
-        })
+        Box::pin(async move { limited.await.unwrap_or_else(|_| Err(BucketError::Failed(no_answer(timeout)))) })
     }
 }
 

@@ -1,18 +1,27 @@
 //! An object of a cloud's store that is written in parts.
 
 use crate::store::errors::{describe, failure};
-use crate::store::lane::Lane;
+use crate::store::http::with_timeouts;
+use crate::store::lane::{Lane, timeouts_to_complete};
 use bytes::Bytes;
 use object_store::{MultipartUpload, PutPayload};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 use tier_service::bucket::{BucketReply, Upload};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Semaphore};
 
 /// S3 and Google need at least 5 MiB.
 const PART_BYTES: usize = 8 << 20;
+/// The pause before an abort is repeated doubles between these two.
+const ABORT_PAUSE_MIN: Duration = Duration::from_secs(1);
+const ABORT_PAUSE_MAX: Duration = Duration::from_secs(60);
+const ABORT_TIME_MAX: Duration = Duration::from_secs(24 * 3600);
+/// The most aborts that a process repeats at one time.
+static REPEATED_ABORTS: Semaphore = Semaphore::const_new(100);
 
 pub(super) struct PartsUpload {
+    key: String,
     lane: Rc<Lane>,
     /// None when the object is complete. The lock lets an abort follow a completion that has failed or was abandoned.
     upload: Arc<Mutex<Option<Box<dyn MultipartUpload>>>>,
@@ -20,10 +29,14 @@ pub(super) struct PartsUpload {
 }
 
 impl PartsUpload {
-    pub fn after(begun: BucketReply<Box<dyn MultipartUpload>>, lane: Rc<Lane>) -> BucketReply<Box<dyn Upload>> {
+    pub fn after(
+        begun: BucketReply<Box<dyn MultipartUpload>>,
+        key: String,
+        lane: Rc<Lane>,
+    ) -> BucketReply<Box<dyn Upload>> {
         Box::pin(async move {
             let upload = Arc::new(Mutex::new(Some(begun.await?)));
-            Ok(Box::new(PartsUpload { lane, upload, bytes: 0 }) as Box<dyn Upload>)
+            Ok(Box::new(PartsUpload { key, lane, upload, bytes: 0 }) as Box<dyn Upload>)
         })
     }
 }
@@ -52,7 +65,7 @@ impl Upload for PartsUpload {
             Ok(())
         };
         let timeout = self.lane.completion_timeout(self.bytes);
-        let reply = self.lane.run_within(timeout, Box::pin(work));
+        let reply = self.lane.run_within(timeout, Box::pin(with_timeouts(timeouts_to_complete(self.bytes), work)));
         Box::pin(async move {
             let _aborts_unless_complete = self;
             reply.await
@@ -63,12 +76,47 @@ impl Upload for PartsUpload {
 impl Drop for PartsUpload {
     fn drop(&mut self) {
         let upload = Arc::clone(&self.upload);
+        let key = std::mem::take(&mut self.key);
         self.lane.clean_up(async move {
             if let Some(mut open) = upload.lock().await.take()
-                && let Err(error) = open.abort().await
+                && let Err(error) = abort(&mut *open).await
             {
-                tracing::debug!(error = describe(&error), "cannot abort an upload, so its parts stay in the store");
+                // The end of the lane does not wait for this task.
+                tokio::spawn(repeat_abort(open, key, error));
             }
         });
     }
+}
+
+async fn abort(upload: &mut dyn MultipartUpload) -> Result<(), String> {
+    match upload.abort().await {
+        Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+        Err(error) => Err(describe(&error)),
+    }
+}
+
+/// The outage that has ended an upload usually fails its abort too.
+async fn repeat_abort(mut upload: Box<dyn MultipartUpload>, key: String, error: String) {
+    if let Ok(_place) = REPEATED_ABORTS.try_acquire() {
+        tracing::warn!(
+            key,
+            error,
+            "cannot abort an upload; its parts stay in the store until a later attempt succeeds"
+        );
+        let attempts = async {
+            let mut pause = ABORT_PAUSE_MIN;
+            loop {
+                tokio::time::sleep(pause).await;
+                if abort(&mut *upload).await.is_ok() {
+                    return;
+                }
+                pause = (pause * 2).min(ABORT_PAUSE_MAX);
+            }
+        };
+        if tokio::time::timeout(ABORT_TIME_MAX, attempts).await.is_ok() {
+            tracing::info!(key, "the upload is aborted, and its parts are gone");
+            return;
+        }
+    }
+    tracing::warn!(key, error, "cannot abort an upload; give the bucket a lifecycle rule that removes its parts");
 }

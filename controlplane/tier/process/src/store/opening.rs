@@ -6,6 +6,7 @@ use crate::store::backend::{Backend, ListedObject};
 use crate::store::client::{Client, Target};
 use crate::store::cloud::CloudBucket;
 use crate::store::directory::Directory;
+use crate::store::http::request_time_max;
 use crate::store::lane::Lane;
 use bytes::Bytes;
 use settings::{StoreLayout, StoreRoot, StoreSettings};
@@ -54,7 +55,11 @@ impl TierStore {
         buffers: BufferPool,
     ) -> Result<TierStore, StoreOpenError> {
         let failed = |reason| StoreOpenError { store: settings.to_string(), reason };
-        let lane = Lane::start(name, settings.request_timeout);
+        let deadline = match settings.location.root {
+            StoreRoot::Directory(_) => settings.request_timeout,
+            StoreRoot::Bucket(..) => request_time_max(settings.request_timeout),
+        };
+        let lane = Lane::start(name, deadline);
         let lane = lane.map_err(|error| failed(format!("the system refused a thread: {error}")))?;
         let backend: Box<dyn Backend> = match settings.location.root.clone() {
             StoreRoot::Directory(root) => Box::new(Directory::new(&root, lane, buffers)),
@@ -71,7 +76,7 @@ impl TierStore {
     /// them, and `delete` removes those too.
     pub fn list(&self, start: &str) -> BucketReply<Vec<ListedObject>> {
         let start = self.whole_key(start);
-        let listing = self.backend.list(start.trim_end_matches(|c| c != '/'));
+        let listing = self.backend.list(&start);
         let prefix_bytes = self.prefix.len();
         Box::pin(async move {
             let mut objects = listing.await?;

@@ -2,6 +2,7 @@
 
 mod upload;
 
+pub(crate) use upload::COPY_BYTES_MAX;
 pub use upload::SegmentUpload;
 
 use crate::bucket::Bucket;

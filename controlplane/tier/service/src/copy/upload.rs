@@ -11,6 +11,8 @@ use tier_format::{IndexedLog, Indexer, ObjectError, ObjectKind, PartitionHistory
 const SINGLE_PUT_BYTES_MAX: u32 = 8 << 20;
 /// The parts that one upload holds in memory, with the one that it is reading.
 const PARTS_MAX: usize = 3;
+/// The memory of one copy. No store has parts that are larger than a single request.
+pub(crate) const COPY_BYTES_MAX: u64 = PARTS_MAX as u64 * SINGLE_PUT_BYTES_MAX as u64;
 
 /// A segment whose log has passed the indexer. None of its objects is visible yet.
 pub struct SegmentUpload<'a> {

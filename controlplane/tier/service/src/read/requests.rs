@@ -60,8 +60,8 @@ impl Readers {
         answered.unwrap_or(Err(RemoteError::Unavailable))
     }
 
-    /// Counts an answer that is sent to its core. Only payloads count, because a core leaves out the records that do
-    /// not fit into its response.
+    /// Counts an answer that is sent to its core, or a failure. Only payloads count, because a core leaves out the
+    /// records that do not fit into its response.
     pub fn account(&self, answered: &Answered) {
         self.store.count(|totals| match answered {
             Ok((answer @ (RemoteAnswer::Records(_) | RemoteAnswer::Bytes), payload)) => {

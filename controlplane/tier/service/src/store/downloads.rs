@@ -20,6 +20,8 @@ use tier_link::{ReadStatistics, RemoteSegment, SegmentId, TierLimits};
 const CHUNK_IDLE_TIME: Duration = Duration::from_secs(60);
 /// Kafka's default of `remote.log.index.file.cache.ttl.ms`.
 const INDEX_IDLE_TIME: Duration = Duration::from_secs(15 * 60);
+/// A cache of indexes that has its default size takes at most this part of the node's memory.
+const INDEXES_PART: u64 = 16;
 /// So many spent chunks stay for a reader that follows closely.
 const SPENT_CHUNKS: u64 = 2;
 /// The limit of an answer, unless its first batch is larger.
@@ -159,7 +161,13 @@ impl Store {
         let mut chunks = self.chunks.borrow_mut();
         chunks.shrink(Rank::Spent, SPENT_CHUNKS * self.share().chunk);
         chunks.shrink(Rank::Wanted, self.options.cache_bytes);
-        self.indexes.borrow_mut().shrink(Rank::Wanted, self.limits.get().index_cache_bytes);
+        self.indexes.borrow_mut().shrink(Rank::Wanted, self.index_bytes_max());
+    }
+
+    fn index_bytes_max(&self) -> u64 {
+        let bytes = self.limits.get().index_cache_bytes;
+        let is_default = bytes == DEFAULT_LIMITS.index_cache_bytes;
+        if is_default { bytes.min(self.options.node_memory_bytes / INDEXES_PART) } else { bytes }
     }
 
     /// Returns whether the caches are empty.

@@ -147,9 +147,10 @@ fn records_that_the_core_does_not_take_use_no_quota() {
 
 #[test]
 fn the_index_cache_keeps_to_its_size() {
-    let mut rig = plain_rig();
+    // Only the default size of 1 GiB yields to so little memory.
+    let mut rig = Rig::with_memory(16 * 5000);
     fill(&mut rig, 10, 8);
-    for (index_cache_bytes, downloads) in [(1 << 20, 10), (5000, 20), (0, 20)] {
+    for (index_cache_bytes, downloads) in [(1 << 20, 10), (5000, 20), (0, 20), (1 << 30, 20)] {
         rig.control(ControlToTier::Limits(TierLimits { index_cache_bytes, ..LIMITS }));
         rig.bucket.gets.take();
         for segment in (0..10).chain(0..10) {
@@ -160,4 +161,16 @@ fn the_index_cache_keeps_to_its_size() {
         }
         assert_eq!(rig.bucket.gets_of(".index"), downloads);
     }
+}
+
+#[test]
+fn a_read_that_fails_after_its_fetch_has_ended_counts_as_an_error() {
+    let mut rig = plain_rig();
+    fill(&mut rig, 1, 1);
+    rig.bucket.is_slow.set(true);
+    rig.bucket.is_down.set(true);
+    let id = rig.send_read(0, 1);
+    rig.core(CoreToTier::Abandon { id });
+    rig.settle();
+    assert_eq!(rig.statistics().read_errors, 1);
 }

@@ -97,3 +97,15 @@ fn a_connection_begins_with_the_right_version() {
     let early = service.core_message(ConnectionId(9), CoreToTier::Abandon { id: 1 }, Bytes::new());
     assert_eq!(early, Err(ProtocolError::NoHello));
 }
+
+#[test]
+fn copies_wait_for_their_part_of_the_memory() {
+    let draft = Draft::at(0).batches(1, 1000);
+    for (memory, at_once) in [(1, 1), (16 * draft.log.len() as u64, 2), (u64::MAX, 3)] {
+        let mut rig = Rig::with_memory(memory);
+        (1..=3).for_each(|task| order_copy(&mut rig, task, &draft));
+        assert_eq!(rig.outputs.len(), at_once, "each running copy asks the core for its segment");
+        assert_eq!((0..20).map(|_| serve(&mut rig, &draft)).sum::<usize>(), 3);
+        assert_eq!(results(&mut rig), [Ok(()), Ok(()), Ok(())]);
+    }
+}

@@ -52,14 +52,22 @@ pub fn plain_rig() -> Rig {
 
 impl Rig {
     pub fn new(layout: Layout, origin: SegmentOrigin, cache_bytes: u64) -> Rig {
+        Rig::with_options(ServiceOptions::for_network(layout, cache_bytes, TIMEOUT), origin)
+    }
+
+    pub fn with_memory(node_memory_bytes: u64) -> Rig {
+        let options = ServiceOptions::for_network(Layout::Local, 64 << 20, TIMEOUT);
+        Rig::with_options(ServiceOptions { node_memory_bytes, ..options }, SegmentOrigin::Pollux)
+    }
+
+    fn with_options(options: ServiceOptions, origin: SegmentOrigin) -> Rig {
         let bucket = Rc::new(MemoryBucket::default());
-        let options =
-            ServiceOptions { chunk_bytes: CHUNK, ..ServiceOptions::for_network(layout, cache_bytes, TIMEOUT) };
+        let options = ServiceOptions { chunk_bytes: CHUNK, ..options };
         let buckets = Buckets { copy: bucket.clone(), delete: bucket.clone(), read: bucket.clone() };
         let mut rig = Rig {
             service: TierService::new(options, buckets),
             bucket,
-            layout,
+            layout: options.layout,
             origin,
             end: Offset::ZERO,
             epochs: epochs(&[(0, 0)]),

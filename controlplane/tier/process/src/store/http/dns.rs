@@ -1,8 +1,7 @@
 //! Gives the HTTP client the addresses of a store (dataplane/NAMES.md).
 
 use names::Resolver;
-use object_store::client::{DnsFuture, DnsResolver};
-use std::net::SocketAddr;
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The HTTP client does not say which address has failed. So each connection begins with the next address, which also
@@ -12,14 +11,14 @@ pub(super) struct StoreResolver {
     connections: AtomicUsize,
 }
 
-impl DnsResolver for StoreResolver {
-    fn resolve(&self, host: &str) -> DnsFuture {
-        let host = host.to_owned();
+impl Resolve for StoreResolver {
+    fn resolve(&self, host: Name) -> Resolving {
         let turn = self.connections.fetch_add(1, Ordering::Relaxed);
         Box::pin(async move {
-            let addresses = Resolver::system().addresses_async(&host, 0, tokio::time::sleep).await?;
-            let (passed, next) = addresses.split_at(turn % addresses.len());
-            Ok(next.iter().chain(passed).map(SocketAddr::ip).collect())
+            let mut addresses = Resolver::system().addresses_async(host.as_str(), 0, tokio::time::sleep).await?;
+            let passed = turn % addresses.len();
+            addresses.rotate_left(passed);
+            Ok(Box::new(addresses.into_iter()) as Addrs)
         })
     }
 }
@@ -32,10 +31,10 @@ mod tests {
     async fn a_name_gets_its_addresses_and_an_error_names_dns() {
         let resolver = StoreResolver::default();
         for _ in 0..3 {
-            assert!(resolver.resolve("localhost").await.unwrap()[0].is_loopback());
+            assert!(resolver.resolve("localhost".parse().unwrap()).await.unwrap().next().unwrap().ip().is_loopback());
         }
         // No name server is asked for a name with a zero byte.
-        let error = resolver.resolve("a\0b").await.unwrap_err().to_string();
+        let error = resolver.resolve("a\0b".parse().unwrap()).await.err().unwrap().to_string();
         assert!(error.starts_with(r"DNS gives no address for a\0b"), "{error}");
     }
 }

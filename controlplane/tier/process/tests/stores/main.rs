@@ -1,26 +1,23 @@
 //! The stores, over a temporary directory and against a server of the test on loopback.
 
+mod requests;
+mod server;
+mod troubles;
+
 use bytes::Bytes;
 use pollux_tier_process::{StoreAccess, TierStore};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
-use settings::ConfigSources;
+use server::{open, scripted};
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
-use std::sync::mpsc::{Receiver, channel};
+use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 use tier_service::bucket::{Bucket, BucketError};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 const KEYS: &str = "access_key_id=id secret_access_key=c2VjcmV0";
-
-/// `settings` are those of `[tier]`, with spaces between them.
-fn open(settings: &str, access: StoreAccess) -> TierStore {
-    let overrides: Vec<String> = settings.split(' ').map(|set| format!("tier.{set}")).collect();
-    let settings = ConfigSources { overrides: &overrides, ..ConfigSources::default() }.store().unwrap();
-    TierStore::open(&settings, access).unwrap()
-}
 
 async fn keys(store: &TierStore, start: &str) -> Vec<String> {
     store.list(start).await.unwrap().into_iter().map(|object| object.key).collect()
@@ -28,19 +25,7 @@ async fn keys(store: &TierStore, start: &str) -> Vec<String> {
 
 /// A store whose server gives each request the same answer, and the heads of those requests.
 fn served(settings: &str, status: u16, body: &'static str) -> (TierStore, Receiver<String>) {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let store = open(&format!("{settings} endpoint=http://{}", listener.local_addr().unwrap()), StoreAccess::ReadWrite);
-    let (requests, heads) = channel();
-    std::thread::spawn(move || {
-        for mut client in listener.incoming().flatten() {
-            let lines = BufReader::new(&client).lines().map_while(Result::ok).take_while(|line| !line.is_empty());
-            let _unwanted = requests.send(lines.collect::<Vec<_>>().join("\n"));
-            let length = body.len();
-            write!(client, "HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}")
-                .unwrap();
-        }
-    });
-    (store, heads)
+    scripted(settings, move |_, call| call.answer(status, body))
 }
 
 #[tokio::test]
@@ -118,7 +103,7 @@ async fn the_answers_of_each_cloud_become_errors_without_secrets() {
             let head = heads.try_recv().unwrap().replace("%2F", "/");
             assert!(head.starts_with("GET /b/p/k") && head.contains(login), "{head}");
             assert!(!store.list("").await.unwrap_err().to_string().contains("CANARY"));
-            // Azure deletes with a request that has a body, which this server does not read.
+            // Azure deletes with a batch, whose answer has another form.
             if !settings.contains("az:") {
                 assert_eq!(store.delete("k").await.is_ok(), expected == BucketError::NotFound, "{settings}");
             }
