@@ -227,7 +227,8 @@ impl NodeConfig {
         add_defaults(&mut kafka, node.as_ref().map_or(0, |node| node.id), listen.as_deref().unwrap_or(":0"));
         let broker = broker_settings(items, kafka, findings)?;
         let mut broker = fitted_to_cluster(items, &broker, lone_directory.as_deref(), findings)?;
-        let tier = store_of_node(items, &mut broker, providers, host, findings);
+        let tier =
+            store_of_node(items, &mut broker, providers, host, findings).map(|store| store.with_reading(reading));
         check_authorizer(items, &broker, findings);
         warn_of_group_settings(items, &broker, findings);
         let cluster = broker.cluster();
@@ -268,11 +269,11 @@ impl ConfigSources<'_> {
     /// Reads the store alone, for a tool. Tiered storage need not be switched on.
     pub fn store(&self) -> Result<StoreSettings, ConfigError> {
         let mut findings = Findings::default();
-        let Combined { items, providers, .. } = self.combined(&mut findings);
+        let Combined { items, providers, reading, .. } = self.combined(&mut findings);
         let texts = TierTexts::new(&items, &providers, &mut findings);
         let store = StoreSettings::read(texts, &self.host, &mut findings);
         findings.finish()?;
-        Ok(store.expect("each step that gives up has noted an error"))
+        Ok(store.expect("each step that gives up has noted an error").with_reading(reading))
     }
 }
 

@@ -55,7 +55,7 @@ pub(crate) fn is_access_denied(description: &str) -> bool {
 }
 
 pub(super) fn no_answer(timeout: Duration) -> String {
-    format!("the store did not answer in {} ms (tier.request_timeout_ms)", timeout.as_millis())
+    format!("the store did not answer in {} ms (this limit follows from tier.request_timeout_ms)", timeout.as_millis())
 }
 
 fn causes(error: &object_store::Error) -> impl Iterator<Item = &(dyn Error + 'static)> {

@@ -107,10 +107,15 @@ async fn exchange(client: &Client, request: &HttpRequest, body: Body) -> Result<
 
 async fn send_after(delay: Duration, client: &Client, request: &HttpRequest) -> Result<HttpResponse, HttpError> {
     // Even a sleep of no time waits for the next tick of the timers.
-    if !delay.is_zero() {
-        sleep(delay).await;
+    if delay.is_zero() {
+        return exchange(client, request, Body::default()).await;
     }
-    exchange(client, request, Body::default()).await
+    sleep(delay).await;
+    match exchange(client, request, Body::default()).await {
+        Ok(response) => Ok(response),
+        // A spare connection that fails must not end the first one.
+        Err(_) => std::future::pending().await,
+    }
 }
 
 fn watch_download(body: HttpResponseBody, silence_max: Duration) -> HttpResponseBody {
