@@ -8,6 +8,9 @@
 #   for n in 1 2 3; do docker compose exec -T pollux-$n pollux format --cluster-id "$ID"; done
 #
 # Clients on the host connect to 127.0.0.1:9092, and other containers to pollux-1:19092.
+#
+# The nodes share the host's CPUs. For low latency, give each its own with CPUSET_1, CPUSET_2 and CPUSET_3, such as 0-1.
+# Do not set `cpus` instead: containers do not see each other's choice, so all would pin the same few CPUs.
 name: pollux
 
 x-node: &node
@@ -16,8 +19,6 @@ x-node: &node
   command: [start, --wait-for-format]
   restart: unless-stopped
   stop_grace_period: 30s
-  # Containers do not see which CPUs the others pin. With this limit, a node has one data core, which does not spin.
-  cpus: 1
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -45,6 +46,7 @@ services:
   pollux-1:
     <<: *node
     hostname: pollux-1
+    cpuset: "${CPUSET_1:-}"
     environment:
       <<: *settings
       KAFKA_NODE_ID: 1
@@ -55,6 +57,7 @@ services:
   pollux-2:
     <<: *node
     hostname: pollux-2
+    cpuset: "${CPUSET_2:-}"
     environment:
       <<: *settings
       KAFKA_NODE_ID: 2
@@ -65,6 +68,7 @@ services:
   pollux-3:
     <<: *node
     hostname: pollux-3
+    cpuset: "${CPUSET_3:-}"
     environment:
       <<: *settings
       KAFKA_NODE_ID: 3

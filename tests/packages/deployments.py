@@ -20,6 +20,8 @@ def compose() -> list[Definition]:
     assert len({service["volumes"][0]["source"] for service in services.values()}) == len(services)
     for service in services.values():
         assert not any(service.get(key) for key in ("entrypoint", "pre_start", "post_start")), "this test runs none"
+        assert not service.get("cpus"), "with a quota, all nodes pin the same few CPUs"
+        assert not service.get("cpuset"), "the defaults must fit a host with any CPUs"
     return [
         Definition(
             dns_name=name,
@@ -27,7 +29,6 @@ def compose() -> list[Definition]:
             arguments=service["command"],
             variables=service["environment"],
             volume=service["volumes"][0]["target"],
-            cpus=int(service["cpus"]),
             published_ports={int(port["published"]): port["target"] for port in service["ports"]},
             readiness=service["healthcheck"]["test"][1:],
         )
