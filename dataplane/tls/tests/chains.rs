@@ -4,7 +4,11 @@ use crate::common::{connect_to, golden, properties};
 use pollux_tls::Side;
 
 /// The JDK accepts these, and Pollux refuses them on both sides (dataplane/TLS.md#what-stays-refused).
-const REFUSED: [&str; 5] = [
+const REFUSED: [&str; 9] = [
+    "version 1 outside of the anchor's constraint",
+    "CA:TRUE outside of the anchor's constraint",
+    "any usage outside of the anchor's constraint",
+    "version 1 below an intermediate, outside of the anchor's constraint",
     "DNS name outside of the anchor's constraint",
     "issuer of version 1",
     "SHA-1",

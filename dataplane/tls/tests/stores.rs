@@ -38,6 +38,9 @@ fn trust_stores_of_each_format_admit_a_server() {
     expect("key=node.pem", "trust=trust.jks", "User:ANONYMOUS");
     expect("key=node.pem", "trust=trust-marked.pem", "User:ANONYMOUS");
     expect("key=node.pem", "trust=trust-rejected.pem", "not signed by a trusted");
+    expect("key=node.pem|trust=trust-any.pem|client.auth=required", "key=alice.pem|trust=ca.pem", "User:CN=alice");
+    expect("key=node.pem|trust=trust-email.pem|client.auth=required", "key=alice.pem|trust=ca.pem", "is empty");
+    expect("key=node.pem", "trust=trust-email.pem", "not signed by a trusted");
     // As in the JDK, the chain of a key gives no trust.
     expect("key=node.pem", "trust=alice.p12|truststore.password=store-secret", "not signed by a trusted");
 }

@@ -8,3 +8,4 @@ pub(crate) mod principal_rules;
 mod purpose;
 mod trust;
 pub(crate) mod verifier;
+mod web_rules;

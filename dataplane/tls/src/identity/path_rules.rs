@@ -3,6 +3,8 @@
 
 use super::certificate::Certificate;
 use super::host_names::{allows_common_name, allows_host};
+use super::purpose::Purpose;
+use super::web_rules;
 use crate::algorithms::signatures::is_strong;
 use der::oid::AssociatedOid;
 use rustls::CertificateError;
@@ -55,7 +57,7 @@ impl Link {
 pub(super) fn check_path(
     path: &[&Link],
     anchor: &Link,
-    host: Option<&str>,
+    purpose: Purpose<'_>,
     now: UnixTime,
 ) -> Result<(), CertificateError> {
     // Otherwise a client whose own certificate is trusted could issue any name.
@@ -63,9 +65,16 @@ pub(super) fn check_path(
     for depth in 1..path.len() {
         check_intermediate(&path[depth].fields, &path[..depth], now)?;
     }
+    if !allows_common_name(&anchor.fields, &path[0].fields) {
+        // rustls refuses a wrong purpose too, which needs another cure.
+        purpose.check(&path[0].fields)?;
+        // The JDK skips an anchor's constraints, and clusters rely on that for clients such as `CN=alice`.
+        let is_exempt = web_rules::accept(path.iter().map(|link| &link.fields), &anchor.fields, purpose, now);
+        path[0].fields.demand(is_exempt, COMMON_NAME_OUTSIDE)?;
+    }
     let issuers = || path[1..].iter().copied().chain([anchor]);
     // A wildcard or a common name may match a host for which the authority must not speak.
-    let is_allowed = host.is_none_or(|host| issuers().all(|issuer| allows_host(&issuer.fields, host)));
+    let is_allowed = purpose.host().is_none_or(|host| issuers().all(|issuer| allows_host(&issuer.fields, host)));
     path[0]
         .fields
         .demand(is_allowed, "is shown by a host outside of its authority's name constraints; use another authority")?;
@@ -79,6 +88,8 @@ pub(super) fn check_path(
     Err(refusal(&path.get(fault.depth).unwrap_or(&anchor).fields, fault))
 }
 
+const COMMON_NAME_OUTSIDE: &str =
+    "has a common name outside of its authority's name constraints; give it a permitted name";
 const NO_AUTHORITY: &str =
     "has signed another one, but is no authority; it needs CA:TRUE, and keyCertSign if it has a keyUsage";
 
@@ -94,12 +105,10 @@ fn check_intermediate(issuer: &Certificate, below: &[&Link], now: UnixTime) -> R
         limit.is_none_or(|limit| authorities().count() <= usize::from(limit)),
         "has more authorities below it than its pathlen allows; use a higher authority",
     )?;
-    below[..1].iter().chain(authorities()).try_for_each(|link| {
-        link.fields.demand(
-            allows_common_name(issuer, &link.fields),
-            "has a common name outside of its authority's name constraints; give it a permitted name",
-        )
-    })
+    below[..1]
+        .iter()
+        .chain(authorities())
+        .try_for_each(|link| link.fields.demand(allows_common_name(issuer, &link.fields), COMMON_NAME_OUTSIDE))
 }
 
 /// Whether the certificate has no constraint and no critical extension that only AWS-LC would apply.

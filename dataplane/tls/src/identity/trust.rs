@@ -11,6 +11,8 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 const PATH_LEN_MAX: usize = 10;
 /// Issuers that the search tries for one peer.
 const ATTEMPTS_MAX: usize = 100;
+/// Signatures that the search checks for one peer, over all paths.
+const SIGNATURES_MAX: usize = 100;
 
 #[derive(Debug)]
 pub(super) struct Trust(Vec<Link>);
@@ -36,8 +38,16 @@ impl Trust {
             return Ok(peer.fields);
         }
         let sent: Vec<Link> = sent.iter().filter_map(parse).collect();
-        let mut search =
-            Search { trusted: &self.0, sent: &sent, purpose, now, attempts: 0, fault: None, obstacle: None };
+        let mut search = Search {
+            trusted: &self.0,
+            sent: &sent,
+            purpose,
+            now,
+            attempts: 0,
+            signatures: 0,
+            fault: None,
+            obstacle: None,
+        };
         if !search.completes(&[&peer]) {
             return Err(search.fault.or(search.obstacle).unwrap_or(CertificateError::UnknownIssuer));
         }
@@ -52,6 +62,7 @@ struct Search<'a> {
     purpose: Purpose<'a>,
     now: UnixTime,
     attempts: usize,
+    signatures: usize,
     /// Why the first path that reaches the trust store is not valid.
     fault: Option<CertificateError>,
     /// Why the search could not try an issuer.
@@ -62,15 +73,15 @@ impl Search<'_> {
     /// Whether a valid path begins with these certificates.
     fn completes(&mut self, path: &[&Link]) -> bool {
         for anchor in self.trusted {
-            if self.continues(path, anchor) {
-                let Err(fault) = check_path(path, anchor, self.purpose.host(), self.now) else { return true };
+            if self.continues(path, anchor) && self.is_signed(path, anchor) {
+                let Err(fault) = check_path(path, anchor, self.purpose, self.now) else { return true };
                 self.fault.get_or_insert(fault);
             }
         }
         self.sent.iter().any(|issuer| self.continues(path, issuer) && self.completes(&[path, &[issuer]].concat()))
     }
 
-    /// Whether the issuer has signed the last certificate of the path.
+    /// Whether the last certificate of the path names this issuer.
     fn continues(&mut self, path: &[&Link], issuer: &Link) -> bool {
         let last = path.last().expect("a path begins with the peer");
         if !last.native.names_as_issuer(&issuer.native) || path.contains(&issuer) {
@@ -86,10 +97,29 @@ impl Search<'_> {
             });
             return false;
         }
-        if let Err(obstacle) = last.check_signature_algorithm().and_then(|()| issuer.check_key()) {
+        true
+    }
+
+    /// Goes from the anchor downwards, so that a stranger cannot make the node compute with costly keys of its choice.
+    fn is_signed(&mut self, path: &[&Link], anchor: &Link) -> bool {
+        let downwards = || path.iter().rev().copied();
+        [anchor].into_iter().chain(downwards()).zip(downwards()).all(|(issuer, link)| self.has_signed(issuer, link))
+    }
+
+    fn has_signed(&mut self, issuer: &Link, link: &Link) -> bool {
+        self.signatures += 1;
+        if self.signatures > SIGNATURES_MAX {
+            self.obstacle.get_or_insert_with(|| {
+                link.fields.refusal(format_args!(
+                    "is beyond the limit of {SIGNATURES_MAX} signature checks; shorten the chain"
+                ))
+            });
+            return false;
+        }
+        if let Err(obstacle) = link.check_signature_algorithm().and_then(|()| issuer.check_key()) {
             self.obstacle.get_or_insert(obstacle);
             return false;
         }
-        last.native.is_signed_by(&issuer.native)
+        link.native.is_signed_by(&issuer.native)
     }
 }

@@ -29,7 +29,7 @@ pub(super) fn read(text: &str, key_password: Option<&str>) -> Result<KeyStore, T
         let der = SliceReader::new(&bytes)?.tlv_bytes()?;
         let certificate = Certificate::parse(der)?;
         if rejects_tls(&bytes[der.len()..])? {
-            tracing::warn!(subject = ?certificate.subject(), "a certificate is marked as rejected for TLS, so it gives no trust");
+            tracing::warn!(subject = ?certificate.subject(), "a certificate is marked as rejected for TLS or as trusted only for other purposes, so it gives no trust");
         } else {
             trusted.push(certificate.clone());
         }
@@ -43,15 +43,20 @@ pub(super) fn read(text: &str, key_password: Option<&str>) -> Result<KeyStore, T
     Ok(KeyStore { keys, trusted })
 }
 
-/// `marks` follow the certificate in OpenSSL's TRUSTED CERTIFICATE. Some bundles list distrusted authorities in this way.
+/// `marks` follow the certificate in OpenSSL's TRUSTED CERTIFICATE. They may list trusted and rejected purposes.
 fn rejects_tls(marks: &[u8]) -> der::Result<bool> {
+    const TRUSTED: Tag = Tag::Sequence;
     const REJECTED: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(0) };
     if marks.is_empty() {
         return Ok(false);
     }
     let fields = Vec::<AnyRef<'_>>::from_der(marks)?;
-    let Some(rejected) = fields.iter().find(|field| field.tag() == REJECTED) else { return Ok(false) };
-    let purposes: Vec<ObjectIdentifier> = AnyRef::new(Tag::Sequence, rejected.value())?.decode_as()?;
+    let has_tls = |tag: Tag| fields.iter().find(|field| field.tag() == tag).map(lists_tls).transpose();
+    Ok(has_tls(TRUSTED)? == Some(false) || has_tls(REJECTED)? == Some(true))
+}
+
+fn lists_tls(list: &AnyRef<'_>) -> der::Result<bool> {
+    let purposes: Vec<ObjectIdentifier> = AnyRef::new(Tag::Sequence, list.value())?.decode_as()?;
     Ok(purposes.iter().any(|it| [ANY_EXTENDED_KEY_USAGE, ID_KP_CLIENT_AUTH, ID_KP_SERVER_AUTH].contains(it)))
 }
 
