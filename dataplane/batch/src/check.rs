@@ -10,7 +10,7 @@
 
 use crate::builder::{BatchBuilder, BatchProducer};
 use crate::checked_batch::CheckedBatch;
-use crate::compression::{Codec, Compression, InflateError};
+use crate::compression::{Codec, Compression, InflateError, Strictness};
 use crate::header::{BatchError, BatchHeader, BatchView, NO_TIMESTAMP, restamp_timestamp};
 use crate::record::RecordError;
 use crate::record_summary::{RecordSummary, walk_record_summaries};
@@ -337,7 +337,7 @@ fn check_framed(
             return Ok(());
         }
         let visit = |index, record| records.visit(header, rules, index, record);
-        walk_record_summaries(view, rules.inflate_on_append(), visit)
+        walk_record_summaries(view, rules.inflate_on_append(), Strictness::Strict, visit)
     })
 }
 

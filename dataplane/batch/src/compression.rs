@@ -16,8 +16,8 @@ use gzip::GzipReader;
 use lz4::Lz4Reader;
 use snappy::SnappyReader;
 use std::io::Write;
-pub(crate) use step::Step;
 use step::copy_next;
+pub(crate) use step::{Step, Strictness};
 use zstandard::ZstdReader;
 
 /// The codec of a batch. The numbers are those of the attribute bits.
@@ -138,6 +138,7 @@ pub struct Inflater<B> {
     source: Source<B>,
     inflated: usize,
     cap: usize,
+    strictness: Strictness,
 }
 
 impl<B: AsRef<[u8]>> Inflater<B> {
@@ -150,7 +151,11 @@ impl<B: AsRef<[u8]>> Inflater<B> {
             Codec::Lz4 => Source::Lz4(Lz4Reader::new(bytes).map_err(corrupt)?),
             Codec::Zstd => Source::Zstd(ZstdReader::new(bytes)),
         };
-        Ok(Inflater { codec, source, inflated: 0, cap })
+        Ok(Inflater { codec, source, inflated: 0, cap, strictness: Strictness::Lenient })
+    }
+
+    pub(crate) fn with_strictness(self, strictness: Strictness) -> Inflater<B> {
+        Inflater { strictness, ..self }
     }
 
     /// The number of bytes that were decompressed.
@@ -187,8 +192,8 @@ impl<B: AsRef<[u8]>> Inflater<B> {
             Source::Plain(bytes, position) => copy_next((*bytes).as_ref(), position, out).unwrap_or(Step::End),
             Source::Gzip(reader) => reader.step(out).map_err(|error| corrupt(error.to_string()))?,
             Source::Zstd(reader) => reader.step(out).map_err(framed)?,
-            Source::Snappy(reader) => reader.step(out, allowed).map_err(framed)?,
-            Source::Lz4(reader) => reader.step(out, allowed).map_err(framed)?,
+            Source::Snappy(reader) => reader.step(out, allowed, self.strictness).map_err(framed)?,
+            Source::Lz4(reader) => reader.step(out, allowed, self.strictness).map_err(framed)?,
         };
         match step {
             Step::Wrote(count) if count > allowed => return Err(InflateError::TooLarge { cap }),

@@ -4,7 +4,7 @@
 
 use crate::check::{AppendOrigin, AppendRules, BatchRefusal, INLINE_BYTES_MAX, RecordsCheck, ValidationResult};
 use crate::check::{check_and_rebuild, check_batch, check_head, conclude, only_batch};
-use crate::compression::Codec;
+use crate::compression::{Codec, Strictness};
 use crate::header::{BATCH_HEADER_SIZE, BatchHeader};
 use crate::record_summary::next_skimmed;
 use crate::stream::{RecordStream, Walk};
@@ -114,7 +114,8 @@ impl LongCheck {
         let header = view.header();
         let codec = check_head(&view, &header, &self.rules)?;
         let body = self.bytes.slice(BATCH_HEADER_SIZE..view.size());
-        let stream = RecordStream::new(body, header.records_count, codec, self.rules.inflate_on_append())?;
+        let stream =
+            RecordStream::new(body, header.records_count, codec, self.rules.inflate_on_append(), Strictness::Strict)?;
         Ok(State::Reading(Box::new(Reading { header, codec, stream, records: RecordsCheck::new(self.now) })))
     }
 

@@ -2,7 +2,7 @@
 //! record may be as large as the whole uncompressed batch, so keys and values are skipped, and memory does not grow
 //! with the record.
 
-use crate::compression::Codec;
+use crate::compression::{Codec, Strictness};
 use crate::header::BatchView;
 use crate::record::{RecordError, RecordView};
 use crate::stream::{InflateLimits, RecordStream, StreamError, Walk, walk_plain};
@@ -35,13 +35,14 @@ impl From<&RecordView<'_>> for RecordSummary {
 pub(crate) fn walk_record_summaries(
     batch: &BatchView<'_>,
     limits: InflateLimits,
+    strictness: Strictness,
     mut visit: impl FnMut(u32, RecordSummary) -> Walk,
 ) -> Result<(), StreamError> {
     let codec = batch.codec().map_err(|unknown| StreamError::UnknownCodec(unknown.0))?;
     if codec == Codec::None {
         return walk_plain(batch, |index, record| visit(index, record.into()));
     }
-    let mut stream = RecordStream::new(batch.body(), batch.records_count(), codec, limits)?;
+    let mut stream = RecordStream::new(batch.body(), batch.records_count(), codec, limits, strictness)?;
     let mut index = 0;
     while let Some(record) = next_skimmed(&mut stream)? {
         if visit(index, record) == Walk::Stop {
@@ -178,7 +179,7 @@ mod tests {
     fn skimmed(bytes: &[u8], limits: InflateLimits) -> Result<Vec<RecordSummary>, StreamError> {
         let (view, _) = BatchView::parse(bytes).expect("a framed batch");
         let mut all = Vec::new();
-        walk_record_summaries(&view, limits, |_, record| {
+        walk_record_summaries(&view, limits, Strictness::Strict, |_, record| {
             all.push(record);
             Walk::Continue
         })?;

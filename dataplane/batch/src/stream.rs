@@ -1,7 +1,7 @@
 //! Reads the records of a batch one by one, in any codec. Memory does not grow with the uncompressed size of the batch:
 //! a window holds the present record, and the bytes that were decompressed with it.
 
-use crate::compression::{Codec, InflateError, Inflater, Step};
+use crate::compression::{Codec, InflateError, Inflater, Step, Strictness};
 use crate::header::BatchView;
 use crate::record::{RecordError, RecordView};
 use crate::varint;
@@ -47,7 +47,7 @@ pub fn walk_records(
     if codec == Codec::None {
         return walk_plain(batch, visit);
     }
-    let mut stream = RecordStream::new(batch.body(), batch.records_count(), codec, limits)?;
+    let mut stream = RecordStream::new(batch.body(), batch.records_count(), codec, limits, Strictness::Lenient)?;
     let mut index = 0;
     while let Some(record) = stream.next()? {
         if visit(index, &record) == Walk::Stop {
@@ -103,10 +103,11 @@ impl<B: AsRef<[u8]>> RecordStream<B> {
         count: i32,
         codec: Codec,
         limits: InflateLimits,
+        strictness: Strictness,
     ) -> Result<RecordStream<B>, StreamError> {
         let count =
             u32::try_from(count).map_err(|_| StreamError::Record { index: 0, error: RecordError::NegativeCount })?;
-        let inflater = Inflater::new(codec, body, limits.batch_bytes_max)?;
+        let inflater = Inflater::new(codec, body, limits.batch_bytes_max)?.with_strictness(strictness);
         Ok(RecordStream { inflater, window: Window::new(), ended: false, count, index: 0, limits })
     }
 

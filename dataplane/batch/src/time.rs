@@ -1,5 +1,6 @@
 //! Finds a record by its timestamp in one batch, for ListOffsets. The index of the log has led to the batch.
 
+use crate::compression::Strictness;
 use crate::header::BatchView;
 use crate::record_summary::walk_record_summaries;
 use crate::stream::{InflateLimits, StreamError, Walk};
@@ -38,7 +39,7 @@ pub fn find_time(
         return Ok(None);
     }
     let mut found = None;
-    walk_record_summaries(batch, limits, |_, record| {
+    walk_record_summaries(batch, limits, Strictness::Lenient, |_, record| {
         let record = FoundTime {
             offset: header.offset_at(record.offset_delta),
             timestamp: header.timestamp_at(record.timestamp_delta),

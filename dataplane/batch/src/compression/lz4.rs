@@ -5,7 +5,7 @@
 //! other.
 
 use super::frame_error::FrameError;
-use super::step::{Step, copy_next};
+use super::step::{Step, Strictness, copy_next};
 use lz4_flex::block::{DecompressError, decompress_into};
 use twox_hash::XxHash32;
 
@@ -19,6 +19,7 @@ const STORED: u32 = 1 << 31;
 
 mod flags {
     pub(super) const RESERVED: u8 = 0x03;
+    pub(super) const CONTENT_CHECKSUM: u8 = 0x04;
     pub(super) const CONTENT_SIZE: u8 = 0x08;
     pub(super) const BLOCK_CHECKSUM: u8 = 0x10;
     pub(super) const INDEPENDENT: u8 = 0x20;
@@ -32,6 +33,7 @@ pub(super) struct Lz4Reader<B> {
     next: usize,
     block_size_max: usize,
     block_checksums: bool,
+    content_checksum: bool,
     /// The next block does not fit into the caller's output.
     is_next_long: bool,
     /// The last such block, and how many of its bytes the caller has.
@@ -83,6 +85,7 @@ impl<B: AsRef<[u8]>> Lz4Reader<B> {
             next,
             block_size_max,
             block_checksums,
+            content_checksum: flags & flags::CONTENT_CHECKSUM != 0,
             is_next_long: false,
             block: Vec::new(),
             position: 0,
@@ -90,13 +93,13 @@ impl<B: AsRef<[u8]>> Lz4Reader<B> {
     }
 
     /// A block of more than `allowed` bytes is refused.
-    pub(super) fn step(&mut self, out: &mut [u8], allowed: usize) -> Result<Step, FrameError> {
+    pub(super) fn step(&mut self, out: &mut [u8], allowed: usize, strictness: Strictness) -> Result<Step, FrameError> {
         if let Some(step) = copy_next(&self.block, &mut self.position, out) {
             return Ok(step);
         }
         let mut own = std::mem::take(&mut self.block);
         self.position = 0;
-        let Some(packed) = self.next_block()? else { return Ok(Step::End) };
+        let Some(packed) = self.next_block(strictness)? else { return Ok(Step::End) };
         let most = self.block_size_max.min(allowed);
         let fits = !self.is_next_long && out.len() >= most.min(BLOCK_SIZE);
         let room = if fits {
@@ -120,14 +123,18 @@ impl<B: AsRef<[u8]>> Lz4Reader<B> {
         Ok(Step::Wrote(if fits { count } else { 0 }))
     }
 
-    /// `None` at the end mark. As in Kafka, the checksum of the whole content is ignored, because the batch has its own.
-    fn next_block(&self) -> Result<Option<PackedBlock<'_>>, FrameError> {
+    /// `None` at the end mark. As in Kafka, the checksum of the whole content must be there if the frame announces it.
+    /// Its value is ignored, because the batch has its own.
+    fn next_block(&self, strictness: Strictness) -> Result<Option<PackedBlock<'_>>, FrameError> {
         const SHORT: FrameError = FrameError::Corrupt("it ends before its end mark");
         let all = self.bytes.as_ref();
         let (size, rest) = all[self.next..].split_first_chunk::<4>().ok_or(SHORT)?;
         let size = u32::from_le_bytes(*size);
         let length = (size & !STORED) as usize;
         if length == 0 {
+            if self.content_checksum && rest.len() < size_of::<u32>() && strictness == Strictness::Strict {
+                return Err(FrameError::Corrupt("it ends before the content checksum that it announces"));
+            }
             return Ok(None);
         }
         if length > self.block_size_max {
@@ -202,7 +209,7 @@ mod tests {
     fn read_all(bytes: &[u8]) -> Result<Vec<u8>, String> {
         let mut reader = Lz4Reader::new(bytes)?;
         let mut out = vec![0; 100];
-        match reader.step(&mut out, 100) {
+        match reader.step(&mut out, 100, Strictness::Strict) {
             Ok(Step::Wrote(count)) => Ok(out[..count].to_vec()),
             Ok(step) => panic!("{step:?}"),
             Err(FrameError::Corrupt(reason)) => Err(reason.into()),

@@ -2,14 +2,14 @@
 //! lengths. Other clients write one block without header. Both are read.
 
 use super::frame_error::FrameError;
-use super::step::{Step, copy_next};
+use super::step::{Step, Strictness, copy_next};
 use std::ops::Range;
 
 /// The first eight bytes of the header. Two version numbers follow: that of the writer, and the oldest version that can
 /// read the stream.
 const MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const HEADER_SIZE: usize = 16;
-const VERSION: u32 = 1;
+const VERSION: i32 = 1;
 /// The block size of the Java library.
 const BLOCK_SIZE: usize = 32 * 1024;
 /// Three bytes of Snappy decompress to 64 bytes at most. A block that claims more is damaged.
@@ -35,12 +35,13 @@ impl<B: AsRef<[u8]>> SnappyReader<B> {
             return Err("there is nothing");
         }
         let framed = all.starts_with(&MAGIC);
-        let next = if framed { all.len() - after_header(all)?.len() } else { 0 };
+        // The Java library accepts any version in the first header.
+        let next = if framed { header_version(all).map(|_| HEADER_SIZE)? } else { 0 };
         Ok(SnappyReader { bytes, next, framed, is_next_long: false, block: Vec::new(), position: 0 })
     }
 
     /// A block of more than `allowed` bytes is refused.
-    pub(super) fn step(&mut self, out: &mut [u8], allowed: usize) -> Result<Step, FrameError> {
+    pub(super) fn step(&mut self, out: &mut [u8], allowed: usize, strictness: Strictness) -> Result<Step, FrameError> {
         if let Some(step) = copy_next(&self.block, &mut self.position, out) {
             return Ok(step);
         }
@@ -48,7 +49,10 @@ impl<B: AsRef<[u8]>> SnappyReader<B> {
         let rest = &all[self.next..];
         // Another stream follows. Its header stands in place of a length.
         if self.framed && rest.starts_with(&MAGIC) {
-            self.next = all.len() - after_header(rest).map_err(FrameError::Corrupt)?.len();
+            if header_version(rest).map_err(FrameError::Corrupt)? < VERSION && strictness == Strictness::Strict {
+                return Err(FrameError::Corrupt("a later header has a version below 1"));
+            }
+            self.next += HEADER_SIZE;
             return Ok(Step::Wrote(0));
         }
         let Some(place) = first_block(rest, self.framed).map_err(FrameError::Corrupt)? else { return Ok(Step::End) };
@@ -86,10 +90,10 @@ fn first_block(bytes: &[u8], framed: bool) -> Result<Option<Range<usize>>, &'sta
     if length > rest.len() { Err("it ends inside a block") } else { Ok(Some(field.len()..field.len() + length)) }
 }
 
-fn after_header(bytes: &[u8]) -> Result<&[u8], &'static str> {
-    let (header, rest) = bytes.split_first_chunk::<HEADER_SIZE>().ok_or("it ends inside its header")?;
-    let oldest = u32::from_be_bytes([header[8], header[9], header[10], header[11]]);
-    if oldest < VERSION { Err("its version is none that exists") } else { Ok(rest) }
+/// The writer's version in the header with which these bytes begin.
+fn header_version(bytes: &[u8]) -> Result<i32, &'static str> {
+    let header = bytes.first_chunk::<HEADER_SIZE>().ok_or("it ends inside its header")?;
+    Ok(i32::from_be_bytes([header[8], header[9], header[10], header[11]]))
 }
 
 pub(super) fn compress(raw: &[u8], out: &mut Vec<u8>) {

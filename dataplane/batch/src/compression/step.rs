@@ -17,3 +17,12 @@ pub(super) fn copy_next(bytes: &[u8], position: &mut usize, out: &mut [u8]) -> O
     *position += count;
     (count > 0).then_some(Step::Wrote(count))
 }
+
+/// How a reader treats a flaw that hides no record, but stops Java's consumer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Strictness {
+    /// Refuses it. This is for a batch that is to be appended.
+    Strict,
+    /// Passes over it, so that a log with such a batch can be searched, compacted and read.
+    Lenient,
+}

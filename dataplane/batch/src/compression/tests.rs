@@ -93,3 +93,9 @@ fn cut_streams_are_corrupt() {
         }
     }
 }
+
+#[test]
+fn a_stored_lz4_frame_may_lack_its_content_checksum() {
+    let frame = b"\x04\x22\x4d\x18\x64\x40\xa7\x02\0\0\x80hi\0\0\0\0";
+    assert_eq!(inflate(Codec::Lz4, frame, 100).as_deref(), Ok(&b"hi"[..]));
+}

@@ -4,6 +4,7 @@
 use super::text::{load, unhex};
 use base::{LeaderEpoch, Offset, WallMillis};
 use pollux_batch::check::check_and_rebuild;
+use pollux_batch::long_check::{CheckProgress, LongCheck};
 use pollux_batch::{
     AppendOrigin, AppendRules, BatchHeader, BatchRefusal, BatchView, Codec, Compression, InflateLimits, TimestampType,
     inflate, stamp_offset,
@@ -14,7 +15,7 @@ const BASE: Offset = Offset(42);
 const EPOCH: LeaderEpoch = LeaderEpoch(5);
 
 /// Batches that are refused here, but not by Kafka: the case, Kafka's result, and ours.
-const DIFFERENCES: [(&str, &str, &str); 4] = [
+const DIFFERENCES: [(&str, &str, &str); 6] = [
     // Kafka stores the batch, and the log has a gap in its offsets.
     ("numbered 1 in none", "NONE", "INVALID_RECORD"),
     // Kafka tries to renumber the records, and fails.
@@ -22,6 +23,9 @@ const DIFFERENCES: [(&str, &str, &str); 4] = [
     // Kafka does not compare the length of a compressed record with its fields. Its consumers fail later.
     ("length too large in gzip", "NONE", "INVALID_RECORD"),
     ("length too small in gzip", "NONE", "INVALID_RECORD"),
+    // The stream ends inside a member or a frame. Whether Java notices that depends on where its buffer ends.
+    ("10 bytes of the second header in gzip", "NONE", "UNKNOWN_SERVER_ERROR"),
+    ("a cut second frame in zstd", "NONE", "UNKNOWN_SERVER_ERROR"),
 ];
 
 struct Case<'a> {
@@ -89,6 +93,11 @@ fn every_batch_is_judged_and_stored_as_by_kafka() {
     let mut differences = 0;
     for case in text.lines().map(parse) {
         let result = check_and_rebuild(&case.sent, None, &case.rules, NOW);
+        let mut stepwise = LongCheck::new(case.sent.clone().into(), None, case.rules, NOW);
+        let mut nanos = usize::MAX;
+        if matches!(stepwise.advance(&mut nanos), CheckProgress::Done) {
+            assert_eq!(stepwise.into_outcome().is_ok(), result.is_ok(), "{} in steps", case.name);
+        }
         let (verdict, named) = match &result {
             Ok(_) => ("NONE", Vec::new()),
             Err(refusal @ BatchRefusal::Records(records)) => {

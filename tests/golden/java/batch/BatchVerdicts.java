@@ -59,6 +59,7 @@ public class BatchVerdicts {
             timestamps();
             topics();
             compressed();
+            streamEnds();
             System.exit(0);
         } catch (Throwable error) {
             error.printStackTrace();
@@ -196,6 +197,57 @@ public class BatchVerdicts {
                 produce((more.length < 6 ? more.length + " bytes" : "the same again") + " after it in " + type.name, longer);
             }
         }
+    }
+
+    /** Each stream has one whole record. They differ in their headers, and in what follows the record. */
+    static void streamEnds() throws Exception {
+        String record = "0e00000001027800";
+        String lz4 = "04224d186440a7" + "08000080" + record;
+        everyLength("checksum", CompressionType.LZ4, lz4 + "00000000", "0988e9a9");
+        stream("a wrong checksum", CompressionType.LZ4, lz4 + "00000000" + "00000000");
+        stream("a stored end mark", CompressionType.LZ4, lz4 + "00000080" + "0988e9a9");
+
+        String magic = "82534e4150505900";
+        String block = "0000000a" + "081c" + record;
+        String snappy = magic + "0000000100000001" + block;
+        for (String version : List.of("00000000", "00000002", "ffffffff")) {
+            stream("version " + version, CompressionType.SNAPPY, magic + version + version + block);
+            stream("second version " + version, CompressionType.SNAPPY, snappy + magic + version + version);
+        }
+        everyLength("second header", CompressionType.SNAPPY, snappy, magic + "0000000100000001");
+        everyLength("empty block", CompressionType.SNAPPY, snappy, "0000000100");
+        stream("a length of 0", CompressionType.SNAPPY, snappy + "00000000");
+        everyLength("zeros after a bare block", CompressionType.SNAPPY, "081c" + record, "0000");
+
+        String header = "1f8b08000000000000ff";
+        String member = header + "010800f7ff" + record;
+        String trailer = "ae8d762c08000000";
+        everyLength("trailer", CompressionType.GZIP, member, trailer);
+        everyLength("second header", CompressionType.GZIP, member + trailer, header);
+        stream("an empty second member", CompressionType.GZIP, member + trailer + header + "0300" + "00".repeat(8));
+        stream("a cut second member", CompressionType.GZIP, member + trailer + header + "0300" + "00".repeat(7));
+        stream("a second method", CompressionType.GZIP, member + trailer + "1f8b07" + "00".repeat(30));
+        stream("an endless second name", CompressionType.GZIP, member + trailer + "1f8b0808" + "61".repeat(30));
+
+        String zstd = "28b52ffd2008" + "410000" + record;
+        everyLength("wrong checksum", CompressionType.ZSTD, "28b52ffd2408" + "410000" + record, "00000000");
+        everyLength("last block", CompressionType.ZSTD, "28b52ffd2008" + "400000" + record, "010000");
+        stream("an empty second frame", CompressionType.ZSTD, zstd + "28b52ffd2000" + "010000");
+        stream("a cut second frame", CompressionType.ZSTD, zstd + "28b52ffd2000");
+        stream("a skippable frame", CompressionType.ZSTD, zstd + "502a4d18" + "01000000" + "00");
+    }
+
+    static void everyLength(String name, CompressionType type, String start, String end) throws Exception {
+        for (int length = 0; 2 * length <= end.length(); length++) {
+            stream(length + " bytes of the " + name, type, start + end.substring(0, 2 * length));
+        }
+    }
+
+    static void stream(String name, CompressionType type, String digits) throws Exception {
+        byte[] batch = join(slice(bytes(wide(type, 1)), 61), HexFormat.of().parseHex(digits));
+        ByteBuffer.wrap(batch).putInt(8, batch.length - 12);
+        seal(batch);
+        produce(name + " in " + type.name, batch);
     }
 
     static MemoryRecordsBuilder wide(int size) {
