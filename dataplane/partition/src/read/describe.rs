@@ -29,11 +29,15 @@ fn epoch_end(store: &Store, table: &PartitionTable, entry: &EpochEndsEntry) -> R
     Ok(EpochEnd { epoch: found.map(|(epoch, _)| epoch), end: found.map(|(_, end)| end) })
 }
 
+/// A follower answers too, so that an operator can compare the replicas.
 pub(crate) fn on_describe_producers(context: &mut Context<'_>, table: &PartitionTable, command: DescribeProducers) {
     let DescribeProducers { request_id, entries } = command;
     let mut room = PRODUCERS_AN_OUTCOME;
     let mut describe = |entry: &DescribeProducersEntry| {
-        let (_, replica) = table.leader(entry.partition, None)?;
+        let replica = table.replica(entry.partition).ok_or(PartitionError::Unknown)?;
+        if replica.has_failed() {
+            return Err(PartitionError::Storage);
+        }
         let mut states = context.store.partition(replica.log()).producers().iter_from(entry.from);
         let producers: Vec<ProducerFacts> = states.by_ref().take(room).map(producer_facts).collect();
         room -= producers.len();

@@ -45,7 +45,8 @@ impl ClientView<'_> {
         core.map(|core| (id, core)).ok_or(ErrorCode::NotLeaderOrFollower)
     }
 
-    /// As `locate`, but this node may also follow the partition.
+    /// As `locate`, but this node may also follow the partition. As in Kafka, a follower compares the leader epoch of a
+    /// request before it says that it does not lead.
     #[inline]
     pub(crate) fn locate_replica(
         &self,
@@ -68,6 +69,10 @@ impl ClientView<'_> {
 
     pub(crate) fn locate_by_name(&self, topic: &str, index: i32) -> Result<(PartitionId, CoreId), ErrorCode> {
         self.locate(self.view.topic(topic).map(|topic| &**topic), index, false)
+    }
+
+    pub(crate) fn locate_replica_by_name(&self, topic: &str, index: i32) -> Result<(PartitionId, CoreId), ErrorCode> {
+        self.locate_replica(self.view.topic(topic).map(|topic| &**topic), index, false)
     }
 
     /// The broker's address on the client's listener. `None` if the broker is fenced, unknown or lacks the listener.

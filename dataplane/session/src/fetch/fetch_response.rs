@@ -132,7 +132,11 @@ impl FetchResponse {
             let partition = PartitionResponse::unknown(requested.key.index.0, error);
             partitions.push((requested, partition));
         }
-        let endpoints = leader_endpoints(cluster, &partitions);
+        // Followers take addresses from the metadata.
+        let endpoints = match options.reader {
+            ReaderKind::Follower(_) => Vec::new(),
+            _ => leader_endpoints(cluster, &partitions),
+        };
         let (session_id, session) = update_session(session, options.uses_topic_ids, &mut partitions);
         let partitions = partitions.into_iter().map(|(requested, partition)| (requested.key.topic, partition));
         let (bytes, records) = encode(info, 0, session_id, group_by_topic(partitions), &endpoints);

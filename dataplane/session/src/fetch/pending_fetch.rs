@@ -124,7 +124,7 @@ impl PendingFetch {
             Some(session) => session.update(fetch.fetches, &fetch.forgotten, |key, fetch, topic_name| {
                 remember_name(cluster, key, topic_name);
                 let requested = RequestedPartition { key: key.clone(), fetch: fetch.clone(), topic_name: None };
-                locate(cluster, &mut rights, requested, topic_name.as_deref(), reader, accepts_followers)
+                locate(cluster, &mut rights, requested, topic_name.as_deref())
             }),
             None => {
                 let make = |(key, fetch): (PartitionKey, PartitionFetch)| {
@@ -132,14 +132,7 @@ impl PendingFetch {
                     if matches!(context, FetchContext::Full { .. }) {
                         remember_name(cluster, &key, &mut topic_name);
                     }
-                    locate(
-                        cluster,
-                        &mut rights,
-                        RequestedPartition { key, fetch, topic_name },
-                        None,
-                        reader,
-                        accepts_followers,
-                    )
+                    locate(cluster, &mut rights, RequestedPartition { key, fetch, topic_name }, None)
                 };
                 fetch.fetches.into_iter().map(make).collect()
             }
@@ -437,8 +430,6 @@ fn locate(
     rights: &mut ReadRights<'_>,
     requested: RequestedPartition,
     name: Option<&str>,
-    reader: ReaderKind,
-    accepts_followers: bool,
 ) -> LocatedPartition {
     let key = &requested.key;
     let (topic, by_id) = (key.topic.find(cluster.view), matches!(key.topic, TopicKey::Id(_)));
@@ -449,16 +440,8 @@ fn locate(
     if !rights.allow(known_name, topic.map(|topic| topic.id)) {
         return LocatedPartition { requested, location: Err(ErrorCode::TopicAuthorizationFailed), readable: 0 };
     }
-    let replicas = topic.and_then(|topic| topic.partition(key.index)).map(|partition| &partition.replicas);
-    let is_no_replica =
-        matches!((reader, replicas), (ReaderKind::Follower(node), Some(replicas)) if !replicas.contains(&node));
-    let topic = topic.map(|topic| &**topic);
-    let location = match accepts_followers {
-        true => cluster.locate_replica(topic, key.index.0, by_id),
-        false => cluster.locate(topic, key.index.0, by_id),
-    };
-    let location = match location {
-        Ok(_) if is_no_replica => Err(ErrorCode::NotLeaderOrFollower),
+    // The core decides whether its replica serves this reader.
+    let location = match cluster.locate_replica(topic.map(|topic| &**topic), key.index.0, by_id) {
         Err(ErrorCode::UnknownTopicId) => Err(unknown_id(cluster, name, key.index)),
         location => location,
     };

@@ -261,12 +261,7 @@ fn list_offsets(
                 leader_epoch: -1,
                 ..Default::default()
             };
-            let location = match reader {
-                ReaderKind::Debugging => {
-                    cluster.locate_replica(cluster.view.topic(&topic.name).map(|it| &**it), index, false)
-                }
-                _ => cluster.locate_by_name(&topic.name, index),
-            };
+            let location = cluster.locate_replica_by_name(&topic.name, index);
             match (location, offset_query(partition.timestamp, version)) {
                 _ if !is_allowed => answer.error_code = ErrorCode::TopicAuthorizationFailed.code(),
                 _ if times[&(topic.name.as_str(), index)] > 1 => {
@@ -329,7 +324,7 @@ fn epoch_ends(cluster: ClientView<'_>, rights: &Rights, request: &OffsetForLeade
             let index = partition.partition;
             let mut answer =
                 EpochEndOffset { partition: index, leader_epoch: -1, end_offset: -1, ..Default::default() };
-            match cluster.locate_by_name(&topic.topic, index) {
+            match cluster.locate_replica_by_name(&topic.topic, index) {
                 _ if !is_allowed => answer.error_code = ErrorCode::TopicAuthorizationFailed.code(),
                 Err(error) => answer.error_code = error.code(),
                 Ok((id, core)) => questions.ask(core, |index| EpochEndsEntry {

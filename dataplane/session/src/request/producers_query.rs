@@ -114,7 +114,7 @@ impl PartitionAnswer {
     fn new(cluster: ClientView<'_>, topic: &KafkaString, partition_index: i32, is_allowed: bool) -> PartitionAnswer {
         let response = PartitionResponse { partition_index, ..Default::default() };
         let mut answer = PartitionAnswer { response, place: None, slices: Vec::new() };
-        match cluster.locate_by_name(topic, partition_index) {
+        match cluster.locate_replica_by_name(topic, partition_index) {
             _ if !base::is_valid_topic_name(topic) => {
                 let text = KafkaString::from_static("The topic's name is not valid.");
                 answer.fail(ErrorCode::InvalidTopicException, Some(text));
