@@ -2,6 +2,7 @@
 
 mod apache;
 mod common;
+mod cordons;
 mod fold;
 mod million;
 mod reads;

@@ -10,7 +10,7 @@ use access::AclOperation;
 use base::NodeId;
 use image::{MetadataRecord, Resource, resource_type};
 use settings::{AlterOperation, ConfigChange, Scope, SettingTexts};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use wire::messages::alter_configs_response::AlterConfigsResourceResponse as LegacyResult;
 use wire::messages::incremental_alter_configs_request::AlterableConfig;
 use wire::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
@@ -18,6 +18,8 @@ use wire::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 use wire::{ErrorCode, KafkaString, MetadataRecordKind};
+
+const CORDON: &str = "cordoned.log.dirs";
 
 /// New values by name. `None` removes a value.
 type Changes = Vec<(String, Option<String>)>;
@@ -37,6 +39,7 @@ pub(super) fn alter(
     let (records, responses) = alter_resources(state, named, |resource, configs| {
         if resource.resource_type == resource_type::BROKER_LOGGER {
             requester.require(AclOperation::ClusterAction)?;
+            return check_loggers(state, requester, &resource.name, configs).map(|()| Vec::new());
         }
         let changes = configs.iter().map(|config| ConfigChange {
             name: &config.name,
@@ -47,6 +50,21 @@ pub(super) fn alter(
     })?;
     let response = IncrementalAlterConfigsResponse { responses, ..Default::default() };
     Ok(Decision::atomic(records, response)?.validate_only(request.validate_only))
+}
+
+/// Pollux has no loggers that can be set. A broker forwards only an empty change of its own.
+fn check_loggers(
+    state: &ClusterState<'_>,
+    requester: &Requester,
+    node: &str,
+    loggers: &[AlterableConfig],
+) -> ApiResult<()> {
+    let own = state.options.node;
+    if !requester.is_forwarded && node.parse() != Ok(own.0) {
+        return Err(ApiError::invalid(format!("This is node {own}. Ask node {node} about its loggers.")));
+    }
+    let Some(logger) = loggers.first() else { return Ok(()) };
+    Err(ApiError::new(ErrorCode::InvalidConfig, format!("Logger {} does not exist!", logger.name)))
 }
 
 /// The response if the request fails as a whole.
@@ -154,12 +172,53 @@ fn alter_resource(
     if scope(resource).is_some() {
         check_config_right(&requester.rights, AclOperation::AlterConfigs, resource.resource_type, &resource.name)?;
     }
-    let new = changed_configs(state, resource, changes)?;
+    let new = changed_configs(state, resource, &effective_changes(changes))?;
+    if resource.resource_type == resource_type::BROKER
+        && let Some((_, directories)) = new.iter().find(|(name, _)| name == CORDON)
+    {
+        check_cordon(state, requester, resource, directories.as_deref())?;
+    }
     check_exists(state, resource)?;
     let record = |(name, value): &(String, Option<String>)| {
         config(resource.resource_type, &resource.name, name, value.as_deref())
     };
     Ok(new.iter().map(record).collect())
+}
+
+/// As in Kafka's controller, the last change of a name counts, and setting null deletes. A broker refuses both forms.
+fn effective_changes<'a>(changes: &[ConfigChange<'a>]) -> Vec<ConfigChange<'a>> {
+    let mut names = HashSet::new();
+    let mut effective = Vec::new();
+    for change in changes.iter().rev().filter(|change| names.insert(change.name)) {
+        let sets_null = change.operation == AlterOperation::Set && change.value.is_none();
+        let operation = if sets_null { AlterOperation::Delete } else { change.operation };
+        effective.push(ConfigChange { operation, ..*change });
+    }
+    effective.reverse();
+    effective
+}
+
+/// Only a broker knows its directories. So a request that no broker has checked may end a cordon, but not begin one.
+fn check_cordon(
+    state: &ClusterState<'_>,
+    requester: &Requester,
+    broker: &Resource,
+    directories: Option<&str>,
+) -> ApiResult<()> {
+    let stored = state.stored_config(broker);
+    let current = stored.get(CORDON);
+    let removes_stored = current.is_some() && directories.is_none();
+    if !state.level().has_cordoned_directories() && !removes_stored {
+        let message = format!("{CORDON} needs metadata.version 4.3-IV0. Raise that level with kafka-features.");
+        return Err(ApiError::new(ErrorCode::InvalidConfig, message));
+    }
+    let cordoned: HashSet<&str> = current.into_iter().flat_map(|list| list.split(',')).map(str::trim).collect();
+    let wanted = directories.unwrap_or_default().trim();
+    if requester.is_forwarded || wanted.is_empty() || wanted.split(',').all(|one| cordoned.contains(one.trim())) {
+        return Ok(());
+    }
+    let message = format!("A controller can only remove entries from {CORDON}. To add one, ask the broker itself.");
+    Err(ApiError::new(ErrorCode::InvalidConfig, message))
 }
 
 /// The new values of a resource. They are checked together with the values that stay.

@@ -124,6 +124,7 @@ mod tests {
                 rights: Authorizer::default().rights(ApiKey::CreateTopics, caller),
                 mutation_quota: quotas.find(QuotaKind::ControllerMutation, user, &client.to_string()),
                 has_authenticated: true,
+                is_forwarded: false,
             };
             let now = Monotonic::ZERO + Duration::from_secs(seconds);
             buckets.account(&requester, ApiKey::CreateTopics, 7, now).charge(20).is_ok()

@@ -14,13 +14,20 @@ pub struct Requester {
     pub mutation_quota: Option<Quota>,
     /// The principal comes from SASL or from a certificate. For a forwarded request, the broker has checked that.
     pub has_authenticated: bool,
+    /// A broker has checked the request, and has passed it on.
+    pub is_forwarded: bool,
 }
 
 impl Requester {
     /// The controller's own process, which needs no right.
     pub(crate) fn own(api: ApiKey) -> Requester {
         let caller = Caller { principal: Principal::anonymous(), address: Ipv4Addr::LOCALHOST.into() };
-        Requester { rights: Authorizer::default().rights(api, caller), mutation_quota: None, has_authenticated: false }
+        Requester {
+            rights: Authorizer::default().rights(api, caller),
+            mutation_quota: None,
+            has_authenticated: false,
+            is_forwarded: false,
+        }
     }
 
     pub(crate) fn principal(&self) -> &Principal {

@@ -13,7 +13,7 @@ use wire::messages::incremental_alter_configs_response::AlterConfigsResourceResp
 use wire::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
-use wire::{ApiKey, KafkaString, ResponseKind};
+use wire::{ApiKey, ErrorCode, KafkaString, ResponseKind};
 
 /// Says why a listener cannot go from the first TLS settings to the second. It reads their key and trust stores.
 pub type StoreCheck = fn(&SecurityProperties, &SecurityProperties) -> Result<(), String>;
@@ -147,29 +147,34 @@ impl Screen<'_> {
             resource_type::BROKER | resource_type::BROKER_LOGGER => {
                 let denial = |error: ApiError| ApiError::code_only(error.code);
                 self.requester.require(AclOperation::AlterConfigs).map_err(denial)?;
-                self.check_own(kind, name, changes).map_err(ApiError::invalid)
+                self.check_node(name).map_err(ApiError::invalid)?;
+                if kind == resource_type::BROKER {
+                    return self.check_own(name, changes).map_err(ApiError::invalid);
+                }
+                // Pollux has no loggers that can be set.
+                let Some(logger) = changes.first() else { return Ok(()) };
+                Err(ApiError::new(ErrorCode::InvalidConfig, format!("Logger {} does not exist!", logger.name)))
             }
             resource_type::TOPIC | resource_type::CLIENT_METRICS | resource_type::GROUP => Ok(()),
             _ => Err(unknown_type(kind)),
         }
     }
 
-    /// Returns Kafka's error message if this broker refuses to change its settings.
-    fn check_own(&self, kind: i8, name: &str, changes: &[ConfigChange<'_>]) -> Result<(), String> {
-        let ReadContext { node, settings, .. } = self.reading;
+    /// The name of a resource must be empty, or this broker's id.
+    fn check_node(&self, name: &str) -> Result<(), String> {
+        let node = self.reading.node;
         match name.parse::<i32>() {
-            _ if name.is_empty() => {}
-            Err(_) => return Err(format!("Node id must be an integer, but it is: {name}")),
-            Ok(id) if id != node.0 => {
-                return Err(format!("Unexpected broker id, expected {node}, but received {name}"));
-            }
-            Ok(_) => {}
+            _ if name.is_empty() => Ok(()),
+            Err(_) => Err(format!("Node id must be an integer, but it is: {name}")),
+            Ok(id) if id != node.0 => Err(format!("Unexpected broker id, expected {node}, but received {name}")),
+            Ok(_) => Ok(()),
         }
-        if kind == resource_type::BROKER_LOGGER {
-            // Pollux has no loggers that can be set.
-            return changes.first().map_or(Ok(()), |change| Err(format!("Logger {} does not exist!", change.name)));
-        }
-        settings::check_broker_change(settings, !name.is_empty(), changes).map_err(|refusal| refusal.message)?;
+    }
+
+    /// Returns Kafka's error message if this broker refuses to change its settings.
+    fn check_own(&self, name: &str, changes: &[ConfigChange<'_>]) -> Result<(), String> {
+        settings::check_broker_change(self.reading.settings, !name.is_empty(), changes)
+            .map_err(|refusal| refusal.message)?;
         self.check_stores(!name.is_empty(), changes)
     }
 

@@ -9,6 +9,9 @@ use wire::ErrorCode;
 use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use wire::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
+/// In CreateTopics, this leaves the number of partitions or replicas to the controller.
+const CONTROLLERS_DEFAULT: i32 = -1;
+
 #[derive(Debug, Default)]
 pub(crate) struct TopicCreation {
     /// Topics whose creation is under way. Clients repeat their requests until the topic exists.
@@ -101,7 +104,12 @@ fn topic_to_create(name: &str, settings: &BrokerSettings) -> CreatableTopic {
             ];
             (topic.partitions, topic.replication_factor.into(), configs)
         }
-        _ => (values.num_partitions, values.default_replication_factor, Vec::new()),
+        _ => {
+            let if_set = |name: &str, own| if settings.file().contains_key(name) { own } else { CONTROLLERS_DEFAULT };
+            let partitions = if_set("num.partitions", values.num_partitions);
+            let replicas = if_set("default.replication.factor", values.default_replication_factor);
+            (partitions, replicas, Vec::new())
+        }
     };
     let replication_factor = i16::try_from(replicas).unwrap_or(i16::MAX);
     CreatableTopic { name: name.into(), num_partitions, replication_factor, configs, ..Default::default() }

@@ -132,7 +132,8 @@ mod tests {
             assert!(checks_of(*api).is_some(), "the table lacks {api}");
             let caller = Caller { principal: base::Principal::anonymous(), address: [10, 0, 0, 1].into() };
             let rights = Authorizer::standard([], false).rights(*api, caller);
-            Requester { rights, mutation_quota: None, has_authenticated: true }.check_cluster(*api).is_ok()
+            let requester = Requester { rights, mutation_quota: None, has_authenticated: true, is_forwarded: false };
+            requester.check_cluster(*api).is_ok()
         };
         let passing = ApiKey::ALL.iter().copied().filter(|api| is_served(*api)).filter(passes);
         let with_own_checks = "Fetch SaslHandshake ApiVersions CreateTopics DeleteTopics DescribeConfigs AlterConfigs \

@@ -78,7 +78,11 @@ impl Rules {
 
     /// For a request that has come to a listener with this protocol.
     pub fn requester(&self, api: ApiKey, sender: &Sender, protocol: SecurityProtocol) -> Requester {
-        Requester { has_authenticated: sender.has_authenticated(protocol), ..self.forwarded(api, sender) }
+        Requester {
+            has_authenticated: sender.has_authenticated(protocol),
+            is_forwarded: false,
+            ..self.forwarded(api, sender)
+        }
     }
 
     /// For a request that a broker has passed on to the controller.
@@ -88,6 +92,7 @@ impl Rules {
             rights: self.authorizer.rights(api, sender.caller.clone()),
             mutation_quota: self.quotas.find(QuotaKind::ControllerMutation, sender.caller.principal.name(), client_id),
             has_authenticated: true,
+            is_forwarded: true,
         }
     }
 }
