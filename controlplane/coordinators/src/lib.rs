@@ -16,6 +16,7 @@ mod group;
 mod job;
 mod lag;
 mod marker_writes;
+mod mentions;
 mod messages;
 mod modern_requests;
 mod offset_guards;

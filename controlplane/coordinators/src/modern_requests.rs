@@ -6,13 +6,14 @@ use crate::group::{
     check_streams_heartbeat, consumer_heartbeat, describe_consumer_group, describe_share_group, describe_streams_group,
     share_heartbeat, streams_heartbeat,
 };
+use crate::mentions::Mentions;
 use crate::messages::CoordinatorRequest;
 use crate::response::{ModernDescription, Reply, WaitingClient};
 use crate::stepped_requests::SteppedRequests;
 use crate::turn::CoordinatorTurn;
 use access::{AclOperation, AclResource, Rights};
 use base::PartitionIndex;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use wire::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
     StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, StreamsGroupTopologyDescriptionUpdateResponse,
@@ -214,9 +215,9 @@ impl ModernHandler<'_, '_> {
             return self.turn.context.replies.push(reply(0, &ids[0], Err(Refusal::invalid(text))));
         }
         let access = self.access.clone();
-        let mut seen = BTreeSet::new();
+        let mut mentions = Mentions::default();
         self.stepped.begin(self.turn, ids.into_iter().enumerate(), move |turn, (position, id)| {
-            match described_shard(turn, &access, &id, seen.insert(id.clone())) {
+            match described_shard(turn, &access, &id, &mut mentions) {
                 Ok(at) => turn.run_groups(at, |groups, context| {
                     GroupOutcome::reply(reply(position, &id, describe(context, groups, &id, &access.rights)))
                 }),
@@ -226,17 +227,16 @@ impl ModernHandler<'_, '_> {
     }
 }
 
-/// A request may name a group only once. Otherwise a short request could ask for a response that fills the memory.
 fn described_shard(
     turn: &CoordinatorTurn<'_>,
     access: &Access,
-    id: &str,
-    is_first: bool,
+    id: &KafkaString,
+    mentions: &mut Mentions,
 ) -> Result<PartitionIndex, ErrorCode> {
     access.check(AclOperation::Describe, id)?;
     if id.is_empty() {
         return Err(ErrorCode::InvalidGroupId);
     }
     let at = turn.groups.of_key(id)?;
-    if is_first { Ok(at) } else { Err(ErrorCode::InvalidRequest) }
+    mentions.admit(id).map(|()| at)
 }

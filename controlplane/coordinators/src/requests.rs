@@ -8,6 +8,7 @@ use crate::group::{
     CommitRequest, GroupFilter, JoinAttempt, commit_offsets, delete_groups, delete_offsets, describe_groups,
     fetch_offsets, heartbeat, is_share_group, join, join_error, leave, list_groups, sync, sync_error,
 };
+use crate::mentions::Mentions;
 use crate::messages::{Client, CoordinatorRequest, TopicLookup};
 use crate::response::{Reply, ResponsePart, WaitingClient};
 use crate::share::flows::ShareFlows;
@@ -216,11 +217,12 @@ impl RequestHandler<'_, '_> {
     fn fetch_offsets(&mut self, body: OffsetFetchRequest) {
         let (require_stable, version) = (body.require_stable, self.client.version);
         let mut groups = fetched_groups(body, version);
-        let (mut served, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut served = Vec::new();
+        let mut mentions = Mentions::default();
         for (position, group) in groups.iter_mut().enumerate() {
             name_topics(group, version, self.turn.context.topics);
             let group_id = &group.request.group_id;
-            match self.shard_once(&mut seen, AclOperation::Describe, group_id) {
+            match self.shard_of_listed(&mut mentions, AclOperation::Describe, group_id) {
                 Ok(at) => {
                     refuse_hidden_topics(group, self.rights);
                     served.push((at, position, group.request.clone()));
@@ -240,21 +242,20 @@ impl RequestHandler<'_, '_> {
         }
     }
 
-    /// As `Shards::of_key`, but each request may name a group only once. Otherwise a short request could name a large
-    /// group so often that the response needs too much memory.
-    fn shard_once(
+    /// The shard of one of the groups that a request lists.
+    fn shard_of_listed(
         &self,
-        seen: &mut BTreeSet<KafkaString>,
+        mentions: &mut Mentions,
         operation: AclOperation,
         group: &KafkaString,
     ) -> Result<PartitionIndex, ErrorCode> {
         self.check_right(operation, group)?;
         let at = self.turn.groups.of_key(group)?;
-        if seen.insert(group.clone()) { Ok(at) } else { Err(ErrorCode::InvalidRequest) }
+        mentions.admit(group).map(|()| at)
     }
 
     /// Sorts groups by their shards. The second list has an item for each group: the result from `refuse` if the group
-    /// is denied, has no active shard on this node or is named twice, otherwise `None`.
+    /// is denied, has no active shard on this node or is named too often, otherwise `None`.
     fn by_shard<T>(
         &self,
         operation: AclOperation,
@@ -262,14 +263,15 @@ impl RequestHandler<'_, '_> {
         refuse: impl Fn(KafkaString, i16) -> T,
     ) -> (BTreeMap<PartitionIndex, PositionedGroups>, Vec<Option<T>>) {
         let mut served: BTreeMap<PartitionIndex, PositionedGroups> = BTreeMap::new();
-        let mut seen = BTreeSet::new();
-        let refusal = |(position, group): (usize, &KafkaString)| match self.shard_once(&mut seen, operation, group) {
-            Ok(at) => {
-                served.entry(at).or_default().push((position, group.clone()));
-                None
-            }
-            Err(error) => Some(refuse(group.clone(), error.code())),
-        };
+        let mut mentions = Mentions::default();
+        let refusal =
+            |(position, group): (usize, &KafkaString)| match self.shard_of_listed(&mut mentions, operation, group) {
+                Ok(at) => {
+                    served.entry(at).or_default().push((position, group.clone()));
+                    None
+                }
+                Err(error) => Some(refuse(group.clone(), error.code())),
+            };
         let refused = groups.iter().enumerate().map(refusal).collect();
         (served, refused)
     }

@@ -3,6 +3,7 @@
 use crate::combined_responses::{BATCHED_ADD_SINCE, Parts};
 use crate::group::{TransactionalCommit, commit_transactional_offsets};
 use crate::marker_writes::MarkerWrites;
+use crate::mentions::Mentions;
 use crate::messages::{CoordinatorKind, CoordinatorRequest};
 use crate::response::{CombinedId, WaitingClient};
 use crate::transaction::{TransactionCall, describe_transactions};
@@ -306,15 +307,15 @@ impl TransactionHandler<'_, '_> {
 
     fn describe(&mut self, body: DescribeTransactionsRequest) {
         let mut served: BTreeMap<PartitionIndex, Vec<(usize, KafkaString)>> = BTreeMap::new();
-        let (mut refused, mut seen) = (Vec::new(), BTreeSet::new());
+        let mut refused = Vec::new();
+        let mut mentions = Mentions::default();
         for (position, id) in body.transactional_ids.into_iter().enumerate() {
-            // Each id may be named once. Otherwise a short request could ask for a response of any size.
             let shard = if !self.may(AclOperation::Describe, AclResource::TransactionalId(&id)) {
                 Err(ErrorCode::TransactionalIdAuthorizationFailed)
-            } else if id.is_empty() || !seen.insert(id.clone()) {
+            } else if id.is_empty() {
                 Err(ErrorCode::InvalidRequest)
             } else {
-                self.turn.transactions.of_key(&id)
+                mentions.admit(&id).and_then(|()| self.turn.transactions.of_key(&id))
             };
             refused.push(shard.err().map(|error| TransactionState {
                 transactional_id: id.clone(),

@@ -56,15 +56,17 @@ fn a_member_is_refused_if_its_group_could_not_be_stored() {
 }
 
 #[test]
-fn a_request_may_name_a_group_once() {
+fn a_request_may_name_a_group_three_times() {
+    let names = ["g", "g", "g", "g", "h"];
+    let expected = [ErrorCode::None, ErrorCode::None, ErrorCode::None, ErrorCode::InvalidRequest, ErrorCode::None];
     let mut world = World::new(&[]);
-    let request = DescribeGroupsRequest { groups: vec!["g".into(), "g".into(), "h".into()], ..Default::default() };
+    let request = DescribeGroupsRequest { groups: names.map(Into::into).to_vec(), ..Default::default() };
     let described = world.call(5, request).groups;
     let codes: Vec<ErrorCode> = described.iter().map(|group| error(group.error_code)).collect();
-    assert_eq!(codes, [ErrorCode::None, ErrorCode::InvalidRequest, ErrorCode::None]);
-    let fetched = world.call(9, fetch(&[("g", None), ("g", None), ("h", None)], false)).groups;
+    assert_eq!(codes, expected);
+    let fetched = world.call(9, fetch(&names.map(|name| (name, None)), false)).groups;
     let codes: Vec<ErrorCode> = fetched.iter().map(|group| error(group.error_code)).collect();
-    assert_eq!(codes, [ErrorCode::None, ErrorCode::InvalidRequest, ErrorCode::None]);
+    assert_eq!(codes, expected);
 }
 
 #[test]

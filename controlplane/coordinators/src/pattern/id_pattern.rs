@@ -1,6 +1,7 @@
 //! The pattern of ListTransactions (KIP-1152): a regular expression in the syntax of RE2 that must match a whole
 //! transactional id. A match can pause after any byte, and the limits here keep the compilation short.
 
+use super::ascii_set::AsciiSet;
 use regex_automata::hybrid::LazyStateID;
 use regex_automata::hybrid::dfa::{Cache, DFA};
 use regex_automata::nfa::thompson::{self, WhichCaptures};
@@ -9,10 +10,13 @@ use regex_automata::{Anchored, MatchKind};
 use regex_syntax::ast::{self, Ast, ClassSetBinaryOp, ClassSetItem, Flag};
 use regex_syntax::hir::translate::Translator;
 use regex_syntax::hir::{Hir, Look};
+use std::str::Chars;
 use std::task::Poll;
 
 const PATTERN_BYTES_MAX: usize = 8 << 10;
 const COMPILED_BYTES_MAX: usize = 1 << 20;
+/// A class such as `\pL` has hundreds of ranges, which the compiler copies and sorts.
+const UNICODE_CLASSES_MAX: usize = 32;
 /// To ignore case in a class, the compiler visits each of its characters. That takes milliseconds for a wide class.
 const WIDE_CLASSES_MAX: usize = 4;
 /// A range of more characters than this makes its class wide.
@@ -99,10 +103,11 @@ impl IdPattern {
 }
 
 /// Rewrites the escapes that mean something else in RE2 than in the crate `regex_syntax`. In RE2, `\d`, `\s`, `\w` and
-/// `\b` know only ASCII, and `\Q...\E` quotes text, as Java's `Pattern.quote` does. Unicode classes are refused.
+/// `\b` know only ASCII, and `\Q...\E` quotes text, as Java's `Pattern.quote` does.
 fn with_re2_escapes(pattern: &str) -> Result<String, InvalidPattern> {
     let mut plain = String::new();
     let mut rest = pattern.chars();
+    let mut unicode_classes = 0;
     while let Some(character) = rest.next() {
         if character != '\\' {
             plain.push(character);
@@ -122,12 +127,36 @@ fn with_re2_escapes(pattern: &str) -> Result<String, InvalidPattern> {
             'W' => plain += "[^[:word:]]",
             'b' => plain += r"(?-u:\b)",
             'B' => plain += r"(?-u:\B)",
-            'p' | 'P' => return Err(InvalidPattern),
+            letter @ ('p' | 'P') => {
+                unicode_classes += 1;
+                plain += &unicode_class(&mut rest, letter == 'P').ok_or(InvalidPattern)?;
+            }
             literal @ ('<' | '>') => plain.push(literal),
             other => plain.extend(['\\', other]),
         }
     }
-    Ok(plain)
+    if unicode_classes > UNICODE_CLASSES_MAX { Err(InvalidPattern) } else { Ok(plain) }
+}
+
+/// Takes the name after `\p` or `\P`, and returns the class as `regex_syntax` writes it. `None` if RE2/J lacks the name.
+fn unicode_class(rest: &mut Chars<'_>, mut is_negated: bool) -> Option<String> {
+    let (mut name, after) = match rest.as_str().strip_prefix('{') {
+        Some(braced) => braced.split_once('}')?,
+        None => rest.as_str().split_at_checked(1)?,
+    };
+    *rest = after.chars();
+    if let Some(positive) = name.strip_prefix('^') {
+        name = positive;
+        is_negated = !is_negated;
+    }
+    AsciiSet::of_unicode_class(name, false)?;
+    let members = match name {
+        // UTF-8 has no surrogates.
+        "Cs" => r"\P{Any}".to_owned(),
+        "Unknown" => r"\p{Cn}\p{Co}".to_owned(),
+        _ => return Some(format!(r"\{}{{{name}}}", if is_negated { 'P' } else { 'p' })),
+    };
+    Some(format!("[{}{members}]", if is_negated { "^" } else { "" }))
 }
 
 /// Refuses a pattern that ignores case and has more than `WIDE_CLASSES_MAX` wide classes.
@@ -154,6 +183,7 @@ impl ast::Visitor for CaseFoldingCost {
             _ => None,
         };
         self.ignores_case |= flags.is_some_and(|flags| flags.flag_state(Flag::CaseInsensitive) == Some(true));
+        self.is_wide |= matches!(syntax, Ast::ClassUnicode(_));
         self.wide_classes += usize::from(std::mem::take(&mut self.is_wide));
         Ok(())
     }
@@ -162,6 +192,10 @@ impl ast::Visitor for CaseFoldingCost {
         match item {
             ClassSetItem::Range(range) => {
                 self.is_wide |= u32::from(range.end.c) - u32::from(range.start.c) >= NARROW_RANGE_MAX;
+            }
+            ClassSetItem::Unicode(_) => {
+                self.wide_classes += 1;
+                self.is_wide = true;
             }
             ClassSetItem::Ascii(class) => self.is_wide |= class.negated,
             // The compiler ignores case in the inner class, then negates it, and later visits the outer class.
@@ -203,6 +237,10 @@ mod tests {
             ("(?i)tx-[a-f]+", "TX-Ab", "TX-g"),
             (r"\Qa.b\E.*\Q(\", r"a.b-(\", r"axb-(\"),
             (r"\\Q\<", r"\Q<", "Q<"),
+            (r"\pL+\p{Nd}", "éa١", "é-1"),
+            (r"\PL\p{^Lu}\P{^Lu}", "1éÉ", "1ÉÉ"),
+            (r"(?i)[\p{Lu}-]+", "é-A", "é_A"),
+            (r"\P{Cs}\P{Unknown}\p{Sc}", "ab€", "abc"),
             ("^a*?$", "aaa", "baaa"),
             ("(?x) a # a comment", "a", " a"),
         ] {
@@ -227,7 +265,8 @@ mod tests {
         let refused = [
             "a".repeat(PATTERN_BYTES_MAX + 1),
             "((a{100}){100}){100}".to_owned(),
-            r"\pL".to_owned(),
+            r"\p{Zs}".repeat(UNICODE_CLASSES_MAX + 1),
+            format!("(?i){}", r"\pL".repeat(WIDE_CLASSES_MAX + 1)),
             "[a&&b]".to_owned(),
             format!("(?i){}", wide.repeat(WIDE_CLASSES_MAX + 1)),
             format!("(?i:{})", r"[a\S]".repeat(WIDE_CLASSES_MAX + 1)),

@@ -250,7 +250,7 @@ pub fn list(s: &mut Script<'_>) -> Result<()> {
         let good =
             [&*whole, "", ".*", "open", ".*open.*", ".*(open|abort)-v\\d", "(?i).*OPEN.*", "^c.*t-v2$", ".*\\Qy-v\\E."];
         let more = ["[[:alpha:]]\\d+-e.*", ".*-(?P<state>open)-.*", ".*open.*|x", "x|.*-open", "(?s).{2,}?commit.*"];
-        let bad = ["(", "[a", "*", "a{2,1}", "(?=a)a", "(a)\\1", "\\", "a)(b"];
+        let bad = ["(", "[a", "*", "a{2,1}", "(?=a)a", "(a)\\1", "\\", "a)(b", "\\p{Letter}", "\\p{L", "\\p"];
         let patterns = good.into_iter().chain(more).chain(bad).map(|pattern| (format!("pattern {pattern}"), pattern));
         let unusual =
             [("a Unicode class", "\\pL.*open.*"), ("a repeated repetition", "a**"), ("1001 repetitions", "a{1001}")];
