@@ -75,7 +75,7 @@ struct Arguments {
     #[arg(long, default_value_t = 12)]
     differences: usize,
     /// Run cases about size at full size, which takes long: trap/idle-consumers, trap/large-topics,
-    /// trap/order-of-replies, tools/many-transactions, and applications
+    /// trap/order-of-replies, tools/many-transactions, raw/roles, and applications
     #[arg(long)]
     long: bool,
     /// Run a case once more if it has timed out. A case with a wrong answer is never repeated

@@ -24,7 +24,7 @@ mod verdict;
 
 pub use case::{Case, CaseContext, KafkaCannotRun, Skip, skipped};
 
-use crate::{commands, differential, tools, tools_edges, tools_transactions};
+use crate::{cluster, commands, differential, tools, tools_edges, tools_transactions};
 use std::collections::BTreeMap;
 use wire::{ApiKey, VersionRange};
 
@@ -34,6 +34,7 @@ pub fn all(java: &[String], advertised: &BTreeMap<ApiKey, VersionRange>) -> Vec<
     // The longest case comes first, so that the others run beside it.
     let mut cases = vec![Case::new("raw/secured", differential::secured::run)];
     cases.extend(differential::scenarios::cases());
+    cases.push(Case::new("raw/roles", cluster::roles::run));
     cases.push(Case::new("raw/telemetry", telemetry::requests));
     for name in java {
         let case = name.clone();

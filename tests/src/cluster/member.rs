@@ -93,6 +93,13 @@ impl Member {
         Ok(fs::write(self.settings_path(), fs::read_to_string(self.settings_path())? + line + "\n")?)
     }
 
+    /// The setting has its default from the next start on.
+    pub(super) fn remove_setting(&self, name: &str) -> Result<()> {
+        let text = fs::read_to_string(self.settings_path())?;
+        let kept = text.split_inclusive('\n').filter(|line| line.split('=').next() != Some(name));
+        Ok(fs::write(self.settings_path(), kept.collect::<String>())?)
+    }
+
     /// Starts the node unless it runs, and returns at once.
     pub(super) fn launch(&mut self) -> Result<()> {
         if self.process.is_some() {

@@ -15,6 +15,7 @@ mod member;
 pub mod mixed;
 mod network;
 mod nodes;
+pub(crate) mod roles;
 pub mod share;
 mod side_by_side;
 pub mod throughput;

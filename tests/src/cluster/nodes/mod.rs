@@ -6,7 +6,7 @@ pub use plan::{NodePlan, Quorum, Roles};
 
 use super::member::{Member, Product};
 use super::network::{Addressing, Network};
-use crate::cases::Skip;
+use crate::cases::case::Skip;
 use crate::node::{
     BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, common_settings, free_ports, java, scratch_folder,
     secured_run, succeeded,

@@ -73,7 +73,7 @@ struct Reader {
 
 impl Reader {
     fn include(&mut self, file: &str) -> Result<()> {
-        let has_own_folder = file.starts_with("share/") || file.starts_with("tier/");
+        let has_own_folder = ["roles/", "share/", "tier/"].iter().any(|folder| file.starts_with(folder));
         let folder = if has_own_folder { "conformance" } else { "conformance/groups" };
         let text = std::fs::read_to_string(crate::jvm::folder().join(folder).join(file))?;
         let mut lines = text.lines().zip(1..).peekable();

@@ -1,5 +1,5 @@
-//! Scenarios for consumer, streams and share groups, and for tiered storage. They are text files in the folders
-//! `groups`, `share` and `tier` of `tests/conformance`, and the READMEs there explain their lines.
+//! Scenarios for consumer, streams and share groups, for roles and for tiered storage. They are text files in the folders
+//! `groups`, `share`, `roles` and `tier` of `tests/conformance`, and the READMEs there explain their lines.
 
 mod comparable;
 mod lines;
@@ -16,7 +16,7 @@ use crate::raw::RawConnection;
 use crate::{Result, raw_share};
 use player::Player;
 pub(crate) use player::TierSetup;
-use serde_json::Value;
+use serde_json::{Map, Value};
 use std::net::SocketAddr;
 use wire::ApiKey;
 
@@ -74,6 +74,19 @@ fn play(context: &CaseContext<'_>, address: SocketAddr, file: &str) -> Result<Va
     let mut raw = RawConnection::new(address);
     let mut script = Script::new(0, &mut raw, &context.prefix, &[]);
     Player::new(&script, None, Some(context)).play(&mut script, &lines::read(file)?)?;
+    Ok(Value::Object(script.into_answers()))
+}
+
+/// The scenario begins at node 1. `~` stands for `prefix`.
+pub(crate) fn play_on_nodes(
+    file: &str,
+    nodes: &[SocketAddr],
+    prefix: String,
+    variables: &Map<String, Value>,
+) -> Result<Value> {
+    let mut raw = RawConnection::new(nodes[0]);
+    let mut script = Script::new(0, &mut raw, "", &[]);
+    Player::on_nodes(&script, nodes, prefix, variables).play(&mut script, &lines::read(file)?)?;
     Ok(Value::Object(script.into_answers()))
 }
 

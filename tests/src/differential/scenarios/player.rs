@@ -13,14 +13,19 @@ use crate::differential::tier::store::StoredTopic;
 use crate::node::tier_directory::TierDirectory;
 use crate::raw::RawConnection;
 use crate::{Result, tools_groups, wait};
-use serde_json::Value;
+use serde_json::{Map, Value};
 use std::net::SocketAddr;
 use std::time::Duration;
 use wire::ApiKey;
 
 /// A coordinator learns the effect of these APIs after their response.
-const CHANGING_METADATA: [ApiKey; 4] =
-    [ApiKey::CreatePartitions, ApiKey::DeleteTopics, ApiKey::IncrementalAlterConfigs, ApiKey::UpdateFeatures];
+const CHANGING_METADATA: [ApiKey; 5] = [
+    ApiKey::AlterConfigs,
+    ApiKey::CreatePartitions,
+    ApiKey::DeleteTopics,
+    ApiKey::IncrementalAlterConfigs,
+    ApiKey::UpdateFeatures,
+];
 
 /// Many tiered scenarios wait at the same time, so each pauses between its requests.
 const TIERED_PAUSE: Duration = Duration::from_millis(50);
@@ -43,6 +48,8 @@ pub(super) struct Player<'a, 'b> {
     /// Tools need it.
     context: Option<&'a CaseContext<'b>>,
     tier: Option<TierSetup<'a>>,
+    /// In the order of their ids, from 1 on. Empty if the scenario stays at one node.
+    nodes: &'a [SocketAddr],
     metadata: Metadata,
     variables: Variables,
     sessions: ShareSessions,
@@ -56,6 +63,7 @@ impl<'a, 'b> Player<'a, 'b> {
             tested,
             context,
             tier: None,
+            nodes: &[],
             misses: Vec::new(),
             metadata: Metadata::new(s.name("s") + "-"),
             variables: Variables::default(),
@@ -64,8 +72,18 @@ impl<'a, 'b> Player<'a, 'b> {
     }
 
     pub fn tiered(s: &Script<'_>, tier: TierSetup<'a>, prefix: String) -> Player<'a, 'b> {
-        let mut player = Player { tier: Some(tier), metadata: Metadata::new(prefix), ..Player::new(s, None, None) };
-        player.variables.set(&["$a", "$b"].map(str::to_owned).into_iter().zip(tier.roles.map(Value::from)).collect());
+        let roles = ["$a", "$b"].map(str::to_owned).into_iter().zip(tier.roles.map(Value::from)).collect();
+        Player { tier: Some(tier), ..Player::on_nodes(s, tier.nodes, prefix, &roles) }
+    }
+
+    pub fn on_nodes(
+        s: &Script<'_>,
+        nodes: &'a [SocketAddr],
+        prefix: String,
+        variables: &Map<String, Value>,
+    ) -> Player<'a, 'b> {
+        let mut player = Player { nodes, metadata: Metadata::new(prefix), ..Player::new(s, None, None) };
+        player.variables.set(variables);
         player
     }
 
@@ -116,13 +134,17 @@ impl<'a, 'b> Player<'a, 'b> {
     }
 
     fn switch_node(&mut self, s: &mut Script<'_>, id: &str) -> Result<()> {
-        let TierSetup { nodes, roles, .. } = self.tier.ok_or("only a tiered scenario has several nodes")?;
-        let id = match id {
-            "$a" => roles[0],
-            "$b" => roles[1],
-            number => number.parse()?,
+        let id = match (id, self.tier) {
+            ("$a", Some(tier)) => tier.roles[0],
+            ("$b", Some(tier)) => tier.roles[1],
+            (number, _) => number.parse()?,
         };
-        *s.raw = RawConnection::new(*nodes.get(id.wrapping_sub(1)).ok_or("there is no such node")?);
+        *s.raw = RawConnection::new(*self.nodes.get(id.wrapping_sub(1)).ok_or("there is no such node")?);
+        self.sessions = ShareSessions::new(s.raw.address());
+        // This node may not know the last changes yet. A tiered scenario says itself what it waits for.
+        if self.tier.is_none() {
+            self.metadata.note_change();
+        }
         Ok(())
     }
 
