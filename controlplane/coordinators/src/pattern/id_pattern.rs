@@ -241,6 +241,7 @@ mod tests {
             (r"\PL\p{^Lu}\P{^Lu}", "1éÉ", "1ÉÉ"),
             (r"(?i)[\p{Lu}-]+", "é-A", "é_A"),
             (r"\P{Cs}\P{Unknown}\p{Sc}", "ab€", "abc"),
+            (r"\p{Greek}\P{Latin}\p{Old_Italic}?", "αж", "αa"),
             ("^a*?$", "aaa", "baaa"),
             ("(?x) a # a comment", "a", " a"),
         ] {
