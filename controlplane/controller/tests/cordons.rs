@@ -36,8 +36,8 @@ fn cordon(level: MetadataVersion, is_forwarded: bool) -> i16 {
 }
 
 #[test]
-fn a_cordon_needs_its_metadata_version_and_the_check_of_a_broker() {
+fn a_cordon_needs_the_check_of_a_broker_and_no_metadata_version() {
     assert_eq!(cordon(MetadataVersion(30), true), ErrorCode::None.code());
-    assert_eq!(cordon(MetadataVersion(29), true), ErrorCode::InvalidConfig.code());
+    assert_eq!(cordon(MetadataVersion(29), true), ErrorCode::None.code());
     assert_eq!(cordon(MetadataVersion(30), false), ErrorCode::InvalidConfig.code());
 }

@@ -199,6 +199,7 @@ fn effective_changes<'a>(changes: &[ConfigChange<'a>]) -> Vec<ConfigChange<'a>> 
 }
 
 /// Only a broker knows its directories. So a request that no broker has checked may end a cordon, but not begin one.
+/// Unlike Kafka, this works at each metadata version, because the plans of `pollux cluster` obey the stored value.
 fn check_cordon(
     state: &ClusterState<'_>,
     requester: &Requester,
@@ -207,11 +208,6 @@ fn check_cordon(
 ) -> ApiResult<()> {
     let stored = state.stored_config(broker);
     let current = stored.get(CORDON);
-    let removes_stored = current.is_some() && directories.is_none();
-    if !state.level().has_cordoned_directories() && !removes_stored {
-        let message = format!("{CORDON} needs metadata.version 4.3-IV0. Raise that level with kafka-features.");
-        return Err(ApiError::new(ErrorCode::InvalidConfig, message));
-    }
     let cordoned: HashSet<&str> = current.into_iter().flat_map(|list| list.split(',')).map(str::trim).collect();
     let wanted = directories.unwrap_or_default().trim();
     if requester.is_forwarded || wanted.is_empty() || wanted.split(',').all(|one| cordoned.contains(one.trim())) {
