@@ -3,7 +3,7 @@
 use crate::cluster::initial_controller::InitialController;
 use crate::cluster::marks::{ensure_knows_peers, expects_peers, unbound_server};
 use crate::console::args::{ConsoleArgs, NodeConsoleArgs};
-use crate::directories::{contents, stored_node};
+use crate::directories::host_paths;
 use crate::host::container::{is_container, mounted_config};
 use crate::log_output::LogFormat;
 use crate::manuals::COMPLETIONS_HELP;
@@ -154,6 +154,12 @@ pub struct NodeArgs {
     /// The data directory that the supervisor has chosen. It holds even if the configuration or the files change.
     #[arg(long, hide = true, value_name = "DIR")]
     pub chosen_data: Option<PathBuf>,
+    /// The --cluster-id of the command that the user has run. It overrides the variables.
+    #[arg(long, hide = true, value_name = "ID")]
+    pub chosen_cluster_id: Option<GivenClusterId>,
+    /// The command is `pollux format`.
+    #[arg(skip)]
+    pub formats: bool,
 }
 
 /// The most nodes of `start --nodes`. Each of them is a voter.
@@ -267,7 +273,7 @@ impl NodeArgs {
     /// The file of `--config`, or else that of a container, or else `pollux.toml` in the data directory if that exists.
     pub fn config_file(&self) -> Option<PathBuf> {
         let home = std::env::home_dir();
-        let host = HostPaths { home: home.as_deref(), contents, stored_node, chosen: None };
+        let host = HostPaths { home: home.as_deref(), ..host_paths() };
         let expanded = |path: &Path| host.expanded(path).unwrap_or_else(|| path.to_owned());
         let in_data = expanded(self.data.as_deref().unwrap_or(Path::new(DEFAULT_DATA_DIRECTORY))).join("pollux.toml");
         self.config.as_deref().map(expanded).or_else(mounted_config).or_else(|| in_data.is_file().then_some(in_data))
@@ -305,7 +311,12 @@ impl NodeArgs {
     /// The configuration, whether or not it fits the cluster of its data directory.
     pub fn written_config(&self) -> Result<NodeConfig, StartError> {
         let home = std::env::home_dir();
-        let mut host = HostPaths { home: home.as_deref(), contents, stored_node, chosen: self.chosen_data.as_deref() };
+        let mut host = HostPaths {
+            home: home.as_deref(),
+            chosen: self.chosen_data.as_deref(),
+            formats: self.formats,
+            ..host_paths()
+        };
         let path = self.config_file();
         let text = path.as_ref().map(|path| read_settings_file("reading the configuration", path));
         let text = text.transpose().map_err(StartError::ConfigFile)?;
@@ -315,14 +326,18 @@ impl NodeArgs {
             host.contents = |_| PathContents::Missing;
             host.stored_node = |_| None;
         }
-        Ok(NodeConfig::from_sources(&ConfigSources {
+        let mut config = NodeConfig::from_sources(&ConfigSources {
             file: name.as_deref().zip(text.as_deref()).map(|(name, text)| ConfigFile { name, text }),
             variables: settings::process_variables(),
             uses_variables: self.env || is_container(),
             is_container: is_container(),
             overrides: &self.overrides(),
             host,
-        })?)
+        })?;
+        if let Some(flag) = &self.chosen_cluster_id {
+            config.node.cluster_id = Some(flag.overriding(config.node.cluster_id.as_ref()));
+        }
+        Ok(config)
     }
 
     /// As `config`, and logs the warnings. Only the process that the user has started calls this, and only once.
@@ -371,6 +386,7 @@ impl NodeArgs {
         args.extend(self.add_scram.iter().map(|user| format!("--add-scram={user}")));
         // With the equals sign, the path may begin with a dash.
         args.extend(self.chosen_data.as_ref().map(|path| format!("--chosen-data={}", path.display())));
+        args.extend(self.chosen_cluster_id.as_ref().map(|id| format!("--chosen-cluster-id={id}")));
         args.extend(self.env.then(|| "--env".to_owned()));
         args.extend(self.ephemeral.then(|| "--ephemeral".to_owned()));
         args

@@ -2,7 +2,7 @@
 
 use crate::start_error::{StartError, system};
 use base::{DirectoryLock, FileError, LockError, Random};
-use settings::{PathContents, StoredNode};
+use settings::{HostPaths, PathContents, StoredNode};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use tempfile::TempDir;
@@ -82,8 +82,13 @@ pub fn contents(path: &Path) -> PathContents {
     }
 }
 
+/// Lets a configuration look at the files of this host.
+pub fn host_paths() -> HostPaths<'static> {
+    HostPaths { contents, stored_node, ..HostPaths::default() }
+}
+
 /// The node in a data directory. For the directory of `start --nodes`, that is the first node.
-pub fn stored_node(data: &Path) -> Option<StoredNode> {
+fn stored_node(data: &Path) -> Option<StoredNode> {
     let node = if local_cluster_path(data).exists() { local_node_path(data, 1) } else { data.to_owned() };
     let metadata = controlplane_path(&node);
     // A directory that this user cannot read is not that of this node.

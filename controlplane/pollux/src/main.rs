@@ -37,10 +37,11 @@ mod version;
 use announcement::{Announcement, Audience};
 use clap::CommandFactory;
 use cli::{Cli, Command, FormatArgs, ProcessArgs, StartArgs};
+use cluster::joining::{Join, join_if_new};
 use cluster::membership::NewMember;
+use cluster::unformatted::start_again;
 use console::beside_node::{NodeConsole, provide_metrics};
 use directories::RunDirectory;
-use processes::join_if_new;
 use rustix::fs::Mode;
 use security::hidden_arguments::{hide_own_secrets, parse_command_line};
 use settings::NodeConfig;
@@ -65,11 +66,14 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(command: Command) -> Result<ExitCode, StartError> {
+fn run(mut command: Command) -> Result<ExitCode, StartError> {
     // Kubernetes gives users no way to raise the limit on open files of a container.
     // The console needs many files, because it connects to every broker for each visitor who has logged in.
     if host::container::is_container() || matches!(command, Command::Console(_)) {
         host::open_files::raise_file_limit();
+    }
+    if let Command::Start(args) = &mut command {
+        args.node.chosen_cluster_id.clone_from(&args.cluster_id);
     }
     match command {
         Command::Start(args) if cluster::unformatted::must_wait(&args)? => cluster::unformatted::wait_and_start(&args),
@@ -88,11 +92,17 @@ fn run(command: Command) -> Result<ExitCode, StartError> {
         }
         Command::Console(args) => console::process::run(&args.0),
         Command::Everyday(command) => Ok(commands::exit_code(command.run())),
-        Command::Tier(args) => Ok(commands::exit_code(args.0.run())),
+        Command::Tier(args) => {
+            let local = tier_tools::LocalNode {
+                host: directories::host_paths(),
+                is_container: host::container::is_container(),
+            };
+            Ok(commands::exit_code(args.0.run(local)))
+        }
         Command::Format(args) => format(*args.0),
         Command::ReplaceDevice(args) => cluster::replace_device::replace_device(&args),
-        Command::Dataplane(args) => processes::dataplane(&prepared(args)?),
-        Command::Controlplane(args) => processes::controlplane(&prepared(args)?),
+        Command::Dataplane(args) => run_prepared(args, processes::dataplane),
+        Command::Controlplane(args) => run_prepared(args, processes::controlplane),
         Command::TierProcess(args) => processes::tier_process(&args),
         Command::Check(args) => Ok(namespace_tools::exit_code(namespace_tools::check(&args))),
         Command::Repair(args) => Ok(namespace_tools::exit_code(namespace_tools::repair(&args))),
@@ -134,6 +144,14 @@ fn start_log(command: &Command) -> WorkerGuard {
 }
 
 fn format(mut args: FormatArgs) -> Result<ExitCode, StartError> {
+    let flag = args.cluster_id.as_deref().map(str::parse).transpose();
+    args.node.chosen_cluster_id = flag.map_err(|reason| StartError::Invalid(format!("--cluster-id: {reason}")))?;
+    args.node.formats = true;
+    let written = args.node.written_config()?;
+    // This refusal says more than that of another cluster id.
+    if !args.node.ephemeral && device::is_formatted(&written)? {
+        device::ensure_formattable(&written, args.erase.as_deref())?;
+    }
     if args.no_initial_controllers {
         args.node = args.node.as_joining(&args.node.config()?).unwrap_or(args.node);
     }
@@ -144,16 +162,24 @@ fn format(mut args: FormatArgs) -> Result<ExitCode, StartError> {
 }
 
 /// Does for a process without a supervisor what `start` does for its children.
-fn prepared(mut args: ProcessArgs) -> Result<ProcessArgs, StartError> {
+fn run_prepared(
+    mut args: ProcessArgs,
+    process: fn(&ProcessArgs) -> Result<ExitCode, StartError>,
+) -> Result<ExitCode, StartError> {
     if args.supervisor.is_some() {
-        return Ok(args);
+        return process(&args);
     }
     let config = args.node.config_with_warnings()?;
     security::checks::ensure_usable(&config, &args.node.add_scram)?;
     if !args.node.ephemeral {
         device::ensure_startable(&config)?;
     }
-    join_if_new(&config)?;
+    // The port for metrics stays free, because the other process of the node may get its answer first.
+    match join_if_new(&config, None)? {
+        Join::Stopped => return Ok(ExitCode::SUCCESS),
+        Join::Waited => return start_again(),
+        Join::Ready => {}
+    }
     cluster::marks::mark_if_last_voter(&config)?;
     let data = config.data.directory;
     if let Some(cluster_id) = config.node.cluster_id {
@@ -161,13 +187,12 @@ fn prepared(mut args: ProcessArgs) -> Result<ProcessArgs, StartError> {
         node_ids::reserve_cluster_id(cluster_id.text(), &data, run_dir.path())?;
     }
     args.node.chosen_data = Some(data);
-    Ok(args)
+    process(&args)
 }
 
 fn start(StartArgs { node: mut args, cluster_id, launcher, console, .. }: StartArgs) -> Result<ExitCode, StartError> {
     launcher.map(processes::end_with).transpose()?;
     let mut config = args.config_with_warnings()?;
-    config.node.cluster_id = cluster_id.clone().or(config.node.cluster_id);
     let temporary = args.ephemeral.then(RunDirectory::temporary).transpose()?;
     let _lock = match &temporary {
         Some(directory) => {
@@ -179,7 +204,6 @@ fn start(StartArgs { node: mut args, cluster_id, launcher, console, .. }: StartA
             None
         }
         None => {
-            node_ids::ensure_same_cluster(&config)?;
             let lock = directories::lock_data(&config.data.directory)?;
             device::ensure_startable(&config)?;
             lock
@@ -195,7 +219,12 @@ fn start(StartArgs { node: mut args, cluster_id, launcher, console, .. }: StartA
         Some(cluster_id) => {
             processes::format_member_metadata(&config, NewMember::of_cluster(cluster_id.text())?, &args.add_scram)?
         }
-        None => join_if_new(&config)?,
+        None => match join_if_new(&config, config.node.metrics)? {
+            Join::Stopped => return Ok(ExitCode::SUCCESS),
+            // A new start would get another temporary directory.
+            Join::Waited if !args.ephemeral => return start_again(),
+            Join::Waited | Join::Ready => {}
+        },
     }
     cluster::marks::mark_if_last_voter(&config)?;
     if launcher.is_none() {

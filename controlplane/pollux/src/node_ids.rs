@@ -1,5 +1,6 @@
 //! The ids of cluster and metadata directory, on which both processes of a node have to agree.
 
+use crate::cluster::ignored_id;
 use crate::directories::{controlplane_path, random};
 use crate::start_error::StartError;
 use base::{FileError, Uuid};
@@ -67,7 +68,7 @@ pub fn ensure_same_cluster(config: &NodeConfig) -> Result<Option<String>, StartE
     let source = wanted.source();
     let difference =
         format!("{source} is {wanted}, but {} belongs to the cluster {found}", config.data.directory.display());
-    if wanted.allows(&found) {
+    if wanted.is_spelled(&found) || (wanted.allows(&found) && ignored_id::covers(&config.data.directory, wanted)?) {
         return Ok(Some(format!("{difference}; the node keeps that id")));
     }
     Err(StartError::Invalid(format!("{difference}: correct or remove {source}, or name another directory")))

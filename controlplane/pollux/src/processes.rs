@@ -2,9 +2,9 @@
 //! and run it.
 
 use crate::cli::{FormatArgs, NodeArgs, ProcessArgs};
-use crate::cluster::id_inquiry::id_to_join;
+use crate::cluster::ignored_id;
 use crate::cluster::marks::{is_member, mark_as_member};
-use crate::cluster::membership::{NewMember, cluster_to_join};
+use crate::cluster::membership::NewMember;
 use crate::cluster::namespace_id::NamespaceId;
 use crate::device;
 use crate::directories::{
@@ -18,7 +18,7 @@ use crate::standard_output::{print_event, print_result};
 use crate::start_error::{StartError, system};
 use crate::starter::end_with_parent_thread;
 use crate::tier_store::prepare_store;
-use base::Uuid;
+use base::{NodeId, Uuid};
 use settings::{GivenClusterId, NodeConfig};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -110,11 +110,7 @@ pub fn run_directory(args: &ProcessArgs, data: &Path) -> Result<RunDirectory, St
 
 /// Formats namespace and metadata of a data directory. Fails if the directory is in use or already formatted.
 pub fn format(args: &FormatArgs) -> Result<ExitCode, StartError> {
-    let mut config = args.node.config()?;
-    if let Some(text) = &args.cluster_id {
-        let given = text.parse().map_err(|reason| StartError::Invalid(format!("--cluster-id: {reason}")))?;
-        config.node.cluster_id = Some(given);
-    }
+    let config = args.node.config()?;
     if !args.node.ephemeral {
         device::ensure_formattable(&config, args.erase.as_deref())?;
     }
@@ -132,7 +128,10 @@ pub fn format(args: &FormatArgs) -> Result<ExitCode, StartError> {
     }
     match member {
         Some(member) => format_member_metadata(&config, member, &args.node.add_scram)?,
-        None => daemon::format_control_plane(&environment.controlplane_options(&process)?)?,
+        None => {
+            daemon::format_control_plane(&environment.controlplane_options(&process)?)?;
+            ignored_id::note(&config, &environment.ids.cluster_id, false)?;
+        }
     }
     print_result(format!("formatted {} for cluster {}", environment.data.display(), environment.ids.cluster_id))
 }
@@ -142,22 +141,13 @@ pub fn format_member_metadata(config: &NodeConfig, member: NewMember, add_scram:
     let environment = Environment::of_new_member(config, member.ids)?;
     let node = NodeArgs { add_scram: add_scram.to_vec(), ..NodeArgs::default() };
     let options = environment.controlplane_options(&ProcessArgs { node, ..ProcessArgs::default() })?;
-    if config.broker.cluster().has_peers {
+    let cluster = config.broker.cluster();
+    if cluster.has_peers {
         mark_as_member(&environment.data)?;
     }
+    let joins = cluster.has_peers && member.voters.is_empty() && cluster.voter(NodeId(config.node.id)).is_none();
+    ignored_id::note(config, &environment.ids.cluster_id, joins)?;
     Ok(daemon::format_cluster_member(&options, &member.voters)?)
-}
-
-/// Formats the empty directory of a node with peers as that of an observer.
-pub fn join_if_new(config: &NodeConfig) -> Result<(), StartError> {
-    let join = || {
-        let Some(given) = cluster_to_join(config)? else { return Ok(()) };
-        let cluster_id = id_to_join(given, config)?;
-        tracing::info!(cluster = %cluster_id, "the data directory is new, so this node joins its cluster without a vote");
-        format_member_metadata(config, NewMember::of_cluster(&cluster_id)?, &[])
-    };
-    // Without a supervisor, the other process of the node may have been faster.
-    join().or_else(|error| if device::is_formatted(config)? { Ok(()) } else { Err(error) })
 }
 
 /// The options that a start would give the data plane. Creates no file.

@@ -9,6 +9,7 @@ use perf::committed::CommittedReader;
 use perf::topics::prepare_topic;
 use rustix::process::Signal;
 use std::fs;
+use std::io::Write;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -54,12 +55,16 @@ struct Node {
 impl Node {
     /// Starts a node whose configuration names `port`, and waits until it is ready.
     fn start(command: &mut Command, port: u16) -> Node {
+        Node::start_until(command, port, "ready bootstrap")
+    }
+
+    fn start_until(command: &mut Command, port: u16, logged: &str) -> Node {
         let log = tempfile::NamedTempFile::new().expect("a log");
         let child = command.stderr(log.reopen().expect("a log")).spawn().expect("it starts");
         let mut node = Node { child, address: (Ipv4Addr::LOCALHOST, port).into(), log };
-        until("the node to be ready", || {
+        until(logged, || {
             assert_eq!(node.child.try_wait().expect("a child"), None, "the node has ended");
-            node.log().contains("ready bootstrap").then_some(())
+            node.log().contains(logged).then_some(())
         });
         node
     }
@@ -288,6 +293,7 @@ fn a_new_node_reads_as_kafka_and_an_old_one_keeps_its_reading() {
 #[test]
 fn new_nodes_join_a_cluster_that_has_stored_another_spelling_of_its_id() {
     const WRITTEN: &str = "abcdefghijklmnopqrstuv";
+    const OTHER: &str = "AAECAwQFBgcICQoLDA0ODw";
     const STORED: &str = "abcdefghijklmnopqrstug";
     let (port, controller) = ports();
     let folder = TempDir::new().expect("a folder");
@@ -297,7 +303,10 @@ fn new_nodes_join_a_cluster_that_has_stored_another_spelling_of_its_id() {
     };
     assert!(said(&mut pollux(folder.path(), &["format", "--cluster-id", STORED])).contains(STORED));
     let listeners = format!("--set=listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}");
-    let first = Node::start(pollux(folder.path(), &["start", "--env", &listeners]).env("CLUSTER_ID", WRITTEN), port);
+    let mut founder = pollux(folder.path(), &["start", "--env", &listeners]);
+    let is_refused = |command: &mut Command| said(command).contains("correct or remove");
+    assert!(is_refused(founder.env("KAFKA_CLUSTER_ID", OTHER)));
+    let first = Node::start(founder.env("CLUSTER_ID", OTHER).args(["--cluster-id", WRITTEN]), port);
     assert_eq!(first.cluster_id(), STORED);
 
     let port = ports().0;
@@ -309,13 +318,67 @@ fn new_nodes_join_a_cluster_that_has_stored_another_spelling_of_its_id() {
             .env("KAFKA_LOG_DIRS", format!("node-{id}"))
             .env("KAFKA_PROCESS_ROLES", "broker")
             .env("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS", format!("127.0.0.1:{controller}"));
+        if word == "start" {
+            command.arg(format!("--data=node-{id}"));
+        }
         command
     };
-    assert!(said(broker("start", "2").env("CLUSTER_ID", "shop")).contains("the controllers have another cluster id"));
+    assert!(
+        said(broker("start", "2").env("CLUSTER_ID", format!("{OTHER}==")))
+            .contains("the controllers have another cluster id")
+    );
     assert_eq!(Node::start(&mut broker("start", "2"), port).cluster_id(), STORED);
     assert!(said(&mut broker("format", "3")).contains(&format!("formatted node-3 for cluster {STORED}")));
     let refusal = said(broker("format", "4").env_remove("KAFKA_LOG_DIRS"));
     assert!(refusal.contains("holds the data of node 1") && !refusal.contains("delete"), "{refusal}");
+
+    // An older release ignored this variable.
+    let adopter = Node::start(broker("start", "5").env("CLUSTER_ID", "shop"), port);
+    assert_eq!(adopter.cluster_id(), STORED);
+    assert!(adopter.stop().contains("the node keeps that id"));
+    Node::start(broker("start", "3").env("CLUSTER_ID", "shop"), port).stop();
+    assert!(said(broker("format", "6").env("CLUSTER_ID", "shop").args(["-t", STORED])).contains(STORED));
+    assert!(!is_refused(
+        pollux(folder.path(), &["doctor", "--env", "--set=directory=node-6"]).env("CLUSTER_ID", "shop")
+    ));
+    for id in ["2", "3", "5", "6"] {
+        assert!(is_refused(broker("start", id).env("CLUSTER_ID", "bank")), "{id}");
+    }
+    first.stop();
+    fs::remove_file(folder.path().join("pollux-data/controlplane/kafka-reading")).expect("the format has written it");
+    assert!(said(pollux(folder.path(), &["doctor", "--env"]).env("CLUSTER_ID", "shop")).contains("keeps that id"));
+}
+
+#[test]
+fn a_node_that_waits_for_its_cluster_id_answers_probes_and_signals() {
+    let (metrics, controller) = ports();
+    let folder = TempDir::new().expect("a folder");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
+    command
+        .current_dir(&folder)
+        .args(["start", "--env", "--listen", &ports().0.to_string(), &format!("--set=metrics={metrics}")])
+        .env("CLUSTER_ID", "shop")
+        .env("KAFKA_PROCESS_ROLES", "broker")
+        .env("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS", format!("127.0.0.1:{controller}"));
+    let node = Node::start_until(&mut command, metrics, "waits until a controller confirms");
+    let mut probe = TcpStream::connect(node.address).expect("it accepts");
+    probe.write_all(b"GET /ready HTTP/1.1\r\n\r\n").expect("sent");
+    assert!(std::io::read_to_string(probe).expect("answered").contains("503"));
+    node.stop();
+    assert!(!folder.path().join("pollux-data/controlplane").exists());
+}
+
+#[test]
+fn the_tier_tools_read_variables_as_the_stored_node_does() {
+    for (reading, has_escapes) in [("reading=kafka", true), ("reading=legacy", false)] {
+        let folder = TempDir::new().expect("a folder");
+        assert!(pollux(folder.path(), &["format", "--set", reading]).output().expect("it runs").status.success());
+        // Without a store, the command ends before it connects.
+        let mut check = pollux(folder.path(), &["tier", "check", "--env"]);
+        let output = check.env("KAFKA_SSL_KEY_PASSWORD", r"a\u").output().expect("it runs");
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(said.contains(r"KAFKA_SSL_KEY_PASSWORD: \u needs"), has_escapes, "{said}");
+    }
 }
 
 #[test]

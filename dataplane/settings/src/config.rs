@@ -1,6 +1,7 @@
 //! The configuration of a node: options of Pollux, and Kafka's settings. It combines the sources in their order.
 
 use crate::broker::BrokerSettings;
+use crate::input::bitnami::ensure_client_auth_is_chosen;
 use crate::input::command_line::read_override;
 use crate::input::container::container_defaults;
 use crate::input::environment::{file_named_by, listeners_for, read_secret_files, read_variables, warn_of_unused};
@@ -27,6 +28,7 @@ use crate::node::ports::{PortSettings, read_ports};
 use crate::node::reading_choice::DirectoryByReading;
 use crate::node::security_rules::{check_authorizer, check_listeners};
 use crate::security::java_options::JavaOptions;
+use crate::security::protocol::SecurityProtocol;
 use crate::security::providers::ConfigProviders;
 use crate::tier::rules::store_of_node;
 use crate::tier::store::StoreSettings;
@@ -188,6 +190,12 @@ impl NodeConfig {
         let mut config = NodeConfig::from_items(&items, cluster_id, reading, &providers, &sources.host, &mut findings);
         if let Some(config) = &mut config {
             choose_families(&mut config.listeners, &items, reading, has_listen, &mut findings);
+            let reads_bitnamis = sources.uses_variables && reading == ConfigReading::Kafka;
+            for Listener { name, .. } in &config.listeners {
+                if reads_bitnamis && config.broker.security_protocol(name) == SecurityProtocol::Ssl {
+                    findings.keep(ensure_client_auth_is_chosen(name, &items, &sources.variables));
+                }
+            }
         }
         let warnings = findings.finish()?;
         let mut config = NodeConfig { warnings, ..config.expect("each step that gives up has noted an error") };

@@ -61,12 +61,14 @@ fn a_node_keeps_its_data_in_the_default_directory() {
 }
 
 #[test]
-fn the_default_directory_of_another_node_is_left_alone() {
+fn only_a_format_leaves_the_default_directory_of_another_node() {
     let first = |path: &Path| {
         path.ends_with("pollux-data").then_some(StoredNode { id: Some(1), reading: ConfigReading::Legacy })
     };
     let host = HostPaths { contents: with_data_in_the_default, stored_node: first, ..new_host() };
-    assert_uses(host, &["log.dirs=/a", "node.id=2"], "/a", None);
+    assert_uses(host, &["log.dirs=/a", "node.id=2"], "./pollux-data", Some("keeps using ./pollux-data"));
+    let host = HostPaths { formats: true, ..host };
+    assert_uses(host, &["log.dirs=/a", "node.id=2"], "/a", Some("holds a node with another id"));
     assert_uses(host, &["log.dirs=/a", "node.id=1"], "./pollux-data", Some("keeps using ./pollux-data"));
 }
 

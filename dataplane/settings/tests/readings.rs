@@ -120,3 +120,27 @@ fn kafkas_wildcards_take_both_families_on_a_new_node() {
     let moved = read(&["KAFKA_LISTENERS=SSL://:1"], &["listen=:2"]).unwrap();
     assert!(BindAddresses::of(&moved.listeners[0]).unwrap().bind(Ok).unwrap().is_ipv4());
 }
+
+#[test]
+fn bitnamis_listener_with_ssl_needs_a_choice_about_client_certificates() {
+    const MAP: &str = "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP=APPS:SSL,CONTROLLER:PLAINTEXT";
+    const SSL: &str = "KAFKA_CFG_LISTENERS=SSL://:1";
+    for refused in [
+        read(&[SSL], &[]),
+        read(&[SSL], &["listen=:2"]),
+        read(&[SSL, "KAFKA_TLS_OTHER_CLIENT_AUTH=none"], &[]),
+        read(&["KAFKA_CFG_ADVERTISED_LISTENERS=SSL://a:1"], &[]),
+        read(&[MAP, "KAFKA_LISTENERS=APPS://:1"], &[]),
+    ] {
+        assert!(refused.unwrap_err().contains("set KAFKA_CFG_SSL_CLIENT_AUTH"));
+    }
+    for choice in [
+        "KAFKA_CFG_SSL_CLIENT_AUTH=required",
+        "KAFKA_LISTENER_NAME_SSL_SSL_CLIENT_AUTH=none",
+        "KAFKA_TLS_CLIENT_AUTH=none",
+        "KAFKA_TLS_SSL_CLIENT_AUTH=none",
+    ] {
+        read(&[SSL, choice], &[]).unwrap();
+    }
+    read(&[SSL, "KAFKA_LISTENERS=SSL://:1"], &[OLD]).unwrap();
+}

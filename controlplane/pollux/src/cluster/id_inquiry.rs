@@ -1,17 +1,17 @@
 //! Asks the controllers which spelling of a given id their cluster has, before a new node stores one.
 //!
 //! The question is a Fetch without partitions. It changes nothing, it needs only the rights that every node has, and
-//! each release of Pollux and Kafka checks its cluster id first.
+//! each release of Pollux and Kafka checks its cluster id first. If the cluster may have ignored the given id,
+//! DescribeCluster then asks for the real one. That needs the right Alter on the cluster.
 
 use crate::start_error::StartError;
 use client::connection::{ClientSecurity, Connection};
+use names::{DialError, Resolver, dial};
 use settings::{GivenClusterId, HostAndPort, NodeConfig};
 use std::error::Error;
-use std::io;
-use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
 use wire::ErrorCode;
-use wire::messages::FetchRequest;
+use wire::messages::{DescribeClusterRequest, FetchRequest};
 
 /// For one connection, and for one response.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -20,38 +20,48 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const ROUNDS_PER_WARNING: u64 = 60;
 /// Every controller since Kafka 3.1 has this version.
 const FETCH_VERSION: i16 = 13;
+/// The first version that a controller answers.
+const DESCRIBE_VERSION: i16 = 1;
+/// The endpoint type of DescribeCluster.
+const CONTROLLERS: i8 = 2;
 
 enum Answer {
-    Spelling(String),
+    Id(String),
     OtherCluster,
     Silence { reason: String },
 }
 
+/// Whether every cluster with this setting has the id as it is written.
+pub fn is_certain(given: &GivenClusterId) -> bool {
+    given.spellings().len() == 1 && !given.may_have_been_ignored()
+}
+
 /// The id for `pollux format`. The controllers of a new cluster do not run yet, so this does not wait for them.
 pub fn id_to_format(given: &GivenClusterId, config: &NodeConfig) -> String {
-    if let [_, other, ..] = given.spellings() {
+    if !is_certain(given) {
         match ask_controllers(given, config) {
-            Answer::Spelling(id) => return id,
+            Answer::Id(id) => return id,
             Answer::OtherCluster => tracing::warn!("the running controllers have another cluster id than {given}"),
             Answer::Silence { reason } => tracing::info!(
                 "no controller answers ({reason}), so the node gets the cluster id {given}. An existing cluster with \
-                 this setting may have the id {other}; `pollux cluster quorum` shows it"
+                 this setting may have another id; `pollux cluster quorum` shows it"
             ),
         }
     }
     given.to_string()
 }
 
-/// The id for a start that joins a cluster. If there are several spellings, this waits for a controller.
-pub fn id_to_join(given: &GivenClusterId, config: &NodeConfig) -> Result<String, StartError> {
-    let has_one_spelling = given.spellings().len() == 1;
-    if has_one_spelling && !given.may_have_been_ignored() {
-        return Ok(given.to_string());
-    }
+/// The id for a start that joins a cluster. This waits for a controller.
+pub async fn id_to_join(given: &GivenClusterId, config: &NodeConfig) -> Result<String, StartError> {
     let mut rounds: u64 = 0;
     loop {
-        match ask_controllers(given, config) {
-            Answer::Spelling(id) => return Ok(id),
+        let asking = tokio::task::spawn_blocking({
+            let given = given.clone();
+            let config = config.clone();
+            move || ask_controllers(&given, &config)
+        });
+        match asking.await.expect("the inquiry does not panic") {
+            Answer::Id(id) => return Ok(id),
             Answer::OtherCluster => {
                 return Err(StartError::Invalid(format!(
                     "{} is {given}, but the controllers have another cluster id; `pollux cluster quorum` shows it. Give \
@@ -59,14 +69,13 @@ pub fn id_to_join(given: &GivenClusterId, config: &NodeConfig) -> Result<String,
                     given.source()
                 )));
             }
-            Answer::Silence { .. } if has_one_spelling => return Ok(given.to_string()),
             Answer::Silence { reason } if rounds.is_multiple_of(ROUNDS_PER_WARNING) => {
                 tracing::warn!("this new node waits until a controller confirms the cluster id: {reason}");
             }
             Answer::Silence { .. } => {}
         }
         rounds += 1;
-        std::thread::sleep(RETRY_PAUSE);
+        tokio::time::sleep(RETRY_PAUSE).await;
     }
 }
 
@@ -75,7 +84,7 @@ fn ask_controllers(given: &GivenClusterId, config: &NodeConfig) -> Answer {
     let mut answer = Answer::Silence { reason: "the settings name none".to_owned() };
     for controller in cluster.voters.iter().map(|(_, address)| address).chain(&cluster.bootstrap_servers) {
         match ask(controller, given, config) {
-            Ok(Some(id)) => return Answer::Spelling(id),
+            Ok(Some(id)) => return Answer::Id(id),
             Ok(None) => answer = Answer::OtherCluster,
             Err(_) if matches!(answer, Answer::OtherCluster) => {}
             Err(error) => answer = Answer::Silence { reason: format!("{controller}: {error}") },
@@ -84,14 +93,19 @@ fn ask_controllers(given: &GivenClusterId, config: &NodeConfig) -> Answer {
     answer
 }
 
-/// The spelling that this controller accepts, if any.
+/// The id of this controller, if the given one can stand for it.
 fn ask(
     controller: &HostAndPort,
     given: &GivenClusterId,
     config: &NodeConfig,
 ) -> Result<Option<String>, Box<dyn Error>> {
     let security = ClientSecurity::towards_controllers(&config.broker)?;
-    let mut connection = Connection::over_secured(connect(controller)?, &controller.host, PATIENCE, &security)?;
+    let greet = |stream| Connection::over_secured(stream, &controller.host, PATIENCE, &security);
+    let mut connection = match dial(Resolver::system(), &controller.host, controller.port, PATIENCE, greet) {
+        Ok(connection) => connection,
+        Err(DialError::Connect(error)) => return Err(error.into()),
+        Err(DialError::Greeting(error)) => return Err(error.into()),
+    };
     for spelling in given.spellings() {
         let request = FetchRequest { cluster_id: Some(spelling.as_str().into()), ..Default::default() };
         let code = connection.call(FETCH_VERSION, &request)?.error_code;
@@ -102,13 +116,16 @@ fn ask(
             return Err(format!("it is no controller, or denies this node ClusterAction (error code {code})").into());
         }
     }
-    Ok(None)
-}
-
-fn connect(to: &HostAndPort) -> io::Result<TcpStream> {
-    let mut stream = Err(io::Error::other("the name has no IP address"));
-    for address in (to.host.as_str(), to.port).to_socket_addrs()? {
-        stream = stream.or_else(|_| TcpStream::connect_timeout(&address, PATIENCE));
+    if !given.may_have_been_ignored() {
+        return Ok(None);
     }
-    stream
+    let request = DescribeClusterRequest { endpoint_type: CONTROLLERS, ..Default::default() };
+    let response = connection.call(DESCRIBE_VERSION, &request)?;
+    let id = response.cluster_id.to_string();
+    if response.error_code != 0 || !given.allows(&id) {
+        return Ok(None);
+    }
+    let source = given.source();
+    tracing::warn!("{source} is {given}, but the controllers have the cluster id {id}; the node adopts that id");
+    Ok(Some(id))
 }

@@ -31,7 +31,7 @@ pub fn start(args: &StartArgs) -> Result<ExitCode, StartError> {
     // Each node logs the warnings about its own configuration.
     let config = args.node.config()?;
     let local = LocalNodes::plan(&args.node, &config, args.nodes)?;
-    let cluster_id = match args.cluster_id.as_ref().or(config.node.cluster_id.as_ref()) {
+    let cluster_id = match &config.node.cluster_id {
         Some(given) => given.to_string(),
         None => random_cluster_id()?,
     };

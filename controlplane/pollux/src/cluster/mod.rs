@@ -1,7 +1,9 @@
 //! Formats and starts the nodes of a cluster, and replaces their devices.
 
 pub mod id_inquiry;
+pub mod ignored_id;
 pub mod initial_controller;
+pub mod joining;
 pub mod launcher;
 mod local_nodes;
 pub mod marks;

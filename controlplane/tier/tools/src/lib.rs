@@ -11,6 +11,8 @@ mod metadata;
 mod restore;
 mod store;
 
+pub use store::LocalNode;
+
 use commands::{CommandResult, Context};
 
 #[derive(clap::Args, Debug)]
@@ -30,13 +32,13 @@ enum TierCommand {
 }
 
 impl TierArgs {
-    pub fn run(mut self) -> CommandResult {
+    pub fn run(mut self, local: LocalNode) -> CommandResult {
         // The store has its own threads, so the blocking calls to the cluster do not stop its requests.
         let runtime = tokio::runtime::Builder::new_current_thread().build().map_err(store::failed)?;
         runtime.block_on(async {
             match self.command {
-                TierCommand::Check(check) => check.run(&mut self.context).await,
-                TierCommand::Restore(restore) => restore.run(&mut self.context).await,
+                TierCommand::Check(check) => check.run(&mut self.context, local).await,
+                TierCommand::Restore(restore) => restore.run(&mut self.context, local).await,
             }
         })
     }

@@ -18,6 +18,13 @@ pub(crate) const REQUESTS_MAX: usize = 16;
 /// Logs that a tool reads at once.
 pub(crate) const LOGS_MAX: usize = 4;
 
+/// How to find the data directory of the node on this host. That says how the node reads its variables.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LocalNode {
+    pub host: HostPaths<'static>,
+    pub is_container: bool,
+}
+
 #[derive(clap::Args, Clone)]
 pub(crate) struct StoreOptions {
     /// A configuration file that names the cluster's store, such as that of a broker.
@@ -45,7 +52,7 @@ impl StoreOptions {
         self.set.push(setting.to_owned());
     }
 
-    pub fn open(&self, access: StoreAccess) -> CommandResult<OpenStore> {
+    pub fn open(&self, access: StoreAccess, local: LocalNode) -> CommandResult<OpenStore> {
         if self.config.is_none() && !self.env && self.set.is_empty() {
             let advice = "name the cluster's store with --config FILE, --env or --set tier.store=STORE";
             return Err(CommandError::Usage(advice.into()));
@@ -53,14 +60,15 @@ impl StoreOptions {
         let text =
             self.config.as_ref().map(|path| read_settings_file("reading the configuration", path)).transpose()?;
         let name = self.config.as_ref().map(|path| path.display().to_string());
+        let local = if self.env { local } else { LocalNode::default() };
         let home = std::env::home_dir();
         let sources = ConfigSources {
             file: name.as_deref().zip(text.as_deref()).map(|(name, text)| ConfigFile { name, text }),
             variables: settings::process_variables(),
             uses_variables: self.env,
             overrides: &self.set,
-            host: HostPaths { home: home.as_deref(), ..HostPaths::default() },
-            ..ConfigSources::default()
+            host: HostPaths { home: home.as_deref(), ..local.host },
+            is_container: local.is_container,
         };
         let settings = sources.store().map_err(|error| CommandError::Usage(error.to_string().replace('\n', " ")))?;
         let bucket = Rc::new(TierStore::open(&settings, access).map_err(failed)?);

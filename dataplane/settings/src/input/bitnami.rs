@@ -1,7 +1,11 @@
 //! The variables of Bitnami's image of Kafka. It has the settings in `KAFKA_CFG_*`, and its scripts set up users and
 //! certificates from further variables.
 
+use crate::input::findings::{Finding, Place};
+use crate::input::item::{Item, kafka_item};
 use crate::input::keys::Key;
+use crate::input::written::without_quotes;
+use std::collections::BTreeMap;
 
 pub(crate) const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 
@@ -18,6 +22,35 @@ const FOR_SECURITY: [(&str, &str); 8] = [
     ("KAFKA_CERTIFICATE_PASSWORD", "set ssl.keystore.location and ssl.keystore.password"),
     ("KAFKA_TLS_TRUSTSTORE_FILE", "set ssl.truststore.location"),
 ];
+
+/// The variables that can give a node a listener with SSL.
+const FOR_LISTENERS: [&str; 3] =
+    ["KAFKA_CFG_LISTENERS", "KAFKA_CFG_ADVERTISED_LISTENERS", "KAFKA_CFG_LISTENER_SECURITY_PROTOCOL_MAP"];
+
+/// Takes a listener with the protocol SSL. By default, the image demands client certificates there, and Kafka does not.
+pub(crate) fn ensure_client_auth_is_chosen(
+    listener: &str,
+    items: &[Item],
+    variables: &BTreeMap<String, String>,
+) -> Result<(), Finding> {
+    let value = |variable: &str| variables.get(variable).map_or("", |value| without_quotes(value));
+    let names_listener = |variable: &&str| {
+        let mut words = value(variable).split(|c: char| !c.is_alphanumeric() && !"_-".contains(c));
+        words.any(|word| word.eq_ignore_ascii_case(listener))
+    };
+    let Some(variable) = FOR_LISTENERS.into_iter().find(names_listener) else { return Ok(()) };
+    let own_setting = format!("listener.name.{}.ssl.client.auth", listener.to_lowercase());
+    let own_variable = format!("KAFKA_TLS_{}_CLIENT_AUTH", listener.to_uppercase());
+    if ["ssl.client.auth", &own_setting].iter().any(|name| kafka_item(items, name).is_some())
+        || ["KAFKA_TLS_CLIENT_AUTH", &own_variable].iter().any(|name| value(name) == "none")
+    {
+        return Ok(());
+    }
+    Err(Place::Variable { name: variable.to_owned() }.says(format!(
+        "Bitnami's image demands client certificates on the listener {listener} by default, and Kafka does not; set \
+         KAFKA_CFG_SSL_CLIENT_AUTH to required or none"
+    )))
+}
 
 /// What to do instead of setting this variable, if it asks for security that Pollux does not set up.
 pub(crate) fn security_replacement(variable: &str, value: &str) -> Option<&'static str> {

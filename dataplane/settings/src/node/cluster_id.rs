@@ -22,6 +22,8 @@ pub struct GivenClusterId {
     source: &'static str,
     /// An older release ignored this id, and gave the cluster a random one.
     may_have_been_ignored: bool,
+    /// The text of such an id, if this one overrides it.
+    overridden: Option<String>,
 }
 
 impl GivenClusterId {
@@ -70,10 +72,23 @@ impl GivenClusterId {
         self.may_have_been_ignored
     }
 
-    /// Whether a node that has stored this id may start.
+    /// This id of a flag, in place of that of a variable.
+    pub fn overriding(&self, variable: Option<&GivenClusterId>) -> GivenClusterId {
+        GivenClusterId { overridden: variable.and_then(Self::ignorable_variable).map(str::to_owned), ..self.clone() }
+    }
+
+    /// The id in a variable that an older release ignored, also if a flag overrides it.
+    pub fn ignorable_variable(&self) -> Option<&str> {
+        if self.may_have_been_ignored { Some(self.text()) } else { self.overridden.as_deref() }
+    }
+
+    pub fn is_spelled(&self, id: &str) -> bool {
+        self.spellings.iter().any(|spelling| spelling == id)
+    }
+
+    /// Whether a cluster that an older release has founded with this setting can have this id.
     pub fn allows(&self, stored: &str) -> bool {
-        self.spellings.iter().any(|spelling| spelling == stored)
-            || (self.may_have_been_ignored && stored.parse::<Uuid>().is_ok())
+        self.is_spelled(stored) || (self.may_have_been_ignored && stored.parse::<Uuid>().is_ok())
     }
 }
 
@@ -89,7 +104,7 @@ impl FromStr for GivenClusterId {
         }
         let mut spellings = vec![text.to_owned()];
         spellings.extend(as_uuid(text).map(|id| id.to_string()).filter(|usual| usual != text));
-        Ok(GivenClusterId { spellings, source: "--cluster-id", may_have_been_ignored: false })
+        Ok(GivenClusterId { spellings, source: "--cluster-id", may_have_been_ignored: false, overridden: None })
     }
 }
 

@@ -43,12 +43,20 @@ pub struct HostPaths<'a> {
     pub stored_node: fn(&Path) -> Option<StoredNode>,
     /// The data directory, if another process of the node has chosen it.
     pub chosen: Option<&'a Path>,
+    /// The user asks for a new node. A start with another node id may be a mistake in the settings of an existing one.
+    pub formats: bool,
 }
 
 impl Default for HostPaths<'_> {
     /// A host without files.
     fn default() -> Self {
-        HostPaths { home: None, contents: |_| PathContents::Missing, stored_node: |_| None, chosen: None }
+        HostPaths {
+            home: None,
+            contents: |_| PathContents::Missing,
+            stored_node: |_| None,
+            chosen: None,
+            formats: false,
+        }
     }
 }
 
@@ -117,10 +125,14 @@ impl<'a> LogDirs<'a> {
         let (name, default) = (self.name, Path::new(DEFAULT_DATA_DIRECTORY));
         let holds_data = host.expanded(&self.paths[0]).is_some_and(|first| host.holds_data(&first));
         let is_other_node = |stored: StoredNode| stored.id.is_some() && stored.id != node_id;
-        if !holds_data && host.holds_data(default) && !(host.stored_node)(default).is_some_and(is_other_node) {
+        let has_only_default = !holds_data && host.holds_data(default);
+        if has_only_default && host.formats && (host.stored_node)(default).is_some_and(is_other_node) {
+            let text = format!("{DEFAULT_DATA_DIRECTORY} holds a node with another id, so the new node uses {name}");
+            findings.warn(self.place.says(text));
+        } else if has_only_default {
             findings.warn(self.place.says(format!(
                 "{name} is not used: {} holds no data of Pollux, so the node keeps using {DEFAULT_DATA_DIRECTORY}. To \
-                 change that, stop the node and move its data there",
+                 change that, stop the node and move its data there. For a further node, run `pollux format` first",
                 self.paths[0].display()
             )));
             return Some(default.to_owned());

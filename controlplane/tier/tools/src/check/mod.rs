@@ -7,7 +7,7 @@ mod report;
 
 use crate::inventory::Inventory;
 use crate::metadata::{SegmentRecords, now};
-use crate::store::{OpenStore, StoreOptions, failed};
+use crate::store::{LocalNode, OpenStore, StoreOptions, failed};
 use commands::{CommandError, CommandResult, Confirmation, Context, Progress, counted, format_size};
 use gaps::LocalStarts;
 use orphans::Orphans;
@@ -41,9 +41,9 @@ pub(crate) struct Check {
 impl Check {
     /// A broker records a copy before it writes objects, and a deletion before it removes them. So an object must be in
     /// the listing if its segment is finished both before and after, and the later metadata knows each listed object.
-    pub async fn run(self, context: &mut Context) -> CommandResult {
+    pub async fn run(self, context: &mut Context, local: LocalNode) -> CommandResult {
         let store =
-            self.store.open(if self.remove_orphans { StoreAccess::ReadWrite } else { StoreAccess::ReadOnly })?;
+            self.store.open(if self.remove_orphans { StoreAccess::ReadWrite } else { StoreAccess::ReadOnly }, local)?;
         let before = SegmentRecords::load(context, None)?;
         let modified_max = now().saturating_sub(self.older_than.as_millis().try_into().unwrap_or(i64::MAX));
         let progress = Progress::waiting("Listing the store");

@@ -9,7 +9,7 @@ mod source;
 mod target;
 mod topic;
 
-use crate::store::{LOGS_MAX, OpenStore, StoreOptions, failed};
+use crate::store::{LOGS_MAX, LocalNode, OpenStore, StoreOptions, failed};
 use base::{Uuid, is_internal_topic, is_valid_topic_name};
 use clap::value_parser;
 use client::{NewTopic, TopicMetadata};
@@ -70,7 +70,7 @@ impl fmt::Debug for Restore {
 }
 
 impl Restore {
-    pub async fn run(self, context: &mut Context) -> CommandResult {
+    pub async fn run(self, context: &mut Context, local: LocalNode) -> CommandResult {
         let name = self.new_name.as_ref().unwrap_or(&self.topic);
         if let Some(wrong) = [&self.topic, name].into_iter().find(|name| !is_valid_topic_name(name)) {
             return Err(CommandError::Usage(format!("{wrong:?} is no name of a topic; use letters, digits and ._-")));
@@ -78,8 +78,8 @@ impl Restore {
         if is_internal_topic(name) || name == TIER_TOPIC {
             return Err(CommandError::Usage(format!("{name} is an internal topic; choose another name with --as")));
         }
-        let store = self.store.open(StoreAccess::ReadWrite)?;
-        let mut source = self.source_options()?.open(StoreAccess::ReadOnly)?;
+        let store = self.store.open(StoreAccess::ReadWrite, local)?;
+        let mut source = self.source_options()?.open(StoreAccess::ReadOnly, local)?;
         let unfinished = context.work("Reading the topic", |cluster| topic::find_unfinished(cluster, name))?;
         let is_wanted = |segment: &SegmentName| {
             let topic_id = segment.partition.topic.0;
