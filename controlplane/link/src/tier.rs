@@ -67,6 +67,8 @@ pub struct LogSurvey {
     /// The number and the bytes of all such segments.
     pub rolled_count: u64,
     pub rolled_bytes: u64,
+    /// The namespace needs room, which only copies can make.
+    pub is_space_short: bool,
 }
 
 /// A rolled segment. Times are milliseconds since 1970.

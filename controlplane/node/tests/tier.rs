@@ -55,6 +55,7 @@ fn connect_process(world: &mut World) {
         rolled: vec![rolled],
         rolled_count: 1,
         rolled_bytes: 99,
+        is_space_short: false,
     });
     world.event(ControlPlaneEvent::Tier(TierEvent::Connected));
 }

@@ -228,6 +228,8 @@ pub struct LogFacts {
     pub partition: PartitionId,
     /// Bytes of all record batches.
     pub size: u64,
+    /// The part of `size` that the object store has too, in whole segments.
+    pub evictable: u64,
     /// How many records the log end is behind the high watermark. 0 for leaders.
     pub lag: u64,
     pub future: bool,

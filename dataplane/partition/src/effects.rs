@@ -143,6 +143,7 @@ pub(crate) enum Timer {
     /// The search of a ListOffsets request gave way to other work and continues now.
     ContinueSearch(ReadOwner),
     ExpireProducers,
+    ReportRetention,
     WatchTransactions,
     UpdateSettings,
     RetryRefused,

@@ -223,3 +223,13 @@ fn an_acknowledged_record_about_a_copy_survives_a_power_cut() {
         assert_eq!(node.store.find(P).map(|log| node.store.partition(log).end()), Some(Offset(10)));
     }
 }
+
+#[test]
+fn a_survey_rolls_a_large_active_segment_only_for_the_sake_of_other_replicas() {
+    let node = &mut Node::new(64, 1);
+    node.lead(P, EPOCH, &TIERED[..1]);
+    (0..15).for_each(|_| _ = node.produce(Acks::All, P, large_batch()).unwrap());
+    assert_eq!(call(node, EPOCH, TierStep::Survey).unwrap().rolled_count, 0);
+    node.apply(ReplicaAssignment { replicas: vec![NODE, NodeId(2)], ..assignment(P, 4, &TIERED[..1]) }).unwrap();
+    assert_eq!(call(node, 4, TierStep::Survey).unwrap().rolled_count, 1);
+}

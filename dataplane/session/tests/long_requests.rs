@@ -163,7 +163,7 @@ impl World {
             }
             Command::DescribeLogs(DescribeLogs { request_id, partitions }) => {
                 few(partitions.len());
-                let logs = |partition| LogFacts { partition, size: 5, lag: 0, future: false };
+                let logs = |partition| LogFacts { partition, size: 5, evictable: 0, lag: 0, future: false };
                 let logs = partitions.into_iter().map(logs).collect();
                 Outcome::LogsDescribed { request_id, logs, total: 10, usable: 5 }
             }

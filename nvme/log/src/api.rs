@@ -362,6 +362,8 @@ pub enum LogEvent {
     ReadDone { ticket: ReadTicket, result: Result<BufferRef, ReadError> },
     /// The end of a read that `Store::read_segment` began.
     SegmentRead { ticket: ReadTicket, result: Result<SegmentAnswer, ReadError> },
+    /// Retention has deleted segments. That need not be durable yet.
+    Expired { slot: LogSlot, records: ExpiredRecords },
     /// So many copied segments were deleted early, because space is short. For metrics.
     Evicted { segments: u64 },
     /// Batches from about this offset on cannot be read. Reported once, until a read of them succeeds.
@@ -399,6 +401,16 @@ pub enum LogEvent {
     Room,
     /// The clean stop is complete.
     Stopped,
+}
+
+/// What retention has deleted from one log at once.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ExpiredRecords {
+    pub offsets: std::ops::Range<Offset>,
+    /// The bytes that have left the namespace.
+    pub bytes: u64,
+    /// The object store still has the records.
+    pub stay_remote: bool,
 }
 
 /// How much free space the namespace has (nvme/SPACE.md#when-space-runs-short).

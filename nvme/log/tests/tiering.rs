@@ -242,6 +242,71 @@ fn a_full_namespace_evicts_copied_segments_and_no_others() {
     }
 }
 
+#[test]
+fn many_small_logs_make_room_as_soon_as_they_are_copied() {
+    let mut bench = Bench::new(64);
+    let slots: Vec<LogSlot> = (1..=100).map(|number| bench.node.create(number, copying(1 << 30))).collect();
+    let bytes = batch(&mut bench.random, 1, 50_000, START.wall);
+    let pass_seconds = |bench: &mut Bench, seconds: u32| {
+        for _ in 0..10 * seconds {
+            bench.node.now = advance(bench.node.now, Duration::from_millis(100));
+            bench.node.turns(10);
+        }
+    };
+    for slot in slots.iter().cycle() {
+        if bench.node.append(*slot, &bytes, 0).is_err() {
+            break;
+        }
+        bench.commit(*slot);
+    }
+    pass_seconds(&mut bench, 10);
+    for &slot in &slots {
+        let log = bench.log(slot);
+        assert!(log.size() < 1 << 20 && log.local_start() == Offset::ZERO && log.evictable_bytes() == 0);
+        let [segment] = bench.rolled(slot)[..] else { panic!("each log rolls once") };
+        bench.node.store().set_tiered_end(slot, segment.end);
+        assert_eq!(bench.log(slot).evictable_bytes(), segment.bytes);
+    }
+    pass_seconds(&mut bench, 10);
+    slots.iter().for_each(|slot| _ = bench.node.append(*slot, &bytes, 0).expect("there is room again"));
+}
+
+#[test]
+fn large_active_segments_of_replicated_logs_roll_while_space_is_plenty() {
+    let mut bench = Bench::new(64);
+    let [busy, quiet, alone] = [1, 2, 3].map(|number| bench.node.create(number, copying(1 << 30)));
+    for _ in 0..100 {
+        for (slot, value) in [(quiet, 10_000), (busy, 100_000), (alone, 100_000)] {
+            bench.node.append(slot, &batch(&mut bench.random, 1, value, START.wall), 0).expect("appended");
+            bench.node.store().bound_active_segment(slot, slot != alone);
+            bench.commit(slot);
+        }
+    }
+    assert!(!bench.node.store().is_space_short());
+    assert_eq!([busy, quiet, alone].map(|slot| bench.rolled(slot).len()), [1, 0, 0]);
+    assert!((7 << 20..8 << 20).contains(&bench.rolled(busy)[0].bytes));
+}
+
+#[test]
+fn timestamps_in_the_future_prolong_only_the_total_retention() {
+    let mut bench = Bench::new(64);
+    let bytes = batch(&mut bench.random, 1, 100, WallMillis(START.wall.0 + 86_400_000));
+    let slot = bench.node.create(1, copying(1));
+    (0..3).for_each(|_| _ = bench.node.append(slot, &bytes, 0).expect("appended"));
+    bench.commit(slot);
+    let config = LogConfig { retention_age: Some(Duration::from_secs(400)), ..copying(1) };
+    bench.node.store().set_tiered_end(slot, Offset(1));
+    assert_eq!(bench.retain(slot, config), [0, 0], "the local retention has not passed");
+    assert_eq!(bench.expire(slot, Tiering::Copying), [0, 1]);
+    assert_eq!(bench.expire(slot, Tiering::ReadOnly), [0, 1]);
+    let expired = bench.node.cores[0].events.iter().filter_map(|event| match event {
+        LogEvent::Expired { records, .. } => Some(records),
+        _ => None,
+    });
+    let first = ExpiredRecords { offsets: Offset(0)..Offset(1), bytes: bytes.len() as u64, stay_remote: true };
+    assert!(expired.eq([&first]));
+}
+
 fn state_of(producers: i64) -> RestartState {
     let epochs =
         [(1, 0), (8, 70), (9, 9001)].map(|(epoch, at)| EpochStart { epoch: LeaderEpoch(epoch), offset: Offset(at) });

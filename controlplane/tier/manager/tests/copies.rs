@@ -45,6 +45,18 @@ fn either_copy_lag_suffices() {
 }
 
 #[test]
+fn a_copy_lag_ends_when_space_is_short() {
+    let mut rig = Rig::new(0..35);
+    rig.log().timestamp = START;
+    rig.lead(&["remote.copy.lag.ms=60000"]);
+    rig.pass(5);
+    assert_eq!(rig.models.copies.len(), 0);
+    rig.log().is_space_short = true;
+    rig.pass(5);
+    assert_eq!(rig.models.copies.len(), 3);
+}
+
+#[test]
 fn the_quota_limits_the_rate_and_can_be_lifted() {
     let mut rig = Rig::new(0..1000);
     rig.configure(|settings| settings.copy_quota.bytes_per_second = Some(100));

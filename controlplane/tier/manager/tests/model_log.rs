@@ -18,6 +18,7 @@ pub struct ModelLog {
     /// Of all records.
     pub timestamp: i64,
     pub refuses_moves: bool,
+    pub is_space_short: bool,
 }
 
 impl ModelLog {
@@ -32,6 +33,7 @@ impl ModelLog {
             epochs: vec![(0, 0)],
             timestamp,
             refuses_moves: false,
+            is_space_short: false,
         }
     }
 
@@ -81,6 +83,7 @@ impl ModelLog {
             rolled_count: untiered.clone().count() as u64,
             rolled: untiered.take(SURVEY_SEGMENTS_MAX).collect(),
             rolled_bytes,
+            is_space_short: self.is_space_short,
         }
     }
 }

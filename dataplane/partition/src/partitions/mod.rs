@@ -5,6 +5,7 @@ mod roles;
 mod usage;
 
 use crate::changes::delete_records::Deletions;
+use crate::changes::retention_report::RetentionReport;
 use crate::changes::retries::Retry;
 use crate::changes::settings_updates::SettingsUpdates;
 use crate::effects::{Context, Effects, JobId, JobOwner, PartitionOutputs, Timer};
@@ -75,6 +76,7 @@ pub struct Partitions {
     reads: ReadRequests,
     waiting_fetches: WaitingFetches,
     deletions: Deletions,
+    retention_report: RetentionReport,
     tier_steps: TierSteps,
     copy_reads: CopyReads,
     shares: Shares,
@@ -116,6 +118,7 @@ impl Partitions {
             waiting_fetches: WaitingFetches::default(),
             shares: Shares::new(options.share_budget),
             deletions: Deletions::default(),
+            retention_report: RetentionReport::default(),
             tier_steps: TierSteps::default(),
             copy_reads: CopyReads::default(),
             followed: FollowedLeaders::default(),
@@ -274,6 +277,11 @@ impl Partitions {
                 }
             }
             LogEvent::LogStartMoved { slot, to } => self.on_log_start_moved(now, store, slot, to),
+            LogEvent::Expired { slot, records } => {
+                if let Some(partition) = self.table.token_of_log(slot).and_then(|token| self.table.get(token)) {
+                    self.retention_report.on_expired(now, &mut self.effects, &partition.replica, &records);
+                }
+            }
             LogEvent::SegmentRead { ticket, result } => {
                 let context = &mut Context { now, store, effects: &mut self.effects };
                 self.copy_reads.on_read(context, &self.table, ticket, result);
@@ -346,6 +354,7 @@ impl Partitions {
                 Timer::VerificationDeadline(number) => on_verified(context, table, appender, number, &[]),
                 Timer::DeleteRecordsDeadline(request) => deletions.on_deadline(effects, table, leader.peers(), request),
                 Timer::ContinueSearch(owner) => self.continue_entry(now, store, owner),
+                Timer::ReportRetention => self.retention_report.end_period(),
                 Timer::ExpireProducers => {
                     appender.expire_refusals(now.monotonic);
                     self.producer_expiry.check_some(context, table, &mut appender.guards, settings.broker());

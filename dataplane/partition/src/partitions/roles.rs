@@ -262,7 +262,11 @@ impl Partitions {
     pub fn on_tier_call(&mut self, now: Now, store: &mut Store, call: TierCall) {
         let id = call.partition;
         let context = &mut Context { now, store, effects: &mut self.effects };
-        let Some(adopted_end) = self.tier_steps.on_call(context, self.table.replica(id), call) else { return };
+        let Some(adopted_end) =
+            self.tier_steps.on_call(context, &mut self.retention_report, self.table.replica(id), call)
+        else {
+            return;
+        };
         let (token, partition) = self.table.find_mut(id).expect("it has adopted records");
         partition.replica.leadership_mut().on_adopted(adopted_end);
         self.leader.wake_all(&mut self.effects, &mut partition.replica);

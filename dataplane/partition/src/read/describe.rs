@@ -66,7 +66,8 @@ pub(crate) fn on_describe_logs(
 fn log_facts(store: &Store, table: &PartitionTable, partition: PartitionId, log: LogSlot) -> LogFacts {
     let follower = table.replica(partition).filter(|replica| !replica.leadership().is_leader());
     let lag = follower.map_or(0, |_| store.partition(log).high_watermark().0 - store.partition(log).end().0);
-    LogFacts { partition, size: store.partition(log).size(), lag: lag.max(0).unsigned_abs(), future: false }
+    let evictable = store.partition(log).evictable_bytes();
+    LogFacts { partition, size: store.partition(log).size(), evictable, lag: lag.max(0).unsigned_abs(), future: false }
 }
 
 fn producer_facts(state: &ProducerState) -> ProducerFacts {

@@ -78,6 +78,10 @@ impl Leadership {
         matches!(self.role, Role::Leader { .. })
     }
 
+    pub(crate) fn is_replicated(&self) -> bool {
+        self.replica_count > 1
+    }
+
     pub(crate) fn high_watermark(&self) -> Offset {
         self.high_watermark
     }

@@ -77,6 +77,16 @@ impl TopicConfig {
         self.settings.min_insync_replicas
     }
 
+    /// -1 is no limit.
+    pub(crate) fn retention_ms(&self) -> i64 {
+        limit(self.settings.retention_ms).map_or(-1, u64::cast_signed)
+    }
+
+    /// -1 is no limit.
+    pub(crate) fn retention_bytes(&self) -> i64 {
+        limit(self.settings.retention_bytes).map_or(-1, u64::cast_signed)
+    }
+
     /// True if `cleanup.policy` contains `delete`.
     pub(crate) fn deletes_records(&self) -> bool {
         self.settings.cleanup_policy.delete

@@ -1,12 +1,13 @@
 //! Carries out the calls of the control plane. Each gets one answer: a survey of the log, or a refusal. The control plane
 //! repeats a refused call, so none waits here for room in the journal.
 
+use crate::changes::retention_report::RetentionReport;
 use crate::effects::{Context, Effects};
 use crate::replica::Replica;
 use crate::tiering::survey::survey;
 use base::{LeaderEpoch, Offset, PartitionId};
 use link::{LogSurvey, TierCall, TierStep, TierToControlPlane};
-use nvme_log::{EpochStart, RestartState, Store};
+use nvme_log::{EpochStart, ExpiredRecords, RestartState, Store};
 use std::collections::BTreeMap;
 use tier_link::RESTORED_EPOCH;
 
@@ -28,6 +29,7 @@ impl TierSteps {
     pub(crate) fn on_call(
         &mut self,
         context: &mut Context<'_>,
+        report: &mut RetentionReport,
         replica: Option<&Replica>,
         call: TierCall,
     ) -> Option<Offset> {
@@ -37,12 +39,13 @@ impl TierSteps {
             return None;
         };
         let moved_to = match step {
-            TierStep::MoveLogStart { to } => move_log_start(context.store, replica, to),
+            TierStep::MoveLogStart { to } => move_log_start(context, report, replica, to),
             TierStep::Adopt { log_start, end } => adopt(context, replica, log_start, end),
             TierStep::Survey | TierStep::Tiered { .. } => {
                 if let TierStep::Tiered { end, last_epoch } = step {
                     note_tiered(context.store, replica, end, last_epoch);
                 }
+                context.store.bound_active_segment(replica.log(), replica.leadership().is_replicated());
                 answer(context.effects, id, survey(context.store, replica));
                 return None;
             }
@@ -89,12 +92,30 @@ fn note_tiered(store: &mut Store, replica: &Replica, end: Offset, last_epoch: Le
 }
 
 /// Returns the log start that will become durable.
-fn move_log_start(store: &mut Store, replica: &Replica, to: Offset) -> Option<Offset> {
+fn move_log_start(
+    context: &mut Context<'_>,
+    report: &mut RetentionReport,
+    replica: &Replica,
+    to: Offset,
+) -> Option<Offset> {
     if !replica.leadership().is_leader() || !replica.config().allows_cleanup() {
         return None;
     }
     let to = to.min(replica.high_watermark());
-    store.set_log_start(replica.log(), to).ok().map(|()| to)
+    let log = context.store.partition(replica.log());
+    let offsets = log.log_start()..to;
+    let old_size = log.size();
+    context.store.set_log_start(replica.log(), to).ok()?;
+    if !offsets.is_empty() {
+        let bytes = old_size - context.store.partition(replica.log()).size();
+        report.on_expired(
+            context.now,
+            context.effects,
+            replica,
+            &ExpiredRecords { offsets, bytes, stay_remote: false },
+        );
+    }
+    Some(to)
 }
 
 /// Returns the log start that will become durable. The empty log may start there already, because this replica has

@@ -25,6 +25,7 @@ pub(super) fn survey(store: &Store, replica: &Replica) -> Option<Box<LogSurvey>>
         rolled: log.untiered_segments().take(SURVEY_SEGMENTS_MAX).map(local_segment).collect(),
         rolled_count: untiered.rolled_count,
         rolled_bytes: untiered.rolled_bytes,
+        is_space_short: store.is_space_short(),
     }))
 }
 

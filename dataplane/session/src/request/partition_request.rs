@@ -22,7 +22,7 @@ use wire::messages::describe_log_dirs_response::{
 use wire::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use wire::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
 use wire::messages::*;
-use wire::{ApiKey, DecodeError, Decoder, ErrorCode, ErrorSet, KafkaString, Message};
+use wire::{ApiKey, DecodeError, Decoder, ErrorCode, ErrorSet, EvictableBytes, KafkaString, Message, UnknownTags};
 
 /// From this version on, a ListOffsets response has the leader epoch of the record.
 const LIST_OFFSETS_EPOCH_SINCE: i16 = 4;
@@ -58,6 +58,7 @@ pub struct LogDirsQuery {
     logs: Vec<LogFacts>,
     total_bytes: u64,
     usable_bytes: u64,
+    asks_for_evictable: bool,
 }
 
 impl PartitionRequest {
@@ -407,13 +408,21 @@ fn describe_log_dirs(
             }
         }
     }
-    let (logs, total_bytes, usable_bytes) = (Vec::new(), 0, 0);
-    let query = LogDirsQuery { partitions, unsent, unasked_cores: cores, logs, total_bytes, usable_bytes };
-    PartitionRequest::LogDirs(query)
+    PartitionRequest::LogDirs(LogDirsQuery {
+        partitions,
+        unsent,
+        unasked_cores: cores,
+        logs: Vec::new(),
+        total_bytes: 0,
+        usable_bytes: 0,
+        asks_for_evictable: EvictableBytes::from_tags(&request.unknown_tags).is_some(),
+    })
 }
 
 impl LogDirsQuery {
     fn response(&self, node: &NodeContext) -> DescribeLogDirsResponse {
+        let tells_evictable = self.asks_for_evictable && node.settings.typed().remote_log_storage_system_enable;
+        let evictable = |bytes: u64| if tells_evictable { EvictableBytes(bytes).to_tags() } else { UnknownTags::NONE };
         let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
         for log in &self.logs {
             if self.partitions.as_ref().is_some_and(|partitions| !partitions.contains(&log.partition)) {
@@ -425,7 +434,7 @@ impl LogDirsQuery {
                 partition_size: log.size as i64,
                 offset_lag: log.lag as i64,
                 is_future_key: log.future,
-                ..Default::default()
+                unknown_tags: evictable(log.evictable),
             });
         }
         let topics = topics.into_iter().map(|(name, mut partitions)| {
@@ -438,6 +447,7 @@ impl LogDirsQuery {
             topics: topics.collect(),
             total_bytes: self.total_bytes as i64,
             usable_bytes: self.usable_bytes as i64,
+            unknown_tags: evictable(self.logs.iter().map(|log| log.evictable).sum()),
             ..Default::default()
         };
         DescribeLogDirsResponse { results: vec![result], ..Default::default() }

@@ -1,7 +1,7 @@
 //! Deletes old records: moves the log start of each partition as its retention settings demand. In a log
 //! that is being copied to an object store, only the local start moves (nvme/TIERING.md).
 
-use crate::api::{LogSlot, SpaceLevel};
+use crate::api::{ExpiredRecords, LogEvent, LogSlot, SpaceLevel};
 use crate::config::Tiering;
 use crate::deletion::truncations::Truncations;
 use crate::partition::Partition;
@@ -16,8 +16,6 @@ use std::time::Duration;
 const BATCH: usize = 512;
 /// Time until the next round when the namespace is full: producers can only go on if something is deleted.
 const DELAY_WHEN_FULL: Duration = Duration::from_secs(1);
-/// When space is short, the only segment of a tiered log rolls at this size, so that it can be copied and evicted.
-const EARLY_ROLL_BYTES: u64 = 1 << 20;
 
 pub struct Retention {
     interval: Duration,
@@ -96,16 +94,29 @@ impl Retention {
         let may_delete = |log: &&Partition| log.config().deletes && log.suspect_from().is_none();
         let Some(log) = resources.partitions.get(slot).filter(may_delete) else { return 0 };
         let due = match log.config().tiering {
-            Tiering::Copying => local_change(log, now, resources.space.level()),
+            Tiering::Copying => {
+                let space = &resources.space;
+                local_change(log, now, space.limits().early_roll_bytes(space.level(), resources.partitions.len()))
+            }
             // Only the settings tell whether an old local segment takes the remote ones with it.
             Tiering::Unknown if log.has_remote_records() => None,
             _ => total_change(log, now),
         };
         let Some((due, count)) = due else { return 0 };
-        // After a local deletion, the active segment may have to roll.
-        let goes_on = count == DELETED_AT_ONCE || matches!(due, JournalChange::LocalStartMoved { .. });
+        let stay_remote = matches!(due, JournalChange::LocalStartMoved { .. });
+        let start = |log: &Partition| if stay_remote { log.local_start() } else { log.log_start() };
+        let old_start = start(log);
+        let old_size = log.size();
         // Without room in the journal, the next round tries again.
-        if !truncations.is_running(slot) && change(resources, slot, due).is_ok() && goes_on {
+        if truncations.is_running(slot) || change(resources, slot, due).is_err() {
+            return count;
+        }
+        if let Some(log) = resources.partitions.get(slot).filter(|_| count > 0) {
+            let records = ExpiredRecords { offsets: old_start..start(log), bytes: old_size - log.size(), stay_remote };
+            resources.events.push(LogEvent::Expired { slot, records });
+        }
+        // After a local deletion, the active segment may have to roll.
+        if count == DELETED_AT_ONCE || stay_remote {
             self.queue.push(slot);
         }
         count
@@ -126,13 +137,17 @@ fn total_change(log: &Partition, now: WallMillis) -> Option<(JournalChange<'stat
 }
 
 /// The same for the local retention. As in Kafka, the active segment rolls when its turn to be deleted has come.
-fn local_change(log: &Partition, now: WallMillis, level: SpaceLevel) -> Option<(JournalChange<'static>, usize)> {
+fn local_change(
+    log: &Partition,
+    now: WallMillis,
+    early_roll_bytes: Option<u64>,
+) -> Option<(JournalChange<'static>, usize)> {
     if log.segments().nth(1).is_some() {
         let (to, count) = expired_before(log, log.deletable_end()?, now)?;
         return (to > log.local_start()).then_some((JournalChange::LocalStartMoved { to }, count));
     }
     let keeps_nothing = log.config().retention_bytes == Some(0) && log.size() > 0 && log.high_watermark() == log.end();
-    let needs_space = level != SpaceLevel::Plenty && log.size() >= EARLY_ROLL_BYTES;
+    let needs_space = early_roll_bytes.is_some_and(|bytes| log.size() >= bytes);
     let rolls = keeps_nothing || needs_space || expired_before(log, log.high_watermark(), now).is_some();
     rolls.then_some((JournalChange::Rolled, 0))
 }

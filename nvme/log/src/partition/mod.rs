@@ -156,6 +156,11 @@ impl Partition {
         Some(copied.min(self.high_watermark).min(self.durable_end()).min(self.parts.appended_segments().active().base))
     }
 
+    /// The bytes of the copied segments, which go when space is short.
+    pub fn evictable_bytes(&self) -> u64 {
+        self.deletable_end().map_or(0, |end| self.parts.size_below(self.parts.segment_at(end).base))
+    }
+
     pub fn end(&self) -> Offset {
         self.end
     }

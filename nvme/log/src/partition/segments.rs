@@ -1,7 +1,7 @@
 //! The segments of one part of a log: ranges of offsets, as in Kafka. In the appended part, a batch goes into the active
 //! segment, which is the last one, or rolls a new one. Retention deletes whole segments.
 
-use crate::config::LogConfig;
+use crate::config::{LogConfig, Tiering};
 use crate::lists::chunked_list::ChunkedList;
 use crate::lists::paged_list::PagedList;
 use crate::lists::{Listing, PageSink, Paging};
@@ -264,8 +264,9 @@ pub fn retained_from<'a>(
         let Some((segment, bytes)) = segments.next() else { break };
         let next = segments.peek().map(|(next, _)| next.base);
         // The active segment is not deleted while it is empty, and never for its size.
-        by_age &= config.retention_age.is_some_and(|age| now.0.saturating_sub(newest_time(segment).0) > millis(age))
-            && (bytes > 0 || next.is_some());
+        by_age &=
+            config.retention_age.is_some_and(|age| now.0.saturating_sub(aged_from(segment, config).0) > millis(age))
+                && (bytes > 0 || next.is_some());
         let by_size = next.is_some() && config.retention_bytes.is_some_and(|limit| size >= limit.saturating_add(bytes));
         if !(by_age || by_size) || next.unwrap_or(end) > high_watermark {
             break;
@@ -274,6 +275,12 @@ pub fn retained_from<'a>(
         found = Some((next.unwrap_or(end), count));
     }
     found
+}
+
+/// A local retention loses no record, so a timestamp in the future does not prolong it.
+fn aged_from(segment: &Segment, config: &LogConfig) -> WallMillis {
+    let newest = newest_time(segment);
+    if config.tiering == Tiering::Copying { newest.min(segment.modified) } else { newest }
 }
 
 /// The time from which the age of a segment counts: its largest timestamp, or else the time of its last append.

@@ -21,6 +21,10 @@ const INTERNAL_PART_MIN: u64 = 32;
 const INTERNAL_MAX: u64 = 8 * MIB;
 const EVICTION_PART: u64 = 8;
 const EVICTION_MAX: u64 = 256 * MIB;
+/// When space is short, the segments that are too small to roll early take at most this part of the namespace.
+const UNROLLED_PART: u64 = 32;
+const EARLY_ROLL_MAX: u64 = MIB;
+const ACTIVE_PART: u64 = 8;
 /// The journal record of a batch has 32 bytes for each 64 KiB of it, and may take an eighth of the ring.
 const BATCH_PER_RING_BYTE: u64 = 2048 / 8;
 
@@ -67,6 +71,21 @@ impl SpaceLimits {
     /// Most bytes that one round of eviction deletes, unless one segment has more.
     pub fn eviction_bytes(&self) -> u64 {
         (self.namespace / EVICTION_PART).min(EVICTION_MAX)
+    }
+
+    /// The size at which the only segment of a tiered log rolls, so that it can be copied and evicted. `logs` is the
+    /// number of this core's logs.
+    pub fn early_roll_bytes(&self, level: SpaceLevel, logs: usize) -> Option<u64> {
+        match level {
+            SpaceLevel::Plenty => None,
+            SpaceLevel::Short => Some((self.share(UNROLLED_PART) / logs.max(1) as u64).clamp(1, EARLY_ROLL_MAX)),
+            SpaceLevel::Exhausted => Some(1),
+        }
+    }
+
+    /// Most bytes in the active segments of one core's replicated, tiered logs.
+    pub fn active_bytes(&self) -> u64 {
+        self.share(ACTIVE_PART)
     }
 
     pub fn internal_blocks(&self) -> u64 {

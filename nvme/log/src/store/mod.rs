@@ -4,6 +4,7 @@
 mod reading;
 pub mod reindexing;
 pub mod repairing;
+mod tiered;
 
 use crate::api::*;
 use crate::checkpoint::checkpointer::Checkpointer;
@@ -421,7 +422,7 @@ impl Store {
     pub fn delete(&mut self, slot: LogSlot) -> Result<(), ChangeError> {
         changes::delete(&mut self.resources, slot)?;
         self.truncations.cancel(slot);
-        self.tier.eviction_mut().forget(slot);
+        self.tier.on_deleted(slot);
         Ok(())
     }
 

@@ -17,6 +17,10 @@ use nvme_format::blob::AbortedRange;
 use std::ops::Range;
 
 impl Store {
+    pub fn is_space_short(&self) -> bool {
+        self.resources.space.level() != SpaceLevel::Plenty
+    }
+
     pub fn is_open(&self, slot: LogSlot) -> bool {
         self.resources.partitions.get(slot).is_some()
     }

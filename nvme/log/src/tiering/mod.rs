@@ -1,5 +1,6 @@
 //! The background work of a store for tiered logs (nvme/TIERING.md).
 
+mod active_segments;
 mod chunk_reads;
 mod eviction;
 mod past_producers;
@@ -11,6 +12,7 @@ use crate::deletion::truncations::Truncations;
 use crate::partition::Partition;
 use crate::resources::Resources;
 use crate::write::changes::change;
+use active_segments::ActiveSegments;
 use base::{Monotonic, Now, Offset};
 use eviction::Eviction;
 use nvme_format::record::JournalChange;
@@ -26,6 +28,7 @@ pub struct TierWork {
     is_in_use: bool,
     reads: SegmentReads,
     eviction: Eviction,
+    active: ActiveSegments,
     /// Logs whose tiering was switched off, with their local start at that time. It becomes their log start, even if
     /// tiering is on again.
     switched_off: VecDeque<(LogSlot, Offset)>,
@@ -38,6 +41,7 @@ impl TierWork {
             is_in_use: false,
             reads: SegmentReads::new(read_deadline),
             eviction: Eviction::default(),
+            active: ActiveSegments::default(),
             switched_off: VecDeque::new(),
             retry_at: Monotonic::ZERO,
         }
@@ -60,7 +64,29 @@ impl TierWork {
         &mut self.eviction
     }
 
+    pub fn on_deleted(&mut self, slot: LogSlot) {
+        self.eviction.forget(slot);
+        self.active.forget(slot);
+    }
+
+    pub fn bound_active_segment(&mut self, slot: LogSlot, is_replicated: bool, resources: &mut Resources) {
+        let is_copied = |log: &&Partition| log.config().tiering == Tiering::Copying && log.suspect_from().is_none();
+        let Some(log) = resources.partitions.get(slot).filter(|log| is_replicated && is_copied(log)) else {
+            return self.active.forget(slot);
+        };
+        let untiered = log.untiered();
+        self.active.note(slot, untiered.bytes - untiered.rolled_bytes);
+        if self.active.has_to_roll(slot, resources.space.limits().active_bytes())
+            && change(resources, slot, JournalChange::Rolled).is_ok()
+        {
+            self.active.note(slot, 0);
+        }
+    }
+
     pub fn on_configured(&mut self, slot: LogSlot, log: &Partition) {
+        if log.config().tiering != Tiering::Copying {
+            self.active.forget(slot);
+        }
         if log.config().tiering == Tiering::Off && log.has_remote_records() {
             self.switched_off.push_back((slot, log.local_start()));
         }

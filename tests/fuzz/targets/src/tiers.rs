@@ -113,6 +113,7 @@ pub(crate) fn tier_answers() -> Vec<ToControlPlane> {
         rolled: vec![rolled],
         rolled_count: 1,
         rolled_bytes: 9,
+        is_space_short: false,
     };
     [Some(Box::new(survey)), None]
         .map(|survey| ToControlPlane::Tier(TierToControlPlane::Surveyed { id: 1, survey }))

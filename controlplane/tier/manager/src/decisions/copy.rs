@@ -6,7 +6,7 @@ use base::{NodeId, Offset, PartitionId, Uuid, WallMillis};
 use link::{EpochOffset, LocalSegment, LogSurvey};
 use tier_link::{CopyOrder, RemoteSegment, SegmentId, SegmentOrigin};
 
-/// The oldest rolled segment that ends after `copied_end`, if its copy lag has passed.
+/// The oldest rolled segment that ends after `copied_end`, if its copy lag has passed or space is short.
 pub(crate) fn waiting_segment(
     survey: &LogSurvey,
     copied_end: Offset,
@@ -19,7 +19,8 @@ pub(crate) fn waiting_segment(
     // As in Kafka, a timestamp in the future holds no copy back.
     let age = u64::try_from(now.0.saturating_sub(segment.largest_timestamp)).unwrap_or(u64::MAX);
     let is_old = policy.copy_lag_ms.is_some_and(|lag| age >= lag);
-    (is_old || policy.copy_lag_bytes.is_some_and(|lag| bytes_after >= lag)).then_some(segment)
+    let is_far_back = policy.copy_lag_bytes.is_some_and(|lag| bytes_after >= lag);
+    (is_old || is_far_back || survey.is_space_short).then_some(segment)
 }
 
 /// The segment in the order gets its id, its broker and its time when the copy starts.
