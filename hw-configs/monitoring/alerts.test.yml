@@ -136,6 +136,18 @@ tests:
         exp_samples:
           - {labels: '{job="pollux", severity="warning"}', value: 1}
 
+  - name: PolluxBalancingHeldBack
+    interval: 1m
+    input_series:
+      - series: pollux_balance_held_back_topics{job="pollux", instance="a"}
+        values: 0x29 2x30
+    promql_expr_test:
+      - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxBalancingHeldBack"}', exp_samples: []}
+      - eval_time: 60m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxBalancingHeldBack", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", severity="warning"}', value: 1}
+
   - name: PolluxPartitionsOffline
     interval: 1m
     input_series:

@@ -90,6 +90,16 @@ groups:
           summary: "{{ $value }} brokers of {{ $labels.job }} send no heartbeats."
           description: "`pollux cluster health` names them. Start them, or unregister those that are gone for good."
 
+      - alert: PolluxBalancingHeldBack
+        expr: max by (job) (pollux_balance_held_back_topics) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Automatic balancing finds no safe broker for {{ $value }} topics of {{ $labels.job }}."
+          description: >-
+            The other brokers might delete or refuse more of their records. The log of the active controller names the
+            settings. Give the brokers equal defaults, or the topics their own settings.
+
       - alert: PolluxPartitionsOffline
         expr: max by (job) (pollux_offline_partitions and on (job, instance) pollux_active_controller == 1) > 0
         for: 1m

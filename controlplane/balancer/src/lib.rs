@@ -7,10 +7,15 @@
 mod model;
 mod moving;
 mod planning;
+mod rules;
 
-pub use model::{BrokerFacts, BrokerRole, DiskSpace, Inventory, Move, PartitionFacts, PartitionName, ReplicaState};
+pub use model::{
+    BalanceGoal, BrokerFacts, BrokerRole, DiskSpace, Inventory, Move, PartitionFacts, PartitionName, ReplicaState,
+};
 pub use moving::mover::{MoveFailure, MoveStep, MoveTally, Mover, Observation};
 pub use moving::requests::{election_request, reassignment_request, throttle_request};
 pub use moving::throttles::{Initiator, StoredThrottles, ThrottleEdit, ThrottleHolder, Throttler};
+pub use planning::risks::TopicRisk;
 pub use planning::sizes::ReplicaSizes;
-pub use planning::{BalanceGoal, BalancePlan, BrokerShare, Obstacle, plan_moves};
+pub use planning::{BalancePlan, BrokerShare, Obstacle, plan_moves};
+pub use rules::{Hazard, RecordRules};

@@ -1,6 +1,8 @@
 //! What the planner knows about a cluster.
 
+use crate::rules::RecordRules;
 use base::Uuid;
+use std::collections::BTreeMap;
 use std::fmt;
 use wire::KafkaString;
 
@@ -43,6 +45,11 @@ impl ReplicaState {
         !self.adding.is_empty() && without(&self.adding, brokers).next().is_none()
     }
 
+    /// Whether a replica on this broker can lead when a move has ended.
+    pub(crate) fn is_in_sync_or_new(&self, broker: i32) -> bool {
+        self.in_sync.contains(&broker) || !self.replicas.contains(&broker)
+    }
+
     pub(crate) fn is_settled(&self) -> bool {
         self.leader.is_some() && !self.is_moving() && without(&self.replicas, &self.in_sync).next().is_none()
     }
@@ -58,6 +65,8 @@ pub struct PartitionFacts {
     pub state: ReplicaState,
     /// The size of one replica.
     pub bytes: u64,
+    /// The part of `bytes` that the object store has too.
+    pub evictable_bytes: u64,
     /// `None` keeps the number of replicas.
     pub wanted_replicas: Option<usize>,
 }
@@ -77,6 +86,7 @@ pub enum BrokerRole {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DiskSpace {
+    /// With the bytes that the broker can evict.
     pub free: u64,
     pub total: u64,
 }
@@ -91,6 +101,10 @@ pub struct BrokerFacts {
     pub is_barred: bool,
     /// `None` sets no limit.
     pub space: Option<DiskSpace>,
+    /// It deletes segments that the object store has, when it needs room.
+    pub evicts: bool,
+    /// `None` if it has not told them.
+    pub defaults: Option<RecordRules>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -99,6 +113,18 @@ pub struct Inventory {
     pub brokers: Vec<BrokerFacts>,
     /// Sorted by name.
     pub partitions: Vec<PartitionFacts>,
+    /// What topics set themselves. It does not matter while all brokers have the same defaults.
+    pub topic_rules: BTreeMap<KafkaString, RecordRules>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BalanceGoal {
+    /// Without this, the plan only empties brokers and changes numbers of replicas.
+    pub evens_out: bool,
+    /// Whether new replicas may use the space that balancing leaves free.
+    pub uses_reserve: bool,
+    /// Whether a partition may move to a broker that would delete or refuse more of its records.
+    pub takes_risks: bool,
 }
 
 /// Gives a partition the replicas `to`, and lets the first of them lead. It may change only the order, or the leader.
@@ -126,6 +152,14 @@ impl Move {
     /// The new replicas that are not in sync yet.
     pub fn filling(&self, state: &ReplicaState) -> impl Iterator<Item = i32> {
         self.added().filter(|node| !state.in_sync.contains(node))
+    }
+
+    /// Whether metadata shows the old and the new replicas, although the controller has no reassignment of them.
+    pub(crate) fn seems_half_done(&self, state: &ReplicaState) -> bool {
+        let both = || self.from.iter().copied().chain(self.added());
+        let has_both = state.replicas.len() == both().count() && both().all(|id| state.replicas.contains(&id));
+        let is_complete = state.replicas == self.to && self.filling(state).next().is_none();
+        !state.is_moving() && has_both && !is_complete && self.added().next().is_some()
     }
 
     pub fn copied_bytes(&self) -> u64 {

@@ -36,7 +36,7 @@ impl Model {
         planned.retain(|it| it.copied_bytes() > 0);
         let partitions = inventory.partitions.into_iter().map(|it| (it.name, it.state)).collect();
         let mover = Mover::new(planned.clone(), 1 << 20, Duration::from_secs(30));
-        let seen = Observation { partitions, up: (0..=NEW).collect() };
+        let seen = Observation { partitions, up: (0..=NEW).collect(), may_lag: true };
         let mut model = Model { planned, mover, seen, now: Monotonic::ZERO, random: Random::from_seed(1) };
         (0..10).for_each(|_| model.step(false));
         model
@@ -136,7 +136,7 @@ fn a_new_replica_that_is_in_sync_does_not_hide_one_that_stands_still() {
     let state = ReplicaState { replicas: vec![1, 2, 3], adding: vec![2, 3], ..settled(vec![1, 2]) };
     let mut mover = Mover::new(Vec::new(), 1 << 20, Duration::from_secs(30));
     mover.adopt(Move::running(name.clone(), &state, 0), Monotonic::ZERO);
-    let seen = Observation { partitions: [(name.clone(), state)].into(), up: (1..=3).collect() };
+    let seen = Observation { partitions: [(name.clone(), state)].into(), up: (1..=3).collect(), may_lag: false };
     let cancelled_at = (0..400).find(|second| {
         let now = Monotonic::ZERO + Duration::from_secs(*second);
         let step = mover.advance(&seen, now);
@@ -154,6 +154,26 @@ fn a_move_that_somebody_cancels_stops_the_plan() {
     let mut model = Model::started();
     *model.state(0) = settled(model.planned[0].from.clone());
     assert_eq!(model.finish(true), vec![MoveFailure::Cancelled; 27]);
+}
+
+#[test]
+fn metadata_from_the_middle_of_a_move_blames_nobody_else() {
+    let lagging = |may_lag: bool| {
+        let mut model = Model::started();
+        model.seen.may_lag = may_lag;
+        assert!(model.mover.in_doubt(&model.seen).is_empty());
+        model.state(0).adding.clear();
+        model.state(0).removing.clear();
+        let Move { name, to, .. } = model.planned[0].clone();
+        assert_eq!(model.mover.in_doubt(&model.seen), [(name, to)].into());
+        model
+    };
+    let mut model = lagging(true);
+    (0..25).for_each(|_| model.step(true));
+    *model.state(0) = settled(model.planned[0].to.clone());
+    assert_eq!(model.finish(true), []);
+    assert_eq!(lagging(true).finish(true), [MoveFailure::Unconfirmed]);
+    assert_eq!(lagging(false).finish(true), [MoveFailure::Superseded], "a controller knows the truth");
 }
 
 #[test]

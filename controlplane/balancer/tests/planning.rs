@@ -6,21 +6,29 @@ use balancer::{
 };
 use base::Random;
 use std::collections::BTreeSet;
-use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
+use wire::EvictableBytes;
+use wire::messages::describe_log_dirs_response::{
+    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
+};
 
-pub const BALANCE: BalanceGoal = BalanceGoal { evens_out: true, uses_reserve: false };
-const REQUIRED: BalanceGoal = BalanceGoal { evens_out: false, uses_reserve: true };
+pub const BALANCE: BalanceGoal = BalanceGoal { evens_out: true, uses_reserve: false, takes_risks: false };
+pub const REQUIRED: BalanceGoal = BalanceGoal { evens_out: false, uses_reserve: true, takes_risks: false };
 const MIB: u64 = 1 << 20;
 const TOPIC_PARTITIONS: usize = 40;
 
-fn seeds() -> impl Iterator<Item = (u64, Random)> {
+pub fn seeds() -> impl Iterator<Item = (u64, Random)> {
     let count = std::env::var("BALANCE_SEEDS").map_or(100, |count| count.parse().unwrap());
     (0..count).map(|seed| (seed, Random::from_seed(seed)))
 }
 
 /// Partitions of these sizes go round the `old` brokers. The `new` ones are empty.
 pub fn grown(old: usize, new: usize, replicas: usize, sizes: &[u64]) -> Inventory {
-    let broker = |id| BrokerFacts { id: id as i32, role: BrokerRole::Open, ..Default::default() };
+    let broker = |id| BrokerFacts {
+        id: id as i32,
+        role: BrokerRole::Open,
+        defaults: Some(Default::default()),
+        ..Default::default()
+    };
     let partition = |(number, bytes): (usize, &u64)| PartitionFacts {
         name: PartitionName {
             topic: format!("t{:05}", number / TOPIC_PARTITIONS).into(),
@@ -28,11 +36,13 @@ pub fn grown(old: usize, new: usize, replicas: usize, sizes: &[u64]) -> Inventor
         },
         state: settled((number..number + replicas).map(|broker| (broker % old) as i32).collect()),
         bytes: *bytes,
+        evictable_bytes: 0,
         wanted_replicas: None,
     };
     Inventory {
         brokers: (0..old + new).map(broker).collect(),
         partitions: sizes.iter().enumerate().map(partition).collect(),
+        ..Default::default()
     }
 }
 
@@ -135,7 +145,7 @@ fn racks_come_before_bytes() {
     }
 }
 
-fn troubled(random: &mut Random) -> Inventory {
+pub fn troubled(random: &mut Random) -> Inventory {
     let mut inventory = grown(3 + random.below(5) as usize, 2, 1 + random.below(3) as usize, &uneven(random, 50));
     set_racks(&mut inventory, 1 + random.below(4) as i32);
     for broker in &mut inventory.brokers {
@@ -232,4 +242,30 @@ fn cordoned_directories_count_as_space_only_if_the_broker_has_no_others() {
     sizes.add(1, &[true, false].map(directory));
     sizes.add(2, &[true, true].map(directory));
     assert_eq!([1, 2].map(|node| sizes.space(node).map(|space| space.free)), [Some(5), Some(10)]);
+}
+
+#[test]
+fn uploaded_segments_take_no_room_on_a_broker_that_evicts_them() {
+    let is_drained = |of_source: u64, of_target: Option<u64>| {
+        let mut inventory = grown(1, 1, 1, &[0]);
+        let PartitionFacts { name, state, .. } = inventory.partitions.remove(0);
+        let unknown_tags = EvictableBytes(of_source).to_tags();
+        let partitions = vec![DescribeLogDirsPartition { partition_size: 9000, unknown_tags, ..Default::default() }];
+        let topics = vec![DescribeLogDirsTopic { name: name.topic.clone(), partitions, ..Default::default() }];
+        let mut sizes = ReplicaSizes::default();
+        sizes.add(0, &[DescribeLogDirsResult { topics, ..Default::default() }]);
+        let unknown_tags = of_target.map(|bytes| EvictableBytes(bytes).to_tags()).unwrap_or_default();
+        sizes.add(
+            1,
+            &[DescribeLogDirsResult { usable_bytes: 1000, total_bytes: 5000, unknown_tags, ..Default::default() }],
+        );
+        inventory.partitions.push(sizes.facts(name, state));
+        inventory.brokers[0].role = BrokerRole::Emptied;
+        inventory.brokers[1].space = sizes.space(1);
+        inventory.brokers[1].evicts = sizes.evicts(1);
+        plan_moves(&inventory, REQUIRED).blocked.is_empty()
+    };
+    assert!(is_drained(7000, Some(3000)));
+    assert!(!is_drained(7000, Some(0)) && !is_drained(0, Some(3000)));
+    assert!(is_drained(9000, Some(0)) && !is_drained(9000, None));
 }

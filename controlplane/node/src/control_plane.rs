@@ -213,6 +213,7 @@ impl ControlPlane {
             broker: self.broker.life_cycle().phase(),
             repairs: self.broker.repair_statistics(),
             dead_letters: self.dead_letters.statistics(),
+            held_back_topics: self.balancing.held_back_topics(),
             pending_responses: self.admin.held() + self.broker.held(),
             forwarded_requests: self.forwarded_requests,
             malformed_requests: self.malformed_requests,

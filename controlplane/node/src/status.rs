@@ -40,6 +40,8 @@ pub struct ControlPlaneStatus {
     pub offline_partitions: usize,
     pub under_min_isr_partitions: usize,
     pub non_preferred_leaders: usize,
+    /// The topics for which automatic balancing finds no broker with safe settings.
+    pub held_back_topics: usize,
     pub pending_responses: usize,
     pub forwarded_requests: u64,
     pub answered_requests: u64,
@@ -91,6 +93,7 @@ impl ControlPlaneStatus {
             offline_partitions: offline,
             under_min_isr_partitions: under_min_isr,
             non_preferred_leaders: non_preferred,
+            held_back_topics: 0,
             pending_responses: 0,
             forwarded_requests: 0,
             answered_requests: link.responses(),

@@ -29,6 +29,8 @@ pub struct Observation {
     pub partitions: BTreeMap<PartitionName, ReplicaState>,
     /// The brokers that are not fenced.
     pub up: BTreeSet<i32>,
+    /// Only the reassignments come from the controller. The rest comes from brokers, and may be older.
+    pub may_lag: bool,
 }
 
 impl Observation {
@@ -49,6 +51,7 @@ pub struct MoveStep {
 pub enum MoveFailure {
     Cancelled,
     Superseded,
+    Unconfirmed,
     TargetDown(i32),
     NoLeader,
     Stalled,
@@ -62,6 +65,10 @@ impl fmt::Display for MoveFailure {
         match self {
             MoveFailure::Cancelled => out.write_str("the move was cancelled"),
             MoveFailure::Superseded => out.write_str("somebody else has reassigned the partition"),
+            MoveFailure::Unconfirmed => out.write_str(
+                "the reassignment has ended, but the brokers still show the old and the new replicas; their metadata \
+                 may lag, so see `pollux cluster quorum`",
+            ),
             MoveFailure::TargetDown(node) => write!(out, "node {node} is down"),
             MoveFailure::NoLeader => out.write_str("the partition has no leader"),
             MoveFailure::Stalled => write!(
@@ -158,6 +165,23 @@ impl Mover {
         self.running.values().map(|running| &running.planned)
     }
 
+    /// The partitions that do not look as their moves expect, each with the expected replicas. Another broker may have
+    /// newer metadata about them.
+    pub fn in_doubt(&self, seen: &Observation) -> BTreeMap<PartitionName, Vec<i32>> {
+        let waiting = self.waiting.iter().take(CANDIDATES_MAX).map(|planned| (planned, &Phase::Starting));
+        let moves = self.running.values().map(|running| (&running.planned, &running.phase)).chain(waiting);
+        let doubts = moves.filter_map(|(planned, phase)| {
+            let state = seen.partitions.get(&planned.name).filter(|state| !state.is_moving())?;
+            let expected = match phase {
+                Phase::Starting | Phase::Cancelling(_) => &planned.from,
+                _ => &planned.to,
+            };
+            let lacks_election = *phase == Phase::Electing && state.leader != Some(planned.to[0]);
+            (state.replicas != *expected || lacks_election).then(|| (planned.name.clone(), expected.clone()))
+        });
+        doubts.collect()
+    }
+
     pub fn moves_left(&self) -> usize {
         self.waiting.len() + self.running.len()
     }
@@ -243,7 +267,11 @@ impl Mover {
         {
             running.enter(Phase::Cancelling(MoveFailure::TargetDown(node)), now);
         }
-        match running.advance(state, self.patience, step, now) {
+        let outcome = match seen.may_lag && running.planned.seems_half_done(state) {
+            true => running.await_metadata(state, self.patience, now),
+            false => running.advance(state, self.patience, step, now),
+        };
+        match outcome {
             Ok(false) => _ = self.running.insert(name, running),
             Ok(true) => {
                 self.tally.moved += 1;
@@ -296,6 +324,23 @@ impl Running {
             self.phase = phase;
             self.since = now;
         }
+    }
+
+    /// As `advance`, while the metadata is from the middle of the move. A further plan must not build on that.
+    fn await_metadata(
+        &mut self,
+        state: &ReplicaState,
+        patience: Duration,
+        now: Monotonic,
+    ) -> Result<bool, MoveFailure> {
+        if let Phase::Cancelling(failure) = &self.phase {
+            return if now >= self.since + METADATA_LAG { Err(failure.clone()) } else { Ok(false) };
+        }
+        self.enter(Phase::Missing, now);
+        if state.replicas == self.planned.to {
+            return Ok(now >= self.since + METADATA_LAG);
+        }
+        if now >= self.since + METADATA_LAG + patience { Err(MoveFailure::Unconfirmed) } else { Ok(false) }
     }
 
     /// Returns true when the move is complete.

@@ -1,6 +1,7 @@
 //! The assignment while it is being planned. Brokers and partitions are positions in their lists.
 
-use crate::model::{BrokerFacts, BrokerRole, PartitionFacts};
+use super::risks::Risks;
+use crate::model::{BalanceGoal, BrokerFacts, BrokerRole, PartitionFacts};
 use std::cmp::Reverse;
 
 /// Smaller partitions are spread by their number, because their size says nothing about their future.
@@ -21,6 +22,8 @@ pub(super) enum Measure {
 pub(super) struct Draft<'a> {
     pub brokers: &'a [BrokerFacts],
     pub partitions: &'a [PartitionFacts],
+    pub risks: &'a Risks<'a>,
+    takes_risks: bool,
     replicas: Vec<Vec<usize>>,
     /// For each partition, whether the plan may move it only to even out the brokers.
     free: Vec<bool>,
@@ -32,16 +35,23 @@ pub(super) struct Draft<'a> {
 }
 
 impl<'a> Draft<'a> {
-    pub fn new(brokers: &'a [BrokerFacts], partitions: &'a [PartitionFacts], uses_reserve: bool) -> Draft<'a> {
+    pub fn new(
+        brokers: &'a [BrokerFacts],
+        partitions: &'a [PartitionFacts],
+        risks: &'a Risks<'a>,
+        goal: BalanceGoal,
+    ) -> Draft<'a> {
         let room = |broker: &BrokerFacts| match broker.space {
             None => u64::MAX,
-            Some(space) if uses_reserve => space.free / 100 * FILL_PERCENT,
+            Some(space) if goal.uses_reserve => space.free / 100 * FILL_PERCENT,
             Some(space) => space.free.saturating_sub(space.total / 100 * RESERVE_PERCENT),
         };
         let rack = |broker: &BrokerFacts| brokers.iter().take_while(|other| other.rack != broker.rack).count();
         let mut draft = Draft {
             brokers,
             partitions,
+            risks,
+            takes_risks: goal.takes_risks,
             replicas: vec![Vec::new(); partitions.len()],
             free: vec![false; partitions.len()],
             racks: brokers.iter().map(rack).collect(),
@@ -53,7 +63,7 @@ impl<'a> Draft<'a> {
                 let broker = draft.position(id);
                 draft.add(partition, broker);
                 if facts.state.adding.contains(&id) {
-                    draft.room[broker] = draft.room[broker].saturating_sub(facts.bytes);
+                    draft.room[broker] = draft.room[broker].saturating_sub(draft.needed_room(partition, broker));
                 }
             }
         }
@@ -127,7 +137,21 @@ impl<'a> Draft<'a> {
     }
 
     pub fn may_lead(&self, partition: usize, broker: usize) -> bool {
-        self.is_open(broker) && (self.is_in_sync(partition, broker) || self.is_new(partition, broker))
+        self.is_open(broker) && self.is_in_sync_or_new(partition, broker) && self.is_allowed(partition, broker)
+    }
+
+    pub fn is_in_sync_or_new(&self, partition: usize, broker: usize) -> bool {
+        self.partitions[partition].state.is_in_sync_or_new(self.brokers[broker].id)
+    }
+
+    /// Whether the settings of the broker let it gain or lead the partition.
+    pub fn is_allowed(&self, partition: usize, broker: usize) -> bool {
+        self.takes_risks || !self.risks.is_risky(partition, broker)
+    }
+
+    fn needed_room(&self, partition: usize, broker: usize) -> u64 {
+        let facts = &self.partitions[partition];
+        if self.brokers[broker].evicts { facts.bytes - facts.evictable_bytes } else { facts.bytes }
     }
 
     /// The partition's replicas in the rack of this broker.
@@ -150,9 +174,14 @@ impl<'a> Draft<'a> {
     }
 
     pub fn accepts(&self, partition: usize, broker: usize) -> bool {
+        self.fits(partition, broker) && self.is_allowed(partition, broker)
+    }
+
+    /// As `accepts`, whatever the settings of the broker are.
+    pub fn fits(&self, partition: usize, broker: usize) -> bool {
         self.is_open(broker)
             && !self.replicas[partition].contains(&broker)
-            && (self.partitions[partition].bytes < self.room[broker] || !self.is_new(partition, broker))
+            && (self.needed_room(partition, broker) < self.room[broker] || !self.is_new(partition, broker))
     }
 
     /// Whether the replica can move without crowding a rack.
@@ -166,7 +195,7 @@ impl<'a> Draft<'a> {
         self.loads[broker][measure as usize] += self.weight(partition);
         if self.is_new(partition, broker) {
             debug_assert!(self.accepts(partition, broker));
-            self.room[broker] -= self.partitions[partition].bytes;
+            self.room[broker] -= self.needed_room(partition, broker);
         }
         self.replicas[partition].push(broker);
     }
@@ -176,7 +205,7 @@ impl<'a> Draft<'a> {
         let measure = self.measure(partition);
         self.loads[broker][measure as usize] -= self.weight(partition);
         if self.is_new(partition, broker) {
-            self.room[broker] += self.partitions[partition].bytes;
+            self.room[broker] += self.needed_room(partition, broker);
         }
         let place = self.place(partition, broker);
         self.replicas[partition].swap_remove(place);
@@ -185,6 +214,22 @@ impl<'a> Draft<'a> {
     pub fn replace(&mut self, partition: usize, from: usize, to: usize) {
         self.add(partition, to);
         self.remove(partition, from);
+    }
+
+    pub fn is_changed(&self, partition: usize) -> bool {
+        let ids = self.replicas[partition].iter().map(|broker| self.brokers[*broker].id);
+        ids.ne(self.partitions[partition].state.target())
+    }
+
+    /// Takes back all changes of the partition.
+    pub fn restore(&mut self, partition: usize) {
+        while let Some(&broker) = self.replicas[partition].last() {
+            self.remove(partition, broker);
+        }
+        for id in self.partitions[partition].state.target() {
+            self.add(partition, self.position(id));
+        }
+        self.free[partition] = false;
     }
 
     pub fn prefer(&mut self, partition: usize, broker: usize) {

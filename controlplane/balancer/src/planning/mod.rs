@@ -5,20 +5,14 @@ mod draft;
 mod leaders;
 mod levelling;
 mod required;
+pub(crate) mod risks;
 pub(crate) mod sizes;
 
-use crate::model::{BrokerFacts, Inventory, Move, PartitionName};
+use crate::model::{BalanceGoal, BrokerFacts, Inventory, Move, PartitionName};
 use draft::{Draft, Measure};
 pub use required::Obstacle;
-use std::collections::BTreeMap;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BalanceGoal {
-    /// Without this, the plan only empties brokers and changes numbers of replicas.
-    pub evens_out: bool,
-    /// Whether new replicas may use the space that balancing leaves free.
-    pub uses_reserve: bool,
-}
+use risks::{Risks, TopicRisk};
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BrokerShare {
@@ -39,11 +33,25 @@ pub struct BalancePlan {
     pub unsettled: usize,
     /// Partitions that end in fewer racks although they keep their number of replicas.
     pub losing_racks: usize,
+    /// What the plan risks with `BalanceGoal::takes_risks`. Without that, the plan has avoided these risks.
+    pub risks: BTreeSet<TopicRisk>,
 }
 
 pub fn plan_moves(inventory: &Inventory, goal: BalanceGoal) -> BalancePlan {
     let brokers = all_brokers(inventory);
-    let mut draft = Draft::new(&brokers, &inventory.partitions, goal.uses_reserve);
+    let risks = Risks::assess(&brokers, inventory);
+    let plan_for = |goal: BalanceGoal| complete(Draft::new(&brokers, &inventory.partitions, &risks, goal), goal);
+    let mut plan = plan_for(BalanceGoal { takes_risks: true, ..goal });
+    let found = risks.of_moves(&plan.moves);
+    if !found.is_empty() && !goal.takes_risks {
+        plan = plan_for(goal);
+        debug_assert!(risks.of_moves(&plan.moves).is_empty());
+    }
+    BalancePlan { risks: found, ..plan }
+}
+
+fn complete(mut draft: Draft<'_>, goal: BalanceGoal) -> BalancePlan {
+    let brokers = draft.brokers;
     let mut plan = BalancePlan { blocked: required::place(&mut draft), ..BalancePlan::default() };
     if goal.evens_out {
         draft.release_settled();
@@ -52,9 +60,10 @@ pub fn plan_moves(inventory: &Inventory, goal: BalanceGoal) -> BalancePlan {
         levelling::even_out(&mut draft, Measure::SmallReplicas);
     }
     leaders::even_out(&mut draft);
+    required::keep_leaders_safe(&mut draft, &mut plan.blocked);
     plan.before = brokers.iter().map(|broker| (broker.id, BrokerShare::default())).collect();
     plan.after = plan.before.clone();
-    for (partition, facts) in inventory.partitions.iter().enumerate() {
+    for (partition, facts) in draft.partitions.iter().enumerate() {
         let from = facts.state.target();
         let to: Vec<i32> = draft.replicas(partition).iter().map(|broker| brokers[*broker].id).collect();
         let elects = draft.is_free(partition) && draft.may_lead(partition, draft.replicas(partition)[0]);

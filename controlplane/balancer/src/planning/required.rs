@@ -10,6 +10,7 @@ pub enum Obstacle {
     NoSpace,
     NoLeader,
     Moving,
+    StricterSettings,
 }
 
 impl fmt::Display for Obstacle {
@@ -19,6 +20,10 @@ impl fmt::Display for Obstacle {
             Obstacle::NoSpace => "no broker has enough free space; add space or a broker, or delete records",
             Obstacle::NoLeader => "there is no leader to copy from; start a broker that has a replica",
             Obstacle::Moving => "a reassignment is running; see `pollux cluster moves`",
+            Obstacle::StricterSettings => {
+                "each broker that could take it might delete or refuse more of its records; give the brokers equal \
+                 defaults, or the topic its own settings"
+            }
         })
     }
 }
@@ -34,7 +39,6 @@ pub(super) fn place(draft: &mut Draft<'_>) -> Vec<(PartitionName, Obstacle)> {
     };
     let mut blocked = Vec::new();
     for partition in draft.heaviest_first(&has_to_change) {
-        let before = draft.replicas(partition).to_vec();
         let Err(obstacle) = change(draft, partition) else {
             draft.release(partition);
             continue;
@@ -43,10 +47,7 @@ pub(super) fn place(draft: &mut Draft<'_>) -> Vec<(PartitionName, Obstacle)> {
         // A part of the change is better than none, if the controller accepts it.
         let is_barred = draft.replicas(partition).iter().any(|broker| draft.brokers[*broker].is_barred);
         if is_barred || draft.has_replica_in_role(partition, BrokerRole::Cordoned) {
-            while let Some(&broker) = draft.replicas(partition).last() {
-                draft.remove(partition, broker);
-            }
-            before.into_iter().for_each(|broker| draft.add(partition, broker));
+            draft.restore(partition);
         }
     }
     blocked
@@ -65,7 +66,8 @@ fn change(draft: &mut Draft<'_>, partition: usize) -> Result<(), Obstacle> {
         let dispensability = |broker: &usize| {
             let lags = !draft.is_in_sync(partition, *broker);
             let load = draft.load(*broker, draft.measure(partition));
-            (leaves(broker), lags, draft.in_rack(partition, *broker), load, brokers[*broker].id != leader)
+            let is_risky = draft.risks.is_risky(partition, *broker);
+            (leaves(broker), lags, is_risky, draft.in_rack(partition, *broker), load, brokers[*broker].id != leader)
         };
         let surplus = draft.replicas(partition).iter().copied().max_by_key(dispensability);
         draft.remove(partition, surplus.expect("there are too many replicas"));
@@ -81,16 +83,40 @@ fn change(draft: &mut Draft<'_>, partition: usize) -> Result<(), Obstacle> {
     Ok(())
 }
 
-/// The emptiest broker of the racks in which the fewest replicas stay.
+/// The emptiest broker of the racks in which the fewest replicas stay. Safe brokers come before emptier ones.
 fn best_target(draft: &Draft<'_>, partition: usize, leaving: &[usize]) -> Result<usize, Obstacle> {
     let rank = |broker: &usize| {
         let leaving_rack = leaving.iter().filter(|other| draft.shares_rack(*broker, **other)).count();
-        (draft.in_rack(partition, *broker) - leaving_rack, draft.load(*broker, draft.measure(partition)))
+        let is_risky = draft.risks.is_risky(partition, *broker);
+        (draft.in_rack(partition, *broker) - leaving_rack, is_risky, draft.load(*broker, draft.measure(partition)))
     };
     draft.open_brokers().filter(|broker| draft.accepts(partition, *broker)).min_by_key(rank).ok_or_else(|| {
+        if draft.open_brokers().any(|broker| draft.fits(partition, broker)) {
+            return Obstacle::StricterSettings;
+        }
         let is_everywhere = draft.open_brokers().all(|broker| draft.replicas(partition).contains(&broker));
         if is_everywhere { Obstacle::TooFewBrokers } else { Obstacle::NoSpace }
     })
+}
+
+/// A move ends with an election, which a replica with stricter settings must not win. A partition that would have only
+/// such candidates stays as it is, and is added to `blocked`.
+pub(super) fn keep_leaders_safe(draft: &mut Draft<'_>, blocked: &mut Vec<(PartitionName, Obstacle)>) {
+    for partition in 0..draft.partitions.len() {
+        let mut candidates = draft.replicas(partition).iter().filter(|it| draft.is_in_sync_or_new(partition, **it));
+        if candidates.next().is_none_or(|first| draft.is_allowed(partition, *first)) || !draft.is_changed(partition) {
+            continue;
+        }
+        if let Some(&safe) = candidates.find(|broker| draft.is_allowed(partition, **broker)) {
+            draft.prefer(partition, safe);
+            continue;
+        }
+        draft.restore(partition);
+        let name = &draft.partitions[partition].name;
+        if blocked.iter().all(|(other, _)| other != name) {
+            blocked.push((name.clone(), Obstacle::StricterSettings));
+        }
+    }
 }
 
 /// Moves replicas out of each rack that has two more of a partition than another rack.

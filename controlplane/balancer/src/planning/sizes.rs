@@ -1,18 +1,35 @@
 //! The sizes of replicas and the space of brokers, from DescribeLogDirs.
 
-use crate::model::{DiskSpace, PartitionName, ReplicaState};
-use std::collections::BTreeMap;
-use wire::KafkaString;
+use crate::model::{DiskSpace, PartitionFacts, PartitionName, ReplicaState};
+use std::collections::{BTreeMap, BTreeSet};
+use wire::messages::DescribeLogDirsRequest;
 use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
+use wire::{EvictableBytes, KafkaString};
+
+/// The first version of DescribeLogDirs with tagged fields.
+const TAGS_SINCE: i16 = 2;
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Size {
+    bytes: u64,
+    evictable: u64,
+}
 
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaSizes {
     /// By topic, and then by partition and broker.
-    replicas: BTreeMap<KafkaString, BTreeMap<(i32, i32), u64>>,
+    replicas: BTreeMap<KafkaString, BTreeMap<(i32, i32), Size>>,
     space: BTreeMap<i32, Option<DiskSpace>>,
+    evicting: BTreeSet<i32>,
 }
 
 impl ReplicaSizes {
+    /// Asks a broker about all its replicas.
+    pub fn request(version: i16) -> DescribeLogDirsRequest {
+        let unknown_tags = if version >= TAGS_SINCE { EvictableBytes(0).to_tags() } else { Default::default() };
+        DescribeLogDirsRequest { topics: None, unknown_tags }
+    }
+
     pub fn add(&mut self, node: i32, directories: &[DescribeLogDirsResult]) {
         let working = directories.iter().filter(|directory| directory.error_code == 0);
         // A plan may end the cordon of a whole broker.
@@ -21,7 +38,9 @@ impl ReplicaSizes {
             for topic in &directory.topics {
                 let sizes = self.replicas.entry(topic.name.detached()).or_default();
                 for replica in topic.partitions.iter().filter(|replica| !replica.is_future_key) {
-                    sizes.insert((replica.partition_index, node), replica.partition_size.max(0) as u64);
+                    let bytes = replica.partition_size.max(0) as u64;
+                    let evictable = EvictableBytes::from_tags(&replica.unknown_tags).map_or(0, |it| it.0.min(bytes));
+                    sizes.insert((replica.partition_index, node), Size { bytes, evictable });
                 }
             }
             let space = self.space.entry(node).or_default();
@@ -32,6 +51,10 @@ impl ReplicaSizes {
                 let space = space.get_or_insert(DiskSpace { free: 0, total: 0 });
                 space.free = space.free.saturating_add(directory.usable_bytes as u64);
                 space.total = space.total.saturating_add(directory.total_bytes as u64);
+                if let Some(EvictableBytes(bytes)) = EvictableBytes::from_tags(&directory.unknown_tags) {
+                    space.free = space.free.saturating_add(bytes);
+                    self.evicting.insert(node);
+                }
             }
         }
     }
@@ -45,13 +68,30 @@ impl ReplicaSizes {
         *self.space.get(&node)?
     }
 
+    pub fn evicts(&self, node: i32) -> bool {
+        self.evicting.contains(&node)
+    }
+
     pub fn of_replica(&self, name: &PartitionName, node: i32) -> Option<u64> {
+        Some(self.on_node(name, node)?.bytes)
+    }
+
+    pub fn of_partition(&self, name: &PartitionName, state: &ReplicaState) -> u64 {
+        self.on_source(name, state).bytes
+    }
+
+    pub fn facts(&self, name: PartitionName, state: ReplicaState) -> PartitionFacts {
+        let size = self.on_source(&name, &state);
+        PartitionFacts { name, state, bytes: size.bytes, evictable_bytes: size.evictable, wanted_replicas: None }
+    }
+
+    fn on_node(&self, name: &PartitionName, node: i32) -> Option<Size> {
         self.replicas.get(&name.topic)?.get(&(name.index, node)).copied()
     }
 
     /// The size on the leader, because a new replica copies that one. Otherwise the largest size.
-    pub fn of_partition(&self, name: &PartitionName, state: &ReplicaState) -> u64 {
-        let largest = || state.replicas.iter().filter_map(|node| self.of_replica(name, *node)).max();
-        state.leader.and_then(|leader| self.of_replica(name, leader)).or_else(largest).unwrap_or(0)
+    fn on_source(&self, name: &PartitionName, state: &ReplicaState) -> Size {
+        let largest = || state.replicas.iter().filter_map(|node| self.on_node(name, *node)).max_by_key(|it| it.bytes);
+        state.leader.and_then(|leader| self.on_node(name, leader)).or_else(largest).unwrap_or_default()
     }
 }

@@ -3,6 +3,7 @@
 //! A throttle is set before its move starts, and removed after the move has ended. So a process that is killed leaves
 //! only throttled moves, which end by themselves, and marked throttles, which the next run removes.
 
+use super::newest::take_newest;
 use super::observation::{measure, observe};
 use super::stored::{edit_throttles, read_throttles};
 use crate::cluster::{Cluster, Target};
@@ -104,7 +105,10 @@ impl Execution {
 
     /// A change that fails for a passing reason is not repeated blindly. The next step looks at the cluster first.
     pub fn step(&mut self, cluster: &mut Cluster) -> Result<()> {
-        (self.seen, _) = observe(cluster, Some(self.mover.watched().map(|name| name.topic.as_str()).collect()))?;
+        let (seen, metadata) = observe(cluster, Some(self.mover.watched().map(|name| name.topic.as_str()).collect()))?;
+        self.seen = seen;
+        let doubts = self.mover.in_doubt(&self.seen);
+        take_newest(cluster, &mut self.seen, &metadata, &doubts);
         let mut step = self.mover.advance(&self.seen, self.now());
         for action in [Execution::update_throttles, Execution::ask_controller] {
             match cluster.within(cluster.detail_time(), |cluster| action(self, cluster, &step)) {

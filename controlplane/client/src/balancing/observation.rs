@@ -15,7 +15,11 @@ pub(super) fn observe(cluster: &mut Cluster, topics: Option<BTreeSet<&str>>) -> 
     let moving = list_reassignments(cluster)?;
     let topics = topics.map(|named| Vec::from_iter(&named | &moving.iter().map(|topic| topic.name.as_str()).collect()));
     let metadata = cluster.metadata(topics.as_deref())?;
-    let mut seen = Observation { up: metadata.brokers.iter().map(|broker| broker.id).collect(), ..Default::default() };
+    let mut seen = Observation {
+        up: metadata.brokers.iter().map(|broker| broker.id).collect(),
+        may_lag: true,
+        ..Default::default()
+    };
     for found in metadata.topics.values() {
         let found = match found {
             Err(error) if error.kind() == ErrorKind::NotFound => continue,

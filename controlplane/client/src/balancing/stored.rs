@@ -1,12 +1,14 @@
-//! Reads and edits the throttles of many topics and nodes with few requests.
+//! Reads the settings of many topics and nodes with few requests, and edits their throttles.
 
 use crate::admin::settings::SettingEntry;
 use crate::cluster::{Cluster, Target};
 use crate::error::{ErrorKind, Result, Subject, check};
-use balancer::{StoredThrottles, ThrottleEdit, ThrottleHolder, throttle_request};
+use balancer::{RecordRules, StoredThrottles, ThrottleEdit, ThrottleHolder, throttle_request};
+use std::collections::BTreeMap;
 use wire::KafkaString;
 use wire::messages::DescribeConfigsRequest;
 use wire::messages::describe_configs_request::DescribeConfigsResource;
+use wire::messages::describe_configs_response::DescribeConfigsResult;
 
 const ITEMS_PER_REQUEST: usize = 1_000;
 
@@ -36,27 +38,58 @@ fn checked(
     }
 }
 
-pub(super) fn read_throttles(cluster: &mut Cluster, holders: &[ThrottleHolder]) -> Result<StoredThrottles> {
+/// Makes one request, which the holders have to share.
+fn describe(
+    cluster: &mut Cluster,
+    holders: &[ThrottleHolder],
+    names: &[&str],
+) -> Result<Vec<(ThrottleHolder, DescribeConfigsResult)>> {
     let resource = |holder: &ThrottleHolder| {
         let (resource_type, resource_name) = holder.resource();
-        let configuration_keys = Some(holder.settings().map(KafkaString::from).into());
+        let configuration_keys = Some(names.iter().copied().map(KafkaString::from).collect());
         DescribeConfigsResource { resource_type, resource_name, configuration_keys, ..Default::default() }
     };
+    let request = DescribeConfigsRequest { resources: holders.iter().map(resource).collect(), ..Default::default() };
+    let mut found = Vec::new();
+    for result in cluster.call(target(&holders[0]), 4, &request)?.results {
+        let holder = checked(&holders[0], &result.resource_name, result.error_code, result.error_message.as_deref())?;
+        found.extend(holder.map(|holder| (holder, result)));
+    }
+    Ok(found)
+}
+
+fn entry(result: &DescribeConfigsResult, name: &str) -> Option<SettingEntry> {
+    result.configs.iter().find(|config| config.name == name).map(SettingEntry::read)
+}
+
+pub(super) fn read_throttles(cluster: &mut Cluster, holders: &[ThrottleHolder]) -> Result<StoredThrottles> {
     let mut stored = StoredThrottles::new();
     for holders in holders.chunk_by(share_request).flat_map(|holders| holders.chunks(ITEMS_PER_REQUEST)) {
-        let request =
-            DescribeConfigsRequest { resources: holders.iter().map(resource).collect(), ..Default::default() };
-        for result in cluster.call(target(&holders[0]), 4, &request)?.results {
-            let holder =
-                checked(&holders[0], &result.resource_name, result.error_code, result.error_message.as_deref())?;
+        let names = holders[0].settings();
+        for (holder, result) in describe(cluster, holders, &names)? {
             let own = |name: &str| {
-                let entry = SettingEntry::read(result.configs.iter().find(|config| config.name == name)?);
+                let entry = entry(&result, name)?;
                 matches!(entry.source, "topic" | "node" | "cluster").then(|| entry.value.unwrap_or_default())
             };
-            stored.extend(holder.map(|holder| (holder, holders[0].settings().map(own))));
+            stored.insert(holder, names.map(own));
         }
     }
     Ok(stored)
+}
+
+/// What these topics set themselves. Deleted topics are left out.
+pub(super) fn read_topic_rules(
+    cluster: &mut Cluster,
+    topics: &[ThrottleHolder],
+) -> Result<BTreeMap<KafkaString, RecordRules>> {
+    let mut rules = BTreeMap::new();
+    for topics in topics.chunks(ITEMS_PER_REQUEST) {
+        for (_, result) in describe(cluster, topics, &Vec::from_iter(RecordRules::topic_settings()))? {
+            let own = |name: &str| entry(&result, name).filter(|entry| entry.source == "topic")?.value;
+            rules.insert(result.resource_name.detached(), RecordRules::of_topic(&own));
+        }
+    }
+    Ok(rules)
 }
 
 pub(super) fn edit_throttles(cluster: &mut Cluster, edits: &[ThrottleEdit]) -> Result<()> {

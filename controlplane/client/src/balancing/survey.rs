@@ -1,15 +1,16 @@
 //! All that a plan needs to know.
 
+use super::newest::take_newest;
 use super::observation::observe;
-use super::stored::read_throttles;
+use super::stored::{read_throttles, read_topic_rules};
 use crate::admin::nodes::describe_cluster;
 use crate::admin::settings::{SettingChange, SettingsOwner, change_settings, describe_settings};
 use crate::cluster::metadata::Metadata;
 use crate::cluster::{Cluster, Target};
 use crate::error::{ErrorKind, Result, Subject, check};
-use balancer::{BrokerFacts, BrokerRole, Initiator, Inventory, PartitionFacts, ReplicaSizes, ThrottleHolder};
+use balancer::{BrokerFacts, BrokerRole, Initiator, Inventory, RecordRules, ReplicaSizes, ThrottleHolder};
 use std::collections::{BTreeMap, BTreeSet};
-use wire::messages::DescribeLogDirsRequest;
+use wire::ApiKey;
 
 const CORDON: &str = "cordoned.log.dirs";
 
@@ -28,7 +29,9 @@ pub struct PlacementSurvey {
 /// Fails unless every running broker answers.
 pub fn survey_placement(cluster: &mut Cluster) -> Result<PlacementSurvey> {
     cluster.retry(|cluster| {
-        let (seen, metadata) = observe(cluster, None)?;
+        let (mut seen, metadata) = observe(cluster, None)?;
+        let all = seen.partitions.iter().map(|(name, state)| (name.clone(), state.replicas.clone())).collect();
+        take_newest(cluster, &mut seen, &metadata, &all);
         let mut survey = PlacementSurvey {
             inventory: Inventory::default(),
             metadata,
@@ -43,22 +46,27 @@ pub fn survey_placement(cluster: &mut Cluster) -> Result<PlacementSurvey> {
         }
         let mut sizes = ReplicaSizes::default();
         for (id, rack) in racks {
-            let role =
-                if seen.up.contains(&id) { survey.ask_broker(cluster, id, &mut sizes)? } else { BrokerRole::Kept };
-            survey.inventory.brokers.push(BrokerFacts { id, rack, role, is_barred: false, space: sizes.space(id) });
+            let facts = match seen.up.contains(&id) {
+                true => survey.ask_broker(cluster, id, &mut sizes)?,
+                false => BrokerFacts { id, role: BrokerRole::Kept, ..Default::default() },
+            };
+            survey.inventory.brokers.push(BrokerFacts { rack, ..facts });
         }
-        for (name, state) in seen.partitions {
-            let bytes = sizes.of_partition(&name, &state);
-            survey.inventory.partitions.push(PartitionFacts { name, state, bytes, wanted_replicas: None });
+        survey.inventory.partitions =
+            seen.partitions.into_iter().map(|(name, state)| sizes.facts(name, state)).collect();
+        let defaults: BTreeSet<&RecordRules> = survey.inventory.brokers.iter().flat_map(|it| &it.defaults).collect();
+        if defaults.len() > 1 {
+            let topics = survey.metadata.topics.keys().map(|name| ThrottleHolder::Topic(name.as_str().into()));
+            survey.inventory.topic_rules = read_topic_rules(cluster, &Vec::from_iter(topics))?;
         }
         Ok(survey)
     })
 }
 
 impl PlacementSurvey {
-    fn ask_broker(&mut self, cluster: &mut Cluster, id: i32, sizes: &mut ReplicaSizes) -> Result<BrokerRole> {
-        let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
-        let response = cluster.call(Target::Node(id), 5, &request)?;
+    fn ask_broker(&mut self, cluster: &mut Cluster, id: i32, sizes: &mut ReplicaSizes) -> Result<BrokerFacts> {
+        let version = cluster.version(Target::Node(id), ApiKey::DescribeLogDirs, 5)?;
+        let response = cluster.call(Target::Node(id), version, &ReplicaSizes::request(version))?;
         check(response.error_code, None, Subject::Node(id))?;
         sizes.add(id, &response.results);
         let topics = response.results.iter().flat_map(|directory| &directory.topics).map(|topic| topic.name.as_str());
@@ -68,14 +76,23 @@ impl PlacementSurvey {
         let mut rates = read_throttles(cluster, &[ThrottleHolder::Node(id)])?.into_values().flatten().flatten();
         self.own_rates.extend(rates.any(|rate| Initiator::of_value(&rate).is_none()).then_some(id));
         let settings = describe_settings(cluster, SettingsOwner::Node(id))?;
+        let defaults = RecordRules::of_broker(&|name| settings.iter().find(|it| it.name == name)?.value.clone());
         let cordon = settings.into_iter().find(|setting| setting.name == CORDON && !setting.read_only);
         self.can_cordon.extend(cordon.is_some().then_some(id));
         let is_cordoned = cordon.is_some_and(|setting| setting.value.as_deref() == Some("*"))
             || response.results.iter().all(|directory| directory.is_cordoned || directory.error_code != 0);
-        Ok(match sizes.knows(id) {
+        let role = match sizes.knows(id) {
             true if is_cordoned => BrokerRole::Cordoned,
             true => BrokerRole::Open,
             false => BrokerRole::Kept,
+        };
+        Ok(BrokerFacts {
+            id,
+            role,
+            space: sizes.space(id),
+            evicts: sizes.evicts(id),
+            defaults: Some(defaults),
+            ..Default::default()
         })
     }
 }

@@ -67,7 +67,7 @@ impl PartitionMetadata {
 }
 
 impl Metadata {
-    pub(super) fn read(response: MetadataResponse) -> Metadata {
+    pub(crate) fn read(response: MetadataResponse) -> Metadata {
         let brokers = response.brokers.iter().map(|broker| Broker {
             id: broker.node_id,
             address: Address::advertised(&broker.host, broker.port),

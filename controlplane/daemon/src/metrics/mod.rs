@@ -231,6 +231,8 @@ fn put_cluster(page: &mut Page, status: &ControlPlaneStatus) {
     page.gauge("under_min_isr_partitions", "Partitions with fewer in-sync replicas than min.insync.replicas.", under);
     let moved = status.non_preferred_leaders;
     page.gauge("non_preferred_leaders", "Partitions whose leader is not the preferred replica.", moved);
+    let help = "Topics that automatic balancing does not move, because their targets might delete or refuse records.";
+    page.gauge("balance_held_back_topics", help, status.held_back_topics);
     page.begin("broker_state", "gauge", "1 for the current state of this node's broker.");
     for (state, name) in [
         (BrokerPhase::Waiting, "waiting"),

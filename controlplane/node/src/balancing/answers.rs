@@ -1,22 +1,35 @@
 //! What a survey of the brokers has found.
 
-use balancer::ReplicaSizes;
+use balancer::{RecordRules, ReplicaSizes};
 use base::NodeId;
 use std::collections::BTreeMap;
+use wire::messages::describe_configs_response::DescribeConfigsResourceResult;
 use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
-/// The log directories of each broker that has answered.
+/// It has only the brokers that have answered.
 #[derive(Clone, Debug, Default)]
-pub(super) struct SurveyAnswers(BTreeMap<NodeId, Vec<DescribeLogDirsResult>>);
+pub(super) struct SurveyAnswers {
+    directories: BTreeMap<NodeId, Vec<DescribeLogDirsResult>>,
+    defaults: BTreeMap<NodeId, RecordRules>,
+}
 
 impl SurveyAnswers {
-    pub fn add(&mut self, broker: NodeId, directories: Vec<DescribeLogDirsResult>) {
-        self.0.insert(broker, directories);
+    pub fn add_directories(&mut self, broker: NodeId, directories: Vec<DescribeLogDirsResult>) {
+        self.directories.insert(broker, directories);
+    }
+
+    pub fn add_settings(&mut self, broker: NodeId, settings: &[DescribeConfigsResourceResult]) {
+        let value = |name: &str| settings.iter().find(|it| it.name == name)?.value.as_deref().map(str::to_owned);
+        self.defaults.insert(broker, RecordRules::of_broker(&value));
     }
 
     pub fn sizes(&self) -> ReplicaSizes {
         let mut sizes = ReplicaSizes::default();
-        self.0.iter().for_each(|(node, directories)| sizes.add(node.0, directories));
+        self.directories.iter().for_each(|(node, directories)| sizes.add(node.0, directories));
         sizes
+    }
+
+    pub fn defaults(&self, broker: NodeId) -> Option<RecordRules> {
+        self.defaults.get(&broker).cloned()
     }
 }

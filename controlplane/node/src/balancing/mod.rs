@@ -15,7 +15,7 @@ use base::Monotonic;
 use plan_job::{FinishedPlan, PlanJob};
 use planner::Planner;
 use std::time::Duration;
-use survey::SizeSurvey;
+use survey::BrokerSurvey;
 use term::Term;
 
 const BETWEEN_STEPS: Duration = Duration::from_millis(250);
@@ -24,7 +24,7 @@ const BETWEEN_STEPS: Duration = Duration::from_millis(250);
 pub(crate) struct Balancing {
     planner: Planner,
     /// Measures the running moves.
-    progress: SizeSurvey,
+    progress: BrokerSurvey,
     /// `None` unless this node is the active controller.
     term: Option<Term>,
     step_at: Option<Monotonic>,
@@ -53,6 +53,10 @@ impl Balancing {
         self.planner.advance(node.sockets, now);
         self.progress.advance(node.sockets, now);
         is_due
+    }
+
+    pub fn held_back_topics(&self) -> usize {
+        self.term.as_ref().map_or(0, Term::held_back_topics)
     }
 
     pub fn take_job(&mut self) -> Option<Box<PlanJob>> {

@@ -2,13 +2,14 @@
 
 use super::answers::SurveyAnswers;
 use balancer::{
-    BalanceGoal, BalancePlan, BrokerFacts, BrokerRole, Inventory, PartitionFacts, PartitionName, ReplicaState,
+    BalanceGoal, BalancePlan, BrokerFacts, BrokerRole, Inventory, Obstacle, PartitionName, RecordRules, ReplicaState,
     plan_moves,
 };
 use base::NodeId;
 use image::topics::ids;
-use image::{MetadataImage, PartitionRegistration, TopicImage};
-use std::collections::BTreeMap;
+use image::{MetadataImage, PartitionRegistration, Resource, TopicImage};
+use std::collections::{BTreeMap, BTreeSet};
+use wire::KafkaString;
 
 #[derive(Clone, Debug)]
 pub struct PlanJob {
@@ -23,6 +24,8 @@ pub struct FinishedPlan {
     pub(super) plan: BalancePlan,
     /// Every open broker and every partition has taken part in evening out.
     pub(super) is_even: bool,
+    /// The topics that would move if a broker with safe settings could take them.
+    pub(super) held_back: BTreeSet<KafkaString>,
 }
 
 pub(super) fn replica_state(topic: &TopicImage, partition: &PartitionRegistration) -> ReplicaState {
@@ -49,17 +52,31 @@ impl PlanJob {
             let broker = self.image.cluster.broker(NodeId(id));
             let is_barred = broker.is_none_or(|it| !it.has_uncordoned_directory());
             let rack = broker.and_then(|it| it.rack.as_deref().map(str::to_owned));
-            inventory.brokers.push(BrokerFacts { id, rack, role, is_barred, space: sizes.space(id) });
+            inventory.brokers.push(BrokerFacts {
+                id,
+                rack,
+                role,
+                is_barred,
+                space: sizes.space(id),
+                evicts: sizes.evicts(id),
+                defaults: self.answers.defaults(NodeId(id)),
+            });
         }
         for topic in self.image.topics.names().filter_map(|(_, id)| self.image.topics.get(id)) {
+            if let Some(own) = self.image.overrides(&Resource::topic(topic.name.clone())) {
+                inventory.topic_rules.insert(topic.name.clone(), RecordRules::of_topic(&|name| own.get(name).cloned()));
+            }
             for (index, partition) in &topic.partitions {
                 let name = PartitionName { topic: topic.name.clone(), index: index.0 };
-                let state = replica_state(topic, partition);
-                let bytes = sizes.of_partition(&name, &state);
-                inventory.partitions.push(PartitionFacts { name, state, bytes, wanted_replicas: None });
+                inventory.partitions.push(sizes.facts(name, replica_state(topic, partition)));
             }
         }
-        let plan = plan_moves(&inventory, BalanceGoal { evens_out, uses_reserve: false });
-        FinishedPlan { is_even: evens_out && plan.unsettled == 0, plan }
+        let plan = plan_moves(&inventory, BalanceGoal { evens_out, uses_reserve: false, takes_risks: false });
+        let blocked = plan.blocked.iter().filter(|(_, obstacle)| *obstacle == Obstacle::StricterSettings);
+        let mut held_back: BTreeSet<KafkaString> = blocked.map(|(name, _)| name.topic.clone()).collect();
+        if evens_out {
+            held_back.extend(plan.risks.iter().map(|risk| risk.topic.clone()));
+        }
+        FinishedPlan { is_even: evens_out && plan.unsettled == 0 && held_back.is_empty(), held_back, plan }
     }
 }

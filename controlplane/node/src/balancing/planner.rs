@@ -2,7 +2,7 @@
 
 use super::answers::SurveyAnswers;
 use super::plan_job::{FinishedPlan, PlanJob};
-use super::survey::SizeSurvey;
+use super::survey::{BrokerSurvey, Subject};
 use crate::network::sockets::Sockets;
 use crate::surroundings::Surroundings;
 use balancer::BrokerRole;
@@ -22,7 +22,7 @@ enum Stage {
 
 #[derive(Default)]
 pub(super) struct Planner {
-    survey: SizeSurvey,
+    survey: BrokerSurvey,
     stage: Stage,
 }
 
@@ -34,7 +34,7 @@ impl Planner {
     pub fn begin(&mut self, roles: BTreeMap<i32, BrokerRole>, evens_out: bool, node: &Surroundings<'_>) {
         debug_assert!(self.is_idle());
         let image = node.metadata.controller().image().clone();
-        self.survey.begin(node);
+        self.survey.begin(&[Subject::Sizes, Subject::Settings], node);
         self.stage = Stage::Asking(Box::new(PlanJob { image, roles, answers: SurveyAnswers::default(), evens_out }));
     }
 

@@ -4,7 +4,7 @@
 //! throttles which moves it has to follow.
 
 use super::plan_job::replica_state;
-use super::survey::SizeSurvey;
+use super::survey::{BrokerSurvey, Subject};
 use crate::surroundings::Surroundings;
 use balancer::{
     Initiator, Move, Mover, Observation, PartitionName, ReplicaState, StoredThrottles, ThrottleEdit, ThrottleHolder,
@@ -49,14 +49,14 @@ impl Run {
     }
 
     /// Tells the mover the sizes of the replicas while no move ends, so that it gives up stalled ones.
-    pub fn measure(&mut self, survey: &mut SizeSurvey, node: &Surroundings<'_>) {
+    pub fn measure(&mut self, survey: &mut BrokerSurvey, node: &Surroundings<'_>) {
         let now = node.now.monotonic;
         if let Some(answers) = survey.take_answers() {
             self.mover.on_measured(&answers.sizes(), now);
         }
         if survey.is_idle() && now >= self.measured_at.max(self.progressed_at) + BETWEEN_MEASUREMENTS {
             self.measured_at = now;
-            survey.begin(node);
+            survey.begin(&[Subject::Sizes], node);
         }
     }
 
@@ -67,6 +67,7 @@ impl Run {
         let seen = Observation {
             partitions: self.mover.watched().filter_map(|name| Some((name.clone(), state_of(image, name)?))).collect(),
             up: image.cluster.brokers.values().filter(|broker| broker.is_active()).map(|broker| broker.id.0).collect(),
+            may_lag: false,
         };
         let moves_before = self.mover.moves_left();
         let mut step = self.mover.advance(&seen, now);

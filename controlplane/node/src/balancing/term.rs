@@ -4,7 +4,7 @@ use super::plan_job::FinishedPlan;
 use super::planner::Planner;
 use super::roster::Roster;
 use super::run::{Run, decide};
-use super::survey::SizeSurvey;
+use super::survey::BrokerSurvey;
 use crate::surroundings::Surroundings;
 use balancer::{BrokerRole, Move, MoveFailure, MoveTally};
 use base::{Monotonic, NodeId};
@@ -19,6 +19,8 @@ use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, Al
 const FIRST_PAUSE: Duration = Duration::from_secs(10);
 /// The pause doubles with each plan, until the brokers change.
 const PAUSE_MAX: Duration = Duration::from_secs(300);
+/// The log names so many risks of one plan.
+const RISKS_LOGGED: usize = 10;
 
 /// What the end of a run means for the new brokers.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,6 +38,8 @@ pub(super) struct Term {
     promise: Promise,
     pause: Duration,
     plan_at: Monotonic,
+    /// The topics for which the last plan has found no safe broker.
+    held_back: usize,
 }
 
 impl Term {
@@ -43,17 +47,29 @@ impl Term {
         let state = node.metadata.controller().state();
         let now = node.now.monotonic;
         let run = Some(Run::inherited(state.image(), &BalanceSettings::of(state.settings()), now));
-        Term { roster: Roster::default(), run, promise: Promise::Partial, pause: FIRST_PAUSE, plan_at: now }
+        Term {
+            roster: Roster::default(),
+            run,
+            promise: Promise::Partial,
+            pause: FIRST_PAUSE,
+            plan_at: now,
+            held_back: 0,
+        }
+    }
+
+    pub fn held_back_topics(&self) -> usize {
+        self.held_back
     }
 
     /// Returns false if there is nothing to do until the settings change.
-    pub fn step(&mut self, planner: &mut Planner, progress: &mut SizeSurvey, node: &mut Surroundings<'_>) -> bool {
+    pub fn step(&mut self, planner: &mut Planner, progress: &mut BrokerSurvey, node: &mut Surroundings<'_>) -> bool {
         let now = node.now.monotonic;
         let state = node.metadata.controller().state();
         let settings = BalanceSettings::of(state.settings());
         let is_first_look = self.roster.roles().is_empty();
         if !settings.is_automatic {
             self.roster = Roster::default();
+            self.held_back = 0;
         }
         if !settings.is_automatic || self.roster.update(state.image(), &settings, now) {
             planner.abandon(node.sockets);
@@ -92,18 +108,31 @@ impl Term {
         settings.is_automatic || self.run.is_some()
     }
 
-    fn plan_if_needed(&self, balanced: &BTreeSet<i32>, planner: &mut Planner, node: &Surroundings<'_>) {
+    fn plan_if_needed(&mut self, balanced: &BTreeSet<i32>, planner: &mut Planner, node: &Surroundings<'_>) {
         let open = self.roster.with_role(BrokerRole::Open);
         let is_calm =
             self.roster.with_role(BrokerRole::Kept).is_empty() && !node.metadata.controller().state().is_reassigning();
         let evens_out = is_calm && open.len() > 1 && !open.is_subset(balanced);
         if evens_out || !self.roster.with_role(BrokerRole::Emptied).is_empty() {
             planner.begin(self.roster.roles().clone(), evens_out, node);
+        } else {
+            self.held_back = 0;
         }
     }
 
-    fn start(&mut self, FinishedPlan { plan, is_even }: FinishedPlan, settings: &BalanceSettings, now: Monotonic) {
+    fn start(&mut self, finished: FinishedPlan, settings: &BalanceSettings, now: Monotonic) {
         debug_assert!(self.run.is_none());
+        let FinishedPlan { plan, is_even, held_back } = finished;
+        self.held_back = held_back.len();
+        for risk in plan.risks.iter().filter(|risk| held_back.contains(&risk.topic)).take(RISKS_LOGGED) {
+            tracing::warn!(
+                topic = risk.topic.as_str(),
+                broker = risk.node,
+                reason = %risk.hazard,
+                "balancing keeps a topic from a broker that might delete or refuse more of its records; give the \
+                 brokers equal defaults, or the topic its own settings"
+            );
+        }
         if let Some((first, reason)) = plan.blocked.first() {
             tracing::warn!(partitions = plan.blocked.len(), %first, %reason, "replicas of an absent broker cannot be replaced");
         }

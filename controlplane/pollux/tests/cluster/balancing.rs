@@ -25,6 +25,10 @@ impl Site {
     }
 
     fn start(&self, id: i32) -> Running {
+        self.start_with(id, &[])
+    }
+
+    fn start_with(&self, id: i32, more: &[&str]) -> Running {
         let (port, metrics) = ports();
         let port = if id == 1 { self.bootstrap_port } else { port };
         let controller = format!("127.0.0.1:{}", self.controller_port);
@@ -34,7 +38,7 @@ impl Site {
         };
         let settings =
             format!("{SHARED} id={id} controller.quorum.voters={CONTROLLER}@{controller} process.roles={role}");
-        let settings: Vec<&str> = settings.split(' ').collect();
+        let settings: Vec<&str> = settings.split(' ').chain(more.iter().copied()).collect();
         let data = self.folder.path().join(id.to_string());
         if !data.exists() {
             assert_succeeds(&format!("format --cluster-id {CLUSTER_ID} {}", flags(&settings)), &data);
@@ -245,7 +249,72 @@ fn the_controller_fills_a_new_broker_and_replaces_a_lost_one() {
     site.await_throttles(&[]);
     assert_eq!(plans(), before + 1, "the restart has moved nothing");
 
-    let _third = site.start(3).ready();
+    let _third = site.start_with(3, &["log.retention.hours=1"]).ready();
+    let await_held_back = |topics: u64| {
+        until("the gauge of the alert", || (controller.metric("balance_held_back_topics") == topics).then_some(()));
+    };
+    until("a warning", || controller.log().contains("retention.ms would be 3600000").then_some(()));
+    await_held_back(1);
+    site.await_replicas([6, 6, 0]);
+    site.json("topic alter t --set retention.ms=7d");
+    await_held_back(0);
     site.await_replicas([4, 4, 4]);
     assert_eq!(site.run("consume t --from start --until end").out.lines().count(), 180);
+}
+
+#[test]
+fn a_drain_shortens_a_retention_only_with_the_flag() {
+    let site = Site::new();
+    let short = ["log.retention.ms=1", "log.retention.check.interval.ms=50", "log.initial.task.delay.ms=0"];
+    let [_controller, first] = [CONTROLLER, 1].map(|id| site.start(id)).map(Running::ready);
+    site.fill(&first);
+    site.json("topic create own -p 1 -r 1 --set retention.ms=1d");
+    let second = site.start_with(2, &short).ready();
+    until("the second broker", || site.run("cluster replicate own --replicas 2").success.then_some(()));
+
+    let at_risk = json!([{"topic": "t", "node": 2, "reason": "retention.ms would be 1 instead of 604800000"}]);
+    for (line, code) in [("balance", 0), ("replicate t --replicas 2", 1), ("drain 1", 1)] {
+        let finished = site.run(&format!("cluster {line} --execute"));
+        assert_eq!(finished.code, Some(code), "{finished:?}");
+        assert_eq!(serde_json::from_str::<Value>(&finished.out).unwrap()["at_risk"], at_risk);
+    }
+    assert_eq!(site.run("consume t --from start --until end").out.lines().count(), 180);
+
+    let forced = site.json("cluster drain 1 --execute --accept-stricter-settings");
+    assert_eq!(forced["at_risk"], at_risk);
+    assert_eq!(forced["result"]["moved"], 6, "the other topic has moved without the flag");
+    let is_reported = |line: &str| line.contains("retention has deleted records") && line.contains("offsets=0..");
+    until("a line of retention", || second.log().lines().any(is_reported).then_some(()));
+}
+
+#[test]
+fn uploaded_segments_do_not_block_a_drain() {
+    let site = Site::new();
+    let store = tempfile::tempdir().unwrap();
+    let tiered = [
+        &format!("tier.store={}", store.path().display()),
+        "size=64MiB",
+        "remote.log.storage.system.enable=true",
+        "remote.log.manager.task.interval.ms=100",
+        "rlmm.config.remote.log.metadata.topic.num.partitions=1",
+        "rlmm.config.remote.log.metadata.topic.replication.factor=1",
+    ];
+    let [_controller, first, second] = [CONTROLLER, 1, 2].map(|id| site.start_with(id, &tiered)).map(Running::ready);
+    site.json("topic create t -p 2 -r 1 --set remote.storage.enable=true --set segment.bytes=1MiB");
+    // Each broker gets more than half of what it can hold.
+    let batch = one_record(&vec![b'x'; 1_000_000]);
+    for partition in 0..2 {
+        let leader = &site.json("topic describe t")["partitions"][partition as usize]["leader"];
+        let mut client = if leader == 1 { first.client() } else { second.client() };
+        let request = produce_request("t", partition, batch.clone().into(), -1, PATIENCE / 2);
+        for _ in 0..30 {
+            until("a write", || {
+                (client.call(12, &request).unwrap().responses[0].partition_responses[0].error_code == 0).then_some(())
+            });
+        }
+    }
+    until("the uploads", || (site.json("topic describe t")["remote_size_bytes"].as_u64()? > 58_000_000).then_some(()));
+    until("a plan", || site.run("cluster drain 2").success.then_some(()));
+    site.json("cluster drain 2 --execute");
+    until("an eviction", || (first.metric("tier_evicted_segments_total") > 0).then_some(()));
 }

@@ -90,7 +90,8 @@ fn join(cluster: &mut Cluster, quorum: Quorum) -> Result<()> {
 
 fn drain_and_return(cluster: &mut Cluster) -> Result<()> {
     cluster.create_topic(MOVED, 4, &[])?;
-    for (command, replicas) in [("drain 4", 0), ("balance --to 1,2,3,4", 3)] {
+    // Kafka 3.9 takes any timestamp in the future, so the default of Pollux is stricter.
+    for (command, replicas) in [("drain 4", 0), ("balance --to 1,2,3,4 --accept-stricter-settings", 3)] {
         move_replicas(cluster, command, MOVED)?;
         eventually(|| {
             expect_equal(

@@ -25,6 +25,16 @@ pub(super) struct Replication {
     reduce: bool,
 }
 
+#[derive(clap::Args, Debug)]
+pub(super) struct Targets {
+    /// Only these brokers take replicas, separated by commas. This ends their cordon [default: all without one].
+    #[arg(long, value_name = "NODE", value_delimiter = ',')]
+    pub to: Vec<i32>,
+    /// Also move topics to brokers whose defaults delete or refuse more of their records. This can delete history.
+    #[arg(long)]
+    accept_stricter_settings: bool,
+}
+
 pub(super) enum Intent {
     Balance,
     Drain(Vec<i32>),
@@ -34,6 +44,7 @@ pub(super) enum Intent {
 #[derive(Default)]
 pub(super) struct Proposal {
     pub plan: BalancePlan,
+    pub takes_risks: bool,
     pub brokers: Vec<BrokerFacts>,
     pub cordon: Vec<i32>,
     pub uncordon: Vec<i32>,
@@ -43,22 +54,23 @@ pub(super) struct Proposal {
 }
 
 impl Intent {
-    /// Changes nothing. Without `targets`, all open brokers take replicas.
-    pub fn propose(&self, context: &mut Context, targets: &[i32]) -> CommandResult<Proposal> {
+    /// Changes nothing.
+    pub fn propose(&self, context: &mut Context, targets: &Targets) -> CommandResult<Proposal> {
         let mut survey = context.work("Measuring the partitions", client::survey_placement)?;
         let mut proposal = Proposal::default();
         let drained = if let Intent::Drain(nodes) = self { &nodes[..] } else { &[] };
-        proposal.assign_roles(&mut survey, drained, targets)?;
+        proposal.assign_roles(&mut survey, drained, &targets.to)?;
         if let Intent::Replicate(replication) = self {
             replication.apply(context, &mut survey, &mut proposal)?;
         }
         let evens_out = matches!(self, Intent::Balance);
-        proposal.plan = plan_moves(&survey.inventory, BalanceGoal { evens_out, uses_reserve: !evens_out });
+        let takes_risks = targets.accept_stricter_settings;
+        proposal.plan = plan_moves(&survey.inventory, BalanceGoal { evens_out, uses_reserve: !evens_out, takes_risks });
         if let Some((name, _)) = proposal.plan.blocked.iter().find(|(_, why)| *why == Obstacle::TooFewBrokers) {
             return Err(CommandError::Failed(self.lack_of_brokers(name, &survey.inventory)));
         }
         proposal.add_warnings(&survey);
-        Ok(Proposal { brokers: survey.inventory.brokers, ..proposal })
+        Ok(Proposal { brokers: survey.inventory.brokers, takes_risks, ..proposal })
     }
 
     fn lack_of_brokers(&self, name: &PartitionName, inventory: &Inventory) -> String {

@@ -9,7 +9,7 @@ use crate::admin::context::Context;
 use crate::error::{CommandError, CommandResult};
 use balancer::MoveFailure;
 use following::{Follower, THROTTLE_DEFAULT, parse_throttle};
-use intent::{Intent, Proposal, Replication};
+use intent::{Intent, Proposal, Replication, Targets};
 pub(super) use moves::Moves;
 use report::Report;
 
@@ -24,9 +24,8 @@ struct Conduct {
     /// The bytes that each broker may send, and receive, in a second for the moves, or `none` [default: 100MiB].
     #[arg(long, value_name = "SIZE", value_parser = parse_throttle)]
     throttle: Option<u64>,
-    /// Only these brokers take replicas, separated by commas. This ends their cordon [default: all without one].
-    #[arg(long, value_name = "NODE", value_delimiter = ',')]
-    to: Vec<i32>,
+    #[command(flatten)]
+    targets: Targets,
 }
 
 #[derive(clap::Args, Debug)]
@@ -65,7 +64,7 @@ impl Balance {
 
 impl Drain {
     pub fn run(self, context: &mut Context) -> CommandResult {
-        if let Some(node) = self.nodes.iter().find(|node| self.conduct.to.contains(node)) {
+        if let Some(node) = self.nodes.iter().find(|node| self.conduct.targets.to.contains(node)) {
             return Err(CommandError::Usage(format!("node {node} is to be drained; take it out of --to")));
         }
         self.conduct.run(context, &Intent::Drain(self.nodes))
@@ -81,7 +80,7 @@ impl Replicate {
 impl Conduct {
     fn run(&self, context: &mut Context, intent: &Intent) -> CommandResult {
         let output = context.output;
-        let mut proposal = intent.propose(context, &self.to)?;
+        let mut proposal = intent.propose(context, &self.targets)?;
         let follower = self.execute.then(|| Follower::new(self.throttle)).transpose()?;
         if let Some(follower) = &follower
             && let Some(earlier) = follower.as_bystander().finish_earlier_moves(context)?
@@ -91,7 +90,7 @@ impl Conduct {
                     "the earlier moves were cancelled; run the command again to go on".to_owned(),
                 ));
             }
-            proposal = intent.propose(context, &self.to)?;
+            proposal = intent.propose(context, &self.targets)?;
         }
         let mut report = Report::of(&proposal, self.throttle.unwrap_or(THROTTLE_DEFAULT));
         if !output.json || !self.execute {
@@ -122,8 +121,8 @@ impl Conduct {
             if !matches!(intent, Intent::Drain(_)) {
                 return proposal.raise_min_isr(context);
             }
-            proposal = intent.propose(context, &self.to)?;
-            report.set_blocked(&proposal.plan);
+            proposal = intent.propose(context, &self.targets)?;
+            report.note_problems(&proposal.plan);
             if proposal.plan.moves.is_empty() {
                 return Ok(());
             }

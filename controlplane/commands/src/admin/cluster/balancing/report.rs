@@ -5,14 +5,16 @@ use super::intent::Proposal;
 use crate::admin::context::counted;
 use crate::terminal::{Page, Table, joined, optional};
 use crate::values::format_size;
-use balancer::{BalancePlan, BrokerFacts, BrokerShare, Move, MoveFailure, MoveTally, PartitionName};
+use balancer::{BalancePlan, BrokerFacts, BrokerShare, Move, MoveFailure, MoveTally, PartitionName, TopicRisk};
 use indicatif::HumanDuration;
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The text shows so many moves. JSON has all.
 const MOVES_SHOWN: usize = 20;
+/// The same for the topics that share a risk.
+const TOPICS_SHOWN: usize = 50;
 
 #[derive(Serialize)]
 pub(super) struct Report {
@@ -27,6 +29,9 @@ pub(super) struct Report {
     uncordon: Vec<i32>,
     raise_min_isr: Vec<String>,
     blocked: Vec<Problem>,
+    at_risk: BTreeSet<RiskRow>,
+    #[serde(skip)]
+    takes_risks: bool,
     warnings: Vec<String>,
     result: Option<Outcome>,
 }
@@ -63,6 +68,13 @@ pub(super) struct Problem {
     reason: String,
 }
 
+#[derive(PartialEq, Eq, PartialOrd, Ord, Serialize)]
+struct RiskRow {
+    topic: String,
+    node: i32,
+    reason: String,
+}
+
 #[derive(Default, Serialize)]
 pub(super) struct Outcome {
     moved: usize,
@@ -88,6 +100,12 @@ impl MoveRow {
 impl Problem {
     fn of(name: &PartitionName, reason: String) -> Problem {
         Problem { topic: name.topic.to_string(), partition: name.index, reason }
+    }
+}
+
+impl RiskRow {
+    fn of(risk: &TopicRisk) -> RiskRow {
+        RiskRow { topic: risk.topic.to_string(), node: risk.node, reason: risk.hazard.to_string() }
     }
 }
 
@@ -134,16 +152,19 @@ impl Report {
             uncordon: proposal.uncordon.clone(),
             raise_min_isr: proposal.raise_min_isr.clone(),
             blocked: Vec::new(),
+            at_risk: BTreeSet::new(),
+            takes_risks: proposal.takes_risks,
             warnings: proposal.warnings.clone(),
             result: None,
         };
         report.moves.sort_by_key(|row| std::cmp::Reverse(row.copy_bytes));
-        report.set_blocked(plan);
+        report.note_problems(plan);
         report
     }
 
-    pub fn set_blocked(&mut self, plan: &BalancePlan) {
+    pub fn note_problems(&mut self, plan: &BalancePlan) {
         self.blocked = plan.blocked.iter().map(|(name, why)| Problem::of(name, why.to_string())).collect();
+        self.at_risk.extend(plan.risks.iter().map(RiskRow::of));
     }
 
     pub fn add_tally(&mut self, tally: &MoveTally) {
@@ -178,9 +199,27 @@ impl Report {
         settings.extend(self.raise_min_isr.iter().map(|topic| format!("{topic} gets min.insync.replicas=2.")));
         settings.iter().for_each(|line| page.line(line));
         self.warnings.iter().for_each(|warning| page.line(&format!("warning: {warning}")));
+        self.describe_risks(page);
         describe_problems(&self.blocked, page);
         if !executes && self.moves.len() + settings.len() > 0 {
             page.line("Nothing was changed. --execute carries out the plan.");
+        }
+    }
+
+    fn describe_risks(&self, page: &mut Page) {
+        let mut alike: BTreeMap<(i32, &str), Vec<&str>> = BTreeMap::new();
+        self.at_risk.iter().for_each(|row| alike.entry((row.node, &row.reason)).or_default().push(&row.topic));
+        for ((node, reason), topics) in alike {
+            let (shown, others) = topics.split_at(topics.len().min(TOPICS_SHOWN));
+            let more =
+                if others.is_empty() { String::new() } else { format!(" and {} more (see --json)", others.len()) };
+            page.line(&format!("warning: on node {node}, {reason} for {}{more}", shown.join(", ")));
+        }
+        if !self.at_risk.is_empty() {
+            page.line(match self.takes_risks {
+                true => "The plan moves these topics all the same, so records may be deleted or refused.",
+                false => "That may delete or refuse records, so only --accept-stricter-settings makes these moves.",
+            });
         }
     }
 
