@@ -68,3 +68,4 @@ pub use space::slab_pool::SlabPool;
 pub use store::Store;
 pub use store::reindexing::reindex_extent;
 pub use store::repairing::LogRepairs;
+pub use store::tiered::bound_active_segment;

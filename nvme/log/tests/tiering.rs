@@ -278,7 +278,7 @@ fn large_active_segments_of_replicated_logs_roll_while_space_is_plenty() {
     for _ in 0..100 {
         for (slot, value) in [(quiet, 10_000), (busy, 100_000), (alone, 100_000)] {
             bench.node.append(slot, &batch(&mut bench.random, 1, value, START.wall), 0).expect("appended");
-            bench.node.store().bound_active_segment(slot, slot != alone);
+            bound_active_segment(bench.node.store(), slot, slot != alone);
             bench.commit(slot);
         }
     }

@@ -22,6 +22,7 @@ pub(crate) const PLAIN_DATA: &[(&str, &[&str])] = &[
             "CopyRead",
             "DamagedStretch",
             "DirectWrite",
+            "ExpiredRecords",
             "ExtentBytes",
             "ExtentWrite",
             "FormatOptions",

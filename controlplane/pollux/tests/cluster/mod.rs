@@ -27,7 +27,8 @@ const TOPIC: &str = "replicated";
 fn command(line: &str, data: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
     command.args(line.split_whitespace()).arg(format!("--set=directory={}", data.display()));
-    command.args(["--set=size=256MiB", "--set=lane_ring=8MiB", "--set=metrics=off"]);
+    command.args((!line.contains("--set=size=")).then_some("--set=size=256MiB"));
+    command.args(["--set=lane_ring=8MiB", "--set=metrics=off"]);
     command
 }
 

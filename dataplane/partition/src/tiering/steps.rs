@@ -7,7 +7,7 @@ use crate::replica::Replica;
 use crate::tiering::survey::survey;
 use base::{LeaderEpoch, Offset, PartitionId};
 use link::{LogSurvey, TierCall, TierStep, TierToControlPlane};
-use nvme_log::{EpochStart, ExpiredRecords, RestartState, Store};
+use nvme_log::{EpochStart, ExpiredRecords, RestartState, Store, bound_active_segment};
 use std::collections::BTreeMap;
 use tier_link::RESTORED_EPOCH;
 
@@ -45,7 +45,7 @@ impl TierSteps {
                 if let TierStep::Tiered { end, last_epoch } = step {
                     note_tiered(context.store, replica, end, last_epoch);
                 }
-                context.store.bound_active_segment(replica.log(), replica.leadership().is_replicated());
+                bound_active_segment(context.store, replica.log(), replica.leadership().is_replicated());
                 answer(context.effects, id, survey(context.store, replica));
                 return None;
             }

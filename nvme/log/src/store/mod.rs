@@ -4,7 +4,7 @@
 mod reading;
 pub mod reindexing;
 pub mod repairing;
-mod tiered;
+pub mod tiered;
 
 use crate::api::*;
 use crate::checkpoint::checkpointer::Checkpointer;
