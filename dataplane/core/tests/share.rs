@@ -188,12 +188,71 @@ fn sessions_are_counted_and_replaced_across_cores_and_a_closed_connection_releas
     third.request.topics.clear();
     assert_eq!(third.poll(), Err(ErrorCode::ShareSessionLimitReached));
     older.request.share_session_epoch = 9;
-    wait_until("the older session ends", || older.poll() == Err(ErrorCode::ShareSessionNotFound));
+    assert_eq!(older.poll(), Err(ErrorCode::InvalidShareSessionEpoch));
     drop(older);
-    assert_eq!(second.take(1), ["0"]);
+    second.client.produce(0, records(&["3"]));
+    assert_eq!(second.take(1), ["3"], "the member keeps the records of its older session");
     drop(newer);
-    assert_eq!(second.take(1), ["2"]);
+    assert_eq!(second.take(2), ["0", "2"]);
     wait_until("there is room for a session", || third.poll().is_ok());
+    node.stop();
+}
+
+#[test]
+fn a_session_goes_on_through_other_connections_and_outlasts_them() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = Node::start(directory.path(), 1, 1, &[EARLIEST]);
+    let mut consumer = node.consumer("a", 1);
+    let mut used = Vec::new();
+    for value in ["0", "1", "2", "3"] {
+        consumer.client.produce(0, records(&[value]));
+        assert_eq!(consumer.take(1), [value]);
+        used.push(std::mem::replace(&mut consumer.client, node.client()));
+    }
+    used.truncate(1);
+    consumer.request.share_session_epoch = -1;
+    consumer.poll().unwrap();
+    consumer.client = used.remove(0);
+    consumer.request.share_session_epoch = 4;
+    assert_eq!(consumer.poll(), Err(ErrorCode::ShareSessionNotFound));
+    node.stop();
+}
+
+#[test]
+fn a_waiting_fetch_hands_the_partitions_to_the_next_one_of_its_session() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = Node::start(directory.path(), 1, 1, &[EARLIEST]);
+    let [mut waiting, mut next] = [node.consumer("a", 1), node.consumer("a", 0)];
+    waiting.request.max_wait_ms = i32::MAX;
+    next.request.share_session_epoch = 1;
+    next.request.max_wait_ms = 0;
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert_eq!(waiting.poll(), Ok(Vec::new())));
+        wait_until("the session is open", || next.poll().is_ok());
+    });
+    next.request.max_wait_ms = i32::MAX;
+    next.client.produce(0, records(&["0"]));
+    assert_eq!(next.take(1), ["0"]);
+    node.stop();
+}
+
+#[test]
+fn a_fetch_goes_on_waiting_while_another_connection_acknowledges() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = Node::start(directory.path(), 1, 1, &[EARLIEST]);
+    let mut waiting = node.consumer("a", 1);
+    let mut other = node.client();
+    let acknowledge = ShareAcknowledgeRequest {
+        group_id: Some("g".into()),
+        member_id: Some("a".into()),
+        share_session_epoch: 1,
+        ..Default::default()
+    };
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert_eq!(waiting.take(1), ["0"]));
+        wait_until("the session is open", || other.ask(2, &acknowledge).error_code == 0);
+        other.produce(0, records(&["0"]));
+    });
     node.stop();
 }
 

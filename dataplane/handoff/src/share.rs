@@ -15,6 +15,7 @@ pub struct ShareConsumer {
     pub connection: PendingRequestId,
     pub group: Arc<str>,
     pub member: Arc<str>,
+    pub session: ShareSessionNumber,
     pub settings: DeliverySettings,
     /// The request adds partitions to its session. The group may have been empty before, and may have new offsets.
     pub adds_partitions: bool,
@@ -34,10 +35,16 @@ pub enum ShareCommand {
     Retire { group: Arc<str> },
 }
 
+/// Rises with each share session that the node opens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ShareSessionNumber(pub u64);
+
+/// A member whose session has ended.
 #[derive(Clone, Debug)]
-pub enum LockHolder {
-    Member(Arc<str>),
-    Connection(PendingRequestId),
+pub struct LockHolder {
+    pub member: Arc<str>,
+    /// The member keeps the records of later sessions, whose commands may overtake the release from another core.
+    pub session: ShareSessionNumber,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -38,5 +38,5 @@ pub use produce::arriving_batch::ArrivingBatch;
 pub use request::errors::{of_list_offsets as list_offsets_error_code, produce_error_code};
 pub use sessions::Sessions;
 pub use share::ShareSessionCounts;
-pub use share::registry::ShareSessionNote;
+pub use share::notes::ShareSessionNote;
 pub use wire::ErrorCode;

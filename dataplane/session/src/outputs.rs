@@ -6,7 +6,7 @@ use crate::limits::{BATCHES_AT_ONCE, ITEMS_ON_THE_LOOP_MAX, SPARE_LONG_PRODUCES_
 use crate::produce::arriving_batch::ArrivingBatch;
 use crate::produce::ordinary_produce::OrdinaryProduce;
 use crate::produce::spread_path::CommandLists;
-use crate::share::registry::ShareSessionNote;
+use crate::share::notes::ShareSessionNote;
 use access::{Quota, QuotaUse};
 use arena::BufferRef;
 use base::{Call, CoreId, Monotonic, PartitionId, SlotToken, TimerToken, TimerWheel, TopicId, Work};

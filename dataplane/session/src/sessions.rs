@@ -36,7 +36,7 @@ use crate::request::pending_requests::{HelperOutcome, PendingRequests};
 use crate::request::response::{Answer, reply};
 use crate::route::{Route, route};
 use crate::share::exchange::SHARE_JOB;
-use crate::share::registry::ShareSessionNote;
+use crate::share::notes::ShareSessionNote;
 use crate::share::{ShareConsumers, ShareSessionCounts};
 use access::{QuotaUse, QuotaWindows};
 use base::{CoreId, ListenerId, Monotonic, Now, Principal, ProducerIdStock, Work};

@@ -42,6 +42,18 @@ fn a_refused_acknowledgement_changes_nothing() {
 }
 
 #[test]
+fn the_end_of_a_session_releases_the_records_of_earlier_sessions_but_not_of_later_ones() {
+    let mut queue = Queue::of(&[1, 1, 1]);
+    for session in 1..=3 {
+        queue.session.0 = session;
+        queue.fetch(1, 1);
+    }
+    queue.session.0 = 2;
+    queue.disconnect(1);
+    assert_eq!(queue.fetch(2, 9), [(0, 0, 2), (1, 1, 2)]);
+}
+
+#[test]
 fn a_lock_expires_unless_it_is_renewed() {
     let mut queue = Queue::of(&[2]);
     queue.fetch(1, 9);

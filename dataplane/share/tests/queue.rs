@@ -51,6 +51,8 @@ pub struct Queue {
     pub log: Log,
     pub now: Monotonic,
     pub group: &'static str,
+    /// The session of the next request or disconnection.
+    pub session: ShareSessionNumber,
     pub settings: DeliverySettings,
     pub limits: AcquireLimits,
     /// Calls without an answer.
@@ -67,6 +69,7 @@ impl Queue {
             log: Log::default(),
             now: Monotonic(1),
             group: "g",
+            session: ShareSessionNumber(1),
             settings: DeliverySettings {
                 lock_duration: LOCK,
                 delivery_limit: 5,
@@ -103,6 +106,7 @@ impl Queue {
             connection: connection(member),
             group: self.group.into(),
             member: member.to_string().into(),
+            session: self.session,
             settings: self.settings,
             adds_partitions: member == NEWCOMER,
         })
@@ -168,7 +172,7 @@ impl Queue {
     pub fn disconnect(&mut self, member: u32) {
         self.command(ShareCommand::Release {
             group: self.group.into(),
-            holder: LockHolder::Connection(connection(member)),
+            holder: LockHolder { member: member.to_string().into(), session: self.session },
         });
     }
 

@@ -23,6 +23,7 @@ impl Node {
             connection,
             group: "g".into(),
             member: "m".into(),
+            session: handoff::ShareSessionNumber(1),
             settings,
             adds_partitions: false,
         });

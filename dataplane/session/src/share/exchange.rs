@@ -13,14 +13,13 @@ use crate::request::helper_tasks::{FinishedTask, run_task};
 use crate::request::response::Answer;
 use crate::request::{Request, RequestInfo};
 use crate::share::acquiring::Acquiring;
+use crate::share::notes::{SessionKey, ToRegistry, Verdict};
 use crate::share::pending::PendingShare;
-use crate::share::registry::{SessionEvent, SessionKey};
-use crate::share::request::{CLOSING_EPOCH, OPENING_EPOCH, ShareRequest, Unreadable, share_version};
+use crate::share::request::{CLOSING_EPOCH, ShareRequest, Unreadable, share_version};
 use crate::share::response::ShareAnswers;
 use crate::share::session_partitions::SessionPartitions;
-use crate::share::session_table::SessionTable;
 use base::{Call, Monotonic, TimerToken, Work};
-use handoff::{PendingRequestId, ShareConsumer, ShareOutcome};
+use handoff::{PendingRequestId, ShareConsumer, ShareOutcome, ShareSessionNumber};
 use link::ConfigResource;
 use settings::DeliverySettings;
 use std::sync::Arc;
@@ -46,17 +45,33 @@ impl Step {
         context.effects.charge(context.now, quota, percent_seconds(took));
         result
     }
+
+    /// The connection has ended during the step. The session may go on, and needs its partitions.
+    pub(super) fn cancel(self, effects: &mut Effects, connection: PendingRequestId) {
+        match self {
+            Step::Read(request) => drop_on_helper(&mut effects.outputs, request),
+            Step::Planned(pending) => pending.cancel(effects),
+            Step::Encoded(response, partitions) => {
+                ToRegistry::GiveBack(partitions).send(effects, connection);
+                drop_on_helper(&mut effects.outputs, response);
+            }
+        }
+    }
 }
 
 #[derive(Debug)]
 enum Stage {
     /// A helper thread takes a step.
     Stepping,
-    /// The registry has to admit the session.
-    Opening(Box<ShareRequest>),
+    /// The registry has to open or find the session.
+    Entering(Box<ShareRequest>),
+    /// The registry has to admit the partitions that the request adds.
+    Growing(Box<PendingShare>),
     /// As in Kafka, the client learns of the limit on sessions only after its wait, so that it does not spin.
     AtLimit,
     Pending(Box<PendingShare>),
+    /// The registry has to end the session, so that no request after this response finds it.
+    Closing(Box<FetchResponse>),
 }
 
 /// One request of a share consumer, from its frame to its response.
@@ -67,12 +82,13 @@ pub(super) struct Exchange {
     info: RequestInfo,
     began: Monotonic,
     quotas: ClientQuotas,
-    /// Set once the request has found its session.
-    session: Option<SessionKey>,
-    closes_session: bool,
+    /// How many partitions the request has got from its session, if it has borrowed them.
+    borrowed: Option<usize>,
+    /// The request closes this session after its acknowledgements.
+    closes: Option<(SessionKey, ShareSessionNumber)>,
     /// Set while the request may wait.
     timer: Option<TimerToken>,
-    /// The client has closed its side of the connection.
+    /// The client has closed its side of the connection, or the session has ended.
     is_abandoned: bool,
     /// The throttle time for the bytes of the response.
     mute_ms: u32,
@@ -87,8 +103,8 @@ impl Exchange {
             info,
             began: now,
             quotas: ClientQuotas::default(),
-            session: None,
-            closes_session: false,
+            borrowed: None,
+            closes: None,
             timer: None,
             is_abandoned: false,
             mute_ms: 0,
@@ -100,13 +116,12 @@ impl Exchange {
     pub(super) fn begin<S>(
         &mut self,
         context: &mut Context<'_, S>,
-        sessions: &mut SessionTable,
         requester: Requester,
         request: Request,
     ) -> Option<Answer> {
         self.quotas = requester.quotas;
         let frame = request.frame.into_parcel();
-        self.take_step(context, sessions, frame.len() > SHARE_REQUEST_ON_THE_LOOP_BYTES, move |node, info| {
+        self.take_step(context, frame.len() > SHARE_REQUEST_ON_THE_LOOP_BYTES, move |node, info| {
             Step::Read(ShareRequest::read(node, requester, info, &frame).map(Box::new))
         })
     }
@@ -114,13 +129,12 @@ impl Exchange {
     fn take_step<S>(
         &mut self,
         context: &mut Context<'_, S>,
-        sessions: &mut SessionTable,
         is_long: bool,
         step: impl FnOnce(&NodeContext, RequestInfo) -> Step + Send + 'static,
     ) -> Option<Answer> {
         let Exchange { connection, info, quotas, .. } = *self;
         if !is_long {
-            return self.on_step(context, sessions, step(context.node, info));
+            return self.on_step(context, step(context.node, info));
         }
         let node = context.node.clone();
         let work = Call::boxed(move || run_task(quotas.request, || (connection, step(&node, info))));
@@ -128,46 +142,42 @@ impl Exchange {
         None
     }
 
-    pub(super) fn on_step<S>(
-        &mut self,
-        context: &mut Context<'_, S>,
-        sessions: &mut SessionTable,
-        step: Step,
-    ) -> Option<Answer> {
+    pub(super) fn on_step<S>(&mut self, context: &mut Context<'_, S>, step: Step) -> Option<Answer> {
         match step {
-            Step::Read(Ok(request)) => self.on_read(context, sessions, request),
+            Step::Read(Ok(request)) => self.on_read(context, request),
             Step::Read(Err(Unreadable::Refused(error))) => Some(self.refuse(context, error)),
             Step::Read(Err(Unreadable::Malformed(error))) => {
                 Some(Answer::new(self.slot, Err(EndReason::malformed(self.info.api, error))))
             }
+            Step::Planned(pending) if self.borrowed.is_some_and(|count| pending.session_len() > count) => {
+                self.ask(context.effects, ToRegistry::Grow(pending.session_len()), Stage::Growing(pending))
+            }
             Step::Planned(pending) => {
-                let key = self.session.as_ref().expect("a planned request has a session");
-                if sessions.resize(self.connection, key, pending.session_len()) {
-                    self.stage = Stage::Pending(pending);
-                } else {
-                    sessions.close(context.effects, self.connection, key);
-                    drop_on_helper(&mut context.effects.outputs, pending);
-                    self.stage = Stage::AtLimit;
-                }
-                self.advance(context, sessions)
+                self.stage = Stage::Pending(pending);
+                self.advance(context)
             }
             Step::Encoded(response, partitions) => {
-                let key = self.session.as_ref().expect("a planned request has a session");
-                sessions.give_back(self.connection, key, partitions);
-                if self.closes_session {
-                    sessions.close(context.effects, self.connection, key);
+                if self.borrowed.take().is_some() {
+                    ToRegistry::GiveBack(partitions).send(context.effects, self.connection);
                 }
-                Some(self.answer(context, *response))
+                match self.closes.take() {
+                    Some((key, number)) => {
+                        self.ask(context.effects, ToRegistry::Close(key, number), Stage::Closing(response))
+                    }
+                    None => Some(self.answer(context, *response)),
+                }
             }
         }
     }
 
-    fn on_read<S>(
-        &mut self,
-        context: &mut Context<'_, S>,
-        sessions: &mut SessionTable,
-        mut request: Box<ShareRequest>,
-    ) -> Option<Answer> {
+    /// The request waits in `stage` for the verdict of the registry.
+    fn ask(&mut self, effects: &mut Effects, question: ToRegistry, stage: Stage) -> Option<Answer> {
+        question.send(effects, self.connection);
+        self.stage = stage;
+        None
+    }
+
+    fn on_read<S>(&mut self, context: &mut Context<'_, S>, mut request: Box<ShareRequest>) -> Option<Answer> {
         if let Some(fetch) = &mut request.fetch {
             fetch.limits.bytes_max =
                 fetch.limits.bytes_max.min(context.effects.meters.fetch_bytes_max(self.quotas.fetch).max(1));
@@ -175,54 +185,50 @@ impl Exchange {
             self.timer =
                 (!fetch.max_wait.is_zero()).then(|| context.effects.timers.insert(self.began + fetch.max_wait, timer));
         }
-        if request.epoch != OPENING_EPOCH {
-            return self.plan(context, sessions, request);
-        }
-        sessions.ask_to_open(context.effects, self.connection, &request.key);
-        self.stage = Stage::Opening(request);
-        None
+        let borrows = request.borrows_partitions();
+        let question = ToRegistry::Enter { key: request.key.clone(), epoch: request.epoch, borrows };
+        self.ask(context.effects, question, Stage::Entering(request))
     }
 
-    /// The registry has answered.
-    pub(super) fn on_verdict<S>(
-        &mut self,
-        context: &mut Context<'_, S>,
-        sessions: &mut SessionTable,
-        verdict: SessionEvent,
-    ) -> Option<Answer> {
-        let Stage::Opening(request) = std::mem::replace(&mut self.stage, Stage::Stepping) else {
-            unreachable!("the registry answers only a request that opens a session")
+    pub(super) fn on_verdict<S>(&mut self, context: &mut Context<'_, S>, verdict: Verdict) -> Option<Answer> {
+        self.stage = match (std::mem::replace(&mut self.stage, Stage::Stepping), verdict) {
+            (Stage::Entering(request), Verdict::Entered(session, partitions)) => {
+                return self.plan(context, request, session, partitions);
+            }
+            (Stage::Entering(request), Verdict::Refused(error)) => {
+                drop_if_long(context.effects, request.item_count(), request);
+                if error != ErrorCode::ShareSessionLimitReached {
+                    return Some(self.refuse(context, error));
+                }
+                Stage::AtLimit
+            }
+            (Stage::Growing(pending), Verdict::Done) => Stage::Pending(pending),
+            (Stage::Growing(pending), Verdict::Refused(_)) => {
+                drop_on_helper(&mut context.effects.outputs, pending);
+                Stage::AtLimit
+            }
+            (Stage::Closing(response), Verdict::Done) => return Some(self.answer(context, *response)),
+            _ => unreachable!("the registry answers each question once"),
         };
-        if verdict == SessionEvent::Admitted {
-            sessions.open(self.connection, request.key.clone());
-            return self.plan(context, sessions, request);
-        }
-        drop_if_long(context.effects, request.item_count(), request);
-        self.stage = Stage::AtLimit;
-        self.advance(context, sessions)
+        self.advance(context)
     }
 
     fn plan<S>(
         &mut self,
         context: &mut Context<'_, S>,
-        sessions: &mut SessionTable,
         request: Box<ShareRequest>,
+        session: ShareSessionNumber,
+        partitions: SessionPartitions,
     ) -> Option<Answer> {
-        let partitions = match sessions.lend(self.connection, &request.key, request.epoch) {
-            Ok(partitions) => partitions,
-            Err(error) => {
-                drop_if_long(context.effects, request.item_count(), request);
-                return Some(self.refuse(context, error));
-            }
-        };
-        self.closes_session = request.epoch == CLOSING_EPOCH;
-        let SessionKey { group, member } = self.session.insert(request.key.clone()).clone();
+        self.borrowed = request.borrows_partitions().then_some(partitions.len());
+        self.closes = (request.epoch == CLOSING_EPOCH).then(|| (request.key.clone(), session));
+        let SessionKey { group, member } = request.key.clone();
         let connection = self.connection;
-        let items = request.item_count() + if request.fetch.is_some() { partitions.len() } else { 0 };
-        self.take_step(context, sessions, items > ITEMS_ON_THE_LOOP_MAX, move |node, info| {
+        let items = request.item_count() + partitions.len();
+        self.take_step(context, items > ITEMS_ON_THE_LOOP_MAX, move |node, info| {
             let settings = settings_of(node, &group);
             let adds_partitions = request.named.keys().any(|partition| !partitions.has(*partition));
-            let consumer = Arc::new(ShareConsumer { connection, group, member, settings, adds_partitions });
+            let consumer = Arc::new(ShareConsumer { connection, group, member, session, settings, adds_partitions });
             Step::Planned(Box::new(PendingShare::new(node.client_view(info.listener), consumer, *request, partitions)))
         })
     }
@@ -235,6 +241,10 @@ impl Exchange {
         }
     }
 
+    pub(super) fn has_borrowed(&self) -> bool {
+        self.borrowed.is_some()
+    }
+
     pub(super) fn end_wait(&mut self, effects: &mut Effects) {
         if let Some(timer) = self.timer.take() {
             effects.timers.cancel(timer);
@@ -245,13 +255,15 @@ impl Exchange {
         self.is_abandoned = true;
     }
 
-    pub(super) fn advance<S>(&mut self, context: &mut Context<'_, S>, sessions: &mut SessionTable) -> Option<Answer> {
+    pub(super) fn advance<S>(&mut self, context: &mut Context<'_, S>) -> Option<Answer> {
         let pending = match &mut self.stage {
             Stage::Pending(pending) => pending,
             Stage::AtLimit if self.timer.is_none() || self.is_abandoned => {
                 return Some(self.refuse(context, ErrorCode::ShareSessionLimitReached));
             }
-            Stage::AtLimit | Stage::Stepping | Stage::Opening(_) => return None,
+            Stage::AtLimit | Stage::Stepping | Stage::Entering(_) | Stage::Growing(_) | Stage::Closing(_) => {
+                return None;
+            }
         };
         match pending.acquiring() {
             Some(acquiring) if self.is_abandoned => acquiring.give_up(),
@@ -265,7 +277,7 @@ impl Exchange {
             unreachable!("the request was pending")
         };
         self.charge_records(context, pending.acquiring().as_deref());
-        self.take_step(context, sessions, pending.item_count() > ITEMS_ON_THE_LOOP_MAX, move |node, info| {
+        self.take_step(context, pending.item_count() > ITEMS_ON_THE_LOOP_MAX, move |node, info| {
             let lock_duration = pending.consumer().settings.lock_duration;
             let (answers, partitions) = pending.finish();
             Step::Encoded(Box::new(answers.encode(node.client_view(info.listener), info, lock_duration)), partitions)
@@ -301,9 +313,13 @@ impl Exchange {
     /// The connection has ended.
     pub(super) fn cancel(mut self, effects: &mut Effects) {
         self.end_wait(effects);
-        if let Stage::Pending(mut pending) = self.stage {
-            pending.acquiring().into_iter().for_each(|acquiring| acquiring.unwatch(effects));
-            drop_if_long(effects, pending.item_count(), pending);
+        match self.stage {
+            Stage::Growing(pending) | Stage::Pending(pending) => pending.cancel(effects),
+            Stage::Entering(request) => drop_if_long(effects, request.item_count(), request),
+            Stage::Stepping | Stage::AtLimit | Stage::Closing(_) => {}
+        }
+        if let Some((key, number)) = self.closes {
+            ToRegistry::Close(key, number).send(effects, self.connection);
         }
     }
 }

@@ -3,25 +3,25 @@
 
 mod acquiring;
 pub(crate) mod exchange;
+pub(crate) mod notes;
 mod pending;
-pub(crate) mod registry;
+mod registry;
 mod request;
 mod response;
 mod session_partitions;
-mod session_table;
 
 use crate::connection::response_queue::ResponseSlot;
 use crate::context::Context;
 use crate::guard::requester::Requester;
-use crate::outputs::{Effects, drop_on_helper, to_id, to_token};
+use crate::outputs::{Effects, to_id, to_token};
 use crate::request::Request;
 use crate::request::response::Answer;
 use base::{CoreId, IdMap, Slots, Work};
 use exchange::{Exchange, Step};
-use handoff::{PendingRequestId, ShareCommand, ShareConsumer, ShareOutcome};
+use handoff::{Command, LockHolder, PendingRequestId, ShareCommand, ShareConsumer, ShareOutcome};
 use net::StreamId;
-use registry::{SessionEvent, SessionRegistry, ShareSessionNote};
-use session_table::SessionTable;
+use notes::{Content, SessionKey, ShareSessionNote, ToConnection, ToRegistry, Verdict};
+use registry::SessionRegistry;
 use std::sync::Arc;
 use view::View;
 
@@ -35,10 +35,11 @@ pub struct ShareSessionCounts {
 #[derive(Debug)]
 pub(crate) struct ShareConsumers {
     core: CoreId,
+    cores: u16,
     ids: IdMap<StreamId, PendingRequestId>,
     /// A slot for each connection, with its request. No other request of a connection begins beside it.
     exchanges: Slots<Option<Exchange>>,
-    sessions: SessionTable,
+    /// Only that of core 0 has sessions.
     registry: SessionRegistry,
 }
 
@@ -46,10 +47,10 @@ impl ShareConsumers {
     pub(crate) fn new(core: CoreId, cores: u16) -> ShareConsumers {
         ShareConsumers {
             core,
+            cores,
             ids: IdMap::default(),
             exchanges: Slots::default(),
-            sessions: SessionTable::new(cores),
-            registry: SessionRegistry::default(),
+            registry: SessionRegistry::new(cores),
         }
     }
 
@@ -64,7 +65,7 @@ impl ShareConsumers {
     /// As in Kafka, all sessions end when `share.version` becomes 0.
     pub(crate) fn on_view(&mut self, effects: &mut Effects, view: &View) {
         if request::is_switched_off(view) {
-            self.sessions.close_all(effects);
+            self.registry.close_all(effects);
         }
     }
 
@@ -78,7 +79,7 @@ impl ShareConsumers {
         let id = *self.ids.entry(slot.stream).or_insert_with(|| to_id(self.core, self.exchanges.insert(None)));
         let earlier = self.exchanges.get_mut(to_token(id))?.replace(Exchange::new(context.now, id, slot, request.info));
         assert!(earlier.is_none(), "a request begins when the one before is answered");
-        self.drive(id, |exchange, sessions| exchange.begin(context, sessions, requester, request))
+        self.drive(id, |exchange| exchange.begin(context, requester, request))
     }
 
     pub(crate) fn on_outcome<S>(
@@ -87,57 +88,76 @@ impl ShareConsumers {
         consumer: &Arc<ShareConsumer>,
         outcome: ShareOutcome,
     ) -> Option<Answer> {
-        self.drive(consumer.connection, |exchange, sessions| {
+        self.drive(consumer.connection, |exchange| {
             exchange.on_outcome(consumer, outcome);
-            exchange.advance(context, sessions)
+            exchange.advance(context)
         })
     }
 
     pub(crate) fn on_job<S>(&mut self, context: &mut Context<'_, S>, work: Box<dyn Work>) -> Option<Answer> {
         let (id, step) = Step::of_job(context, work);
         if self.exchanges.get(to_token(id)).is_none() {
-            drop_on_helper(&mut context.effects.outputs, step);
+            step.cancel(context.effects, id);
             return None;
         }
-        self.drive(id, |exchange, sessions| exchange.on_step(context, sessions, step))
+        self.drive(id, |exchange| exchange.on_step(context, step))
     }
 
     pub(crate) fn on_wait_over<S>(&mut self, context: &mut Context<'_, S>, id: PendingRequestId) -> Option<Answer> {
-        self.drive(id, |exchange, sessions| {
+        self.drive(id, |exchange| {
             exchange.end_wait(context.effects);
-            exchange.advance(context, sessions)
+            exchange.advance(context)
         })
     }
 
     /// The client sends no more. It could not acknowledge any further records, so its request acquires none.
     pub(crate) fn on_peer_finishing<S>(&mut self, context: &mut Context<'_, S>, stream: StreamId) -> Option<Answer> {
-        self.drive(*self.ids.get(&stream)?, |exchange, sessions| {
+        self.abandon(context, *self.ids.get(&stream)?)
+    }
+
+    fn abandon<S>(&mut self, context: &mut Context<'_, S>, id: PendingRequestId) -> Option<Answer> {
+        self.drive(id, |exchange| {
             exchange.abandon();
-            exchange.advance(context, sessions)
+            exchange.advance(context)
         })
     }
 
     pub(crate) fn on_note<S>(&mut self, context: &mut Context<'_, S>, note: ShareSessionNote) -> Option<Answer> {
-        let effects = &mut *context.effects;
-        match note.event {
-            SessionEvent::Open => {
-                self.registry.open(note, context.node.share_delivery.sessions_max(), &mut effects.outputs.share_notes);
+        match note.content {
+            Content::ToRegistry(content) => {
+                let sessions_max = context.node.share_delivery.sessions_max();
+                self.registry.on_note(context.effects, note.connection, content, sessions_max);
+                None
             }
-            SessionEvent::Closed => {
-                self.registry.close(&note);
-                // This is how the offsets that an operator sets for an empty group take effect.
-                if !self.registry.has_group(&note.key.group) {
-                    self.sessions
-                        .tell_all_cores(effects, || ShareCommand::Retire { group: Arc::clone(&note.key.group) });
-                }
+            Content::ToConnection(content) => self.on_note_of_registry(context, note.connection, content),
+        }
+    }
+
+    fn on_note_of_registry<S>(
+        &mut self,
+        context: &mut Context<'_, S>,
+        id: PendingRequestId,
+        note: ToConnection,
+    ) -> Option<Answer> {
+        let exchange = self.exchanges.get(to_token(id)).and_then(Option::as_ref);
+        match note {
+            ToConnection::Verdict(Verdict::Entered(_, partitions)) if exchange.is_none() => {
+                ToRegistry::GiveBack(partitions).send(context.effects, id);
+                None
             }
-            SessionEvent::Replaced => _ = self.sessions.remove(effects, note.connection, &note.key),
-            SessionEvent::Admitted | SessionEvent::Refused => {
-                return self
-                    .drive(note.connection, |exchange, sessions| exchange.on_verdict(context, sessions, note.event));
+            ToConnection::Verdict(verdict) => self.drive(id, |exchange| exchange.on_verdict(context, verdict)),
+            // The note is about an earlier request, whose partitions were on their way back.
+            ToConnection::Recall | ToConnection::Ended if !exchange.is_some_and(Exchange::has_borrowed) => None,
+            ToConnection::Recall => self.on_wait_over(context, id),
+            ToConnection::Ended => self.abandon(context, id),
+            // All cores are told, because the session may have forgotten partitions in which it holds records.
+            ToConnection::Release(SessionKey { group, member }, session) => {
+                let holder = LockHolder { member, session };
+                let release = || ShareCommand::Release { group: Arc::clone(&group), holder: holder.clone() };
+                tell_all_cores(context.effects, self.cores, release);
+                None
             }
         }
-        None
     }
 
     /// The request stops watching before the records are released, so an acquisition under way takes no more.
@@ -146,18 +166,18 @@ impl ShareConsumers {
         if let Some(exchange) = self.exchanges.remove(to_token(id)).flatten() {
             exchange.cancel(effects);
         }
-        self.sessions.on_connection_closed(effects, id);
+        ToRegistry::Disconnected.send(effects, id);
     }
 
     /// Hands an input to the request of a connection, if it has one. The request ends with its answer.
-    fn drive(
-        &mut self,
-        id: PendingRequestId,
-        input: impl FnOnce(&mut Exchange, &mut SessionTable) -> Option<Answer>,
-    ) -> Option<Answer> {
+    fn drive(&mut self, id: PendingRequestId, input: impl FnOnce(&mut Exchange) -> Option<Answer>) -> Option<Answer> {
         let exchange = self.exchanges.get_mut(to_token(id))?;
-        let answer = input(exchange.as_mut()?, &mut self.sessions)?;
+        let answer = input(exchange.as_mut()?)?;
         *exchange = None;
         Some(answer)
     }
+}
+
+fn tell_all_cores(effects: &mut Effects, cores: u16, command: impl Fn() -> ShareCommand) {
+    effects.outputs.commands.extend((0..cores).map(|core| (CoreId(core), Command::Share(command()))));
 }

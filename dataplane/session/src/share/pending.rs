@@ -4,7 +4,9 @@
 use crate::cluster::client_view::ClientView;
 use crate::context::Context;
 use crate::fetch::read_rights::ReadRights;
+use crate::outputs::{Effects, drop_if_long};
 use crate::share::acquiring::{Acquiring, FetchedShare};
+use crate::share::notes::ToRegistry;
 use crate::share::request::{CLOSING_EPOCH, OPENING_EPOCH, ShareRequest};
 use crate::share::response::{ShareAnswers, error_of_share};
 use crate::share::session_partitions::SessionPartitions;
@@ -19,7 +21,7 @@ use wire::ErrorCode;
 #[derive(Debug)]
 pub(super) struct PendingShare {
     consumer: Arc<ShareConsumer>,
-    /// The request has borrowed them from its session.
+    /// A ShareFetch has borrowed them from its session. They are empty for a request that only acknowledges.
     partitions: SessionPartitions,
     /// The response names all partitions, and not only those with news.
     is_full: bool,
@@ -116,6 +118,14 @@ impl PendingShare {
 
     pub(super) fn session_len(&self) -> usize {
         self.partitions.len()
+    }
+
+    /// The request gets no response.
+    pub(super) fn cancel(mut self, effects: &mut Effects) {
+        let items = self.item_count();
+        self.acquiring().into_iter().for_each(|acquiring| acquiring.unwatch(effects));
+        ToRegistry::GiveBack(std::mem::take(&mut self.partitions)).send(effects, self.consumer.connection);
+        drop_if_long(effects, items, self);
     }
 
     /// Tells how long the response takes to make.

@@ -4,7 +4,7 @@ use crate::context::NodeContext;
 use crate::guard::requester::Requester;
 use crate::limits::{ACKNOWLEDGED_RANGES_A_REQUEST, ACKNOWLEDGED_RANGES_MAX, WINDOW_BYTES};
 use crate::request::{RequestInfo, open_frame};
-use crate::share::registry::SessionKey;
+use crate::share::notes::SessionKey;
 use access::{AclOperation, AclResource};
 use base::{PartitionId, PartitionIndex, TopicId, Uuid};
 use handoff::{AcknowledgeKind, AcknowledgedRange, AcquireLimits};
@@ -63,6 +63,11 @@ impl ShareRequest {
                 .map(|body| of_acknowledge(node, requester, body))
         };
         checked.map_err(Unreadable::Malformed)?.map_err(Unreadable::Refused)
+    }
+
+    /// Whether the request reads or changes the partitions of its session.
+    pub(super) fn borrows_partitions(&self) -> bool {
+        self.fetch.is_some() && self.epoch != CLOSING_EPOCH
     }
 
     pub(super) fn item_count(&self) -> usize {

@@ -193,10 +193,7 @@ impl Window {
         settings: &DeliverySettings,
         counts: &mut ShareCounts,
     ) -> bool {
-        let is_its = |lock: &Lock| match holder {
-            LockHolder::Member(member) => lock.holder.member == *member,
-            LockHolder::Connection(connection) => lock.holder.connection == *connection,
-        };
+        let is_its = |lock: &Lock| lock.holder.member == holder.member && lock.holder.session <= holder.session;
         let unsaved = self.runs.indexed(Index::Changed).chain(self.runs.indexed(Index::Writing));
         let held = self.runs.acquired().chain(unsaved).filter(|run| run.lock.as_ref().is_some_and(is_its));
         let held: Vec<Range<i64>> = held.map(|run| run.offsets.clone()).collect();

@@ -1,4 +1,4 @@
-//! The connections of share consumers. A share session ends with its connection, so each member has its own.
+//! The connections of share consumers. A share session ends with the one that opened it, so each member has its own.
 
 use crate::Result;
 use crate::raw::{RawConnection, describe_response};
