@@ -7,10 +7,12 @@ use crate::multi_node::{ClusterCampaign, fault_names};
 const FEW_SEEDS: u64 = 8;
 const SITUATIONS: &[&str] = &[
     "aborted records that were not delivered",
+    "confirmed in ShareAcknowledge on a second connection",
     "confirmed in ShareAcknowledge: Accept",
     "confirmed in ShareAcknowledge: Reject",
     "confirmed in ShareAcknowledge: Release",
     "confirmed in ShareAcknowledge: Renew",
+    "confirmed in ShareFetch on a second connection",
     "confirmed in ShareFetch: Accept",
     "confirmed in ShareFetch: Reject",
     "confirmed in ShareFetch: Release",
@@ -30,6 +32,7 @@ const SITUATIONS: &[&str] = &[
 /// From so many seeds on, it must also have `RARER_SITUATIONS` and every kind of fault.
 const MANY_SEEDS: u64 = 200;
 const RARER_SITUATIONS: &[&str] = &[
+    "confirmed while an earlier ShareFetch waits",
     "dead letters that were written again",
     "failed writes: FENCED_LEADER_EPOCH",
     "loads with records that wait for their dead letters",

@@ -60,6 +60,8 @@ pub struct ShareScenario {
     pub groups: [GroupRules; 2],
     pub removal: Removal,
     pub has_transactions: bool,
+    /// Each consumer has two connections to each broker.
+    pub has_second_connections: bool,
     /// The setup creates the dead-letter topic. Otherwise the first dead letter creates it.
     prepares_dead_letters: bool,
 }
@@ -73,6 +75,7 @@ impl ShareScenario {
             removal,
             // A transaction repeats its batches. A replica that never had a deleted batch would store it twice.
             has_transactions: removal != Removal::DeleteRecords && random.chance(2, 3),
+            has_second_connections: !matches!(seed % 5, 0 | 3),
             prepares_dead_letters: random.chance(1, 2),
         }
     }

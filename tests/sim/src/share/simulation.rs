@@ -77,7 +77,13 @@ impl Simulation<'_> {
 
     fn start_consumers(&mut self, rules: GroupRules) {
         for _ in 0..pick(&mut self.random, &[1, 2, 2, 4]) {
-            self.consumers.push(Consumer::start(rules, self.world, &self.ledger, &mut self.random));
+            self.consumers.push(Consumer::start(
+                rules,
+                self.scenario.has_second_connections,
+                self.world,
+                &self.ledger,
+                &mut self.random,
+            ));
         }
     }
 
@@ -107,6 +113,7 @@ impl Simulation<'_> {
                 1..=3 => {
                     let consumer = &self.consumers[self.random.below(self.consumers.len() as u64) as usize];
                     consumer.restart(self.world, &mut self.random);
+                    self.consumers.iter().for_each(|consumer| consumer.cut_second_connections(self.world));
                 }
                 _ => {
                     let node = self.aim()?;

@@ -13,9 +13,7 @@ use crate::share::terms::{PARTITIONS, QueueId, TOPIC, Tick, Verdict};
 use base::{Monotonic, NodeId, Random, Uuid};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use transaction_model::{
-    Checked, ClientAction, ClientProgress, History, ModelClient, Violation, all_succeed, some_time,
-};
+use transaction_model::{Checked, ClientAction, ClientProgress, History, Violation, all_succeed, some_time};
 use wire::messages::share_fetch_response::PartitionData;
 use wire::messages::{MetadataResponse, ShareFetchResponse};
 use wire::{ApiKey, ErrorCode, ResponseKind};
@@ -25,8 +23,21 @@ const IDLE_TIME: Duration = Duration::from_millis(200);
 /// The member has lost its locks. After a load, the offsets may also be beyond all that were acquired.
 const NOT_ACQUIRED: [ErrorCode; 2] = [ErrorCode::InvalidRecordState, ErrorCode::InvalidRequest];
 
+/// The first connection opens and closes the sessions. A second one only continues them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    First,
+    Second,
+}
+
+/// It keeps what its checks need, because the other connection may change the session before the response comes.
 #[derive(Debug)]
 struct OpenRequest {
+    role: Role,
+    /// The partitions in which the request may acquire records.
+    fetched: BTreeSet<i32>,
+    record_limit: Option<usize>,
+    leader_epochs: [i32; PARTITIONS as usize],
     api: ApiKey,
     sent: Tick,
     /// The verdicts of the request that the broker has not answered yet.
@@ -49,7 +60,8 @@ pub struct Fetcher {
     session: Session,
     hand: Hand,
     has_processed: bool,
-    open: Option<OpenRequest>,
+    /// For each `Role`.
+    open: [Option<OpenRequest>; 2],
 }
 
 impl Fetcher {
@@ -74,7 +86,7 @@ impl Fetcher {
             session,
             hand: Hand::default(),
             has_processed: false,
-            open: None,
+            open: [None, None],
         }
     }
 
@@ -82,8 +94,9 @@ impl Fetcher {
         QueueId { group: self.rules.name, partition }
     }
 
-    fn exchange(&self, partition: i32, sent: Tick, ledger: &mut Ledger) -> Exchange {
-        Exchange { node: self.node, leader_epoch: self.leader_epochs[partition as usize], sent, ended: ledger.tick() }
+    fn exchange(&self, partition: i32, open: &OpenRequest, ledger: &mut Ledger) -> Exchange {
+        let leader_epoch = open.leader_epochs[partition as usize];
+        Exchange { node: self.node, leader_epoch, sent: open.sent, ended: ledger.tick() }
     }
 
     fn some_processing_time(&mut self) -> Duration {
@@ -92,7 +105,7 @@ impl Fetcher {
         some_time(&mut self.random, most)
     }
 
-    fn send(&mut self, wanted: BTreeSet<i32>, is_calm: bool) -> ClientAction {
+    fn send(&mut self, role: Role, wanted: BTreeSet<i32>, is_calm: bool) -> ClientAction {
         let verdicts = match self.session.is_open() {
             false => Verdicts::new(),
             true if is_calm => self.hand.accept_all(),
@@ -109,7 +122,17 @@ impl Fetcher {
             tracing::debug!(node = self.node.0, "SHARE {id} is told {some:?}");
             some.iter().for_each(|(offset, verdict)| ledger.queue(id).on_verdict(*offset, *verdict));
         }
-        self.open = Some(OpenRequest { api: request.body.api(), sent: ledger.tick(), verdicts });
+        let api = request.body.api();
+        let acquires = api == ApiKey::ShareFetch && self.session.is_open();
+        self.open[role as usize] = Some(OpenRequest {
+            role,
+            fetched: if acquires { self.session.partitions().clone() } else { BTreeSet::new() },
+            record_limit: self.session.record_limit(),
+            leader_epochs: self.leader_epochs,
+            api,
+            sent: ledger.tick(),
+            verdicts,
+        });
         self.has_processed = false;
         ClientAction::Send(vec![request])
     }
@@ -117,7 +140,7 @@ impl Fetcher {
     fn close(&mut self, history: &mut History) -> ClientAction {
         history.count("sessions closed");
         self.session.close_with_next_request();
-        let action = self.send(BTreeSet::new(), history.is_ending());
+        let action = self.send(Role::First, BTreeSet::new(), history.is_ending());
         self.session.reset();
         self.hand.clear();
         action
@@ -156,9 +179,9 @@ impl Fetcher {
             }
             _ => {
                 tracing::debug!(node = self.node.0, ?response, "MEMBER {} loses its session", self.session.member());
-                if response.is_none() && open.api == ApiKey::ShareFetch {
-                    for partition in self.session.partitions() {
-                        let exchange = self.exchange(*partition, open.sent, ledger);
+                if response.is_none() {
+                    for partition in &open.fetched {
+                        let exchange = self.exchange(*partition, &open, ledger);
                         ledger.queue(self.queue_id(*partition)).on_fetch_lost(exchange);
                     }
                 }
@@ -187,9 +210,9 @@ impl Fetcher {
         for data in response.responses.iter().flat_map(|topic| &topic.partitions) {
             is_served &= self.on_acknowledged(open, data.partition_index, data.acknowledge_error_code, ledger)?;
             is_served &= all_succeed("a partition in ShareFetch", [data.error_code])?;
-            delivered += self.on_acquired(data, open.sent, ledger)?;
+            delivered += self.on_acquired(data, open, ledger)?;
         }
-        match self.session.record_limit() {
+        match open.record_limit {
             Some(limit) if delivered > limit => {
                 return Err(Violation(format!("a ShareFetch with a limit of {limit} records gets {delivered}")));
             }
@@ -200,12 +223,12 @@ impl Fetcher {
     }
 
     /// Returns the number of delivered records.
-    fn on_acquired(&mut self, data: &PartitionData, sent: Tick, ledger: &mut Ledger) -> Checked<usize> {
+    fn on_acquired(&mut self, data: &PartitionData, open: &OpenRequest, ledger: &mut Ledger) -> Checked<usize> {
         let id = self.queue_id(data.partition_index);
         let ranges =
             || data.acquired_records.iter().map(|one| (one.first_offset..=one.last_offset, one.delivery_count));
         tracing::debug!(node = self.node.0, data.error_code, "SHARE {id} delivers {:?}", Vec::from_iter(ranges()));
-        let exchange = self.exchange(id.partition, sent, ledger);
+        let exchange = self.exchange(id.partition, open, ledger);
         let present = ledger.records.read(id.partition, &data.records)?;
         let mut delivered = 0;
         for (offset, count) in ranges().flat_map(|(offsets, count)| offsets.map(move |offset| (offset, count))) {
@@ -229,7 +252,12 @@ impl Fetcher {
             ledger.situations.count(&format!("refused acknowledgements: {}", ErrorCode::name_of(code)));
             return Ok(NOT_ACQUIRED.map(ErrorCode::code).contains(&code) || all_succeed("an acknowledgement", [code])?);
         }
-        let exchange = self.exchange(partition, open.sent, ledger);
+        let exchange = self.exchange(partition, open, ledger);
+        if open.role == Role::Second {
+            ledger.situations.count(&format!("confirmed in {} on a second connection", open.api.name()));
+        }
+        let overtakes = self.open.iter().flatten().any(|other| other.sent < open.sent && !other.fetched.is_empty());
+        ledger.situations.count_if(overtakes, "confirmed while an earlier ShareFetch waits");
         for (offset, verdict) in verdicts {
             ledger.situations.count(&format!("confirmed in {}: {verdict:?}", open.api.name()));
             if matches!(verdict, Verdict::Accept | Verdict::Reject) {
@@ -239,10 +267,18 @@ impl Fetcher {
         }
         Ok(true)
     }
-}
 
-impl ModelClient for Fetcher {
-    fn next_action(&mut self, history: &mut History) -> ClientAction {
+    pub fn next_of_second(&mut self, history: &History) -> ClientAction {
+        if history.is_ending() {
+            ClientAction::Done
+        } else if self.session.is_open() && !self.hand.is_empty() && self.random.chance(1, 3) {
+            self.send(Role::Second, self.session.partitions().clone(), false)
+        } else {
+            ClientAction::Wait(some_time(&mut self.random, 2 * IDLE_TIME))
+        }
+    }
+
+    pub fn next_of_first(&mut self, history: &mut History) -> ClientAction {
         let member = self.member.clone();
         let member = member.lock();
         if member.id != *self.session.member() {
@@ -260,14 +296,19 @@ impl ModelClient for Fetcher {
             return ClientAction::Wait(self.some_processing_time());
         }
         match &member.assignment & &self.led {
-            wanted if !wanted.is_empty() => self.send(wanted, history.is_ending()),
+            wanted if !wanted.is_empty() => self.send(Role::First, wanted, history.is_ending()),
             _ if self.session.is_open() => self.close(history),
             _ => ClientAction::Wait(IDLE_TIME),
         }
     }
 
-    fn on_responses(&mut self, responses: &[ResponseKind], history: &mut History) -> Checked<ClientProgress> {
-        let Some(open) = self.open.take() else {
+    pub fn on_responses(
+        &mut self,
+        role: Role,
+        responses: &[ResponseKind],
+        history: &mut History,
+    ) -> Checked<ClientProgress> {
+        let Some(open) = self.open[role as usize].take() else {
             let [ResponseKind::Metadata(response)] = responses else { return Ok(ClientProgress::Retry) };
             let has_failed = self.metadata_expires_at == Monotonic::ZERO;
             self.on_metadata(response, true_time(history));

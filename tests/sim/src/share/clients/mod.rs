@@ -1,5 +1,6 @@
 //! The producers and the share consumers.
 
+mod connection;
 mod consumer;
 mod fetcher;
 mod hand;
