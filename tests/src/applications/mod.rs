@@ -56,6 +56,7 @@ pub fn cases() -> Vec<Case> {
         Case::new("app/consumers/java", |context| Library::Java.consume(context)),
         Case::new("app/consumers/python", |context| Library::Python.consume(context)),
         Case::new("app/consumers/go", |context| Library::Go.consume(context)),
+        Case::new("app/share/go", share::go),
         Case::new("app/telemetry", telemetry::producers),
         Case::new("app/python", libraries::python),
         Case::new("app/go", libraries::go),

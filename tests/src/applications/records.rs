@@ -34,7 +34,12 @@ impl Input {
     pub(super) fn create(context: &CaseContext<'_>, plain: &str, partitions: i32) -> Result<Input> {
         let topic = context.name(plain);
         create(&mut context.raw(), &topic, partitions, &[])?;
-        Ok(Input { broker: context.address(), topic, partitions, written: Values::new() })
+        Ok(Input::of(context.address(), topic, partitions))
+    }
+
+    /// The topic exists already.
+    pub(super) fn of(broker: SocketAddr, topic: String, partitions: i32) -> Input {
+        Input { broker, topic, partitions, written: Values::new() }
     }
 
     /// Writes records of key and value. The key decides the partition.

@@ -1,5 +1,7 @@
-//! The share consumers of Java and librdkafka play the same scenes. tests/SHARE.md lists them.
+//! The share consumers of Java and librdkafka play the same scenes. They and those of franz-go also finish a backlog.
+//! tests/SHARE.md has the checks.
 
+mod backlog;
 pub(crate) mod delivery;
 pub(crate) mod letters;
 pub(crate) mod place;
@@ -58,6 +60,20 @@ pub(super) fn python(context: &mut CaseContext<'_>) -> Result<Value> {
     })
 }
 
+pub(super) fn go(context: &mut CaseContext<'_>) -> Result<Value> {
+    let scratch = scratch_folder("share")?;
+    let mut command = installed("franz-go-consumers")?;
+    command.args(["share", &context.address().to_string(), &context.prefix]);
+    let program = Program::start(command, &scratch.path().join("consumers.log"))?;
+    Ok(json!({ "aside": { "backlog": finish_backlog(context, &program)? } }))
+}
+
+fn finish_backlog(context: &CaseContext<'_>, program: &Program) -> Result<Value> {
+    backlog::run(context, program).map_err(|fault| {
+        wait::reworded(&fault, format!("the backlog: {fault}\n--- the consumers\n{}", program.log_tail()))
+    })
+}
+
 /// Plays all scenes, also after one has failed.
 fn play(context: &CaseContext<'_>, own: &[(&str, Scene)], command: impl Fn() -> Result<Command>) -> Result<Value> {
     let scratch = scratch_folder("share")?;
@@ -82,5 +98,6 @@ fn play(context: &CaseContext<'_>, own: &[(&str, Scene)], command: impl Fn() -> 
         let lines: Vec<String> = faults.iter().map(ToString::to_string).collect();
         return Err(wait::reworded(worst, format!("{}\n--- the consumers\n{}", lines.join("\n"), program.log_tail())));
     }
-    Ok(json!({ "scenes": milliseconds.keys().collect::<Vec<_>>(), "aside": { "milliseconds": milliseconds } }))
+    let aside = json!({ "milliseconds": milliseconds, "backlog": finish_backlog(context, &program)? });
+    Ok(json!({ "scenes": milliseconds.keys().collect::<Vec<_>>(), "aside": aside }))
 }

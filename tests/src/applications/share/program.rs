@@ -9,6 +9,8 @@
 //! | `commit-sync` | | the error codes |
 //! | `commit-async`, `close` | | |
 //! | `results` | | the last code that the commit callback got for each offset |
+//!
+//! `share.go` accepts every record. It obeys only `open`, `poll`, `commit-sync` and `close`.
 
 use super::delivery::{Acknowledgement, Delivery, ensure_equal, value_at};
 use super::queue::Queue;
@@ -85,12 +87,16 @@ impl Consumer<'_> {
         self.ask(json!({ "verb": verb }))
     }
 
-    pub(super) fn poll(&self, wait: Duration) -> Result<Vec<Delivery>> {
+    pub(super) fn poll_values(&self, wait: Duration) -> Result<Vec<(Delivery, String)>> {
         let answer = self.ask(json!({ "verb": "poll", "wait_ms": wait.as_millis() }))?;
         let records: Vec<(i64, i16, String)> = serde_json::from_value(answer)?;
-        let checked = records.into_iter().map(|(offset, count, value)| {
-            ensure_equal("the value of a record", value, value_at(offset))?;
-            Ok(Delivery { offset, count })
+        Ok(records.into_iter().map(|(offset, count, value)| (Delivery { offset, count }, value)).collect())
+    }
+
+    pub(super) fn poll(&self, wait: Duration) -> Result<Vec<Delivery>> {
+        let checked = self.poll_values(wait)?.into_iter().map(|(delivery, value)| {
+            ensure_equal("the value of a record", value, value_at(delivery.offset))?;
+            Ok(delivery)
         });
         checked.collect()
     }

@@ -1,4 +1,4 @@
-//! A topic with one partition, its share group and its dead-letter topic, as a producer and an operator see them.
+//! A topic, its share group and its dead-letter topic, as a producer and an operator see them.
 
 use super::delivery::{ensure_equal, value_at};
 use super::letters::DeadLetter;
@@ -45,6 +45,16 @@ pub(crate) struct Queue {
 impl Queue {
     /// The group begins at offset 0. Its dead letters are copies of the records. `policy` is the `cleanup.policy`.
     pub(crate) fn create(bootstrap: &[SocketAddr], name: &str, policy: &str) -> Result<Queue> {
+        Queue::with_partitions(bootstrap, name, policy, 1)
+    }
+
+    /// The queue itself writes and reads only partition 0.
+    pub(super) fn with_partitions(
+        bootstrap: &[SocketAddr],
+        name: &str,
+        policy: &str,
+        partitions: i32,
+    ) -> Result<Queue> {
         let mut raw = RawConnection::new(bootstrap[0]);
         let segment_ms = SEGMENT_MS.to_string();
         let settings = [("cleanup.policy", policy), ("segment.ms", &segment_ms), ("min.cleanable.dirty.ratio", "0")];
@@ -52,7 +62,7 @@ impl Queue {
             bootstrap: bootstrap.to_vec(),
             group: format!("{name}-workers"),
             topic: name.to_owned(),
-            topic_id: topics::create(&mut raw, name, 1, &settings)?,
+            topic_id: topics::create(&mut raw, name, partitions, &settings)?,
             letters_topic: format!("dlq.{name}"),
         };
         topics::create(&mut raw, &place.letters_topic, 1, &[("errors.deadletterqueue.group.enable", "true")])?;
@@ -205,13 +215,23 @@ impl Queue {
 
     /// The stored start offset and the lag of the group.
     pub(crate) fn progress(&self) -> Result<DescribeShareGroupOffsetsResponsePartition> {
+        Ok(self.progress_of_all()?.remove(0))
+    }
+
+    /// The same for each partition without an error. There is at least one.
+    pub(super) fn progress_of_all(&self) -> Result<Vec<DescribeShareGroupOffsetsResponsePartition>> {
         let group_id = self.place.group.as_str().into();
         let groups = vec![DescribeShareGroupOffsetsRequestGroup { group_id, topics: None, ..Default::default() }];
         let request = DescribeShareGroupOffsetsRequest { groups, ..Default::default() };
         let response = self.place.group_coordinator()?.call(1, &request)?;
         let topics = response.groups.iter().flat_map(|group| &group.topics);
-        let found = topics.flat_map(|topic| &topic.partitions).find(|partition| partition.error_code == 0);
-        Ok(found.ok_or_else(|| format!("DescribeShareGroupOffsets answered {response:?}"))?.clone())
+        let partitions = topics.flat_map(|topic| &topic.partitions);
+        let found: Vec<_> = partitions.filter(|partition| partition.error_code == 0).cloned().collect();
+        if found.is_empty() {
+            Err(format!("DescribeShareGroupOffsets answered {response:?}").into())
+        } else {
+            Ok(found)
+        }
     }
 
     pub(crate) fn expect_lag(&self, lag: i64) -> Result<()> {

@@ -1,7 +1,8 @@
 // Consumers of franz-go with the consumer protocol.
 //
 // Arguments: the program, the bootstrap address, and the prefix of all names. The result is printed as JSON.
-// tests/src/applications/consumers.rs creates the topics, describes the two programs, and checks their results.
+// tests/src/applications/consumers.rs creates the topics, describes crowd and pattern, and checks their results.
+// The program share has share consumers that take commands.
 package main
 
 import (
@@ -121,6 +122,6 @@ func runPattern(ctx context.Context) any {
 func main() {
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	programs := map[string]func(context.Context) any{"crowd": runCrowd, "pattern": runPattern}
+	programs := map[string]func(context.Context) any{"crowd": runCrowd, "pattern": runPattern, "share": runShare}
 	check(json.NewEncoder(os.Stdout).Encode(programs[program](ctx)))
 }
