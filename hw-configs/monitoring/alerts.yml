@@ -98,7 +98,8 @@ groups:
           summary: "Automatic balancing finds no safe broker for {{ $value }} topics of {{ $labels.job }}."
           description: >-
             The other brokers might delete or refuse more of their records. The log of the active controller names the
-            settings. Give the brokers equal defaults, or the topics their own settings.
+            settings. Give the brokers equal defaults, or the topics their own settings. If the log says that the settings
+            cannot be compared, give the controller the right DescribeConfigs on the cluster.
 
       - alert: PolluxPartitionsOffline
         expr: max by (job) (pollux_offline_partitions and on (job, instance) pollux_active_controller == 1) > 0

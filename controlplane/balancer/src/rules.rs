@@ -1,6 +1,7 @@
 //! The settings by which a broker deletes or refuses records. A topic that does not set one of them obeys another
 //! value on each broker that has another default.
 
+use base::{GROUP_TOPIC, TRANSACTION_TOPIC};
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -48,6 +49,14 @@ const RULES: [Rule; 11] = [
     rule("min.insync.replicas", "min.insync.replicas", Kind::InSyncReplicas),
 ];
 
+/// The leader of one of these topics deletes idle offsets or transactional ids by this setting, which no topic can override.
+const EXPIRIES: [(&str, &str); 2] =
+    [(GROUP_TOPIC, "offsets.retention.minutes"), (TRANSACTION_TOPIC, "transactional.id.expiration.ms")];
+
+pub(crate) fn expiry_setting(topic: &str) -> Option<&'static str> {
+    EXPIRIES.iter().find(|(name, _)| *name == topic).map(|(_, setting)| *setting)
+}
+
 /// The defaults of a broker, or what a topic sets itself. The keys are the names that topics use.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RecordRules(BTreeMap<&'static str, String>);
@@ -81,7 +90,11 @@ impl RecordRules {
     }
 
     pub fn broker_settings() -> impl Iterator<Item = &'static str> {
-        RULES.iter().map(|rule| rule.of_broker).chain(COARSE_RETENTIONS.map(|(name, _)| name))
+        RULES
+            .iter()
+            .map(|rule| rule.of_broker)
+            .chain(COARSE_RETENTIONS.map(|(name, _)| name))
+            .chain(EXPIRIES.map(|(_, name)| name))
     }
 
     pub fn of_topic(own_value: &dyn Fn(&str) -> Option<String>) -> RecordRules {
@@ -95,19 +108,23 @@ impl RecordRules {
         });
         let mut values = BTreeMap::from_iter(coarse);
         values.extend(RULES.iter().filter_map(|rule| Some((rule.of_topic, value(rule.of_broker)?))));
+        values.extend(EXPIRIES.iter().filter_map(|(_, name)| Some((*name, value(name)?))));
         RecordRules(values)
     }
 
-    /// What becomes stricter for a topic with these own settings, if it gets other defaults.
-    pub(crate) fn hazards(&self, source: &RecordRules, target: &RecordRules) -> Vec<Hazard> {
+    /// What becomes stricter for a topic with these own settings, if it gets other defaults. `expiry` is its `expiry_setting`.
+    pub(crate) fn hazards(
+        &self,
+        expiry: Option<&'static str>,
+        source: &RecordRules,
+        target: &RecordRules,
+    ) -> Vec<Hazard> {
         let now = InForce { own: self, defaults: source };
         let then = InForce { own: self, defaults: target };
-        let describe = |rule: &Rule| Hazard::Stricter {
-            setting: rule.of_topic,
-            now: now.shown(rule.of_topic),
-            then: then.shown(rule.of_topic),
-        };
-        RULES.iter().filter(|rule| then.is_stricter(&now, rule)).map(describe).collect()
+        let describe =
+            |setting: &'static str| Hazard::Stricter { setting, now: now.shown(setting), then: then.shown(setting) };
+        let stricter = RULES.iter().filter(|rule| then.is_stricter(&now, rule)).map(|rule| rule.of_topic);
+        stricter.chain(expiry.filter(|name| then.limit(name) < now.limit(name))).map(describe).collect()
     }
 }
 

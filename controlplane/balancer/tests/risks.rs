@@ -63,6 +63,19 @@ fn only_a_stricter_setting_in_force_holds_a_topic_back() {
 }
 
 #[test]
+fn a_shorter_expiry_holds_back_only_the_topic_of_its_coordinator() {
+    for (topic, setting, held) in [
+        ("__consumer_offsets", "offsets.retention.minutes", 1),
+        ("__transaction_state", "transactional.id.expiration.ms", 1),
+        ("orders", "offsets.retention.minutes", 0),
+    ] {
+        let mut inventory = draining(1, &[&format!("{setting}=10"), &format!("{setting}=9")]);
+        inventory.partitions[0].name.topic = topic.into();
+        assert_eq!(plan_moves(&inventory, REQUIRED).blocked.len(), held, "{topic}");
+    }
+}
+
+#[test]
 fn the_survivors_stand_for_a_dead_source() {
     let mut inventory = draining(2, &["", "", SHORT, ""]);
     inventory.brokers[0].defaults = None;

@@ -4,7 +4,7 @@
 //! deleted.
 
 use crate::model::{BrokerFacts, Inventory, Move, PartitionFacts};
-use crate::rules::{Hazard, RecordRules};
+use crate::rules::{Hazard, RecordRules, expiry_setting};
 use std::collections::{BTreeMap, BTreeSet};
 use wire::KafkaString;
 
@@ -37,6 +37,7 @@ impl<'a> Risks<'a> {
         let mut known = BTreeMap::new();
         for PartitionFacts { name, state, .. } in partitions {
             let own = inventory.topic_rules.get(&name.topic).unwrap_or(&sets_nothing);
+            let expiry = expiry_setting(&name.topic);
             let mut found = Vec::new();
             for id in &state.replicas {
                 let source = &brokers[risks.position(*id)];
@@ -44,7 +45,7 @@ impl<'a> Risks<'a> {
                 if source.defaults.is_none() && state.leader != Some(*id) {
                     continue;
                 }
-                let at = *known.entry((*id, own)).or_insert_with(|| risks.compare(own, source));
+                let at = *known.entry((*id, own, expiry)).or_insert_with(|| risks.compare(own, expiry, source));
                 found.extend((!risks.comparisons[at].is_empty()).then_some(at));
             }
             risks.of_partitions.push(found);
@@ -57,10 +58,10 @@ impl<'a> Risks<'a> {
     }
 
     /// Returns the position of the new comparison.
-    fn compare(&mut self, own: &RecordRules, source: &BrokerFacts) -> usize {
+    fn compare(&mut self, own: &RecordRules, expiry: Option<&'static str>, source: &BrokerFacts) -> usize {
         let hazards = self.brokers.iter().map(|target| match (&source.defaults, &target.defaults) {
             (Some(source), Some(target)) if source == target => Vec::new(),
-            (Some(source), Some(target)) => own.hazards(source, target),
+            (Some(source), Some(target)) => own.hazards(expiry, source, target),
             _ => vec![Hazard::Unknown],
         });
         self.comparisons.push(hazards.enumerate().filter(|(_, found)| !found.is_empty()).collect());
