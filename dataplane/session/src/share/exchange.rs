@@ -17,6 +17,7 @@ use crate::share::notes::{SessionKey, ToRegistry, Verdict};
 use crate::share::pending::PendingShare;
 use crate::share::request::{CLOSING_EPOCH, ShareRequest, Unreadable, share_version};
 use crate::share::response::ShareAnswers;
+use crate::share::sending::tell_registry;
 use crate::share::session_partitions::SessionPartitions;
 use base::{Call, Monotonic, TimerToken, Work};
 use handoff::{PendingRequestId, ShareConsumer, ShareOutcome, ShareSessionNumber};
@@ -52,7 +53,7 @@ impl Step {
             Step::Read(request) => drop_on_helper(&mut effects.outputs, request),
             Step::Planned(pending) => pending.cancel(effects),
             Step::Encoded(response, partitions) => {
-                ToRegistry::GiveBack(partitions).send(effects, connection);
+                tell_registry(effects, connection, ToRegistry::GiveBack(partitions));
                 drop_on_helper(&mut effects.outputs, response);
             }
         }
@@ -158,7 +159,7 @@ impl Exchange {
             }
             Step::Encoded(response, partitions) => {
                 if self.borrowed.take().is_some() {
-                    ToRegistry::GiveBack(partitions).send(context.effects, self.connection);
+                    tell_registry(context.effects, self.connection, ToRegistry::GiveBack(partitions));
                 }
                 match self.closes.take() {
                     Some((key, number)) => {
@@ -172,7 +173,7 @@ impl Exchange {
 
     /// The request waits in `stage` for the verdict of the registry.
     fn ask(&mut self, effects: &mut Effects, question: ToRegistry, stage: Stage) -> Option<Answer> {
-        question.send(effects, self.connection);
+        tell_registry(effects, self.connection, question);
         self.stage = stage;
         None
     }
@@ -319,7 +320,7 @@ impl Exchange {
             Stage::Stepping | Stage::AtLimit | Stage::Closing(_) => {}
         }
         if let Some((key, number)) = self.closes {
-            ToRegistry::Close(key, number).send(effects, self.connection);
+            tell_registry(effects, self.connection, ToRegistry::Close(key, number));
         }
     }
 }

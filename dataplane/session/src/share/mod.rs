@@ -8,6 +8,7 @@ mod pending;
 mod registry;
 mod request;
 mod response;
+mod sending;
 mod session_partitions;
 
 use crate::connection::response_queue::ResponseSlot;
@@ -18,10 +19,11 @@ use crate::request::Request;
 use crate::request::response::Answer;
 use base::{CoreId, IdMap, Slots, Work};
 use exchange::{Exchange, Step};
-use handoff::{Command, LockHolder, PendingRequestId, ShareCommand, ShareConsumer, ShareOutcome};
+use handoff::{LockHolder, PendingRequestId, ShareCommand, ShareConsumer, ShareOutcome};
 use net::StreamId;
 use notes::{Content, SessionKey, ShareSessionNote, ToConnection, ToRegistry, Verdict};
 use registry::SessionRegistry;
+use sending::{tell_all_cores, tell_registry};
 use std::sync::Arc;
 use view::View;
 
@@ -142,7 +144,7 @@ impl ShareConsumers {
         let exchange = self.exchanges.get(to_token(id)).and_then(Option::as_ref);
         match note {
             ToConnection::Verdict(Verdict::Entered(_, partitions)) if exchange.is_none() => {
-                ToRegistry::GiveBack(partitions).send(context.effects, id);
+                tell_registry(context.effects, id, ToRegistry::GiveBack(partitions));
                 None
             }
             ToConnection::Verdict(verdict) => self.drive(id, |exchange| exchange.on_verdict(context, verdict)),
@@ -166,7 +168,7 @@ impl ShareConsumers {
         if let Some(exchange) = self.exchanges.remove(to_token(id)).flatten() {
             exchange.cancel(effects);
         }
-        ToRegistry::Disconnected.send(effects, id);
+        tell_registry(effects, id, ToRegistry::Disconnected);
     }
 
     /// Hands an input to the request of a connection, if it has one. The request ends with its answer.
@@ -176,8 +178,4 @@ impl ShareConsumers {
         *exchange = None;
         Some(answer)
     }
-}
-
-fn tell_all_cores(effects: &mut Effects, cores: u16, command: impl Fn() -> ShareCommand) {
-    effects.outputs.commands.extend((0..cores).map(|core| (CoreId(core), Command::Share(command()))));
 }

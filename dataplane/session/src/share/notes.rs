@@ -1,14 +1,9 @@
 //! What the core of a connection and the registry of share sessions tell each other. Notes keep their order.
 
-use crate::outputs::Effects;
 use crate::share::session_partitions::SessionPartitions;
-use base::CoreId;
 use handoff::{PendingRequestId, ShareSessionNumber};
 use std::sync::Arc;
 use wire::ErrorCode;
-
-/// The core that has the registry.
-const REGISTRY_CORE: CoreId = CoreId(0);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SessionKey {
@@ -63,24 +58,4 @@ pub(super) enum Verdict {
     Entered(ShareSessionNumber, SessionPartitions),
     Done,
     Refused(ErrorCode),
-}
-
-impl ToRegistry {
-    pub(super) fn send(self, effects: &mut Effects, connection: PendingRequestId) {
-        let note = ShareSessionNote { connection, content: Content::ToRegistry(self) };
-        effects.outputs.share_notes.push((REGISTRY_CORE, note));
-    }
-}
-
-impl ToConnection {
-    pub(super) fn send(self, effects: &mut Effects, connection: PendingRequestId) {
-        let note = ShareSessionNote { connection, content: Content::ToConnection(self) };
-        effects.outputs.share_notes.push((connection.core, note));
-    }
-}
-
-impl Verdict {
-    pub(super) fn send(self, effects: &mut Effects, connection: PendingRequestId) {
-        ToConnection::Verdict(self).send(effects, connection);
-    }
 }

@@ -9,6 +9,7 @@ use crate::share::acquiring::{Acquiring, FetchedShare};
 use crate::share::notes::ToRegistry;
 use crate::share::request::{CLOSING_EPOCH, OPENING_EPOCH, ShareRequest};
 use crate::share::response::{ShareAnswers, error_of_share};
+use crate::share::sending::tell_registry;
 use crate::share::session_partitions::SessionPartitions;
 use base::{CoreId, PartitionId};
 use handoff::{
@@ -124,7 +125,7 @@ impl PendingShare {
     pub(super) fn cancel(mut self, effects: &mut Effects) {
         let items = self.item_count();
         self.acquiring().into_iter().for_each(|acquiring| acquiring.unwatch(effects));
-        ToRegistry::GiveBack(std::mem::take(&mut self.partitions)).send(effects, self.consumer.connection);
+        tell_registry(effects, self.consumer.connection, ToRegistry::GiveBack(std::mem::take(&mut self.partitions)));
         drop_if_long(effects, items, self);
     }
 

@@ -5,8 +5,8 @@ use crate::limits::SHARE_SESSION_PARTITIONS_MAX;
 use crate::outputs::{Effects, drop_if_long};
 use crate::share::notes::{SessionKey, ToConnection, ToRegistry, Verdict};
 use crate::share::request::{CLOSING_EPOCH, OPENING_EPOCH};
+use crate::share::sending::{tell_all_cores, tell_connection, tell_verdict};
 use crate::share::session_partitions::SessionPartitions;
-use crate::share::tell_all_cores;
 use base::IdMap;
 use handoff::{PendingRequestId, ShareCommand, ShareSessionNumber};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -72,16 +72,19 @@ impl SessionRegistry {
             ToRegistry::Enter { key, epoch, borrows } => {
                 let opened = if epoch == OPENING_EPOCH { self.open(effects, from, &key, sessions_max) } else { Ok(()) };
                 if let Err(error) = opened.and_then(|()| self.enter(effects, from, key, epoch, borrows)) {
-                    Verdict::Refused(error).send(effects, from);
+                    tell_verdict(effects, from, Verdict::Refused(error));
                 }
             }
-            ToRegistry::Grow(count) => self.resize(effects, from, count).send(effects, from),
+            ToRegistry::Grow(count) => {
+                let verdict = self.resize(effects, from, count);
+                tell_verdict(effects, from, verdict);
+            }
             ToRegistry::GiveBack(partitions) => self.take_back(effects, from, partitions),
             ToRegistry::Close(key, number) => {
                 if self.sessions.get(&key).is_some_and(|session| session.number == number) {
                     self.close(effects, from, key);
                 }
-                Verdict::Done.send(effects, from);
+                tell_verdict(effects, from, Verdict::Done);
             }
             ToRegistry::Disconnected => {
                 for key in self.by_opener.remove(&from).unwrap_or_default() {
@@ -139,13 +142,13 @@ impl SessionRegistry {
             return Err(ErrorCode::InvalidShareSessionEpoch);
         }
         if !borrows {
-            Verdict::Entered(session.number, SessionPartitions::default()).send(effects, from);
+            tell_verdict(effects, from, Verdict::Entered(session.number, SessionPartitions::default()));
             return Ok(());
         }
         session.borrowers.push_back(from);
         match session.borrowers.len() {
             1 => self.lend(effects, key),
-            _ => ToConnection::Recall.send(effects, session.borrowers[0]),
+            _ => tell_connection(effects, session.borrowers[0], ToConnection::Recall),
         }
         Ok(())
     }
@@ -154,9 +157,9 @@ impl SessionRegistry {
     fn lend(&mut self, effects: &mut Effects, key: SessionKey) {
         let session = self.sessions.get_mut(&key).expect("the caller has found it");
         let Some(&borrower) = session.borrowers.front() else { return };
-        Verdict::Entered(session.number, std::mem::take(&mut session.partitions)).send(effects, borrower);
+        tell_verdict(effects, borrower, Verdict::Entered(session.number, std::mem::take(&mut session.partitions)));
         if session.borrowers.len() > 1 {
-            ToConnection::Recall.send(effects, borrower);
+            tell_connection(effects, borrower, ToConnection::Recall);
         }
         let earlier = self.loans.insert(borrower, key);
         assert!(earlier.is_none(), "a connection gives partitions back before its next request");
@@ -198,7 +201,7 @@ impl SessionRegistry {
         if !self.has_group(&key.group) {
             tell_all_cores(effects, self.cores, || ShareCommand::Retire { group: Arc::clone(&key.group) });
         }
-        ToConnection::Release(key, number).send(effects, cause);
+        tell_connection(effects, cause, ToConnection::Release(key, number));
     }
 
     /// Forgets a session, but leaves its records with its member.
@@ -209,8 +212,8 @@ impl SessionRegistry {
         }
         for borrower in session.borrowers {
             match self.loans.remove(&borrower) {
-                Some(_) => ToConnection::Ended.send(effects, borrower),
-                None => Verdict::Refused(ErrorCode::ShareSessionNotFound).send(effects, borrower),
+                Some(_) => tell_connection(effects, borrower, ToConnection::Ended),
+                None => tell_verdict(effects, borrower, Verdict::Refused(ErrorCode::ShareSessionNotFound)),
             }
         }
         self.partition_counts[usize::from(session.opener.core.0)] -= session.partition_count;
