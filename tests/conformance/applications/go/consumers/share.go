@@ -20,7 +20,7 @@ type shareCommand struct {
 	WaitMs   int `json:"wait_ms"`
 }
 
-// shareConsumer accepts every record. franz-go fetches on one connection, and acknowledges on another.
+// shareConsumer accepts every record.
 type shareConsumer struct {
 	client   *kgo.Client
 	lock     sync.Mutex
@@ -31,7 +31,8 @@ func openShareConsumer(command shareCommand) *shareConsumer {
 	consumer := &shareConsumer{}
 	client, err := kgo.NewClient(broker, kgo.ShareGroup(command.Settings["group.id"]), kgo.ConsumeTopics(command.Topic),
 		kgo.FetchMaxWait(50*time.Millisecond), kgo.MetadataMinAge(100*time.Millisecond),
-		kgo.ShareAckCallback(consumer.noteResults))
+		// Nobody polls while the backlog is written. By default, franz-go closes the connection after 30 s, which ends the session.
+		kgo.ConnIdleTimeout(10*time.Minute), kgo.ShareAckCallback(consumer.noteResults))
 	check(err)
 	consumer.client = client
 	return consumer
