@@ -7,7 +7,7 @@ use base::{Monotonic, RepeatedEvents};
 use std::future::Future;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 use tokio::io::AsyncRead;
 use tokio::sync::Semaphore;
@@ -21,17 +21,25 @@ const SCRAPES_MAX: usize = 16;
 /// The pause after an error. The client stays in the listener's backlog.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-struct OpenConnection {
-    task: JoinHandle<()>,
-    has_asked: Arc<AtomicBool>,
+/// How far a connection has come.
+enum Stage {
+    Silent,
+    Waiting,
+    /// Ending it would not end the work that it has caused in the control plane.
+    Served,
 }
 
-/// If the list is full, ends the oldest connection without a whole request, or else the oldest of all.
+struct OpenConnection {
+    task: JoinHandle<()>,
+    stage: Arc<AtomicU8>,
+}
+
+/// If the list is full, ends the oldest connection of the earliest stage.
 fn make_room(open: &mut Vec<OpenConnection>) {
     open.retain(|connection| !connection.task.is_finished());
     if open.len() == CONNECTIONS_MAX {
-        let silent = open.iter().position(|connection| !connection.has_asked.load(Ordering::Relaxed));
-        open.remove(silent.unwrap_or(0)).task.abort();
+        let least = (0..open.len()).min_by_key(|at| open[*at].stage.load(Ordering::Relaxed));
+        open.remove(least.expect("the list is full")).task.abort();
     }
 }
 
@@ -70,21 +78,22 @@ pub async fn serve_connections<C, P, A, S>(
         match accepted {
             Some(Ok((mut client, _address))) => {
                 make_room(&mut open);
-                let has_asked = Arc::new(AtomicBool::new(false));
-                let asked = Arc::clone(&has_asked);
+                let stage = Arc::new(AtomicU8::new(Stage::Silent as u8));
+                let reached = Arc::clone(&stage);
                 let serve = Arc::clone(&serve);
                 let scrapes = Arc::clone(&scrapes);
                 let served = timeout(time_max, async move {
                     let head = read_request_head(&mut client).await?;
-                    asked.store(true, Ordering::Relaxed);
+                    reached.store(Stage::Waiting as u8, Ordering::Relaxed);
                     let _permit = match head.as_deref().is_some_and(asks_for_all_series) {
                         true => Some(scrapes.acquire().await.expect("the semaphore is never closed")),
                         false => None,
                     };
+                    reached.store(Stage::Served as u8, Ordering::Relaxed);
                     serve(client, head).await
                 });
                 // The client notices any error itself.
-                open.push(OpenConnection { task: tokio::spawn(async move { _ = served.await }), has_asked });
+                open.push(OpenConnection { task: tokio::spawn(async move { _ = served.await }), stage });
                 // The task reads a request that has arrived, before a burst of connections can push it out.
                 tokio::task::yield_now().await;
             }
@@ -141,8 +150,8 @@ mod tests {
             }
             assert!(is_answered(ask("GET /ready HTTP/1.1\r\n\r\n").await).await);
             assert!(is_answered(ask("GET /metrics?series=node HTTP/1.1\r\n\r\n").await).await);
-            assert!(!is_answered(others.remove(0)).await, "the oldest has made room");
-            assert_eq!(is_answered(earlier_scrape).await, stalled != SCRAPE, "silent clients make room first");
+            assert!(!is_answered(others.remove(SCRAPES_MAX)).await, "an old one has made room");
+            assert!(is_answered(earlier_scrape).await, "clients that are not served yet make room first");
         }
     }
 }

@@ -41,7 +41,8 @@ pub(crate) async fn read_request_head<S: AsyncRead + Unpin>(stream: &mut S) -> s
 pub(crate) fn request_line(head: &[u8]) -> (&str, &str, &str) {
     let line = head.split(|byte| *byte == b'\n').next().unwrap_or_default();
     let mut words = std::str::from_utf8(line).unwrap_or_default().split_ascii_whitespace();
-    let (method, target) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
+    let method = words.next().unwrap_or_default();
+    let target = words.next().unwrap_or_default();
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     (method, path, query)
 }
