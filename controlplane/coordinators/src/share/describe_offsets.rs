@@ -7,11 +7,12 @@ use super::terms::{
 };
 use crate::combined_responses::Parts;
 use crate::group::initialized_partitions;
+use crate::mentions::Mentions;
 use crate::modern_requests::Access;
 use crate::response::{CombinedId, Reply, ResponsePart, WaitingClient};
 use access::{AclOperation, AclResource, Rights};
 use base::{PartitionId, TopicId};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use wire::messages::DescribeShareGroupOffsetsRequest;
 use wire::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestTopic as WantedTopic;
 use wire::messages::describe_share_group_offsets_response::{
@@ -33,7 +34,7 @@ pub(super) fn describe_offsets(
         request.groups.truncate(1);
     }
     let response = flow.turn().combine(client, request.groups.len(), Parts::ShareOffsets(BTreeMap::new()));
-    let mut seen = BTreeSet::new();
+    let mut mentions = Mentions::default();
     for (position, wanted) in request.groups.into_iter().enumerate() {
         let id = wanted.group_id;
         let group = GroupOffsets { group_id: id.clone(), ..Default::default() };
@@ -45,11 +46,10 @@ pub(super) fn describe_offsets(
             part.refuse(flow, error);
         } else if let Some(topics) = wanted.topics {
             part.describe_named(flow, access.rights(), topics);
-        } else if seen.insert(id) {
+        } else if mentions.admit(&id).is_ok() {
             part.describe_all(flow, access.rights().clone());
         } else {
-            // Otherwise a short request could ask for a response that fills the memory.
-            let text = "A request may ask only once for all offsets of a group.";
+            let text = "The request asks too often for all offsets of this group. Name the group once.";
             part.refuse(flow, &ShareError::new(ErrorCode::InvalidRequest, text));
         }
     }

@@ -94,6 +94,15 @@ fn offsets_need_rights_on_the_group_and_on_the_topic() {
 }
 
 #[test]
+fn a_request_may_ask_three_times_for_all_offsets_of_a_group() {
+    let mut request = describe_all();
+    request.groups = vec![request.groups[0].clone(); 4];
+    request.groups.iter_mut().for_each(|group| group.group_id = "new".into());
+    let errors: Vec<_> = initialized(&[]).call(1, request).groups.iter().map(|group| error(group.error_code)).collect();
+    assert_eq!(errors, [ErrorCode::None, ErrorCode::None, ErrorCode::None, ErrorCode::InvalidRequest]);
+}
+
+#[test]
 fn a_group_stays_until_its_state_is_deleted() {
     let mut coordinator = node(&[]);
     let mut world = with_remote_state(&mut coordinator);
