@@ -78,5 +78,5 @@ fn the_simulation_finds_aborted_offsets_in_the_next_transaction() {
 
 #[test]
 fn the_simulation_finds_an_aborted_batch_in_the_next_transaction() {
-    expect_found(Mistake::BatchOutlivesTransaction, 1, &["and aborted (its producer has aborted it)"]);
+    expect_found(Mistake::BatchOutlivesTransaction, 7, &["and aborted (its producer has aborted it)"]);
 }
