@@ -5,17 +5,24 @@ Arguments: the input topic, its partitions, the output topic, and settings as -X
 Each byte of the input asks for the progress. At its end, the copier finishes and checks the output.
 """
 
+import json
+import os
+import select
 import sys
 import threading
 import time
 from collections import Counter
 from collections.abc import Callable
-from typing import TypeVar
+from typing import NoReturn, TypeVar
 
 from confluent_kafka import Consumer, KafkaException, Message, Producer, TopicPartition
 
 PATIENCE_S = 180
 OFFSETS_PATIENCE_S = 1
+# librdkafka never sends the offsets, and never returns, if their coordinator has left the metadata.
+HANG_TIME_S = 8
+# Carries the progress across a restart.
+STATE_VARIABLE = "COPIER_STATE"
 STEP_S = 0.2
 RECORDS_MAX = 5000
 NUMBER_BYTES = 8
@@ -33,6 +40,7 @@ def patiently(call: Callable[[float], T]) -> T:
             return call(5)
         except KafkaException as failure:
             error = failure.args[0]
+            print(call, error, file=sys.stderr)
             if error.fatal() or error.txn_requires_abort() or time.monotonic() > deadline:
                 raise
             time.sleep(STEP_S)
@@ -44,13 +52,37 @@ def poll(consumer: Consumer) -> list[Message]:
 
 class Copier:
     def __init__(self, source: str, partitions: int, output: str, settings: dict[str, str]) -> None:
-        self.copied = [0] * partitions
-        self.counts: Counter[str] = Counter()
+        state = json.loads(os.environ.get(STATE_VARIABLE, "{}"))
+        self._possible: list[list[int]] = state.get("possible", [[0] * partitions])
+        self.copied = self._possible[0]
+        self.counts: Counter[str] = Counter(state.get("counts", {}))
+        self._offsets_sent_at: float | None = None
+        self._answering = threading.Lock()
         self._source = source
         self._output = output
         self._settings = {**settings, "socket.timeout.ms": "5000", "topic.metadata.refresh.interval.ms": "2000"}
         self._consumer = self._new_consumer(source)
         self._producer = self._new_producer()
+        self._return_to_committed(self._possible)
+
+    def answer_questions(self) -> None:
+        """Returns at the end of the input. Meanwhile it watches for a call that hangs."""
+        while True:
+            sent_at = self._offsets_sent_at
+            if sent_at is not None and time.monotonic() - sent_at > HANG_TIME_S:
+                self._restart("a hanging call")
+            if select.select([0], [], [], STEP_S)[0]:
+                with self._answering:
+                    if not os.read(0, 1):
+                        return
+                    print(self.copied, flush=True)
+
+    def _restart(self, reason: str) -> NoReturn:
+        self._answering.acquire()
+        self.counts[f"restarts after {reason}"] += 1
+        os.environ[STATE_VARIABLE] = json.dumps({"possible": self._possible, "counts": self.counts})
+        # A thread does not inherit the signal that ends this process with its parent.
+        os.execvp("setpriv", ["setpriv", "--pdeathsig", "KILL", sys.executable, *sys.argv])
 
     def _new_consumer(self, topic: str) -> Consumer:
         own = {"group.id": self._output, "enable.auto.commit": "false", "fetch.wait.max.ms": "100"}
@@ -71,6 +103,7 @@ class Copier:
         records = poll(self._consumer)
         if not records:
             return
+        self._possible = [self.copied]
         after = list(self.copied)
         for record in records:
             after[record.partition() or 0] = (record.offset() or 0) + 1
@@ -86,9 +119,16 @@ class Copier:
             # As in Kafka, a deposed coordinator may refuse a valid request.
             if not failure.args[0].fatal():
                 raise
-            self.counts[f"new producers after {failure.args[0].name()}"] += 1
-            self._producer = self._new_producer()
-            self._return_to_committed([self.copied, after])
+            self._restart(failure.args[0].name())
+
+    def _send_offsets(self, after: list[int]) -> None:
+        moved = [one for one in self._positions(after) if one.offset != self.copied[one.partition]]
+        group = self._consumer.consumer_group_metadata()
+        self._offsets_sent_at = time.monotonic()
+        try:
+            self._producer.send_offsets_to_transaction(moved, group, OFFSETS_PATIENCE_S)
+        finally:
+            self._offsets_sent_at = None
 
     def _try_to_commit(self, records: list[Message], after: list[int]) -> bool:
         self._producer.begin_transaction()
@@ -96,12 +136,11 @@ class Copier:
             for record in records:
                 number = (record.value() or b"")[:NUMBER_BYTES]
                 self._producer.produce(self._output, number, partition=record.partition() or 0)
-            moved = [one for one in self._positions(after) if one.offset != self.copied[one.partition]]
-            group = self._consumer.consumer_group_metadata()
-            self._producer.send_offsets_to_transaction(moved, group, OFFSETS_PATIENCE_S)
+            self._send_offsets(after)
             if self.counts.total() % ABORT_INTERVAL == 1:
                 self._producer.flush(OFFSETS_PATIENCE_S)
                 return False
+            self._possible.append(after)
             patiently(self._producer.commit_transaction)
         except KafkaException as failure:
             print(failure, file=sys.stderr)
@@ -143,12 +182,7 @@ def main() -> None:
     source, partitions, output, *options = sys.argv[1:]
     settings = dict(option.removeprefix("-X").split("=", 1) for option in options)
     copier = Copier(source, int(partitions), output, settings)
-
-    def answer() -> None:
-        while sys.stdin.read(1):
-            print(copier.copied, flush=True)
-
-    questions = threading.Thread(target=answer, daemon=True)
+    questions = threading.Thread(target=copier.answer_questions, daemon=True)
     questions.start()
     while questions.is_alive():
         copier.copy_some()
