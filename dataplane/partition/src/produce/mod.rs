@@ -118,7 +118,8 @@ fn park_or_append(
 ) {
     let replica = &partition.replica;
     let view = batch.bytes.as_ref().and_then(|bytes| BatchView::parse(bytes.as_slice()).ok());
-    let header = view.map(|(view, _)| view.header()).filter(|_| replica.check_leader(None).is_ok());
+    // A leader that is cut off reaches no coordinator. Only its own refusal makes the client look for the new leader.
+    let header = view.map(|(view, _)| view.header()).filter(|_| replica.check_producer().is_ok());
     let Some((header, producer)) = header.and_then(|header| Some((header, header.producer()?))) else {
         return append_batch(context, appender, (token, partition), batch);
     };

@@ -117,6 +117,16 @@ fn a_settled_partition_sets_no_timer_and_is_still_cut_off() {
 }
 
 #[test]
+fn a_leader_that_is_cut_off_does_not_wait_for_a_transaction_coordinator() {
+    let mut node = leader(&[1, 2, 3]);
+    node.tell(ClusterNews::SessionRenewed);
+    node.seconds(12);
+    assert_eq!(node.partitions.leader_metrics().cut_off, 1);
+    let request = node.offer(12, (7, 0), 0);
+    assert_eq!(node.offset(request), Err(ProduceError::Partition(PartitionError::NotLeader)));
+}
+
+#[test]
 fn a_leader_without_controller_and_followers_sends_clients_away() {
     let mut node = leader(&[1, 2]);
     node.lead(partition(2), 0, &[]);

@@ -50,7 +50,7 @@ impl Node {
     }
 
     /// Sends a batch for `P(1)`.
-    fn offer(&mut self, version: i16, producer: Producer, sequence: i32) -> PendingRequestId {
+    pub fn offer(&mut self, version: i16, producer: Producer, sequence: i32) -> PendingRequestId {
         self.send_in_transaction(version, vec![(P(1), transactional(producer, sequence))])
     }
 
@@ -73,7 +73,7 @@ impl Node {
         self.answer(&question, 0);
     }
 
-    fn offset(&mut self, request_id: PendingRequestId) -> Result<i64, ProduceError> {
+    pub fn offset(&mut self, request_id: PendingRequestId) -> Result<i64, ProduceError> {
         self.produced(request_id).remove(0).result.map(|appended| appended.base_offset.0)
     }
 
