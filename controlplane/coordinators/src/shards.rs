@@ -79,7 +79,7 @@ impl<M: StateMachine> Shards<M> {
     /// The active shard of a group or a transactional id, or the error for its requests.
     pub fn of_key(&self, key: &str) -> Result<PartitionIndex, ErrorCode> {
         let at = self.partition_of(key).ok_or(ErrorCode::NotCoordinator)?;
-        let shard = self.shards.get(&at).ok_or(ErrorCode::NotCoordinator)?;
+        let shard = self.shards.get(&at).filter(|shard| !shard.is_stalled()).ok_or(ErrorCode::NotCoordinator)?;
         shard.refusal().map_or(Ok(at), Err)
     }
 

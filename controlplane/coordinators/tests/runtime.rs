@@ -328,10 +328,17 @@ fn loading_waits_until_the_rest_of_the_partition_is_committed() {
     next.lead(0);
     let (id, ..) = next.reads.pop_front().expect("a read");
     let slice = LogSlice { batches: Bytes::new(), high_watermark: Offset(1), next: Offset(0) };
-    next.raw_event(CoordinatorEvent::Read { id, result: ReadResult::Slice(slice) });
+    next.raw_event(CoordinatorEvent::Read { id, result: ReadResult::Slice(slice.clone()) });
     let token = next.ask(8, commit("g", "orders", &[(0, 4)]));
     assert_eq!(commit_error(&mut next, token), ErrorCode::CoordinatorLoadInProgress);
     assert!(next.reads.is_empty(), "other shards may read meanwhile");
+    for _ in 0..50 {
+        next.pass(Duration::from_millis(50));
+        let (id, ..) = next.reads.pop_front().expect("a read");
+        next.raw_event(CoordinatorEvent::Read { id, result: ReadResult::Slice(slice.clone()) });
+    }
+    let token = next.ask(8, commit("g", "orders", &[(0, 4)]));
+    assert_eq!(commit_error(&mut next, token), ErrorCode::NotCoordinator, "the followers may have another leader");
     next.logs = world.logs.clone();
     next.holding = false;
     next.pass(Duration::from_millis(50));

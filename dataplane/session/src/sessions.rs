@@ -508,7 +508,10 @@ impl Sessions {
                 None => own_answers::respond(context, &mut self.producer_ids, connection, &requester.rights, &request)
                     .map(|bytes| bytes.map_or(Begun::ForControlPlane, |bytes| answered(Ok(reply(bytes))))),
             },
-            Some(Route::ControlPlane) => Ok(Begun::ForControlPlane),
+            Some(Route::ControlPlane) => Ok(self
+                .admission
+                .coordinator_refusal(api)
+                .map_or(Begun::ForControlPlane, |reason| answered(Err(reason)))),
             None => unreachable!("requests that are not served end their connection"),
         };
         let answer = match begun {

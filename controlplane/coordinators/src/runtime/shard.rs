@@ -19,6 +19,8 @@ use wire::{EncodeError, ErrorCode};
 const LOAD_RETRY_TIME: Duration = Duration::from_secs(1);
 /// The pause before a shard reads on, when the rest of its partition is not below the high watermark yet.
 const LAG_PAUSE: Duration = Duration::from_millis(40);
+/// After so many of these pauses in a row, another broker may lead. Clients look for it only after NOT_COORDINATOR.
+const LAG_PAUSES_MAX: u32 = 50;
 /// How long records that nobody waits for may wait for later ones, with which they then share a commit of the device.
 const LINGER_TIME: Duration = Duration::from_millis(10);
 /// How long a shard is careful after an append whose result is unknown. A likely cause is that the partition refused a
@@ -56,6 +58,8 @@ pub(crate) struct Shard<M: StateMachine> {
     limits: BatchLimits,
     timers: Timers<M::Timer>,
     writes: WriteQueue<M::Undo, M::Effect>,
+    /// The pauses for the followers since the load has last advanced.
+    lag_pauses: u32,
     /// See `DOUBT_TIME`.
     doubts_until: Monotonic,
     /// The jobs whose results have not arrived.
@@ -84,6 +88,7 @@ impl<M: StateMachine> Shard<M> {
             limits,
             timers: Timers::new(),
             writes: WriteQueue::new(Offset::ZERO),
+            lag_pauses: 0,
             doubts_until: Monotonic::ZERO,
             jobs: BTreeSet::new(),
             load_began: Some(context.now.monotonic),
@@ -98,6 +103,11 @@ impl<M: StateMachine> Shard<M> {
 
     pub fn has_failed(&self) -> bool {
         matches!(self.state, ShardState::Failed { .. })
+    }
+
+    /// Whether the load has waited so long for the followers that they may have another leader.
+    pub fn is_stalled(&self) -> bool {
+        self.lag_pauses >= LAG_PAUSES_MAX
     }
 
     pub fn set_settings(&mut self, settings: M::Settings, batch_bytes_max: usize) {
@@ -363,6 +373,7 @@ impl<M: StateMachine> Shard<M> {
         let Poll::Ready(result) = replay.poll(&mut self.machine, &mut context.budget) else { return };
         let position = replay.position();
         let slice = replay.slice().clone();
+        let lag_pauses = std::mem::take(&mut self.lag_pauses);
         match result {
             Ok(()) if slice.next >= slice.high_watermark => {
                 self.writes = WriteQueue::new(slice.next);
@@ -371,6 +382,7 @@ impl<M: StateMachine> Shard<M> {
             }
             Ok(()) if slice.next > position => self.read(context, slice.next),
             Ok(()) if slice.batches.is_empty() => {
+                self.lag_pauses = lag_pauses.saturating_add(1);
                 let retry = context.now.monotonic + LAG_PAUSE;
                 self.transition_to(ShardState::AwaitsFollowers { position, retry });
             }

@@ -71,12 +71,23 @@ impl Admission {
     /// Why the view must not answer a request. The client then asks another broker.
     pub fn refusal(&self, cluster: ClientView<'_>, api: ApiKey) -> Option<EndReason> {
         if !is_about_cluster(api) {
-            return None;
+            return self.coordinator_refusal(api);
         }
         if self.cut_off_cores > 0 {
             return Some(EndReason::CutOff(api));
         }
         cluster.endpoints().next().is_none().then_some(EndReason::NoBrokerInService(api))
+    }
+
+    /// No marker leaves or reaches a node that is cut off. Its coordinators would answer CONCURRENT_TRANSACTIONS or
+    /// UNSTABLE_OFFSET_COMMIT for good, and clients look for no other coordinator after these errors.
+    pub fn coordinator_refusal(&self, api: ApiKey) -> Option<EndReason> {
+        use ApiKey::{AddOffsetsToTxn, AddPartitionsToTxn, EndTxn, InitProducerId, OffsetFetch, TxnOffsetCommit};
+        let awaits_markers = matches!(
+            api,
+            InitProducerId | AddPartitionsToTxn | AddOffsetsToTxn | TxnOffsetCommit | EndTxn | OffsetFetch
+        );
+        (awaits_markers && self.cut_off_cores > 0).then_some(EndReason::CutOff(api))
     }
 
     /// Whether a request that may not begin now may have to wait for seconds.
@@ -138,6 +149,16 @@ mod tests {
         let mut frame = BytesMut::new();
         wire::encode_request(&mut frame, version, 1, None, &R::default()).unwrap();
         Request::parse(ListenerId(0), BufferRef::from_vec(frame[4..].to_vec())).unwrap()
+    }
+
+    #[test]
+    fn a_node_that_is_cut_off_refuses_what_waits_for_markers() {
+        let mut admission = Admission::new(Monotonic::ZERO, 1, &mut TimerWheel::new(Monotonic::ZERO));
+        for is_cut_off in [true, false] {
+            admission.on_cut_off(is_cut_off);
+            let apis = [ApiKey::EndTxn, ApiKey::OffsetFetch, ApiKey::Heartbeat];
+            assert_eq!(apis.map(|api| admission.coordinator_refusal(api).is_some()), [is_cut_off, is_cut_off, false]);
+        }
     }
 
     #[test]
