@@ -122,7 +122,7 @@ fn a_leader_that_is_cut_off_does_not_wait_for_a_transaction_coordinator() {
     node.tell(ClusterNews::SessionRenewed);
     node.seconds(12);
     assert_eq!(node.partitions.leader_metrics().cut_off, 1);
-    let request = node.offer(12, (7, 0), 0);
+    let request = node.send_in_transaction(12, vec![(P, crate::transactions::transactional((7, 0), 0))]);
     assert_eq!(node.offset(request), Err(ProduceError::Partition(PartitionError::NotLeader)));
 }
 

@@ -28,7 +28,7 @@ fn sized_batch((id, epoch): Producer, sequence: i32, size: usize) -> batch::Batc
     builder
 }
 
-fn transactional(producer: Producer, sequence: i32) -> Vec<u8> {
+pub fn transactional(producer: Producer, sequence: i32) -> Vec<u8> {
     sized_batch(producer, sequence, 20).build()
 }
 
@@ -40,7 +40,7 @@ fn node() -> Node {
 }
 
 impl Node {
-    fn send_in_transaction(&mut self, version: i16, entries: Vec<(PartitionId, Vec<u8>)>) -> PendingRequestId {
+    pub fn send_in_transaction(&mut self, version: i16, entries: Vec<(PartitionId, Vec<u8>)>) -> PendingRequestId {
         let entries = entries.into_iter().map(|(partition, batch)| (partition, Some(batch))).collect();
         let command =
             Produce { version, transactional_id: Some("id".into()), ..self.produce_command(Acks::All, entries) };
@@ -50,7 +50,7 @@ impl Node {
     }
 
     /// Sends a batch for `P(1)`.
-    pub fn offer(&mut self, version: i16, producer: Producer, sequence: i32) -> PendingRequestId {
+    fn offer(&mut self, version: i16, producer: Producer, sequence: i32) -> PendingRequestId {
         self.send_in_transaction(version, vec![(P(1), transactional(producer, sequence))])
     }
 
