@@ -36,6 +36,8 @@ impl Operator<'_> {
     pub fn grow(&mut self) -> Result<()> {
         self.cluster.configure(&plan(1))?;
         self.restart(1)?;
+        // The old data has this value only for node 1. No plan would move its topics to nodes with a lower one.
+        self.pollux("cluster settings set message.max.bytes=1500000").text()?;
         for id in [2, 3] {
             self.cluster.add(&plan(id))?;
             self.cluster.member(id).launch()?;
