@@ -158,6 +158,6 @@ fn a_target_gets_keep_alives_while_the_store_opens() {
     expect(&folder, &["format", "--data", "data", "--set", &format!("device={}", target.transport_id())], 0, "");
     target.begin(TargetFault::SlowWrites(WRITE_TIME)).unwrap();
     let (began, node) = (Instant::now(), Running::start(&folder.path().join("data"), &[]));
-    until("the recovery", || node.log().contains("recovered the partitions").then_some(()));
+    until("the recovery", || node.log().contains("opened the data").then_some(()));
     assert!(began.elapsed() >= 3 * WRITE_TIME && !node.log().contains("no longer uses"), "{}", node.log());
 }
