@@ -6,8 +6,7 @@
 //!   prints their sorted values.
 
 use super::groups::ensure_type;
-use super::instance::sources;
-use super::libraries::{installed, printed};
+use super::libraries::{installed, printed, python_program};
 use super::records::Input;
 use crate::cases::CaseContext;
 use crate::node::NODE_PATIENCE;
@@ -41,11 +40,7 @@ impl Library {
                 let case = format!("protocol/{program}");
                 return context.java.borrow_mut().run(&case, context.address(), &context.prefix);
             }
-            Library::Python => {
-                let mut python = installed("python/bin/python")?;
-                python.arg(sources("python").join("consumers.py"));
-                python
-            }
+            Library::Python => python_program("consumers.py")?,
             Library::Go => installed("franz-go-consumers")?,
         };
         command.arg(program);

@@ -1,7 +1,6 @@
 //! The producers of Java and librdkafka push their metrics (KIP-714). One then closes, and the other is killed.
 
-use super::instance::sources;
-use super::libraries::installed;
+use super::libraries::python_program;
 use crate::cases::CaseContext;
 use crate::cases::telemetry_node::TelemetryNode;
 use crate::node::{NODE_PATIENCE, scratch_folder};
@@ -19,7 +18,7 @@ const LIBRDKAFKA: &str = "librdkafka";
 const FORGETTING: Duration = Duration::from_secs(30);
 
 pub(super) fn producers(context: &mut CaseContext<'_>) -> Result<Value> {
-    let mut python = installed("python/bin/python")?;
+    let mut python = python_program("telemetry.py")?;
     let node = TelemetryNode::start(context)?;
     let address = node.address().to_string();
     node.tool(
@@ -31,7 +30,7 @@ pub(super) fn producers(context: &mut CaseContext<'_>) -> Result<Value> {
     topics::create(&mut RawConnection::new(node.address()), TOPIC, 1, &[])?;
 
     let logs = scratch_folder("telemetry")?;
-    python.arg(sources("python").join("telemetry.py")).args([&address, TOPIC, LIBRDKAFKA]);
+    python.args([&address, TOPIC, LIBRDKAFKA]);
     let mut python = Process::start(python, LIBRDKAFKA, &logs.path().join(LIBRDKAFKA), false)?;
     let mut java = jvm::java(&jvm::quick_options(), &[])?;
     java.args([tools::PRODUCER, "--bootstrap-server", &address, "--topic", TOPIC]);

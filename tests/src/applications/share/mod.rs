@@ -9,8 +9,8 @@ mod program;
 pub(crate) mod queue;
 mod scenes;
 
-use super::instance::{JavaProgram, sources};
-use super::libraries::installed;
+use super::instance::JavaProgram;
+use super::libraries::{installed, python_program};
 use crate::cases::CaseContext;
 use crate::node::scratch_folder;
 use crate::{Fault, Result, wait};
@@ -54,9 +54,7 @@ pub(super) fn java(context: &mut CaseContext<'_>) -> Result<Value> {
 
 pub(super) fn python(context: &mut CaseContext<'_>) -> Result<Value> {
     play(context, &[("by-offset", |program, queue| scenes::by_offset(program, queue, 1))], || {
-        let mut python = installed("python/bin/python")?;
-        python.arg(sources("python").join("share.py"));
-        Ok(python)
+        python_program("share.py")
     })
 }
 
