@@ -1,5 +1,7 @@
 //! Kafka's 128-bit ids, for example of topics and clusters. Their text has 22 characters of URL-safe Base64.
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
@@ -8,7 +10,6 @@ use std::str::FromStr;
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Uuid(pub u128);
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 const TEXT_LENGTH: usize = 22;
 
 impl Uuid {
@@ -43,13 +44,8 @@ impl Uuid {
 
 impl fmt::Display for Uuid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // 21 characters have six bits each. The last one has two, and four zero bits.
         let mut text = [0u8; TEXT_LENGTH];
-        for (i, c) in text.iter_mut().enumerate() {
-            let shift = 122i32 - 6 * i as i32;
-            let six = if shift >= 0 { self.0 >> shift } else { self.0 << -shift };
-            *c = ALPHABET[(six & 63) as usize];
-        }
+        URL_SAFE_NO_PAD.encode_slice(self.to_bytes(), &mut text).expect("16 bytes make 22 characters");
         f.write_str(std::str::from_utf8(&text).expect("the alphabet is ASCII"))
     }
 }
@@ -72,19 +68,9 @@ impl FromStr for Uuid {
         if text.len() != TEXT_LENGTH {
             return Err(UuidError);
         }
-        let mut value: u128 = 0;
-        for (i, c) in text.bytes().enumerate() {
-            let six = ALPHABET.iter().position(|a| *a == c).ok_or(UuidError)? as u128;
-            if i == TEXT_LENGTH - 1 {
-                if six & 0xF != 0 {
-                    return Err(UuidError);
-                }
-                value = (value << 2) | (six >> 4);
-            } else {
-                value = (value << 6) | six;
-            }
-        }
-        Ok(Uuid(value))
+        let mut bytes = [0u8; 16];
+        URL_SAFE_NO_PAD.decode_slice(text, &mut bytes).map_err(|_| UuidError)?;
+        Ok(Uuid::from_bytes(bytes))
     }
 }
 
