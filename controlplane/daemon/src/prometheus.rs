@@ -1,6 +1,6 @@
 //! Writes metrics in the text format of Prometheus, version 0.0.4.
 
-use base::counters::HistogramSnapshot;
+use counters::HistogramSnapshot;
 use std::fmt::{Display, Write};
 use std::time::Duration;
 

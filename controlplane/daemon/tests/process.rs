@@ -1,7 +1,7 @@
 //! Runs the control plane's process with real sockets and files, and with a minimal data plane. This is a single test,
 //! because signals go to the whole process.
 
-use base::counters::{CoreCounters, Counter, mapping_bytes};
+use counters::{CoreCounters, Counter, mapping_bytes};
 use base::{CoreId, ListenerId, NodeId, Uuid};
 use link::{BoundListener, DataplaneHello, ForwardedRequest, Framer, ToControlPlane, ToDataplane, frame};
 use pollux_daemon::{

@@ -1,5 +1,5 @@
-//! Types that all other crates use: ids and units, time, random numbers, timers, counters, checksums, and errors of
-//! file operations.
+//! Types that all other crates use: ids and units, time, random numbers, timers, checksums, and errors of file
+//! operations.
 //!
 //! This crate knows no messages, and of devices only their names. Invariant: each kind of id and unit has one type
 //! here. No value of it means "none" or "unlimited": that is `Option`, and code that reads Kafka's -1 translates it.
@@ -7,7 +7,6 @@
 #![forbid(unsafe_code)]
 
 pub mod clock;
-pub mod counters;
 pub mod crc32c;
 pub mod device_name;
 pub mod directory_lock;

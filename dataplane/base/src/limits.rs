@@ -2,6 +2,7 @@
 //! change in `settings`, and a limit of the media format in `nvme/format`.
 
 use crate::BLOCK_SIZE;
+use std::ops::Range;
 use std::time::Duration;
 
 const KIB: usize = 1 << 10;
@@ -30,6 +31,9 @@ pub(crate) const REPEATED_CALM: Duration = Duration::from_secs(60);
 /// A listener that cannot accept clients tries again ten times a second. After this long without a failure, the log
 /// says that clients are accepted again.
 pub const ACCEPT_CALM: Duration = Duration::from_secs(5);
+
+/// The error codes that are counted for each API.
+pub const ERROR_CODES: Range<i16> = -1..191;
 
 const _: () = {
     assert!(RESPONSE_WINDOW.is_multiple_of(BLOCK_SIZE) && RECEIVE_CHUNK.is_multiple_of(BLOCK_SIZE));

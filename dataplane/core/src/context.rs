@@ -5,7 +5,7 @@ use crate::mesh::Mesh;
 use crate::mesh::jobs::Jobs;
 use crate::mesh::message::{CoreMessage, NodeMessage};
 use arena::Arena;
-use base::counters::CoreCounters;
+use counters::CoreCounters;
 use base::{CoreId, Now, Random};
 use link::ToControlPlane;
 use net::Streams;

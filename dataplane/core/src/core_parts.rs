@@ -4,7 +4,7 @@ use crate::driver::watchdog::WatchdogClocks;
 use crate::mesh::Mesh;
 use crate::node::node_services::NodeServices;
 use arena::Arena;
-use base::counters::CoreCounters;
+use counters::CoreCounters;
 use base::{CoreId, Random, Uuid};
 use net::Streams;
 use nvme_log::Store;

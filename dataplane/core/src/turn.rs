@@ -13,7 +13,7 @@ use crate::storage::Storage;
 use crate::storage::device_requests::DeviceRequests;
 use crate::storage::following::FollowStep;
 use crate::usage_report::report_usage;
-use base::counters::Counter;
+use counters::Counter;
 use base::{Monotonic, Now, Offset, PartitionId, WallMillis};
 use handoff::Command;
 use net::{StreamEvent, Streams};

@@ -2,7 +2,7 @@
 
 use crate::common::*;
 use base::WallMillis;
-use base::counters::{self, Counter};
+use counters::{Counter};
 use batch::BatchBuilder;
 use std::sync::Arc;
 use std::time::Instant;

@@ -4,7 +4,7 @@
 use crate::common;
 
 use arena::SharedPages;
-use base::counters::{Counter, readings};
+use counters::{Counter, readings};
 use bytes::{Bytes, BytesMut};
 use common::*;
 use link::{ToControlPlane, ToDataplane};
@@ -72,7 +72,7 @@ fn ask_the_deaf(
     let dataplane = start(directory.path(), true, &["cores=2"]);
     let mut plane = ControlPlane::connect(directory.path());
     plane.state(10, 0, 2);
-    let words: base::counters::Words = Arc::new(SharedPages::open(&directory.path().join("counters")).unwrap());
+    let words: counters::Words = Arc::new(SharedPages::open(&directory.path().join("counters")).unwrap());
     let sum = |counter| readings(&words).iter().map(|core| core.get(counter)).sum::<u64>();
     let mut good = Client::connect(&dataplane);
     assert_eq!(good.produce(0, records(&["before"])).error_code, 0);
@@ -116,7 +116,7 @@ fn stopping(directory: &TempDir) -> (Dataplane, ControlPlane, Vec<Client>) {
     let dataplane = start(directory.path(), true, &["cores=2"]);
     let mut plane = ControlPlane::connect(directory.path());
     plane.state(10, 0, 2);
-    let words: base::counters::Words = Arc::new(SharedPages::open(&directory.path().join("counters")).unwrap());
+    let words: counters::Words = Arc::new(SharedPages::open(&directory.path().join("counters")).unwrap());
     let request = request(SMALL);
     let mut clients: Vec<Client> = (0..60).map(|_| Client::connect(&dataplane)).collect();
     for client in &mut clients {

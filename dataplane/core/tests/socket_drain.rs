@@ -4,7 +4,7 @@
 use crate::common;
 
 use arena::SharedPages;
-use base::counters::{Counter, Words, readings};
+use counters::{Counter, Words, readings};
 use bytes::{Bytes, BytesMut};
 use common::*;
 use link::{ToControlPlane, ToDataplane};

@@ -1,7 +1,7 @@
 //! A whole data plane of one core on the fake of SPDK.
 
 use crate::common::*;
-use base::counters::{self, Counter};
+use counters::{Counter};
 use base::{DeviceName, Random};
 use nvme_device::spdk::SimDrive;
 use nvme_device::{Latency, SimDisk, SimOptions};

@@ -6,7 +6,7 @@ use crate::options::Options;
 use crate::requests::{EPOCH_ENDS_VERSION, QuestionsRequest, QuestionsResponse, fetch_request, fetch_version};
 use crate::turn::{Budget, FollowerTurn};
 use crate::withdrawn::WITHDRAWN_EPOCH;
-use base::counters::Counter;
+use counters::Counter;
 use base::{Monotonic, NodeId, PartitionId, PartitionIndex, TopicId};
 use net::Streams;
 use partition::{FollowError, FollowedLog};

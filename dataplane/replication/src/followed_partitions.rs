@@ -12,7 +12,7 @@ use crate::tiered::state_load::{Next, StateLoad};
 use crate::tiered::tier_requests::TierRequests;
 use crate::turn::{Budget, FollowerTurn};
 use crate::withdrawn::offer_answer;
-use base::counters::{CoreCounters, Counter};
+use counters::{CoreCounters, Counter};
 use base::{IdMap, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, RepeatedEvents};
 use bytes::Buf;
 use partition::{Cut, FollowError, FollowedLog};

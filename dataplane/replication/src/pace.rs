@@ -5,7 +5,7 @@
 
 use crate::options::Options;
 use crate::turn::FollowerTurn;
-use base::counters::Counter;
+use counters::Counter;
 use base::{IdMap, Monotonic, Offset, PartitionId};
 use partition::{FollowedLog, FollowerStanding, GIVE_WAY_BYTES, LogEnds, ThrottlePortion, ThrottleTicket};
 use std::collections::{BTreeMap, VecDeque};

@@ -5,7 +5,7 @@ use crate::fetcher::Fetcher;
 use crate::login_job::{LoginJob, LoginJobResult};
 use crate::options::Options;
 use crate::turn::{Budget, FollowerTurn};
-use base::counters::{CoreCounters, Counter};
+use counters::{CoreCounters, Counter};
 use base::{Monotonic, NodeId};
 use net::{StreamEvent, Streams};
 use partition::FollowChange;

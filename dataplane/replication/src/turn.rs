@@ -1,7 +1,7 @@
 //! What the core lends to replication for one call, and how much of a turn replication may use.
 
 use base::Now;
-use base::counters::CoreCounters;
+use counters::CoreCounters;
 use nvme_log::Store;
 use partition::Partitions;
 use view::View;

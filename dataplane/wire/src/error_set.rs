@@ -1,7 +1,7 @@
 //! The errors that one response has.
 
 use crate::error_code::ErrorCode;
-use base::counters::ERROR_CODES;
+use base::limits::ERROR_CODES;
 
 const WORD_BITS: usize = u64::BITS as usize;
 const WORDS: usize = ((ERROR_CODES.end - ERROR_CODES.start) as usize).div_ceil(WORD_BITS);

@@ -1,7 +1,7 @@
 //! Measures what it costs to count one answered request: in nanoseconds, with warm and with cold caches. To count
 //! instructions, run it with `valgrind --tool=callgrind --toggle-collect='*count_one*'`.
 
-use base::counters::{CoreCounters, heap_words};
+use counters::{CoreCounters, heap_words};
 use base::{CoreId, Random};
 use clap::Parser;
 use std::hint::black_box;

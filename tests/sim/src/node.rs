@@ -4,7 +4,7 @@
 use crate::cluster::{CLUSTER, DIRECTORY, NODE};
 use crate::port_network::PortNetwork;
 use arena::{Arena, ArenaSize};
-use base::counters::{CoreCounters, CoreReadings, Counter, heap_words, readings};
+use counters::{CoreCounters, CoreReadings, Counter, heap_words, readings};
 use base::{BLOCK_SIZE, CoreId, ListenerId, Monotonic, NodeId, Now, Random, Sleeper, Uuid};
 use data_core::{Core, CoreParts, LINK_LISTENER, NodeServices, NodeServicesOptions, meshes};
 use net::Streams;

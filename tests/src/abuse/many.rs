@@ -7,7 +7,7 @@ use crate::node::BrokerProcess;
 use crate::subject::Pollux;
 use crate::{Result, wait};
 use arena::SharedPages;
-use base::counters::{Histogram, HistogramSnapshot, Words, readings};
+use counters::{Histogram, HistogramSnapshot, Words, readings};
 use base::{Uuid, WallMillis};
 use batch::BatchBuilder;
 use bytes::Bytes;

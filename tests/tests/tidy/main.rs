@@ -24,6 +24,7 @@ const ROOM_COMMENT_MAX: usize = 15;
 const ALLOWED: &[(&str, &[&str])] = &[
     ("checksum", &[]),
     ("base", &["checksum"]),
+    ("counters", &["base"]),
     ("arena", &["base"]),
     ("batch", &["base", "arena"]),
     ("mistakes", &[]),
@@ -51,16 +52,16 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("share", &["base", "handoff", "link", "mistakes", "settings", "wire"]),
     (
         "partition",
-        &["base", "arena", "batch", "handoff", "link", "share", "mistakes", "settings", "nvme-log", "tier-link"],
+        &["base", "counters", "arena", "batch", "handoff", "link", "share", "mistakes", "settings", "nvme-log", "tier-link"],
     ),
     (
         "replication",
-        &["base", "names", "sasl", "tls", "wire", "net", "view", "settings", "partition", "nvme-log", "tier-link"],
+        &["base", "counters", "names", "sasl", "tls", "wire", "net", "view", "settings", "partition", "nvme-log", "tier-link"],
     ),
     (
         "data-core",
         &[
-            "base",
+            "base", "counters",
             "access",
             "sasl",
             "tls",
@@ -160,7 +161,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     (
         "daemon",
         &[
-            "base",
+            "base", "counters",
             "names",
             "access",
             "sasl",

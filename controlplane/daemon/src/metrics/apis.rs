@@ -1,7 +1,7 @@
 //! The errors of each API, and the requests of controller listeners.
 
 use crate::prometheus::{Durations, Page};
-use base::counters::CoreReadings;
+use counters::CoreReadings;
 use node::ControllerAnswer;
 use std::collections::BTreeMap;
 use std::time::Duration;

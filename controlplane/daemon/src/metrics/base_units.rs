@@ -1,7 +1,7 @@
 //! Prometheus wants times in seconds. The data plane counts some in smaller units, and these have both names.
 
 use crate::prometheus::Page;
-use base::counters::{CoreReadings, Counter};
+use counters::{CoreReadings, Counter};
 
 const MILLIS_A_SECOND: f64 = 1e3;
 const NANOS_A_SECOND: f64 = 1e9;

@@ -15,7 +15,7 @@ use crate::network::LoginCounts;
 use crate::prometheus::{Durations, Page};
 use apis::ControllerRequests;
 use arena::SharedPages;
-use base::counters::{self, CoreReadings, Counter, Histogram, HistogramSnapshot, Words};
+use counters::{CoreReadings, Counter, Histogram, HistogramSnapshot, Words};
 use event_timer::EventTime;
 use hdrhistogram::Histogram as HdrHistogram;
 use node::{BrokerPhase, ControlPlaneStatus, ControllerAnswer, GroupStatistics};

@@ -15,7 +15,7 @@ use crate::driver::watchdog::Step;
 use crate::mesh::jobs::JobOwner;
 use crate::mesh::message::{ClientsMessage, CoreMessage, MovedClient, NewClient, NodeMessage, StorageMessage};
 use arena::Buffer;
-use base::counters::{CoreCounters, Counter};
+use counters::{CoreCounters, Counter};
 use base::{CoreId, Monotonic, Now, Principal, RepeatedEvents, TopicId, Work};
 use handoff::{DirectAnswer, Outcome, PendingRequestId, RefusedBatch, RefusedTopic};
 use link::TopicUsage;

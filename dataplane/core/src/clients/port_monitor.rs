@@ -1,7 +1,7 @@
 //! Tells the operator about one core's ports: their metrics, the state of their links, conflicts about their addresses,
 //! and their connections. The driver calls it between two turns.
 
-use base::counters::{CoreCounters, Counter};
+use counters::{CoreCounters, Counter};
 use base::{CoreId, Monotonic, RepeatedEvents};
 use inspect::{ConnectionLister, ConnectionRow, ListingPlace};
 use net::{PortId, PortNotice, PortStatus, Ports};

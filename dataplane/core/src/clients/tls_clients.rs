@@ -3,7 +3,7 @@
 use crate::context::CoreContext;
 use crate::mesh::jobs::JobOwner;
 use crate::mesh::message::NewClient;
-use base::counters::Counter;
+use counters::Counter;
 use base::{IdMap, ListenerId, Principal, RepeatedEvents, Work};
 use net::{Close, HandshakeStep, StreamId, Streams, TlsNews};
 use offload::Offload;

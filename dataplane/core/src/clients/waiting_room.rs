@@ -102,7 +102,7 @@ mod tests {
     use crate::node::acceptor::Acceptor;
     use crate::node::connection_quotas::ConnectionLimits;
     use arena::Arena;
-    use base::counters::{CoreCounters, heap_words};
+    use counters::{CoreCounters, heap_words};
     use base::{CoreId, Now, Random, Sleeper};
     use net::StreamEvent;
     use net::sim::{PeerState, SimFaults, SimNetwork, SimPeer, SimStreams};

@@ -12,7 +12,7 @@ use crate::driver::idle_policy::{Idle, IdlePolicy, PAUSE};
 use crate::startup::open::Shared;
 use crate::startup::options::DataplaneError;
 use crate::turn::Core;
-use base::counters::Counter;
+use counters::Counter;
 use base::{CoreId, Monotonic, Now};
 use net::WaitingStreams;
 use nvme_device::DeviceQueue;

@@ -3,7 +3,7 @@
 //! the watchdog counts nothing.
 
 use base::Monotonic;
-use base::counters::{CoreCounters, Counter, Histogram};
+use counters::{CoreCounters, Counter, Histogram};
 use std::time::Duration;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -194,7 +194,7 @@ mod tests {
 
     #[test]
     fn a_slow_turn_is_measured_on_its_cpu() {
-        let words = base::counters::heap_words(1);
+        let words = counters::heap_words(1);
         let on_cpu = || {
             ASKED.set(ASKED.get() + 1);
             ON_CPU.get()
@@ -218,7 +218,7 @@ mod tests {
             assert_eq!(ASKED.get(), asked, "requests that woke the loop do not wait for the watchdog");
         };
         let counted = || {
-            let readings = base::counters::readings(&words);
+            let readings = counters::readings(&words);
             let long = readings[0].histogram(Histogram::TurnOnCpu);
             (long.count(), long.largest().as_micros(), counters.get(Counter::SlowOffCpu))
         };

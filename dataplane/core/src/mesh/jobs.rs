@@ -1,6 +1,6 @@
 //! The jobs that a core has given to helper threads, and who gets the result of each.
 
-use base::counters::{CoreCounters, Counter, Histogram};
+use counters::{CoreCounters, Counter, Histogram};
 use base::{IdMap, Monotonic, NodeId, Work};
 use handoff::PendingRequestId;
 use offload::{Job, JobClass, JobToken, Offload};
@@ -103,7 +103,7 @@ impl<O: Offload> Jobs<O> {
 mod tests {
     use super::*;
     use base::CoreId;
-    use base::counters::heap_words;
+    use counters::heap_words;
     use offload::InlineOffload;
 
     struct Nothing;

@@ -5,7 +5,7 @@ use crate::context::CoreContext;
 use crate::mesh::message::{Arrival, ClientsMessage, CoreMessage, NewClient, Verdict};
 use crate::node::connection_quotas::{ConnectionLimits, ConnectionQuotas};
 use crate::node::core_loads::CoreLoads;
-use base::counters::Counter;
+use counters::Counter;
 use base::limits::ACCEPT_CALM;
 use base::{CoreId, ListenerId, Monotonic, RepeatedEvents};
 use net::Streams;

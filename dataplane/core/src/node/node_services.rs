@@ -21,7 +21,7 @@ use crate::startup::calibration::{FlushCalibration, Measurement};
 use crate::storage::cleaner_report::log_pass;
 use crate::storage::partition_report::PartitionReportCollector;
 use arena::Arena;
-use base::counters::Counter;
+use counters::Counter;
 use base::{CoreId, ListenerId, Monotonic, Now, PartitionId, RepeatedEvents, Work};
 use handoff::{ClusterNews, Outcome};
 use link::{

@@ -13,7 +13,7 @@ use crate::startup::options::{DataplaneError, system};
 use crate::startup::ports::CorePorts;
 use crate::turn::Core;
 use arena::{Arena, ArenaSize};
-use base::counters::CoreCounters;
+use counters::CoreCounters;
 use base::limits::INFLATE_BYTES_MAX;
 use base::{CoreId, FileError, PartitionId, Random, Uuid};
 use link::DataplaneHello;

@@ -7,7 +7,7 @@ use crate::startup::options::{DataplaneError, DataplaneOptions, system};
 use crate::storage::cache_growth::CACHED_PART;
 use crate::storage::host_memory::HostMemory;
 use arena::{Arena, ArenaSize, Dma, SharedPages};
-use base::counters::{self, Words};
+use counters::{Words};
 use base::{CoreId, DeviceName, Durability, FileError, NodeId, Now, RepeatedEvents, Uuid};
 use net::kernel_socket::{SocketOptions, Waker};
 use nvme_device::spdk::{NvmeOpenError, SpdkOptions};

@@ -1,7 +1,7 @@
 //! What an operator learns of the log cleaner: its metrics on each core, and one line in the log for each pass.
 
 use base::PartitionId;
-use base::counters::{CoreCounters, Counter};
+use counters::{CoreCounters, Counter};
 use nvme_log::{CleanerSurvey, PassError, PassReport};
 use view::View;
 

@@ -1,7 +1,7 @@
 //! The requests of one core to the device. Requests that a client may wait for are submitted before the loop sends its
 //! answers, and background requests after that.
 
-use base::counters::{CoreCounters, Counter, Histogram};
+use counters::{CoreCounters, Counter, Histogram};
 use base::{IdMap, Monotonic, Now};
 use nvme_plan::{Completion, DeviceError, Namespace, Operation, Plan, Promise, Token};
 use std::time::Duration;
@@ -182,7 +182,7 @@ fn submit_plan(namespace: &mut impl Namespace, now: Now, plan: &mut Plan) -> usi
 #[cfg(test)]
 mod tests {
     use super::*;
-    use base::counters::heap_words;
+    use counters::heap_words;
     use base::{BLOCK_SIZE, Block, BlockRange, CoreId, WallMillis};
     use nvme_plan::{Class, DeviceRequest, Geometry};
 

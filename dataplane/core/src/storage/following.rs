@@ -3,7 +3,7 @@
 use crate::context::CoreContext;
 use crate::driver::watchdog::Step;
 use crate::mesh::jobs::JobOwner;
-use base::counters::CoreCounters;
+use counters::CoreCounters;
 use base::{Call, Monotonic, NodeId, Work};
 use net::{StreamEvent, Streams};
 use nvme_log::Store;

@@ -1,7 +1,7 @@
 //! Tells the operator how the partitions that a core leads are replicated.
 
 use base::CoreId;
-use base::counters::{CoreCounters, Counter};
+use counters::{CoreCounters, Counter};
 use partition::{LeaderMetrics, ReplicaCounts};
 
 pub(crate) fn count_leaders(counters: &CoreCounters, metrics: LeaderMetrics) {

@@ -27,7 +27,7 @@ use crate::storage::share_report::count_shares;
 use crate::storage::transaction_report::{count_transactions, verification_message};
 use crate::tier::TierConnection;
 use arena::{Arena, Buffer};
-use base::counters::{CoreCounters, Counter, Histogram};
+use counters::{CoreCounters, Counter, Histogram};
 use base::{CoreId, Monotonic, Now, PartitionId, RepeatedEvents, TopicId, Uuid, Work};
 use handoff::{Command, DirectAnswer, DirectAppend, DirectRequestId, PartitionNotice};
 use link::{ShareAnswer, ToControlPlane, TopicUsage};

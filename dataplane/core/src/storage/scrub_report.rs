@@ -1,6 +1,6 @@
 //! Turns what the scrub finds into log lines and metrics (nvme/DECAY.md#the-scrub).
 
-use base::counters::{CoreCounters, Counter};
+use counters::{CoreCounters, Counter};
 use base::{Offset, PartitionId, WallMillis};
 use nvme_log::{BlockClass, LogSlot, Store};
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,7 +69,7 @@ mod tests {
     #[test]
     fn damaged_offsets_count_until_they_are_repaired() {
         let mut report = ScrubReport::default();
-        let counters = CoreCounters::new(base::counters::heap_words(1), base::CoreId(0));
+        let counters = CoreCounters::new(counters::heap_words(1), base::CoreId(0));
         let ranges = [Offset(10)..Offset(15), Offset(40)..Offset(42)];
         for (repaired, damaged) in [(0, 7), (0, 7), (1, 2), (2, 0)] {
             report.count(&counters, PartitionId::default(), &ranges[repaired..]);

@@ -1,6 +1,6 @@
 //! The metrics of a core's share partitions.
 
-use base::counters::{CoreCounters, Counter};
+use counters::{CoreCounters, Counter};
 use share::ShareCounts;
 
 pub(crate) fn count_shares(counters: &CoreCounters, counts: ShareCounts) {

@@ -1,7 +1,7 @@
 //! What the partitions of a core tell about transactions: questions for the coordinator, and metrics.
 
 use base::CoreId;
-use base::counters::{CoreCounters, Counter};
+use counters::{CoreCounters, Counter};
 use handoff::Verification;
 use link::VerificationMessage;
 use partition::TransactionCounts;

@@ -2,7 +2,7 @@
 
 use super::script::*;
 use crate::common::*;
-use base::counters::Counter;
+use counters::Counter;
 use wire::ErrorCode;
 use wire::messages::FetchRequest;
 use wire::messages::fetch_response::PartitionData;

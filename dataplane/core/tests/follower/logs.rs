@@ -2,7 +2,7 @@
 
 use super::script::*;
 use crate::common::{fetch_request, records};
-use base::counters::Counter;
+use counters::Counter;
 use base::{ProducerEpoch, ProducerId, Sequence, WallMillis};
 use batch::{BatchBuilder, BatchProducer, EndTransaction};
 use wire::ErrorCode;

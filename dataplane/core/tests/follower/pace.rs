@@ -3,7 +3,7 @@
 use super::script::*;
 use crate::common::*;
 use base::NodeId;
-use base::counters::Counter;
+use counters::Counter;
 use link::{ConfigResource, ViewChange};
 use wire::messages::fetch_response::PartitionData;
 

@@ -2,7 +2,7 @@
 
 use super::script::*;
 use crate::common::*;
-use base::counters::Counter;
+use counters::Counter;
 use base::*;
 use batch::{BatchBuilder, BatchProducer};
 use link::RepairProgress::{Blocked, CaughtUp, Paused};

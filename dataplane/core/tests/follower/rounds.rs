@@ -1,7 +1,7 @@
 //! The requests of a follower: their fields, their session, and what follows a failure.
 
 use super::script::*;
-use base::counters::Counter;
+use counters::Counter;
 use std::io::Write;
 use std::time::{Duration, Instant};
 use wire::ErrorCode;

@@ -1,7 +1,7 @@
 //! A real data plane as broker 1, whose leader, broker 2, is played by the test.
 
 use crate::common::*;
-use base::counters::Counter;
+use counters::Counter;
 use base::*;
 use batch::BatchBuilder;
 use bytes::{Bytes, BytesMut};

@@ -2,7 +2,7 @@
 
 use super::script::*;
 use crate::common::{DEADLINE, fetch_request};
-use base::counters::Counter;
+use counters::Counter;
 use base::*;
 use batch::{BatchBuilder, BatchProducer};
 use link::TierStep;

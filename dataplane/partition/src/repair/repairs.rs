@@ -5,7 +5,7 @@ use crate::follower::{FetchPosition, FollowError, FollowedLeaders, FollowedLog};
 use crate::partition_table::PartitionTable;
 use crate::repair::replica_repair::{ReplicaRepair, SourceAnswer};
 use crate::replica::Condition;
-use base::counters::CoreCounters;
+use counters::CoreCounters;
 use base::{NodeId, Now, PartitionId};
 use link::{RepairOrder, RepairStep};
 use mistakes::Mistake;

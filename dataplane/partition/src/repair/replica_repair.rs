@@ -2,7 +2,7 @@
 
 use crate::follower::{FetchPosition, FollowError, FollowedLog};
 use crate::repair::source_check::SourceCheck;
-use base::counters::{CoreCounters, Counter};
+use counters::{CoreCounters, Counter};
 use base::{LeaderEpoch, Monotonic, Now, Offset};
 use link::{Defect, DefectKind, RepairOrder, RepairProgress, RepairStep, ReplicaReport};
 use nvme_log::{LogSlot, Remedy, Store};

@@ -8,7 +8,7 @@ use super::machine::Machine;
 use super::scenario::{COORDINATOR_PARTITIONS, ClusterScenario};
 use super::world::World;
 use crate::trace::Trace;
-use base::counters::Counter;
+use counters::Counter;
 use base::{Monotonic, Random};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;

@@ -8,7 +8,7 @@ use super::machine::Machine;
 use super::scenario::ClusterScenario;
 use crate::processes::Objects;
 use crate::trace::Trace;
-use base::counters::Counter;
+use counters::Counter;
 use base::{Monotonic, NodeId, Now, Random};
 use nvme_log::Durability;
 use std::collections::BTreeSet;

@@ -12,7 +12,7 @@ use crate::multi_node::{
 };
 use crate::processes::StoreTrouble;
 use crate::scenario::pick;
-use base::counters::Counter;
+use counters::Counter;
 use base::{Monotonic, NodeId, PartitionIndex, Random};
 use std::time::Duration;
 use tier_manager::{TIER_TOPIC, TierCatalog};

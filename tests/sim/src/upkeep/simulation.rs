@@ -11,7 +11,7 @@ use crate::multi_node::{
     directory_of, end_workload, index_of, run_world, set_up_cluster, start_workload, true_wall,
 };
 use crate::scenario::pick;
-use base::counters::Counter;
+use counters::Counter;
 use base::{Monotonic, NodeId, PartitionId, PartitionIndex, Random, Uuid};
 use nvme_tools::BlockKind;
 use std::time::Duration;

@@ -6,7 +6,7 @@ use super::metadata::{CommittedMetadata, describe_state, is_fully_replicated};
 use super::replicas::{LogMarks, Replicas};
 use crate::node::Node;
 use crate::processes::LinkWatcher;
-use base::counters::Counter;
+use counters::Counter;
 use base::{
     GROUP_TOPIC, LeaderEpoch, NodeId, Offset, PartitionEpoch, PartitionId, SHARE_TOPIC, TRANSACTION_TOPIC, TopicId,
     Uuid,

@@ -146,7 +146,7 @@ mod tests {
         let words = words();
         let mut expected = HistogramSnapshot::empty().counts;
         assert_eq!(expected.distinct_values(), BUCKETS);
-        let mut random = crate::Random::from_seed(5);
+        let mut random = base::Random::from_seed(5);
         for round in 0..200_000u32 {
             let nanos = random.below(1 << (1 + round % 45));
             record(&words, nanos);
