@@ -13,13 +13,12 @@ pub mod direct_reader;
 pub mod floor;
 pub mod loads;
 mod minimal_broker;
-pub mod nodes;
 pub mod perf_report;
-pub mod process;
 pub mod producer_test;
 pub mod restarts;
 pub mod topics;
 pub mod unreading;
 pub mod workloads;
 
+pub use harness::{self as nodes, usage as process};
 pub use perf_tool::client;

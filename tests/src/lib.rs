@@ -31,4 +31,4 @@ pub mod topics;
 mod transactional;
 pub mod wait;
 
-pub use perf::nodes::{self as node, Fault, Result, metric, process, reference, subject};
+pub use harness::{self as node, Fault, Result, metric, process, reference, subject};

@@ -7,7 +7,7 @@ use base::{NodeId, Now, WallMillis};
 use common::disk::MemoryDisk;
 use common::plane::Plane;
 use common::{World, options};
-use perf::nodes::java::quick_options;
+use harness::java::quick_options;
 use pollux_node::{ControlPlaneEvent, ExitReason};
 use std::fs;
 use std::net::TcpListener;

@@ -7,7 +7,7 @@ use crate::common;
 use base::{LeaderEpoch, NodeId, Now, Offset, Random, Uuid};
 use bytes::{BufMut, Bytes, BytesMut};
 use common::{Model, at};
-use perf::nodes::java::quick_options;
+use harness::java::quick_options;
 use pollux_quorum::MetadataDirectory;
 use pollux_quorum::{
     Config, DirectoryReader, DiskJob, FileName, Folder, KRaftVersionRange, MetaProperties, Quorum, QuorumEvent,
@@ -34,10 +34,10 @@ fn libs() -> Option<String> {
 }
 
 /// Runs a tool of Kafka, and returns its output. An error means that the tool has not started, or not ended in time.
-fn java_within(patience: Duration, libs: &str, class: &str, args: &[&str]) -> perf::nodes::Result<String> {
+fn java_within(patience: Duration, libs: &str, class: &str, args: &[&str]) -> harness::Result<String> {
     let mut command = Command::new("java");
     command.args(quick_options()).args(["-cp", libs, class]).args(args);
-    let finished = perf::nodes::process::run(command, class, b"", patience)?;
+    let finished = harness::process::run(command, class, b"", patience)?;
     assert!(finished.success, "{class} {args:?}: {}{}", finished.out, finished.err);
     Ok(finished.out)
 }

@@ -8,7 +8,7 @@ use pollux_sim::cluster_parts::{
 };
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
-use transaction_model::{Checked, ClientAction, ClientProgress, History, ModelClient, error_codes};
+use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, error_codes};
 use wire::ResponseKind;
 
 const LOG: Log = Log { topic: Topic::Kept, index: 0 };

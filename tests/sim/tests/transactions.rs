@@ -6,7 +6,7 @@ use crate::seeds::number;
 use mistakes::Mistake;
 use pollux_sim::{TransactionOutcome, run_transaction_seed};
 use std::panic::catch_unwind;
-use transaction_model::Situations;
+use workloads::Situations;
 
 const SEEDS: u64 = 32;
 /// A mistake must be found within so many seeds.

@@ -8,7 +8,7 @@ use perf::client::{Connection, fetch_request};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
-use transaction_model::{StateRecord, StoredState};
+use workloads::{StateRecord, StoredState};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 const FETCH_VERSION: i16 = 12;

@@ -1,5 +1,5 @@
 //! Kills a node again and again while producers commit transactions over several partitions and offsets. The clients
-//! and their checks are those of `tests/transaction-model`. After each kill, every transactional id must commit a new
+//! and their checks are those of `tests/workloads`. After each kill, every transactional id must commit a new
 //! transaction within a deadline.
 
 use super::interruptions::StateLogReader;
@@ -12,7 +12,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime};
-use transaction_model::{
+use workloads::{
     Audit, ClientAction, ClientProgress, History, ModelClient, Setup, TransactionProtocol, TransactionalIdOptions,
     VersionedRequest, WorkloadOptions, workload_clients,
 };

@@ -156,7 +156,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("console", &["client", "sasl", "settings", "tls"]),
     ("perf-tool", &["base", "names", "client", "sasl", "batch", "wire"]),
     ("testkit", &[]),
-    ("transaction-model", &["base", "batch", "wire"]),
+    ("workloads", &["base", "batch", "wire"]),
     // The dataplane's counter pages are mapped by the arena's code.
     (
         "daemon",
@@ -182,7 +182,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
 ];
 
 /// Level 8, and perf: they see everything, or public APIs only.
-const FREE: &[&str] = &["pollux", "tests", "perf", "instructions", "sim", "fuzz-targets"];
+const FREE: &[&str] = &["pollux", "tests", "harness", "perf", "instructions", "sim", "fuzz-targets"];
 
 /// Rooms where unsafe code has a place; each block of it carries its reason.
 const UNSAFE_ALLOWED: &[&str] =

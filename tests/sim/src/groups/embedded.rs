@@ -3,7 +3,7 @@
 use super::terms::{Holdings, Role, by_topic, holdings_of};
 use super::topics::topic_named;
 use bytes::{BufMut, Bytes, BytesMut};
-use transaction_model::{Checked, Violation};
+use workloads::{Checked, Violation};
 use wire::messages::ConsumerProtocolAssignment;
 use wire::messages::consumer_protocol_assignment::TopicPartition;
 use wire::{Decoder, Message};

@@ -7,7 +7,7 @@ use crate::scenario::pick;
 use base::{GROUP_TOPIC, NodeId, Random};
 use std::collections::VecDeque;
 use std::time::Duration;
-use transaction_model::{
+use workloads::{
     Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, all_succeed, some_time,
 };
 use wire::messages::create_partitions_request::CreatePartitionsTopic;

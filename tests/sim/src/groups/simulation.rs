@@ -9,7 +9,7 @@ use crate::multi_node::{ClusterOutcome, ClusterScenario, Faults, Machine, World,
 use crate::scenario::pick;
 use base::{NodeId, Random};
 use std::time::Duration;
-use transaction_model::{Checked, Violation, some_time};
+use workloads::{Checked, Violation, some_time};
 
 const TIME_WITH_FAULTS: Duration = Duration::from_secs(30);
 /// A fault waits so long for its moment.

@@ -5,7 +5,7 @@ use base::Monotonic;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
-use transaction_model::History;
+use workloads::History;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Group {

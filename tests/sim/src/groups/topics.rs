@@ -4,7 +4,7 @@ use super::terms::Partition;
 use crate::scenario::pick;
 use base::{Random, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
-use transaction_model::{Checked, Violation};
+use workloads::{Checked, Violation};
 
 pub const ORDERS: &str = "orders";
 const EVENTS_A: &str = "events-a";

@@ -2,7 +2,7 @@
 //! from there into a store. The first has no state, so its source may grow.
 
 use super::topics::REPARTITION;
-use transaction_model::{Checked, Violation};
+use workloads::{Checked, Violation};
 use wire::messages::streams_group_heartbeat_request::{Subtopology, TopicInfo, Topology};
 
 pub const CHANGELOG: &str = "streams-counts-changelog";

@@ -4,7 +4,7 @@ use super::faults::fault_names;
 use super::simulation::{ClusterOutcome, run_cluster_seed};
 use std::fmt;
 use std::time::Instant;
-use transaction_model::{Checked, Situations};
+use workloads::{Checked, Situations};
 
 /// From so many seeds on, a campaign must have `SITUATIONS`.
 const FEW_SEEDS: u64 = 3;

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
-use transaction_model::some_time;
+use workloads::some_time;
 use wire::ApiKey;
 
 pub const BROKER_PORT: u16 = 9092;

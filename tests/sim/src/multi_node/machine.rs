@@ -14,7 +14,7 @@ use net::sim::SimNetwork;
 use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, TierEvent};
 use nvme_device::sim::FaultPlan;
 use std::time::Duration;
-use transaction_model::{Checked, Violation};
+use workloads::{Checked, Violation};
 
 const TURN_MICROS_MAX: u64 = 20;
 const SLEEP_MAX: Duration = Duration::from_secs(1);

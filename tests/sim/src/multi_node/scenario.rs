@@ -11,7 +11,7 @@ use nvme_device::sim::{Latency, SimOptions};
 use nvme_log::{Durability, OpenOptions, StoreOptions};
 use settings::{BrokerSettings, NodeConfig};
 use std::time::Duration;
-use transaction_model::{TransactionProtocol, TransactionalIdOptions, WorkloadOptions};
+use workloads::{TransactionProtocol, TransactionalIdOptions, WorkloadOptions};
 
 pub const CONTROLLER_LISTENER: &str = "CONTROLLER";
 pub const REPLICAS: usize = 3;

@@ -12,7 +12,7 @@ use counters::Counter;
 use base::{Monotonic, Random};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
-use transaction_model::{Audit, Checked, Setup, Situations, Violation, workload_clients};
+use workloads::{Audit, Checked, Setup, Situations, Violation, workload_clients};
 
 const TIME_WITH_FAULTS: Duration = Duration::from_secs(60);
 

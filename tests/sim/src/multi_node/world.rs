@@ -14,7 +14,7 @@ use nvme_log::Durability;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::time::Duration;
-use transaction_model::{Checked, History, ModelClient, Violation};
+use workloads::{Checked, History, ModelClient, Violation};
 
 /// Without faults, the cluster must reach each goal within this time.
 const PATIENCE: Duration = Duration::from_secs(90);

@@ -9,7 +9,7 @@ use net::sim::{PeerState, SimNetwork, SimPeer};
 use node::{ControlPlane, ControlPlaneEvent, ControlPlaneJob, ControlPlaneOptions, ExitReason, NetworkWork};
 use std::time::Duration;
 use tier_link::ControlToTier;
-use transaction_model::{Checked, Violation};
+use workloads::{Checked, Violation};
 use wire::ErrorCode;
 
 const RECONNECT_PAUSE: Duration = Duration::from_millis(10);

@@ -5,7 +5,7 @@ use base::{Monotonic, Now, Random, Uuid};
 use net::sim::SimNetwork;
 use nvme_device::sim::{FaultPlan, SimDisk, SimOptions};
 use std::time::Duration;
-use transaction_model::{Checked, Situations, Violation};
+use workloads::{Checked, Situations, Violation};
 
 const RESTART_PAUSE: Duration = Duration::from_millis(50);
 

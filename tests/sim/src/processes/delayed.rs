@@ -4,7 +4,7 @@ use crate::scenario::pick;
 use base::{Monotonic, Random};
 use std::collections::VecDeque;
 use std::time::Duration;
-use transaction_model::some_time;
+use workloads::some_time;
 
 /// Each delay has one of these limits. The longest outlasts several heartbeats.
 const DELAYS_MAX_MS: [u64; 6] = [1, 1, 20, 20, 200, 1500];

@@ -11,7 +11,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 use tier_service::bucket::{Bucket, BucketError, BucketReply, Upload};
-use transaction_model::{Situations, some_time};
+use workloads::{Situations, some_time};
 
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest way of a request or an answer without trouble.

@@ -6,7 +6,7 @@ use crate::multi_node::{COORDINATOR_PARTITIONS, ClusterScenario};
 use crate::scenario::pick;
 use base::Random;
 use std::time::Duration;
-use transaction_model::VersionedRequest;
+use workloads::VersionedRequest;
 
 pub const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -10,7 +10,7 @@ use crate::scenario::pick;
 use counters::Counter;
 use base::{GROUP_TOPIC, NodeId, PartitionId, PartitionIndex, Random, SHARE_TOPIC};
 use std::time::Duration;
-use transaction_model::{Checked, Violation, some_time};
+use workloads::{Checked, Violation, some_time};
 
 const TIME_WITH_FAULTS: Duration = Duration::from_secs(15);
 /// A fault waits so long for its moment.

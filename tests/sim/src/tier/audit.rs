@@ -7,7 +7,7 @@ use batch::Batches;
 use std::collections::BTreeSet;
 use tier_format::{Layout, ObjectKind};
 use tier_manager::{SegmentState, TIER_TOPIC, TierCatalog};
-use transaction_model::{Checked, Violation};
+use workloads::{Checked, Violation};
 
 /// Reads each partition of the topic from the device of its leader.
 pub fn read_catalog(world: &World) -> Checked<TierCatalog> {

@@ -7,7 +7,7 @@ use base::{Random, WallMillis};
 use batch::BatchBuilder;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use transaction_model::{Checked, ClientAction, ClientProgress, History, ModelClient, Violation, all_succeed};
+use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, Violation, all_succeed};
 use wire::ResponseKind;
 
 const PAUSE_MAX: Duration = Duration::from_millis(800);

@@ -8,7 +8,7 @@ use base::Random;
 use tier_format::Layout;
 use tier_manager::TIER_TOPIC;
 use tier_service::ServiceOptions;
-use transaction_model::{PLAIN_TOPIC, VersionedRequest};
+use workloads::{PLAIN_TOPIC, VersionedRequest};
 
 /// Has `RETENTION_BYTES`.
 pub const SIZED: &str = "sized";

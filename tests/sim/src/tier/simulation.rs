@@ -16,7 +16,7 @@ use counters::Counter;
 use base::{Monotonic, NodeId, PartitionIndex, Random};
 use std::time::Duration;
 use tier_manager::{TIER_TOPIC, TierCatalog};
-use transaction_model::{Checked, Violation, some_time};
+use workloads::{Checked, Violation, some_time};
 
 const TIME_WITH_FAULTS: Duration = Duration::from_secs(15);
 /// A fault waits so long for a copy or a deletion.

@@ -2,7 +2,7 @@
 
 use batch::Batches;
 use std::ops::Range;
-use transaction_model::{
+use workloads::{
     Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed,
 };
 use wire::ResponseKind;

@@ -3,7 +3,7 @@
 use base::WallMillis;
 use batch::BatchBuilder;
 use std::time::Duration;
-use transaction_model::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest};
+use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest};
 use wire::messages::create_topics_request::CreatableTopic;
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::{CreateTopicsRequest, DeleteTopicsRequest, ProduceRequest};

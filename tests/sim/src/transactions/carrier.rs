@@ -6,7 +6,7 @@ use base::{Monotonic, Random};
 use net::sim::{PeerState, SimNetwork, SimPeer};
 use std::net::SocketAddr;
 use std::time::Duration;
-use transaction_model::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation};
+use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation};
 use wire::ResponseKind;
 
 /// Only a client with this id may write to internal topics.

@@ -11,7 +11,7 @@ use base::{GROUP_TOPIC, Offset, PartitionId, ProducerId, TRANSACTION_TOPIC, Topi
 use batch::{BatchView, Batches, EndTransaction};
 use link::{InternalAppendRefusal, ToControlPlane, ToDataplane};
 use std::collections::{BTreeMap, BTreeSet};
-use transaction_model::{Checked, Situations, StateRecord, StoredState, Violation};
+use workloads::{Checked, Situations, StateRecord, StoredState, Violation};
 use wire::messages::{OffsetCommitValue, OffsetFetchResponse};
 use wire::{ApiKey, Decoder, ErrorCode, Message};
 

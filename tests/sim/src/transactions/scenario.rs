@@ -7,7 +7,7 @@ use nvme_device::sim::{FaultPlan, Latency, SimOptions, Tear};
 use nvme_log::{Durability, StoreOptions};
 use settings::{BrokerSettings, NodeConfig};
 use std::time::Duration;
-use transaction_model::{TransactionProtocol, TransactionalIdOptions, WorkloadOptions};
+use workloads::{TransactionProtocol, TransactionalIdOptions, WorkloadOptions};
 
 const MIB: u64 = 1 << 20;
 const ID_EXPIRATION: Duration = Duration::from_secs(2);

@@ -17,7 +17,7 @@ use node::ControlPlaneOptions;
 use nvme_device::sim::{FaultPlan, PerMillion};
 use nvme_log::{Durability, OpenOptions};
 use std::time::Duration;
-use transaction_model::{Audit, Checked, History, ModelClient, Setup, Situations, Violation, workload_clients};
+use workloads::{Audit, Checked, History, ModelClient, Setup, Situations, Violation, workload_clients};
 
 const CORES_MAX: u16 = 4;
 const METADATA_DIRECTORY: Uuid = Uuid(0x5000);

@@ -4,7 +4,7 @@
 use base::{Random, TRANSACTION_TOPIC, WallMillis, coordinator_partition};
 use batch::BatchBuilder;
 use bytes::{BufMut, BytesMut};
-use transaction_model::{
+use workloads::{
     Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, transactional_id,
 };
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};

@@ -4,7 +4,7 @@ use crate::multi_node::{DOOMED, FLEETING, Machine, World};
 use base::{NodeId, PartitionId, PartitionIndex};
 use batch::Batches;
 use std::collections::BTreeSet;
-use transaction_model::{Checked, Violation};
+use workloads::{Checked, Violation};
 
 /// A log that a node still stores, although it was moved away or deleted.
 pub fn first_stray(world: &World) -> Option<(NodeId, PartitionId)> {

@@ -5,7 +5,7 @@ use base::{Block, BlockRange, NodeId, PartitionId, Random};
 use nvme_device::Medium;
 use nvme_device::sim::SimDisk;
 use nvme_tools::{BlockKind, CheckOptions, CheckReport, Severity, StoredBlock};
-use transaction_model::{Checked, Violation};
+use workloads::{Checked, Violation};
 
 /// So many new blocks are tried for one that makes a replica suspect.
 const JOURNAL_TRIES: usize = 4;

@@ -3,7 +3,7 @@
 
 use crate::multi_node::{ACKS_ALL, FLEETING, Pace, produce_to};
 use batch::BatchBuilder;
-use transaction_model::{Checked, ClientAction, ClientProgress, History, ModelClient, all_succeed, error_codes};
+use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, all_succeed, error_codes};
 use wire::ResponseKind;
 
 /// A key lives for so many batches.

@@ -5,7 +5,7 @@ use crate::multi_node::{ClusterScenario, DOOMED, FLEETING, REPLICAS, Topic, node
 use crate::scenario::pick;
 use base::{NodeId, Random};
 use std::time::Duration;
-use transaction_model::{PLAIN_TOPIC, VersionedRequest};
+use workloads::{PLAIN_TOPIC, VersionedRequest};
 
 const BROKER_RESOURCE: i8 = 4;
 const BROKERS: [i32; 4] = [1, 2, 3, 4];

@@ -15,7 +15,7 @@ use counters::Counter;
 use base::{Monotonic, NodeId, PartitionId, PartitionIndex, Random, Uuid};
 use nvme_tools::BlockKind;
 use std::time::Duration;
-use transaction_model::{Checked, Violation, some_time};
+use workloads::{Checked, Violation, some_time};
 
 const TIME_WITH_FAULTS: Duration = Duration::from_secs(20);
 /// After the faults, the cluster has so many times `REPAIR_TIME` to find and repair all damage.

@@ -6,7 +6,7 @@ use crate::multi_node::{CONTROLLER_LISTENER, CONTROLLER_PORT, ClusterScenario, H
 use crate::scenario::pick;
 use base::{NodeId, Uuid};
 use std::collections::BTreeMap;
-use transaction_model::{
+use workloads::{
     Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed,
 };
 use wire::messages::add_raft_voter_request::Listener;

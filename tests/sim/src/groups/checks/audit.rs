@@ -10,7 +10,7 @@ use crate::groups::topology::{Application, CHANGELOG, STATEFUL_TASKS};
 use base::Monotonic;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use transaction_model::{
+use workloads::{
     Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed,
 };
 use wire::messages::offset_fetch_request::OffsetFetchRequestGroup;

@@ -6,7 +6,7 @@ use crate::groups::topics::Catalog;
 use crate::multi_node::Shared;
 use base::{NodeId, PartitionId};
 use std::collections::BTreeMap;
-use transaction_model::Situations;
+use workloads::Situations;
 
 /// Counts what the coordinators have tried to append.
 #[derive(Clone, Copy, Debug, Default)]

@@ -5,7 +5,7 @@
 use crate::groups::terms::{Group, Partition};
 use crate::groups::topics::topic_named;
 use std::collections::BTreeMap;
-use transaction_model::{Checked, Violation};
+use workloads::{Checked, Violation};
 use wire::messages::offset_fetch_response::OffsetFetchResponseGroup;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use crate::groups::terms::{Group, Holdings, Partition, Role, Seat};
 use crate::groups::topics::Subscription;
 use base::Monotonic;
 use std::collections::BTreeMap;
-use transaction_model::{Checked, Situations, Violation};
+use workloads::{Checked, Situations, Violation};
 use wire::KafkaString;
 
 /// What a member believes.

@@ -6,7 +6,7 @@ use crate::processes::LinkWatcher;
 use base::NodeId;
 use batch::{BatchView, Batches};
 use link::{InternalAppendRefusal, ToControlPlane, ToDataplane, ViewChange};
-use transaction_model::Checked;
+use workloads::Checked;
 use wire::{Decoder, GroupRecordKey, GroupRecordValue};
 
 #[derive(Debug)]

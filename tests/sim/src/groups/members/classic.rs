@@ -8,7 +8,7 @@ use crate::groups::topics::{Catalog, FIRST_TOPICS, LATE_TOPICS};
 use base::Monotonic;
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use transaction_model::{Checked, VersionedRequest, all_succeed};
+use workloads::{Checked, VersionedRequest, all_succeed};
 use wire::messages::consumer_protocol_subscription::TopicPartition;
 use wire::messages::join_group_request::JoinGroupRequestProtocol;
 use wire::messages::leave_group_request::MemberIdentity;

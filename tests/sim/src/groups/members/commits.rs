@@ -4,7 +4,7 @@ use super::member::{Member, Turn};
 use crate::groups::checks::{CommitEnd, OffsetRead};
 use crate::groups::terms::{Partition, Role};
 use crate::scenario::pick;
-use transaction_model::{Checked, VersionedRequest, all_succeed};
+use workloads::{Checked, VersionedRequest, all_succeed};
 use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use wire::messages::{OffsetCommitRequest, OffsetFetchRequest};

@@ -5,7 +5,7 @@ use super::member::{Member, Turn};
 use crate::groups::checks::Claim;
 use crate::groups::terms::{Holdings, Role, by_topic, holdings_of};
 use crate::scenario::pick;
-use transaction_model::{Checked, VersionedRequest};
+use workloads::{Checked, VersionedRequest};
 use wire::ResponseKind;
 use wire::messages::ConsumerGroupHeartbeatRequest;
 use wire::messages::consumer_group_heartbeat_request::TopicPartitions;

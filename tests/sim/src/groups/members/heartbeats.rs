@@ -6,7 +6,7 @@ use super::protocol::{Next, Protocol};
 use crate::groups::checks::Claim;
 use crate::groups::terms::Holdings;
 use base::Monotonic;
-use transaction_model::{Checked, VersionedRequest, all_succeed};
+use workloads::{Checked, VersionedRequest, all_succeed};
 use wire::{ErrorCode, ResponseKind};
 
 pub const JOINING_EPOCH: i32 = 0;

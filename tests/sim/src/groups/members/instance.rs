@@ -13,7 +13,7 @@ use crate::groups::topics::{ORDERS, RETURNS, Subscription};
 use crate::scenario::pick;
 use base::{Monotonic, Random};
 use std::time::Duration;
-use transaction_model::{Checked, ClientAction, ClientProgress, History, ModelClient, some_time};
+use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, some_time};
 use wire::ResponseKind;
 
 /// The migrating group changes its preferred protocol at this interval.

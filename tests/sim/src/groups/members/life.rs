@@ -9,7 +9,7 @@ use crate::groups::terms::Group;
 use crate::groups::topics::Subscription;
 use base::Monotonic;
 use std::time::Duration;
-use transaction_model::{Checked, ClientAction, ClientProgress, VersionedRequest};
+use workloads::{Checked, ClientAction, ClientProgress, VersionedRequest};
 use wire::ResponseKind;
 
 /// A member's clock counts in these steps.

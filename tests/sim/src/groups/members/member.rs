@@ -8,7 +8,7 @@ use crate::scenario::pick;
 use base::{Monotonic, Random};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use transaction_model::{Checked, Violation, some_time};
+use workloads::{Checked, Violation, some_time};
 use wire::{ErrorCode, KafkaString};
 
 /// A lease ends so much before its timeout, because the nodes' clocks drift and timers are rounded.

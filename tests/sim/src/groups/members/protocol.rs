@@ -1,7 +1,7 @@
 //! What the three group protocols have in common.
 
 use super::member::{Member, Turn};
-use transaction_model::{Checked, VersionedRequest};
+use workloads::{Checked, VersionedRequest};
 use wire::ResponseKind;
 
 /// When the next request of the protocol is due.

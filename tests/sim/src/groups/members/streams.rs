@@ -4,7 +4,7 @@ use super::heartbeats::{Answer, Dialect, JOINING_EPOCH};
 use super::member::{Member, Turn};
 use crate::groups::checks::Claim;
 use crate::groups::terms::{Holdings, Role, by_topic, holdings_of};
-use transaction_model::{Checked, VersionedRequest, Violation};
+use workloads::{Checked, VersionedRequest, Violation};
 use wire::ResponseKind;
 use wire::messages::StreamsGroupHeartbeatRequest;
 use wire::messages::streams_group_heartbeat_request::{Endpoint, TaskIds};

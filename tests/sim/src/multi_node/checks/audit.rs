@@ -6,7 +6,7 @@ use crate::node::Node;
 use base::Offset;
 use batch::{BatchView, Batches};
 use std::collections::BTreeMap;
-use transaction_model::{Checked, Situations, Violation};
+use workloads::{Checked, Situations, Violation};
 
 /// Checks that each replica has all records of the ledger, and that the replicas of each partition are equal.
 pub fn audit_replicas(brokers: &[&Node], observer: &mut Observer, ledger: &mut Ledger) -> Checked<()> {

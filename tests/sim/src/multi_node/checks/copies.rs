@@ -5,7 +5,7 @@ use base::{LeaderEpoch, NodeId, Offset, PartitionId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use tier_link::{ControlToTier, RemoteSegment, SegmentId, TierToControl};
-use transaction_model::{Checked, Situations, Violation};
+use workloads::{Checked, Situations, Violation};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TierTask {

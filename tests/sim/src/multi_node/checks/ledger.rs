@@ -5,7 +5,7 @@ use crate::multi_node::shared::Shared;
 use batch::{BatchView, Batches};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use transaction_model::{Checked, Violation};
+use workloads::{Checked, Violation};
 
 /// The key of a record is its number modulo this.
 const KEYS: u64 = 7;

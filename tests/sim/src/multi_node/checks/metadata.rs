@@ -10,7 +10,7 @@ use base::{
 };
 use link::{PartitionAssignment, ViewPartition};
 use std::collections::BTreeMap;
-use transaction_model::{COMPACTED_TOPIC, Checked, Situations, Violation};
+use workloads::{COMPACTED_TOPIC, Checked, Situations, Violation};
 
 /// A topic with this name may be deleted at any time, so its replicas are not checked.
 pub const DOOMED: &str = "doomed";

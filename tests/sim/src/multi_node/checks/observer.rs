@@ -17,7 +17,7 @@ use link::{
 };
 use node::ControlPlaneStatus;
 use std::collections::{BTreeMap, BTreeSet};
-use transaction_model::{Checked, Situations, Violation};
+use workloads::{Checked, Situations, Violation};
 
 /// The events at which the simulation aims its faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use crate::multi_node::checks::{Log, SharedLedger, Topic};
 use crate::multi_node::scenario::{COORDINATOR_PARTITIONS, REPLICAS};
 use crate::scenario::pick;
 use base::{GROUP_TOPIC, NodeId, TRANSACTION_TOPIC};
-use transaction_model::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, all_succeed};
+use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, all_succeed};
 use wire::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};

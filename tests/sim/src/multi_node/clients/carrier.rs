@@ -9,7 +9,7 @@ use crate::multi_node::fabric::{End, Fabric, Host, Packet};
 use crate::scenario::pick;
 use base::{Monotonic, NodeId, PartitionIndex, Random};
 use std::time::Duration;
-use transaction_model::{
+use workloads::{
     Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed, error_codes,
     some_time,
 };

@@ -2,7 +2,7 @@
 
 use super::pace::Pace;
 use crate::multi_node::checks::Topic;
-use transaction_model::{
+use workloads::{
     Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed,
 };
 use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};

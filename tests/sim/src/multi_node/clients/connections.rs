@@ -4,7 +4,7 @@ use crate::conversation::Conversation;
 use crate::multi_node::fabric::{BROKER_PORT, End, Fabric, Host, Packet};
 use base::{Monotonic, NodeId};
 use std::collections::{BTreeMap, VecDeque};
-use transaction_model::VersionedRequest;
+use workloads::VersionedRequest;
 use wire::ResponseKind;
 
 const CLIENT_ID: &str = "simulated";

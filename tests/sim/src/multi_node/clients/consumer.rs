@@ -4,7 +4,7 @@ use super::pace::Pace;
 use crate::multi_node::checks::{Log, SharedLedger, Topic};
 use batch::Batches;
 use std::collections::BTreeMap;
-use transaction_model::{
+use workloads::{
     Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed,
 };
 use wire::messages::FetchRequest;

@@ -5,7 +5,7 @@ use super::producer::produce_request;
 use crate::multi_node::checks::{Log, SharedLedger};
 use base::{NodeId, WallMillis};
 use batch::BatchBuilder;
-use transaction_model::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest};
+use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest};
 use wire::ResponseKind;
 
 const PADDING_BYTES: usize = 100;

@@ -1,5 +1,5 @@
 //! The clients of a cluster. Each is a `ModelClient`, which sees the cluster as one broker. Its `Carrier` finds the
-//! leaders and coordinators. The transactional clients are those of `tests/transaction-model`.
+//! leaders and coordinators. The transactional clients are those of `tests/workloads`.
 
 mod admin;
 mod carrier;
@@ -24,7 +24,7 @@ use super::checks::{Log, SharedLedger, Topic};
 use super::scenario::ClusterScenario;
 use base::Random;
 use producer::{Guarantee, Producer};
-use transaction_model::ModelClient;
+use workloads::ModelClient;
 
 /// The clients that use no transactions.
 pub fn record_clients(

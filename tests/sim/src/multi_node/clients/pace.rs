@@ -2,7 +2,7 @@
 
 use base::Random;
 use std::time::Duration;
-use transaction_model::{ClientAction, some_time};
+use workloads::{ClientAction, some_time};
 
 #[derive(Debug)]
 pub struct Pace {

@@ -5,7 +5,7 @@ use crate::multi_node::checks::{Log, SharedLedger, Topic};
 use base::{ProducerEpoch, ProducerId, Sequence, WallMillis};
 use batch::{BatchBuilder, BatchProducer};
 use bytes::Bytes;
-use transaction_model::{
+use workloads::{
     Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed,
 };
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};

@@ -3,7 +3,7 @@
 use crate::multi_node::scenario::COORDINATOR_PARTITIONS;
 use base::{GROUP_TOPIC, NodeId, PartitionIndex, TRANSACTION_TOPIC, coordinator_partition};
 use std::collections::{BTreeMap, BTreeSet};
-use transaction_model::VersionedRequest;
+use workloads::VersionedRequest;
 use wire::ResponseKind;
 use wire::messages::metadata_request::MetadataRequestTopic;
 use wire::messages::{FindCoordinatorRequest, MetadataRequest};

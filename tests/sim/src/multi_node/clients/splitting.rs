@@ -3,7 +3,7 @@
 use super::routes::{Routes, Subject};
 use base::NodeId;
 use std::collections::BTreeMap;
-use transaction_model::VersionedRequest;
+use workloads::VersionedRequest;
 use wire::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use wire::messages::{FetchRequest, FetchResponse, OffsetFetchRequest, ProduceResponse};
 use wire::{ErrorCode, KafkaString, RequestKind, ResponseKind};

@@ -6,7 +6,7 @@ use crate::multi_node::fabric::RETRANSMISSION_MAX;
 use crate::multi_node::world::World;
 use base::Random;
 use std::time::Duration;
-use transaction_model::{Checked, WorkloadOptions, impatient_producer};
+use workloads::{Checked, WorkloadOptions, impatient_producer};
 use wire::ApiKey;
 
 /// Enough for a few round trips and commits in a healthy cluster.

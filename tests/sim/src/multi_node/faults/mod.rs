@@ -15,7 +15,7 @@ use nvme_device::sim::{FaultPlan, PerMillion};
 use nvme_log::Durability;
 use plots::{Plot, Stage};
 use std::time::Duration;
-use transaction_model::{Checked, some_time};
+use workloads::{Checked, some_time};
 
 /// A fault waits so long for its moment. Then it hits any node.
 const AIMING_TIME_MAX: Duration = Duration::from_millis(1500);

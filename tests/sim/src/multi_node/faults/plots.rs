@@ -8,7 +8,7 @@ use crate::multi_node::fabric::{BROKER_PORT, Cut, Host, RETRANSMISSION_MAX};
 use crate::multi_node::world::{World, index_of};
 use base::{Monotonic, NodeId, PartitionId, PartitionIndex, Random};
 use std::time::Duration;
-use transaction_model::Checked;
+use workloads::Checked;
 
 const LOG: Log = Log { topic: Topic::Staged, index: 0 };
 /// Enough for a few round trips and commits.

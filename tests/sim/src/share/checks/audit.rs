@@ -8,7 +8,7 @@ use crate::share::scenario::Removal;
 use crate::share::terms::{GROUPS, QueueId, TOPIC, Verdict};
 use batch::RecordView;
 use std::collections::BTreeSet;
-use transaction_model::{Checked, Violation};
+use workloads::{Checked, Violation};
 
 /// `logs` has the batches of each replica of each partition. `letters` has the batches of the dead-letter topic.
 pub fn audit_records(ledger: &mut Ledger, removal: Removal, logs: &[Vec<&[u8]>], letters: &[u8]) -> Checked<()> {

@@ -4,7 +4,7 @@ use crate::groups::true_time;
 use crate::share::terms::{GROUPS, QueueId};
 use base::Monotonic;
 use std::time::Duration;
-use transaction_model::{
+use workloads::{
     Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed,
 };
 use wire::ResponseKind;

@@ -7,7 +7,7 @@ use crate::share::scenario::GroupRules;
 use crate::share::terms::{QueueId, Tick};
 use base::NodeId;
 use std::collections::BTreeMap;
-use transaction_model::Situations;
+use workloads::Situations;
 
 /// The events at which the simulation aims its faults, each with the last node that had it.
 #[derive(Clone, Copy, Debug, Default)]

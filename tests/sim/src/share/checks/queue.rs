@@ -5,7 +5,7 @@ use crate::share::terms::{QueueId, Tick, Verdict};
 use base::NodeId;
 use link::ShareState;
 use std::collections::BTreeMap;
-use transaction_model::{Checked, Violation};
+use workloads::{Checked, Violation};
 
 /// The stored state of a record that waits for its dead letter.
 pub const ARCHIVING: i8 = 3;

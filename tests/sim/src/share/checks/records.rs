@@ -6,7 +6,7 @@ use crate::share::terms::{PARTITIONS, TOPIC, Tick};
 use base::{PartitionId, PartitionIndex, Random, TopicId, Uuid, WallMillis};
 use batch::{BatchBuilder, BatchView, Batches, Codec, RecordView};
 use std::collections::{BTreeMap, BTreeSet};
-use transaction_model::{Checked, Violation};
+use workloads::{Checked, Violation};
 
 /// A batch with such a value takes the data plane's path for large batches.
 const LARGE_VALUE_BYTES: usize = 40_000;

@@ -9,7 +9,7 @@ use link::{
     ShareAnswer, ShareCall, ShareResult, ShareTask, ShareToControlPlane, ShareToDataplane, ToControlPlane, ToDataplane,
 };
 use std::collections::BTreeMap;
-use transaction_model::{Checked, Violation};
+use workloads::{Checked, Violation};
 use wire::ErrorCode;
 
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 
 use super::fetcher::{Fetcher, Role};
 use crate::multi_node::Shared;
-use transaction_model::{Checked, ClientAction, ClientProgress, History, ModelClient};
+use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient};
 use wire::ResponseKind;
 
 #[derive(Debug)]

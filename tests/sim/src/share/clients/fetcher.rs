@@ -13,7 +13,7 @@ use crate::share::terms::{PARTITIONS, QueueId, TOPIC, Tick, Verdict};
 use base::{Monotonic, NodeId, Random, Uuid};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use transaction_model::{Checked, ClientAction, ClientProgress, History, Violation, all_succeed, some_time};
+use workloads::{Checked, ClientAction, ClientProgress, History, Violation, all_succeed, some_time};
 use wire::messages::share_fetch_response::PartitionData;
 use wire::messages::{MetadataResponse, ShareFetchResponse};
 use wire::{ApiKey, ErrorCode, ResponseKind};

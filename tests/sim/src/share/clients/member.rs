@@ -5,7 +5,7 @@ use crate::share::scenario::HEARTBEAT_INTERVAL;
 use crate::share::terms::TOPIC;
 use base::{Random, Uuid};
 use std::collections::BTreeSet;
-use transaction_model::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, all_succeed};
+use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, all_succeed};
 use wire::messages::ShareGroupHeartbeatRequest;
 use wire::{ErrorCode, KafkaString, ResponseKind};
 

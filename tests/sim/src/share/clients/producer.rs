@@ -8,7 +8,7 @@ use crate::share::terms::TOPIC;
 use base::Random;
 use batch::BatchBuilder;
 use std::time::Duration;
-use transaction_model::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, all_succeed};
+use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, all_succeed};
 use wire::ResponseKind;
 use wire::messages::ProduceRequest;
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};

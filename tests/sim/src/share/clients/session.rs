@@ -5,7 +5,7 @@ use crate::scenario::pick;
 use crate::share::terms::Verdict;
 use base::{Random, Uuid};
 use std::collections::BTreeSet;
-use transaction_model::VersionedRequest;
+use workloads::VersionedRequest;
 use wire::KafkaString;
 use wire::messages::share_acknowledge_request::{self, AcknowledgePartition, AcknowledgeTopic};
 use wire::messages::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic, ForgottenTopic};

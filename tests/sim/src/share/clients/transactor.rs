@@ -7,7 +7,7 @@ use crate::share::terms::PARTITIONS;
 use base::{ProducerEpoch, ProducerId, Random, Sequence, WallMillis};
 use batch::BatchProducer;
 use std::time::Duration;
-use transaction_model::{
+use workloads::{
     Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, all_succeed, error_codes,
 };
 use wire::ResponseKind;

@@ -1,8 +1,8 @@
 //! A directory for remote segments, in the layout of Kafka's `LocalTieredStorage`.
 
-use super::broker::scratch_folder;
-use super::error::Result;
-use super::secured_run::texts_of;
+use crate::broker::scratch_folder;
+use crate::error::Result;
+use crate::secured_run::texts_of;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;

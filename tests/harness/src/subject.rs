@@ -1,15 +1,15 @@
 //! Starts Pollux: `pollux start` and its two child processes.
 
-use super::broker::{
+use crate::broker::{
     BaseSettings, BrokerOptions, BrokerProcess, NODE_PATIENCE, PROTOCOLS, ProcessesToKill, TargetFault,
     common_settings, free_ports, scratch_folder, wait_until_ready,
 };
-use super::error::Result;
-use super::metric;
-use super::nvme_target::{NvmeTarget, TargetOptions};
-use super::process::{self, Process, prefixed};
-use super::wait;
-use super::wiring::{Wiring, WiringOptions};
+use crate::error::Result;
+use crate::metric;
+use crate::nvme_target::{NvmeTarget, TargetOptions};
+use crate::process::{self, Process, prefixed};
+use crate::wait;
+use crate::wiring::{Wiring, WiringOptions};
 use rustix::process::Signal;
 use settings::{Cores, NodeConfig};
 use std::collections::BTreeMap;
@@ -307,7 +307,7 @@ impl BrokerProcess for Pollux {
     }
 
     fn pids(&self) -> Result<Vec<u32>> {
-        self.process.as_ref().map_or(Ok(Vec::new()), |process| Ok(crate::process::tree(process.id())?))
+        self.process.as_ref().map_or(Ok(Vec::new()), |process| Ok(crate::usage::tree(process.id())?))
     }
 
     fn log_tail(&self) -> String {

@@ -1,7 +1,7 @@
 //! A child process whose output goes to a file.
 
-use super::error::Result;
-use super::wait;
+use crate::error::Result;
+use crate::wait;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

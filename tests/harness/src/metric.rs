@@ -1,7 +1,7 @@
 //! Reads the metrics of a node of Pollux.
 
-use super::broker::NODE_PATIENCE;
-use super::error::Result;
+use crate::broker::NODE_PATIENCE;
+use crate::error::Result;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 

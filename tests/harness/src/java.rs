@@ -1,7 +1,7 @@
 //! Finds the jars of Apache Kafka, compiles against them, and starts a JVM.
 
-use super::error::Result;
-use super::process::{self, prefixed};
+use crate::error::Result;
+use crate::process::{self, prefixed};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,7 +11,7 @@ const COMPILING: Duration = Duration::from_secs(180);
 
 /// The root folder of the repository.
 pub fn workspace() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..")
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
 /// The folder with the jars of Apache Kafka: KAFKA_LIBS, or `target/kafka-libs`.

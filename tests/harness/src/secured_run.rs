@@ -1,9 +1,9 @@
 //! Secures all nodes and clients of this program, with the certificates in `tests/golden/tls`. The listeners keep their
 //! names, so the one with the name PLAINTEXT then has TLS.
 
-use super::error::Result;
-use super::java::workspace;
-use crate::client::{ClientSecurity, secure_all_connections};
+use crate::error::Result;
+use crate::java::workspace;
+use client::connection::{ClientSecurity, secure_all_connections};
 use settings::{SecurityProperties, SettingTexts};
 use std::path::PathBuf;
 use std::sync::OnceLock;

@@ -1,4 +1,5 @@
 //! Starts, stops and kills nodes of Apache Kafka and Pollux for tests.
+#![forbid(unsafe_code)]
 
 mod broker;
 mod error;
@@ -13,6 +14,7 @@ pub mod seaweed;
 pub mod secured_run;
 pub mod subject;
 pub mod tier_directory;
+pub mod usage;
 pub mod wait;
 pub mod wiring;
 

@@ -1,11 +1,11 @@
 //! What nodes of Apache Kafka and Pollux have in common: start, stop, kill, settings, ports and folders.
 
-use super::error::Result;
-use super::process::Process;
-use super::secured_run::{SecuredRun, texts_of};
-use super::wait;
-use super::wiring::WiringOptions;
-use crate::client::{CallError, Connection, api_versions_request};
+use crate::error::Result;
+use crate::process::Process;
+use crate::secured_run::{SecuredRun, texts_of};
+use crate::wait;
+use crate::wiring::WiringOptions;
+use client::connection::{CallError, Connection, api_versions_request};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};

@@ -1,6 +1,6 @@
 //! Waits for conditions.
 
-use super::error::Result;
+use crate::error::Result;
 use std::time::{Duration, Instant};
 
 /// Pause between two checks of a condition.

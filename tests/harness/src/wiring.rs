@@ -4,9 +4,9 @@
 //! two. A TAP device needs no pair: the node reads and writes its frames, and the clients use its interface. Each node
 //! has its own link and its own IP network, so that many can run at once.
 
-use super::error::Result;
-use super::network_namespace::NetworkNamespace;
-use super::process::prefixed;
+use crate::error::Result;
+use crate::network_namespace::NetworkNamespace;
+use crate::process::prefixed;
 use clap::{Args, ValueEnum};
 use std::fmt;
 use std::net::Ipv4Addr;

@@ -1,9 +1,9 @@
 //! Starts SeaweedFS as an S3 server on the loopback interface. `curl` sends the test's own requests to it.
 
-use super::broker::{NODE_PATIENCE, free_ports, scratch_folder};
-use super::error::Result;
-use super::process::{self, Process, prefixed};
-use super::{java, wait};
+use crate::broker::{NODE_PATIENCE, free_ports, scratch_folder};
+use crate::error::Result;
+use crate::process::{self, Process, prefixed};
+use crate::{java, wait};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};

@@ -2,11 +2,11 @@
 //!
 //! The namespace is an AIO bdev on a file in /dev/shm, with a fixed UUID. So it outlives the target.
 
-use super::broker::{NODE_PATIENCE, TargetFault, free_ports, scratch_folder};
-use super::error::Result;
-use super::memory_file::MemoryFile;
-use super::process::{self, Process, prefixed};
-use super::wait;
+use crate::broker::{NODE_PATIENCE, TargetFault, free_ports, scratch_folder};
+use crate::error::Result;
+use crate::memory_file::MemoryFile;
+use crate::process::{self, Process, prefixed};
+use crate::wait;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};

@@ -1,8 +1,8 @@
 //! Network namespaces without a name. The kernel removes one, with its interfaces and rules, when its last user ends.
 //! So nothing is left behind, even after `kill -9`.
 
-use super::error::Result;
-use super::process;
+use crate::error::Result;
+use crate::process;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use std::fs::File;
 use std::io::Read;
