@@ -1,8 +1,8 @@
 //! Runs the control plane's process with real sockets and files, and with a minimal data plane. This is a single test,
 //! because signals go to the whole process.
 
-use counters::{CoreCounters, Counter, mapping_bytes};
 use base::{CoreId, ListenerId, NodeId, Uuid};
+use counters::{CoreCounters, Counter, mapping_bytes};
 use link::{BoundListener, DataplaneHello, ForwardedRequest, Framer, ToControlPlane, ToDataplane, frame};
 use pollux_daemon::{
     DaemonError, DaemonOptions, MetricsListener, format_control_plane, formatted_ids, run_control_plane,

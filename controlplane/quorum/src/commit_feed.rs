@@ -4,14 +4,14 @@
 //! Also tells the state machines who leads. This replica's own leadership is told after everything before its epoch has
 //! been delivered, so that a new controller begins with complete state.
 
-use crate::batch_reader::{BatchReader, PIECE};
-use crate::disk::Ticket;
 use crate::event::{Delivery, DiskFailed, Leadership, QuorumFault};
 use crate::ids::SnapshotId;
 use crate::log::BatchLocation;
 use crate::outbox::Outbox;
 use crate::records;
 use crate::replicated_log::ReplicatedLog;
+use crate::storage::batch_reader::{BatchReader, PIECE};
+use crate::storage::disk::Ticket;
 use base::Offset;
 use bytes::Bytes;
 

@@ -1,9 +1,9 @@
 //! What goes into the quorum, and what comes out of it.
 
-use crate::disk::{DiskJob, DiskRead, Ticket};
 use crate::ids::SnapshotId;
 use crate::message::{Destination, IncomingRequestId, QuorumRequest, Reply, RequestId};
 use crate::records::CommittedBatch;
+use crate::storage::disk::{DiskJob, DiskRead, Ticket};
 use base::{LeaderEpoch, NodeId, Offset};
 use bytes::Bytes;
 

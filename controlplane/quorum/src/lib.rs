@@ -9,24 +9,13 @@
 //! protocol, rule by rule), `cluster` (simulated replicas), `full_disk` (needs root), `reference` (Apache Kafka).
 #![forbid(unsafe_code)]
 
-mod append_queue;
-mod batch_reader;
 mod commit_feed;
 mod config;
 mod context;
-mod disk;
-mod election;
 mod event;
-mod fetch_server;
-mod follower;
-mod format;
 mod ids;
-mod leader;
-mod load;
 mod log;
-mod memory_directory;
 mod message;
-mod metadata_directory;
 mod outbox;
 mod participant;
 mod peers;
@@ -34,36 +23,33 @@ pub mod protocol;
 mod quorum;
 mod records;
 mod replicated_log;
-mod role;
-mod snapshot_file;
+mod roles;
 mod snapshot_writer;
-mod space_reserve;
-mod state_files;
-mod stored_records;
+mod storage;
 mod voters;
 
-pub use append_queue::QuorumAppendError;
 pub use config::{BATCH_BYTES_MAX, BATCHES_WAITING_MAX, Config, LogLimits, SnapshotPolicy, Timing};
-pub use disk::{
-    DirectoryReader, DiskJob, DiskLane, DiskRead, FileName, Folder, PARTITION_FOLDER, StateFile, Step, Ticket,
-};
 pub use event::{Delivery, DiskFailed, Leadership, QuorumEvent, QuorumFault, QuorumOutputs, SentRequest};
-pub use format::{QuorumFormatOptions, format_directory};
 pub use ids::{KRaftVersionRange, OffsetAndEpoch, ReplicaKey, SnapshotId, Voter, VoterEndpoint, VoterSet};
-pub use load::{LoadReport, QuorumLoadError, read_meta};
-pub use memory_directory::MemoryDirectory;
 pub use message::{
     BeginEpochRequest, Destination, EndEpochRequest, FetchReply, FetchRequest, FetchSnapshotReply,
     FetchSnapshotRequest, FetchedLog, IncomingRequestId, QuorumDescription, QuorumError, QuorumRequest,
     ReplicaDescription, Reply, ReplyBody, RequestId, VoteRequest,
 };
-pub use metadata_directory::MetadataDirectory;
 pub use quorum::Quorum;
 pub use records::CommittedBatch;
-pub use role::StateName;
-pub use snapshot_file::snapshot_id;
+pub use roles::append_queue::QuorumAppendError;
+pub use roles::role::StateName;
 pub use snapshot_writer::SnapshotError;
-pub use space_reserve::{RESERVE_BYTES, RESERVE_FILE};
-pub use state_files::{MetaProperties, StoredFileError};
-pub use stored_records::{StoredRecords, is_stored_as_sole_voter, read_stored_records};
+pub use storage::disk::{
+    DirectoryReader, DiskJob, DiskLane, DiskRead, FileName, Folder, PARTITION_FOLDER, StateFile, Step, Ticket,
+};
+pub use storage::format::{QuorumFormatOptions, format_directory};
+pub use storage::load::{LoadReport, QuorumLoadError, read_meta};
+pub use storage::memory_directory::MemoryDirectory;
+pub use storage::metadata_directory::MetadataDirectory;
+pub use storage::snapshot_file::snapshot_id;
+pub use storage::space_reserve::{RESERVE_BYTES, RESERVE_FILE};
+pub use storage::state_files::{MetaProperties, StoredFileError};
+pub use storage::stored_records::{StoredRecords, is_stored_as_sole_voter, read_stored_records};
 pub use voters::changes::{DYNAMIC_KRAFT_VERSION, VoterChange, VoterChangeError};

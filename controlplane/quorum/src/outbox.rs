@@ -3,10 +3,10 @@
 //! A message must not leave before the vote or the epoch that it states is on disk. So messages wait here while
 //! `quorum-state` is being written.
 
-use crate::disk::{DiskJob, DiskLane, DiskRead, FileName, Step, Ticket};
 use crate::event::{Delivery, DiskFailed, QuorumFault, QuorumOutputs, SentRequest};
 use crate::ids::SnapshotId;
 use crate::message::{IncomingRequestId, Reply};
+use crate::storage::disk::{DiskJob, DiskLane, DiskRead, FileName, Step, Ticket};
 use std::collections::VecDeque;
 
 /// What a disk job is for. This decides what happens when the job ends.

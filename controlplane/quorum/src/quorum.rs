@@ -1,20 +1,20 @@
 //! One replica of the metadata log. It hands each event to the component that has to know, and collects what the caller
 //! has to do.
 
-use crate::append_queue::QuorumAppendError;
 use crate::commit_feed::CommitFeed;
 use crate::config::Config;
 use crate::context::Context;
-use crate::disk::{DirectoryReader, Ticket};
 use crate::event::{DiskFailed, QuorumEvent, QuorumOutputs};
 use crate::ids::{OffsetAndEpoch, ReplicaKey, SnapshotId, Voter, VoterEndpoint, VoterSet};
-use crate::load::{LoadReport, QuorumLoadError, load_directory};
 use crate::message::QuorumDescription;
 use crate::outbox::{JobPurpose, Outbox};
 use crate::participant::Participant;
 use crate::replicated_log::ReplicatedLog;
-use crate::role::StateName;
+use crate::roles::append_queue::QuorumAppendError;
+use crate::roles::role::StateName;
 use crate::snapshot_writer::{SnapshotError, SnapshotWriter};
+use crate::storage::disk::{DirectoryReader, Ticket};
+use crate::storage::load::{LoadReport, QuorumLoadError, load_directory};
 use crate::voters::changes::{VoterChange, VoterChangeError};
 use base::{LeaderEpoch, Monotonic, NodeId, Now, Offset, Random, WallMillis};
 use bytes::Bytes;

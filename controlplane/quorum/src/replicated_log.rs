@@ -1,15 +1,15 @@
 //! This replica's copy of the metadata log: the stored batches, the voters that its records name, and how far it is on
 //! disk and committed.
 
-use crate::append_queue::{AppendQueue, QuorumAppendError};
 use crate::config::SnapshotPolicy;
-use crate::disk::{DiskLane, Step};
 use crate::event::QuorumFault;
 use crate::ids::{OffsetAndEpoch, SnapshotId, VoterSet};
 use crate::log::{FetchPosition, SnapshotInfo, StoredLog};
 use crate::outbox::{JobPurpose, Outbox};
 use crate::records::{self, BatchInfo, ControlRecord};
-use crate::snapshot_file::SnapshotHeader;
+use crate::roles::append_queue::{AppendQueue, QuorumAppendError};
+use crate::storage::disk::{DiskLane, Step};
+use crate::storage::snapshot_file::SnapshotHeader;
 use crate::voters::history::VoterHistory;
 use base::{LeaderEpoch, Now, Offset};
 use bytes::Bytes;

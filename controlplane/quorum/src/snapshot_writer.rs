@@ -5,13 +5,13 @@
 use crate::commit_feed::CommitFeed;
 use crate::config::SnapshotPolicy;
 use crate::context::Context;
-use crate::disk::{DiskLane, FileName, Step};
 use crate::event::Delivery;
 use crate::ids::SnapshotId;
 use crate::log::SnapshotInfo;
 use crate::outbox::JobPurpose;
 use crate::replicated_log::ReplicatedLog;
-use crate::snapshot_file::SnapshotFile;
+use crate::storage::disk::{DiskLane, FileName, Step};
+use crate::storage::snapshot_file::SnapshotFile;
 use base::{Monotonic, Now, WallMillis};
 use bytes::Bytes;
 use std::time::Duration;

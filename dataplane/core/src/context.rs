@@ -5,8 +5,8 @@ use crate::mesh::Mesh;
 use crate::mesh::jobs::Jobs;
 use crate::mesh::message::{CoreMessage, NodeMessage};
 use arena::Arena;
-use counters::CoreCounters;
 use base::{CoreId, Now, Random};
+use counters::CoreCounters;
 use link::ToControlPlane;
 use net::Streams;
 

@@ -2,8 +2,8 @@
 
 use crate::common::*;
 use base::WallMillis;
-use counters::{Counter};
 use batch::BatchBuilder;
+use counters::Counter;
 use std::sync::Arc;
 use std::time::Instant;
 use tempfile::TempDir;

@@ -4,9 +4,9 @@
 use crate::common;
 
 use arena::SharedPages;
-use counters::{Counter, readings};
 use bytes::{Bytes, BytesMut};
 use common::*;
+use counters::{Counter, readings};
 use link::{ToControlPlane, ToDataplane};
 use std::io::Write;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,8 +1,8 @@
 //! A whole data plane of one core on the fake of SPDK.
 
 use crate::common::*;
-use counters::{Counter};
 use base::{DeviceName, Random};
+use counters::Counter;
 use nvme_device::spdk::SimDrive;
 use nvme_device::{Latency, SimDisk, SimOptions};
 use pollux_data_core::{DataplaneError, DataplaneOptions, claim_cpus, format_namespace, run_dataplane};

@@ -1,15 +1,15 @@
 //! The pages of one core. They begin with a hash of the catalog, so that no process misreads those of another build.
 
+use crate::catalog::{Counter, Histogram};
+use crate::histogram::{self, BUCKETS, HEAD_WORDS, HistogramSnapshot};
 use base::CoreId;
-use std::marker::PhantomData;
 use base::limits::ERROR_CODES;
+use std::marker::PhantomData;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 use std::time::Duration;
-use crate::catalog::{Counter, Histogram};
-use crate::histogram::{self, BUCKETS, HEAD_WORDS, HistogramSnapshot};
 
 /// The number of API keys with their own distribution. The last one also counts all higher keys.
 const API_KEYS: usize = 128;

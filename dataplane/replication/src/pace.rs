@@ -5,8 +5,8 @@
 
 use crate::options::Options;
 use crate::turn::FollowerTurn;
-use counters::Counter;
 use base::{IdMap, Monotonic, Offset, PartitionId};
+use counters::Counter;
 use partition::{FollowedLog, FollowerStanding, GIVE_WAY_BYTES, LogEnds, ThrottlePortion, ThrottleTicket};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;

@@ -2,9 +2,9 @@
 
 use crate::suite::{self, Rig, range};
 use base::Now;
-use nvme_plan::{Class, DeviceError, DeviceRequest, Namespace, Operation, Promise, Token};
 use harness::nvme_target::{NvmeTarget, TargetOptions};
 use harness::{NODE_PATIENCE, TargetFault, wait};
+use nvme_plan::{Class, DeviceError, DeviceRequest, Namespace, Operation, Promise, Token};
 use pollux_nvme_device::spdk::{NvmeOpenError, SpdkOptions};
 use pollux_nvme_device::{DeviceOpenError, DeviceOpenOptions, DeviceQueue, QueueOptions, open};
 use std::cell::RefCell;

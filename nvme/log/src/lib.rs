@@ -55,10 +55,10 @@ pub use opening::{
 pub use partition::Partition;
 pub use partition::cleanable::CleanableRange;
 pub use partition::epochs::EpochTable;
-pub use partition::producers::ProducerTable;
+pub use partition::producer_state::producers::ProducerTable;
+pub use partition::producer_state::transactions::Transactions;
 pub use partition::restart_state::RestartState;
 pub use partition::tiered::{RolledSegment, Untiered};
-pub use partition::transactions::Transactions;
 pub use read::block_cache::BlockCacheUse;
 pub use read::read_ahead::ResponseBytes;
 pub use scrub::rebuild::{BrokenChain, IndexRebuild};

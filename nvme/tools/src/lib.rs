@@ -7,45 +7,27 @@
 //! imports.
 #![forbid(unsafe_code)]
 
-mod batch_stream;
-mod check;
-mod checkpoint_image;
-mod copies;
-mod dump;
-mod dump_line;
+mod access;
+mod checking;
+mod contents;
 mod error;
-mod export;
-mod image;
-mod import;
-mod inspect;
-mod journal_walk;
-mod log_part;
-mod new_index;
-mod overlay;
-mod ownership;
-mod page_substitutes;
-mod partition_check;
-mod repair;
+mod layout;
+mod repairing;
 mod report;
-mod session;
-mod source;
-mod stored_topics;
-mod trial;
-mod unreadable;
 
-pub use check::{BytesRead, CheckOptions, check_namespace, check_source};
-pub use dump::{DumpTarget, DumpTargetError, dump};
-pub use dump_line::DumpLine;
+pub use access::inspect::{Inspection, inspect};
+pub use access::source::{BlockSource, DeviceSource};
+pub use checking::check::{BytesRead, CheckOptions, check_namespace, check_source};
+pub use checking::ownership::{BlockKind, StoredBlock, stored_blocks};
+pub use contents::dump::{DumpTarget, DumpTargetError, dump};
+pub use contents::dump_line::DumpLine;
+pub use contents::export::{TransferSummary, export, export_all};
+pub use contents::import::{import, import_device};
 pub use error::{BlockReadError, ToolError};
-pub use export::{TransferSummary, export, export_all};
-pub use import::{import, import_device};
-pub use inspect::{Inspection, inspect};
+pub use layout::stored_topics::{StoredTopics, stored_topics};
 pub use nvme_log::OpenError;
-pub use ownership::{BlockKind, StoredBlock, stored_blocks};
-pub use repair::{RepairOptions, RepairPlan, plan_repair, repair, repair_device};
+pub use repairing::repair::{RepairOptions, RepairPlan, plan_repair, repair, repair_device};
 pub use report::{
     CheckReport, CheckStatus, Finding, GivenUpOffsets, LaneReport, Loss, Prediction, RepairReport, Severity,
     SuspectPartition,
 };
-pub use source::{BlockSource, DeviceSource};
-pub use stored_topics::{StoredTopics, stored_topics};

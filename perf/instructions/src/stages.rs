@@ -120,7 +120,7 @@ pub const STAGES: &[Stage] = &[
         places: &[
             "dataplane/:next_deadline",
             "dataplane/:on_time",
-            "dataplane/base/src/timer_wheel.rs",
+            "dataplane/base/src/time/timer_wheel.rs",
             "nvme/:next_deadline",
         ],
     },
@@ -174,7 +174,7 @@ mod tests {
             ("/home/nvme/pollux/dataplane/net/src/new.rs", "next_deadline", Some("timers")),
             ("/home/a/nvme/log/src/new.rs", "new", Some("commit")),
             ("/home/a/nvme/new/src/lib.rs", "new", Some(OTHER)),
-            ("/home/a/dataplane/base/src/slots.rs", "get", None),
+            ("/home/a/dataplane/base/src/collections/slots.rs", "get", None),
             ("/rustc/1234/library/alloc/src/vec/mod.rs", "push", None),
         ] {
             assert_eq!(name(file, function), expected, "{file} {function}");

@@ -1,9 +1,9 @@
 //! Measures what it costs to count one answered request: in nanoseconds, with warm and with cold caches. To count
 //! instructions, run it with `valgrind --tool=callgrind --toggle-collect='*count_one*'`.
 
-use counters::{CoreCounters, heap_words};
 use base::{CoreId, Random};
 use clap::Parser;
+use counters::{CoreCounters, heap_words};
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 

@@ -1,12 +1,12 @@
 //! The consumers of a run and their connections. Each reads some of the partitions.
 
-use crate::admin::Admin;
-use crate::background::{Answer, Background, Question};
-use crate::cluster::Cluster;
+use crate::brokers::admin::Admin;
+use crate::brokers::background::{Answer, Background, Question};
+use crate::brokers::cluster::Cluster;
+use crate::brokers::links::{LinkEvent, Links};
+use crate::brokers::routes::{Owner, Routes};
 use crate::error::{PerfError, refused};
 use crate::fetcher::{FetchOptions, FetchedTopic, Fetcher, NEWEST, RecordSink};
-use crate::links::{LinkEvent, Links};
-use crate::routes::{Owner, Routes};
 use base::Monotonic;
 use client::Properties;
 use std::fmt::Display;

@@ -9,38 +9,24 @@
 //! `controlplane/pollux/tests`, which runs the executable against a node.
 #![forbid(unsafe_code)]
 
-mod admin;
-mod arrivals;
-mod background;
+mod brokers;
 mod clock;
-mod cluster;
-mod consume;
-mod consume_stats;
-mod date_format;
-mod end_to_end;
 mod error;
 mod fetcher;
 mod fetchers;
-mod group;
-mod latencies;
-mod links;
-mod metrics;
+mod measurements;
 #[cfg(test)]
 mod model_broker;
-mod options;
 mod payload;
-mod picture;
-mod produce;
-mod produce_stats;
 mod producer;
 mod producers;
-mod report;
-mod routes;
+mod results;
 
 pub use error::PerfError;
 
 use clap::Subcommand;
 use error::refused;
+use measurements::{consume, end_to_end, produce};
 use std::io::Write;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;

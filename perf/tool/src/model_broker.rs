@@ -1,6 +1,6 @@
 //! A model of a cluster for tests: it checks sequences as Kafka does, and keeps what was appended.
 
-use crate::cluster::{Broker, Cluster};
+use crate::brokers::cluster::{Broker, Cluster};
 use crate::producer::{ProduceFormat, Producer, ProducerSettings, RequestOptions};
 use base::{Monotonic, ProducerEpoch, ProducerId, Random, Uuid};
 use batch::{BatchView, Records, inflate};

@@ -1,14 +1,14 @@
 //! The producers of a run and their connections. Each producer has a connection of its own to each broker.
 
-use crate::admin::Admin;
-use crate::background::{Answer, Background, Question};
-use crate::cluster::Cluster;
+use crate::brokers::admin::Admin;
+use crate::brokers::background::{Answer, Background, Question};
+use crate::brokers::cluster::Cluster;
+use crate::brokers::links::{LinkEvent, Links};
+use crate::brokers::routes::{Owner, Routes};
 use crate::error::{PerfError, refused};
-use crate::links::{LinkEvent, Links};
 use crate::producer::{
     DeliverySink, NewRecord, ProduceFormat, Producer, ProducerCounts, ProducerSettings, RequestOptions,
 };
-use crate::routes::{Owner, Routes};
 use base::{Monotonic, Now, Random};
 use std::collections::VecDeque;
 use std::fmt::Display;

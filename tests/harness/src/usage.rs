@@ -41,7 +41,7 @@ pub fn usage(pids: &[u32]) -> io::Result<Usage> {
 }
 
 /// The user time plus the system time of a process. Each of the two is rounded down to clock ticks.
-pub(crate) fn cpu_in_ticks(pid: u32) -> io::Result<Duration> {
+pub fn cpu_in_ticks(pid: u32) -> io::Result<Duration> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
     Ok(parse_stat(&stat).ok_or_else(|| odd("stat"))?.cpu)
 }
@@ -98,7 +98,7 @@ fn run_delay(pid: u32) -> io::Result<Duration> {
     Ok(sum)
 }
 
-pub(crate) fn odd(what: &str) -> io::Error {
+pub fn odd(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("/proc: {what} reads otherwise than expected"))
 }
 
@@ -136,7 +136,7 @@ pub fn tree(root: u32) -> io::Result<Vec<u32>> {
 
 /// CPU time of all other processes, without kernel threads, whose work belongs to the measurement. Processes that end
 /// between two calls are missed.
-pub(crate) fn cpu_of_others(ours: &BTreeSet<u32>) -> io::Result<Duration> {
+pub fn cpu_of_others(ours: &BTreeSet<u32>) -> io::Result<Duration> {
     const KERNEL_THREADS: u32 = 2;
     let mut sum = Duration::ZERO;
     for entry in fs::read_dir("/proc")? {
@@ -159,7 +159,7 @@ pub struct CoreTime {
     pub stolen: Duration,
 }
 
-pub(crate) fn core_time(core: usize) -> io::Result<CoreTime> {
+pub fn core_time(core: usize) -> io::Result<CoreTime> {
     let text = fs::read_to_string("/proc/stat")?;
     parse_core(&text, core).ok_or_else(|| odd("stat"))
 }

@@ -4,8 +4,8 @@
 use crate::cluster::{CLUSTER, DIRECTORY, NODE};
 use crate::port_network::PortNetwork;
 use arena::{Arena, ArenaSize};
-use counters::{CoreCounters, CoreReadings, Counter, heap_words, readings};
 use base::{BLOCK_SIZE, CoreId, ListenerId, Monotonic, NodeId, Now, Random, Sleeper, Uuid};
+use counters::{CoreCounters, CoreReadings, Counter, heap_words, readings};
 use data_core::{Core, CoreParts, LINK_LISTENER, NodeServices, NodeServicesOptions, meshes};
 use net::Streams;
 use net::sim::{SimNetwork, SimStreams};

@@ -8,8 +8,8 @@ use pollux_sim::cluster_parts::{
 };
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
-use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, error_codes};
 use wire::ResponseKind;
+use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, error_codes};
 
 const LOG: Log = Log { topic: Topic::Kept, index: 0 };
 

@@ -12,11 +12,11 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime};
+use wire::ResponseKind;
 use workloads::{
     Audit, ClientAction, ClientProgress, History, ModelClient, Setup, TransactionProtocol, TransactionalIdOptions,
     VersionedRequest, WorkloadOptions, workload_clients,
 };
-use wire::ResponseKind;
 
 /// The partitions of each topic of the coordinators.
 const INTERNAL_PARTITIONS: i32 = 3;

@@ -7,12 +7,12 @@ mod epochs;
 mod segment;
 mod tail;
 
-use crate::batch_reader::BatchReader;
 use crate::config::LogLimits;
-use crate::disk::{FileName, Folder, StateFile, Step, replace};
 use crate::ids::{OffsetAndEpoch, SnapshotId};
 use crate::records::BatchInfo;
-use crate::state_files::encode_epochs;
+use crate::storage::batch_reader::BatchReader;
+use crate::storage::disk::{FileName, Folder, StateFile, Step, replace};
+use crate::storage::state_files::encode_epochs;
 use base::{LeaderEpoch, Offset, WallMillis};
 use bytes::Bytes;
 use epochs::EpochStarts;

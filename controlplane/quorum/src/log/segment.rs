@@ -1,7 +1,7 @@
 //! One segment of the log: its size, and its two sparse indexes in Kafka's format.
 
-use crate::disk::{FileName, Step};
 use crate::records::BatchInfo;
+use crate::storage::disk::{FileName, Step};
 use base::{Offset, WallMillis};
 use bytes::{BufMut, Bytes, BytesMut};
 

@@ -2,17 +2,17 @@
 
 use super::Participant;
 use crate::context::Context;
-use crate::fetch_server::{Answer, FetchServer, refuse_fetch, refuse_snapshot};
-use crate::follower::Follower;
 use crate::ids::{EPOCH_MAX, EPOCH_STEP_MAX, ReplicaKey, VoterEndpoint};
-use crate::leader::Leader;
 use crate::message::{
     BeginEpochRequest, EndEpochRequest, IncomingRequestId, QuorumError, QuorumRequest, Reply, ReplyBody, RequestId,
     VoteRequest,
 };
 use crate::peers::RequestPurpose;
-use crate::role::Role;
-use crate::state_files::ElectionState;
+use crate::roles::fetch_server::{Answer, FetchServer, refuse_fetch, refuse_snapshot};
+use crate::roles::follower::Follower;
+use crate::roles::leader::Leader;
+use crate::roles::role::Role;
+use crate::storage::state_files::ElectionState;
 use base::{LeaderEpoch, NodeId, Now, Offset};
 
 impl Participant {

@@ -1,8 +1,8 @@
 //! Tells the operator about one core's ports: their metrics, the state of their links, conflicts about their addresses,
 //! and their connections. The driver calls it between two turns.
 
-use counters::{CoreCounters, Counter};
 use base::{CoreId, Monotonic, RepeatedEvents};
+use counters::{CoreCounters, Counter};
 use inspect::{ConnectionLister, ConnectionRow, ListingPlace};
 use net::{PortId, PortNotice, PortStatus, Ports};
 use port::PortLoss;

@@ -3,8 +3,8 @@
 use crate::context::CoreContext;
 use crate::mesh::jobs::JobOwner;
 use crate::mesh::message::NewClient;
-use counters::Counter;
 use base::{IdMap, ListenerId, Principal, RepeatedEvents, Work};
+use counters::Counter;
 use net::{Close, HandshakeStep, StreamId, Streams, TlsNews};
 use offload::Offload;
 use std::any::Any;

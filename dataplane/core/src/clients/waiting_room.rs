@@ -102,8 +102,8 @@ mod tests {
     use crate::node::acceptor::Acceptor;
     use crate::node::connection_quotas::ConnectionLimits;
     use arena::Arena;
-    use counters::{CoreCounters, heap_words};
     use base::{CoreId, Now, Random, Sleeper};
+    use counters::{CoreCounters, heap_words};
     use net::StreamEvent;
     use net::sim::{PeerState, SimFaults, SimNetwork, SimPeer, SimStreams};
     use offload::InlineOffload;

@@ -1,7 +1,7 @@
 //! The jobs that a core has given to helper threads, and who gets the result of each.
 
-use counters::{CoreCounters, Counter, Histogram};
 use base::{IdMap, Monotonic, NodeId, Work};
+use counters::{CoreCounters, Counter, Histogram};
 use handoff::PendingRequestId;
 use offload::{Job, JobClass, JobToken, Offload};
 use partition::JobId;

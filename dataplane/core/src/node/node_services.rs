@@ -21,8 +21,8 @@ use crate::startup::calibration::{FlushCalibration, Measurement};
 use crate::storage::cleaner_report::log_pass;
 use crate::storage::partition_report::PartitionReportCollector;
 use arena::Arena;
-use counters::Counter;
 use base::{CoreId, ListenerId, Monotonic, Now, PartitionId, RepeatedEvents, Work};
+use counters::Counter;
 use handoff::{ClusterNews, Outcome};
 use link::{
     DataplaneHello, InternalAppendMessage, InternalAppendRefusal, InternalReadRefusal, ToControlPlane, ToDataplane,

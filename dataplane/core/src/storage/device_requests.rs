@@ -1,8 +1,8 @@
 //! The requests of one core to the device. Requests that a client may wait for are submitted before the loop sends its
 //! answers, and background requests after that.
 
-use counters::{CoreCounters, Counter, Histogram};
 use base::{IdMap, Monotonic, Now};
+use counters::{CoreCounters, Counter, Histogram};
 use nvme_plan::{Completion, DeviceError, Namespace, Operation, Plan, Promise, Token};
 use std::time::Duration;
 
@@ -182,8 +182,8 @@ fn submit_plan(namespace: &mut impl Namespace, now: Now, plan: &mut Plan) -> usi
 #[cfg(test)]
 mod tests {
     use super::*;
-    use counters::heap_words;
     use base::{BLOCK_SIZE, Block, BlockRange, CoreId, WallMillis};
+    use counters::heap_words;
     use nvme_plan::{Class, DeviceRequest, Geometry};
 
     const QUEUE_DEPTH: usize = 4;

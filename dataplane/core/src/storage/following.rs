@@ -3,8 +3,8 @@
 use crate::context::CoreContext;
 use crate::driver::watchdog::Step;
 use crate::mesh::jobs::JobOwner;
-use counters::CoreCounters;
 use base::{Call, Monotonic, NodeId, Work};
+use counters::CoreCounters;
 use net::{StreamEvent, Streams};
 use nvme_log::Store;
 use offload::Offload;

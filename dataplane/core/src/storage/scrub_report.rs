@@ -1,7 +1,7 @@
 //! Turns what the scrub finds into log lines and metrics (nvme/DECAY.md#the-scrub).
 
-use counters::{CoreCounters, Counter};
 use base::{Offset, PartitionId, WallMillis};
+use counters::{CoreCounters, Counter};
 use nvme_log::{BlockClass, LogSlot, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -2,9 +2,9 @@
 
 use super::script::*;
 use crate::common::{fetch_request, records};
-use counters::Counter;
 use base::{ProducerEpoch, ProducerId, Sequence, WallMillis};
 use batch::{BatchBuilder, BatchProducer, EndTransaction};
+use counters::Counter;
 use wire::ErrorCode;
 use wire::messages::FetchRequest;
 use wire::messages::fetch_response::PartitionData;

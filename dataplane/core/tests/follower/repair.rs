@@ -2,9 +2,9 @@
 
 use super::script::*;
 use crate::common::*;
-use counters::Counter;
 use base::*;
 use batch::{BatchBuilder, BatchProducer};
+use counters::Counter;
 use link::RepairProgress::{Blocked, CaughtUp, Paused};
 use link::*;
 use std::os::unix::fs::FileExt;

@@ -1,10 +1,10 @@
 //! A real data plane as broker 1, whose leader, broker 2, is played by the test.
 
 use crate::common::*;
-use counters::Counter;
 use base::*;
 use batch::BatchBuilder;
 use bytes::{Bytes, BytesMut};
+use counters::Counter;
 use link::*;
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};

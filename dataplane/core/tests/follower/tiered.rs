@@ -2,9 +2,9 @@
 
 use super::script::*;
 use crate::common::{DEADLINE, fetch_request};
-use counters::Counter;
 use base::*;
 use batch::{BatchBuilder, BatchProducer};
+use counters::Counter;
 use link::TierStep;
 use std::io::{Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};

@@ -2,8 +2,8 @@
 
 use crate::follower::{FetchPosition, FollowError, FollowedLog};
 use crate::repair::source_check::SourceCheck;
-use counters::{CoreCounters, Counter};
 use base::{LeaderEpoch, Monotonic, Now, Offset};
+use counters::{CoreCounters, Counter};
 use link::{Defect, DefectKind, RepairOrder, RepairProgress, RepairStep, ReplicaReport};
 use nvme_log::{LogSlot, Remedy, Store};
 use std::time::Duration;

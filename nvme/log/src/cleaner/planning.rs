@@ -3,7 +3,7 @@
 
 use crate::cleaning::{PassError, PassOptions};
 use crate::partition::Partition;
-use crate::partition::transactions::overlapping;
+use crate::partition::producer_state::transactions::overlapping;
 use arena::BufferRef;
 use base::{Offset, ProducerId, WallMillis};
 use compaction::{AbortedTransaction, CompactionPlan, KeyBudget, LastOfProducer};

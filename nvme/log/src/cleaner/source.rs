@@ -6,7 +6,7 @@ use crate::cleaning::PassError;
 use crate::device::device_requests::{CleanerRead, Purpose};
 use crate::partition::Partition;
 use crate::partition::extent::Extent;
-use crate::partition::part::PlacedPart;
+use crate::partition::layout::part::PlacedPart;
 use crate::read::chunks::{ReadChunk, from_memory, on_device};
 use crate::read::read_cache::ReadCache;
 use crate::read::read_scheduler::ReadScheduler;

@@ -2,8 +2,8 @@
 
 use crate::api::LogPart;
 use crate::partition::Partition;
-use crate::partition::part::PlacedPart;
-use crate::partition::segments::empty_segment;
+use crate::partition::layout::part::PlacedPart;
+use crate::partition::layout::segments::empty_segment;
 use base::Offset;
 use nvme_format::blob::Segment;
 use std::ops::Range;

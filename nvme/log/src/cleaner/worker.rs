@@ -5,7 +5,7 @@ use super::planning::Planning;
 use super::steps::StepSegments;
 use crate::cleaning::PassError;
 use crate::partition::extent::{STRETCH_MAX, STRETCH_TARGET};
-use crate::partition::segments::note_in_segment;
+use crate::partition::layout::segments::note_in_segment;
 use crate::read::chunks::ReadChunk;
 use crate::write::sum::Sum;
 use arena::Parcel;

@@ -2,8 +2,8 @@
 
 use crate::api::Remedy;
 use crate::partition::Partition;
-use crate::partition::entry_list::EntryList;
 use crate::partition::extent::Extent;
+use crate::partition::layout::entry_list::EntryList;
 use base::{Offset, Tenancy};
 use batch::BatchView;
 use nvme_format::crc;

@@ -2,7 +2,7 @@
 
 use crate::api::LogSlot;
 use crate::deletion::truncations::Truncations;
-use crate::partition::producer_pages::REMOVAL_BYTES_MAX;
+use crate::partition::producer_state::producer_pages::REMOVAL_BYTES_MAX;
 use crate::resources::Resources;
 use crate::space::core_space::NoSpace;
 use crate::space::reserves::{Claimant, with_overhead};

@@ -5,7 +5,7 @@ use crate::api::{ExpiredRecords, LogEvent, LogSlot, SpaceLevel};
 use crate::config::Tiering;
 use crate::deletion::truncations::Truncations;
 use crate::partition::Partition;
-use crate::partition::segments::{DELETED_AT_ONCE, LogEnd, retained_from};
+use crate::partition::layout::segments::{DELETED_AT_ONCE, LogEnd, retained_from};
 use crate::resources::Resources;
 use crate::write::changes::change;
 use base::{DeletionClock, Monotonic, Now, Offset, WallMillis};

@@ -4,9 +4,9 @@
 
 use crate::api::ReadPlan;
 use crate::partition::Partition;
-use crate::partition::earlier_states::EarlierStates;
-use crate::partition::entry_list::EntryList;
-use crate::partition::producers::{note_batch, note_marker, transaction_ended, unknown};
+use crate::partition::layout::entry_list::EntryList;
+use crate::partition::producer_state::earlier_states::EarlierStates;
+use crate::partition::producer_state::producers::{note_batch, note_marker, transaction_ended, unknown};
 use crate::read::locate::SearchedLog;
 use base::{Offset, Position, WallMillis};
 use batch::{BatchHeader, BatchView, EndTransaction, NO_TIMESTAMP};

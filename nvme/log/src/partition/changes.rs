@@ -3,8 +3,8 @@
 use super::Partition;
 use super::epochs::NO_EPOCH;
 use super::extent::Extent;
+use super::layout::segments::empty_segment;
 use super::restart_state::RestartState;
-use super::segments::empty_segment;
 use super::state_size::{EPOCH_BYTES, EXTENT_BYTES, INDEX_ENTRY_BYTES, SEGMENT_BYTES};
 use crate::journal::commit_effects::FreedExtent;
 use base::{BlockRange, Offset, Tenancy};

@@ -1,8 +1,8 @@
 //! Which segments of a compacted log a pass may clean, and whether a pass is due. While the namespace has plenty of
 //! space, the rules are Kafka's.
 
-use super::parts::LogParts;
-use super::segments::{millis, newest_time};
+use super::layout::parts::LogParts;
+use super::layout::segments::{millis, newest_time};
 use crate::api::SpaceLevel;
 use crate::config::CompactionConfig;
 use base::{Offset, WallMillis};

@@ -3,28 +3,16 @@
 
 pub mod changes;
 pub mod cleanable;
-pub mod earlier_states;
-pub mod entry_list;
 pub mod epochs;
 pub mod extent;
-pub mod extent_list;
-pub mod history;
-pub mod log_bytes;
-pub mod part;
-pub mod parts;
+pub(crate) mod layout;
 pub mod pending_records;
-pub mod producer_pages;
-pub mod producers;
-pub mod recent_history;
+pub(crate) mod producer_state;
 pub mod recovery;
 pub mod restart_state;
-pub mod rollback;
-pub mod segments;
 pub mod state_size;
 pub mod stored;
-pub mod tail;
 pub mod tiered;
-pub mod transactions;
 
 mod durable_end;
 
@@ -39,20 +27,20 @@ use cleanable::CleanableRange;
 use durable_end::DurableEnd;
 use epochs::EpochTable;
 use extent::{DirectWrite, Extent};
-use history::History;
-use log_bytes::LogBytes;
+use layout::log_bytes::LogBytes;
+use layout::parts::LogParts;
+use layout::segments::empty_segment;
+use layout::tail::TailBytes;
 use nvme_format::blob::Segment;
 use nvme_format::record::{AppendFacts, Link, Version};
-use parts::LogParts;
 use pending_records::PendingRecords;
-use producers::ProducerTable;
-use rollback::{Remains, Rollback};
-use segments::empty_segment;
+use producer_state::history::History;
+use producer_state::producers::ProducerTable;
+use producer_state::rollback::{Remains, Rollback};
+use producer_state::transactions::Transactions;
 use state_size::{BlobSize, EPOCH_BYTES, SEGMENT_BYTES, StateSize};
 use std::ops::Range;
-use tail::TailBytes;
 use tiered::{PlacedSegment, RolledSegment, Untiered, rolled_from, untiered_from};
-use transactions::Transactions;
 
 #[derive(Default)]
 pub struct Partition {

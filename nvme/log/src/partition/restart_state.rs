@@ -2,7 +2,7 @@
 
 use super::Partition;
 use super::epochs::EpochTable;
-use super::producers::ProducerTable;
+use super::producer_state::producers::ProducerTable;
 use super::state_size::{EPOCH_BYTES, StateSize};
 use base::Offset;
 use nvme_format::blob::{EpochStart, ProducerState};

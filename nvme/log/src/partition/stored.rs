@@ -2,12 +2,12 @@
 
 use super::Partition;
 use super::epochs::EpochTable;
-use super::history::History;
-use super::parts::LogParts;
-use super::producer_pages::{ProducerPage, ProducerPages};
-use super::producers::ProducerTable;
+use super::layout::parts::LogParts;
+use super::producer_state::history::History;
+use super::producer_state::producer_pages::{ProducerPage, ProducerPages};
+use super::producer_state::producers::ProducerTable;
+use super::producer_state::transactions::Transactions;
 use super::state_size::room_to_grow;
-use super::transactions::Transactions;
 use crate::lists::archived_list::ArchivedList;
 use crate::lists::{Listing, PageSink, Paging};
 use base::{Position, ShardId};

@@ -1,10 +1,10 @@
 //! The rolled segments of a log, as tiered storage copies them (nvme/TIERING.md).
 
-use super::log_bytes::LogBytes;
-use super::part::PlacedPart;
-use super::parts::LogParts;
-use super::segments::newest_time;
-use super::transactions::Transactions;
+use super::layout::log_bytes::LogBytes;
+use super::layout::part::PlacedPart;
+use super::layout::parts::LogParts;
+use super::layout::segments::newest_time;
+use super::producer_state::transactions::Transactions;
 use base::{Offset, WallMillis};
 use nvme_format::blob::Segment;
 use std::ops::Range;

@@ -5,7 +5,7 @@
 
 use crate::api::LogSlot;
 use crate::lists::archived_list::Section;
-use crate::partition::transactions::{Transactions, overlapping};
+use crate::partition::producer_state::transactions::{Transactions, overlapping};
 use base::Offset;
 use nvme_format::Malformed;
 use nvme_format::blob::AbortedRange;

@@ -2,7 +2,7 @@
 
 use super::read_cache::ReadCache;
 use crate::partition::extent::Extent;
-use crate::partition::log_bytes::LogBytes;
+use crate::partition::layout::log_bytes::LogBytes;
 use arena::BufferRef;
 use base::{BLOCK_SIZE, Offset};
 use nvme_format::BlockMap;

@@ -3,12 +3,12 @@
 
 use crate::api::{FoundSpan, Located, LogPart, LogPosition, LogSlot, Part, ReadPlan, Relocated, Stretch};
 use crate::partition::Partition;
-use crate::partition::entry_list::EntryList;
 use crate::partition::extent::Extent;
-use crate::partition::log_bytes::LogBytes;
-use crate::partition::part::PlacedPart;
-use crate::partition::segments::largest_of;
-use crate::partition::tail::TailPiece;
+use crate::partition::layout::entry_list::EntryList;
+use crate::partition::layout::log_bytes::LogBytes;
+use crate::partition::layout::part::PlacedPart;
+use crate::partition::layout::segments::largest_of;
+use crate::partition::layout::tail::TailPiece;
 use crate::read::read_cache::ReadCache;
 use crate::resources::Resources;
 use crate::space::replaced_extents::ReplacedExtents;

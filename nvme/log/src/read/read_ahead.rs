@@ -6,7 +6,7 @@ use super::block_cache::{AWAITED_TIME, BlockCache};
 use super::wanted_read::{LEFT_TO_APPENDS, numbers_of};
 use crate::api::{LogPosition, LogSlot, Stretch};
 use crate::device::device_requests::{BlockSpan, Purpose};
-use crate::partition::log_bytes::LogBytes;
+use crate::partition::layout::log_bytes::LogBytes;
 use crate::resources::Resources;
 use base::{BLOCK_SIZE, IdMap, Monotonic, Tenancy};
 use nvme_plan::{Class, Completion, Operation};

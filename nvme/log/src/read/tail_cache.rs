@@ -3,7 +3,7 @@
 
 use crate::api::LogSlot;
 use crate::partition::Partition;
-use crate::partition::log_bytes::TailEviction;
+use crate::partition::layout::log_bytes::TailEviction;
 use crate::resources::Resources;
 use base::Monotonic;
 use base::limits::IDLE_MEMORY_TIME;

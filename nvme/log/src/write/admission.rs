@@ -5,7 +5,7 @@ use crate::api::LogSlot;
 use crate::config::ReserveUse;
 use crate::partition::Partition;
 use crate::partition::extent::{STRETCH_MAX, blocks_for, entries_for};
-use crate::partition::producer_pages::CHANGE_BYTES_MAX;
+use crate::partition::producer_state::producer_pages::CHANGE_BYTES_MAX;
 use crate::partition::state_size::{INDEX_ENTRY_BYTES, StateSize};
 use crate::resources::Resources;
 use crate::space::core_space::{CoreSpace, NoSpace};

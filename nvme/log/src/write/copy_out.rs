@@ -4,7 +4,7 @@
 use crate::api::LogSlot;
 use crate::device::device_requests::{ExtentWrite, Purpose};
 use crate::partition::extent::Extent;
-use crate::partition::log_bytes::CopyOutStep;
+use crate::partition::layout::log_bytes::CopyOutStep;
 use crate::resources::Resources;
 use crate::write::extent_bytes::ExtentBytes;
 use base::{BLOCK_SIZE, Now};

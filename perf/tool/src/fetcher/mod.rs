@@ -6,8 +6,8 @@ mod format;
 
 pub(crate) use format::{FetchOptions, FetchedTopic, NEWEST};
 
-use crate::cluster::Cluster;
-use crate::latencies::Latencies;
+use crate::brokers::cluster::Cluster;
+use crate::results::latencies::Latencies;
 use base::Monotonic;
 use batch::{Batches, Codec, RecordView, Records, inflate};
 use client::connection::CallError;

@@ -1,5 +1,5 @@
 use super::*;
-use crate::cluster::Broker;
+use crate::brokers::cluster::Broker;
 use base::{Offset, Uuid, WallMillis};
 use batch::BatchBuilder;
 use bytes::{Bytes, BytesMut};

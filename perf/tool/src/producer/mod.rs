@@ -12,7 +12,7 @@ pub(crate) use format::{ProduceFormat, RequestOptions};
 pub(crate) use queue::{NewRecord, RecordMark, record_size_max};
 pub(crate) use settings::ProducerSettings;
 
-use crate::cluster::Cluster;
+use crate::brokers::cluster::Cluster;
 use base::{Monotonic, Now, ProducerEpoch, ProducerId, Random};
 use batch::partition_of_key;
 use batch::{BatchProducer, Codec};

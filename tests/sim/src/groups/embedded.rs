@@ -3,10 +3,10 @@
 use super::terms::{Holdings, Role, by_topic, holdings_of};
 use super::topics::topic_named;
 use bytes::{BufMut, Bytes, BytesMut};
-use workloads::{Checked, Violation};
 use wire::messages::ConsumerProtocolAssignment;
 use wire::messages::consumer_protocol_assignment::TopicPartition;
 use wire::{Decoder, Message};
+use workloads::{Checked, Violation};
 
 const VERSION: i16 = 3;
 

@@ -7,9 +7,6 @@ use crate::scenario::pick;
 use base::{GROUP_TOPIC, NodeId, Random};
 use std::collections::VecDeque;
 use std::time::Duration;
-use workloads::{
-    Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, all_succeed, some_time,
-};
 use wire::messages::create_partitions_request::CreatePartitionsTopic;
 use wire::messages::create_topics_request::CreatableTopic;
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -17,6 +14,9 @@ use wire::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteTopicsRequest, IncrementalAlterConfigsRequest,
 };
 use wire::{ErrorCode, ResponseKind};
+use workloads::{
+    Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, all_succeed, some_time,
+};
 
 const TIMEOUT_MS: i32 = 1000;
 const DEFAULT_REPLICATION: i16 = -1;

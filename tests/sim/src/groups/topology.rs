@@ -2,8 +2,8 @@
 //! from there into a store. The first has no state, so its source may grow.
 
 use super::topics::REPARTITION;
-use workloads::{Checked, Violation};
 use wire::messages::streams_group_heartbeat_request::{Subtopology, TopicInfo, Topology};
+use workloads::{Checked, Violation};
 
 pub const CHANGELOG: &str = "streams-counts-changelog";
 /// Both internal topics have so many partitions.

@@ -9,8 +9,8 @@ use net::sim::{PeerState, SimNetwork, SimPeer};
 use node::{ControlPlane, ControlPlaneEvent, ControlPlaneJob, ControlPlaneOptions, ExitReason, NetworkWork};
 use std::time::Duration;
 use tier_link::ControlToTier;
-use workloads::{Checked, Violation};
 use wire::ErrorCode;
+use workloads::{Checked, Violation};
 
 const RECONNECT_PAUSE: Duration = Duration::from_millis(10);
 

@@ -7,8 +7,8 @@ use super::terms::{DEAD_LETTER_TOPIC, PARTITIONS, TOPIC};
 use crate::groups::{Operator, move_leaders};
 use crate::multi_node::{COORDINATOR_PARTITIONS, ClusterOutcome, Faults, Machine, World, run_world};
 use crate::scenario::pick;
-use counters::Counter;
 use base::{GROUP_TOPIC, NodeId, PartitionId, PartitionIndex, Random, SHARE_TOPIC};
+use counters::Counter;
 use std::time::Duration;
 use workloads::{Checked, Violation, some_time};
 

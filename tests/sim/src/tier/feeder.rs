@@ -7,8 +7,8 @@ use base::{Random, WallMillis};
 use batch::BatchBuilder;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, Violation, all_succeed};
 use wire::ResponseKind;
+use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, Violation, all_succeed};
 
 const PAUSE_MAX: Duration = Duration::from_millis(800);
 const VALUE: [u8; 300] = [7; 300];

@@ -12,8 +12,8 @@ use crate::multi_node::{
 };
 use crate::processes::StoreTrouble;
 use crate::scenario::pick;
-use counters::Counter;
 use base::{Monotonic, NodeId, PartitionIndex, Random};
+use counters::Counter;
 use std::time::Duration;
 use tier_manager::{TIER_TOPIC, TierCatalog};
 use workloads::{Checked, Violation, some_time};

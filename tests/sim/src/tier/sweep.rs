@@ -2,12 +2,12 @@
 
 use batch::Batches;
 use std::ops::Range;
-use workloads::{
-    Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed,
-};
 use wire::ResponseKind;
 use wire::messages::FetchRequest;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
+use workloads::{
+    Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed,
+};
 
 #[derive(Debug)]
 pub struct Sweep {

@@ -3,11 +3,11 @@
 use base::WallMillis;
 use batch::BatchBuilder;
 use std::time::Duration;
-use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest};
 use wire::messages::create_topics_request::CreatableTopic;
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::{CreateTopicsRequest, DeleteTopicsRequest, ProduceRequest};
 use wire::{ErrorCode, ResponseKind};
+use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest};
 
 /// The name under which the history counts that the namespace is full.
 pub const FULL_NAMESPACES: &str = "full namespaces";

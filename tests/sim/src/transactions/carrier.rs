@@ -6,8 +6,8 @@ use base::{Monotonic, Random};
 use net::sim::{PeerState, SimNetwork, SimPeer};
 use std::net::SocketAddr;
 use std::time::Duration;
-use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation};
 use wire::ResponseKind;
+use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation};
 
 /// Only a client with this id may write to internal topics.
 const CLIENT_ID: &str = "__admin_client";

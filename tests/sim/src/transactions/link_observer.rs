@@ -11,9 +11,9 @@ use base::{GROUP_TOPIC, Offset, PartitionId, ProducerId, TRANSACTION_TOPIC, Topi
 use batch::{BatchView, Batches, EndTransaction};
 use link::{InternalAppendRefusal, ToControlPlane, ToDataplane};
 use std::collections::{BTreeMap, BTreeSet};
-use workloads::{Checked, Situations, StateRecord, StoredState, Violation};
 use wire::messages::{OffsetCommitValue, OffsetFetchResponse};
 use wire::{ApiKey, Decoder, ErrorCode, Message};
+use workloads::{Checked, Situations, StateRecord, StoredState, Violation};
 
 /// The points in the life of a transaction at which the simulation aims its faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

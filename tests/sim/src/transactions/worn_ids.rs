@@ -4,12 +4,10 @@
 use base::{Random, TRANSACTION_TOPIC, WallMillis, coordinator_partition};
 use batch::BatchBuilder;
 use bytes::{BufMut, BytesMut};
-use workloads::{
-    Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, transactional_id,
-};
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::{ProduceRequest, TransactionLogKey, TransactionLogValue};
 use wire::{Message, ResponseKind};
+use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, transactional_id};
 
 /// The controller gives out no producer id of this size during a run.
 const FIRST_PRODUCER_ID: i64 = 1 << 40;

@@ -3,8 +3,8 @@
 
 use crate::multi_node::{ACKS_ALL, FLEETING, Pace, produce_to};
 use batch::BatchBuilder;
-use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, all_succeed, error_codes};
 use wire::ResponseKind;
+use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, all_succeed, error_codes};
 
 /// A key lives for so many batches.
 const LIFE: u32 = 3;

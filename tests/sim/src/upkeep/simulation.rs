@@ -11,8 +11,8 @@ use crate::multi_node::{
     directory_of, end_workload, index_of, run_world, set_up_cluster, start_workload, true_wall,
 };
 use crate::scenario::pick;
-use counters::Counter;
 use base::{Monotonic, NodeId, PartitionId, PartitionIndex, Random, Uuid};
+use counters::Counter;
 use nvme_tools::BlockKind;
 use std::time::Duration;
 use workloads::{Checked, Violation, some_time};

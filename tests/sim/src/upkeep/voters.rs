@@ -6,15 +6,15 @@ use crate::multi_node::{CONTROLLER_LISTENER, CONTROLLER_PORT, ClusterScenario, H
 use crate::scenario::pick;
 use base::{NodeId, Uuid};
 use std::collections::BTreeMap;
-use workloads::{
-    Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed,
-};
 use wire::messages::add_raft_voter_request::Listener;
 use wire::messages::describe_quorum_request::TopicData;
 use wire::messages::describe_quorum_response::PartitionData;
 use wire::messages::update_features_request::FeatureUpdateKey;
 use wire::messages::{AddRaftVoterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest, UpdateFeaturesRequest};
 use wire::{ErrorCode, ResponseKind};
+use workloads::{
+    Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed,
+};
 
 const TIMEOUT_MS: i32 = 1500;
 /// The quorum has changed since its description, or is not ready for the change.

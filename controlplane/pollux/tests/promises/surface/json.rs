@@ -112,7 +112,9 @@ pub fn of_perf(pollux: &Executable, node: &Node, facts: &mut Facts) {
         // Whether a run has intervals depends on its speed. Their keys come from the source below.
         facts.extend(found.into_iter().filter(|fact| !fact.contains(".intervals[]")));
     }
-    for (command, file) in [("produce", "perf/tool/src/produce.rs"), ("consume", "perf/tool/src/consume.rs")] {
+    for (command, file) in
+        [("produce", "perf/tool/src/measurements/produce.rs"), ("consume", "perf/tool/src/measurements/consume.rs")]
+    {
         let text = source(file);
         let interval =
             text.split_once("\"end_seconds\"").and_then(|(_, rest)| rest.split_once("})")).expect("an interval").0;
@@ -184,14 +186,14 @@ pub fn of_all_dump_lines(facts: &mut Facts) {
         assert!(!literals.is_empty(), "the code has no {before} any more: tell this test where to find each {what}");
         facts.extend(literals.iter().map(|literal| format!("json dump has the {what} {literal}")));
     };
-    let printing = source("nvme/tools/src/dump.rs") + &source("nvme/tools/src/dump_line.rs");
+    let printing = source("nvme/tools/src/contents/dump.rs") + &source("nvme/tools/src/contents/dump_line.rs");
     add_literals("key", &printing, ".with(\"");
     add_literals("kind", &printing, "DumpLine::new(\"");
     add_literals("kind", &printing, " line(\"");
     add_literals("state", &printing, ".with(\"state\", \"");
     add_literals("state", &printing, " => \"");
     add_literals("state", &printing, " { \"");
-    add_literals("end of a lane", &source("nvme/tools/src/journal_walk.rs"), " => \"");
+    add_literals("end of a lane", &source("nvme/tools/src/layout/journal_walk.rs"), " => \"");
     let records = source("nvme/format/src/record.rs");
     let table =
         records.split_once("\nstored_changes! {").and_then(|(_, rest)| rest.split_once("\n}")).expect("a table").0;

@@ -9,8 +9,8 @@ mod index;
 
 pub use index::{OpenStretch, STRETCH_MAX, STRETCH_TARGET, entries_for};
 
-use super::entry_list::EntryList;
-use super::tail::Tail;
+use super::layout::entry_list::EntryList;
+use super::layout::tail::Tail;
 use crate::api::{IndexRead, LogSlot, ReadPlan, Stretch};
 use crate::journal::commit_effects::{FreedExtent, ReaderLeases};
 use crate::read::read_cache::ReadCache;

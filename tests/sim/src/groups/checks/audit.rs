@@ -10,14 +10,14 @@ use crate::groups::topology::{Application, CHANGELOG, STATEFUL_TASKS};
 use base::Monotonic;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use workloads::{
-    Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed,
-};
 use wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use wire::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest, OffsetFetchRequest, StreamsGroupDescribeRequest,
 };
 use wire::{KafkaString, ResponseKind};
+use workloads::{
+    Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed,
+};
 
 /// Enough for a dead member to expire, for a pattern to be resolved again, and for the rebalances that follow.
 const PATIENCE: Duration = Duration::from_secs(45);

@@ -5,8 +5,8 @@
 use crate::groups::terms::{Group, Partition};
 use crate::groups::topics::topic_named;
 use std::collections::BTreeMap;
-use workloads::{Checked, Violation};
 use wire::messages::offset_fetch_response::OffsetFetchResponseGroup;
+use workloads::{Checked, Violation};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CommitEnd {

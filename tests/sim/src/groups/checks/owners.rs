@@ -7,8 +7,8 @@ use crate::groups::terms::{Group, Holdings, Partition, Role, Seat};
 use crate::groups::topics::Subscription;
 use base::Monotonic;
 use std::collections::BTreeMap;
-use workloads::{Checked, Situations, Violation};
 use wire::KafkaString;
+use workloads::{Checked, Situations, Violation};
 
 /// What a member believes.
 #[derive(Clone, Debug)]

@@ -6,8 +6,8 @@ use crate::processes::LinkWatcher;
 use base::NodeId;
 use batch::{BatchView, Batches};
 use link::{InternalAppendRefusal, ToControlPlane, ToDataplane, ViewChange};
-use workloads::Checked;
 use wire::{Decoder, GroupRecordKey, GroupRecordValue};
+use workloads::Checked;
 
 #[derive(Debug)]
 pub struct CoordinatorWatcher {

@@ -8,7 +8,6 @@ use crate::groups::topics::{Catalog, FIRST_TOPICS, LATE_TOPICS};
 use base::Monotonic;
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use workloads::{Checked, VersionedRequest, all_succeed};
 use wire::messages::consumer_protocol_subscription::TopicPartition;
 use wire::messages::join_group_request::JoinGroupRequestProtocol;
 use wire::messages::leave_group_request::MemberIdentity;
@@ -18,6 +17,7 @@ use wire::messages::{
     SyncGroupRequest,
 };
 use wire::{ErrorCode, KafkaString, ResponseKind};
+use workloads::{Checked, VersionedRequest, all_succeed};
 
 const PROTOCOL_TYPE: &str = "consumer";
 const ASSIGNOR: &str = "roundrobin";

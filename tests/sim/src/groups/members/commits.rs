@@ -4,11 +4,11 @@ use super::member::{Member, Turn};
 use crate::groups::checks::{CommitEnd, OffsetRead};
 use crate::groups::terms::{Partition, Role};
 use crate::scenario::pick;
-use workloads::{Checked, VersionedRequest, all_succeed};
 use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use wire::messages::{OffsetCommitRequest, OffsetFetchRequest};
 use wire::{ErrorCode, ResponseKind};
+use workloads::{Checked, VersionedRequest, all_succeed};
 
 /// With these errors, the coordinator refuses a member or its epoch.
 const REFUSALS: [ErrorCode; 6] = [

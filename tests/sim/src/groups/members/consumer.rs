@@ -5,10 +5,10 @@ use super::member::{Member, Turn};
 use crate::groups::checks::Claim;
 use crate::groups::terms::{Holdings, Role, by_topic, holdings_of};
 use crate::scenario::pick;
-use workloads::{Checked, VersionedRequest};
 use wire::ResponseKind;
 use wire::messages::ConsumerGroupHeartbeatRequest;
 use wire::messages::consumer_group_heartbeat_request::TopicPartitions;
+use workloads::{Checked, VersionedRequest};
 
 #[derive(Debug)]
 pub struct Consumer {

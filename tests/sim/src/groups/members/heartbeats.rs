@@ -6,8 +6,8 @@ use super::protocol::{Next, Protocol};
 use crate::groups::checks::Claim;
 use crate::groups::terms::Holdings;
 use base::Monotonic;
-use workloads::{Checked, VersionedRequest, all_succeed};
 use wire::{ErrorCode, ResponseKind};
+use workloads::{Checked, VersionedRequest, all_succeed};
 
 pub const JOINING_EPOCH: i32 = 0;
 const LEAVING_EPOCH: i32 = -1;

@@ -13,8 +13,8 @@ use crate::groups::topics::{ORDERS, RETURNS, Subscription};
 use crate::scenario::pick;
 use base::{Monotonic, Random};
 use std::time::Duration;
-use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, some_time};
 use wire::ResponseKind;
+use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, some_time};
 
 /// The migrating group changes its preferred protocol at this interval.
 const MIGRATION_INTERVAL_MS: u64 = 7000;

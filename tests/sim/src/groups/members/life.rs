@@ -9,8 +9,8 @@ use crate::groups::terms::Group;
 use crate::groups::topics::Subscription;
 use base::Monotonic;
 use std::time::Duration;
-use workloads::{Checked, ClientAction, ClientProgress, VersionedRequest};
 use wire::ResponseKind;
+use workloads::{Checked, ClientAction, ClientProgress, VersionedRequest};
 
 /// A member's clock counts in these steps.
 const TICK: Duration = Duration::from_millis(1);

@@ -8,8 +8,8 @@ use crate::scenario::pick;
 use base::{Monotonic, Random};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use workloads::{Checked, Violation, some_time};
 use wire::{ErrorCode, KafkaString};
+use workloads::{Checked, Violation, some_time};
 
 /// A lease ends so much before its timeout, because the nodes' clocks drift and timers are rounded.
 const LEASE_MARGIN: Duration = Duration::from_millis(20);

@@ -1,8 +1,8 @@
 //! What the three group protocols have in common.
 
 use super::member::{Member, Turn};
-use workloads::{Checked, VersionedRequest};
 use wire::ResponseKind;
+use workloads::{Checked, VersionedRequest};
 
 /// When the next request of the protocol is due.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,10 +4,10 @@ use super::heartbeats::{Answer, Dialect, JOINING_EPOCH};
 use super::member::{Member, Turn};
 use crate::groups::checks::Claim;
 use crate::groups::terms::{Holdings, Role, by_topic, holdings_of};
-use workloads::{Checked, VersionedRequest, Violation};
 use wire::ResponseKind;
 use wire::messages::StreamsGroupHeartbeatRequest;
 use wire::messages::streams_group_heartbeat_request::{Endpoint, TaskIds};
+use workloads::{Checked, VersionedRequest, Violation};
 
 const QUERY_PORT: u16 = 8080;
 

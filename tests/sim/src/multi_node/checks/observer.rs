@@ -6,11 +6,11 @@ use super::metadata::{CommittedMetadata, describe_state, is_fully_replicated};
 use super::replicas::{LogMarks, Replicas};
 use crate::node::Node;
 use crate::processes::LinkWatcher;
-use counters::Counter;
 use base::{
     GROUP_TOPIC, LeaderEpoch, NodeId, Offset, PartitionEpoch, PartitionId, SHARE_TOPIC, TRANSACTION_TOPIC, TopicId,
     Uuid,
 };
+use counters::Counter;
 use link::{
     InternalSliceMessage, IsrAnswer, IsrOutcome, IsrProposal, PartitionAssignment, RepairOrder, RepairStep,
     ReplicaReport, ToControlPlane, ToDataplane, ViewChange, ViewPartition,

@@ -5,7 +5,6 @@ use crate::multi_node::checks::{Log, SharedLedger, Topic};
 use crate::multi_node::scenario::{COORDINATOR_PARTITIONS, REPLICAS};
 use crate::scenario::pick;
 use base::{GROUP_TOPIC, NodeId, TRANSACTION_TOPIC};
-use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, all_succeed};
 use wire::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
@@ -14,6 +13,7 @@ use wire::messages::{
     AlterPartitionReassignmentsRequest, CreateTopicsRequest, DeleteRecordsRequest, ElectLeadersRequest,
 };
 use wire::{ErrorCode, ResponseKind};
+use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, all_succeed};
 
 const TIMEOUT_MS: i32 = 1000;
 const PREFERRED_ELECTION: i8 = 0;

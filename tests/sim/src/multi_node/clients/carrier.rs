@@ -9,11 +9,11 @@ use crate::multi_node::fabric::{End, Fabric, Host, Packet};
 use crate::scenario::pick;
 use base::{Monotonic, NodeId, PartitionIndex, Random};
 use std::time::Duration;
+use wire::{ErrorCode, RequestKind, ResponseKind};
 use workloads::{
     Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed, error_codes,
     some_time,
 };
-use wire::{ErrorCode, RequestKind, ResponseKind};
 
 /// The longest pause before a retry doubles from the first to the second of these.
 const BACKOFF_MIN: Duration = Duration::from_millis(40);

@@ -2,13 +2,13 @@
 
 use super::pace::Pace;
 use crate::multi_node::checks::Topic;
-use workloads::{
-    Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed,
-};
 use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use wire::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use wire::messages::{OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse};
 use wire::{ErrorCode, ResponseKind};
+use workloads::{
+    Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed,
+};
 
 const GROUP: &str = "committer";
 const NO_OFFSET: i64 = -1;

@@ -4,8 +4,8 @@ use crate::conversation::Conversation;
 use crate::multi_node::fabric::{BROKER_PORT, End, Fabric, Host, Packet};
 use base::{Monotonic, NodeId};
 use std::collections::{BTreeMap, VecDeque};
-use workloads::VersionedRequest;
 use wire::ResponseKind;
+use workloads::VersionedRequest;
 
 const CLIENT_ID: &str = "simulated";
 

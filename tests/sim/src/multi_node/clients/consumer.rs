@@ -4,13 +4,13 @@ use super::pace::Pace;
 use crate::multi_node::checks::{Log, SharedLedger, Topic};
 use batch::Batches;
 use std::collections::BTreeMap;
-use workloads::{
-    Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed,
-};
 use wire::messages::FetchRequest;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::fetch_response::PartitionData;
 use wire::{ErrorCode, ResponseKind};
+use workloads::{
+    Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed,
+};
 
 const FETCH_WAIT_MS: i32 = 300;
 const PARTITION_BYTES_MAX: i32 = 1 << 20;

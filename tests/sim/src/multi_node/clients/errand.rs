@@ -5,8 +5,8 @@ use super::producer::produce_request;
 use crate::multi_node::checks::{Log, SharedLedger};
 use base::{NodeId, WallMillis};
 use batch::BatchBuilder;
-use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest};
 use wire::ResponseKind;
+use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest};
 
 const PADDING_BYTES: usize = 100;
 

@@ -5,12 +5,12 @@ use crate::multi_node::checks::{Log, SharedLedger, Topic};
 use base::{ProducerEpoch, ProducerId, Sequence, WallMillis};
 use batch::{BatchBuilder, BatchProducer};
 use bytes::Bytes;
-use workloads::{
-    Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed,
-};
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::{InitProducerIdRequest, ProduceRequest};
 use wire::{ErrorCode, ResponseKind};
+use workloads::{
+    Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed,
+};
 
 pub const ACKS_ALL: i16 = -1;
 const TIMEOUT_MS: i32 = 3000;

@@ -3,10 +3,10 @@
 use crate::multi_node::scenario::COORDINATOR_PARTITIONS;
 use base::{GROUP_TOPIC, NodeId, PartitionIndex, TRANSACTION_TOPIC, coordinator_partition};
 use std::collections::{BTreeMap, BTreeSet};
-use workloads::VersionedRequest;
 use wire::ResponseKind;
 use wire::messages::metadata_request::MetadataRequestTopic;
 use wire::messages::{FindCoordinatorRequest, MetadataRequest};
+use workloads::VersionedRequest;
 
 const GROUP_KEY: i8 = 0;
 const TRANSACTION_KEY: i8 = 1;

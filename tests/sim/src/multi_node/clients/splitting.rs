@@ -3,10 +3,10 @@
 use super::routes::{Routes, Subject};
 use base::NodeId;
 use std::collections::BTreeMap;
-use workloads::VersionedRequest;
 use wire::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use wire::messages::{FetchRequest, FetchResponse, OffsetFetchRequest, ProduceResponse};
 use wire::{ErrorCode, KafkaString, RequestKind, ResponseKind};
+use workloads::VersionedRequest;
 
 /// The last version of Fetch with topic names. It has leader epochs, without which a consumer could read from a
 /// deposed leader.

@@ -6,8 +6,8 @@ use crate::multi_node::fabric::RETRANSMISSION_MAX;
 use crate::multi_node::world::World;
 use base::Random;
 use std::time::Duration;
-use workloads::{Checked, WorkloadOptions, impatient_producer};
 use wire::ApiKey;
+use workloads::{Checked, WorkloadOptions, impatient_producer};
 
 /// Enough for a few round trips and commits in a healthy cluster.
 const STEP_TIME: Duration = Duration::from_millis(600);

@@ -4,12 +4,12 @@ use crate::groups::true_time;
 use crate::share::terms::{GROUPS, QueueId};
 use base::Monotonic;
 use std::time::Duration;
-use workloads::{
-    Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed,
-};
 use wire::ResponseKind;
 use wire::messages::DescribeShareGroupOffsetsRequest;
 use wire::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
+use workloads::{
+    Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed,
+};
 
 /// Enough for dead members and their locks to expire, and for a slow consumer to work off the backlog.
 const PATIENCE: Duration = Duration::from_secs(60);

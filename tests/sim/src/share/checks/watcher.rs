@@ -9,8 +9,8 @@ use link::{
     ShareAnswer, ShareCall, ShareResult, ShareTask, ShareToControlPlane, ShareToDataplane, ToControlPlane, ToDataplane,
 };
 use std::collections::BTreeMap;
-use workloads::{Checked, Violation};
 use wire::ErrorCode;
+use workloads::{Checked, Violation};
 
 #[derive(Debug)]
 pub struct ShareWatcher {

@@ -2,8 +2,8 @@
 
 use super::fetcher::{Fetcher, Role};
 use crate::multi_node::Shared;
-use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient};
 use wire::ResponseKind;
+use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient};
 
 #[derive(Debug)]
 pub struct FetcherConnection {

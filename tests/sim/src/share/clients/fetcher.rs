@@ -13,10 +13,10 @@ use crate::share::terms::{PARTITIONS, QueueId, TOPIC, Tick, Verdict};
 use base::{Monotonic, NodeId, Random, Uuid};
 use std::collections::BTreeSet;
 use std::time::Duration;
-use workloads::{Checked, ClientAction, ClientProgress, History, Violation, all_succeed, some_time};
 use wire::messages::share_fetch_response::PartitionData;
 use wire::messages::{MetadataResponse, ShareFetchResponse};
 use wire::{ApiKey, ErrorCode, ResponseKind};
+use workloads::{Checked, ClientAction, ClientProgress, History, Violation, all_succeed, some_time};
 
 const METADATA_AGE_MAX: Duration = Duration::from_millis(1500);
 const IDLE_TIME: Duration = Duration::from_millis(200);

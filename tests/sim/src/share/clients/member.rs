@@ -5,9 +5,9 @@ use crate::share::scenario::HEARTBEAT_INTERVAL;
 use crate::share::terms::TOPIC;
 use base::{Random, Uuid};
 use std::collections::BTreeSet;
-use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, all_succeed};
 use wire::messages::ShareGroupHeartbeatRequest;
 use wire::{ErrorCode, KafkaString, ResponseKind};
+use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, all_succeed};
 
 const JOINING_EPOCH: i32 = 0;
 const LEAVING_EPOCH: i32 = -1;

@@ -8,10 +8,10 @@ use crate::share::terms::TOPIC;
 use base::Random;
 use batch::BatchBuilder;
 use std::time::Duration;
-use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, all_succeed};
 use wire::ResponseKind;
 use wire::messages::ProduceRequest;
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
+use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, all_succeed};
 
 const TIMEOUT_MS: i32 = 1000;
 const PAUSE_MAX: Duration = Duration::from_millis(700);

@@ -5,11 +5,11 @@ use crate::scenario::pick;
 use crate::share::terms::Verdict;
 use base::{Random, Uuid};
 use std::collections::BTreeSet;
-use workloads::VersionedRequest;
 use wire::KafkaString;
 use wire::messages::share_acknowledge_request::{self, AcknowledgePartition, AcknowledgeTopic};
 use wire::messages::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic, ForgottenTopic};
 use wire::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
+use workloads::VersionedRequest;
 
 const OPENING_EPOCH: i32 = 0;
 const CLOSING_EPOCH: i32 = -1;

@@ -7,11 +7,11 @@ use crate::share::terms::PARTITIONS;
 use base::{ProducerEpoch, ProducerId, Random, Sequence, WallMillis};
 use batch::BatchProducer;
 use std::time::Duration;
+use wire::ResponseKind;
+use wire::messages::{EndTxnRequest, InitProducerIdRequest};
 use workloads::{
     Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, all_succeed, error_codes,
 };
-use wire::ResponseKind;
-use wire::messages::{EndTxnRequest, InitProducerIdRequest};
 
 const TRANSACTIONAL_ID: &str = "transactor";
 /// Longer than a run.

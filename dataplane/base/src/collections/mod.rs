@@ -1,0 +1,4 @@
+//! Containers for the data path.
+
+pub mod maps;
+pub mod slots;

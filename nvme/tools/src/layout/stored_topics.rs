@@ -1,0 +1,23 @@
+//! Finds what a caller needs to turn the names of topics into ids, and ids into names.
+
+use crate::access::overlay::Overlay;
+use crate::access::source::DeviceSource;
+use crate::access::trial;
+use crate::error::ToolError;
+use base::{DeviceName, PartitionId};
+use nvme_log::{SavedView, StoreSeed};
+use std::collections::BTreeSet;
+
+/// What the next start would find in a namespace.
+#[derive(Clone, Debug, Default)]
+pub struct StoredTopics {
+    pub partitions: BTreeSet<PartitionId>,
+    /// The node's last view of the cluster, as `dataplane/view` encodes it.
+    pub view: Option<SavedView>,
+}
+
+pub fn stored_topics(name: &DeviceName) -> Result<StoredTopics, ToolError> {
+    let opened = trial::opened(&mut Overlay::new(DeviceSource::open(name)?), false)?;
+    let partitions = opened.seeds.iter().flat_map(StoreSeed::partition_ids).collect();
+    Ok(StoredTopics { partitions, view: opened.view })
+}

@@ -1,0 +1,6 @@
+//! The three commands of `pollux perf`, and their common options.
+
+pub(crate) mod consume;
+pub(crate) mod end_to_end;
+pub(crate) mod options;
+pub(crate) mod produce;

@@ -1,0 +1,10 @@
+//! Collects the figures of a run, and writes them as text, JSON and a picture.
+
+pub(crate) mod arrivals;
+pub(crate) mod consume_stats;
+pub(crate) mod date_format;
+pub(crate) mod latencies;
+pub(crate) mod metrics;
+pub(crate) mod picture;
+pub(crate) mod produce_stats;
+pub(crate) mod report;
