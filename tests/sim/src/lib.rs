@@ -12,76 +12,33 @@
 //! records a node on a real file. `tests/transactions.rs` runs the seeds with transactions.
 #![forbid(unsafe_code)]
 
-mod abusive_client;
-mod admin;
-mod caller;
-mod client_network;
 mod cluster;
-mod compacted;
-mod consumer;
-mod context;
-mod control_plane;
 mod conversation;
-mod fault_kinds;
-mod faults;
 mod groups;
-mod model;
 mod multi_node;
 mod node;
 mod pattern;
 mod port_network;
 mod processes;
-mod producer;
-mod recorded;
 mod scenario;
 mod share;
-mod simulator;
-mod stats;
+mod single_node;
 mod tier;
-mod times;
 mod trace;
 mod transactions;
 mod upkeep;
-mod wall_clock;
 
-pub use fault_kinds::{FaultCounts, SimFault};
 pub use groups::{group_campaign, run_group_seed};
 pub use multi_node::{ClusterCampaign, ClusterOutcome, cluster_parts, run_cluster_seed};
 pub use port_network::PortEvents;
-pub use recorded::{RecordedCheck, RecordedSimulation, record};
-pub use scenario::{COMPACTION_SEEDS, PORT_SEEDS, Scenario};
 pub use share::{run_share_seed, share_campaign};
-pub use simulator::SimOutcome;
-pub use stats::Stats;
+pub use single_node::fault_kinds::{FaultCounts, SimFault};
+pub use single_node::recorded::{RecordedCheck, RecordedSimulation, record};
+pub use single_node::scenario::{COMPACTION_SEEDS, PORT_SEEDS, Scenario};
+pub use single_node::simulator::SimOutcome;
+pub use single_node::stats::Stats;
+pub use single_node::{FAULTS_MIN, TIME_MIN, run_plain, run_seed};
 pub use tier::{run_tier_seed, tier_campaign};
 pub use trace::Trace;
 pub use transactions::{TransactionOutcome, run_transaction_seed};
 pub use upkeep::{run_upkeep_seed, upkeep_campaign};
-
-use simulator::Simulator;
-use std::time::Duration;
-
-/// A run has so many rounds of faults, healing and a check of all records.
-const ROUNDS: u64 = 2;
-
-/// The simulated time and the number of faults that a run must have.
-pub const TIME_MIN: Duration = Duration::from_secs(60);
-pub const FAULTS_MIN: u32 = 2;
-
-/// Runs a seed and panics if it fails. Two runs of the same seed have the same trace.
-pub fn run_seed(seed: u64, steps: u64) -> SimOutcome {
-    let mut simulator = Simulator::new(seed, |random| Scenario::of(seed, random));
-    for fault in SimFault::of_seed(seed) {
-        simulator.round(steps / ROUNDS, Some(fault));
-    }
-    assert!(simulator.simulated() >= TIME_MIN, "it lasted {:?}", simulator.simulated());
-    assert!(simulator.fault_counts.faults() >= FAULTS_MIN, "too little went wrong: {:?}", simulator.fault_counts);
-    simulator.finish()
-}
-
-/// Runs a seed on one core without faults.
-pub fn run_plain(seed: u64, steps: u64) -> SimOutcome {
-    let mut simulator = Simulator::new(seed, |_| Scenario::plain());
-    simulator.round(steps, None);
-    simulator.finish()
-}

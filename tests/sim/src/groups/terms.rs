@@ -1,6 +1,6 @@
 //! The words that members and checks share.
 
-use crate::simulator::START;
+use crate::scenario::START;
 use base::Monotonic;
 use std::collections::BTreeMap;
 use std::fmt;

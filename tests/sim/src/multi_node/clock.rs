@@ -1,6 +1,6 @@
 //! The clocks of one machine. The simulation itself runs on the *true time*, which no node can read.
 
-use crate::simulator::START;
+use crate::scenario::START;
 use base::{Monotonic, Now, Random, WallMillis};
 use std::time::Duration;
 

@@ -1,28 +1,27 @@
 //! Everything that takes part in a run: the node, its control plane, its clients, and time. The seed decides
 //! everything that happens.
 
-use crate::abusive_client::AbusiveClient;
-use crate::admin::Admin;
-use crate::client_network::ClientNetwork;
-use crate::consumer::{Consumer, ConsumerOptions};
-use crate::context::Context;
-use crate::control_plane::SimulatedControlPlane;
-use crate::fault_kinds::{FaultCounts, Pending, SimFault};
-use crate::model::Model;
 use crate::node::{Disk, Node, NodeIdentity, NodeOptions, TurnResult, format};
 use crate::port_network::{PortEvents, PortNetwork};
-use crate::producer::{Producer, ProducerOptions};
-use crate::scenario::{Scenario, eager_cleaner};
-use crate::stats::Stats;
+use crate::scenario::START;
+use crate::single_node::clients::abusive_client::AbusiveClient;
+use crate::single_node::clients::admin::Admin;
+use crate::single_node::clients::client_network::ClientNetwork;
+use crate::single_node::clients::consumer::{Consumer, ConsumerOptions};
+use crate::single_node::clients::context::Context;
+use crate::single_node::clients::producer::{Producer, ProducerOptions};
+use crate::single_node::control_plane::SimulatedControlPlane;
+use crate::single_node::fault_kinds::{FaultCounts, Pending, SimFault};
+use crate::single_node::model::Model;
+use crate::single_node::scenario::{Scenario, eager_cleaner};
+use crate::single_node::stats::Stats;
 use crate::trace::Trace;
-use base::{Monotonic, Now, Random, WallMillis};
+use base::{Monotonic, Now, Random};
 use net::sim::{SimFaults, SimNetwork};
 use nvme_device::sim::{FaultPlan, InjectedFault, SimDisk};
 use nvme_log::RecoveryReport;
 use std::time::{Duration, Instant};
 
-/// The time at which a run starts.
-pub(crate) const START: Now = Now { monotonic: Monotonic(1_000_000_000), wall: WallMillis(1_700_000_000_000) };
 /// The longest step of time when nothing is due, with busy and with idle clients.
 pub(crate) const IDLE_STEP: Duration = Duration::from_millis(3);
 const LEISURE_STEP: Duration = Duration::from_millis(20);

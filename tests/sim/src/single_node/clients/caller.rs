@@ -1,8 +1,8 @@
 //! A simulated client's connection.
 
-use crate::client_network::ClientSocket;
-use crate::context::Context;
 use crate::conversation::Conversation;
+use crate::single_node::clients::client_network::ClientSocket;
+use crate::single_node::clients::context::Context;
 use base::Monotonic;
 use net::sim::PeerState;
 use std::time::Duration;

@@ -2,17 +2,18 @@
 //! Then builds states that a power cut could have left, opens each with the same code, and reads it with a consumer.
 //! Everything that a client had seen before the cut must be there.
 
-use crate::admin::Admin;
 use crate::cluster::Cluster;
-use crate::consumer::{Consumer, ConsumerOptions};
-use crate::control_plane::SimulatedControlPlane;
-use crate::fault_kinds::FaultCounts;
-use crate::model::{Model, ModelEvent};
 use crate::node::{Disk, NodeIdentity, format};
-use crate::producer::{Producer, ProducerOptions};
-use crate::scenario::Scenario;
-use crate::simulator::{Clients, IDLE_STEP, START, Simulator};
-use crate::stats::Stats;
+use crate::scenario::START;
+use crate::single_node::clients::admin::Admin;
+use crate::single_node::clients::consumer::{Consumer, ConsumerOptions};
+use crate::single_node::clients::producer::{Producer, ProducerOptions};
+use crate::single_node::control_plane::SimulatedControlPlane;
+use crate::single_node::fault_kinds::FaultCounts;
+use crate::single_node::model::{Model, ModelEvent};
+use crate::single_node::scenario::Scenario;
+use crate::single_node::simulator::{Clients, IDLE_STEP, Simulator};
+use crate::single_node::stats::Stats;
 use base::{Monotonic, Random};
 use batch::Codec;
 use nvme_device::recording::EventKind;

@@ -2,10 +2,10 @@
 //! contradicts it. It knows the node only through its clients.
 
 use crate::cluster::Cluster;
-use crate::compacted::MissingRecords;
 use crate::pattern;
-use crate::stats::Stats;
-use crate::wall_clock::WallClock;
+use crate::single_node::compacted::MissingRecords;
+use crate::single_node::stats::Stats;
+use crate::single_node::wall_clock::WallClock;
 use base::{Monotonic, PartitionId};
 use batch::{BatchView, Records, TimestampType};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

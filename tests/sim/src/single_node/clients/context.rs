@@ -1,8 +1,8 @@
 //! What a simulated client may use in its turn.
 
-use crate::client_network::ClientNetwork;
 use crate::cluster::Cluster;
-use crate::model::Model;
+use crate::single_node::clients::client_network::ClientNetwork;
+use crate::single_node::model::Model;
 use crate::trace::Trace;
 use base::{Monotonic, Now, PartitionId, Random};
 use std::time::Duration;

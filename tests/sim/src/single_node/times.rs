@@ -1,7 +1,7 @@
 //! Checks offsets by time (dataplane/README.md rule 17): the first batch in offset order whose largest timestamp
 //! reaches the target, and in it the first record that does.
 
-use crate::model::{KnownOffsets, Log, LoggedBatch, Model, SentBatch};
+use crate::single_node::model::{KnownOffsets, Log, LoggedBatch, Model, SentBatch};
 use base::PartitionId;
 
 /// The result of ListOffsets. Offset and timestamp are -1 if there is no such record.

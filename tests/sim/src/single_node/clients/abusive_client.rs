@@ -1,8 +1,8 @@
 //! Clients that behave badly: they send incomplete frames, random bytes and wrong lengths, never read, or send one
 //! byte at a time. Other clients must not notice.
 
-use crate::caller::{Caller, ReadSpeed};
-use crate::context::Context;
+use crate::single_node::clients::caller::{Caller, ReadSpeed};
+use crate::single_node::clients::context::Context;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::{FetchRequest, MetadataRequest};
 

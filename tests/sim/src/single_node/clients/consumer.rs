@@ -1,9 +1,9 @@
 //! A simulated consumer: from the start or the end of the log, with or without a fetch session, fast or slow. It
 //! compares every response with what was known when it sent the request.
 
-use crate::caller::{Arrival, Caller, ReadSpeed};
-use crate::context::Context;
-use crate::model::KnownOffsets;
+use crate::single_node::clients::caller::{Arrival, Caller, ReadSpeed};
+use crate::single_node::clients::context::Context;
+use crate::single_node::model::KnownOffsets;
 use base::{PartitionId, PartitionIndex, Random, TopicId};
 use std::collections::BTreeMap;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};

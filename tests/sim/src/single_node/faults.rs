@@ -1,10 +1,10 @@
 //! Causes faults: some at random, and one in each round for certain.
 
-use crate::consumer::Consumer;
-use crate::fault_kinds::{Pending, SimFault};
 use crate::node::Disk;
-use crate::producer::Producer;
-use crate::simulator::{LAST_WORDS_TIME, Simulator};
+use crate::single_node::clients::consumer::Consumer;
+use crate::single_node::clients::producer::Producer;
+use crate::single_node::fault_kinds::{Pending, SimFault};
+use crate::single_node::simulator::{LAST_WORDS_TIME, Simulator};
 use nvme_device::sim::{FaultPlan, PerMillion};
 use nvme_log::Durability;
 use std::time::Duration;
@@ -156,7 +156,7 @@ impl Simulator {
             // Clients must not read responses that the node sent before it lost their records.
             self.clients.producers.iter_mut().for_each(Producer::reset);
             self.clients.consumers.iter_mut().for_each(Consumer::forget);
-            self.clients.admins.iter_mut().for_each(crate::admin::Admin::reset);
+            self.clients.admins.iter_mut().for_each(crate::single_node::clients::admin::Admin::reset);
         }
     }
 }

@@ -1,10 +1,10 @@
 //! A simulated producer. An idempotent one sends up to five batches at a time to a partition, and repeats them in
 //! order after an error. Others never send a batch twice.
 
-use crate::caller::{Arrival, Caller};
-use crate::context::Context;
-use crate::model::sequence_after;
 use crate::pattern::{self, Tag};
+use crate::single_node::clients::caller::{Arrival, Caller};
+use crate::single_node::clients::context::Context;
+use crate::single_node::model::sequence_after;
 use base::{Monotonic, PartitionId, ProducerEpoch, ProducerId, Random, Sequence, WallMillis};
 use batch::{BatchBuilder, BatchProducer, Codec};
 use bytes::Bytes;

@@ -1,10 +1,10 @@
 //! A client that sends all requests that producers and consumers do not: offsets, deletion of records, metadata, and
 //! requests for the control plane. It sends one request at a time.
 
-use crate::caller::{Arrival, Caller};
-use crate::context::Context;
-use crate::model::KnownOffsets;
-use crate::times::{self, ToldTime};
+use crate::single_node::clients::caller::{Arrival, Caller};
+use crate::single_node::clients::context::Context;
+use crate::single_node::model::KnownOffsets;
+use crate::single_node::times::{self, ToldTime};
 use base::PartitionId;
 use wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use wire::messages::describe_configs_request::DescribeConfigsResource;

@@ -3,7 +3,7 @@
 //! at random.
 
 use crate::cluster::{CLUSTER, Cluster, DIRECTORY, NODE, Topic};
-use crate::model::{KnownOffsets, Model, TopicRules};
+use crate::single_node::model::{KnownOffsets, Model, TopicRules};
 use crate::trace::Trace;
 use base::*;
 use bytes::{Bytes, BytesMut};
