@@ -109,7 +109,7 @@ fn main() -> Result<ExitCode> {
     }
     if !arguments.update {
         measured = budget.confirm(measured, |cases| {
-            println!("These cases exceed their budget, and run again: {}.", cases.join("; "));
+            println!("second try: measurement: these cases exceed their budget: {}", cases.join("; "));
             measure(cpus, &arguments.settings, program, |case| cases.contains(&case))
         })?;
     }

@@ -73,7 +73,7 @@ pub fn run(plan: &Plan) -> Result<()> {
             if ratio <= plan.ratio_max {
                 break;
             }
-            println!("p99.9 with / without: {ratio:.2} so far; measuring another pair");
+            println!("second try: measurement: p99.9 with / without neighbours is {ratio:.2} so far");
         }
         quiet.push(window(&node, plan, pair as u64, false)?);
         loud.push(window(&node, plan, pair as u64, true)?);

@@ -3,7 +3,9 @@
 
 use clap::{Parser, ValueEnum};
 use pollux_tests::cases::known::KnownDifferences;
-use pollux_tests::cases::run::{ComparedBrokers, Detail, Queue, Summary};
+use pollux_tests::cases::answers::KafkaAnswers;
+use pollux_tests::cases::stand::ComparedBrokers;
+use pollux_tests::cases::run::{Detail, Queue, Summary};
 use pollux_tests::cases::tier::{self, TieredBroker};
 use pollux_tests::cluster::{self, Product};
 use pollux_tests::differential::{self, mask};
@@ -30,6 +32,14 @@ enum Brokers {
     Pollux,
     /// Apache Kafka and Pollux, compared
     Both,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Recording {
+    /// The cases whose stored answer is missing, or belongs to other jars or sources
+    Missing,
+    /// All cases whose answer can be stored
+    All,
 }
 
 /// Compares Pollux with Apache Kafka.
@@ -87,6 +97,12 @@ struct Arguments {
     /// A file of known differences, one case and path per line; may be repeated. Any other difference fails the run
     #[arg(long, value_name = "FILE")]
     known: Vec<std::path::PathBuf>,
+    /// A file of Kafka's answers. Kafka runs a case only if its answer is missing, stale, or not that of Pollux
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["against", "applications", "tiered", "cluster", "tls", "long", "over"])]
+    answers: Option<std::path::PathBuf>,
+    /// Run these cases against both brokers, and store the answers of those that pass
+    #[arg(long, value_enum, requires = "answers")]
+    record: Option<Recording>,
 }
 
 impl Arguments {
@@ -131,8 +147,10 @@ fn stand(arguments: &Arguments, classes: &Arc<Classes>, scratch: &tempfile::Temp
     if arguments.applications {
         options.settings.extend(applications::broker_settings());
     }
-    let brokers = arguments.products().iter().map(|product| start(arguments, *product, &options));
-    Ok(ComparedBrokers { brokers: brokers.collect::<Result<_>>()?, java })
+    let deferred_kafka = arguments.answers.is_some().then(|| options.clone());
+    let products = if deferred_kafka.is_some() { &[Product::Pollux] } else { arguments.products() };
+    let brokers = products.iter().map(|product| start(arguments, *product, &options));
+    Ok(ComparedBrokers { brokers: brokers.collect::<Result<_>>()?, java, deferred_kafka })
 }
 
 fn run_tiered(arguments: &Arguments) -> Result<bool> {
@@ -168,21 +186,43 @@ fn run(arguments: &Arguments) -> Result<bool> {
     }
     let served: Vec<ApiKey> = advertised.keys().copied().collect();
     let java = first.java.borrow_mut().cases()?;
-    let mut cases = if arguments.applications { applications::cases() } else { cases::all(&java, &advertised) };
-    cases.retain(|case| arguments.is_chosen(&case.name));
-    if arguments.list {
-        cases.iter().for_each(|case| println!("{}", case.name));
+    let cases = if arguments.applications { applications::cases() } else { cases::all(&java, &advertised) };
+    let mut chosen: Vec<usize> = (0..cases.len()).filter(|number| arguments.is_chosen(&cases[*number].name)).collect();
+    let mut answers = arguments.answers.as_ref().map(|file| KafkaAnswers::read(file, &cases)).transpose()?;
+    if let Some(recording) = arguments.record
+        && let Some(answers) = &mut answers
+    {
+        if recording == Recording::All {
+            chosen.iter().for_each(|number| answers.forget(&cases[*number].name));
+        }
+        chosen.retain(|number| answers.lacks(&cases[*number].name));
+        println!("{} answers are to be recorded", chosen.len());
+    }
+    if arguments.list || (arguments.record.is_some() && chosen.is_empty()) {
+        chosen.iter().for_each(|number| println!("{}", cases[*number].name));
         first.stop()?;
         return Ok(true);
     }
     mask::print();
-    let detail = arguments.detail();
     let known = KnownDifferences::read(&arguments.known)?;
-    let queue =
-        Queue { cases: &cases, served: &served, known: &known, detail, repeats_timeouts: arguments.repeat_timeouts };
+    let queue = Queue {
+        cases: &cases,
+        chosen: &chosen,
+        answers: answers.as_ref(),
+        served: &served,
+        known: &known,
+        detail: arguments.detail(),
+        repeats_timeouts: arguments.repeat_timeouts,
+    };
     let more = arguments.jobs.saturating_sub(1);
-    let summary = queue.run(first, more, || stand(arguments, &classes, &scratch))?;
-    Ok(conclude(arguments, &summary, &known))
+    let summary = queue.run(first, more, || stand(arguments, &classes, &scratch));
+    match answers {
+        // A recording that broke off keeps what it has.
+        Some(answers) if arguments.record.is_some() => answers.write()?,
+        Some(answers) => answers.print_outdated(),
+        None => {}
+    }
+    Ok(conclude(arguments, &summary?, &known))
 }
 
 /// Prints the summary, and returns whether the run has passed.

@@ -46,6 +46,8 @@ type Run = Box<dyn Fn(&mut CaseContext<'_>) -> Result<Value> + Send + Sync>;
 pub struct Case {
     pub name: String,
     pub run: Run,
+    /// The files and folders below `tests` that decide what Apache Kafka answers. Without any, Kafka always runs the case.
+    pub sources: Vec<&'static str>,
 }
 
 impl Case {
@@ -53,7 +55,11 @@ impl Case {
         name: impl Into<String>,
         run: impl Fn(&mut CaseContext<'_>) -> Result<Value> + Send + Sync + 'static,
     ) -> Case {
-        Case { name: name.into(), run: Box::new(run) }
+        Case { name: name.into(), run: Box::new(run), sources: Vec::new() }
+    }
+
+    pub(crate) fn defined_in(self, sources: &[&'static str]) -> Case {
+        Case { sources: sources.to_vec(), ..self }
     }
 }
 

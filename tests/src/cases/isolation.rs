@@ -2,7 +2,7 @@
 //! on new brokers.
 
 /// A name that ends with a slash stands for all versions of an API. The cases run in this order.
-const ALONE: &[&str] = &[
+const WHOLE_BROKER: &[&str] = &[
     // These compare the list of all topics, also where a malformed request turns into a request for all. Other cases
     // leave different topics behind in the two brokers, so these come first.
     "raw/Metadata/",
@@ -29,7 +29,9 @@ const ALONE: &[&str] = &[
     "tools/hanging-transaction",
     "trap/transaction-versions",
     "tools/configs-of-brokers",
-    // These measure times, or load the whole machine.
+];
+/// These measure times, or load the whole machine. They come last.
+const WHOLE_MACHINE: &[&str] = &[
     "tools/pollux-perf",
     "trap/silent-after-joining",
     "java/crowd/fiftyComeAndGo",
@@ -39,7 +41,12 @@ const ALONE: &[&str] = &[
 
 /// The place of a case among those that run alone. `None` if it may run beside others.
 pub(super) fn rank(case: &str) -> Option<usize> {
-    ALONE.iter().position(|name| case == *name || (name.ends_with('/') && case.starts_with(name)))
+    WHOLE_BROKER.iter().chain(WHOLE_MACHINE).position(|name| case == *name || (name.ends_with('/') && case.starts_with(name)))
+}
+
+/// Returns whether the result depends on the cases that have run before on the same broker.
+pub(super) fn sees_other_cases(case: &str) -> bool {
+    rank(case).is_some_and(|rank| rank < WHOLE_BROKER.len())
 }
 
 /// What begins each name that the case with this number creates.

@@ -1,11 +1,13 @@
 //! The conformance cases. A case is a function that uses one broker and returns what a user saw. A case has no
 //! expected values: the run compares the results of two brokers.
 
+pub mod answers;
 pub(crate) mod case;
 mod coordinator_logs;
 mod isolation;
 pub mod known;
 pub mod run;
+pub mod stand;
 mod telemetry;
 pub(crate) mod telemetry_node;
 pub mod tier;
@@ -28,45 +30,61 @@ use crate::{cluster, commands, differential, tools, tools_edges, tools_transacti
 use std::collections::BTreeMap;
 use wire::{ApiKey, VersionRange};
 
+const JAVA: &str = "conformance/java";
+const SECURED: [&str; 2] = ["src/differential/secured", "conformance/security"];
+const SCENARIOS: [&str; 4] =
+    ["src/differential/scenarios", "conformance/groups", "conformance/share", "conformance/tier/without-tiering.txt"];
+const SCRIPTS: [&str; 3] = ["src/differential/scripts", "src/differential/malformed.rs", "conformance/security/open.txt"];
+const TELEMETRY: [&str; 3] = ["src/cases/telemetry.rs", "src/cases/telemetry_node.rs", "conformance/telemetry"];
+
 /// Returns all cases in the order in which they run. `advertised` lists the APIs of Pollux. Each API and version is a
 /// case, and one without a script fails.
 pub fn all(java: &[String], advertised: &BTreeMap<ApiKey, VersionRange>) -> Vec<Case> {
     // The longest case comes first, so that the others run beside it.
-    let mut cases = vec![Case::new("raw/secured", differential::secured::run)];
-    cases.extend(differential::scenarios::cases());
+    let mut cases = vec![Case::new("raw/secured", differential::secured::run).defined_in(&SECURED)];
+    cases.extend(differential::scenarios::cases().map(|case| case.defined_in(&SCENARIOS)));
     cases.push(Case::new("raw/roles", cluster::roles::run));
-    cases.push(Case::new("raw/telemetry", telemetry::requests));
+    cases.push(Case::new("raw/telemetry", telemetry::requests).defined_in(&TELEMETRY));
     for name in java {
         let case = name.clone();
-        cases.push(Case::new(format!("java/{name}"), move |context| {
+        let case = Case::new(format!("java/{name}"), move |context| {
             let address = context.address();
             context.java.borrow_mut().run(&case, address, &context.prefix)
-        }));
+        });
+        cases.push(case.defined_in(&[JAVA]));
     }
-    cases.extend(tools::CASES.iter().map(|(name, run)| Case::new(*name, run)));
-    cases.extend(tools_edges::CASES.iter().map(|(name, run)| Case::new(*name, run)));
-    cases.extend(tools_transactions::CASES.iter().map(|(name, run)| Case::new(*name, run)));
+    let tools = [
+        (tools::CASES, "src/tools.rs"),
+        (tools_edges::CASES, "src/tools_edges.rs"),
+        (tools_transactions::CASES, "src/tools_transactions.rs"),
+    ];
+    for (list, file) in tools {
+        cases.extend(list.iter().map(|(name, run)| Case::new(*name, run).defined_in(&[file])));
+    }
     cases.extend(commands::cases());
     let traps = [
-        traps::CASES,
-        traps_compaction::CASES,
-        traps_connections::CASES,
-        traps_first_batches::CASES,
-        traps_groups::CASES,
-        traps_large::CASES,
-        traps_retention::CASES,
-        traps_nodes::CASES,
-        traps_scale::CASES,
-        traps_stored_transactions::CASES,
-        traps_transactions::CASES,
+        (traps::CASES, "src/cases/traps.rs"),
+        (traps_compaction::CASES, "src/cases/traps_compaction.rs"),
+        (traps_connections::CASES, "src/cases/traps_connections.rs"),
+        (traps_first_batches::CASES, "src/cases/traps_first_batches.rs"),
+        (traps_groups::CASES, "src/cases/traps_groups.rs"),
+        (traps_large::CASES, "src/cases/traps_large.rs"),
+        (traps_retention::CASES, "src/cases/traps_retention.rs"),
+        (traps_nodes::CASES, "src/cases/traps_nodes.rs"),
+        (traps_scale::CASES, "src/cases/traps_scale.rs"),
+        (traps_stored_transactions::CASES, "src/cases/traps_stored_transactions.rs"),
+        (traps_transactions::CASES, "src/cases/traps_transactions.rs"),
     ];
-    cases.extend(traps.concat().into_iter().map(|(name, run)| Case::new(name, run)));
+    for (list, file) in traps {
+        cases.extend(list.iter().map(|(name, run)| Case::new(*name, run).defined_in(&[file])));
+    }
     for (api, versions) in advertised {
         let (api, versions) = (*api, *versions);
         for version in versions.iter() {
-            cases.push(Case::new(format!("raw/{api}/v{version}"), move |context| {
+            let case = Case::new(format!("raw/{api}/v{version}"), move |context| {
                 differential::run(api, version, context.address(), &context.prefix, context.served)
-            }));
+            });
+            cases.push(case.defined_in(&[&SCRIPTS[..], &SCENARIOS].concat()));
         }
     }
     cases

@@ -3,16 +3,13 @@
 use super::case::{Case, CaseContext};
 use super::isolation;
 use super::known::KnownDifferences;
-use super::traps_groups::coordinated;
+use super::answers::KafkaAnswers;
+use super::stand::ComparedBrokers;
 use super::verdict::{BrokerResult, Verdict, judge};
-use crate::jvm::Runner;
 use crate::node::BrokerProcess;
-use crate::raw::RawConnection;
-use crate::transactional::wait_for_coordinators;
-use crate::{Fault, Result, raw_share};
+use crate::{Fault, Result};
 use perf::client::{Connection, api_versions_request};
 use serde_json::Value;
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -58,7 +55,7 @@ impl Summary {
     pub(super) fn add(&mut self, name: &str, verdict: Verdict) {
         match verdict {
             Verdict::Passed => self.passed.push(name.to_owned()),
-            Verdict::Failed(_) | Verdict::TimedOut(_) => self.failed.push(name.to_owned()),
+            Verdict::Failed(_) | Verdict::TimedOut { .. } => self.failed.push(name.to_owned()),
             Verdict::Skipped(reason) => self.skipped.push(format!("{name}: {reason}")),
         }
     }
@@ -74,37 +71,28 @@ impl Summary {
     }
 }
 
-/// The brokers that are compared, and the JVM for Kafka's clients and tools.
-pub struct ComparedBrokers {
-    pub brokers: Vec<Box<dyn BrokerProcess>>,
-    pub java: RefCell<Runner>,
+/// The numbers of cases, which several threads take in turn.
+struct Backlog {
+    numbers: Vec<usize>,
+    next: AtomicUsize,
 }
 
-impl ComparedBrokers {
-    /// Waits until each broker has its internal topics, and has loaded all their partitions. Otherwise a result would
-    /// depend on the cases before it, and on how fast a broker loads.
-    fn wait_for_coordinators(&self) -> Result<()> {
-        for broker in &self.brokers {
-            let mut raw = RawConnection::new(broker.address());
-            wait_for_coordinators(&mut raw)?;
-            raw_share::wait_for_coordinators(&mut raw)?;
-            // Consecutive characters have consecutive hashes, so these groups cover every partition.
-            ('0'..='z').try_for_each(|group| coordinated(&mut raw, &group.to_string()))?;
-        }
-        Ok(())
+impl Backlog {
+    fn new(numbers: Vec<usize>) -> Backlog {
+        Backlog { numbers, next: AtomicUsize::new(0) }
     }
 
-    pub fn stop(self) -> Result<()> {
-        for mut broker in self.brokers {
-            broker.stop()?;
-        }
-        self.java.into_inner().finish()
+    fn take(&self) -> Option<usize> {
+        self.numbers.get(self.next.fetch_add(1, Ordering::Relaxed)).copied()
     }
 }
 
 /// The cases of a run. Several sets of brokers may take cases from it at the same time.
 pub struct Queue<'a> {
     pub cases: &'a [Case],
+    /// The numbers of the cases to run. A case has the same number, and so the same names, in each choice.
+    pub chosen: &'a [usize],
+    pub answers: Option<&'a KafkaAnswers>,
     pub served: &'a [ApiKey],
     pub known: &'a KnownDifferences,
     pub detail: Detail,
@@ -122,68 +110,99 @@ impl Queue<'_> {
         another: impl Fn() -> Result<ComparedBrokers> + Sync,
     ) -> Result<Summary> {
         let rank = |number: &usize| isolation::rank(&self.cases[*number].name);
-        let (mut alone, beside): (Vec<usize>, Vec<usize>) =
-            (0..self.cases.len()).partition(|number| rank(number).is_some());
+        let (mut alone, beside): (Vec<usize>, Vec<usize>) = self.chosen.iter().partition(|number| rank(number).is_some());
         alone.sort_by_key(rank);
-        let on_new_brokers = |numbers: &[usize], next: &AtomicUsize| {
+        let on_new_brokers = |backlogs: &[&Backlog]| {
             let mut stand = another()?;
-            let verdicts = self.work(&mut stand, numbers, next)?;
+            let verdicts = self.work(&mut stand, backlogs)?;
             stand.stop()?;
             Ok::<_, Fault>(verdicts)
         };
-        let next = AtomicUsize::new(0);
+        // The first set begins with the cases that need Apache Kafka, so that the other sets seldom start one.
+        let is_stored = |number: &&usize| self.answers.is_some_and(|answers| answers.has(&self.cases[**number].name));
+        let (stored, live) = beside.iter().partition(is_stored);
+        let stored = Backlog::new(stored);
+        let live = Backlog::new(live);
         let mut verdicts = std::thread::scope(|scope| {
             let more = more.min(beside.len().saturating_sub(1));
-            let others: Vec<_> = (0..more).map(|_| scope.spawn(|| on_new_brokers(&beside, &next))).collect();
-            let mut verdicts = self.work(&mut first, &beside, &next)?;
+            let others: Vec<_> = (0..more).map(|_| scope.spawn(|| on_new_brokers(&[&stored, &live]))).collect();
+            let mut verdicts = self.work(&mut first, &[&live, &stored])?;
             for other in others {
                 verdicts.extend(other.join().map_err(|_| "a thread that ran cases panicked")??);
             }
             Ok::<_, Fault>(verdicts)
         })?;
         if beside.is_empty() {
-            verdicts.extend(self.work(&mut first, &take(&mut alone), &AtomicUsize::new(0))?);
+            verdicts.extend(self.work(&mut first, &[&Backlog::new(take(&mut alone))])?);
         }
         first.stop()?;
         if !alone.is_empty() {
-            verdicts.extend(on_new_brokers(&alone, &AtomicUsize::new(0))?);
+            verdicts.extend(on_new_brokers(&[&Backlog::new(alone)])?);
         }
         for number in if self.repeats_timeouts { to_repeat(&verdicts) } else { Vec::new() } {
-            println!("once more after a timeout: {}", self.cases[number].name);
-            verdicts.extend(on_new_brokers(&[number], &AtomicUsize::new(0))?);
+            let first_try = verdicts[&number].clone();
+            verdicts.extend(on_new_brokers(&[&Backlog::new(vec![number])])?);
+            print!("{}", second_tries(&self.cases[number].name, &first_try, &verdicts[&number]));
         }
         Ok(Summary::of(self.cases, verdicts))
     }
 
     /// Takes cases until none is left.
-    fn work(&self, stand: &mut ComparedBrokers, numbers: &[usize], next: &AtomicUsize) -> Result<Verdicts> {
+    fn work(&self, stand: &mut ComparedBrokers, backlogs: &[&Backlog]) -> Result<Verdicts> {
         stand.wait_for_coordinators()?;
         let mut verdicts = Verdicts::new();
-        while let Some(number) = numbers.get(next.fetch_add(1, Ordering::Relaxed)) {
-            verdicts.insert(*number, self.play(&self.cases[*number], *number, stand)?);
+        while let Some(number) = backlogs.iter().find_map(|backlog| backlog.take()) {
+            verdicts.insert(number, self.play(number, stand)?);
         }
         Ok(verdicts)
     }
 
-    /// Runs one case against each broker in turn, and compares the results.
-    fn play(&self, case: &Case, number: usize, stand: &mut ComparedBrokers) -> Result<Verdict> {
+    /// Runs one case against each broker in turn, and compares the results. A stored answer stands in for Apache Kafka.
+    fn play(&self, number: usize, stand: &mut ComparedBrokers) -> Result<Verdict> {
+        let name = &self.cases[number].name;
         let start = Instant::now();
         let mut results = Vec::new();
-        for broker in &mut stand.brokers {
-            let before = broker.pids()?;
-            let around = CaseEnvironment {
-                broker: broker.as_mut(),
-                java: &stand.java,
-                served: self.served,
-                long: self.detail.long,
-            };
-            let result = run_one(case, number, around);
-            let lived = revive(broker.as_mut(), &before)?;
-            let result = if lived { result } else { Err("a process of the node ended, see above".into()) };
-            results.push(BrokerResult { broker: broker.name().to_owned(), result });
+        if let Some(stored) = self.answers.and_then(|answers| answers.get(name)) {
+            results = vec![stored, self.ask(number, stand, stand.brokers.len() - 1)?];
+            let differs = results[1].result.is_ok() && matches!(judge(name, &results, self.known, 1), Verdict::Failed(_));
+            if !differs {
+                return Ok(report(name, &results, self.known, self.detail, start));
+            }
+            // Only the real Kafka proves a difference. The answer of Pollux stands.
+            println!("     {name} differs from the stored answer, so Kafka runs it");
+            stand.start_kafka()?;
+            results[0] = self.ask(number, stand, 0)?;
+        } else {
+            stand.start_kafka()?;
+            for index in 0..stand.brokers.len() {
+                results.push(self.ask(number, stand, index)?);
+            }
         }
-        Ok(report(&case.name, &results, self.known, self.detail, start))
+        let verdict = report(name, &results, self.known, self.detail, start);
+        if let Some(answers) = self.answers.filter(|_| verdict == Verdict::Passed) {
+            answers.renew(name, &results[0].result);
+        }
+        Ok(verdict)
     }
+
+    /// Runs one case against the broker with this index.
+    fn ask(&self, number: usize, stand: &mut ComparedBrokers, index: usize) -> Result<BrokerResult> {
+        let broker = stand.brokers[index].as_mut();
+        let before = broker.pids()?;
+        let prefix = isolation::prefix(number);
+        let mut context = CaseContext { broker, java: &stand.java, prefix, served: self.served, long: self.detail.long };
+        let result = run_one(&self.cases[number], &mut context);
+        let lived = revive(context.broker, &before)?;
+        let result = if lived { result } else { Err("a process of the node ended, see above".into()) };
+        Ok(BrokerResult { broker: context.broker.name().to_owned(), result })
+    }
+}
+
+/// A line for each broker that was late at the first try. `.ci/run` counts these lines.
+fn second_tries(case: &str, first: &Verdict, second: &Verdict) -> String {
+    let Verdict::TimedOut { late_brokers, .. } = first else { return String::new() };
+    let outcome = if *second == Verdict::Passed { "passed" } else { "did not pass" };
+    late_brokers.iter().map(|broker| format!("second try: {broker}: {case} timed out, and then {outcome}\n")).collect()
 }
 
 /// Compares the results of a case, and prints the verdict.
@@ -203,7 +222,7 @@ pub(super) fn report(
     known.begin(name);
     let verdict = judge(name, results, known, detail.differences);
     report.push(format!("{} {name} ({:.1} s)", mark(&verdict), start.elapsed().as_secs_f64()));
-    if let Verdict::Failed(text) | Verdict::TimedOut(text) | Verdict::Skipped(text) = &verdict {
+    if let Verdict::Failed(text) | Verdict::TimedOut { text, .. } | Verdict::Skipped(text) = &verdict {
         report.push(indented(text));
     }
     // One call, since other threads print as well.
@@ -213,7 +232,7 @@ pub(super) fn report(
 
 /// The cases that get a second try. A wrong answer never gets one.
 fn to_repeat(verdicts: &Verdicts) -> Vec<usize> {
-    let timed_out = verdicts.iter().filter(|(_, verdict)| matches!(verdict, Verdict::TimedOut(_)));
+    let timed_out = verdicts.iter().filter(|(_, verdict)| matches!(verdict, Verdict::TimedOut { .. }));
     let numbers: Vec<usize> = timed_out.map(|(number, _)| *number).collect();
     if numbers.len() <= REPEATS_MAX { numbers } else { Vec::new() }
 }
@@ -222,7 +241,7 @@ fn mark(verdict: &Verdict) -> &'static str {
     match verdict {
         Verdict::Passed => "ok  ",
         Verdict::Failed(_) => "FAIL",
-        Verdict::TimedOut(_) => "LATE",
+        Verdict::TimedOut { .. } => "LATE",
         Verdict::Skipped(_) => "skip",
     }
 }
@@ -231,18 +250,9 @@ fn indented(text: &str) -> String {
     text.lines().map(|line| format!("     {line}")).collect::<Vec<_>>().join("\n")
 }
 
-struct CaseEnvironment<'a> {
-    broker: &'a mut dyn BrokerProcess,
-    java: &'a RefCell<Runner>,
-    served: &'a [ApiKey],
-    long: bool,
-}
-
-fn run_one(case: &Case, number: usize, around: CaseEnvironment<'_>) -> Result<Value> {
-    let prefix = isolation::prefix(number);
-    let CaseEnvironment { broker, java, served, long } = around;
-    let mut context = CaseContext { broker, java, prefix: prefix.clone(), served, long };
-    let mut value = (case.run)(&mut context)?;
+fn run_one(case: &Case, context: &mut CaseContext<'_>) -> Result<Value> {
+    let prefix = context.prefix.clone();
+    let mut value = (case.run)(context)?;
     if let Some(aside) = value.as_object_mut().and_then(|told| told.remove(ASIDE)) {
         println!("     {} beside {}: {aside}", context.broker.name(), case.name);
     }
@@ -277,11 +287,20 @@ mod tests {
     use super::*;
     use serde_json::json;
 
+    fn late() -> Verdict {
+        Verdict::TimedOut { text: String::new(), late_brokers: ["pollux".to_owned()].into() }
+    }
+
+    #[test]
+    fn a_second_try_names_the_late_broker() {
+        assert_eq!(second_tries("a", &late(), &Verdict::Passed), "second try: pollux: a timed out, and then passed\n");
+    }
+
     #[test]
     fn the_summary_keeps_the_order_of_the_cases() {
         let cases: Vec<Case> = ["a", "b", "c", "d"].map(|name| Case::new(name, |_| Ok(json!(1)))).into();
-        let (failed, late) = (Verdict::Failed("why".to_owned()), Verdict::TimedOut("why".to_owned()));
-        let summary = Summary::of(&cases, [(3, late), (2, Verdict::Passed), (1, failed), (0, Verdict::Passed)].into());
+        let failed = Verdict::Failed("why".to_owned());
+        let summary = Summary::of(&cases, [(3, late()), (2, Verdict::Passed), (1, failed), (0, Verdict::Passed)].into());
         assert_eq!(summary.passed, ["a", "c"]);
         assert_eq!(summary.failed, ["b", "d"]);
     }
@@ -289,9 +308,9 @@ mod tests {
     #[test]
     fn only_a_few_timeouts_are_repeated() {
         let why = String::new;
-        let verdicts = [Verdict::Passed, Verdict::Failed(why()), Verdict::TimedOut(why()), Verdict::Skipped(why())];
+        let verdicts = [Verdict::Passed, Verdict::Failed(why()), late(), Verdict::Skipped(why())];
         assert_eq!(to_repeat(&verdicts.into_iter().enumerate().collect()), [2]);
-        let many = (0..=REPEATS_MAX).map(|number| (number, Verdict::TimedOut(why()))).collect();
+        let many = (0..=REPEATS_MAX).map(|number| (number, late())).collect();
         assert_eq!(to_repeat(&many), [0; 0]);
     }
 }

@@ -7,6 +7,7 @@ use crate::raw::SILENT;
 use crate::wait::is_timeout;
 use crate::{Fault, Result};
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
@@ -14,7 +15,7 @@ pub(super) enum Verdict {
     /// Something was wrong, whatever else has timed out.
     Failed(String),
     /// A deadline has passed, and nothing was wrong.
-    TimedOut(String),
+    TimedOut { text: String, late_brokers: BTreeSet<String> },
     Skipped(String),
 }
 
@@ -36,15 +37,16 @@ pub(super) fn judge(case: &str, results: &[BrokerResult], known: &KnownDifferenc
     }
     if !faults.is_empty() {
         let report = faults.iter().map(|(broker, fault)| format!("{broker}: {}", first_lines(fault))).collect();
-        return failure(report, faults.iter().all(|(_, fault)| is_timeout(fault)));
+        let late_brokers = faults.iter().map(|(broker, fault)| is_timeout(fault).then_some(*broker)).collect();
+        return failure(report, late_brokers);
     }
     if let Some(reason) = results.iter().find_map(|one| skipped(one.result.as_ref().err()?)) {
         return Verdict::Skipped(reason.to_owned());
     }
     let mut values = results.iter().filter_map(|one| Some((&one.broker, one.result.as_ref().ok()?)));
-    let Some((_, reference)) = values.next() else { return Verdict::Failed("no broker".to_owned()) };
+    let Some((first_broker, reference)) = values.next() else { return Verdict::Failed("no broker".to_owned()) };
     let mut report = Vec::new();
-    let mut are_all_timeouts = true;
+    let mut late_brokers = Vec::new();
     for (broker, value) in values {
         let mut found = Vec::new();
         differences("", reference, value, &mut found);
@@ -53,17 +55,23 @@ pub(super) fn judge(case: &str, results: &[BrokerResult], known: &KnownDifferenc
         if let Some(missed) = found.iter().position(|difference| difference.silent == Some(Side::Reference)) {
             found.truncate(missed + 1);
         }
-        are_all_timeouts &= found.iter().all(|difference| difference.silent.is_some());
+        let broker_of = |side| if side == Side::Reference { first_broker } else { broker };
+        late_brokers.extend(found.iter().map(|difference| difference.silent.map(broker_of)));
         report.extend(found.iter().take(shown).map(|found| format!("{broker}: {}: {}", found.path, found.text)));
         if found.len() > shown {
             report.push(format!("and {} more differences", found.len() - shown));
         }
     }
-    if report.is_empty() { Verdict::Passed } else { failure(report, are_all_timeouts) }
+    if report.is_empty() { Verdict::Passed } else { failure(report, late_brokers) }
 }
 
-fn failure(report: Vec<String>, is_timeout: bool) -> Verdict {
-    if is_timeout { Verdict::TimedOut(report.join("\n")) } else { Verdict::Failed(report.join("\n")) }
+/// For each fault or difference, `late_brokers` has the broker that was late, or `None` if something was wrong.
+fn failure(report: Vec<String>, late_brokers: Vec<Option<&String>>) -> Verdict {
+    let text = report.join("\n");
+    match late_brokers.into_iter().map(Option::<&String>::cloned).collect() {
+        Some(late_brokers) => Verdict::TimedOut { text, late_brokers },
+        None => Verdict::Failed(text),
+    }
 }
 
 fn first_lines(fault: &Fault) -> String {
@@ -142,7 +150,8 @@ mod tests {
     use serde_json::json;
 
     fn verdict(kafka: Result<Value>, pollux: Result<Value>) -> Verdict {
-        let results = [kafka, pollux].map(|result| BrokerResult { broker: "broker".to_owned(), result });
+        let results = [("kafka", kafka), ("pollux", pollux)];
+        let results = results.map(|(broker, result)| BrokerResult { broker: broker.to_owned(), result });
         judge("case", &results, &KnownDifferences::default(), 1)
     }
 
@@ -151,13 +160,14 @@ mod tests {
         let late = || Err(TimedOut("late".to_owned()).into());
         let answers = || Ok(json!({ "a": { "answer": 1 }, "b": 2 }));
         assert_eq!(verdict(answers(), answers()), Verdict::Passed);
-        for timed_out in [
-            verdict(late(), answers()),
-            verdict(Ok(json!({ "a": SILENT, "b": 3 })), answers()),
-            verdict(answers(), late()),
-            verdict(answers(), Ok(json!({ "a": SILENT, "b": 2 }))),
+        for (broker, timed_out) in [
+            ("kafka", verdict(late(), answers())),
+            ("kafka", verdict(Ok(json!({ "a": SILENT, "b": 3 })), answers())),
+            ("pollux", verdict(answers(), late())),
+            ("pollux", verdict(answers(), Ok(json!({ "a": SILENT, "b": 2 })))),
         ] {
-            assert!(matches!(timed_out, Verdict::TimedOut(_)), "{timed_out:?}");
+            let Verdict::TimedOut { late_brokers, .. } = timed_out else { panic!("{timed_out:?}") };
+            assert_eq!(Vec::from_iter(late_brokers), [broker]);
         }
         for failed in [
             verdict(answers(), Ok(json!({ "a": "closed", "b": 2 }))),
