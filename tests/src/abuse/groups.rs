@@ -2,7 +2,7 @@
 //! because it knows neither its group nor its member. Mutations of these frames reach the code behind that check.
 
 use crate::Result;
-use crate::cases::traps_groups::coordinated;
+use crate::cases::traps::groups::coordinated;
 use crate::differential::encoder::{Chosen, encode};
 use crate::raw::RawConnection;
 use base::Uuid;

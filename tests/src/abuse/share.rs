@@ -2,7 +2,7 @@
 
 use super::behaved::RegularClient;
 use super::{MIB, PATIENCE, held};
-use crate::cases::traps_groups::coordinated;
+use crate::cases::traps::groups::coordinated;
 use crate::differential::encoder::{Chosen, encode};
 use crate::node::{BrokerOptions, BrokerProcess};
 use crate::raw::RawConnection;

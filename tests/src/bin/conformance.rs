@@ -2,10 +2,10 @@
 #![forbid(unsafe_code)]
 
 use clap::{Parser, ValueEnum};
-use pollux_tests::cases::known::KnownDifferences;
 use pollux_tests::cases::answers::KafkaAnswers;
-use pollux_tests::cases::stand::ComparedBrokers;
+use pollux_tests::cases::known::KnownDifferences;
 use pollux_tests::cases::run::{Detail, Queue, Summary};
+use pollux_tests::cases::stand::ComparedBrokers;
 use pollux_tests::cases::tier::{self, TieredBroker};
 use pollux_tests::cluster::{self, Product};
 use pollux_tests::differential::{self, mask};

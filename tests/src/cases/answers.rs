@@ -37,8 +37,9 @@ impl KafkaAnswers {
     pub fn read(file: &Path, cases: &[Case]) -> Result<KafkaAnswers> {
         let settings = format!("{:?}", [common_settings(), differential::broker_settings()]);
         let kafka = crc32c_append(hash_of(&jvm::jars()?)?.unwrap_or_default(), settings.as_bytes());
-        KafkaAnswers::with_hashes(file, hashes(kafka, &jvm::folder(), cases)?)
-            .map_err(|fault| format!("{}: {fault}; restore the file, or remove it and use --record", file.display()).into())
+        KafkaAnswers::with_hashes(file, hashes(kafka, &jvm::folder(), cases)?).map_err(|fault| {
+            format!("{}: {fault}; restore the file, or remove it and use --record", file.display()).into()
+        })
     }
 
     fn with_hashes(file: &Path, hashes: BTreeMap<String, String>) -> Result<KafkaAnswers> {
@@ -107,7 +108,10 @@ impl KafkaAnswers {
         if !cases.is_empty() {
             let shown = cases[..cases.len().min(OUTDATED_SHOWN_MAX)].join(", ");
             let advice = "tests/conformance/README.md says how to record them";
-            println!("notice: Kafka ran {} cases that have no valid stored answer, such as {shown}; {advice}", cases.len());
+            println!(
+                "notice: Kafka ran {} cases that have no valid stored answer, such as {shown}; {advice}",
+                cases.len()
+            );
         }
     }
 }

@@ -41,7 +41,10 @@ const WHOLE_MACHINE: &[&str] = &[
 
 /// The place of a case among those that run alone. `None` if it may run beside others.
 pub(super) fn rank(case: &str) -> Option<usize> {
-    WHOLE_BROKER.iter().chain(WHOLE_MACHINE).position(|name| case == *name || (name.ends_with('/') && case.starts_with(name)))
+    WHOLE_BROKER
+        .iter()
+        .chain(WHOLE_MACHINE)
+        .position(|name| case == *name || (name.ends_with('/') && case.starts_with(name)))
 }
 
 /// Returns whether the result depends on the cases that have run before on the same broker.

@@ -3,7 +3,6 @@
 
 pub mod answers;
 pub(crate) mod case;
-mod coordinator_logs;
 mod isolation;
 pub mod known;
 pub mod run;
@@ -12,16 +11,6 @@ mod telemetry;
 pub(crate) mod telemetry_node;
 pub mod tier;
 pub(crate) mod traps;
-mod traps_compaction;
-mod traps_connections;
-mod traps_first_batches;
-pub(crate) mod traps_groups;
-mod traps_large;
-mod traps_nodes;
-mod traps_retention;
-mod traps_scale;
-mod traps_stored_transactions;
-mod traps_transactions;
 mod verdict;
 
 pub use case::{Case, CaseContext, KafkaCannotRun, Skip, skipped};
@@ -34,7 +23,8 @@ const JAVA: &str = "conformance/java";
 const SECURED: [&str; 2] = ["src/differential/secured", "conformance/security"];
 const SCENARIOS: [&str; 4] =
     ["src/differential/scenarios", "conformance/groups", "conformance/share", "conformance/tier/without-tiering.txt"];
-const SCRIPTS: [&str; 3] = ["src/differential/scripts", "src/differential/malformed.rs", "conformance/security/open.txt"];
+const SCRIPTS: [&str; 3] =
+    ["src/differential/scripts", "src/differential/malformed.rs", "conformance/security/open.txt"];
 const TELEMETRY: [&str; 3] = ["src/cases/telemetry.rs", "src/cases/telemetry_node.rs", "conformance/telemetry"];
 
 /// Returns all cases in the order in which they run. `advertised` lists the APIs of Pollux. Each API and version is a
@@ -62,22 +52,7 @@ pub fn all(java: &[String], advertised: &BTreeMap<ApiKey, VersionRange>) -> Vec<
         cases.extend(list.iter().map(|(name, run)| Case::new(*name, run).defined_in(&[file])));
     }
     cases.extend(commands::cases());
-    let traps = [
-        (traps::CASES, "src/cases/traps.rs"),
-        (traps_compaction::CASES, "src/cases/traps_compaction.rs"),
-        (traps_connections::CASES, "src/cases/traps_connections.rs"),
-        (traps_first_batches::CASES, "src/cases/traps_first_batches.rs"),
-        (traps_groups::CASES, "src/cases/traps_groups.rs"),
-        (traps_large::CASES, "src/cases/traps_large.rs"),
-        (traps_retention::CASES, "src/cases/traps_retention.rs"),
-        (traps_nodes::CASES, "src/cases/traps_nodes.rs"),
-        (traps_scale::CASES, "src/cases/traps_scale.rs"),
-        (traps_stored_transactions::CASES, "src/cases/traps_stored_transactions.rs"),
-        (traps_transactions::CASES, "src/cases/traps_transactions.rs"),
-    ];
-    for (list, file) in traps {
-        cases.extend(list.iter().map(|(name, run)| Case::new(*name, run).defined_in(&[file])));
-    }
+    cases.extend(traps::cases());
     for (api, versions) in advertised {
         let (api, versions) = (*api, *versions);
         for version in versions.iter() {

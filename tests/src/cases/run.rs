@@ -1,9 +1,9 @@
 //! Runs each case against Apache Kafka and Pollux, and compares the results.
 
+use super::answers::KafkaAnswers;
 use super::case::{Case, CaseContext};
 use super::isolation;
 use super::known::KnownDifferences;
-use super::answers::KafkaAnswers;
 use super::stand::ComparedBrokers;
 use super::verdict::{BrokerResult, Verdict, judge};
 use crate::node::BrokerProcess;
@@ -110,7 +110,8 @@ impl Queue<'_> {
         another: impl Fn() -> Result<ComparedBrokers> + Sync,
     ) -> Result<Summary> {
         let rank = |number: &usize| isolation::rank(&self.cases[*number].name);
-        let (mut alone, beside): (Vec<usize>, Vec<usize>) = self.chosen.iter().partition(|number| rank(number).is_some());
+        let (mut alone, beside): (Vec<usize>, Vec<usize>) =
+            self.chosen.iter().partition(|number| rank(number).is_some());
         alone.sort_by_key(rank);
         let on_new_brokers = |backlogs: &[&Backlog]| {
             let mut stand = another()?;
@@ -164,7 +165,8 @@ impl Queue<'_> {
         let mut results = Vec::new();
         if let Some(stored) = self.answers.and_then(|answers| answers.get(name)) {
             results = vec![stored, self.ask(number, stand, stand.brokers.len() - 1)?];
-            let differs = results[1].result.is_ok() && matches!(judge(name, &results, self.known, 1), Verdict::Failed(_));
+            let differs =
+                results[1].result.is_ok() && matches!(judge(name, &results, self.known, 1), Verdict::Failed(_));
             if !differs {
                 return Ok(report(name, &results, self.known, self.detail, start));
             }
@@ -190,7 +192,8 @@ impl Queue<'_> {
         let broker = stand.brokers[index].as_mut();
         let before = broker.pids()?;
         let prefix = isolation::prefix(number);
-        let mut context = CaseContext { broker, java: &stand.java, prefix, served: self.served, long: self.detail.long };
+        let mut context =
+            CaseContext { broker, java: &stand.java, prefix, served: self.served, long: self.detail.long };
         let result = run_one(&self.cases[number], &mut context);
         let lived = revive(context.broker, &before)?;
         let result = if lived { result } else { Err("a process of the node ended, see above".into()) };
@@ -300,7 +303,8 @@ mod tests {
     fn the_summary_keeps_the_order_of_the_cases() {
         let cases: Vec<Case> = ["a", "b", "c", "d"].map(|name| Case::new(name, |_| Ok(json!(1)))).into();
         let failed = Verdict::Failed("why".to_owned());
-        let summary = Summary::of(&cases, [(3, late()), (2, Verdict::Passed), (1, failed), (0, Verdict::Passed)].into());
+        let summary =
+            Summary::of(&cases, [(3, late()), (2, Verdict::Passed), (1, failed), (0, Verdict::Passed)].into());
         assert_eq!(summary.passed, ["a", "c"]);
         assert_eq!(summary.failed, ["b", "d"]);
     }

@@ -1,6 +1,6 @@
 //! One set of brokers, on which one thread runs its cases.
 
-use super::traps_groups::coordinated;
+use super::traps::groups::coordinated;
 use crate::jvm::Runner;
 use crate::node::{BrokerOptions, BrokerProcess};
 use crate::raw::RawConnection;

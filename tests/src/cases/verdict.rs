@@ -15,7 +15,10 @@ pub(super) enum Verdict {
     /// Something was wrong, whatever else has timed out.
     Failed(String),
     /// A deadline has passed, and nothing was wrong.
-    TimedOut { text: String, late_brokers: BTreeSet<String> },
+    TimedOut {
+        text: String,
+        late_brokers: BTreeSet<String>,
+    },
     Skipped(String),
 }
 

@@ -1,7 +1,7 @@
 //! A share group while the control plane is down. No acknowledgement can be stored then, so none is confirmed.
 
 use super::requests::TestedRequest;
-use crate::cases::traps_groups::coordinated;
+use crate::cases::traps::groups::coordinated;
 use crate::differential::encoder::{Chosen, encode};
 use crate::raw::RawConnection;
 use crate::raw_share::{RawShareConsumer, start_at_zero, wait_for_coordinators};

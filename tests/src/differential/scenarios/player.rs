@@ -6,7 +6,7 @@ use super::metadata::{Metadata, PATIENCE};
 use super::share_sessions::{SESSION_APIS, ShareSessions};
 use super::variables::Variables;
 use crate::cases::case::CaseContext;
-use crate::cases::traps_groups::coordinated;
+use crate::cases::traps::groups::coordinated;
 use crate::commands::invocation::{expect_text, pollux};
 use crate::differential::script::Script;
 use crate::differential::tier::store::StoredTopic;

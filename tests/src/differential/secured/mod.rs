@@ -9,7 +9,7 @@ use super::encoder::{Chosen, encode};
 use super::mask;
 use super::script::Script;
 use crate::cases::case::{CaseContext, Skip};
-use crate::cases::traps_groups::coordinated;
+use crate::cases::traps::groups::coordinated;
 use crate::node::free_ports;
 use crate::raw::RawConnection;
 use crate::transactional::{LONGEST_TIMEOUT_MS, RawProducer, insist, wait_for_coordinators};

@@ -1,8 +1,8 @@
 //! Cases from the list of traps that need their own node: a new one, one with other settings, a restarted one, or one
 //! with a full device.
 
-use super::case::{CaseContext, KafkaCannotRun, Skip};
-use super::traps::{batch, produce, sequenced};
+use super::records::{batch, produce, sequenced};
+use crate::cases::case::{CaseContext, KafkaCannotRun, Skip};
 use crate::node::BrokerOptions;
 use crate::node::{BrokerProcess, ProcessesToKill, free_ports};
 use crate::process;
@@ -144,7 +144,7 @@ fn advertised_wildcard(context: &mut CaseContext<'_>) -> Result<Value> {
             node.stop()?;
             Ok(json!("started"))
         }
-        Err(fault) if super::case::skipped(&fault).is_some() => Err(fault),
+        Err(fault) if crate::cases::case::skipped(&fault).is_some() => Err(fault),
         // The process must end by itself (Kafka's does so at the format). A process that hangs is another result.
         Err(fault) => {
             let fault = fault.to_string();

@@ -1,9 +1,9 @@
 //! Cases about transactions that span several APIs: recovery by a repeated EndTxn, timeouts, the three levels of
 //! `transaction.version`, and partitions that vanish or are compacted.
 
-use super::case::CaseContext;
 use super::coordinator_logs::{offset_batches, transaction_records};
-use super::traps::delete_records;
+use super::records::delete_records;
+use crate::cases::case::CaseContext;
 use crate::differential::{Script, transcript};
 use crate::raw::RawConnection;
 use crate::tools::{need, tool};
@@ -114,7 +114,7 @@ fn timed_out(
     for (attempt, timeout_ms) in [400, 2000, 10_000].into_iter().enumerate() {
         let name = s.name(&format!("{label}-{attempt}"));
         let (topic, group) = (NamedTopic::create(s.raw, &name, 3)?, name.clone());
-        super::traps_groups::coordinated(s.raw, &group)?;
+        super::groups::coordinated(s.raw, &group)?;
         let (producer, began) = (RawProducer::start(s.raw, &name, timeout_ms)?, Instant::now());
         let written = producer.write(s.raw, protocol, (&topic, 0), 0);
         let staged = written.and_then(|()| producer.stage(s.raw, protocol, &group, (&topic, 0), 7));

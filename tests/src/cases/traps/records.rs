@@ -1,7 +1,7 @@
 //! Cases from the list of traps that need raw requests: version negotiation, metadata, produce, fetch, offsets.
 
-use super::case::CaseContext;
 use crate::Result;
+use crate::cases::case::CaseContext;
 use crate::differential::mask;
 use crate::raw::RawConnection;
 use crate::topics::create;

@@ -1,6 +1,6 @@
 //! Cases from the list of traps about groups of the classic protocol.
 
-use super::case::CaseContext;
+use crate::cases::case::CaseContext;
 use crate::raw::RawConnection;
 use crate::{Result, wait};
 use bytes::Bytes;

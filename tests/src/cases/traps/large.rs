@@ -1,9 +1,9 @@
 //! Requests, responses and groups of unusual size. Kafka accepts requests up to `socket.request.max.bytes`, and
 //! groups up to the batch size of `__consumer_offsets`.
 
-use super::case::CaseContext;
-use super::traps_groups::coordinated;
-use super::traps_nodes::set_topic;
+use super::groups::coordinated;
+use super::nodes::set_topic;
+use crate::cases::case::CaseContext;
 use crate::node::BrokerOptions;
 use crate::raw::RawConnection;
 use crate::topics::create;

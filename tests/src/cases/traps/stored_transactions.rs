@@ -2,9 +2,9 @@
 //! `__transaction_state` itself, and restarts the node. So it reaches states that would need a kill at the right moment, a
 //! wrong clock, a week, or 32,000 transactions.
 
-use super::case::CaseContext;
 use super::coordinator_logs::{OFFSETS_TOPIC, store_transaction, transaction_records};
 use crate::Result;
+use crate::cases::case::CaseContext;
 use crate::differential::{Script, transcript};
 use crate::node::{BrokerOptions, ProcessesToKill};
 use crate::recovery::client::wall;
@@ -123,7 +123,7 @@ fn at_the_start(context: &mut CaseContext<'_>) -> Result<Value> {
         wait_for_coordinators(s.raw)?;
         for stored in &all {
             crate::topics::wait_until_usable(s.raw, stored.topic.name(), 3)?;
-            super::traps_groups::coordinated(s.raw, stored.producer.name())?;
+            super::groups::coordinated(s.raw, stored.producer.name())?;
             after_the_kill(s, stored)?;
             stored.conclude(s)?;
         }

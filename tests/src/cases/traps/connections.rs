@@ -1,8 +1,8 @@
 //! Cases from the list of traps about connections: order of responses, size of frames, batches above the limit.
 
-use super::case::CaseContext;
-use super::traps::{batch, produce};
+use super::records::{batch, produce};
 use crate::Result;
+use crate::cases::case::CaseContext;
 use crate::topics::create;
 use bytes::Bytes;
 use perf::client::{CallError, Connection, api_versions_request};

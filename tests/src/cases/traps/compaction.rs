@@ -1,9 +1,9 @@
 //! Cases from the list of traps about compaction: reading across gaps, a log with nothing to clean, and a consumer that
 //! reads while passes replace the log.
 
-use super::case::{CaseContext, KafkaCannotRun};
-use super::traps::{TIME, by_time, delete_records, fetch, produce};
-use super::traps_retention::{EARLIEST, LATEST, MAX_TIMESTAMP};
+use super::records::{TIME, by_time, delete_records, fetch, produce};
+use super::retention::{EARLIEST, LATEST, MAX_TIMESTAMP};
+use crate::cases::case::{CaseContext, KafkaCannotRun};
 use crate::compacted::{CompactedPartition, TOPIC_SETTINGS};
 use crate::node::{BrokerOptions, BrokerProcess};
 use crate::raw::RawConnection;

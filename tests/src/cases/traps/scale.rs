@@ -1,7 +1,7 @@
 //! Cases from the list of traps about size. The figures are printed. For Pollux there are also limits. With `--long`
 //! the sizes are those of the list, else they fit a short run.
 
-use super::case::CaseContext;
+use crate::cases::case::CaseContext;
 use crate::node::BrokerOptions;
 use crate::node::BrokerProcess;
 use crate::raw::RawConnection;

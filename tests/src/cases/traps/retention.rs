@@ -1,8 +1,8 @@
 //! Cases from the list of traps about retention and time: fetches while records are deleted, offsets by time, and
 //! wrong clocks.
 
-use super::case::CaseContext;
-use super::traps::{TIME, by_time, delete_records, fetch, produce};
+use super::records::{TIME, by_time, delete_records, fetch, produce};
+use crate::cases::case::CaseContext;
 use crate::topics::create;
 use crate::{Result, wait};
 use base::WallMillis;

@@ -1,7 +1,7 @@
 //! Cases about first batches: of a producer in a new partition, and of each partition in a fetch response.
 
-use super::case::CaseContext;
-use super::traps::{batch, fetch, produce, sequenced};
+use super::records::{batch, fetch, produce, sequenced};
+use crate::cases::case::CaseContext;
 use crate::raw::RawConnection;
 use crate::topics::create;
 use crate::{Result, wait};
