@@ -16,9 +16,8 @@ mod minimal_broker;
 pub mod perf_report;
 pub mod producer_test;
 pub mod restarts;
-pub mod topics;
 pub mod unreading;
 pub mod workloads;
 
-pub use harness::{self as nodes, usage as process};
+pub use harness::{self as nodes, topics, usage as process};
 pub use perf_tool::client;

@@ -29,6 +29,5 @@ mod tools_groups;
 mod tools_transactions;
 pub mod topics;
 mod transactional;
-pub mod wait;
 
-pub use harness::{self as node, Fault, Result, metric, process, reference, subject};
+pub use harness::{self as node, Fault, Result, metric, process, reference, subject, wait};

@@ -4,6 +4,7 @@ use crate::cases::case::{CaseContext, Skip};
 use crate::node::secured_run::{kcat_arguments, tool_arguments};
 use crate::process::{self, FinishedProcess};
 use crate::{Result, jvm, topics, wait};
+pub(crate) use harness::process::need;
 use perf::producer_test::ProduceSummary;
 use serde_json::{Value, json};
 use std::process::Command;
@@ -79,14 +80,6 @@ fn sorted(text: &str) -> Vec<&str> {
     let mut lines: Vec<&str> = text.lines().map(str::trim_end).filter(|line| !line.is_empty()).collect();
     lines.sort_unstable();
     lines
-}
-
-pub(crate) fn need(finished: FinishedProcess, what: &str) -> Result<FinishedProcess> {
-    if finished.success {
-        Ok(finished)
-    } else {
-        Err(format!("{what} failed:\n{}\n{}", finished.out, finished.err).into())
-    }
 }
 
 /// The option of kafka-topics for so many partitions. A controller places replicas at random, so in a cluster the option

@@ -14,3 +14,15 @@ pub fn succeeded(api: &str, code: Option<i16>) -> Result<()> {
         None => Err(format!("{api} answered without a result").into()),
     }
 }
+
+/// The case cannot run here, for this reason.
+#[derive(Debug)]
+pub struct Skip(pub String);
+
+impl std::fmt::Display for Skip {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Skip {}

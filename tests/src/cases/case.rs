@@ -4,6 +4,7 @@ use crate::jvm::Runner;
 use crate::node::{BrokerOptions, BrokerProcess};
 use crate::raw::RawConnection;
 use crate::{Fault, Result};
+pub use harness::Skip;
 use serde_json::Value;
 use std::cell::RefCell;
 use std::net::SocketAddr;
@@ -62,18 +63,6 @@ impl Case {
         Case { sources: sources.to_vec(), ..self }
     }
 }
-
-/// The case cannot run here, for this reason.
-#[derive(Debug)]
-pub struct Skip(pub String);
-
-impl std::fmt::Display for Skip {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.0)
-    }
-}
-
-impl std::error::Error for Skip {}
 
 /// Apache Kafka cannot run this case, for this reason. Then Pollux runs the case alone, and must complete it.
 #[derive(Debug)]

@@ -11,10 +11,7 @@ pub mod faults;
 pub mod groups;
 mod leaders;
 mod load;
-mod member;
 pub mod mixed;
-mod network;
-mod nodes;
 pub(crate) mod roles;
 pub mod share;
 mod side_by_side;
@@ -23,6 +20,7 @@ pub mod tier;
 pub mod tier_replicas;
 
 pub use as_broker::for_conformance;
+use harness::cluster::{self as member, self as network, self as nodes};
 pub use member::Product;
 pub use network::Addressing;
 pub use nodes::{Cluster, ClusterOptions, NodePlan, Quorum, Roles};

@@ -1,8 +1,42 @@
 //! Describes one member of a cluster.
 
-use crate::cluster::member::Product;
+use crate::{Result, java, subject};
 use std::net::SocketAddr;
 use std::path::PathBuf;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
+pub enum Product {
+    Pollux,
+    Kafka,
+}
+
+/// What a member runs.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Release {
+    /// The executable of `subject::program`.
+    ThisPollux,
+    OtherPollux(PathBuf),
+    /// Apache Kafka 4.4, the reference.
+    Kafka,
+    Kafka39,
+}
+
+impl Release {
+    pub fn product(&self) -> Product {
+        match self {
+            Release::ThisPollux | Release::OtherPollux(_) => Product::Pollux,
+            Release::Kafka | Release::Kafka39 => Product::Kafka,
+        }
+    }
+
+    pub(super) fn program(&self) -> Result<Option<PathBuf>> {
+        match self {
+            Release::ThisPollux | Release::Kafka => Ok(None),
+            Release::OtherPollux(path) => subject::executable(path).map(Some),
+            Release::Kafka39 => java::jars_of_39().map(Some),
+        }
+    }
+}
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Roles {
@@ -41,11 +75,16 @@ impl NodePlan {
     pub fn new(id: i32, product: Product, roles: Roles, quorum: Quorum) -> NodePlan {
         NodePlan { id, product, program: None, roles, quorum, settings: Vec::new() }
     }
+
+    /// Fails if the release is not installed.
+    pub fn of(id: i32, release: &Release, roles: Roles, quorum: Quorum) -> Result<NodePlan> {
+        Ok(NodePlan { program: release.program()?, ..NodePlan::new(id, release.product(), roles, quorum) })
+    }
 }
 
 /// The listeners of a node id. They stay when another member takes that id.
 #[derive(Clone, Copy)]
-pub(crate) struct Listeners {
+pub struct Listeners {
     pub broker: SocketAddr,
     pub controller: SocketAddr,
 }

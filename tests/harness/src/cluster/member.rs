@@ -1,10 +1,10 @@
 //! One node of a cluster. Pollux and Apache Kafka read the same `server.properties`.
 
-use crate::node::{NODE_PATIENCE, ProcessesToKill, java, wait_until_ready};
-use crate::process::{self, Process, prefixed};
-use crate::tools::need;
+use super::plan::{Product, Release};
+use crate::process::{self, Process, need, prefixed};
+use crate::usage::PausedProcesses;
+use crate::{NODE_PATIENCE, ProcessesToKill, java, wait_until_ready};
 use crate::{Result, subject, wait};
-use perf::process::PausedProcesses;
 use rustix::process::Signal;
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
@@ -14,16 +14,10 @@ use std::process::Command;
 /// Lines in the log of Pollux that show a process which has ended or hung by itself.
 const CRASH_LINES: [&str; 3] = ["panicked", "a process of the node has", "did not stop in time"];
 /// What a kill can hit in a node of Pollux.
-pub(super) const KILLED: [ProcessesToKill; 3] =
+pub const KILLED: [ProcessesToKill; 3] =
     [ProcessesToKill::Everything, ProcessesToKill::ControlPlane, ProcessesToKill::Dataplane];
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
-pub enum Product {
-    Pollux,
-    Kafka,
-}
-
-pub(super) struct Member {
+pub struct Member {
     pub id: i32,
     pub product: Product,
     /// Another executable of Pollux, or another folder with the jars of Kafka.
@@ -44,15 +38,15 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub(super) fn settings_path(&self) -> PathBuf {
+    pub fn settings_path(&self) -> PathBuf {
         self.folder.join("server.properties")
     }
 
-    pub(super) fn data(&self) -> PathBuf {
+    pub fn data(&self) -> PathBuf {
         self.folder.join("data")
     }
 
-    pub(super) fn pollux(&self, subcommand: &str) -> Result<Command> {
+    pub fn pollux(&self, subcommand: &str) -> Result<Command> {
         let program = self.program.clone().map_or_else(subject::program, Ok)?;
         let mut command = prefixed(&self.prefix, program.as_os_str());
         command.arg(subcommand);
@@ -68,14 +62,14 @@ impl Member {
     }
 
     /// `settings` are lines of `server.properties`.
-    pub(super) fn write_settings(&self, settings: &[String]) -> Result<()> {
+    pub fn write_settings(&self, settings: &[String]) -> Result<()> {
         fs::create_dir_all(&self.folder)?;
         let text = format!("node.id={}\nlog.dirs={}\n{}\n", self.id, self.data().display(), settings.join("\n"));
         Ok(fs::write(self.settings_path(), text)?)
     }
 
     /// Formats with the default features. `flags` say who the voters are.
-    pub(super) fn format(&self, flags: &[String]) -> Result<()> {
+    pub fn format(&self, flags: &[String]) -> Result<()> {
         let mut command = match self.product {
             Product::Pollux => self.pollux("format")?,
             Product::Kafka => {
@@ -89,19 +83,31 @@ impl Member {
     }
 
     /// The line counts from the next start on.
-    pub(super) fn add_setting(&self, line: &str) -> Result<()> {
+    pub fn add_setting(&self, line: &str) -> Result<()> {
         Ok(fs::write(self.settings_path(), fs::read_to_string(self.settings_path())? + line + "\n")?)
     }
 
     /// The setting has its default from the next start on.
-    pub(super) fn remove_setting(&self, name: &str) -> Result<()> {
+    pub fn remove_setting(&self, name: &str) -> Result<()> {
         let text = fs::read_to_string(self.settings_path())?;
         let kept = text.split_inclusive('\n').filter(|line| line.split('=').next() != Some(name));
         Ok(fs::write(self.settings_path(), kept.collect::<String>())?)
     }
 
+    /// The node runs this release from its next start on. Pollux and Kafka cannot open each other's data, so a change
+    /// of the product also needs `Cluster::wipe` and `Cluster::add`.
+    pub fn set_release(&mut self, release: &Release) -> Result<()> {
+        self.program = release.program()?;
+        self.product = release.product();
+        Ok(())
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.process.is_some()
+    }
+
     /// Starts the node unless it runs, and returns at once.
-    pub(super) fn launch(&mut self) -> Result<()> {
+    pub fn launch(&mut self) -> Result<()> {
         if self.process.is_some() {
             return Ok(());
         }
@@ -114,7 +120,7 @@ impl Member {
         Ok(())
     }
 
-    pub(super) fn wait_until_ready(&mut self) -> Result<()> {
+    pub fn wait_until_ready(&mut self) -> Result<()> {
         let running = self.process.as_mut().ok_or("the node was not launched")?;
         let Some(controller) = self.controller.filter(|_| !self.is_broker) else {
             return wait_until_ready(self.address, running);
@@ -126,14 +132,14 @@ impl Member {
     }
 
     /// The process that was started comes first.
-    pub(super) fn pids(&self) -> Result<Vec<u32>> {
+    pub fn pids(&self) -> Result<Vec<u32>> {
         let Some(first) = self.process.as_ref().map(Process::id) else { return Ok(Vec::new()) };
-        let mut pids = perf::process::tree(first)?;
+        let mut pids = crate::usage::tree(first)?;
         pids.sort_by_key(|pid| *pid != first);
         Ok(pids)
     }
 
-    pub(super) fn dataplane(&self) -> Result<u32> {
+    pub fn dataplane(&self) -> Result<u32> {
         self.plane("dataplane")
     }
 
@@ -146,12 +152,12 @@ impl Member {
     }
 
     /// Halts all processes, so that none of them reacts to the death of another.
-    pub(super) fn freeze(&self) -> Result<()> {
+    pub fn freeze(&self) -> Result<()> {
         self.pids()?.into_iter().try_for_each(|pid| process::signal(pid, Signal::STOP))
     }
 
     /// Halts all processes until the result is dropped. Waits until each of their threads stands still.
-    pub(super) fn pause(&self) -> Result<PausedProcesses> {
+    pub fn pause(&self) -> Result<PausedProcesses> {
         let pids = self.pids()?;
         let paused = PausedProcesses::begin(pids.clone())?;
         wait::until("the pause of a node", NODE_PATIENCE, || {
@@ -163,7 +169,7 @@ impl Member {
     }
 
     /// Kills all processes with SIGKILL.
-    pub(super) fn kill(&mut self) -> Result<()> {
+    pub fn kill(&mut self) -> Result<()> {
         self.freeze()?;
         let pids = self.pids()?;
         pids.iter().rev().try_for_each(|pid| process::signal(*pid, Signal::KILL))?;
@@ -175,7 +181,7 @@ impl Member {
     }
 
     /// Sends SIGKILL. If only the control plane or the data plane dies, the supervisor restarts it.
-    pub(super) fn kill_processes(&mut self, which: ProcessesToKill) -> Result<()> {
+    pub fn kill_processes(&mut self, which: ProcessesToKill) -> Result<()> {
         match which {
             ProcessesToKill::Everything => self.kill(),
             ProcessesToKill::ControlPlane => self.kill_child("controlplane"),
@@ -185,7 +191,7 @@ impl Member {
     }
 
     /// Sends SIGKILL to the supervised process with this subcommand.
-    pub(super) fn kill_child(&mut self, subcommand: &str) -> Result<()> {
+    pub fn kill_child(&mut self, subcommand: &str) -> Result<()> {
         let pid = self.plane(subcommand)?;
         process::signal(pid, Signal::KILL)?;
         self.killed_planes += 1;
@@ -193,11 +199,11 @@ impl Member {
     }
 
     /// Sends SIGTERM, and returns at once.
-    pub(super) fn begin_stop(&self) -> Result<()> {
+    pub fn begin_stop(&self) -> Result<()> {
         self.process.iter().try_for_each(|running| process::signal(running.id(), Signal::TERM))
     }
 
-    pub(super) fn wait_for_end(&mut self) -> Result<()> {
+    pub fn wait_for_end(&mut self) -> Result<()> {
         if let Some(running) = &mut self.process {
             wait::until("the end of a node", NODE_PATIENCE, || running.ended())?;
         }
@@ -205,19 +211,24 @@ impl Member {
         Ok(())
     }
 
-    /// Stops the node cleanly, and waits until it is ready again.
-    pub(super) fn restart(&mut self) -> Result<()> {
+    /// Sends SIGTERM, and waits for the end.
+    pub fn stop(&mut self) -> Result<()> {
         self.begin_stop()?;
-        self.wait_for_end()?;
+        self.wait_for_end()
+    }
+
+    /// Stops the node cleanly, and waits until it is ready again.
+    pub fn restart(&mut self) -> Result<()> {
+        self.stop()?;
         self.launch()?;
         self.wait_until_ready()
     }
 
-    pub(super) fn logged(&self) -> Result<String> {
+    pub fn logged(&self) -> Result<String> {
         Ok(fs::read_to_string(self.folder.join("log"))?)
     }
 
-    pub(super) fn ensure_no_crash(&self) -> Result<()> {
+    pub fn ensure_no_crash(&self) -> Result<()> {
         let log = self.logged()?;
         let ends = log.lines().filter(|line| CRASH_LINES.iter().any(|words| line.contains(words)));
         let (kills, others): (Vec<&str>, Vec<&str>) = ends.partition(|line| line.contains("signal=9"));
@@ -225,12 +236,12 @@ impl Member {
         crash.map_or(Ok(()), |line| Err(format!("node {} has logged: {line}", self.id).into()))
     }
 
-    pub(super) fn log_tail(&self) -> String {
+    pub fn log_tail(&self) -> String {
         format!("--- node {} ({:?})\n{}\n", self.id, self.product, process::tail(&self.folder.join("log")))
     }
 
     /// The batches of a replica, such as `orders-0`. The node must not run.
-    pub(super) fn stored_batches(&self, partition: &str) -> Result<Vec<u8>> {
+    pub fn stored_batches(&self, partition: &str) -> Result<Vec<u8>> {
         if self.product == Product::Kafka {
             let files = fs::read_dir(self.data().join(partition))?.flatten().map(|entry| entry.path());
             let mut segments: Vec<_> = files.filter(|path| path.extension().is_some_and(|end| end == "log")).collect();

@@ -1,22 +1,17 @@
 //! A cluster of real processes. It usually begins with three voters that are also brokers.
 
-mod plan;
-
-pub use plan::{NodePlan, Quorum, Roles};
-
-use super::member::{Member, Product};
+use super::member::Member;
 use super::network::{Addressing, Network};
-use crate::cases::case::Skip;
-use crate::node::{
-    BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, common_settings, free_ports, java, scratch_folder,
-    secured_run, succeeded,
+use super::plan::{Listeners, NodePlan, Product, Quorum, Roles};
+use crate::{
+    BrokerOptions, BrokerProcess, Fault, NODE_PATIENCE, ProcessesToKill, Result, Skip, common_settings, free_ports,
+    java, scratch_folder, secured_run, topics, wait,
 };
-use crate::{Fault, Result, wait};
 use base::{Random, Uuid};
-use perf::client::Connection;
-use plan::Listeners;
+use client::connection::Connection;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
 use std::time::Duration;
 use wire::messages::describe_quorum_request::{PartitionData, TopicData};
 use wire::messages::metadata_response::MetadataResponsePartition;
@@ -24,9 +19,9 @@ use wire::messages::{
     DescribeQuorumRequest, ElectLeadersRequest, MetadataRequest, MetadataResponse, describe_quorum_response,
 };
 
-pub(super) const VOTERS: i32 = 3;
+pub const VOTERS: i32 = 3;
 /// The time in which a cluster has to recover from a fault.
-pub(super) const RECOVERY: Duration = Duration::from_secs(90);
+pub const RECOVERY: Duration = Duration::from_secs(90);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The ports of each node that has a network namespace. So a node answers at an address that another one has left.
 const NAMESPACE_PORTS: [u16; 2] = [9092, 9093];
@@ -45,6 +40,8 @@ const SMALL: [&str; 6] =
 pub struct ClusterOptions {
     /// What the voters run.
     pub product: Product,
+    /// Another executable of Pollux for the voters, or another folder with the jars of Kafka.
+    pub program: Option<PathBuf>,
     /// Node 4 is a broker of Apache Kafka.
     pub kafka_broker: bool,
     /// `controller.quorum.voters` names the voters, instead of `--initial-controllers`.
@@ -61,6 +58,7 @@ impl ClusterOptions {
     pub fn of(product: Product) -> ClusterOptions {
         ClusterOptions {
             product,
+            program: None,
             kafka_broker: false,
             static_voters: false,
             namespaces: None,
@@ -73,18 +71,18 @@ impl ClusterOptions {
 
 pub struct Cluster {
     /// In the order of their ids.
-    pub(super) members: Vec<Member>,
-    pub(super) network: Option<Network>,
-    pub(super) scratch: tempfile::TempDir,
+    pub members: Vec<Member>,
+    pub network: Option<Network>,
+    pub scratch: tempfile::TempDir,
     /// The `client.rack` of a load that starts later.
-    pub(super) client_rack: Option<&'static str>,
+    pub client_rack: Option<&'static str>,
     options: ClusterOptions,
     listeners: BTreeMap<i32, Listeners>,
 }
 
 impl Cluster {
     /// A cluster without members.
-    pub(super) fn empty(options: &ClusterOptions) -> Result<Cluster> {
+    pub fn empty(options: &ClusterOptions) -> Result<Cluster> {
         let count = VOTERS + i32::from(options.kafka_broker);
         Ok(Cluster {
             members: Vec::new(),
@@ -100,7 +98,8 @@ impl Cluster {
         let mut cluster = Cluster::empty(options)?;
         let quorum = if options.static_voters { Quorum::Static } else { Quorum::Initial };
         for id in 1..=VOTERS {
-            cluster.add(&NodePlan::new(id, options.product, Roles::Both, quorum))?;
+            let plan = NodePlan::new(id, options.product, Roles::Both, quorum);
+            cluster.add(&NodePlan { program: options.program.clone(), ..plan })?;
         }
         if options.kafka_broker {
             cluster.add(&NodePlan::new(VOTERS + 1, Product::Kafka, Roles::Broker, quorum))?;
@@ -110,23 +109,23 @@ impl Cluster {
     }
 
     /// What the voters run.
-    pub(super) fn product(&self) -> Product {
+    pub fn product(&self) -> Product {
         self.members[0].product
     }
 
-    pub(super) fn member(&mut self, id: i32) -> &mut Member {
+    pub fn member(&mut self, id: i32) -> &mut Member {
         self.members.iter_mut().find(|member| member.id == id).expect("the cluster has a member with this id")
     }
 
-    pub(super) fn brokers(&self) -> impl Iterator<Item = &Member> {
+    pub fn brokers(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(|member| member.is_broker)
     }
 
-    pub(super) fn addresses(&self) -> Vec<SocketAddr> {
+    pub fn addresses(&self) -> Vec<SocketAddr> {
         self.brokers().map(|member| member.address).collect()
     }
 
-    pub(super) fn bootstrap(&self) -> String {
+    pub fn bootstrap(&self) -> String {
         self.brokers().map(|member| self.endpoint(member.id, member.address)).collect::<Vec<_>>().join(",")
     }
 
@@ -136,27 +135,30 @@ impl Cluster {
         name.map_or_else(|| address.to_string(), |name| format!("{name}:{}", address.port()))
     }
 
+    pub fn ensure_no_crash(&self) -> Result<()> {
+        self.members.iter().try_for_each(Member::ensure_no_crash)
+    }
+
     /// Adds the last lines of all nodes to an error.
     pub fn explain(&self, fault: &Fault) -> Fault {
         format!("{}\n{fault}", self.members.iter().map(Member::log_tail).collect::<String>()).into()
     }
 
-    pub(super) fn connect(&self) -> Result<Connection> {
+    pub fn connect(&self) -> Result<Connection> {
         let running = self.brokers().find(|member| member.process.is_some()).ok_or("no node runs")?;
         Ok(Connection::open(running.address, NODE_PATIENCE)?)
     }
 
     /// Creates a topic with three replicas, or with one on each of fewer brokers.
-    pub(super) fn create_topic(&mut self, name: &str, partitions: i32, configs: &[(&str, &str)]) -> Result<()> {
-        let mut request = perf::topics::creation(name, partitions, configs);
-        request.topics[0].replication_factor = self.brokers().count().min(3) as i16;
-        succeeded("CreateTopics", self.connect()?.call(7, &request)?.topics.first().map(|topic| topic.error_code))?;
+    pub fn create_topic(&mut self, name: &str, partitions: i32, configs: &[(&str, &str)]) -> Result<()> {
+        let factor = self.brokers().count().min(3) as i16;
+        topics::create(&mut self.connect()?, &topics::replicated(topics::creation(name, partitions, configs), factor))?;
         eventually(|| self.partitions(name))?;
         self.recover()
     }
 
     /// The partitions of a topic, by index.
-    pub(super) fn partitions(&self, name: &str) -> Result<Vec<MetadataResponsePartition>> {
+    pub fn partitions(&self, name: &str) -> Result<Vec<MetadataResponsePartition>> {
         let mut topics = metadata(&mut self.connect()?)?.topics.into_iter();
         let topic = topics.find(|topic| topic.name.as_deref() == Some(name));
         let mut partitions = topic.ok_or_else(|| format!("there is no topic {name}"))?.partitions;
@@ -164,12 +166,12 @@ impl Cluster {
         Ok(partitions)
     }
 
-    pub(super) fn active_controller(&self) -> Result<i32> {
+    pub fn active_controller(&self) -> Result<i32> {
         Ok(self.quorum()?.leader_id)
     }
 
     /// Waits until the quorum has a leader, and returns its description.
-    pub(super) fn quorum(&self) -> Result<describe_quorum_response::PartitionData> {
+    pub fn quorum(&self) -> Result<describe_quorum_response::PartitionData> {
         let partitions = vec![PartitionData::default()];
         let topic = TopicData { topic_name: "__cluster_metadata".into(), partitions, ..Default::default() };
         let request = DescribeQuorumRequest { topics: vec![topic], ..Default::default() };
@@ -182,13 +184,13 @@ impl Cluster {
     }
 
     /// Kills all nodes at the same moment.
-    pub(super) fn kill_all(&mut self) -> Result<()> {
+    pub fn kill_all(&mut self) -> Result<()> {
         self.members.iter().try_for_each(Member::freeze)?;
         self.members.iter_mut().try_for_each(Member::kill)
     }
 
     /// Starts the nodes that are down. Waits until all replicas are in sync, and the preferred ones lead.
-    pub(super) fn recover(&mut self) -> Result<()> {
+    pub fn recover(&mut self) -> Result<()> {
         self.members.iter_mut().try_for_each(Member::launch)?;
         self.members.iter_mut().try_for_each(Member::wait_until_ready)?;
         let elect = ElectLeadersRequest { topic_partitions: None, timeout_ms: 5000, ..Default::default() };
@@ -219,7 +221,7 @@ impl Cluster {
     }
 
     /// Ends all nodes, and compares the replicas of each partition of some topics. Returns the bytes of one copy.
-    pub(super) fn compare_replicas(&mut self, topics: &[&str]) -> Result<usize> {
+    pub fn compare_replicas(&mut self, topics: &[&str]) -> Result<usize> {
         self.recover()?;
         let mut partitions = Vec::new();
         for topic in topics {
@@ -309,7 +311,7 @@ impl Cluster {
     }
 
     /// Reserves the ports at the first call.
-    pub(crate) fn listeners(&mut self, id: i32) -> Result<Listeners> {
+    pub fn listeners(&mut self, id: i32) -> Result<Listeners> {
         if let Some(known) = self.listeners.get(&id) {
             return Ok(*known);
         }
@@ -320,7 +322,7 @@ impl Cluster {
         Ok(listeners)
     }
 
-    pub(super) fn controller_list(
+    pub fn controller_list(
         &mut self,
         ids: impl IntoIterator<Item = i32>,
         entry: impl Fn(i32, String) -> String,
@@ -417,6 +419,6 @@ fn metadata(connection: &mut Connection) -> Result<MetadataResponse> {
 }
 
 /// Repeats an attempt until it succeeds. After `RECOVERY`, the error is that of the last attempt.
-pub(super) fn eventually<T>(attempt: impl FnMut() -> Result<T>) -> Result<T> {
+pub fn eventually<T>(attempt: impl FnMut() -> Result<T>) -> Result<T> {
     wait::until_success("the cluster", RECOVERY, attempt)
 }

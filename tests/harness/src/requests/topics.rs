@@ -1,8 +1,8 @@
-//! Creates, changes, describes and deletes the topics of a measurement.
+//! Creates, changes, describes and deletes the topics of a test or a measurement.
 
-use crate::client::{CallError, Connection};
-use crate::nodes::{self, succeeded, wait};
+use crate::{succeeded, wait};
 use base::Uuid;
+use client::connection::{CallError, Connection};
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::{Duration, Instant};
@@ -18,18 +18,18 @@ use wire::messages::{
 use wire::{ErrorCode, KafkaString};
 
 /// Kafka refuses to create a topic with 10,000 partitions, so more partitions than this are spread over topics.
-pub(crate) const TOPIC_PARTITIONS_MAX: usize = 1000;
+pub const TOPIC_PARTITIONS_MAX: usize = 1000;
 const CREATE_TOPICS_VERSION: i16 = 7;
 /// The newest version that names topics in a plain list.
 const DELETE_TOPICS_VERSION: i16 = 5;
-pub(crate) const LIST_OFFSETS_VERSION: i16 = 7;
+pub const LIST_OFFSETS_VERSION: i16 = 7;
 const METADATA_VERSION: i16 = 12;
 /// The first version with the usable bytes.
 const DESCRIBE_LOG_DIRS_VERSION: i16 = 4;
 /// The timestamp that asks for the end of a log.
 const LATEST: i64 = -1;
 /// The timestamp that asks for the start of a log.
-pub(crate) const EARLIEST: i64 = -2;
+pub const EARLIEST: i64 = -2;
 /// Kafka's number for a topic in requests about settings.
 const TOPIC_RESOURCE: i8 = 2;
 const GROUP_RESOURCE: i8 = 32;
@@ -52,6 +52,31 @@ pub fn creation(name: &str, partitions: i32, configs: &[(&str, &str)]) -> Create
     CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() }
 }
 
+/// Gives the topic of a `creation` so many replicas.
+pub fn replicated(mut request: CreateTopicsRequest, factor: i16) -> CreateTopicsRequest {
+    request.topics[0].replication_factor = factor;
+    request
+}
+
+/// Gives the topic of a `creation` one partition for each list of replicas.
+pub fn assigned(mut request: CreateTopicsRequest, replicas: impl IntoIterator<Item = Vec<i32>>) -> CreateTopicsRequest {
+    let assignment = |(partition_index, broker_ids)| CreatableReplicaAssignment {
+        partition_index,
+        broker_ids,
+        ..Default::default()
+    };
+    request.topics[0].assignments = (0..).zip(replicas).map(assignment).collect();
+    request.topics[0].num_partitions = -1;
+    replicated(request, -1)
+}
+
+/// Sends a `creation`, and returns the id of the topic. Does not wait for leaders.
+pub fn create(connection: &mut Connection, request: &CreateTopicsRequest) -> crate::Result<Uuid> {
+    let created = connection.call(CREATE_TOPICS_VERSION, request)?.topics;
+    succeeded("CreateTopics", created.first().map(|topic| topic.error_code))?;
+    Ok(created[0].topic_id)
+}
+
 /// Creates a topic unless it exists, and waits until its partitions have a leader. `configs` are its settings.
 pub fn prepare_topic(
     bootstrap: SocketAddr,
@@ -69,14 +94,7 @@ pub fn prepare_replicated_topic(
     partitions: i32,
     replicas: &[i32],
 ) -> Result<(), CallError> {
-    let assignment = |partition_index| CreatableReplicaAssignment {
-        partition_index,
-        broker_ids: replicas.to_vec(),
-        ..Default::default()
-    };
-    let mut request = creation(name, -1, &[]);
-    request.topics[0].replication_factor = -1;
-    request.topics[0].assignments = (0..partitions).map(assignment).collect();
+    let request = assigned(creation(name, partitions, &[]), (0..partitions).map(|_| replicas.to_vec()));
     create_and_wait(leader, &request, partitions)
 }
 
@@ -90,10 +108,10 @@ fn create_and_wait(bootstrap: SocketAddr, request: &CreateTopicsRequest, partiti
     wait_for_leaders(&mut connection, &request.topics[0].name, partitions)
 }
 
-pub(crate) fn topic_id(broker: SocketAddr, name: &str) -> nodes::Result<Uuid> {
+pub fn topic_id(broker: SocketAddr, name: &str) -> crate::Result<Uuid> {
     let wanted = MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
     let request = MetadataRequest { topics: Some(vec![wanted]), ..Default::default() };
-    let found = Connection::open(broker, nodes::NODE_PATIENCE)?.call(METADATA_VERSION, &request)?.topics;
+    let found = Connection::open(broker, crate::NODE_PATIENCE)?.call(METADATA_VERSION, &request)?.topics;
     succeeded("Metadata", found.first().map(|topic| topic.error_code))?;
     Ok(found[0].topic_id)
 }
@@ -112,9 +130,9 @@ pub fn offsets_request(name: &str, partitions: i32, timestamp: i64) -> ListOffse
 }
 
 /// The sum of the start offsets of a topic to the sum of its end offsets. So the start counts the deleted records.
-pub(crate) fn summed_offsets(broker: SocketAddr, name: &str, partitions: i32) -> nodes::Result<Range<i64>> {
+pub fn summed_offsets(broker: SocketAddr, name: &str, partitions: i32) -> crate::Result<Range<i64>> {
     let mut connection = Connection::open(broker, PATIENCE)?;
-    let mut sum_at = |timestamp| -> nodes::Result<i64> {
+    let mut sum_at = |timestamp| -> crate::Result<i64> {
         let response = connection.call(LIST_OFFSETS_VERSION, &offsets_request(name, partitions, timestamp))?;
         let answers = response.topics.iter().flat_map(|topic| &topic.partitions);
         answers.map(|answer| succeeded("ListOffsets", Some(answer.error_code)).map(|()| answer.offset)).sum()
@@ -139,12 +157,12 @@ fn wait_for_leaders(connection: &mut Connection, topic: &str, partitions: i32) -
 }
 
 /// Changes a setting of a topic, and waits until the broker knows the new value.
-pub fn change_setting(bootstrap: SocketAddr, topic: &str, name: &str, value: &str) -> nodes::Result<()> {
+pub fn change_setting(bootstrap: SocketAddr, topic: &str, name: &str, value: &str) -> crate::Result<()> {
     change_setting_of(bootstrap, TOPIC_RESOURCE, topic, name, value)
 }
 
 /// The same for a setting of a group.
-pub(crate) fn change_group_setting(bootstrap: SocketAddr, group: &str, name: &str, value: &str) -> nodes::Result<()> {
+pub fn change_group_setting(bootstrap: SocketAddr, group: &str, name: &str, value: &str) -> crate::Result<()> {
     change_setting_of(bootstrap, GROUP_RESOURCE, group, name, value)
 }
 
@@ -154,7 +172,7 @@ fn change_setting_of(
     resource: &str,
     name: &str,
     value: &str,
-) -> nodes::Result<()> {
+) -> crate::Result<()> {
     let mut connection = Connection::open(bootstrap, PATIENCE)?;
     let resource_name = KafkaString::from(resource);
     let configs = vec![AlterableConfig { name: name.into(), value: Some(value.into()), ..Default::default() }];
@@ -192,7 +210,7 @@ pub struct LogDirSpace {
 }
 
 impl LogDirSpace {
-    pub fn describe(broker: SocketAddr) -> nodes::Result<LogDirSpace> {
+    pub fn describe(broker: SocketAddr) -> crate::Result<LogDirSpace> {
         let request = DescribeLogDirsRequest { topics: None, ..Default::default() };
         let response = Connection::open(broker, PATIENCE)?.call(DESCRIBE_LOG_DIRS_VERSION, &request)?;
         let directory = response.results.first().ok_or("DescribeLogDirs answered without a directory")?;

@@ -1,8 +1,8 @@
 //! Starts SeaweedFS as an S3 server on the loopback interface. `curl` sends the test's own requests to it.
 
-use crate::broker::{NODE_PATIENCE, free_ports, scratch_folder};
 use crate::error::Result;
 use crate::process::{self, Process, prefixed};
+use crate::{NODE_PATIENCE, free_ports, scratch_folder};
 use crate::{java, wait};
 use serde_json::json;
 use std::collections::BTreeMap;

@@ -1,12 +1,12 @@
 //! Starts Apache Kafka from its published jars: one process that is broker and controller.
 
-use crate::broker::{
-    BrokerOptions, BrokerProcess, PROTOCOLS, ProcessesToKill, common_settings, free_ports, scratch_folder,
-    wait_until_ready,
-};
+use super::broker::PROTOCOLS;
 use crate::error::Result;
 use crate::java;
 use crate::process::{self, Process};
+use crate::{
+    BrokerOptions, BrokerProcess, ProcessesToKill, common_settings, free_ports, scratch_folder, wait_until_ready,
+};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::net::{Ipv4Addr, SocketAddr};

@@ -2,7 +2,7 @@
 //! reach every node whichever links are cut. A node may have a host name, and move to another address.
 
 use crate::Result;
-use crate::node::network_namespace::NetworkNamespace;
+use crate::network_namespace::NetworkNamespace;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::unix::fs::FileExt;
 use tempfile::NamedTempFile;
@@ -34,7 +34,7 @@ impl Addressing {
 
 /// One direction between two nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Link {
+pub struct Link {
     pub from: i32,
     pub to: i32,
 }
@@ -45,7 +45,7 @@ struct Host {
     number: u16,
 }
 
-pub(super) struct Network {
+pub struct Network {
     addressing: Addressing,
     router: NetworkNamespace,
     hosts: Vec<Host>,
@@ -55,7 +55,7 @@ pub(super) struct Network {
 
 impl Network {
     /// Also moves the calling thread into the router's namespace. This needs root.
-    pub(super) fn enter_new(count: i32, addressing: Addressing) -> Result<Network> {
+    pub fn enter_new(count: i32, addressing: Addressing) -> Result<Network> {
         let router = NetworkNamespace::new()?;
         router.enter()?;
         // Nobody answers at an address that no node has.
@@ -102,7 +102,7 @@ impl Network {
     }
 
     /// Moves a stopped node to the address with this number. Returns the number that it has left.
-    pub(super) fn move_node(&mut self, id: i32, number: u16) -> Result<u16> {
+    pub fn move_node(&mut self, id: i32, number: u16) -> Result<u16> {
         self.router.run(&format!("ip route del {}", self.address(id)))?;
         self.host(id).namespace.run("ip address flush dev uplink scope global")?;
         let left = std::mem::replace(&mut self.hosts[id as usize - 1].number, number);
@@ -110,16 +110,16 @@ impl Network {
         Ok(left)
     }
 
-    pub(super) fn address(&self, id: i32) -> IpAddr {
+    pub fn address(&self, id: i32) -> IpAddr {
         self.addressing.address(self.host(id).number)
     }
 
-    pub(super) fn name(&self, id: i32) -> Option<String> {
+    pub fn name(&self, id: i32) -> Option<String> {
         self.names.as_ref().map(|_| format!("node-{id}.test"))
     }
 
     /// The words before a command that runs in the namespace of a node.
-    pub(super) fn prefix(&self, id: i32) -> Vec<String> {
+    pub fn prefix(&self, id: i32) -> Vec<String> {
         let mut words = self.host(id).namespace.prefix();
         if let Some(names) = &self.names {
             let script = r#"mount --bind "$0" /etc/hosts && exec "$@""#;
@@ -130,17 +130,17 @@ impl Network {
     }
 
     /// With these options, a Java client knows the names, and looks one up for each connection.
-    pub(super) fn java_options(&self) -> Option<String> {
+    pub fn java_options(&self) -> Option<String> {
         let names = self.names.as_ref()?;
         Some(format!("-Djdk.net.hosts.file={} -Dsun.net.inetaddr.ttl=0", names.path().display()))
     }
 
     /// The router drops the packets, and tells nobody.
-    pub(super) fn cut(&self, links: &[Link]) -> Result<()> {
+    pub fn cut(&self, links: &[Link]) -> Result<()> {
         self.change_rules("add", links)
     }
 
-    pub(super) fn mend(&self, links: &[Link]) -> Result<()> {
+    pub fn mend(&self, links: &[Link]) -> Result<()> {
         self.change_rules("del", links)
     }
 
@@ -154,7 +154,7 @@ impl Network {
 }
 
 /// Every set of cut links between three nodes: 7 sets, or 63 if a link may be cut in only one direction.
-pub(super) fn all_cuts(one_way: bool) -> Vec<Vec<Link>> {
+pub fn all_cuts(one_way: bool) -> Vec<Vec<Link>> {
     let links = [(1, 2), (2, 1), (1, 3), (3, 1), (2, 3), (3, 2)].map(|(from, to)| Link { from, to });
     let units: Vec<&[Link]> = links.chunks(if one_way { 1 } else { 2 }).collect();
     let chosen =

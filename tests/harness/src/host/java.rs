@@ -30,6 +30,16 @@ pub fn jars() -> Result<PathBuf> {
     .into())
 }
 
+/// The same for Apache Kafka 3.9: KAFKA_39_LIBS, or `target/kafka-3.9-libs`.
+pub fn jars_of_39() -> Result<PathBuf> {
+    let default = || workspace().join("target/kafka-3.9-libs");
+    let folder = std::env::var_os("KAFKA_39_LIBS").map_or_else(default, PathBuf::from);
+    match folder.join("kafka_2.13-3.9.1.jar").is_file() {
+        true => Ok(folder),
+        false => Err(format!("{} lacks Kafka 3.9: run `.ci/run jars`, or set KAFKA_39_LIBS", folder.display()).into()),
+    }
+}
+
 /// JVM options for a short start and little memory. The JVM does not verify the bytecode of Kafka's jars.
 pub fn quick_options() -> Vec<String> {
     let options = [

@@ -1,6 +1,6 @@
 //! Reads the metrics of a node of Pollux.
 
-use crate::broker::NODE_PATIENCE;
+use crate::NODE_PATIENCE;
 use crate::error::Result;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};

@@ -2,11 +2,11 @@
 //!
 //! The namespace is an AIO bdev on a file in /dev/shm, with a fixed UUID. So it outlives the target.
 
-use crate::broker::{NODE_PATIENCE, TargetFault, free_ports, scratch_folder};
 use crate::error::Result;
 use crate::memory_file::MemoryFile;
 use crate::process::{self, Process, prefixed};
 use crate::wait;
+use crate::{NODE_PATIENCE, TargetFault, free_ports, scratch_folder};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};

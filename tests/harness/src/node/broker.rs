@@ -1,4 +1,4 @@
-//! What nodes of Apache Kafka and Pollux have in common: start, stop, kill, settings, ports and folders.
+//! What nodes of Apache Kafka and Pollux have in common: start, stop, kill and settings.
 
 use crate::error::Result;
 use crate::process::Process;
@@ -7,11 +7,9 @@ use crate::wait;
 use crate::wiring::WiringOptions;
 use client::connection::{CallError, Connection, api_versions_request};
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
-use std::path::{Path, PathBuf};
-use std::sync::Mutex;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
 use std::time::Duration;
-use tempfile::TempDir;
 use wire::messages::MetadataRequest;
 
 /// Time that a node may need to serve clients. Apache Kafka needs 20 s on a busy machine with two cores.
@@ -150,50 +148,6 @@ pub trait BrokerProcess {
     fn log_tail(&self) -> String;
     /// Starts another node of the same kind with these options.
     fn another(&self, options: &BrokerOptions) -> Result<Box<dyn BrokerProcess>>;
-}
-
-/// Makes a temporary folder. It is deleted with the value, unless POLLUX_KEEP is set.
-pub fn scratch_folder(name: &str) -> Result<TempDir> {
-    scratch_folder_in(&std::env::temp_dir(), name)
-}
-
-pub fn scratch_folder_in(parent: &Path, name: &str) -> Result<TempDir> {
-    std::fs::create_dir_all(parent)?;
-    let mut folder = TempDir::with_prefix_in(format!("pollux-proof-{name}-"), parent)?;
-    folder.disable_cleanup(std::env::var_os("POLLUX_KEEP").is_some());
-    Ok(folder)
-}
-
-/// A process reserves so many ports at a time.
-const PORT_BLOCK: u16 = 50;
-
-/// The port of a killed node looks free to other test programs. So each holds its blocks by a UDP socket until it ends.
-fn reserve_block_of(port: u16) -> bool {
-    static RESERVED: Mutex<BTreeMap<u16, UdpSocket>> = Mutex::new(BTreeMap::new());
-    let first = port - port % PORT_BLOCK;
-    let mut reserved = RESERVED.lock().expect("no holder panics");
-    reserved.extend(UdpSocket::bind((Ipv4Addr::LOCALHOST, first)).map(|socket| (first, socket)));
-    reserved.contains_key(&first)
-}
-
-/// Returns free ports. They are below the range for outgoing connections, so no client can take them in the meantime.
-pub fn free_ports(count: usize) -> Result<Vec<u16>> {
-    use std::sync::atomic::{AtomicU16, Ordering};
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    const FIRST: u16 = 20_000;
-    const RANGE: u16 = 10_000;
-    let own = (std::process::id() % u32::from(RANGE / PORT_BLOCK)) as u16 * PORT_BLOCK;
-    let mut ports = Vec::new();
-    for _ in 0..RANGE {
-        let port = FIRST + (own + NEXT.fetch_add(1, Ordering::Relaxed)) % RANGE;
-        if reserve_block_of(port) && TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
-            ports.push(port);
-        }
-        if ports.len() == count {
-            return Ok(ports);
-        }
-    }
-    Err("no free ports".into())
 }
 
 /// Waits until Metadata names the node, or its process has ended.

@@ -151,6 +151,15 @@ pub struct FinishedProcess {
     pub err: String,
 }
 
+/// Fails with the output of a command unless it has succeeded.
+pub fn need(finished: FinishedProcess, what: &str) -> Result<FinishedProcess> {
+    if finished.success {
+        Ok(finished)
+    } else {
+        Err(format!("{what} failed:\n{}\n{}", finished.out, finished.err).into())
+    }
+}
+
 /// A command with these words before it. It is killed when this process ends.
 pub fn prefixed(prefix: &[String], program: &std::ffi::OsStr) -> Command {
     let mut command = Command::new("setpriv");

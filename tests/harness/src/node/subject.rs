@@ -1,15 +1,16 @@
 //! Starts Pollux: `pollux start` and its two child processes.
 
-use crate::broker::{
-    BaseSettings, BrokerOptions, BrokerProcess, NODE_PATIENCE, PROTOCOLS, ProcessesToKill, TargetFault,
-    common_settings, free_ports, scratch_folder, wait_until_ready,
-};
+use super::broker::PROTOCOLS;
 use crate::error::Result;
 use crate::metric;
 use crate::nvme_target::{NvmeTarget, TargetOptions};
 use crate::process::{self, Process, prefixed};
 use crate::wait;
 use crate::wiring::{Wiring, WiringOptions};
+use crate::{
+    BaseSettings, BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, TargetFault, common_settings,
+    free_ports, scratch_folder, wait_until_ready,
+};
 use rustix::process::Signal;
 use settings::{Cores, NodeConfig};
 use std::collections::BTreeMap;
@@ -53,7 +54,7 @@ pub fn program() -> Result<PathBuf> {
 
 /// Returns the absolute path of an executable. `Pollux::children` looks for this path in the command lines of
 /// processes.
-fn executable(path: &Path) -> Result<PathBuf> {
+pub(crate) fn executable(path: &Path) -> Result<PathBuf> {
     if path.is_file() { Ok(path.canonicalize()?) } else { Err(format!("{} is no file", path.display()).into()) }
 }
 

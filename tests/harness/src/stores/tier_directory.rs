@@ -1,7 +1,7 @@
 //! A directory for remote segments, in the layout of Kafka's `LocalTieredStorage`.
 
-use crate::broker::scratch_folder;
 use crate::error::Result;
+use crate::scratch_folder;
 use crate::secured_run::texts_of;
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,0 +1,11 @@
+//! Clusters whose members run any release of Pollux or Apache Kafka.
+
+mod member;
+mod network;
+mod nodes;
+mod plan;
+
+pub use member::{KILLED, Member};
+pub use network::{Addressing, Link, Network, all_cuts};
+pub use nodes::{Cluster, ClusterOptions, RECOVERY, VOTERS, eventually};
+pub use plan::{Listeners, NodePlan, Product, Quorum, Release, Roles};

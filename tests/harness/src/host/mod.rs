@@ -1,0 +1,9 @@
+//! What tests need from their machine: processes, ports, folders, networks and a JVM.
+
+pub mod java;
+pub mod network_namespace;
+pub mod ports;
+pub mod process;
+pub mod scratch;
+pub mod usage;
+pub mod wiring;

@@ -1,0 +1,7 @@
+//! A single node of Pollux or Apache Kafka.
+
+pub mod broker;
+pub mod metric;
+pub mod reference;
+pub mod secured_run;
+pub mod subject;

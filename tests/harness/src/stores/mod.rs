@@ -1,0 +1,6 @@
+//! Stand-ins for drives and object stores.
+
+pub mod memory_file;
+pub mod nvme_target;
+pub mod seaweed;
+pub mod tier_directory;
