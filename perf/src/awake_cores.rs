@@ -29,7 +29,7 @@ impl AwakeCores {
             // The process is killed when this one ends.
             let spinner = Command::new("setpriv")
                 .args(["--pdeathsig", "KILL", "chrt", "--idle", "0"])
-                .args(crate::process::taskset(*core))
+                .args(harness::usage::taskset(*core))
                 .args(["sh", "-c", "while :; do :; done"])
                 .stdin(Stdio::null())
                 .spawn()

@@ -1,8 +1,8 @@
 //! Reads a topic as a consumer with `isolation.level=read_committed` does.
 
 use crate::client::{Connection, fetch_request};
-use crate::nodes::{NODE_PATIENCE, Result, succeeded};
 use batch::{BatchView, Batches, RecordView};
+use harness::{NODE_PATIENCE, Result, succeeded};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,9 +1,9 @@
 //! Compares Apache Kafka and Pollux in alternating windows of one run. The results are ratios with their spread.
 
 use crate::awake_cores::AwakeCores;
-use crate::nodes::{BrokerProcess, Result};
-use crate::process::{self, PausedProcesses, Usage};
 use crate::producer_test::ProduceSummary;
+use harness::usage::{self, PausedProcesses, Usage};
+use harness::{BrokerProcess, Result};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::SocketAddr;
@@ -56,13 +56,13 @@ struct UsageSample {
 }
 
 fn read(broker: &[u32], ours: &BTreeSet<u32>, core: usize, idlers: &[u32]) -> std::io::Result<UsageSample> {
-    let time = process::core_time(core)?;
+    let time = usage::core_time(core)?;
     Ok(UsageSample {
         at: Instant::now(),
-        broker: process::usage(broker)?,
-        core_busy: time.busy.saturating_sub(process::usage(idlers)?.cpu),
+        broker: usage::usage(broker)?,
+        core_busy: time.busy.saturating_sub(usage::usage(idlers)?.cpu),
         stolen: time.stolen,
-        others: process::cpu_of_others(ours)?,
+        others: usage::cpu_of_others(ours)?,
     })
 }
 

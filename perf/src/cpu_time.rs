@@ -3,7 +3,7 @@
 //! The scheduler counts nanoseconds for each thread, but /proc forgets a thread when it ends. The counter of a process
 //! includes such threads, but is in clock ticks. So it counts only for a process in which a thread has ended.
 
-use crate::process::{cpu_in_ticks, odd};
+use harness::usage::{cpu_in_ticks, odd};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use std::{fs, io};

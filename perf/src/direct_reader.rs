@@ -1,7 +1,7 @@
 //! A plain reader of a file with O_DIRECT. It shows how fast the device delivers the data of that file.
 
-use crate::nodes::Result;
 use base::BLOCK_SIZE;
+use harness::Result;
 use rustix::fs::{Mode, OFlags, open};
 use std::fs::File;
 use std::num::NonZeroUsize;

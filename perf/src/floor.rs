@@ -1,7 +1,7 @@
 //! Measures what the machine allows without a broker: how fast its device takes data, and how long a record waits.
 
-use crate::process::pin_to;
 use base::{BLOCK_SIZE, Durability, Random};
+use harness::usage::pin_to;
 use rustix::fs::{FallocateFlags, Mode, OFlags, fallocate, open};
 use std::fs::File;
 use std::io;
@@ -165,7 +165,7 @@ impl IdealBroker {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::nodes::scratch_folder;
+    use harness::scratch_folder;
 
     /// Returns `None` where the file system refuses O_DIRECT.
     fn folder() -> Option<tempfile::TempDir> {

@@ -1,7 +1,7 @@
 //! Runs `pollux perf` as a process of its own, and reads its JSON report.
 
-use crate::nodes::process::{self, prefixed};
-use crate::nodes::{Result, scratch_folder, secured_run, subject};
+use harness::process::{self, prefixed};
+use harness::{Result, scratch_folder, secured_run, subject};
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::time::Duration;

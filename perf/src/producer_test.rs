@@ -1,8 +1,8 @@
 //! Runs a producer test against a broker: `pollux perf produce` inside this process, or `kafka-producer-perf-test`.
 //! They share most arguments, and end with the same kind of line.
 
-use crate::nodes::{Result, java, process};
 use clap::Parser;
+use harness::{Result, java, process};
 use perf_tool::PerfCommand;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -28,7 +28,7 @@ pub fn pollux_perf(words: &[&str]) -> Result<String> {
         command: PerfCommand,
     }
     let given = ["pollux perf"].iter().chain(words).map(ToString::to_string);
-    let words = Words::try_parse_from(given.chain(crate::nodes::secured_run::tool_arguments()))?;
+    let words = Words::try_parse_from(given.chain(harness::secured_run::tool_arguments()))?;
     let mut out = Vec::new();
     let is_complete = perf_tool::run_perf(&words.command, &mut out)?;
     let out = String::from_utf8_lossy(&out).into_owned();

@@ -1,8 +1,8 @@
 //! Compares the start of a fresh node with that of a node whose compacted logs were used and cleaned.
 
 use crate::compare::{judge, spread};
-use crate::nodes::subject::Pollux;
-use crate::nodes::{BrokerProcess, NODE_PATIENCE, ProcessesToKill, Result, process, wait};
+use harness::subject::Pollux;
+use harness::{BrokerProcess, NODE_PATIENCE, ProcessesToKill, Result, process, wait};
 use std::time::{Duration, Instant};
 
 /// The deadline for the cleaning of all logs of a node.

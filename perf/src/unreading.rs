@@ -2,8 +2,8 @@
 //! them.
 
 use crate::client::Connection;
-use crate::nodes::{Result, wait};
 use base::Random;
+use harness::{Result, wait};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};

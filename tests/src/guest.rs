@@ -3,13 +3,15 @@
 //!
 //! With `--over tap`, the node serves its clients through an emulated card on vfio-pci, with DPDK and our own TCP.
 
-use crate::node::wiring::{LinkDriver, Wiring, WiringOptions};
-use crate::node::{
-    BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, free_ports, scratch_folder, wait_until_ready,
-};
-use crate::process::{self, Process, prefixed};
 use crate::{Result, metric, subject, wait};
 use clap::{Args, ValueEnum};
+use harness::cluster::Product;
+use harness::process::{self, prefixed};
+use harness::wiring::{LinkDriver, Wiring, WiringOptions};
+use harness::{
+    BrokerOptions, BrokerProcess, EXIT_DEVICE_LOST, EXIT_FAILURE, NODE_PATIENCE, NodeProcess, ProcessesToKill,
+    free_ports, scratch_folder,
+};
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::unix::net::UnixStream;
@@ -65,7 +67,7 @@ impl GuestHardware {
 
 pub struct Guest {
     hardware: GuestHardware,
-    process: Option<Process>,
+    process: Option<NodeProcess>,
     scratch: tempfile::TempDir,
     /// QEMU forwards this port of the host to the guest's kernel.
     forwarded: SocketAddr,
@@ -143,12 +145,16 @@ impl Guest {
             let is_logged = || Ok(self.log()?[before..].contains(text).then_some(()));
             wait::until(text, NODE_PATIENCE, is_logged).map_err(|fault| format!("{fault}\n{}", self.log_tail()))
         };
+        // The data plane loses its card, and the next ones find none.
+        let running = self.process.as_ref().ok_or("the guest was not launched")?;
+        running.allow_restarts("dataplane", &[EXIT_DEVICE_LOST, EXIT_FAILURE]);
         writeln!(monitor, "device_del card")?;
         await_line("is lost: its device was removed")?;
         await_line("the host has no such device")?;
         writeln!(monitor, "device_add {}", self.hardware.card())?;
         await_line("listening")?;
-        wait_until_ready(self.address(), self.process.as_mut().ok_or("the guest was not launched")?)?;
+        let address = self.address();
+        self.process.as_mut().ok_or("the guest was not launched")?.wait_until_ready(address)?;
         println!("the removal of the card ended the run, and the node serves through a new card");
         Ok(())
     }
@@ -194,16 +200,15 @@ impl BrokerProcess for Guest {
         }
         let log = self.scratch.path().join("log");
         std::fs::write(&log, "")?;
-        self.process = Some(Process::start(qemu, "QEMU", &log, false)?);
+        self.process = Some(NodeProcess::launch(&mut qemu, Product::Pollux, &log)?);
         Ok(())
     }
 
     /// QEMU accepts connections before the guest does, and then lets them wait. So this reads the log first.
     fn wait_until_ready(&mut self) -> Result<()> {
         let (address, process) = (self.address(), self.process.as_mut().ok_or("the guest was not launched")?);
-        let listens = || Ok((process.tail().contains("listening") || process.ended()?.is_some()).then_some(()));
-        wait::until("the guest", 3 * NODE_PATIENCE, listens).map_err(|fault| format!("{fault}\n{}", process.tail()))?;
-        wait_until_ready(address, process)
+        process.wait_for("the guest", 3 * NODE_PATIENCE, || process.tail().find("listening"))?;
+        process.wait_until_ready(address)
     }
 
     fn stop(&mut self) -> Result<()> {
@@ -211,11 +216,15 @@ impl BrokerProcess for Guest {
     }
 
     fn kill(&mut self, _: ProcessesToKill) -> Result<()> {
-        self.process.take().map_or(Ok(()), |mut process| process.kill().map(drop))
+        self.process.take().map_or(Ok(()), |mut process| process.kill())
+    }
+
+    fn ensure_no_crash(&self) -> Result<()> {
+        self.process.iter().try_for_each(NodeProcess::ensure_no_crash)
     }
 
     fn pids(&self) -> Result<Vec<u32>> {
-        Ok(self.process.iter().map(Process::id).collect())
+        Ok(self.process.iter().map(NodeProcess::id).collect())
     }
 
     fn log_tail(&self) -> String {

@@ -1,11 +1,11 @@
 //! A JVM that runs the Java cases and Kafka's tools for the whole run.
 
-use crate::node::scratch_folder;
-use crate::node::secured_run::{java_options, tool_arguments};
-use crate::process::{FinishedProcess, Process};
 use crate::{Result, wait};
-use perf::nodes::java::{compile, java_with_classes};
-pub use perf::nodes::java::{jars, java, kafka_options, quick_options};
+use harness::java::{compile, java_with_classes};
+pub use harness::java::{jars, java, kafka_options, quick_options};
+use harness::process::{FinishedProcess, Process};
+use harness::scratch_folder;
+use harness::secured_run::{java_options, tool_arguments};
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;

@@ -3,11 +3,10 @@
 use crate::raw::RawConnection;
 use crate::{Result, wait};
 use base::Uuid;
-use perf::topics::creation;
+use harness::topics::{assigned, creation};
 use serde_json::Value;
 use std::time::Duration;
 use wire::messages::MetadataRequest;
-use wire::messages::create_topics_request::CreatableReplicaAssignment;
 use wire::messages::metadata_response::MetadataResponseBroker;
 
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -18,15 +17,7 @@ pub fn create(raw: &mut RawConnection, name: &str, partitions: i32, configs: &[(
     let mut request = creation(name, partitions, configs);
     let brokers = broker_ids(raw)?;
     if brokers.len() > 1 {
-        let placed = |partition_index| CreatableReplicaAssignment {
-            partition_index,
-            broker_ids: brokers.clone(),
-            ..Default::default()
-        };
-        let topic = &mut request.topics[0];
-        topic.assignments = (0..partitions).map(placed).collect();
-        topic.num_partitions = -1;
-        topic.replication_factor = -1;
+        request = assigned(request, (0..partitions).map(|_| brokers.clone()));
     }
     let created = raw.ask(7, &request.into())?;
     if created == crate::raw::SILENT {
@@ -54,7 +45,7 @@ pub fn broker_ids(raw: &mut RawConnection) -> Result<Vec<i32>> {
 
 /// Metadata may name a leader before that leader accepts requests, so this asks each partition for its end offset.
 pub fn wait_until_usable(raw: &mut RawConnection, name: &str, partitions: i32) -> Result<()> {
-    let request = perf::topics::end_offsets(name, partitions).into();
+    let request = harness::topics::end_offsets(name, partitions).into();
     wait::until(&format!("the partitions of {name}"), PATIENCE, || {
         let answer = raw.ask(7, &request)?;
         let listed = answer["answer"]["Topics"][0]["Partitions"].as_array().map_or(&[][..], Vec::as_slice);

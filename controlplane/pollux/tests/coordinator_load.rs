@@ -2,8 +2,8 @@
 
 use crate::common::records::read;
 use crate::common::{Running, until};
+use harness::topics::change_setting;
 use perf::loads::committing_groups::CommittingGroups;
-use perf::topics::change_setting;
 use wire::ErrorCode;
 
 const OFFSETS_TOPIC: &str = "__consumer_offsets";

@@ -1,8 +1,8 @@
 //! `data.device` with the executable: what is formatted and what is not, and how the tools find the device.
 
 use crate::common::*;
-use perf::nodes::TargetFault;
-use perf::nodes::nvme_target::{NvmeTarget, TargetOptions};
+use harness::TargetFault;
+use harness::nvme_target::{NvmeTarget, TargetOptions};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 fn expect(folder: &tempfile::TempDir, words: &[&str], code: i32, text: &str) -> String {
     let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
     command.current_dir(folder.path()).args(words);
-    let ran = perf::nodes::process::run(command, "pollux", b"", PATIENCE).unwrap();
+    let ran = harness::process::run(command, "pollux", b"", PATIENCE).unwrap();
     assert!(ran.code == Some(code) && (ran.out.contains(text) || ran.err.contains(text)), "{words:?}: {ran:?}");
     ran.out
 }

@@ -1,7 +1,7 @@
 //! `pollux doctor --config` fails for the configurations with which `pollux start` fails.
 
 use crate::common::{PATIENCE, Running, ports};
-use perf::nodes::process::{FinishedProcess, run};
+use harness::process::{FinishedProcess, run};
 use std::fs;
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
@@ -94,7 +94,7 @@ fn what_stops_a_used_node_is_a_problem() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
     let mut node = Running::start(&data, &[]).ready();
-    perf::topics::prepare_topic(node.address(), "kept", 1, &[]).unwrap();
+    harness::topics::prepare_topic(node.address(), "kept", 1, &[]).unwrap();
     both_fail(folder.path(), &[], "namespace");
     assert!(node.stop().success());
     let lock = data.join("controlplane/.lock");

@@ -38,7 +38,7 @@ fn all_processes_write_objects_and_plain_text_becomes_one() {
 #[test]
 fn a_refused_start_is_one_object() {
     let command = with_variable(&["start", "--ephemeral", "--set=durabilty=cache", "--set=cores=x"]);
-    let refused = perf::nodes::process::run(command, "start", b"", PATIENCE).unwrap();
+    let refused = harness::process::run(command, "start", b"", PATIENCE).unwrap();
     let [line] = objects(&refused.err).try_into().unwrap();
     assert_eq!((refused.code, line["level"].as_str()), (Some(78), Some("ERROR")));
     assert!(line["message"].as_str().unwrap().contains("durabilty"), "{line}");

@@ -1,10 +1,10 @@
 //! A node on a TAP port, and the kernel's TCP as its client. Each test has a network namespace of its own.
 
 use crate::common::{PATIENCE, Running, signal, until};
+use harness::network_namespace::NetworkNamespace;
+use harness::topics::prepare_topic;
 use perf::client::{Connection, fetch_request};
-use perf::nodes::network_namespace::NetworkNamespace;
 use perf::producer_test::produce_one_by_one;
-use perf::topics::prepare_topic;
 use rustix::process::Signal;
 use std::io::{BufRead, BufReader, ErrorKind, Read};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};

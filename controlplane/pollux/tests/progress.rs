@@ -2,8 +2,8 @@
 
 use crate::common::PATIENCE;
 use crate::promises::stored::{Ending, StoredDirectory};
+use harness::process;
 use nvme_format::superblock::MEDIA_FORMAT;
-use perf::nodes::process;
 use std::process::Command;
 
 #[test]

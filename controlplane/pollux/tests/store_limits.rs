@@ -2,11 +2,11 @@
 
 use crate::common::{PATIENCE, Running};
 use batch::BatchBuilder;
+use harness::topics::prepare_topic;
 use perf::client::{Connection, produce_request};
 use perf::loads::numbered_topics::NumberedTopics;
 use perf::loads::produce::{PRODUCE_VERSION, before_now, check_produced};
 use perf::loads::rewritten_topic::RewrittenTopic;
-use perf::topics::prepare_topic;
 use std::time::{Duration, Instant};
 
 const HOUR: Duration = Duration::from_secs(3600);

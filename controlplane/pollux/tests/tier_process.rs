@@ -2,7 +2,7 @@
 
 use crate::common::records::read;
 use crate::common::*;
-use perf::topics::prepare_topic;
+use harness::topics::prepare_topic;
 use rustix::process::{Pid, Signal, getpriority_process};
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
@@ -64,7 +64,7 @@ fn records_survive_a_missing_directory_and_kills_of_the_tier_process() {
     wait_for_metric(&node, "tier_read_bytes_total", |bytes| bytes > 0.0);
 
     let controlplane = node.part("controlplane").unwrap();
-    let paused = perf::process::PausedProcesses::begin(vec![controlplane]).unwrap();
+    let paused = harness::usage::PausedProcesses::begin(vec![controlplane]).unwrap();
     assert_eq!(read(&mut node.client(), "t", 0, 0).unwrap(), records);
     drop(paused);
 

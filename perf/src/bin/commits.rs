@@ -4,15 +4,13 @@
 #![forbid(unsafe_code)]
 
 use clap::Parser;
+use harness::reference::Kafka;
+use harness::subject::Pollux;
+use harness::topics::creation;
+use harness::{BrokerOptions, BrokerProcess, NODE_PATIENCE, Result, java, usage, wait};
 use hdrhistogram::Histogram;
 use perf::client::Connection;
 use perf::compare::{Spread, spread};
-use perf::nodes::BrokerOptions;
-use perf::nodes::reference::Kafka;
-use perf::nodes::subject::Pollux;
-use perf::nodes::{BrokerProcess, NODE_PATIENCE, Result, java, wait};
-use perf::process;
-use perf::topics::creation;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 use wire::KafkaString;
@@ -111,9 +109,9 @@ fn figures(latencies: &Histogram<u64>) -> Figures {
 
 /// Returns whether the p99 of Pollux is within the limit.
 fn run(arguments: &Arguments) -> Result<bool> {
-    process::pin_to(arguments.client_core)?;
+    usage::pin_to(arguments.client_core)?;
     let options = BrokerOptions {
-        prefix: process::taskset(arguments.broker_core),
+        prefix: usage::taskset(arguments.broker_core),
         jvm_options: Some(java::kafka_options()),
         own: vec![format!("durability=\"{}\"", arguments.durability)],
         ..BrokerOptions::default()

@@ -4,15 +4,15 @@
 
 use base::Durability;
 use clap::{Parser, Subcommand};
+use harness::reference::Kafka;
+use harness::subject::Pollux;
+use harness::topics::{delete_topic, prepare_topic};
+use harness::usage::{self, PausedProcesses};
+use harness::{BrokerOptions, BrokerProcess, Result, java, scratch_folder};
 use perf::awake_cores::AwakeCores;
 use perf::compare::{self, Comparison, MeasuredWindow, spread};
 use perf::floor::{self, IdealBroker};
-use perf::nodes::reference::Kafka;
-use perf::nodes::subject::Pollux;
-use perf::nodes::{BrokerOptions, BrokerProcess, Result, java, scratch_folder};
-use perf::process::{self, PausedProcesses};
 use perf::producer_test::{self, ProduceSummary, one_record_a_request};
-use perf::topics::{delete_topic, prepare_topic};
 use perf::workloads::WorkloadsArguments;
 use std::cell::Cell;
 use std::net::SocketAddr;
@@ -294,7 +294,7 @@ impl BrokerPair {
         } else {
             AwakeCores::default()
         };
-        let prefix: Vec<String> = process::taskset(arguments.broker_core);
+        let prefix: Vec<String> = usage::taskset(arguments.broker_core);
         let options = BrokerOptions {
             prefix,
             jvm_options: Some(java::kafka_options()),
@@ -483,7 +483,7 @@ fn run(arguments: &Arguments) -> Result<usize> {
     if let Some(Group::Workloads(options)) = &arguments.group {
         return options.run();
     }
-    process::pin_to(arguments.client_core)?;
+    usage::pin_to(arguments.client_core)?;
     let chosen = |scenario: &&Scenario| {
         arguments.filters.is_empty()
             || arguments.filters.iter().any(|filter| scenario.name.starts_with(filter.as_str()))

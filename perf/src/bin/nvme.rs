@@ -6,15 +6,16 @@
 use arena::ArenaSize;
 use base::{BLOCK_SIZE, Block, BlockRange, CoreId, Monotonic, Now, Random, WallMillis};
 use clap::{Parser, ValueEnum};
+use harness::memory_file::MemoryFile;
+use harness::nvme_target::{NvmeTarget, TargetOptions};
+use harness::produce::one_record_at;
+use harness::subject::Pollux;
+use harness::{BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, Result, TargetFault, process, wait};
 use nvme_device::spdk::SpdkOptions;
 use nvme_device::{DeviceOpenOptions, QueueOptions};
 use nvme_plan::{Class, DeviceRequest, Namespace, Operation, Plan, Promise, Token};
 use perf::client::{Connection, produce_request};
 use perf::compare::spread;
-use perf::nodes::memory_file::MemoryFile;
-use perf::nodes::nvme_target::{NvmeTarget, TargetOptions};
-use perf::nodes::subject::Pollux;
-use perf::nodes::{BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, Result, TargetFault, process, wait};
 use std::process::Command;
 use std::time::{Duration, Instant};
 use wire::messages::ProduceRequest;
@@ -165,15 +166,13 @@ fn node(options: BrokerOptions, on_target: bool) -> Result<Pollux> {
         node.format_on(target()?)?;
     }
     node.start()?;
-    perf::topics::prepare_topic(node.address(), TOPIC, 1, &[])?;
+    harness::topics::prepare_topic(node.address(), TOPIC, 1, &[])?;
     Ok(node)
 }
 
 /// A request with one record of 1 KiB.
 fn request() -> ProduceRequest {
-    let mut batch = batch::BatchBuilder::new();
-    batch.append(WallMillis(1), None, Some(&[1; 1024]), &[]);
-    produce_request(TOPIC, 0, batch.build().into(), -1, NODE_PATIENCE)
+    produce_request(TOPIC, 0, one_record_at(WallMillis(1), &[1; 1024]).into(), -1, NODE_PATIENCE)
 }
 
 fn produce(connection: &mut Connection, request: &ProduceRequest) -> Result<()> {
@@ -260,7 +259,7 @@ fn estimate(pairs: usize, table: &mut Table) -> Result<()> {
 
 fn main() -> Result<()> {
     let (Arguments { scenario, pairs }, mut table) = (Arguments::parse(), Table::default());
-    perf::process::pin_to(CPU)?;
+    harness::usage::pin_to(CPU)?;
     match scenario {
         Scenario::Writes => writes(pairs, &mut table)?,
         Scenario::Return => returns(pairs, &mut table)?,

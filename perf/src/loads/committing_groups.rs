@@ -1,9 +1,9 @@
 //! Groups that commit offsets in rounds, and check later that a node still has them.
 
 use crate::client::Connection;
-use crate::nodes::{NODE_PATIENCE, Result, succeeded, wait};
 use crate::restarts::CoordinatorState;
-use crate::topics::prepare_topic;
+use harness::topics::prepare_topic;
+use harness::{NODE_PATIENCE, Result, succeeded, wait};
 use std::net::SocketAddr;
 use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use wire::messages::offset_fetch_request::OffsetFetchRequestGroup;

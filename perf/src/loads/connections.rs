@@ -1,8 +1,8 @@
 //! Many connections to one broker on one thread. Each has at most one request in flight.
 
 use crate::client::{Connection, api_versions_request};
-use crate::nodes::{NODE_PATIENCE, Result};
 use bytes::BytesMut;
+use harness::{NODE_PATIENCE, Result};
 use rustix::buffer::spare_capacity;
 use rustix::event::{PollFd, PollFlags, Timespec, epoll, poll};
 use rustix::io::retry_on_intr;

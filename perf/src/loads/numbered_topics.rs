@@ -2,17 +2,17 @@
 
 use super::produce::{PRODUCE_VERSION, before_now, is_stored};
 use crate::client::Connection;
-use crate::nodes::{NODE_PATIENCE, Result, succeeded};
-use crate::topics::{LIST_OFFSETS_VERSION, TOPIC_PARTITIONS_MAX, end_offsets, prepare_topic};
 use base::{Random, WallMillis};
 use batch::{BatchBuilder, BatchView, Batches};
+use harness::produce::{request_for_topics, topic_data};
+use harness::topics::{LIST_OFFSETS_VERSION, TOPIC_PARTITIONS_MAX, end_offsets, prepare_topic};
+use harness::{NODE_PATIENCE, Result, succeeded};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
 use wire::KafkaString;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
-use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::{FetchRequest, ProduceRequest};
 
 const TOPIC_PREFIX: &str = "numbered-";
@@ -118,7 +118,7 @@ impl NumberedTopics {
     ) -> Result<SentRequest> {
         let now = before_now(Duration::ZERO)?;
         let mut builder = BatchBuilder::new();
-        let mut topics = BTreeMap::<usize, Vec<PartitionProduceData>>::new();
+        let mut topics = BTreeMap::<usize, Vec<_>>::new();
         let mut batches = BTreeMap::new();
         for partition in partitions {
             let number = self.next_number;
@@ -128,16 +128,10 @@ impl NumberedTopics {
             let batch = builder.append(now, None, Some(value), &[]).build();
             batches.insert(*partition, SentBatch { number, bytes: batch.len().try_into()? });
             let index = (partition % TOPIC_PARTITIONS_MAX) as i32;
-            let data = PartitionProduceData { index, records: Some(batch.into()), ..Default::default() };
-            topics.entry(partition / TOPIC_PARTITIONS_MAX).or_default().push(data);
+            topics.entry(partition / TOPIC_PARTITIONS_MAX).or_default().push((index, batch.into()));
         }
-        let topic_data = topics.into_iter().map(|(topic, partition_data)| TopicProduceData {
-            name: topic_name(topic),
-            partition_data,
-            ..Default::default()
-        });
-        let timeout_ms = NODE_PATIENCE.as_millis() as i32;
-        let request = ProduceRequest { acks: -1, timeout_ms, topic_data: topic_data.collect(), ..Default::default() };
+        let topics = topics.into_iter().map(|(topic, batches)| topic_data(&topic_name(topic), batches));
+        let request = request_for_topics(topics, NODE_PATIENCE);
         let bytes = batches.values().map(|batch| batch.bytes as usize).sum();
         Ok(SentRequest { correlation: connection.send(PRODUCE_VERSION, &request)?, batches, bytes })
     }

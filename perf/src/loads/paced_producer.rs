@@ -5,8 +5,8 @@
 
 use super::produce::{PRODUCE_VERSION, before_now, check_produced};
 use crate::client::{Connection, produce_request};
-use crate::nodes::{NODE_PATIENCE, Result};
 use batch::BatchBuilder;
+use harness::{NODE_PATIENCE, Result};
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::mpsc::{self, RecvTimeoutError};

@@ -1,10 +1,10 @@
 //! What all loads need to send records.
 
-use crate::nodes::{Result, succeeded};
 use base::WallMillis;
+pub use harness::produce::check_produced;
+use harness::{Result, succeeded};
 use std::time::{Duration, SystemTime};
 use wire::ErrorCode;
-use wire::messages::ProduceResponse;
 use wire::messages::produce_response::PartitionProduceResponse;
 
 /// The newest version that names topics.
@@ -12,11 +12,6 @@ pub const PRODUCE_VERSION: i16 = 12;
 
 pub fn before_now(age: Duration) -> Result<WallMillis> {
     Ok(WallMillis((SystemTime::UNIX_EPOCH.elapsed()? - age).as_millis() as i64))
-}
-
-pub fn check_produced(response: &ProduceResponse) -> Result<()> {
-    let partition = response.responses.first().and_then(|topic| topic.partition_responses.first());
-    succeeded("Produce", partition.map(|partition| partition.error_code))
 }
 
 /// Returns true if the partition has stored its batch, and false if it has refused it for lack of space. Every other

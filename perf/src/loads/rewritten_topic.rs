@@ -3,10 +3,10 @@
 use super::produce::{PRODUCE_VERSION, before_now, is_stored};
 use crate::client::{Connection, produce_request};
 use crate::committed::CommittedReader;
-use crate::nodes::{NODE_PATIENCE, Result};
-use crate::topics::prepare_topic;
 use base::{Random, WallMillis};
 use batch::{BatchBuilder, RecordView};
+use harness::topics::prepare_topic;
+use harness::{NODE_PATIENCE, Result};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use wire::messages::ProduceRequest;

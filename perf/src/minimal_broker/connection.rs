@@ -3,10 +3,10 @@
 use super::discovery::{self, TOPIC_ID, VERSION};
 use super::log_file::write_pieces;
 use super::topic::Topic;
-use crate::nodes::Result;
 use base::limits::RESPONSE_WINDOW;
 use batch::BatchView;
 use bytes::BytesMut;
+use harness::Result;
 use std::io::{IoSlice, Read, Write};
 use std::net::TcpStream;
 use wire::messages::FetchRequest;

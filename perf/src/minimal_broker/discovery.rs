@@ -1,10 +1,10 @@
 //! Answers what a client asks the minimal broker before it sends or reads records. Every name stands for the only topic.
 
 use super::topic::Topic;
-use crate::nodes::Result;
-use crate::topics::{EARLIEST, LIST_OFFSETS_VERSION};
 use base::Uuid;
 use bytes::BytesMut;
+use harness::Result;
+use harness::topics::{EARLIEST, LIST_OFFSETS_VERSION};
 use std::net::SocketAddr;
 use wire::messages::api_versions_response::ApiVersion;
 use wire::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};

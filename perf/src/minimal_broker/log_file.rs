@@ -1,8 +1,8 @@
 //! The file of the minimal broker. All partitions share it, and nothing reads it.
 
 use crate::floor::{FLUSH_INTERVAL, SPACE, SequentialFile};
-use crate::nodes::Result;
 use base::Durability;
+use harness::Result;
 use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
 use std::fs::File;
 use std::io::{self, IoSlice, Seek, Write};

@@ -11,9 +11,9 @@ mod server;
 mod topic;
 
 use crate::cpu_time::thread_cpu_time;
-use crate::nodes::Result;
-use crate::process::pin_to;
 use base::Durability;
+use harness::Result;
+use harness::usage::pin_to;
 use log_file::LogFile;
 use server::Server;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};

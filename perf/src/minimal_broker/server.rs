@@ -3,7 +3,7 @@
 use super::connection::Connection;
 use super::log_file::LogFile;
 use super::topic::Topic;
-use crate::nodes::Result;
+use harness::Result;
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
 use std::collections::BTreeMap;

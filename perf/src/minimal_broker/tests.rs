@@ -1,9 +1,10 @@
 use super::discovery::{TOPIC_ID, VERSION};
 use super::*;
 use crate::client::{Connection, fetch_request, produce_request};
-use crate::topics::{prepare_topic, summed_offsets};
 use base::{Offset, WallMillis};
-use batch::{BatchBuilder, BatchView};
+use batch::BatchView;
+use harness::produce::one_record_at;
+use harness::topics::{prepare_topic, summed_offsets};
 use wire::messages::{FetchRequest, ProduceRequest};
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -19,9 +20,7 @@ fn connect(broker: &MinimalBroker) -> Connection {
 }
 
 fn batch_of(value: &[u8]) -> Vec<u8> {
-    let mut builder = BatchBuilder::new();
-    builder.append(WallMillis(1), None, Some(value), &[]);
-    builder.build()
+    one_record_at(WallMillis(1), value)
 }
 
 fn produce(batch: Vec<u8>) -> ProduceRequest {

@@ -1,9 +1,9 @@
 //! The only topic of the minimal broker: an end offset for each partition, and batches for consumers.
 
-use crate::nodes::Result;
 use base::{LeaderEpoch, Offset, TimestampType, WallMillis};
 use batch::check::{check_batch, check_inline};
 use batch::{AppendOrigin, AppendRules, InflateLimits, stamp_offset};
+use harness::Result;
 use std::collections::VecDeque;
 use wire::messages::fetch_request::FetchPartition;
 

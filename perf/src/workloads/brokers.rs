@@ -4,12 +4,12 @@ use super::catalog::{Load, Workload};
 use super::figures::{ClientResult, Figure, Figures, Side};
 use crate::cpu_time::CpuSample;
 use crate::minimal_broker::{MinimalBroker, MinimalOptions};
-use crate::nodes::reference::Kafka;
-use crate::nodes::subject::Pollux;
-use crate::nodes::{BrokerOptions, BrokerProcess, Result};
-use crate::process::PausedProcesses;
 use crate::restarts;
 use base::Durability;
+use harness::reference::Kafka;
+use harness::subject::Pollux;
+use harness::usage::PausedProcesses;
+use harness::{BrokerOptions, BrokerProcess, Result};
 use std::net::SocketAddr;
 use std::time::Instant;
 

@@ -3,7 +3,7 @@
 use super::figures::Figure::{self, Cpu, P50, P99, Rate};
 use super::figures::Limit::{self, AtLeast, AtMost};
 use super::figures::Side::{self, Cache, Flush};
-use crate::nodes::Result;
+use harness::Result;
 
 /// Stands for the file of JSON values in the arguments of a client.
 pub(super) const JSON_FILE: &str = "JSON";

@@ -3,9 +3,9 @@
 use super::catalog::{KEYS, Workload};
 use super::figures::{ClientResult, Figure};
 use crate::client::Connection;
-use crate::nodes::{NODE_PATIENCE, Result, succeeded};
 use crate::perf_report::{PerfReport, Progress};
-use crate::topics::{prepare_topic, summed_offsets};
+use harness::topics::{prepare_topic, summed_offsets};
+use harness::{NODE_PATIENCE, Result, succeeded};
 use std::net::SocketAddr;
 use wire::messages::OffsetFetchRequest;
 

@@ -1,7 +1,7 @@
 //! What a window of a workload measures, and what is required of it.
 
-use crate::nodes::Result;
 use crate::perf_report::PerfReport;
+use harness::Result;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;

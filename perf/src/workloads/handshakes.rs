@@ -2,7 +2,7 @@
 
 use super::figures::ClientResult;
 use crate::client::{CallError, Connection, api_versions_request};
-use crate::nodes::{NODE_PATIENCE, Result};
+use harness::{NODE_PATIENCE, Result};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 

@@ -5,9 +5,8 @@ use super::catalog::{self, Load, Workload};
 use super::clients::Clients;
 use super::figures::{Figures, Side};
 use super::table::{COUNTERS_HEADER, MINIMAL_HEADER, OLD_HEADER, RATIOS_HEADER, Rounds, number};
-use crate::nodes::secured_run::{Protection, SecuredRun};
-use crate::nodes::{BaseSettings, BrokerOptions, Result, java};
-use crate::process;
+use harness::secured_run::{Protection, SecuredRun};
+use harness::{BaseSettings, BrokerOptions, Result, java, usage};
 use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
@@ -67,7 +66,7 @@ impl WorkloadsArguments {
         let workloads = catalog::choose(&self.names, self.tls)?;
         let _client_file = self.tls.then(|| SecuredRun::begin(Protection::Tls, true)).transpose()?;
         // The clients inherit this core.
-        process::pin_to(self.client_core)?;
+        usage::pin_to(self.client_core)?;
         let clients = Clients::new(self.divisor().into())?;
         let mut counters_rows = Vec::new();
         let mut minimal_rows = Vec::new();
@@ -110,7 +109,7 @@ impl WorkloadsArguments {
         own.extend(self.settings.iter().cloned());
         BrokerOptions {
             settings: settings.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
-            prefix: process::taskset(self.broker_core),
+            prefix: usage::taskset(self.broker_core),
             jvm_options: Some(if self.quick { java::quick_options() } else { java::kafka_options() }),
             own,
             base_settings: BaseSettings::Server,

@@ -1,8 +1,11 @@
 //! The launcher of all system tests and measurements. It starts, stops and kills nodes and clusters of Pollux and
 //! Apache Kafka, and provides the networks and stores around them.
 //!
-//! It knows a node only by its processes, its settings, its log and its listeners. It ends only processes that it has
-//! started, and every wait has a deadline.
+//! [`subject::Pollux`], [`reference::Kafka`] and [`cluster::Cluster`] configure nodes. Each running node is a
+//! [`NodeProcess`], which fails the test after a panic, an unplanned restart or a bad exit status. `../README.md` says
+//! how a test plans an end.
+//!
+//! The harness knows a node only by its processes, settings, log and listeners. It ends only what it has started.
 #![forbid(unsafe_code)]
 
 pub mod cluster;
@@ -19,8 +22,9 @@ pub use host::scratch::{scratch_folder, scratch_folder_in};
 pub use host::{java, network_namespace, process, usage, wiring};
 pub use node::broker::{
     BaseSettings, BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, TargetFault, common_settings,
-    wait_until_ready,
 };
+pub use node::node_process::NodeProcess;
+pub use node::verdict::{EXIT_DEVICE_LOST, EXIT_FAILURE, EXIT_TEMPORARY};
 pub use node::{metric, reference, secured_run, subject};
-pub use requests::topics;
+pub use requests::{produce, topics};
 pub use stores::{memory_file, nvme_target, seaweed, tier_directory};

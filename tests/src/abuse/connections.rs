@@ -3,11 +3,10 @@
 
 use super::behaved::RegularClient;
 use super::{PATIENCE, ends, held};
-use crate::node::BrokerOptions;
-use crate::node::BrokerProcess;
-use crate::subject::Pollux;
 use crate::{Result, wait};
 use bytes::BytesMut;
+use harness::subject::Pollux;
+use harness::{BrokerOptions, BrokerProcess};
 use perf::client::{CallError, Connection, api_versions_request};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

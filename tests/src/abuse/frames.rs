@@ -4,14 +4,14 @@ use super::behaved::RegularClient;
 use super::groups::frames_of_members;
 use super::transactions::frames_of_a_transaction;
 use super::{Held, MIB, PATIENCE, end_of, held};
-use crate::node::BrokerOptions;
-use crate::node::BrokerProcess;
-use crate::subject::Pollux;
 use crate::transactional::NamedTopic;
 use crate::{Result, differential, wait};
 use base::{Random, WallMillis};
 use batch::{BatchBuilder, Codec};
 use bytes::BytesMut;
+use client::connection::produce_request;
+use harness::subject::Pollux;
+use harness::{BrokerOptions, BrokerProcess};
 use perf::client::{CallError, Connection};
 use pollux_fuzz_targets::sessions::{frames_about_the_topic, golden_frames, one_frame};
 use pollux_fuzz_targets::topic_requests::FUZZED_TOPIC;
@@ -19,8 +19,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
-use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use wire::messages::{ApiVersionsRequest, DeleteTopicsRequest, MetadataRequest, ProduceRequest};
+use wire::messages::{ApiVersionsRequest, DeleteTopicsRequest, MetadataRequest};
 use wire::{ApiKey, ErrorCode, KafkaString};
 
 /// Most threads wait for an answer at any moment.
@@ -179,10 +178,8 @@ fn whole_batches() -> Vec<Vec<u8>> {
                 builder.append(WallMillis(1_700_000_000_000), Some(b"key"), Some(value), &[]);
             }
             let batch = builder.compression(codec.into()).build();
-            let data = PartitionProduceData { index, records: Some(batch.into()), ..Default::default() };
-            let (name, topic_id) = (KafkaString::from("t"), FUZZED_TOPIC.0);
-            let topic = TopicProduceData { name, topic_id, partition_data: vec![data], ..Default::default() };
-            let request = ProduceRequest { acks: 1, timeout_ms: 100, topic_data: vec![topic], ..Default::default() };
+            let mut request = produce_request("t", index, batch.into(), 1, Duration::from_millis(100));
+            request.topic_data[0].topic_id = FUZZED_TOPIC.0;
             let mut frame = BytesMut::new();
             // Some versions are advertised but not served.
             if wire::encode_request(&mut frame, version, 3, Some(CLIENT), &request).is_ok() {

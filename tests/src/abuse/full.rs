@@ -2,13 +2,12 @@
 //! is deleted or its retention is lowered. `hosts_disk` does the same with a full file system below a growing file.
 
 use super::{PATIENCE, delete_topic};
-use crate::node::BrokerOptions;
-use crate::node::{BrokerProcess, ProcessesToKill};
-use crate::subject::Pollux;
 use crate::{Result, wait};
-use base::WallMillis;
-use batch::{BatchBuilder, BatchView};
+use batch::BatchView;
 use bytes::Bytes;
+use harness::produce::one_record;
+use harness::subject::Pollux;
+use harness::{BrokerOptions, BrokerProcess, ProcessesToKill};
 use perf::client::{Connection, produce_request};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -150,10 +149,8 @@ impl FilledTopic {
     /// Appends one record. Returns the error code and its text if the node refuses the record.
     pub fn append(&mut self) -> Result<Option<(i16, String)>> {
         let mut connection = Connection::open(self.address, PATIENCE)?;
-        let mut builder = BatchBuilder::new();
-        let wall = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?.as_millis() as i64;
-        builder.append(WallMillis(wall), None, Some(&value(self.acknowledged)), &[]);
-        let request = produce_request(&self.name, 0, builder.build().into(), -1, Duration::from_secs(20));
+        let request =
+            produce_request(&self.name, 0, one_record(&value(self.acknowledged)).into(), -1, Duration::from_secs(20));
         let answer = connection.call(11, &request)?;
         let partition = answer.responses.first().and_then(|topic| topic.partition_responses.first());
         let partition = partition.ok_or("Produce answers nothing")?;

@@ -3,11 +3,11 @@
 
 use super::behaved::{RegularClient, RoundTimes};
 use super::{MIB, PATIENCE, held};
-use crate::node::secured_run::{CLIENT_USER, Protection, SecuredRun, format_arguments};
-use crate::node::wiring::WiringOptions;
-use crate::node::{BrokerOptions, BrokerProcess};
-use crate::subject::Pollux;
 use crate::{Result, wait};
+use harness::secured_run::{CLIENT_USER, Protection, SecuredRun, format_arguments};
+use harness::subject::Pollux;
+use harness::wiring::WiringOptions;
+use harness::{BrokerOptions, BrokerProcess};
 use perf::client::{ClientSecurity, Connection, api_versions_request};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use settings::SecurityProperties;

@@ -2,17 +2,14 @@
 
 use super::full::{FilledTopic, fill, goes_on};
 use super::{MIB, PATIENCE, delete_topic};
-use crate::node::BrokerOptions;
-use crate::node::{BrokerProcess, ProcessesToKill, scratch_folder};
-use crate::subject::Pollux;
 use crate::{Result, wait};
+use harness::subject::Pollux;
+use harness::{BrokerOptions, BrokerProcess, EXIT_TEMPORARY, ProcessesToKill, scratch_folder};
 use perf::client::Connection;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-use wire::KafkaString;
 use wire::messages::CreateTopicsRequest;
-use wire::messages::create_topics_request::CreatableTopic;
 
 const SYSTEM_MIB: u64 = 1200;
 /// Free space that the test leaves once the node runs: less than one step by which the namespace grows.
@@ -121,11 +118,7 @@ pub fn run(own: &[String]) -> Result<()> {
     let took = goes_on(&mut topics[0], 300)?;
     println!("room on the host again: the namespace grows, produce goes on after {took:.1?}");
     topics[0].verify()?;
-    let log = node.logged()?;
     node.stop()?;
-    if let Some(line) = log.lines().find(|line| line.contains("panicked")) {
-        return Err(format!("a process panicked: {line}").into());
-    }
     println!("no acknowledged record was lost");
     Ok(())
 }
@@ -152,6 +145,7 @@ fn start_on_the_reserve(node: &mut Pollux, mounted: &Mounted, topic: &mut Filled
 /// Without the reserve, the control plane cannot append to the metadata log. It stops with an error, is started again
 /// with a growing pause, and works when there is space. Clients can produce and fetch all the time.
 fn quorum(node: &Pollux, mounted: &Mounted) -> Result<()> {
+    node.running()?.allow_restarts("controlplane", &[EXIT_TEMPORARY]);
     std::fs::remove_file(mounted.reserve())?;
     let crowd = mounted.crowd("more-of-it", 0)?;
     let mut failed = 0;
@@ -192,6 +186,7 @@ fn start_without_reserve(node: &mut Pollux, mounted: &Mounted) -> Result<()> {
     let _gone = std::fs::remove_file(mounted.reserve());
     let crowd = mounted.crowd_next_start("the-rest")?;
     node.launch()?;
+    node.running()?.allow_restarts("controlplane", &[EXIT_TEMPORARY]);
     wait::until("a start without room to say so", PATIENCE, || Ok((told(&node.logged()?) > before).then_some(())))
         .map_err(|fault| format!("{fault}\n{}", node.log_tail()))?;
     std::fs::remove_file(crowd)?;
@@ -201,13 +196,7 @@ fn start_without_reserve(node: &mut Pollux, mounted: &Mounted) -> Result<()> {
 }
 
 fn create(node: &Pollux, name: &str) -> Result<()> {
-    let topic = CreatableTopic {
-        name: KafkaString::from(name),
-        num_partitions: 1,
-        replication_factor: 1,
-        ..Default::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 3000, ..Default::default() };
+    let request = CreateTopicsRequest { timeout_ms: 3000, ..harness::topics::creation(name, 1, &[]) };
     let mut connection = Connection::open(node.address(), Duration::from_secs(12))?;
     let answer = connection.call(7, &request)?;
     match answer.topics.first().map(|topic| topic.error_code) {

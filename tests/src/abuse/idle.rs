@@ -1,12 +1,10 @@
 //! Measures what an idle node with a hundred silent connections costs.
 
 use super::{MIB, PATIENCE, held};
-use crate::node::BrokerOptions;
-use crate::node::BrokerProcess;
-use crate::subject::Pollux;
 use crate::{Result, wait};
+use harness::subject::Pollux;
+use harness::{BrokerOptions, BrokerProcess, usage};
 use perf::client::{Connection, api_versions_request};
-use perf::process;
 use std::time::{Duration, Instant};
 
 /// After this time, a node has returned the memory that it needed for its start.
@@ -60,11 +58,11 @@ fn pass(time: Duration) -> Result<()> {
     wait::until("time to pass", time + PATIENCE, || Ok((Instant::now() >= end).then_some(())))
 }
 
-fn each(node: &Pollux) -> Result<Vec<(u32, String, process::Usage)>> {
+fn each(node: &Pollux) -> Result<Vec<(u32, String, usage::Usage)>> {
     let one = |pid: u32| {
         let words = std::fs::read(format!("/proc/{pid}/cmdline"))?;
         let name = words.split(|byte| *byte == 0).nth(1).unwrap_or_default();
-        Ok((pid, String::from_utf8_lossy(name).into_owned(), process::usage(&[pid])?))
+        Ok((pid, String::from_utf8_lossy(name).into_owned(), usage::usage(&[pid])?))
     };
     node.pids()?.into_iter().map(one).collect()
 }

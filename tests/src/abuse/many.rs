@@ -2,27 +2,24 @@
 //! client measures how long its own requests take.
 
 use super::PATIENCE;
-use crate::node::BrokerOptions;
-use crate::node::BrokerProcess;
-use crate::subject::Pollux;
 use crate::{Result, wait};
 use arena::SharedPages;
 use base::{Uuid, WallMillis};
-use batch::BatchBuilder;
 use bytes::Bytes;
 use counters::{Histogram, HistogramSnapshot, Words, readings};
+use harness::produce::{one_record_at, request_for_topics, topic_data};
+use harness::subject::Pollux;
+use harness::{BrokerOptions, BrokerProcess};
 use perf::client::Connection;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
-use wire::messages::create_topics_request::CreatableTopic;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use wire::messages::metadata_request::MetadataRequestTopic;
 use wire::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
-use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::*;
 use wire::{KafkaString, Request};
 
@@ -92,17 +89,8 @@ fn bystander(address: SocketAddr, topic: &str, stop: &AtomicBool) -> Result<Vec<
 }
 
 fn produce(names: &[KafkaString]) -> ProduceRequest {
-    let mut builder = BatchBuilder::new();
-    builder.append(WallMillis(1), None, Some(b"value"), &[]);
-    let records = Bytes::from(builder.build());
-    let partition = PartitionProduceData { index: 0, records: Some(records), ..Default::default() };
-    let topic = |name: &KafkaString| TopicProduceData {
-        name: name.clone(),
-        partition_data: vec![partition.clone()],
-        ..Default::default()
-    };
-    let topic_data = names.iter().map(topic).collect();
-    ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data, ..Default::default() }
+    let records = Bytes::from(one_record_at(WallMillis(1), b"value"));
+    request_for_topics(names.iter().map(|name| topic_data(name, [(0, records.clone())])), Duration::from_secs(30))
 }
 
 fn list_offsets(names: &[KafkaString]) -> ListOffsetsRequest {
@@ -161,14 +149,7 @@ fn metadata(names: Option<&[KafkaString]>) -> MetadataRequest {
 }
 
 fn create(connection: &mut Connection, names: &[KafkaString]) -> Result<()> {
-    let topic = |name: &KafkaString| CreatableTopic {
-        name: name.clone(),
-        num_partitions: 1,
-        replication_factor: 1,
-        ..Default::default()
-    };
-    let topics = names.iter().map(topic).collect();
-    let request = CreateTopicsRequest { topics, timeout_ms: 60_000, ..Default::default() };
+    let request = harness::topics::creation_of_all(names.iter().map(KafkaString::as_str), 1);
     let answer = connection.call(7, &request)?;
     match answer.topics.iter().find(|topic| topic.error_code != 0) {
         Some(refused) => Err(format!("{refused:?}").into()),

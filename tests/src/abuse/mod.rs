@@ -21,9 +21,8 @@ mod transactions;
 pub mod tricklers;
 
 use crate::Result;
-use crate::node::BrokerProcess;
+use harness::{BrokerProcess, usage};
 use perf::client::{CallError, Connection};
-use perf::process;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -45,7 +44,7 @@ pub struct Held {
 
 pub fn held(broker: &dyn BrokerProcess) -> Result<Held> {
     let pids = broker.pids()?;
-    let usage = process::usage(&pids)?;
+    let usage = usage::usage(&pids)?;
     let mut descriptors = broker.connections_on_ports()?;
     for pid in &pids {
         descriptors += std::fs::read_dir(format!("/proc/{pid}/fd"))?.count();

@@ -2,16 +2,14 @@
 //! Measures the load with and without them in alternating windows of one run.
 
 use super::{MIB, PATIENCE, bombs, held};
-use crate::node::BrokerOptions;
-use crate::node::BrokerProcess;
-use crate::subject::Pollux;
 use crate::topics;
 use crate::{Result, raw::RawConnection};
 use base::{Random, WallMillis};
 use batch::BatchBuilder;
+use harness::subject::Pollux;
+use harness::{BrokerOptions, BrokerProcess, usage};
 use perf::client::{Connection, produce_request};
 use perf::compare::spread;
-use perf::process;
 use perf::producer_test::{ProduceSummary, produce_one_by_one};
 use perf::unreading::{Consumers, FetchedTopic};
 use std::net::SocketAddr;
@@ -62,7 +60,7 @@ pub fn run(plan: &Plan) -> Result<()> {
     fill(address, OLD_TOPIC, plan.old)?;
     fill(address, LOAD_TOPIC, LOAD_MIB_FIRST)?;
     if let Some(core) = plan.client_core {
-        process::pin_to(core)?;
+        usage::pin_to(core)?;
     }
     let before = held(&node)?;
     println!("before: {} MiB resident, {} descriptors", before.resident / MIB, before.descriptors);
@@ -163,7 +161,7 @@ impl Peak {
         let (told, seen) = (stop.clone(), most.clone());
         let thread = std::thread::spawn(move || {
             while !told.load(Ordering::Acquire) {
-                if let Ok(usage) = process::usage(&pids) {
+                if let Ok(usage) = usage::usage(&pids) {
                     seen.fetch_max(usage.resident_bytes, Ordering::Relaxed);
                 }
                 std::thread::sleep(Duration::from_millis(100));

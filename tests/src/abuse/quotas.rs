@@ -3,17 +3,16 @@
 //! the changing speed of the machine, and the CPU time of their own threads, count on both sides.
 
 use super::{MIB, PATIENCE, held};
-use crate::node::{BrokerOptions, BrokerProcess, free_ports};
 use crate::raw::RawConnection;
-use crate::subject::Pollux;
 use crate::{Result, topics};
-use base::WallMillis;
-use batch::BatchBuilder;
+use harness::produce::one_record;
+use harness::subject::Pollux;
+use harness::{BrokerOptions, BrokerProcess, free_ports};
 use perf::client::{ClientSecurity, Connection, fetch_request, produce_request};
 use perf::compare::spread;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 use wire::ErrorCode;
 use wire::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use wire::messages::{AlterClientQuotasRequest, ProduceRequest};
@@ -225,10 +224,7 @@ fn free_turn(connection: &mut Connection) -> Result<f64> {
 }
 
 fn write_of(topic: &str, partition: i32, bytes: usize) -> ProduceRequest {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as i64;
-    let mut builder = BatchBuilder::new();
-    builder.append(WallMillis(now), None, Some(&vec![7; bytes]), &[]);
-    produce_request(topic, partition, builder.build().into(), -1, PATIENCE)
+    produce_request(topic, partition, one_record(&vec![7; bytes]).into(), -1, PATIENCE)
 }
 
 fn produce(connection: &mut Connection, request: &ProduceRequest) -> Result<()> {

@@ -5,13 +5,12 @@
 
 use super::behaved::RegularClient;
 use super::{Held, MIB, PATIENCE, held};
-use crate::node::BrokerOptions;
-use crate::node::BrokerProcess;
-use crate::subject::Pollux;
 use crate::{Result, wait};
 use base::WallMillis;
-use batch::BatchBuilder;
 use bytes::BytesMut;
+use harness::produce::one_record_at;
+use harness::subject::Pollux;
+use harness::{BrokerOptions, BrokerProcess};
 use perf::client::{CallError, Connection, api_versions_request, fetch_request, produce_request};
 use rustix::net::sockopt::set_socket_linger;
 use std::io::{Read, Write};
@@ -152,9 +151,7 @@ fn join(thread: JoinHandle<Result<()>>) -> Result<()> {
 }
 
 fn produce(topic: &str, value: usize) -> ProduceRequest {
-    let mut builder = BatchBuilder::new();
-    builder.append(WallMillis(1), None, Some(&vec![7; value]), &[]);
-    produce_request(topic, 0, builder.build().into(), -1, PATIENCE)
+    produce_request(topic, 0, one_record_at(WallMillis(1), &vec![7; value]).into(), -1, PATIENCE)
 }
 
 /// Appends a request to the frame.

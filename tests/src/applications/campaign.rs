@@ -3,8 +3,8 @@
 use super::instance::Instance;
 use super::records::{Output, Values, count};
 use crate::cases::CaseContext;
-use crate::node::{NODE_PATIENCE, scratch_folder};
 use crate::{Fault, Result, wait};
+use harness::{NODE_PATIENCE, scratch_folder};
 use perf::client::Connection;
 use serde_json::{Value, json};
 use std::net::SocketAddr;

@@ -3,11 +3,11 @@
 use super::records::{Output, now};
 use crate::Result;
 use crate::jvm;
-use crate::node::NODE_PATIENCE;
-use crate::node::java::{compile, java_with_classes};
-use crate::process::Process;
+use harness::NODE_PATIENCE;
+use harness::java::{compile, java_with_classes};
+use harness::process::Process;
+use harness::usage::PausedProcesses;
 use perf::client::Connection;
-use perf::process::PausedProcesses;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -43,7 +43,7 @@ impl JavaProgram {
     pub(crate) fn command(&self, class: &str) -> Result<Command> {
         // The sources are on the class path for their resources.
         let mut command = java_with_classes(&jvm::quick_options(), &[], &[&self.classes, &self.sources])?;
-        command.args(crate::node::secured_run::java_options()).arg(class);
+        command.args(harness::secured_run::java_options()).arg(class);
         Ok(command)
     }
 }

@@ -8,11 +8,11 @@
 use super::instance::sources;
 use super::records::{Input, Order, Output};
 use crate::cases::{CaseContext, Skip};
-use crate::node::NODE_PATIENCE;
-use crate::node::java::workspace;
-use crate::process::{self, prefixed};
 use crate::topics::create;
 use crate::{Result, wait};
+use harness::NODE_PATIENCE;
+use harness::java::workspace;
+use harness::process::{self, prefixed};
 use serde_json::{Value, json};
 use std::process::Command;
 use std::time::Duration;

@@ -2,10 +2,10 @@
 
 use crate::Result;
 use crate::cases::CaseContext;
-use crate::node::{NODE_PATIENCE, succeeded};
 use crate::topics::create;
 use base::WallMillis;
 use batch::BatchBuilder;
+use harness::{NODE_PATIENCE, succeeded};
 use perf::client::{Connection, produce_request};
 use perf::committed::CommittedReader;
 use std::collections::BTreeMap;

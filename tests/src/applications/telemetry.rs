@@ -3,10 +3,10 @@
 use super::libraries::python_program;
 use crate::cases::CaseContext;
 use crate::cases::telemetry_node::TelemetryNode;
-use crate::node::{NODE_PATIENCE, scratch_folder};
-use crate::process::Process;
 use crate::raw::RawConnection;
 use crate::{Result, jvm, tools, topics, wait};
+use harness::process::Process;
+use harness::{NODE_PATIENCE, scratch_folder};
 use serde_json::{Value, json};
 use std::io::Write;
 use std::time::Duration;

@@ -7,7 +7,7 @@ use crate::differential::scenarios::{TierSetup, play_tiered};
 use crate::differential::tier::metadata_topic;
 use crate::node::secured_run::texts_of;
 use crate::node::tier_directory::TierDirectory;
-use crate::node::{BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill};
+use crate::node::{BrokerOptions, BrokerProcess, NODE_PATIENCE};
 use crate::raw::RawConnection;
 use crate::{Result, differential, raw_share, transactional, wait};
 use serde_json::Value;
@@ -42,7 +42,7 @@ const SETTINGS: [(&str, &str); 3] = [
     ("remote.log.manager.fetch.quota.window.size.seconds", "5"),
 ];
 
-/// A broker with a store of its own.
+/// A broker with a store of its own. It is killed at the end, because a clean stop would wait for a stalled read.
 pub struct TieredBroker {
     process: Box<dyn BrokerProcess>,
     directory: TierDirectory,
@@ -62,13 +62,6 @@ impl TieredBroker {
         transactional::wait_for_coordinators(&mut raw)?;
         raw_share::wait_for_coordinators(&mut raw)?;
         Ok(TieredBroker { process, directory })
-    }
-}
-
-impl Drop for TieredBroker {
-    fn drop(&mut self) {
-        // A clean stop would wait for a stalled read. The node may have ended already.
-        let _ = self.process.kill(ProcessesToKill::Everything);
     }
 }
 

@@ -6,11 +6,10 @@ use super::member::Product;
 use super::nodes::{Cluster, RECOVERY, VOTERS};
 use super::side_by_side::SideBySide;
 use crate::node::NODE_PATIENCE;
-use crate::{Result, process, wait};
+use crate::{Result, wait};
 use base::WallMillis;
 use batch::BatchBuilder;
 use perf::client::{Connection, produce_request};
-use rustix::process::Signal;
 use std::collections::BTreeSet;
 use std::time::Instant;
 use wire::messages::produce_request::PartitionProduceData;
@@ -51,11 +50,10 @@ fn fail_once(cluster: &mut Cluster, failure: Failure) -> Result<[f64; 2]> {
     let mut led: BTreeSet<i32> = led.map(|partition| partition.partition_index).collect();
     let probed = led.pop_first().ok_or("the node leads no partition")?;
     let victim = cluster.member(id);
-    let dataplane = victim.dataplane();
     let began = Instant::now();
     match failure {
         Failure::CleanStop => victim.begin_stop()?,
-        Failure::DataplaneDeath if victim.product == Product::Pollux => process::signal(dataplane?, Signal::KILL)?,
+        Failure::DataplaneDeath if victim.product == Product::Pollux => victim.kill_child("dataplane")?,
         Failure::DataplaneDeath | Failure::NodeDeath | Failure::ActiveControllerDeath => victim.kill()?,
     }
     write_to_each(&mut connections, [probed].into())?;

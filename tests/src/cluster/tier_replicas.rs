@@ -114,7 +114,7 @@ fn refuses_to_start_without_tiering(member: &mut Member) -> Result<()> {
     let log = member.folder.join("log");
     std::fs::write(&log, "")?;
     member.launch()?;
-    member.wait_for_end()?;
+    member.wait_for_failure()?;
     if !std::fs::read_to_string(log)?.contains("remote.storage.enable") {
         return Err("a node without tiered storage has ended, but has not named remote.storage.enable".into());
     }

@@ -3,10 +3,10 @@
 use super::invocation::{expect_equal, expect_text, pollux};
 use crate::cases::case::CaseContext;
 use crate::cases::traps::{batch, produce};
-use crate::node::secured_run::tool_arguments;
 use crate::transactional::{NamedTopic, RawProducer, TransactionProtocol, insist};
 use crate::{Result, topics};
 use client::{ClientConfig, Cluster, GroupKind, Properties, Seek, SeekPosition, SeekTarget};
+use harness::secured_run::tool_arguments;
 use serde_json::{Value, json};
 use std::fs::File;
 use std::path::PathBuf;

@@ -1,10 +1,10 @@
 //! Runs one command of the executable, with pipes or on a terminal, and checks what it prints.
 
 use crate::cases::case::CaseContext;
-use crate::node::scratch_folder;
-use crate::node::secured_run::tool_arguments;
-use crate::process::{self, FinishedProcess, Process};
 use crate::{Result, subject, wait};
+use harness::process::{self, FinishedProcess, Process};
+use harness::scratch_folder;
+use harness::secured_run::tool_arguments;
 use serde_json::Value;
 use std::fmt::Debug;
 use std::io::Write;

@@ -3,9 +3,9 @@
 use super::invocation::{Invocation, PATIENCE, expect_equal, expect_text};
 use super::topics::{column, named};
 use crate::cases::case::{CaseContext, Skip};
-use crate::node::secured_run::{STORE_PASSWORD, SecuredRun, texts_of, tls_file};
-use crate::node::{BrokerOptions, free_ports, scratch_folder};
 use crate::{Result, wait};
+use harness::secured_run::{STORE_PASSWORD, SecuredRun, texts_of, tls_file};
+use harness::{BrokerOptions, free_ports, scratch_folder};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 

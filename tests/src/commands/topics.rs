@@ -3,8 +3,8 @@
 use super::invocation::{Invocation, expect_equal, expect_text, pollux};
 use crate::cases::case::CaseContext;
 use crate::cases::traps::{TIME, batch, produce};
-use crate::node::free_ports;
 use crate::{Result, topics};
+use harness::free_ports;
 use serde_json::{Value, json};
 
 /// One field of each element of an array.

@@ -9,14 +9,13 @@ pub mod requests;
 mod share;
 mod transactions;
 
-use crate::node::process::{Process, signal};
-use crate::node::{free_ports, scratch_folder, wait_until_ready};
-use crate::process::prefixed;
 use crate::raw::RawConnection;
 use crate::transactional::error_codes;
 use crate::{Result, crash, subject, wait};
+use harness::cluster::Product;
+use harness::process::prefixed;
+use harness::{NodeProcess, free_ports, scratch_folder};
 use requests::{TOPIC, TestedRequest};
-use rustix::process::Signal;
 use serde_json::Value;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
@@ -32,31 +31,31 @@ const SLACK: Duration = Duration::from_secs(2);
 const AWAY: Duration = Duration::from_secs(2);
 const PATIENCE: Duration = Duration::from_secs(30);
 
-struct NodeProcesses {
-    scratch: tempfile::TempDir,
+struct Planes {
     address: SocketAddr,
-    dataplane: Process,
-    controlplane: Process,
+    dataplane: NodeProcess,
+    controlplane: NodeProcess,
+    scratch: tempfile::TempDir,
 }
 
-fn launch(scratch: &tempfile::TempDir, address: SocketAddr, subcommand: &str, own: &[String]) -> Result<Process> {
+fn launch(scratch: &tempfile::TempDir, address: SocketAddr, subcommand: &str, own: &[String]) -> Result<NodeProcess> {
     let mut command = prefixed(&[], subject::program()?.as_os_str());
     command.arg(subcommand).arg("--data").arg(scratch.path().join("data"));
     command.args(["--listen", &address.to_string(), "--set", "metrics=\"off\""]);
     for setting in own {
         command.args(["--set", setting]);
     }
-    Process::start(command, subcommand, &scratch.path().join(subcommand), false)
+    NodeProcess::launch(&mut command, Product::Pollux, &scratch.path().join(subcommand))
 }
 
-impl NodeProcesses {
-    fn start(own: &[String]) -> Result<NodeProcesses> {
+impl Planes {
+    fn start(own: &[String]) -> Result<Planes> {
         let scratch = scratch_folder("outage")?;
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_ports(1)?[0]));
         let controlplane = launch(&scratch, address, "controlplane", own)?;
         let mut dataplane = launch(&scratch, address, "dataplane", own)?;
-        wait_until_ready(address, &mut dataplane)?;
-        Ok(NodeProcesses { scratch, address, dataplane, controlplane })
+        dataplane.wait_until_ready(address)?;
+        Ok(Planes { scratch, address, dataplane, controlplane })
     }
 
     fn ask(&self, asked: &TestedRequest) -> Result<(Value, Duration)> {
@@ -80,12 +79,12 @@ fn is_answer(value: &Value) -> bool {
 }
 
 pub fn run(own: &[String]) -> Result<()> {
-    let mut pair = NodeProcesses::start(own)?;
+    let mut pair = Planes::start(own)?;
     let result = scenes(&mut pair, own);
     result.map_err(|fault| format!("{fault}\n{}\n{}", pair.controlplane.tail(), pair.dataplane.tail()).into())
 }
 
-fn scenes(pair: &mut NodeProcesses, own: &[String]) -> Result<()> {
+fn scenes(pair: &mut Planes, own: &[String]) -> Result<()> {
     let member = prepare(pair)?;
     let transaction = OpenTransaction::begin(&mut RawConnection::new(pair.address))?;
     let java = JavaProducer::start(pair.address, &pair.scratch.path().join("java"))?;
@@ -112,7 +111,7 @@ fn scenes(pair: &mut NodeProcesses, own: &[String]) -> Result<()> {
 }
 
 /// Creates a topic with a record, and a group with a member and an offset. Returns the member id.
-fn prepare(pair: &NodeProcesses) -> Result<String> {
+fn prepare(pair: &Planes) -> Result<String> {
     crash::create(pair.address, TOPIC, 2)?;
     let mut raw = RawConnection::new(pair.address);
     wait::until("the coordinator", PATIENCE, || {
@@ -136,7 +135,7 @@ fn prepare(pair: &NodeProcesses) -> Result<String> {
     Ok(member)
 }
 
-fn answered(pair: &NodeProcesses, transaction: &OpenTransaction) -> Result<()> {
+fn answered(pair: &Planes, transaction: &OpenTransaction) -> Result<()> {
     let (id, _) = pair.ask(&TestedRequest { request: requests::init_producer().into(), version: 4, error: 0 })?;
     let id = id["answer"]["ProducerId"].as_i64().ok_or_else(|| format!("no producer id: {id}"))?;
     for asked in requests::answered(id).into_iter().chain(transaction.answered()) {
@@ -169,7 +168,7 @@ fn refused(asked: &TestedRequest, told: &Value) -> Result<()> {
 }
 
 /// The first batches of a transaction do not have to wait that long.
-fn parked_too_long(pair: &NodeProcesses, others: &[TestedRequest], first_batches: &[TestedRequest]) -> Result<()> {
+fn parked_too_long(pair: &Planes, others: &[TestedRequest], first_batches: &[TestedRequest]) -> Result<()> {
     let all = [others, first_batches].concat();
     for (asked, (told, took)) in all.iter().zip(pair.ask_all(&all, || Ok(()))?) {
         refused(asked, &told)?;
@@ -185,7 +184,7 @@ fn short(told: &Value) -> String {
     if is_answer(told) { format!("error {:?}", error_codes(told)) } else { told.to_string() }
 }
 
-fn parked_in_time(pair: &mut NodeProcesses, others: &[TestedRequest], own: &[String]) -> Result<()> {
+fn parked_in_time(pair: &mut Planes, others: &[TestedRequest], own: &[String]) -> Result<()> {
     let (scratch, address) = (&pair.scratch, pair.address);
     let mut started = None;
     let told = pair.ask_all(others, || {
@@ -213,18 +212,13 @@ fn parked_in_time(pair: &mut NodeProcesses, others: &[TestedRequest], own: &[Str
 }
 
 /// The control plane receives the requests but is stopped, and then it is killed.
-fn sent_and_unanswered(
-    pair: &mut NodeProcesses,
-    others: &[TestedRequest],
-    first_batches: &[TestedRequest],
-) -> Result<()> {
-    signal(pair.controlplane.id(), Signal::STOP)?;
+fn sent_and_unanswered(pair: &mut Planes, others: &[TestedRequest], first_batches: &[TestedRequest]) -> Result<()> {
+    pair.controlplane.freeze()?;
     let others = [others, first_batches].concat();
     let began = Instant::now();
-    let pid = pair.controlplane.id();
     let told = pair.ask_all(&others, || {
         std::thread::sleep(AWAY);
-        signal(pid, Signal::KILL)
+        pair.controlplane.begin_kill()
     })?;
     pair.controlplane.kill()?;
     for (asked, (told, took)) in others.iter().zip(told) {
@@ -239,7 +233,7 @@ fn sent_and_unanswered(
 }
 
 /// Checks that topics and groups are still there.
-fn back(pair: &NodeProcesses) -> Result<()> {
+fn back(pair: &Planes) -> Result<()> {
     let began = Instant::now();
     crash::create(pair.address, "afterwards", 1)?;
     println!("admin works {:?} after the control plane's start", began.elapsed());

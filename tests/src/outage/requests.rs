@@ -39,14 +39,7 @@ pub fn produce(topic: &str, producer: i64, sequence: i32) -> ProduceRequest {
         base_sequence: Some(Sequence(sequence)),
     });
     builder.append(WallMillis(crate::recovery::client::wall()), None, Some(&value_of(0, 1)), &[]);
-    let data = produce_request::PartitionProduceData {
-        index: 0,
-        records: Some(Bytes::from(builder.build())),
-        ..Default::default()
-    };
-    let topic =
-        produce_request::TopicProduceData { name: text(topic), partition_data: vec![data], ..Default::default() };
-    ProduceRequest { acks: -1, timeout_ms: 5000, topic_data: vec![topic], ..Default::default() }
+    harness::produce::request(topic, [(0, builder.build().into())], std::time::Duration::from_secs(5))
 }
 
 fn metadata(topic: &str) -> MetadataRequest {

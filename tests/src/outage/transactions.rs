@@ -2,11 +2,11 @@
 //! producer that runs one after the other.
 
 use super::requests::TestedRequest;
-use crate::node::process::Process;
 use crate::raw::RawConnection;
 use crate::transactional::TransactionProtocol::Implicit;
 use crate::transactional::{LONGEST_TIMEOUT_MS, NamedTopic, RawProducer, insist, wait_for_coordinators};
 use crate::{Result, jvm, wait};
+use harness::process::Process;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;

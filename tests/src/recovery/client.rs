@@ -3,16 +3,17 @@
 
 use crate::Result;
 use crate::crash::value::value_of;
-use base::{Offset, WallMillis};
-use batch::{BatchBuilder, BatchView, Batches, Records};
+use base::Offset;
+use batch::{BatchView, Batches, Records};
 use bytes::Bytes;
+use harness::produce::one_record;
+use harness::{NODE_PATIENCE, produce};
 use perf::client::{CallError, Connection};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use wire::ErrorCode;
+use wire::messages::FetchRequest;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
-use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use wire::messages::{FetchRequest, ProduceRequest};
-use wire::{ErrorCode, KafkaString};
 
 pub const PRODUCE_VERSION: i16 = 11;
 const FETCH_VERSION: i16 = 12;
@@ -112,9 +113,9 @@ impl ReadinessCheck<'_> {
         for group in missing.chunks(TOGETHER) {
             let data = group.iter().map(|index| {
                 let partition = self.known[*index].partition;
-                partition_data(partition, small_batch(partition, self.round))
+                (partition, small_batch(partition, self.round))
             });
-            let answer = connection.call(PRODUCE_VERSION, &bulk_produce_request(self.topic, data.collect()))?;
+            let answer = connection.call(PRODUCE_VERSION, &produce::request(self.topic, data, NODE_PATIENCE))?;
             for told in answer.responses.iter().flat_map(|topic| &topic.partition_responses) {
                 let index = group.iter().find(|index| self.known[**index].partition == told.index);
                 let index = *index.ok_or_else(|| ReadinessError::Wrong("an answer to nothing".into()))?;
@@ -215,18 +216,7 @@ fn check_records(bytes: &[u8], known: &KnownRecord, produced: i64) -> std::resul
 }
 
 pub fn small_batch(partition: i32, number: u64) -> Bytes {
-    let mut builder = BatchBuilder::new();
-    builder.append(WallMillis(wall()), None, Some(&value_of(partition, number)), &[]);
-    builder.build().into()
-}
-
-pub fn partition_data(index: i32, records: Bytes) -> PartitionProduceData {
-    PartitionProduceData { index, records: Some(records), ..Default::default() }
-}
-
-pub fn bulk_produce_request(topic: &str, partition_data: Vec<PartitionProduceData>) -> ProduceRequest {
-    let topic = TopicProduceData { name: KafkaString::from(topic), partition_data, ..Default::default() };
-    ProduceRequest { acks: -1, timeout_ms: 60_000, topic_data: vec![topic], ..Default::default() }
+    one_record(&value_of(partition, number)).into()
 }
 
 /// The wall clock in milliseconds.

@@ -1,10 +1,11 @@
 //! Fills a topic evenly and then writes one small record to each partition.
 
-use super::client::{KnownRecord, PRODUCE_VERSION, bulk_produce_request, partition_data, small_batch, wall};
+use super::client::{KnownRecord, PRODUCE_VERSION, small_batch, wall};
 use crate::{Result, wait};
 use base::{Random, WallMillis};
 use batch::BatchBuilder;
 use bytes::Bytes;
+use harness::{NODE_PATIENCE, produce};
 use perf::client::Connection;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -79,8 +80,8 @@ fn write(
         let over = number >= total || failed.load(Ordering::Relaxed);
         if !over {
             let first = (number % groups) as i32 * TOGETHER;
-            let data = (first..partitions.min(first + TOGETHER)).map(|index| partition_data(index, batch.clone()));
-            let request = bulk_produce_request(topic, data.collect());
+            let data = (first..partitions.min(first + TOGETHER)).map(|index| (index, batch.clone()));
+            let request = produce::request(topic, data, NODE_PATIENCE);
             under_way.push_back((connection.send(PRODUCE_VERSION, &request)?, request));
         }
         while under_way.len() >= UNDER_WAY || (over && !under_way.is_empty()) {
@@ -102,8 +103,8 @@ fn last_records(address: SocketAddr, topic: &str, partitions: i32) -> Result<Vec
     let mut known = Vec::new();
     let all: Vec<i32> = (0..partitions).collect();
     for group in all.chunks(TOGETHER as usize) {
-        let data = group.iter().map(|partition| partition_data(*partition, small_batch(*partition, 0)));
-        let answer = connection.call(PRODUCE_VERSION, &bulk_produce_request(topic, data.collect()))?;
+        let data = group.iter().map(|partition| (*partition, small_batch(*partition, 0)));
+        let answer = connection.call(PRODUCE_VERSION, &produce::request(topic, data, NODE_PATIENCE))?;
         for told in answer.responses.iter().flat_map(|topic| &topic.partition_responses) {
             if told.error_code != 0 {
                 return Err(format!("partition {} answers {}", told.index, told.error_code).into());

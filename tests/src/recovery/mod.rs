@@ -5,9 +5,9 @@ pub mod client;
 pub mod fill;
 pub mod start;
 
-use crate::node::{BrokerProcess, ProcessesToKill};
 use crate::{Result, crash};
 use client::{KnownRecord, ReadinessCheck, Served};
+use harness::{BrokerProcess, ProcessesToKill};
 use std::time::Instant;
 
 const TOPIC: &str = "recovery";

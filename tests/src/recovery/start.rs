@@ -1,12 +1,9 @@
 //! Measures the first start of a node, and of `--ephemeral`.
 
-use super::client::{KnownRecord, PRODUCE_VERSION, ReadinessCheck, bulk_produce_request, partition_data, small_batch};
-use crate::node::process::Process;
-use crate::node::{BrokerProcess, scratch_folder};
-use crate::process::prefixed;
+use super::client::{KnownRecord, PRODUCE_VERSION, ReadinessCheck, small_batch};
 use crate::{Result, crash, subject};
+use harness::{BrokerProcess, NodeProcess, produce, scratch_folder};
 use perf::client::Connection;
-use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
@@ -47,29 +44,17 @@ pub struct Ephemeral {
 
 pub fn ephemeral(own: &[String]) -> Result<Ephemeral> {
     let scratch = scratch_folder("ephemeral")?;
-    let mut command = prefixed(&[], subject::program()?.as_os_str());
-    command.args(["start", "--ephemeral"]);
-    for setting in own {
-        command.args(["--set", setting]);
-    }
+    let program = subject::program()?;
     let beginning = Instant::now();
-    let mut process = Process::start(command, "pollux start --ephemeral", &scratch.path().join("log"), true)?;
-    let out = process.child().stdout.take().ok_or("its output was asked for")?;
-    let mut line = String::new();
-    BufReader::new(out).read_line(&mut line)?;
+    let (mut process, address) = NodeProcess::start_ephemeral(&program, own, &scratch.path().join("log"))?;
     let ready = beginning.elapsed();
-    let told: serde_json::Value = serde_json::from_str(&line).map_err(|error| format!("{line:?}: {error}"))?;
-    let address: SocketAddr = told["bootstrap"].as_str().ok_or("a line without an address")?.parse()?;
     // After the ready line, the node must answer at once.
     crash::create(address, TOPIC, 1)?;
     let mut connection = Connection::open(address, PATIENCE)?;
-    let request = bulk_produce_request(TOPIC, vec![partition_data(0, small_batch(0, 0))]);
+    let request = produce::request(TOPIC, [(0, small_batch(0, 0))], PATIENCE);
     let answer = connection.call(PRODUCE_VERSION, &request)?;
     let produced = beginning.elapsed();
-    let codes = answer.responses.iter().flat_map(|topic| &topic.partition_responses);
-    if let Some(refused) = codes.into_iter().find(|partition| partition.error_code != 0) {
-        return Err(format!("the first produce is answered with {}", refused.error_code).into());
-    }
+    produce::check_produced(&answer)?;
     process.stop()?;
     Ok(Ephemeral { ready, produced })
 }

@@ -3,14 +3,14 @@
 use super::login::{Login, Proof};
 use super::secured_node::{SecuredListener, SecuredNode};
 use super::tools::KafkaTools;
-use crate::node::secured_run::tls_file;
-use crate::node::{BrokerProcess, NODE_PATIENCE, ProcessesToKill};
 use crate::tools::CONFIGS;
 use crate::{Result, process, wait};
 use base::WallMillis;
-use batch::BatchBuilder;
+use harness::produce::one_record_at;
+use harness::secured_run::tls_file;
+use harness::usage::PausedProcesses;
+use harness::{BrokerProcess, NODE_PATIENCE, ProcessesToKill};
 use perf::client::{api_versions_request, fetch_request, produce_request};
-use perf::process::PausedProcesses;
 use settings::SecurityProperties;
 use std::net::TcpStream;
 use std::time::Duration;
@@ -22,9 +22,10 @@ pub(super) fn only_rightful_use(node: &SecuredNode, logins: &[Login]) -> Result<
         let mut connection = login.connect(node)?;
         for (owner, expected) in [(login.user, 0), (other.user, ErrorCode::TopicAuthorizationFailed.code())] {
             let topic = format!("{owner}-tools");
-            let mut batch = BatchBuilder::new();
-            batch.append(WallMillis(1), None, Some(b"value"), &[]);
-            let written = connection.call(11, &produce_request(&topic, 0, batch.build().into(), -1, NODE_PATIENCE))?;
+            let written = connection.call(
+                11,
+                &produce_request(&topic, 0, one_record_at(WallMillis(1), b"value").into(), -1, NODE_PATIENCE),
+            )?;
             let read = connection.call(12, &fetch_request(&topic, 0, 0, 1 << 20, Duration::ZERO))?;
             let codes =
                 [written.responses[0].partition_responses[0].error_code, read.responses[0].partitions[0].error_code];

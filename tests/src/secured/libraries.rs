@@ -5,10 +5,10 @@
 use super::login::{Login, Proof};
 use super::secured_node::{BRIEF_SESSION, SecuredListener, SecuredNode, installed_file};
 use super::tools::KafkaTools;
-use crate::node::{BrokerProcess, NODE_PATIENCE, succeeded};
-use crate::process::{self, FinishedProcess};
 use crate::tools::need;
 use crate::{Result, jvm};
+use harness::process::{self, FinishedProcess};
+use harness::{BrokerProcess, NODE_PATIENCE, succeeded};
 use serde_json::json;
 use std::process::Command;
 
@@ -41,7 +41,7 @@ impl Library {
                 with_sasl += 1.0;
             }
             let topic = format!("{}-{self:?}", login.user);
-            let created = admin.call(7, &perf::topics::creation(&topic, 1, &[]))?;
+            let created = admin.call(7, &harness::topics::creation(&topic, 1, &[]))?;
             succeeded("CreateTopics", created.topics.first().map(|topic| topic.error_code))?;
             let settings =
                 if self == Library::Java { login.java_settings(node) } else { login.librdkafka_settings(node) };

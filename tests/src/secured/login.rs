@@ -2,8 +2,8 @@
 
 use super::secured_node::{SecuredListener, SecuredNode};
 use crate::Result;
-use crate::node::NODE_PATIENCE;
-use crate::node::secured_run::{texts_of, tls_file};
+use harness::NODE_PATIENCE;
+use harness::secured_run::{texts_of, tls_file};
 use perf::client::{ClientSecurity, Connection, api_versions_request};
 use settings::{SecurityProperties, SettingTexts};
 

@@ -6,7 +6,7 @@ use super::login::Login;
 use super::secured_node::SecuredNode;
 use super::tools::KafkaTools;
 use crate::Result;
-use crate::node::BrokerProcess;
+use harness::BrokerProcess;
 use std::time::Instant;
 
 /// `own` has settings of Pollux.

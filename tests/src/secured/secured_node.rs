@@ -1,11 +1,11 @@
 //! The node with its listeners, and the token server that it trusts.
 
-use crate::node::java::workspace;
-use crate::node::secured_run::{STORE_PASSWORD, texts_of, tls_file};
-use crate::node::{BrokerOptions, BrokerProcess, NODE_PATIENCE, free_ports, scratch_folder};
-use crate::process::Process;
-use crate::subject::Pollux;
 use crate::{Result, wait};
+use harness::java::workspace;
+use harness::process::Process;
+use harness::secured_run::{STORE_PASSWORD, texts_of, tls_file};
+use harness::subject::Pollux;
+use harness::{BrokerOptions, BrokerProcess, NODE_PATIENCE, free_ports, scratch_folder};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -3,10 +3,10 @@
 use super::login::{IssuedToken, Login, TOKEN_OWNER};
 use super::secured_node::SecuredNode;
 use crate::jvm::{Classes, Runner};
-use crate::node::NODE_PATIENCE;
-use crate::node::secured_run::properties_text;
 use crate::tools::{CONFIGS, CONSUMER, PRODUCER, TOPICS, need};
 use crate::{Result, wait};
+use harness::NODE_PATIENCE;
+use harness::secured_run::properties_text;
 use std::sync::Arc;
 
 const ACLS: &str = "org.apache.kafka.tools.AclCommand";

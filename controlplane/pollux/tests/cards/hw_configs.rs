@@ -59,7 +59,7 @@ fn cluster_member() {
     let Some(host) = Host::enter() else { return };
     let _nodes = [1, 2, 3].map(|id| start_member(&host, id));
     let mut clients = [1, 2, 3].map(|id| connect(&format!("127.0.0.{id}:9092")));
-    let mut request = perf::topics::creation(TOPIC, 1, &[]);
+    let mut request = harness::topics::creation(TOPIC, 1, &[]);
     request.topics[0].replication_factor = -1;
     let created = until("three brokers for the topic", || {
         clients[0].call(7, &request).unwrap().topics.pop().filter(|topic| topic.error_code == 0)

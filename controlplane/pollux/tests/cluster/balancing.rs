@@ -3,8 +3,8 @@
 use super::{CLUSTER_ID, assert_succeeds, flags};
 use crate::common::records::one_record;
 use crate::common::{PATIENCE, Running, ports, signal, until};
+use harness::process::{FinishedProcess, Process, run};
 use perf::client::produce_request;
-use perf::nodes::process::{FinishedProcess, Process, run};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::process::Command;

@@ -11,8 +11,8 @@ mod secured;
 
 use crate::common::records::one_record;
 use crate::common::{PATIENCE, until};
+use harness::process::{FinishedProcess, run};
 use perf::client::{Connection, produce_request};
-use perf::nodes::process::{FinishedProcess, run};
 use std::path::Path;
 use std::process::Command;
 use wire::messages::metadata_response::MetadataResponsePartition;
@@ -58,7 +58,7 @@ fn metadata(node: &mut Connection) -> MetadataResponse {
 
 /// Creates the topic with one partition and the default number of replicas.
 fn create_topic(node: &mut Connection) -> MetadataResponsePartition {
-    let mut request = perf::topics::creation(TOPIC, 1, &[]);
+    let mut request = harness::topics::creation(TOPIC, 1, &[]);
     request.topics[0].replication_factor = -1;
     assert_eq!(node.call(7, &request).expect("answered").topics[0].error_code, 0);
     partition(node)

@@ -3,8 +3,8 @@
 use super::{assert_refused, assert_succeeds, command, create_topic, metadata, values, write};
 use crate::common::{PATIENCE, STOP_TIME_MAX, is_alive, until};
 use crate::promises::executable::Executable;
+use harness::process::Process;
 use perf::client::Connection;
-use perf::nodes::process::Process;
 use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
@@ -60,7 +60,7 @@ fn a_temporary_cluster_leaves_nothing_behind_when_it_is_killed() {
     assert_eq!(create_topic(&mut nodes[2]).isr_nodes.len(), 3);
     assert_eq!(metadata(&mut nodes[2]).brokers.len(), 3);
     assert_eq!(values(write(&mut nodes, b"a")), [b"a"]);
-    let processes = perf::process::tree(cluster.id()).unwrap();
+    let processes = harness::usage::tree(cluster.id()).unwrap();
     cluster.kill().unwrap();
     until("the end of all nodes", || (!processes.iter().copied().any(is_alive)).then_some(()));
     assert_eq!(std::fs::read_dir(temporary).unwrap().count(), 0);

@@ -3,8 +3,8 @@
 use super::{CLUSTER_ID, TOPIC, assert_succeeds, create_topic, flags, partition, values, write};
 use crate::common::records::one_record;
 use crate::common::{PATIENCE, Running, is_alive, signal, until};
+use harness::free_ports;
 use perf::client::Connection;
-use perf::nodes::free_ports;
 use rustix::process::Signal;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -97,7 +97,7 @@ fn check_metrics_of_former_replicas(nodes: &[Running], fetched: usize) {
 /// The topic exists, so the answer has an error whether or not this controller is active.
 fn check_metrics_of_controller(voter: &Voter, node: &Running) {
     let mut client = Connection::open(voter.controller, PATIENCE).unwrap();
-    let code = client.call(7, &perf::topics::creation(TOPIC, 1, &[])).unwrap().topics[0].error_code;
+    let code = client.call(7, &harness::topics::creation(TOPIC, 1, &[])).unwrap().topics[0].error_code;
     let error = wire::ErrorCode::name_of(code);
     let page = node.metrics();
     assert!(page.contains(&format!("controller_api_errors_total{{api=\"CreateTopics\",error=\"{error}\"}} 1\n")));
@@ -118,7 +118,7 @@ fn records_outlive_their_leader_and_its_disk() {
     kill(nodes.remove(leader));
     let successor = write(&mut clients, b"b");
     assert_eq!(values(successor), [b"a", b"b"]);
-    let end = successor.call(7, &perf::topics::end_offsets(TOPIC, 1)).unwrap().topics[0].partitions[0].offset;
+    let end = successor.call(7, &harness::topics::end_offsets(TOPIC, 1)).unwrap().topics[0].partitions[0].offset;
     let survivors = partition(successor).isr_nodes;
     assert_eq!(survivors.len(), 2);
 

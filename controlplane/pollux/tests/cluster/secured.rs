@@ -2,8 +2,8 @@
 
 use super::{CLUSTER_ID, describe_quorum};
 use crate::common::{PATIENCE, Running, ports, until};
+use harness::secured_run::tls_file;
 use perf::client::{CallError, ClientSecurity, Connection, api_versions_request};
-use perf::nodes::secured_run::tls_file;
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::Command;

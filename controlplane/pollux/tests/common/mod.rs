@@ -2,9 +2,9 @@
 
 pub mod records;
 
+use harness::topics::prepare_topic;
 use perf::client::Connection;
 use perf::producer_test::produce_one_by_one;
-use perf::topics::prepare_topic;
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs;
 use std::io::{Read, Write};
@@ -39,7 +39,7 @@ pub fn until_within<T>(patience: Duration, what: &str, mut look: impl FnMut() ->
 }
 
 pub fn ports() -> (u16, u16) {
-    let ports = perf::nodes::free_ports(2).expect("free ports");
+    let ports = harness::free_ports(2).expect("free ports");
     (ports[0], ports[1])
 }
 

@@ -5,7 +5,7 @@ use super::{SMALL_NODE, add_group_and_transaction, announced, assert_refused, co
 use crate::common::{Running, is_alive, ports, until};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use client::{Acl, AclAction, Cluster, Pattern, Permission, ResourceType, Target};
-use perf::nodes::secured_run::tls_file;
+use harness::secured_run::tls_file;
 use serde_json::{Value, json};
 use std::fs;
 use std::path::Path;

@@ -2,7 +2,7 @@
 
 use crate::common::PATIENCE;
 use client::connection::ClientSecurity;
-use perf::nodes::secured_run::tls_file;
+use harness::secured_run::tls_file;
 use serde_json::{Value, json};
 use std::io::{self, Read, Write};
 use std::net::TcpStream;

@@ -3,8 +3,8 @@
 use super::{parse, series};
 use crate::common::records::{create_topic, one_record};
 use crate::common::{PATIENCE, Running, signal, until};
+use harness::topics::{creation, end_offsets};
 use perf::client::{Connection, fetch_request, produce_request};
-use perf::topics::{creation, end_offsets};
 use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::time::Duration;

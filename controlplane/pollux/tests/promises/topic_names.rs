@@ -3,9 +3,9 @@
 use super::executable::Executable;
 use crate::common::records::one_record;
 use crate::common::until;
+use harness::topics::{delete_topic, prepare_topic};
 use perf::client::produce_request;
 use perf::loads::produce::{PRODUCE_VERSION, check_produced};
-use perf::topics::{delete_topic, prepare_topic};
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};

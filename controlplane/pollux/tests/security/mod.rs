@@ -4,8 +4,8 @@ mod canaries;
 mod starting;
 
 use crate::common::PATIENCE;
+use harness::secured_run::{texts_of, tls_file};
 use perf::client::{ClientSecurity, Connection};
-use perf::nodes::secured_run::{texts_of, tls_file};
 use settings::SecurityProperties;
 use std::net::SocketAddr;
 use std::path::Path;

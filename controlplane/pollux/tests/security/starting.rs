@@ -2,7 +2,7 @@
 
 use super::{ADD_ADMIN, PASSWORD, configure, log_in, pollux, printed};
 use crate::common::{Running, until};
-use perf::nodes::secured_run::tls_file;
+use harness::secured_run::tls_file;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 

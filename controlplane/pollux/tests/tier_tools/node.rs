@@ -3,7 +3,7 @@
 use crate::common::{PATIENCE, Running, until};
 use crate::promises::stored::golden_folder;
 use client::{ClientConfig, Cluster, Properties};
-use perf::nodes::process::{self, FinishedProcess};
+use harness::process::{self, FinishedProcess};
 use serde_json::Value;
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -8,11 +8,10 @@ mod new_nodes;
 mod setup;
 
 use clap::Parser;
+use harness::subject::Pollux;
+use harness::{BrokerOptions, BrokerProcess, Result, topics, usage};
 use perf::awake_cores::AwakeCores;
 use perf::compare::{self, Comparison, MeasuredWindow};
-use perf::nodes::subject::Pollux;
-use perf::nodes::{BrokerOptions, BrokerProcess, Result};
-use perf::{process, topics};
 use setup::{Arguments, BROKER_CORE, CLIENT_CORE, PARTITIONS, SIDES, TOPIC, produce, turns};
 use std::path::Path;
 use std::process::ExitCode;
@@ -26,7 +25,7 @@ const JUDGED: [&str; 2] = ["p50 ms", "p99 ms"];
 fn start(arguments: &Arguments, program: &Path) -> Result<Pollux> {
     let node = Pollux::start_new(&BrokerOptions {
         program: Some(program.to_owned()),
-        prefix: process::taskset(BROKER_CORE),
+        prefix: usage::taskset(BROKER_CORE),
         own: arguments.settings.clone(),
         // The node is stopped while the others are measured.
         settings: [("broker.session.timeout.ms".to_owned(), "3600000".to_owned())].into(),
@@ -47,7 +46,7 @@ fn report(title: &str, reference: &[MeasuredWindow], subject: &[MeasuredWindow])
 
 /// Returns whether the latency of a warm node is no worse.
 fn compare_warm_nodes(arguments: &Arguments) -> Result<bool> {
-    process::pin_to(CLIENT_CORE)?;
+    usage::pin_to(CLIENT_CORE)?;
     let steady = if arguments.steady { AwakeCores::begin(&[BROKER_CORE, CLIENT_CORE])? } else { AwakeCores::default() };
     let start = |program| start(arguments, program);
     let mut nodes = [start(&arguments.old)?, start(&arguments.old)?, start(&arguments.new)?];

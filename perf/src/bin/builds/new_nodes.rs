@@ -2,16 +2,14 @@
 //! seconds. `perf/WORKLOADS.md#new-nodes` has the method.
 
 use crate::setup::{Arguments, BROKER_CORE, CLIENT_CORE, PARTITIONS, SIDES, TOPIC, produce, turns};
+use harness::subject::Pollux;
+use harness::{BaseSettings, BrokerOptions, BrokerProcess, NodeProcess, Result, scratch_folder, topics, usage};
 use perf::compare::{Comparison, spread};
 use perf::direct_reader::aligned;
-use perf::nodes::process::{Process, prefixed};
-use perf::nodes::subject::Pollux;
-use perf::nodes::{BaseSettings, BrokerOptions, BrokerProcess, Result, scratch_folder};
-use perf::{process, topics};
 use rustix::fs::{Advice, FallocateFlags, Mode, OFlags};
 use settings::NodeConfig;
 use std::fs::File;
-use std::io::{BufRead, BufReader, Write};
+use std::io::Write;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -36,7 +34,7 @@ pub fn compare(arguments: &Arguments) -> Result<bool> {
     let mut holds = print_row("`--ephemeral` until ready, in ms", &in_turns(arguments, ephemeral_start)?, true)?;
     holds &= print_row("resident memory of an idle node, in MiB", &idle_memory(arguments)?, true)?;
     // A node would inherit this CPU, so the figures in which it may use all CPUs come first.
-    process::pin_to(CLIENT_CORE)?;
+    usage::pin_to(CLIENT_CORE)?;
     holds &= print_row("p99 of a new node's first seconds, in ms", &in_turns(arguments, first_p99)?, true)?;
     Ok(holds)
 }
@@ -118,16 +116,10 @@ fn first_start(arguments: &Arguments, program: &Path) -> Result<f64> {
 
 fn ephemeral_start(arguments: &Arguments, program: &Path) -> Result<f64> {
     let scratch = scratch_folder("ephemeral")?;
-    let mut command = prefixed(&[], program.canonicalize()?.as_os_str());
-    command.args(["start", "--ephemeral"]).args(arguments.settings.iter().flat_map(|setting| ["--set", setting]));
+    let program = program.canonicalize()?;
     let began = Instant::now();
-    let mut node = Process::start(command, "pollux start --ephemeral", &scratch.path().join("log"), true)?;
-    let mut line = String::new();
-    BufReader::new(node.child().stdout.as_mut().ok_or("the node has no output")?).read_line(&mut line)?;
+    let (mut node, _) = NodeProcess::start_ephemeral(&program, &arguments.settings, &scratch.path().join("log"))?;
     let millis = millis_since(began);
-    if !line.contains("\"bootstrap\"") {
-        return Err(format!("the node printed no address:\n{}", node.tail()).into());
-    }
     node.stop()?;
     Ok(millis)
 }
@@ -152,7 +144,7 @@ fn idle_memory(arguments: &Arguments) -> Result<Values> {
         }
         std::thread::sleep(if arguments.quick { QUICK_SETTLING } else { SETTLING });
         for (node, values) in nodes.iter_mut().zip(&mut values) {
-            values.push(process::usage(&node.pids()?)?.resident_bytes as f64 / f64::from(1 << 20));
+            values.push(usage::usage(&node.pids()?)?.resident_bytes as f64 / f64::from(1 << 20));
             node.stop()?;
         }
     }
@@ -160,7 +152,7 @@ fn idle_memory(arguments: &Arguments) -> Result<Values> {
 }
 
 fn first_p99(arguments: &Arguments, program: &Path) -> Result<f64> {
-    let options = BrokerOptions { prefix: process::taskset(BROKER_CORE), ..node_options(arguments, program) };
+    let options = BrokerOptions { prefix: usage::taskset(BROKER_CORE), ..node_options(arguments, program) };
     let mut node = Pollux::start_new(&options)?;
     topics::prepare_topic(node.address(), TOPIC, PARTITIONS, &[])?;
     let [_, _, p99, _] = produce(node.address(), arguments.rate, 0, arguments.duration)?.percentiles;

@@ -1,7 +1,7 @@
 //! What both comparisons share: their options, their load, and the order of their three sides.
 
 use clap::Parser;
-use perf::nodes::Result;
+use harness::Result;
 use perf::producer_test::{self, ProduceSummary};
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -3,14 +3,14 @@
 use crate::cleaning_broker::CleaningBroker;
 use crate::keyed_log::{KeyedLog, LogContents, read_partition};
 use crate::setup::{MIB, Setup};
+use harness::reference::Kafka;
+use harness::subject::Pollux;
+use harness::topics::{change_setting, delete_topic, prepare_topic};
+use harness::usage::{self, PausedProcesses};
+use harness::{Result, wait};
 use perf::compare::{Comparison, judge, spread};
 use perf::loads::paced_producer::{RequestTimes, produce_during};
-use perf::nodes::reference::Kafka;
-use perf::nodes::subject::Pollux;
-use perf::nodes::{Result, wait};
-use perf::process::{self, PausedProcesses};
 use perf::restarts::CLEANING_TIME_MAX;
-use perf::topics::{change_setting, delete_topic, prepare_topic};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -63,14 +63,14 @@ struct Span {
 impl Span {
     fn of(broker: &dyn CleaningBroker, work: impl FnOnce() -> Result<()>) -> Result<Span> {
         let pids = broker.pids()?;
-        let resident = process::reset_resident_peak(&pids)?;
-        let (cpu, cleaner_cpu, start) = (process::usage(&pids)?.cpu, broker.cleaner_cpu()?, Instant::now());
+        let resident = usage::reset_resident_peak(&pids)?;
+        let (cpu, cleaner_cpu, start) = (usage::usage(&pids)?.cpu, broker.cleaner_cpu()?, Instant::now());
         work()?;
         Ok(Span {
             time: start..Instant::now(),
-            cpu: process::usage(&pids)?.cpu - cpu,
+            cpu: usage::usage(&pids)?.cpu - cpu,
             cleaner_cpu: broker.cleaner_cpu()?.zip(cleaner_cpu).map(|(after, before)| after - before),
-            memory_growth: process::resident_peak(&pids)?.saturating_sub(resident),
+            memory_growth: usage::resident_peak(&pids)?.saturating_sub(resident),
         })
     }
 

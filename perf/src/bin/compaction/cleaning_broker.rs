@@ -1,8 +1,8 @@
 //! What can be seen of the cleaners of Apache Kafka and Pollux from outside.
 
-use perf::nodes::reference::Kafka;
-use perf::nodes::subject::Pollux;
-use perf::nodes::{BrokerProcess, Result};
+use harness::reference::Kafka;
+use harness::subject::Pollux;
+use harness::{BrokerProcess, Result};
 use std::fs;
 use std::time::Duration;
 

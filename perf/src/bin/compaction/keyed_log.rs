@@ -2,9 +2,9 @@
 
 use base::Random;
 use batch::{BatchBuilder, Batches};
+use harness::{NODE_PATIENCE, Result, succeeded};
 use perf::client::{Connection, fetch_request, produce_request};
 use perf::loads::produce::{PRODUCE_VERSION, before_now, check_produced};
-use perf::nodes::{NODE_PATIENCE, Result, succeeded};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;

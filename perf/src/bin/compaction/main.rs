@@ -9,8 +9,8 @@ mod setup;
 mod start;
 
 use clap::{Parser, ValueEnum};
+use harness::Result;
 use perf::awake_cores::AwakeCores;
-use perf::nodes::Result;
 use std::process::ExitCode;
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
@@ -51,7 +51,7 @@ fn main() -> Result<ExitCode> {
     cores.sort_unstable();
     cores.dedup();
     let _awake = if steady { AwakeCores::begin(&cores)? } else { AwakeCores::default() };
-    perf::process::pin_to(client_core)?;
+    harness::usage::pin_to(client_core)?;
     let is_chosen = |scenario| scenarios.is_empty() || scenarios.contains(&scenario);
     let mut holds = true;
     for (scenario, with_producer) in [(Scenario::Clean, false), (Scenario::CleanProducing, true)] {

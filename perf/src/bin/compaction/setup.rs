@@ -1,6 +1,6 @@
 //! What all scenarios share: the options of the nodes.
 
-use perf::nodes::{BrokerOptions, java};
+use harness::{BrokerOptions, java};
 use std::time::Duration;
 
 pub const MIB: f64 = 1_048_576.0;

@@ -2,9 +2,9 @@
 
 use crate::keyed_log::read_partition;
 use crate::setup::{MIB, Setup};
+use harness::subject::Pollux;
+use harness::{BrokerProcess, Result};
 use perf::loads::committing_groups::CommittingGroups;
-use perf::nodes::subject::Pollux;
-use perf::nodes::{BrokerProcess, Result};
 use perf::restarts::{compare_starts, wait_until_cleaned};
 use std::time::Instant;
 

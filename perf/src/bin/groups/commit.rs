@@ -3,10 +3,10 @@
 use crate::figures::Required;
 use crate::setup::Setup;
 use crate::side::{Side, report};
+use harness::Result;
+use harness::topics::change_setting;
 use perf::compare::spread;
 use perf::loads::group_members::{GROUP_LOG, GroupMembers, SubscribedTopics};
-use perf::nodes::Result;
-use perf::topics::change_setting;
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::rc::Rc;
 use std::time::Duration;

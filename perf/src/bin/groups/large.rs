@@ -3,9 +3,9 @@
 use crate::figures::Required;
 use crate::setup::Setup;
 use crate::side::{Side, report};
+use harness::Result;
 use perf::committed::CommittedReader;
 use perf::loads::group_members::{GROUP_LOG, GROUP_LOG_PARTITIONS, GroupMembers, SubscribedTopics};
-use perf::nodes::Result;
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 use std::rc::Rc;

@@ -12,7 +12,7 @@ mod side;
 mod slow_events;
 
 use clap::{Parser, ValueEnum};
-use perf::nodes::Result;
+use harness::Result;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::process::ExitCode;
 

@@ -3,9 +3,9 @@
 use crate::figures::Required;
 use crate::setup::Setup;
 use crate::side::{Side, report};
+use harness::usage::proportional_bytes;
+use harness::{NODE_PATIENCE, Result, process};
 use perf::loads::group_members::{GroupMembers, SubscribedTopics};
-use perf::nodes::{NODE_PATIENCE, Result, process};
-use perf::process::proportional_bytes;
 use std::num::NonZeroUsize;
 use std::process::Command;
 use std::rc::Rc;

@@ -2,10 +2,10 @@
 
 use crate::side::Side;
 use clap::value_parser;
+use harness::reference::Kafka;
+use harness::subject::Pollux;
+use harness::{BrokerOptions, Result, java};
 use perf::loads::group_members::GROUP_LOG_PARTITIONS;
-use perf::nodes::reference::Kafka;
-use perf::nodes::subject::Pollux;
-use perf::nodes::{BrokerOptions, Result, java};
 use std::num::NonZeroUsize;
 use std::time::Duration;
 

@@ -2,10 +2,10 @@
 
 use crate::figures::{Figures, Required};
 use crate::slow_events::{EventCounts, SlowEvents};
+use harness::usage::PausedProcesses;
+use harness::{BrokerProcess, Result};
 use perf::cpu_time::CpuSample;
 use perf::loads::group_members::wait_for_coordinators;
-use perf::nodes::{BrokerProcess, Result};
-use perf::process::PausedProcesses;
 use perf::restarts;
 use std::mem::take;
 use std::net::SocketAddr;

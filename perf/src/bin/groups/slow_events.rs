@@ -1,6 +1,6 @@
 //! Counts the events of Pollux's control plane that took too much CPU time, by phase of a scenario.
 
-use perf::nodes::Result;
+use harness::Result;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

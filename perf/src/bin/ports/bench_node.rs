@@ -2,11 +2,11 @@
 
 use crate::clients;
 use clap::Args;
-use perf::nodes::network_namespace::NetworkNamespace;
-use perf::nodes::subject::Pollux;
-use perf::nodes::wiring::{LinkDriver, LinkEnd, Wiring, WiringOptions};
-use perf::nodes::{BrokerOptions, BrokerProcess, Result, scratch_folder_in};
-use perf::process::PausedProcesses;
+use harness::network_namespace::NetworkNamespace;
+use harness::subject::Pollux;
+use harness::usage::PausedProcesses;
+use harness::wiring::{LinkDriver, LinkEnd, Wiring, WiringOptions};
+use harness::{BrokerOptions, BrokerProcess, Result, scratch_folder_in};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

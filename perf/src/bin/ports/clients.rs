@@ -1,15 +1,15 @@
 //! The clients whose throughput and latency are measured. They do little besides sending and receiving, so that the
 //! node is the limit.
 
-use base::{Random, WallMillis};
-use batch::BatchBuilder;
+use base::Random;
+use harness::produce::one_record;
+use harness::{NODE_PATIENCE, Result, topics};
 use perf::client::{Connection, api_versions_request, fetch_request, produce_request};
-use perf::nodes::{NODE_PATIENCE, Result};
+use perf::producer_test;
 use perf::unreading::FetchedTopic;
-use perf::{producer_test, topics};
 use std::io::Read;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 use wire::ErrorCode;
 use wire::messages::ProduceRequest;
 
@@ -45,9 +45,7 @@ pub fn prepare_topics(node: SocketAddr) -> Result<()> {
 fn one_record(topic: &str, bytes: usize) -> Result<ProduceRequest> {
     let mut value = vec![0; bytes];
     Random::from_seed(1).fill(&mut value);
-    let mut batch = BatchBuilder::new();
-    batch.append(WallMillis(SystemTime::UNIX_EPOCH.elapsed()?.as_millis().try_into()?), None, Some(&value), &[]);
-    Ok(produce_request(topic, 0, batch.build().into(), -1, NODE_PATIENCE))
+    Ok(produce_request(topic, 0, one_record(&value).into(), -1, NODE_PATIENCE))
 }
 
 fn produce(connection: &mut Connection, request: &ProduceRequest) -> Result<()> {

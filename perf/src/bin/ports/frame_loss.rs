@@ -1,8 +1,8 @@
 //! Drops frames on their way from the node to its clients. nftables does that at the ingress hook of the clients'
 //! interface, where the sender cannot notice it.
 
-use perf::nodes::Result;
-use perf::nodes::wiring::{LinkEnd, Wiring};
+use harness::Result;
+use harness::wiring::{LinkEnd, Wiring};
 
 /// The longest headers of IPv4 without options and of TCP. A longer packet has payload.
 const HEADERS_MAX: u16 = 20 + 60;

@@ -12,8 +12,8 @@ mod testpmd;
 use bench_node::{BROKER_CORE, CLIENT_CORE, Setup};
 use clap::Parser;
 use clap::builder::PossibleValuesParser;
+use harness::Result;
 use perf::awake_cores::AwakeCores;
-use perf::nodes::Result;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use scenarios::SCENARIOS;
 use std::process::ExitCode;
@@ -38,7 +38,7 @@ fn main() -> Result<ExitCode> {
     let Arguments { scenarios, steady, setup } = Arguments::parse();
     let most = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: most, maximum: most })?;
-    perf::process::pin_to(CLIENT_CORE)?;
+    harness::usage::pin_to(CLIENT_CORE)?;
     let _awake = if steady { AwakeCores::begin(&[BROKER_CORE, CLIENT_CORE])? } else { AwakeCores::default() };
     let mut missed = Vec::new();
     for scenario in SCENARIOS.iter().filter(|it| scenarios.is_empty() || scenarios.iter().any(|name| name == it.name)) {

@@ -1,8 +1,8 @@
 //! Sends SYN segments from forged addresses to a node's port, at a fixed rate.
 
 use base::Random;
+use harness::Result;
 use packet::{ETHERNET_HEADER, Envelope, Mac, Seq, TcpFlags, TcpHeader, TcpOptions};
-use perf::nodes::Result;
 use rustix::net::{AddressFamily, SendFlags, SocketType, ipproto};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -2,12 +2,12 @@
 
 use crate::bench_node::{Arrived, BROKER_CORE, CLIENT_CORE, Setup};
 use crate::clients::gigabits_per_second;
+use harness::network_namespace::NetworkNamespace;
+use harness::process::{Process, prefixed};
+use harness::usage::PausedProcesses;
+use harness::wiring::{LinkDriver, Wiring, WiringOptions};
+use harness::{NODE_PATIENCE, Result, scratch_folder, wait};
 use packet::ETHERNET_HEADER;
-use perf::nodes::network_namespace::NetworkNamespace;
-use perf::nodes::process::{Process, prefixed};
-use perf::nodes::wiring::{LinkDriver, Wiring, WiringOptions};
-use perf::nodes::{NODE_PATIENCE, Result, scratch_folder, wait};
-use perf::process::PausedProcesses;
 use std::time::{Duration, Instant};
 
 /// The largest MTU whose frames fit into DPDK's default buffers.

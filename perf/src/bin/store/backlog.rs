@@ -1,12 +1,12 @@
 //! The case `backlog`: what consumers that are far behind cost the device and a producer.
 
 use crate::setup::{READ_RATIO_MIN, Setup, drop_from_page_cache, in_mib, verdict};
+use harness::topics::prepare_topic;
+use harness::usage::device_bytes_read;
+use harness::{BrokerProcess, Result};
 use perf::compare::{judge, spread};
 use perf::loads::numbered_topics::NumberedTopics;
 use perf::loads::paced_producer::produce_during;
-use perf::nodes::{BrokerProcess, Result};
-use perf::process::device_bytes_read;
-use perf::topics::prepare_topic;
 use std::num::{NonZeroU16, NonZeroU32, NonZeroUsize};
 use std::ops::Range;
 use std::path::Path;

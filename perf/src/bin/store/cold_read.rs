@@ -2,14 +2,14 @@
 //! `perf/WORKLOADS.md#a-backlog-on-the-device` has the method.
 
 use crate::setup::{READ_RATIO_MIN, Setup, drop_from_page_cache, in_mib, verdict};
+use harness::subject::Pollux;
+use harness::topics::{LogDirSpace, prepare_topic};
+use harness::usage::{PausedProcesses, device_bytes_read};
+use harness::{BrokerProcess, Result};
 use perf::compare::{Comparison, spread};
 use perf::cpu_time::CpuSample;
 use perf::direct_reader::DirectReader;
-use perf::nodes::subject::Pollux;
-use perf::nodes::{BrokerProcess, Result};
 use perf::perf_report::PerfReport;
-use perf::process::{PausedProcesses, device_bytes_read};
-use perf::topics::{LogDirSpace, prepare_topic};
 use std::num::{NonZeroU16, NonZeroU64, NonZeroUsize};
 
 const TOPIC: &str = "cold";

@@ -1,10 +1,10 @@
 //! The case `compacted`: the cleaner makes room in a namespace that live keys nearly fill.
 
 use crate::setup::{Setup, verdict};
+use harness::{BrokerProcess, Result};
 use perf::compare::judge;
 use perf::loads::committing_groups::CommittingGroups;
 use perf::loads::rewritten_topic::{LastValueReader, RewrittenTopic};
-use perf::nodes::{BrokerProcess, Result};
 use perf::restarts::CoordinatorState;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;

@@ -2,10 +2,10 @@
 
 use crate::setup::{Setup, in_mib, time_until_served, verdict};
 use base::Random;
+use harness::topics::LogDirSpace;
+use harness::{BrokerProcess, Result};
 use perf::loads::numbered_topics::NumberedTopics;
-use perf::nodes::{BrokerProcess, Result};
 use perf::restarts::kill;
-use perf::topics::LogDirSpace;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
 use std::time::{Duration, Instant};

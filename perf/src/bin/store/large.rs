@@ -3,12 +3,12 @@
 use crate::setup::{Setup, verdict};
 use base::Random;
 use batch::BatchBuilder;
+use harness::topics::{LogDirSpace, prepare_topic};
+use harness::{BrokerProcess, NODE_PATIENCE, Result, wait};
 use perf::client::{Connection, produce_request};
 use perf::committed::CommittedReader;
 use perf::loads::produce::{PRODUCE_VERSION, before_now, check_produced};
-use perf::nodes::{BrokerProcess, NODE_PATIENCE, Result, wait};
 use perf::restarts::kill;
-use perf::topics::{LogDirSpace, prepare_topic};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 

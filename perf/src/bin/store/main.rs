@@ -11,7 +11,7 @@ mod partitions;
 mod setup;
 
 use clap::Parser;
-use perf::nodes::Result;
+use harness::Result;
 use std::process::ExitCode;
 
 /// Measures the store, and says whether each requirement holds.

@@ -1,10 +1,10 @@
 //! The case `partitions`: what many partitions cost in memory, in the time of a start, and in writes to the device.
 
 use crate::setup::{Setup, in_mib, time_until_served, verdict};
+use harness::usage::{device_bytes_written, proportional_bytes, usage};
+use harness::{BrokerProcess, Result};
 use perf::compare::{Comparison, judge, spread};
 use perf::loads::numbered_topics::NumberedTopics;
-use perf::nodes::{BrokerProcess, Result};
-use perf::process::{device_bytes_written, proportional_bytes, usage};
 use perf::restarts::kill;
 use rustix::fs::{major, minor};
 use std::num::{NonZeroU16, NonZeroUsize};

@@ -1,9 +1,9 @@
 //! What all cases share: their nodes, and how they print a verdict.
 
+use harness::reference::Kafka;
+use harness::subject::Pollux;
+use harness::{BrokerOptions, BrokerProcess, Result, java, process, wait};
 use perf::loads::numbered_topics::NumberedTopics;
-use perf::nodes::reference::Kafka;
-use perf::nodes::subject::Pollux;
-use perf::nodes::{BrokerOptions, BrokerProcess, Result, java, process, wait};
 use rustix::fs::{Advice, fadvise};
 use std::fs::{self, File};
 use std::path::Path;

@@ -2,13 +2,13 @@
 
 use crate::setup::Setup;
 use batch::BatchBuilder;
+use harness::topics::{change_setting, offsets_request, prepare_topic};
+use harness::usage::bytes_read;
+use harness::{BrokerProcess, NODE_PATIENCE, Result, wait};
 use perf::client::{Connection, produce_request};
 use perf::cpu_time::CpuSample;
 use perf::loads::produce::{PRODUCE_VERSION, before_now, check_produced};
-use perf::nodes::{BrokerProcess, NODE_PATIENCE, Result, wait};
 use perf::perf_report::PerfReport;
-use perf::process::bytes_read;
-use perf::topics::{change_setting, offsets_request, prepare_topic};
 use std::net::SocketAddr;
 use std::time::Duration;
 

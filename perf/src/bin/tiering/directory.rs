@@ -2,14 +2,14 @@
 
 use crate::backlog::{Backlog, PATIENCE, Transfer};
 use crate::setup::Setup;
+use harness::reference::Kafka;
+use harness::subject::Pollux;
+use harness::tier_directory::TierDirectory;
+use harness::topics::delete_topic;
+use harness::usage::PausedProcesses;
+use harness::{BrokerProcess, Result, wait};
 use perf::compare::{Comparison, judge};
 use perf::cpu_time::CpuSample;
-use perf::nodes::reference::Kafka;
-use perf::nodes::subject::Pollux;
-use perf::nodes::tier_directory::TierDirectory;
-use perf::nodes::{BrokerProcess, Result, wait};
-use perf::process::PausedProcesses;
-use perf::topics::delete_topic;
 use std::fs::File;
 use std::io;
 use std::path::PathBuf;

@@ -9,7 +9,7 @@ mod setup;
 mod slow_link;
 
 use clap::{Parser, ValueEnum};
-use perf::nodes::Result;
+use harness::Result;
 use std::process::ExitCode;
 
 #[derive(Clone, Copy, ValueEnum)]

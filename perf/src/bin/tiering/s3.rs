@@ -3,11 +3,11 @@
 use crate::backlog::Backlog;
 use crate::setup::Setup;
 use crate::slow_link;
+use harness::seaweed::Seaweed;
+use harness::subject::Pollux;
+use harness::tier_directory::tiering_settings;
+use harness::{BrokerProcess, Result};
 use perf::compare::Comparison;
-use perf::nodes::seaweed::Seaweed;
-use perf::nodes::subject::Pollux;
-use perf::nodes::tier_directory::tiering_settings;
-use perf::nodes::{BrokerProcess, Result};
 use std::time::Instant;
 
 const SPEED_RATIO_MIN: f64 = 0.7;

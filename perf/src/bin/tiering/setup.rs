@@ -1,7 +1,7 @@
 //! The sizes of a measurement, and the options of its nodes.
 
-use perf::nodes::secured_run::texts_of;
-use perf::nodes::{BrokerOptions, java};
+use harness::secured_run::texts_of;
+use harness::{BrokerOptions, java};
 use std::collections::BTreeMap;
 use std::num::NonZeroU16;
 

@@ -3,13 +3,13 @@
 use crate::load_client::{Commits, Library, LoadClient, PARTITIONS, TOPIC};
 use crate::setup::{Setup, on_cores};
 use crate::state_topic::STATE_TOPIC;
+use harness::reference::Kafka;
+use harness::subject::Pollux;
+use harness::topics::{change_setting, prepare_topic};
+use harness::usage::{self, PausedProcesses};
+use harness::{BrokerProcess, NODE_PATIENCE, Result, wait};
 use perf::committed::CommittedReader;
 use perf::compare::{Comparison, spread};
-use perf::nodes::reference::Kafka;
-use perf::nodes::subject::Pollux;
-use perf::nodes::{BrokerProcess, NODE_PATIENCE, Result, wait};
-use perf::process::{self, PausedProcesses};
-use perf::topics::{change_setting, prepare_topic};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -108,7 +108,7 @@ impl MeasuredBroker {
         rustix::fs::sync();
         self.paused = None;
         let (pids, client_pid) = (self.broker.pids()?, client.pid());
-        let usage = || Result::Ok([process::usage(&pids)?.cpu, process::usage(&[client_pid])?.cpu]);
+        let usage = || Result::Ok([usage::usage(&pids)?.cpu, usage::usage(&[client_pid])?.cpu]);
         let before = usage()?;
         let commits = client.run(self.broker.address(), producers, records, window);
         let commits = commits.map_err(|fault| format!("{name}: {fault}\n{}", self.broker.log_tail()))?;

@@ -8,8 +8,8 @@
 //! A line of output is the result: the number of all committed transactions, and then the nanoseconds of each commit
 //! call that returned within the window. Any failure ends the process.
 
-use perf::nodes::process::{self, Process, prefixed};
-use perf::nodes::{NODE_PATIENCE, Result, java, scratch_folder};
+use harness::process::{self, Process, prefixed};
+use harness::{NODE_PATIENCE, Result, java, scratch_folder};
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};

@@ -9,7 +9,7 @@ mod start;
 mod state_topic;
 
 use clap::{Parser, ValueEnum};
-use perf::nodes::Result;
+use harness::Result;
 use std::process::ExitCode;
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]

@@ -1,6 +1,6 @@
 //! The options of the nodes, which all scenarios share.
 
-use perf::nodes::{BrokerOptions, java};
+use harness::{BrokerOptions, java};
 
 /// Kafka's default of `transaction.state.log.num.partitions`.
 pub const STATE_PARTITIONS: i32 = 50;

@@ -2,9 +2,9 @@
 
 use crate::setup::{STATE_PARTITIONS, Setup};
 use crate::state_topic::{STATE_TOPIC, TransactionalIds};
+use harness::subject::Pollux;
+use harness::{BrokerProcess, Result};
 use perf::committed::CommittedReader;
-use perf::nodes::subject::Pollux;
-use perf::nodes::{BrokerProcess, Result};
 use perf::restarts::{compare_starts, wait_until_cleaned};
 use std::time::{Duration, Instant};
 

@@ -1,8 +1,8 @@
 //! The members of one group, without I/O: their requests, and the checks of what the broker answers.
 
 use super::subscription::{Partition, SubscribedTopics, by_topic, flatten};
-use crate::nodes::{Result, succeeded};
 use base::Uuid;
+use harness::{Result, succeeded};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 
 use super::group::Group;
 use crate::client::Connection;
-use crate::nodes::{NODE_PATIENCE, Result, succeeded, wait};
+use harness::{NODE_PATIENCE, Result, succeeded, wait};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

@@ -1,8 +1,8 @@
 //! The topics that all members subscribe to.
 
-use crate::nodes::Result;
-use crate::topics::{TOPIC_PARTITIONS_MAX, prepare_topic, topic_id};
 use base::Uuid;
+use harness::Result;
+use harness::topics::{TOPIC_PARTITIONS_MAX, prepare_topic, topic_id};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use wire::KafkaString;

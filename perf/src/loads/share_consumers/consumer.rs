@@ -1,9 +1,9 @@
 //! The requests of one share consumer, and the checks of their responses.
 
 use super::queue::Queue;
-use crate::nodes::{Result, succeeded};
 use base::Uuid;
 use batch::Batches;
+use harness::{Result, succeeded};
 use std::ops::Range;
 use std::time::Duration;
 use wire::KafkaString;

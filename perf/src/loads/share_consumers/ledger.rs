@@ -1,6 +1,6 @@
 //! Checks that each record of a partition is acknowledged once.
 
-use crate::nodes::Result;
+use harness::Result;
 use std::collections::BTreeMap;
 use std::ops::Range;
 

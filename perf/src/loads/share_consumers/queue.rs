@@ -2,11 +2,11 @@
 
 use crate::client::{Connection, produce_request};
 use crate::loads::produce::{PRODUCE_VERSION, before_now, check_produced};
-use crate::nodes::{NODE_PATIENCE, Result};
-use crate::topics::{change_group_setting, prepare_topic, summed_offsets, topic_id};
 use base::Uuid;
 use batch::BatchBuilder;
 use bytes::BytesMut;
+use harness::topics::{change_group_setting, prepare_topic, summed_offsets, topic_id};
+use harness::{NODE_PATIENCE, Result};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;

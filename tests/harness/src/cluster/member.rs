@@ -1,18 +1,15 @@
 //! One node of a cluster. Pollux and Apache Kafka read the same `server.properties`.
 
 use super::plan::{Product, Release};
-use crate::process::{self, Process, need, prefixed};
+use crate::process::{self, need, prefixed};
 use crate::usage::PausedProcesses;
-use crate::{NODE_PATIENCE, ProcessesToKill, java, wait_until_ready};
-use crate::{Result, subject, wait};
+use crate::{NODE_PATIENCE, NodeProcess, ProcessesToKill, Result, java, subject, wait};
 use rustix::process::Signal;
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
 use std::path::PathBuf;
 use std::process::Command;
 
-/// Lines in the log of Pollux that show a process which has ended or hung by itself.
-const CRASH_LINES: [&str; 3] = ["panicked", "a process of the node has", "did not stop in time"];
 /// What a kill can hit in a node of Pollux.
 pub const KILLED: [ProcessesToKill; 3] =
     [ProcessesToKill::Everything, ProcessesToKill::ControlPlane, ProcessesToKill::Dataplane];
@@ -32,9 +29,7 @@ pub struct Member {
     /// Words before the command.
     pub prefix: Vec<String>,
     pub jvm_options: Vec<String>,
-    pub process: Option<Process>,
-    /// How often the test has killed a single process. The supervisor logs each such end.
-    pub killed_planes: usize,
+    pub process: Option<NodeProcess>,
 }
 
 impl Member {
@@ -116,68 +111,45 @@ impl Member {
             Product::Kafka => (self.java(&self.jvm_options)?, "kafka.Kafka"),
         };
         command.arg(before_settings).arg(self.settings_path());
-        self.process = Some(Process::start(command, "a node", &self.folder.join("log"), false)?);
+        self.process = Some(NodeProcess::launch(&mut command, self.product, &self.folder.join("log"))?);
         Ok(())
     }
 
     pub fn wait_until_ready(&mut self) -> Result<()> {
         let running = self.process.as_mut().ok_or("the node was not launched")?;
         let Some(controller) = self.controller.filter(|_| !self.is_broker) else {
-            return wait_until_ready(self.address, running);
+            return running.wait_until_ready(self.address);
         };
-        wait::until("a controller to listen", NODE_PATIENCE, || match running.ended()? {
-            Some(status) => Err(format!("the controller ended with {status}:\n{}", running.tail()).into()),
-            None => Ok(TcpStream::connect(controller).ok().map(drop)),
-        })
+        running.wait_for("a controller to listen", NODE_PATIENCE, || TcpStream::connect(controller).ok().map(drop))
+    }
+
+    pub fn running(&self) -> Result<&NodeProcess> {
+        Ok(self.process.as_ref().ok_or("the node was not launched")?)
     }
 
     /// The process that was started comes first.
     pub fn pids(&self) -> Result<Vec<u32>> {
-        let Some(first) = self.process.as_ref().map(Process::id) else { return Ok(Vec::new()) };
-        let mut pids = crate::usage::tree(first)?;
-        pids.sort_by_key(|pid| *pid != first);
-        Ok(pids)
+        self.process.as_ref().map_or(Ok(Vec::new()), NodeProcess::pids)
     }
 
     pub fn dataplane(&self) -> Result<u32> {
-        self.plane("dataplane")
-    }
-
-    fn plane(&self, subcommand: &str) -> Result<u32> {
-        let is_wanted = |pid: &u32| {
-            let words = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-            words.split('\0').nth(1) == Some(subcommand)
-        };
-        Ok(self.pids()?.into_iter().find(is_wanted).ok_or_else(|| format!("the node has no {subcommand}"))?)
+        self.running()?.child("dataplane")
     }
 
     /// Halts all processes, so that none of them reacts to the death of another.
     pub fn freeze(&self) -> Result<()> {
-        self.pids()?.into_iter().try_for_each(|pid| process::signal(pid, Signal::STOP))
+        self.process.iter().try_for_each(NodeProcess::freeze)
     }
 
-    /// Halts all processes until the result is dropped. Waits until each of their threads stands still.
+    /// Halts all processes until the result is dropped.
     pub fn pause(&self) -> Result<PausedProcesses> {
-        let pids = self.pids()?;
-        let paused = PausedProcesses::begin(pids.clone())?;
-        wait::until("the pause of a node", NODE_PATIENCE, || {
-            let threads = pids.iter().flat_map(|pid| fs::read_dir(format!("/proc/{pid}/task"))).flatten().flatten();
-            let mut states = threads.flat_map(|thread| fs::read_to_string(thread.path().join("status")));
-            Ok(states.all(|state| state.contains("(stopped)")).then_some(()))
-        })?;
-        Ok(paused)
+        self.running()?.pause()
     }
 
     /// Kills all processes with SIGKILL.
     pub fn kill(&mut self) -> Result<()> {
         self.freeze()?;
-        let pids = self.pids()?;
-        pids.iter().rev().try_for_each(|pid| process::signal(*pid, Signal::KILL))?;
-        self.wait_for_end()?;
-        // The files and ports of a process are free only when its last thread has ended.
-        let threads = |pid: u32| fs::read_dir(format!("/proc/{pid}/task")).map_or(0, Iterator::count);
-        let is_gone = |pid: &u32| !process::is_alive(*pid) && threads(*pid) <= 1;
-        wait::until("the end of a killed node", NODE_PATIENCE, || Ok(pids.iter().all(is_gone).then_some(())))
+        self.process.take().map_or(Ok(()), |mut running| running.kill())
     }
 
     /// Sends SIGKILL. If only the control plane or the data plane dies, the supervisor restarts it.
@@ -192,23 +164,22 @@ impl Member {
 
     /// Sends SIGKILL to the supervised process with this subcommand.
     pub fn kill_child(&mut self, subcommand: &str) -> Result<()> {
-        let pid = self.plane(subcommand)?;
-        process::signal(pid, Signal::KILL)?;
-        self.killed_planes += 1;
+        let pid = self.running()?.kill_child(subcommand)?;
         wait::until("the end of a killed process", NODE_PATIENCE, || Ok((!process::is_alive(pid)).then_some(())))
     }
 
     /// Sends SIGTERM, and returns at once.
     pub fn begin_stop(&self) -> Result<()> {
-        self.process.iter().try_for_each(|running| process::signal(running.id(), Signal::TERM))
+        self.process.iter().try_for_each(|running| running.begin_stop(Signal::TERM))
     }
 
     pub fn wait_for_end(&mut self) -> Result<()> {
-        if let Some(running) = &mut self.process {
-            wait::until("the end of a node", NODE_PATIENCE, || running.ended())?;
-        }
-        self.process = None;
-        Ok(())
+        self.process.take().map_or(Ok(()), |mut running| running.wait_for_end().map(drop))
+    }
+
+    /// Waits until the node ends by itself with an error, and returns its exit code.
+    pub fn wait_for_failure(&mut self) -> Result<i32> {
+        self.process.take().ok_or("the node was not launched")?.wait_for_failure()
     }
 
     /// Sends SIGTERM, and waits for the end.
@@ -229,11 +200,7 @@ impl Member {
     }
 
     pub fn ensure_no_crash(&self) -> Result<()> {
-        let log = self.logged()?;
-        let ends = log.lines().filter(|line| CRASH_LINES.iter().any(|words| line.contains(words)));
-        let (kills, others): (Vec<&str>, Vec<&str>) = ends.partition(|line| line.contains("signal=9"));
-        let crash = others.first().or(kills.get(self.killed_planes));
-        crash.map_or(Ok(()), |line| Err(format!("node {} has logged: {line}", self.id).into()))
+        self.process.iter().try_for_each(NodeProcess::ensure_no_crash)
     }
 
     pub fn log_tail(&self) -> String {
@@ -255,14 +222,5 @@ impl Member {
         let batches = fs::read(&file)?;
         fs::remove_file(file)?;
         Ok(batches)
-    }
-}
-
-impl Drop for Member {
-    fn drop(&mut self) {
-        // The children of a killed supervisor would take their time for a clean stop. The node may have ended already.
-        if self.process.as_mut().is_some_and(|running| matches!(running.ended(), Ok(None))) {
-            let _ = self.kill();
-        }
     }
 }

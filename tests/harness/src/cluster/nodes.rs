@@ -12,7 +12,7 @@ use client::connection::Connection;
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use wire::messages::describe_quorum_request::{PartitionData, TopicData};
 use wire::messages::metadata_response::MetadataResponsePartition;
 use wire::messages::{
@@ -46,10 +46,15 @@ pub struct ClusterOptions {
     pub kafka_broker: bool,
     /// `controller.quorum.voters` names the voters, instead of `--initial-controllers`.
     pub static_voters: bool,
+    /// Node N has `broker.rack=rN`.
+    pub has_racks: bool,
     /// Each node runs in a network namespace of its own.
     pub namespaces: Option<Addressing>,
     /// Lines of `server.properties`. Later ones win, and Apache Kafka ignores those of Pollux.
     pub settings: Vec<String>,
+    /// Further lines for the members of one product.
+    pub pollux_settings: Vec<String>,
+    pub kafka_settings: Vec<String>,
     pub jvm_options: Vec<String>,
     pub cluster_id: String,
 }
@@ -61,8 +66,11 @@ impl ClusterOptions {
             program: None,
             kafka_broker: false,
             static_voters: false,
+            has_racks: false,
             namespaces: None,
             settings: Vec::new(),
+            pollux_settings: Vec::new(),
+            kafka_settings: Vec::new(),
             jvm_options: java::quick_options(),
             cluster_id: "cG9sbHV4LXRlc3QtMDAwMA".to_owned(),
         }
@@ -186,7 +194,9 @@ impl Cluster {
     /// Kills all nodes at the same moment.
     pub fn kill_all(&mut self) -> Result<()> {
         self.members.iter().try_for_each(Member::freeze)?;
-        self.members.iter_mut().try_for_each(Member::kill)
+        // A bad verdict on one node must not leave the others frozen.
+        let verdicts: Vec<_> = self.members.iter_mut().map(Member::kill).collect();
+        verdicts.into_iter().collect()
     }
 
     /// Starts the nodes that are down. Waits until all replicas are in sync, and the preferred ones lead.
@@ -282,7 +292,6 @@ impl Cluster {
                 prefix: self.network.as_ref().map(|network| network.prefix(id)).unwrap_or_default(),
                 jvm_options: self.options.jvm_options.clone(),
                 process: None,
-                killed_planes: 0,
             };
             self.members.insert(position, member);
         }
@@ -304,7 +313,6 @@ impl Cluster {
 
     /// Wipes a member, and forgets it.
     pub fn remove(&mut self, id: i32) -> Result<()> {
-        self.member(id).ensure_no_crash()?;
         self.wipe(id)?;
         self.members.retain(|member| member.id != id);
         Ok(())
@@ -363,7 +371,12 @@ impl Cluster {
         lines.push(format!("listeners={listeners}"));
         lines.push("controller.listener.names=CONTROLLER".to_owned());
         lines.push(self.quorum_setting(plan.quorum)?);
-        lines.extend(self.options.settings.iter().chain(&plan.settings).cloned());
+        lines.extend(self.options.has_racks.then(|| format!("broker.rack=r{}", plan.id)));
+        let of_product = match plan.product {
+            Product::Pollux => &self.options.pollux_settings,
+            Product::Kafka => &self.options.kafka_settings,
+        };
+        lines.extend(self.options.settings.iter().chain(of_product).chain(&plan.settings).cloned());
         Ok(lines)
     }
 }
@@ -401,6 +414,10 @@ impl BrokerProcess for Cluster {
         }
     }
 
+    fn ensure_no_crash(&self) -> Result<()> {
+        Cluster::ensure_no_crash(self)
+    }
+
     fn pids(&self) -> Result<Vec<u32>> {
         Ok(self.members.iter().map(Member::pids).collect::<Result<Vec<_>>>()?.concat())
     }
@@ -419,6 +436,7 @@ fn metadata(connection: &mut Connection) -> Result<MetadataResponse> {
 }
 
 /// Repeats an attempt until it succeeds. After `RECOVERY`, the error is that of the last attempt.
-pub fn eventually<T>(attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    wait::until_success("the cluster", RECOVERY, attempt)
+pub fn eventually<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    let began = Instant::now();
+    wait::until_success("the cluster", RECOVERY, || attempt().inspect_err(|_| secured_run::pause_between_logins(began)))
 }

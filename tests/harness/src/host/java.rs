@@ -1,8 +1,10 @@
 //! Finds the jars of Apache Kafka, compiles against them, and starts a JVM.
 
-use crate::error::Result;
-use crate::process::{self, prefixed};
+use crate::process::{self, need, prefixed};
+use crate::{Result, scratch_folder_in};
 use std::ffi::OsStr;
+use std::fs;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -91,22 +93,45 @@ pub fn java_with_classes(options: &[String], prefix: &[String], folders: &[&Path
     Ok(command)
 }
 
-/// Compiles the Java files of the folder `sources` into the folder `classes`.
+/// Compiles the Java files of the folder `sources` into the folder `classes`. `target/java-classes` keeps the result
+/// for later programs.
 pub fn compile(sources: &Path, classes: &Path) -> Result<()> {
-    // Unlike the command `javac`, this JVM has the class path of the archive.
-    let mut command = java(&quick_options(), &[])?;
-    command.args(["com.sun.tools.javac.Main", "-Xlint:all,-processing", "-Werror", "-d"]).arg(classes);
-    let mut found = false;
-    for entry in std::fs::read_dir(sources)? {
-        let path = entry?.path();
-        if path.extension().is_some_and(|e| e == "java") {
-            command.arg(path);
-            found = true;
-        }
-    }
-    if !found {
+    let files = files_of(sources, "java")?;
+    if files.is_empty() {
         return Err(format!("no Java sources in {}", sources.display()).into());
     }
-    let finished = process::run(command, "javac", b"", COMPILING)?;
-    if finished.success { Ok(()) } else { Err(format!("javac:\n{}{}", finished.out, finished.err).into()) }
+    let mut hasher = DefaultHasher::new();
+    // The names of the jars have their versions, and so has the real path of the JVM.
+    files_of(&jars()?, "jar")?.hash(&mut hasher);
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&path).find_map(|folder| folder.join("java").canonicalize().ok()).hash(&mut hasher);
+    for file in &files {
+        fs::read(file)?.hash(&mut hasher);
+    }
+    let cache = workspace().join("target/java-classes");
+    let kept = cache.join(format!("{:016x}", hasher.finish()));
+    if !kept.exists() {
+        let fresh = scratch_folder_in(&cache, "classes")?;
+        // Unlike the command `javac`, this JVM has the class path of the archive.
+        let mut command = java(&quick_options(), &[])?;
+        command
+            .args(["com.sun.tools.javac.Main", "-Xlint:all,-processing", "-Werror", "-d"])
+            .arg(fresh.path())
+            .args(files);
+        need(process::run(command, "javac", b"", COMPILING)?, "javac")?;
+        // Another program may have been quicker.
+        fs::rename(&fresh, &kept).or_else(|error| if kept.exists() { Ok(()) } else { Err(error) })?;
+    }
+    fs::create_dir_all(classes)?;
+    let mut copy = Command::new("cp");
+    copy.arg("-R").arg(kept.join(".")).arg(classes);
+    need(process::run(copy, "cp", b"", COMPILING)?, "cp").map(drop)
+}
+
+/// The files of a folder with this extension, in order.
+fn files_of(folder: &Path, extension: &str) -> Result<Vec<PathBuf>> {
+    let mut files = fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
+    files.retain(|file| file.extension().is_some_and(|found| found == extension));
+    files.sort();
+    Ok(files)
 }

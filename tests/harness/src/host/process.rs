@@ -1,8 +1,9 @@
-//! A child process whose output goes to a file.
+//! A child process whose output goes to a file, such as a client or a tool. A node is a `NodeProcess`.
 
 use crate::error::Result;
 use crate::wait;
 use rustix::process::{Pid, Signal, kill_process};
+use std::borrow::BorrowMut;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -20,10 +21,11 @@ pub struct Process {
 
 impl Process {
     /// Starts the command and appends its output to `log`. If `piped` is set, the caller reads standard output.
-    pub fn start(mut command: Command, name: &str, log: &Path, piped: bool) -> Result<Process> {
+    pub fn start(mut command: impl BorrowMut<Command>, name: &str, log: &Path, piped: bool) -> Result<Process> {
         let file = File::options().create(true).append(true).open(log)?;
         let out = if piped { Stdio::piped() } else { Stdio::from(file.try_clone()?) };
         let child = command
+            .borrow_mut()
             .stdin(Stdio::piped())
             .stdout(out)
             .stderr(Stdio::from(file))
@@ -99,8 +101,11 @@ pub fn is_alive(pid: u32) -> bool {
 }
 
 pub fn tail(log: &Path) -> String {
+    last_lines(&fs::read_to_string(log).unwrap_or_else(|error| format!("({error})")))
+}
+
+pub(crate) fn last_lines(text: &str) -> String {
     const LINES: usize = 25;
-    let text = fs::read_to_string(log).unwrap_or_else(|error| format!("({error})"));
     let lines: Vec<&str> = text.lines().collect();
     lines[lines.len().saturating_sub(LINES)..].join("\n")
 }

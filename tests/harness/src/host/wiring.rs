@@ -177,7 +177,7 @@ impl Wiring {
     }
 
     /// Whether the node runs its own TCP.
-    pub(super) fn is_port(&self) -> bool {
+    pub(crate) fn is_port(&self) -> bool {
         self.options.driver != LinkDriver::Kernel
     }
 

@@ -1,19 +1,13 @@
 //! What nodes of Apache Kafka and Pollux have in common: start, stop, kill and settings.
 
 use crate::error::Result;
-use crate::process::Process;
 use crate::secured_run::{SecuredRun, texts_of};
-use crate::wait;
 use crate::wiring::WiringOptions;
-use client::connection::{CallError, Connection, api_versions_request};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
-use wire::messages::MetadataRequest;
 
-/// Time that a node may need to serve clients. Apache Kafka needs 20 s on a busy machine with two cores.
-const READY: Duration = Duration::from_secs(90);
 /// The default deadline of the tests for one call.
 pub const NODE_PATIENCE: Duration = Duration::from_secs(60);
 
@@ -138,32 +132,16 @@ pub trait BrokerProcess {
         self.launch()?;
         self.wait_until_ready()
     }
-    /// Stops the node with SIGTERM.
+    /// Stops the node with SIGTERM. This and a kill of all processes give the verdict of `NodeProcess`.
     fn stop(&mut self) -> Result<()>;
     /// Kills processes with SIGKILL. Other processes continue, and a supervisor may restart the killed one.
     fn kill(&mut self, victim: ProcessesToKill) -> Result<()>;
+    /// The verdict so far. A long test calls this to fail early.
+    fn ensure_no_crash(&self) -> Result<()>;
     /// The ids of all processes of the node.
     fn pids(&self) -> Result<Vec<u32>>;
     /// The last lines of the log.
     fn log_tail(&self) -> String;
     /// Starts another node of the same kind with these options.
     fn another(&self, options: &BrokerOptions) -> Result<Box<dyn BrokerProcess>>;
-}
-
-/// Waits until Metadata names the node, or its process has ended.
-pub fn wait_until_ready(address: SocketAddr, process: &mut Process) -> Result<()> {
-    wait::until("the node to serve", READY, || {
-        if let Some(status) = process.ended()? {
-            return Err(format!("the node ended with {status}:\n{}", process.tail()).into());
-        }
-        Ok(answers(address).ok().filter(|ready| *ready).map(|_| ()))
-    })
-    .map_err(|fault| format!("{fault}\n{}", process.tail()).into())
-}
-
-fn answers(address: SocketAddr) -> std::result::Result<bool, CallError> {
-    let mut connection = Connection::open(address, Duration::from_secs(5))?;
-    connection.call(3, &api_versions_request())?;
-    let metadata = connection.call(12, &MetadataRequest { topics: Some(vec![]), ..Default::default() })?;
-    Ok(!metadata.brokers.is_empty() && metadata.controller_id >= 0)
 }

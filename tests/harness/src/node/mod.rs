@@ -2,6 +2,8 @@
 
 pub mod broker;
 pub mod metric;
+pub mod node_process;
 pub mod reference;
 pub mod secured_run;
 pub mod subject;
+pub mod verdict;

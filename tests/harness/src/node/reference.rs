@@ -1,12 +1,11 @@
 //! Starts Apache Kafka from its published jars: one process that is broker and controller.
 
 use super::broker::PROTOCOLS;
+use crate::cluster::Product;
 use crate::error::Result;
 use crate::java;
-use crate::process::{self, Process};
-use crate::{
-    BrokerOptions, BrokerProcess, ProcessesToKill, common_settings, free_ports, scratch_folder, wait_until_ready,
-};
+use crate::process::{self, need};
+use crate::{BrokerOptions, BrokerProcess, NodeProcess, ProcessesToKill, common_settings, free_ports, scratch_folder};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -25,9 +24,10 @@ const FEATURES: [&str; 6] = [
 ];
 
 pub struct Kafka {
+    /// The first field, so that the node ends before its folder does.
+    process: Option<NodeProcess>,
     scratch: tempfile::TempDir,
     address: SocketAddr,
-    process: Option<Process>,
     /// Words before `java`, for example `taskset -c 0`.
     prefix: Vec<String>,
     jvm_options: Vec<String>,
@@ -64,12 +64,7 @@ impl Kafka {
         for feature in FEATURES {
             command.args(["--feature", feature]);
         }
-        let finished = process::run(command, "kafka-storage", b"", FORMATTING)?;
-        if finished.success {
-            Ok(())
-        } else {
-            Err(format!("kafka-storage failed:\n{}{}", finished.out, finished.err).into())
-        }
+        need(process::run(command, "kafka-storage", b"", FORMATTING)?, "kafka-storage").map(drop)
     }
 
     /// The log directory.
@@ -120,12 +115,12 @@ impl BrokerProcess for Kafka {
     fn launch(&mut self) -> Result<()> {
         let mut command = java::java(&self.jvm_options, &self.prefix)?;
         command.arg("kafka.Kafka").arg(self.settings_path());
-        self.process = Some(Process::start(command, "Apache Kafka", &self.log(), false)?);
+        self.process = Some(NodeProcess::launch(&mut command, Product::Kafka, &self.log())?);
         Ok(())
     }
 
     fn wait_until_ready(&mut self) -> Result<()> {
-        wait_until_ready(self.address, self.process.as_mut().ok_or("the node was not launched")?)
+        self.process.as_mut().ok_or("the node was not launched")?.wait_until_ready(self.address)
     }
 
     fn stop(&mut self) -> Result<()> {
@@ -133,11 +128,15 @@ impl BrokerProcess for Kafka {
     }
 
     fn kill(&mut self, _: ProcessesToKill) -> Result<()> {
-        self.process.take().map_or(Ok(()), |mut process| process.kill().map(|_| ()))
+        self.process.take().map_or(Ok(()), |mut process| process.kill())
+    }
+
+    fn ensure_no_crash(&self) -> Result<()> {
+        self.process.iter().try_for_each(NodeProcess::ensure_no_crash)
     }
 
     fn pids(&self) -> Result<Vec<u32>> {
-        Ok(self.process.iter().map(Process::id).collect())
+        Ok(self.process.iter().map(NodeProcess::id).collect())
     }
 
     fn log_tail(&self) -> String {

@@ -7,6 +7,7 @@ use client::connection::{ClientSecurity, secure_all_connections};
 use settings::{SecurityProperties, SettingTexts};
 use std::path::PathBuf;
 use std::sync::OnceLock;
+use std::time::{Duration, Instant};
 use tempfile::NamedTempFile;
 
 /// The password of the stores in `tests/golden/tls`.
@@ -16,6 +17,7 @@ const NODE_USER: &str = "node";
 /// The user of the clients.
 pub const CLIENT_USER: &str = "client";
 const MECHANISM: &str = "SCRAM-SHA-512";
+const LOGIN_PAUSE_MAX: Duration = Duration::from_millis(250);
 
 static RUN: OnceLock<SecuredRun> = OnceLock::new();
 
@@ -106,6 +108,13 @@ impl SecuredRun {
             ]));
         }
         texts
+    }
+}
+
+/// Pauses a wait that connects for each attempt. Without the pause, its handshakes would starve a starting node.
+pub(crate) fn pause_between_logins(waiting_since: Instant) {
+    if RUN.get().is_some() {
+        std::thread::sleep((waiting_since.elapsed() / 10).min(LOGIN_PAUSE_MAX));
     }
 }
 

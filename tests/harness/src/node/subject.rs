@@ -1,17 +1,17 @@
 //! Starts Pollux: `pollux start` and its two child processes.
 
 use super::broker::PROTOCOLS;
+use crate::cluster::Product;
 use crate::error::Result;
 use crate::metric;
 use crate::nvme_target::{NvmeTarget, TargetOptions};
-use crate::process::{self, Process, prefixed};
+use crate::process::{self, need, prefixed};
 use crate::wait;
 use crate::wiring::{Wiring, WiringOptions};
 use crate::{
-    BaseSettings, BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, TargetFault, common_settings,
-    free_ports, scratch_folder, wait_until_ready,
+    BaseSettings, BrokerOptions, BrokerProcess, EXIT_DEVICE_LOST, EXIT_FAILURE, NODE_PATIENCE, NodeProcess,
+    ProcessesToKill, TargetFault, common_settings, free_ports, scratch_folder,
 };
-use rustix::process::Signal;
 use settings::{Cores, NodeConfig};
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -21,9 +21,10 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 pub struct Pollux {
+    /// The first field, so that the node ends before its folder does.
+    process: Option<NodeProcess>,
     scratch: tempfile::TempDir,
     address: SocketAddr,
-    process: Option<Process>,
     prefix: Vec<String>,
     own: Vec<String>,
     program: PathBuf,
@@ -52,8 +53,7 @@ pub fn program() -> Result<PathBuf> {
         .into())
 }
 
-/// Returns the absolute path of an executable. `Pollux::children` looks for this path in the command lines of
-/// processes.
+/// Returns the absolute path of an executable.
 pub(crate) fn executable(path: &Path) -> Result<PathBuf> {
     if path.is_file() { Ok(path.canonicalize()?) } else { Err(format!("{} is no file", path.display()).into()) }
 }
@@ -125,12 +125,11 @@ impl Pollux {
     pub fn format(&self, arguments: &[&str]) -> Result<()> {
         let mut command = self.command("format");
         command.args(arguments);
-        let formatted = process::run(command, "pollux format", b"", NODE_PATIENCE)?;
-        if formatted.success {
-            Ok(())
-        } else {
-            Err(format!("pollux format failed: {}{}", formatted.out, formatted.err).into())
-        }
+        need(process::run(command, "pollux format", b"", NODE_PATIENCE)?, "pollux format").map(drop)
+    }
+
+    pub fn running(&self) -> Result<&NodeProcess> {
+        Ok(self.process.as_ref().ok_or("the node was not launched")?)
     }
 
     pub fn target(&mut self) -> Result<&mut NvmeTarget> {
@@ -139,6 +138,8 @@ impl Pollux {
 
     fn disturb_target(&mut self, fault: TargetFault, time: Option<Duration>) -> Result<()> {
         let (dataplane, began) = (self.dataplane()?, Instant::now());
+        // A target that is about to go may also answer with an ordinary error.
+        self.running()?.allow_restarts("dataplane", &[EXIT_DEVICE_LOST, EXIT_FAILURE]);
         self.target()?.begin(fault)?;
         let is_over = || time.map_or_else(|| !process::is_alive(dataplane), |time| began.elapsed() >= time);
         wait::until("the data plane to give up its device", NODE_PATIENCE, || Ok(is_over().then_some(())))?;
@@ -184,23 +185,12 @@ impl Pollux {
 
     /// The id of the supervisor's process.
     pub fn supervisor(&self) -> Result<u32> {
-        Ok(self.process.as_ref().ok_or("the node was not launched")?.id())
+        Ok(self.running()?.id())
     }
 
     /// The id of the data plane's process.
     pub fn dataplane(&self) -> Result<u32> {
-        self.children("dataplane")?.first().copied().ok_or_else(|| "the node has no dataplane".into())
-    }
-
-    /// The child processes of the supervisor with this subcommand. Valgrind may stand before the program.
-    fn children(&self, subcommand: &str) -> Result<Vec<u32>> {
-        let program = self.program.as_os_str().as_encoded_bytes();
-        let runs = |pid: &u32| {
-            let words = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-            let words: Vec<&[u8]> = words.split(|byte| *byte == 0).collect();
-            words.windows(2).any(|pair| pair == [program, subcommand.as_bytes()])
-        };
-        Ok(self.pids()?.into_iter().filter(runs).collect())
+        self.running()?.child("dataplane")
     }
 }
 
@@ -271,12 +261,12 @@ impl BrokerProcess for Pollux {
     }
 
     fn launch(&mut self) -> Result<()> {
-        self.process = Some(Process::start(self.command("start"), "Pollux", &self.log(), false)?);
+        self.process = Some(NodeProcess::launch(&mut self.command("start"), Product::Pollux, &self.log())?);
         Ok(())
     }
 
     fn wait_until_ready(&mut self) -> Result<()> {
-        wait_until_ready(self.address, self.process.as_mut().ok_or("the node was not launched")?)
+        self.process.as_mut().ok_or("the node was not launched")?.wait_until_ready(self.address)
     }
 
     fn stop(&mut self) -> Result<()> {
@@ -284,31 +274,22 @@ impl BrokerProcess for Pollux {
     }
 
     fn kill(&mut self, victim: ProcessesToKill) -> Result<()> {
-        let pids = match victim {
-            ProcessesToKill::Everything => self.pids()?,
-            ProcessesToKill::Dataplane => self.children("dataplane")?,
-            ProcessesToKill::ControlPlane => self.children("controlplane")?,
-            ProcessesToKill::Target(fault, time) => return self.disturb_target(fault, time),
-        };
-        if pids.is_empty() {
-            return Err(format!("no process of the node is the {victim:?}").into());
-        }
-        // The supervisor is killed first, so that it restarts nothing.
-        for pid in pids {
-            if process::is_alive(pid) {
-                process::signal(pid, Signal::KILL)?;
+        match victim {
+            ProcessesToKill::Everything => {
+                self.process.take().ok_or("the node was not launched")?.kill_and_return_early().map(drop)
             }
+            ProcessesToKill::Dataplane => self.running()?.kill_child("dataplane").map(drop),
+            ProcessesToKill::ControlPlane => self.running()?.kill_child("controlplane").map(drop),
+            ProcessesToKill::Target(fault, time) => self.disturb_target(fault, time),
         }
-        if victim == ProcessesToKill::Everything
-            && let Some(mut process) = self.process.take()
-        {
-            process.kill()?;
-        }
-        Ok(())
+    }
+
+    fn ensure_no_crash(&self) -> Result<()> {
+        self.process.iter().try_for_each(NodeProcess::ensure_no_crash)
     }
 
     fn pids(&self) -> Result<Vec<u32>> {
-        self.process.as_ref().map_or(Ok(Vec::new()), |process| Ok(crate::usage::tree(process.id())?))
+        self.process.as_ref().map_or(Ok(Vec::new()), NodeProcess::pids)
     }
 
     fn log_tail(&self) -> String {

@@ -52,6 +52,12 @@ pub fn creation(name: &str, partitions: i32, configs: &[(&str, &str)]) -> Create
     CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() }
 }
 
+/// A request that creates several topics without replicas.
+pub fn creation_of_all<'a>(names: impl IntoIterator<Item = &'a str>, partitions: i32) -> CreateTopicsRequest {
+    let topics = names.into_iter().flat_map(|name| creation(name, partitions, &[]).topics).collect();
+    CreateTopicsRequest { topics, timeout_ms: 60_000, ..Default::default() }
+}
+
 /// Gives the topic of a `creation` so many replicas.
 pub fn replicated(mut request: CreateTopicsRequest, factor: i16) -> CreateTopicsRequest {
     request.topics[0].replication_factor = factor;

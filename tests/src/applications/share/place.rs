@@ -1,8 +1,8 @@
 //! The names of a queue, and the way to the brokers that serve it.
 
 use crate::Result;
-use crate::node::succeeded;
 use base::Uuid;
+use harness::succeeded;
 use perf::client::Connection;
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -14,9 +14,9 @@
 
 use super::delivery::{Acknowledgement, Delivery, ensure_equal, value_at};
 use super::queue::Queue;
-use crate::node::NODE_PATIENCE;
-use crate::process::Process;
 use crate::{Result, jvm, wait};
+use harness::NODE_PATIENCE;
+use harness::process::Process;
 use serde_json::{Value, json};
 use std::cell::{Cell, RefCell};
 use std::io::Write;

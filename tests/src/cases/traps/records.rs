@@ -15,10 +15,8 @@ use wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecor
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use wire::messages::metadata_request::MetadataRequestTopic;
-use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::{
     CreateTopicsRequest, DeleteRecordsRequest, DeleteTopicsRequest, FetchRequest, ListOffsetsRequest, MetadataRequest,
-    ProduceRequest,
 };
 use wire::{ApiKey, KafkaString, Message, RequestKind};
 
@@ -49,12 +47,7 @@ fn text(text: &str) -> KafkaString {
 }
 
 pub(crate) fn produce(name: &str, partitions: Vec<(i32, Bytes)>) -> RequestKind {
-    let partition_data = partitions
-        .into_iter()
-        .map(|(index, records)| PartitionProduceData { index, records: Some(records), ..Default::default() })
-        .collect();
-    let topic = TopicProduceData { name: text(name), partition_data, ..Default::default() };
-    ProduceRequest { acks: -1, timeout_ms: 10_000, topic_data: vec![topic], ..Default::default() }.into()
+    harness::produce::request(name, partitions, std::time::Duration::from_secs(10)).into()
 }
 
 pub(crate) fn batch(times: &[i64], value: &[u8]) -> Bytes {

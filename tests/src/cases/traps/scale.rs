@@ -16,9 +16,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 use wire::KafkaString;
-use wire::messages::create_topics_request::CreatableTopic;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
-use wire::messages::{CreateTopicsRequest, DeleteTopicsRequest, FetchRequest, MetadataRequest};
+use wire::messages::{DeleteTopicsRequest, FetchRequest, MetadataRequest};
 
 type Run = fn(&mut CaseContext<'_>) -> Result<Value>;
 
@@ -69,14 +68,7 @@ fn spent(node: &dyn BrokerProcess) -> Result<Usage> {
 fn create_many(raw: &mut RawConnection, names: &[String], partitions: i32) -> Result<()> {
     const TOPICS_A_REQUEST: usize = 500;
     for names in names.chunks(TOPICS_A_REQUEST) {
-        let topic = |name: &String| CreatableTopic {
-            name: text(name),
-            num_partitions: partitions,
-            replication_factor: 1,
-            ..Default::default()
-        };
-        let topics = names.iter().map(topic).collect();
-        let request = CreateTopicsRequest { topics, timeout_ms: 60_000, ..Default::default() };
+        let request = harness::topics::creation_of_all(names.iter().map(String::as_str), partitions);
         let answer = raw.ask(7, &request.into())?;
         let told = answer["answer"]["Topics"].as_array().cloned().unwrap_or_default();
         if told.len() != names.len() || told.iter().any(|topic| topic["ErrorCode"] != 0) {

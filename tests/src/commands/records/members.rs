@@ -3,8 +3,8 @@
 use super::support::{Running, create, json_lines, kcat, sorted_lines};
 use crate::cases::case::CaseContext;
 use crate::commands::invocation::{PATIENCE, expect_equal, expect_text, pollux};
-use crate::node::secured_run::kcat_arguments;
 use crate::{Result, tools, wait};
+use harness::secured_run::kcat_arguments;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::process::Command;

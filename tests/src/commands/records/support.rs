@@ -2,9 +2,9 @@
 
 use crate::cases::case::CaseContext;
 use crate::commands::invocation::{PATIENCE, expect_text, pollux};
-use crate::node::scratch_folder;
-use crate::process::{self, Process};
 use crate::{Result, tools, topics, wait};
+use harness::process::{self, Process};
+use harness::scratch_folder;
 use rustix::process::Signal;
 use serde_json::Value;
 use std::io::Write;

@@ -5,7 +5,7 @@ use super::json::{add, parse};
 use crate::common::{PATIENCE, until};
 use crate::promises::executable::Executable;
 use client::{Member, PartitionsByName, Tasks};
-use perf::nodes::process;
+use harness::process;
 use serde_json::json;
 
 const SETTINGS: [&str; 2] =

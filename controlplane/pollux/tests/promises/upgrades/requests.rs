@@ -54,7 +54,7 @@ pub fn fetch(node: &mut Connection, topic: &str, index: i32, offset: i64, isolat
 }
 
 pub fn list_offset(node: &mut Connection, topic: &str, index: i32, timestamp: i64) -> i64 {
-    let mut request = perf::topics::offsets_request(topic, index + 1, timestamp);
+    let mut request = harness::topics::offsets_request(topic, index + 1, timestamp);
     request.topics[0].partitions.drain(..index as usize);
     let version = if timestamp == EARLIEST_LOCAL { 8 } else { 6 };
     insist(node, version, &request, |it| it.topics[0].partitions[0].error_code).topics[0].partitions[0].offset
