@@ -13,7 +13,7 @@ const SLOW_LOOKUP: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
-pub(crate) struct KnownName {
+pub struct KnownName {
     /// The last good answer, in the order in which to try it. The ports are 0.
     addresses: Vec<SocketAddr>,
     /// Why the last lookup has failed.

@@ -12,5 +12,5 @@ mod resolver;
 
 pub use attempts::{DialError, attempt_time, dial};
 pub use identity::{ExpectedBroker, PeerSuspicion, WRONG_PEER};
-pub use known_name::FRESH_ANSWER_WAIT;
+pub use known_name::{FRESH_ANSWER_WAIT, KnownName};
 pub use resolver::{FIRST_ANSWER_WAIT, Resolver, ip_literal};

@@ -1,6 +1,6 @@
 //! The addresses of a leader. A helper thread asks the resolver, and they are tried in turn (dataplane/NAMES.md).
 
-use base::NodeId;
+use base::{NodeId, Work};
 use names::{FRESH_ANSWER_WAIT, Resolver, ip_literal};
 use settings::HostAndPort;
 use std::collections::VecDeque;
@@ -11,9 +11,9 @@ use std::net::SocketAddr;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostLookup {
     leader: NodeId,
-    advertised: HostAndPort,
+    pub advertised: HostAndPort,
     /// The addresses that have failed since the last lookup.
-    failed: Vec<SocketAddr>,
+    pub failed: Vec<SocketAddr>,
 }
 
 impl HostLookup {
@@ -27,6 +27,18 @@ impl HostLookup {
         let resolver = Resolver::system();
         self.failed.iter().for_each(|address| resolver.on_failed(host, *address));
         resolver.addresses(host, *port, FRESH_ANSWER_WAIT)
+    }
+}
+
+/// A lookup at the helper threads. It is no closure, so that the simulator can answer it in their place.
+pub struct LookupJob {
+    pub lookup: HostLookup,
+    pub found: Option<io::Result<Vec<SocketAddr>>>,
+}
+
+impl Work for LookupJob {
+    fn run(&mut self) {
+        self.found.get_or_insert_with(|| self.lookup.clone().run());
     }
 }
 

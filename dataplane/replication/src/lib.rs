@@ -26,7 +26,7 @@ mod tiered;
 mod turn;
 mod withdrawn;
 
-pub use addresses::HostLookup;
+pub use addresses::{HostLookup, LookupJob};
 pub use login_job::{LoginJob, LoginJobResult};
 pub use replication::Replication;
 pub use turn::FollowerTurn;

@@ -9,13 +9,10 @@ use net::{StreamEvent, Streams};
 use nvme_log::Store;
 use offload::Offload;
 use partition::Partitions;
-use replication::{FollowerTurn, Replication};
+use replication::{FollowerTurn, LookupJob, Replication};
 use sasl::NodeSasl;
-use std::io;
-use std::net::SocketAddr;
+use std::any::Any;
 use view::View;
-
-type Resolved = io::Result<Vec<SocketAddr>>;
 
 /// The two steps of a turn in which a core works as a follower.
 #[derive(Clone, Copy, Debug)]
@@ -72,7 +69,7 @@ impl Following {
         };
         while let Some(lookup) = replication.take_lookup() {
             let owner = JobOwner::HostOfLeader(lookup.leader());
-            core.jobs.submit(core.now.monotonic, owner, Call::<Resolved>::boxed(|| lookup.run()));
+            core.jobs.submit(core.now.monotonic, owner, Box::new(LookupJob { lookup, found: None }));
         }
         while let Some(job) = replication.take_login_job() {
             core.jobs.submit(core.now.monotonic, JobOwner::LoginAtLeader, Call::boxed(|| job.run()));
@@ -85,7 +82,8 @@ impl Following {
 
     pub(crate) fn on_resolved(&mut self, leader: NodeId, work: Box<dyn Work>) {
         if let Some(replication) = &mut self.replication {
-            replication.on_resolved(leader, Call::<Resolved>::result(work));
+            let job: Box<LookupJob> = (work as Box<dyn Any>).downcast().expect("this owner has only lookups");
+            replication.on_resolved(leader, job.found.expect("a job comes back after it ran"));
         }
     }
 
