@@ -14,6 +14,7 @@
 
 mod cluster;
 mod conversation;
+mod dns;
 mod groups;
 mod multi_node;
 mod node;

@@ -2,11 +2,12 @@
 //! dataplane`.
 
 use crate::cluster::{CLUSTER, DIRECTORY, NODE};
+use crate::dns::{NameServer, ResolvingOffload, SimResolver};
 use crate::port_network::PortNetwork;
 use arena::{Arena, ArenaSize};
 use base::{BLOCK_SIZE, CoreId, ListenerId, Monotonic, NodeId, Now, Random, Sleeper, Uuid};
 use counters::{CoreCounters, CoreReadings, Counter, heap_words, readings};
-use data_core::{Core, CoreParts, LINK_LISTENER, NodeServices, NodeServicesOptions, meshes};
+use data_core::{Core, CoreParts, LINK_LISTENER, NodeServices, NodeServicesOptions, WatchdogClocks, meshes};
 use net::Streams;
 use net::sim::{SimNetwork, SimStreams};
 use nvme_device::sim::{SimDisk, SimNamespace};
@@ -18,6 +19,7 @@ use nvme_plan::{Namespace, Plan};
 use offload::InlineOffload;
 use session::{NodeFacts, Sessions};
 use settings::{BrokerSettings, NodeConfig};
+use std::cell::Cell;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -28,6 +30,14 @@ pub const TIER_SOCKET: &str = "/run/remote";
 const MIB: usize = 1 << 20;
 /// A real device needs more turns than the simulated one, because a turn does not wait.
 const OPENING_TURNS_MAX: u64 = 1 << 32;
+const LISTENER: &str = "PLAINTEXT";
+/// What a turn with work costs in the quota of request time.
+pub const TURN_COST: Duration = Duration::from_micros(50);
+const TURN_CLOCKS: WatchdogClocks = WatchdogClocks { now: || TURN_END.get().0, on_cpu: || TURN_END.get().0 };
+
+thread_local! {
+    static TURN_END: Cell<Monotonic> = const { Cell::new(Monotonic::ZERO) };
+}
 
 pub fn address() -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], 9092))
@@ -48,7 +58,7 @@ struct Recovered {
     newest_creation: Option<i64>,
 }
 
-type NodeCore<D> = Core<SimStreams, <D as Disk>::Queue, InlineOffload>;
+type NodeCore<D> = Core<SimStreams, <D as Disk>::Queue, ResolvingOffload>;
 
 /// The device of a node.
 pub trait Disk {
@@ -96,12 +106,23 @@ pub struct NodeOptions {
     pub receive_bytes: usize,
     pub store_bytes: usize,
     pub broker: BrokerSettings,
+    pub name_server: NameServer,
+    /// Without this, a turn costs nothing.
+    pub has_timed_turns: bool,
 }
 
 impl NodeOptions {
     pub fn new(open: OpenOptions) -> NodeOptions {
         let broker = NodeConfig::laptop(&[]).expect("the built-in configuration is valid").broker;
-        NodeOptions { identity: NodeIdentity::lone(), open, receive_bytes: 8 * MIB, store_bytes: 64 * MIB, broker }
+        NodeOptions {
+            identity: NodeIdentity::lone(),
+            open,
+            receive_bytes: 8 * MIB,
+            store_bytes: 64 * MIB,
+            broker,
+            name_server: NameServer::default(),
+            has_timed_turns: false,
+        }
     }
 }
 
@@ -232,6 +253,7 @@ impl<D: Disk> Node<D> {
             State::Down => TurnResult::Went(0),
             State::Opening { .. } => self.turn_opening(now, random),
             State::Running { cores, .. } => {
+                TURN_END.set(now.monotonic + TURN_COST);
                 let mut work = 0;
                 let count = cores.len();
                 let first = random.below(count as u64) as usize;
@@ -283,9 +305,9 @@ impl<D: Disk> Node<D> {
         let facts = Arc::new(NodeFacts {
             node: self.options.identity.id,
             cluster_id: CLUSTER.into(),
-            listeners: vec!["PLAINTEXT".into()],
+            listeners: vec![LISTENER.into()],
             log_dir: "/data".into(),
-            sasl: Default::default(),
+            sasl: sasl::NodeSasl::new(&self.options.broker, &[LISTENER.into()]).expect("the settings are valid"),
         });
         let report = opened.report.clone();
         let mut recovered = Some(Recovered {
@@ -295,6 +317,7 @@ impl<D: Disk> Node<D> {
             partitions: opened.seeds.iter().map(|seed| (seed.core, seed.partition_ids())).collect(),
             newest_creation: opened.seeds.iter().filter_map(|seed| seed.newest_creation()).max(),
         });
+        let resolver = SimResolver::new(self.options.name_server.clone());
         let mut cores = Vec::new();
         let attach = |network: &PortNetwork| network.attach_node(count.into(), self.options.receive_bytes / 4, random);
         let mut ports = self.port.iter().flat_map(attach).collect::<Vec<_>>().into_iter();
@@ -330,12 +353,12 @@ impl<D: Disk> Node<D> {
             } else {
                 net.join_listener(ListenerId(0), address()).expect("core 0 listens");
             }
-            let offload = InlineOffload::disordered(64, Random::from_seed(random.next_u64()));
+            let helpers = InlineOffload::disordered(64, Random::from_seed(random.next_u64()));
             cores.push(Core::new(CoreParts {
                 id,
                 net,
                 namespace,
-                offload,
+                offload: ResolvingOffload { helpers, resolver: resolver.clone() },
                 arena,
                 store_arena,
                 directory: self.options.identity.directory,
@@ -347,7 +370,7 @@ impl<D: Disk> Node<D> {
                 services,
                 tier_socket: self.options.broker.typed().remote_log_storage_system_enable.then(|| TIER_SOCKET.into()),
                 counters: CoreCounters::new(Arc::clone(&words), id),
-                clocks: None,
+                clocks: self.options.has_timed_turns.then_some(TURN_CLOCKS),
             }));
         }
         State::Running { cores, readings: readings(&words) }
@@ -379,10 +402,10 @@ impl<D: Disk> Node<D> {
             producer_ids_in_hand: 0,
             listeners: vec![link::BoundListener {
                 id: ListenerId(0),
-                name: "PLAINTEXT".into(),
+                name: LISTENER.into(),
                 advertised_host: self.options.identity.advertised_host.clone(),
                 advertised_port: address().port(),
-                security_protocol: 0,
+                security_protocol: self.options.broker.security_protocol(LISTENER).id(),
             }],
             cores: self.options.open.cores,
         };

@@ -7,11 +7,12 @@ use super::fabric::{CONTROLLER_PORT, End, Fabric, Host, Packet};
 use super::scenario::ClusterScenario;
 use super::sockets::{ControlSockets, DataSockets};
 use crate::cluster::CLUSTER;
-use crate::node::Node;
+use crate::dns::NameServer;
+use crate::node::{Node, NodeOptions};
 use crate::processes::{ControlProcess, DataProcess, MetadataDisk, Objects, StoreClient, StoreTrouble, TierProcess};
 use base::{Monotonic, NodeId, Now, Random, Uuid};
 use net::sim::SimNetwork;
-use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, TierEvent};
+use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, InitialUser, TierEvent};
 use nvme_device::sim::FaultPlan;
 use std::time::Duration;
 use workloads::{Checked, Violation};
@@ -36,6 +37,7 @@ pub struct Machine {
     device_heals_at: Option<Monotonic>,
     control: ControlProcess,
     control_sockets: ControlSockets,
+    initial_users: Vec<InitialUser>,
     control_paused_until: Monotonic,
     /// The time that the control plane's clock has not counted.
     control_lag: Duration,
@@ -46,14 +48,21 @@ pub struct Machine {
 }
 
 impl Machine {
-    pub fn new(id: NodeId, scenario: &ClusterScenario, objects: &Objects, mut random: Random) -> Machine {
+    pub fn new(
+        id: NodeId,
+        scenario: &ClusterScenario,
+        objects: &Objects,
+        name_server: &NameServer,
+        mut random: Random,
+    ) -> Machine {
         let clock = MachineClock::new(&mut random);
         let mut now = clock.read(Monotonic::ZERO);
         let mut seed = || Random::from_seed(random.next_u64());
         let network = SimNetwork::new(seed(), scenario.sockets);
         let settings = scenario.settings_of(id);
         let data = scenario.brokers.contains(&id).then(|| {
-            let options = scenario.node_options(id, settings.clone());
+            let options =
+                NodeOptions { name_server: name_server.clone(), ..scenario.node_options(id, settings.clone()) };
             DataProcess::new(scenario.disk.clone(), options, network.clone(), seed(), &mut now)
         });
         let tier = scenario
@@ -61,6 +70,7 @@ impl Machine {
             .filter(|_| data.is_some())
             .map(|options| TierProcess::new(options, StoreClient::new(objects.clone(), seed()), network.clone()));
         let metadata = MetadataDisk::formatted(&scenario.format_steps(id, now));
+        let control_sockets = ControlSockets::new(Host::Node(id), &settings, name_server.clone());
         let options = ControlPlaneOptions { node: id, settings };
         Machine {
             id,
@@ -71,7 +81,8 @@ impl Machine {
             data_paused_until: Monotonic::ZERO,
             device_heals_at: None,
             control: ControlProcess::new(options, metadata, network, seed(), now),
-            control_sockets: ControlSockets::new(Host::Node(id)),
+            control_sockets,
+            initial_users: scenario.security.initial_users().to_vec(),
             control_paused_until: Monotonic::ZERO,
             control_lag: Duration::ZERO,
             tier,
@@ -192,12 +203,22 @@ impl Machine {
             return Ok(Some(self.control_paused_until));
         }
         let now = self.control_now(time);
-        while let Some(event) = self.control_sockets.next_event() {
+        // A login also expires during a pause.
+        let login_now = self.clock.read(time);
+        while let Some(plane) = self.control.plane()
+            && let Some(event) = self.control_sockets.next_event(plane, login_now, fabric)
+        {
             self.control.handle(ControlPlaneEvent::Network(event), now, &mut observer.link_of(self.id))?;
         }
         self.control.turn(now, &mut observer.link_of(self.id))?;
         self.exchange_with_tier(now, observer)?;
-        self.transmit_control(fabric);
+        for work in self.control.take_network_work() {
+            self.control_sockets.transmit(work, login_now.monotonic, fabric);
+        }
+        self.close_if_control_ended(fabric);
+        if self.control_sockets.has_events() {
+            return Ok(Some(time));
+        }
         Ok(self.control.next_deadline().map(|at| self.clock.true_time_of(at + self.control_lag)))
     }
 
@@ -220,10 +241,7 @@ impl Machine {
         Ok(())
     }
 
-    fn transmit_control(&mut self, fabric: &mut Fabric) {
-        for work in self.control.take_network_work() {
-            self.control_sockets.transmit(work, fabric);
-        }
+    fn close_if_control_ended(&mut self, fabric: &mut Fabric) {
         if self.control.plane().is_none() {
             self.control_sockets.close_all(fabric);
             self.tier.iter_mut().for_each(TierProcess::on_control_plane_ended);
@@ -257,7 +275,8 @@ impl Machine {
 
     pub fn kill_control_plane(&mut self, until: Monotonic, fabric: &mut Fabric) {
         self.control.kill(self.control_now(until).monotonic);
-        self.transmit_control(fabric);
+        self.control.take_network_work();
+        self.close_if_control_ended(fabric);
     }
 
     pub fn kill_tier_process(&mut self, until: Monotonic) {
@@ -327,7 +346,8 @@ impl Machine {
 
     /// Formats the metadata directory anew, without voters. The machine must be down.
     pub fn wipe_metadata(&mut self, directory: Uuid, time: Monotonic) {
-        let steps = node::format_member_steps(CLUSTER, self.id, directory, &[], &[], self.clock.read(time));
+        let steps =
+            node::format_member_steps(CLUSTER, self.id, directory, &[], &self.initial_users, self.clock.read(time));
         self.control.replace_disk(MetadataDisk::formatted(&steps));
     }
 

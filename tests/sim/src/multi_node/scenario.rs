@@ -1,7 +1,9 @@
 //! What a seed decides before it runs: the roles of the nodes, their settings and devices, the network and the load.
 
-use super::fabric::{BROKER_PORT, CONTROLLER_PORT, Host, Weather};
+use super::fabric::{BROKER_PORT, CONTROLLER_PORT, Weather};
+use super::security::Security;
 use crate::cluster::{CLUSTER, DIRECTORY};
+use crate::dns::{first_address, host_name};
 use crate::node::{NodeIdentity, NodeOptions};
 use crate::scenario::{pick, small_store};
 use base::{BLOCK_SIZE, NodeId, Now, Random, Uuid};
@@ -53,6 +55,11 @@ pub struct ClusterScenario {
     pub store: StoreOptions,
     pub sockets: SimFaults,
     pub weather: Weather,
+    /// Otherwise the nodes know each other by their addresses.
+    pub has_host_names: bool,
+    /// Turns count towards the quota of request time.
+    pub has_timed_turns: bool,
+    pub security: Security,
     /// Settings that all nodes have.
     pub settings: Vec<String>,
     pub session_timeout: Duration,
@@ -77,6 +84,9 @@ impl ClusterScenario {
             store: StoreOptions { zero_ahead: false, ..small_store() },
             sockets: SimFaults::none(),
             weather: Weather { delay: Duration::from_micros(100), jitter: Duration::ZERO, loss: None },
+            has_host_names: false,
+            has_timed_turns: false,
+            security: Security::default(),
             settings: Vec::new(),
             session_timeout: Duration::from_secs(9),
             workload: WorkloadOptions {
@@ -173,8 +183,12 @@ impl ClusterScenario {
         (1..=last).map(NodeId).collect()
     }
 
+    fn host_of(&self, node: NodeId) -> String {
+        if self.has_host_names { host_name(node) } else { first_address(node).to_string() }
+    }
+
     pub fn settings_of(&self, node: NodeId) -> BrokerSettings {
-        let host = Host::Node(node).address();
+        let host = self.host_of(node);
         let mut roles = Vec::new();
         let mut listeners = Vec::new();
         if self.brokers.contains(&node) {
@@ -206,7 +220,7 @@ impl ClusterScenario {
 
     fn quorum_setting(&self) -> String {
         let entry = |voter: NodeId| {
-            let address = format!("{}:{CONTROLLER_PORT}", Host::Node(voter).address());
+            let address = format!("{}:{CONTROLLER_PORT}", self.host_of(voter));
             if self.has_static_voters { format!("{}@{address}", voter.0) } else { address }
         };
         let name = if self.has_static_voters { "voters" } else { "bootstrap.servers" };
@@ -215,10 +229,10 @@ impl ClusterScenario {
 
     pub fn node_options(&self, id: NodeId, broker: BrokerSettings) -> NodeOptions {
         let open = OpenOptions { cores: self.cores_max, store: self.store.clone(), boot: Uuid(1), accept_loss: false };
-        let advertised_host = Host::Node(id).address().to_string();
+        let advertised_host = self.host_of(id);
         let identity =
             NodeIdentity { id, directory: directory_of(id), advertised_host, has_peers: self.nodes().len() > 1 };
-        NodeOptions { identity, broker, ..NodeOptions::new(open) }
+        NodeOptions { identity, broker, has_timed_turns: self.has_timed_turns, ..NodeOptions::new(open) }
     }
 
     /// The steps that format the metadata directory of a node.
@@ -227,12 +241,12 @@ impl ClusterScenario {
             node: *voter,
             directory_id: directory_of(*voter),
             listener: CONTROLLER_LISTENER.into(),
-            host: Host::Node(*voter).address().to_string(),
+            host: self.host_of(*voter),
             port: CONTROLLER_PORT,
         };
         let stores_voters = !self.has_static_voters && self.voters.contains(&node);
         let voters: Vec<InitialVoter> = self.voters.iter().filter(|_| stores_voters).map(voter).collect();
-        node::format_member_steps(CLUSTER, node, directory_of(node), &voters, &[], now)
+        node::format_member_steps(CLUSTER, node, directory_of(node), &voters, self.security.initial_users(), now)
     }
 }
 

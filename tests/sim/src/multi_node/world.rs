@@ -5,7 +5,9 @@ use super::clients::{Carrier, Surroundings};
 use super::clock::true_wall;
 use super::fabric::{Delivery, Fabric, Host, Packet};
 use super::machine::Machine;
+use super::probe::{Probe, ProbeHost, Sight, Steered};
 use super::scenario::ClusterScenario;
+use crate::dns::NameServer;
 use crate::processes::Objects;
 use crate::trace::Trace;
 use base::{Monotonic, NodeId, Now, Random};
@@ -29,6 +31,8 @@ pub struct World {
     pub objects: Objects,
     brokers: Vec<NodeId>,
     clients: Vec<Carrier>,
+    probes: Vec<ProbeHost>,
+    has_random_bytes: bool,
     /// No client has work before this time.
     clients_wake_at: Monotonic,
     random: Random,
@@ -54,14 +58,21 @@ impl World {
     pub fn new(scenario: &ClusterScenario, mut random: Random) -> World {
         let mut seed = || Random::from_seed(random.next_u64());
         let objects = Objects::default();
+        let names = NameServer::default();
         World {
-            machines: scenario.nodes().into_iter().map(|id| Machine::new(id, scenario, &objects, seed())).collect(),
+            machines: scenario
+                .nodes()
+                .into_iter()
+                .map(|id| Machine::new(id, scenario, &objects, &names, seed()))
+                .collect(),
             objects,
-            fabric: Fabric::new(scenario.weather, seed()),
+            fabric: Fabric::new(scenario.weather, names, seed()),
             observer: Observer::default(),
             history: History::new(&scenario.workload),
             brokers: scenario.brokers.clone(),
             clients: Vec::new(),
+            probes: Vec::new(),
+            has_random_bytes: scenario.security.has_random_bytes(),
             clients_wake_at: Monotonic::ZERO,
             random,
             time: Monotonic::ZERO,
@@ -100,6 +111,12 @@ impl World {
         self.clients.push(Carrier::new(host, client, brokers, random));
         self.clients_wake_at = self.time;
         host
+    }
+
+    pub(crate) fn add_probe<P: Probe + 'static>(&mut self, probe: P) -> Steered<P> {
+        let probe = Steered::<P>::new(probe.into());
+        self.probes.push(ProbeHost::new(Host::Probe(self.probes.len()), probe.clone()));
+        probe
     }
 
     /// From now on, a request that times out is a violation.
@@ -209,6 +226,7 @@ impl World {
     /// Goes to the next event, but not beyond `limit`, and gives a turn to all that have work then.
     fn step(&mut self, limit: Monotonic) -> Checked<()> {
         let deadlines = self.machines.iter().map(Machine::wakes_at).chain(self.fabric.next_deadline());
+        let deadlines = deadlines.chain(self.probes.iter().map(ProbeHost::wakes_at));
         self.time = deadlines.fold(limit.min(self.clients_wake_at), Monotonic::min).max(self.time);
         while let Some(delivery) = self.fabric.poll(self.time) {
             self.deliver(delivery);
@@ -219,6 +237,10 @@ impl World {
         }
         if self.clients_wake_at <= self.time {
             self.turn_clients()?;
+        }
+        for probe in self.probes.iter_mut().filter(|probe| probe.wakes_at() <= self.time) {
+            let mut sight = Sight { time: self.time, machines: &self.machines, observer: &mut self.observer };
+            probe.turn(&mut sight, &mut self.fabric)?;
         }
         if self.next_look <= self.time {
             self.next_look = self.time + LOOK_INTERVAL;
@@ -233,11 +255,14 @@ impl World {
 
     fn deliver(&mut self, Delivery { host, end, packet }: Delivery) {
         self.trace.number(self.time.0);
-        if let Packet::Data(bytes) = &packet {
-            self.trace.bytes(bytes);
+        match &packet {
+            Packet::Data(bytes) if self.has_random_bytes => self.trace.number(bytes.len() as u64),
+            Packet::Data(bytes) => self.trace.bytes(bytes),
+            _ => {}
         }
         match host {
             Host::Node(node) => self.machines[index_of(node)].receive(end, &packet, &mut self.fabric),
+            Host::Probe(index) => self.probes[index].receive(end, &packet),
             Host::Client(index) => {
                 self.clients[index].receive(end, &packet);
                 self.clients_wake_at = self.time;

@@ -30,7 +30,7 @@ impl SimFault {
 
     /// Picks one fault for each round. Four seeds in a row have all kinds.
     pub fn of_seed(seed: u64) -> Vec<SimFault> {
-        (0..super::ROUNDS).map(|round| SimFault::ALL[((seed * crate::ROUNDS + round) % 7) as usize]).collect()
+        (0..super::ROUNDS).map(|round| SimFault::ALL[((seed * super::ROUNDS + round) % 7) as usize]).collect()
     }
 }
 

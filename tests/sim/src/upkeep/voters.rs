@@ -2,7 +2,7 @@
 
 use super::scenario::Electorate;
 use crate::cluster::CLUSTER;
-use crate::multi_node::{CONTROLLER_LISTENER, CONTROLLER_PORT, ClusterScenario, Host, Pace, Shared, SharedLedger};
+use crate::multi_node::{CONTROLLER_LISTENER, CONTROLLER_PORT, ClusterScenario, Pace, Shared, SharedLedger, host_name};
 use crate::scenario::pick;
 use base::{NodeId, Uuid};
 use std::collections::BTreeMap;
@@ -86,7 +86,7 @@ fn description() -> VersionedRequest {
 fn addition(node: NodeId, voter_directory_id: Uuid) -> Change {
     let listener = Listener {
         name: CONTROLLER_LISTENER.into(),
-        host: Host::Node(node).address().to_string().into(),
+        host: host_name(node).into(),
         port: CONTROLLER_PORT,
         ..Default::default()
     };

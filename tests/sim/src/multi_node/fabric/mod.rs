@@ -1,14 +1,19 @@
 //! The network between the hosts, as TCP shows it. Each direction of a connection keeps its order. A lost packet stalls
 //! its direction until it is sent again, so connections overtake each other.
 
+pub mod addresses;
+pub mod holds;
+
+use crate::dns::{NameServer, first_address};
 use base::{Monotonic, NodeId, Random};
 use bytes::Bytes;
+use holds::{LATE_FROM_CLIENTS, LATE_FROM_NODES, Traffic};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 use wire::ApiKey;
-use workloads::some_time;
+use workloads::{Situations, some_time};
 
 pub const BROKER_PORT: u16 = 9092;
 pub const CONTROLLER_PORT: u16 = 9093;
@@ -21,20 +26,17 @@ pub enum Host {
     Node(NodeId),
     /// The client with this index.
     Client(usize),
+    Probe(usize),
 }
 
 impl Host {
+    /// The source of its connections. A node is also reached there, until it moves.
     pub fn address(self) -> IpAddr {
         match self {
-            Host::Node(node) => Ipv4Addr::new(10, 0, 0, node.0 as u8).into(),
+            Host::Node(node) => first_address(node),
+            Host::Probe(index) => Ipv4Addr::new(10, 2, (index >> 8) as u8, index as u8).into(),
             Host::Client(index) => Ipv4Addr::new(10, 1, (index >> 8) as u8, index as u8).into(),
         }
-    }
-
-    /// The node with this address. Panics at another address, which nobody has a reason to dial.
-    pub fn node_at(address: &str) -> Host {
-        let id = address.strip_prefix("10.0.0.").and_then(|id| id.parse().ok());
-        Host::Node(NodeId(id.unwrap_or_else(|| panic!("no node has the address {address}"))))
     }
 }
 
@@ -43,6 +45,10 @@ impl Host {
 pub struct End(pub u64);
 
 impl End {
+    fn has_dialed(self) -> bool {
+        self.0.is_multiple_of(2)
+    }
+
     fn other(self) -> End {
         End(self.0 ^ 1)
     }
@@ -58,6 +64,13 @@ pub enum Packet {
     /// The other end is closed. Earlier bytes can still be read.
     Finish,
     Reset,
+}
+
+impl Packet {
+    fn begins_request(&self, api: ApiKey) -> bool {
+        // The API key follows the size of the frame.
+        matches!(self, Packet::Data(bytes) if bytes.get(4..6) == Some(&(api as i16).to_be_bytes()))
+    }
 }
 
 #[derive(Debug)]
@@ -95,14 +108,15 @@ struct Direction {
     packets: VecDeque<(Monotonic, Packet)>,
     retransmission: Duration,
     is_closed: bool,
+    /// Set while the first packet is a held request.
+    held_until: Option<Monotonic>,
 }
 
 impl Direction {
     fn begins_broker_request(&self, api: ApiKey) -> bool {
-        let Some((_, Packet::Data(bytes))) = self.packets.front() else { return false };
+        let Some((_, packet)) = self.packets.front() else { return false };
         let is_between_nodes = matches!((self.from, self.to), (Host::Node(_), Host::Node(_)));
-        // The API key follows the size of the frame.
-        is_between_nodes && self.port == BROKER_PORT && bytes.get(4..6) == Some(&(api as i16).to_be_bytes())
+        is_between_nodes && self.port == BROKER_PORT && packet.begins_request(api)
     }
 }
 
@@ -117,11 +131,16 @@ pub struct Fabric {
     resets: VecDeque<Delivery>,
     cuts: Vec<Cut>,
     stalled_api: Option<ApiKey>,
+    /// Each waits for its request.
+    holds: Vec<(Traffic, Duration)>,
+    name_server: NameServer,
+    misled_clients: Vec<End>,
+    situations: Situations,
     next_end: u64,
 }
 
 impl Fabric {
-    pub fn new(weather: Weather, random: Random) -> Fabric {
+    pub fn new(weather: Weather, name_server: NameServer, random: Random) -> Fabric {
         Fabric {
             random,
             weather,
@@ -131,8 +150,19 @@ impl Fabric {
             resets: VecDeque::new(),
             cuts: Vec::new(),
             stalled_api: None,
+            holds: Vec::new(),
+            name_server,
+            misled_clients: Vec::new(),
+            situations: Situations::default(),
             next_end: 0,
         }
+    }
+
+    /// What addresses, names and holds have led to.
+    pub fn situations(&self) -> Situations {
+        let mut situations = self.name_server.situations();
+        situations.add(&self.situations);
+        situations
     }
 
     pub fn set_weather(&mut self, weather: Weather) {
@@ -154,9 +184,14 @@ impl Fabric {
         self.stalled_api = api;
     }
 
-    pub fn connect(&mut self, from: Host, to: Host, port: u16) -> End {
+    fn new_end(&mut self) -> End {
         let end = End(self.next_end);
         self.next_end += 2;
+        end
+    }
+
+    pub fn connect(&mut self, from: Host, to: Host, port: u16) -> End {
+        let end = self.new_end();
         let direction = |from, to| Direction {
             from,
             to,
@@ -164,6 +199,7 @@ impl Fabric {
             packets: VecDeque::new(),
             retransmission: RETRANSMISSION_MIN,
             is_closed: false,
+            held_until: None,
         };
         self.directions.insert(end, direction(from, to));
         self.directions.insert(end.other(), direction(to, from));
@@ -173,10 +209,15 @@ impl Fabric {
 
     /// Does nothing if the end is closed.
     pub fn send(&mut self, end: End, packet: Packet) {
+        self.may_hold_between_nodes(end, &packet);
         let Some(direction) = self.directions.get_mut(&end).filter(|direction| !direction.is_closed) else { return };
+        if let (Some(until), Packet::Finish | Packet::Reset) = (direction.held_until, &packet) {
+            return direction.abandon(until);
+        }
         // The handshake takes three ways.
         let ways = if matches!(packet, Packet::Open { .. }) { 3 } else { 1 };
         let at = self.now + self.weather.delay * ways + some_time(&mut self.random, self.weather.jitter);
+        let at = direction.held_until.map_or(at, |until| until.max(at));
         if direction.packets.is_empty() {
             self.arrivals.push(Reverse((at, end)));
         }
@@ -184,8 +225,14 @@ impl Fabric {
         direction.packets.push_back((at, packet));
     }
 
-    /// Resets a connection at both ends at once. The packets on their way are lost.
+    /// Resets a connection at both ends at once. The packets on their way are lost, except a held request of `end`.
     pub fn abort(&mut self, end: End) {
+        if let Some(direction) = self.directions.get_mut(&end)
+            && let Some(until) = direction.held_until
+        {
+            direction.abandon(until);
+            return self.resets.push_back(Delivery { host: direction.from, end, packet: Packet::Reset });
+        }
         for end in [end, end.other()] {
             let direction = self.directions.remove(&end);
             self.resets.extend(direction.map(|direction| Delivery {
@@ -208,6 +255,7 @@ impl Fabric {
             let has_left = self.random.chance(3, 4);
             direction.packets.retain(|(_, packet)| has_left && !matches!(packet, Packet::Finish | Packet::Reset));
             direction.is_closed = false;
+            direction.held_until.take_if(|_| !has_left);
         }
         self.cut(Cut { from: None, to: Some(host), port: None, until });
     }
@@ -219,6 +267,7 @@ impl Fabric {
     /// Advances the time, and returns the next packet that has arrived.
     pub fn poll(&mut self, now: Monotonic) -> Option<Delivery> {
         self.now = now;
+        self.name_server.set_time(now);
         let mut delivery = self.resets.pop_front();
         while delivery.is_none() && self.next_deadline()? <= now {
             let Reverse((_, end)) = self.arrivals.pop()?;
@@ -229,6 +278,11 @@ impl Fabric {
 
     fn try_delivery(&mut self, end: End) -> Option<Delivery> {
         let direction = self.directions.get_mut(&end)?;
+        let (due, _) = *direction.packets.front()?;
+        if self.now < due {
+            self.arrivals.push(Reverse((due, end)));
+            return None;
+        }
         let is_cut = |from: Host, to: Host| {
             self.cuts.iter().any(|cut| {
                 cut.until > self.now
@@ -250,6 +304,13 @@ impl Fabric {
         direction.retransmission = RETRANSMISSION_MIN;
         let (_, packet) = direction.packets.pop_front()?;
         self.arrivals.extend(direction.packets.front().map(|(at, _)| Reverse((*at, end))));
+        if direction.held_until.take().is_some() && direction.is_closed {
+            self.situations.count(if matches!(direction.from, Host::Node(_)) {
+                LATE_FROM_NODES
+            } else {
+                LATE_FROM_CLIENTS
+            });
+        }
         let host = direction.to;
         if matches!(packet, Packet::Finish | Packet::Reset) {
             self.directions.remove(&end);
@@ -266,7 +327,7 @@ mod tests {
     #[test]
     fn a_cut_stalls_one_direction_and_loses_no_bytes() {
         let weather = Weather { delay: Duration::from_millis(1), jitter: Duration::from_millis(5), loss: None };
-        let mut fabric = Fabric::new(weather, Random::from_seed(1));
+        let mut fabric = Fabric::new(weather, NameServer::default(), Random::from_seed(1));
         let [near, far] = [1, 2].map(|id| Host::Node(NodeId(id)));
         let at = |seconds| Monotonic::ZERO + Duration::from_secs(seconds);
         let data = |text: &'static str| Packet::Data(text.into());
