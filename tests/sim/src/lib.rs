@@ -13,12 +13,10 @@
 #![forbid(unsafe_code)]
 
 mod cluster;
-mod conversation;
 mod dns;
 mod groups;
 mod multi_node;
 mod node;
-mod pattern;
 mod port_network;
 mod processes;
 mod scenario;

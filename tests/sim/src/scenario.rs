@@ -1,5 +1,7 @@
 //! What the scenarios of the single node and of clusters have in common.
 
+pub use workloads::pick;
+
 use base::{Monotonic, Now, Random, WallMillis};
 use net::sim::SimFaults;
 use nvme_device::sim::{FaultPlan, PerMillion};
@@ -50,6 +52,3 @@ pub fn some_faults(random: &mut Random, durability: Durability) -> FaultPlan {
     faults
 }
 
-pub fn pick<T: Copy>(random: &mut Random, choices: &[T]) -> T {
-    choices[random.below(choices.len() as u64) as usize]
-}

@@ -3,12 +3,12 @@
 use base::{Monotonic, PartitionIndex, Random};
 use batch::BatchBuilder;
 use nvme_device::sim::Latency;
-use pollux_sim::cluster_parts::{
-    ACKS_ALL, BROKER_PORT, ClusterScenario, Cut, Host, Log, Topic, TopicSetup, World, produce_request,
-};
+use pollux_sim::cluster_parts::{BROKER_PORT, ClusterScenario, Cut, Host, World};
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 use wire::ResponseKind;
+use workloads::records::{Log, Topic, topic_setup};
+use workloads::requests::{ACKS_ALL, produce_to};
 use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, error_codes};
 
 const LOG: Log = Log { topic: Topic::Kept, index: 0 };
@@ -35,7 +35,10 @@ impl ModelClient for Probe {
         self.bursts -= 1;
         self.sent_at = Some(history.now().monotonic);
         let batch = BatchBuilder::new().append(history.now().wall, None, Some(b"value"), &[]).build();
-        ClientAction::Send(vec![produce_request(LOG, self.acks, batch.into()); self.requests_per_burst])
+        ClientAction::Send(vec![
+            produce_to(LOG.topic.name(), LOG.index, self.acks, batch.into());
+            self.requests_per_burst
+        ])
     }
 
     fn on_responses(&mut self, responses: &[ResponseKind], history: &mut History) -> Checked<ClientProgress> {
@@ -50,7 +53,7 @@ impl ModelClient for Probe {
 fn idle_cluster(scenario: &ClusterScenario) -> Checked<World> {
     let mut world = World::new(scenario, Random::from_seed(1));
     world.run_until("the start of all nodes", World::is_healthy)?;
-    world.add_client(Box::new(TopicSetup::default()));
+    world.add_client(Box::new(topic_setup()));
     world.run_clients("the topics")?;
     world.run_for(Duration::from_secs(2))?;
     Ok(world)

@@ -182,7 +182,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("console", &["client", "sasl", "settings", "tls"]),
     ("perf-tool", &["base", "names", "client", "sasl", "batch", "wire"]),
     ("testkit", &[]),
-    ("workloads", &["base", "batch", "wire"]),
+    ("workloads", &["base", "batch", "link", "sasl", "wire"]),
     // The dataplane's counter pages are mapped by the arena's code.
     (
         "daemon",

@@ -2,12 +2,13 @@
 
 use crate::history::History;
 use crate::vocabulary::{Checked, VersionedRequest};
+use base::Monotonic;
 use std::time::Duration;
-use wire::ResponseKind;
+use wire::{ApiKey, ResponseKind};
 
 #[derive(Debug)]
 pub enum ClientAction {
-    /// Send these requests on one connection, without waiting between them. Then call `ModelClient::on_responses`.
+    /// Send these requests without waiting between them. Then call `ModelClient::on_responses`.
     Send(Vec<VersionedRequest>),
     Wait(Duration),
     /// The client has nothing to do until another one has acted.
@@ -28,4 +29,8 @@ pub trait ModelClient: Send + std::fmt::Debug {
 
     /// Takes the responses in the order of the requests. If the connection was lost, the last ones are missing.
     fn on_responses(&mut self, responses: &[ResponseKind], history: &mut History) -> Checked<ClientProgress>;
+
+    /// A request has become a *stray*: the client has given it up, but it may reach its broker until this true time.
+    /// The call comes before `on_responses`.
+    fn on_stray(&mut self, _: ApiKey, _until: Monotonic, _: &mut History) {}
 }

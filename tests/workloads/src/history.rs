@@ -1,8 +1,9 @@
 //! What the clients have done and learned so far. Whatever one of them learns must fit what is known already.
 
-use crate::layout::{COMPACTED_TOPIC, INPUTS_PER_ID, OUTPUTS, WorkloadOptions, output_name};
+use crate::excuses::Excuse;
+use crate::transactions::layout::{COMPACTED_TOPIC, INPUTS_PER_ID, OUTPUTS, WorkloadOptions, output_name};
 use crate::vocabulary::{Checked, Situations, VersionedRequest, Violation};
-use base::{Now, Uuid};
+use base::{Monotonic, Now, Uuid};
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 
@@ -39,6 +40,8 @@ pub(crate) struct Ownership {
     pub instance: usize,
     /// That producer has its epoch. So the other one is fenced.
     pub is_initialized: bool,
+    /// Until this true time, a stray InitProducerId may fence either producer.
+    pub strays_until: Monotonic,
 }
 
 /// Lower bounds of the committed offset of an input.
@@ -50,9 +53,10 @@ pub(crate) struct OffsetFloors {
     pub fetched: Option<TransactionNumber>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct History {
     now: Now,
+    true_time: Monotonic,
     is_ending: bool,
     topic_ids: BTreeMap<String, Uuid>,
     transactions: Vec<Transaction>,
@@ -68,20 +72,28 @@ pub struct History {
 
 impl History {
     pub fn new(options: &WorkloadOptions) -> History {
-        let ids = options.ids.len();
-        History {
-            now: Now::default(),
-            is_ending: false,
-            topic_ids: BTreeMap::new(),
-            transactions: Vec::new(),
-            batches: Vec::new(),
-            logs: Default::default(),
-            floors: vec![OffsetFloors::default(); ids * INPUTS_PER_ID],
-            owners: vec![Ownership::default(); ids],
-            commits: vec![0; ids],
-            delayed: VecDeque::new(),
-            situations: Situations::default(),
-        }
+        let mut history = History::default();
+        history.set_transactional_ids(options.ids.len());
+        history
+    }
+
+    pub(crate) fn set_transactional_ids(&mut self, ids: usize) {
+        self.floors.resize(ids * INPUTS_PER_ID, OffsetFloors::default());
+        self.owners.resize(ids, Ownership::default());
+        self.commits.resize(ids, 0);
+    }
+
+    pub(crate) fn set_true_time(&mut self, time: Monotonic) {
+        self.true_time = time;
+    }
+
+    /// The clock of the carriers. Unlike `now`, it never jumps.
+    pub fn true_time(&self) -> Monotonic {
+        self.true_time
+    }
+
+    pub(crate) fn excuse(&mut self, excuse: Excuse) {
+        self.situations.excuse(excuse);
     }
 
     /// The monotonic time must also jump when the broker's wall clock is set forward, because that may end timeouts.
@@ -283,7 +295,7 @@ impl History {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use crate::layout::{TransactionProtocol, TransactionalIdOptions};
+    use crate::transactions::layout::{TransactionProtocol, TransactionalIdOptions};
     use std::time::Duration;
 
     pub(crate) fn options() -> WorkloadOptions {

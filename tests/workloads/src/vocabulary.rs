@@ -1,5 +1,6 @@
 //! Small types that all modules use.
 
+use crate::excuses::Excuse;
 use base::Random;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -38,6 +39,10 @@ impl Situations {
         if has_occurred {
             self.count(name);
         }
+    }
+
+    pub(crate) fn excuse(&mut self, excuse: Excuse) {
+        self.count(excuse.name);
     }
 
     pub fn add(&mut self, other: &Situations) {
@@ -80,4 +85,12 @@ pub fn some_time(random: &mut Random, most: Duration) -> Duration {
 
 pub(crate) fn some_version(random: &mut Random, versions: RangeInclusive<i16>) -> i16 {
     versions.start() + random.below(versions.len() as u64) as i16
+}
+
+pub fn pick<T: Copy>(random: &mut Random, choices: &[T]) -> T {
+    choices[random.below(choices.len() as u64) as usize]
+}
+
+pub(crate) fn fork(random: &mut Random) -> Random {
+    Random::from_seed(random.next_u64())
 }

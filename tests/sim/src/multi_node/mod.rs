@@ -3,7 +3,6 @@
 
 mod campaign;
 mod checks;
-mod clients;
 mod clock;
 pub(crate) mod fabric;
 mod faults;
@@ -11,30 +10,25 @@ mod machine;
 pub(crate) mod probe;
 mod scenario;
 pub(crate) mod security;
-mod shared;
 mod simulation;
 mod sockets;
+mod transport;
 mod world;
 
 pub use crate::dns::host_name;
 pub use campaign::ClusterCampaign;
 pub use checks::{DOOMED, FLEETING, Log, LogMarks, SharedLedger, TierTask, Topic};
-pub use clients::{ACKS_ALL, Consumer, Errand, Pace, Subject, delete_records_request, move_and_elect, produce_to};
 pub use clock::true_wall;
 pub use fabric::{CONTROLLER_PORT, Host};
 pub use faults::{Faults, fault_names};
 pub use machine::Machine;
-pub use scenario::{CONTROLLER_LISTENER, COORDINATOR_PARTITIONS, ClusterScenario, REPLICAS, directory_of, node_ids};
-pub use shared::Shared;
-pub use simulation::{
-    ClusterOutcome, audit_cluster, end_workload, run_cluster_seed, run_world, set_up_cluster, start_workload,
-};
+pub use scenario::{CONTROLLER_LISTENER, ClusterScenario, directory_of, node_ids};
+pub use simulation::{ClusterOutcome, audit_cluster, end_workload, run_cluster_seed, run_world, set_up_cluster};
+pub use workloads::Shared;
 pub use world::{World, index_of};
 
 /// For tests that script a cluster. As unit tests, they would have the whole node compiled a second time.
 pub mod cluster_parts {
-    pub use super::checks::{Log, Topic};
-    pub use super::clients::{ACKS_ALL, TopicSetup, produce_request};
     pub use super::fabric::{BROKER_PORT, Cut, Host};
     pub use super::scenario::ClusterScenario;
     pub use super::world::World;

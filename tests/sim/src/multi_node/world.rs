@@ -1,13 +1,13 @@
 //! The machines, the network and the clients of one run, and the loop that takes them from one event to the next.
 
 use super::checks::Observer;
-use super::clients::{Carrier, Surroundings};
 use super::clock::true_wall;
-use super::fabric::{Delivery, Fabric, Host, Packet};
+use super::fabric::{BROKER_PORT, Delivery, Fabric, Host, Packet};
 use super::machine::Machine;
 use super::probe::{Probe, ProbeHost, Sight, Steered};
-use super::scenario::ClusterScenario;
-use crate::dns::NameServer;
+use super::scenario::{COORDINATOR_PARTITIONS, ClusterScenario};
+use super::transport::FabricTransport;
+use crate::dns::{NameServer, host_name};
 use crate::processes::Objects;
 use crate::trace::Trace;
 use base::{Monotonic, NodeId, Now, Random};
@@ -16,7 +16,7 @@ use nvme_log::Durability;
 use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::time::Duration;
-use workloads::{Checked, History, ModelClient, Violation};
+use workloads::{Carrier, CarrierOptions, Checked, History, ModelClient, Participant, Violation};
 
 /// Without faults, the cluster must reach each goal within this time.
 const PATIENCE: Duration = Duration::from_secs(90);
@@ -29,7 +29,7 @@ pub struct World {
     pub observer: Observer,
     pub history: History,
     pub objects: Objects,
-    brokers: Vec<NodeId>,
+    carrier_options: CarrierOptions,
     clients: Vec<Carrier>,
     probes: Vec<ProbeHost>,
     has_random_bytes: bool,
@@ -59,6 +59,8 @@ impl World {
         let mut seed = || Random::from_seed(random.next_u64());
         let objects = Objects::default();
         let names = NameServer::default();
+        let bootstrap = scenario.brokers.iter().map(|id| (*id, (host_name(*id), BROKER_PORT))).collect();
+        let login = scenario.security.workload_login();
         World {
             machines: scenario
                 .nodes()
@@ -69,7 +71,7 @@ impl World {
             fabric: Fabric::new(scenario.weather, names, seed()),
             observer: Observer::default(),
             history: History::new(&scenario.workload),
-            brokers: scenario.brokers.clone(),
+            carrier_options: CarrierOptions { login, ..CarrierOptions::new(bootstrap, COORDINATOR_PARTITIONS) },
             clients: Vec::new(),
             probes: Vec::new(),
             has_random_bytes: scenario.security.has_random_bytes(),
@@ -101,16 +103,29 @@ impl World {
     }
 
     pub fn add_client(&mut self, client: Box<dyn ModelClient>) {
-        self.add_client_of(self.brokers.clone(), client);
+        self.add_participant(client.into());
     }
 
-    /// One of `brokers` gets each request that the carrier does not route to a leader or a coordinator.
-    pub fn add_client_of(&mut self, brokers: Vec<NodeId>, client: Box<dyn ModelClient>) -> Host {
-        let host = Host::Client(self.clients.len());
-        let random = Random::from_seed(self.random.next_u64());
-        self.clients.push(Carrier::new(host, client, brokers, random));
+    pub fn add_participant(&mut self, participant: Participant) {
+        let mut carrier = Carrier::new(participant, &self.carrier_options, Random::from_seed(self.random.next_u64()));
+        if let Some(since) = self.calm_since {
+            carrier.expect_answers(since);
+        }
+        self.clients.push(carrier);
         self.clients_wake_at = self.time;
-        host
+    }
+
+    /// Runs clients one after the other, each until it is done.
+    pub fn run_in_turn(&mut self, goal: &str, participants: Vec<Participant>) -> Checked<()> {
+        for participant in participants {
+            self.add_participant(participant);
+            self.run_until(goal, World::is_last_client_done)?;
+        }
+        Ok(())
+    }
+
+    pub fn clients(&self) -> &[Carrier] {
+        &self.clients
     }
 
     pub(crate) fn add_probe<P: Probe + 'static>(&mut self, probe: P) -> Steered<P> {
@@ -119,7 +134,7 @@ impl World {
         probe
     }
 
-    /// From now on, a request that times out is a violation.
+    /// For the clients that start from now on, a request that times out is a violation.
     pub fn expect_answers(&mut self) {
         self.calm_since = Some(self.time);
     }
@@ -193,7 +208,7 @@ impl World {
     }
 
     pub fn run_clients(&mut self, goal: &str) -> Checked<()> {
-        self.run_until(goal, |world| world.clients.iter().all(Carrier::is_done))
+        self.run_until(goal, |world| world.clients.iter().all(Carrier::is_at_rest))
     }
 
     pub fn run_until(&mut self, goal: &str, mut is_reached: impl FnMut(&World) -> bool) -> Checked<()> {
@@ -264,7 +279,10 @@ impl World {
             Host::Node(node) => self.machines[index_of(node)].receive(end, &packet, &mut self.fabric),
             Host::Probe(index) => self.probes[index].receive(end, &packet),
             Host::Client(index) => {
-                self.clients[index].receive(end, &packet);
+                match &packet {
+                    Packet::Data(bytes) => self.clients[index].receive(end.0, bytes),
+                    _ => self.clients[index].on_closed(end.0),
+                }
                 self.clients_wake_at = self.time;
             }
         }
@@ -278,15 +296,12 @@ impl World {
             self.clock_advance += Duration::from_millis(spread as u64);
         }
         self.history.set_time(Now { monotonic: self.time + self.clock_advance, wall: true_wall(self.time) });
-        let mut surroundings = Surroundings {
-            time: self.time,
-            calm_since: self.calm_since,
-            fabric: &mut self.fabric,
-            history: &mut self.history,
-            metadata: self.observer.metadata(),
-        };
-        for client in self.clients.iter_mut().filter(|client| client.wakes_at().is_some_and(|at| at <= self.time)) {
-            client.turn(&mut surroundings)?;
+        for (index, client) in self.clients.iter_mut().enumerate() {
+            if client.wakes_at().is_some_and(|at| at <= self.time) {
+                let metadata = self.observer.metadata();
+                let mut transport = FabricTransport { host: Host::Client(index), fabric: &mut self.fabric, metadata };
+                client.turn(self.time, &mut self.history, &mut transport)?;
+            }
         }
         self.clients_wake_at = self.clients.iter().filter_map(Carrier::wakes_at).min().unwrap_or(Monotonic(u64::MAX));
         Ok(())

@@ -1,6 +1,6 @@
 //! What the model demands of a compacted topic: a record may be missing only if a later one has its key.
 
-use crate::pattern;
+use workloads::pattern;
 use base::PartitionId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

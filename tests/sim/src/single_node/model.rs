@@ -2,7 +2,7 @@
 //! contradicts it. It knows the node only through its clients.
 
 use crate::cluster::Cluster;
-use crate::pattern;
+use workloads::pattern;
 use crate::single_node::compacted::MissingRecords;
 use crate::single_node::stats::Stats;
 use crate::single_node::wall_clock::WallClock;

@@ -1,6 +1,6 @@
 //! Carries the requests of one client over the simulated network, and lets the client wait before it retries.
 
-use crate::conversation::Conversation;
+use workloads::Conversation;
 use crate::trace::Trace;
 use base::{Monotonic, Random};
 use net::sim::{PeerState, SimNetwork, SimPeer};

@@ -2,8 +2,7 @@
 
 use crate::multi_node::{DOOMED, FLEETING, Machine, World};
 use base::{NodeId, PartitionId, PartitionIndex};
-use batch::Batches;
-use std::collections::BTreeSet;
+use workloads::compaction::live_keys;
 use workloads::{Checked, Violation};
 
 /// A log that a node still stores, although it was moved away or deleted.
@@ -34,17 +33,3 @@ pub fn audit_tombstones(world: &World) -> Checked<()> {
     Ok(())
 }
 
-fn live_keys(log: &[u8]) -> BTreeSet<Vec<u8>> {
-    let mut keys = BTreeSet::new();
-    for batch in Batches::new(log).map_while(Result::ok) {
-        for record in batch.records().into_iter().flatten().flatten() {
-            let key = record.key.unwrap_or_default();
-            if record.value.is_some() {
-                keys.insert(key.to_vec());
-            } else {
-                keys.remove(key);
-            }
-        }
-    }
-    keys
-}

@@ -3,7 +3,6 @@
 mod audit;
 mod campaign;
 mod damage;
-mod eraser;
 mod scenario;
 mod simulation;
 mod voters;

@@ -2,7 +2,7 @@
 
 use super::scenario::Electorate;
 use crate::cluster::CLUSTER;
-use crate::multi_node::{CONTROLLER_LISTENER, CONTROLLER_PORT, ClusterScenario, Pace, Shared, SharedLedger, host_name};
+use crate::multi_node::{CONTROLLER_LISTENER, CONTROLLER_PORT, ClusterScenario, Shared, SharedLedger, host_name};
 use crate::scenario::pick;
 use base::{NodeId, Uuid};
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use wire::messages::update_features_request::FeatureUpdateKey;
 use wire::messages::{AddRaftVoterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest, UpdateFeaturesRequest};
 use wire::{ErrorCode, ResponseKind};
 use workloads::{
-    Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed,
+    Pace, Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed,
 };
 
 const TIMEOUT_MS: i32 = 1500;

@@ -1,11 +1,11 @@
 //! Reads every replica from its device, when the cluster is at rest.
 
-use super::ledger::{Ledger, Log, Topic};
 use super::observer::Observer;
 use crate::node::Node;
 use base::Offset;
 use batch::{BatchView, Batches};
 use std::collections::BTreeMap;
+use workloads::records::{Ledger, Log, Topic};
 use workloads::{Checked, Situations, Violation};
 
 /// Checks that each replica has all records of the ledger, and that the replicas of each partition are equal.

@@ -3,19 +3,16 @@
 //! It checks that all nodes are told the same, that each leader epoch has one leader, and that only one run of that
 //! leader's data plane leads in it.
 
-use super::ledger::Topic;
 use crate::multi_node::scenario::REPLICAS;
 use base::{
     GROUP_TOPIC, LeaderEpoch, NodeId, PartitionEpoch, PartitionId, PartitionIndex, TRANSACTION_TOPIC, TopicId, Uuid,
 };
 use link::{PartitionAssignment, ViewPartition};
 use std::collections::BTreeMap;
+use workloads::compaction::FLEETING;
+use workloads::records::Topic;
+use workloads::tier::DOOMED;
 use workloads::{COMPACTED_TOPIC, Checked, Situations, Violation};
-
-/// A topic with this name may be deleted at any time, so its replicas are not checked.
-pub const DOOMED: &str = "doomed";
-/// A topic with this name is compacted, and keeps its tombstones only for a short time.
-pub const FLEETING: &str = "fleeting";
 
 #[derive(Debug, Default)]
 struct PartitionHistory {

@@ -1,16 +1,17 @@
-//! The rules of a cluster. `Observer` checks the nodes from inside, after each of their turns. `Ledger` checks what
+//! The rules of a cluster. `Observer` checks the nodes from inside, after each of their turns. The workloads check what
 //! the clients are told. `audit_replicas` reads the devices at the end.
 
 mod audit;
 mod copies;
-mod ledger;
 mod metadata;
 mod observer;
 mod replicas;
 
 pub use audit::audit_replicas;
 pub use copies::TierTask;
-pub use ledger::{Log, SharedLedger, Topic};
-pub use metadata::{CommittedMetadata, DOOMED, FLEETING};
+pub use metadata::CommittedMetadata;
 pub use observer::{Moment, Observer};
 pub use replicas::LogMarks;
+pub use workloads::compaction::FLEETING;
+pub use workloads::records::{Log, SharedLedger, Topic};
+pub use workloads::tier::DOOMED;

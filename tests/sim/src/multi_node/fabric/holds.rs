@@ -43,6 +43,11 @@ impl Fabric {
         self.hold_if_wanted(end, Traffic::OfClients);
     }
 
+    /// How much longer the network keeps a request from this end.
+    pub fn held_for(&self, end: End) -> Option<Duration> {
+        Some(self.directions.get(&end)?.held_until?.max(self.now).since(self.now))
+    }
+
     pub(super) fn may_hold_between_nodes(&mut self, end: End, packet: &Packet) {
         let is_wanted =
             |traffic: &Traffic| matches!(traffic, Traffic::BetweenNodes(api) if packet.begins_request(*api));

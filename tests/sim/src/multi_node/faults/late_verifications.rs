@@ -1,12 +1,12 @@
 //! Writes wait for their transaction coordinator while their transaction aborts, and the next one begins with the same
 //! epoch. The audit finds a write that has become a part of that next transaction.
 
-use crate::multi_node::clients::Errand;
 use crate::multi_node::fabric::RETRANSMISSION_MAX;
 use crate::multi_node::world::World;
 use base::Random;
 use std::time::Duration;
 use wire::ApiKey;
+use workloads::Errand;
 use workloads::{Checked, WorkloadOptions, impatient_producer};
 
 /// Enough for a few round trips and commits in a healthy cluster.

@@ -2,13 +2,14 @@
 //! writes to. It gives up if the cluster takes another course, and it checks nothing itself.
 
 use crate::multi_node::checks::{Log, SharedLedger, Topic};
-use crate::multi_node::clients::Errand;
 use crate::multi_node::clock::true_wall;
 use crate::multi_node::fabric::{BROKER_PORT, Cut, Host, RETRANSMISSION_MAX};
 use crate::multi_node::world::{World, index_of};
 use base::{Monotonic, NodeId, PartitionId, PartitionIndex, Random};
 use std::time::Duration;
 use workloads::Checked;
+use workloads::Errand;
+use workloads::records::{append_errand, elect_errand};
 
 const LOG: Log = Log { topic: Topic::Staged, index: 0 };
 /// Enough for a few round trips and commits.
@@ -117,12 +118,12 @@ impl<'a> Stage<'a> {
     }
 
     fn append(&self, records: usize) -> Errand {
-        Errand::append(LOG, records, true_wall(self.world.time()), self.ledger)
+        append_errand(LOG, records, true_wall(self.world.time()), self.ledger)
     }
 
     /// Returns whether the first of the replicas leads.
     fn elect(&mut self, replicas: [NodeId; 3]) -> Checked<bool> {
-        self.run(Errand::elect(LOG, &replicas))?;
+        self.run(elect_errand(LOG, &replicas))?;
         Ok(self.world.observer.metadata().newest_state(self.id).is_some_and(|state| state.leader == Some(replicas[0])))
     }
 

@@ -1,6 +1,6 @@
 //! A simulated client's connection.
 
-use crate::conversation::Conversation;
+use workloads::Conversation;
 use crate::single_node::clients::client_network::ClientSocket;
 use crate::single_node::clients::context::Context;
 use base::Monotonic;

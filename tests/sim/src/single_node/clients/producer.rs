@@ -1,7 +1,7 @@
 //! A simulated producer. An idempotent one sends up to five batches at a time to a partition, and repeats them in
 //! order after an error. Others never send a batch twice.
 
-use crate::pattern::{self, Tag};
+use workloads::pattern::{self, Tag};
 use crate::single_node::clients::caller::{Arrival, Caller};
 use crate::single_node::clients::context::Context;
 use crate::single_node::model::sequence_after;

@@ -1,0 +1,80 @@
+//! The words that members and checks share.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Group {
+    /// All members use the consumer protocol.
+    Consumers,
+    /// The members move between the classic and the consumer protocol.
+    Migrating,
+    Streams,
+}
+
+impl Group {
+    pub const ALL: [Group; 3] = [Group::Consumers, Group::Migrating, Group::Streams];
+
+    pub fn id(self) -> &'static str {
+        match self {
+            Group::Consumers => "consumers",
+            Group::Migrating => "migrating",
+            Group::Streams => "streams",
+        }
+    }
+}
+
+/// A place in a group, in which one member runs after the other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Seat {
+    pub group: Group,
+    pub index: u16,
+}
+
+impl Seat {
+    /// The process of a streams member. From the fourth seat on, members share a process with an earlier seat.
+    pub fn process(self) -> u16 {
+        self.index % 3
+    }
+}
+
+impl fmt::Display for Seat {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.group.id(), self.index)
+    }
+}
+
+/// A partition, or the streams task that reads it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Partition {
+    pub topic: &'static str,
+    pub index: i32,
+}
+
+impl fmt::Debug for Partition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.topic, self.index)
+    }
+}
+
+/// The partitions of consumers are always active.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    Active,
+    Standby,
+}
+
+pub type Holdings = BTreeMap<Partition, Role>;
+
+pub fn holdings_of(topic: &'static str, indexes: &[i32], role: Role) -> impl Iterator<Item = (Partition, Role)> {
+    indexes.iter().map(move |index| (Partition { topic, index: *index }, role))
+}
+
+/// The indexes of the partitions that have this role.
+pub fn by_topic(holdings: &Holdings, role: Role) -> impl Iterator<Item = (&'static str, Vec<i32>)> {
+    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+    for (partition, _) in holdings.iter().filter(|(_, held_as)| **held_as == role) {
+        topics.entry(partition.topic).or_default().push(partition.index);
+    }
+    topics.into_iter()
+}

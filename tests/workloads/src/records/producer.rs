@@ -1,0 +1,177 @@
+//! A producer of one partition, without transactions.
+
+use super::ledger::{Log, SharedLedger, Topic};
+use crate::dialect::Dialect;
+use crate::requests::{ACKS_ALL, produce_to};
+use crate::{
+    Checked, ClientAction, ClientProgress, Excuse, History, ModelClient, Pace, VersionedRequest, Violation, all_succeed,
+};
+use base::{ProducerEpoch, ProducerId, Sequence, WallMillis};
+use batch::{BatchBuilder, BatchProducer};
+use bytes::Bytes;
+use wire::messages::InitProducerIdRequest;
+use wire::{ErrorCode, ResponseKind};
+
+/// After one failure in so many, the batches of an idempotent producer reach their delivery timeout.
+const EXPIRY_INTERVAL: u64 = 8;
+/// A batch with such a value takes the data plane's path for large batches.
+const LARGE_VALUE_BYTES: u64 = 20_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Guarantee {
+    /// acks=all, and each batch is repeated until it is acknowledged or expires.
+    Idempotent,
+    /// acks=all, and each batch is sent once.
+    AllReplicas,
+    /// acks=1, and each batch is sent once.
+    LeaderOnly,
+}
+
+#[derive(Debug)]
+struct SentBatch {
+    numbers: Vec<u64>,
+    bytes: Bytes,
+}
+
+#[derive(Debug)]
+pub struct Producer {
+    log: Log,
+    guarantee: Guarantee,
+    dialect: Dialect,
+    ledger: SharedLedger,
+    pace: Pace,
+    id: Option<ProducerId>,
+    epoch: i16,
+    /// A batch of this epoch is acknowledged.
+    is_epoch_known: bool,
+    sequence: i32,
+    unacknowledged: Vec<SentBatch>,
+    /// The base offset of the last batch that acks=all has confirmed.
+    last_offset: Option<i64>,
+    is_done: bool,
+}
+
+impl Producer {
+    pub fn new(log: Log, guarantee: Guarantee, dialect: Dialect, ledger: SharedLedger, pace: Pace) -> Producer {
+        Producer {
+            log,
+            guarantee,
+            dialect,
+            ledger,
+            pace,
+            id: None,
+            epoch: 0,
+            is_epoch_known: false,
+            sequence: 0,
+            unacknowledged: Vec::new(),
+            last_offset: None,
+            is_done: false,
+        }
+    }
+
+    fn add_batch(&mut self, wall: WallMillis) {
+        let random = &mut self.pace.random;
+        let mut builder = BatchBuilder::new();
+        if let Some(id) = self.id {
+            builder.producer(BatchProducer {
+                id,
+                epoch: ProducerEpoch(self.epoch),
+                base_sequence: Some(Sequence(self.sequence)),
+            });
+        }
+        let mut numbers = Vec::new();
+        let records_max = if random.chance(1, 5) { 30 } else { 3 };
+        for _ in 0..=random.below(records_max) {
+            let padding = if random.chance(1, 300) { LARGE_VALUE_BYTES } else { random.below(40) };
+            let record = self.ledger.lock().new_record(self.log, padding as usize);
+            builder.append(wall, Some(&record.key), Some(&record.value), &[]);
+            numbers.push(record.number);
+            self.sequence += 1;
+        }
+        self.unacknowledged.push(SentBatch { numbers, bytes: builder.build().into() });
+    }
+
+    /// The batches may be stored or not. So the sequences begin anew, in an epoch that no coordinator has given out.
+    fn give_up(&mut self, history: &mut History) {
+        history.count("epochs bumped by an idempotent producer");
+        self.unacknowledged.clear();
+        self.epoch += 1;
+        self.is_epoch_known = false;
+        self.sequence = 0;
+    }
+
+    fn on_acknowledged(&mut self, batch: &SentBatch, offset: i64, history: &mut History) -> Checked<()> {
+        if self.guarantee == Guarantee::LeaderOnly {
+            history.excuse(if self.log.topic == Topic::Unclean { Excuse::UNCLEAN_TOPIC } else { Excuse::LEADER_ONLY });
+            return Ok(());
+        }
+        history.count("batches acknowledged with acks=all");
+        self.is_epoch_known = true;
+        let mut ledger = self.ledger.lock();
+        batch
+            .numbers
+            .iter()
+            .zip(offset..)
+            .try_for_each(|(number, offset)| ledger.on_committed(self.log, *number, offset))
+    }
+}
+
+impl ModelClient for Producer {
+    fn next_action(&mut self, history: &mut History) -> ClientAction {
+        if self.is_done {
+            return ClientAction::Done;
+        }
+        if self.guarantee == Guarantee::Idempotent && self.id.is_none() {
+            let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
+            return ClientAction::Send(vec![VersionedRequest::new(4, request)]);
+        }
+        if self.unacknowledged.is_empty() {
+            if let Some(pause) = self.pace.pause() {
+                return pause;
+            }
+            // A partition takes any first sequence from a new producer, and the cleaner keeps only its last batch.
+            let may_pipeline = self.is_epoch_known && self.log.topic != Topic::Keyed;
+            let in_flight_max = if may_pipeline { self.dialect.in_flight_max(self.id.is_some()) } else { 1 };
+            for _ in 0..=self.pace.random.below(in_flight_max) {
+                self.add_batch(history.now().wall);
+            }
+        }
+        let acks = if self.guarantee == Guarantee::LeaderOnly { 1 } else { ACKS_ALL };
+        let request = |batch: &SentBatch| produce_to(self.log.topic.name(), self.log.index, acks, batch.bytes.clone());
+        ClientAction::Send(self.unacknowledged.iter().map(request).collect())
+    }
+
+    fn on_responses(&mut self, responses: &[ResponseKind], history: &mut History) -> Checked<ClientProgress> {
+        if self.unacknowledged.is_empty() {
+            let [ResponseKind::InitProducerId(response)] = responses else { return Ok(ClientProgress::Retry) };
+            self.id = all_succeed("InitProducerId", [response.error_code])?.then_some(ProducerId(response.producer_id));
+            return Ok(if self.id.is_some() { ClientProgress::Made } else { ClientProgress::Retry });
+        }
+        let mut has_failed = false;
+        for (batch, response) in std::mem::take(&mut self.unacknowledged).into_iter().zip(responses) {
+            let ResponseKind::Produce(response) = response else { unreachable!("the producer has sent batches") };
+            let result = &response.responses[0].partition_responses[0];
+            let follows_gap = has_failed && result.error_code == ErrorCode::OutOfOrderSequenceNumber.code();
+            if !follows_gap && all_succeed(&format!("Produce to {}", self.log), [result.error_code])? {
+                self.on_acknowledged(&batch, result.base_offset, history)?;
+            } else {
+                has_failed = true;
+            }
+            if has_failed {
+                self.unacknowledged.extend(self.id.map(|_| batch));
+            } else if self.guarantee != Guarantee::LeaderOnly
+                && self.last_offset.replace(result.base_offset) >= Some(result.base_offset)
+            {
+                return Err(Violation(format!("the batch at {} of {} is out of order", result.base_offset, self.log)));
+            }
+        }
+        if !self.unacknowledged.is_empty()
+            && self.dialect.gives_up_batches()
+            && self.pace.random.chance(1, EXPIRY_INTERVAL)
+        {
+            self.give_up(history);
+        }
+        self.is_done = history.is_ending() && !has_failed;
+        Ok(if has_failed { ClientProgress::Retry } else { ClientProgress::Made })
+    }
+}
