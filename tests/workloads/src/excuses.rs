@@ -60,3 +60,16 @@ excuses! {
     LOST_LOCK: "acknowledgements of records that were no longer acquired",
         "A lock ends with its timeout, its session or its leader.";
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_readme_lists_each_excuse() {
+        for Excuse { name, reason } in Excuse::ALL {
+            let row = format!("| {name} | {reason} |");
+            assert!(include_str!("../README.md").contains(&row), "add this row: {row}");
+        }
+    }
+}

@@ -7,6 +7,8 @@ mod conversation;
 mod deposed;
 mod routes;
 mod splitting;
+#[cfg(test)]
+mod tests;
 mod transport;
 
 pub use conversation::Conversation;

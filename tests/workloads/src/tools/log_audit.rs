@@ -208,3 +208,39 @@ impl ModelClient for LogAudit {
         Ok(ClientProgress::Made)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::WallMillis;
+    use batch::BatchBuilder;
+    use wire::messages::ListOffsetsResponse;
+    use wire::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
+
+    fn listed(offset: i64) -> ResponseKind {
+        let partitions = vec![ListOffsetsPartitionResponse { offset, ..Default::default() }];
+        let topics = vec![ListOffsetsTopicResponse { partitions, ..Default::default() }];
+        ListOffsetsResponse { topics, ..Default::default() }.into()
+    }
+
+    #[test]
+    fn a_gap_is_noted_and_a_repeated_batch_fails() {
+        let mut batch = BatchBuilder::new().append(WallMillis(0), None, None, &[]).build();
+        batch[..8].copy_from_slice(&1i64.to_be_bytes());
+        let data = PartitionData { records: Some(batch.into()), ..Default::default() };
+        let mut log = ReadLog { unread: Some(0..5), ..ReadLog::default() };
+        assert_eq!(log.on_fetched(&data), Ok(true));
+        assert_eq!(log.first_gap, Some(0));
+        assert!(log.on_fetched(&data).is_err());
+    }
+
+    #[test]
+    fn only_a_new_log_start_explains_an_offset_out_of_range() {
+        for (log_start, is_explained) in [(2, false), (3, true)] {
+            let mut log = ReadLog { unread: Some(2..5), ..ReadLog::default() };
+            let data = PartitionData { error_code: ErrorCode::OffsetOutOfRange.code(), ..Default::default() };
+            assert_eq!(log.on_fetched(&data), Ok(false));
+            assert_eq!(log.on_responses(&[listed(log_start), listed(5)]).is_ok(), is_explained);
+        }
+    }
+}
