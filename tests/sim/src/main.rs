@@ -1,118 +1,178 @@
 //! Runs one seed of the simulation, or many.
 
-use clap::Parser;
-use pollux_sim::{ClusterCampaign, SimOutcome, Trace};
-use std::panic::AssertUnwindSafe;
+use clap::{Args, Parser};
+use pollux_sim::{Campaign, Feature, MistakeSearch, Preset, SimOutcome, play_seeds, run_cluster_seed, without_panic};
+use std::hash::{BuildHasher, RandomState};
+use std::io::IsTerminal;
+use std::num::NonZeroUsize;
+use std::ops::Range;
 use std::process::ExitCode;
+use workloads::Violation;
 
-/// Runs the data plane in the simulator.
+/// So many digits of a commit's hash make a seed.
+const HASH_DIGITS: usize = 8;
+
+/// Runs Pollux on simulated devices, networks and clocks. Without a preset, it runs one data plane alone.
 #[derive(Parser)]
 struct Arguments {
-    /// The first seed. From 12000000000 on, clients use TCP over a simulated port
-    #[arg(long, default_value_t = 1)]
+    /// The first seed: a number, or the hash of a commit. Without a preset, from 12000000000 on, clients use TCP over
+    /// a simulated port
+    #[arg(long, default_value = "1", value_parser = parse_seed)]
     seed: u64,
+    /// Begin at a random seed
+    #[arg(long, conflicts_with = "seed")]
+    fresh: bool,
     /// The number of seeds
     #[arg(long, default_value_t = 1)]
     count: u64,
-    /// Steps of each seed
-    #[arg(long, default_value_t = 20_000)]
+    /// The number of seeds that run at the same time
+    #[arg(long, default_value = "1", conflicts_with_all = ["verbose", "find"])]
+    jobs: NonZeroUsize,
+    /// Steps of each seed without a preset
+    #[arg(long, default_value_t = 20_000, conflicts_with = "preset")]
     steps: u64,
-    /// Print the log
-    #[arg(long)]
-    verbose: bool,
     /// Run without faults
-    #[arg(long)]
+    #[arg(long, conflicts_with = "preset")]
     plain: bool,
     /// Run each seed twice and compare the traces
     #[arg(long)]
     twice: bool,
-    /// Run transactions, with the real control plane. Their seeds have a fixed length
-    #[arg(long, conflicts_with_all = ["plain", "steps"])]
-    transactions: bool,
-    /// Run a cluster of several nodes. Each seed has 60 simulated seconds of faults
-    #[arg(long, conflicts_with_all = ["plain", "steps", "transactions"])]
-    cluster: bool,
-    /// Run consumer groups and streams groups on one or three nodes. Each seed has 30 simulated seconds of faults
-    #[arg(long, conflicts_with_all = ["plain", "steps", "transactions", "cluster"])]
-    groups: bool,
-    /// Run share groups on one or three nodes. Each seed has 15 simulated seconds of faults
-    #[arg(long, conflicts_with_all = ["plain", "steps", "transactions", "cluster", "groups"])]
-    share: bool,
-    /// Run a cluster with tiered storage. Each seed has 15 simulated seconds of faults
-    #[arg(long, conflicts_with_all = ["plain", "steps", "transactions", "cluster", "groups", "share"])]
-    tier: bool,
-    /// Run a cluster whose voters change, and whose devices decay or are lost. Each seed has 20 simulated seconds of
-    /// faults
-    #[arg(long, conflicts_with_all = ["plain", "steps", "transactions", "cluster", "groups", "share", "tier"])]
-    upkeep: bool,
-    /// With --verbose and one of the flags from --transactions on: also print every request, response and link message
+    /// Make this deliberate mistake, and stop at the first seed that finds it
+    #[arg(long, value_name = "MISTAKE", requires = "preset", value_parser = MistakeSearch::named)]
+    find: Option<MistakeSearch>,
+    /// Print the log
+    #[arg(long)]
+    verbose: bool,
+    /// With --verbose and a preset: also print every request, response and link message
     #[arg(long)]
     messages: bool,
+    #[command(flatten, next_help_heading = "Presets")]
+    flags: PresetFlags,
 }
 
-/// Runs a seed and prints its result. Panics if it fails.
-fn run(arguments: &Arguments, seed: u64) -> Trace {
-    if arguments.transactions {
-        let outcome = pollux_sim::run_transaction_seed(seed).unwrap_or_else(|violation| panic!("{violation}"));
-        println!("seed {seed}: {outcome:?}");
-        return outcome.trace;
+#[derive(Args)]
+#[group(id = "preset", multiple = false)]
+struct PresetFlags {
+    /// A cluster with the features that the seed draws
+    #[arg(long)]
+    mixed: bool,
+    /// A cluster with these features, separated by commas
+    #[arg(long, value_delimiter = ',')]
+    features: Vec<Feature>,
+    /// A cluster with faults that aim at replication
+    #[arg(long)]
+    cluster: bool,
+    /// Transactions on one node
+    #[arg(long)]
+    transactions: bool,
+    /// Classic, consumer and streams groups on one or three nodes
+    #[arg(long)]
+    groups: bool,
+    /// Share groups on one or three nodes
+    #[arg(long)]
+    share: bool,
+    /// A cluster with tiered storage
+    #[arg(long)]
+    tier: bool,
+    /// A cluster whose voters change, and whose devices decay or are lost
+    #[arg(long)]
+    upkeep: bool,
+}
+
+impl PresetFlags {
+    fn preset(&self) -> Option<Preset> {
+        let presets = [
+            self.mixed.then_some(Preset::Mixed),
+            (!self.features.is_empty()).then(|| Preset::Chosen(self.features.iter().copied().collect())),
+            self.cluster.then_some(Preset::Cluster),
+            self.transactions.then_some(Preset::Transactions),
+            self.groups.then_some(Preset::Groups),
+            self.share.then_some(Preset::Share),
+            self.tier.then_some(Preset::Tier),
+            self.upkeep.then_some(Preset::Upkeep),
+        ];
+        presets.into_iter().flatten().next()
     }
-    let SimOutcome { simulated, trace, fault_counts, stats, .. } = match arguments.plain {
-        true => pollux_sim::run_plain(seed, arguments.steps),
-        false => pollux_sim::run_seed(seed, arguments.steps),
-    };
-    println!("seed {seed}: {simulated:?} {trace:?} {fault_counts:?} {stats:?}");
-    trace
 }
 
-fn run_campaign(arguments: &Arguments, mut campaign: ClusterCampaign) -> ExitCode {
-    for seed in arguments.seed..arguments.seed + arguments.count {
-        match campaign.run(seed) {
-            Ok(outcome) => {
-                println!("seed {seed}: {:.1?} {:?}", outcome.simulated, outcome.trace);
-                if arguments.twice {
-                    assert_eq!(campaign.repeat(seed), Ok(outcome), "seed {seed} repeats");
-                }
+fn parse_seed(text: &str) -> Result<u64, String> {
+    let hash = text.get(..HASH_DIGITS).filter(|_| text.bytes().all(|digit| digit.is_ascii_hexdigit()));
+    let seed = text.parse().ok().or_else(|| u64::from_str_radix(hash?, 16).ok());
+    seed.ok_or_else(|| format!("give a number, or at least {HASH_DIGITS} digits of a commit's hash"))
+}
+
+/// Returns whether all seeds have passed.
+fn run_single_node(arguments: &Arguments, seeds: Range<u64>) -> bool {
+    let run = if arguments.plain { pollux_sim::run_plain } else { pollux_sim::run_seed };
+    let play = |seed| {
+        without_panic(|| {
+            let SimOutcome { simulated, trace, fault_counts, stats, .. } = run(seed, arguments.steps);
+            if arguments.twice && run(seed, arguments.steps).trace != trace {
+                return Err(Violation("to repeat".to_owned()));
             }
+            Ok(format!("{simulated:?} {trace:?} {fault_counts:?} {stats:?}"))
+        })
+    };
+    let mut failed = Vec::new();
+    play_seeds(seeds, arguments.jobs, play, |seed, result| match result {
+        Ok(summary) => println!("seed {seed}: {summary}"),
+        Err(violation) => {
+            println!("seed {seed} failed {violation}");
+            failed.push(seed);
+        }
+    });
+    println!("failed: {failed:?}");
+    failed.is_empty()
+}
+
+/// Returns whether the campaign has passed.
+fn run_campaign(arguments: &Arguments, preset: &Preset, seeds: Range<u64>) -> bool {
+    let play = |seed| {
+        let outcome = run_cluster_seed(preset, seed)?;
+        if arguments.twice && run_cluster_seed(preset, seed)? != outcome {
+            return Err(Violation("to repeat".to_owned()));
+        }
+        Ok(outcome)
+    };
+    let mut campaign = Campaign::begin(preset.clone());
+    play_seeds(seeds, arguments.jobs, play, |seed, result| {
+        campaign.add(seed, &result);
+        match result {
+            Ok(run) => println!("seed {seed}: {:.1?} {:?} {:?}", run.simulated, run.trace, run.active_features()),
             Err(violation) => println!("seed {seed} failed {violation}"),
         }
-    }
+    });
     println!("{campaign}");
-    if campaign.has_passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    campaign.has_passed()
+}
+
+/// Returns whether a seed fails with the mistake, and passes without it.
+fn find_mistake(search: MistakeSearch, preset: &Preset, seeds: Range<u64>) -> bool {
+    for seed in seeds {
+        let Some(violation) = search.try_seed(preset, seed) else { continue };
+        println!("seed {seed} finds {:?} {violation}", search.mistake);
+        return run_cluster_seed(preset, seed).inspect_err(|other| println!("it also fails without, {other}")).is_ok();
+    }
+    println!("no seed finds {:?}; raise --count, or try another preset", search.mistake);
+    false
 }
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     if arguments.verbose {
         let level = if arguments.messages { tracing::Level::TRACE } else { tracing::Level::DEBUG };
-        tracing_subscriber::fmt().without_time().log_internal_errors(false).with_max_level(level).init();
+        let log = tracing_subscriber::fmt().without_time().with_ansi(std::io::stdout().is_terminal());
+        log.log_internal_errors(false).with_max_level(level).init();
     }
-    if arguments.cluster {
-        return run_campaign(&arguments, ClusterCampaign::begin());
-    }
-    if arguments.groups {
-        return run_campaign(&arguments, pollux_sim::group_campaign());
-    }
-    if arguments.share {
-        return run_campaign(&arguments, pollux_sim::share_campaign());
-    }
-    if arguments.tier {
-        return run_campaign(&arguments, pollux_sim::tier_campaign());
-    }
-    if arguments.upkeep {
-        return run_campaign(&arguments, pollux_sim::upkeep_campaign());
-    }
-    let mut failed = Vec::new();
-    for seed in arguments.seed..arguments.seed + arguments.count {
-        match std::panic::catch_unwind(AssertUnwindSafe(|| run(&arguments, seed))) {
-            Ok(trace) if arguments.twice => assert_eq!(run(&arguments, seed), trace, "seed {seed} repeats"),
-            Ok(_) => {}
-            Err(_) => {
-                println!("seed {seed} failed");
-                failed.push(seed);
-            }
-        }
-    }
-    println!("failed: {failed:?}");
-    if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    let first = if arguments.fresh { u64::from(RandomState::new().hash_one(()) as u32) } else { arguments.seed };
+    let Some(end) = first.checked_add(arguments.count) else {
+        eprintln!("the seeds must stay below {}; lower --seed or --count", u64::MAX);
+        return ExitCode::FAILURE;
+    };
+    let has_passed = match (arguments.flags.preset(), arguments.find) {
+        (None, _) => run_single_node(&arguments, first..end),
+        (Some(preset), None) => run_campaign(&arguments, &preset, first..end),
+        (Some(preset), Some(search)) => find_mistake(search, &preset, first..end),
+    };
+    if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

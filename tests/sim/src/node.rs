@@ -206,8 +206,13 @@ impl<D: Disk> Node<D> {
 
     /// The sum of a counter over all cores and all runs.
     pub fn total(&self, counter: Counter) -> u64 {
-        let present = if let State::Running { readings, .. } = &self.state { &readings[..] } else { &[] };
-        self.past_readings.iter().chain(present).map(|core| core.get(counter)).sum()
+        self.past_readings.iter().map(|core| core.get(counter)).sum::<u64>() + self.present(counter)
+    }
+
+    /// The sum of a counter over the cores that run now.
+    pub fn present(&self, counter: Counter) -> u64 {
+        let State::Running { readings, .. } = &self.state else { return 0 };
+        readings.iter().map(|core| core.get(counter)).sum()
     }
 
     /// The store of each core, while the node runs.

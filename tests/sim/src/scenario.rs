@@ -2,6 +2,7 @@
 
 pub use workloads::pick;
 
+use crate::trace::Trace;
 use base::{Monotonic, Now, Random, WallMillis};
 use net::sim::SimFaults;
 use nvme_device::sim::{FaultPlan, PerMillion};
@@ -52,3 +53,13 @@ pub fn some_faults(random: &mut Random, durability: Durability) -> FaultPlan {
     faults
 }
 
+/// The random numbers of one subject in a seed. They stay the same when another subject draws more or fewer.
+pub fn stream(seed: u64, subject: &str) -> Random {
+    let mut name = Trace::default();
+    name.bytes(subject.as_bytes());
+    Random::from_seed(Random::from_seed(seed).next_u64() ^ name.0)
+}
+
+pub fn fork(random: &mut Random) -> Random {
+    Random::from_seed(random.next_u64())
+}

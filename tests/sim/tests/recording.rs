@@ -8,11 +8,8 @@
 //!     cargo test --profile ci -p pollux-sim --test main recording -- --nocapture
 //! ```
 
+use crate::seeds::number;
 use std::time::{Duration, Instant};
-
-fn number(name: &str, default: u64) -> u64 {
-    std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(default)
-}
 
 #[test]
 fn whatever_clients_were_told_is_there_after_a_power_cut_at_any_moment() {

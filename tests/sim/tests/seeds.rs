@@ -1,4 +1,4 @@
-//! New seeds, and the seeds that failed before. `POLLUX_SIM_SEEDS` sets how many new seeds run at least, and
+//! The seeds of the single node. `POLLUX_SIM_SEEDS` sets how many new seeds run at least, and
 //! `POLLUX_SIM_SECONDS` for how long more of them follow. `POLLUX_SIM_FIRST` sets the first seed, `POLLUX_SIM_STEPS`
 //! the length of each. Half as many seeds run over a port, and as many with compacted topics. A run counts what it is
 //! there to show, and a count of zero fails it.
@@ -33,19 +33,6 @@ pub fn number(name: &str, default: u64) -> u64 {
     }
 }
 
-/// Reads lines with a seed, its steps and the fault that it showed. `#` starts a comment. The seeds that showed a fault
-/// of the harness count only with `POLLUX_SIM_HARNESS_SEEDS=1`.
-fn failed_before() -> Vec<(u64, u64)> {
-    let lines = include_str!("../seeds/failed.txt").lines().filter(|line| !line.starts_with('#') && !line.is_empty());
-    let read = |line: &str| {
-        let mut words = line.split_whitespace().map(str::parse);
-        let mut next = || words.next().and_then(Result::ok).unwrap_or_else(|| panic!("not a seed: {line}"));
-        (next(), next())
-    };
-    let with_harness = number("POLLUX_SIM_HARNESS_SEEDS", 0) != 0;
-    lines.filter(|line| with_harness || !line.contains(" the harness: ")).map(read).collect()
-}
-
 /// Runs the seeds. Returns how often each kind of event occurred.
 fn run_all(seeds: impl Iterator<Item = (u64, u64)>) -> BTreeMap<&'static str, u64> {
     let (mut failed, mut counts) = (Vec::new(), BTreeMap::new());
@@ -64,13 +51,6 @@ fn run_all(seeds: impl Iterator<Item = (u64, u64)>) -> BTreeMap<&'static str, u6
     }
     assert!(failed.is_empty(), "sim --seed N --steps M repeats these: {failed:?}");
     counts
-}
-
-#[test]
-fn seeds_that_failed_before() {
-    let seeds = failed_before();
-    assert!(!seeds.is_empty(), "there is a list of them");
-    run_all(seeds.into_iter());
 }
 
 /// Runs new seeds, whose numbers are higher by `offset`. Returns how many have run, and how often each event occurred.

@@ -101,6 +101,10 @@ impl Participant {
         Participant { name: name.into(), ..Participant::from(Box::new(client) as Box<dyn ModelClient>) }
     }
 
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
     pub(crate) fn speaking(self, dialect: Dialect) -> Participant {
         Participant { dialect, ..self }
     }

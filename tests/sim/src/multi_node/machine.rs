@@ -11,7 +11,7 @@ use crate::dns::NameServer;
 use crate::node::{Node, NodeOptions};
 use crate::processes::{ControlProcess, DataProcess, MetadataDisk, Objects, StoreClient, StoreTrouble, TierProcess};
 use base::{Monotonic, NodeId, Now, Random, Uuid};
-use net::sim::SimNetwork;
+use net::sim::{SimFaults, SimNetwork};
 use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, InitialUser, TierEvent};
 use nvme_device::sim::FaultPlan;
 use std::time::Duration;
@@ -35,6 +35,8 @@ pub struct Machine {
     data_paused_until: Monotonic,
     /// When the device works again.
     device_heals_at: Option<Monotonic>,
+    /// What it has then.
+    usual_device_faults: FaultPlan,
     control: ControlProcess,
     control_sockets: ControlSockets,
     initial_users: Vec<InitialUser>,
@@ -72,15 +74,20 @@ impl Machine {
         let metadata = MetadataDisk::formatted(&scenario.format_steps(id, now));
         let control_sockets = ControlSockets::new(Host::Node(id), &settings, name_server.clone());
         let options = ControlPlaneOptions { node: id, settings };
+        let mut control = ControlProcess::new(options, metadata, network.clone(), seed(), now);
+        if data.is_none() {
+            control.stay_without_link();
+        }
         Machine {
             id,
             clock,
             data,
-            data_sockets: DataSockets::new(Host::Node(id), network.clone()),
+            data_sockets: DataSockets::new(Host::Node(id), network),
             data_wakes_at: Some(Monotonic::ZERO),
             data_paused_until: Monotonic::ZERO,
             device_heals_at: None,
-            control: ControlProcess::new(options, metadata, network, seed(), now),
+            usual_device_faults: FaultPlan::none(),
+            control,
             control_sockets,
             initial_users: scenario.security.initial_users().to_vec(),
             control_paused_until: Monotonic::ZERO,
@@ -174,7 +181,7 @@ impl Machine {
             return Ok(Some(self.data_paused_until));
         }
         if self.device_heals_at.take_if(|at| *at <= time).is_some() {
-            data.set_device_faults(FaultPlan::none());
+            data.set_device_faults(self.usual_device_faults.clone());
         }
         let now = self.clock.read(time);
         let has_worked = data.turn(now, observer.situations())?;
@@ -324,6 +331,14 @@ impl Machine {
             return Ok(());
         }
         self.control.stop(self.control_now(time), &mut observer.link_of(self.id))
+    }
+
+    pub fn set_usual_faults(&mut self, device: FaultPlan, sockets: SimFaults) {
+        if let Some(data) = &mut self.data {
+            data.set_device_faults(device.clone());
+            data.node().network.set_faults(sockets);
+            self.usual_device_faults = device;
+        }
     }
 
     pub fn disturb_device(&mut self, faults: FaultPlan, until: Monotonic) {

@@ -1,7 +1,6 @@
 //! A whole cluster under faults: several machines with both real planes, the network between them, and clients that
-//! find their brokers as Kafka's do. CLUSTER.md lists the faults and the checks.
+//! find their brokers as Kafka's do. tests/sim/README.md lists the faults and the checks.
 
-mod campaign;
 mod checks;
 mod clock;
 pub(crate) mod fabric;
@@ -10,22 +9,18 @@ mod machine;
 pub(crate) mod probe;
 mod scenario;
 pub(crate) mod security;
-mod simulation;
 mod sockets;
 mod transport;
 mod world;
 
 pub use crate::dns::host_name;
-pub use campaign::ClusterCampaign;
-pub use checks::{DOOMED, FLEETING, Log, LogMarks, SharedLedger, TierTask, Topic};
+pub use checks::{LogMarks, TierTask, audit_replicas};
 pub use clock::true_wall;
-pub use fabric::{CONTROLLER_PORT, Host};
-pub use faults::{Faults, fault_names};
+pub use fabric::{CONTROLLER_PORT, RETRANSMISSION_MAX, Weather};
+pub use faults::{Fault, Faults, fault_names};
 pub use machine::Machine;
-pub use scenario::{CONTROLLER_LISTENER, ClusterScenario, directory_of, node_ids};
-pub use simulation::{ClusterOutcome, audit_cluster, end_workload, run_cluster_seed, run_world, set_up_cluster};
-pub use workloads::Shared;
-pub use world::{World, index_of};
+pub use scenario::{CONTROLLER_LISTENER, ClusterScenario, Restart, node_ids};
+pub use world::{Roster, World, index_of};
 
 /// For tests that script a cluster. As unit tests, they would have the whole node compiled a second time.
 pub mod cluster_parts {

@@ -4,21 +4,21 @@ use super::fabric::{BROKER_PORT, CONTROLLER_PORT, Weather};
 use super::security::Security;
 use crate::cluster::{CLUSTER, DIRECTORY};
 use crate::dns::{first_address, host_name};
+use crate::driver::{Feature, FeatureSet};
 use crate::node::{NodeIdentity, NodeOptions};
 use crate::scenario::{pick, small_store};
 use base::{BLOCK_SIZE, NodeId, Now, Random, Uuid};
 use net::sim::SimFaults;
 use node::InitialVoter;
-use nvme_device::sim::{Latency, SimOptions};
+use nvme_device::sim::{FaultPlan, Latency, SimOptions};
 use nvme_log::{Durability, OpenOptions, StoreOptions};
 use settings::{BrokerSettings, NodeConfig};
+use std::collections::BTreeMap;
 use std::time::Duration;
-use workloads::{TransactionProtocol, TransactionalIdOptions, WorkloadOptions};
+use workloads::{TransactionProtocol, TransactionalIdOptions, WorkloadOptions, WorkloadSite};
 
 pub const CONTROLLER_LISTENER: &str = "CONTROLLER";
 pub const REPLICAS: usize = 3;
-/// Partitions of each of the two internal topics.
-pub const COORDINATOR_PARTITIONS: u32 = 2;
 const DISK_BYTES: u64 = 128 << 20;
 /// Longer than a run.
 const LONG_TRANSACTION_TIMEOUT: Duration = Duration::from_secs(900);
@@ -39,12 +39,36 @@ const LAYOUTS: [Layout; 7] = [
     Layout { voters: &[1, 2, 3, 4, 5], brokers: &[1, 2, 3] },
 ];
 
-#[derive(Debug)]
+/// A small scenario has three nodes if its seed is a multiple of this number.
+const CLUSTER_INTERVAL: u64 = 4;
+
+/// How all nodes end between the two audits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Restart {
+    Kill,
+    PowerCut,
+}
+
+#[derive(Clone, Debug)]
 pub struct ClusterScenario {
     pub seed: u64,
+    pub features: FeatureSet,
+    /// The faults last at least so long, and have at least `strikes_min` strikes.
+    pub fault_time: Duration,
+    pub strikes_min: usize,
+    pub has_late_verifications: bool,
+    pub last_restart: Option<Restart>,
+    /// The clients of a lone node retry quickly, and no fault may cost them an answer on an open connection.
+    pub answers_every_request: bool,
+    /// The partitions of each coordinator's topic.
+    pub coordinator_partitions: u32,
     pub voters: Vec<NodeId>,
     /// Controllers that are no voters at first.
     pub spare_controllers: Vec<NodeId>,
+    /// These stay voters. A removal may take effect late, and the quorum must still outvote a wiped node then.
+    pub steady_voters: Vec<NodeId>,
+    /// This node may lose its metadata together with its device.
+    pub wipeable: Option<NodeId>,
     /// The controllers have `controller.quorum.auto.join.enable`.
     pub joins_automatically: bool,
     pub brokers: Vec<NodeId>,
@@ -54,13 +78,16 @@ pub struct ClusterScenario {
     pub disk: SimOptions,
     pub store: StoreOptions,
     pub sockets: SimFaults,
+    /// These two last as long as the other faults.
+    pub usual_device_faults: FaultPlan,
+    pub usual_socket_faults: Option<SimFaults>,
     pub weather: Weather,
     /// Otherwise the nodes know each other by their addresses.
     pub has_host_names: bool,
     /// Turns count towards the quota of request time.
     pub has_timed_turns: bool,
     pub security: Security,
-    /// Settings that all nodes have.
+    /// Settings that all nodes have. Of two with the same key, the later one wins.
     pub settings: Vec<String>,
     pub session_timeout: Duration,
     pub workload: WorkloadOptions,
@@ -73,6 +100,17 @@ impl ClusterScenario {
     pub fn plain() -> ClusterScenario {
         ClusterScenario {
             seed: 0,
+            features: FeatureSet::new(),
+            fault_time: Duration::ZERO,
+            strikes_min: 0,
+            has_late_verifications: false,
+            last_restart: None,
+            answers_every_request: false,
+            coordinator_partitions: 2,
+            steady_voters: Vec::new(),
+            wipeable: None,
+            usual_device_faults: FaultPlan::none(),
+            usual_socket_faults: None,
             tier: None,
             voters: node_ids(LAYOUTS[0].voters),
             spare_controllers: Vec::new(),
@@ -130,6 +168,33 @@ impl ClusterScenario {
         scenario
     }
 
+    /// One node or three. One node costs much less time.
+    pub fn small(seed: u64, random: &mut Random) -> ClusterScenario {
+        let mut scenario = ClusterScenario { seed, last_restart: Some(Restart::Kill), ..ClusterScenario::plain() };
+        if seed.is_multiple_of(CLUSTER_INTERVAL) {
+            scenario.store.durability = pick(random, &[Durability::Flush, Durability::Cache]);
+        } else {
+            scenario.brokers = vec![NodeId(1)];
+            scenario.voters = vec![NodeId(1)];
+            scenario.cores_max = pick(random, &[1, 1, 2]);
+            scenario.store.durability = Durability::Flush;
+        }
+        scenario.disk.volatile_write_cache = true;
+        // With slow flushes, many requests meet records that are not yet committed.
+        scenario.disk.latency.flush = Duration::from_micros(pick(random, &[400, 8000, 30_000]));
+        scenario.weather.jitter = Duration::from_micros(pick(random, &[50, 10_000]));
+        scenario.shorten_timeouts(random);
+        scenario
+    }
+
+    pub fn with_some_layout(self, has_separate_controllers: bool, random: &mut Random) -> ClusterScenario {
+        let is_separate = |layout: &Layout| layout.voters.iter().any(|voter| !layout.brokers.contains(voter));
+        let fitting = LAYOUTS.iter().filter(|layout| is_separate(layout) == has_separate_controllers);
+        let Layout { voters, brokers } = pick(random, &Vec::from_iter(fitting));
+        let wipeable = brokers.iter().find(|broker| !voters.contains(broker)).copied().map(NodeId);
+        ClusterScenario { voters: node_ids(voters), brokers: node_ids(brokers), wipeable, ..self }
+    }
+
     fn vary_settings(&mut self, random: &mut Random) {
         let load_buffer = pick(random, &[2000, 1 << 20]);
         self.settings.extend([
@@ -139,7 +204,6 @@ impl ClusterScenario {
             format!("replica.fetch.response.max.bytes={}", pick(random, &[3000, 10 << 20, 10 << 20])),
             format!("leader.imbalance.check.interval.seconds={}", pick(random, &[3, 300])),
             "log.cleaner.backoff.ms=2000".to_owned(),
-            "transaction.abort.timed.out.transaction.cleanup.interval.ms=1000".to_owned(),
         ]);
         if random.chance(1, 2) {
             self.settings.extend([
@@ -150,7 +214,7 @@ impl ClusterScenario {
         }
     }
 
-    pub fn shorten_timeouts(&mut self, random: &mut Random) {
+    fn shorten_timeouts(&mut self, random: &mut Random) {
         self.session_timeout = Duration::from_millis(pick(random, &[1500, 3000]));
         self.settings.extend([
             format!("broker.heartbeat.interval.ms={}", self.session_timeout.as_millis() / 4),
@@ -171,6 +235,24 @@ impl ClusterScenario {
         }
         if random.chance(1, 2) {
             workload.internal_topic_settings.push(("segment.ms", "3000".to_owned()));
+        }
+    }
+
+    pub fn has(&self, feature: Feature) -> bool {
+        self.features.contains(&feature)
+    }
+
+    pub fn has_transactions(&self) -> bool {
+        self.has(Feature::TransactionsV1) || self.has(Feature::TransactionsV2)
+    }
+
+    pub fn site(&self) -> WorkloadSite {
+        WorkloadSite {
+            brokers: self.brokers.clone(),
+            coordinator_partitions: self.coordinator_partitions,
+            time_with_faults: self.fault_time,
+            pause_max: self.workload.pause_max,
+            moves_replicas: true,
         }
     }
 
@@ -200,7 +282,6 @@ impl ClusterScenario {
             roles.push("controller");
             listeners.push(format!("{CONTROLLER_LISTENER}://{host}:{CONTROLLER_PORT}"));
         }
-        let replicas = REPLICAS.min(self.brokers.len());
         let mut settings = vec![
             format!("node.id={}", node.0),
             format!("process.roles={}", roles.join(",")),
@@ -209,12 +290,11 @@ impl ClusterScenario {
             self.quorum_setting(),
             format!("controller.quorum.auto.join.enable={}", is_controller && self.joins_automatically),
             format!("broker.session.timeout.ms={}", self.session_timeout.as_millis()),
-            format!("default.replication.factor={replicas}"),
-            format!("min.insync.replicas={}", replicas / 2 + 1),
-            format!("offsets.topic.num.partitions={COORDINATOR_PARTITIONS}"),
-            format!("transaction.state.log.num.partitions={COORDINATOR_PARTITIONS}"),
         ];
-        settings.extend_from_slice(&self.settings);
+        settings.extend(self.site().broker_settings());
+        let by_key: BTreeMap<_, _> =
+            settings.iter().chain(&self.settings).map(|line| (line.split('=').next(), line)).collect();
+        let settings: Vec<String> = by_key.into_values().cloned().collect();
         NodeConfig::laptop(&settings).unwrap_or_else(|error| panic!("the settings are invalid: {error}")).broker
     }
 

@@ -5,37 +5,53 @@ use super::clock::true_wall;
 use super::fabric::{BROKER_PORT, Delivery, Fabric, Host, Packet};
 use super::machine::Machine;
 use super::probe::{Probe, ProbeHost, Sight, Steered};
-use super::scenario::{COORDINATOR_PARTITIONS, ClusterScenario};
+use super::scenario::{ClusterScenario, directory_of};
 use super::transport::FabricTransport;
 use crate::dns::{NameServer, host_name};
-use crate::processes::Objects;
+use crate::processes::{LinkWatcher, Objects};
+use crate::scenario::stream;
 use crate::trace::Trace;
-use base::{Monotonic, NodeId, Now, Random};
+use base::{Monotonic, NodeId, Now, PartitionId, Random, Uuid};
 use counters::Counter;
 use nvme_log::Durability;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
+use std::rc::Rc;
 use std::time::Duration;
-use workloads::{Carrier, CarrierOptions, Checked, History, ModelClient, Participant, Violation};
+use workloads::records::SharedLedger;
+use workloads::{Carrier, CarrierOptions, Checked, History, ModelClient, Participant, Shared, Violation};
 
 /// Without faults, the cluster must reach each goal within this time.
 const PATIENCE: Duration = Duration::from_secs(90);
-/// How often the loop asks whether a goal is reached, and looks at the state of the control planes.
+/// How often the loop asks whether a goal is reached.
+const GOAL_INTERVAL: Duration = Duration::from_millis(20);
+/// How often it looks at the state of the control planes.
 const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
+/// No fault holds a request to a lone node for so long.
+const LONE_REQUEST_TIME_MAX: Duration = Duration::from_secs(40);
+
+/// The present id of each controller's metadata directory.
+pub type Roster = Shared<BTreeMap<NodeId, Uuid>>;
+
 pub struct World {
+    pub scenario: Rc<ClusterScenario>,
     pub machines: Vec<Machine>,
     pub fabric: Fabric,
     pub observer: Observer,
     pub history: History,
     pub objects: Objects,
+    /// The ledger of the workload of records.
+    pub records: SharedLedger,
+    pub roster: Roster,
+    /// The most that any wall clock has been ahead.
+    skew_max_ms: Shared<i64>,
     carrier_options: CarrierOptions,
     clients: Vec<Carrier>,
     probes: Vec<ProbeHost>,
     has_random_bytes: bool,
     /// No client has work before this time.
     clients_wake_at: Monotonic,
-    random: Random,
     time: Monotonic,
     next_look: Monotonic,
     /// How much earlier than in true time a transaction may have timed out, because of the wall clocks.
@@ -54,13 +70,27 @@ pub fn index_of(node: NodeId) -> usize {
     node.0 as usize - 1
 }
 
+fn carrier_options(scenario: &ClusterScenario) -> CarrierOptions {
+    let bootstrap = scenario.brokers.iter().map(|id| (*id, (host_name(*id), BROKER_PORT))).collect();
+    let mut options = CarrierOptions::new(bootstrap, scenario.coordinator_partitions);
+    options.login = scenario.security.workload_login();
+    if scenario.answers_every_request {
+        // Only a client with this id may write to internal topics.
+        options.client_id = Some("__admin_client");
+        options.is_direct = true;
+        options.request_timeout = LONE_REQUEST_TIME_MAX;
+        options.backoff_min = Duration::from_millis(4);
+        options.backoff_max = Duration::from_millis(300);
+        options.idle_interval = Duration::from_millis(2);
+    }
+    options
+}
+
 impl World {
     pub fn new(scenario: &ClusterScenario, mut random: Random) -> World {
         let mut seed = || Random::from_seed(random.next_u64());
         let objects = Objects::default();
         let names = NameServer::default();
-        let bootstrap = scenario.brokers.iter().map(|id| (*id, (host_name(*id), BROKER_PORT))).collect();
-        let login = scenario.security.workload_login();
         World {
             machines: scenario
                 .nodes()
@@ -71,16 +101,19 @@ impl World {
             fabric: Fabric::new(scenario.weather, names, seed()),
             observer: Observer::default(),
             history: History::new(&scenario.workload),
-            carrier_options: CarrierOptions { login, ..CarrierOptions::new(bootstrap, COORDINATOR_PARTITIONS) },
+            carrier_options: carrier_options(scenario),
+            scenario: Rc::new(scenario.clone()),
+            records: SharedLedger::default(),
+            roster: Roster::new(scenario.controllers().map(|node| (node, directory_of(node))).collect()),
+            skew_max_ms: Shared::default(),
             clients: Vec::new(),
             probes: Vec::new(),
             has_random_bytes: scenario.security.has_random_bytes(),
             clients_wake_at: Monotonic::ZERO,
-            random,
             time: Monotonic::ZERO,
             next_look: Monotonic::ZERO,
             clock_advance: Duration::ZERO,
-            calm_since: None,
+            calm_since: scenario.answers_every_request.then_some(Monotonic::ZERO),
             lossy: None,
             damaged: BTreeSet::new(),
             trace: Trace::default(),
@@ -107,7 +140,10 @@ impl World {
     }
 
     pub fn add_participant(&mut self, participant: Participant) {
-        let mut carrier = Carrier::new(participant, &self.carrier_options, Random::from_seed(self.random.next_u64()));
+        let name = participant.name();
+        let namesakes = self.clients.iter().filter(|client| client.name() == name).count();
+        let random = stream(self.scenario.seed, &format!("{name} {namesakes}"));
+        let mut carrier = Carrier::new(participant, &self.carrier_options, random);
         if let Some(since) = self.calm_since {
             carrier.expect_answers(since);
         }
@@ -124,8 +160,24 @@ impl World {
         Ok(())
     }
 
-    pub fn clients(&self) -> &[Carrier] {
-        &self.clients
+    /// Somebody has changed a client from outside.
+    pub fn wake_clients(&mut self) {
+        self.clients_wake_at = self.time;
+    }
+
+    pub(crate) fn watch_links<W: LinkWatcher + 'static>(&mut self, watcher_of: impl Fn(NodeId) -> W) {
+        self.scenario.brokers.iter().for_each(|node| self.observer.add_watcher(*node, Box::new(watcher_of(*node))));
+    }
+
+    pub fn replicas_of(&self, id: PartitionId) -> &[NodeId] {
+        self.observer.metadata().newest_state(id).map_or(&[], |state| &state.replicas)
+    }
+
+    /// Reads all logs from the device of a broker.
+    pub fn export(&self, node: NodeId) -> Checked<BTreeMap<PartitionId, Vec<u8>>> {
+        let disk = &self.machines[index_of(node)].data_plane().expect("the node is a broker").disk;
+        nvme_tools::export_all(disk.seen())
+            .map_err(|error| Violation(format!("the device of node {node} cannot be read: {error}")))
     }
 
     pub(crate) fn add_probe<P: Probe + 'static>(&mut self, probe: P) -> Steered<P> {
@@ -150,7 +202,8 @@ impl World {
 
     /// The cluster survives a loss of data on fewer nodes than `min.insync.replicas`.
     pub fn survives_loss(&self, node: NodeId) -> bool {
-        self.damaged().all(|damaged| damaged == node)
+        self.scenario.brokers.len() > 1
+            && self.damaged().all(|damaged| damaged == node)
             && (self.lossy.is_none_or(|lossy| lossy == node) || self.is_healthy())
     }
 
@@ -173,6 +226,9 @@ impl World {
     }
 
     pub fn cut_power(&mut self, node: NodeId, until: Monotonic) {
+        if self.scenario.answers_every_request {
+            self.fabric.abort_all_of(Host::Node(node));
+        }
         let machine = &mut self.machines[index_of(node)];
         machine.lose_power(until, &mut self.fabric);
         machine.wake();
@@ -191,6 +247,11 @@ impl World {
         }
     }
 
+    /// The machines start again at once.
+    pub fn cut_power_of_all_nodes(&mut self) {
+        self.scenario.nodes().into_iter().for_each(|node| self.cut_power(node, self.time));
+    }
+
     fn uses_page_cache(&self, node: NodeId) -> bool {
         self.machines[index_of(node)]
             .data_plane()
@@ -199,7 +260,21 @@ impl World {
 
     pub fn step_wall_clock(&mut self, node: NodeId, millis: i64) {
         self.machines[index_of(node)].step_wall_clock(millis);
-        self.clock_advance += Duration::from_millis(millis.unsigned_abs());
+        // In a cluster, a transaction may begin on the clock that was set back, and end on another.
+        if millis > 0 || self.machines.len() > 1 {
+            self.clock_advance += Duration::from_millis(millis.unsigned_abs());
+        }
+        self.note_skews();
+    }
+
+    pub fn report_skews_to(&mut self, most_ms: Shared<i64>) {
+        self.skew_max_ms = most_ms;
+        self.note_skews();
+    }
+
+    fn note_skews(&self) {
+        let mut most = self.skew_max_ms.lock();
+        *most = self.machines.iter().map(Machine::skew_ms).fold(*most, i64::max);
     }
 
     /// Returns whether all nodes are ready, and all replicas are in sync.
@@ -208,7 +283,19 @@ impl World {
     }
 
     pub fn run_clients(&mut self, goal: &str) -> Checked<()> {
-        self.run_until(goal, |world| world.clients.iter().all(Carrier::is_at_rest))
+        self.run_until_clients(goal, Carrier::is_at_rest)
+    }
+
+    pub fn run_until_clients(&mut self, goal: &str, has_reached: impl Fn(&Carrier) -> bool) -> Checked<()> {
+        self.run_until(goal, |world| world.clients.iter().all(&has_reached)).map_err(|Violation(what)| {
+            let late = self.clients.iter().filter(|client| !has_reached(client)).map(Carrier::name);
+            Violation(format!("{what}\n  clients without {goal}: {:?}", Vec::from_iter(late)))
+        })
+    }
+
+    /// Runs until each replica has all records of its partition, and knows that they are committed.
+    pub fn run_until_level(&mut self) -> Checked<()> {
+        self.run_until("equal replicas", |world| world.is_healthy() && world.observer.is_settled())
     }
 
     pub fn run_until(&mut self, goal: &str, mut is_reached: impl FnMut(&World) -> bool) -> Checked<()> {
@@ -220,7 +307,7 @@ impl World {
                 waiting.for_each(|client| tracing::info!(?client, "this client has not ended"));
                 return Err(Violation(format!("waited in vain for {goal}\n{}", self.describe())));
             }
-            self.run_for(LOOK_INTERVAL)?;
+            self.run_for(GOAL_INTERVAL)?;
         }
         Ok(())
     }

@@ -7,10 +7,11 @@ use base::{Monotonic, Now, Random};
 use link::{Framer, InternalAppendRefusal, ToControlPlane, ToDataplane, frame};
 use net::sim::{PeerState, SimNetwork, SimPeer};
 use node::{ControlPlane, ControlPlaneEvent, ControlPlaneJob, ControlPlaneOptions, ExitReason, NetworkWork};
+use std::cell::OnceCell;
 use std::time::Duration;
 use tier_link::ControlToTier;
 use wire::ErrorCode;
-use workloads::{Checked, Violation};
+use workloads::{Checked, Shared, Violation};
 
 const RECONNECT_PAUSE: Duration = Duration::from_millis(10);
 
@@ -21,6 +22,20 @@ pub trait LinkWatcher: std::fmt::Debug {
     fn on_sent(&mut self, message: &ToDataplane) -> Checked<()>;
 
     fn on_link_ended(&mut self);
+}
+
+impl<W: LinkWatcher> LinkWatcher for Shared<W> {
+    fn on_received(&mut self, message: &ToControlPlane) -> Checked<()> {
+        self.lock().on_received(message)
+    }
+
+    fn on_sent(&mut self, message: &ToDataplane) -> Checked<()> {
+        self.lock().on_sent(message)
+    }
+
+    fn on_link_ended(&mut self) {
+        self.lock().on_link_ended();
+    }
 }
 
 struct Link {
@@ -36,15 +51,16 @@ pub struct ControlProcess {
     random: Random,
     disk: MetadataDisk,
     plane: Option<ControlPlane>,
-    /// The next deadline of `plane`, which changes only when it handles an event.
-    deadline: Option<Monotonic>,
+    /// The next deadline of `plane`, which changes only when it handles an event. It is costly to compute.
+    deadline: OnceCell<Option<Monotonic>>,
     link: Option<Link>,
+    wants_link: bool,
     has_used_link: bool,
     network_work: Vec<NetworkWork>,
     tier_orders: Vec<ControlToTier>,
     jobs: Delayed<ControlPlaneJob>,
     refuses_appends_until: Monotonic,
-    /// The process is dead or stands still until this time.
+    /// The process is dead until this time.
     runs_from: Monotonic,
     connects_from: Monotonic,
 }
@@ -63,8 +79,9 @@ impl ControlProcess {
             random,
             disk,
             plane: None,
-            deadline: None,
+            deadline: OnceCell::new(),
             link: None,
+            wants_link: true,
             has_used_link: false,
             network_work: Vec::new(),
             tier_orders: Vec::new(),
@@ -101,7 +118,7 @@ impl ControlProcess {
     /// Kills the process. The next one starts at `until`.
     pub fn kill(&mut self, until: Monotonic) {
         self.plane = None;
-        self.deadline = None;
+        self.deadline.take();
         self.link = None;
         self.jobs.clear();
         self.tier_orders.clear();
@@ -115,9 +132,9 @@ impl ControlProcess {
         self.disk = disk;
     }
 
-    /// The process gets no CPU for a while.
-    pub fn suspend(&mut self, until: Monotonic) {
-        self.runs_from = self.runs_from.max(until);
+    /// The node has no data plane to look for.
+    pub fn stay_without_link(&mut self) {
+        self.wants_link = false;
     }
 
     /// Breaks the connection. Messages that are on their way are lost.
@@ -131,13 +148,18 @@ impl ControlProcess {
         self.handle(ControlPlaneEvent::Stop, now, observer)
     }
 
+    fn plane_deadline(&self) -> Option<Monotonic> {
+        *self.deadline.get_or_init(|| self.plane.as_ref()?.next_deadline())
+    }
+
     pub fn next_deadline(&self) -> Option<Monotonic> {
         if self.plane.is_none() {
             return Some(self.runs_from);
         }
-        let connects = self.link.is_none().then_some(self.connects_from);
+        let connects = (self.wants_link && self.link.is_none()).then_some(self.connects_from);
         let refuses = self.link.as_ref().and_then(|link| link.refusals.next_deadline());
-        let deadlines = [self.deadline, self.disk.next_deadline(), self.jobs.next_deadline(), connects, refuses];
+        let deadlines =
+            [self.plane_deadline(), self.disk.next_deadline(), self.jobs.next_deadline(), connects, refuses];
         Monotonic::earliest(deadlines).map(|at| at.max(self.runs_from))
     }
 
@@ -156,7 +178,7 @@ impl ControlProcess {
             self.start(now)?;
             self.handle(ControlPlaneEvent::Time, now, observer)?;
         }
-        if self.link.is_none() && now.monotonic >= self.connects_from {
+        if self.wants_link && self.link.is_none() && now.monotonic >= self.connects_from {
             let peer = self.network.connect_local(std::path::Path::new(LINK));
             self.link = peer.map(|peer| Link { peer, framer: Framer::default(), refusals: Delayed::new() });
             self.has_used_link |= self.link.is_some();
@@ -179,7 +201,7 @@ impl ControlProcess {
             observer.on_received(&message)?;
             self.handle(ControlPlaneEvent::Message(message), now, observer)?;
         }
-        if self.deadline.is_some_and(|at| at <= now.monotonic) {
+        if self.plane_deadline().is_some_and(|at| at <= now.monotonic) {
             has_worked = true;
             self.handle(ControlPlaneEvent::Time, now, observer)?;
         }
@@ -218,7 +240,7 @@ impl ControlProcess {
     pub fn handle(&mut self, event: ControlPlaneEvent, now: Now, observer: &mut impl LinkWatcher) -> Checked<()> {
         let Some(plane) = &mut self.plane else { return Ok(()) };
         let outputs = plane.handle(event, now);
-        self.deadline = plane.next_deadline();
+        self.deadline.take();
         outputs.disk.into_iter().for_each(|work| self.disk.submit(work, now.monotonic, &mut self.random));
         outputs.jobs.into_iter().for_each(|job| self.jobs.push(job, now.monotonic, &mut self.random));
         self.network_work.extend(outputs.network);

@@ -1,9 +1,9 @@
 //! What the model demands of a compacted topic: a record may be missing only if a later one has its key.
 
-use workloads::pattern;
 use base::PartitionId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use workloads::pattern;
 
 /// The offsets of a log at which a consumer has found no record.
 #[derive(Clone, Debug, Default)]

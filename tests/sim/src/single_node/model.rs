@@ -2,7 +2,6 @@
 //! contradicts it. It knows the node only through its clients.
 
 use crate::cluster::Cluster;
-use workloads::pattern;
 use crate::single_node::compacted::MissingRecords;
 use crate::single_node::stats::Stats;
 use crate::single_node::wall_clock::WallClock;
@@ -10,6 +9,7 @@ use base::{Monotonic, PartitionId};
 use batch::{BatchView, Records, TimestampType};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
+use workloads::pattern;
 
 /// With `durability = "cache"`, a power loss may only take records that are younger than this.
 const CACHE_LOSS_MAX: Duration = Duration::from_millis(500);

@@ -6,7 +6,7 @@ mod scenario;
 mod terms;
 
 pub use checks::{ARCHIVING, SharedLedger};
-pub use terms::{DEAD_LETTER_TOPIC, PARTITIONS, QueueId, TOPIC};
+pub use terms::{DEAD_LETTER_TOPIC, PARTITIONS, QueueId, TOPIC, Tick};
 
 use crate::dialect::Dialect;
 use crate::tools::LogAudit;
@@ -36,6 +36,10 @@ impl ShareWorkload {
         tracing::info!(?scenario);
         let ledger = SharedLedger::new(Ledger::new(&scenario.groups));
         ShareWorkload { site: site.clone(), scenario, ledger, consumers: Vec::new(), random }
+    }
+
+    pub fn compacts_topic(&self) -> bool {
+        self.scenario.removal == scenario::Removal::Compaction
     }
 
     /// The caller promises to tell the ledger of each load and write of a share partition. The checks are stricter then.

@@ -29,6 +29,7 @@ struct PartitionHistory {
 #[derive(Debug, Default)]
 pub struct CommittedMetadata {
     topics: BTreeMap<TopicId, String>,
+    further_compacted: Vec<&'static str>,
     partitions: BTreeMap<PartitionId, PartitionHistory>,
 }
 
@@ -113,8 +114,14 @@ impl CommittedMetadata {
         self.topics.iter().find(|(_, name)| *name == topic).map(|(topic, _)| PartitionId { topic: *topic, index })
     }
 
+    pub fn expect_compaction(&mut self, topic: &'static str) {
+        self.further_compacted.push(topic);
+    }
+
     pub fn is_compacted(&self, id: PartitionId) -> bool {
-        [GROUP_TOPIC, TRANSACTION_TOPIC, COMPACTED_TOPIC, FLEETING, Topic::Keyed.name()].contains(&self.topic_name(id))
+        let name = self.topic_name(id);
+        [GROUP_TOPIC, TRANSACTION_TOPIC, COMPACTED_TOPIC, FLEETING, Topic::Keyed.name()].contains(&name)
+            || self.further_compacted.contains(&name)
     }
 
     pub fn allows_unclean_elections(&self, id: PartitionId) -> bool {

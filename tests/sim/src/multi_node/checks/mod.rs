@@ -12,6 +12,3 @@ pub use copies::TierTask;
 pub use metadata::CommittedMetadata;
 pub use observer::{Moment, Observer};
 pub use replicas::LogMarks;
-pub use workloads::compaction::FLEETING;
-pub use workloads::records::{Log, SharedLedger, Topic};
-pub use workloads::tier::DOOMED;

@@ -73,7 +73,7 @@ pub struct Observer {
     /// The highest high watermark of the metadata log, by quorum epoch.
     metadata_commits: BTreeMap<i32, i64>,
     /// They see the links of their nodes, too.
-    watchers: BTreeMap<NodeId, Box<dyn LinkWatcher>>,
+    watchers: BTreeMap<NodeId, Vec<Box<dyn LinkWatcher>>>,
     has_coordinator_changed: bool,
     wanted: Option<Moment>,
     sighting: Option<NodeId>,
@@ -83,6 +83,11 @@ pub struct Observer {
 impl Observer {
     pub fn metadata(&self) -> &CommittedMetadata {
         &self.metadata
+    }
+
+    /// Adds a topic to those that are compacted in every seed.
+    pub fn expect_compaction(&mut self, topic: &'static str) {
+        self.metadata.expect_compaction(topic);
     }
 
     pub fn copies(&self) -> &Copies {
@@ -125,6 +130,11 @@ impl Observer {
         if self.wanted.take_if(|wanted| *wanted == moment).is_some() {
             self.sighting = Some(node);
         }
+    }
+
+    /// The active controller of each epoch.
+    pub fn past_controllers(&self) -> impl Iterator<Item = NodeId> {
+        self.controllers.values().copied()
     }
 
     pub fn active_controller(&self) -> Option<NodeId> {
@@ -289,7 +299,11 @@ impl Observer {
 /// The links.
 impl Observer {
     pub fn add_watcher(&mut self, node: NodeId, watcher: Box<dyn LinkWatcher>) {
-        self.watchers.insert(node, watcher);
+        self.watchers.entry(node).or_default().push(watcher);
+    }
+
+    fn watchers_of(&mut self, node: NodeId) -> impl Iterator<Item = &mut Box<dyn LinkWatcher>> {
+        self.watchers.get_mut(&node).into_iter().flatten()
     }
 
     pub fn link_of(&mut self, node: NodeId) -> WatchedLink<'_> {
@@ -395,7 +409,7 @@ pub struct WatchedLink<'a> {
 
 impl LinkWatcher for WatchedLink<'_> {
     fn on_received(&mut self, message: &ToControlPlane) -> Checked<()> {
-        self.observer.watchers.get_mut(&self.node).map_or(Ok(()), |watcher| watcher.on_received(message))?;
+        self.observer.watchers_of(self.node).try_for_each(|watcher| watcher.on_received(message))?;
         match message {
             ToControlPlane::Hello(hello) => {
                 // A control plane that was killed has not reported the end of its link.
@@ -420,7 +434,7 @@ impl LinkWatcher for WatchedLink<'_> {
 
     fn on_sent(&mut self, message: &ToDataplane) -> Checked<()> {
         let WatchedLink { observer, node } = self;
-        observer.watchers.get_mut(node).map_or(Ok(()), |watcher| watcher.on_sent(message))?;
+        observer.watchers_of(*node).try_for_each(|watcher| watcher.on_sent(message))?;
         match message {
             ToDataplane::View(part) => {
                 part.changes.iter().try_for_each(|change| observer.on_view_change(*node, change))
@@ -445,7 +459,7 @@ impl LinkWatcher for WatchedLink<'_> {
     }
 
     fn on_link_ended(&mut self) {
-        if let Some(watcher) = self.observer.watchers.get_mut(&self.node) {
+        for watcher in self.observer.watchers_of(self.node) {
             watcher.on_link_ended();
         }
         let watched = self.observer.nodes.entry(self.node).or_default();

@@ -1,12 +1,12 @@
 //! A simulated client's connection.
 
-use workloads::Conversation;
 use crate::single_node::clients::client_network::ClientSocket;
 use crate::single_node::clients::context::Context;
 use base::Monotonic;
 use net::sim::PeerState;
 use std::time::Duration;
 use wire::{Request, ResponseKind};
+use workloads::Conversation;
 
 /// A client closes a connection if its oldest request has waited for longer.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(40);

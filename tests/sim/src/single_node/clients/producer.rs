@@ -1,7 +1,6 @@
 //! A simulated producer. An idempotent one sends up to five batches at a time to a partition, and repeats them in
 //! order after an error. Others never send a batch twice.
 
-use workloads::pattern::{self, Tag};
 use crate::single_node::clients::caller::{Arrival, Caller};
 use crate::single_node::clients::context::Context;
 use crate::single_node::model::sequence_after;
@@ -14,6 +13,7 @@ use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::produce_response::PartitionProduceResponse;
 use wire::messages::{InitProducerIdRequest, InitProducerIdResponse, ProduceRequest, ProduceResponse};
 use wire::{ErrorCode, KafkaString, ResponseKind};
+use workloads::pattern::{self, Tag};
 
 /// Batches of a partition without a response. A node remembers as many.
 const UNRESOLVED_MAX: usize = 5;

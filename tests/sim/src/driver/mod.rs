@@ -1,0 +1,16 @@
+//! Plays the seeds of clusters. A preset turns a seed into a scenario with features. Each feature brings a `Part`, and
+//! one function takes all parts through the phases of a run.
+
+mod campaign;
+mod feature;
+mod mistakes;
+mod part;
+mod preset;
+mod run;
+
+pub use campaign::{Campaign, play_seeds};
+pub use feature::{Feature, FeatureSet};
+pub use mistakes::{MISTAKES, MistakeSearch};
+pub use part::{Part, Required, WORKLOAD_WEIGHT};
+pub use preset::Preset;
+pub use run::{ClusterOutcome, run_cluster_seed, without_panic};

@@ -1,0 +1,178 @@
+//! Which features a seed has, on which nodes, and for how long it has faults.
+
+use super::feature::{Feature, FeatureSet};
+use super::part::{PARTS, PartKind};
+use crate::features::{transactions, voters};
+use crate::multi_node::{ClusterScenario, Restart, fault_names};
+use crate::scenario::{pick, stream};
+use base::Random;
+use std::time::Duration;
+
+/// A mixed seed has each feature with a chance of one in so many.
+const FEATURE_ODDS: u64 = 3;
+const TRANSACTIONS: [Feature; 2] = [Feature::TransactionsV1, Feature::TransactionsV2];
+const GROUPS: [Feature; 3] = [Feature::ClassicGroups, Feature::ConsumerGroups, Feature::StreamsGroups];
+const UPKEEP: [Feature; 4] = [Feature::Compaction, Feature::VoterChanges, Feature::Damage, Feature::LostDevices];
+/// In the preset of transactions, a seed that is a multiple of this number fills the namespace.
+const FILLING_INTERVAL: u64 = 8;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Preset {
+    Mixed,
+    /// As `Mixed`, but with these features.
+    Chosen(FeatureSet),
+    Cluster,
+    Transactions,
+    Groups,
+    Share,
+    Tier,
+    Upkeep,
+}
+
+/// From so many seeds on, a campaign must reach the situations of each kind.
+struct Thresholds {
+    usual: u64,
+    rare: u64,
+}
+
+impl Preset {
+    /// `name` is the flag of `sim` without its dashes.
+    pub fn named(name: &str) -> Option<Preset> {
+        Some(match name {
+            "mixed" => Preset::Mixed,
+            "cluster" => Preset::Cluster,
+            "transactions" => Preset::Transactions,
+            "groups" => Preset::Groups,
+            "share" => Preset::Share,
+            "tier" => Preset::Tier,
+            "upkeep" => Preset::Upkeep,
+            _ => return None,
+        })
+    }
+
+    /// The tests play the seeds from 1 to this one.
+    pub fn fixed_seeds(&self) -> u64 {
+        if *self == Preset::Mixed { 4 } else { self.thresholds().usual }
+    }
+
+    fn thresholds(&self) -> Thresholds {
+        match self {
+            Preset::Mixed | Preset::Chosen(_) => Thresholds { usual: 200, rare: 2000 },
+            Preset::Cluster => Thresholds { usual: 3, rare: 100 },
+            Preset::Transactions => Thresholds { usual: 32, rare: 1000 },
+            Preset::Groups | Preset::Share => Thresholds { usual: 8, rare: 200 },
+            Preset::Tier => Thresholds { usual: 4, rare: 200 },
+            Preset::Upkeep => Thresholds { usual: 6, rare: 200 },
+        }
+    }
+
+    fn fault_time(&self) -> Duration {
+        Duration::from_secs(match self {
+            Preset::Cluster => 60,
+            Preset::Groups => 30,
+            Preset::Upkeep => 20,
+            Preset::Mixed | Preset::Chosen(_) | Preset::Share | Preset::Tier => 15,
+            // It counts its faults instead.
+            Preset::Transactions => 0,
+        })
+    }
+
+    /// The features that the preset is about. They aim the faults, and a campaign must reach their situations.
+    fn subjects(&self) -> FeatureSet {
+        match self {
+            Preset::Mixed => Feature::all().collect(),
+            Preset::Chosen(features) => features.clone(),
+            Preset::Cluster => [Feature::Records].into(),
+            Preset::Transactions => TRANSACTIONS.into(),
+            Preset::Groups => GROUPS.into(),
+            Preset::Share => [Feature::ShareGroups].into(),
+            Preset::Tier => [Feature::Tiering].into(),
+            Preset::Upkeep => UPKEEP.into(),
+        }
+    }
+
+    /// The workloads that only give a load. They are audited like all others.
+    fn bystanders(&self) -> FeatureSet {
+        match self {
+            Preset::Cluster => TRANSACTIONS.into(),
+            Preset::Tier | Preset::Upkeep => TRANSACTIONS.into_iter().chain([Feature::Records]).collect(),
+            _ => FeatureSet::new(),
+        }
+    }
+
+    pub(super) fn lets_aim(&self, kind: &PartKind) -> bool {
+        !kind.is_among(&self.bystanders())
+    }
+
+    fn features(&self, seed: u64) -> FeatureSet {
+        let is_drawn = |feature| stream(seed, &format!("has {feature:?}")).chance(1, FEATURE_ODDS);
+        let mut features = &self.subjects() | &self.bystanders();
+        match self {
+            Preset::Mixed => features.retain(|feature| feature.drawn_as().is_some_and(is_drawn)),
+            Preset::Transactions if seed.is_multiple_of(FILLING_INTERVAL) => features.extend([Feature::FullNamespaces]),
+            _ => {}
+        }
+        if !features.iter().any(|feature| feature.is_workload()) {
+            features.insert(Feature::Records);
+        }
+        features.iter().flat_map(|feature| feature.needs().into_iter().chain([*feature])).collect()
+    }
+
+    /// The scenario before the parts have joined.
+    pub(super) fn scenario(&self, seed: u64) -> ClusterScenario {
+        let random = &mut stream(seed, "nodes");
+        let features = self.features(seed);
+        let mut scenario = match self {
+            Preset::Mixed | Preset::Chosen(_) => mixed_cluster(seed, &features, random),
+            Preset::Cluster => ClusterScenario { has_late_verifications: true, ..ClusterScenario::of(seed, random) },
+            Preset::Tier => ClusterScenario::of(seed, random),
+            Preset::Transactions => transactions::lone_node(seed, random),
+            Preset::Groups | Preset::Share => ClusterScenario::small(seed, random),
+            Preset::Upkeep => voters::changing_cluster(seed, false, random),
+        };
+        scenario.features = features;
+        scenario.fault_time = self.fault_time();
+        scenario
+    }
+
+    /// The situations that so many seeds must reach.
+    pub(super) fn required(&self, seeds: u64) -> Vec<String> {
+        let Thresholds { usual, rare } = self.thresholds();
+        // Many situations need two features, which a choice may not have.
+        if seeds < usual || matches!(self, Preset::Chosen(_)) {
+            return Vec::new();
+        }
+        if *self == Preset::Transactions {
+            return transactions::required_of_lone_node(seeds >= rare);
+        }
+        let mut names: Vec<&str> = Vec::new();
+        for kind in PARTS.iter().filter(|kind| kind.is_among(&self.subjects())) {
+            names.extend(kind.required.usual);
+            names.extend(kind.required.rare.iter().filter(|_| seeds >= rare));
+        }
+        if self.subjects().contains(&Feature::Records) && seeds >= rare {
+            names.extend(workloads::DIALECT_SITUATIONS);
+        }
+        names.extend(fault_names().filter(|_| seeds >= rare));
+        names.into_iter().map(str::to_owned).collect()
+    }
+
+    /// Returns whether each pair of features must meet in so many seeds.
+    pub(super) fn requires_pairs(&self, seeds: u64) -> bool {
+        *self == Preset::Mixed && seeds >= self.thresholds().usual
+    }
+}
+
+fn mixed_cluster(seed: u64, features: &FeatureSet, random: &mut Random) -> ClusterScenario {
+    let is_separate = features.contains(&Feature::SeparateControllers);
+    let mut scenario = if features.contains(&Feature::VoterChanges) {
+        voters::changing_cluster(seed, is_separate, random)
+    } else {
+        ClusterScenario::of(seed, random).with_some_layout(is_separate, random)
+    };
+    // These could hold a write back until its producer has aborted.
+    let delays_writes = features.contains(&Feature::Quotas) || features.contains(&Feature::LateRequests);
+    scenario.has_late_verifications = features.contains(&Feature::TransactionsV1) && !delays_writes;
+    scenario.last_restart = Some(pick(random, &[Restart::Kill, Restart::PowerCut]));
+    scenario
+}

@@ -1,0 +1,54 @@
+//! Plays the lists in `seeds`: the seeds that have failed before, and those that find the deliberate mistakes.
+
+use pollux_sim::{MISTAKES, MistakeSearch, Preset, run_cluster_seed, run_seed, without_panic};
+use std::collections::BTreeSet;
+
+/// The words of each line that is no comment.
+fn rows(list: &str) -> impl Iterator<Item = Vec<&str>> {
+    list.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).map(|line| line.split(' ').collect())
+}
+
+/// A mistake must be found within so many seeds.
+fn tries(preset: &Preset) -> u64 {
+    match preset {
+        Preset::Cluster => 40,
+        Preset::Transactions => 48,
+        _ => preset.fixed_seeds(),
+    }
+}
+
+#[test]
+fn seeds_that_failed_before() {
+    let failure = |row: Vec<&str>| {
+        let seed = row[1].parse().expect("the second word is a seed");
+        let result = match row[0].strip_prefix("steps=") {
+            Some(steps) => without_panic(|| Ok(run_seed(seed, steps.parse().unwrap()))).map(drop),
+            None => run_cluster_seed(&Preset::named(row[0]).expect("the first word is a preset"), seed).map(drop),
+        };
+        Some(format!("sim --{} --seed {seed} fails {}", row[0], result.err()?))
+    };
+    let failures: Vec<String> = rows(include_str!("../seeds/failed.txt")).filter_map(failure).collect();
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
+
+#[test]
+fn each_deliberate_mistake_is_found() {
+    let mut missed = Vec::from_iter(MISTAKES.iter().map(|search| search.mistake));
+    let mut proven = BTreeSet::new();
+    // The list is read at run time, so that a better seed needs no build.
+    let list = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/seeds/mistakes.txt")).unwrap();
+    for row in rows(&list) {
+        let search = MistakeSearch::named(row[0]).unwrap();
+        let preset = Preset::named(row[1]).expect("the second word is a preset");
+        let first: u64 = row[2].parse().expect("the third word is a seed");
+        let mut seeds = std::iter::once(first).chain((1..=tries(&preset)).filter(|seed| *seed != first));
+        let Some(seed) = seeds.find(|seed| search.try_seed(&preset, *seed).is_some()) else { continue };
+        println!("{} {} {seed}", row[0], row[1]);
+        missed.retain(|mistake| *mistake != search.mistake);
+        // Other tests show that the fixed seeds pass without a mistake.
+        if seed > preset.fixed_seeds() && proven.insert((row[1], seed)) {
+            assert_eq!(run_cluster_seed(&preset, seed).err(), None, "the seed also fails without the mistake");
+        }
+    }
+    assert_eq!(missed, [], "no seed finds these");
+}
