@@ -31,6 +31,7 @@ pub struct Machine {
     /// `None` if the node is only a controller.
     data: Option<DataProcess>,
     data_sockets: DataSockets,
+    socket_faults: SimFaults,
     data_wakes_at: Option<Monotonic>,
     data_paused_until: Monotonic,
     /// When the device works again.
@@ -85,7 +86,7 @@ impl Machine {
             data_sockets: DataSockets::new(Host::Node(id), network),
             data_wakes_at: Some(Monotonic::ZERO),
             data_paused_until: Monotonic::ZERO,
-            device_heals_at: None,
+            device_heals_at: None, socket_faults: scenario.sockets,
             usual_device_faults: FaultPlan::none(),
             control,
             control_sockets,
@@ -193,7 +194,11 @@ impl Machine {
         if has_worked {
             observer.inspect(self.id, data.node())?;
         }
-        if (has_worked && !data.node().is_running()) || data.has_arrivals(now) {
+        // A poll may miss a socket that is ready, but the kernel lets nobody sleep on one.
+        data.node().network.set_faults(SimFaults { late: None, ..self.socket_faults });
+        let has_work = (has_worked && !data.node().is_running()) || data.has_arrivals(now);
+        data.node().network.set_faults(self.socket_faults);
+        if has_work {
             return Ok(Some(time));
         }
         Ok(Some(data.next_deadline(now).map_or(time + SLEEP_MAX, |at| self.clock.true_time_of(at))))
@@ -337,7 +342,7 @@ impl Machine {
         if let Some(data) = &mut self.data {
             data.set_device_faults(device.clone());
             data.node().network.set_faults(sockets);
-            self.usual_device_faults = device;
+            self.usual_device_faults = device; self.socket_faults = sockets;
         }
     }
 
