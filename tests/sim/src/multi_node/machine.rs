@@ -86,7 +86,8 @@ impl Machine {
             data_sockets: DataSockets::new(Host::Node(id), network),
             data_wakes_at: Some(Monotonic::ZERO),
             data_paused_until: Monotonic::ZERO,
-            device_heals_at: None, socket_faults: scenario.sockets,
+            device_heals_at: None,
+            socket_faults: scenario.sockets,
             usual_device_faults: FaultPlan::none(),
             control,
             control_sockets,
@@ -342,7 +343,8 @@ impl Machine {
         if let Some(data) = &mut self.data {
             data.set_device_faults(device.clone());
             data.node().network.set_faults(sockets);
-            self.usual_device_faults = device; self.socket_faults = sockets;
+            self.usual_device_faults = device;
+            self.socket_faults = sockets;
         }
     }
 
