@@ -84,8 +84,8 @@ impl NameServer {
         wrong.addresses.clone()
     }
 
-    pub fn situations(&self) -> Situations {
-        self.0.borrow().situations.clone()
+    pub fn take_situations(&self) -> Situations {
+        std::mem::take(&mut self.0.borrow_mut().situations)
     }
 }
 

@@ -9,6 +9,7 @@
 #![forbid(unsafe_code)]
 
 mod cluster;
+mod conditions;
 mod dns;
 mod driver;
 mod features;

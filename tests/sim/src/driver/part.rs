@@ -109,6 +109,12 @@ macro_rules! part {
 
 /// In each phase, the parts act in this order.
 pub const PARTS: &[PartKind] = &[
+    part!(conditions::logins: Logins),
+    part!(conditions::acls: Acls),
+    part!(conditions::quotas: Quotas),
+    part!(conditions::full_namespaces: FullNamespaces),
+    part!(conditions::addresses: ChangingAddresses),
+    part!(conditions::late_requests: LateRequests),
     part!(features::records: Records),
     part!(features::compaction: Compaction),
     part!(features::transactions: TransactionsV1, TransactionsV2),

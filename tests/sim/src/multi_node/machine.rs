@@ -373,6 +373,11 @@ impl Machine {
         self.control.replace_disk(MetadataDisk::formatted(&steps));
     }
 
+    /// Sets the host that the next data plane advertises. Returns whether that is a change.
+    pub fn advertise(&mut self, host: &str) -> bool {
+        self.data.as_mut().is_some_and(|data| data.advertise(host))
+    }
+
     pub fn step_wall_clock(&mut self, millis: i64) {
         self.clock.step_wall(millis);
     }

@@ -14,7 +14,7 @@ mod transport;
 mod world;
 
 pub use crate::dns::host_name;
-pub use checks::{LogMarks, TierTask, audit_replicas};
+pub use checks::{BALLAST, LogMarks, TierTask, audit_replicas};
 pub use clock::true_wall;
 pub use fabric::{CONTROLLER_PORT, RETRANSMISSION_MAX, Weather};
 pub use faults::{Fault, Faults, fault_names};

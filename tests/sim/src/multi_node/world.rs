@@ -182,8 +182,12 @@ impl World {
 
     pub(crate) fn add_probe<P: Probe + 'static>(&mut self, probe: P) -> Steered<P> {
         let probe = Steered::<P>::new(probe.into());
-        self.probes.push(ProbeHost::new(Host::Probe(self.probes.len()), probe.clone()));
+        self.add_steered(probe.clone());
         probe
+    }
+
+    pub(crate) fn add_steered(&mut self, probe: Steered<dyn Probe>) {
+        self.probes.push(ProbeHost::new(Host::Probe(self.probes.len()), probe));
     }
 
     /// For the clients that start from now on, a request that times out is a violation.

@@ -77,6 +77,11 @@ impl DataProcess {
         self.may_be_damaged = false;
     }
 
+    /// Returns whether the next start advertises another host than the last one.
+    pub fn advertise(&mut self, host: &str) -> bool {
+        std::mem::replace(&mut self.node.options.identity.advertised_host, host.to_owned()) != host
+    }
+
     /// Kills the process. The next one starts at `until`.
     pub fn kill(&mut self, until: Monotonic) {
         self.node.kill();

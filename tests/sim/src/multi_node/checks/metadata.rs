@@ -14,6 +14,9 @@ use workloads::records::Topic;
 use workloads::tier::DOOMED;
 use workloads::{COMPACTED_TOPIC, Checked, Situations, Violation};
 
+/// A topic whose name begins so has one replica, which may lose its records. It may be deleted at any time.
+pub const BALLAST: &str = "ballast";
+
 #[derive(Debug, Default)]
 struct PartitionHistory {
     states: BTreeMap<PartitionEpoch, ViewPartition>,
@@ -125,7 +128,11 @@ impl CommittedMetadata {
     }
 
     pub fn allows_unclean_elections(&self, id: PartitionId) -> bool {
-        self.topic_name(id) == Topic::Unclean.name()
+        self.topic_name(id) == Topic::Unclean.name() || self.topic_name(id).starts_with(BALLAST)
+    }
+
+    fn is_lasting(&self, id: PartitionId) -> bool {
+        self.topic_name(id) != DOOMED && !self.topic_name(id).starts_with(BALLAST)
     }
 
     pub fn state_at(&self, id: PartitionId, epoch: PartitionEpoch) -> Option<&ViewPartition> {
@@ -142,13 +149,13 @@ impl CommittedMetadata {
     }
 
     pub fn newest_states(&self) -> impl Iterator<Item = (PartitionId, &ViewPartition)> {
-        let lasting = self.partitions.iter().filter(|(id, _)| self.topic_name(**id) != DOOMED);
+        let lasting = self.partitions.iter().filter(|(id, _)| self.is_lasting(**id));
         lasting.filter_map(|(id, history)| Some((*id, history.states.last_key_value()?.1)))
     }
 
     /// The replicas that a clean election may choose.
     pub fn electable(&self, id: PartitionId) -> &[NodeId] {
-        let history = self.partitions.get(&id).filter(|_| self.topic_name(id) != DOOMED);
+        let history = self.partitions.get(&id).filter(|_| self.is_lasting(id));
         history.and_then(|history| history.electable.as_ref()).map_or(&[], |(_, nodes)| nodes)
     }
 

@@ -9,6 +9,6 @@ mod replicas;
 
 pub use audit::audit_replicas;
 pub use copies::TierTask;
-pub use metadata::CommittedMetadata;
+pub use metadata::{BALLAST, CommittedMetadata};
 pub use observer::{Moment, Observer};
 pub use replicas::LogMarks;

@@ -159,9 +159,9 @@ impl Fabric {
     }
 
     /// What addresses, names and holds have led to.
-    pub fn situations(&self) -> Situations {
-        let mut situations = self.name_server.situations();
-        situations.add(&self.situations);
+    pub fn take_situations(&mut self) -> Situations {
+        let mut situations = self.name_server.take_situations();
+        situations.add(&std::mem::take(&mut self.situations));
         situations
     }
 
@@ -323,6 +323,24 @@ impl Fabric {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_held_request_outlives_its_connection() {
+        let weather = Weather { delay: Duration::from_millis(1), jitter: Duration::ZERO, loss: None };
+        let mut fabric = Fabric::new(weather, NameServer::default(), Random::from_seed(1));
+        let at = |seconds| Monotonic::ZERO + Duration::from_secs(seconds);
+        let dialed = fabric.connect(Host::Client(0), Host::Node(NodeId(1)), BROKER_PORT);
+        fabric.poll(at(1)).unwrap();
+        fabric.hold_next(Traffic::OfClients, Duration::from_secs(9));
+        fabric.may_hold(dialed);
+        fabric.send(dialed, Packet::Data("held".into()));
+        fabric.send(dialed, Packet::Data("next".into()));
+        fabric.abort(dialed);
+        let mut arrived = |time| std::iter::from_fn(|| Some(fabric.poll(time)?.packet)).collect::<Vec<_>>();
+        assert_eq!(arrived(at(9)), [Packet::Reset], "the sender's own end is closed");
+        assert_eq!(arrived(at(10)), [Packet::Data("held".into())]);
+        assert_eq!(arrived(at(20)), [Packet::Reset]);
+    }
 
     #[test]
     fn a_cut_stalls_one_direction_and_loses_no_bytes() {

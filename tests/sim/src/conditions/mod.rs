@@ -1,0 +1,18 @@
+//! The parts that change the conditions under which all workloads of a seed run.
+
+pub mod acls;
+pub mod addresses;
+mod ballast;
+pub mod full_namespaces;
+mod greedy;
+pub mod late_requests;
+pub mod logins;
+mod operator;
+mod permits;
+pub mod quotas;
+mod requests;
+mod visitor;
+mod witness;
+
+/// The `Part::fault_weight` of a condition.
+const CONDITION_WEIGHT: usize = 3;
