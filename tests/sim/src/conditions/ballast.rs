@@ -19,6 +19,8 @@ const SMALL_BATCH_BYTES: usize = 30_000;
 /// Faults may keep the ballast from filling the namespace. It gives up after this time.
 pub const FILLING_TIME_MAX: Duration = Duration::from_secs(20);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// The first filling begins so soon that some logs of the workloads have no extent yet.
+const LOOK_INTERVAL: Duration = Duration::from_millis(2);
 /// The records are so old that a short retention removes them under every wall clock.
 const AGE_MS: i64 = 3_600_000;
 
@@ -96,6 +98,7 @@ impl Probe for Ballast {
         }
         let Phase::Filling { partition } = self.phase else { return None };
         if sight.leader(&self.plan.topic, partition) != Some(self.plan.node) {
+            self.pause = LOOK_INTERVAL;
             return None;
         }
         let value = vec![0; if partition == 0 { LARGE_BATCH_BYTES } else { SMALL_BATCH_BYTES }];
