@@ -8,8 +8,8 @@ use crate::scenario::{pick, stream};
 use base::Random;
 use std::time::Duration;
 
-/// A mixed seed has each feature with a chance of one in so many.
-const FEATURE_ODDS: u64 = 3;
+/// A mixed seed has each feature with a chance of one third, or of two thirds if it is a multiple of this number.
+const CROWDED_INTERVAL: u64 = 4;
 const TRANSACTIONS: [Feature; 2] = [Feature::TransactionsV1, Feature::TransactionsV2];
 const GROUPS: [Feature; 3] = [Feature::ClassicGroups, Feature::ConsumerGroups, Feature::StreamsGroups];
 const UPKEEP: [Feature; 4] = [Feature::Compaction, Feature::VoterChanges, Feature::Damage, Feature::LostDevices];
@@ -105,7 +105,8 @@ impl Preset {
     }
 
     fn features(&self, seed: u64) -> FeatureSet {
-        let is_drawn = |feature| stream(seed, &format!("has {feature:?}")).chance(1, FEATURE_ODDS);
+        let thirds = if seed.is_multiple_of(CROWDED_INTERVAL) { 2 } else { 1 };
+        let is_drawn = |feature| stream(seed, &format!("has {feature:?}")).chance(thirds, 3);
         let mut features = &self.subjects() | &self.bystanders();
         match self {
             Preset::Mixed => features.retain(|feature| feature.drawn_as().is_some_and(is_drawn)),
@@ -173,6 +174,7 @@ fn mixed_cluster(seed: u64, features: &FeatureSet, random: &mut Random) -> Clust
     // These could hold a write back until its producer has aborted.
     let delays_writes = features.contains(&Feature::Quotas) || features.contains(&Feature::LateRequests);
     scenario.has_late_verifications = features.contains(&Feature::TransactionsV1) && !delays_writes;
+    scenario.strikes_min = features.len();
     scenario.last_restart = Some(pick(random, &[Restart::Kill, Restart::PowerCut]));
     scenario
 }

@@ -237,7 +237,11 @@ impl Observer {
         if !data_plane.is_running() {
             return Ok(());
         }
-        let before = std::mem::take(&mut self.nodes.entry(node).or_default().logs);
+        let known = &mut self.nodes.entry(node).or_default().logs;
+        if has_same_logs(data_plane, known) {
+            return Ok(());
+        }
+        let before = std::mem::take(known);
         let mut logs = Vec::with_capacity(before.len());
         for store in data_plane.stores() {
             for (slot, id) in store.slots() {
@@ -294,6 +298,18 @@ impl Observer {
             None => Ok(()),
         }
     }
+}
+
+fn has_same_logs(data_plane: &Node, known: &[(PartitionId, LogMarks)]) -> bool {
+    let mut known = known.iter();
+    for store in data_plane.stores() {
+        for (slot, id) in store.slots() {
+            if known.next() != Some(&(id, LogMarks::of(store.partition(slot)))) {
+                return false;
+            }
+        }
+    }
+    known.next().is_none()
 }
 
 /// The links.
