@@ -16,6 +16,7 @@ pub mod commands;
 mod compacted;
 pub mod crash;
 pub mod differential;
+mod driver;
 pub mod guest;
 pub mod jvm;
 pub mod outage;

@@ -1,4 +1,4 @@
-//! The clusters that a node refuses. The campaigns in `tests/LIFECYCLE.md` show those of Apache Kafka.
+//! The clusters that a node refuses. The campaigns in `tests/CLUSTERS.md` show those of Apache Kafka.
 
 use crate::common::World;
 use crate::common::cluster::{Cluster, disk_with, member_disk, member_options, plane_of};

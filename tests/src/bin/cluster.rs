@@ -7,19 +7,23 @@ use pollux_tests::cluster::changes::balance::Balancing;
 use pollux_tests::cluster::changes::decay::Decay;
 use pollux_tests::cluster::changes::growth::Growth;
 use pollux_tests::cluster::changes::nearest::Nearest;
-use pollux_tests::cluster::faults::{self, LoadedCluster, SHORT_TIMEOUTS, Victims};
+use pollux_tests::cluster::faults::{self, SHORT_TIMEOUTS, Victims};
 use pollux_tests::cluster::groups::GroupRounds;
-use pollux_tests::cluster::mixed::{Migration, OlderKafka};
+use pollux_tests::cluster::mixed::{Mixed, Upgrade};
 use pollux_tests::cluster::share::ShareRounds;
 use pollux_tests::cluster::throughput::Throughput;
+use pollux_tests::cluster::with_kafka::{Migration, OlderKafka};
 use pollux_tests::cluster::{
-    Addressing, Cluster, ClusterOptions, Product, SideBySide, admin_tools, commands, failover, tier_replicas,
+    Addressing, ClusterOptions, Prepared, Product, SharedCluster, SideBySide, admin_tools, commands, failover,
+    tier_replicas,
 };
 use pollux_tests::node::secured_run::{Protection, SecuredRun};
 use pollux_tests::{Result, jvm};
 use std::process::ExitCode;
 
 /// Tests and measures a cluster of three nodes, with three replicas and min.insync.replicas=2.
+///
+/// The word `then` lets a further campaign use the same cluster: `cluster --secure kills --kills 2 then mixed`.
 #[derive(Parser)]
 struct Arguments {
     #[command(subcommand)]
@@ -30,7 +34,7 @@ struct Arguments {
     /// Add a broker of Apache Kafka as node 4. It takes every second kill
     #[arg(long, global = true)]
     kafka_broker: bool,
-    /// Give all listeners TLS and SCRAM, and all nodes the authorizer. For kills, cuts, addresses and tools
+    /// Give all listeners TLS and SCRAM, and all nodes the authorizer
     #[arg(long, global = true)]
     secure: bool,
     /// Name the voters in controller.quorum.voters, instead of formatting with --initial-controllers
@@ -42,13 +46,25 @@ struct Arguments {
     /// Records per second of the load
     #[arg(long, global = true, default_value_t = 2000, value_parser = clap::value_parser!(u32).range(1..))]
     rate: u32,
-    /// Decides which nodes are killed
+    /// Decides the faults, and the variants of the workloads
     #[arg(long, global = true, default_value_t = 1)]
     seed: u64,
 }
 
-#[derive(Clone, Copy, Subcommand)]
+/// A further campaign on the same cluster. The options of the cluster stand before the first `then`.
+#[derive(Parser)]
+#[command(name = "then", no_binary_name = true)]
+struct Then {
+    #[command(subcommand)]
+    campaign: Campaign,
+}
+
+#[derive(Clone, Subcommand)]
 enum Campaign {
+    /// Run all workloads on one cluster through kills, pauses, restarts and moves
+    Mixed(Mixed),
+    /// Replace an older release node by node, under all workloads and with faults
+    Upgrade(Upgrade),
     /// Kill random nodes under load, then all at once, and then restart one after the other
     Kills {
         #[arg(long, default_value_t = 100)]
@@ -115,13 +131,72 @@ enum Campaign {
 }
 
 impl Campaign {
-    fn namespaces(self) -> Option<Addressing> {
+    fn namespaces(&self) -> Option<Addressing> {
         match self {
             Campaign::Cuts { .. } => Some(Addressing::Ipv4),
             Campaign::Addresses { ipv6: false, .. } => Some(Addressing::NamesOnIpv4),
             Campaign::Addresses { ipv6: true, .. } => Some(Addressing::NamesOnIpv6),
             _ => None,
         }
+    }
+
+    /// Returns whether the settings, the topics and the load of an earlier campaign leave this one's checks valid.
+    fn can_follow(&self, earlier: &Campaign) -> bool {
+        use Campaign::*;
+        match self {
+            Application { .. } | Kills { .. } | Groups(_) => matches!(earlier, Commands),
+            Share(_) => matches!(earlier, Commands | Groups(_)),
+            Tools | Decay(_) => matches!(earlier, Commands | Kills { .. }),
+            Nearest(_) => matches!(earlier, Commands | Kills { .. } | Tools | Decay(_)),
+            Mixed(_) => matches!(earlier, Commands | Kills { .. } | Tools | Nearest(_)),
+            _ => false,
+        }
+    }
+
+    /// Adds the campaign's settings to the options of a shared cluster.
+    fn prepare(self, options: &mut ClusterOptions, seed: u64) -> Result<Prepared> {
+        let victims = Victims::new(seed);
+        Ok(match self {
+            Campaign::Mixed(mixed) => mixed.prepare(options, seed)?,
+            Campaign::Upgrade(upgrade) => upgrade.prepare(options, seed)?,
+            Campaign::Kills { kills, all_at_once } => Box::new(move |shared| {
+                let mut loaded = shared.under_load()?.with_all_roles()?;
+                loaded.kill_nodes(kills, victims)?;
+                (0..all_at_once).try_for_each(|_| loaded.kill_all())?;
+                loaded.restart_in_turn()
+            }),
+            Campaign::Cuts { one_way } => {
+                Box::new(move |shared| shared.under_load()?.with_all_roles()?.cut_links(one_way))
+            }
+            Campaign::Addresses { rounds, .. } => {
+                Box::new(move |shared| shared.under_load()?.with_all_roles()?.restart_at_other_addresses(rounds))
+            }
+            Campaign::Application { which, kills } => {
+                let settings = applications::broker_settings();
+                options.settings.extend(settings.iter().map(|(name, value)| format!("{name}={value}")));
+                Box::new(move |shared| faults::application(&mut shared.cluster, which, kills, victims))
+            }
+            Campaign::Decay(decay) => {
+                options.settings.extend(Decay::settings());
+                Box::new(move |shared| decay.run(shared, seed))
+            }
+            Campaign::Groups(rounds) => {
+                options.settings.extend(GroupRounds::settings());
+                Box::new(move |shared| rounds.run(&mut shared.cluster, seed))
+            }
+            Campaign::Share(rounds) => {
+                options.settings.extend(ShareRounds::settings());
+                Box::new(move |shared| rounds.run(&mut shared.cluster, seed))
+            }
+            Campaign::Nearest(nearest) => {
+                options.has_racks = true;
+                options.settings.push(Nearest::SELECTOR.to_owned());
+                Box::new(move |shared| nearest.run(shared.under_load()?))
+            }
+            Campaign::Tools => Box::new(|shared| admin_tools::run(shared.under_load()?)),
+            Campaign::Commands => Box::new(|shared| commands::run(&mut shared.cluster)),
+            _ => unreachable!("the other campaigns start their own nodes"),
+        })
     }
 }
 
@@ -131,88 +206,78 @@ fn options(arguments: &Arguments, product: Product) -> ClusterOptions {
     options.static_voters = arguments.static_voters;
     options.namespaces = arguments.campaign.namespaces();
     match arguments.campaign {
-        Campaign::Failover { .. } | Campaign::Throughput(_) => options.jvm_options = jvm::kafka_options(),
+        Campaign::Failover { .. } => {
+            options.jvm_options = jvm::kafka_options();
+            // Kafka's default. The short interval of the tests would keep a broker with many partitions busy.
+            options.settings.push("log.retention.check.interval.ms=300000".to_owned());
+        }
+        Campaign::Throughput(Throughput { flush, .. }) => {
+            options.jvm_options = jvm::kafka_options();
+            options.settings.extend((!flush).then(|| "durability=cache".to_owned()));
+        }
         // On a small machine, new JVMs with TLS would miss the short timeouts.
         Campaign::Migration(_) => options.settings.push("broker.heartbeat.interval.ms=500".to_owned()),
         // A short replica lag would hide a follower that cannot find its leader.
         Campaign::Addresses { .. } => {}
         _ => options.settings.extend(SHORT_TIMEOUTS.map(str::to_owned)),
     }
-    if let Campaign::Groups(_) = arguments.campaign {
-        options.settings.extend(GroupRounds::settings());
-    }
-    if let Campaign::Decay(_) = arguments.campaign {
-        options.settings.extend(Decay::settings());
-    }
-    if let Campaign::Share(_) = arguments.campaign {
-        options.settings.extend(ShareRounds::settings());
-    }
-    if let Campaign::Application { .. } = arguments.campaign {
-        options.settings.extend(applications::broker_settings().iter().map(|(name, value)| format!("{name}={value}")));
-    }
-    if let Campaign::Failover { .. } = arguments.campaign {
-        // Kafka's default. The short interval of the tests would keep a broker with many partitions busy.
-        options.settings.push("log.retention.check.interval.ms=300000".to_owned());
-    }
-    if let Campaign::Throughput(Throughput { flush: false, .. }) = arguments.campaign {
-        options.settings.push("durability=cache".to_owned());
-    }
     options.settings.extend(arguments.set.iter().cloned());
     options
 }
 
-fn with_cluster(arguments: &Arguments, test: impl FnOnce(&mut Cluster) -> Result<()>) -> Result<()> {
-    let mut cluster = Cluster::start_new(&options(arguments, arguments.against))?;
-    test(&mut cluster).map_err(|fault| cluster.explain(&fault))
+fn run_on_one_cluster(arguments: &Arguments, campaigns: Vec<Campaign>) -> Result<()> {
+    let mut options = options(arguments, arguments.against);
+    let prepared = campaigns.into_iter().map(|campaign| campaign.prepare(&mut options, arguments.seed));
+    let prepared = prepared.collect::<Result<Vec<_>>>()?;
+    // The user's settings also win over those of the campaigns.
+    options.settings.extend(arguments.set.iter().cloned());
+    SharedCluster::run(&options, arguments.rate, |shared| {
+        shared.cluster.client_rack = options.has_racks.then_some(Nearest::RACK);
+        prepared.into_iter().try_for_each(|campaign| campaign(shared).and_then(|()| shared.cluster.recover()))
+    })
 }
 
-fn under_load(arguments: &Arguments, faults: impl FnOnce(&mut LoadedCluster<'_>) -> Result<()>) -> Result<()> {
-    with_cluster(arguments, |cluster| LoadedCluster::run(cluster, arguments.rate, faults))
-}
-
-fn run(arguments: &Arguments) -> Result<()> {
-    if arguments.secure
-        && !matches!(
-            arguments.campaign,
-            Campaign::Kills { .. } | Campaign::Cuts { .. } | Campaign::Addresses { .. } | Campaign::Tools
-        )
-    {
-        return Err("--secure works with kills, cuts, addresses and tools".into());
+fn ensure_possible(arguments: &Arguments, campaigns: &[Campaign]) -> Result<()> {
+    use Campaign::*;
+    for (at, campaign) in campaigns.iter().enumerate() {
+        if let Some(earlier) = campaigns[..at].iter().position(|earlier| !campaign.can_follow(earlier)) {
+            let pair = format!("campaign {} cannot follow campaign {}", at + 1, earlier + 1);
+            return Err(format!("{pair} on one cluster: tests/CLUSTERS.md lists the orders that work").into());
+        }
+        let is_measurement = matches!(campaign, Failover { .. } | Throughput(_));
+        let has_fixed_security =
+            matches!(campaign, Application { .. } | Growth(_) | Migration(_) | Kafka39(_) | TierReplicas);
+        if arguments.secure && (is_measurement || has_fixed_security) {
+            return Err("--secure does not work with this campaign: tests/CLUSTERS.md lists those that take it".into());
+        }
     }
+    Ok(())
+}
+
+fn run(arguments: &Arguments, campaigns: Vec<Campaign>) -> Result<()> {
+    ensure_possible(arguments, &campaigns)?;
     let is_on_loopback = arguments.campaign.namespaces().is_none();
     let _client_file =
         arguments.secure.then(|| SecuredRun::begin(Protection::TlsAndLogins, is_on_loopback)).transpose()?;
-    let victims = Victims::new(arguments.seed);
     let both = || SideBySide::start(|product| options(arguments, product));
     match arguments.campaign {
-        Campaign::Kills { kills, all_at_once } => under_load(arguments, |loaded| {
-            loaded.kill_nodes(kills, victims)?;
-            (0..all_at_once).try_for_each(|_| loaded.kill_all())?;
-            loaded.restart_in_turn()
-        }),
-        Campaign::Cuts { one_way } => under_load(arguments, |loaded| loaded.cut_links(one_way)),
-        Campaign::Addresses { rounds, .. } => under_load(arguments, |loaded| loaded.restart_at_other_addresses(rounds)),
-        Campaign::Application { which, kills } => {
-            with_cluster(arguments, |cluster| faults::application(cluster, which, kills, victims))
-        }
-        Campaign::Decay(decay) => with_cluster(arguments, |cluster| decay.run(cluster, arguments.rate, arguments.seed)),
         Campaign::Balance(size) => size.run(&options(arguments, Product::Pollux), arguments.rate, arguments.seed),
-        Campaign::Groups(rounds) => with_cluster(arguments, |cluster| rounds.run(cluster, arguments.seed)),
-        Campaign::Share(rounds) => with_cluster(arguments, |cluster| rounds.run(cluster, arguments.seed)),
         Campaign::Growth(growth) => growth.run(options(arguments, Product::Pollux), arguments.rate),
         Campaign::Migration(migration) => migration.run(options(arguments, Product::Kafka), arguments.rate),
         Campaign::Kafka39(older) => older.run(&options(arguments, Product::Kafka), arguments.rate),
         Campaign::TierReplicas => tier_replicas::run(options(arguments, arguments.against)),
-        Campaign::Tools => with_cluster(arguments, |cluster| admin_tools::run(cluster, arguments.rate)),
-        Campaign::Nearest(nearest) => nearest.run(&options(arguments, arguments.against), arguments.rate),
-        Campaign::Commands => with_cluster(arguments, commands::run),
         Campaign::Failover { partitions, pairs } => failover::measure(&mut both()?, partitions, pairs),
         Campaign::Throughput(throughput) => throughput.measure(&mut both()?),
+        _ => run_on_one_cluster(arguments, campaigns),
     }
 }
 
 fn main() -> ExitCode {
-    match run(&Arguments::parse()) {
+    let words = Vec::from_iter(std::env::args_os());
+    let mut parts = words.split(|word| word == "then");
+    let arguments = Arguments::parse_from(parts.next().unwrap_or_default());
+    let later = parts.map(|part| Then::parse_from(part).campaign);
+    match run(&arguments, [arguments.campaign.clone()].into_iter().chain(later).collect()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(fault) => {
             println!("{fault}\nFAILED; with POLLUX_KEEP=1, the logs and the data stay in the temporary folder");

@@ -1,10 +1,11 @@
 //! Kafka's tools for the operators of a cluster, against a cluster under load.
 
-use super::load::{Load, TOPIC};
-use super::nodes::{Cluster, VOTERS, eventually};
+use super::faults::LoadedCluster;
+use super::load::TOPIC;
 use crate::Result;
 use crate::jvm::{Classes, Runner};
 use crate::tools::need;
+use harness::cluster::{Cluster, VOTERS, eventually};
 use serde_json::json;
 use std::sync::Arc;
 
@@ -13,8 +14,7 @@ struct Tools<'a> {
     java: Runner,
 }
 
-pub fn run(cluster: &mut Cluster, rate: u32) -> Result<()> {
-    let mut load = Load::start_with_transactions(cluster, rate)?;
+pub fn run(LoadedCluster { cluster, load }: LoadedCluster<'_>) -> Result<()> {
     let java = Runner::start(&Arc::new(Classes::compile()?), &cluster.scratch.path().join("java.log"))?;
     let mut tools = Tools { cluster, java };
     tools.metadata_quorum()?;
@@ -26,8 +26,7 @@ pub fn run(cluster: &mut Cluster, rate: u32) -> Result<()> {
     }
     println!("kafka-reassign-partitions works");
     tools.leader_election(2)?;
-    load.wait_for_progress()?;
-    load.verify(cluster)
+    load.wait_for_progress()
 }
 
 impl Tools<'_> {

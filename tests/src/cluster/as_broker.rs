@@ -1,11 +1,10 @@
 //! Lets the conformance cases use a cluster. They talk to node 1, which leads their partitions and is their
 //! coordinator. The other nodes follow.
 
-use super::member::Product;
-use super::nodes::{Cluster, ClusterOptions};
 use crate::node::{BrokerOptions, BrokerProcess};
 use crate::raw::RawConnection;
 use crate::{Result, topics};
+use harness::cluster::{Cluster, ClusterOptions, Product};
 
 const INTERNAL_PARTITIONS: i32 = 8;
 /// With Kafka's defaults, the first record of each new topic waits up to 1.5 s for its followers.

@@ -1,24 +1,32 @@
 //! Runs commands of `pollux` against a cluster. Each broker is a bootstrap server.
 
-use super::member::Member;
-use super::nodes::Cluster;
 use crate::commands::invocation::Invocation;
 use crate::node::secured_run::tool_arguments;
 use crate::tools::need;
 use crate::{Result, process};
+use harness::cluster::{Cluster, Member};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// Moving all replicas to Kafka brokers that have just started takes minutes on a busy machine.
 const COMMAND_PATIENCE: Duration = Duration::from_secs(600);
 
-pub(super) fn invocation(cluster: &Cluster, line: &str) -> Invocation {
-    Invocation::at(cluster.addresses()[0], line).env("POLLUX_BOOTSTRAP_SERVER", &cluster.bootstrap())
+/// The command logs in if the cluster is secured.
+pub(super) fn invocation_at(bootstrap: SocketAddr, line: &str) -> Invocation {
+    let invocation = Invocation::at(bootstrap, line);
+    match tool_arguments().last() {
+        Some(file) => invocation.env("POLLUX_COMMAND_CONFIG", file),
+        None => invocation,
+    }
 }
 
-/// The command has to succeed. It logs in if the cluster is secured.
+pub(super) fn invocation(cluster: &Cluster, line: &str) -> Invocation {
+    invocation_at(cluster.addresses()[0], line).env("POLLUX_BOOTSTRAP_SERVER", &cluster.bootstrap())
+}
+
+/// The command has to succeed.
 pub(super) fn output_of(cluster: &Cluster, line: &str) -> Result<String> {
-    let mut command = invocation(cluster, line).command()?;
-    command.args(tool_arguments());
+    let command = invocation(cluster, line).command()?;
     need(process::run(command, line, b"", COMMAND_PATIENCE)?, line).map(|finished| finished.out)
 }
 

@@ -1,21 +1,21 @@
 //! `pollux cluster` and `pollux topic` while nodes fail.
 
-use super::member::Product;
-use super::nodes::{Cluster, eventually};
+use super::command_line::invocation_at;
 use crate::Result;
-use crate::commands::invocation::{Invocation, expect_equal, expect_text};
+use crate::commands::invocation::{expect_equal, expect_text};
 use crate::commands::topics::{column, named};
+use harness::cluster::{Cluster, Product, eventually};
 use serde_json::{Value, json};
 
 pub fn run(cluster: &mut Cluster) -> Result<()> {
     let addresses = cluster.addresses();
     let bootstrap = cluster.bootstrap();
-    let pollux = |line: &str| Invocation::at(addresses[0], line).env("POLLUX_BOOTSTRAP_SERVER", &bootstrap);
+    let pollux = |line: &str| invocation_at(addresses[0], line).env("POLLUX_BOOTSTRAP_SERVER", &bootstrap);
     pollux("cluster health --wait --timeout 100s").text()?;
     pollux("topic create single -p 3 -r 1").text()?;
     pollux("topic create triple -p 6 -r 3").text()?;
     for address in &addresses {
-        let topic = Invocation::at(*address, "topic describe triple").json()?;
+        let topic = invocation_at(*address, "topic describe triple").json()?;
         expect_equal(column(&topic["partitions"], "end_offset"), json!([0, 0, 0, 0, 0, 0]))?;
     }
 
@@ -44,6 +44,8 @@ pub fn run(cluster: &mut Cluster) -> Result<()> {
     cluster.member(1).launch()?;
     cluster.member(2).launch()?;
     expect_text(&pollux("cluster health --wait --timeout 100s").text()?, "NODES-UP 3 of 3")?;
+    // A later campaign could not repair a topic with one replica.
+    pollux("topic delete single --yes").text()?;
     println!("the commands report failed nodes, and their return");
     Ok(())
 }

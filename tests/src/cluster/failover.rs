@@ -2,14 +2,13 @@
 //!
 //! The probe asks the surviving nodes in turn, so the times have no backoff or timeout of a client in them.
 
-use super::member::Product;
-use super::nodes::{Cluster, RECOVERY, VOTERS};
 use super::side_by_side::SideBySide;
 use crate::node::NODE_PATIENCE;
 use crate::{Result, wait};
 use base::WallMillis;
 use batch::BatchBuilder;
-use perf::client::{Connection, produce_request};
+use client::connection::{Connection, produce_request};
+use harness::cluster::{Cluster, Product, RECOVERY, VOTERS};
 use std::collections::BTreeSet;
 use std::time::Instant;
 use wire::messages::produce_request::PartitionProduceData;

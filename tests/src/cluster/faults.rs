@@ -1,14 +1,12 @@
 //! Kills, restarts, new addresses and cut links, under load or beneath an application with transactions.
 
 use super::load::{Load, TOPIC};
-use super::member::{Member, Product};
-use super::network::{Link, all_cuts};
-use super::nodes::{Cluster, VOTERS, eventually};
 use crate::Result;
 use crate::applications::{self, ExactlyOnce};
 use crate::cases::CaseContext;
 use crate::jvm::{Classes, Runner};
 use base::Random;
+use harness::cluster::{Cluster, Link, Member, Product, VOTERS, all_cuts, eventually};
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -68,25 +66,22 @@ impl Victims {
 
 /// A cluster under the load of the Java client.
 pub struct LoadedCluster<'a> {
-    cluster: &'a mut Cluster,
-    load: Load,
+    pub(super) cluster: &'a mut Cluster,
+    pub(super) load: &'a mut Load,
 }
 
-impl<'a> LoadedCluster<'a> {
-    /// Runs `faults` under a load of `rate` records per second, and then checks all records and replicas.
-    pub fn run(cluster: &'a mut Cluster, rate: u32, faults: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
-        let mut loaded = LoadedCluster { load: Load::start_with_transactions(cluster, rate)?, cluster };
-        ensure_all_lead_and_follow(loaded.cluster, &[TOPIC, "__consumer_offsets"])?;
-        faults(&mut loaded)?;
-        loaded.load.verify(loaded.cluster)
+impl LoadedCluster<'_> {
+    /// Fails unless a fault of any node hits leaders and followers of the load and of its coordinators.
+    pub fn with_all_roles(self) -> Result<Self> {
+        ensure_all_lead_and_follow(self.cluster, &[TOPIC, "__consumer_offsets"]).map(|()| self)
     }
 
-    fn recover(&mut self) -> Result<()> {
+    pub(super) fn recover(&mut self) -> Result<()> {
         let began = Instant::now();
         self.cluster.recover()?;
         self.load.wait_for_progress()?;
         println!("  whole again after {:.1?}", began.elapsed());
-        self.cluster.members.iter().try_for_each(Member::ensure_no_crash)
+        self.cluster.ensure_no_crash()
     }
 
     pub fn kill_nodes(&mut self, count: u32, mut victims: Victims) -> Result<()> {
@@ -110,8 +105,7 @@ impl<'a> LoadedCluster<'a> {
     pub fn restart_in_turn(&mut self) -> Result<()> {
         for id in 1..=self.cluster.members.len() as i32 {
             let began = Instant::now();
-            self.cluster.member(id).begin_stop()?;
-            self.cluster.member(id).wait_for_end()?;
+            self.cluster.member(id).stop()?;
             println!("node {id} has stopped after {:.1?}", began.elapsed());
             self.load.wait_for_progress()?;
             self.recover()?;
@@ -129,8 +123,7 @@ impl<'a> LoadedCluster<'a> {
         self.load.take_longest_wait()?;
         for restart in 0..u16::from(rounds) * nodes {
             let id = i32::from(1 + restart % nodes);
-            self.cluster.member(id).begin_stop()?;
-            self.cluster.member(id).wait_for_end()?;
+            self.cluster.member(id).stop()?;
             let network = self.cluster.network.as_mut().ok_or("the nodes have no network namespaces")?;
             free = network.move_node(id, if restart % 4 == 0 { nodes + 1 + restart } else { free })?;
             let address = network.address(id);
@@ -191,7 +184,7 @@ pub fn application(cluster: &mut Cluster, which: ExactlyOnce, kills: u32, mut vi
     println!("the output is exact: {}", running.finish()?);
     victims.print();
     ensure_all_lead_and_follow(cluster, &["__consumer_offsets", "__transaction_state"])?;
-    cluster.members.iter().try_for_each(Member::ensure_no_crash)
+    cluster.ensure_no_crash()
 }
 
 /// Shows that a run tests each node in both roles.

@@ -1,16 +1,20 @@
 //! Moves the leader of a topic from node to node. The topic has one partition, with a replica on each node.
 
-use crate::cluster::nodes::{Cluster, eventually};
 use crate::node::{BrokerProcess, succeeded};
 use crate::raw::RawConnection;
 use crate::{Result, topics};
+use harness::cluster::{Cluster, eventually};
 use wire::messages::AlterPartitionReassignmentsRequest;
 use wire::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 
 /// Its leader is the group coordinator.
 pub(super) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 
+/// An earlier campaign on the same cluster may have created the topic.
 pub(super) fn create(cluster: &Cluster, topic: &str, policy: &str) -> Result<()> {
+    if cluster.partitions(topic).is_ok() {
+        return Ok(());
+    }
     topics::create(&mut RawConnection::new(cluster.address()), topic, 1, &[("cleanup.policy", policy)]).map(drop)
 }
 

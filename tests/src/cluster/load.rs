@@ -1,12 +1,10 @@
 //! Runs `OrderedLoad.java`, which writes, reads and checks records with Kafka's Java client. A copier with librdkafka may join it.
 
-use super::member::Member;
-use super::network::Network;
-use super::nodes::{Cluster, RECOVERY};
 use crate::applications::{JavaProgram, python_program};
 use crate::node::secured_run;
 use crate::process::Process;
 use crate::{Result, wait};
+use harness::cluster::{Cluster, Network, RECOVERY};
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{ChildStdout, Command};
@@ -20,6 +18,8 @@ const IMPATIENT_COPIES: &str = "impatient-copies";
 const PARTITIONS: i32 = 12;
 /// A partition has made progress after so many acknowledged records. Fewer may have been on their way before a fault.
 const PROGRESS: u64 = 20;
+/// Each answer takes CPU time from the nodes.
+const BETWEEN_QUESTIONS: Duration = Duration::from_millis(40);
 
 pub(super) struct Load {
     java: LoadProgram,
@@ -71,12 +71,21 @@ impl Load {
 
     /// Ends the load and the cluster, and checks all records and replicas.
     pub(super) fn verify(mut self, cluster: &mut Cluster) -> Result<()> {
-        let records = self.programs().map(LoadProgram::finish).collect::<Result<String>>()?;
-        cluster.members.iter().try_for_each(Member::ensure_no_crash)?;
+        self.finish()?;
+        self.compare_replicas(cluster)
+    }
+
+    /// Ends the load, which checks all its records.
+    pub(super) fn finish(&mut self) -> Result<()> {
+        println!("{}", self.programs().map(LoadProgram::finish).collect::<Result<String>>()?.trim());
+        Ok(())
+    }
+
+    /// Ends the cluster.
+    pub(super) fn compare_replicas(&self, cluster: &mut Cluster) -> Result<()> {
         let mut topics = vec![TOPIC, COPIES];
         topics.extend(self.librdkafka.is_some().then_some(IMPATIENT_COPIES));
         let bytes = cluster.compare_replicas(&topics)?;
-        println!("{}", records.trim());
         println!("the replicas are equal in all {bytes} bytes");
         Ok(())
     }
@@ -124,6 +133,7 @@ impl LoadProgram {
         let result = self.acknowledged().and_then(|before| {
             let mut now = before.clone();
             let waited = wait::until("records in every partition", RECOVERY, || {
+                std::thread::sleep(BETWEEN_QUESTIONS);
                 now = self.acknowledged()?;
                 Ok(now.iter().zip(&before).all(|(now, before)| *now >= before + PROGRESS).then_some(()))
             });

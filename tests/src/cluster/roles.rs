@@ -2,12 +2,11 @@
 //! `tests/conformance/roles`.
 
 use super::as_broker::QUICK_FOLLOWERS;
-use super::member::{Member, Product};
-use super::nodes::{Cluster, ClusterOptions, NodePlan, Quorum, Roles};
 use crate::Result;
 use crate::cases::case::{CaseContext, KafkaCannotRun};
 use crate::differential::mask;
 use crate::differential::scenarios::play_on_nodes;
+use harness::cluster::{Cluster, ClusterOptions, NodePlan, Product, Quorum, Roles};
 use serde_json::{Map, Value};
 use std::ops::RangeInclusive;
 
@@ -81,7 +80,7 @@ fn start(product: Product, release: Option<&str>) -> Result<Cluster> {
 fn play(cluster: &Cluster, scenario: &str, prefix: &str, variables: &Map<String, Value>) -> Result<Value> {
     let nodes: Vec<_> = cluster.members.iter().map(|member| member.controller.unwrap_or(member.address)).collect();
     let mut answers = play_on_nodes(&format!("roles/{scenario}.txt"), &nodes, format!("{prefix}-"), variables)?;
-    cluster.members.iter().try_for_each(Member::ensure_no_crash)?;
+    cluster.ensure_no_crash()?;
     mask::hide_fields(&mut answers, &["Message", "UserPort"]);
     mask::apply(&mut answers);
     Ok(answers)

@@ -2,9 +2,8 @@
 //!
 //! The cluster that is not measured is idle. It cannot be stopped, because the sessions of its brokers would end.
 
-use super::member::Product;
-use super::nodes::{Cluster, ClusterOptions};
 use crate::Result;
+use harness::cluster::{Cluster, ClusterOptions, Product};
 use perf::compare::Comparison;
 
 pub struct SideBySide {

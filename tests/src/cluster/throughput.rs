@@ -1,10 +1,9 @@
 //! Measures replicated writes of 1 KiB with acks=all: records per second, the CPU time of all nodes, and latencies.
 
-use super::member::Product;
-use super::nodes::Cluster;
 use super::side_by_side::SideBySide;
 use crate::Result;
 use crate::node::BrokerProcess;
+use harness::cluster::{Cluster, Product};
 use perf::perf_report::PerfReport;
 
 const TOPIC: &str = "throughput";
@@ -59,9 +58,9 @@ fn window(cluster: &Cluster, seconds: u64, arguments: &str) -> Result<[f64; 4]> 
     rustix::fs::sync();
     let words = format!("produce --duration {seconds} {arguments}");
     let pids = cluster.pids()?;
-    let before = perf::process::usage(&pids)?;
+    let before = harness::usage::usage(&pids)?;
     let report = PerfReport::of_run(cluster.address(), TOPIC, &Vec::from_iter(words.split_whitespace()))?;
-    let cpu = perf::process::usage(&pids)?.since(before).cpu;
+    let cpu = harness::usage::usage(&pids)?.since(before).cpu;
     let records = report.records()?;
     Ok([
         records / report.seconds()?,

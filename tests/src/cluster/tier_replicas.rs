@@ -2,14 +2,13 @@
 //! kind of broker reads, deletes and continues the segments of the other.
 
 use super::as_broker::QUICK_FOLLOWERS;
-use super::member::{Member, Product};
-use super::nodes::{Cluster, ClusterOptions};
 use crate::differential::scenarios::{TierSetup, play_tiered, tiered_prefix};
 use crate::differential::tier::metadata_topic::dump_log;
 use crate::node::BrokerProcess;
 use crate::node::tier_directory::TierDirectory;
 use crate::raw::RawConnection;
 use crate::{Result, topics, transactional};
+use harness::cluster::{Cluster, ClusterOptions, Member, Product};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
@@ -52,7 +51,7 @@ fn play(cluster: &mut Cluster, directory: &TierDirectory) -> Result<()> {
     if metadata.len() != 50 || metadata.iter().any(|partition| partition.replica_nodes.len() != 3) {
         return Err(format!("__remote_log_metadata lacks its 50 partitions with 3 replicas: {metadata:?}").into());
     }
-    cluster.members.iter().try_for_each(Member::ensure_no_crash)?;
+    cluster.ensure_no_crash()?;
     refuses_to_start_without_tiering(cluster.member(2))
 }
 
@@ -108,8 +107,7 @@ fn ensure_equal(first: &Value, answers: &Value) -> Result<()> {
 }
 
 fn refuses_to_start_without_tiering(member: &mut Member) -> Result<()> {
-    member.begin_stop()?;
-    member.wait_for_end()?;
+    member.stop()?;
     member.add_setting("remote.log.storage.system.enable=false")?;
     let log = member.folder.join("log");
     std::fs::write(&log, "")?;

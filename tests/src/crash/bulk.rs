@@ -4,7 +4,7 @@
 use crate::Result;
 use base::WallMillis;
 use batch::BatchBuilder;
-use perf::client::{CallError, Connection};
+use client::connection::{CallError, Connection};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};

@@ -5,7 +5,7 @@ use super::value::value_of;
 use super::writer::{AcknowledgedBatch, AcknowledgedRecords};
 use crate::Result;
 use batch::{BatchView, Batches, Records, inflate};
-use perf::client::{CallError, Connection, fetch_request};
+use client::connection::{CallError, Connection, fetch_request};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -3,7 +3,7 @@
 
 use crate::Result;
 use crate::compacted::CompactedPartition;
-use perf::client::{CallError, Connection};
+use client::connection::{CallError, Connection};
 use std::net::SocketAddr;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread::JoinHandle;

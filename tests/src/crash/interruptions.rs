@@ -4,7 +4,7 @@
 use crate::{Result, wait};
 use base::{TRANSACTION_TOPIC, WallMillis};
 use batch::Batches;
-use perf::client::{Connection, fetch_request};
+use client::connection::{Connection, fetch_request};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;

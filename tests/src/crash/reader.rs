@@ -2,7 +2,7 @@
 
 use super::check::log_start;
 use crate::Result;
-use perf::client::{CallError, Connection, fetch_request};
+use client::connection::{CallError, Connection, fetch_request};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -4,16 +4,17 @@
 use super::places::{WriteSpeed, WrittenPartition};
 use super::value::value_of;
 use crate::Result;
-use base::{ProducerEpoch, ProducerId, Random, Sequence, WallMillis};
+use crate::driver::wall_time;
+use base::{ProducerEpoch, ProducerId, Random, Sequence};
 use batch::{BatchBuilder, BatchProducer, Compression};
 use bytes::Bytes;
-use perf::client::{CallError, Connection, produce_request};
+use client::connection::{CallError, Connection, produce_request};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 use wire::ErrorCode;
 use wire::messages::{InitProducerIdRequest, ProduceRequest};
 
@@ -27,12 +28,6 @@ const STUCK: Duration = Duration::from_secs(90);
 /// Pollux answers when a stalled write has missed its deadline of 30 s. As in Kafka, the timeout of a request limits
 /// only the wait for replicas.
 const ANSWER: Duration = Duration::from_secs(35);
-/// Records have the real time. After a crash, a broker forgets producers whose last batch is older than
-/// producer.id.expiration.ms.
-fn wall() -> WallMillis {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    WallMillis(since.as_millis() as i64)
-}
 
 #[derive(Debug, Default)]
 struct Shared {
@@ -310,7 +305,8 @@ impl Writer {
             });
         }
         for number in first..first + count {
-            builder.append(wall(), None, Some(&value_of(self.place.key, number)), &[]);
+            // After a crash, a broker forgets producers whose last batch is older than producer.id.expiration.ms.
+            builder.append(wall_time(), None, Some(&value_of(self.place.key, number)), &[]);
         }
         self.next = first + count;
         SentBatch { first, count, bytes: builder.build().into() }

@@ -33,7 +33,7 @@ pub use history::History;
 pub use records::RecordWorkload;
 pub use share::ShareWorkload;
 pub use tier::TierWorkload;
-pub use tools::{Errand, Operator, Pace, Shared};
+pub use tools::{Errand, Operator, Pace, Shared, compare_replicas};
 pub use transactions::{
     Audit, COMPACTED_TOPIC, PLAIN_TOPIC, Setup, StateRecord, StoredState, TransactionProtocol, TransactionWorkload,
     TransactionalIdOptions, WorkloadOptions, error_codes, impatient_producer, transactional_id, workload_clients,

@@ -36,6 +36,9 @@ public final class Rebalances {
         common.put("reconnect.backoff.max.ms", 200);
         common.put("enable.metrics.push", false);
         common.put("metric.reporters", "");
+        // A secured run gives its settings as system properties.
+        System.getProperties().stringPropertyNames().stream().filter(name -> name.startsWith("client."))
+            .forEach(name -> common.put(name.substring("client.".length()), System.getProperty(name)));
         admin = Admin.create(common);
         load = new Load(common, findings);
         load.start();

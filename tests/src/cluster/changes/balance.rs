@@ -4,15 +4,14 @@
 
 use crate::cluster::command_line::{expect_no_throttle, invocation};
 use crate::cluster::load::Load;
-use crate::cluster::member::Product;
-use crate::cluster::nodes::{Cluster, ClusterOptions, NodePlan, Quorum, RECOVERY, Roles, VOTERS, eventually};
 use crate::commands::invocation::{Invocation, expect_equal};
 use crate::node::free_ports;
 use crate::process::Process;
 use crate::{Result, metric, wait};
 use base::{Random, WallMillis};
 use batch::{BatchBuilder, Batches};
-use perf::client::{Connection, fetch_request, produce_request};
+use client::connection::{Connection, fetch_request, produce_request};
+use harness::cluster::{Cluster, ClusterOptions, NodePlan, Product, Quorum, RECOVERY, Roles, VOTERS, eventually};
 use serde_json::{Value, json};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::RangeInclusive;

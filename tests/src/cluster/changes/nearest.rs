@@ -2,14 +2,13 @@
 //! A broker of Apache Kafka has to give the same answers as the others.
 
 use crate::Result;
+use crate::cluster::faults::LoadedCluster;
 use crate::cluster::leaders;
-use crate::cluster::load::Load;
-use crate::cluster::member::Product;
-use crate::cluster::nodes::{Cluster, ClusterOptions, NodePlan, Quorum, Roles, VOTERS, eventually};
 use crate::jvm::{Classes, Runner};
 use crate::node::NODE_PATIENCE;
 use crate::tools::need;
-use perf::client::Connection;
+use client::connection::Connection;
+use harness::cluster::{Cluster, Product, VOTERS, eventually};
 use serde_json::json;
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -20,7 +19,6 @@ use wire::messages::fetch_response::PartitionData;
 use wire::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use wire::messages::{DescribeLogDirsRequest, FetchRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest};
 
-const SELECTOR: &str = "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector";
 const KAFKA: i32 = VOTERS + 1;
 /// One partition, with a replica on each node.
 const NEAR: &str = "near";
@@ -45,22 +43,12 @@ pub struct Nearest {
 }
 
 impl Nearest {
-    pub fn run(self, options: &ClusterOptions, rate: u32) -> Result<()> {
-        let mut cluster = Cluster::empty(options)?;
-        let voters = (1..=VOTERS).map(|id| NodePlan::new(id, options.product, Roles::Both, Quorum::Initial));
-        let kafka = options.kafka_broker.then(|| NodePlan::new(KAFKA, Product::Kafka, Roles::Broker, Quorum::Initial));
-        for mut plan in voters.chain(kafka) {
-            plan.settings = vec![SELECTOR.to_owned(), format!("broker.rack=r{}", plan.id)];
-            cluster.add(&plan)?;
-        }
-        self.play(&mut cluster, rate).map_err(|fault| cluster.explain(&fault))
-    }
+    /// The rack of the load.
+    pub const RACK: &str = "r2";
+    pub const SELECTOR: &str = "replica.selector.class=org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
-    fn play(self, cluster: &mut Cluster, rate: u32) -> Result<()> {
-        cluster.recover()?;
+    pub fn run(self, LoadedCluster { cluster, load }: LoadedCluster<'_>) -> Result<()> {
         let nodes = cluster.members.len() as i32;
-        cluster.client_rack = Some("r2");
-        let mut load = Load::start_with_transactions(cluster, rate)?;
         let java = Runner::start(&Arc::new(Classes::compile()?), &cluster.scratch.path().join("java.log"))?;
         let mut user = User { cluster, java };
         leaders::create(user.cluster, NEAR, "delete")?;
@@ -85,7 +73,8 @@ impl Nearest {
             cluster.recover()?;
             load.wait_for_progress()?;
         }
-        load.verify(cluster)
+        // A later campaign could not repair a topic with one replica.
+        Ok(harness::topics::delete_topic(cluster.addresses()[0], MOVED)?)
     }
 }
 
@@ -154,7 +143,7 @@ impl User<'_> {
         }
         let refused = ErrorCode::NotLeaderOrFollower.code();
         for (replica_id, listed) in [(CONSUMER, (refused, -1)), (DEBUGGER, (0, NEAR_RECORDS))] {
-            let request = ListOffsetsRequest { replica_id, ..perf::topics::end_offsets(NEAR, 1) };
+            let request = ListOffsetsRequest { replica_id, ..harness::topics::end_offsets(NEAR, 1) };
             let answer = &at_follower.call(7, &request)?.topics[0].partitions[0];
             expect("ListOffsets", (answer.error_code, answer.offset), listed)?;
             let partitions = vec![OffsetForLeaderPartition::default()];

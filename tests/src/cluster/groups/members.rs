@@ -2,8 +2,8 @@
 
 use crate::Result;
 use crate::applications::JavaProgram;
-use crate::cluster::nodes::Cluster;
 use crate::process::Process;
+use harness::cluster::Cluster;
 use serde_json::Value;
 use std::io::{BufRead, BufReader, Write};
 use std::process::ChildStdout;

@@ -4,13 +4,12 @@ mod members;
 
 use super::as_broker::QUICK_FOLLOWERS;
 use super::leaders::{self, OFFSETS_TOPIC};
-use super::member::{KILLED, Member, Product};
-use super::nodes::{Cluster, VOTERS, eventually};
 use crate::node::ProcessesToKill;
 use crate::raw::RawConnection;
 use crate::transactional::insist;
 use crate::{Result, applications};
 use base::Random;
+use harness::cluster::{Cluster, KILLED, Product, VOTERS, eventually};
 use members::{Group, Members};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -69,7 +68,7 @@ impl GroupRounds {
         }
         run.counts.iter().for_each(|(what, count)| println!("{count} x {what}"));
         run.prove_checks()?;
-        run.cluster.members.iter().try_for_each(Member::ensure_no_crash)?;
+        run.cluster.ensure_no_crash()?;
         println!("no member was fenced, no committed offset was lost, and no partition had two owners");
         Ok(())
     }
@@ -96,7 +95,7 @@ impl Run<'_> {
             let kind = round(self, number)?;
             println!("{} of {count}: {kind} ({:.1?})", number + 1, began.elapsed());
             *self.counts.entry(kind).or_default() += 1;
-            self.cluster.members.iter().try_for_each(Member::ensure_no_crash)?;
+            self.cluster.ensure_no_crash()?;
         }
         Ok(())
     }

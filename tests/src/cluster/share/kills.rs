@@ -1,17 +1,16 @@
 //! Kills processes while consumers acknowledge. Each node leads one queue.
 
 use super::ledger::{DELIVERED_AGAIN, DELIVERIES_MAX, NEVER_DELIVERED, NO_LETTER};
-use super::state;
 use super::workers::{CYCLE, RECORDS_PER_REQUEST, Workers};
 use crate::applications::share::queue::{DELIVERY_LIMIT, LETTERS_TOPIC, LOCK_DURATION, Queue};
 use crate::cluster::leaders;
-use crate::cluster::member::{KILLED, Member, Product};
-use crate::cluster::nodes::{Cluster, RECOVERY, eventually};
 use crate::node::ProcessesToKill;
 use crate::raw::RawConnection;
 use crate::transactional::insist;
 use crate::{Result, wait};
 use base::Random;
+use base::SHARE_TOPIC;
+use harness::cluster::{Cluster, KILLED, Product, RECOVERY, eventually};
 use std::collections::BTreeMap;
 use wire::messages::AlterShareGroupOffsetsRequest;
 use wire::messages::alter_share_group_offsets_request::{
@@ -122,7 +121,7 @@ impl<'a> Kills<'a> {
             workers.start(queue.place())?;
             queues.push(WorkedQueue { queue, workers, settled: 0 });
         }
-        leaders::move_to(cluster, state::TOPIC, 1)?;
+        leaders::move_to(cluster, SHARE_TOPIC, 1)?;
         Ok(Kills { cluster, queues, random: Random::from_seed(seed), disturbed_rounds: 0 })
     }
 
@@ -146,7 +145,7 @@ impl<'a> Kills<'a> {
 
     /// Every second kill hits the share coordinator. Returns the kind of the round.
     pub(super) fn kill_next(&mut self, number: usize) -> Result<String> {
-        let coordinator = leaders::current(self.cluster, state::TOPIC)?;
+        let coordinator = leaders::current(self.cluster, SHARE_TOPIC)?;
         let id = if number.is_multiple_of(2) { coordinator } else { leaders::successor(self.cluster, coordinator) };
         self.begin_work(id)?;
         let failed_before = self.failed_requests();
@@ -166,8 +165,8 @@ impl<'a> Kills<'a> {
         self.disturbed_rounds += usize::from(self.failed_requests() > failed_before);
         // The coordinator moves on when both roles have had each kind of kill.
         let is_turn_over = (number + 1).is_multiple_of(2 * KILLED.len());
-        leaders::move_to(self.cluster, state::TOPIC, if is_turn_over { id } else { coordinator })?;
-        self.cluster.members.iter().try_for_each(Member::ensure_no_crash)?;
+        leaders::move_to(self.cluster, SHARE_TOPIC, if is_turn_over { id } else { coordinator })?;
+        self.cluster.ensure_no_crash()?;
         Ok(kind)
     }
 

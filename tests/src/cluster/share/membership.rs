@@ -2,9 +2,9 @@
 
 use crate::Result;
 use crate::applications::share::place::Place;
-use crate::cluster::nodes::eventually;
 use crate::node::succeeded;
 use base::{Random, Uuid};
+use harness::cluster::eventually;
 use std::sync::atomic::{AtomicU64, Ordering};
 use wire::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
 use wire::{ErrorCode, KafkaString};

@@ -1,4 +1,4 @@
-//! Share groups go through moves, pauses and kills of their brokers. tests/SHARE.md has the checks.
+//! Share groups go through moves, pauses and kills of their brokers. tests/GROUPS.md has the checks.
 
 mod kills;
 mod ledger;
@@ -10,10 +10,10 @@ mod workers;
 
 use super::as_broker::QUICK_FOLLOWERS;
 use super::leaders::{self, OFFSETS_TOPIC};
-use super::member::Member;
-use super::nodes::Cluster;
 use crate::Result;
 use crate::applications::share::BROKER_SETTINGS;
+use base::SHARE_TOPIC;
+use harness::cluster::Cluster;
 use kills::Kills;
 use moves::Moves;
 use std::collections::BTreeMap;
@@ -55,7 +55,7 @@ impl ShareRounds {
 
     pub fn run(self, cluster: &mut Cluster, seed: u64) -> Result<()> {
         leaders::create(cluster, OFFSETS_TOPIC, "compact")?;
-        leaders::create(cluster, state::TOPIC, "delete")?;
+        leaders::create(cluster, SHARE_TOPIC, "delete")?;
         if self.moves + self.pauses > 0 {
             let mut moves = Moves::begin(cluster)?;
             rounds(self.moves, |number| moves.move_next(number))?;
@@ -70,7 +70,7 @@ impl ShareRounds {
             kills.finish()?;
             println!("no finished record came again, and each record has an accept or a dead letter");
         }
-        cluster.members.iter().try_for_each(Member::ensure_no_crash)
+        cluster.ensure_no_crash()
     }
 }
 

@@ -9,10 +9,10 @@ use crate::applications::share::letters::{Cause, DeadLetter};
 use crate::applications::share::place::Place;
 use crate::applications::share::queue::Queue;
 use crate::cluster::leaders::{self, OFFSETS_TOPIC};
-use crate::cluster::member::Product;
-use crate::cluster::nodes::{Cluster, eventually};
 use crate::node::succeeded;
 use crate::{Result, wait};
+use base::SHARE_TOPIC;
+use harness::cluster::{Cluster, Product, eventually};
 use wire::ErrorCode;
 use wire::messages::DeleteGroupsRequest;
 
@@ -36,7 +36,7 @@ impl Role {
     fn topic(self, place: &Place) -> &str {
         match self {
             Role::Leader => &place.topic,
-            Role::ShareCoordinator => state::TOPIC,
+            Role::ShareCoordinator => SHARE_TOPIC,
             Role::GroupCoordinator => OFFSETS_TOPIC,
             Role::DeadLetterLeader => &place.letters_topic,
         }

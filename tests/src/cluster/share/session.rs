@@ -6,7 +6,7 @@ use crate::applications::share::delivery::{Acknowledgement, Delivery};
 use crate::applications::share::place::Place;
 use crate::node::succeeded;
 use batch::Batches;
-use perf::client::Connection;
+use client::connection::Connection;
 use std::collections::BTreeMap;
 use wire::KafkaString;
 use wire::messages::share_acknowledge_request::{self, AcknowledgePartition, AcknowledgeTopic};

@@ -3,14 +3,14 @@
 use crate::Result;
 use crate::applications::share::delivery::{Delivery, ensure_equal};
 use crate::applications::share::place::Place;
-use crate::cluster::nodes::eventually;
+use base::SHARE_TOPIC;
+use harness::cluster::eventually;
 use wire::ErrorCode;
 use wire::messages::read_share_group_state_request::{self, ReadStateData};
 use wire::messages::read_share_group_state_response::PartitionResult;
 use wire::messages::write_share_group_state_request::{self, WriteStateData};
 use wire::messages::{ReadShareGroupStateRequest, WriteShareGroupStateRequest};
 
-pub(super) const TOPIC: &str = "__share_group_state";
 pub(super) const AVAILABLE: i8 = 0;
 pub(super) const ACKNOWLEDGED: i8 = 2;
 pub(super) const ARCHIVED: i8 = 4;
@@ -28,7 +28,7 @@ pub(super) fn read(place: &Place, leader_epoch: i32) -> Result<PartitionResult> 
     let topics = vec![ReadStateData { topic_id: place.topic_id, partitions, ..Default::default() }];
     let request = ReadShareGroupStateRequest { group_id: place.group.as_str().into(), topics, ..Default::default() };
     eventually(|| {
-        let results = place.leader_of(TOPIC)?.call(0, &request)?.results;
+        let results = place.leader_of(SHARE_TOPIC)?.call(0, &request)?.results;
         let result = results.into_iter().flat_map(|topic| topic.partitions).next().ok_or("a read has no result")?;
         ensure_coordinator(result.error_code)?;
         Ok(result)
@@ -56,7 +56,7 @@ pub(super) fn ensure_fenced(place: &Place, leader_epoch: i32, state_epoch: i32) 
     let topics = vec![WriteStateData { topic_id: place.topic_id, partitions: vec![partition], ..Default::default() }];
     let request = WriteShareGroupStateRequest { group_id: place.group.as_str().into(), topics, ..Default::default() };
     let code = eventually(|| {
-        let results = place.leader_of(TOPIC)?.call(1, &request)?.results;
+        let results = place.leader_of(SHARE_TOPIC)?.call(1, &request)?.results;
         let result = results.iter().flat_map(|topic| &topic.partitions).next().ok_or("a write has no result")?;
         ensure_coordinator(result.error_code)?;
         Ok(result.error_code)

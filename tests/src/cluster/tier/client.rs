@@ -1,9 +1,9 @@
 //! A client of the only partition of a topic. It tries the nodes in turn, until it meets the leader or the coordinator.
 
-use crate::cluster::nodes::{RECOVERY, eventually};
 use crate::node::{NODE_PATIENCE, succeeded};
 use crate::{Result, wait};
-use perf::client::{Connection, fetch_request};
+use client::connection::{Connection, fetch_request};
+use harness::cluster::{RECOVERY, eventually};
 use std::net::SocketAddr;
 use std::time::Duration;
 use wire::messages::FetchRequest;
@@ -90,7 +90,7 @@ impl TopicClient {
 
     /// The answer may have an error that is not retriable.
     pub fn search(&mut self, timestamp: i64) -> Result<ListOffsetsPartitionResponse> {
-        let request = perf::topics::offsets_request(self.topic, 1, timestamp);
+        let request = harness::topics::offsets_request(self.topic, 1, timestamp);
         Ok(self.ask(9, &request, |it| it.topics[0].partitions[0].error_code)?.topics[0].partitions.remove(0))
     }
 

@@ -6,14 +6,13 @@ use super::setup::*;
 use super::writer::Writer;
 use crate::cluster::faults::SHORT_TIMEOUTS;
 use crate::cluster::leaders;
-use crate::cluster::member::{Member, Product};
-use crate::cluster::nodes::{Cluster, ClusterOptions, VOTERS, eventually};
 use crate::node::BrokerProcess;
 use crate::node::seaweed::Seaweed;
 use crate::node::tier_directory::tiering_settings;
 use crate::{Result, wait};
 use base::Random;
-use perf::process::PausedProcesses;
+use harness::cluster::{Cluster, ClusterOptions, Product, VOTERS, eventually};
+use harness::usage::PausedProcesses;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::time::Duration;
 
@@ -111,7 +110,7 @@ impl Campaign<'_> {
             kept.ledger().verify(&mut self.client(KEPT), 0..kept.ledger().end(), Isolation::Committed)?;
             self.verify_trimmed(trimmed)?;
         }
-        self.cluster.members.iter().try_for_each(Member::ensure_no_crash)?;
+        self.cluster.ensure_no_crash()?;
         self.operations.catch_up()?;
         let hits = self.aims.iter().filter(|(operation, time)| self.operations.ran_at(operation, *time));
         let [in_upload, in_deletion] = KINDS.map(|kind| hits.clone().filter(|(it, _)| it.kind == kind).count());
@@ -167,7 +166,7 @@ impl Campaign<'_> {
         let offsets = trimmed.offset(LOG_START)?..trimmed.offset(END)?;
         let bytes_max = offsets.clone().count() * (SMALL_VALUE + BATCH_OVERHEAD);
         ensure(bytes_max >= RETAINED_BYTES, format!("retention has left only the offsets {offsets:?}"))?;
-        self.cluster.members.iter().try_for_each(Member::ensure_no_crash)
+        self.cluster.ensure_no_crash()
     }
 
     /// The last step of retention may overtake the reader, which then begins again.

@@ -4,10 +4,10 @@ use super::client::{Isolation, LAST_TIERED, LOCAL_START, TopicClient};
 use super::setup::*;
 use super::writer::Writer;
 use crate::Result;
-use crate::cluster::nodes::eventually;
 use crate::node::seaweed::Seaweed;
 use crate::node::{BrokerProcess, ProcessesToKill};
-use perf::process::PausedProcesses;
+use harness::cluster::eventually;
+use harness::usage::PausedProcesses;
 use std::time::{Duration, Instant};
 
 const TOPIC: &str = "outage";

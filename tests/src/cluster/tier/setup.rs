@@ -8,7 +8,7 @@ use crate::subject::{self, Pollux};
 use crate::{Result, topics};
 use serde_json::Value;
 use std::net::SocketAddr;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 /// The sizes in the campaigns that need many segments and few bytes.
 pub const SMALL_SEGMENT: usize = 32 << 10;
@@ -20,7 +20,7 @@ pub const KEEP_NO_COPY: (&str, &str) = ("local.retention.bytes", "1");
 const TOOL_PATIENCE: Duration = Duration::from_secs(600);
 
 pub fn wall_millis() -> i64 {
-    SystemTime::UNIX_EPOCH.elapsed().map_or(0, |time| time.as_millis() as i64)
+    crate::driver::wall_time().0
 }
 
 pub fn ensure(holds: bool, otherwise: impl ToString) -> Result<()> {

@@ -7,7 +7,7 @@ use crate::Result;
 use crate::transactional::{LONGEST_TIMEOUT_MS, RawProducer, TRANSACTION_KEY};
 use base::{ProducerEpoch, ProducerId, Random, Sequence, WallMillis};
 use batch::{BatchBuilder, BatchProducer};
-use perf::client::produce_request;
+use client::connection::produce_request;
 use std::net::SocketAddr;
 use std::time::Duration;
 use wire::messages::FindCoordinatorRequest;

@@ -1,8 +1,8 @@
 //! Chooses and damages blocks in the file of a node, which may run.
 
 use crate::Result;
-use crate::cluster::nodes::eventually;
 use base::{BLOCK_SIZE, BlockRange, Random, TopicId};
+use harness::cluster::eventually;
 use nvme_plan::{DeviceError, Geometry};
 use nvme_tools::{BlockKind, BlockSource, StoredBlock, stored_blocks};
 use std::collections::BTreeMap;

@@ -3,14 +3,15 @@
 mod blocks;
 mod topics;
 
-use crate::cluster::load::Load;
-use crate::cluster::nodes::{Cluster, RECOVERY};
+use crate::cluster::SharedCluster;
+use crate::cluster::faults::LoadedCluster;
 use crate::cluster::tier::setup::{ensure, wall_millis};
 use crate::node::{NODE_PATIENCE, free_ports};
 use crate::tools::need;
 use crate::{Result, metric, process, wait};
 use base::Random;
 use blocks::NamespaceFile;
+use harness::cluster::{Cluster, RECOVERY};
 use std::net::{Ipv4Addr, SocketAddr};
 use topics::CheckedTopics;
 
@@ -58,9 +59,10 @@ impl Decay {
             .map(str::to_owned)
     }
 
-    pub fn run(self, cluster: &mut Cluster, rate: u32, seed: u64) -> Result<()> {
-        let topics = CheckedTopics::fill(cluster, self.blocks, seed)?;
-        let mut load = Load::start_with_transactions(cluster, rate)?;
+    pub fn run(self, shared: &mut SharedCluster, seed: u64) -> Result<()> {
+        shared.check_at_the_end(topics::compare_replicas);
+        let topics = CheckedTopics::fill(&mut shared.cluster, self.blocks, seed)?;
+        let LoadedCluster { cluster, load } = shared.under_load()?;
         let victim = cluster.partitions(topics::HISTORY)?[0].leader_id;
         let metrics = SocketAddr::from((Ipv4Addr::LOCALHOST, free_ports(1)?[0]));
         cluster.member(victim).add_setting(&format!("metrics={metrics}"))?;
@@ -75,9 +77,7 @@ impl Decay {
             load.wait_for_progress()?;
             campaign.stop_and_check()?;
         }
-        cluster.recover()?;
-        load.verify(cluster)?;
-        topics::compare_replicas(cluster)
+        cluster.recover()
     }
 }
 
@@ -151,8 +151,7 @@ impl Campaign<'_> {
     /// `pollux check` reads all data, and fails unless the namespace is clean.
     fn stop_and_check(&mut self) -> Result<()> {
         let member = self.cluster.member(self.victim);
-        member.begin_stop()?;
-        member.wait_for_end()?;
+        member.stop()?;
         member.ensure_no_crash()?;
         let mut command = member.pollux("check")?;
         command.arg(member.data());

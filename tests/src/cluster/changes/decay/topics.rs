@@ -1,16 +1,17 @@
 //! Two topics whose old records are read again and again, and compared with what was written.
 
 use crate::Result;
-use crate::cluster::nodes::{Cluster, RECOVERY};
+use crate::cluster::replicas::StoredPartition;
 use crate::cluster::tier::client::{Isolation, TopicClient};
 use crate::cluster::tier::setup::ensure;
 use crate::cluster::tier::writer::Writer;
 use crate::compacted::{CompactedPartition, TOPIC_SETTINGS};
-use crate::node::{NODE_PATIENCE, common_settings};
+use crate::node::NODE_PATIENCE;
 use crate::wait;
-use base::{Offset, TopicId};
+use base::{GROUP_TOPIC, Offset, TRANSACTION_TOPIC, TopicId};
 use batch::Batches;
-use perf::client::{CallError, Connection};
+use client::connection::{CallError, Connection};
+use harness::cluster::{Cluster, RECOVERY};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use wire::messages::MetadataRequest;
@@ -21,11 +22,6 @@ pub const HISTORY: &str = "history";
 const TABLE: &str = "table";
 const VALUE_BYTES: usize = 250_000;
 const TABLE_BATCHES: usize = 12;
-/// The internal topics, and the settings with their numbers of partitions.
-const INTERNAL: [(&str, &str); 2] = [
-    ("__consumer_offsets", "offsets.topic.num.partitions"),
-    ("__transaction_state", "transaction.state.log.num.partitions"),
-];
 
 pub struct CheckedTopics {
     history: Writer,
@@ -82,17 +78,17 @@ pub fn names(cluster: &Cluster) -> Result<BTreeMap<TopicId, String>> {
     Ok(topics.iter().filter_map(|topic| Some((TopicId(topic.topic_id), topic.name.as_deref()?.to_owned()))).collect())
 }
 
-/// The nodes must not run. Each cleans by itself, so compacted replicas agree only in the newest record of each key.
-pub fn compare_replicas(cluster: &Cluster) -> Result<()> {
-    let mut partitions = vec![format!("{HISTORY}-0"), format!("{TABLE}-0")];
-    for (topic, setting) in INTERNAL {
-        partitions.extend((0..common_settings()[setting].parse::<u32>()?).map(|index| format!("{topic}-{index}")));
-    }
-    for name in &partitions {
-        let copies = cluster.brokers().map(|member| member.stored_batches(name)).collect::<Result<Vec<_>>>()?;
-        for copy in copies.iter().filter(|copy| **copy != copies[0]) {
-            let agree = !name.starts_with(HISTORY) && newest_records(copy)? == newest_records(&copies[0])?;
-            ensure(agree, format!("the replicas of {name} differ"))?;
+/// Each node cleans by itself, so compacted replicas agree only in the newest record of each key.
+pub(super) fn compare_replicas(partitions: &[StoredPartition]) -> Result<()> {
+    for topic in [HISTORY, TABLE, GROUP_TOPIC, TRANSACTION_TOPIC] {
+        let of_topic = Vec::from_iter(partitions.iter().filter(|partition| partition.topic == topic));
+        ensure(!of_topic.is_empty(), format!("there is no topic {topic}"))?;
+        for partition in of_topic {
+            let copies = Vec::from_iter(partition.copies.values());
+            for copy in copies.iter().filter(|copy| **copy != copies[0]) {
+                let agree = topic != HISTORY && newest_records(copy)? == newest_records(copies[0])?;
+                ensure(agree, format!("the replicas of {} differ", partition.name()))?;
+            }
         }
     }
     println!("so are those of {HISTORY}, and the newest records of {TABLE} and of the internal topics");

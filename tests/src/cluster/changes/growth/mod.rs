@@ -5,7 +5,7 @@ mod operator;
 
 use crate::Result;
 use crate::cluster::load::Load;
-use crate::cluster::nodes::{Cluster, ClusterOptions};
+use harness::cluster::{Cluster, ClusterOptions};
 use operator::Operator;
 
 #[derive(Clone, Copy, clap::Args)]

@@ -3,12 +3,11 @@
 use crate::Result;
 use crate::cluster::command_line::invocation;
 use crate::cluster::load::{Load, TOPIC};
-use crate::cluster::member::{Member, Product};
-use crate::cluster::nodes::{Cluster, NodePlan, Quorum, Roles, eventually};
 use crate::commands::invocation::{Invocation, expect_equal, expect_text};
 use crate::commands::topics::column;
 use crate::jvm::{Classes, Runner};
 use crate::tools::need;
+use harness::cluster::{Cluster, NodePlan, Product, Quorum, Roles, eventually};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Instant;
@@ -139,15 +138,14 @@ impl Operator<'_> {
             expect_equal([0, 1, 2].map(|node| leaders[node].as_u64() > Some(0)), [true; 3])
         })?;
         self.load.wait_for_progress()?;
-        self.cluster.members.iter().try_for_each(Member::ensure_no_crash)?;
+        self.cluster.ensure_no_crash()?;
         println!("{what} ({:.1?})", self.step_began.elapsed());
         self.step_began = Instant::now();
         Ok(())
     }
 
     fn restart(&mut self, id: i32) -> Result<()> {
-        self.cluster.member(id).begin_stop()?;
-        self.cluster.member(id).wait_for_end()?;
+        self.cluster.member(id).stop()?;
         self.cluster.recover()
     }
 

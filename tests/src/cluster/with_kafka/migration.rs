@@ -5,10 +5,9 @@ use super::operator::{expect_refusal, move_replicas, pollux};
 use super::rights;
 use crate::Result;
 use crate::cluster::load::{Load, TOPIC};
-use crate::cluster::member::{Member, Product};
-use crate::cluster::nodes::{Cluster, ClusterOptions, NodePlan, Quorum, Roles, eventually};
 use crate::commands::invocation::expect_equal;
 use crate::node::secured_run::{Protection, SecuredRun};
+use harness::cluster::{Cluster, ClusterOptions, Member, NodePlan, Product, Quorum, Roles, eventually};
 use std::time::Instant;
 
 const GROUP_KINDS: [&str; 4] = ["classic", "consumer", "streams", "share"];
@@ -224,8 +223,7 @@ impl Migrating<'_> {
     }
 
     fn stop_and_remove(&mut self, id: i32) -> Result<()> {
-        self.cluster.member(id).begin_stop()?;
-        self.cluster.member(id).wait_for_end()?;
+        self.cluster.member(id).stop()?;
         self.cluster.remove(id)
     }
 

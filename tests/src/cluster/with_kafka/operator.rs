@@ -1,10 +1,10 @@
 //! The steps of an operator that both campaigns take.
 
 use crate::cluster::command_line::{expect_no_throttle, output_of};
-use crate::cluster::nodes::{Cluster, eventually};
 use crate::commands::invocation::{expect_equal, expect_text};
 use crate::node::NODE_PATIENCE;
 use crate::{Result, process};
+use harness::cluster::{Cluster, eventually};
 
 const REFUSED: i32 = 78;
 

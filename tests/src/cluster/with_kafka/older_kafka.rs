@@ -4,12 +4,10 @@ use super::operator::{expect_refusal, move_replicas, pollux};
 use crate::Result;
 use crate::cluster::faults::ensure_all_lead_and_follow;
 use crate::cluster::load::{COPIES, Load, TOPIC};
-use crate::cluster::member::Product;
-use crate::cluster::nodes::{Cluster, ClusterOptions, NodePlan, Quorum, Roles, VOTERS, eventually};
 use crate::commands::invocation::{expect_equal, expect_text};
-use crate::node::{NODE_PATIENCE, java, succeeded};
-use perf::client::Connection;
-use std::path::PathBuf;
+use crate::node::{NODE_PATIENCE, succeeded};
+use client::connection::Connection;
+use harness::cluster::{Cluster, ClusterOptions, NodePlan, Product, Quorum, Release, Roles, VOTERS, eventually};
 use wire::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use wire::messages::{
     AlterPartitionReassignmentsRequest, ApiVersionsRequest, UnregisterBrokerRequest, UpdateFeaturesRequest,
@@ -34,8 +32,7 @@ impl OlderKafka {
         let mut cluster = Cluster::empty(options)?;
         let quorum = if options.static_voters { Quorum::Static } else { Quorum::Initial };
         for id in 1..=VOTERS {
-            cluster
-                .add(&NodePlan { program: Some(jars()?), ..NodePlan::new(id, Product::Kafka, Roles::Both, quorum) })?;
+            cluster.add(&NodePlan::of(id, &Release::Kafka39, Roles::Both, quorum)?)?;
         }
         let result = join(&mut cluster, quorum)
             .and_then(|()| drain_and_return(&mut cluster))
@@ -60,15 +57,6 @@ impl OlderKafka {
         // A broker that has served starts in spite of an obstacle, and warns.
         expect_text(&cluster.member(POLLUX).logged()?, "topic later: segment.bytes")?;
         load.verify(cluster)
-    }
-}
-
-fn jars() -> Result<PathBuf> {
-    let default = || java::workspace().join("target/kafka-3.9-libs");
-    let folder = std::env::var_os("KAFKA_39_LIBS").map_or_else(default, PathBuf::from);
-    match folder.join("kafka_2.13-3.9.1.jar").is_file() {
-        true => Ok(folder),
-        false => Err(format!("{} lacks Kafka 3.9: run `.ci/run jars`, or set KAFKA_39_LIBS", folder.display()).into()),
     }
 }
 

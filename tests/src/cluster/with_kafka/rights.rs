@@ -1,11 +1,11 @@
 //! The security of a migration: the clients are no super users, and one topic is forbidden to them.
 
 use crate::Result;
-use crate::cluster::nodes::{Cluster, eventually};
 use crate::commands::invocation::expect_equal;
 use crate::node::secured_run::CLIENT_USER;
 use crate::node::{NODE_PATIENCE, succeeded};
-use perf::client::Connection;
+use client::connection::Connection;
+use harness::cluster::{Cluster, eventually};
 use wire::ErrorCode;
 use wire::messages::create_acls_request::AclCreation;
 use wire::messages::create_partitions_request::CreatePartitionsTopic;

@@ -1,0 +1,9 @@
+//! Campaigns in which Pollux joins a cluster of Apache Kafka.
+
+mod migration;
+mod older_kafka;
+mod operator;
+mod rights;
+
+pub use migration::Migration;
+pub use older_kafka::OlderKafka;
