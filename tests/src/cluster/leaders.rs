@@ -1,4 +1,5 @@
-//! Moves the leader of a topic from node to node. The topic has one partition, with a replica on each node.
+//! Moves the leader of a topic from node to node. Each node has a replica. The leader is that of partition 0, and the
+//! following nodes lead any further partitions.
 
 use crate::node::{BrokerProcess, succeeded};
 use crate::raw::RawConnection;
@@ -33,8 +34,12 @@ pub(super) fn move_on(cluster: &mut Cluster, topic: &str) -> Result<()> {
 
 /// Starts the nodes that are down, and elects one. If that node fails, its successor takes over.
 pub(super) fn move_to(cluster: &mut Cluster, topic: &str, id: i32) -> Result<()> {
-    let replicas: Vec<i32> = (id..=cluster.members.len() as i32).chain(1..id).collect();
-    let partitions = vec![ReassignablePartition { replicas: Some(replicas), ..Default::default() }];
+    let nodes = cluster.members.len() as i32;
+    let partition = |partition_index| {
+        let replicas = (0..nodes).map(|step| 1 + (id - 1 + partition_index + step) % nodes);
+        ReassignablePartition { partition_index, replicas: Some(replicas.collect()), ..Default::default() }
+    };
+    let partitions = (0..eventually(|| cluster.partitions(topic))?.len() as i32).map(partition).collect();
     let topics = vec![ReassignableTopic { name: topic.into(), partitions, ..Default::default() }];
     let request = AlterPartitionReassignmentsRequest { topics, timeout_ms: 5000, ..Default::default() };
     eventually(|| {

@@ -23,6 +23,8 @@ use workloads::{Carrier, CarrierOptions, History, Participant, Shared, Situation
 
 /// An operator pauses for a long time between its tasks. It only has to finish them before the audit.
 const OPERATOR_PREFIX: &str = "the operator";
+/// Adding up all situations takes time from the nodes.
+const BETWEEN_COUNTS: Duration = Duration::from_millis(50);
 
 /// The options for brokers with the ids from 1 on. The timeouts allow for a busy machine.
 pub(crate) fn carrier_options(brokers: &[SocketAddr], coordinator_partitions: u32) -> CarrierOptions {
@@ -125,6 +127,13 @@ impl Driver {
         })?;
         self.wait_until("a new transaction of every id", |driver| {
             driver.read(|history| ids.iter().all(|id| history.has_committed_since(*id, &commits)))
+        })
+    }
+
+    pub fn wait_for_more(&mut self, situation: &str, before: &Situations) -> Result<()> {
+        self.wait_until(&format!("more {situation:?}"), |driver| {
+            std::thread::sleep(BETWEEN_COUNTS);
+            driver.situations().get(situation) > before.get(situation)
         })
     }
 

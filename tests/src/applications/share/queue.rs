@@ -80,10 +80,6 @@ impl Queue {
         &self.place
     }
 
-    pub(crate) fn end(&self) -> i64 {
-        self.end
-    }
-
     /// Changes settings of the group, and waits until each broker knows them.
     pub(crate) fn configure(&self, settings: &[(&str, &str)]) -> Result<()> {
         let configs = settings.iter().map(|&(name, value)| AlterableConfig {

@@ -90,14 +90,10 @@ impl<'a> MixedRun<'a> {
     }
 
     fn wait_for_workloads(&mut self) -> Result<()> {
-        // The heartbeats of a share consumer succeed also while it gets no record.
-        let accepts = |driver: &Driver| {
-            let situations = driver.situations();
-            ["ShareFetch", "ShareAcknowledge"].map(|api| situations.get(&format!("confirmed in {api}: Accept")))
-        };
-        let before = self.has(WorkloadKind::Share).then(|| accepts(&self.driver));
+        let before = self.driver.situations();
         self.driver.wait_for_progress(&self.mixture.transactional_ids())?;
-        self.driver.wait_until("a confirmed accept of a share consumer", |driver| before != Some(accepts(driver)))
+        let mut signs = self.mixture.kinds.iter().flat_map(|kind| kind.signs_of_progress());
+        signs.try_for_each(|sign| self.driver.wait_for_more(sign, &before))
     }
 
     /// The other nodes have to serve all clients.

@@ -16,6 +16,8 @@ use workloads::{
 pub(super) const COORDINATOR_PARTITIONS: u32 = 8;
 /// A fault with its recovery takes at least this long.
 const FAULT_TIME: Duration = Duration::from_secs(3);
+/// A group cannot commit before its topics exist, so they appear early in a run.
+const LATE_TOPICS_TIME: Duration = Duration::from_secs(8);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The protocol of each transactional id.
 const PROTOCOLS: [TransactionProtocol; 2] = [TransactionProtocol::Old, TransactionProtocol::New];
@@ -33,13 +35,24 @@ pub(super) enum WorkloadKind {
 }
 
 impl WorkloadKind {
+    /// The heartbeats of a member succeed also while it gets no work. So these must recur after each fault.
+    pub fn signs_of_progress(self) -> &'static [&'static str] {
+        match self {
+            WorkloadKind::Groups => {
+                &["commits in the group consumers", "commits in the group migrating", "commits in the group streams"]
+            }
+            WorkloadKind::Share => &["confirmed in ShareFetch: Accept"],
+            _ => &[],
+        }
+    }
+
     /// A run without these situations proves nothing about the workload.
     pub fn required_situations(self) -> &'static [&'static str] {
         match self {
             WorkloadKind::Records => &["batches acknowledged with acks=all", "logs of records audited"],
             WorkloadKind::Compaction => &["keys audited after compaction"],
             WorkloadKind::Transactions => &["commits with the old protocol", "commits with the new protocol"],
-            WorkloadKind::Groups => &["members that left"],
+            WorkloadKind::Groups => &["offsets read back"],
             WorkloadKind::Share => &["records accepted"],
             WorkloadKind::Tier => &["tiered logs read to their end"],
         }
@@ -76,7 +89,10 @@ impl Mixture {
                 WorkloadKind::Transactions => {
                     Box::new(TransactionWorkload::new(&site, transactions(has_kafka), random))
                 }
-                WorkloadKind::Groups => Box::new(GroupWorkload::new(&site, random)),
+                WorkloadKind::Groups => Box::new(GroupWorkload::new(
+                    &WorkloadSite { time_with_faults: LATE_TOPICS_TIME, ..site.clone() },
+                    random,
+                )),
                 WorkloadKind::Share => Box::new(ShareWorkload::new(&site, seed, random)),
                 WorkloadKind::Tier => Box::new(TierWorkload::new(&site, tiered_topics(&kinds), random)),
             }

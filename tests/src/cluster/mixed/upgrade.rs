@@ -5,7 +5,7 @@ use super::mixture::Mixture;
 use super::old_release;
 use crate::Result;
 use crate::cluster::Prepared;
-use crate::commands::invocation::expect_equal;
+use crate::commands::invocation::{expect_equal, expect_text};
 use crate::tools::need;
 use harness::cluster::{ClusterOptions, Product, Release, VOTERS};
 use harness::{NODE_PATIENCE, java, process, subject};
@@ -107,7 +107,8 @@ fn replace(run: &mut MixedRun<'_>, id: i32, kills: bool) -> Result<()> {
     member.set_release(&Release::ThisPollux)?;
     let mut check = member.pollux("check")?;
     check.arg(member.data());
-    need(process::run(check, "check", b"", NODE_PATIENCE)?, "pollux check of the new release")?;
+    let verdict = if kills { "status: recoverable" } else { "status: clean" };
+    expect_text(&process::run(check, "pollux check", b"", NODE_PATIENCE)?.out, verdict)?;
     run.serve_without_a_node()?;
     run.recover()
 }

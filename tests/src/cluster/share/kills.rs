@@ -1,110 +1,33 @@
-//! Kills processes while consumers acknowledge. Each node leads one queue.
+//! Kills processes while consumers acknowledge. The clients and their checks are those of the exact share workload.
 
-use super::ledger::{DELIVERED_AGAIN, DELIVERIES_MAX, NEVER_DELIVERED, NO_LETTER};
-use super::workers::{CYCLE, RECORDS_PER_REQUEST, Workers};
-use crate::applications::share::queue::{DELIVERY_LIMIT, LETTERS_TOPIC, LOCK_DURATION, Queue};
+use super::state;
+use crate::Result;
+use crate::applications::share::delivery::ensure_equal;
+use crate::applications::share::place::Place;
+use crate::applications::share::queue::LETTERS_TOPIC;
 use crate::cluster::leaders;
-use crate::node::ProcessesToKill;
-use crate::raw::RawConnection;
-use crate::transactional::insist;
-use crate::{Result, wait};
-use base::Random;
-use base::SHARE_TOPIC;
-use harness::cluster::{Cluster, KILLED, Product, RECOVERY, eventually};
-use std::collections::BTreeMap;
-use wire::messages::AlterShareGroupOffsetsRequest;
-use wire::messages::alter_share_group_offsets_request::{
-    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
-};
+use crate::driver::{Driver, carrier_options};
+use base::{NodeId, Random, SHARE_TOPIC};
+use harness::cluster::{Cluster, KILLED, Product, RECOVERY};
+use harness::{ProcessesToKill, topics};
+use std::time::Duration;
+use workloads::share::{DEAD_LETTER_TOPIC, ExactQueues, GROUPS, TOPIC};
+use workloads::{CarrierOptions, Participant, ShareWorkload, WorkloadSite};
 
-const LOCK_MS: &str = "2000";
-const BATCH: [&str; CYCLE as usize] = ["key"; CYCLE as usize];
-const BATCHES_PER_ROUND: usize = 6;
 /// A kill follows at most so many confirmations. Most of the round's acknowledgements are then still to come.
-const CONFIRMATIONS_BEFORE_KILL: usize = BATCHES_PER_ROUND * BATCH.len() / RECORDS_PER_REQUEST / 3;
-
-/// A queue with its consumers.
-struct WorkedQueue {
-    queue: Queue,
-    workers: Workers,
-    /// All records before this offset are settled.
-    settled: i64,
-}
-
-impl WorkedQueue {
-    /// Waits until each record has an accept or a dead letter.
-    fn settle(&mut self) -> Result<()> {
-        let settled = eventually(|| {
-            let letters = self.queue.new_letters()?;
-            let mut ledger = self.workers.ledger();
-            letters.iter().for_each(|letter| ledger.letter(letter));
-            ledger.ensure_settled(self.settled..self.queue.end())
-        });
-        let outcome = self.workers.ledger().ensure_no_finding().and(settled);
-        outcome.map_err(|fault| format!("{}: {fault}", self.queue.place().topic))?;
-        self.settled = self.queue.end();
-        Ok(())
-    }
-
-    /// Waits until the stored start offset has passed all records so far. Kafka stores it only with a later write.
-    fn pass_end(&mut self) -> Result<()> {
-        let end = self.queue.end();
-        eventually(|| match self.queue.progress()?.start_offset {
-            start if start >= end => Ok(()),
-            start => {
-                self.queue.write(&["key"])?;
-                Err(format!("{} stays at offset {start} of {end}", self.queue.place().topic).into())
-            }
-        })
-    }
-
-    /// Another leader loads the state.
-    fn reload(&self, cluster: &mut Cluster) -> Result<()> {
-        leaders::move_on(cluster, &self.queue.place().topic)
-    }
-
-    /// Sets the start offset of the empty group, and starts the consumers.
-    fn restart_at(&mut self, cluster: &mut Cluster, start_offset: i64) -> Result<()> {
-        let place = self.queue.place();
-        let partitions = vec![AlterShareGroupOffsetsRequestPartition { start_offset, ..Default::default() }];
-        let topic_name = place.topic.as_str().into();
-        let topics = vec![AlterShareGroupOffsetsRequestTopic { topic_name, partitions, ..Default::default() }];
-        let group_id = place.group.as_str().into();
-        let mut raw = RawConnection::new(place.leader_address(leaders::OFFSETS_TOPIC)?);
-        insist(&mut raw, 0, AlterShareGroupOffsetsRequest { group_id, topics, ..Default::default() })?;
-        self.reload(cluster)?;
-        self.workers.start(place)
-    }
-
-    /// Shows that the checks can fail. An operator skips records, turns dead letters off, and rewinds the group.
-    fn prove_checks(&mut self, cluster: &mut Cluster) -> Result<()> {
-        let expect = |words: &str, check: Result<()>| -> Result<()> {
-            match check {
-                Err(fault) if fault.to_string().contains(words) => Ok(()),
-                other => Err(format!("the checks should find a record that {words}, and say {other:?}").into()),
-            }
-        };
-        self.queue.configure(&[(LETTERS_TOPIC, "")])?;
-        let skipped = self.queue.write(&BATCH)?;
-        let worked = self.queue.write(&BATCH)?;
-        self.restart_at(cluster, worked.start)?;
-        self.pass_end()?;
-        self.workers.stop()?;
-        self.queue.new_letters()?.iter().for_each(|letter| self.workers.ledger().letter(letter));
-        expect(NEVER_DELIVERED, self.workers.ledger().ensure_settled(skipped))?;
-        let rejected = worked.clone().find(|offset| offset % CYCLE == 0).expect("a batch is a whole cycle");
-        expect(NO_LETTER, self.workers.ledger().ensure_settled(rejected..worked.end))?;
-        self.workers.ledger().ensure_no_finding()?;
-        self.restart_at(cluster, rejected)?;
-        eventually(|| expect(DELIVERED_AGAIN, self.workers.ledger().ensure_no_finding()))?;
-        self.workers.stop()
-    }
-}
+const CONFIRMATIONS_BEFORE_KILL: u64 = 25;
+const SITUATIONS: [&str; 5] = [
+    "records rejected",
+    "records that reached their limit",
+    "confirmed in ShareAcknowledge: Release",
+    "deliveries in the mode batch_optimized",
+    "deliveries in the mode record_limit",
+];
 
 pub(super) struct Kills<'a> {
     cluster: &'a mut Cluster,
-    /// In the order of the nodes that lead them.
-    queues: Vec<WorkedQueue>,
+    driver: Driver,
+    queues: ExactQueues,
     random: Random,
     /// The rounds in which an acknowledgement got no confirmation.
     disturbed_rounds: usize,
@@ -112,43 +35,50 @@ pub(super) struct Kills<'a> {
 
 impl<'a> Kills<'a> {
     pub(super) fn begin(cluster: &'a mut Cluster, seed: u64) -> Result<Kills<'a>> {
-        let mut queues = Vec::new();
-        for id in 1..=cluster.members.len() as i32 {
-            let queue = Queue::create(&cluster.addresses(), &format!("jobs-{id}"), "delete")?;
-            queue.configure(&[(LOCK_DURATION, LOCK_MS), (DELIVERY_LIMIT, &DELIVERIES_MAX.to_string())])?;
-            leaders::move_to(cluster, &queue.place().topic, id)?;
-            let mut workers = Workers::default();
-            workers.start(queue.place())?;
-            queues.push(WorkedQueue { queue, workers, settled: 0 });
-        }
-        leaders::move_to(cluster, SHARE_TOPIC, 1)?;
-        Ok(Kills { cluster, queues, random: Random::from_seed(seed), disturbed_rounds: 0 })
+        let mut random = Random::from_seed(seed);
+        let site = WorkloadSite {
+            brokers: cluster.brokers().map(|broker| NodeId(broker.id)).collect(),
+            coordinator_partitions: 1,
+            time_with_faults: Duration::ZERO,
+            pause_max: Duration::ZERO,
+            moves_replicas: false,
+        };
+        let (workload, queues) = ShareWorkload::exact(&site, Random::from_seed(random.next_u64()));
+        let options = CarrierOptions { request_timeout: RECOVERY / 3, ..carrier_options(&cluster.addresses(), 1) };
+        let driver = Driver::start(vec![Box::new(workload)], options, RECOVERY, Random::from_seed(random.next_u64()))?;
+        let mut kills = Kills { cluster, driver, queues, random, disturbed_rounds: 0 };
+        kills.give_roles_to(1)?;
+        // After this, all members have joined.
+        kills.write_backlog()?;
+        kills.work_until(kills.queues.settlement())?;
+        Ok(kills)
     }
 
-    fn failed_requests(&self) -> usize {
-        self.queues.iter().map(|one| one.workers.ledger().failed_requests()).sum()
+    /// The node becomes the share coordinator. It and its successors lead a partition each.
+    fn give_roles_to(&mut self, id: i32) -> Result<()> {
+        [SHARE_TOPIC, TOPIC].into_iter().try_for_each(|topic| leaders::move_to(self.cluster, topic, id))
     }
 
-    /// Gives each queue a backlog, and waits until the consumers of one node are in the middle of theirs.
-    fn begin_work(&mut self, id: i32) -> Result<()> {
-        let mut held_ledgers = Vec::new();
-        for WorkedQueue { queue, workers, .. } in &mut self.queues {
-            held_ledgers.push(workers.ledger());
-            (0..BATCHES_PER_ROUND).try_for_each(|_| queue.write(&BATCH).map(drop))?;
-        }
-        let at = id as usize - 1;
-        let goal = held_ledgers[at].confirmed_requests() + self.random.below(CONFIRMATIONS_BEFORE_KILL as u64) as usize;
-        drop(held_ledgers);
-        let workers = &self.queues[at].workers;
-        wait::until("confirmations", RECOVERY, || Ok((workers.ledger().confirmed_requests() > goal).then_some(())))
+    /// Leaves the consumers held.
+    fn write_backlog(&mut self) -> Result<()> {
+        self.queues.hold_consumers(true);
+        self.driver.run_to_its_end(self.queues.backlog(Random::from_seed(self.random.next_u64())))
+    }
+
+    fn work_until(&mut self, checks: [Participant; 2]) -> Result<()> {
+        self.queues.hold_consumers(false);
+        checks.into_iter().try_for_each(|check| self.driver.run_to_its_end(check))
     }
 
     /// Every second kill hits the share coordinator. Returns the kind of the round.
     pub(super) fn kill_next(&mut self, number: usize) -> Result<String> {
         let coordinator = leaders::current(self.cluster, SHARE_TOPIC)?;
         let id = if number.is_multiple_of(2) { coordinator } else { leaders::successor(self.cluster, coordinator) };
-        self.begin_work(id)?;
-        let failed_before = self.failed_requests();
+        self.write_backlog()?;
+        let goal = self.queues.confirmations(NodeId(id)) + self.random.below(CONFIRMATIONS_BEFORE_KILL);
+        self.queues.hold_consumers(false);
+        self.driver.wait_until("confirmations", |_| self.queues.confirmations(NodeId(id)) > goal)?;
+        let failed_before = self.queues.failed_acknowledgements();
         let victim = self.cluster.member(id);
         let processes = match victim.product {
             Product::Pollux => KILLED[number % KILLED.len()],
@@ -161,32 +91,68 @@ impl<'a> Kills<'a> {
         if self.random.below(2) == 0 {
             victim.launch()?;
         }
-        self.queues.iter_mut().try_for_each(WorkedQueue::settle).map_err(|fault| format!("after a {kind}: {fault}"))?;
-        self.disturbed_rounds += usize::from(self.failed_requests() > failed_before);
+        self.work_until(self.queues.settlement()).map_err(|fault| format!("after a {kind}: {fault}"))?;
+        self.disturbed_rounds += usize::from(self.queues.failed_acknowledgements() > failed_before);
         // The coordinator moves on when both roles have had each kind of kill.
         let is_turn_over = (number + 1).is_multiple_of(2 * KILLED.len());
-        leaders::move_to(self.cluster, SHARE_TOPIC, if is_turn_over { id } else { coordinator })?;
+        self.give_roles_to(if is_turn_over { id } else { coordinator })?;
         self.cluster.ensure_no_crash()?;
         Ok(kind)
     }
 
+    /// Holds the consumers, and elects other leaders. These load the state when the consumers go on.
+    fn change_leaders(&mut self) -> Result<()> {
+        self.queues.hold_consumers(true);
+        leaders::move_on(self.cluster, TOPIC)
+    }
+
     pub(super) fn finish(mut self) -> Result<()> {
-        let mut counts: BTreeMap<String, usize> = BTreeMap::new();
-        for one in &mut self.queues {
-            one.reload(self.cluster)?;
-            one.pass_end()?;
-            one.settle()?;
-            one.workers.stop()?;
-            let ledger = one.workers.ledger();
-            ledger.ensure_no_finding()?;
-            ledger.counts().iter().for_each(|(what, count)| *counts.entry(what.clone()).or_default() += count);
-        }
-        println!("{} x record", self.queues.iter().map(|one| one.settled).sum::<i64>());
-        counts.iter().for_each(|(what, count)| println!("{count} x {what}"));
+        self.change_leaders()?;
+        // Kafka stores a start offset only with a later write.
+        self.write_backlog()?;
+        self.work_until(self.queues.settlement())?;
+        self.driver.audit()?;
+        self.driver.wait_for_progress(&[])?;
+        self.driver.report(&SITUATIONS)?;
+        ensure_equal("the members that their group has lost", self.driver.situations().get("members fenced"), 0)?;
         println!("{} x round in which an acknowledgement got no confirmation", self.disturbed_rounds);
         if self.disturbed_rounds == 0 {
             return Err("no kill has hit an acknowledgement".into());
         }
-        self.queues[0].prove_checks(self.cluster)
+        self.prove_checks()
+    }
+
+    /// Sets the stored start offset of the first group in partition 0.
+    fn reset(&mut self, start_offset: i64) -> Result<()> {
+        let place = Place {
+            bootstrap: self.cluster.addresses(),
+            group: GROUPS[0].to_owned(),
+            topic: TOPIC.to_owned(),
+            topic_id: topics::topic_id(self.cluster.addresses()[0], TOPIC)?,
+            letters_topic: DEAD_LETTER_TOPIC.to_owned(),
+        };
+        state::reset(&place, self.cluster.partitions(TOPIC)?[0].leader_epoch, start_offset)
+    }
+
+    /// Shows that the checks can fail: skips records, turns dead letters off, and rewinds the group.
+    fn prove_checks(&mut self) -> Result<()> {
+        topics::change_group_setting(self.cluster.addresses()[0], GROUPS[0], LETTERS_TOPIC, "")?;
+        self.change_leaders()?;
+        let first_skipped = self.queues.ends()[0];
+        self.write_backlog()?;
+        self.reset(self.queues.ends()[0])?;
+        self.work_until(self.queues.objection("is skipped without cause"))?;
+
+        self.change_leaders()?;
+        self.reset(first_skipped)?;
+        self.work_until(self.queues.objection("has no dead letter"))?;
+
+        self.change_leaders()?;
+        self.reset(0)?;
+        self.queues.hold_consumers(false);
+        match self.driver.wait_until("a finished record to come again", |_| false) {
+            Err(fault) if fault.to_string().contains("is delivered again after") => Ok(()),
+            other => other,
+        }
     }
 }

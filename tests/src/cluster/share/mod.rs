@@ -1,12 +1,10 @@
 //! Share groups go through moves, pauses and kills of their brokers. tests/GROUPS.md has the checks.
 
 mod kills;
-mod ledger;
 mod membership;
 mod moves;
 mod session;
 mod state;
-mod workers;
 
 use super::as_broker::QUICK_FOLLOWERS;
 use super::leaders::{self, OFFSETS_TOPIC};

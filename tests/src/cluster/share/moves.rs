@@ -1,7 +1,7 @@
 //! Moves each role of one queue to the last node and back, and pauses its leader. Each result is known exactly.
 
 use super::membership::Membership;
-use super::session::{AcquireMode, Decision, Session};
+use super::session::{Decision, Session};
 use super::state::{self, ACKNOWLEDGED, ARCHIVED, AVAILABLE};
 use crate::applications::share::delivery::Acknowledgement::{self, Accept, Reject, Release};
 use crate::applications::share::delivery::{Delivery, deliveries, ensure_equal, value_at};
@@ -95,9 +95,9 @@ impl<'a> Moves<'a> {
     fn take(&mut self, expected: &[Delivery]) -> Result<()> {
         let mut found = Vec::new();
         eventually(|| {
-            let connect = || Session::connect(&self.place, &self.member, AcquireMode::BatchOptimized);
+            let connect = || Session::connect(&self.place, &self.member);
             let mut session = self.session.take().map_or_else(connect, Ok)?;
-            found.extend(session.fetch(&[])?.records?.into_iter().map(|record| (record.delivery, record.value)));
+            found.extend(session.fetch()?.into_iter().map(|record| (record.delivery, record.value)));
             self.session = Some(session);
             if found.len() < expected.len() { Err(format!("{found:?} came of {expected:?}").into()) } else { Ok(()) }
         })?;

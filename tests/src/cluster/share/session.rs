@@ -10,7 +10,7 @@ use client::connection::Connection;
 use std::collections::BTreeMap;
 use wire::KafkaString;
 use wire::messages::share_acknowledge_request::{self, AcknowledgePartition, AcknowledgeTopic};
-use wire::messages::share_fetch_request::{self, FetchPartition, FetchTopic};
+use wire::messages::share_fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::share_fetch_response::PartitionData;
 use wire::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
 
@@ -18,13 +18,6 @@ const VERSION: i16 = 2;
 const WAIT_MS: i32 = 200;
 const FETCH_BYTES: i32 = 1 << 16;
 const FETCH_RECORDS: i32 = 12;
-
-/// The numbers are those of the protocol.
-#[derive(Clone, Copy)]
-pub(super) enum AcquireMode {
-    BatchOptimized = 0,
-    RecordLimit = 1,
-}
 
 #[derive(Clone, Copy)]
 pub(super) struct Decision {
@@ -38,35 +31,22 @@ pub(super) struct Acquired {
     pub value: Option<String>,
 }
 
-/// The two halves of a ShareFetch succeed or fail separately.
-pub(super) struct Fetched {
-    pub confirmation: Result<()>,
-    pub records: Result<Vec<Acquired>>,
-}
-
 pub(super) struct Session {
     connection: Connection,
     place: Place,
     member_id: KafkaString,
-    mode: AcquireMode,
     epoch: i32,
 }
 
 impl Session {
     /// Connects to the leader. The first fetch opens the session.
-    pub(super) fn connect(place: &Place, member: &Membership, mode: AcquireMode) -> Result<Session> {
+    pub(super) fn connect(place: &Place, member: &Membership) -> Result<Session> {
         let connection = place.leader_of(&place.topic)?;
-        Ok(Session { connection, place: place.clone(), member_id: member.id().clone(), mode, epoch: 0 })
+        Ok(Session { connection, place: place.clone(), member_id: member.id().clone(), epoch: 0 })
     }
 
-    pub(super) fn fetch(&mut self, decisions: &[Decision]) -> Result<Fetched> {
-        let batches = decisions.iter().map(|decision| share_fetch_request::AcknowledgementBatch {
-            first_offset: decision.delivery.offset,
-            last_offset: decision.delivery.offset,
-            acknowledge_types: vec![decision.kind as i8],
-            ..Default::default()
-        });
-        let partitions = vec![FetchPartition { acknowledgement_batches: batches.collect(), ..Default::default() }];
+    pub(super) fn fetch(&mut self) -> Result<Vec<Acquired>> {
+        let partitions = vec![FetchPartition::default()];
         let request = ShareFetchRequest {
             group_id: Some(self.place.group.as_str().into()),
             member_id: Some(self.member_id.clone()),
@@ -76,7 +56,6 @@ impl Session {
             max_bytes: FETCH_BYTES,
             max_records: FETCH_RECORDS,
             batch_size: FETCH_RECORDS,
-            share_acquire_mode: self.mode as i8,
             topics: vec![FetchTopic { topic_id: self.place.topic_id, partitions, ..Default::default() }],
             ..Default::default()
         };
@@ -84,10 +63,7 @@ impl Session {
         let response = self.connection.call(VERSION, &request)?;
         succeeded("ShareFetch", Some(response.error_code))?;
         let partition = response.responses.first().and_then(|topic| topic.partitions.first());
-        Ok(Fetched {
-            confirmation: succeeded("ShareFetch", partition.map(|partition| partition.acknowledge_error_code)),
-            records: partition.map_or(Ok(Vec::new()), acquired),
-        })
+        partition.map_or(Ok(Vec::new()), acquired)
     }
 
     pub(super) fn acknowledge(&mut self, decisions: &[Decision]) -> Result<()> {

@@ -6,10 +6,11 @@ use crate::applications::share::place::Place;
 use base::SHARE_TOPIC;
 use harness::cluster::eventually;
 use wire::ErrorCode;
+use wire::messages::initialize_share_group_state_request::{self, InitializeStateData};
 use wire::messages::read_share_group_state_request::{self, ReadStateData};
 use wire::messages::read_share_group_state_response::PartitionResult;
 use wire::messages::write_share_group_state_request::{self, WriteStateData};
-use wire::messages::{ReadShareGroupStateRequest, WriteShareGroupStateRequest};
+use wire::messages::{InitializeShareGroupStateRequest, ReadShareGroupStateRequest, WriteShareGroupStateRequest};
 
 pub(super) const AVAILABLE: i8 = 0;
 pub(super) const ACKNOWLEDGED: i8 = 2;
@@ -32,6 +33,21 @@ pub(super) fn read(place: &Place, leader_epoch: i32) -> Result<PartitionResult> 
         let result = results.into_iter().flat_map(|topic| topic.partitions).next().ok_or("a read has no result")?;
         ensure_coordinator(result.error_code)?;
         Ok(result)
+    })
+}
+
+/// Replaces the stored state by a start offset, as the group coordinator does for AlterShareGroupOffsets.
+pub(super) fn reset(place: &Place, leader_epoch: i32, start_offset: i64) -> Result<()> {
+    let state_epoch = read(place, leader_epoch)?.state_epoch + 1;
+    let partitions =
+        vec![initialize_share_group_state_request::PartitionData { state_epoch, start_offset, ..Default::default() }];
+    let topics = vec![InitializeStateData { topic_id: place.topic_id, partitions, ..Default::default() }];
+    let request =
+        InitializeShareGroupStateRequest { group_id: place.group.as_str().into(), topics, ..Default::default() };
+    eventually(|| {
+        let results = place.leader_of(SHARE_TOPIC)?.call(0, &request)?.results;
+        let result = results.iter().flat_map(|topic| &topic.partitions).next();
+        harness::succeeded("InitializeShareGroupState", result.map(|result| result.error_code))
     })
 }
 

@@ -2,11 +2,13 @@
 
 mod checks;
 mod clients;
+mod exact;
 mod scenario;
 mod terms;
 
 pub use checks::{ARCHIVING, SharedLedger};
-pub use terms::{DEAD_LETTER_TOPIC, PARTITIONS, QueueId, TOPIC, Tick};
+pub use exact::ExactQueues;
+pub use terms::{DEAD_LETTER_TOPIC, GROUPS, PARTITIONS, QueueId, TOPIC, Tick};
 
 use crate::dialect::Dialect;
 use crate::tools::LogAudit;
@@ -32,7 +34,17 @@ pub struct ShareWorkload {
 impl ShareWorkload {
     /// A few consecutive seeds cover the main variants.
     pub fn new(site: &WorkloadSite, seed: u64, mut random: Random) -> ShareWorkload {
-        let scenario = ShareScenario::of(seed, &mut random);
+        ShareWorkload::of(site, ShareScenario::of(seed, &mut random), random)
+    }
+
+    /// The variant that `exact.rs` describes. It has no producer of its own.
+    pub fn exact(site: &WorkloadSite, random: Random) -> (ShareWorkload, ExactQueues) {
+        let workload = ShareWorkload::of(site, ShareScenario::exact(), random);
+        let ledger = workload.ledger.clone();
+        (workload, ExactQueues { ledger })
+    }
+
+    fn of(site: &WorkloadSite, scenario: ShareScenario, random: Random) -> ShareWorkload {
         tracing::info!(?scenario);
         let ledger = SharedLedger::new(Ledger::new(&scenario.groups));
         ShareWorkload { site: site.clone(), scenario, ledger, consumers: Vec::new(), random }
@@ -70,15 +82,20 @@ impl Workload for ShareWorkload {
 
     fn clients(&mut self) -> Vec<Participant> {
         let ShareWorkload { site, scenario, ledger, consumers, random } = self;
-        let producer = Producer::new(scenario.removal, ledger.clone(), fork(random));
-        let mut clients = vec![Participant::new("the producer of jobs", producer).speaking(Dialect::some(random))];
+        let mut clients = Vec::new();
+        if !scenario.groups[0].is_exact {
+            let producer = Producer::new(scenario.removal, ledger.clone(), fork(random));
+            clients.push(Participant::new("the producer of jobs", producer).speaking(Dialect::some(random)));
+        }
         if scenario.has_transactions {
             let transactor =
                 Participant::new("the transactional producer of jobs", Transactor::new(ledger.clone(), fork(random)));
             clients.push(transactor.speaking(Dialect::with_new_transactions(random)));
         }
         for rules in scenario.groups {
-            for index in 0..pick(random, &[1, 2, 2, 4]) {
+            // With more members than partitions, they compete for records.
+            let members = if rules.is_exact { PARTITIONS as u32 + 1 } else { pick(random, &[1, 2, 2, 4]) };
+            for index in 0..members {
                 let mut consumer = Consumer::new(rules, index, random);
                 clients.extend(consumer.start(&site.brokers, scenario.has_second_connections, ledger, random));
                 consumers.push(consumer);

@@ -25,6 +25,8 @@ pub struct GroupRules {
     pub has_dead_letters: bool,
     /// A dead letter has the key and the value of its record.
     pub copies_records: bool,
+    /// The consumers behave as `exact.rs` describes.
+    pub is_exact: bool,
 }
 
 impl GroupRules {
@@ -36,6 +38,7 @@ impl GroupRules {
             reads_committed: random.chance(2, 3),
             has_dead_letters: random.chance(1, 2),
             copies_records: random.chance(2, 3),
+            is_exact: false,
         }
     }
 
@@ -75,6 +78,26 @@ impl ShareScenario {
             has_transactions: removal != Removal::DeleteRecords && random.chance(2, 3),
             has_second_connections: !matches!(seed % 5, 0 | 3),
             prepares_dead_letters: random.chance(1, 2),
+        }
+    }
+
+    pub fn exact() -> ShareScenario {
+        let rules = |name| GroupRules {
+            name,
+            lock_duration: Duration::from_secs(2),
+            delivery_limit: 5,
+            reads_committed: false,
+            has_dead_letters: true,
+            copies_records: true,
+            is_exact: true,
+        };
+        ShareScenario {
+            settings: vec!["group.share.min.record.lock.duration.ms=1000".to_owned()],
+            groups: GROUPS.map(rules),
+            removal: Removal::Nothing,
+            has_transactions: false,
+            has_second_connections: false,
+            prepares_dead_letters: true,
         }
     }
 

@@ -70,6 +70,10 @@ impl OffsetCall {
         } else {
             CommitEnd::Unknown
         };
+        if let (OffsetCall::Commit { .. }, CommitEnd::Acknowledged) = (&self, end) {
+            ledger.situations.count(&format!("commits in the group {}", member.seat().group.id()));
+            ledger.situations.count_if(member.is_classic(), "commits of classic members");
+        }
         match (&self, end) {
             (OffsetCall::Commit { kind: CommitKind::Foreign, .. }, CommitEnd::Acknowledged) => {
                 return Err(member.violation("commits with an older epoch for a partition that it has never had"));

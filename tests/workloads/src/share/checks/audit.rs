@@ -121,7 +121,15 @@ fn read_letters(ledger: &mut Ledger, batches: &[u8]) -> Checked<BTreeSet<(QueueI
         let queue = ledger.queue(id);
         let count = header(letter, "delivery.count").and_then(|count| count.parse().ok());
         let has_valid_count = count.is_some_and(|count| (1..=queue.rules().delivery_limit).contains(&count));
-        if !has_valid_count || (letter.value.is_some() && !queue.rules().copies_records) {
+        let has_reason = match header(letter, "message") {
+            Some("Offset rejected by client.") => queue.has_verdict(offset, Verdict::Reject),
+            Some("Offset delivery count exceeded the threshold.") => count == Some(queue.rules().delivery_limit),
+            _ => false,
+        };
+        if !has_valid_count
+            || (queue.rules().is_exact && !has_reason)
+            || (letter.value.is_some() && !queue.rules().copies_records)
+        {
             return Err(queue.violation(offset, &format!("has a wrong dead letter: {letter:?}")));
         }
         if letter.value.is_some() {

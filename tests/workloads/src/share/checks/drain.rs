@@ -36,11 +36,14 @@ impl Drain {
             return Ok(Some(format!("the coordinator answers {response:?}")));
         }
         Ok((0..PARTITIONS).find_map(|partition| {
-            let end = self.ledger.lock().records.known_offsets(partition).next_back().map_or(0, |last| last + 1);
+            let end = self.ledger.lock().records.known_end(partition);
             let state = described().find(|one| one.partition_index == partition);
             // An empty partition needs no start offset.
             let is_drained = state.is_some_and(|state| (end == 0 && state.lag < 0) || state.lag == 0);
-            (!is_drained).then(|| format!("{} ends at {end}, and has {state:?}", QueueId { group, partition }))
+            let least_start = self.ledger.lock().least_starts[partition as usize];
+            let has_passed = state.is_some_and(|state| state.start_offset.max(0) >= least_start);
+            (!(is_drained && has_passed))
+                .then(|| format!("{} ends at {end}, and has {state:?}", QueueId { group, partition }))
         }))
     }
 }

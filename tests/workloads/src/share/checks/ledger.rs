@@ -3,7 +3,7 @@
 use super::queue::Queue;
 use super::records::Records;
 use crate::share::scenario::GroupRules;
-use crate::share::terms::{QueueId, Tick};
+use crate::share::terms::{PARTITIONS, QueueId, Tick};
 use crate::{Shared, Situations};
 use base::NodeId;
 use std::collections::BTreeMap;
@@ -25,6 +25,11 @@ pub struct Ledger {
     pub situations: Situations,
     /// A broker has delivered a record. So the internal topics exist.
     pub has_delivered: bool,
+    /// `ExactQueues` describes this field and the next three.
+    pub(crate) are_consumers_held: bool,
+    pub(crate) least_starts: [i64; PARTITIONS as usize],
+    pub(crate) confirmations: BTreeMap<NodeId, u64>,
+    pub(crate) failed_acknowledgements: u64,
     queues: BTreeMap<QueueId, Queue>,
     last_tick: Tick,
 }

@@ -45,6 +45,8 @@ struct Fate {
     verdicts: Vec<Verdict>,
     /// The first confirmed accept or reject.
     confirmation: Option<Exchange>,
+    /// The confirmed releases of exact consumers, each with the count of the delivery that it has ended.
+    releases: Vec<Delivery>,
     /// The coordinator has stored the state `ARCHIVING`, and after it no state but `ARCHIVED`.
     was_archiving: bool,
 }
@@ -132,6 +134,10 @@ impl Queue {
         self.fates.entry(offset).or_default().confirmation.get_or_insert(Exchange { leader_epoch, ..exchange });
     }
 
+    pub fn on_released(&mut self, offset: i64, count: i16, exchange: Exchange) {
+        self.fates.entry(offset).or_default().releases.push(Delivery { count, exchange });
+    }
+
     /// Returns the excuse that the delivery needs, if any.
     pub fn on_delivered(&mut self, offset: i64, count: i16, exchange: Exchange) -> Checked<Option<Excuse>> {
         let load = self.load_of(exchange);
@@ -148,7 +154,9 @@ impl Queue {
             has_same_load && earlier.count == count
         });
         fate.deliveries.push(Delivery { count, exchange });
-        if confirmation.is_some() && !is_deposed {
+        if fate.releases.iter().any(|release| release.exchange.ended < exchange.sent && release.count >= count) {
+            Err(self.violation(offset, "is delivered again after its release, without a higher count"))
+        } else if confirmation.is_some() && (self.rules.is_exact || !is_deposed) {
             Err(self.violation(offset, "is delivered again after its confirmation"))
         } else if !(1..=self.rules.delivery_limit).contains(&count) {
             Err(self.violation(offset, &format!("has the delivery count {count}")))
@@ -193,5 +201,25 @@ impl Queue {
 
     pub fn violation(&self, offset: i64, what: &str) -> Violation {
         Violation(format!("offset {offset} of {} {what}\n  {:?}\n  {:?}", self.id, self.rules, self.fates.get(&offset)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::share::scenario::ShareScenario;
+
+    #[test]
+    fn a_confirmation_binds_the_fetches_after_it() {
+        let at = |tick| Exchange { node: NodeId(1), leader_epoch: 0, sent: Tick(tick), ended: Tick(tick + 1) };
+        let rules = ShareScenario::exact().groups[0];
+        let mut queue = Queue::new(QueueId { group: rules.name, partition: 0 }, rules);
+        let [accepted, released] = [0, 1];
+        queue.on_confirmed(accepted, at(10));
+        queue.on_released(released, 1, at(10));
+        let mut allows = |offset, count, tick| queue.on_delivered(offset, count, at(tick)).is_ok();
+        assert!(allows(accepted, 2, 5) && !allows(accepted, 2, 20));
+        assert!(allows(released, 1, 5) && !allows(released, 1, 20));
+        assert!(allows(released, 2, 20) && !allows(released, rules.delivery_limit + 1, 20));
     }
 }

@@ -113,6 +113,10 @@ impl Records {
         keys.collect::<BTreeMap<_, _>>().into_values().collect()
     }
 
+    pub fn known_end(&self, partition: i32) -> i64 {
+        self.known_offsets(partition).next_back().map_or(0, |last| last + 1)
+    }
+
     pub fn allow_deletion(&mut self, partition: i32, below: i64) {
         self.deleted_below[partition as usize] = self.deleted_below(partition).max(below);
     }

@@ -11,7 +11,7 @@ use crate::share::scenario::GroupRules;
 use crate::share::terms::{PARTITIONS, QueueId, TOPIC, Tick, Verdict};
 use crate::{Checked, ClientAction, ClientProgress, Excuse, History, Shared, Violation, all_succeed, pick, some_time};
 use base::{Monotonic, NodeId, Random, Uuid};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use wire::messages::share_fetch_response::PartitionData;
 use wire::messages::{MetadataResponse, ShareFetchResponse};
@@ -59,6 +59,8 @@ pub struct Fetcher {
     metadata_expires_at: Monotonic,
     session: Session,
     hand: Hand,
+    /// For each partition, the count of the last delivery of each offset. Only an exact consumer notes them.
+    counts: [BTreeMap<i64, i16>; PARTITIONS as usize],
     has_processed: bool,
     /// For each `Role`.
     open: [Option<OpenRequest>; 2],
@@ -73,7 +75,10 @@ impl Fetcher {
         ledger: SharedLedger,
         mut random: Random,
     ) -> Fetcher {
-        let session = Session::some(rules.name, dialect, member.lock().id.clone(), &mut random);
+        let mut session = Session::some(rules.name, dialect, member.lock().id.clone(), &mut random);
+        if rules.is_exact {
+            session.take_few();
+        }
         Fetcher {
             node,
             rules,
@@ -87,6 +92,7 @@ impl Fetcher {
             metadata_expires_at: Monotonic::ZERO,
             session,
             hand: Hand::default(),
+            counts: Default::default(),
             has_processed: false,
             open: [None, None],
         }
@@ -110,10 +116,12 @@ impl Fetcher {
     fn send(&mut self, role: Role, wanted: BTreeSet<i32>, is_calm: bool) -> ClientAction {
         let verdicts = match self.session.is_open() {
             false => Verdicts::new(),
+            true if self.rules.is_exact => self.hand.judge_exactly(&mut self.random),
             true if is_calm => self.hand.accept_all(),
             true => self.hand.judge(self.session.can_renew(), &mut self.random),
         };
-        let request = if (!verdicts.is_empty() || wanted.is_empty()) && self.random.chance(1, 2) {
+        let has_work_left = self.rules.is_exact && !self.hand.is_empty();
+        let request = if has_work_left || ((!verdicts.is_empty() || wanted.is_empty()) && self.random.chance(1, 2)) {
             self.session.acknowledge(self.topic_id, &verdicts)
         } else {
             self.session.fetch(self.topic_id, wanted, &verdicts)
@@ -187,9 +195,10 @@ impl Fetcher {
                         ledger.queue(self.queue_id(*partition)).on_fetch_lost(exchange);
                     }
                 }
+                ledger.failed_acknowledgements += open.verdicts.len() as u64;
                 self.session.reset();
                 // Otherwise the consumer acknowledges these records in its next session.
-                if self.random.chance(2, 3) {
+                if self.rules.is_exact || self.random.chance(2, 3) {
                     self.hand.clear();
                 }
                 return Ok(false);
@@ -241,6 +250,12 @@ impl Fetcher {
             if let Some(excuse) = ledger.queue(id).on_delivered(offset, count, exchange)? {
                 ledger.situations.excuse(excuse);
             }
+            if self.rules.is_exact {
+                if !has_record {
+                    return Err(ledger.queue(id).violation(offset, "is acquired, but missing in the response"));
+                }
+                self.counts[id.partition as usize].insert(offset, count);
+            }
             ledger.has_delivered = true;
             self.hand.insert(id.partition, offset, has_record);
             delivered += usize::from(has_record);
@@ -259,9 +274,11 @@ impl Fetcher {
                 ledger.situations.excuse(Excuse::LOST_LOCK);
                 return Ok(true);
             }
+            ledger.failed_acknowledgements += 1;
             return all_succeed("an acknowledgement", [code]);
         }
         let exchange = self.exchange(partition, open, ledger);
+        *ledger.confirmations.entry(self.node).or_default() += 1;
         if open.role == Role::Second {
             ledger.situations.count(&format!("confirmed in {} on a second connection", open.api.name()));
         }
@@ -272,6 +289,8 @@ impl Fetcher {
             if matches!(verdict, Verdict::Accept | Verdict::Reject) {
                 ledger.queue(id).on_confirmed(offset, exchange);
                 ledger.moments.confirms = Some(self.node);
+            } else if self.rules.is_exact {
+                ledger.queue(id).on_released(offset, self.counts[partition as usize][&offset], exchange);
             }
         }
         Ok(true)
@@ -299,6 +318,9 @@ impl Fetcher {
     }
 
     pub fn next_of_first(&mut self, history: &mut History) -> ClientAction {
+        if self.ledger.lock().are_consumers_held {
+            return ClientAction::Idle;
+        }
         let member = self.member.clone();
         let member = member.lock();
         if member.id != *self.session.member() {
@@ -312,7 +334,8 @@ impl Fetcher {
         if history.true_time() >= self.metadata_expires_at {
             return ClientAction::Send(vec![metadata_of(&[TOPIC])]);
         }
-        if !self.hand.is_empty() && !history.is_ending() && !std::mem::replace(&mut self.has_processed, true) {
+        let takes_time = !self.hand.is_empty() && !history.is_ending() && !self.rules.is_exact;
+        if takes_time && !std::mem::replace(&mut self.has_processed, true) {
             return ClientAction::Wait(self.some_processing_time());
         }
         match &member.assignment & &self.led {

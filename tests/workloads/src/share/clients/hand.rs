@@ -6,6 +6,9 @@ use std::collections::BTreeMap;
 
 /// No consumer can process a record whose offset is a multiple of this number, so it reaches its limit.
 const POISON_INTERVAL: i64 = 61;
+/// The exact verdicts repeat after so many offsets.
+const EXACT_CYCLE: i64 = 20;
+const EXACT_VERDICTS_MAX: usize = 3;
 
 /// For each partition, offsets in ascending order with their verdicts.
 pub type Verdicts = BTreeMap<i32, Vec<(i64, Verdict)>>;
@@ -49,6 +52,22 @@ impl Hand {
                 decision = some_decision(can_renew, random);
             }
             if offset % POISON_INTERVAL == 0 { Decision::Say(Verdict::Release) } else { decision }
+        })
+    }
+
+    /// Of 20 records, two are rejected, two are released at random, and one is released until its limit.
+    pub fn judge_exactly(&mut self, random: &mut Random) -> Verdicts {
+        let mut later = self.0.len();
+        self.decide(|offset| {
+            later -= 1;
+            match offset % EXACT_CYCLE {
+                // The last records go first, so that the start offset does not cover a state that the broker has lost.
+                _ if later >= EXACT_VERDICTS_MAX => Decision::Postpone,
+                0 | 11 => Decision::Say(Verdict::Reject),
+                4 | 15 if random.chance(1, 2) => Decision::Say(Verdict::Release),
+                7 => Decision::Say(Verdict::Release),
+                _ => Decision::Say(Verdict::Accept),
+            }
         })
     }
 

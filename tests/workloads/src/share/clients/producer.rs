@@ -3,7 +3,7 @@
 use crate::requests::{ACKS_ALL, TIMEOUT_MS, delete_records_request, produce_body};
 use crate::share::checks::SharedLedger;
 use crate::share::scenario::Removal;
-use crate::share::terms::TOPIC;
+use crate::share::terms::{PARTITIONS, TOPIC};
 use crate::{Checked, ClientAction, ClientProgress, History, ModelClient, Pace, VersionedRequest, all_succeed, pick};
 use base::Random;
 use batch::BatchBuilder;
@@ -33,11 +33,17 @@ pub struct Producer {
     ledger: SharedLedger,
     pace: Pace,
     last_batch: u64,
+    goals: Option<[i64; PARTITIONS as usize]>,
 }
 
 impl Producer {
     pub fn new(removal: Removal, ledger: SharedLedger, random: Random) -> Producer {
-        Producer { removal, ledger, pace: Pace::new(PAUSE_MAX, random), last_batch: 0 }
+        Producer { removal, ledger, pace: Pace::new(PAUSE_MAX, random), last_batch: 0, goals: None }
+    }
+
+    /// The producer makes no pauses, and ends when the partitions have reached these offsets.
+    pub fn up_to(self, ends: [i64; PARTITIONS as usize]) -> Producer {
+        Producer { goals: Some(ends), ..self }
     }
 }
 
@@ -47,13 +53,19 @@ impl ModelClient for Producer {
         if history.is_ending() {
             return ClientAction::Done;
         }
-        if let Some(pause) = self.pace.pause() {
+        if self.goals.is_none()
+            && let Some(pause) = self.pace.pause()
+        {
             return pause;
         }
         let random = &mut self.pace.random;
-        let partition = some_partition(random);
+        let partition = match self.goals {
+            Some(goals) => (0..PARTITIONS).find(|at| ledger.records.known_end(*at) < goals[*at as usize]),
+            None => Some(some_partition(random)),
+        };
+        let Some(partition) = partition else { return ClientAction::Done };
         if self.removal == Removal::DeleteRecords && random.chance(1, 8) {
-            let end = ledger.records.known_offsets(partition).next_back().map_or(0, |last| last + 1);
+            let end = ledger.records.known_end(partition);
             let offset = (end - random.below(KEPT_RECORDS_MAX) as i64).max(0);
             ledger.records.allow_deletion(partition, offset);
             return ClientAction::Send(vec![delete_records_request(TOPIC, partition, offset)]);

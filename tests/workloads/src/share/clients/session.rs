@@ -15,6 +15,7 @@ const OPENING_EPOCH: i32 = 0;
 const CLOSING_EPOCH: i32 = -1;
 /// From this version on, there are renewals and the mode `record_limit`.
 const RENEW_VERSION: i16 = 2;
+const FEW_RECORDS: i32 = 12;
 
 #[derive(Debug)]
 pub struct Session {
@@ -46,6 +47,12 @@ impl Session {
             epoch: OPENING_EPOCH,
             partitions: BTreeSet::new(),
         }
+    }
+
+    /// With few records in hand, a consumer that acknowledges them in small parts keeps its locks.
+    pub fn take_few(&mut self) {
+        self.max_records = FEW_RECORDS;
+        self.min_bytes = 1;
     }
 
     pub fn member(&self) -> &KafkaString {
