@@ -2,8 +2,9 @@
 //! and with `read_committed` from the aborted transactions of a Fetch response, as Kafka's consumer does.
 
 use crate::client::{ClientAction, ClientProgress, ModelClient};
-use crate::history::{BatchNumber, History, TransactionNumber};
+use crate::history::History;
 use crate::transactions::layout::{OUTPUTS, output_name, outputs_by_topic};
+use crate::transactions::ledger::{BatchNumber, TransactionNumber};
 use crate::vocabulary::{Checked, VersionedRequest, Violation, all_succeed, some_time, some_version};
 use base::{ProducerId, Random};
 use batch::{BatchView, Batches, EndTransaction};
@@ -46,7 +47,7 @@ impl Consumer {
     /// Returns whether it has read every output to its end, and found no open transaction.
     pub fn has_read_all(&self, history: &History) -> bool {
         let is_read = |(output, read): (usize, &ReadOutput)| {
-            read.is_at_end && read.open.is_empty() && read.position >= history.known_end(output)
+            read.is_at_end && read.open.is_empty() && read.position >= history.transactions.known_end(output)
         };
         self.outputs.iter().enumerate().all(is_read)
     }
@@ -90,9 +91,9 @@ impl Consumer {
             match transaction {
                 Some(number) if aborted.contains(&batch.producer_id()) => {
                     history.count("aborted batches skipped by a consumer");
-                    history.on_result(number, false, "Fetch lists it as aborted")?;
+                    history.transactions.on_result(number, false, "Fetch lists it as aborted")?;
                 }
-                Some(number) => history.on_result(number, true, "read_committed sees its records")?,
+                Some(number) => history.transactions.on_result(number, true, "read_committed sees its records")?,
                 None if marker_of(&batch)?.is_some_and(|marker| !marker.committed) => {
                     aborted.remove(&batch.producer_id());
                 }
@@ -130,11 +131,15 @@ impl ReadOutput {
             return Err(wrong("is damaged, or overlaps the one before"));
         }
         let is_empty = batch.records_count() == 0;
-        history.on_gap(output, self.position..if is_empty { offsets.end } else { offsets.start })?;
+        let cleaned =
+            history.transactions.on_gap(output, self.position..if is_empty { offsets.end } else { offsets.start })?;
+        (0..cleaned).for_each(|_| history.count("aborted batches removed by the cleaner"));
         self.position = offsets.end;
         if let Some(marker) = marker_of(batch)? {
             match self.open.remove(&batch.producer_id()) {
-                Some((number, _)) => history.on_result(number, marker.committed, "a partition has this marker")?,
+                Some((number, _)) => {
+                    history.transactions.on_result(number, marker.committed, "a partition has this marker")?
+                }
                 None => history.count("markers without records before them"),
             }
             return Ok(None);
@@ -144,7 +149,7 @@ impl ReadOutput {
         }
         let key = batch.records().and_then(|mut records| records.next()?.ok()?.key?.first_chunk().copied());
         let number = BatchNumber(u64::from_be_bytes(key.ok_or_else(|| wrong("has no key"))?) as usize);
-        let transaction = history.on_batch_read(number, output, offsets.clone())?;
+        let transaction = history.transactions.on_batch_read(number, output, offsets.clone())?;
         if self.open.entry(batch.producer_id()).or_insert((transaction, offsets.start)).0 != transaction {
             return Err(wrong("follows another transaction of its producer without a marker"));
         }
@@ -189,7 +194,7 @@ impl ModelClient for Consumer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::tests::options;
+    use crate::transactions::ledger::tests::options;
     use crate::transactions::producer_requests::ProducerRequests;
     use wire::RequestKind;
     use wire::messages::fetch_response::AbortedTransaction;
@@ -197,10 +202,10 @@ mod tests {
     /// Gives a consumer the only batch of a transaction that nobody has committed.
     fn read(reads_committed: bool, is_stable: bool, is_listed_as_aborted: bool) -> Checked<()> {
         let mut history = History::new(&options());
-        history.set_topic_id(OUTPUTS[0].0, base::Uuid(1));
+        history.transactions.set_topic_id(OUTPUTS[0].0, base::Uuid(1));
         let mut requests = ProducerRequests::new(0, options().ids[0], Random::from_seed(1));
         requests.set_identity(7, 0);
-        let batch = requests.batch(history.begin(0), 0, &mut history);
+        let batch = requests.batch(history.transactions.begin(0), 0, &mut history);
         let RequestKind::Produce(request) = requests.produce(&[&batch], &history).body else { unreachable!() };
         let records = request.topic_data[0].partition_data[0].records.clone();
         let end = BatchView::parse_whole(records.as_ref().unwrap()).unwrap().next_offset().0;

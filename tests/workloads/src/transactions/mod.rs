@@ -5,6 +5,7 @@
 mod audit;
 mod consumer;
 pub(crate) mod layout;
+pub(crate) mod ledger;
 mod offset_reader;
 mod producer;
 mod producer_requests;
@@ -120,6 +121,6 @@ pub fn impatient_producer(
     let id = id.expect("the workload has an id with the old protocol");
     let mut options = options.clone();
     options.ids[id].timeout = 10 * (patience + open_time);
-    let instance = history.ownership(id).instance;
+    let instance = history.transactions.ownership(id).instance;
     Box::new(producer::Producer::new(&options, id, instance, random).impatient(patience, open_time))
 }

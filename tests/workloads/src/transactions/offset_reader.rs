@@ -1,8 +1,9 @@
 //! Fetches the committed offsets of all inputs again and again, with and without `require_stable`.
 
 use crate::client::{ClientAction, ClientProgress, ModelClient};
-use crate::history::{History, OffsetFloors};
+use crate::history::History;
 use crate::transactions::layout::{GROUPS, INPUT_TOPIC, group_of, inputs_of};
+use crate::transactions::ledger::OffsetFloors;
 use crate::vocabulary::{Checked, VersionedRequest, Violation, all_succeed, some_time, some_version};
 use base::Random;
 use std::time::Duration;
@@ -26,9 +27,9 @@ impl OffsetReader {
     }
 
     pub fn fetch(&mut self, requires_stable: bool, history: &History) -> VersionedRequest {
-        (self.requires_stable, self.floors) = (requires_stable, history.floors().to_vec());
+        (self.requires_stable, self.floors) = (requires_stable, history.transactions.floors().to_vec());
         let group = |group: &str| {
-            let inputs = (0..history.ids()).filter(|id| group_of(*id) == group).flat_map(inputs_of);
+            let inputs = (0..history.transactions.ids()).filter(|id| group_of(*id) == group).flat_map(inputs_of);
             let partition_indexes = inputs.map(|input| input as i32).collect();
             let topic = OffsetFetchRequestTopics { name: INPUT_TOPIC.into(), partition_indexes, ..Default::default() };
             OffsetFetchRequestGroup { group_id: group.into(), topics: Some(vec![topic]), ..Default::default() }
@@ -68,7 +69,7 @@ impl ModelClient for OffsetReader {
                 let floors = floors.ok_or_else(|| Violation("OffsetFetch returns an unknown partition".into()))?;
                 // EndTxn may be answered before the markers are written. Only `require_stable` waits for them.
                 let floor = if self.requires_stable { floors.committed } else { floors.fetched };
-                history.on_offset_fetched(input, partition.committed_offset, floor)?;
+                history.transactions.on_offset_fetched(input, partition.committed_offset, floor)?;
                 fetched += 1;
             }
         }

@@ -3,8 +3,9 @@
 
 use crate::client::{ClientAction, ClientProgress, ModelClient};
 use crate::excuses::Excuse;
-use crate::history::{History, TransactionNumber};
+use crate::history::History;
 use crate::transactions::layout::{OUTPUTS, TransactionProtocol, TransactionalIdOptions, WorkloadOptions};
+use crate::transactions::ledger::TransactionNumber;
 use crate::transactions::producer_requests::{BuiltBatch, ProducerRequests};
 use crate::transactions::transaction_plan::{Step, plan_impatient_transactions, plan_transaction};
 use crate::vocabulary::{Checked, VersionedRequest, Violation, some_time};
@@ -102,11 +103,11 @@ impl Producer {
     }
 
     fn begin(&mut self, history: &mut History) {
-        self.transaction = Some((history.begin(self.id), history.now().monotonic));
+        self.transaction = Some((history.transactions.begin(self.id), history.now().monotonic));
     }
 
     fn is_zombie(&self, history: &mut History) -> bool {
-        history.ownership(self.id).instance != self.instance
+        history.transactions.ownership(self.id).instance != self.instance
     }
 
     fn number(&self) -> TransactionNumber {
@@ -131,9 +132,9 @@ impl Producer {
             self.steps.push_back(Step::Wait(some_time(&mut self.random, idle_max.unwrap_or(self.pause_max))));
         } else if !is_zombie {
             self.steps.push_back(initialize);
-        } else if std::mem::take(&mut self.has_waited) && history.ownership(self.id).is_initialized {
-            history.ownership(self.id).instance = self.instance;
-            history.ownership(self.id).is_initialized = false;
+        } else if std::mem::take(&mut self.has_waited) && history.transactions.ownership(self.id).is_initialized {
+            history.transactions.ownership(self.id).instance = self.instance;
+            history.transactions.ownership(self.id).is_initialized = false;
             self.steps.push_back(initialize);
         } else {
             self.has_waited = true;
@@ -144,7 +145,7 @@ impl Producer {
     fn requests_of(&mut self, step: &Step, history: &mut History) -> Vec<VersionedRequest> {
         let request = match step {
             Step::Initialize { keeps_identity } => {
-                history.ownership(self.id).is_initialized = false;
+                history.transactions.ownership(self.id).is_initialized = false;
                 if *keeps_identity {
                     history.count("InitProducerId requests that name the last epoch");
                 } else {
@@ -158,9 +159,9 @@ impl Producer {
             Step::CommitOffsets(inputs) => self.requests.commit_offsets(self.number(), inputs, history),
             Step::End { commits } => {
                 // If the other producer has got its epoch before the first attempt, the commit must fail.
-                let is_fenced = self.is_zombie(history) && history.ownership(self.id).is_initialized;
+                let is_fenced = self.is_zombie(history) && history.transactions.ownership(self.id).is_initialized;
                 if *commits && !is_fenced {
-                    history.on_commit_asked(self.number());
+                    history.transactions.on_commit_asked(self.number());
                 }
                 self.requests.end(*commits)
             }
@@ -206,7 +207,7 @@ impl Producer {
             let follows_failure = self.unacknowledged.iter().any(|other| other.batch.output == one.batch.output);
             match ErrorCode::from_code(code) {
                 Some(ErrorCode::None) => {
-                    history.on_batch_stored(one.batch.number, offset)?;
+                    history.transactions.on_batch_stored(one.batch.number, offset)?;
                     continue;
                 }
                 Some(ErrorCode::OutOfOrderSequenceNumber) if follows_failure => {}
@@ -232,13 +233,13 @@ impl Producer {
             (_, ResponseKind::InitProducerId(response)) => {
                 self.set_identity(response.producer_id, response.producer_epoch, "InitProducerId", history);
                 (self.has_epoch, self.transaction, self.updated) = (true, None, self.step_began);
-                history.ownership(self.id).is_initialized = true;
+                history.transactions.ownership(self.id).is_initialized = true;
             }
             (Step::End { commits }, ResponseKind::EndTxn(response)) => {
                 let (number, began) = self.transaction.take().expect("EndTxn belongs to a transaction");
                 match commits {
-                    true => history.on_commit_acknowledged(number)?,
-                    false => history.on_result(number, false, "its producer has aborted it")?,
+                    true => history.transactions.on_commit_acknowledged(number)?,
+                    false => history.transactions.on_result(number, false, "its producer has aborted it")?,
                 }
                 (self.updated, self.has_stray_initialization) = (began, false);
                 let (result, protocol) = (if *commits { "commits" } else { "aborts" }, self.options.protocol);
@@ -290,7 +291,7 @@ impl Producer {
         let is_initialization = matches!(step, Step::Initialize { .. });
         let is_unknown_retry = is_initialization && self.attempts > 1 && !self.stores_last_epoch;
         let is_overtaken = (self.has_stray_initialization && !is_initialization)
-            || self.started_at < history.ownership(self.id).strays_until;
+            || self.started_at < history.transactions.ownership(self.id).strays_until;
         // This error would end the producer. A commit that comes too late gets PRODUCER_FENCED (KAFKA-20785).
         let ends_late_commit = error == ErrorCode::InvalidTxnState
             && *step == (Step::End { commits: true })
@@ -313,7 +314,7 @@ impl Producer {
         };
         history.count(cause);
         if *step == (Step::End { commits: true }) && self.attempts == 1 {
-            history.on_result(self.number(), false, "its only EndTxn has failed")?;
+            history.transactions.on_result(self.number(), false, "its only EndTxn has failed")?;
         }
         self.attempts = 0;
         self.steps.clear();
@@ -335,7 +336,7 @@ impl Producer {
 
 impl ModelClient for Producer {
     fn on_stray(&mut self, api: ApiKey, until: Monotonic, history: &mut History) {
-        let ownership = history.ownership(self.id);
+        let ownership = history.transactions.ownership(self.id);
         match api {
             ApiKey::InitProducerId => ownership.strays_until = ownership.strays_until.max(until),
             // The producer repeats the batch, so its sequence shows that the stray is a duplicate.
@@ -404,7 +405,8 @@ impl ModelClient for Producer {
 /// The error code and the base offset of an output.
 fn partition_result(response: &ProduceResponse, output: usize, history: &History) -> Checked<(i16, i64)> {
     let (name, index) = OUTPUTS[output];
-    let topics = response.responses.iter().filter(|one| one.name == name || one.topic_id == history.topic_id(name));
+    let topics =
+        response.responses.iter().filter(|one| one.name == name || one.topic_id == history.transactions.topic_id(name));
     let found = topics.flat_map(|topic| &topic.partition_responses).find(|partition| partition.index == index);
     let found = found.ok_or_else(|| Violation(format!("a Produce response lacks {name}-{index}")))?;
     Ok((found.error_code, found.base_offset))
@@ -434,7 +436,7 @@ pub fn error_codes(response: &ResponseKind) -> Vec<i16> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::history::tests::options;
+    use crate::transactions::ledger::tests::options;
     use base::Now;
     use wire::messages::{EndTxnResponse, InitProducerIdResponse};
 

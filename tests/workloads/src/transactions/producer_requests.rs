@@ -1,9 +1,10 @@
 //! Builds the requests of a transactional producer, in any version of its protocol.
 
-use crate::history::{BatchNumber, History, TransactionNumber};
+use crate::history::History;
 use crate::transactions::layout::{
     INPUT_TOPIC, OUTPUTS, TransactionProtocol, TransactionalIdOptions, group_of, outputs_by_topic, transactional_id,
 };
+use crate::transactions::ledger::{BatchNumber, TransactionNumber};
 use crate::vocabulary::{VersionedRequest, some_version};
 use base::{ProducerEpoch, ProducerId, Random, Sequence};
 use batch::{BatchBuilder, BatchProducer};
@@ -99,7 +100,7 @@ impl ProducerRequests {
     pub fn batch(&mut self, transaction: TransactionNumber, output: usize, history: &mut History) -> BuiltBatch {
         let (records, sequence) = (1 + self.random.below(3) as i32, self.sequences[output]);
         self.sequences[output] += records;
-        let number = history.add_batch(transaction, output, records);
+        let number = history.transactions.add_batch(transaction, output, records);
         let (id, epoch) = (ProducerId(self.producer_id), ProducerEpoch(self.epoch));
         let mut builder = BatchBuilder::new();
         builder.transactional(true).producer(BatchProducer { id, epoch, base_sequence: Some(Sequence(sequence)) });
@@ -121,7 +122,7 @@ impl ProducerRequests {
             let data: Vec<_> = batches.iter().filter(|batch| all.contains(&batch.output)).map(partition).collect();
             (!data.is_empty()).then(|| TopicProduceData {
                 name: name.into(),
-                topic_id: history.topic_id(name),
+                topic_id: history.transactions.topic_id(name),
                 partition_data: data,
                 ..Default::default()
             })
@@ -153,7 +154,7 @@ impl ProducerRequests {
         inputs: &[usize],
         history: &mut History,
     ) -> VersionedRequest {
-        history.on_offsets_sent(transaction, inputs);
+        history.transactions.on_offsets_sent(transaction, inputs);
         let partition = |input: &usize| TxnOffsetCommitRequestPartition {
             partition_index: *input as i32,
             committed_offset: transaction.0 as i64,
@@ -161,7 +162,7 @@ impl ProducerRequests {
         };
         let topic = TxnOffsetCommitRequestTopic {
             name: INPUT_TOPIC.into(),
-            topic_id: history.topic_id(INPUT_TOPIC),
+            topic_id: history.transactions.topic_id(INPUT_TOPIC),
             partitions: inputs.iter().map(partition).collect(),
             ..Default::default()
         };

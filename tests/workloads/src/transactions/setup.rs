@@ -64,7 +64,7 @@ fn awaits_controller(response: &UpdateFeaturesResponse) -> bool {
 
 impl ModelClient for Setup {
     fn next_action(&mut self, history: &mut History) -> ClientAction {
-        history.set_transactional_ids(self.ids);
+        history.transactions.set_transactional_ids(self.ids);
         self.requests.front().map_or(ClientAction::Done, |request| ClientAction::Send(vec![request.clone()]))
     }
 
@@ -77,7 +77,9 @@ impl ModelClient for Setup {
             ResponseKind::FindCoordinator(response) => vec![response.error_code],
             ResponseKind::Metadata(response) => {
                 for topic in &response.topics {
-                    history.set_topic_id(topic.name.as_ref().map_or("", KafkaString::as_str), topic.topic_id);
+                    history
+                        .transactions
+                        .set_topic_id(topic.name.as_ref().map_or("", KafkaString::as_str), topic.topic_id);
                 }
                 response.topics.iter().map(|topic| topic.error_code).collect()
             }
