@@ -7,11 +7,11 @@ use pollux_sim::cluster_parts::{BROKER_PORT, ClusterScenario, Cut, Host, World};
 use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 use wire::ResponseKind;
-use workloads::records::{Log, Topic, topic_setup};
+use workloads::records::{Log, RecordTopic, topic_setup};
 use workloads::requests::{ACKS_ALL, produce_to};
 use workloads::{Checked, ClientAction, ClientProgress, History, ModelClient, error_codes};
 
-const LOG: Log = Log { topic: Topic::Kept, index: 0 };
+const LOG: Log = Log { topic: RecordTopic::Kept, index: 0 };
 
 /// Sends bursts of requests, and reports how long each request took until its whole burst was acknowledged.
 #[derive(Debug)]

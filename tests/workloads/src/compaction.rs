@@ -2,7 +2,7 @@
 //! a tombstone keeps that key for ever.
 
 use crate::dialect::Dialect;
-use crate::requests::{ACKS_ALL, create_topic_with, produce_to};
+use crate::requests::{ACKS_ALL, produce_to, topic_creation_with};
 use crate::tools::LogAudit;
 use crate::vocabulary::fork;
 use crate::{
@@ -52,7 +52,7 @@ impl Workload for CompactionWorkload {
             ("min.cleanable.dirty.ratio", "0.01"),
             ("delete.retention.ms", &TOMBSTONE_TIME.as_millis().to_string()),
         ];
-        let operator = Operator::without_pauses(vec![create_topic_with(FLEETING, 1, &settings)]);
+        let operator = Operator::without_pauses(vec![topic_creation_with(FLEETING, 1, &settings)]);
         vec![Participant::new("the setup of compaction", operator)]
     }
 

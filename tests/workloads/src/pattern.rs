@@ -45,7 +45,7 @@ pub fn value(tag: Tag, length: usize) -> Vec<u8> {
 }
 
 /// Reads a value and checks every byte.
-pub fn read(bytes: &[u8]) -> Result<Tag, String> {
+pub fn tag_of(bytes: &[u8]) -> Result<Tag, String> {
     let number = |range: std::ops::Range<usize>| {
         let bytes = bytes.get(range).ok_or_else(|| format!("a record of {} bytes", bytes.len()))?;
         Ok::<u128, String>(bytes.iter().fold(0, |number, byte| number << 8 | u128::from(*byte)))
@@ -71,12 +71,12 @@ mod tests {
         let partition = PartitionId { topic: TopicId(Uuid(77)), index: PartitionIndex(3) };
         let tag = Tag { partition, batch: 9, record: 1 };
         let bytes = value(tag, 100);
-        assert_eq!(read(&bytes), Ok(tag));
+        assert_eq!(tag_of(&bytes), Ok(tag));
         for at in 0..bytes.len() {
             let mut changed = bytes.clone();
             changed[at] ^= 4;
-            assert_ne!(read(&changed), Ok(tag));
+            assert_ne!(tag_of(&changed), Ok(tag));
         }
-        assert!(read(&bytes[..99]).is_err() && read(&bytes[..10]).is_err());
+        assert!(tag_of(&bytes[..99]).is_err() && tag_of(&bytes[..10]).is_err());
     }
 }

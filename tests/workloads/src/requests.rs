@@ -54,11 +54,11 @@ pub(crate) fn find_transaction_coordinator(id: &str) -> VersionedRequest {
     VersionedRequest::new(3, FindCoordinatorRequest { key: id.into(), key_type: TRANSACTION_KEY, ..Default::default() })
 }
 
-pub fn create_topic(topic: &str, partitions: i32) -> VersionedRequest {
-    create_topic_with(topic, partitions, &[])
+pub fn topic_creation(topic: &str, partitions: i32) -> VersionedRequest {
+    topic_creation_with(topic, partitions, &[])
 }
 
-pub(crate) fn create_topic_with(topic: &str, num_partitions: i32, settings: &[(&str, &str)]) -> VersionedRequest {
+pub(crate) fn topic_creation_with(topic: &str, num_partitions: i32, settings: &[(&str, &str)]) -> VersionedRequest {
     let config = |&(name, value): &(&str, &str)| CreatableTopicConfig {
         name: name.into(),
         value: Some(value.into()),
@@ -74,7 +74,7 @@ pub(crate) fn create_topic_with(topic: &str, num_partitions: i32, settings: &[(&
     VersionedRequest::new(7, CreateTopicsRequest { topics, timeout_ms: TIMEOUT_MS, ..Default::default() })
 }
 
-pub fn delete_topic(topic: &str) -> VersionedRequest {
+pub fn topic_deletion(topic: &str) -> VersionedRequest {
     let topic_names = vec![topic.into()];
     VersionedRequest::new(5, DeleteTopicsRequest { topic_names, timeout_ms: TIMEOUT_MS, ..Default::default() })
 }

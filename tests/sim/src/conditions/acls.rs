@@ -18,7 +18,7 @@ use wire::messages::{
     CreateAclsRequest, DeleteAclsRequest, DescribeConfigsRequest, FetchRequest, FindCoordinatorRequest,
     HeartbeatRequest, InitProducerIdRequest,
 };
-use workloads::requests::delete_topic;
+use workloads::requests::topic_deletion;
 use workloads::{Checked, VersionedRequest, Violation, pick};
 
 const TERMS: Terms = Terms {
@@ -95,7 +95,7 @@ fn lasting_permits() -> Vec<Permit> {
         metadata(&[FORBIDDEN]),
         describe_settings(),
         creation(FORBIDDEN, 1, None),
-        delete_topic(GUARDED),
+        topic_deletion(GUARDED),
         own_grant(),
         VersionedRequest::new(3, FindCoordinatorRequest { key: FORBIDDEN.into(), ..Default::default() }),
         VersionedRequest::new(4, HeartbeatRequest { group_id: FORBIDDEN.into(), ..Default::default() }),

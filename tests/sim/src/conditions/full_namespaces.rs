@@ -10,7 +10,7 @@ use crate::multi_node::probe::Steered;
 use crate::multi_node::{BALLAST, ClusterScenario, Faults, World};
 use base::{BLOCK_SIZE, Random};
 use std::time::Duration;
-use workloads::requests::{configure_topic, delete_topic};
+use workloads::requests::{configure_topic, topic_deletion};
 use workloads::{Checked, pick};
 
 const DELETIONS: &str = "ballast removed with its topic";
@@ -57,7 +57,7 @@ impl FullNamespaces {
         let plan = BallastPlan {
             node: pick(&mut self.random, &world.scenario.brokers),
             full_for: Duration::from_secs(pick(&mut self.random, &FULL_FOR_SECONDS)),
-            release: if expires { configure_topic(&topic, &[("retention.ms", "1")]) } else { delete_topic(&topic) },
+            release: if expires { configure_topic(&topic, &[("retention.ms", "1")]) } else { topic_deletion(&topic) },
             topic,
         };
         self.witness.borrow_mut().ballast.insert(Ballast::start(world, plan)).clone()
@@ -103,7 +103,7 @@ impl Part for FullNamespaces {
         administer(
             world,
             "the deletion of the ballast",
-            (1..=self.fillings).map(|filling| delete_topic(&topic_of(filling))).collect(),
+            (1..=self.fillings).map(|filling| topic_deletion(&topic_of(filling))).collect(),
         )
     }
 }

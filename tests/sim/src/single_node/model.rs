@@ -454,7 +454,7 @@ impl Model {
         for record in Records::new(&body, view.records_count()) {
             let record = record.unwrap_or_else(|error| bad(error.to_string()));
             let (number, offset) = (record.offset_delta as u32, header.base_offset.0 + i64::from(record.offset_delta));
-            let tag = pattern::read(record.value.unwrap_or_default()).unwrap_or_else(|error| bad(error));
+            let tag = pattern::tag_of(record.value.unwrap_or_default()).unwrap_or_else(|error| bad(error));
             if tag.partition != partition || tag.record != number || found.is_some_and(|batch| batch != tag.batch) {
                 bad(format!("record {number} is {tag:?}"));
             }

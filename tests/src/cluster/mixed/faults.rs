@@ -10,7 +10,7 @@ use base::{NodeId, Random};
 use harness::cluster::{Cluster, Product, RECOVERY, eventually};
 use std::time::Duration;
 use wire::messages::MetadataRequest;
-use workloads::records::Topic;
+use workloads::records::RecordTopic;
 use workloads::requests::move_leaders;
 use workloads::{Operator, Participant, pick, some_time, tier};
 
@@ -107,7 +107,7 @@ impl<'a> MixedRun<'a> {
         if !self.has(WorkloadKind::Tier) {
             return Ok(());
         }
-        let topic = if self.has(WorkloadKind::Records) { Topic::Kept.name() } else { tier::AGED };
+        let topic = if self.has(WorkloadKind::Records) { RecordTopic::Kept.name() } else { tier::AGED };
         let mut client = TopicClient::new(&self.cluster().addresses(), topic);
         let end = client.offset(END)?;
         client.wait_for(LOCAL_START, end.max(1))

@@ -10,10 +10,10 @@ mod topics;
 mod topology;
 
 pub use checks::SharedLedger;
-pub use terms::Group;
+pub use terms::ModelGroup;
 
 use crate::dialect::Dialect;
-use crate::requests::{TIMEOUT_MS, configure_group, configure_topic, create_topic, find_group_coordinator};
+use crate::requests::{TIMEOUT_MS, configure_group, configure_topic, find_group_coordinator, topic_creation};
 use crate::vocabulary::fork;
 use crate::{History, Operator, Participant, Situations, VersionedRequest, Workload, WorkloadSite, pick};
 use base::{GROUP_TOPIC, Random};
@@ -80,7 +80,7 @@ impl Workload for GroupWorkload {
 
     fn setup(&mut self) -> Vec<Participant> {
         let mut requests = Vec::from(FIRST_TOPICS.map(create));
-        requests.push(find_group_coordinator(Group::Consumers.id()));
+        requests.push(find_group_coordinator(ModelGroup::Consumers.id()));
         requests.push(set_standby_replicas(1));
         if self.random.chance(3, 4) {
             let segment_ms = pick(&mut self.random, &["1000", "4000"]);
@@ -99,10 +99,11 @@ impl Workload for GroupWorkload {
     fn clients(&mut self) -> Vec<Participant> {
         let surveyor = surveyor::Surveyor::new(self.ledger.clone(), fork(&mut self.random));
         let mut clients = vec![Participant::new("the metadata of the groups", surveyor).staying()];
-        for group in Group::ALL {
+        for group in ModelGroup::ALL {
             for index in 0..pick(&mut self.random, &[2, 3, 4]) {
                 let seat = Seat { group, index };
-                let dialect = if group == Group::Streams { Dialect::Java } else { Dialect::some(&mut self.random) };
+                let dialect =
+                    if group == ModelGroup::Streams { Dialect::Java } else { Dialect::some(&mut self.random) };
                 let instance =
                     members::Instance::new(seat, self.habits, dialect, self.ledger.clone(), fork(&mut self.random));
                 clients.push(Participant::new(format!("the member {seat}"), instance).speaking(dialect).staying());
@@ -129,7 +130,7 @@ impl Workload for GroupWorkload {
 }
 
 fn create(topic: &str) -> VersionedRequest {
-    create_topic(topic, FIRST_PARTITIONS)
+    topic_creation(topic, FIRST_PARTITIONS)
 }
 
 fn grow(topic: &str) -> VersionedRequest {
@@ -139,5 +140,5 @@ fn grow(topic: &str) -> VersionedRequest {
 }
 
 fn set_standby_replicas(count: usize) -> VersionedRequest {
-    configure_group(Group::Streams.id(), &[("streams.num.standby.replicas", &count.to_string())])
+    configure_group(ModelGroup::Streams.id(), &[("streams.num.standby.replicas", &count.to_string())])
 }

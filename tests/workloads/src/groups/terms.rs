@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Group {
+pub enum ModelGroup {
     /// All members use the consumer protocol.
     Consumers,
     /// The members move between the classic and the consumer protocol.
@@ -12,14 +12,14 @@ pub enum Group {
     Streams,
 }
 
-impl Group {
-    pub const ALL: [Group; 3] = [Group::Consumers, Group::Migrating, Group::Streams];
+impl ModelGroup {
+    pub const ALL: [ModelGroup; 3] = [ModelGroup::Consumers, ModelGroup::Migrating, ModelGroup::Streams];
 
     pub fn id(self) -> &'static str {
         match self {
-            Group::Consumers => "consumers",
-            Group::Migrating => "migrating",
-            Group::Streams => "streams",
+            ModelGroup::Consumers => "consumers",
+            ModelGroup::Migrating => "migrating",
+            ModelGroup::Streams => "streams",
         }
     }
 }
@@ -27,7 +27,7 @@ impl Group {
 /// A place in a group, in which one member runs after the other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Seat {
-    pub group: Group,
+    pub group: ModelGroup,
     pub index: u16,
 }
 

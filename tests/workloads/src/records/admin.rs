@@ -1,6 +1,6 @@
 //! An operator, who moves replicas, elects leaders and deletes records.
 
-use super::ledger::{Log, SharedLedger, Topic};
+use super::ledger::{Log, RecordTopic, SharedLedger};
 use crate::requests::{UNCLEAN_ELECTION, delete_records_request, elect, move_and_elect};
 use crate::{
     Checked, ClientAction, ClientProgress, Excuse, History, ModelClient, Pace, VersionedRequest, WorkloadSite,
@@ -27,7 +27,10 @@ impl Admin {
         let (name, count) = if random.chance(1, 4) {
             (pick(random, &[GROUP_TOPIC, TRANSACTION_TOPIC]), self.site.coordinator_partitions as i32)
         } else {
-            let topic = pick(random, &[Topic::Kept, Topic::Kept, Topic::Keyed, Topic::Trimmed, Topic::Unclean]);
+            let topic = pick(
+                random,
+                &[RecordTopic::Kept, RecordTopic::Kept, RecordTopic::Keyed, RecordTopic::Trimmed, RecordTopic::Unclean],
+            );
             (topic.name(), topic.partitions())
         };
         let some_replicas = |_| {
@@ -39,7 +42,7 @@ impl Admin {
 
     /// The new log start often lies inside a batch.
     fn delete_records(&mut self) -> VersionedRequest {
-        let log = Log { topic: Topic::Trimmed, index: 0 };
+        let log = Log { topic: RecordTopic::Trimmed, index: 0 };
         let mut ledger = self.ledger.lock();
         let offset = (ledger.known_end(log) - self.pace.random.below(6) as i64).max(0);
         ledger.allow_deletion(log, offset);
@@ -76,7 +79,7 @@ impl ModelClient for Admin {
         }
         self.pace.pause().unwrap_or_else(|| {
             ClientAction::Send(match self.pace.random.below(10) {
-                0 => vec![elect(UNCLEAN_ELECTION, Topic::Unclean.name(), Topic::Unclean.partitions())],
+                0 => vec![elect(UNCLEAN_ELECTION, RecordTopic::Unclean.name(), RecordTopic::Unclean.partitions())],
                 4.. if self.site.moves_replicas => self.move_topic(),
                 _ => vec![self.delete_records()],
             })

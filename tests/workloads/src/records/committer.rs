@@ -1,6 +1,6 @@
 //! Commits rising offsets for a group, and reads each back after a pause. No commit may be undone.
 
-use super::ledger::Topic;
+use super::ledger::RecordTopic;
 use crate::{
     Checked, ClientAction, ClientProgress, Excuse, History, ModelClient, Pace, VersionedRequest, Violation, all_succeed,
 };
@@ -42,7 +42,7 @@ impl Committer {
         self.sent += 1;
         let partitions = vec![OffsetCommitRequestPartition { committed_offset: self.sent, ..Default::default() }];
         let topics =
-            vec![OffsetCommitRequestTopic { name: Topic::Kept.name().into(), partitions, ..Default::default() }];
+            vec![OffsetCommitRequestTopic { name: RecordTopic::Kept.name().into(), partitions, ..Default::default() }];
         VersionedRequest::new(8, OffsetCommitRequest { group_id: GROUP.into(), topics, ..Default::default() })
     }
 
@@ -68,8 +68,11 @@ impl Committer {
 }
 
 fn fetch() -> VersionedRequest {
-    let topic =
-        OffsetFetchRequestTopics { name: Topic::Kept.name().into(), partition_indexes: vec![0], ..Default::default() };
+    let topic = OffsetFetchRequestTopics {
+        name: RecordTopic::Kept.name().into(),
+        partition_indexes: vec![0],
+        ..Default::default()
+    };
     let groups =
         vec![OffsetFetchRequestGroup { group_id: GROUP.into(), topics: Some(vec![topic]), ..Default::default() }];
     VersionedRequest::new(8, OffsetFetchRequest { groups, ..Default::default() })

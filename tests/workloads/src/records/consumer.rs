@@ -1,6 +1,6 @@
 //! A consumer of all partitions of the ledger that have clean elections. Whatever it reads is committed.
 
-use super::ledger::{Log, SharedLedger, Topic};
+use super::ledger::{Log, RecordTopic, SharedLedger};
 use crate::{
     Checked, ClientAction, ClientProgress, Excuse, History, ModelClient, Pace, VersionedRequest, Violation, all_succeed,
 };
@@ -49,7 +49,7 @@ impl LastBatch {
             return Ok(false);
         }
         match answer.end_offset {
-            ..0 if self.log.topic == Topic::Trimmed => history.excuse(Excuse::FORGOTTEN_EPOCH),
+            ..0 if self.log.topic == RecordTopic::Trimmed => history.excuse(Excuse::FORGOTTEN_EPOCH),
             end if end < self.end => return Err(Violation(format!("the log is truncated to {end} after {self:?}"))),
             _ => history.count("positions validated with OffsetForLeaderEpoch"),
         }
@@ -71,7 +71,7 @@ pub struct Consumer {
 
 impl Consumer {
     pub fn new(ledger: SharedLedger, pace: Pace) -> Consumer {
-        let positions = Log::all().filter(|log| log.topic != Topic::Unclean).map(|log| (log, 0)).collect();
+        let positions = Log::all().filter(|log| log.topic != RecordTopic::Unclean).map(|log| (log, 0)).collect();
         Consumer {
             ledger,
             pace,
@@ -108,12 +108,12 @@ impl Consumer {
             partition_max_bytes: PARTITION_BYTES_MAX,
             ..Default::default()
         };
-        let topic = |topic: Topic| FetchTopic {
+        let topic = |topic: RecordTopic| FetchTopic {
             topic: topic.name().into(),
             partitions: self.positions.iter().filter(|(log, _)| log.topic == topic).map(partition).collect(),
             ..Default::default()
         };
-        let topics = Topic::ALL.map(topic).into();
+        let topics = RecordTopic::ALL.map(topic).into();
         let rack_id = if self.has_rack { "rack" } else { "" }.into();
         VersionedRequest::new(
             12,
@@ -139,7 +139,7 @@ impl Consumer {
             self.doubted.extend(self.last_batches.remove(&log));
         }
         for batch in Batches::new(data.records.as_deref().unwrap_or_default()).map_while(Result::ok) {
-            let skips = batch.base_offset().0 > *position && log.topic != Topic::Keyed;
+            let skips = batch.base_offset().0 > *position && log.topic != RecordTopic::Keyed;
             if skips || batch.next_offset().0 <= *position {
                 return Err(Violation(format!(
                     "a Fetch from {position} of {log} gets the batch at {}",

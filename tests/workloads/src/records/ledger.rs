@@ -10,7 +10,7 @@ use std::fmt;
 const KEYS: u64 = 7;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Topic {
+pub enum RecordTopic {
     /// Keeps every record.
     Kept,
     /// Compacted.
@@ -23,34 +23,35 @@ pub enum Topic {
     Staged,
 }
 
-impl Topic {
-    pub const ALL: [Topic; 5] = [Topic::Kept, Topic::Keyed, Topic::Trimmed, Topic::Unclean, Topic::Staged];
+impl RecordTopic {
+    pub const ALL: [RecordTopic; 5] =
+        [RecordTopic::Kept, RecordTopic::Keyed, RecordTopic::Trimmed, RecordTopic::Unclean, RecordTopic::Staged];
 
     pub const fn name(self) -> &'static str {
         match self {
-            Topic::Kept => "kept",
-            Topic::Keyed => "keyed",
-            Topic::Trimmed => "trimmed",
-            Topic::Unclean => "unclean",
-            Topic::Staged => "staged",
+            RecordTopic::Kept => "kept",
+            RecordTopic::Keyed => "keyed",
+            RecordTopic::Trimmed => "trimmed",
+            RecordTopic::Unclean => "unclean",
+            RecordTopic::Staged => "staged",
         }
     }
 
     pub fn partitions(self) -> i32 {
-        if self == Topic::Kept { 2 } else { 1 }
+        if self == RecordTopic::Kept { 2 } else { 1 }
     }
 }
 
 /// A partition of such a topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Log {
-    pub topic: Topic,
+    pub topic: RecordTopic,
     pub index: i32,
 }
 
 impl Log {
     pub fn all() -> impl Iterator<Item = Log> {
-        Topic::ALL.into_iter().flat_map(|topic| (0..topic.partitions()).map(move |index| Log { topic, index }))
+        RecordTopic::ALL.into_iter().flat_map(|topic| (0..topic.partitions()).map(move |index| Log { topic, index }))
     }
 
     pub fn named(topic: &str, index: i32) -> Option<Log> {
@@ -168,7 +169,7 @@ impl Ledger {
             let is_superseded = std::mem::replace(&mut has_later_record[(number % KEYS) as usize], true);
             match present.binary_search(offset) {
                 Ok(_) => {}
-                Err(_) if is_superseded && log.topic == Topic::Keyed => cleaned += 1,
+                Err(_) if is_superseded && log.topic == RecordTopic::Keyed => cleaned += 1,
                 Err(_) => return Err(Violation(format!("the record at offset {offset} of {log} is lost"))),
             }
         }
@@ -182,7 +183,7 @@ mod tests {
 
     #[test]
     fn a_committed_record_is_stored_once_and_stays() {
-        let log = Log { topic: Topic::Trimmed, index: 0 };
+        let log = Log { topic: RecordTopic::Trimmed, index: 0 };
         let mut ledger = Ledger::default();
         let [first, second] = [(); 2].map(|()| ledger.new_record(log, 0).number);
         assert_eq!(ledger.on_committed(log, first, 5), Ok(()));
@@ -196,7 +197,7 @@ mod tests {
 
     #[test]
     fn a_consumer_skips_one_deletion_at_a_time() {
-        let log = Log { topic: Topic::Trimmed, index: 0 };
+        let log = Log { topic: RecordTopic::Trimmed, index: 0 };
         let mut ledger = Ledger::default();
         ledger.allow_deletion(log, 54);
         ledger.allow_deletion(log, 69);

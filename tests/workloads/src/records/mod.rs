@@ -6,10 +6,10 @@ mod consumer;
 mod ledger;
 mod producer;
 
-pub use ledger::{Ledger, Log, SharedLedger, Topic};
+pub use ledger::{Ledger, Log, RecordTopic, SharedLedger};
 
 use crate::dialect::Dialect;
-use crate::requests::{create_topic_with, move_and_elect, produce_to};
+use crate::requests::{move_and_elect, produce_to, topic_creation_with};
 use crate::tools::LogAudit;
 use crate::vocabulary::fork;
 use crate::{Errand, History, Operator, Pace, Participant, VersionedRequest, Workload, WorkloadSite};
@@ -79,12 +79,12 @@ impl Workload for RecordWorkload {
         clients.iter_mut().for_each(|client| client.dialect = Dialect::some(&mut self.random));
         for log in Log::all() {
             let guarantees: &[Guarantee] = match log.topic {
-                Topic::Kept => &[Guarantee::Idempotent, Guarantee::LeaderOnly],
-                Topic::Keyed => &[Guarantee::Idempotent],
+                RecordTopic::Kept => &[Guarantee::Idempotent, Guarantee::LeaderOnly],
+                RecordTopic::Keyed => &[Guarantee::Idempotent],
                 // A replica that never had a deleted batch cannot recognise its duplicate.
-                Topic::Trimmed => &[Guarantee::AllReplicas],
-                Topic::Staged => &[],
-                Topic::Unclean => &[Guarantee::LeaderOnly],
+                RecordTopic::Trimmed => &[Guarantee::AllReplicas],
+                RecordTopic::Staged => &[],
+                RecordTopic::Unclean => &[Guarantee::LeaderOnly],
             };
             for guarantee in guarantees {
                 let dialect = Dialect::some(&mut self.random);
@@ -102,7 +102,7 @@ impl Workload for RecordWorkload {
 
     fn audit(&mut self) -> Vec<Participant> {
         let ledger = self.ledger();
-        let topics = Topic::ALL.into_iter().filter(|topic| *topic != Topic::Unclean).map(Topic::name);
+        let topics = RecordTopic::ALL.into_iter().filter(|topic| *topic != RecordTopic::Unclean).map(RecordTopic::name);
         let audit = LogAudit::new(topics.collect(), move |logs, history| {
             for read in logs {
                 let log = Log::named(read.topic, read.index).expect("nobody adds partitions to these topics");
@@ -119,17 +119,19 @@ impl Workload for RecordWorkload {
 
 /// Creates the topics of the ledger.
 pub fn topic_setup() -> Operator {
-    Operator::without_pauses(Topic::ALL.map(creation).into())
+    Operator::without_pauses(RecordTopic::ALL.map(creation).into())
 }
 
-fn creation(topic: Topic) -> VersionedRequest {
+fn creation(topic: RecordTopic) -> VersionedRequest {
     let settings: &[(&str, &str)] = match topic {
-        Topic::Kept | Topic::Staged => &[],
-        Topic::Keyed => &[("cleanup.policy", "compact"), ("segment.ms", "2000"), ("min.cleanable.dirty.ratio", "0.3")],
-        Topic::Trimmed => &[("segment.ms", "2000")],
-        Topic::Unclean => &[("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1")],
+        RecordTopic::Kept | RecordTopic::Staged => &[],
+        RecordTopic::Keyed => {
+            &[("cleanup.policy", "compact"), ("segment.ms", "2000"), ("min.cleanable.dirty.ratio", "0.3")]
+        }
+        RecordTopic::Trimmed => &[("segment.ms", "2000")],
+        RecordTopic::Unclean => &[("unclean.leader.election.enable", "true"), ("min.insync.replicas", "1")],
     };
-    create_topic_with(topic.name(), topic.partitions(), settings)
+    topic_creation_with(topic.name(), topic.partitions(), settings)
 }
 
 /// Sends one batch with acks=1.

@@ -1,6 +1,6 @@
 //! A producer of one partition, without transactions.
 
-use super::ledger::{Log, SharedLedger, Topic};
+use super::ledger::{Log, RecordTopic, SharedLedger};
 use crate::dialect::Dialect;
 use crate::requests::{ACKS_ALL, produce_to};
 use crate::{
@@ -102,7 +102,11 @@ impl Producer {
 
     fn on_acknowledged(&mut self, batch: &SentBatch, offset: i64, history: &mut History) -> Checked<()> {
         if self.guarantee == Guarantee::LeaderOnly {
-            history.excuse(if self.log.topic == Topic::Unclean { Excuse::UNCLEAN_TOPIC } else { Excuse::LEADER_ONLY });
+            history.excuse(if self.log.topic == RecordTopic::Unclean {
+                Excuse::UNCLEAN_TOPIC
+            } else {
+                Excuse::LEADER_ONLY
+            });
             return Ok(());
         }
         history.count("batches acknowledged with acks=all");
@@ -130,7 +134,7 @@ impl ModelClient for Producer {
                 return pause;
             }
             // A partition takes any first sequence from a new producer, and the cleaner keeps only its last batch.
-            let may_pipeline = self.is_epoch_known && self.log.topic != Topic::Keyed;
+            let may_pipeline = self.is_epoch_known && self.log.topic != RecordTopic::Keyed;
             let in_flight_max = if may_pipeline { self.dialect.in_flight_max(self.id.is_some()) } else { 1 };
             for _ in 0..=self.pace.random.below(in_flight_max) {
                 self.add_batch(history.now().wall);

@@ -1,7 +1,7 @@
 //! What a seed decides before it runs: the topic, and the settings of the groups and their coordinators.
 
 use super::terms::{DEAD_LETTER_TOPIC, GROUPS, PARTITIONS, TOPIC};
-use crate::requests::{configure_group, create_topic_with};
+use crate::requests::{configure_group, topic_creation_with};
 use crate::{VersionedRequest, pick};
 use base::Random;
 use std::time::Duration;
@@ -106,12 +106,12 @@ impl ShareScenario {
         let mut requests: Vec<_> = self.groups.iter().map(GroupRules::setup).collect();
         if self.prepares_dead_letters {
             let settings = [("errors.deadletterqueue.group.enable", "true")];
-            requests.insert(0, create_topic_with(DEAD_LETTER_TOPIC, PARTITIONS - 1, &settings));
+            requests.insert(0, topic_creation_with(DEAD_LETTER_TOPIC, PARTITIONS - 1, &settings));
         }
         let policy = if self.removal == Removal::Compaction { "compact" } else { "delete" };
         let settings = [("cleanup.policy", policy), ("segment.ms", "1500"), ("min.cleanable.dirty.ratio", "0.1")];
         // The topic comes last. So a broker that knows it also knows the settings of the groups.
-        requests.push(create_topic_with(
+        requests.push(topic_creation_with(
             TOPIC,
             PARTITIONS,
             if self.removal == Removal::Nothing { &[] } else { &settings },

@@ -6,8 +6,8 @@ mod feeder;
 pub use feeder::AGED;
 
 use crate::dialect::Dialect;
-use crate::records::Topic;
-use crate::requests::{configure_topic, create_topic, delete_topic};
+use crate::records::RecordTopic;
+use crate::requests::{configure_topic, topic_creation, topic_deletion};
 use crate::tools::{LogAudit, ReadLog};
 use crate::vocabulary::fork;
 use crate::{
@@ -22,7 +22,8 @@ pub const SWITCHED: &str = "switched";
 /// The operator deletes it.
 pub const DOOMED: &str = "doomed";
 /// The topics of `RecordWorkload` that can be tiered.
-pub const RECORD_TOPICS: [&str; 3] = [Topic::Kept.name(), Topic::Trimmed.name(), Topic::Unclean.name()];
+pub const RECORD_TOPICS: [&str; 3] =
+    [RecordTopic::Kept.name(), RecordTopic::Trimmed.name(), RecordTopic::Unclean.name()];
 /// Each has one partition.
 const OWN_TOPICS: [&str; 4] = [SIZED, AGED, SWITCHED, DOOMED];
 const METADATA_TOPIC: &str = "__remote_log_metadata";
@@ -61,7 +62,7 @@ impl TierWorkload {
             vec![configure_topic(SWITCHED, &settings)]
         };
         let mut changes = Vec::from(["false", "true", "true"].map(switch));
-        changes.push(vec![delete_topic(DOOMED)]);
+        changes.push(vec![topic_deletion(DOOMED)]);
         for topic in [SIZED, SIZED, AGED, SWITCHED, PLAIN_TOPIC, PLAIN_TOPIC, METADATA_TOPIC] {
             let partitions = if OWN_TOPICS.contains(&topic) { 1 } else { METADATA_PARTITIONS };
             if topic != PLAIN_TOPIC || self.topics.contains(&topic) {
@@ -97,7 +98,7 @@ impl Workload for TierWorkload {
 
     fn setup(&mut self) -> Vec<Participant> {
         let random = &mut self.random;
-        let mut requests = Vec::from(OWN_TOPICS.map(|topic| create_topic(topic, 1)));
+        let mut requests = Vec::from(OWN_TOPICS.map(|topic| topic_creation(topic, 1)));
         for topic in &self.topics {
             let settings = [
                 ("remote.storage.enable", "true"),

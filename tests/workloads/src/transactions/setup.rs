@@ -3,7 +3,8 @@
 use crate::client::{ClientAction, ClientProgress, ModelClient};
 use crate::history::History;
 use crate::requests::{
-    configure_topic, create_topic, create_topic_with, find_group_coordinator, find_transaction_coordinator, metadata_of,
+    configure_topic, find_group_coordinator, find_transaction_coordinator, metadata_of, topic_creation,
+    topic_creation_with,
 };
 use crate::transactions::layout::{
     COMPACTED_TOPIC, GROUPS, INPUT_TOPIC, INPUTS_PER_ID, PLAIN_TOPIC, WorkloadOptions, outputs_by_topic,
@@ -32,10 +33,10 @@ impl Setup {
         let mut requests = VecDeque::from([set_level(options.level)]);
         for (topic, outputs) in outputs_by_topic() {
             let settings = if topic == COMPACTED_TOPIC { &COMPACTED_SETTINGS[..] } else { &[] };
-            requests.push_back(create_topic_with(topic, outputs.len() as i32, settings));
+            requests.push_back(topic_creation_with(topic, outputs.len() as i32, settings));
         }
         requests.extend([
-            create_topic(INPUT_TOPIC, (options.ids.len() * INPUTS_PER_ID) as i32),
+            topic_creation(INPUT_TOPIC, (options.ids.len() * INPUTS_PER_ID) as i32),
             find_group_coordinator(GROUPS[0]),
             find_transaction_coordinator(&transactional_id(0)),
             metadata_of(&[PLAIN_TOPIC, COMPACTED_TOPIC, INPUT_TOPIC]),

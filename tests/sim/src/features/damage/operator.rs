@@ -2,22 +2,22 @@
 
 use crate::multi_node::ClusterScenario;
 use base::Random;
-use workloads::records::Topic;
-use workloads::requests::{configure_brokers, configure_topic, create_topic, delete_topic, move_leaders};
+use workloads::records::RecordTopic;
+use workloads::requests::{configure_brokers, configure_topic, move_leaders, topic_creation, topic_deletion};
 use workloads::tier::DOOMED;
 use workloads::{PLAIN_TOPIC, VersionedRequest, pick};
 
 const PLAIN_PARTITIONS: u32 = 2;
 
 pub fn setup(scenario: &ClusterScenario, random: &mut Random) -> Vec<VersionedRequest> {
-    let mut requests = vec![create_topic(DOOMED, 1)];
+    let mut requests = vec![topic_creation(DOOMED, 1)];
     let transactional = scenario.has_transactions().then_some(PLAIN_TOPIC);
-    for topic in [Topic::Kept.name(), Topic::Staged.name()].into_iter().chain(transactional) {
+    for topic in [RecordTopic::Kept.name(), RecordTopic::Staged.name()].into_iter().chain(transactional) {
         requests.push(configure_topic(topic, &[("segment.ms", pick(random, &["300", "3000"]))]));
     }
     for side in ["leader", "follower"].into_iter().filter(|_| random.chance(1, 3)) {
         let replicas = format!("{side}.replication.throttled.replicas");
-        requests.push(configure_topic(Topic::Kept.name(), &[(&replicas, "*")]));
+        requests.push(configure_topic(RecordTopic::Kept.name(), &[(&replicas, "*")]));
         requests.push(configure_brokers(&[(&format!("{side}.replication.throttled.rate"), "50000")]));
     }
     requests
@@ -25,7 +25,7 @@ pub fn setup(scenario: &ClusterScenario, random: &mut Random) -> Vec<VersionedRe
 
 /// What the operator does during the faults, in any order. The other workloads move their own topics.
 pub fn changes(scenario: &ClusterScenario, random: &mut Random) -> Vec<Vec<VersionedRequest>> {
-    let mut changes = vec![vec![delete_topic(DOOMED)]];
+    let mut changes = vec![vec![topic_deletion(DOOMED)]];
     if scenario.has_transactions() {
         changes.push(move_leaders(PLAIN_TOPIC, PLAIN_PARTITIONS, &scenario.brokers, random));
     }

@@ -5,10 +5,10 @@ use super::blocks::{damage_blocks, is_in_log};
 use crate::multi_node::{World, true_wall};
 use base::{NodeId, PartitionId, PartitionIndex, Random};
 use std::time::Duration;
-use workloads::records::{Log, Topic, append_errand};
+use workloads::records::{Log, RecordTopic, append_errand};
 use workloads::{Checked, pick};
 
-const STAGED: Log = Log { topic: Topic::Staged, index: 0 };
+const STAGED: Log = Log { topic: RecordTopic::Staged, index: 0 };
 
 /// Returns when a checkpoint has the records, so that their blocks are known.
 pub fn fill_staged_log(world: &mut World) -> Checked<()> {

@@ -6,7 +6,7 @@ use batch::{BatchView, Batches};
 use link::{InternalAppendRefusal, ToControlPlane, ToDataplane};
 use wire::{Decoder, GroupRecordKey, GroupRecordValue};
 use workloads::Checked;
-use workloads::groups::{Group, SharedLedger};
+use workloads::groups::{ModelGroup, SharedLedger};
 
 #[derive(Debug)]
 pub struct CoordinatorWatcher {
@@ -37,9 +37,9 @@ impl CoordinatorWatcher {
             let value = record.value.map(decode);
             tracing::debug!(id, "RECORD {key:?} {value:?}");
             match (key, value) {
-                (GroupRecordKey::GroupMetadata(key), None) => is_deleted |= key.group == Group::Migrating.id(),
+                (GroupRecordKey::GroupMetadata(key), None) => is_deleted |= key.group == ModelGroup::Migrating.id(),
                 (GroupRecordKey::ConsumerGroupMetadata(key), None) => {
-                    is_deleted |= key.group_id == Group::Migrating.id()
+                    is_deleted |= key.group_id == ModelGroup::Migrating.id()
                 }
                 (_, Some(GroupRecordValue::GroupMetadata(group))) if is_deleted && !group.members.is_empty() => {
                     is_deleted = false;

@@ -5,10 +5,10 @@ use crate::multi_node::fabric::{BROKER_PORT, Cut, Host, RETRANSMISSION_MAX};
 use crate::multi_node::{World, index_of, true_wall};
 use base::{Monotonic, NodeId, PartitionId, PartitionIndex, Random};
 use std::time::Duration;
-use workloads::records::{Log, Topic, append_errand, elect_errand};
+use workloads::records::{Log, RecordTopic, append_errand, elect_errand};
 use workloads::{Checked, Errand};
 
-const LOG: Log = Log { topic: Topic::Staged, index: 0 };
+const LOG: Log = Log { topic: RecordTopic::Staged, index: 0 };
 /// Enough for a few round trips and commits.
 const SHORT_TIME: Duration = Duration::from_millis(100);
 const STEP_TIME_MAX: Duration = Duration::from_secs(2);

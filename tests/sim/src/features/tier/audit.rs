@@ -6,7 +6,7 @@ use batch::Batches;
 use std::collections::BTreeSet;
 use tier_format::{Layout, ObjectKind};
 use tier_manager::{SegmentState, TIER_TOPIC, TierCatalog};
-use workloads::records::Topic;
+use workloads::records::RecordTopic;
 use workloads::tier::AGED;
 use workloads::{Checked, Violation};
 
@@ -43,7 +43,7 @@ pub fn unfinished_work(world: &World, topics: &[&str], catalog: &TierCatalog) ->
     for (segment, state) in catalog.partitions().flat_map(|(_, partition)| partition.segments()) {
         let is_in_log = logs.iter().any(|(id, marks)| *id == segment.partition && segment.end > marks.start);
         // No finished copy ever replaces one of a lost line of epochs.
-        let may_stay = state == SegmentState::CopyStarted && segment.topic_name == Topic::Unclean.name();
+        let may_stay = state == SegmentState::CopyStarted && segment.topic_name == RecordTopic::Unclean.name();
         if !is_in_log || (state != SegmentState::CopyFinished && !may_stay) {
             return Some(format!("this segment stays in the state {state:?}: {segment:?}"));
         }

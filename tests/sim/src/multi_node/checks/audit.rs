@@ -5,7 +5,7 @@ use crate::node::Node;
 use base::Offset;
 use batch::{BatchView, Batches};
 use std::collections::BTreeMap;
-use workloads::records::{Ledger, Log, Topic};
+use workloads::records::{Ledger, Log, RecordTopic};
 use workloads::{Checked, Situations, Violation};
 
 /// Checks that each replica has all records of the ledger, and that the replicas of each partition are equal.
@@ -26,7 +26,7 @@ pub fn audit_replicas(brokers: &[&Node], observer: &mut Observer, ledger: &mut L
         let bytes_of = |node| devices[node].get(&id).map_or(&[][..], Vec::as_slice);
         for (node, next) in state.replicas.iter().zip(state.replicas.iter().cycle().skip(1)) {
             let on_node = |what: String| observer.violation(id, &format!("on the device of node {}, {what}", node.0));
-            if let Some(log) = Log::named(topic, id.index.0).filter(|log| log.topic != Topic::Unclean) {
+            if let Some(log) = Log::named(topic, id.index.0).filter(|log| log.topic != RecordTopic::Unclean) {
                 let cleaned = ledger.audit(log, remote_end, bytes_of(node)).map_err(|Violation(what)| on_node(what))?;
                 situations.raise("records removed by the cleaner", cleaned);
             }

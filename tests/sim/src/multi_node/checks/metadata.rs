@@ -10,7 +10,7 @@ use base::{
 use link::{PartitionAssignment, ViewPartition};
 use std::collections::BTreeMap;
 use workloads::compaction::FLEETING;
-use workloads::records::Topic;
+use workloads::records::RecordTopic;
 use workloads::tier::DOOMED;
 use workloads::{COMPACTED_TOPIC, Checked, Situations, Violation};
 
@@ -123,12 +123,12 @@ impl CommittedMetadata {
 
     pub fn is_compacted(&self, id: PartitionId) -> bool {
         let name = self.topic_name(id);
-        [GROUP_TOPIC, TRANSACTION_TOPIC, COMPACTED_TOPIC, FLEETING, Topic::Keyed.name()].contains(&name)
+        [GROUP_TOPIC, TRANSACTION_TOPIC, COMPACTED_TOPIC, FLEETING, RecordTopic::Keyed.name()].contains(&name)
             || self.further_compacted.contains(&name)
     }
 
     pub fn allows_unclean_elections(&self, id: PartitionId) -> bool {
-        self.topic_name(id) == Topic::Unclean.name() || self.topic_name(id).starts_with(BALLAST)
+        self.topic_name(id) == RecordTopic::Unclean.name() || self.topic_name(id).starts_with(BALLAST)
     }
 
     fn is_lasting(&self, id: PartitionId) -> bool {

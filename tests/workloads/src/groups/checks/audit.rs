@@ -4,7 +4,7 @@
 use super::ledger::{Ledger, SharedLedger};
 use super::offsets::OffsetRead;
 use crate::groups::embedded;
-use crate::groups::terms::{Group, Holdings, Role, holdings_of};
+use crate::groups::terms::{Holdings, ModelGroup, Role, holdings_of};
 use crate::groups::topics::{REPARTITION, topic_named};
 use crate::groups::topology::{Application, CHANGELOG, STATEFUL_TASKS};
 use crate::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed};
@@ -33,17 +33,17 @@ pub struct Audit {
     began_at: Option<Monotonic>,
     ledger: SharedLedger,
     /// The groups that have not passed yet. The last one is next.
-    groups: Vec<Group>,
+    groups: Vec<ModelGroup>,
     read: Option<OffsetRead>,
 }
 
 impl Audit {
     pub fn new(application: Application, standby_replicas: usize, ledger: SharedLedger) -> Audit {
-        Audit { application, standby_replicas, began_at: None, ledger, groups: Group::ALL.into(), read: None }
+        Audit { application, standby_replicas, began_at: None, ledger, groups: ModelGroup::ALL.into(), read: None }
     }
 
     /// Returns why the members are not yet at rest.
-    fn unrest(&self, group: Group, ledger: &Ledger) -> Option<String> {
+    fn unrest(&self, group: ModelGroup, ledger: &Ledger) -> Option<String> {
         let members = || ledger.owners.members(group);
         if ledger.owners.has_vacancy() {
             return Some("a member has not started".to_owned());
@@ -58,7 +58,7 @@ impl Audit {
             }
         }
         let has_its_size = |topic| ledger.catalog.partition_count(topic) == STATEFUL_TASKS;
-        if group == Group::Streams && ![REPARTITION, CHANGELOG].into_iter().all(has_its_size) {
+        if group == ModelGroup::Streams && ![REPARTITION, CHANGELOG].into_iter().all(has_its_size) {
             return Some("an internal topic is missing or has a wrong size".to_owned());
         }
         let processes: BTreeSet<_> = members().map(|(seat, _)| seat.process()).collect();
@@ -111,7 +111,7 @@ impl Audit {
     }
 
     /// Returns why the group does not pass yet.
-    fn objection(&self, group: Group, responses: &[ResponseKind]) -> Checked<Option<String>> {
+    fn objection(&self, group: ModelGroup, responses: &[ResponseKind]) -> Checked<Option<String>> {
         let ledger = &mut *self.ledger.lock();
         let [description, ResponseKind::OffsetFetch(offsets)] = responses else {
             return Ok(Some("the coordinator does not answer".to_owned()));
@@ -129,7 +129,7 @@ impl Audit {
     }
 
     /// Returns whether the group has classic members, or whether it has others.
-    fn has_members(&self, group: Group, classic: bool) -> bool {
+    fn has_members(&self, group: ModelGroup, classic: bool) -> bool {
         self.ledger.lock().owners.members(group).any(|(_, claim)| claim.is_classic == classic)
     }
 }
@@ -139,7 +139,7 @@ impl ModelClient for Audit {
         self.began_at.get_or_insert(history.true_time());
         let Some(&group) = self.groups.last() else { return ClientAction::Done };
         let group_ids = vec![group.id().into()];
-        let describe = if group == Group::Streams {
+        let describe = if group == ModelGroup::Streams {
             VersionedRequest::new(0, StreamsGroupDescribeRequest { group_ids, ..Default::default() })
         } else if self.has_members(group, false) {
             VersionedRequest::new(1, ConsumerGroupDescribeRequest { group_ids, ..Default::default() })

@@ -2,7 +2,7 @@
 //!
 //! Each commit has an offset of its own, and offsets rise in the order in which commits are sent.
 
-use crate::groups::terms::{Group, Partition};
+use crate::groups::terms::{ModelGroup, Partition};
 use crate::groups::topics::topic_named;
 use crate::{Checked, Violation};
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ pub enum CommitEnd {
 
 #[derive(Debug)]
 struct Commit {
-    group: Group,
+    group: ModelGroup,
     partition: Partition,
     is_refused: bool,
     /// Commits from this offset on were sent after this one was known to be stored.
@@ -28,7 +28,7 @@ struct Commit {
 /// What was known to be stored when an OffsetFetch for all offsets of a group was sent.
 #[derive(Debug)]
 pub struct OffsetRead {
-    group: Group,
+    group: ModelGroup,
     stored: BTreeMap<Partition, i64>,
 }
 
@@ -37,12 +37,12 @@ pub struct Offsets {
     /// The index is the offset.
     commits: Vec<Commit>,
     /// The highest offsets that were acknowledged or read back.
-    stored: BTreeMap<Group, BTreeMap<Partition, i64>>,
+    stored: BTreeMap<ModelGroup, BTreeMap<Partition, i64>>,
 }
 
 impl Offsets {
     /// Returns the offset to commit.
-    pub fn begin_commit(&mut self, group: Group, partition: Partition) -> i64 {
+    pub fn begin_commit(&mut self, group: ModelGroup, partition: Partition) -> i64 {
         self.commits.push(Commit { group, partition, is_refused: false, replaced_from: None });
         self.commits.len() as i64 - 1
     }
@@ -58,7 +58,7 @@ impl Offsets {
         }
     }
 
-    pub fn begin_read(&self, group: Group) -> OffsetRead {
+    pub fn begin_read(&self, group: ModelGroup) -> OffsetRead {
         OffsetRead { group, stored: self.stored.get(&group).cloned().unwrap_or_default() }
     }
 
@@ -100,14 +100,14 @@ mod tests {
     fn accepts(reads: &[Option<i64>]) -> bool {
         let mut offsets = Offsets::default();
         for end in [CommitEnd::Acknowledged, CommitEnd::Acknowledged, CommitEnd::Refused, CommitEnd::Unknown] {
-            let offset = offsets.begin_commit(Group::Consumers, Partition { topic: ORDERS, index: 0 });
+            let offset = offsets.begin_commit(ModelGroup::Consumers, Partition { topic: ORDERS, index: 0 });
             offsets.end_commit(offset, end);
         }
         reads.iter().all(|found| {
             let partition = |committed_offset| OffsetFetchResponsePartitions { committed_offset, ..Default::default() };
             let partitions = found.map(partition).into_iter().collect();
             let topics = vec![OffsetFetchResponseTopics { name: ORDERS.into(), partitions, ..Default::default() }];
-            let read = offsets.begin_read(Group::Consumers);
+            let read = offsets.begin_read(ModelGroup::Consumers);
             offsets.end_read(&read, &OffsetFetchResponseGroup { topics, ..Default::default() }).is_ok()
         })
     }

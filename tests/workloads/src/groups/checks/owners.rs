@@ -3,7 +3,7 @@
 //! A member owns a partition from the response that assigns it until the member has revoked it. Its claim counts while
 //! its *lease* lasts, which is until the earliest time at which the coordinator may remove it for a timeout.
 
-use crate::groups::terms::{Group, Holdings, Partition, Role, Seat};
+use crate::groups::terms::{Holdings, ModelGroup, Partition, Role, Seat};
 use crate::groups::topics::Subscription;
 use crate::{Checked, Situations, Violation};
 use base::Monotonic;
@@ -28,7 +28,7 @@ pub struct Claim {
 pub struct Owners {
     /// `None` while no member runs in the seat.
     claims: BTreeMap<Seat, Option<Claim>>,
-    last_owners: BTreeMap<(Group, Partition), Seat>,
+    last_owners: BTreeMap<(ModelGroup, Partition), Seat>,
 }
 
 impl Owners {
@@ -63,7 +63,7 @@ impl Owners {
         self.claims.get(&seat)?.as_ref()
     }
 
-    pub fn members(&self, group: Group) -> impl Iterator<Item = (Seat, &Claim)> {
+    pub fn members(&self, group: ModelGroup) -> impl Iterator<Item = (Seat, &Claim)> {
         let seats = self.claims.iter().filter(move |(seat, _)| seat.group == group);
         seats.filter_map(|(seat, claim)| Some((*seat, claim.as_ref()?)))
     }

@@ -9,7 +9,7 @@ use super::streams::StreamThread;
 use crate::dialect::Dialect;
 use crate::groups::checks::SharedLedger;
 use crate::groups::scenario::Habits;
-use crate::groups::terms::{Group, Seat};
+use crate::groups::terms::{ModelGroup, Seat};
 use crate::groups::topics::{ORDERS, RETURNS, Subscription};
 use crate::{Checked, ClientAction, ClientProgress, History, ModelClient, pick, some_time};
 use base::{Monotonic, Random};
@@ -37,14 +37,14 @@ impl Succession {
     fn start(&mut self, turn: &mut Turn<'_>) -> Life {
         let group = self.seat.group;
         let prefers_classic = (turn.now.millis() / MIGRATION_INTERVAL_MS).is_multiple_of(2);
-        let is_classic = group == Group::Migrating && turn.random.chance(if prefers_classic { 7 } else { 2 }, 8);
+        let is_classic = group == ModelGroup::Migrating && turn.random.chance(if prefers_classic { 7 } else { 2 }, 8);
         let life_max = match group {
-            Group::Migrating if !is_classic => Duration::from_millis(MIGRATION_INTERVAL_MS),
+            ModelGroup::Migrating if !is_classic => Duration::from_millis(MIGRATION_INTERVAL_MS),
             _ => turn.habits.life_max,
         };
         self.changes_at = turn.now + some_time(turn.random, life_max);
         let subscription = match group {
-            Group::Streams => Subscription::to_names(&turn.habits.application.inputs()),
+            ModelGroup::Streams => Subscription::to_names(&turn.habits.application.inputs()),
             _ if turn.habits.varies_subscriptions => Subscription::some(!is_classic, turn.random),
             _ => Subscription::to_names(&[ORDERS, RETURNS]),
         };
@@ -59,7 +59,7 @@ impl Succession {
         member.choose_id(turn.random);
         let is_instance_free = std::mem::take(&mut self.is_instance_free) || !self.is_static;
         match group {
-            Group::Streams => Life::new(member, Box::new(Heartbeats::new(StreamThread, is_instance_free))),
+            ModelGroup::Streams => Life::new(member, Box::new(Heartbeats::new(StreamThread, is_instance_free))),
             _ => Life::new(member, Box::new(Heartbeats::new(Consumer::some(turn), is_instance_free))),
         }
     }

@@ -5,7 +5,7 @@ use super::heartbeats::{JOINING_EPOCH, accepted_epoch};
 use super::member::{Member, Turn};
 use super::protocol::{Next, Protocol};
 use crate::groups::scenario::HEARTBEAT_INTERVAL;
-use crate::groups::terms::Group;
+use crate::groups::terms::ModelGroup;
 use crate::groups::topics::Subscription;
 use crate::{Checked, ClientAction, ClientProgress, Excuse, VersionedRequest};
 use base::Monotonic;
@@ -62,7 +62,8 @@ impl Life {
             let wakes_at = member.revokes_at().map_or(self.next_request_at, |at| at.min(self.next_request_at));
             return ClientAction::Wait(wakes_at.since(turn.now).max(TICK));
         }
-        let may_change = turn.habits.varies_subscriptions && member.seat().group != Group::Streams && !turn.is_calm;
+        let may_change =
+            turn.habits.varies_subscriptions && member.seat().group != ModelGroup::Streams && !turn.is_calm;
         if may_change && turn.random.chance(1, 30) {
             turn.ledger.situations.count("changes of a subscription");
             member.subscribe(Subscription::some(!member.is_classic(), turn.random));

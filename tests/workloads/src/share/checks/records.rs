@@ -81,7 +81,7 @@ impl Records {
     /// Checks each byte of the key and the value, and that the record belongs at this offset.
     pub fn check(&mut self, partition: i32, offset: i64, record: &RecordView<'_>) -> Checked<()> {
         let wrong = |what: String| Violation(format!("offset {offset} of {TOPIC}-{partition} has wrong bytes: {what}"));
-        let tag = pattern::read(record.value.unwrap_or_default()).map_err(wrong)?;
+        let tag = pattern::tag_of(record.value.unwrap_or_default()).map_err(wrong)?;
         if tag.partition.index.0 != partition || record.key != Some(&pattern::key(tag.batch, tag.record)) {
             return Err(wrong(format!("{tag:?} with the key {:?}", record.key)));
         }
