@@ -35,8 +35,8 @@ pub use share::ShareWorkload;
 pub use tier::TierWorkload;
 pub use tools::{Errand, Operator, Pace, Shared, compare_replicas};
 pub use transactions::{
-    Audit, COMPACTED_TOPIC, PLAIN_TOPIC, Setup, StateRecord, StoredState, TransactionProtocol, TransactionWorkload,
-    TransactionalIdOptions, WorkloadOptions, error_codes, impatient_producer, transactional_id, workload_clients,
+    COMPACTED_TOPIC, PLAIN_TOPIC, StateRecord, StoredState, TransactionProtocol, TransactionWorkload,
+    TransactionalIdOptions, WorkloadOptions, error_codes, impatient_producer, transactional_id,
 };
 pub use vocabulary::{Checked, Situations, VersionedRequest, Violation, all_succeed, pick, some_time};
 pub use workload::{Participant, Workload, WorkloadSite};

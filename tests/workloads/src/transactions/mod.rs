@@ -14,18 +14,18 @@ mod state_records;
 mod straggler;
 mod transaction_plan;
 
-pub use audit::Audit;
 pub use layout::{
     COMPACTED_TOPIC, PLAIN_TOPIC, TransactionProtocol, TransactionalIdOptions, WorkloadOptions, transactional_id,
 };
 pub use producer::error_codes;
-pub use setup::Setup;
 pub use state_records::{StateRecord, StoredState};
 
 use crate::dialect::Dialect;
 use crate::vocabulary::fork;
 use crate::{History, ModelClient, Participant, Workload, WorkloadSite};
+use audit::Audit;
 use base::Random;
+use setup::Setup;
 use std::time::Duration;
 
 pub struct TransactionWorkload {
@@ -98,11 +98,6 @@ fn participants(options: &WorkloadOptions, random: &mut Random) -> Vec<Participa
         Participant::new("the straggler", straggler::Straggler::new(options.pause_max, fork(random))).occasional(),
     );
     clients
-}
-
-/// The clients of `TransactionWorkload`, for a driver with one broker. Each needs a connection of its own.
-pub fn workload_clients(options: &WorkloadOptions, random: &mut Random) -> Vec<Box<dyn ModelClient>> {
-    participants(options, random).into_iter().map(|participant| participant.client).collect()
 }
 
 /// A producer of the old protocol for the time after the workload. It leaves its writes in `History::take_delayed`, aborts

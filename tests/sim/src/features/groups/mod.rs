@@ -40,7 +40,9 @@ pub const REQUIRED: Required = Required {
     ],
     rare: &[
         "appends with an unknown end",
+        "connections of FranzGo: Rebalance",
         "conversions whose append was refused",
+        "fenced members that rejoined with a new id",
         "instance ids that were not released",
         "members fenced because they never revoked",
         "responses dropped because a deposed coordinator may have given them",

@@ -57,7 +57,11 @@ const SITUATIONS: [&str; 34] = [
     "transactional ids expired",
     "transactions abandoned",
 ];
-const RARE_SITUATIONS: [&str; 4] = [
+const RARE_SITUATIONS: [&str; 8] = [
+    "connections of Librdkafka: TransactionCoordinator",
+    "Produce requests split by partition",
+    "epochs kept after an abort",
+    "InitProducerId requests that name the last epoch",
     "appends of coordinators refused with KAFKA_STORAGE_ERROR",
     "errors because the id expired",
     "new producer ids from InitProducerId after the last epoch",
