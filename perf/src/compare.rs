@@ -123,7 +123,7 @@ pub fn spread(numbers: &[f64]) -> Option<Spread> {
 /// Prints whether a figure is within its limit, and returns that.
 pub fn judge(what: &str, figure: f64, limit: f64) -> bool {
     let holds = figure <= limit;
-    println!("{}: {what} is {figure:.3}, at most {limit}", if holds { "held" } else { "MISSED" });
+    println!("{}: {what} is {figure:.3}, required: at most {limit}", if holds { "held" } else { "MISSED" });
     holds
 }
 

@@ -1,7 +1,7 @@
 //! Runs nodes of Apache Kafka and Pollux, sends them records with `pollux perf` or with Kafka's own tool, and measures
 //! the CPU time and memory that they use.
 //!
-//! The executables in `src/bin` use this crate, and `tests` uses its nodes. It knows a broker only by its process, its
+//! The executables in `src/bin` use this crate, and `tests` uses its loads. It knows a broker only by its process, its
 //! settings and its listener, and sends the same records to both. Tests are beside the modules, and in `tests/`.
 #![forbid(unsafe_code)]
 
@@ -21,3 +21,6 @@ pub mod workloads;
 
 pub use harness::{self as nodes, topics, usage as process};
 pub use perf_tool::client;
+
+/// The resident memory that all processes of an idle node may have, with the built-in settings and one data core.
+pub const IDLE_MIB_MAX: u64 = 64;

@@ -7,12 +7,13 @@ use base::{NodeId, Now, WallMillis};
 use common::disk::MemoryDisk;
 use common::plane::Plane;
 use common::{World, options};
+use harness::NodeProcess;
+use harness::cluster::Product;
 use harness::java::quick_options;
 use pollux_node::{ControlPlaneEvent, ExitReason};
 use std::fs;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 use wire::messages::CreateTopicsRequest;
 use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -36,14 +37,13 @@ fn java(libs: &str, class: &str, args: &[&str]) -> Result<String, String> {
 }
 
 fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+    harness::free_ports(1).unwrap()[0]
 }
 
 /// A broker of Apache Kafka that runs on a directory.
 struct Apache {
-    child: Child,
+    process: NodeProcess,
     bootstrap: String,
-    log: PathBuf,
 }
 
 impl Apache {
@@ -68,17 +68,10 @@ impl Apache {
     }
 
     fn start_with(libs: &str, dir: &Path, properties: &Path, bootstrap: String) -> Apache {
-        let log = dir.join("broker.log");
-        let out = fs::File::create(&log).unwrap();
-        let child = Command::new("java")
-            .args(quick_options())
-            .args(["-Xmx512m", "-cp", libs, "kafka.Kafka"])
-            .arg(properties)
-            .stdout(Stdio::from(out.try_clone().unwrap()))
-            .stderr(Stdio::from(out))
-            .spawn()
-            .expect("java runs");
-        Apache { child, bootstrap, log }
+        let mut command = Command::new("java");
+        command.args(quick_options()).args(["-Xmx512m", "-cp", libs, "kafka.Kafka"]).arg(properties);
+        let process = NodeProcess::launch(&mut command, Product::Kafka, &dir.join("broker.log")).unwrap();
+        Apache { process, bootstrap }
     }
 
     /// Runs a tool again until it succeeds, because the broker may still be starting.
@@ -90,8 +83,8 @@ impl Apache {
             match java(libs, class, &all) {
                 Ok(text) => return text,
                 Err(text) => {
-                    let log = fs::read_to_string(&self.log).unwrap_or_default();
-                    assert!(self.child.try_wait().unwrap().is_none(), "the broker has ended: {log}");
+                    self.process.ensure_no_crash().unwrap();
+                    let log = self.process.tail();
                     assert!(Instant::now() < deadline, "{class} {args:?}: {text}\n{log}");
                 }
             }
@@ -99,16 +92,7 @@ impl Apache {
     }
 
     fn stop(mut self) {
-        let status = Command::new("kill").args(["-TERM", &self.child.id().to_string()]).status().unwrap();
-        assert!(status.success());
-        self.child.wait().unwrap();
-    }
-}
-
-impl Drop for Apache {
-    fn drop(&mut self) {
-        let _ended = self.child.kill();
-        let _reaped = self.child.wait();
+        self.process.stop().unwrap();
     }
 }
 

@@ -37,7 +37,7 @@ fn the_cache_grows_after_a_consumer_has_filled_it() {
     let mut first = Running::start(&data, &settings).ready();
     let mut topics = NumberedTopics::create(first.address(), 4).expect("a topic");
     topics.send_rounds(BATCHES, 100_000).expect("the batches are stored");
-    assert!(first.stop().success());
+    first.stop();
     let node = Running::start_on(&data, first.port, first.metrics, &settings).ready();
     assert_eq!(topics.read(0..usize::MAX).expect("the batches can be read"), BACKLOG_BYTES);
     let from_device = [1, 2].map(|number| read_backlog(&node, &mut topics, number));

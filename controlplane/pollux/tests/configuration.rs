@@ -1,18 +1,17 @@
 //! Nodes that are configured as operators of Kafka do it: by a `server.properties`, by variables, or by a short file.
 
 use crate::common::records::{is_final_response, one_record, read};
-use crate::common::{PATIENCE, ports, signal, until};
+use crate::common::{PATIENCE, Running, ports, until};
 use base::{ProducerEpoch, ProducerId, Sequence, WallMillis};
 use batch::{BatchBuilder, BatchProducer};
 use harness::topics::prepare_topic;
 use perf::client::{Connection, produce_request};
 use perf::committed::CommittedReader;
-use rustix::process::Signal;
 use std::fs;
 use std::io::Write;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, Ipv6Addr, TcpListener, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::UNIX_EPOCH;
 use tempfile::TempDir;
 use wire::messages::describe_configs_request::DescribeConfigsResource;
@@ -46,37 +45,18 @@ fn folder_with(name: &str, text: &str) -> TempDir {
     folder
 }
 
-struct Node {
-    child: Child,
-    address: SocketAddr,
-    log: tempfile::NamedTempFile,
+/// Starts a node whose configuration names `port`, and waits until it is ready.
+fn start(command: &mut Command, port: u16) -> Running {
+    start_until(command, port, "ready bootstrap")
 }
 
-impl Node {
-    /// Starts a node whose configuration names `port`, and waits until it is ready.
-    fn start(command: &mut Command, port: u16) -> Node {
-        Node::start_until(command, port, "ready bootstrap")
-    }
+fn start_until(command: &mut Command, port: u16, logged: &str) -> Running {
+    let node = Running::spawn(command, port, 0);
+    node.wait_for(logged, || node.log().find(logged));
+    node
+}
 
-    fn start_until(command: &mut Command, port: u16, logged: &str) -> Node {
-        let log = tempfile::NamedTempFile::new().expect("a log");
-        let child = command.stderr(log.reopen().expect("a log")).spawn().expect("it starts");
-        let mut node = Node { child, address: (Ipv4Addr::LOCALHOST, port).into(), log };
-        until(logged, || {
-            assert_eq!(node.child.try_wait().expect("a child"), None, "the node has ended");
-            node.log().contains(logged).then_some(())
-        });
-        node
-    }
-
-    fn log(&self) -> String {
-        fs::read_to_string(&self.log).expect("a log")
-    }
-
-    fn client(&self) -> Connection {
-        Connection::open(self.address, PATIENCE).expect("it accepts")
-    }
-
+impl Running {
     fn setting(&self, node_id: i32, name: &str) -> String {
         let resource = DescribeConfigsResource {
             resource_type: BROKER,
@@ -94,42 +74,24 @@ impl Node {
         metadata.cluster_id.as_deref().expect("an id").to_owned()
     }
 
-    fn children(&self) -> Vec<u32> {
-        let listed = fs::read_to_string(format!("/proc/{0}/task/{0}/children", self.child.id())).expect("it runs");
-        listed.split_whitespace().map(|pid| pid.parse().expect("a process id")).collect()
-    }
-
-    /// Stops the node, and returns its whole log.
-    fn stop(mut self) -> String {
-        signal(self.child.id(), Signal::TERM);
-        assert!(until("the end of the node", || self.child.try_wait().expect("a child")).success());
+    fn log_after_stop(mut self) -> String {
+        self.stop();
         self.log()
     }
 
     fn assert_serves_a_producer_a_group_and_a_transaction(&self) {
-        prepare_topic(self.address, TOPIC, 1, &[]).expect("the topic is there");
+        prepare_topic(self.address(), TOPIC, 1, &[]).expect("the topic is there");
         let client = &mut self.client();
         produce(client, &produce_request(TOPIC, 0, one_record(b"plain").into(), -1, PATIENCE));
         join_and_commit(client);
         commit_a_transaction(client);
-        let mut reader = CommittedReader::new(self.address, TOPIC, 1).expect("it accepts");
+        let mut reader = CommittedReader::new(self.address(), TOPIC, 1).expect("it accepts");
         let mut values = Vec::new();
         until("the committed records", || {
             reader.read(|record| values.push(record.value.expect("a value").to_vec())).expect("a fetch");
             (values.len() >= 2).then_some(())
         });
         assert_eq!(values, [&b"plain"[..], b"in a transaction"]);
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        // Its children end with it.
-        let _ended_before = self.child.kill();
-        let _status = self.child.wait();
-        if std::thread::panicking() {
-            eprintln!("{}", self.log());
-        }
     }
 }
 
@@ -220,11 +182,11 @@ fn a_server_properties_of_kafka_gives_a_working_node() {
     );
     let folder = folder_with("server.properties", &text);
     let mut command = pollux(folder.path(), &["start", "--config", "server.properties"]);
-    let node = Node::start(command.env("KAFKA_NUM_PARTITIONS", "6"), port);
+    let node = start(command.env("KAFKA_NUM_PARTITIONS", "6"), port);
     node.assert_serves_a_producer_a_group_and_a_transaction();
     assert_eq!(node.setting(5, "log.dirs"), "first");
     assert_eq!(node.setting(5, "num.partitions"), "1");
-    let log = node.stop();
+    let log = node.log_after_stop();
     for warning in ["server.properties:11: unknown setting zookeeper", "only the first", "KAFKA_NUM_PARTITIONS"] {
         assert_eq!(log.matches(warning).count(), 1, "{warning} in {log}");
     }
@@ -248,12 +210,12 @@ fn variables_alone_give_a_working_node() {
         .env("KAFKA_LOG_DIRS", "~/logs")
         .env("KAFKA_HEAP_OPTS", "-Xmx1G")
         .env("KAFKA_PORT", "tcp://10.0.0.1:9092");
-    let node = Node::start(&mut command, port);
+    let node = start(&mut command, port);
     node.assert_serves_a_producer_a_group_and_a_transaction();
     let metadata = node.client().call(12, &MetadataRequest::default()).expect("answered");
     assert_eq!(metadata.cluster_id.as_deref(), Some(CLUSTER));
     assert_eq!(metadata.brokers[0].node_id, 7);
-    assert!(!node.stop().contains("KAFKA_"));
+    assert!(!node.log_after_stop().contains("KAFKA_"));
     assert!(folder.path().join("home/logs/namespace").is_file() && !folder.path().join("~").exists());
 
     let refused = command.env("CLUSTER_ID", "AAECAwQFBgcICQoLDA0ODw").stderr(Stdio::piped()).output().expect("it runs");
@@ -275,19 +237,19 @@ fn a_new_node_reads_as_kafka_and_an_old_one_keeps_its_reading() {
         .env("KAFKA_CFG_NUM_PARTITIONS", "6");
     let has_ipv6 = TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok();
     let takes = |host: std::net::IpAddr| [port, controller].map(|port| TcpStream::connect((host, port)).is_ok());
-    let node = Node::start(&mut command, port);
+    let node = start(&mut command, port);
     assert_eq!(node.cluster_id(), cluster);
     assert_eq!(node.setting(1, "num.partitions"), "6");
     assert_eq!(takes(Ipv4Addr::LOCALHOST.into()), [true; 2]);
     assert_eq!(takes(Ipv6Addr::LOCALHOST.into()), [has_ipv6; 2]);
-    assert!(node.stop().matches("(IPv4 and IPv6)").count() == 2 || !has_ipv6);
+    assert!(node.log_after_stop().matches("(IPv4 and IPv6)").count() == 2 || !has_ipv6);
 
     fs::remove_file(folder.path().join("pollux-data/controlplane/kafka-reading")).expect("the format has written it");
-    let node = Node::start(&mut command, port);
+    let node = start(&mut command, port);
     assert_eq!(node.cluster_id(), cluster);
     assert_eq!(node.setting(1, "num.partitions"), "1");
     assert_eq!(takes(Ipv6Addr::LOCALHOST.into()), [false; 2]);
-    assert_eq!(node.stop().matches("KAFKA_CFG_NUM_PARTITIONS: this variable is ignored").count(), 1);
+    assert_eq!(node.log_after_stop().matches("KAFKA_CFG_NUM_PARTITIONS: this variable is ignored").count(), 1);
 }
 
 #[test]
@@ -306,7 +268,7 @@ fn new_nodes_join_a_cluster_that_has_stored_another_spelling_of_its_id() {
     let mut founder = pollux(folder.path(), &["start", "--env", &listeners]);
     let is_refused = |command: &mut Command| said(command).contains("correct or remove");
     assert!(is_refused(founder.env("KAFKA_CLUSTER_ID", OTHER)));
-    let first = Node::start(founder.env("CLUSTER_ID", OTHER).args(["--cluster-id", WRITTEN]), port);
+    let mut first = start(founder.env("CLUSTER_ID", OTHER).args(["--cluster-id", WRITTEN]), port);
     assert_eq!(first.cluster_id(), STORED);
 
     let port = ports().0;
@@ -327,16 +289,16 @@ fn new_nodes_join_a_cluster_that_has_stored_another_spelling_of_its_id() {
         said(broker("start", "2").env("CLUSTER_ID", format!("{OTHER}==")))
             .contains("the controllers have another cluster id")
     );
-    assert_eq!(Node::start(&mut broker("start", "2"), port).cluster_id(), STORED);
+    assert_eq!(start(&mut broker("start", "2"), port).cluster_id(), STORED);
     assert!(said(&mut broker("format", "3")).contains(&format!("formatted node-3 for cluster {STORED}")));
     let refusal = said(broker("format", "4").env_remove("KAFKA_LOG_DIRS"));
     assert!(refusal.contains("holds the data of node 1") && !refusal.contains("delete"), "{refusal}");
 
     // An older release ignored this variable.
-    let adopter = Node::start(broker("start", "5").env("CLUSTER_ID", "shop"), port);
+    let adopter = start(broker("start", "5").env("CLUSTER_ID", "shop"), port);
     assert_eq!(adopter.cluster_id(), STORED);
-    assert!(adopter.stop().contains("the node keeps that id"));
-    Node::start(broker("start", "3").env("CLUSTER_ID", "shop"), port).stop();
+    assert!(adopter.log_after_stop().contains("the node keeps that id"));
+    start(broker("start", "3").env("CLUSTER_ID", "shop"), port).stop();
     assert!(said(broker("format", "6").env("CLUSTER_ID", "shop").args(["-t", STORED])).contains(STORED));
     assert!(!is_refused(
         pollux(folder.path(), &["doctor", "--env", "--set=directory=node-6"]).env("CLUSTER_ID", "shop")
@@ -360,8 +322,8 @@ fn a_node_that_waits_for_its_cluster_id_answers_probes_and_signals() {
         .env("CLUSTER_ID", "shop")
         .env("KAFKA_PROCESS_ROLES", "broker")
         .env("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS", format!("127.0.0.1:{controller}"));
-    let node = Node::start_until(&mut command, metrics, "waits until a controller confirms");
-    let mut probe = TcpStream::connect(node.address).expect("it accepts");
+    let mut node = start_until(&mut command, metrics, "waits until a controller confirms");
+    let mut probe = TcpStream::connect(node.address()).expect("it accepts");
     probe.write_all(b"GET /ready HTTP/1.1\r\n\r\n").expect("sent");
     assert!(std::io::read_to_string(probe).expect("answered").contains("503"));
     node.stop();
@@ -385,7 +347,7 @@ fn the_tier_tools_read_variables_as_the_stored_node_does() {
 fn a_file_that_sets_only_listen_gives_a_working_node() {
     let port = ports().0;
     let folder = folder_with("node.toml", &format!("[network]\nlisten = {port}\n"));
-    let node = Node::start(&mut pollux(folder.path(), &["start", "--config", "node.toml"]), port);
+    let mut node = start(&mut pollux(folder.path(), &["start", "--config", "node.toml"]), port);
     node.assert_serves_a_producer_a_group_and_a_transaction();
     node.stop();
 }
@@ -396,23 +358,21 @@ fn a_node_stays_in_its_directory_when_log_dirs_changes() {
     let text = |log_dirs: &str| format!("listeners=PLAINTEXT://127.0.0.1:{port}\nlog.dirs={log_dirs}\n");
     let folder = folder_with("server.properties", &text("new"));
     assert!(pollux(folder.path(), &["format"]).output().expect("it runs").status.success());
-    let node = Node::start(&mut pollux(folder.path(), &["start", "--config", "server.properties"]), port);
+    let node = start(&mut pollux(folder.path(), &["start", "--config", "server.properties"]), port);
     assert_eq!(node.setting(1, "log.dirs"), "./pollux-data");
-    prepare_topic(node.address, TOPIC, 1, &[]).expect("the topic is there");
+    prepare_topic(node.address(), TOPIC, 1, &[]).expect("the topic is there");
     produce(&mut node.client(), &produce_request(TOPIC, 0, one_record(b"kept").into(), -1, PATIENCE));
 
     // A new start would choose this directory. The processes that the supervisor restarts must not.
     assert!(pollux(folder.path(), &["format", "--data", "other"]).output().expect("it runs").status.success());
     fs::write(folder.path().join("server.properties"), text("other")).expect("written");
-    let before = node.children();
-    before.iter().for_each(|pid| signal(*pid, Signal::KILL));
-    until("two new processes", || {
-        (node.children().iter().filter(|pid| !before.contains(pid)).count() == 2).then_some(())
-    });
-    let mut client = until("the new data plane", || Connection::open(node.address, PATIENCE).ok());
+    for (part, killed) in ["dataplane", "controlplane"].map(|part| (part, node.kill_part(part))) {
+        until("a new process", || node.part(part).filter(|pid| *pid != killed));
+    }
+    let mut client = until("the new data plane", || Connection::open(node.address(), PATIENCE).ok());
     assert_eq!(read(&mut client, TOPIC, 0, 0), Ok(vec![(0, b"kept".to_vec())]));
     assert_eq!(node.setting(1, "log.dirs"), "./pollux-data");
-    assert_eq!(node.stop().matches("keeps using ./pollux-data").count(), 1);
+    assert_eq!(node.log_after_stop().matches("keeps using ./pollux-data").count(), 1);
     assert!(!folder.path().join("new").exists());
 }
 

@@ -20,10 +20,10 @@ fn a_coordinator_loads_a_log_that_does_not_begin_at_offset_0() {
     change_setting(node.address(), OFFSETS_TOPIC, "retention.ms", "1").expect("changed");
     let is_deleted = || read(&mut node.client(), OFFSETS_TOPIC, 0, 0) == Err(ErrorCode::OffsetOutOfRange.code());
     until("retention", || is_deleted().then_some(()));
-    assert!(node.stop().success());
+    node.stop();
 
     let mut node = Running::start(&data, SETTINGS).ready();
     let mut groups = CommittingGroups::new(node.address(), 1, 1).expect("the coordinator serves, and has no offset");
     groups.commit(1).expect("committed");
-    assert!(node.stop().success());
+    node.stop();
 }

@@ -66,7 +66,7 @@ fn the_log_says_when_too_many_files_are_open_and_when_that_is_over() {
             node.http("/ready").expect("the port answers");
             wait_for_lines(&node, 1, &["listener=\"controlplane\"", BEGINS]);
             drop(exhausted);
-            let exhausted = Exhausted::new(node.child.id());
+            let exhausted = Exhausted::new(node.process.id());
             let _waits = connect(node.metrics);
             wait_for_lines(&node, 1, &["listener=\"metrics\"", BEGINS]);
             drop(exhausted);
@@ -76,7 +76,7 @@ fn the_log_says_when_too_many_files_are_open_and_when_that_is_over() {
         wait_for_lines(&node, outage, &["Kafka clients", OVER]);
         node.client().call(3, &perf::client::api_versions_request()).expect("clients are served again");
     }
-    assert!(node.stop().success());
+    node.stop();
     // The listener for clients failed twice, and the two others once. The end of each failure has both texts.
     assert_eq!((lines(&node, &[BEGINS]), lines(&node, &[OVER])), (8, 4), "{}", node.log());
 }

@@ -38,7 +38,8 @@ fn erase_and_use(folder: &tempfile::TempDir, device: &str, serial: &str, holds: 
     let mut node = Running::start(&folder.path().join("data"), &[]).ready();
     node.produce("stored", 200.0, 0.2);
     expect(folder, &["check", device], 4, device);
-    assert!(node.stop().success() && !folder.path().join("data/namespace").exists());
+    node.stop();
+    assert!(!folder.path().join("data/namespace").exists());
     format(&["--data", "data", "--erase", serial], 78, "formatted already");
     format(&["--data", "second"], 78, "the log of Pollux node 1");
     let dumped = expect(folder, &["dump", device, "partitions", "--json"], 0, "");
@@ -54,7 +55,7 @@ fn erase_and_use(folder: &tempfile::TempDir, device: &str, serial: &str, holds: 
     assert_eq!(expect(folder, &["dump", "data", "partitions"], 0, ""), "");
     let mut node = Running::start(&folder.path().join("data"), &[]).ready();
     node.produce("later", 200.0, 0.1);
-    assert!(node.stop().success());
+    node.stop();
     std::fs::rename(folder.path().join("data"), folder.path().join("copy")).unwrap();
     expect(folder, &["start", "--data", "copy"], 78, "a copy of that directory must not use it");
     // Nothing of the old log is left after another format.
@@ -69,7 +70,8 @@ fn a_file_elsewhere() {
     btrfs_image(&image);
     let name = image.to_str().unwrap();
     let mut refused = Running::start(&folder.path().join("refused"), &[&format!("device={name}")]);
-    assert!(!refused.wait_end().success() && refused.log().contains("to protect that data"), "{}", refused.log());
+    refused.wait_for_failure();
+    assert!(refused.log().contains("to protect that data"), "{}", refused.log());
     erase_and_use(&folder, name, name, "a btrfs file system");
 }
 

@@ -96,7 +96,7 @@ fn what_stops_a_used_node_is_a_problem() {
     let mut node = Running::start(&data, &[]).ready();
     harness::topics::prepare_topic(node.address(), "kept", 1, &[]).unwrap();
     both_fail(folder.path(), &[], "namespace");
-    assert!(node.stop().success());
+    node.stop();
     let lock = data.join("controlplane/.lock");
     fs::remove_file(&lock).unwrap();
     let doctor = pollux(folder.path(), "doctor", &[]);
@@ -129,7 +129,7 @@ fn what_stops_a_used_node_is_a_problem() {
 fn limits_of_the_process_are_a_problem() {
     let new = tempfile::tempdir().unwrap();
     let used = tempfile::tempdir().unwrap();
-    assert!(Running::start(&used.path().join("data"), &[]).ready().stop().success());
+    Running::start(&used.path().join("data"), &[]).ready().stop();
     for folder in [new.path(), used.path()] {
         assert_problem(&pollux_after("ulimit -f 2000", folder, "doctor", &[]), "ulimit -f");
         let start = pollux_after("ulimit -f 2000", folder, "start", &[]);

@@ -7,7 +7,7 @@ use std::process::Command;
 fn run(folder: &Path, line: &str) -> Running {
     let mut command = Command::new("sh");
     command.args(["-c", &format!("exec \"$0\" {line} >/dev/full"), env!("CARGO_BIN_EXE_pollux")]).current_dir(folder);
-    Running::spawn(command, &folder.join("data"), 0, 0)
+    Running::spawn(command, 0, 0)
 }
 
 #[test]
@@ -15,7 +15,7 @@ fn a_command_reports_a_full_output() {
     for line in ["version", "random-uuid", "table apis", "format --data data"] {
         let folder = tempfile::tempdir().unwrap();
         let mut process = run(folder.path(), line);
-        assert_eq!(process.wait_end().code(), Some(1), "{line}");
+        assert_eq!(process.wait_for_failure(), 1, "{line}");
         assert!(process.log().contains("writing to the standard output"), "{line}");
     }
 }
@@ -25,5 +25,5 @@ fn a_node_logs_the_address_that_it_cannot_print() {
     let folder = tempfile::tempdir().unwrap();
     let mut node = run(folder.path(), "start --ephemeral");
     until("the warning", || node.log().find("line={\"bootstrap\""));
-    assert!(node.stop().success());
+    node.stop();
 }

@@ -24,7 +24,7 @@ fn all_processes_write_objects_and_plain_text_becomes_one() {
     std::fs::write(format!("/proc/{console}/fd/2"), "from the console\n").unwrap();
     // This stands in for a library in C.
     std::fs::write(format!("/proc/{}/fd/2", node.part("dataplane").unwrap()), "EAL: plain\n").unwrap();
-    assert!(node.stop().success());
+    node.stop();
     let lines = objects(&node.log());
     // The console may stop before it has written a line of its own.
     let own = lines.iter().filter(|line| line["target"] != "stderr" && line["process"] != "console");
@@ -46,10 +46,9 @@ fn a_refused_start_is_one_object() {
 
 #[test]
 fn the_option_overrides_the_variable_in_all_processes() {
-    let folder = tempfile::tempdir().unwrap();
     let command = with_variable(&["start", "--ephemeral", "--log-format=text"]);
-    let mut node = Running::spawn(command, &folder.path().join("unused"), 0, 0);
+    let mut node = Running::spawn(command, 0, 0);
     node.wait_for_address();
-    assert!(node.stop().success());
+    node.stop();
     assert!(node.log().contains(" INFO the control plane has stopped") && !node.log().contains("\"level\""));
 }

@@ -1,6 +1,7 @@
 //! Records that are larger than the node's memory budgets: stored, compacted, searched and read back.
 
 use crate::common;
+use harness::topics;
 
 use base::WallMillis;
 use batch::{BatchBuilder, Codec};
@@ -8,9 +9,8 @@ use common::records::{is_final_response, read};
 use common::*;
 use perf::client::{Connection, produce_request};
 use std::time::Duration;
-use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use wire::messages::ListOffsetsRequest;
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use wire::messages::{CreateTopicsRequest, ListOffsetsRequest};
 
 /// The cleaner's thread has a low priority. On a busy machine, it gets a tenth of the CPU time of other threads.
 const CLEANER_PATIENCE: Duration = Duration::from_secs(600);
@@ -36,21 +36,7 @@ fn create_topic(client: &mut Connection) {
         ("segment.ms", "1000"),
         ("min.cleanable.dirty.ratio", "0"),
     ];
-    let config = |(name, value): (&str, &str)| CreatableTopicConfig {
-        name: name.into(),
-        value: Some(value.into()),
-        ..Default::default()
-    };
-    let topic = CreatableTopic {
-        name: TOPIC.into(),
-        num_partitions: 1,
-        replication_factor: 1,
-        configs: settings.map(config).into(),
-        ..Default::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
-    let created = client.call(7, &request).expect("answered").topics.remove(0);
-    assert_eq!(created.error_code, 0, "{:?}", created.error_message);
+    topics::create(client, &topics::creation(TOPIC, 1, &settings)).expect("a new topic");
 }
 
 /// Bytes in which a misplaced block shows. The length of the pattern is a prime number.
@@ -132,12 +118,12 @@ fn store_compact_and_read_back(bytes: usize) {
     }
     assert_eq!(offset_at(&mut client, FIRST_TIME), 2);
     assert_compacted_log(&mut client, &large);
-    assert!(node.stop().success());
+    node.stop();
 
     let mut node = Running::start(&data, SETTINGS).ready();
     assert_compacted_log(&mut node.client(), &large);
     assert_searches_take_turns(&node);
-    assert!(node.stop().success());
+    node.stop();
 }
 
 #[test]

@@ -6,9 +6,8 @@ use common::*;
 use perf::client::{CallError, fetch_request};
 use rustix::process::Signal;
 use std::fs;
-use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::{ApiVersionsRequest, FetchRequest};
@@ -22,14 +21,14 @@ fn the_children_end_with_a_supervisor_that_is_killed() {
     let folder = tempfile::tempdir().unwrap();
     let mut node = Running::start(&folder.path().join("data"), &[]).ready();
     let children = pids(&node);
-    signal(node.child.id(), Signal::KILL);
-    node.wait_end();
+    node.process.begin_kill().unwrap();
     for pid in children {
         until("the end of a child", || (!is_alive(pid)).then_some(()));
     }
+    node.wait_end();
     // The next start works.
     let mut next = Running::start(&folder.path().join("data"), &[]).ready();
-    assert!(next.stop().success());
+    next.stop();
 }
 
 #[test]
@@ -52,18 +51,18 @@ fn a_stop_answers_waiting_requests_and_closes_the_namespace() {
     // The response to a later request shows that the node has received the first one.
     node.client().call(3, &ApiVersionsRequest::default()).expect("served");
     let start = Instant::now();
-    signal(node.child.id(), Signal::TERM);
+    node.process.begin_stop(Signal::TERM).unwrap();
     match client.receive::<FetchRequest>(11, correlation) {
         Ok(answer) => assert_eq!(answer.error_code, 0),
         // A waiting fetch need not be answered. Its client repeats it after the restart.
         Err(CallError::Closed) => {}
         Err(other) => panic!("{other}"),
     }
-    assert!(node.wait_end().success());
+    node.wait_end();
     assert!(start.elapsed() < STOP_TIME_MAX, "{:?}", start.elapsed());
     let mut next = Running::start(&folder.path().join("data"), &[]).ready();
     assert!(next.log().contains("clean=true first=false"), "{}", next.log());
-    assert!(next.stop().success());
+    next.stop();
 }
 
 /// The control plane waits for the data plane, but has to leave it enough time before both are killed.
@@ -74,12 +73,13 @@ fn a_stop_ends_in_time_although_the_data_plane_is_paused() {
     node.produce("kept", 200.0, 0.3);
     signal(node.part("dataplane").expect("it runs"), Signal::STOP);
     let start = Instant::now();
-    signal(node.child.id(), Signal::TERM);
-    node.wait_end();
+    node.process.allow_slow_stop("dataplane");
+    node.process.allow_slow_stop("controlplane");
+    node.stop();
     assert!(start.elapsed() < STOP_TIME_MAX, "{:?}", start.elapsed());
     assert!(node.log().contains("did not stop in time"), "{}", node.log());
     let mut next = Running::start(&folder.path().join("data"), &[]).ready();
-    assert!(next.stop().success());
+    next.stop();
 }
 
 #[test]
@@ -87,12 +87,13 @@ fn a_second_node_cannot_use_the_same_directory() {
     let folder = tempfile::tempdir().unwrap();
     let mut first = Running::start(&folder.path().join("data"), &[]).ready();
     let mut second = Running::start(&folder.path().join("data"), &[]);
-    assert!(!second.wait_end().success());
-    let logged = format!("already running on {} (process {})", folder.path().join("data").display(), first.child.id());
+    second.wait_for_failure();
+    let logged =
+        format!("already running on {} (process {})", folder.path().join("data").display(), first.process.id());
     assert!(second.log().contains(&logged), "{}", second.log());
     // The first node still works.
     first.produce("undisturbed", 100.0, 0.3);
-    assert!(first.stop().success());
+    first.stop();
 }
 
 #[test]
@@ -102,10 +103,10 @@ fn the_error_names_a_port_that_is_taken() {
     let port = taken.local_addr().expect("bound").port();
     let (_, free) = ports();
     let mut node = Running::start_on(&folder.path().join("data"), port, free, &[]);
-    assert!(!node.wait_end().success());
+    node.wait_for_failure();
     assert!(node.log().contains(&format!("127.0.0.1:{port}")), "{}", node.log());
     let mut node = Running::start_on(&folder.path().join("other"), free, port, &[]);
-    assert!(!node.wait_end().success());
+    node.wait_for_failure();
     assert!(node.log().contains(&format!("metrics on 127.0.0.1:{port}")), "{}", node.log());
 }
 
@@ -118,7 +119,7 @@ fn a_node_starts_although_the_default_metrics_port_is_taken() {
     until("the node to be ready", || node.log().contains("ready bootstrap=").then_some(()));
     assert!(node.log().contains("the node runs without metrics"), "{}", node.log());
     node.produce("served", 100.0, 0.3);
-    assert!(node.stop().success());
+    node.stop();
 }
 
 #[test]
@@ -126,7 +127,7 @@ fn the_error_names_both_nodes_if_the_namespace_belongs_to_another() {
     let folder = tempfile::tempdir().unwrap();
     for name in ["a", "b"] {
         let mut node = Running::start(&folder.path().join(name), &[]).ready();
-        assert!(node.stop().success());
+        node.stop();
     }
     fs::copy(folder.path().join("a/namespace"), folder.path().join("b/namespace")).expect("copied");
     let cluster = |name: &str| {
@@ -135,7 +136,7 @@ fn the_error_names_both_nodes_if_the_namespace_belongs_to_another() {
         text.lines().find_map(|line| line.strip_prefix("cluster.id=")).expect("an id").to_owned()
     };
     let mut node = Running::start(&folder.path().join("b"), &[]);
-    assert!(!node.wait_end().success());
+    node.wait_for_failure();
     for name in ["a", "b"] {
         assert!(node.log().contains(&cluster(name)), "{}", node.log());
     }
@@ -147,7 +148,7 @@ fn a_missing_namespace_is_not_created_again() {
     let data = folder.path().join("data");
     let mut node = Running::start(&data, &[]).ready();
     node.produce("kept", 200.0, 0.3);
-    assert!(node.stop().success());
+    node.stop();
     let (namespace, kept) = (data.join("namespace"), data.join("kept"));
     fs::rename(&namespace, &kept).expect("renamed");
     for emptied in [false, true] {
@@ -155,7 +156,7 @@ fn a_missing_namespace_is_not_created_again() {
             fs::write(&namespace, []).expect("an empty file");
         }
         let mut node = Running::start(&data, &[]);
-        assert_eq!(node.wait_end().code(), Some(65), "the supervisor does not restart the data plane");
+        assert_eq!(node.wait_for_failure(), 65, "the supervisor does not restart the data plane");
         let log = node.log();
         assert!(log.contains("missing or empty") && log.contains("restore the file"), "{log}");
         assert_eq!(namespace.exists(), emptied, "the node created no namespace");
@@ -165,7 +166,7 @@ fn a_missing_namespace_is_not_created_again() {
     let mut node = Running::start(&data, &[]).ready();
     let answer = node.client().call(11, &fetch_request("kept", 0, 0, 1 << 20, Duration::ZERO)).expect("served");
     assert!(answer.responses[0].partitions[0].records.as_ref().is_some_and(|records| !records.is_empty()));
-    assert!(node.stop().success());
+    node.stop();
 }
 
 /// A process that restarts meanwhile must not create a new directory. The node would then serve clients without its
@@ -177,7 +178,8 @@ fn a_running_node_waits_for_a_missing_directory_to_come_back() {
     let mut node = Running::start(&data, &[]).ready();
     node.produce("kept", 200.0, 0.3);
     let dies = |node: &Running, part: &str| {
-        signal(node.part(part).expect("it runs"), Signal::KILL);
+        node.process.allow_restarts(part, &[harness::EXIT_TEMPORARY]);
+        node.kill_part(part);
         let logged = || node.log().matches("was taken away while the node ran").count();
         let before = logged();
         until("two more tries", || (logged() >= before + 2).then_some(()));
@@ -201,7 +203,7 @@ fn a_running_node_waits_for_a_missing_directory_to_come_back() {
     node.produce("kept", 200.0, 0.3);
     let answer = node.client().call(11, &fetch_request("kept", 0, 0, 1 << 20, Duration::ZERO)).expect("served");
     assert_eq!(answer.responses[0].partitions[0].high_watermark, 120, "all records from before and after");
-    assert!(node.stop().success());
+    node.stop();
 }
 
 #[test]
@@ -209,9 +211,8 @@ fn invalid_cores_are_refused_before_files_are_created() {
     let folder = tempfile::tempdir().unwrap();
     for (cores, logged) in [("cores=300", "the limit of 256"), ("cores=[9999]", "CPU 9999")] {
         let mut node = Running::start(&folder.path().join("data"), &[cores]);
-        assert!(!node.wait_end().success());
+        node.wait_for_failure();
         assert!(node.log().contains(logged), "{}", node.log());
-        assert!(!node.log().contains("panicked"), "{}", node.log());
     }
 }
 
@@ -221,9 +222,8 @@ fn the_pauses_between_restarts_grow() {
     let mut node = Running::start(&folder.path().join("data"), &[]).ready();
     let mut last = 0;
     for _ in 0..3 {
-        let pid = until("a new control plane", || node.part("controlplane").filter(|pid| *pid != last));
-        signal(pid, Signal::KILL);
-        last = pid;
+        until("a new control plane", || node.part("controlplane").filter(|pid| *pid != last));
+        last = node.kill_part("controlplane");
     }
     let pauses = until("three pauses", || {
         let log = node.log();
@@ -233,7 +233,7 @@ fn the_pauses_between_restarts_grow() {
     });
     assert_eq!(pauses, [100, 200, 400]);
     node.wait_ready();
-    assert!(node.stop().success());
+    node.stop();
 }
 
 #[test]
@@ -261,7 +261,7 @@ fn the_error_names_a_directory_that_cannot_be_created() {
     let file = folder.path().join("file");
     fs::write(&file, "no directory").expect("written");
     let mut node = Running::start(&file.join("data"), &[]);
-    assert!(!node.wait_end().success());
+    node.wait_for_failure();
     let log = node.log();
     assert!(log.contains(&file.join("data").display().to_string()), "{log}");
 }
@@ -274,7 +274,7 @@ fn the_error_names_a_file_that_cannot_be_used() {
         let path = folder.path().join("data").join(name);
         fs::create_dir_all(path.join("in the way")).expect("a new directory");
         let mut node = Running::start(&folder.path().join("data"), &[]);
-        assert!(!node.wait_end().success(), "{name}");
+        node.wait_for_failure();
         let logged = format!("{}: ", path.display());
         assert!(node.log().contains(&logged), "{name} is not named: {}", node.log());
     }
@@ -285,14 +285,11 @@ fn a_killed_ephemeral_node_leaves_no_files() {
     let folder = tempfile::tempdir().unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
     command.args(["start", "--ephemeral"]).env("TMPDIR", folder.path());
-    let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("starts");
-    let mut line = String::new();
-    BufReader::new(child.stdout.take().expect("a pipe")).read_line(&mut line).expect("a line");
-    assert!(line.contains("bootstrap"), "{line}");
+    let node = Running::spawn(command, 0, 0);
+    node.wait_for_address();
     let left = || fs::read_dir(folder.path()).expect("the folder").count();
     assert!(left() > 0, "the temporary directory has files");
-    child.kill().expect("killed");
-    child.wait().expect("reaped");
+    node.process.begin_kill().unwrap();
     until("the removal of all files", || (left() == 0).then_some(()));
 }
 
@@ -302,29 +299,29 @@ fn missing_metadata_is_not_created_again() {
     let data = folder.path().join("data");
     let mut node = Running::start(&data, &[]).ready();
     node.produce("kept", 100.0, 0.3);
-    assert!(node.stop().success());
+    node.stop();
     let moved = folder.path().join("elsewhere");
     fs::rename(data.join("controlplane"), &moved).expect("moved");
     let mut node = Running::start(&data, &[]);
-    assert_eq!(node.wait_end().code(), Some(65), "{}", node.log());
+    assert_eq!(node.wait_for_failure(), 65, "{}", node.log());
     assert!(node.log().contains("restore the node's controlplane directory"), "{}", node.log());
     // The advice in the log works.
     fs::remove_dir_all(data.join("controlplane")).expect("the refused start has created this directory");
     fs::rename(&moved, data.join("controlplane")).expect("moved back");
     let mut node = Running::start(&data, &[]).ready();
     node.produce("kept", 100.0, 0.3);
-    assert!(node.stop().success());
+    node.stop();
     // Without `meta.properties` and `ids.json`, the node does not choose new ids.
     let meta = data.join("controlplane/meta.properties");
     let text = fs::read(&meta).expect("the file exists");
     fs::remove_file(&meta).expect("removed");
     fs::remove_dir_all(data.join("run")).expect("removed");
     let mut node = Running::start(&data, &[]);
-    assert_eq!(node.wait_end().code(), Some(78), "{}", node.log());
+    assert_eq!(node.wait_for_failure(), 78, "{}", node.log());
     assert!(node.log().contains("has no meta.properties"), "{}", node.log());
     fs::write(&meta, text).expect("put back");
     let mut node = Running::start(&data, &[]).ready();
-    assert!(node.stop().success());
+    node.stop();
 }
 
 /// All processes of a terminal get SIGHUP when it ends. Only the supervisor reacts, and stops the others in order.
@@ -333,13 +330,13 @@ fn the_end_of_the_terminal_stops_a_node_that_nohup_does_not_protect() {
     let folder = tempfile::tempdir().unwrap();
     let mut node = Running::start(&folder.path().join("data"), &[]).ready();
     node.produce("stopped", 100.0, 0.3);
-    signal(node.child.id(), Signal::HUP);
-    assert!(node.wait_end().success(), "{}", node.log());
+    node.process.begin_stop(Signal::HUP).unwrap();
+    node.wait_end();
     let mut node = Running::start_under(&folder.path().join("data"), &["nohup"]).ready();
     assert!(node.log().contains("clean=true first=false"), "{}", node.log());
-    signal(node.child.id(), Signal::HUP);
+    signal(node.process.id(), Signal::HUP);
     node.produce("stopped", 100.0, 0.3);
-    assert!(node.stop().success());
+    node.stop();
 }
 
 /// Otherwise, a process whose supervisor was killed early would lock the node's files until someone kills it.
@@ -363,9 +360,9 @@ fn an_ephemeral_node_starts_with_a_temporary_folder_that_is_too_long_for_a_socke
     let folder = tempfile::Builder::new().prefix(&"long".repeat(30)).tempdir().unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
     command.args(["start", "--ephemeral"]).env("TMPDIR", folder.path());
-    let mut node = Running::spawn(command, &folder.path().join("unused"), 0, 0);
+    let mut node = Running::spawn(command, 0, 0);
     node.wait_for_address();
-    assert!(node.stop().success());
+    node.stop();
 }
 
 /// Without the brackets, librdkafka takes the port for a part of the address.
@@ -374,11 +371,10 @@ fn an_ephemeral_node_prints_an_ipv6_address_in_brackets() {
     if let Err(error) = TcpListener::bind("[::1]:0") {
         return println!("skipped: no IPv6 on this host ({error})");
     }
-    let folder = tempfile::tempdir().unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
     command.args(["start", "--ephemeral", "--listen=[::1]:0"]);
-    let mut node = Running::spawn(command, &folder.path().join("unused"), 0, 0);
+    let mut node = Running::spawn(command, 0, 0);
     node.wait_for_address();
     assert!(node.log().contains("{\"bootstrap\":\"[::1]:"));
-    assert!(node.stop().success());
+    node.stop();
 }

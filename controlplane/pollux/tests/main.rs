@@ -32,4 +32,5 @@ mod stopping;
 mod store_limits;
 mod tier_process;
 mod tier_tools;
+mod verdict;
 mod version;

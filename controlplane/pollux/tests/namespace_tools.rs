@@ -8,7 +8,6 @@ use common::records::*;
 use common::*;
 use nvme_format::directory::Directory;
 use perf::client::{Connection, produce_request};
-use rustix::process::Signal;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -85,7 +84,7 @@ impl Site {
         assert_eq!(read(&mut node, TOPIC, VICTIM, 0), Err(STORAGE_ERROR));
         (0..PARTITIONS).filter(|index| *index != VICTIM).for_each(|index| self.serves(&mut node, index));
         assert!(running.log().contains("the partition is offline until it is repaired"), "{}", running.log());
-        assert!(running.stop().success());
+        running.stop();
     }
 
     /// Checks that the repaired node serves all partitions, and that `check` finds no damage.
@@ -93,7 +92,7 @@ impl Site {
         let mut running = self.start();
         let mut node = running.client();
         (0..PARTITIONS).for_each(|index| self.serves(&mut node, index));
-        assert!(running.stop().success());
+        running.stop();
         self.is_clean();
     }
 
@@ -172,17 +171,6 @@ fn produce(node: &mut Connection, index: i32, value: &[u8]) -> Result<i64, i16> 
     })
 }
 
-/// Kills all processes of a node.
-fn kill(mut node: Running) {
-    let parts = ["dataplane", "controlplane"].map(|part| node.part(part).expect("it runs"));
-    // The supervisor goes first, because it would restart the others.
-    signal(node.child.id(), Signal::STOP);
-    parts.iter().for_each(|pid| signal(*pid, Signal::KILL));
-    signal(node.child.id(), Signal::KILL);
-    node.wait_end();
-    parts.iter().for_each(|pid| until("the end of a child", || (!is_alive(*pid)).then_some(())));
-}
-
 fn number(value: &Value, name: &str) -> u64 {
     value[name].as_u64().unwrap_or_else(|| panic!("no {name} in {value}"))
 }
@@ -190,18 +178,18 @@ fn number(value: &Value, name: &str) -> u64 {
 #[test]
 fn an_intact_partition_can_be_moved_to_a_new_node() {
     let mut site = Site::new(1);
-    let running = site.start();
+    let mut running = site.start();
     let mut node = running.client();
     create_topic(&mut node, TOPIC, PARTITIONS);
     site.fill(&mut node, &[300, 20_000, 900, 70_000]);
     let moved = name(&mut node, VICTIM);
     let (code, _) = site.tool(&["check"]);
     assert_eq!(code, 4, "a namespace in use is not checked");
-    kill(running);
+    running.kill();
     // These restarts raise the leader epoch above that of the new node.
     let mut running = site.start();
     site.fill(&mut running.client(), &[800]);
-    assert!(running.stop().success());
+    running.stop();
     site.is_clean();
     let (code, text) = site.tool(&["check"]);
     assert!(code == 0 && text.contains("finds 3 partitions, 0 of them suspect"), "{text}");
@@ -235,7 +223,7 @@ fn an_intact_partition_can_be_moved_to_a_new_node() {
     create_topic(&mut node, TOPIC, PARTITIONS);
     other.produce(&mut node, 0, 100);
     let (empty, full) = (name(&mut node, VICTIM), name(&mut node, 0));
-    assert!(running.stop().success());
+    running.stop();
     assert_eq!(other.tool(&["import", &full, segment]).0, 4, "import does not overwrite records");
     let (code, done) = other.tool(&["import", &empty, segment]);
     assert!(code == 0 && done.contains("\"batches\":5"), "{done}");
@@ -247,7 +235,7 @@ fn an_intact_partition_can_be_moved_to_a_new_node() {
 #[test]
 fn damage_in_the_journal_affects_only_the_partition_that_lost_records() {
     let mut site = Site::new(3);
-    let running = site.start();
+    let mut running = site.start();
     let mut node = running.client();
     create_topic(&mut node, TOPIC, PARTITIONS);
     site.fill(&mut node, &[300, 20_000, 900]);
@@ -258,7 +246,7 @@ fn damage_in_the_journal_affects_only_the_partition_that_lost_records() {
         site.produce(&mut node, index, 500);
         site.produce(&mut node, index, 500);
     }
-    kill(running);
+    running.kill();
     let (code, report) = site.check();
     assert_eq!((code, &report["status"]), (1, &Value::from("recoverable")), "{report}");
     let lanes = site.dump("lanes");
@@ -288,11 +276,11 @@ fn a_damaged_blob_in_both_checkpoints_affects_only_its_partition() {
     create_topic(&mut node, TOPIC, PARTITIONS);
     site.fill(&mut node, &[300, 20_000, 900]);
     let victim = name(&mut node, VICTIM);
-    assert!(running.stop().success());
+    running.stop();
     // After another run, both checkpoints contain the blob.
     let mut running = site.start();
     site.fill(&mut running.client(), &[400]);
-    assert!(running.stop().success());
+    running.stop();
     let mut places = BTreeSet::new();
     for root in site.dump("roots").iter().filter(|root| root["state"] == "whole") {
         let len = number(root, "directory_bytes") as usize;
@@ -328,7 +316,7 @@ fn a_damaged_extent_can_be_skipped_after_a_repair() {
     create_topic(&mut node, TOPIC, PARTITIONS);
     site.fill(&mut node, &[300, 40_000, 40_000, 900]);
     let victim = name(&mut node, VICTIM);
-    assert!(running.stop().success());
+    running.stop();
     let partitions = site.dump("partitions");
     let extent = |line: &&Value| line["kind"] == "extent" && line["partition"] == victim.as_str();
     let extent = partitions.iter().find(extent).expect("it has extents");
@@ -349,7 +337,7 @@ fn a_damaged_extent_can_be_skipped_after_a_repair() {
         "later records can be read"
     );
     (0..PARTITIONS).filter(|index| *index != VICTIM).for_each(|index| site.serves(&mut node, index));
-    assert!(running.stop().success());
+    running.stop();
 
     let (code, plan) = site.tool(&["repair", "--extents"]);
     assert!(code == 2 && plan.contains(&victim) && plan.contains("nothing was changed"), "{plan}");
@@ -377,7 +365,7 @@ fn a_damaged_extent_can_be_skipped_after_a_repair() {
     let request = DeleteTopicsRequest { topic_names: vec![TOPIC.into()], timeout_ms: 30_000, ..Default::default() };
     assert_eq!(node.call(5, &request).expect("answered").responses[0].error_code, 0);
     create_topic(&mut node, TOPIC, PARTITIONS);
-    assert!(running.stop().success());
+    running.stop();
     site.held.iter_mut().for_each(Values::clear);
     site.serves_all();
 }
@@ -402,7 +390,7 @@ fn site_with_segment(seed: u64) -> (Site, String) {
     create_topic(&mut node, TOPIC, PARTITIONS);
     create_topic(&mut node, LIKE_AN_ID, 1);
     [300, 900_000, 900_000, 900].into_iter().for_each(|size| site.produce(&mut node, 0, size));
-    assert!(running.stop().success());
+    running.stop();
     let segment = site.data.join("segment").display().to_string();
     let (code, done) = site.tool(&["export", "held-0", &segment]);
     assert!(code == 0 && done.contains("\"topic\":\"held\""), "{done}");
@@ -452,7 +440,7 @@ fn an_import_that_is_cut_off_or_killed_leaves_nothing() {
     assert!(code == 1 && report.to_string().contains("an import did not end"), "{report}");
     let mut running = site.start();
     assert_eq!(read(&mut running.client(), TOPIC, 1, 0), Ok(Vec::new()));
-    assert!(running.stop().success());
+    running.stop();
     assert!(running.log().contains("an import into this partition did not end"), "{}", running.log());
 
     assert_eq!(site.tool(&["import", "held-1", &segment]).0, 0);

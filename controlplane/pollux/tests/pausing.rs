@@ -74,5 +74,5 @@ fn a_heartbeat_that_came_during_a_pause_keeps_the_member() {
     // if the pause began while it was handling an event.
     let warnings = ["the control plane stood still", "handling an event took long"];
     until("a warning about the pause", || warnings.iter().find(|warning| node.log().contains(*warning)));
-    assert!(node.stop().success());
+    node.stop();
 }

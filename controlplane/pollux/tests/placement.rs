@@ -61,10 +61,11 @@ fn two_nodes_use_different_cpus_or_log_that_they_share_one() {
     let shares = second.log().contains("use the same CPUs");
     assert!(cores[0] != cores[1] || shares, "{cores:?}: {}", second.log());
     // A restarted data plane gets the same CPU.
-    signal(second.part("dataplane").expect("it runs"), rustix::process::Signal::KILL);
+    second.kill_part("dataplane");
     until("a restarted data plane", || second.log().contains("recovered").then_some(()));
     assert_eq!(data_core(&second), cores[1]);
-    assert!(first.stop().success() && second.stop().success());
+    first.stop();
+    second.stop();
 }
 
 /// The data plane restricts its first thread to one CPU, and must not take that one for all CPUs of the process.
@@ -75,7 +76,7 @@ fn a_node_starts_on_all_cpus_that_its_setting_names() {
     let allowed = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:")).expect("a list of CPUs");
     let cores = format!("cores={:?}", cpu_list(allowed));
     let mut node = Running::start(&folder.path().join("data"), &[&cores, "durability=\"cache\""]).ready();
-    assert!(node.stop().success());
+    node.stop();
 }
 
 #[test]
@@ -87,7 +88,7 @@ fn no_other_thread_runs_on_the_cpu_of_a_data_core() {
     http_get(port, "/").expect("the console has started");
     // Flushes start the threads that write to the device.
     node.produce("placed", 500.0, 0.5);
-    let mut all = threads("start", node.child.id());
+    let mut all = threads("start", node.process.id());
     for part in ["dataplane", "controlplane", "console"] {
         all.extend(threads(part, node.part(part).expect("it runs")));
     }
@@ -107,5 +108,5 @@ fn no_other_thread_runs_on_the_cpu_of_a_data_core() {
             assert!(thread.nice > own, "{thread:?} does not give way to the data core");
         }
     }
-    assert!(node.stop().success());
+    node.stop();
 }

@@ -89,7 +89,7 @@ fn a_node_on_a_port_serves_on_all_cores_and_shows_its_connections() {
     for name in ["port_received_frames_total", "port_sent_frames_total", "tcp_connections"] {
         until(name, || (node.metric(name) >= 32).then_some(()));
     }
-    assert!(node.stop().success());
+    node.stop();
     let refused = tool("connections", &data, &[]).output().unwrap();
     assert!(!refused.status.success() && String::from_utf8_lossy(&refused.stderr).contains("running node"));
 }
@@ -125,7 +125,7 @@ fn tcpdump_reads_the_capture_of_one_connection() {
     }
     assert!(dump.lines().all(|line| line.contains(&client)), "{dump}");
     assert!(said.contains(&format!("{} frames captured, 0 dropped", dump.lines().count())), "{said}");
-    assert!(node.stop().success());
+    node.stop();
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn the_log_and_the_metrics_show_the_link_and_a_duplicate_address() {
     namespace.run("ip link set tap0 address 02:00:00:00:77:02").unwrap();
     until("the conflict", || (lines("other=02:00:00:00:77:") > 0).then_some(()));
     assert!(node.metric("port_address_conflicts_total") > 0);
-    assert!(node.stop().success());
+    node.stop();
 }
 
 #[test]
@@ -168,11 +168,11 @@ fn a_silent_client_learns_that_the_data_plane_has_died_or_stopped() {
         client
     };
     let mut client = silent_client();
-    signal(node.part("dataplane").expect("it runs"), Signal::KILL);
+    node.kill_part("dataplane");
     assert_eq!(client.read(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionReset);
     node.wait_ready();
     let mut client = silent_client();
-    assert!(node.stop().success());
+    node.stop();
     assert_eq!(client.read(&mut [0]).unwrap(), 0);
 }
 
@@ -182,6 +182,6 @@ fn a_missing_device_ends_the_start_with_its_name() {
     let folder = tempfile::tempdir().unwrap();
     let settings = SETTINGS.map(|set| if set.ends_with("tap0") { "port.data.device=tap:absent" } else { set });
     let mut node = Running::start(&folder.path().join("data"), &settings);
-    assert!(!node.wait_end().success());
+    node.wait_for_failure();
     assert!(node.log().contains("tap:absent cannot be used"), "{}", node.log());
 }

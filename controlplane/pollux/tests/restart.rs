@@ -18,7 +18,7 @@ fn the_first_metadata_response_after_a_restart_has_the_broker() {
     let groups = FindCoordinatorRequest { coordinator_keys: vec!["g".into()], ..Default::default() };
     let found = |client: &mut Connection| client.call(4, &groups).expect("an answer").coordinators.remove(0);
     until("the coordinator", || (found(&mut node.client()).error_code == 0).then_some(()));
-    assert!(node.stop().success());
+    node.stop();
 
     let mut node = Running::start_on(&data, port, metrics, &[]);
     let mut client = until("the listener", || Connection::open(node.address(), PATIENCE).ok());
@@ -27,7 +27,7 @@ fn the_first_metadata_response_after_a_restart_has_the_broker() {
     assert!(answer.topics.iter().any(|topic| topic.name.as_deref() == Some("kept")));
     let found = found(&mut client);
     assert_eq!((found.error_code, found.node_id), (0, answer.controller_id));
-    assert!(node.stop().success());
+    node.stop();
 }
 
 /// A package manager replaces the file while the node runs.
@@ -40,12 +40,11 @@ fn a_process_restarts_after_its_executable_was_replaced() {
     let mut command = std::process::Command::new(&installed);
     command.args(["start", "--ephemeral", "--set", &format!("metrics=\"127.0.0.1:{metrics}\"")]);
     command.arg(format!("--listen=127.0.0.1:{port}"));
-    let node = Running::spawn(command, &folder.path().join("unused"), port, metrics).ready();
+    let node = Running::spawn(command, port, metrics).ready();
     node.wait_for_address();
     std::fs::remove_file(&installed).unwrap();
     std::fs::write(&installed, "another release").unwrap();
-    let killed = node.part("controlplane").unwrap();
-    signal(killed, rustix::process::Signal::KILL);
+    let killed = node.kill_part("controlplane");
     until("a new control plane", || node.part("controlplane").filter(|pid| *pid != killed));
     node.wait_ready();
 }

@@ -5,7 +5,6 @@ use crate::common;
 use common::records::*;
 use common::*;
 use perf::client::{CallError, Connection, api_versions_request, fetch_request, produce_request};
-use rustix::process::Signal;
 use std::collections::{HashSet, VecDeque};
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
@@ -101,8 +100,7 @@ fn a_refused_record_is_not_stored_during_a_stop() {
             let writers: Vec<_> =
                 (0..WRITERS).map(|number| scope.spawn(move || write(address, writer(number), acknowledged))).collect();
             until("records before the stop", || (acknowledged.load(Ordering::Relaxed) >= BEFORE_STOP).then_some(()));
-            signal(node.child.id(), Signal::TERM);
-            assert!(node.wait_end().success());
+            node.stop();
             writers.into_iter().map(|writer| writer.join().expect("it ends")).collect()
         });
         for mut one in results {
@@ -116,7 +114,7 @@ fn a_refused_record_is_not_stored_during_a_stop() {
     let kept = all.refused.iter().filter(|value| stored.contains(value)).count();
     println!("{} acknowledged, {} refused, {} stored", all.acknowledged.len(), all.refused.len(), stored.len());
     assert_eq!((lost, kept), (0, 0), "no acknowledged record is lost, and no refused one is stored");
-    assert!(node.stop().success());
+    node.stop();
 }
 
 /// Sends requests without a pause until the node closes the connection, and ignores the responses.
@@ -158,11 +156,10 @@ fn badly_behaved_clients_do_not_delay_a_stop() {
         until("clients that flood the node", || answered().filter(|enough| *enough));
     }
     let start = Instant::now();
-    assert!(node.stop().success());
+    node.stop();
     assert!(start.elapsed() < STOP_TIME_MAX, "{:?}", start.elapsed());
-    assert!(!node.log().contains("did not stop in time"), "{}", node.log());
     floods.into_iter().for_each(|flood| flood.join().expect("the client ends with the node"));
     let mut next = Running::start(&data, &[]).ready();
     assert!(next.log().contains("clean=true first=false"), "{}", next.log());
-    assert!(next.stop().success());
+    next.stop();
 }

@@ -3,7 +3,7 @@
 use crate::common::records::read;
 use crate::common::*;
 use harness::topics::prepare_topic;
-use rustix::process::{Pid, Signal, getpriority_process};
+use rustix::process::{Pid, getpriority_process};
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 
@@ -32,8 +32,8 @@ fn wait_for_metric(node: &Running, name: &str, holds: fn(f64) -> bool) {
 }
 
 fn kill_tier_process(node: &Running) {
-    let old = until("the tier process", || node.part("tier-process"));
-    signal(old, Signal::KILL);
+    until("the tier process", || node.part("tier-process"));
+    let old = node.kill_part("tier-process");
     until("its restart", || node.part("tier-process").filter(|new| *new != old));
 }
 
@@ -69,8 +69,9 @@ fn records_survive_a_missing_directory_and_kills_of_the_tier_process() {
     drop(paused);
 
     let tier = node.part("tier-process").unwrap();
-    assert!(node.stop().success() && !is_alive(tier));
-    assert_eq!(Running::start(&data, &[]).wait_end().code(), Some(78), "a tiered topic needs tiered storage");
+    node.stop();
+    assert!(!is_alive(tier));
+    assert_eq!(Running::start(&data, &[]).wait_for_failure(), 78, "a tiered topic needs tiered storage");
 }
 
 #[test]
@@ -82,20 +83,21 @@ fn a_node_needs_credentials_and_hides_them_but_does_not_need_its_store() {
     let store = ["tier.store=s3://b", &endpoint, "tier.request_timeout_ms=50", "tier.access_key_id=CANARY"];
     let mut set = [&TIERED[..], &store].concat();
     let mut refused = Running::start(&data, &set);
-    assert_eq!(refused.wait_end().code(), Some(78));
+    assert_eq!(refused.wait_for_failure(), 78);
     assert!(refused.log().contains("the secret access key is missing"));
 
     set.push("tier.secret_access_key=CANARY");
-    let mut node = Running::start_with_flags(&data, &["--ephemeral", "--log-format=json"], &set).ready();
+    let node = Running::start_with_flags(&data, &["--ephemeral", "--log-format=json"], &set).ready();
     produce_tiered(&node);
     wait_for_metric(&node, "tier_copy_errors_total", |errors| errors > 0.0);
     let is_warning = |line: &str| line.contains(r#""process":"tier-process""#) && line.contains("did not answer");
     until("the warning", || node.log().lines().position(is_warning));
     let tier = node.part("tier-process").unwrap();
-    let arguments = [node.child.id(), tier].map(|pid| std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap());
+    let arguments =
+        [node.process.id(), tier].map(|pid| std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap());
     assert!(![refused.log(), node.log(), node.metrics(), arguments.concat()].concat().contains("CANARY"));
 
-    node.child.kill().unwrap();
+    node.process.begin_kill().unwrap();
     until("the tier process to end with its supervisor", || (!is_alive(tier)).then_some(()));
 }
 

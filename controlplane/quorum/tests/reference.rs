@@ -7,6 +7,8 @@ use crate::common;
 use base::{LeaderEpoch, NodeId, Now, Offset, Random, Uuid};
 use bytes::{BufMut, Bytes, BytesMut};
 use common::{Model, at};
+use harness::NodeProcess;
+use harness::cluster::Product;
 use harness::java::quick_options;
 use pollux_quorum::MetadataDirectory;
 use pollux_quorum::{
@@ -16,10 +18,9 @@ use pollux_quorum::{
 };
 use std::collections::VecDeque;
 use std::fs;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Duration;
 use wire::Message;
 use wire::messages::{FeatureLevelRecord, NoOpRecord};
 
@@ -53,7 +54,7 @@ fn dump(libs: &str, file: &Path) -> String {
 }
 
 fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
+    harness::free_ports(1).unwrap()[0]
 }
 
 /// Encodes a metadata record: frame version 1, api key, version, body.
@@ -236,7 +237,7 @@ fn kafka_metadata_shell_reads_a_snapshot_of_pollux() {
 
 /// Apache Kafka in combined mode: broker and controller in one process.
 struct Broker {
-    process: Child,
+    process: NodeProcess,
     libs: String,
     port: u16,
 }
@@ -257,23 +258,12 @@ impl Broker {
 
     fn start(libs: &str, path: &Path, port: u16, controller: u16) -> Broker {
         let properties = Broker::properties(path, port, controller);
-        let log = fs::File::create(path.join("broker.log")).unwrap();
-        let process = Command::new("java")
-            .args(quick_options())
-            .args(["-Xmx512m", "-cp", libs, "kafka.Kafka", properties.to_str().unwrap()])
-            .stdout(Stdio::from(log.try_clone().unwrap()))
-            .stderr(Stdio::from(log))
-            .spawn()
-            .unwrap();
-        let mut broker = Broker { process, libs: libs.to_owned(), port };
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while std::net::TcpStream::connect(("127.0.0.1", port)).is_err() {
-            let ended = broker.process.try_wait().unwrap();
-            let log = || fs::read_to_string(path.join("broker.log")).unwrap_or_default();
-            assert!(ended.is_none() && Instant::now() < deadline, "the broker does not start: {}", log());
-            std::thread::sleep(Duration::from_millis(100));
-        }
-        broker
+        let mut command = Command::new("java");
+        command.args(quick_options()).args(["-Xmx512m", "-cp", libs, "kafka.Kafka"]).arg(properties);
+        let process = NodeProcess::launch(&mut command, Product::Kafka, &path.join("broker.log")).unwrap();
+        let listens = || std::net::TcpStream::connect(("127.0.0.1", port)).ok();
+        process.wait_for("the broker", Duration::from_secs(60), listens).unwrap();
+        Broker { process, libs: libs.to_owned(), port }
     }
 
     fn topics(&self, args: &[&str]) -> String {
@@ -283,15 +273,7 @@ impl Broker {
     }
 
     fn stop(mut self) {
-        Command::new("kill").arg(self.process.id().to_string()).status().unwrap();
-        self.process.wait().unwrap();
-    }
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        self.process.stop().unwrap();
     }
 }
 

@@ -147,7 +147,7 @@ fn run(arguments: &Arguments) -> Result<bool> {
         println!("  {name:6} kafka {:8.0} us  pollux {:8.0} us  ratio {ratio:.3}", reference.median, subject.median);
         held &= *name != "p99" || ratio.median <= arguments.ratio_max;
     }
-    println!("  p99 at most {} x Kafka's: {}", arguments.ratio_max, if held { "held" } else { "MISSED" });
+    println!("  required: p99 at most {} x Kafka's: {}", arguments.ratio_max, if held { "held" } else { "MISSED" });
     Ok(held)
 }
 

@@ -91,11 +91,11 @@ impl Target {
         Some(match self {
             Target::AtMost(name, times) => {
                 let ratio = ratio(name)?;
-                (format!("{name}: {ratio:.3} times the reference, at most {times}"), ratio <= times)
+                (format!("{name}: {ratio:.3} times the reference, required: at most {times}"), ratio <= times)
             }
             Target::AtLeast(name, times) => {
                 let ratio = ratio(name)?;
-                (format!("{name}: {ratio:.2} times the reference, at least {times}"), ratio >= times)
+                (format!("{name}: {ratio:.2} times the reference, required: at least {times}"), ratio >= times)
             }
         })
     }

@@ -15,8 +15,8 @@ pub(super) const MINIMAL_HEADER: &str = "\
     | workload | figure | minimal broker / Kafka | required | Pollux / minimal broker |\n\
     |---|---|---|---|---|";
 pub(super) const OLD_HEADER: &str = "\
-    | workload | figure | new / old, `cache` | new / old, `flush` |\n\
-    |---|---|---|---|";
+    | workload | figure | new / old, `cache` | new / old, `flush` | old, `cache` | new, `cache` |\n\
+    |---|---|---|---|--:|--:|";
 
 /// The windows of one workload. Those with the same index belong to one round.
 #[derive(Default)]
@@ -91,7 +91,9 @@ impl Rounds {
         let row = |figure: Figure| {
             let cache = self.ratios(Side::Cache, Side::OldCache, figure)?;
             let flush = self.ratios(Side::Flush, Side::OldFlush, figure)?;
-            Some(format!("| `{}` | {} | {cache:.2} | {flush:.2} |", workload.name, figure.name()))
+            let old = number(spread(&self.values(Side::OldCache, figure))?.median);
+            let new = number(spread(&self.values(Side::Cache, figure))?.median);
+            Some(format!("| `{}` | {} | {cache:.2} | {flush:.2} | {old} | {new} |", workload.name, figure.name()))
         };
         [Figure::Cpu, Figure::Rate, Figure::P50, Figure::P99, Figure::CatchUp].into_iter().filter_map(row).collect()
     }
@@ -189,7 +191,7 @@ mod tests {
         assert!(rounds.old_rows(workload("keys-100")).is_empty());
         rounds.add(Side::OldCache, Figures::from([(Figure::P99, 12.0)]));
         rounds.add(Side::OldFlush, Figures::from([(Figure::P99, 3.0)]));
-        let row = "| `keys-100` | p99 in ms | 0.50 (0.50 to 0.50) | 3.00 (3.00 to 3.00) |";
+        let row = "| `keys-100` | p99 in ms | 0.50 (0.50 to 0.50) | 3.00 (3.00 to 3.00) | 12.0 | 6.00 |";
         assert_eq!(rounds.old_rows(workload("keys-100")), [row]);
     }
 

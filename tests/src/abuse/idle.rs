@@ -21,7 +21,12 @@ pub struct Plan {
 }
 
 pub fn run(plan: &Plan) -> Result<()> {
-    let mut node = Pollux::start_new(&BrokerOptions { own: plan.own.clone(), ..BrokerOptions::default() })?;
+    // Each data core has its own memory, so the result must not depend on the CPUs of the machine.
+    let mut own = plan.own.clone();
+    if !own.iter().any(|setting| setting.contains("cores=")) {
+        own.push("cores=1".to_owned());
+    }
+    let mut node = Pollux::start_new(&BrokerOptions { own, ..BrokerOptions::default() })?;
     crate::crash::create(node.address(), "idle", 8)?;
     let mut connections = Vec::new();
     for _ in 0..plan.connections {
@@ -41,12 +46,13 @@ pub fn run(plan: &Plan) -> Result<()> {
         sum += percent;
         println!("{name} ({pid}): {percent:.3} % of a core, {} MiB", now.resident_bytes / MIB);
     }
-    let resident = held(&node)?.resident / MIB;
+    let resident = held(&node)?.resident.div_ceil(MIB);
     println!("all: {sum:.3} % of a core over {took:.0} s, {resident} MiB, {} connections", connections.len());
     drop(connections);
     node.stop()?;
+    println!("required: at most {} % of a core and {} MiB", plan.percent_max, plan.resident_max);
     if sum > plan.percent_max || resident > plan.resident_max {
-        return Err(format!("{} % of a core and {} MiB are allowed", plan.percent_max, plan.resident_max).into());
+        return Err("the idle node has missed a requirement".into());
     }
     println!("idle it is");
     Ok(())

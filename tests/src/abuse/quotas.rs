@@ -80,6 +80,7 @@ pub fn run(options: &QuotasOptions, own: Vec<String>) -> Result<()> {
     at_end.expect_same_processes(&processes, &node)?;
     node.stop()?;
     control.stop()?;
+    println!("required: each user is within {:.0} % of its quota", 100.0 * options.tolerance);
     let mut misses = Vec::new();
     for (user, rate) in users.iter().zip(rates) {
         let share = rate / f64::from(options.quota);
@@ -87,10 +88,13 @@ pub fn run(options: &QuotasOptions, own: Vec<String>) -> Result<()> {
         misses.extend(((share - 1.0).abs() > options.tolerance).then_some(user.name));
     }
     let kept = spread(&ratios).ok_or("--duration has to be positive")?;
-    println!("{FREE_USER}: {kept:.3} of its rate on a node of its own");
+    println!(
+        "{FREE_USER}: {kept:.3} of its rate on a node of its own, required: at least {:.2}",
+        1.0 - options.loss_max
+    );
     println!("{} MiB resident", at_end.resident / MIB);
     misses.extend((kept.median < 1.0 - options.loss_max).then_some(FREE_USER));
-    if misses.is_empty() { Ok(()) } else { Err(format!("these users miss their rates: {misses:?}").into()) }
+    if misses.is_empty() { Ok(()) } else { Err(format!("these users have missed their rates: {misses:?}").into()) }
 }
 
 /// Also returns the address at which users log in.

@@ -110,7 +110,8 @@ enum Mode {
         duration: f64,
         #[arg(long, default_value_t = 0.5)]
         percent_max: f64,
-        #[arg(long, default_value_t = 150)]
+        /// MiB of resident memory. The default is for a release executable with one data core
+        #[arg(long, default_value_t = perf::IDLE_MIB_MAX)]
         resident_max: u64,
     },
 }

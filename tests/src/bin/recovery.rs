@@ -59,6 +59,11 @@ enum Test {
         #[arg(long, default_value_t = 5)]
         rounds: u32,
     },
+    /// The same with `--nodes 3`
+    ThreeNodes {
+        #[arg(long, default_value_t = 5)]
+        rounds: u32,
+    },
 }
 
 fn prepare(arguments: &Arguments) -> Result<Box<dyn BrokerProcess>> {
@@ -87,6 +92,7 @@ fn measure(arguments: &Arguments) -> Result<Vec<Duration>> {
                 Ok(took)
             })
             .collect(),
+        Test::ThreeNodes { rounds } => (0..rounds).map(|_| start::three_nodes(&arguments.own)).collect(),
         Test::Ephemeral { rounds } => (0..rounds)
             .map(|_| {
                 let told = start::ephemeral(&arguments.own)?;

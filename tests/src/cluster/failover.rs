@@ -13,6 +13,8 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 use wire::messages::produce_request::PartitionProduceData;
 
+/// After the death of a data plane, other nodes have to serve all its partitions within this time.
+const DATAPLANE_SECONDS_MAX: f64 = 1.0;
 const TOPIC: &str = "failover";
 /// The times until one partition that the node has led acknowledges a record, and until all of them have.
 const FIGURES: [&str; 2] = ["first in s", "all in s"];
@@ -30,10 +32,14 @@ pub fn measure(clusters: &mut SideBySide, partitions: i32, pairs: usize) -> Resu
     for cluster in clusters.both() {
         cluster.create_topic(TOPIC, partitions, &[])?;
     }
+    let mut holds = true;
     for failure in [Failure::CleanStop, Failure::DataplaneDeath, Failure::NodeDeath, Failure::ActiveControllerDeath] {
-        clusters.compare(&format!("{failure:?}"), FIGURES, pairs, |cluster| fail_once(cluster, failure))?;
+        let rows = clusters.compare(&format!("{failure:?}"), FIGURES, pairs, |cluster| fail_once(cluster, failure))?;
+        if failure == Failure::DataplaneDeath {
+            holds = perf::compare::judge("the failover in seconds", rows[1].subject.median, DATAPLANE_SECONDS_MAX);
+        }
     }
-    Ok(())
+    if holds { Ok(()) } else { Err("a requirement was missed".into()) }
 }
 
 /// Returns the `FIGURES`.

@@ -4,6 +4,7 @@ use super::side_by_side::SideBySide;
 use crate::Result;
 use crate::node::BrokerProcess;
 use harness::cluster::{Cluster, Product};
+use perf::compare::{Comparison, judge};
 use perf::perf_report::PerfReport;
 
 const TOPIC: &str = "throughput";
@@ -13,6 +14,8 @@ const RETENTION: [(&str, &str); 3] =
     [("retention.bytes", "33554432"), ("segment.bytes", "33554432"), ("file.delete.delay.ms", "0")];
 /// Each record travels in a request of its own. A small buffer lets a slow cluster end its window in time.
 const UNBATCHED: &str = "--connections 8 --command-property linger.ms=0 batch.size=0 buffer.memory=4194304";
+/// The CPU time of a record over all nodes, as a ratio to Kafka's. No other figure may be worse than Kafka's.
+const CPU_RATIO_MAX: f64 = 0.5;
 const FIGURES: [&str; 4] = ["records/s", "CPU us/record", "p50 in ms", "p99 in ms"];
 
 #[derive(Clone, Copy, clap::Args)]
@@ -40,15 +43,25 @@ impl Throughput {
             window(cluster, self.seconds, "")?;
             window(cluster, if is_kafka { self.warm_up } else { self.seconds }, UNBATCHED)?;
         }
-        let mut compare = |title: &str, arguments: &str| {
-            clusters.compare(title, FIGURES, self.pairs, |cluster| window(cluster, self.seconds, arguments))
+        let mut holds = true;
+        let mut compare = |title: &str, arguments: &str| -> Result<Vec<Comparison>> {
+            let rows =
+                clusters.compare(title, FIGURES, self.pairs, |cluster| window(cluster, self.seconds, arguments))?;
+            if !arguments.contains("--throughput") {
+                holds &= judge("Kafka's rate as a ratio to that of Pollux", 1.0 / rows[0].ratio.median, 1.0);
+            }
+            for (row, limit) in rows[1..].iter().zip([CPU_RATIO_MAX, 1.0, 1.0]) {
+                holds &= judge(&format!("the ratio of {}", row.name), row.ratio.median, limit);
+            }
+            Ok(rows)
         };
         let highest = compare("single records at full speed", UNBATCHED)?[0].reference.median;
         for percent in [70.0, 30.0] {
             let arguments = format!("--throughput {:.0} {UNBATCHED}", highest * percent / 100.0);
             compare(&format!("single records at {percent} % of Kafka's highest rate"), &arguments)?;
         }
-        compare("batches of 16 KiB at full speed", "").map(drop)
+        compare("batches of 16 KiB at full speed", "")?;
+        if holds { Ok(()) } else { Err("a requirement was missed".into()) }
     }
 }
 

@@ -105,6 +105,7 @@ fn scenes(pair: &mut Planes, own: &[String]) -> Result<()> {
     share_group.expect_redelivery()?;
     transaction.commit(&mut RawConnection::new(pair.address))?;
     java.finish()?;
+    pair.dataplane.expect_stop();
     pair.controlplane.stop()?;
     pair.dataplane.stop()?;
     Ok(())

@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 const TOPIC: &str = "first";
+const THREE_NODES_SECONDS_MAX: f64 = 3.0;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Returns the time from the launch of a new node to its first acknowledged record.
@@ -46,7 +47,7 @@ pub fn ephemeral(own: &[String]) -> Result<Ephemeral> {
     let scratch = scratch_folder("ephemeral")?;
     let program = subject::program()?;
     let beginning = Instant::now();
-    let (mut process, address) = NodeProcess::start_ephemeral(&program, own, &scratch.path().join("log"))?;
+    let (mut process, address) = NodeProcess::start_ephemeral(&program, 1, own, &scratch.path().join("log"))?;
     let ready = beginning.elapsed();
     // After the ready line, the node must answer at once.
     crash::create(address, TOPIC, 1)?;
@@ -57,4 +58,17 @@ pub fn ephemeral(own: &[String]) -> Result<Ephemeral> {
     produce::check_produced(&answer)?;
     process.stop()?;
     Ok(Ephemeral { ready, produced })
+}
+
+/// Returns the time from the launch of `pollux start --ephemeral --nodes 3` to the line with its addresses.
+pub fn three_nodes(own: &[String]) -> Result<Duration> {
+    let scratch = scratch_folder("ephemeral")?;
+    let program = subject::program()?;
+    let beginning = Instant::now();
+    let (mut process, _) = NodeProcess::start_ephemeral(&program, 3, own, &scratch.path().join("log"))?;
+    let ready = beginning.elapsed();
+    process.stop()?;
+    let holds =
+        perf::compare::judge("the start of three nodes in seconds", ready.as_secs_f64(), THREE_NODES_SECONDS_MAX);
+    if holds { Ok(ready) } else { Err("a requirement was missed".into()) }
 }

@@ -4,6 +4,7 @@
 use super::{Host, TOPIC, connect, try_write, values, write};
 use crate::common::records::create_topic;
 use crate::common::{Running, until};
+use harness::topics::{creation, replicated};
 use std::path::Path;
 use std::process::Command;
 
@@ -22,7 +23,7 @@ fn assert_serves(host: &Host, file: &str, settings: &str, address: &str) {
     create_topic(&mut client, TOPIC, 1);
     write(&mut client, 0, VALUE);
     assert_eq!(values(&mut client, 0), [VALUE]);
-    assert!(node.stop().success());
+    node.stop();
 }
 
 #[test]
@@ -59,8 +60,7 @@ fn cluster_member() {
     let Some(host) = Host::enter() else { return };
     let _nodes = [1, 2, 3].map(|id| start_member(&host, id));
     let mut clients = [1, 2, 3].map(|id| connect(&format!("127.0.0.{id}:9092")));
-    let mut request = harness::topics::creation(TOPIC, 1, &[]);
-    request.topics[0].replication_factor = -1;
+    let request = replicated(creation(TOPIC, 1, &[]), -1);
     let created = until("three brokers for the topic", || {
         clients[0].call(7, &request).unwrap().topics.pop().filter(|topic| topic.error_code == 0)
     });

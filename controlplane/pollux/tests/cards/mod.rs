@@ -71,7 +71,7 @@ impl Host {
     }
 
     fn spawn(&self, command: Command) -> Running {
-        Running::spawn(command, &self.path("node"), 9092, DEFAULT_METRICS_PORT)
+        Running::spawn(command, 9092, DEFAULT_METRICS_PORT)
     }
 }
 

@@ -1,7 +1,7 @@
 //! Nodes that were down: for longer than `delete.retention.ms`, while their partitions moved, and while their records
 //! decayed.
 
-use super::replication::{Voter, format_voters, kill, reassign, stored_topics};
+use super::replication::{Voter, format_voters, reassign, stored_topics};
 use super::{TOPIC, create_topic, partition, values, write};
 use crate::common::records::{is_final_response, read};
 use crate::common::{PATIENCE, Running, until};
@@ -100,7 +100,7 @@ fn a_stale_replica_is_filled_anew_but_a_stopped_cluster_keeps_its_records() {
         BatchProducer { id: ProducerId(PRODUCER), epoch: ProducerEpoch(0), base_sequence: Some(Sequence(0)) };
     append(leader, keyed("aborted", Some(b"3")).producer(producer).transactional(true));
 
-    assert!(nodes[absent].stop().success());
+    nodes[absent].stop();
     append(leader, &keyed("deleted", None));
     let topics = vec![WritableTxnMarkerTopic { name: TOPIC.into(), partition_indexes: vec![0], ..Default::default() }];
     let markers = vec![WritableTxnMarker { producer_id: PRODUCER, topics, ..Default::default() }];
@@ -112,16 +112,16 @@ fn a_stale_replica_is_filled_anew_but_a_stopped_cluster_keeps_its_records() {
     assert!(nodes[absent].metric("stale_refills_total") > 0 && nodes[absent].metric("repairs_total") > 0);
 
     // The first node that stops misses a record.
-    assert!(nodes[absent].stop().success());
+    nodes[absent].stop();
     append(leader, &keyed("last", Some(b"4")));
     nodes.remove(absent);
-    nodes.into_iter().for_each(kill);
+    nodes.into_iter().for_each(|mut node| node.kill());
     outlast_delete_retention();
     let mut nodes = start_all(&voters);
     nodes.iter().for_each(|node| wait_for_isr(node, 3));
     assert_eq!(nodes.iter().map(|node| node.metric("stale_refills_total")).sum::<u64>(), 0);
 
-    assert!(nodes[second].stop().success());
+    nodes[second].stop();
     let refilled = &mut nodes[absent].client();
     reassign(refilled, &replicas[2..]);
     assert_eq!(keys(refilled), ["filler", "kept", "last"]);
@@ -130,11 +130,11 @@ fn a_stale_replica_is_filled_anew_but_a_stopped_cluster_keeps_its_records() {
     for is_deleting in [true, false] {
         let mut node = voters[second].start().ready();
         assert_eq!((stored_topics(&mut node.client()), node.metric("stray_partitions")), (0, 0));
-        assert!(node.stop().success());
+        node.stop();
         assert_eq!(node.log().contains("while this node was down"), is_deleting);
     }
     nodes.remove(second);
-    nodes.into_iter().for_each(kill);
+    nodes.into_iter().for_each(|mut node| node.kill());
 }
 
 #[test]
@@ -147,7 +147,7 @@ fn a_lone_node_keeps_its_records_however_long_it_was_stopped() {
     append(client, &keyed("kept", Some(b"1")));
     append(client, &keyed("deleted", None));
     clean(client);
-    assert!(node.stop().success());
+    node.stop();
     outlast_delete_retention();
     let node = start();
     assert_eq!(keys(&mut node.client()), ["filler", "kept"]);
@@ -165,11 +165,11 @@ fn a_damaged_last_copy_serves_on_until_another_replica_returns() {
     for value in &written {
         write(&mut [nodes[0].client(), nodes[1].client()], value);
     }
-    assert!(nodes[0].stop().success());
+    nodes[0].stop();
     crate::scrub::damage(&voters[0].data.join("namespace"), 0);
     nodes[0] = voters[0].start().ready();
     wait_for_isr(&nodes[0], 2);
-    assert!(nodes[1].stop().success());
+    nodes[1].stop();
 
     until("the report of the damage", || {
         // The node closes the connection if its response has begun.
@@ -184,5 +184,5 @@ fn a_damaged_last_copy_serves_on_until_another_replica_returns() {
     reassign(&mut nodes[0].client(), &[1]);
     assert!(values(&mut nodes[0].client()) == written);
     assert_eq!(["defective_replicas", "repair_truncations_total"].map(|name| nodes[0].metric(name)), [0, 0]);
-    nodes.into_iter().for_each(kill);
+    nodes.into_iter().for_each(|mut node| node.kill());
 }

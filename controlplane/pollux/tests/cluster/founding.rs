@@ -71,7 +71,7 @@ fn a_lone_node_stays_alone_whatever_its_settings_say() {
     let voters = format!("controller.quorum.voters=1@127.0.0.1:{own},2@127.0.0.1:{other}");
     let mut node = Running::start(&data, &[&voters]).ready();
     assert!(std::net::TcpListener::bind(("127.0.0.1", own)).is_ok(), "it binds no controller port");
-    assert!(node.stop().success());
+    node.stop();
     assert!(node.log().contains("controller.quorum.voters is ignored"));
 }
 
@@ -91,15 +91,15 @@ fn a_broker_joins_a_node_that_is_only_a_controller() {
     assert_eq!(controller.part("dataplane"), None);
     assert!(!controllers.join("namespace").exists());
 
-    let first = controller.part("controlplane").unwrap();
-    signal(first, Signal::KILL);
+    let first = controller.kill_part("controlplane");
     until("a new control plane", || controller.part("controlplane").filter(|pid| *pid != first));
     let set = [&shared[..], &["process.roles=broker", "id=2"]].concat();
     let mut broker = Running::start_with_flags(&brokers, &["--cluster-id", CLUSTER_ID], &set).ready();
     assert_eq!(metadata(&mut broker.client()).cluster_id.as_deref(), Some(CLUSTER_ID));
     assert_eq!(create_topic(&mut broker.client()).replica_nodes, [2]);
     assert_eq!(values(write(&mut [broker.client()], b"a")), [b"a"]);
-    assert!(broker.stop().success() && controller.stop().success());
+    broker.stop();
+    controller.stop();
 }
 
 #[test]
@@ -116,7 +116,7 @@ fn a_node_that_may_be_meant_to_join_says_that_it_stays_alone() {
     let server = format!("controller.quorum.bootstrap.servers=localhost:{}", ports().0);
     let mut node =
         Running::start_with_flags(&folder.path().join("data"), &["--cluster-id", CLUSTER_ID], &[&server]).ready();
-    assert!(node.stop().success());
+    node.stop();
     assert!(node.log().contains("founds a cluster of its own"));
 }
 
@@ -135,9 +135,9 @@ fn a_broker_whose_id_another_node_has_taken_stops_for_good() {
     signal(paused, Signal::STOP);
     let mut second = start("second", ["process.roles=broker", "id=2"]);
     signal(paused, Signal::CONT);
-    assert_eq!(until("the end of the first broker", || first.child.try_wait().unwrap()).code(), Some(78));
+    assert_eq!(first.wait_for_failure(), 78);
     assert!(first.log().contains("give each node its own node.id"));
-    assert!(second.stop().success());
+    second.stop();
 }
 
 #[test]

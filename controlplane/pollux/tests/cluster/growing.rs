@@ -76,7 +76,7 @@ fn a_node_of_the_first_release_grows_and_shrinks() {
     one.expect("cluster unregister 3 --broker", 1, "has 1 replica");
     one.expect("cluster unregister 3 --broker --force", 1, "stop it first");
 
-    assert!(third.stop().success());
+    third.stop();
     one.expect("cluster remove-voter 2 --timeout 1s", 1, "no majority");
     one.expect("cluster unregister 3", 1, "is a voter");
     one.expect("cluster remove-voter 3", 0, "Removed voter 3");
@@ -96,8 +96,8 @@ fn a_standalone_voter_hands_its_cluster_over_and_goes_on_as_an_observer() {
     assert_refused(&start_alone, &two.data, "name no other node");
     one.expect(&format!("cluster add-voter 2 {}", two.controller), 0, "Added voter 2");
     one.expect("cluster remove-voter 1", 0, "Voters: 2");
-    assert!(first.stop().success());
-    assert!(one.start().stop().success());
+    first.stop();
+    one.start().stop();
 
     one.settings[2] += &format!(",{}", two.controller);
     let mut first = one.start();
@@ -106,8 +106,8 @@ fn a_standalone_voter_hands_its_cluster_over_and_goes_on_as_an_observer() {
 
     // The last voter needs no other node in its settings.
     two.expect("topic create kept --replication-factor 1", 0, "kept");
-    assert!(first.stop().success());
-    assert!(second.stop().success());
+    first.stop();
+    second.stop();
     let _second = two.start();
     two.expect("topic list", 0, "kept");
 }

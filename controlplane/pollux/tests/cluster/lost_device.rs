@@ -13,7 +13,7 @@ fn only_an_explicit_replacement_gives_up_records() {
     create_topic(&mut node.client());
     write(&mut [node.client()], b"old");
     assert!(pollux("replace-device --accept-loss", data).err.contains("already running"));
-    assert!(node.stop().success());
+    node.stop();
     assert_refused("replace-device --accept-loss", data, "the log of Pollux node 1");
     assert_refused("replace-device --set=id=2", data, "belongs to node 1");
     let nowhere = folder.path().join("unmounted/image");
@@ -40,5 +40,5 @@ fn only_an_explicit_replacement_gives_up_records() {
 
     let mut node = Running::start(data, &[]).ready();
     assert_eq!(values(write(&mut [node.client()], b"new")), [b"new"]);
-    assert!(node.stop().success());
+    node.stop();
 }

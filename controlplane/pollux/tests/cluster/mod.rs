@@ -12,6 +12,7 @@ mod secured;
 use crate::common::records::one_record;
 use crate::common::{PATIENCE, until};
 use harness::process::{FinishedProcess, run};
+use harness::topics::{creation, replicated};
 use perf::client::{Connection, produce_request};
 use std::path::Path;
 use std::process::Command;
@@ -58,8 +59,7 @@ fn metadata(node: &mut Connection) -> MetadataResponse {
 
 /// Creates the topic with one partition and the default number of replicas.
 fn create_topic(node: &mut Connection) -> MetadataResponsePartition {
-    let mut request = harness::topics::creation(TOPIC, 1, &[]);
-    request.topics[0].replication_factor = -1;
+    let request = replicated(creation(TOPIC, 1, &[]), -1);
     assert_eq!(node.call(7, &request).expect("answered").topics[0].error_code, 0);
     partition(node)
 }

@@ -1,23 +1,19 @@
 //! `pollux start --nodes 3`.
 
 use super::{assert_refused, assert_succeeds, command, create_topic, metadata, values, write};
-use crate::common::{PATIENCE, STOP_TIME_MAX, is_alive, until};
+use crate::common::{PATIENCE, Running, STOP_TIME_MAX, is_alive, until};
 use crate::promises::executable::Executable;
-use harness::process::Process;
 use perf::client::Connection;
-use std::path::Path;
 use std::process::Command;
 use std::time::Instant;
 
 const START: &str = "start --nodes 3 --listen 127.0.0.1:0";
 
 /// Starts the cluster, and connects to the addresses that its output has after `mark`.
-fn start(command: Command, log: &Path, mark: &str) -> (Process, Vec<Connection>) {
-    let mut process = Process::start(command, "the cluster", log, false).unwrap();
-    let addresses = until("the cluster to be ready", || {
-        assert_eq!(process.ended().unwrap(), None, "{}", process.tail());
-        Some(std::fs::read_to_string(log).unwrap().split_once(mark)?.1.split_once('"')?.0.to_owned())
-    });
+fn start(command: Command, mark: &str) -> (Running, Vec<Connection>) {
+    let process = Running::spawn(command, 0, 0);
+    let addresses = process
+        .wait_for("the cluster to be ready", || Some(process.log().split_once(mark)?.1.split_once('"')?.0.to_owned()));
     let connect = |address: &str| Connection::open(address.parse().unwrap(), PATIENCE).unwrap();
     (process, addresses.split(',').map(connect).collect())
 }
@@ -26,23 +22,23 @@ fn start(command: Command, log: &Path, mark: &str) -> (Process, Vec<Connection>)
 fn three_nodes_keep_their_records_over_a_restart() {
     let folder = tempfile::tempdir().unwrap();
     let data = folder.path().join("data");
-    let run = |log: &str| start(command(START, &data), &folder.path().join(log), "cluster is ready bootstrap=\"");
-    let (mut cluster, mut nodes) = run("first");
+    let run = || start(command(START, &data), "cluster is ready bootstrap=\"");
+    let (mut cluster, mut nodes) = run();
     assert_eq!(create_topic(&mut nodes[0]).isr_nodes.len(), 3);
     write(&mut nodes, b"a");
     let broker = nodes[0].stream().peer_addr().unwrap().to_string();
     let raised = Executable::current().run(&["cluster", "upgrade-quorum", "-b", &broker]);
     assert!(raised.out.contains("Raised kraft.version"), "{}", raised.log);
     let began = Instant::now();
-    assert!(cluster.stop().unwrap().success());
-    assert!(began.elapsed() < STOP_TIME_MAX, "{}", cluster.tail());
+    cluster.stop();
+    assert!(began.elapsed() < STOP_TIME_MAX);
 
     std::fs::remove_file(data.join("node-2/namespace")).unwrap();
     assert_refused("replace-device", &data, "holds several nodes");
     assert_succeeds("replace-device", &data.join("node-2"));
-    let (mut cluster, mut nodes) = run("second");
+    let (mut cluster, mut nodes) = run();
     assert_eq!(values(write(&mut nodes, b"b")), [b"a", b"b"]);
-    assert!(cluster.stop().unwrap().success());
+    cluster.stop();
 
     assert_refused("start --listen 127.0.0.1:0", &data, "start it with --nodes 3");
     assert_refused("start --listen 127.0.0.1:0 --nodes 2", &data, "start it with --nodes 3");
@@ -56,12 +52,12 @@ fn a_temporary_cluster_leaves_nothing_behind_when_it_is_killed() {
     let temporary = folder.path().join("tmp");
     let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
     command.args(["start", "--nodes", "3", "--ephemeral"]).env("TMPDIR", &temporary).current_dir(folder.path());
-    let (mut cluster, mut nodes) = start(command, &folder.path().join("log"), "{\"bootstrap\":\"");
+    let (cluster, mut nodes) = start(command, "{\"bootstrap\":\"");
     assert_eq!(create_topic(&mut nodes[2]).isr_nodes.len(), 3);
     assert_eq!(metadata(&mut nodes[2]).brokers.len(), 3);
     assert_eq!(values(write(&mut nodes, b"a")), [b"a"]);
-    let processes = harness::usage::tree(cluster.id()).unwrap();
-    cluster.kill().unwrap();
+    let processes = cluster.process.pids().unwrap();
+    cluster.process.begin_kill().unwrap();
     until("the end of all nodes", || (!processes.iter().copied().any(is_alive)).then_some(()));
     assert_eq!(std::fs::read_dir(temporary).unwrap().count(), 0);
     assert!(!folder.path().join("pollux-data").exists());

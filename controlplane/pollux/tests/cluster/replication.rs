@@ -2,10 +2,9 @@
 
 use super::{CLUSTER_ID, TOPIC, assert_succeeds, create_topic, flags, partition, values, write};
 use crate::common::records::one_record;
-use crate::common::{PATIENCE, Running, is_alive, signal, until};
+use crate::common::{PATIENCE, Running, until};
 use harness::free_ports;
 use perf::client::Connection;
-use rustix::process::Signal;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::Command;
@@ -62,13 +61,6 @@ pub(super) fn format_voters(folder: &std::path::Path) -> Vec<Voter> {
     (1..).zip(&controllers).map(format_one).collect()
 }
 
-pub(super) fn kill(node: Running) {
-    let children = ["dataplane", "controlplane"].map(|part| node.part(part).unwrap());
-    signal(node.child.id(), Signal::STOP);
-    children.into_iter().for_each(|pid| signal(pid, Signal::KILL));
-    until("the end of a node", || (!children.into_iter().any(is_alive)).then_some(()));
-}
-
 /// Gives the partition these replicas, and waits until they are in sync.
 pub(super) fn reassign(node: &mut Connection, replicas: &[i32]) {
     let partitions = vec![ReassignablePartition { replicas: Some(replicas.to_vec()), ..Default::default() }];
@@ -115,7 +107,7 @@ fn records_outlive_their_leader_and_its_disk() {
     write(&mut clients, b"a");
 
     clients.remove(leader);
-    kill(nodes.remove(leader));
+    nodes.remove(leader).kill();
     let successor = write(&mut clients, b"b");
     assert_eq!(values(successor), [b"a", b"b"]);
     let end = successor.call(7, &harness::topics::end_offsets(TOPIC, 1)).unwrap().topics[0].partitions[0].offset;
@@ -135,5 +127,5 @@ fn records_outlive_their_leader_and_its_disk() {
     check_metrics_of_controller(&voters[usize::from(leader == 0)], &nodes[0]);
     let quorum = super::describe_quorum(&mut wiped.client());
     assert_eq!(quorum.observers.iter().map(|one| one.replica_id).collect::<Vec<_>>(), [leader as i32 + 1]);
-    nodes.into_iter().chain([wiped]).for_each(kill);
+    nodes.into_iter().chain([wiped]).for_each(|mut node| node.kill());
 }

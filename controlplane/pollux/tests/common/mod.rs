@@ -2,17 +2,20 @@
 
 pub mod records;
 
+pub use harness::process::is_alive;
+
+use harness::cluster::Product;
 use harness::topics::prepare_topic;
+use harness::{NodeProcess, scratch_folder};
 use perf::client::Connection;
 use perf::producer_test::produce_one_by_one;
-use rustix::process::{Pid, Signal, kill_process};
-use std::fs;
+use rustix::process::Signal;
+use std::borrow::BorrowMut;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant};
+use std::path::Path;
+use std::process::{Command, ExitStatus};
+use std::time::Duration;
 
 pub const PATIENCE: Duration = Duration::from_secs(60);
 /// `docker stop` kills a node that takes longer.
@@ -28,14 +31,7 @@ pub fn until<T>(what: &str, look: impl FnMut() -> Option<T>) -> T {
 /// Like `until`, with another timeout.
 #[track_caller]
 pub fn until_within<T>(patience: Duration, what: &str, mut look: impl FnMut() -> Option<T>) -> T {
-    let start = Instant::now();
-    loop {
-        if let Some(found) = look() {
-            return found;
-        }
-        assert!(start.elapsed() < patience, "waited too long for {what}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
+    passed(harness::wait::until(what, patience, || Ok(look())))
 }
 
 pub fn ports() -> (u16, u16) {
@@ -53,12 +49,12 @@ pub fn http_get(port: u16, path: &str) -> Option<String> {
     Some(answer)
 }
 
-/// A running `pollux start`.
+/// A node of the harness with its ports. Its methods panic where the harness returns an error.
 pub struct Running {
-    pub child: Child,
+    pub process: NodeProcess,
     pub port: u16,
     pub metrics: u16,
-    log: PathBuf,
+    _log_folder: tempfile::TempDir,
 }
 
 impl Running {
@@ -103,17 +99,20 @@ impl Running {
             command.args(["--set", &format!("metrics=\"127.0.0.1:{metrics}\"")]);
         }
         command.args(set.iter().flat_map(|setting| ["--set", setting]));
-        Running::spawn(command, data, port, metrics)
+        Running::spawn(command, port, metrics)
     }
 
-    /// Runs a whole command line. The log goes to a folder above `data`.
-    pub fn spawn(mut command: Command, data: &Path, port: u16, metrics: u16) -> Running {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let folder = data.ancestors().skip(1).find(|path| path.is_dir()).expect("the test's folder");
-        let log = folder.join(format!("log-{}", NEXT.fetch_add(1, Ordering::Relaxed)));
-        let file = fs::File::create(&log).expect("a log");
-        command.stdin(Stdio::null()).stdout(file.try_clone().expect("a log")).stderr(file);
-        Running { child: command.spawn().expect("it starts"), port, metrics, log }
+    /// Runs a whole command line, which names these ports.
+    pub fn spawn(mut command: impl BorrowMut<Command>, port: u16, metrics: u16) -> Running {
+        let folder = passed(scratch_folder("log"));
+        let process = passed(NodeProcess::launch(command.borrow_mut(), Product::Pollux, &folder.path().join("log")));
+        Running { process, port, metrics, _log_folder: folder }
+    }
+
+    /// Like `until`, but fails at once if the node ends.
+    #[track_caller]
+    pub fn wait_for<T>(&self, what: &str, look: impl FnMut() -> Option<T>) -> T {
+        passed(self.process.wait_for(what, PATIENCE, look))
     }
 
     pub fn ready(self) -> Running {
@@ -123,11 +122,13 @@ impl Running {
 
     /// Waits until an ephemeral node has printed its address.
     pub fn wait_for_address(&self) {
-        until("the address", || self.log().find("{\"bootstrap\""));
+        self.wait_for("the address", || self.log().find("{\"bootstrap\""));
     }
 
     pub fn wait_ready(&self) {
-        until("the node to be ready", || self.http("/ready").filter(|answer| answer.starts_with("HTTP/1.1 200")));
+        self.wait_for("the node to be ready", || {
+            self.http("/ready").filter(|answer| answer.starts_with("HTTP/1.1 200"))
+        });
     }
 
     pub fn address(&self) -> SocketAddr {
@@ -156,15 +157,12 @@ impl Running {
     }
 
     pub fn log(&self) -> String {
-        fs::read_to_string(&self.log).unwrap_or_default()
+        self.process.logged().unwrap_or_default()
     }
 
     /// The process id of the child that runs this subcommand.
     pub fn part(&self, subcommand: &str) -> Option<u32> {
-        children(self.child.id()).into_iter().find(|pid| {
-            let words = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-            words.split(|byte| *byte == 0).nth(1) == Some(subcommand.as_bytes())
-        })
+        self.process.child(subcommand).ok()
     }
 
     /// Produces and consumes records of 1 KiB for a moment.
@@ -175,45 +173,54 @@ impl Running {
         produce_one_by_one(self.address(), &words).expect("the load runs");
     }
 
-    pub fn wait_end(&mut self) -> ExitStatus {
-        until("the end of the node", || self.child.try_wait().expect("the exit status of a child"))
+    /// Kills a supervised process, which then restarts. Returns its id.
+    #[track_caller]
+    pub fn kill_part(&self, subcommand: &str) -> u32 {
+        passed(self.process.kill_child(subcommand))
     }
 
-    /// Stops the node with SIGTERM and waits for its end.
+    /// Waits for an end that the test has begun through `process`.
+    #[track_caller]
+    pub fn wait_end(&mut self) {
+        passed(self.process.wait_for_end());
+    }
+
+    /// Waits until the node ends by itself with an error, and returns its exit code.
+    #[track_caller]
+    pub fn wait_for_failure(&mut self) -> i32 {
+        passed(self.process.wait_for_failure())
+    }
+
+    /// Sends SIGTERM, and waits for a clean end.
+    #[track_caller]
     pub fn stop(&mut self) -> ExitStatus {
-        signal(self.child.id(), Signal::TERM);
-        self.wait_end()
+        passed(self.process.stop())
+    }
+
+    /// Sends SIGKILL to all processes, and waits for their end.
+    #[track_caller]
+    pub fn kill(&mut self) {
+        passed(self.process.kill());
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        if let Ok(None) = self.child.try_wait() {
-            // Its children end with it.
-            let _ = self.child.kill();
-            let _ = self.child.wait();
-        }
         if std::thread::panicking() {
             eprintln!("{}", self.log());
         }
     }
 }
 
-pub fn signal(pid: u32, signal: Signal) {
-    let pid = Pid::from_raw(pid as i32).expect("a process id");
-    kill_process(pid, signal).expect("the process belongs to this user");
-}
-
-pub fn is_alive(pid: u32) -> bool {
-    let state = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    state.rsplit_once(')').is_some_and(|(_, rest)| !rest.trim_start().starts_with('Z'))
-}
-
-fn children(pid: u32) -> Vec<u32> {
-    let mut found = Vec::new();
-    for task in fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten() {
-        let text = fs::read_to_string(task.path().join("children")).unwrap_or_default();
-        found.extend(text.split_whitespace().filter_map(|word| word.parse::<u32>().ok()));
+/// Unlike `unwrap`, this keeps the lines of a log readable.
+#[track_caller]
+fn passed<T>(result: harness::Result<T>) -> T {
+    match result {
+        Ok(value) => value,
+        Err(fault) => panic!("{fault}"),
     }
-    found
+}
+
+pub fn signal(pid: u32, signal: Signal) {
+    harness::process::signal(pid, signal).expect("the process belongs to this user");
 }

@@ -1,34 +1,19 @@
 //! Writes single records to a topic and reads them back.
 
+pub use harness::produce::one_record;
+
 use super::until;
-use base::WallMillis;
-use batch::{BatchBuilder, Batches, Records};
+use batch::{Batches, Records};
+use harness::topics;
 use perf::client::{Connection, fetch_request};
-use std::time::{Duration, UNIX_EPOCH};
-use wire::messages::CreateTopicsRequest;
-use wire::messages::create_topics_request::CreatableTopic;
-use wire::{ErrorCode, KafkaString};
+use std::time::Duration;
+use wire::ErrorCode;
 
 /// Maximum bytes of a fetch.
 const FETCH_MAX: i32 = 1 << 20;
 
 pub fn create_topic(node: &mut Connection, topic: &str, partitions: i32) {
-    let topic = CreatableTopic {
-        name: KafkaString::from(topic),
-        num_partitions: partitions,
-        replication_factor: 1,
-        ..Default::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
-    assert_eq!(node.call(7, &request).expect("answered").topics[0].error_code, 0);
-}
-
-/// A batch of one record.
-pub fn one_record(value: &[u8]) -> Vec<u8> {
-    let mut builder = BatchBuilder::new();
-    let wall = UNIX_EPOCH.elapsed().expect("a clock past 1970").as_millis() as i64;
-    builder.append(WallMillis(wall), None, Some(value), &[]);
-    builder.build()
+    topics::create(node, &topics::creation(topic, partitions, &[])).expect("a new topic");
 }
 
 /// A client tries again after other errors. A node may not lead its partitions right after a start.

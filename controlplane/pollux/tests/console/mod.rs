@@ -23,7 +23,7 @@ const SMALL_NODE: &str = "start --ephemeral --console --set cores=1 --set offset
 fn run(folder: &Path, line: &str) -> Running {
     let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
     command.args(line.split(' ')).current_dir(folder).env("TMPDIR", folder).env("NODE_SECRET", "canary");
-    Running::spawn(command, &folder.join("data"), 0, 0)
+    Running::spawn(command, 0, 0)
 }
 
 /// A field of the line that a process prints when it is ready.
@@ -40,7 +40,7 @@ fn visit(process: &Running) -> Visitor {
 #[track_caller]
 fn assert_refused(folder: &Path, line: &str, reason: &str) {
     let mut process = run(folder, line);
-    assert_eq!(process.wait_end().code(), Some(78), "{line}");
+    assert_eq!(process.wait_for_failure(), 78, "{line}");
     assert!(process.log().contains(reason), "{line}");
 }
 

@@ -2,10 +2,9 @@
 
 use super::{parse, series};
 use crate::common::records::{create_topic, one_record};
-use crate::common::{PATIENCE, Running, signal, until};
+use crate::common::{PATIENCE, Running, until};
 use harness::topics::{creation, end_offsets};
 use perf::client::{Connection, fetch_request, produce_request};
-use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use wire::messages::metadata_request::MetadataRequestTopic;
@@ -65,6 +64,6 @@ fn errors_are_counted_by_api_and_outlive_the_control_plane() {
     assert!(!page.contains("secret"));
     assert_eq!(samples["pollux_topics_omitted"], 1.0);
 
-    signal(node.part("controlplane").unwrap(), Signal::KILL);
+    node.kill_part("controlplane");
     assert_eq!(series(&parse(&node.metrics()), "api_errors_total"), expected);
 }

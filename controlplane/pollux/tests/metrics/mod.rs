@@ -6,7 +6,6 @@ mod topics;
 use crate::common;
 
 use common::*;
-use rustix::process::Signal;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The values by name and labels.
@@ -148,8 +147,7 @@ fn metrics_are_valid_and_have_values() {
     assert!(samples["pollux_controlplane_contact_age_seconds"] < 30.0);
 
     // Without the control plane, the port serves the data plane's metrics.
-    let controlplane = node.part("controlplane").expect("it runs");
-    signal(controlplane, Signal::KILL);
+    node.kill_part("controlplane");
     until("the page without a control plane", || {
         let samples = parse(&node.metrics());
         let alone = samples["pollux_controlplane_up"] == 0.0;
@@ -159,5 +157,5 @@ fn metrics_are_valid_and_have_values() {
     });
     until("its return", || (parse(&node.metrics())["pollux_controlplane_up"] == 1.0).then_some(()));
     until("readiness", || node.http("/ready").filter(|answer| answer.starts_with("HTTP/1.1 200")));
-    assert!(node.stop().success());
+    node.stop();
 }

@@ -137,7 +137,7 @@ fn topics_have_exact_traffic_and_sizes_until_they_are_deleted() {
     let without_answer = usage(&node);
     signal(dataplane, Signal::CONT);
     assert_eq!(without_answer, expected);
-    signal(node.part("controlplane").unwrap(), Signal::KILL);
+    node.kill_part("controlplane");
     node.wait_ready();
     for topic in ["plain", "zipped"] {
         delete_topic(node.address(), topic).unwrap();

@@ -1,14 +1,9 @@
 //! Runs an executable of Pollux, which may be that of another release.
 
-use crate::common::{PATIENCE, http_get, is_alive, ports, signal, until};
-use perf::client::Connection;
-use rustix::process::Signal;
+use crate::common::{Running, ports};
 use std::ffi::OsStr;
-use std::fs;
-use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use tempfile::NamedTempFile;
+use std::process::{Command, Stdio};
 
 /// Every release knows these settings. They keep a node small, and let nothing in a stored directory expire.
 const SETTINGS: [&str; 10] = [
@@ -79,9 +74,8 @@ impl Executable {
     }
 
     /// Starts `start`, `dataplane` or `controlplane`, and does not wait for it.
-    pub fn spawn(&self, words: &[&str], data: &Path, cores: usize) -> Node {
+    pub fn spawn(&self, words: &[&str], data: &Path, cores: usize) -> Running {
         let (port, metrics) = ports();
-        let output = NamedTempFile::new().expect("a file");
         let mut command = self.command(words);
         command.arg("--data").arg(data).args(["--listen", &format!("127.0.0.1:{port}")]);
         command.args(["--set", &format!("metrics=\"127.0.0.1:{metrics}\""), "--set", &format!("cores={cores}")]);
@@ -91,80 +85,11 @@ impl Executable {
             command.args(["--set", &format!("tier.layout={layout}")]);
             command.args(TIER_SETTINGS.iter().flat_map(|setting| ["--set", setting]));
         }
-        let file = || output.as_file().try_clone().expect("a descriptor");
-        let child = command.stdout(file()).stderr(file()).spawn().expect("it starts");
-        Node { child, port, metrics, output }
+        Running::spawn(command, port, metrics)
     }
 
     /// Starts a node, and waits until it is ready.
-    pub fn start(&self, data: &Path, cores: usize) -> Node {
-        let mut node = self.spawn(&["start"], data, cores);
-        until("the node to be ready", || {
-            assert!(node.child.try_wait().expect("a status").is_none(), "the node has ended");
-            node.http("/ready").filter(|response| response.starts_with("HTTP/1.1 200"))
-        });
-        node
-    }
-}
-
-pub struct Node {
-    child: Child,
-    port: u16,
-    metrics: u16,
-    output: NamedTempFile,
-}
-
-impl Node {
-    pub fn address(&self) -> SocketAddr {
-        (Ipv4Addr::LOCALHOST, self.port).into()
-    }
-
-    pub fn client(&self) -> Connection {
-        Connection::open(self.address(), PATIENCE).expect("it accepts")
-    }
-
-    /// A whole HTTP response of the metrics port.
-    pub fn http(&self, path: &str) -> Option<String> {
-        http_get(self.metrics, path)
-    }
-
-    /// The standard output and the log.
-    pub fn output(&self) -> String {
-        fs::read_to_string(self.output.path()).expect("text")
-    }
-
-    /// Waits for the end, and returns the exit code.
-    pub fn wait(&mut self) -> Option<i32> {
-        until("the end of the node", || self.child.try_wait().expect("a status")).code()
-    }
-
-    pub fn stop(&mut self) -> Option<i32> {
-        signal(self.child.id(), Signal::TERM);
-        self.wait()
-    }
-
-    /// Sends SIGKILL to all processes.
-    pub fn kill(&mut self) {
-        let supervisor = self.child.id();
-        // Otherwise it would restart its children, or they would see its end and stop cleanly.
-        signal(supervisor, Signal::STOP);
-        let threads = fs::read_dir(format!("/proc/{supervisor}/task")).expect("it runs").flatten();
-        let lists: Vec<String> = threads.filter_map(|it| fs::read_to_string(it.path().join("children")).ok()).collect();
-        let children: Vec<u32> = lists.iter().flat_map(|list| list.split_whitespace()).flat_map(str::parse).collect();
-        assert!(matches!(children.len(), 2 | 3), "two planes, and perhaps the tier process");
-        children.iter().for_each(|child| signal(*child, Signal::KILL));
-        until("the end of the children", || children.iter().all(|child| !is_alive(*child)).then_some(()));
-        signal(supervisor, Signal::KILL);
-        self.wait();
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        // The children end with it.
-        let _has_ended = self.child.kill().and_then(|()| self.child.wait());
-        if std::thread::panicking() {
-            eprintln!("{}", self.output());
-        }
+    pub fn start(&self, data: &Path, cores: usize) -> Running {
+        self.spawn(&["start"], data, cores).ready()
     }
 }

@@ -1,6 +1,6 @@
 //! The data directories that releases have written (`tests/golden/data/README.md`).
 
-use super::executable::Node;
+use crate::common::Running;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
@@ -19,9 +19,9 @@ pub enum Ending {
 
 impl Ending {
     /// Ends a node in this way.
-    pub fn end(self, node: &mut Node) {
+    pub fn end(self, node: &mut Running) {
         match self {
-            Ending::Stopped | Ending::FullStopped => assert_eq!(node.stop(), Some(0)),
+            Ending::Stopped | Ending::FullStopped => _ = node.stop(),
             Ending::Killed | Ending::FullKilled => node.kill(),
         }
     }

@@ -22,7 +22,7 @@ fn killed_directory(pollux: &Executable) -> TempDir {
     // With this one, the metadata log gets a snapshot.
     prepare_topic(node.address(), "wide", 40, &[]).expect("created");
     until("a snapshot", || latest_snapshot(data.path()));
-    assert_eq!(node.stop(), Some(0));
+    node.stop();
     let mut node = pollux.start(data.path(), 1);
     delete_topic(node.address(), "reused").expect("deleted");
     for topic in ["old", "reused", "young"] {

@@ -81,20 +81,20 @@ fn no_secret_is_shown_and_all_files_are_private() {
     let (port, metrics) = ports();
     let mut command = pollux(folder, &format!("start {options} {ADD_ADMIN} --listen {port} --set metrics={metrics}"));
     command.env("POLLUX_LOG", "trace");
-    let mut node = Running::spawn(command, &data, port, metrics).ready();
+    let mut node = Running::spawn(command, port, metrics).ready();
 
     assert!(log_in(node.address(), "canary-mistyped").is_none());
     let mut admin = log_in(node.address(), PASSWORD).unwrap();
     change_and_describe(&mut admin);
     create_topic(&mut admin, "t", 1);
-    for pid in [node.child.id(), node.part("dataplane").unwrap(), node.part("controlplane").unwrap()] {
+    for pid in [node.process.id(), node.part("dataplane").unwrap(), node.part("controlplane").unwrap()] {
         assert_clean(&fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap());
     }
     let page = node.metrics();
     assert!(page.contains(r#"_expiry_timestamp_seconds{listener="CLIENTS",store="key",subject="CN=node,O=Pollux","#));
     assert_clean(&page);
     assert_private(&data);
-    assert!(node.stop().success());
+    node.stop();
 
     assert!(node.log().contains("--add-scram is ignored"));
     assert_clean(&node.log());

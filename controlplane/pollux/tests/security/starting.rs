@@ -76,12 +76,12 @@ fn files_that_others_can_read_keep_their_mode_and_get_a_warning() {
     };
     assert_eq!(named(printed(folder, "doctor --config node.properties", 0)), [true, true, false, false]);
     open("data");
-    let mut node = Running::spawn(pollux(folder, "start --config node.properties"), &folder.join("data"), 0, 0);
+    let mut node = Running::spawn(pollux(folder, "start --config node.properties"), 0, 0);
     assert_eq!(
         named(until("the start", || Some(node.log()).filter(|log| log.contains(" ready")))),
         [true, true, true, false]
     );
-    assert!(node.stop().success());
+    node.stop();
     assert_eq!(folder.join("data/namespace").metadata().unwrap().permissions().mode() & 0o777, 0o755);
 }
 
@@ -94,11 +94,11 @@ fn temporary_nodes_stay_secured_and_are_audited_without_a_log() {
             format!("start --ephemeral --nodes {nodes} --config node.properties --set audit_log=audit {ADD_ADMIN}");
         let mut command = pollux(folder.path(), &line);
         command.env("POLLUX_LOG", "off");
-        let mut cluster = Running::spawn(command, &folder.path().join("data"), 0, 0);
+        let mut cluster = Running::spawn(command, 0, 0);
         let first = until("the address", || cluster.log().split(['"', ',']).nth(3)?.parse().ok());
         assert!(log_in(first, PASSWORD).is_some());
         assert!(log_in(first, "wrong").is_none());
-        assert!(cluster.stop().success());
+        cluster.stop();
         assert_eq!(cluster.log().lines().count(), 1);
         let lines = fs::read_to_string(folder.path().join(audit).join("dataplane.jsonl")).unwrap();
         let last: serde_json::Value = serde_json::from_str(lines.lines().last().unwrap()).unwrap();

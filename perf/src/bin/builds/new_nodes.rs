@@ -23,34 +23,53 @@ const ZEROES_STEP: usize = 4 << 20;
 /// The values of one figure by side, in the order of the rounds.
 type Values = [Vec<f64>; SIDES];
 
-/// Prints a table in Markdown. Returns whether the new executable is no worse than the old one.
+/// Prints a table in Markdown. Returns whether the new executable meets all requirements.
 pub fn compare(arguments: &Arguments) -> Result<bool> {
     println!("| figure | old | new | ratio | old against itself | required |\n|---|--:|--:|---|---|---|");
     // A first start fills the journal with zeroes, which an older executable may not do. So it has no requirement.
-    print_row("first start until ready, in ms", &in_turns(arguments, first_start)?, false)?;
+    print_row("first start until ready, in ms", &in_turns(arguments, first_start)?, Required::Nothing)?;
     let zeroing = spread(&(0..arguments.rounds).map(|_| plain_zeroes()).collect::<Result<Vec<_>>>()?);
     let zeroing = zeroing.ok_or("no round was measured")?;
     println!("| a plain writer fills a ring with zeroes, in ms | | {zeroing:.0} | | | |");
-    let mut holds = print_row("`--ephemeral` until ready, in ms", &in_turns(arguments, ephemeral_start)?, true)?;
-    holds &= print_row("resident memory of an idle node, in MiB", &idle_memory(arguments)?, true)?;
+    let mut holds =
+        print_row("`--ephemeral` until ready, in ms", &in_turns(arguments, ephemeral_start)?, Required::NoWorse)?;
+    holds &= print_row(
+        "resident memory of an idle node, in MiB",
+        &idle_memory(arguments)?,
+        Required::MibAtMost(perf::IDLE_MIB_MAX),
+    )?;
     // A node would inherit this CPU, so the figures in which it may use all CPUs come first.
     usage::pin_to(CLIENT_CORE)?;
-    holds &= print_row("p99 of a new node's first seconds, in ms", &in_turns(arguments, first_p99)?, true)?;
+    holds &=
+        print_row("p99 of a new node's first seconds, in ms", &in_turns(arguments, first_p99)?, Required::NoWorse)?;
     Ok(holds)
 }
 
-/// Returns false if the figure has a requirement and misses it.
-fn print_row(name: &'static str, [old, old_again, new]: &Values, is_required: bool) -> Result<bool> {
+#[derive(Clone, Copy)]
+enum Required {
+    Nothing,
+    /// The ratio of new to old stays within the noise.
+    NoWorse,
+    /// A limit for the new figure itself.
+    MibAtMost(u64),
+}
+
+/// Returns false if the figure misses its requirement.
+fn print_row(name: &'static str, [old, old_again, new]: &Values, required: Required) -> Result<bool> {
     let against_old = |values| Comparison::of_pairs(name, old, values).ok_or("no round was measured");
     let Comparison { reference, subject, ratio, .. } = against_old(new)?;
     let noise = against_old(old_again)?.ratio;
     let allowed = noise.max.max(1.0);
-    let holds = !is_required || ratio.median <= allowed;
-    let bold = if holds { "" } else { "**" };
-    let required = if is_required { format!("at most {allowed:.2}") } else { String::new() };
-    let medians = format!("{:.2} | {:.2}", reference.median, subject.median);
-    let change = format!("{bold}{:.2}{bold} ({:.2} to {:.2})", ratio.median, ratio.min, ratio.max);
-    println!("| {name} | {medians} | {change} | {noise:.2} | {required} |");
+    let (holds, limit) = match required {
+        Required::Nothing => (true, String::new()),
+        Required::NoWorse => (ratio.median <= allowed, format!("a ratio of at most {allowed:.2}")),
+        Required::MibAtMost(mib) => (subject.median <= mib as f64, format!("at most {mib} MiB")),
+    };
+    let remark = if holds { "" } else { ", **missed**" };
+    println!(
+        "| {name} | {:.2} | {:.2} | {ratio:.2} | {noise:.2} | {limit}{remark} |",
+        reference.median, subject.median
+    );
     Ok(holds)
 }
 
@@ -118,7 +137,7 @@ fn ephemeral_start(arguments: &Arguments, program: &Path) -> Result<f64> {
     let scratch = scratch_folder("ephemeral")?;
     let program = program.canonicalize()?;
     let began = Instant::now();
-    let (mut node, _) = NodeProcess::start_ephemeral(&program, &arguments.settings, &scratch.path().join("log"))?;
+    let (mut node, _) = NodeProcess::start_ephemeral(&program, 1, &arguments.settings, &scratch.path().join("log"))?;
     let millis = millis_since(began);
     node.stop()?;
     Ok(millis)

@@ -16,6 +16,15 @@ pub enum Required {
 }
 
 impl Required {
+    fn remark(self) -> String {
+        match self {
+            Required::Lower => "required: below 1".to_owned(),
+            Required::Higher => "required: above 1".to_owned(),
+            Required::NoLonger => format!("required: at most {SAME_TIME_RATIO_MAX}"),
+            Required::Nothing => "not judged".to_owned(),
+        }
+    }
+
     fn is_met_by(self, ratio: f64) -> bool {
         match self {
             Required::Lower => ratio < 1.0,
@@ -55,8 +64,8 @@ impl Figures {
         for Figure { name, required, values } in &self.0 {
             if let Some(row) = Comparison::of_pairs(name, kafka.values(name), values) {
                 let Comparison { reference, subject, ratio, .. } = row;
-                let remark = if *required == Required::Nothing { "  not judged" } else { "" };
-                println!("  {name:36} kafka {reference:.2}  pollux {subject:.2}  ratio {ratio:.3}{remark}");
+                let remark = required.remark();
+                println!("  {name:36} kafka {reference:.2}  pollux {subject:.2}  ratio {ratio:.3}  {remark}");
                 if !required.is_met_by(ratio.median) {
                     missed.push(format!("the ratio of \"{name}\" is {ratio:.3}"));
                 }

@@ -58,7 +58,7 @@ impl SlowEvents {
             if let Some((bound, _)) = counts.0.range(..UNBOUNDED).find(|(_, count)| **count == all) {
                 line += &format!(", the longest at most {bound:?}");
             }
-            println!("  {line}");
+            println!("  {line}; required: none");
             if slow > 0 {
                 missed.push(line);
             }

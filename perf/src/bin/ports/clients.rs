@@ -38,14 +38,14 @@ pub fn prepare_topics(node: SocketAddr) -> Result<()> {
     topics::prepare_topic(node, LARGE_TOPIC, 1, &[])?;
     topics::prepare_topic(node, SMALL_TOPIC, 1, &[("retention.bytes", "67108864"), ("segment.bytes", "16777216")])?;
     let mut connection = Connection::open(node, NODE_PATIENCE)?;
-    let request = one_record(LARGE_TOPIC, LARGE_BATCH)?;
+    let request = request_of(LARGE_TOPIC, LARGE_BATCH);
     (0..LARGE_BATCHES).try_for_each(|_| produce(&mut connection, &request))
 }
 
-fn one_record(topic: &str, bytes: usize) -> Result<ProduceRequest> {
+fn request_of(topic: &str, bytes: usize) -> ProduceRequest {
     let mut value = vec![0; bytes];
     Random::from_seed(1).fill(&mut value);
-    Ok(produce_request(topic, 0, one_record(&value).into(), -1, NODE_PATIENCE))
+    produce_request(topic, 0, one_record(&value).into(), -1, NODE_PATIENCE)
 }
 
 fn produce(connection: &mut Connection, request: &ProduceRequest) -> Result<()> {
@@ -103,7 +103,7 @@ fn consume_on_one(node: SocketAddr, time: Duration) -> Result<f64> {
 /// and only a timer repairs it. Returns the p50 and the p99 in milliseconds.
 pub fn produce_in_turn(node: SocketAddr, time: Duration) -> Result<[f64; 2]> {
     let mut connection = Connection::open(node, NODE_PATIENCE)?;
-    let request = one_record(SMALL_TOPIC, SMALL_RECORD)?;
+    let request = request_of(SMALL_TOPIC, SMALL_RECORD);
     let (mut latencies, began) = (Vec::new(), Instant::now());
     while began.elapsed() < time {
         let sent = Instant::now();

@@ -136,7 +136,7 @@ impl Scenario {
                     continue;
                 }
             };
-            println!("  {row}  {}: {bound}", if holds { "held" } else { "MISSED" });
+            println!("  {row}  {}, required: {bound}", if holds { "held" } else { "MISSED" });
             all_hold &= holds;
         }
         Ok(all_hold)

@@ -102,8 +102,10 @@ impl ColdReadOptions {
         let of_one_cpu: Vec<f64> = consumed.iter().map(|pass| in_mib(backlog_bytes) / pass.cpu_seconds).collect();
         let of_one_cpu = spread(&of_one_cpu).ok_or("no pair was measured")?;
         println!("  MiB for each second of the node's CPU time {of_one_cpu:.0}");
-        let finding =
-            format!("the consumer reaches {:.2} of the plain reader, at least {SPEED_RATIO_MIN}", speed.ratio);
+        let finding = format!(
+            "the consumer reaches {:.2} of the plain reader, required: at least {SPEED_RATIO_MIN}",
+            speed.ratio
+        );
         Ok(verdict(speed.ratio.median >= SPEED_RATIO_MIN, &finding))
     }
 

@@ -81,7 +81,10 @@ impl CompactedOptions {
         let done = rounds.saturating_sub(1);
         Ok(judge("the longest refusal in seconds", longest, REFUSAL_SECONDS_MAX)
             & verdict(rounds > rewrites, &format!("{done} of {rewrites} rewrites are complete"))
-            & verdict(commits.refused == 0, &format!("{} offset commits were refused", commits.refused))
+            & verdict(
+                commits.refused == 0,
+                &format!("{} offset commits were refused, required: none", commits.refused),
+            )
             & verdict(wrong_keys == 0, &format!("two consumers found {wrong_keys} wrong last values")))
     }
 

@@ -111,7 +111,8 @@ impl FillOptions {
         print_moments(&moments, held);
         let percent = 100.0 * in_mib(held) / mib as f64;
         let finding = format!(
-            "{:.1} MiB of records at the first refusal are {percent:.1} % of the namespace, at least {HELD_PERCENT_MIN}",
+            "{:.1} MiB of records at the first refusal are {percent:.1} % of the namespace, \
+             required: at least {HELD_PERCENT_MIN}",
             in_mib(held)
         );
         let holds = verdict(percent >= HELD_PERCENT_MIN, &finding);

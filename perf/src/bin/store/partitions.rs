@@ -79,7 +79,7 @@ impl PartitionsOptions {
         let starts = starts.ok_or("no start was measured")?;
         println!("  {starts}");
         let memory = pollux.idle_proportional_bytes as f64 / kafka.idle_proportional_bytes as f64;
-        Ok(verdict(memory < 1.0, &format!("the ratio of the idle memory is {memory:.3}, below 1"))
+        Ok(verdict(memory < 1.0, &format!("the ratio of the idle memory is {memory:.3}, required: below 1"))
             & judge("the ratio of the time until ready", starts.ratio.median, START_RATIO_MAX))
     }
 

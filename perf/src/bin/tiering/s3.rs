@@ -47,7 +47,9 @@ fn compare(setup: &Setup, store: &Seaweed) -> Result<bool> {
     let parallel = Comparison::of_pairs("parallel MB/s", &parallel, &consumer).ok_or("no pair has run")?;
     let holds = plain.ratio.median >= SPEED_RATIO_MIN;
     let verdict = if holds { "held" } else { "MISSED" };
-    println!("{plain}\n{parallel}\n{verdict}: the consumer must reach {SPEED_RATIO_MIN} of the plain download");
+    println!(
+        "{plain}\n{parallel}\n{verdict}: the consumer is required to reach {SPEED_RATIO_MIN} of the plain download"
+    );
     Ok(holds)
 }
 

@@ -214,7 +214,7 @@ fn report(results: &BTreeMap<Side, Vec<Commits>>) -> Vec<String> {
             let [subject, reference] =
                 [pollux, kafka].map(|side| results.get(&side).into_iter().flatten().map(figure).collect::<Vec<_>>());
             if let Some(row) = Comparison::of_pairs(name, &reference, &subject) {
-                println!("  {sides}{}: {row}", if is_judged { "" } else { " (not judged)" });
+                println!("  {sides}{}: {row}", if is_judged { " (required: better)" } else { " (not judged)" });
                 let is_better = if more_is_better { row.ratio.median > 1.0 } else { row.ratio.median < 1.0 };
                 if is_judged && !is_better {
                     missed.push(format!("{sides}: the ratio of {name} is {:.3}", row.ratio));

@@ -48,17 +48,24 @@ impl NodeProcess {
         NodeProcess::spawn(command, product, log, false)
     }
 
-    /// Runs `pollux start --ephemeral` with these settings. Returns as soon as the node has printed its address.
-    pub fn start_ephemeral(program: &Path, settings: &[String], log: &Path) -> Result<(NodeProcess, SocketAddr)> {
+    /// Runs `pollux start --ephemeral` with these settings. Returns the first address as soon as it is printed.
+    pub fn start_ephemeral(
+        program: &Path,
+        nodes: u16,
+        settings: &[String],
+        log: &Path,
+    ) -> Result<(NodeProcess, SocketAddr)> {
         let mut command = process::prefixed(&[], program.as_os_str());
         command.args(["start", "--ephemeral"]).args(settings.iter().flat_map(|setting| ["--set", setting]));
+        // The first releases do not know this option.
+        command.args((nodes != 1).then(|| format!("--nodes={nodes}")));
         let mut node = NodeProcess::spawn(&mut command, Product::Pollux, log, true)?;
         let mut line = String::new();
         BufReader::new(node.process.child().stdout.as_mut().ok_or("the output is piped")?).read_line(&mut line)?;
         let printed: serde_json::Value = serde_json::from_str(&line).unwrap_or_default();
         let address =
             printed["bootstrap"].as_str().ok_or_else(|| format!("no address in {line:?}:\n{}", node.tail()))?;
-        Ok((node, address.parse()?))
+        Ok((node, address.split_once(',').map_or(address, |(first, _)| first).parse()?))
     }
 
     fn spawn(command: &mut Command, product: Product, log: &Path, is_piped: bool) -> Result<NodeProcess> {
@@ -189,11 +196,14 @@ impl NodeProcess {
 impl NodeProcess {
     /// Sends a signal that begins a clean stop, and returns at once.
     pub fn begin_stop(&self, signal: Signal) -> Result<()> {
-        if !self.is_alive() {
-            return Ok(());
-        }
-        self.plan().is_stopped = true;
-        process::signal(self.id(), signal)
+        self.expect_stop();
+        if self.is_alive() { process::signal(self.id(), signal) } else { Ok(()) }
+    }
+
+    /// From now on, the node may stop cleanly. For example, a data plane without a supervisor stops with its control
+    /// plane.
+    pub fn expect_stop(&self) {
+        self.plan().is_stopped |= self.is_alive();
     }
 
     /// Sends SIGTERM, and waits for a clean end.

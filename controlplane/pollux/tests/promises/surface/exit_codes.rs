@@ -1,7 +1,8 @@
 //! The exit codes in situations that a test can bring about, and the constants for the others.
 
 use super::{Facts, repository};
-use crate::promises::executable::{Executable, Node};
+use crate::common::Running;
+use crate::promises::executable::Executable;
 use crate::promises::stored::{Ending, StoredDirectory};
 use nvme_tools::CheckStatus;
 use std::fs;
@@ -63,16 +64,16 @@ pub fn of_tools(pollux: &Executable, facts: &mut Facts) {
         let code = pollux.run(&command.split(' ').map(word_of).collect::<Vec<_>>()).code;
         facts.insert(format!("exit {code}: pollux {command}"));
     }
-    let code = pollux.spawn(&["start"], damaged.path(), 1).wait().expect("a code");
+    let code = pollux.spawn(&["start"], damaged.path(), 1).wait_for_failure();
     facts.insert(format!("exit {code}: pollux start --data DAMAGED"));
 }
 
 /// Stops the node.
-pub fn of_node(pollux: &Executable, node: &mut Node, data: &Path, facts: &mut Facts) {
-    let code = pollux.spawn(&["start"], data, 1).wait().expect("a code");
+pub fn of_node(pollux: &Executable, node: &mut Running, data: &Path, facts: &mut Facts) {
+    let code = pollux.spawn(&["start"], data, 1).wait_for_failure();
     facts.insert(format!("exit {code}: pollux start --data RUNNING"));
     let address = node.address().to_string();
     let code = pollux.run(&["perf", "produce", "--bootstrap-server", &address, "--topic", "missing"]).code;
     facts.insert(format!("exit {code}: pollux perf produce --topic MISSING"));
-    facts.insert(format!("exit {}: pollux start, after SIGTERM", node.stop().expect("a code")));
+    facts.insert(format!("exit {}: pollux start, after SIGTERM", node.stop().code().expect("a code")));
 }

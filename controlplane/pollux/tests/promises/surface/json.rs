@@ -1,8 +1,8 @@
 //! The keys of all JSON output with their types, and the values of the keys that have a fixed set of them.
 
 use super::{Facts, source};
-use crate::common::until;
-use crate::promises::executable::{Executable, Node};
+use crate::common::{Running, until};
+use crate::promises::executable::Executable;
 use crate::promises::stored::{Ending, StoredDirectory};
 use nvme_format::journal::CommitKind;
 use nvme_format::superblock::{FlushMethod, MEDIA_FORMAT};
@@ -85,17 +85,19 @@ pub fn of_processes(pollux: &Executable, facts: &mut Facts) {
     let mut processes = commands.map(|(words, data)| (words.join(" "), pollux.spawn(words, data.path(), 1)));
     for (command, process) in &processes {
         let is_json = |line: &&str| line.starts_with('{') && line.ends_with('}');
-        let line = until("a line of JSON", || process.output().lines().find(is_json).map(parse));
+        let line = until("a line of JSON", || process.log().lines().find(is_json).map(parse));
         add(&format!("{command} "), &line, facts);
     }
+    let (_, dataplane) = &processes[0];
+    dataplane.process.expect_stop();
     for (command, process) in processes.iter_mut().rev() {
-        facts.insert(format!("exit {}: pollux {command}, after SIGTERM", process.stop().expect("a code")));
+        facts.insert(format!("exit {}: pollux {command}, after SIGTERM", process.stop().code().expect("a code")));
     }
     let refused = pollux.run(&["start", "--ephemeral", "--log-format=json", "--set=cores=x"]);
     add("log ", &parse(&refused.log), facts);
 }
 
-pub fn of_perf(pollux: &Executable, node: &Node, facts: &mut Facts) {
+pub fn of_perf(pollux: &Executable, node: &Running, facts: &mut Facts) {
     let (address, report) = (node.address().to_string(), tempfile::NamedTempFile::new().expect("a file"));
     let common =
         ["--bootstrap-server", &address, "--topic", "measured", "--json", report.path().to_str().expect("text")];

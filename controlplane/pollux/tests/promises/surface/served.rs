@@ -1,14 +1,14 @@
 //! What a running node serves: versions of APIs, and metrics.
 
 use super::Facts;
-use crate::common::until;
-use crate::promises::executable::{Executable, Node};
+use crate::common::{Running, until};
+use crate::promises::executable::Executable;
 use perf::client::api_versions_request;
 
 /// The values of these labels depend on the machine, or on the requests so far.
 const OPEN_LABELS: [&str; 5] = ["core", "api", "error", "topic", "group"];
 
-pub fn api_versions(node: &Node, facts: &mut Facts) {
+pub fn api_versions(node: &Running, facts: &mut Facts) {
     for api in node.client().call(3, &api_versions_request()).expect("a response").api_keys {
         let name = wire::ApiKey::ALL.iter().find(|known| known.code() == api.api_key).expect("an API of Kafka").name();
         facts.extend((api.min_version..=api.max_version).map(|version| format!("api {name} version {version:02}")));
@@ -25,7 +25,7 @@ pub fn tier_metrics(pollux: &Executable, facts: &mut Facts) {
 }
 
 /// The node must have served requests.
-pub fn metrics(node: &Node, facts: &mut Facts) {
+pub fn metrics(node: &Running, facts: &mut Facts) {
     let page = until("metrics", || node.http("/metrics").filter(|page| page.contains("pollux_controlplane_up 1")));
     let mut metric = "";
     for line in page.split_once("\r\n\r\n").expect("a body").1.lines() {

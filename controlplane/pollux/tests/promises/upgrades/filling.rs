@@ -3,16 +3,15 @@
 use super::contents::partitions;
 use super::requests::{GROUP_KEY, find_coordinator, produce};
 use super::workload::{BEGIN, Workload, stamp};
-use crate::common::{PATIENCE, until};
-use crate::promises::executable::Node;
+use crate::common::{PATIENCE, Running, until};
 use base::WallMillis;
 use batch::BatchBuilder;
+use harness::produce::{request_for_topics, topic_data};
 use harness::topics::prepare_topic;
-use perf::client::{Connection, produce_request};
+use perf::client::Connection;
 use wire::ErrorCode;
 use wire::messages::OffsetCommitRequest;
 use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 
 /// The smallest namespace, and prompt retention.
 pub const SMALL_NODE: [&str; 2] = ["size=\"64MiB\"", "log.retention.check.interval.ms=100"];
@@ -30,7 +29,7 @@ const GROUPS: u32 = 10;
 const SIZES: [usize; 4] = [200_000, 30_000, 4000, 200];
 
 /// Writes the state of each kind that the format has.
-pub fn write_state(node: &Node, format: u32) {
+pub fn write_state(node: &Running, format: u32) {
     Workload::before_filling(node, format);
     for (topic, partitions) in [(BULK, BULK_PARTITIONS), (WIDE, WIDE_PARTITIONS)] {
         prepare_topic(node.address(), topic, partitions, &[("retention.ms", "-1")]).expect("created");
@@ -48,7 +47,7 @@ pub fn write_state(node: &Node, format: u32) {
 }
 
 /// Fills all partitions, and then commits offsets until the node refuses those too.
-pub fn fill_completely(node: &Node) {
+pub fn fill_completely(node: &Running) {
     fill(node);
     let (mut client, mut group) = (node.client(), GROUPS);
     while commits(&mut client, &format!("group-{group}")) {
@@ -57,7 +56,7 @@ pub fn fill_completely(node: &Node) {
 }
 
 /// Writes to all partitions until each refuses a small batch.
-pub fn fill(node: &Node) {
+pub fn fill(node: &Running) {
     let mut client = node.client();
     for size in SIZES {
         let mut open = partitions(&mut client);
@@ -77,21 +76,10 @@ pub fn batch_of(size: usize) -> BatchBuilder {
 
 /// Sends a batch to each partition in one request. Returns those that had space for it.
 pub fn takers(node: &mut Connection, partitions: &[(String, i32)], batch: &[u8]) -> Vec<(String, i32)> {
-    let mut request = produce_request("", 0, batch.to_vec().into(), -1, PATIENCE);
-    let records = request.topic_data.remove(0).partition_data.remove(0).records;
-    for of_topic in partitions.chunk_by(|one, other| one.0 == other.0) {
-        let partition = |(_, index): &(String, i32)| PartitionProduceData {
-            index: *index,
-            records: records.clone(),
-            ..Default::default()
-        };
-        let partition_data = of_topic.iter().map(partition).collect();
-        request.topic_data.push(TopicProduceData {
-            name: of_topic[0].0.as_str().into(),
-            partition_data,
-            ..Default::default()
-        });
-    }
+    let topics = partitions
+        .chunk_by(|one, other| one.0 == other.0)
+        .map(|of_topic| topic_data(&of_topic[0].0, of_topic.iter().map(|(_, index)| (*index, batch.to_vec().into()))));
+    let request = request_for_topics(topics, PATIENCE);
     let mut takers = Vec::new();
     for topic in node.call(9, &request).expect("a response").responses {
         for partition in &topic.partition_responses {

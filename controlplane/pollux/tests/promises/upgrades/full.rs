@@ -4,8 +4,8 @@
 use super::assert_same;
 use super::contents::{partitions, summary};
 use super::filling::{BULK, EMPTY, SMALL_NODE, batch_of, commits, fill, fill_completely, takers, write_state};
-use crate::common::until;
-use crate::promises::executable::{Executable, Node};
+use crate::common::{Running, until};
+use crate::promises::executable::Executable;
 use crate::promises::stored::{Ending, StoredDirectory, copy_of};
 use base::BLOCK_SIZE;
 use harness::topics::{change_setting, delete_topic, prepare_topic};
@@ -39,14 +39,14 @@ impl FullDirectory {
         FullDirectory { data, expected }
     }
 
-    fn start(&self, cores: usize) -> Node {
+    fn start(&self, cores: usize) -> Running {
         let node = Executable::current().with(&SMALL_NODE).start(self.data.path(), cores);
         assert_same(&summary(&mut node.client()), &self.expected);
         node
     }
 
     /// The first run takes what space the start has gained, and is killed. The second one makes room.
-    fn assert_opens_twice(mut self, [first, second]: [usize; 2], make_room: fn(&Node)) {
+    fn assert_opens_twice(mut self, [first, second]: [usize; 2], make_room: fn(&Running)) {
         let mut node = self.start(first);
         fill(&node);
         self.expected = summary(&mut node.client());
@@ -54,20 +54,20 @@ impl FullDirectory {
         let mut node = self.start(second);
         make_room(&node);
         assert_takes_writes(&node);
-        assert_eq!(node.stop(), Some(0));
+        node.stop();
         assert_tool(self.data.path(), &["check"], 0);
     }
 }
 
-fn delete_bulk(node: &Node) {
+fn delete_bulk(node: &Running) {
     delete_topic(node.address(), BULK).expect("deleted");
 }
 
-fn expire_bulk(node: &Node) {
+fn expire_bulk(node: &Running) {
     change_setting(node.address(), BULK, "retention.ms", "1").expect("changed");
 }
 
-fn assert_takes_writes(node: &Node) {
+fn assert_takes_writes(node: &Running) {
     let (mut client, batch) = (node.client(), batch_of(20_000).build());
     let mut waiting = partitions(&mut client);
     waiting.retain(|(topic, _)| topic != BULK && topic != EMPTY);
@@ -161,7 +161,7 @@ fn the_tools_work_on_a_full_namespace_that_ran_with_several_cores() {
     assert!(matches!(&changed[..], [line] if line.starts_with("partition wide-0 ")), "{changed:?}");
     delete_bulk(&node);
     assert_takes_writes(&node);
-    assert_eq!(node.stop(), Some(0));
+    node.stop();
     assert_tool(&data, &["import", "empty-0", &segment], 0);
 }
 
@@ -177,7 +177,7 @@ fn a_namespace_starts_with_more_cores_than_it_was_formatted_for() {
     let mut node = pollux.start(data.path(), 16);
     assert_same(&summary(&mut node.client()), &expected);
     assert_takes_writes(&node);
-    assert_eq!(node.stop(), Some(0));
+    node.stop();
     assert!(assert_tool(data.path(), &["dump", "superblock"], 0).contains(" cores=16 "));
     assert_tool(data.path(), &["check"], 0);
 }

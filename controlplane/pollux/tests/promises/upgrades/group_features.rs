@@ -2,8 +2,8 @@
 
 use super::requests::{GROUP_KEY, find_coordinator, insist};
 use super::workload::IDEMPOTENT;
-use crate::common::until;
-use crate::promises::executable::{Executable, Node};
+use crate::common::{Running, until};
+use crate::promises::executable::Executable;
 use crate::promises::stored::{Ending, StoredDirectory};
 use perf::client::{Connection, api_versions_request};
 use wire::ErrorCode;
@@ -24,7 +24,7 @@ fn raise_features(client: &mut Connection) {
     insist(client, 2, &request, |response| response.error_code);
 }
 
-fn assert_metrics_count_the_group(node: &Node) {
+fn assert_metrics_count_the_group(node: &Running) {
     let page = until("metrics", || node.http("/metrics").filter(|page| page.contains("pollux_controlplane_up 1")));
     let value = |series: &str| -> f64 {
         let sample = page.lines().find_map(|line| line.strip_prefix(series)?.trim().parse().ok());
@@ -77,6 +77,6 @@ fn an_older_directory_serves_modern_groups_once_its_features_are_raised() {
             share.member_epoch = response.member_epoch;
             response.assignment.filter(|assignment| !assignment.topic_partitions.is_empty())
         });
-        assert_eq!(node.stop(), Some(0));
+        node.stop();
     }
 }

@@ -10,10 +10,10 @@ mod paged;
 mod requests;
 mod workload;
 
-use super::executable::{Executable, LAYOUTS, Node, store_folder};
+use super::executable::{Executable, LAYOUTS, store_folder};
 use super::stored::{Ending, StoredDirectory, copy_of};
 use crate::common::records::one_record;
-use crate::common::until;
+use crate::common::{Running, until};
 use batch::Batches;
 use nvme_format::superblock::MEDIA_FORMAT;
 use requests::{READ_UNCOMMITTED, fetch, init_producer, produce};
@@ -23,7 +23,7 @@ use workload::{IDEMPOTENT, OPEN, TIERING_FROM, TRANSACTIONS_FROM, Workload};
 const RAISED: &str = "raised the media format";
 
 /// Returns all that a node holds, after its open transaction has ended.
-fn settled_contents(node: &Node, format: u32) -> Vec<String> {
+fn settled_contents(node: &Running, format: u32) -> Vec<String> {
     let mut client = node.client();
     if format >= TRANSACTIONS_FROM {
         contents::abort_open_transaction(&mut client);
@@ -38,7 +38,7 @@ fn assert_same(found: &[String], expected: &[String]) {
 }
 
 /// Checks that the node knows the idempotent producer, and that it appends after the stored records.
-fn assert_work_goes_on(node: &Node) {
+fn assert_work_goes_on(node: &Running) {
     let mut client = node.client();
     let end = fetch(&mut client, IDEMPOTENT, 0, 0, READ_UNCOMMITTED).high_watermark;
     let stored = fetch(&mut client, IDEMPOTENT, 0, end - 1, READ_UNCOMMITTED).records.expect("records");
@@ -61,8 +61,8 @@ fn assert_opens_whole(stored: StoredDirectory) {
     let mut node = pollux.start(data.path(), 1);
     assert_same(&settled_contents(&node, stored.format), &stored.expected());
     assert_work_goes_on(&node);
-    assert_eq!(node.stop(), Some(0));
-    let (log, is_older) = (node.output(), stored.format < MEDIA_FORMAT);
+    node.stop();
+    let (log, is_older) = (node.log(), stored.format < MEDIA_FORMAT);
     let warning = format!("{RAISED} of the namespace from {} to {MEDIA_FORMAT}; there is no way back", stored.format);
     assert_eq!(log.contains(&warning), is_older, "{log}");
     assert_eq!(log.contains(RAISED), is_older, "{log}");
@@ -113,7 +113,7 @@ fn write_directory(
     }
     let mut node = release.start(data, cores);
     Workload::first_run(&node, format, aborts);
-    assert_eq!(node.stop(), Some(0));
+    node.stop();
     let mut node = release.start(data, cores);
     Workload::second_run(&node, format);
     let has_setting = |lines: &Vec<String>| lines.iter().any(|line| line.starts_with("setting of 1:"));
@@ -125,7 +125,7 @@ fn write_directory(
     let mut node = release.start(copy.path(), 1);
     let after = settled_contents(&node, format);
     assert_work_goes_on(&node);
-    assert_eq!(node.stop(), Some(0));
+    node.stop();
     let changing = ["partition", "transaction", "marker", "aborted"].map(|kind| format!("{kind} {OPEN}"));
     let stays = |line: &&String| !changing.iter().any(|start| line.starts_with(start));
     let [kept, written] = [&after, &before].map(|lines| lines.iter().filter(stays).cloned().collect::<Vec<_>>());

@@ -34,8 +34,8 @@ fn a_newer_format_is_named_and_left_alone() {
 
     let pollux = Executable::current();
     let mut node = pollux.spawn(&["start"], data.path(), 1);
-    assert_eq!(node.wait(), Some(65));
-    assert_named(&node.output());
+    assert_eq!(node.wait_for_failure(), 65);
+    assert_named(&node.log());
     let [path, segment, other] = ["", "segment", "other"].map(|name| data.path().join(name).display().to_string());
     let device = format!("device={:?}", namespace.display().to_string());
     for (words, code) in [

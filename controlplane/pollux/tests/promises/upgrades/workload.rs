@@ -2,8 +2,7 @@
 
 use super::requests::*;
 use super::{contents, paged};
-use crate::common::until;
-use crate::promises::executable::Node;
+use crate::common::{Running, until};
 use base::{ProducerEpoch, ProducerId, Sequence, WallMillis};
 use batch::{BatchBuilder, BatchProducer, Codec, HeaderView};
 use harness::topics::{change_setting, delete_topic, prepare_topic};
@@ -30,7 +29,7 @@ pub const BEGIN: i64 = 1_700_000_000_000;
 const FOR_EVER: &str = "9000000000000";
 
 pub struct Workload<'a> {
-    node: &'a Node,
+    node: &'a Running,
     client: Connection,
     /// The number of the last record. Each record has another value and timestamp.
     serial: i64,
@@ -38,7 +37,7 @@ pub struct Workload<'a> {
 
 impl Workload<'_> {
     /// The first run of a node. Its records are in checkpoints when the second run begins.
-    pub fn first_run(node: &Node, format: u32, aborts: usize) {
+    pub fn first_run(node: &Running, format: u32, aborts: usize) {
         let mut workload = Workload { node, client: node.client(), serial: 0 };
         workload.create("plain", 3, &[("max.message.bytes", "2000000")]);
         workload.create("with.settings_1", 2, &[("segment.ms", "5000"), ("retention.bytes", "123456789")]);
@@ -72,7 +71,7 @@ impl Workload<'_> {
     }
 
     /// After a kill, the changes of the second run are only in the journal.
-    pub fn second_run(node: &Node, format: u32) {
+    pub fn second_run(node: &Running, format: u32) {
         let mut workload = Workload { node, client: node.client(), serial: 1000 };
         delete_topic(node.address(), "deleted").expect("deleted");
         workload.create("late", 2, &[("message.timestamp.type", "LogAppendTime")]);
@@ -94,7 +93,7 @@ impl Workload<'_> {
     }
 
     /// Some state of each kind, for a namespace that is filled afterwards.
-    pub fn before_filling(node: &Node, format: u32) {
+    pub fn before_filling(node: &Running, format: u32) {
         let mut workload = Workload { node, client: node.client(), serial: 0 };
         workload.create("plain", 3, &[]);
         workload.commit_offsets("readers", 1);
