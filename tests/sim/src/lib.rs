@@ -12,9 +12,11 @@ mod cluster;
 mod conditions;
 mod dns;
 mod driver;
+mod feature;
 mod features;
 mod multi_node;
 mod node;
+mod part;
 mod port_network;
 mod processes;
 mod scenario;
@@ -22,8 +24,9 @@ mod single_node;
 mod trace;
 
 pub use driver::{
-    Campaign, ClusterOutcome, Feature, MISTAKES, MistakeSearch, Preset, play_seeds, run_cluster_seed, without_panic,
+    Campaign, ClusterOutcome, MISTAKES, MistakeSearch, Preset, play_seeds, run_cluster_seed, without_panic,
 };
+pub use feature::Feature;
 pub use multi_node::cluster_parts;
 pub use port_network::PortEvents;
 pub use single_node::fault_kinds::{FaultCounts, SimFault};

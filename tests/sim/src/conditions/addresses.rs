@@ -2,9 +2,9 @@
 
 use super::CONDITION_WEIGHT;
 use crate::dns::{FAILED_LOOKUPS, STALE_LOOKUPS, host_name};
-use crate::driver::{Part, Required};
 use crate::multi_node::fabric::addresses::{VACANT_ADDRESSES, WRONG_NODES};
 use crate::multi_node::{ClusterScenario, Faults, World, index_of};
+use crate::part::{Part, Required};
 use base::{Monotonic, NodeId, Random};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;

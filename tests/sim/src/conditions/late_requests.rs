@@ -1,9 +1,10 @@
 //! The network keeps single requests for many seconds. They arrive after their repetitions, and after later requests.
 
 use super::CONDITION_WEIGHT;
-use crate::driver::{Feature, Part, Required};
+use crate::feature::Feature;
 use crate::multi_node::fabric::holds::{LATE_FROM_CLIENTS, LATE_FROM_NODES, Traffic};
 use crate::multi_node::{ClusterScenario, Faults, World};
+use crate::part::{Part, Required};
 use base::Random;
 use std::time::Duration;
 use wire::ApiKey;

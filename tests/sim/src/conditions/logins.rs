@@ -3,9 +3,9 @@
 use super::permits::Permit;
 use super::permits::Verdict::{self, Admitted, Refused};
 use super::visitor::{Change, Rules, Terms, Visits};
-use crate::driver::{Part, Required};
 use crate::multi_node::security::{ITERATIONS, OPERATOR, SALT, Security, account, password_of};
 use crate::multi_node::{CONTROLLER_PORT, ClusterScenario};
+use crate::part::{Part, Required};
 use base::Random;
 use counters::Counter;
 use sasl::{Mechanism, ScramMechanism, salted_password};

@@ -3,10 +3,10 @@
 use super::greedy::{Appetite, Greedy, TOPIC};
 use super::operator::administer;
 use super::requests::creation;
-use crate::driver::{Part, Required};
 use crate::multi_node::probe::{PROBE_CLIENT_ID, Steered};
 use crate::multi_node::security::WORKER;
 use crate::multi_node::{ClusterScenario, World};
+use crate::part::{Part, Required};
 use base::Random;
 use std::time::Duration;
 use wire::messages::AlterClientQuotasRequest;

@@ -3,10 +3,10 @@
 use super::CONDITION_WEIGHT;
 use super::operator::{SuperUser, administer};
 use super::permits::{Permit, Verdict};
-use crate::driver::Part;
 use crate::multi_node::probe::{Call, Outcome, Probe, Sight, Steered};
 use crate::multi_node::{CONTROLLER_PORT, ClusterScenario, Faults, World, index_of};
 use crate::node::Node;
+use crate::part::Part;
 use base::{NodeId, Random};
 use counters::Counter;
 use std::collections::VecDeque;

@@ -1,9 +1,9 @@
 //! Many seeds together. A campaign proves nothing about a situation that never occurs, or about two features that
 //! never meet. So it fails then.
 
-use super::feature::Feature;
 use super::preset::Preset;
 use super::run::ClusterOutcome;
+use crate::feature::Feature;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::num::NonZeroUsize;

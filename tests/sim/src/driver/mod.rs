@@ -2,15 +2,12 @@
 //! one function takes all parts through the phases of a run.
 
 mod campaign;
-mod feature;
 mod mistakes;
-mod part;
+mod parts;
 mod preset;
 mod run;
 
 pub use campaign::{Campaign, play_seeds};
-pub use feature::{Feature, FeatureSet};
 pub use mistakes::{MISTAKES, MistakeSearch};
-pub use part::{Part, Required, WORKLOAD_WEIGHT};
 pub use preset::Preset;
 pub use run::{ClusterOutcome, run_cluster_seed, without_panic};

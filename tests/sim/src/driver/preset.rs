@@ -1,7 +1,7 @@
 //! Which features a seed has, on which nodes, and for how long it has faults.
 
-use super::feature::{Feature, FeatureSet};
-use super::part::{PARTS, PartKind};
+use super::parts::{PARTS, PartKind};
+use crate::feature::{Feature, FeatureSet};
 use crate::features::{transactions, voters};
 use crate::multi_node::{ClusterScenario, Restart, fault_names};
 use crate::scenario::{pick, stream};

@@ -1,9 +1,10 @@
 //! One run of any preset: the setup, work under faults, work without faults, and the audits.
 
-use super::feature::{Feature, FeatureSet};
-use super::part::{PARTS, Part};
+use super::parts::PARTS;
 use super::preset::Preset;
+use crate::feature::{Feature, FeatureSet};
 use crate::multi_node::{Faults, Machine, RETRANSMISSION_MAX, Restart, Weather, World, audit_replicas};
+use crate::part::Part;
 use crate::scenario::{pick, stream};
 use crate::trace::Trace;
 use base::Monotonic;

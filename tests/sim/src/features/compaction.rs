@@ -1,7 +1,7 @@
 //! A topic whose tombstones last only for a short time, and brokers that are away for longer.
 
-use crate::driver::{Part, Required};
 use crate::multi_node::{ClusterScenario, Faults, Machine, World};
+use crate::part::{Part, Required};
 use crate::scenario::fork;
 use base::{PartitionIndex, Random};
 use counters::Counter;

@@ -4,7 +4,7 @@ use super::fabric::{BROKER_PORT, CONTROLLER_PORT, Weather};
 use super::security::Security;
 use crate::cluster::{CLUSTER, DIRECTORY};
 use crate::dns::{first_address, host_name};
-use crate::driver::{Feature, FeatureSet};
+use crate::feature::{Feature, FeatureSet};
 use crate::node::{NodeIdentity, NodeOptions};
 use crate::scenario::{pick, small_store};
 use base::{BLOCK_SIZE, NodeId, Now, Random, Uuid};

@@ -2,6 +2,9 @@
 
 use base::Monotonic;
 
+/// A run has so many rounds of faults, healing and a check of all records.
+pub const ROUNDS: u64 = 2;
+
 /// A fault that the simulator can cause.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SimFault {
@@ -30,7 +33,7 @@ impl SimFault {
 
     /// Picks one fault for each round. Four seeds in a row have all kinds.
     pub fn of_seed(seed: u64) -> Vec<SimFault> {
-        (0..super::ROUNDS).map(|round| SimFault::ALL[((seed * super::ROUNDS + round) % 7) as usize]).collect()
+        (0..ROUNDS).map(|round| SimFault::ALL[((seed * ROUNDS + round) % 7) as usize]).collect()
     }
 }
 

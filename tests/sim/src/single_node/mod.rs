@@ -14,13 +14,10 @@ pub(crate) mod stats;
 pub(crate) mod times;
 pub(crate) mod wall_clock;
 
-use fault_kinds::SimFault;
+use fault_kinds::{ROUNDS, SimFault};
 use scenario::Scenario;
 use simulator::{SimOutcome, Simulator};
 use std::time::Duration;
-
-/// A run has so many rounds of faults, healing and a check of all records.
-const ROUNDS: u64 = 2;
 
 /// The simulated time and the number of faults that a run must have.
 pub const TIME_MIN: Duration = Duration::from_secs(60);

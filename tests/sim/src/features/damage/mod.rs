@@ -4,12 +4,14 @@ mod blocks;
 mod operator;
 mod plots;
 
-use crate::driver::{Feature, Part, Required, WORKLOAD_WEIGHT};
+use crate::feature::Feature;
 use crate::multi_node::{ClusterScenario, Faults, Machine, World, index_of};
+use crate::part::{Part, Required, WORKLOAD_WEIGHT};
 use base::{Monotonic, NodeId, PartitionId, Random, Uuid};
 use blocks::{damage_blocks, damage_journal, disk_of, remaining_damage};
 use counters::Counter;
 use nvme_tools::BlockKind;
+use plots::SHORT_TIME;
 use std::time::Duration;
 use workloads::tier::DOOMED;
 use workloads::{Checked, Operator, Participant, Violation, pick, some_time};
@@ -36,8 +38,6 @@ pub const REQUIRED: Required = Required {
 /// After the faults, the cluster has so many times `REPAIR_TIME` to find and repair all damage.
 const REPAIR_ROUNDS: u32 = 60;
 const REPAIR_TIME: Duration = Duration::from_secs(3);
-/// Enough for a few commits.
-const SHORT_TIME: Duration = Duration::from_millis(400);
 
 const COUNTED: [(Counter, &str); 4] = [
     (Counter::RepairPatchedBytes, "bytes patched"),
@@ -93,12 +93,11 @@ pub fn join(scenario: &mut ClusterScenario, mut random: Random) -> Box<dyn Part>
 
 impl Damage {
     /// Hits only a node whose data the cluster can do without.
-    fn cause_loss(&mut self, world: &mut World) -> Checked<()> {
+    fn cause_loss(&mut self, world: &mut World, loss: Loss) -> Checked<()> {
         if world.is_healthy() && first_damage(world)?.is_none() {
             world.on_repaired();
         }
         let wipeable = world.scenario.wipeable;
-        let loss = pick(&mut self.random, &self.losses);
         let mut nodes = world.scenario.brokers.clone();
         nodes.retain(|node| world.survives_loss(*node) && (loss != Loss::Everything || Some(*node) == wipeable));
         if nodes.is_empty() {
@@ -156,11 +155,12 @@ impl Part for Damage {
     }
 
     fn plot(&mut self, world: &mut World) -> Checked<()> {
+        let has_damage = world.scenario.has(Feature::Damage);
         match world.scenario.seed % 4 {
-            _ if !world.scenario.has(Feature::Damage) => self.cause_loss(world),
-            1 => plots::damage_last_copy(world, &mut self.random),
-            2 => plots::damage_two_replicas(world, &mut self.random),
-            _ => self.cause_loss(world),
+            1 if has_damage => plots::damage_last_copy(world, &mut self.random),
+            2 if has_damage => plots::damage_two_replicas(world, &mut self.random),
+            _ if world.scenario.has(Feature::LostDevices) => self.cause_loss(world, Loss::Device),
+            _ => self.cause_loss(world, Loss::Blocks(BlockKind::Records)),
         }
     }
 
@@ -171,7 +171,8 @@ impl Part for Damage {
 
     fn strike(&mut self, world: &mut World, faults: &mut Faults) -> Checked<()> {
         if self.random.chance(2, 3) {
-            self.cause_loss(world)?;
+            let loss = pick(&mut self.random, &self.losses);
+            self.cause_loss(world, loss)?;
         }
         let node = if self.random.chance(1, 2) {
             faults.aim_at_repair(world)?

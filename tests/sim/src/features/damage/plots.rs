@@ -1,6 +1,5 @@
 //! Damage to a partition that no client writes to, with which a seed can begin.
 
-use super::SHORT_TIME;
 use super::blocks::{damage_blocks, is_in_log};
 use crate::multi_node::{World, true_wall};
 use base::{NodeId, PartitionId, PartitionIndex, Random};
@@ -8,6 +7,8 @@ use std::time::Duration;
 use workloads::records::{Log, RecordTopic, append_errand};
 use workloads::{Checked, pick};
 
+/// Enough for a few commits.
+pub const SHORT_TIME: Duration = Duration::from_millis(400);
 const STAGED: Log = Log { topic: RecordTopic::Staged, index: 0 };
 
 /// Returns when a checkpoint has the records, so that their blocks are known.

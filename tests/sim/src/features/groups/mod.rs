@@ -2,8 +2,8 @@
 
 mod watcher;
 
-use crate::driver::{Part, Required, WORKLOAD_WEIGHT};
 use crate::multi_node::{ClusterScenario, Faults, Machine, World};
+use crate::part::{Part, Required, WORKLOAD_WEIGHT};
 use crate::scenario::fork;
 use base::{NodeId, Random};
 use std::time::Duration;

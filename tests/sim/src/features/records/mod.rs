@@ -2,8 +2,9 @@
 
 mod plots;
 
-use crate::driver::{Feature, Part, Required, WORKLOAD_WEIGHT};
+use crate::feature::Feature;
 use crate::multi_node::{ClusterScenario, Faults, World};
+use crate::part::{Part, Required, WORKLOAD_WEIGHT};
 use crate::scenario::fork;
 use base::Random;
 use plots::{Plot, Stage};

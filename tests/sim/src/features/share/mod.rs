@@ -2,8 +2,8 @@
 
 mod watcher;
 
-use crate::driver::{Part, Required, WORKLOAD_WEIGHT};
 use crate::multi_node::{ClusterScenario, Faults, World};
+use crate::part::{Part, Required, WORKLOAD_WEIGHT};
 use crate::scenario::fork;
 use base::{NodeId, PartitionId, PartitionIndex, Random};
 use counters::Counter;

@@ -2,8 +2,9 @@
 
 mod audit;
 
-use crate::driver::{Feature, Part, Required, WORKLOAD_WEIGHT};
+use crate::feature::Feature;
 use crate::multi_node::{ClusterScenario, Faults, Machine, TierTask, World, index_of};
+use crate::part::{Part, Required, WORKLOAD_WEIGHT};
 use crate::processes::{REQUEST_TIMEOUT, StoreTrouble};
 use crate::scenario::fork;
 use audit::{audit_store, read_catalog, tiered_logs, unfinished_work};

@@ -8,8 +8,9 @@ mod worn_ids;
 
 pub use lone_node::{lone_node, required_of_lone_node};
 
-use crate::driver::{Feature, Part, Required, WORKLOAD_WEIGHT};
+use crate::feature::Feature;
 use crate::multi_node::{ClusterScenario, Fault, Faults, World, true_wall};
+use crate::part::{Part, Required, WORKLOAD_WEIGHT};
 use crate::processes::LinkWatcher;
 use crate::scenario::fork;
 use base::{NodeId, Random};

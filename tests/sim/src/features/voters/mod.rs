@@ -2,8 +2,8 @@
 
 mod operator;
 
-use crate::driver::{Part, Required};
 use crate::multi_node::{ClusterScenario, Faults, World, node_ids};
+use crate::part::{Part, Required};
 use crate::scenario::fork;
 use base::{NodeId, Random};
 use operator::{Agenda, VoterOperator};

@@ -3,10 +3,9 @@
 use super::observer::Observer;
 use crate::node::Node;
 use base::Offset;
-use batch::{BatchView, Batches};
 use std::collections::BTreeMap;
 use workloads::records::{Ledger, Log, RecordTopic};
-use workloads::{Checked, Situations, Violation};
+use workloads::{Checked, Situations, Violation, compare_replicas};
 
 /// Checks that each replica has all records of the ledger, and that the replicas of each partition are equal.
 pub fn audit_replicas(brokers: &[&Node], observer: &mut Observer, ledger: &mut Ledger) -> Checked<()> {
@@ -30,37 +29,11 @@ pub fn audit_replicas(brokers: &[&Node], observer: &mut Observer, ledger: &mut L
                 let cleaned = ledger.audit(log, remote_end, bytes_of(node)).map_err(|Violation(what)| on_node(what))?;
                 situations.raise("records removed by the cleaner", cleaned);
             }
-            let others: BTreeMap<_, _> =
-                batches_from(start, bytes_of(next)).map(|one| (one.base_offset(), one)).collect();
-            for batch in batches_from(start, bytes_of(node)) {
-                let is_equal = others.get(&batch.base_offset()).map_or(is_compacted, |other| {
-                    batch.bytes() == other.bytes() || (is_compacted && have_same_origin(&batch, other))
-                });
-                if !is_equal {
-                    return Err(on_node(format!("the batch at {} differs from node {}", batch.base_offset(), next.0)));
-                }
-                situations.count("batches compared between replicas");
-            }
+            let compared = compare_replicas(bytes_of(node), bytes_of(next), start, is_compacted);
+            let compared = compared.map_err(|Violation(what)| on_node(format!("{what} from node {next}")))?;
+            situations.raise("batches compared between replicas", compared);
         }
     }
     observer.situations().add(&situations);
     Ok(())
-}
-
-fn batches_from(start: Offset, bytes: &[u8]) -> impl Iterator<Item = BatchView<'_>> {
-    let batches = Batches::new(bytes).map(|batch| batch.expect("an export has whole batches"));
-    batches.filter(move |batch| batch.last_offset() >= start)
-}
-
-/// Returns whether two cleaners can have made these from one batch.
-fn have_same_origin(one: &BatchView<'_>, other: &BatchView<'_>) -> bool {
-    let agree = one.records().into_iter().flatten().flatten().all(|record| {
-        let twin =
-            other.records().into_iter().flatten().flatten().find(|twin| twin.offset_delta == record.offset_delta);
-        twin.is_none_or(|twin| twin.key == record.key && twin.value == record.value)
-    });
-    agree
-        && one.last_offset() == other.last_offset()
-        && one.partition_leader_epoch() == other.partition_leader_epoch()
-        && one.producer() == other.producer()
 }

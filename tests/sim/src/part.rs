@@ -1,8 +1,6 @@
 //! How a feature joins a seed.
 
-use super::feature::{Feature, FeatureSet};
-use crate::multi_node::{ClusterScenario, Faults, World};
-use base::Random;
+use crate::multi_node::{Faults, World};
 use workloads::{Checked, Workload};
 
 /// The usual `Part::fault_weight` of a workload.
@@ -80,47 +78,3 @@ pub struct Required {
     pub usual: &'static [&'static str],
     pub rare: &'static [&'static str],
 }
-
-pub struct PartKind {
-    /// Names its stream of random numbers.
-    pub name: &'static str,
-    /// It joins each seed that has one of these.
-    pub features: &'static [Feature],
-    pub join: fn(&mut ClusterScenario, Random) -> Box<dyn Part>,
-    pub required: Required,
-}
-
-impl PartKind {
-    pub fn is_among(&self, features: &FeatureSet) -> bool {
-        self.features.iter().any(|feature| features.contains(feature))
-    }
-}
-
-macro_rules! part {
-    ($folder:ident::$module:ident: $($feature:ident),+) => {
-        PartKind {
-            name: stringify!($module),
-            features: &[$(Feature::$feature),+],
-            join: crate::$folder::$module::join,
-            required: crate::$folder::$module::REQUIRED,
-        }
-    };
-}
-
-/// In each phase, the parts act in this order.
-pub const PARTS: &[PartKind] = &[
-    part!(conditions::logins: Logins),
-    part!(conditions::acls: Acls),
-    part!(conditions::quotas: Quotas),
-    part!(conditions::full_namespaces: FullNamespaces),
-    part!(conditions::addresses: ChangingAddresses),
-    part!(conditions::late_requests: LateRequests),
-    part!(features::records: Records),
-    part!(features::compaction: Compaction),
-    part!(features::transactions: TransactionsV1, TransactionsV2),
-    part!(features::groups: ClassicGroups, ConsumerGroups, StreamsGroups),
-    part!(features::share: ShareGroups),
-    part!(features::voters: VoterChanges),
-    part!(features::damage: Damage, LostDevices),
-    part!(features::tier: Tiering),
-];
