@@ -36,7 +36,7 @@ pub fn pollux_perf(words: &[&str]) -> Result<String> {
 }
 
 /// Runs `pollux perf produce` with these arguments.
-pub fn produce(broker: SocketAddr, words: &[&str]) -> Result<ProduceSummary> {
+pub fn perf_produce(broker: SocketAddr, words: &[&str]) -> Result<ProduceSummary> {
     let broker = broker.to_string();
     let out = pollux_perf(&[&["produce", "--bootstrap-server", &broker], words].concat())?;
     ProduceSummary::find(&out).ok_or_else(|| format!("pollux perf printed no summary:\n{out}").into())
@@ -45,7 +45,7 @@ pub fn produce(broker: SocketAddr, words: &[&str]) -> Result<ProduceSummary> {
 /// The same, with records of 1 KiB that each have a request of their own.
 pub fn produce_one_by_one(broker: SocketAddr, words: &[&str]) -> Result<ProduceSummary> {
     let [one, two, three] = one_record_a_request(1024);
-    produce(broker, &[words, &["--command-property", &one, &two, &three]].concat())
+    perf_produce(broker, &[words, &["--command-property", &one, &two, &three]].concat())
 }
 
 /// Runs `kafka-producer-perf-test` with these arguments, in a JVM of its own with the options of Kafka's script.

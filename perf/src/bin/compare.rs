@@ -217,7 +217,7 @@ fn produce(broker: SocketAddr, topic: &str, load: Load, seconds: u64, kafkas_hig
         let mut words = vec!["--topic", topic, "--duration", &seconds, "--spin", "--connections", &connections];
         words.extend(["--record-size", &size, "--throughput", &rate, "--command-property", &in_flight, &memory]);
         words.extend(properties.iter().map(String::as_str));
-        producer_test::produce(broker, &words)
+        producer_test::perf_produce(broker, &words)
     };
     match load {
         Load::Highest { connections, size, in_flight } => ours(connections, size, -1.0, in_flight),
