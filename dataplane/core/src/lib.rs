@@ -8,6 +8,7 @@
 //! device.
 #![forbid(unsafe_code)]
 
+mod budget;
 mod clients;
 mod context;
 mod core_memory;

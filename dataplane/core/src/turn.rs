@@ -1,6 +1,7 @@
 //! The loop of one core. `Core::turn` is one turn, in the order that dataplane/README.md#the-loop explains. Every step
 //! has a budget. The loop gets its time, network and device from its caller, so the simulator runs the same loop.
 
+use crate::budget::{Budget, COMPLETIONS_A_STEP, JOBS_A_TURN, NET_OPERATIONS_A_TURN, RETURNS_A_TURN};
 use crate::clients::Clients;
 use crate::context::CoreContext;
 use crate::core_memory::CoreMemory;
@@ -13,7 +14,7 @@ use crate::storage::Storage;
 use crate::storage::device_requests::DeviceRequests;
 use crate::storage::following::FollowStep;
 use crate::usage_report::report_usage;
-use base::{Monotonic, Now, Offset, PartitionId, WallMillis};
+use base::{CoreId, Monotonic, Now, Offset, PartitionId, WallMillis};
 use counters::Counter;
 use handoff::Command;
 use net::{StreamEvent, Streams};
@@ -44,6 +45,7 @@ pub struct Core<S: Streams, N, O> {
 impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
     /// Runs one turn. Returns the work done, which is 0 if there was none.
     pub fn turn(&mut self, now: Now) -> usize {
+        debug_assert!(now.monotonic >= self.context.now.monotonic, "the monotonic clock never goes back");
         self.context.watchdog.begin(now.monotonic);
         self.context.now = now;
         self.budget = Budget::default();
@@ -77,22 +79,14 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
             self.count_traffic();
             self.runs_again |= !self.storage.is_at_rest();
         }
+        debug_assert!(
+            !self.has_direct_work() || self.next_deadline(now) == Some(now.monotonic),
+            "no batch is forgotten"
+        );
         self.context.watchdog.end(work);
         work
     }
 }
-
-/// Budgets of one turn. A step that has used up its budget continues in the next turn.
-const COMPLETIONS_A_STEP: usize = 64;
-const NET_OPERATIONS_A_TURN: usize = 64;
-/// Messages of other cores. A message counts one for itself and one for each partition in it.
-const MESSAGES_A_TURN: usize = 128;
-const JOBS_A_TURN: usize = 16;
-/// Events of the log. One commit can cause an event for each of very many partitions. This is more than one turn
-/// appends, so the backlog of events does not grow.
-const LOG_EVENTS_A_TURN: usize = 2 * MESSAGES_A_TURN;
-/// Buffers that one turn takes back from other cores.
-const RETURNS_A_TURN: usize = 128;
 
 /// Gauges are set this often at most. An idle loop is not woken for them.
 const GAUGES_INTERVAL: Duration = Duration::from_millis(250);
@@ -103,21 +97,9 @@ pub const STOPPED_ANSWERS_FOR: Duration = Duration::from_millis(500);
 
 const TO_CORE_0: &str = "these messages are sent to core 0";
 
-/// What is left of the budgets of steps that one turn takes twice.
-#[derive(Clone, Copy, Debug)]
-struct Budget {
-    messages: usize,
-    log_events: usize,
-}
-
-impl Default for Budget {
-    fn default() -> Budget {
-        Budget { messages: MESSAGES_A_TURN, log_events: LOG_EVENTS_A_TURN }
-    }
-}
-
 impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
     pub fn new(parts: CoreParts<S, N, O>) -> Core<S, N, O> {
+        assert_eq!(parts.services.is_some(), parts.id == CoreId(0), "core 0 alone has the services of the node");
         let counters = parts.counters;
         let mut storage = Storage::new(parts.directory, parts.store, &parts.store_arena, parts.partitions);
         storage.following().log_in_with(parts.sessions.facts().sasl.clone());
@@ -357,11 +339,17 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         count
     }
 
+    /// Whether a batch or its answer is on the way between the sessions and the partitions of this core.
+    fn has_direct_work(&mut self) -> bool {
+        !self.clients.outputs().appends.is_empty() || !self.storage.direct_answers().is_empty()
+    }
+
     fn on_message(&mut self, message: CoreMessage<S::Detached>) {
         let core = &mut self.context;
         self.runs_again |= !matches!(message, CoreMessage::Command(_) | CoreMessage::Outcome(_));
         match message {
             CoreMessage::Command(command) => {
+                assert!(self.clients.outputs().appends.is_empty(), "no command overtakes a batch on the direct path");
                 if let (Command::DescribeLogs(_), Some(services)) = (&command, &self.services) {
                     self.storage.set_space(services.space());
                 }
@@ -406,6 +394,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
     }
 
     fn submit(&mut self) -> usize {
+        debug_assert!(self.clients.outputs().appends.is_empty(), "the batches that have arrived share this commit");
         let core = &mut self.context;
         self.storage.poll(core, self.device.plan());
         if let Some(services) = &mut self.services {
@@ -541,6 +530,9 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         self.device.announce_sleep(sleeping);
         let sleeper = self.context.mesh.sleeper();
         if sleeping {
+            assert!(!self.runs_again, "the loop does not sleep on work that is left over");
+            assert!(self.device.is_empty(), "the device has all requests before the loop sleeps");
+            debug_assert!(!self.storage.has_work(), "the loop has handled all events of the log before it sleeps");
             sleeper.announce();
         } else {
             sleeper.retract();

@@ -263,7 +263,7 @@ impl Fetcher {
         let broker_epoch = turn.view.broker(node).ok_or(ConnectionError::Unregistered(node))?.epoch;
         let broker_epoch = if self.is_withdrawn { WITHDRAWN_EPOCH } else { broker_epoch };
         let version = fetch_version(turn.view);
-        let session = self.partitions.session().next_request();
+        let session = self.partitions.next_fetch(turn.store);
         let wait = self.longest_wait(turn.now.monotonic);
         self.connection.send(turn, version, &fetch_request(&self.options, version, broker_epoch, wait, session), wait);
         turn.counters.add(Counter::FollowerFetches, 1);

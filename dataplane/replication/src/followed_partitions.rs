@@ -3,7 +3,7 @@
 //! A partition is in the fetch session, or paused after a setback, or asks where to continue, or waits for its turn
 //! to catch up. No step visits a partition that has not changed.
 
-use crate::fetch_session::{FetchSession, Wanted};
+use crate::fetch_session::{FetchSession, SessionRequest, Wanted};
 use crate::options::Options;
 use crate::pace::Pace;
 use crate::requests::{LeaderAnswer, LogBound, Question, QuestionsRequest, QuestionsResponse};
@@ -15,6 +15,7 @@ use crate::withdrawn::offer_answer;
 use base::{IdMap, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, RepeatedEvents};
 use bytes::Buf;
 use counters::{CoreCounters, Counter};
+use nvme_log::Store;
 use partition::{Cut, FollowError, FollowedLog};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -95,7 +96,7 @@ impl FollowedPartitions {
         self.unsettled.push(log.id());
         let former =
             self.all.insert(log.id(), Followed { log, paused_until: None, trouble: None, load: None, copied: None });
-        debug_assert!(former.is_none(), "a partition is followed under one epoch at a time");
+        assert!(former.is_none(), "a partition is followed under one epoch at a time");
     }
 
     pub(crate) fn remove(&mut self, id: PartitionId) {
@@ -147,6 +148,21 @@ impl FollowedPartitions {
     /// Whether a request can be sent: there is something to ask, and all positions are durable.
     pub(crate) fn has_request(&self) -> bool {
         self.is_settled() && !(self.session.is_empty() && self.questions.is_empty())
+    }
+
+    /// What the next Fetch says about the session.
+    pub(crate) fn next_fetch(&mut self, store: &Store) -> SessionRequest {
+        assert!(self.is_settled(), "a Fetch waits until the last answer is durable");
+        let request = self.session.next_request();
+        debug_assert!(
+            request.partitions.iter().all(|(id, wanted)| may_fetch_at(
+                store,
+                &self.all[id].log,
+                wanted.position.offset
+            )),
+            "a fetch offset is still durable when it is sent"
+        );
+        request
     }
 
     /// Ends the pauses that are over, and gives the session the positions that have become durable.
@@ -201,6 +217,7 @@ impl FollowedPartitions {
         match position {
             Ok(None) => return false,
             Ok(Some(position)) => {
+                assert!(may_fetch_at(turn.store, &followed.log, position.offset), "a fetch offset is durable");
                 let copied = followed.copied.take();
                 if let Some(bytes) = copied {
                     turn.partitions.on_answer_stored(turn.now.monotonic, turn.store, &followed.log, bytes);
@@ -443,6 +460,11 @@ impl FollowedPartitions {
             }
         }
     }
+}
+
+/// The leader counts the records before a fetch offset as stored, unless the replica is withdrawn.
+fn may_fetch_at(store: &Store, log: &FollowedLog, offset: Offset) -> bool {
+    log.is_withdrawn() || offset <= store.partition(log.slot()).durable_end()
 }
 
 fn append<S>(

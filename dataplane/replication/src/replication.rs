@@ -72,6 +72,7 @@ impl Replication {
 
     /// Applies what the leaders and the tier process have sent. Returns the work done.
     pub fn apply_responses(&mut self, turn: &mut FollowerTurn<'_, impl Streams>) -> usize {
+        assert!(!turn.partitions.has_follow_changes(), "only the present leader's answers change a log");
         let mut budget = Budget::new();
         for (id, result) in turn.partitions.take_tier_answers() {
             budget.spend(0);
@@ -90,6 +91,7 @@ impl Replication {
 
     /// Queues a request for each leader whose last answers are durable. Returns the work done.
     pub fn send_requests(&mut self, turn: &mut FollowerTurn<'_, impl Streams>) -> usize {
+        assert!(!turn.partitions.has_follow_changes(), "a Fetch goes to the present leader");
         let mut budget = Budget::new();
         self.fetchers.iter_mut().for_each(|fetcher| fetcher.send_request(turn, &mut budget));
         self.has_left_over = budget.is_spent();

@@ -86,6 +86,7 @@ impl BlockMap {
             last.count = last.count.min(count - last.number);
         }
         self.count = self.count.min(count);
+        debug_assert_eq!(self.count, self.runs.iter().map(|run| run.count).sum(), "the runs have all kept blocks");
         rest
     }
 }

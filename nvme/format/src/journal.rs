@@ -72,6 +72,7 @@ impl CommitHeader {
         self.payload_crc.encode(&mut sink);
         self.previous.encode(&mut sink);
         self.flushed.encode(&mut sink);
+        assert!(sink.len() >= size_of::<u32>(), "the fields leave room for the CRC");
         crc::seal_block(header);
         header_crc(header)
     }
@@ -100,13 +101,18 @@ impl CommitHeader {
             flushed: reader.read()?,
         };
         reader.end()?;
-        let room = u64::from(header.blocks) * BLOCK_SIZE as u64;
-        let fits = COMMIT_HEADER_SIZE as u64 + u64::from(header.payload_len) <= room;
-        let bounded = kind == CommitKind::Wrap || header.blocks <= COMMIT_BLOCKS_MAX;
-        if reserved != RESERVED || header.blocks == 0 || !fits || !bounded {
+        if reserved != RESERVED || !header.has_valid_lengths() {
             return Err(Malformed);
         }
         Ok((header, header_crc(bytes)))
+    }
+
+    /// A reader takes any other header for damage, so a writer must never store one.
+    #[inline]
+    pub fn has_valid_lengths(&self) -> bool {
+        let room = u64::from(self.blocks) * BLOCK_SIZE as u64;
+        let fits = COMMIT_HEADER_SIZE as u64 + u64::from(self.payload_len) <= room;
+        fits && (self.blocks <= COMMIT_BLOCKS_MAX || self.kind == CommitKind::Wrap)
     }
 
     /// Returns how many of the commit's blocks were written. The rest of a wrap is skipped.

@@ -244,7 +244,7 @@ pub struct JournalRecordView<'a> {
 }
 
 /// Every record starts at a multiple of this.
-pub(crate) const RECORD_ALIGN: usize = 8;
+pub const RECORD_ALIGN: usize = 8;
 /// Size of kind, flags, shard and length.
 const HEAD: usize = 8;
 /// Size of partition, previous version and version.

@@ -94,6 +94,7 @@ impl<D: Send> Mesh<D> {
 
     /// Moves messages into the rings, and wakes sleeping cores that get some.
     pub fn flush(&mut self) {
+        debug_assert_eq!(self.unsent, self.outboxes.iter().map(VecDeque::len).sum::<usize>(), "the count is right");
         if self.unsent == 0 {
             return;
         }

@@ -99,7 +99,10 @@ impl<N: Namespace> DeviceRequests<N> {
     /// Whether a request is complete, or `take_failure` has something. Part of the last check before a sleep.
     pub(crate) fn has_completions(&mut self, now: Now) -> bool {
         if (self.in_flight > 0 || self.is_polled) && self.completions.is_empty() {
-            self.in_flight -= self.namespace.poll(now, COMPLETIONS_AT_ONCE, &mut self.completions);
+            let count = self.namespace.poll(now, COMPLETIONS_AT_ONCE, &mut self.completions);
+            debug_assert_eq!(count, self.completions.len(), "the device counts each completion");
+            debug_assert!(count <= self.in_flight, "the device completes each request once");
+            self.in_flight -= count;
             self.completions.reverse();
             if self.is_polled && !self.is_failure_taken {
                 self.failure = self.namespace.failure();
@@ -170,7 +173,9 @@ impl<N: Namespace> DeviceRequests<N> {
 /// Returns how many requests the device took. A write that has to wait loses its padding: a later write in the other
 /// plan may overtake it, and the zeroes would then replace that one's bytes.
 fn submit_plan(namespace: &mut impl Namespace, now: Now, plan: &mut Plan) -> usize {
+    let planned = plan.len();
     let taken = namespace.submit_plan(now, plan);
+    debug_assert_eq!(taken + plan.len(), planned, "a request that the device does not take stays in the plan");
     for request in plan {
         if let Operation::Write { promise: promise @ Promise::Padded, .. } = &mut request.operation {
             *promise = Promise::Cached;

@@ -203,6 +203,7 @@ impl FollowedLog {
         } else {
             store.append_batch(now, self.log, &batch, AppendMode::Follower)?;
         }
+        debug_assert_eq!(store.partition(self.log).end(), header.next_offset(), "a copy keeps the leader's offsets");
         Ok(Some(batch.bytes().len()))
     }
 

@@ -379,6 +379,7 @@ impl Partitions {
         let Some(token) = self.table.token_of_log(log.slot()) else { return };
         let Some(partition) = self.table.get_mut(token) else { return };
         let stored = store.partition(log.slot());
+        debug_assert!(stored.high_watermark() <= stored.durable_end(), "a follower shows only durable records");
         let has_served = partition.following.serves_consumers(stored.cuts());
         partition.following.on_answer(stored.end() >= log.leader_high_watermark(), stored.cuts());
         partition.replica.leadership_mut().follow_high_watermark(stored.high_watermark().max(stored.local_start()));

@@ -80,6 +80,7 @@ fn insert(queue: &mut VecDeque<PendingAck>, pending: PendingAck) {
     } else {
         let place = queue.partition_point(|other| other.end <= pending.end);
         queue.insert(place, pending);
+        debug_assert!(queue.iter().is_sorted_by_key(|pending| pending.end), "no batch waits for a later one");
     }
 }
 

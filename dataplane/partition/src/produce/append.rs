@@ -12,6 +12,7 @@ use crate::producers::producer_checks::KnownProducer;
 use crate::producers::refused_batches::{RefusedBatches, refused_batch};
 use crate::refusals::{of_append, of_validation};
 use crate::replica::Replica;
+use crate::replica::leadership::Role;
 use crate::tokens::{PartitionToken, QueuedBatchId, RequestToken};
 use crate::transactions::guards::Guards;
 use crate::transactions::marker_requests::MarkerRequests;
@@ -233,6 +234,10 @@ impl Appender {
             self.finish(context, replica, pending.owner, result);
         }
         while let Some(pending) = acknowledgements.pop_committed(replica.high_watermark()) {
+            debug_assert!(
+                !matches!(replica.leadership().role(), Role::Follower { .. }),
+                "a follower's high watermark may cover other records at these offsets"
+            );
             count_append_time(context, &pending);
             let has_min_isr = replica.has_min_isr();
             let result = if has_min_isr { Ok(pending.answer) } else { Err(ProduceError::NotEnoughReplicasAfterAppend) };
@@ -428,6 +433,10 @@ impl Appender {
     ) -> Result<Appended, AppendError> {
         let log = replica.log();
         let mode = AppendMode::Leader { epoch: replica.leadership().epoch() };
+        debug_assert!(
+            store.partition(log).epochs().latest().is_none_or(|latest| latest.epoch <= replica.leadership().epoch()),
+            "the leader epochs of a log never fall"
+        );
         match bytes {
             BatchBytes::InFrame(frame, range) if checked.is_stored_as_sent() => {
                 store.append_from_request(now, log, &checked.header, (frame, range.start), mode)

@@ -75,7 +75,7 @@ impl FollowerProgress {
 
     /// Counts a fetch whose log is a part of the leader's.
     pub(crate) fn on_fetch(&mut self, now: Monotonic, leader_end: Offset, fetch: &FollowerFetch, entry: &FetchEntry) {
-        debug_assert!(!self.is_watching, "a fetch ends the watch");
+        assert!(!self.is_watching, "a fetch ends the watch");
         // Under steady load a follower never reaches the end, but it reaches where the end was at its last fetch.
         let reached = self.last_fetch.filter(|(_, end)| entry.offset >= *end).map(|(at, _)| at);
         self.caught_up_at = if entry.offset >= leader_end { Some(now) } else { self.caught_up_at.max(reached) };

@@ -117,7 +117,7 @@ impl Followers {
     }
 
     pub(crate) fn propose(&mut self, nodes: impl Iterator<Item = NodeId>, peers: &Peers) {
-        debug_assert!(!self.has_open_proposal(), "a partition has one proposal at a time");
+        assert!(!self.has_open_proposal(), "a partition has one proposal at a time");
         let member = |node| (node, self.get(node).and_then(|follower| follower.broker_epoch(peers)));
         self.proposal = Proposal::Open { members: nodes.map(member).collect(), link: None };
     }

@@ -242,6 +242,9 @@ impl Leadership {
             self.candidates(peers).any(|one| one.node() == node && !one.has_fallen_behind(now, leader_end, peers));
         let Some(followers) = &mut self.followers else { return };
         if joins {
+            let end = followers.get(node).and_then(FollowerProgress::end);
+            assert!(end >= Some(self.high_watermark), "a replica joins the ISR only with all committed records");
+            assert!(end >= Some(self.epoch_start), "a replica joins the ISR only with all records of earlier epochs");
             followers.propose(self.isr.iter().copied().chain([node]), facts.peers);
         }
         followers.weigh(&self.isr, facts);
@@ -296,12 +299,19 @@ impl Leadership {
         let smallest = self.followers().map_or(durable, |followers| followers.smallest_end(durable));
         let moved = smallest > self.high_watermark;
         self.high_watermark = self.high_watermark.max(smallest);
+        debug_assert!(!moved || self.isr_has_reached(smallest), "each member of the ISR has the committed records");
         moved
+    }
+
+    /// Looks at the ISR itself, and not at what `Followers::weigh` has made of it.
+    fn isr_has_reached(&self, offset: Offset) -> bool {
+        let mut members = self.isr.iter().filter_map(|node| self.followers()?.get(*node));
+        members.all(|member| member.end() >= Some(offset))
     }
 
     /// Takes the high watermark of a follower. It falls if the log was cut.
     pub(crate) fn follow_high_watermark(&mut self, high_watermark: Offset) {
-        debug_assert!(!self.is_leader());
+        assert!(!self.is_leader(), "the high watermark of a leader never falls");
         self.high_watermark = high_watermark;
     }
 

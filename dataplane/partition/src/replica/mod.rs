@@ -15,6 +15,7 @@ use crate::replica::topic_config::{ThrottledRoles, TopicConfig};
 use base::{LeaderEpoch, NodeId, Now, Offset, PartitionId, SHARE_TOPIC, is_internal_topic};
 use batch::AppendRules;
 use handoff::{Isolation, LeaderOffsets, PartitionError, ReaderKind};
+use mistakes::Mistake;
 use nvme_log::{ChangeError, LogSlot, ReserveUse, Store};
 use settings::TopicSettings;
 use std::cell::Cell;
@@ -209,6 +210,7 @@ impl Replica {
     }
 
     pub(crate) fn last_stable_offset(&self, store: &Store) -> Offset {
+        self.check_high_watermark(store);
         let high_watermark = self.high_watermark();
         let unstable = store.partition(self.log).first_unstable(high_watermark);
         unstable.map_or(high_watermark, |first| first.min(high_watermark))
@@ -218,9 +220,21 @@ impl Replica {
     pub(crate) fn advance_high_watermark(&mut self, now: Now, store: &mut Store, durable: Offset) -> bool {
         let moved = self.leadership.advance_high_watermark(durable, self.config.min_insync_replicas());
         if moved {
+            assert!(self.high_watermark() <= durable, "the high watermark passes only durable records");
             store.record_high_watermark(now, self.log, self.leadership.high_watermark());
         }
+        self.check_high_watermark(store);
         moved
+    }
+
+    /// What holds whenever a leader acknowledges records, or shows them to a consumer.
+    #[inline]
+    fn check_high_watermark(&self, store: &Store) {
+        // The simulator's audit has to find that mistake by itself.
+        if cfg!(debug_assertions) && self.leadership.is_leader() && !Mistake::LastCopyEmptied.is_made() {
+            let log = store.partition(self.log);
+            assert!(self.high_watermark() <= log.durable_end(), "{}: committed records are durable", self.id);
+        }
     }
 
     pub(crate) fn on_log_start_moved(&mut self, log_start: Offset) {
@@ -290,6 +304,7 @@ impl Replica {
         match store.start_epoch(self.log, epoch, log_end) {
             Ok(()) => {
                 let stored = store.partition(self.log);
+                debug_assert_eq!(stored.epochs().latest().map(|start| start.epoch), Some(epoch), "the epoch is noted");
                 self.leadership.lead(node, assignment, log_end, stored.high_watermark().max(stored.local_start()));
                 tracing::debug!(partition = %self.id, epoch = epoch.0, from = log_end.0, isr = ?assignment.isr, "leading");
                 self.freshness.take();

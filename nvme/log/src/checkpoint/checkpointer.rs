@@ -303,6 +303,9 @@ impl Checkpointer {
     /// The root is durable. Frees what neither the new nor the previous checkpoint needs, of the ring and of the blocks.
     fn publish(&mut self, round: Round, resources: &mut Resources) {
         let start = round.start();
+        let durable = resources.journal.commits().durable();
+        assert!(start.next_sequence <= durable + 1, "the commits before a checkpoint are durable");
+        assert!(self.last_start <= start.position, "the ring is trimmed to the older of the two roots");
         self.last_blobs = round.blobs();
         self.newest = NewestRoot { checkpoint: self.newest.checkpoint + 1, slot: 1 - self.newest.slot };
         self.unused = self.storage.publish();

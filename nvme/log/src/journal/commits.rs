@@ -125,6 +125,8 @@ impl Commits {
     }
 
     pub fn push(&mut self, commit: ClosedCommit) {
+        debug_assert!(commit.sequence > self.durable, "no sequence is used twice");
+        debug_assert!(self.closed.back().is_none_or(|last| last.sequence < commit.sequence), "commits close in order");
         self.closed.push_back(commit);
     }
 
@@ -162,6 +164,8 @@ impl Commits {
     pub fn submit_next(&mut self, now: Now, requests: &mut DeviceRequests) {
         let Some(commit) = self.closed.pop_front() else { return };
         let ClosedCommit { sequence, wrap, start, bytes, effects, needs_flush, is_padded } = commit;
+        debug_assert!(self.may_submit(), "the policy limits the commits in flight");
+        debug_assert!(self.in_flight.back().is_none_or(|last| last.sequence < sequence), "commits leave in order");
         let (promise, flush) = match self.policy.promise(needs_flush) {
             Promise::Flushed if wrap.is_none() && requests.is_one_transfer(&bytes) => {
                 (Promise::Flushed, Flush::WithWrite)
@@ -199,6 +203,7 @@ impl Commits {
             self.withdraw(now, sequence, requests);
             return false;
         }
+        assert!(commit.writes_left > 0, "each part of a commit completes once");
         commit.writes_left -= 1;
         if is_written && flush == Flush::Follows {
             requests.flush(now, Class::Commit, Purpose::CommitFlush { sequence });
@@ -211,6 +216,7 @@ impl Commits {
         if failed {
             self.withdraw(now, sequence, requests);
         } else if let Some(commit) = self.in_flight(sequence) {
+            assert!(commit.writes_left == 0, "a flush covers only the writes that were complete before it");
             commit.flush = Flush::NotNeeded;
         }
         !failed
@@ -240,6 +246,7 @@ impl Commits {
     pub fn next_durable(&mut self, now: Now) -> Option<SubmittedCommit> {
         let is_complete = |commit: &mut SubmittedCommit| commit.writes_left == 0 && commit.flush != Flush::Follows;
         let commit = self.in_flight.pop_front_if(is_complete)?;
+        assert!(commit.sequence > self.durable, "commits become durable in order");
         self.durable = commit.sequence;
         if self.policy.durability == Durability::Flush {
             self.flushed = commit.sequence;
@@ -264,6 +271,7 @@ impl Commits {
 
     /// A flush made all commits up to this sequence durable, under `Durability::Cache`.
     pub fn on_periodic_flush(&mut self, now: Now, sequence: u64) {
+        assert!(sequence <= self.durable, "a flush covers only the commits that were complete before it");
         self.flushed = self.flushed.max(sequence);
         self.last_activity = now.monotonic;
     }

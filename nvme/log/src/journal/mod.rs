@@ -22,7 +22,7 @@ use arena::Buffer;
 use base::{BLOCK_SIZE, Block, BlockRange, LaneId, Monotonic, Now, Uuid};
 use nvme_format::Generation;
 use nvme_format::journal::{COMMIT_BLOCKS_MAX, COMMIT_HEADER_SIZE, CommitHeader, CommitKind, first_link};
-use nvme_format::record::JournalRecordView;
+use nvme_format::record::{JournalRecordView, RECORD_ALIGN};
 use std::time::Duration;
 
 const BLOCK: u64 = BLOCK_SIZE as u64;
@@ -238,6 +238,7 @@ impl Journal {
     pub fn stage(&mut self, record: &JournalRecordView<'_>, effects: impl IntoIterator<Item = CommitEffect>) {
         let (_, mut bytes) = self.stage_bytes(record.encoded_len());
         record.encode(&mut bytes);
+        assert!(bytes.is_empty(), "a record fills the bytes that it has announced");
         self.open_commit().effects.extend(effects);
     }
 
@@ -283,6 +284,7 @@ impl Journal {
             let partition = partitions.get_mut(slot).expect("it has a record");
             for _ in 0..count {
                 let pending = partition.pending_mut().pop().expect("the record is ready");
+                assert!(pending.writes == 0, "a commit names only direct writes that are complete");
                 if pending.appended.is_some_and(|up_to| partition.on_append_staged(pending.version, up_to)) {
                     self.appenders.push(slot);
                 }
@@ -326,6 +328,7 @@ impl Journal {
         partitions: &mut PartitionTable,
     ) {
         while self.commits.may_submit() && (self.commits.waiting() > 0 || self.close(memory, partitions)) {
+            assert!(self.state != State::Failed, "no commit follows a failed write or flush");
             self.commits.submit_next(now, requests);
         }
     }
@@ -356,6 +359,8 @@ impl Journal {
             return false;
         }
         let mut open = self.open.take().expect("there is one");
+        debug_assert!(open.used.is_multiple_of(RECORD_ALIGN), "a commit has whole records");
+        debug_assert!(open.kind != CommitKind::Stop || open.used == COMMIT_HEADER_SIZE, "no record follows a stop");
         if open.used > COMMIT_HEADER_SIZE + open.notices {
             self.last_change = self.next.next_sequence + u64::from(wrap > 0);
         }
@@ -371,6 +376,8 @@ impl Journal {
         let header = self.header(open.kind, blocks as u32, sum);
         let start = self.block(self.next.position % self.ring_blocks);
         self.advance(&header, &mut open.buffer);
+        assert!(start.0 + blocks <= self.ring.0 + self.ring_blocks, "a commit lies within its ring");
+        assert!(self.next.position - self.trimmed <= self.ring_blocks, "a commit overwrites only trimmed blocks");
         let bytes = open.buffer.split_to(len).freeze();
         let mut room = if self.appenders.is_empty() { None } else { self.buffers.room_to_pack(open.used, memory) };
         for slot in self.appenders.drain(..) {
@@ -384,6 +391,7 @@ impl Journal {
             }
         }
         self.buffers.on_closed(len, open.buffer);
+        debug_assert!(header.flushed >= self.stated, "no commit takes back what an earlier one has confirmed");
         self.stated = header.flushed;
         let (sequence, effects, needs_flush) = (header.sequence, open.effects, open.needs_flush);
         let is_padded = self.commits.pads() && self.can_pad(BlockRange::new(start, blocks as u32));
@@ -423,12 +431,15 @@ impl Journal {
 
     /// Encodes the header of the next commit, and moves on behind it.
     fn advance(&mut self, header: &CommitHeader, into: &mut [u8]) {
+        assert!(header.has_valid_lengths(), "a recovery accepts each commit");
+        assert!(header.flushed < header.sequence, "a commit confirms only earlier ones");
         self.next = JournalMark {
             position: self.next.position + u64::from(header.blocks),
             next_sequence: self.next.next_sequence + 1,
             previous: header.encode(into),
             ..self.next
         };
+        debug_assert_eq!(CommitHeader::decode(into), Ok((*header, self.next.previous)));
     }
 
     /// Returns whether the newest records are durable, but no later commit says so. Then a marker has to say it, or
@@ -506,6 +517,7 @@ impl Journal {
 
     /// A checkpoint contains everything below this position.
     pub fn trim(&mut self, position: u64) {
+        assert!(position <= self.next.position, "a checkpoint contains only closed commits");
         self.trimmed = self.trimmed.max(position);
     }
 
@@ -543,6 +555,9 @@ impl Journal {
 
     /// Returns the blocks from this position on, for the caller to fill them with zeroes.
     pub fn begin_zeroing(&mut self, position: u64, count: u64) -> BlockRange {
+        assert!(position >= self.next.position, "zeroes overwrite no commit");
+        assert!(position + count <= self.ring_blocks, "zeroes stay within the ring");
+        debug_assert!(self.unwritten_from.is_some_and(|from| from <= position), "commits keep out of these blocks");
         self.is_zeroing = true;
         BlockRange::new(self.block(position), count as u32)
     }

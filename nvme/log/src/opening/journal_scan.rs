@@ -220,6 +220,8 @@ impl JournalScan {
     }
 
     fn accept(&mut self, commit: Commit, crc: u32) {
+        debug_assert!(self.commits.last().is_none_or(|last| last.sequence() < commit.sequence()), "replay is in order");
+        debug_assert_eq!(commit.header.position, self.next.position, "a commit counts only in its own place");
         self.durable = self.durable.max(commit.header.flushed);
         self.stopped_cleanly = commit.header.kind == CommitKind::Stop;
         let position = self.next.position + u64::from(commit.header.blocks);

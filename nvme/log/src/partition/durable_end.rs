@@ -25,6 +25,7 @@ impl DurableEnd {
     /// The append with this version is durable. `log_end` is the present end of the log. Returns the new offset if it
     /// rose.
     pub fn advance(&mut self, version: Version, up_to: Offset, log_end: Offset) -> Option<Offset> {
+        debug_assert!(self.offset <= log_end, "only appended records are durable");
         let later = self.truncations.iter().filter(|(truncation, _)| *truncation > version);
         let up_to = later.map(|(_, to)| *to).fold(up_to.min(log_end), Offset::min);
         if up_to <= self.offset {

@@ -32,6 +32,7 @@ impl PendingRecords {
     }
 
     pub fn push(&mut self, record: PendingRecord) {
+        debug_assert!(self.queue.back().is_none_or(|(last, _)| last.version < record.version), "records wait in order");
         self.queue.push_back((record, false));
     }
 
@@ -63,6 +64,7 @@ impl PendingRecords {
     /// A part of the direct write of this record is complete.
     pub fn on_written(&mut self, version: Version) {
         if let Some((record, _)) = self.queue.iter_mut().find(|(record, _)| record.version == version) {
+            assert!(record.writes > 0, "each part of a direct write completes once");
             record.writes -= 1;
         }
     }

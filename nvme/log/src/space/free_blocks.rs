@@ -113,7 +113,7 @@ impl FreeBlocks {
     fn unlink(&mut self, start: u64) -> Range<u64> {
         let end = self.by_start.remove(&start).expect("a free range begins here");
         let was_listed = self.by_len.remove(&(end - start, start));
-        debug_assert!(was_listed, "both orders have the same ranges");
+        assert!(was_listed, "both orders have the same ranges");
         self.count -= end - start;
         start..end
     }

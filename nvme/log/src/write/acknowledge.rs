@@ -93,6 +93,7 @@ impl Acknowledgements {
 
     /// A periodic flush up to this commit is complete. Carries out the effects that waited for it.
     pub fn on_flush(&mut self, sequence: u64, resources: &mut Resources) {
+        assert!(sequence <= resources.journal.commits().flushed(), "held effects wait until their commit is flushed");
         resources.page_cache.on_flushed(&mut resources.requests);
         while let Some(effect) = self.release(sequence) {
             carry_out(effect, resources);

@@ -271,6 +271,7 @@ impl AppendCall<'_> {
         if let Some(marker) = incoming.marker {
             self.end_transaction(transaction_ended(header, &marker));
         }
+        debug_assert_eq!(self.resources.partitions.get(self.slot).map(Partition::end), Some(header.next_offset()));
         Ok(Appended { first: header.base_offset, last: header.last_offset() })
     }
 
@@ -345,6 +346,7 @@ impl AppendCall<'_> {
         let (shard, header, size) = (partition.shard(), &incoming.header, incoming.header.size as usize);
         let state_before = partition.state_size();
         let (link, facts) = partition.begin_append(numbers.take_version(), incoming.rolls, self.now.wall, random);
+        assert!(header.base_offset >= facts.previous_end, "no offset is given out twice");
         let (len, range) = (inline_len(size), INLINE_BATCHES_AT..INLINE_BATCHES_AT + size);
         let fill = |into: &mut [u8]| {
             encode_inline_around(into, shard, link, &facts, size);
@@ -396,6 +398,7 @@ impl AppendCall<'_> {
         let (shard, header) = (partition.shard(), &incoming.header);
         let state_before = partition.state_size();
         let (link, facts) = partition.begin_append(numbers.take_version(), incoming.rolls, self.now.wall, random);
+        assert!(header.base_offset >= facts.previous_end, "no offset is given out twice");
         let extent = partition.bytes().active_extent().expect("an extent was taken");
         let start = extent.position();
         let batch = extent.unsubmitted() as usize..extent.unsubmitted() as usize + header.size as usize;
