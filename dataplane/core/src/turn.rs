@@ -506,6 +506,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
             self.storage.next_deadline(),
             self.clients.next_deadline(now),
             self.context.net.next_deadline(),
+            self.context.mesh.next_deadline(self.context.now.monotonic),
             self.device.next_deadline(),
             services.and_then(|services| services.next_deadline()),
             self.storage.failed().map(|(ends_at, _)| ends_at),

@@ -4,13 +4,16 @@ pub(crate) mod jobs;
 pub(crate) mod message;
 
 use crate::mesh::message::CoreMessage;
-use base::{CoreId, Sleeper};
+use base::{CoreId, Monotonic, Sleeper};
 use handoff::ring::{Receiver, Sender, ring};
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Messages that a ring holds. A core with more messages to another one begins no new client requests.
 const RING_CAPACITY: usize = 1024;
+/// How long a core sleeps at most while its messages wait for room in a ring.
+const FULL_RING_RETRY: Duration = Duration::from_millis(1);
 
 /// One core's ends of all rings.
 pub struct Mesh<D> {
@@ -125,6 +128,11 @@ impl<D: Send> Mesh<D> {
         self.unsent > 0
     }
 
+    /// When `flush` has to run again. A core that empties a ring does not wake its sender.
+    pub(crate) fn next_deadline(&self, flushed_at: Monotonic) -> Option<Monotonic> {
+        self.is_congested().then(|| flushed_at + FULL_RING_RETRY)
+    }
+
     /// The next message, if the turn's budget is not used up. Each message takes its weight from the budget. Looks at
     /// the own queue and at each ring in turn, so that no core has to wait for another.
     pub fn receive_within(&mut self, budget: &mut usize) -> Option<CoreMessage<D>> {
@@ -179,10 +187,12 @@ mod tests {
         assert!(sender.is_congested());
         let mut receive = || std::iter::from_fn(|| receiver.receive_within(&mut usize::MAX.clone())).count();
         assert_eq!(receive(), RING_CAPACITY);
+        assert_eq!(sender.next_deadline(Monotonic(5)), Some(Monotonic(5) + FULL_RING_RETRY), "nobody wakes the sender");
         sleepers[1].announce();
         sender.flush();
         assert_eq!((sender.take_counts().wakes, sender.is_congested()), (1, false));
         assert_eq!(receive(), 1);
+        assert_eq!(sender.next_deadline(Monotonic(6)), None);
     }
 
     #[test]
