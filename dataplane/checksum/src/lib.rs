@@ -102,14 +102,16 @@ mod tests {
 
     #[test]
     fn every_short_length_and_place_has_the_crc_of_the_library() {
-        let bytes: Vec<u8> = scattered().map(|number| number as u8).take(140_000).collect();
-        for len in (0..2200).chain(65_400..65_800).chain([12_345, 139_000]) {
+        let count = if cfg!(miri) { 220 } else { 140_000 };
+        let bytes: Vec<u8> = scattered().map(|number| number as u8).take(count).collect();
+        for len in (0..2200).chain(65_400..65_800).chain([12_345, 139_000]).filter(|len| len + 9 < count) {
             let (part, before) = (&bytes[len % 9..][..len], len as u32 * 77);
             assert_eq!(append_short(before, part), crc32c::crc32c_append(before, part), "{len}");
         }
     }
 
     #[test]
+    #[cfg_attr(miri, ignore = "reads megabytes")]
     fn parts_have_the_crc_of_the_whole() {
         let bytes: Vec<u8> = scattered().map(|number| number as u8).take(300_000).collect();
         assert_eq!(crc32c(b"123456789"), 0xE306_9283, "the check value of CRC-32C");
@@ -128,7 +130,7 @@ mod tests {
 
     #[test]
     fn a_product_depends_only_on_the_sum_of_the_lengths() {
-        let numbers: Vec<u32> = scattered().take(3000).collect();
+        let numbers: Vec<u32> = scattered().take(if cfg!(miri) { 6 } else { 3000 }).collect();
         for &[crc, a, b] in numbers.as_chunks().0 {
             let (a, b) = (u64::from(a >> (crc % 32)), u64::from(b));
             assert_eq!(multiply(crc, a), tables::multiply(crc, a));

@@ -70,9 +70,10 @@ mod tests {
 
     #[test]
     fn each_way_agrees_with_adding_word_by_word() {
-        let mixed: Vec<u8> = (0..70_000u32).map(|at| (at.wrapping_mul(0x9e37_79b9) >> 24) as u8).collect();
-        for bytes in [mixed, vec![0xff; 70_000]] {
-            for count in (0..200).chain([8192]) {
+        let len = if cfg!(miri) { 300 } else { 70_000 };
+        let mixed: Vec<u8> = (0..len as u32).map(|at| (at.wrapping_mul(0x9e37_79b9) >> 24) as u8).collect();
+        for bytes in [mixed, vec![0xff; len]] {
+            for count in (0..200).chain([8192]).filter(|count| 32 + 8 * count <= len) {
                 let bytes = &bytes[count % 32..][..8 * count];
                 let expected: u64 = bytes.as_chunks().0.iter().map(|word| u64::from(u32::from_le_bytes(*word))).sum();
                 assert_eq!(word_sum(bytes.as_chunks().0), expected);
