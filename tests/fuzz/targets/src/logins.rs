@@ -5,11 +5,13 @@ use crate::depth::reached;
 use crate::memory::bounded;
 use crate::sessions::{SessionFixture, frames_about_the_topic};
 use base::{Monotonic, Now, WallMillis};
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use bytes::{Bytes, BytesMut};
 use net::sim::SimFaults;
 use sasl::*;
 use settings::{BrokerSettings, NodeConfig};
 use std::sync::LazyLock;
+use std::time::Duration;
 use wire::messages::*;
 use wire::{ApiKey, Request, Response};
 
@@ -83,10 +85,16 @@ fn server_of(mechanism: &str) -> ServerLogin {
     login
 }
 
-/// Every user exists.
 fn tell_server(login: &mut ServerLogin, message: &[u8]) -> ServerStep {
     let now = Now::default();
-    let mut step = bounded(message, 16, 16 << 10, || login.on_frame(now, &authenticate(message)[4..]));
+    let step = bounded(message, 16, 16 << 10, || login.on_frame(now, &authenticate(message)[4..]));
+    let step = finish_step(login, now, step);
+    assert_eq!(login.is_valid(now.monotonic), matches!(step, ServerStep::Accept(_)));
+    step
+}
+
+/// Runs the jobs and lookups that a frame has caused. Every user exists.
+fn finish_step(login: &mut ServerLogin, now: Now, mut step: ServerStep) -> ServerStep {
     loop {
         step = match step {
             ServerStep::LookUp(_) => {
@@ -97,7 +105,6 @@ fn tell_server(login: &mut ServerLogin, message: &[u8]) -> ServerStep {
             _ => break,
         };
     }
-    assert_eq!(login.is_valid(now.monotonic), matches!(step, ServerStep::Accept(_)));
     if let ServerStep::Refuse(refusal) = &step {
         assert!(!refusal.reason.contains(char::is_control), "the reason fits into one log line");
     }
@@ -152,6 +159,70 @@ pub fn bearer_message(data: &[u8]) {
 
 pub fn bearer_message_seeds() -> Vec<Vec<u8>> {
     TOKENS.lines().map(|token| format!("n,a=alice,\x01auth=Bearer {token}\x01name=value\x01\x01").into()).collect()
+}
+
+/// The number of a valid token, and another header for it. The header is read before the signature is checked, and
+/// mutations of its Base64 seldom give JSON.
+pub fn token_header(data: &[u8]) {
+    static KEYS: LazyLock<KeySet> = LazyLock::new(|| KeySet::parse(&golden("keys.json")).expect("valid keys"));
+    let Some((number, header)) = data.split_first() else { return };
+    let valid = TOKENS.lines().nth(usize::from(*number) % TOKENS.lines().count()).expect("a token");
+    let token = BASE64_URL_SAFE_NO_PAD.encode(header) + &valid[valid.find('.').expect("a header")..];
+    assert_eq!(KEYS.verify(&token).is_ok(), token == valid);
+    if serde_json::from_slice::<serde_json::Value>(header).is_ok() {
+        reached();
+    }
+}
+
+pub fn token_header_seeds() -> Vec<Vec<u8>> {
+    let header = |token: &str| BASE64_URL_SAFE_NO_PAD.decode(token.split_once('.')?.0).ok();
+    TOKENS.lines().zip(0..).map(|(token, number)| [vec![number], header(token).expect("a header")].concat()).collect()
+}
+
+/// Frames in any order and for all mechanisms, as a controller listener hands them to its login. A byte before each
+/// frame lets time pass, so that sessions expire. Without a password or a token, no request is served.
+pub fn login_frames(data: &[u8]) {
+    const TICK: Duration = Duration::from_millis(10);
+    let mut login = ServerLogin::new(SERVER.clone());
+    let mut now = Now::default();
+    let mut is_accepted = false;
+    let mut rest = data;
+    while let Some((&[ticks, ref size @ ..], after)) = rest.split_first_chunk::<5>() {
+        now.monotonic = now.monotonic + TICK * u32::from(ticks);
+        let size = u32::from_be_bytes(*size);
+        if !login.is_valid(now.monotonic) && size as usize > login.frame_bytes_max() {
+            assert!(matches!(login.on_invalid_size(size.cast_signed()), ServerStep::Refuse(_) | ServerStep::Expired));
+            return;
+        }
+        let Some((frame, after)) = after.split_at_checked(size as usize) else { return };
+        rest = after;
+        let step = login.on_frame(now, frame);
+        match finish_step(&mut login, now, step) {
+            ServerStep::Accept(_) => {
+                assert!(TOKENS.lines().chain(["\0alice\0secret"]).any(|secret| contains(frame, secret)));
+                is_accepted = true;
+            }
+            ServerStep::Serve => assert!(is_accepted && login.is_valid(now.monotonic)),
+            ServerStep::Refuse(_) | ServerStep::Expired => return assert!(!login.is_valid(now.monotonic)),
+            ServerStep::Reply(_) => reached(),
+            _ => {}
+        }
+    }
+}
+
+pub fn login_frames_seeds() -> Vec<Vec<u8>> {
+    let versions = request(3, &ApiVersionsRequest::default());
+    let mut seeds = Vec::new();
+    for (mechanism, messages) in
+        [("PLAIN", plain_message_seeds()), (SCRAM, scram_client_first_seeds()), ("OAUTHBEARER", bearer_message_seeds())]
+    {
+        let bare = [&(messages[0].len() as u32).to_be_bytes(), &messages[0][..]].concat();
+        for (version, message) in [(0, bare), (1, authenticate(&messages[0]))] {
+            let login = [&[200], &handshake(version, mechanism)[..], &[0], &message, &[1], &versions].concat();
+            seeds.push([&[0], &versions[..], &login, &login].concat());
+        }
+    }
+    seeds
 }
 
 /// Without its size.

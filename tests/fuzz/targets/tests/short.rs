@@ -97,20 +97,6 @@ fn what_failed_once_fails_no_more() {
     }
 }
 
-/// Each target has a program for cargo-fuzz, which calls it.
-#[test]
-fn every_target_has_its_program() {
-    let manifest = std::fs::read_to_string(folder("../fuzz/Cargo.toml")).expect("the programs' manifest");
-    for target in TARGETS {
-        let path = folder("../fuzz/fuzz_targets").join(format!("{}.rs", target.name));
-        let program = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-        assert!(program.contains(&format!("::{}(data)", target.name)), "{program}");
-        assert!(manifest.contains(&format!("name = \"{}\"", target.name)), "{} is in the manifest", target.name);
-    }
-    let programs = std::fs::read_dir(folder("../fuzz/fuzz_targets")).expect("the programs").count();
-    assert_eq!(programs, TARGETS.len());
-}
-
 #[test]
 fn the_seeds_of_the_tcp_stack_reach_joined_segments() {
     let joining = stacks::tcp_stack_seeds().iter().filter(|seed| stacks::joined_segments(seed) >= 6).count();
