@@ -119,6 +119,7 @@ pub(crate) const PLAIN_DATA: &[(&str, &[&str])] = &[
         "data-core",
         &[
             "Arrival",
+            "Budget",
             "CoreAssignments",
             "CoreParts",
             "CoreSeed",
