@@ -275,12 +275,15 @@ fn run_one(case: &Case, context: &mut CaseContext<'_>) -> Result<Value> {
 fn revive(broker: &mut dyn BrokerProcess, before: &[u32]) -> Result<bool> {
     let serves = Connection::open(broker.address(), Duration::from_secs(20))
         .and_then(|mut connection| connection.call(3, &api_versions_request()));
-    if serves.is_ok() && broker.pids()? == before {
+    if serves.is_ok() && broker.pids()? == before && broker.ensure_no_crash().is_ok() {
         return Ok(true);
     }
     println!("     {} lost a process; it said last:", broker.name());
     println!("{}", indented(&broker.log_tail()));
-    broker.kill(crate::node::ProcessesToKill::Everything)?;
+    // After a crash, the kill works and returns the crash as its error.
+    if let Err(crash) = broker.kill(harness::ProcessesToKill::Everything) {
+        println!("{}", indented(&crash.to_string()));
+    }
     broker.start()?;
     Ok(false)
 }
