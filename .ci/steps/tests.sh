@@ -62,8 +62,8 @@ with-dpdk() {
     POLLUX_BIN="$PWD/target/dpdk/release/pollux" "$@" --over af_packet --set cores=2
 }
 
-# simulate WORDS...: plays seeds with the simulator in which all code is optimised.
-simulate() { cargo run --quiet --profile campaign -p pollux-sim -- "$@"; }
+# simulate WORDS...: plays new seeds with the simulator in which all code is optimised.
+simulate() { cargo run --quiet --profile campaign -p pollux-sim -- --fresh --jobs "$(nproc)" "$@"; }
 
 # test-package PACKAGE WORDS...: the words are for the test executable.
 test-package() { cargo test --profile ci -p "$1" -- --nocapture "${@:2}"; }
