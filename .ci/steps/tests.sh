@@ -62,6 +62,13 @@ with-dpdk() {
     POLLUX_BIN="$PWD/target/dpdk/release/pollux" "$@" --over af_packet --set cores=2
 }
 
+# with-new-seed COMMAND...
+with-new-seed() {
+    local seed=$RANDOM
+    echo "notice: $* --seed $seed"
+    "$@" --seed "$seed"
+}
+
 # simulate WORDS...: plays new seeds with the simulator in which all code is optimised.
 simulate() { cargo run --quiet --profile campaign -p pollux-sim -- --fresh --jobs "$(nproc)" "$@"; }
 
