@@ -2,7 +2,7 @@
 
 use super::CONDITION_WEIGHT;
 use crate::dns::{FAILED_LOOKUPS, STALE_LOOKUPS, host_name};
-use crate::multi_node::fabric::addresses::{VACANT_ADDRESSES, WRONG_NODES};
+use crate::multi_node::fabric::{VACANT_ADDRESSES, WRONG_NODES};
 use crate::multi_node::{ClusterScenario, Faults, World, index_of};
 use crate::part::{Part, Required};
 use base::{Monotonic, NodeId, Random};

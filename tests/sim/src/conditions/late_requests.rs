@@ -2,7 +2,7 @@
 
 use super::CONDITION_WEIGHT;
 use crate::feature::Feature;
-use crate::multi_node::fabric::holds::{LATE_FROM_CLIENTS, LATE_FROM_NODES, Traffic};
+use crate::multi_node::fabric::{LATE_FROM_CLIENTS, LATE_FROM_NODES, Traffic};
 use crate::multi_node::{ClusterScenario, Faults, World};
 use crate::part::{Part, Required};
 use base::Random;

@@ -1,16 +1,13 @@
 //! The network between the hosts, as TCP shows it. Each direction of a connection keeps its order. A lost packet stalls
 //! its direction until it is sent again, so connections overtake each other.
 
-pub mod addresses;
-pub mod holds;
-
-use crate::dns::{NameServer, first_address};
+use crate::dns::{NameServer, first_address, node_named};
+use crate::scenario::pick;
 use base::{Monotonic, NodeId, Random};
 use bytes::Bytes;
-use holds::{LATE_FROM_CLIENTS, LATE_FROM_NODES, Traffic};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 use wire::ApiKey;
 use workloads::{Situations, some_time};
@@ -20,6 +17,20 @@ pub const CONTROLLER_PORT: u16 = 9093;
 /// The pause before a retransmission doubles from the first to the second of these.
 const RETRANSMISSION_MIN: Duration = Duration::from_millis(200);
 pub const RETRANSMISSION_MAX: Duration = Duration::from_millis(1600);
+
+pub const VACANT_ADDRESSES: &str = "connections to an address that its node had left";
+pub const WRONG_NODES: &str = "connections that reached another node than the named one";
+pub const LATE_FROM_CLIENTS: &str = "requests that arrived after their client had given up";
+pub const LATE_FROM_NODES: &str = "requests that arrived after their node had given up";
+/// The end of the connection follows so much later, so that the receiver has time to carry the request out.
+const RESET_DELAY: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Traffic {
+    /// The requests for which a client calls `Fabric::may_hold`.
+    OfClients,
+    BetweenNodes(ApiKey),
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Host {
@@ -113,6 +124,13 @@ struct Direction {
 }
 
 impl Direction {
+    /// The sender gives up. Only the held request stays on its way.
+    fn abandon(&mut self, held_until: Monotonic) {
+        self.packets.truncate(1);
+        self.packets.push_back((held_until + RESET_DELAY, Packet::Reset));
+        self.is_closed = true;
+    }
+
     fn begins_broker_request(&self, api: ApiKey) -> bool {
         let Some((_, packet)) = self.packets.front() else { return false };
         let is_between_nodes = matches!((self.from, self.to), (Host::Node(_), Host::Node(_)));
@@ -317,6 +335,115 @@ impl Fabric {
             self.directions.remove(&end.other());
         }
         Some(Delivery { host, end: end.other(), packet })
+    }
+}
+
+/// Connections to names and addresses. They reach the node that has the address at that time.
+impl Fabric {
+    pub fn name_server(&self) -> &NameServer {
+        &self.name_server
+    }
+
+    /// Connects as a client does, which remembers no lookup.
+    pub fn dial(&mut self, from: Host, host: &str, port: u16) -> End {
+        let address = match &self.name_server.look_up(host)[..] {
+            [] => return self.refuse(from),
+            [only] => *only,
+            several => pick(&mut self.random, several),
+        };
+        let end = self.dial_address(from, SocketAddr::new(address, port));
+        if self.note_wrong_node(end, host) {
+            self.misled_clients.push(end);
+        }
+        end
+    }
+
+    /// An address without a node stays silent, or a router refuses the connection.
+    pub fn dial_address(&mut self, from: Host, address: SocketAddr) -> End {
+        if let Some(node) = self.name_server.node_at(address.ip()) {
+            return self.connect(from, Host::Node(node), address.port());
+        }
+        self.situations.count(VACANT_ADDRESSES);
+        if self.random.chance(1, 2) { self.refuse(from) } else { self.new_end() }
+    }
+
+    fn refuse(&mut self, host: Host) -> End {
+        let end = self.new_end();
+        self.resets.push_back(Delivery { host, end, packet: Packet::Reset });
+        end
+    }
+
+    /// Returns whether a connection to this host name has reached another node.
+    pub fn note_wrong_node(&mut self, end: End, host: &str) -> bool {
+        let is_wrong = node_named(host).zip(self.peer_of(end)).is_some_and(|(named, peer)| Host::Node(named) != peer);
+        self.situations.count_if(is_wrong, WRONG_NODES);
+        is_wrong
+    }
+
+    pub fn peer_of(&self, end: End) -> Option<Host> {
+        self.directions.get(&end).map(|direction| direction.to)
+    }
+
+    /// Resets the connections that a stale lookup has led from a client to another node.
+    pub fn abort_misled_clients(&mut self) {
+        std::mem::take(&mut self.misled_clients).into_iter().for_each(|end| self.abort(end));
+    }
+
+    /// A node has left its address. Its peers hear nothing more until their connections are reset at `noticed_at`.
+    pub fn vacate(&mut self, node: NodeId, noticed_at: Monotonic) {
+        let host = Host::Node(node);
+        self.directions.retain(|_, direction| direction.to != host);
+        for (end, direction) in self.directions.iter_mut().filter(|(_, direction)| direction.from == host) {
+            direction.packets = [(noticed_at, Packet::Reset)].into();
+            direction.held_until = None;
+            direction.is_closed = true;
+            self.arrivals.push(Reverse((noticed_at, *end)));
+        }
+    }
+}
+
+/// Requests that the network keeps for seconds, as a proxy or a router may. They arrive although their sender has given up.
+impl Fabric {
+    /// The next request of this kind takes so long.
+    pub fn hold_next(&mut self, traffic: Traffic, time: Duration) {
+        self.holds.push((traffic, time));
+    }
+
+    /// Holds no further request. Returns when the last held one arrives.
+    pub fn end_holds(&mut self) -> Monotonic {
+        self.holds.clear();
+        self.directions.values().filter_map(|direction| direction.held_until).fold(self.now, Monotonic::max)
+    }
+
+    /// The checks of the client's next request allow that it arrives late.
+    pub fn may_hold(&mut self, end: End) {
+        self.hold_if_wanted(end, Traffic::OfClients);
+    }
+
+    /// How much longer the network keeps a request from this end.
+    pub fn held_for(&self, end: End) -> Option<Duration> {
+        Some(self.directions.get(&end)?.held_until?.max(self.now).since(self.now))
+    }
+
+    fn may_hold_between_nodes(&mut self, end: End, packet: &Packet) {
+        let is_wanted =
+            |traffic: &Traffic| matches!(traffic, Traffic::BetweenNodes(api) if packet.begins_request(*api));
+        if let Some(traffic) = self.holds.iter().map(|(traffic, _)| *traffic).find(is_wanted)
+            && end.has_dialed()
+            && self.directions.get(&end).is_some_and(|direction| matches!(direction.from, Host::Node(_)))
+        {
+            self.hold_if_wanted(end, traffic);
+        }
+    }
+
+    fn hold_if_wanted(&mut self, end: End, traffic: Traffic) {
+        if let Some(index) = self.holds.iter().position(|(wanted, _)| *wanted == traffic)
+            && let Some(direction) = self.directions.get_mut(&end).filter(|direction| direction.packets.is_empty())
+        {
+            let (_, lasts) = self.holds.remove(index);
+            tracing::info!(from = ?direction.from, to = ?direction.to, ?traffic, ?lasts, "FAULT holds a request");
+            direction.held_until = Some(self.now + lasts);
+        }
     }
 }
 
