@@ -7,33 +7,30 @@
 //! `tests/`, which runs the process with real sockets and files.
 #![forbid(unsafe_code)]
 
-mod acceptor;
 mod certificates;
 mod clock;
 mod directory;
 mod disk_thread;
 mod error;
-mod http_request;
+mod http;
 mod job_threads;
 mod joined_mark;
 mod link_client;
 mod metrics;
-mod metrics_server;
 mod network;
 mod process;
 mod prometheus;
 mod reading_mark;
 mod tier_client;
 
-pub use acceptor::serve_connections;
 pub use directory::{
     LoggedTopics, formatted_ids, formatted_node, is_sole_voter, logged_topics, reserved_bytes, sole_copies,
 };
 pub use disk_thread::{forget_run, has_run};
 pub use error::DaemonError;
+pub use http::metrics_server::MetricsListener;
+pub use http::proxy::MetricsProxy;
 pub use joined_mark::{was_joined, write_joined_mark};
-pub use metrics::dataplane_metrics;
-pub use metrics_server::{MetricsListener, http_response};
 pub use node::{InitialUser, InitialVoter};
 pub use process::{DaemonOptions, check_control_plane, format_cluster_member, format_control_plane, run_control_plane};
 pub use reading_mark::formatted_reading;

@@ -90,7 +90,7 @@ pub(crate) fn open_pages(path: &Path) -> Option<Words> {
 }
 
 /// The data plane's metrics. The supervisor serves these alone while the control plane is down.
-pub fn dataplane_metrics(counters: &Path) -> String {
+pub(crate) fn dataplane_metrics(counters: &Path) -> String {
     let mut page = Page::default();
     put_dataplane(&mut page, counters, false);
     page.into_text()

@@ -1,16 +1,17 @@
 //! Accepts connections and serves them. When the system refuses to accept, for example because there are too many open
 //! files, the acceptor tries again.
 
-use crate::http_request::{asks_for_all_series, read_request_head};
+use crate::http::connection::{PendingResponse, Routes, Stream, serve_request};
+use crate::http::series::Series;
 use base::limits::ACCEPT_CALM;
 use base::{Monotonic, RepeatedEvents};
+use hyper::{Method, Uri};
 use std::future::Future;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::io::AsyncRead;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
@@ -34,6 +35,29 @@ struct OpenConnection {
     stage: Arc<AtomicU8>,
 }
 
+/// Lets the request of one connection through to the routes. A scrape of all series waits for its turn.
+struct Admission {
+    routes: Arc<dyn Routes>,
+    stage: Arc<AtomicU8>,
+    scrapes: Arc<Semaphore>,
+    /// Held until the connection ends, because the page stays in memory until the client has read it.
+    permit: OnceLock<OwnedSemaphorePermit>,
+}
+
+impl Routes for Admission {
+    fn respond(&self, method: Method, uri: Uri) -> PendingResponse<'_> {
+        Box::pin(async move {
+            if uri.path() == "/metrics" && Series::of(&uri) == Some(Series::All) {
+                self.stage.store(Stage::Waiting as u8, Ordering::Relaxed);
+                let permit = Arc::clone(&self.scrapes).acquire_owned().await.expect("the semaphore is never closed");
+                self.permit.get_or_init(|| permit);
+            }
+            self.stage.store(Stage::Served as u8, Ordering::Relaxed);
+            self.routes.respond(method, uri).await
+        })
+    }
+}
+
 /// If the list is full, ends the oldest connection of the earliest stage.
 fn make_room(open: &mut Vec<OpenConnection>) {
     open.retain(|connection| !connection.task.is_finished());
@@ -44,19 +68,16 @@ fn make_room(open: &mut Vec<OpenConnection>) {
 }
 
 /// Serves each connection of a listener in a task of its own, for at most `time_max`. Never returns. The log names the
-/// listener, and says when errors begin and when they are over. `serve` gets the head of the request, unless that is
-/// too long.
-pub async fn serve_connections<C, P, A, S>(
+/// listener, and says when errors begin and when they are over.
+pub(crate) async fn serve_connections<C, P, A>(
     listener: &'static str,
     time_max: Duration,
     accept: impl Fn() -> A,
-    serve: impl Fn(C, Option<Vec<u8>>) -> S + Send + Sync + 'static,
+    routes: Arc<dyn Routes>,
 ) where
-    C: AsyncRead + Unpin + Send + 'static,
+    C: Stream + 'static,
     A: Future<Output = io::Result<(C, P)>>,
-    S: Future<Output = io::Result<()>> + Send + 'static,
 {
-    let serve = Arc::new(serve);
     let scrapes = Arc::new(Semaphore::new(SCRAPES_MAX));
     let mut open = Vec::new();
     let mut failures = RepeatedEvents::new(ACCEPT_CALM);
@@ -76,22 +97,16 @@ pub async fn serve_connections<C, P, A, S>(
             );
         }
         match accepted {
-            Some(Ok((mut client, _address))) => {
+            Some(Ok((client, _address))) => {
                 make_room(&mut open);
                 let stage = Arc::new(AtomicU8::new(Stage::Silent as u8));
-                let reached = Arc::clone(&stage);
-                let serve = Arc::clone(&serve);
-                let scrapes = Arc::clone(&scrapes);
-                let served = timeout(time_max, async move {
-                    let head = read_request_head(&mut client).await?;
-                    reached.store(Stage::Waiting as u8, Ordering::Relaxed);
-                    let _permit = match head.as_deref().is_some_and(asks_for_all_series) {
-                        true => Some(scrapes.acquire().await.expect("the semaphore is never closed")),
-                        false => None,
-                    };
-                    reached.store(Stage::Served as u8, Ordering::Relaxed);
-                    serve(client, head).await
-                });
+                let admission = Admission {
+                    routes: Arc::clone(&routes),
+                    stage: Arc::clone(&stage),
+                    scrapes: Arc::clone(&scrapes),
+                    permit: OnceLock::new(),
+                };
+                let served = timeout(time_max, async move { serve_request(Box::new(client), &admission).await });
                 // The client notices any error itself.
                 open.push(OpenConnection { task: tokio::spawn(async move { _ = served.await }), stage });
                 // The task reads a request that has arrived, before a burst of connections can push it out.
@@ -114,31 +129,33 @@ pub async fn serve_connections<C, P, A, S>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::http::connection::tests::Echo;
     use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
     use tokio::sync::{Mutex, mpsc};
 
     const NEVER: Duration = Duration::from_secs(3600);
     const PATIENCE: Duration = Duration::from_secs(60);
-    /// More than a connection buffers, so the server waits for its client.
-    const ANSWER: [u8; 100] = [1; 100];
+    /// Less than a response, so the server waits for its client.
+    const BUFFER_BYTES: usize = 50;
     const SCRAPE: &str = "GET /metrics HTTP/1.1\r\n\r\n";
 
     async fn is_answered(mut client: DuplexStream) -> bool {
-        timeout(PATIENCE, client.read_to_end(&mut Vec::new())).await.expect("it closes").unwrap() == ANSWER.len()
+        let mut response = String::new();
+        timeout(PATIENCE, client.read_to_string(&mut response)).await.expect("it closes").unwrap();
+        response.contains("\r\n\r\nGET /")
     }
 
     #[tokio::test]
     async fn probes_do_not_wait_for_clients_that_are_silent_or_do_not_read() {
-        for stalled in ["", "GET /rea", SCRAPE] {
+        for stalled in ["", "GET /rea", "GET /ready HTTP/1.1\r\nHo", SCRAPE] {
             let (arrivals, backlog) = mpsc::unbounded_channel();
             tokio::spawn(async move {
                 let backlog = Mutex::new(backlog);
                 let accept = || async { Ok((backlog.lock().await.recv().await.ok_or(io::ErrorKind::BrokenPipe)?, ())) };
-                let serve = |mut stream: DuplexStream, _| async move { stream.write_all(&ANSWER).await };
-                serve_connections("test", NEVER, accept, serve).await;
+                serve_connections("test", NEVER, accept, Arc::new(Echo)).await;
             });
             let ask = async |request: &str| {
-                let (mut client, server) = duplex(ANSWER.len() / 2);
+                let (mut client, server) = duplex(BUFFER_BYTES);
                 client.write_all(request.as_bytes()).await.unwrap();
                 arrivals.send(server).unwrap();
                 client
