@@ -10,6 +10,7 @@ use crate::security::hidden_arguments::add_arguments;
 use crate::start_error::{EXIT_CONFIG, EXIT_CORRUPTION, EXIT_DEVICE_LOST, EXIT_FAILURE, StartError, system};
 use base::FileError;
 use settings::NodeConfig;
+use signal_hook::consts::{SIGHUP, SIGINT, SIGKILL, SIGTERM};
 use std::io::IsTerminal;
 use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
@@ -440,13 +441,20 @@ pub fn terminate(child: &Child) {
 async fn stop(process: &mut Process, deadline: Instant) {
     let Some(child) = &mut process.child else { return };
     terminate(child);
-    if tokio::time::timeout_at(deadline.into(), child.wait()).await.is_err() {
-        tracing::error!(
-            process = process.role.subcommand(),
-            "a process of the node did not stop in time and is killed"
-        );
+    let process = process.role.subcommand();
+    let Ok(status) = tokio::time::timeout_at(deadline.into(), child.wait()).await else {
+        tracing::error!(process, "a process of the node did not stop in time and is killed");
         let _ = child.kill().await;
+        return;
+    };
+    if let Some(signal) = status.ok().and_then(|status| status.signal()).filter(|signal| is_crash(*signal)) {
+        tracing::error!(process, signal, "a process of the node has crashed while stopping");
     }
+}
+
+/// False for the signals with which a terminal, an operator or the supervisor ends a process.
+fn is_crash(signal: i32) -> bool {
+    ![SIGHUP, SIGINT, SIGKILL, SIGTERM].contains(&signal)
 }
 
 #[cfg(test)]
