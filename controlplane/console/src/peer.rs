@@ -1,6 +1,7 @@
 //! What the server knows about the connection of a request.
 
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use ipnet::Ipv6Net;
+use std::net::{IpAddr, SocketAddr};
 
 #[derive(Clone, Copy)]
 pub(crate) struct Peer {
@@ -17,7 +18,7 @@ impl Peer {
     /// The address against which limits count. In IPv6, one host commonly has a whole /64 network.
     pub fn source(&self) -> IpAddr {
         match self.remote {
-            IpAddr::V6(address) if !address.is_loopback() => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+            IpAddr::V6(address) if !address.is_loopback() => Ipv6Net::new_assert(address, 64).network().into(),
             address => address,
         }
     }

@@ -9,6 +9,7 @@ use access::{AclOperation, Rights};
 use base::NodeId;
 use image::{MetadataImage, Resource, resource_type};
 use settings::{BrokerSettings, ConfigEntry};
+use settings_status::SettingStatus;
 use std::collections::HashSet;
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
 use wire::messages::describe_configs_request::DescribeConfigsResource;
@@ -245,7 +246,10 @@ fn value_bytes(entry: &ConfigEntry) -> usize {
 }
 
 fn described_entry(entry: ConfigEntry, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
-    let documentation = request.include_documentation.then(|| entry.documentation()).flatten();
+    let documentation = entry
+        .setting
+        .filter(|_| request.include_documentation)
+        .map(|setting| SettingStatus::of(setting).documentation());
     let config_type = entry.kind_code();
     let synonym = |synonym: settings::ConfigSynonym| DescribeConfigsSynonym {
         name: synonym.name.as_ref().into(),

@@ -8,10 +8,10 @@ use wire::ApiKey;
 pub fn table(name: &str) -> Option<String> {
     match name {
         "apis" => Some(apis()),
-        "broker-settings" => Some(settings::settings_markdown(settings::Scope::Broker)),
-        "topic-settings" => Some(settings::settings_markdown(settings::Scope::Topic)),
-        "group-settings" => Some(settings::settings_markdown(settings::Scope::Group)),
-        "own-settings" => Some(settings::pollux_settings_markdown()),
+        "broker-settings" => Some(settings_status::settings_markdown(settings::Scope::Broker)),
+        "topic-settings" => Some(settings_status::settings_markdown(settings::Scope::Topic)),
+        "group-settings" => Some(settings_status::settings_markdown(settings::Scope::Group)),
+        "own-settings" => Some(settings_status::pollux_settings_markdown()),
         _ => None,
     }
 }

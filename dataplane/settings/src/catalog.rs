@@ -2,7 +2,6 @@
 
 use crate::check::Check;
 use crate::kind::{ConfigType, Importance, Mutability, Scope};
-use crate::status::{self, SettingStatus};
 use crate::value::{InvalidSetting, Value};
 use std::sync::LazyLock;
 
@@ -45,7 +44,6 @@ pub struct Setting {
     /// For a topic setting, the broker settings that it inherits, in their order. For a group setting, the broker
     /// setting with its default. For a broker setting, all settings with the same meaning, including itself.
     pub synonyms: Vec<Synonym>,
-    pub status: SettingStatus,
 }
 
 impl Setting {
@@ -71,13 +69,15 @@ impl Setting {
         }
     }
 
-    /// What Pollux does with this setting, in one sentence. DescribeConfigs returns it as documentation.
-    pub fn documentation(&self) -> String {
-        match self.status {
-            SettingStatus::Honoured { but: None, .. } => "Honoured.".to_owned(),
-            SettingStatus::Honoured { but: Some(but), .. } => format!("Honoured, but {but}."),
-            SettingStatus::AcceptedWithoutEffect { why } => format!("Accepted without effect: {why}."),
-            SettingStatus::Refused { why } => format!("Refused unless left at its default: {why}."),
+    /// Why Pollux accepts only the default. None if it accepts other values too.
+    pub fn refusal(&self) -> Option<&'static str> {
+        match self.name {
+            "alter.config.policy.class.name" | "create.topic.policy.class.name" => {
+                Some("a Java class cannot be loaded, and a policy must not be skipped silently")
+            }
+            "client.quota.callback.class" => Some("a Java class cannot be loaded"),
+            name if name.starts_with("unstable.") => Some("no unstable version of an API or feature exists here"),
+            _ => None,
         }
     }
 }
@@ -220,7 +220,6 @@ fn decode_line(scope: Scope, line: &'static str) -> Option<(&'static str, Settin
         default_text,
         check: Check::decode(check)?,
         synonyms: synonyms.split(',').filter(|text| !text.is_empty()).map(decode_synonym).collect(),
-        status: status::of(scope, name)?,
     };
     Some((flags, setting))
 }

@@ -1,6 +1,6 @@
-//! All settings of Apache Kafka 4.4 and of Pollux: name, type, default, check, synonyms, and what Pollux does with
-//! each. The facts about Kafka's settings are in `table/`, where `compare/Extract.java` has written them from Kafka's
-//! classes. `table/status.txt` says what Pollux does.
+//! All settings of Apache Kafka 4.4 and of Pollux: name, type, default, check and synonyms. The facts about Kafka's
+//! settings are in `table/`, where `compare/Extract.java` has written them from Kafka's classes. The crate in `status/`
+//! says what Pollux does with each.
 //!
 //! The executable reads its configuration with `input` and `node`. The view and the controller use `requests` for
 //! DescribeConfigs and AlterConfigs. All others read the plain structs `TopicSettings` and `BrokerValues`. The crate
@@ -24,13 +24,11 @@ mod groups;
 mod input;
 mod java;
 mod kind;
-mod markdown;
 mod node;
 mod offset_reset;
 mod pollux_settings;
 mod requests;
 mod security;
-mod status;
 mod tier;
 mod topic;
 mod topic_defaults;
@@ -54,7 +52,6 @@ pub use input::reading::ConfigReading;
 pub use input::text::read_settings_file;
 pub use input::written::without_quotes;
 pub use kind::{ConfigSource, ConfigType, Importance, Mutability, Scope};
-pub use markdown::{pollux_settings_markdown, settings_markdown};
 pub use node::balancing::BalanceSettings;
 pub use node::binding::BindAddresses;
 pub use node::cluster::{ClusterSettings, ControllerListener, HostAndPort, is_loopback};
@@ -66,6 +63,7 @@ pub use node::port_device::PortDeviceName;
 pub use node::ports::PortSettings;
 pub use node::replication::ReplicationSettings;
 pub use offset_reset::ShareOffsetReset;
+pub use pollux_settings::{POLLUX_SETTINGS, PORT_SETTINGS, TIER_SETTINGS};
 pub use requests::alter::{
     AlterOperation, ConfigChange, apply_changes, check_broker_change, controller_refusal, ensure_well_formed,
     replacement,
@@ -85,7 +83,6 @@ pub use security::names::{is_secret_setting, is_security_setting};
 pub use security::properties::SecurityProperties;
 pub use security::protocol::SecurityProtocol;
 pub use security::providers::ConfigProviders;
-pub use status::SettingStatus;
 pub use tier::budgets::{TierMetadataTopic, TierQuota, TierSettings};
 pub use tier::location::{Cloud, StoreLayout, StoreLocation, StoreRoot};
 pub use tier::store::{StoreCredentials, StoreSettings};

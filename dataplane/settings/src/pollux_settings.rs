@@ -17,15 +17,15 @@ pub struct PolluxSetting {
 }
 
 /// The settings of `[node]`, `[data]` and `[network]`.
-pub(crate) static POLLUX_SETTINGS: LazyLock<Vec<PolluxSetting>> =
+pub static POLLUX_SETTINGS: LazyLock<Vec<PolluxSetting>> =
     LazyLock::new(|| all_settings().filter(|own| !matches!(own.table, "port" | "tier")).collect());
 
 /// The settings of `[tier]`. Outside of that table, their names begin with `tier.`.
-pub(crate) static TIER_SETTINGS: LazyLock<Vec<PolluxSetting>> =
+pub static TIER_SETTINGS: LazyLock<Vec<PolluxSetting>> =
     LazyLock::new(|| all_settings().filter(|own| own.table == "tier").collect());
 
 /// The settings of a `[[port]]` table.
-pub(crate) static PORT_SETTINGS: LazyLock<Vec<PolluxSetting>> =
+pub static PORT_SETTINGS: LazyLock<Vec<PolluxSetting>> =
     LazyLock::new(|| all_settings().filter(|own| own.table == "port").collect());
 
 fn all_settings() -> impl Iterator<Item = PolluxSetting> {

@@ -5,7 +5,6 @@ mod compare;
 mod data_directory;
 mod golden;
 mod groups;
-mod honoured;
 mod readings;
 mod security;
 mod sources;

@@ -6,6 +6,7 @@ mod links;
 mod modules;
 mod plain_data;
 mod structure;
+mod versions;
 
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -30,6 +31,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("mistakes", &[]),
     ("compaction", &["base", "batch", "mistakes"]),
     ("settings", &["base"]),
+    ("settings-status", &["settings"]),
     ("codec", &["base"]),
     ("wire", &["base", "codec", "wire-codegen"]),
     ("wire-codegen", &[]),
@@ -148,7 +150,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("quorum", &["base", "batch", "mistakes", "wire"]),
     // The assignments and the view that an image is told as are the link's messages.
     ("image", &["base", "access", "wire", "settings", "link"]),
-    ("controller", &["base", "access", "sasl", "batch", "wire", "image", "settings", "tier-link"]),
+    ("controller", &["base", "access", "sasl", "batch", "wire", "image", "settings", "settings-status", "tier-link"]),
     ("telemetry", &["base", "batch", "checksum", "settings", "wire"]),
     ("assignors", &["base", "wire"]),
     ("balancer", &["base", "wire"]),

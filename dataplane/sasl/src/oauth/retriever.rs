@@ -107,10 +107,5 @@ impl Grant {
 
 /// Like Java's URLEncoder.
 fn url_encoded(text: &str) -> String {
-    let encode = |byte: u8| match byte {
-        b' ' => "+".to_owned(),
-        _ if byte.is_ascii_alphanumeric() || b"-_.*".contains(&byte) => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(encode).collect()
+    form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }

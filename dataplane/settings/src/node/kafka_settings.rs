@@ -7,7 +7,6 @@ use crate::input::findings::{Finding, Findings, Place};
 use crate::input::item::{Item, kafka_item};
 use crate::input::keys::Key;
 use crate::security::classes::{SELECTOR_CLASS, ensure_known_class};
-use crate::status::SettingStatus;
 use crate::value::{SettingTexts, Value};
 
 /// The nodes of a cluster whose settings name no peers.
@@ -41,7 +40,9 @@ pub(crate) fn kafka_texts(items: &[Item], findings: &mut Findings) -> SettingTex
 fn checked_text(item: &Item, setting: &Setting, name: &str) -> Result<String, Finding> {
     let text = item.value.kafka_text(setting).or_else(|reason| item.refuse(format!("{name}: {reason}")))?;
     let value = setting.parse(&text).or_else(|error| item.refuse(error.0))?;
-    if let (SettingStatus::Refused { why }, true) = (setting.status, value != setting.default_value()) {
+    if let Some(why) = setting.refusal()
+        && value != setting.default_value()
+    {
         return item.refuse(format!("{name} is refused: {why}"));
     }
     if name == SELECTOR_CLASS {

@@ -19,8 +19,8 @@ pub struct ConfigEntry {
     pub kind: Option<ConfigType>,
     /// All layers that set the value. The first one has won.
     pub synonyms: Vec<ConfigSynonym>,
-    /// The setting that has the documentation. Only some requests ask for it.
-    setting: Option<&'static Setting>,
+    /// The setting whose documentation applies. Only some requests ask for it.
+    pub setting: Option<&'static Setting>,
 }
 
 #[derive(Clone, PartialEq, Debug)]
@@ -53,10 +53,6 @@ impl ConfigEntry {
 
     pub fn kind_code(&self) -> i8 {
         self.kind.map_or(ConfigType::UNKNOWN_CODE, ConfigType::code)
-    }
-
-    pub fn documentation(&self) -> Option<String> {
-        self.setting.map(Setting::documentation)
     }
 }
 

@@ -4,7 +4,6 @@ use crate::broker::BrokerSettings;
 use crate::catalog::Catalog;
 use crate::kind::Scope;
 use crate::requests::validate::{ensure_copy_lag, ensure_local_retention};
-use crate::status::SettingStatus;
 use crate::topic_defaults::topic_default_number;
 use crate::value::{ConfigRefusal, InvalidSetting, Value};
 
@@ -79,10 +78,10 @@ pub(crate) fn ensure_within_pollux(before: &BrokerSettings, after: &BrokerSettin
         if old == new {
             continue;
         }
-        let why = match setting.status {
-            SettingStatus::Refused { why } => why.to_owned(),
-            _ if FIXED_WHILE_RUNNING.contains(&setting.name) => "it can change only when the node starts".to_owned(),
-            _ => continue,
+        let why = match setting.refusal() {
+            Some(why) => why,
+            None if FIXED_WHILE_RUNNING.contains(&setting.name) => "it can change only when the node starts",
+            None => continue,
         };
         let text = new.map_or_else(String::new, Value::message_text);
         return Err(ConfigRefusal::request(format!("Invalid value {text} for configuration {}: {why}", setting.name)));

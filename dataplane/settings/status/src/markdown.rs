@@ -1,9 +1,7 @@
 //! Prints the tables in controlplane/pollux/docs/settings.md.
 
-use crate::catalog::{Catalog, DefaultValue};
-use crate::kind::Scope;
-use crate::pollux_settings::{POLLUX_SETTINGS, PORT_SETTINGS, TIER_SETTINGS};
 use crate::status::SettingStatus;
+use settings::{Catalog, DefaultValue, POLLUX_SETTINGS, PORT_SETTINGS, Scope, TIER_SETTINGS};
 use std::fmt::Write;
 
 /// A line with counts, and a table of all settings of a scope.
@@ -11,7 +9,7 @@ pub fn settings_markdown(scope: Scope) -> String {
     let plugins = Catalog::get().plugins().iter().filter(|setting| setting.scope == scope);
     let mut settings: Vec<_> = Catalog::get().settings(scope).iter().chain(plugins).collect();
     settings.sort_by_key(|setting| setting.name);
-    let count = |word: &str| settings.iter().filter(|setting| setting.status.word() == word).count();
+    let count = |word: &str| settings.iter().filter(|setting| SettingStatus::of(setting).word() == word).count();
     let counts = ["honoured", "accepted without effect", "refused"].map(|word| format!("{} {word}", count(word)));
     let mut text = format!("{} {} settings: {}.\n\n", settings.len(), scope.name(), counts.join(", "));
     text.push_str(
@@ -25,16 +23,17 @@ pub fn settings_markdown(scope: Scope) -> String {
             (_, Some(default)) => format!("`{default}`"),
         };
         let changes = if scope == Scope::Broker { setting.mutability.name() } else { "dynamic" };
-        let reason = match setting.status {
+        let status = SettingStatus::of(setting);
+        let reason = match status {
             SettingStatus::Honoured { but, .. } => {
-                let tests = setting.status.tests().map(|test| format!("`{test}`")).collect::<Vec<_>>().join(", ");
+                let tests = status.tests().map(|test| format!("`{test}`")).collect::<Vec<_>>().join(", ");
                 but.map_or(tests.clone(), |but| format!("{tests}; but {but}"))
             }
             SettingStatus::AcceptedWithoutEffect { why } | SettingStatus::Refused { why } => why.to_owned(),
         };
         let kind = setting.kind.name().to_lowercase();
         let check = setting.check.describe();
-        let word = setting.status.word();
+        let word = status.word();
         let _ = writeln!(text, "| `{}` | {kind} | {default} | {check} | {changes} | {word} | {reason} |", setting.name);
     }
     with_links(&text)

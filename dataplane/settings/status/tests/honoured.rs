@@ -1,12 +1,13 @@
-//! Each setting with the status "honoured" needs a test that shows its effect. `table/status.txt` names the test as
+//! Each setting with the status "honoured" needs a test that shows its effect. `status.txt` names the test as
 //! `crate folder::file::function`, or as `conformance::case` for the cases that run with Apache Kafka and with Pollux.
 
 use settings::{BrokerSettings, Catalog, Scope, SettingTexts, TopicSettings};
+use settings_status::SettingStatus;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 fn root() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../..")
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../..")
 }
 
 fn files(folder: &Path, found: &mut Vec<PathBuf>) {
@@ -63,7 +64,8 @@ fn exists(test: &str) -> bool {
 fn every_honoured_setting_names_tests_that_exist() {
     let catalog = Catalog::get();
     let settings = Scope::ALL.into_iter().flat_map(|scope| catalog.settings(scope)).chain(catalog.broker_quotas());
-    let named: BTreeSet<&str> = settings.chain(catalog.plugins()).flat_map(|setting| setting.status.tests()).collect();
+    let named: BTreeSet<&str> =
+        settings.chain(catalog.plugins()).flat_map(|setting| SettingStatus::of(setting).tests()).collect();
     assert!(named.len() > 40, "so many are honoured: {}", named.len());
     let missing: Vec<&&str> = named.iter().filter(|test| !exists(test)).collect();
     assert!(missing.is_empty(), "no such tests: {missing:#?}");
@@ -100,8 +102,10 @@ fn a_topic_that_sets_nothing_obeys_its_broker() {
     let silent = resolve(None);
     let own = "dataplane/settings::honoured::a_topic_that_sets_nothing_obeys_its_broker";
     let brokers = Catalog::get().settings(Scope::Broker).iter();
-    let claimed: BTreeSet<&str> =
-        brokers.filter(|setting| setting.status.tests().any(|test| test == own)).map(|setting| setting.name).collect();
+    let claimed: BTreeSet<&str> = brokers
+        .filter(|setting| SettingStatus::of(setting).tests().any(|test| test == own))
+        .map(|setting| setting.name)
+        .collect();
     let tried = [
         ("compression.gzip.level", "3"),
         ("compression.type", "lz4"),

@@ -1,7 +1,7 @@
-//! What Pollux does with each setting, from `table/status.txt`. A line there is for one name, or for all names that
+//! What Pollux does with each setting, from `status.txt`. A line there is for one name, or for all names that
 //! begin with the text before its star. The longest matching line counts.
 
-use crate::kind::Scope;
+use settings::{Scope, Setting};
 use std::cmp::Reverse;
 use std::sync::LazyLock;
 
@@ -16,7 +16,24 @@ pub enum SettingStatus {
 }
 
 impl SettingStatus {
-    pub fn word(self) -> &'static str {
+    pub fn of(setting: &Setting) -> SettingStatus {
+        let refused = setting.refusal().map(|why| SettingStatus::Refused { why });
+        refused
+            .or_else(|| listed(setting.scope, setting.name))
+            .unwrap_or_else(|| panic!("status.txt has no line for {}", setting.name))
+    }
+
+    /// One sentence, which DescribeConfigs returns.
+    pub fn documentation(self) -> String {
+        match self {
+            SettingStatus::Honoured { but: None, .. } => "Honoured.".to_owned(),
+            SettingStatus::Honoured { but: Some(but), .. } => format!("Honoured, but {but}."),
+            SettingStatus::AcceptedWithoutEffect { why } => format!("Accepted without effect: {why}."),
+            SettingStatus::Refused { why } => format!("Refused unless left at its default: {why}."),
+        }
+    }
+
+    pub(crate) fn word(self) -> &'static str {
         match self {
             SettingStatus::Honoured { .. } => "honoured",
             SettingStatus::AcceptedWithoutEffect { .. } => "accepted without effect",
@@ -43,7 +60,7 @@ impl Line {
     }
 }
 
-/// Every process looks up all settings when it starts, so the table is arranged for searching.
+/// One request may ask for the settings of thousands of topics, so the table is arranged for searching.
 struct Table {
     /// The lines without a star, sorted by their keys.
     names: Vec<Line>,
@@ -52,7 +69,7 @@ struct Table {
 }
 
 static TABLE: LazyLock<Table> = LazyLock::new(|| {
-    let table = include_str!("../table/status.txt");
+    let table = include_str!("../status.txt");
     let speaking = table.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
     let lines = speaking.map(|line| decode(line).unwrap_or_else(|| panic!("bad line in the status table: {line}")));
     let (mut prefixes, mut names): (Vec<Line>, Vec<Line>) = lines.partition(|line| line.pattern.ends_with('*'));
@@ -68,7 +85,6 @@ fn decode(line: &'static str) -> Option<Line> {
         ("honoured", []) => SettingStatus::Honoured { test: text, but: None },
         ("honoured", [but]) => SettingStatus::Honoured { test: text, but: Some(but) },
         ("accepted", []) => SettingStatus::AcceptedWithoutEffect { why: text },
-        ("refused", []) => SettingStatus::Refused { why: text },
         _ => return None,
     };
     (!text.is_empty()).then_some(Line { scope, pattern, status })
@@ -78,7 +94,7 @@ fn fits(pattern: &str, name: &str) -> bool {
     pattern.strip_suffix('*').map_or(pattern == name, |prefix| name.starts_with(prefix))
 }
 
-pub(crate) fn of(scope: Scope, name: &str) -> Option<SettingStatus> {
+fn listed(scope: Scope, name: &str) -> Option<SettingStatus> {
     let Table { names, prefixes } = &*TABLE;
     let line = match names.binary_search_by(|line| line.key().cmp(&(name, scope.name()))) {
         Ok(at) => &names[at],
@@ -90,7 +106,16 @@ pub(crate) fn of(scope: Scope, name: &str) -> Option<SettingStatus> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::Catalog;
+    use settings::Catalog;
+
+    #[test]
+    fn every_setting_is_refused_or_has_a_line() {
+        let catalog = Catalog::get();
+        let settings = Scope::ALL.into_iter().flat_map(|scope| catalog.settings(scope));
+        for setting in settings.chain(catalog.broker_quotas()).chain(catalog.plugins()) {
+            assert_ne!(setting.refusal().is_some(), listed(setting.scope, setting.name).is_some(), "{}", setting.name);
+        }
+    }
 
     #[test]
     fn every_line_speaks_for_some_setting() {
@@ -104,7 +129,12 @@ mod tests {
                 .chain(quotas)
                 .chain(catalog.plugins())
                 .filter(|setting| fits(line.pattern, setting.name));
-            assert!(names.any(|setting| setting.status == line.status), "{} {} is idle", line.scope, line.pattern);
+            assert!(
+                names.any(|setting| SettingStatus::of(setting) == line.status),
+                "{} {} is idle",
+                line.scope,
+                line.pattern
+            );
         }
     }
 }
