@@ -8,7 +8,7 @@ package-deb() {
     if $is_fast; then compression=(-Zgzip -z1); fi
     maintainer=$(deb-maintainer)
     architecture=$(dpkg --print-architecture)
-    # Each commit is a release, and apt must see a later one as newer.
+    # Several commits have the same version, and apt must see a later one as newer.
     debian_version="$version+$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y%m%d.%H%M%S)"
     [ -n "$dpdk_executable" ] || dpdk_executable=$(release-build with-dpdk --features dpdk)
     [ -n "$(dpdk-abi)" ] || fail "$dpdk_executable has no DPDK; build it with --features dpdk"

@@ -1,0 +1,72 @@
+# Part of `build`: the manual, and the pages about design and performance to which it links.
+
+# install-manual SHARE: the examples must be in SHARE/pollux already.
+install-manual() {
+    local share=$1 file
+    # Where each file of the checkout lies below SHARE.
+    local -A places=([hw-configs]=pollux/examples)
+    for file in "$share"/pollux/examples/*; do places[hw-configs/${file##*/}]=pollux/examples/${file##*/}; done
+    for file in hw-configs/{monitoring,compose,kubernetes}/*; do places[$file]=pollux/${file#*/}; done
+    for file in hw-configs/packages/systemd/*.conf; do places[$file]=pollux/systemd/${file##*/}; done
+
+    local manual=(controlplane/pollux/docs/*)
+    local reference=(README.md {controlplane{,/client,/console,/tier},dataplane,nvme,perf{,/pgo}}/*.md
+        tests/conformance/known-differences.txt hw-configs/packages/systemd/pollux.service)
+    for file in "${manual[@]}"; do places[$file]=doc/pollux/manual/${file##*/}; done
+    for file in "${reference[@]}"; do places[$file]=doc/pollux/reference/$file; done
+    for file in "${manual[@]}" "${reference[@]}"; do
+        install -D -m 644 "$file" "$share/${places[$file]}"
+        if [[ $file == *.md ]]; then packaged-page "$file" >"$share/${places[$file]}"; fi
+    done
+}
+
+# packaged-page PAGE: prints the page with links that fit `places`.
+packaged-page() {
+    local line rest
+    # The text of a link may have brackets between backquotes.
+    local link_pattern=$'\\[(([^][`]|`[^`]*`)+)\\]\\(([^) ]+)\\)'
+    while IFS= read -r line; do
+        while [[ $line == *']('* && $line =~ $link_pattern ]]; do
+            rest=${line#*"${BASH_REMATCH[0]}"}
+            printf %s "${line%%"${BASH_REMATCH[0]}"*}"
+            packaged-link "$1" "${BASH_REMATCH[1]}" "${BASH_REMATCH[3]}"
+            line=$rest
+        done
+        printf '%s\n' "$line"
+    done <"$1"
+}
+
+# packaged-link PAGE TEXT ADDRESS: prints the link. If the package lacks its file, prints the text and the file's path.
+packaged-link() {
+    local page=$1 text=$2 address=$3
+    local path=${address%%#*} folder=/$page
+    local section=${address#"$path"}
+    if [[ ! $path || $path == https://* ]]; then
+        printf '[%s](%s)' "$text" "$address"
+        return
+    fi
+    folder=${folder%/*}
+    while [[ $path/ == ../* ]]; do
+        folder=${folder%/*}
+        path=${path:3}
+    done
+    path=$folder${path:+/$path}
+    path=${path#/}
+    if [[ ${places[$path]-} ]]; then
+        relative-link "${places[$page]}" "$text" "${places[$path]}$section"
+    elif [[ /$path == */"${text//\`/}" ]]; then
+        printf %s "\`$path\`"
+    else
+        printf %s "$text (\`$path\` in the sources)"
+    fi
+}
+
+# relative-link FROM TEXT TO: prints a link between two places. A call of realpath for each link would take seconds.
+relative-link() {
+    local folder=/${1%/*} target=/$3 up=
+    while [[ $target != "$folder"/* ]]; do
+        folder=${folder%/*}
+        up+=../
+    done
+    printf '[%s](%s)' "$2" "$up${target#"$folder"/}"
+}
