@@ -1,4 +1,5 @@
-//! What the core of a share consumer's connection asks the cores of its share partitions (dataplane/SHARE.md).
+//! What the core of a share consumer's connection asks the cores of its share partitions
+//! (dataplane/SHARE_PARTITIONS.md).
 
 use crate::entry::{EntryIndex, PendingRequestId};
 use crate::error::FetchError;

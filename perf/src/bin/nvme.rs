@@ -1,4 +1,4 @@
-//! `nvme` measures Pollux with SPDK against SPDK's own target on loopback (perf/README.md#spdk).
+//! `nvme` measures Pollux with SPDK against SPDK's own target on loopback (perf/NVME.md).
 //!
 //! It needs the feature `spdk`, `nvmf_tgt` and `spdk_nvme_perf` on the PATH, and two CPUs.
 #![forbid(unsafe_code)]

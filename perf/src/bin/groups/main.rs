@@ -1,5 +1,5 @@
 //! `groups` measures groups of the consumer protocol (KIP-848) and share groups (KIP-932) against Apache Kafka.
-//! `perf/GROUPS.md` and `perf/SHARE.md` have the methods.
+//! `perf/GROUPS.md` and `perf/SHARE_GROUPS.md` have the methods.
 #![forbid(unsafe_code)]
 
 mod commit;

@@ -1,5 +1,5 @@
 //! `store` measures from outside how much a namespace holds, and what many partitions, old records and large records
-//! cost. `perf/README.md#the-store` describes the cases.
+//! cost. `perf/STORE.md` describes the cases.
 #![forbid(unsafe_code)]
 
 mod backlog;
