@@ -1,6 +1,7 @@
-//! The documents: their lengths, and that the rules and sections that the code cites are there.
+//! The documents: their lengths, that their indexes are complete, and that the rules and sections that the code cites
+//! are there.
 
-use crate::{none, root, shown};
+use crate::{none, packages, root, shown};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,8 +14,10 @@ const LINES_MAX: &[(&str, usize)] = &[
     ("dataplane/README.md", 250),
     ("nvme/README.md", 250),
     ("nvme/SPDK.md", 250),
+    ("perf/README.md", 200),
     ("tests/README.md", 250),
 ];
+const MANUAL: &str = "controlplane/pollux/docs";
 
 /// Every text file that git knows.
 pub fn texts() -> Vec<(PathBuf, String)> {
@@ -23,7 +26,7 @@ pub fn texts() -> Vec<(PathBuf, String)> {
     let wanted = ["rs", "md", "toml", "java", "schema", "txt"];
     let paths = names.split('\0').filter(|name| {
         let extension = Path::new(name).extension().and_then(|extension| extension.to_str()).unwrap_or_default();
-        wanted.contains(&extension) || *name == ".ci/run"
+        wanted.contains(&extension) || name.starts_with(".ci/")
     });
     let read = |name: &str| fs::read_to_string(root().join(name)).ok().map(|text| (root().join(name), text));
     let found: Vec<_> = paths.filter_map(read).collect();
@@ -133,4 +136,41 @@ fn documents_are_short() {
         (lines > *most).then(|| format!("{document}: {lines} lines, at most {most} may be"))
     });
     none("documents that are too long", &long.collect::<Vec<_>>());
+}
+
+/// Those of the paths with whose link no row of a table in the document begins.
+fn without_row(document: &Path, text: &str, paths: impl Iterator<Item = PathBuf>) -> Vec<String> {
+    let subject = |line: &str| {
+        let (_, rest) = line.strip_prefix("| [")?.split_once("](")?;
+        document.with_file_name(rest.split_once(')')?.0).canonicalize().ok()
+    };
+    let listed: BTreeSet<PathBuf> = text.lines().filter_map(subject).collect();
+    paths.filter(|path| !listed.contains(path)).map(|path| shown(&path)).collect()
+}
+
+fn assert_rows(document: &Path, paths: impl Iterator<Item = PathBuf>) {
+    let text = fs::read_to_string(document).expect("the document is there");
+    none(&format!("give each of these a row in {}", shown(document)), &without_row(document, &text, paths));
+}
+
+#[test]
+fn the_indexes_have_every_page() {
+    for folder in [MANUAL, "perf"].map(|name| root().join(name)) {
+        let index = folder.join("README.md");
+        let files = fs::read_dir(folder).expect("the folder can be read").map(|entry| entry.expect("an entry").path());
+        assert_rows(&index, files.filter(|path| *path != index && path.extension().is_some_and(|end| end == "md")));
+    }
+}
+
+#[test]
+fn the_map_has_every_crate() {
+    let folders = packages().into_iter().map(|package| package.folder.canonicalize().expect("the folder is there"));
+    assert_rows(&root().join(MANUAL).join("contributing.md"), folders);
+}
+
+#[test]
+fn a_missing_row_is_found() {
+    let text = "| [`log`](../nvme/log) | uses [`plan`](plan) |\nSee [`tools`](tools).";
+    let paths = ["nvme/log", "nvme/plan", "nvme/tools"].into_iter().map(|name| root().join(name));
+    assert_eq!(without_row(&root().join("nvme/README.md"), text, paths), ["nvme/plan", "nvme/tools"]);
 }
