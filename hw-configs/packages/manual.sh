@@ -22,14 +22,14 @@ install-manual() {
 
 # packaged-page PAGE: prints the page with links that fit `places`.
 packaged-page() {
-    local line rest
+    local page=$1 line rest
     # The text of a link may have brackets between backquotes.
     local link_pattern=$'\\[(([^][`]|`[^`]*`)+)\\]\\(([^) ]+)\\)'
     while IFS= read -r line; do
         while [[ $line == *']('* && $line =~ $link_pattern ]]; do
             rest=${line#*"${BASH_REMATCH[0]}"}
             printf %s "${line%%"${BASH_REMATCH[0]}"*}"
-            packaged-link "$1" "${BASH_REMATCH[1]}" "${BASH_REMATCH[3]}"
+            packaged-link "$page" "${BASH_REMATCH[1]}" "${BASH_REMATCH[3]}"
             line=$rest
         done
         printf '%s\n' "$line"

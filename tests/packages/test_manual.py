@@ -28,7 +28,7 @@ def check_manual(share: Path) -> None:
     assert dead_links(share) == []
     # Only a link to a file that the package lacks may become text.
     for page in MANUAL.glob("*.md"):
-        inner = {link for link in links(page) if "/" not in link}
+        inner = {link for link in links(page) if not link.startswith("..")}
         assert inner <= set(links(manual / page.name)), page.name
     assert "../reference/nvme/SPDK.md" in links(manual / "README.md")
     assert "../../../pollux/monitoring/alerts.yml" in links(manual / "monitoring.md")
