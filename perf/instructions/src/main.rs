@@ -80,6 +80,11 @@ struct Arguments {
     wiring: WiringArguments,
 }
 
+const NETWORK_STAGES: [&str; 3] = ["port", "packet headers, checksums", "TCP"];
+/// What these stages take for a MB if each segment goes through TCP alone, and checksums use no vectors.
+const PLAIN_NETWORK_INSTRUCTIONS: f64 = 2_389_000.0;
+const NETWORK_RATIO_MAX: f64 = 0.5;
+
 fn main() -> Result<ExitCode> {
     let arguments = Arguments::parse();
     let executable = subject::program()?;
@@ -91,7 +96,7 @@ fn main() -> Result<ExitCode> {
         is_ranked: arguments.top > 0,
     };
     if arguments.wiring.is_set() {
-        return count_on_port(&arguments, program).map(|()| ExitCode::SUCCESS);
+        return count_on_port(&arguments, program);
     }
     if arguments.acls {
         return compare_acls(&arguments, program);
@@ -123,6 +128,7 @@ fn main() -> Result<ExitCode> {
     }
     let mut excesses: Vec<String> = measured.iter().flat_map(|costs| budget.excesses(costs)).collect();
     let total = |case: &str| measured.iter().find(|it| it.case == case).map(Costs::total);
+    excesses.extend(replicated::missed_targets(total));
     excesses.extend(replicated::idle_excesses(total));
     excesses.extend(LOADS.iter().filter_map(|load| {
         security::acl_excess(load.name, total(&load.case(&WITH_ACLS))?, total(&load.case(&CACHE))?)
@@ -160,7 +166,7 @@ fn compare_acls(arguments: &Arguments, program: &mut Program<'_>) -> Result<Exit
     Ok(code)
 }
 
-fn count_on_port(arguments: &Arguments, program: &mut Program<'_>) -> Result<()> {
+fn count_on_port(arguments: &Arguments, program: &mut Program<'_>) -> Result<ExitCode> {
     arguments.wiring.apply()?;
     let mut measured = Vec::new();
     for (load, windows) in BUSY_LOADS.iter().zip(saturation::run(Cpus::divide()?, &arguments.settings)?) {
@@ -171,7 +177,11 @@ fn count_on_port(arguments: &Arguments, program: &mut Program<'_>) -> Result<()>
         println!("{}", table::capacity(costs, load.unit_bytes()));
     }
     print_functions(arguments, &measured);
-    Ok(())
+    let without_offloads = measured.last().ok_or("no load has run")?;
+    let network = without_offloads.lines.iter().filter(|cost| NETWORK_STAGES.contains(&cost.name));
+    let ratio = network.map(|cost| cost.amount).sum::<f64>() / PLAIN_NETWORK_INSTRUCTIONS;
+    let holds = perf::compare::judge("the network's cost without offloads against plain TCP", ratio, NETWORK_RATIO_MAX);
+    Ok(if holds { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 fn print_functions(arguments: &Arguments, measured: &[Costs]) {

@@ -25,6 +25,8 @@ pub const REPLICATED_LOADS: [ReplicatedLoad; 2] = [
     ReplicatedLoad { cases: ["idle replicas, leader", "idle replicas, follower"], idle_partitions: 5000 },
 ];
 
+/// The most that a request may take on the leader and on a follower, whatever the budget file says.
+const INSTRUCTIONS_MAX: [f64; 2] = [16_000.0, 6_000.0];
 /// Idle partitions may make a request so many times as expensive.
 const IDLE_RATIO_MAX: f64 = 1.2;
 
@@ -137,6 +139,14 @@ fn run_rounds(lockstep: &mut Lockstep, counted: &[CountedNode], rounds: usize) -
         counted.iter().try_for_each(|node| node.core.wait_until_asleep())?;
     }
     Ok(())
+}
+
+/// A sentence for each role that takes more than `INSTRUCTIONS_MAX`.
+pub fn missed_targets(total: impl Fn(&str) -> Option<f64>) -> impl Iterator<Item = String> {
+    REPLICATED_LOADS[0].cases.into_iter().zip(INSTRUCTIONS_MAX).filter_map(move |(case, limit)| {
+        let taken = total(case).filter(|taken| *taken > limit)?;
+        Some(format!("MISSED: `{case}` takes {taken:.0} instructions, required: at most {limit}."))
+    })
 }
 
 /// A sentence for each role in which idle partitions cost too much. `total` returns the instructions of a measured case.
