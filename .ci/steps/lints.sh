@@ -32,11 +32,3 @@ lint-c() {
 
 # deny COMMAND WORDS...
 deny() { PATH="$PWD/target/cargo-deny/bin:$PATH" cargo deny --workspace "$1" --config .ci/deny.toml "${@:2}"; }
-
-advisories() {
-    if ! GIT_TERMINAL_PROMPT=0 deny fetch db; then
-        echo "skipped: RustSec's database cannot be fetched, so no advisory is checked"
-        return
-    fi
-    deny check --disable-fetch advisories
-}
