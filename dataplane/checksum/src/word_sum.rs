@@ -1,7 +1,7 @@
 //! The sum of 32-bit words, from which `dataplane/packet` makes the checksum of TCP (RFC 1071).
 //!
-//! The vector instructions are written out. The executable is linked with optimisation for size, so the compiler does
-//! not choose them itself.
+//! The vector instructions are written out. So their use depends neither on the compiler nor on the level of
+//! optimisation.
 #![allow(unsafe_code)]
 
 /// Returns the sum of the little-endian 32-bit words in `pairs`. It is exact for less than 16 GiB.
