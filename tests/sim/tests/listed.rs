@@ -8,13 +8,16 @@ fn rows(list: &str) -> impl Iterator<Item = Vec<&str>> {
     list.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).map(|line| line.split(' ').collect())
 }
 
-/// A mistake must be found within so many seeds.
-fn tries(preset: &Preset) -> u64 {
-    match preset {
-        Preset::Cluster => 40,
+/// One of these seeds must find a mistake.
+fn candidates(preset: &Preset, first: u64) -> Vec<u64> {
+    /// Seeds that differ by this number begin with the same plot.
+    const PLOTS: usize = 3;
+    let last = match preset {
+        Preset::Cluster => return (first..).step_by(PLOTS).take(40).collect(),
         Preset::Transactions => 48,
         _ => preset.fixed_seeds(),
-    }
+    };
+    (first..=last).chain(1..first).collect()
 }
 
 #[test]
@@ -41,7 +44,7 @@ fn each_deliberate_mistake_is_found() {
         let search = MistakeSearch::named(row[0]).unwrap();
         let preset = Preset::named(row[1]).expect("the second word is a preset");
         let first: u64 = row[2].parse().expect("the third word is a seed");
-        let mut seeds = std::iter::once(first).chain((1..=tries(&preset)).filter(|seed| *seed != first));
+        let mut seeds = candidates(&preset, first).into_iter();
         let Some(seed) = seeds.find(|seed| search.try_seed(&preset, *seed).is_some()) else { continue };
         println!("{} {} {seed}", row[0], row[1]);
         missed.retain(|mistake| *mistake != search.mistake);

@@ -8,6 +8,7 @@ use super::probe::{Probe, ProbeHost, Sight, Steered};
 use super::scenario::{ClusterScenario, directory_of};
 use super::transport::FabricTransport;
 use crate::dns::{NameServer, host_name};
+use crate::feature::Feature;
 use crate::processes::{LinkWatcher, Objects};
 use crate::scenario::stream;
 use crate::trace::Trace;
@@ -17,6 +18,7 @@ use nvme_log::Durability;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::rc::Rc;
+use std::sync::LazyLock;
 use std::time::Duration;
 use workloads::records::SharedLedger;
 use workloads::{Carrier, CarrierOptions, Checked, History, ModelClient, Participant, Shared, Violation};
@@ -30,6 +32,11 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// No fault holds a request to a lone node for so long.
 const LONE_REQUEST_TIME_MAX: Duration = Duration::from_secs(40);
+
+/// More than the clients of all workloads.
+const CLIENTS_MAX: usize = 256;
+static CLIENT_IDS: LazyLock<[String; CLIENTS_MAX]> =
+    LazyLock::new(|| std::array::from_fn(|index| format!("client-{index}")));
 
 /// The present id of each controller's metadata directory.
 pub type Roster = Shared<BTreeMap<NodeId, Uuid>>;
@@ -143,6 +150,10 @@ impl World {
         let name = participant.name();
         let namesakes = self.clients.iter().filter(|client| client.name() == name).count();
         let random = stream(self.scenario.seed, &format!("{name} {namesakes}"));
+        // As in Kafka, a throttled Fetch gets no records. So busy clients would starve a consumer that shares their quota.
+        if self.scenario.has(Feature::Quotas) {
+            self.carrier_options.client_id = Some(&CLIENT_IDS[self.clients.len() % CLIENT_IDS.len()]);
+        }
         let mut carrier = Carrier::new(participant, &self.carrier_options, random);
         if let Some(since) = self.calm_since {
             carrier.expect_answers(since);
