@@ -72,6 +72,18 @@ fn a_member_that_has_missed_a_promotion_keeps_the_task_until_it_revokes_the_stan
 }
 
 #[test]
+fn a_member_that_has_missed_a_promotion_need_not_confirm_its_demotion() {
+    let (mut world, [mut first, mut second]) = with_standbys();
+    second.0.member_epoch = -1;
+    world.call(1, second.0);
+    assert_eq!(first.clone().beat(&mut world), [3, 0]);
+    let mut third = Worker::new("c", "r");
+    assert_eq!(third.beat(&mut world), [0, 2]);
+    assert_eq!(first.beat(&mut world), [2, 1], "its tasks do not change, so a client does not report them again");
+    assert_eq!(third.beat(&mut world), [1, 2]);
+}
+
+#[test]
 fn a_process_runs_a_task_only_once() {
     let (mut world, [mut first, _]) = with_standbys();
     let mut thread = Worker::new("c", "p");

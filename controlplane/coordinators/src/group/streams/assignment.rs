@@ -97,7 +97,7 @@ pub(super) fn next_assignment(
     if group.is_reconciled(member) {
         return None;
     }
-    let claim = &in_held_roles(claim, current);
+    let claim = &in_held_roles(claim, member);
     if may_own_any(claim, &current.revoking) {
         return None;
     }
@@ -110,8 +110,10 @@ pub(super) fn next_assignment(
 }
 
 /// A member that has missed the promotion of a standby task still runs it. So that task counts as its active one.
-fn in_held_roles(claim: &Claim<Task>, current: &CurrentAssignment<Task>) -> Claim<Task> {
-    let as_held = |task: &Task| held_as(current, task).unwrap_or(task).clone();
+/// That does not hold if the task is to be a standby again: the member would have no change to confirm.
+fn in_held_roles(claim: &Claim<Task>, member: &ModernMember<Streams>) -> Claim<Task> {
+    let must_change = |task: &Task| member.target.binary_search(task).is_err();
+    let as_held = |task: &Task| held_as(&member.current, task).filter(|_| must_change(task)).unwrap_or(task).clone();
     Claim { epoch: claim.epoch, owned: claim.owned.as_ref().map(|owned| sorted_set(owned.iter().map(as_held))) }
 }
 
