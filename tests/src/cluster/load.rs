@@ -85,7 +85,7 @@ impl Load {
     pub(super) fn compare_replicas(&self, cluster: &mut Cluster) -> Result<()> {
         let mut topics = vec![TOPIC, COPIES];
         topics.extend(self.librdkafka.is_some().then_some(IMPATIENT_COPIES));
-        let bytes = cluster.compare_replicas(&topics)?;
+        let bytes = super::replicas::ensure_identical(cluster, &topics)?;
         println!("the replicas are equal in all {bytes} bytes");
         Ok(())
     }

@@ -1,12 +1,11 @@
-//! Reads all replicas from the devices of stopped nodes, and compares them. Unlike `Cluster::compare_replicas`, this
-//! allows for the cleaner, retention and tiered storage, which each node runs at its own pace.
+//! Reads all replicas from the devices of stopped nodes, and compares them.
 
 use super::tier::client::{END, LOG_START};
 use crate::Result;
 use base::{DeviceName, Offset, PartitionId, PartitionIndex, TopicId};
 use batch::{BatchView, Batches};
 use client::connection::Connection;
-use harness::cluster::{Cluster, Product, eventually};
+use harness::cluster::{Cluster, Member, Product, eventually};
 use harness::{NODE_PATIENCE, succeeded};
 use nvme_tools::DeviceSource;
 use std::collections::BTreeMap;
@@ -14,6 +13,56 @@ use wire::messages::describe_configs_request::DescribeConfigsResource;
 use wire::messages::{DescribeConfigsRequest, MetadataRequest};
 
 const TOPIC_RESOURCE: i8 = 2;
+
+/// The replicas of a stopped node. One recovery in memory serves all of them.
+struct Device<'a> {
+    member: &'a Member,
+    exported: BTreeMap<PartitionId, Vec<u8>>,
+}
+
+impl Device<'_> {
+    fn of(member: &Member) -> Result<Device<'_>> {
+        let exported = match member.product {
+            Product::Pollux => {
+                nvme_tools::export_all(DeviceSource::open(&DeviceName::Path(member.data().join("namespace")))?)?
+            }
+            Product::Kafka => BTreeMap::new(),
+        };
+        Ok(Device { member, exported })
+    }
+
+    fn take(&mut self, topic: &str, id: PartitionId) -> Result<Vec<u8>> {
+        self.exported.remove(&id).map_or_else(|| self.member.stored_batches(&format!("{topic}-{}", id.index.0)), Ok)
+    }
+}
+
+/// Ends all nodes. The replicas of these topics must be equal byte for byte. Returns the bytes of one copy.
+pub(super) fn ensure_identical(cluster: &mut Cluster, names: &[&str]) -> Result<usize> {
+    cluster.recover()?;
+    let topics = cluster.connect()?.call(12, &MetadataRequest { topics: None, ..Default::default() })?.topics;
+    cluster.kill_all()?;
+    let mut first_copies = BTreeMap::new();
+    for member in cluster.brokers() {
+        let mut device = Device::of(member)?;
+        for name in names {
+            let topic = topics.iter().find(|topic| topic.name.as_deref() == Some(*name));
+            let topic = topic.ok_or_else(|| format!("there is no topic {name}"))?;
+            for partition in topic.partitions.iter().filter(|partition| partition.replica_nodes.contains(&member.id)) {
+                let id =
+                    PartitionId { topic: TopicId(topic.topic_id), index: PartitionIndex(partition.partition_index) };
+                let copy = device.take(name, id)?;
+                let first = &*first_copies.entry(id).or_insert_with(|| copy.clone());
+                if copy != *first || copy.is_empty() {
+                    let equal = copy.iter().zip(first).take_while(|(one, other)| one == other).count();
+                    let sizes =
+                        format!("{} bytes on node {} and {} on its first node", copy.len(), member.id, first.len());
+                    return Err(format!("{name}-{} has {sizes}, and the first {equal} are equal", id.index.0).into());
+                }
+            }
+        }
+    }
+    Ok(first_copies.values().map(Vec::len).sum())
+}
 
 /// What removes batches from a replica while no client works.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,14 +96,9 @@ impl ListedPartitions {
     /// The nodes must not run.
     pub fn read(mut self, cluster: &Cluster) -> Result<Vec<StoredPartition>> {
         for member in cluster.brokers() {
-            let mut exported = BTreeMap::new();
-            if member.product == Product::Pollux {
-                let device = DeviceName::Path(member.data().join("namespace"));
-                exported = nvme_tools::export_all(DeviceSource::open(&device)?)?;
-            }
+            let mut device = Device::of(member)?;
             for partition in self.0.iter_mut().filter(|partition| partition.copies.contains_key(&member.id)) {
-                let name = partition.name();
-                let mut bytes = exported.remove(&partition.id).map_or_else(|| member.stored_batches(&name), Ok)?;
+                let mut bytes = device.take(&partition.topic, partition.id)?;
                 let committed = batches(&bytes).take_while(|batch| batch.base_offset() < partition.high_watermark);
                 bytes.truncate(committed.map(|batch| batch.size()).sum());
                 partition.copies.insert(member.id, bytes);
@@ -147,6 +191,7 @@ impl StoredPartition {
     }
 }
 
+/// Allows for the cleaner, retention and tiered storage, which each node runs at its own pace.
 pub(super) fn ensure_equal(partitions: &[StoredPartition]) -> Result<()> {
     let compared = partitions.iter().map(StoredPartition::compare).sum::<Result<u64>>()?;
     println!("the replicas of all {} partitions agree in {compared} batches", partitions.len());

@@ -3,17 +3,15 @@
 
 use crate::Result;
 use base::WallMillis;
-use batch::BatchBuilder;
 use client::connection::{CallError, Connection};
+use harness::{produce, topics};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
-use wire::messages::create_topics_request::CreatableTopic;
 use wire::messages::metadata_request::MetadataRequestTopic;
-use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
-use wire::messages::{CreateTopicsRequest, DeleteTopicsRequest, MetadataRequest, ProduceRequest};
+use wire::messages::{DeleteTopicsRequest, MetadataRequest, ProduceRequest};
 use wire::{ErrorCode, KafkaString};
 
 const ANSWER: Duration = Duration::from_secs(20);
@@ -83,14 +81,8 @@ impl Drop for BulkProducer {
 fn one(address: SocketAddr, number: u64, count: usize) -> Result<()> {
     let names: Vec<KafkaString> =
         (0..count).map(|one| KafkaString::from(format!("bulk-{number}-{one}").as_str())).collect();
-    let topic = |name: &KafkaString| CreatableTopic {
-        name: name.clone(),
-        num_partitions: 1,
-        replication_factor: 1,
-        ..Default::default()
-    };
-    let create =
-        CreateTopicsRequest { topics: names.iter().map(topic).collect(), timeout_ms: 15_000, ..Default::default() };
+    let mut create = topics::creation_of_all(names.iter().map(KafkaString::as_str), 1);
+    create.timeout_ms = 15_000;
     attempt(address, "creation", |connection| {
         let answer = connection.call(7, &create)?;
         all(answer.topics.iter().map(|topic| topic.error_code), ErrorCode::TopicAlreadyExists)
@@ -112,13 +104,8 @@ fn one(address: SocketAddr, number: u64, count: usize) -> Result<()> {
 }
 
 fn produce_to(names: &[KafkaString]) -> ProduceRequest {
-    let bytes: bytes::Bytes = BatchBuilder::new().append(WallMillis(1), None, Some(b"bulk"), &[]).build().into();
-    let data = |name: &KafkaString| TopicProduceData {
-        name: name.clone(),
-        partition_data: vec![PartitionProduceData { index: 0, records: Some(bytes.clone()), ..Default::default() }],
-        ..Default::default()
-    };
-    ProduceRequest { acks: -1, timeout_ms: 10_000, topic_data: names.iter().map(data).collect(), ..Default::default() }
+    let batch: bytes::Bytes = produce::one_record_at(WallMillis(1), b"bulk").into();
+    produce::request_for_topics(names.iter().map(|name| produce::topic_data(name, [(0, batch.clone())])), ANSWER / 2)
 }
 
 /// Waits until Metadata returns this error code for all topics.

@@ -9,9 +9,7 @@ use client::connection::{CallError, Connection, fetch_request};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use wire::messages::ListOffsetsRequest;
-use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use wire::{ErrorCode, KafkaString};
+use wire::ErrorCode;
 
 const FETCH_VERSION: i16 = 12;
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -173,9 +171,8 @@ impl PartitionReader<'_> {
 }
 
 pub fn log_start(connection: &mut Connection, topic: &str, partition: i32) -> std::result::Result<i64, CallError> {
-    let partition = ListOffsetsPartition { partition_index: partition, timestamp: EARLIEST, ..Default::default() };
-    let topic = ListOffsetsTopic { name: KafkaString::from(topic), partitions: vec![partition], ..Default::default() };
-    let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
+    let mut request = harness::topics::offsets_request(topic, 1, EARLIEST);
+    request.topics[0].partitions[0].partition_index = partition;
     let answer = connection.call(LIST_OFFSETS_VERSION, &request)?;
     let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
     let partition = partition.filter(|partition| partition.error_code == 0);

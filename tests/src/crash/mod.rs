@@ -25,8 +25,7 @@ use reader::Reader;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use wire::KafkaString;
-use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
-use wire::messages::{CreateTopicsRequest, DeleteTopicsRequest, InitProducerIdRequest};
+use wire::messages::{DeleteTopicsRequest, InitProducerIdRequest};
 use writer::Writers;
 
 const TOPIC: &str = "crash";
@@ -256,19 +255,8 @@ fn create_with<'a>(
     configs: impl IntoIterator<Item = &'a (&'a str, String)>,
 ) -> Result<()> {
     const EXISTS: i16 = 36;
-    let config = |(name, value): &(&str, String)| CreatableTopicConfig {
-        name: KafkaString::from(*name),
-        value: Some(KafkaString::from(value.as_str())),
-        ..Default::default()
-    };
-    let topic = CreatableTopic {
-        name: KafkaString::from(name),
-        num_partitions: partitions,
-        replication_factor: 1,
-        configs: configs.into_iter().map(config).collect(),
-        ..Default::default()
-    };
-    let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
+    let configs = Vec::from_iter(configs.into_iter().map(|(name, value)| (*name, value.as_str())));
+    let request = harness::topics::creation(name, partitions, &configs);
     let mut last = String::from("no answer");
     wait::until("the topic's creation", PATIENCE, || {
         let answer = Connection::open(address, PATIENCE).and_then(|mut connection| connection.call(7, &request));

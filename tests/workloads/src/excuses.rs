@@ -51,6 +51,8 @@ excuses! {
         "The coordinator may remove a member after a timeout. The member's partitions no longer count as owned.";
     ILLEGAL_GENERATION: "illegal generations after a possible downgrade or load",
         "A downgrade gives all members one generation, and a load forgets a generation without an assignment.";
+    FAILED_CONVERSION: "conversions of a classic group that Apache Kafka has failed",
+        "Kafka 4.4 answers UNKNOWN_SERVER_ERROR to some joins that would convert a group. Only runs with Kafka allow it.";
     UNKNOWN_TOPIC_ID: "assignments dropped for an unknown topic id",
         "An assignment may come before the Metadata response that names its topic.";
     LOST_DELIVERIES: "records that reached their limit in lost responses",

@@ -143,6 +143,10 @@ public final class OrderedLoad {
         settings.put("auto.offset.reset", "none");
         settings.put("max.poll.records", 100_000);
         settings.put("isolation.level", group.equals(topic) ? "read_uncommitted" : "read_committed");
+        if (!group.equals(source)) {
+            // The copier polls once in a transaction. With the short timeout, a slow one would end each new connection.
+            settings.remove("request.timeout.ms");
+        }
         var consumer = new KafkaConsumer<>(settings, new ByteArrayDeserializer(), new ByteArrayDeserializer());
         consumer.assign(partitions.stream().map(one -> new TopicPartition(source, one.partition())).toList());
         consumer.assignment().forEach(partition -> consumer.seek(partition, 0));

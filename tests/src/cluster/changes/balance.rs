@@ -4,6 +4,7 @@
 
 use crate::cluster::command_line::{expect_no_throttle, invocation};
 use crate::cluster::load::Load;
+use crate::cluster::replicas::ensure_identical;
 use crate::commands::invocation::{Invocation, expect_equal};
 use crate::node::free_ports;
 use crate::process::Process;
@@ -78,7 +79,10 @@ impl Campaign {
         }
         load.verify(&mut self.cluster)?;
         if !self.size.quick {
-            println!("the replicas of {UNEVEN} are equal in all {} bytes", self.cluster.compare_replicas(&[UNEVEN])?);
+            println!(
+                "the replicas of {UNEVEN} are equal in all {} bytes",
+                ensure_identical(&mut self.cluster, &[UNEVEN])?
+            );
         }
         Ok(())
     }

@@ -89,10 +89,11 @@ impl Mixture {
                 WorkloadKind::Transactions => {
                     Box::new(TransactionWorkload::new(&site, transactions(has_kafka), random))
                 }
-                WorkloadKind::Groups => Box::new(GroupWorkload::new(
-                    &WorkloadSite { time_with_faults: LATE_TOPICS_TIME, ..site.clone() },
-                    random,
-                )),
+                WorkloadKind::Groups => {
+                    let site = WorkloadSite { time_with_faults: LATE_TOPICS_TIME, ..site.clone() };
+                    let groups = GroupWorkload::new(&site, random).for_kafka(has_kafka);
+                    Box::new(groups.for_older_coordinators(options.program.is_some()))
+                }
                 WorkloadKind::Share => Box::new(ShareWorkload::new(&site, seed, random)),
                 WorkloadKind::Tier => Box::new(TierWorkload::new(&site, tiered_topics(&kinds), random)),
             }

@@ -53,7 +53,7 @@ impl Side {
         Ok(())
     }
 
-    /// Restarts the active controller until one of these nodes has taken over.
+    /// Kills the active controller until one of these nodes has taken over.
     fn take_the_lead(&self, run: &mut MixedRun<'_>) -> Result<()> {
         for _ in 0..ELECTIONS_MAX {
             let active = run.cluster().active_controller()?;
@@ -61,6 +61,7 @@ impl Side {
                 println!("node {active} leads the quorum");
                 return Ok(());
             }
+            println!("killing node {active} for another election");
             // A leader that resigns names its successors, and two nodes might always name each other.
             run.cluster().member(active).kill()?;
             run.cluster().active_controller()?;

@@ -16,6 +16,8 @@ use workloads::{CarrierOptions, Participant, ShareWorkload, WorkloadSite};
 
 /// A kill follows at most so many confirmations. Most of the round's acknowledgements are then still to come.
 const CONFIRMATIONS_BEFORE_KILL: u64 = 25;
+/// The checks of a round repeat at this interval until all records are finished.
+const BACKOFF_MAX: Duration = Duration::from_millis(200);
 const SITUATIONS: [&str; 5] = [
     "records rejected",
     "records that reached their limit",
@@ -44,7 +46,11 @@ impl<'a> Kills<'a> {
             moves_replicas: false,
         };
         let (workload, queues) = ShareWorkload::exact(&site, Random::from_seed(random.next_u64()));
-        let options = CarrierOptions { request_timeout: RECOVERY / 3, ..carrier_options(&cluster.addresses(), 1) };
+        let options = CarrierOptions {
+            request_timeout: RECOVERY / 3,
+            backoff_max: BACKOFF_MAX,
+            ..carrier_options(&cluster.addresses(), 1)
+        };
         let driver = Driver::start(vec![Box::new(workload)], options, RECOVERY, Random::from_seed(random.next_u64()))?;
         let mut kills = Kills { cluster, driver, queues, random, disturbed_rounds: 0 };
         kills.give_roles_to(1)?;

@@ -16,6 +16,8 @@ pub const END: i64 = -1;
 pub const LOG_START: i64 = -2;
 pub const LOCAL_START: i64 = -4;
 pub const LAST_TIERED: i64 = -5;
+/// The brokers of the tests look for segments to copy only every 200 ms.
+const BETWEEN_LOOKS: Duration = Duration::from_millis(25);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Isolation {
@@ -104,7 +106,10 @@ impl TopicClient {
         let mut reached = self.offset(timestamp)?;
         while reached < least {
             let what = format!("ListOffsets {timestamp} of {} to rise from {reached} to {least}", self.topic);
-            reached = wait::until(&what, RECOVERY, || Ok(Some(self.offset(timestamp)?).filter(|now| *now > reached)))?;
+            reached = wait::until(&what, RECOVERY, || {
+                std::thread::sleep(BETWEEN_LOOKS);
+                Ok(Some(self.offset(timestamp)?).filter(|now| *now > reached))
+            })?;
         }
         Ok(())
     }

@@ -52,6 +52,17 @@ impl GroupWorkload {
         }
     }
 
+    /// A coordinator of Pollux 0.1 may wait for a streams member to report tasks that have not changed.
+    pub fn for_older_coordinators(mut self, has_older: bool) -> GroupWorkload {
+        self.habits.repeats_tasks = has_older;
+        self
+    }
+
+    pub fn for_kafka(mut self, has_kafka: bool) -> GroupWorkload {
+        self.habits.meets_kafka = has_kafka;
+        self
+    }
+
     /// The caller promises to tell the ledger of each downgrade. The checks are stricter then.
     pub fn watched_ledger(&self) -> SharedLedger {
         self.ledger.lock().is_watched = true;

@@ -21,6 +21,10 @@ pub struct Habits {
     /// Classic members keep their partitions while they rejoin (KIP-429).
     pub is_cooperative: bool,
     pub application: Application,
+    /// Streams members list their tasks in each heartbeat, and not only after a change.
+    pub repeats_tasks: bool,
+    /// A coordinator may be Apache Kafka.
+    pub meets_kafka: bool,
 }
 
 impl Habits {
@@ -33,6 +37,8 @@ impl Habits {
             varies_subscriptions: random.chance(3, 4),
             is_cooperative: random.chance(1, 2),
             application: Application { source: pick(random, &[ORDERS, ORDERS, RETURNS]) },
+            repeats_tasks: false,
+            meets_kafka: false,
         }
     }
 }

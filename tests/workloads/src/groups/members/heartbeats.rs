@@ -6,7 +6,7 @@ use super::protocol::{Next, Protocol};
 use crate::dialect::Dialect;
 use crate::groups::checks::Claim;
 use crate::groups::terms::Holdings;
-use crate::{Checked, VersionedRequest, all_succeed};
+use crate::{Checked, Excuse, VersionedRequest, all_succeed};
 use base::Monotonic;
 use wire::{ErrorCode, ResponseKind};
 
@@ -63,6 +63,10 @@ impl<D> Heartbeats<D> {
             }
             Some(UnreleasedInstanceId) if is_joining && !self.is_instance_free => {
                 turn.ledger.situations.count("instance ids that were not released");
+                Ok(())
+            }
+            Some(ErrorCode::UnknownServerError) if is_joining && turn.habits.meets_kafka => {
+                turn.ledger.situations.excuse(Excuse::FAILED_CONVERSION);
                 Ok(())
             }
             _ => all_succeed(&format!("a heartbeat of {}", member.id()), [code]).map(drop),

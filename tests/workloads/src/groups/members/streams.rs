@@ -33,7 +33,7 @@ impl Messages for StreamThread {
             request.user_endpoint = Some(Endpoint { host: process.into(), port: QUERY_PORT, ..Default::default() });
             request.client_tags = Some(Vec::new());
         }
-        if known.is_none_or(|known| known.owned != *owned) {
+        if turn.habits.repeats_tasks || known.is_none_or(|known| known.owned != *owned) {
             let tasks = |role| {
                 by_topic(owned, role).map(|(topic, partitions)| TaskIds {
                     subtopology_id: application.subtopology_of(topic).into(),
