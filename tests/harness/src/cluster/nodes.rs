@@ -229,31 +229,6 @@ impl Cluster {
         }
         Ok(())
     }
-
-    /// Ends all nodes, and compares the replicas of each partition of some topics. Returns the bytes of one copy.
-    pub fn compare_replicas(&mut self, topics: &[&str]) -> Result<usize> {
-        self.recover()?;
-        let mut partitions = Vec::new();
-        for topic in topics {
-            partitions.extend(self.partitions(topic)?.into_iter().map(|partition| (topic, partition)));
-        }
-        self.kill_all()?;
-        let mut bytes = 0;
-        for (topic, partition) in partitions {
-            let name = format!("{topic}-{}", partition.partition_index);
-            let leaders = self.member(partition.leader_id).stored_batches(&name)?;
-            for id in partition.replica_nodes.into_iter().filter(|id| *id != partition.leader_id) {
-                let copy = self.member(id).stored_batches(&name)?;
-                if copy != leaders || copy.is_empty() {
-                    let equal = copy.iter().zip(&leaders).take_while(|(one, other)| one == other).count();
-                    let sizes = format!("{} bytes on node {id} and {} on its leader", copy.len(), leaders.len());
-                    return Err(format!("{name} has {sizes}, and the first {equal} are equal").into());
-                }
-            }
-            bytes += leaders.len();
-        }
-        Ok(bytes)
-    }
 }
 
 /// Adds, wipes and removes members. Nothing here starts a node, or tells the other nodes.
