@@ -108,8 +108,10 @@ impl Records {
 
     /// The offsets that compaction must keep.
     pub fn last_of_each_key(&self, partition: i32) -> BTreeSet<i64> {
-        let keys =
-            self.tags[partition as usize].iter().map(|(offset, tag)| (pattern::key(tag.batch, tag.record), *offset));
+        // The cleaner removes an aborted record, also if it is the last of its key.
+        let tags = self.tags[partition as usize].iter();
+        let committed = tags.filter(|(_, tag)| self.batches[tag.batch as usize].is_committed);
+        let keys = committed.map(|(offset, tag)| (pattern::key(tag.batch, tag.record), *offset));
         keys.collect::<BTreeMap<_, _>>().into_values().collect()
     }
 
