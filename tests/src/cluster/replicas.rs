@@ -69,8 +69,10 @@ pub(super) fn ensure_identical(cluster: &mut Cluster, names: &[&str]) -> Result<
 enum Removal {
     Nothing,
     Cleaner,
-    /// Tiered storage or the share coordinator deletes the oldest segments.
+    /// The share coordinator deletes the oldest segments, and keeps the newest snapshots.
     OldSegments,
+    /// Tiered storage may delete all local segments.
+    CopiedSegments,
 }
 
 pub(super) struct StoredPartition {
@@ -151,7 +153,9 @@ fn removal_of(broker: &mut Connection, topic: &str) -> Result<Removal> {
     let has = |name, value| result.configs.iter().any(|one| &*one.name == name && one.value.as_deref() == Some(value));
     Ok(if has("cleanup.policy", "compact") {
         Removal::Cleaner
-    } else if has("remote.storage.enable", "true") || topic == base::SHARE_TOPIC {
+    } else if has("remote.storage.enable", "true") {
+        Removal::CopiedSegments
+    } else if topic == base::SHARE_TOPIC {
         Removal::OldSegments
     } else {
         Removal::Nothing
@@ -170,8 +174,9 @@ impl StoredPartition {
     /// Returns the number of batches that two replicas were compared in.
     fn compare(&self) -> Result<u64> {
         let mut start = self.log_start;
-        if self.removal == Removal::OldSegments {
-            let first = |copy: &Vec<u8>| batches(copy).next().map_or(self.high_watermark, |batch| batch.base_offset());
+        if matches!(self.removal, Removal::OldSegments | Removal::CopiedSegments) {
+            let if_empty = if self.removal == Removal::CopiedSegments { self.high_watermark } else { start };
+            let first = |copy: &Vec<u8>| batches(copy).next().map_or(if_empty, |batch| batch.base_offset());
             start = self.copies.values().map(first).fold(start, Offset::max);
         }
         let is_compacted = self.removal == Removal::Cleaner;
@@ -230,7 +235,8 @@ mod tests {
     fn a_replica_may_lack_only_what_its_topic_removes() {
         let verdicts = |removal| ["abc", " bc", "a c", "", "abx"].map(|letters| agrees_with_abc(removal, letters));
         assert_eq!(verdicts(Removal::Nothing), [true, false, false, false, false]);
-        assert_eq!(verdicts(Removal::OldSegments), [true, true, false, true, false]);
+        assert_eq!(verdicts(Removal::OldSegments), [true, true, false, false, false]);
+        assert_eq!(verdicts(Removal::CopiedSegments), [true, true, false, true, false]);
         assert_eq!(verdicts(Removal::Cleaner), [true, true, true, false, false]);
     }
 }

@@ -146,7 +146,7 @@ fn start_clients(broker: &dyn BrokerProcess, options: WorkloadOptions, random: &
         idle_interval: RETRY_PAUSE,
         ..carrier_options(&[broker.address()], site.coordinator_partitions)
     };
-    let driver = Driver::start(vec![Box::new(workload)], carriers, PATIENCE, Random::from_seed(random.next_u64()))?;
+    let mut driver = Driver::start(vec![Box::new(workload)], carriers, PATIENCE, Random::from_seed(random.next_u64()))?;
     driver.expect_answers();
     Ok(driver)
 }

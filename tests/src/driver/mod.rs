@@ -41,6 +41,7 @@ pub(crate) struct Driver {
     options: CarrierOptions,
     /// The deadline of each wait.
     patience: Duration,
+    expects_answers: bool,
     random: Random,
     clients: Shared<Clients>,
     waker: Waker,
@@ -66,7 +67,8 @@ impl Driver {
         let thread = Some(std::thread::Builder::new().name("workloads".into()).spawn(carry)?);
         let setups = Vec::from_iter(workloads.iter_mut().flat_map(|workload| workload.setup()));
         let participants = Vec::from_iter(workloads.iter_mut().flat_map(|workload| workload.clients()));
-        let mut driver = Driver { workloads, options, patience, random, clients, waker, thread };
+        let mut driver =
+            Driver { workloads, options, patience, expects_answers: false, random, clients, waker, thread };
         setups.into_iter().try_for_each(|setup| driver.run_to_its_end(setup))?;
         participants.into_iter().try_for_each(|participant| driver.add(participant).map(drop))?;
         Ok(driver)
@@ -74,8 +76,12 @@ impl Driver {
 
     /// Returns the index of the new carrier.
     fn add(&mut self, participant: Participant) -> Result<usize> {
+        let mut carrier = Carrier::new(participant, &self.options, Random::from_seed(self.random.next_u64()));
+        if self.expects_answers {
+            carrier.expect_answers(Monotonic::ZERO);
+        }
         let carriers = &mut self.clients.lock().carriers;
-        carriers.push(Carrier::new(participant, &self.options, Random::from_seed(self.random.next_u64())));
+        carriers.push(carrier);
         self.waker.wake()?;
         Ok(carriers.len() - 1)
     }
@@ -148,7 +154,8 @@ impl Driver {
     }
 
     /// A request that times out on an open connection becomes a violation.
-    pub fn expect_answers(&self) {
+    pub fn expect_answers(&mut self) {
+        self.expects_answers = true;
         self.clients.lock().carriers.iter_mut().for_each(|carrier| carrier.expect_answers(Monotonic::ZERO));
     }
 

@@ -19,6 +19,7 @@ use wire::{ErrorCode, ResponseKind};
 pub const FLEETING: &str = "fleeting";
 /// Its `delete.retention.ms`.
 pub const TOMBSTONE_TIME: Duration = Duration::from_secs(2);
+const OUTLIVES_TOMBSTONE: &str = "outlives its tombstone";
 /// A key lives for so many batches.
 const LIFE: u32 = 3;
 const PAUSE_MAX: Duration = Duration::from_millis(800);
@@ -74,7 +75,7 @@ impl Workload for CompactionWorkload {
         let audit =
             LogAudit::new(vec![FLEETING], move |logs, history| keys.lock().audit(live_keys(&logs[0].batches), history));
         // A slow reader may see a key, and reach the place of its tombstone after the cleaner.
-        vec![Participant::new("the audit of compaction", audit.with_patience(TOMBSTONE_TIME))]
+        vec![Participant::new("the audit of compaction", audit.with_patience(TOMBSTONE_TIME, OUTLIVES_TOMBSTONE))]
     }
 }
 
@@ -92,7 +93,7 @@ impl Keys {
             let is_deleted = key + LIFE < self.next;
             match (is_alive, is_deleted) {
                 (true, true) if self.unanswered.contains(&key) => history.excuse(Excuse::REVIVED_KEY),
-                (true, true) => return Err(Violation(format!("the key {key} of {FLEETING} outlives its tombstone"))),
+                (true, true) => return Err(Violation(format!("the key {key} of {FLEETING} {OUTLIVES_TOMBSTONE}"))),
                 (false, false) => return Err(Violation(format!("the key {key} of {FLEETING} is lost"))),
                 _ => history.count("keys audited after compaction"),
             }

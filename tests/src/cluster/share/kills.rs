@@ -53,7 +53,8 @@ impl<'a> Kills<'a> {
         };
         let driver = Driver::start(vec![Box::new(workload)], options, RECOVERY, Random::from_seed(random.next_u64()))?;
         let mut kills = Kills { cluster, driver, queues, random, disturbed_rounds: 0 };
-        kills.give_roles_to(1)?;
+        // A broker of Apache Kafka is the last node. It leads a partition from the first kill on.
+        kills.give_roles_to(site.brokers.len() as i32 + 1 - workloads::share::PARTITIONS)?;
         // After this, all members have joined.
         kills.write_backlog()?;
         kills.work_until(kills.queues.settlement())?;

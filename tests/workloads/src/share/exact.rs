@@ -1,7 +1,7 @@
 //! The exact variant of the workload, for faults that are aimed at acknowledgements. Records come in backlogs. No record
 //! gets both an accept and a reject, and no consumer keeps a record beyond its session. So the checks need fewer excuses.
 
-use super::checks::{Drain, SharedLedger, audit_leaders};
+use super::checks::{Drain, NO_DEAD_LETTER, SharedLedger, audit_leaders};
 use super::clients::Producer;
 use super::{DEAD_LETTER_PATIENCE, DEAD_LETTER_TOPIC, PARTITIONS, TOPIC};
 use crate::share::scenario::Removal;
@@ -71,7 +71,7 @@ impl ExactQueues {
         });
         [
             Participant::new("the delivery of a backlog", Drain::new(self.ledger.clone())),
-            Participant::new("the audit of a backlog", audit.with_patience(DEAD_LETTER_PATIENCE)),
+            Participant::new("the audit of a backlog", audit.with_patience(DEAD_LETTER_PATIENCE, NO_DEAD_LETTER)),
         ]
     }
 }

@@ -15,7 +15,7 @@ use crate::tools::LogAudit;
 use crate::vocabulary::fork;
 use crate::{Checked, Operator, Participant, Situations, Workload, WorkloadSite, pick};
 use base::{GROUP_TOPIC, Random, SHARE_TOPIC};
-use checks::{Drain, Ledger, audit_leaders, audit_replicas};
+use checks::{Drain, Ledger, NO_DEAD_LETTER, audit_leaders, audit_replicas};
 use clients::{Consumer, Producer, Transactor};
 use scenario::ShareScenario;
 use std::time::Duration;
@@ -122,7 +122,7 @@ impl Workload for ShareWorkload {
         let ledger = self.ledger.clone();
         let removal = self.scenario.removal;
         let audit = LogAudit::new(vec![TOPIC], move |logs, _| audit_leaders(&mut ledger.lock(), removal, logs));
-        let audit = audit.with_optional(DEAD_LETTER_TOPIC).with_patience(DEAD_LETTER_PATIENCE);
+        let audit = audit.with_optional(DEAD_LETTER_TOPIC).with_patience(DEAD_LETTER_PATIENCE, NO_DEAD_LETTER);
         vec![
             Participant::new("the delivery of all jobs", Drain::new(self.ledger.clone())),
             Participant::new("the audit of share groups", audit),

@@ -119,6 +119,8 @@ pub struct LogAudit {
     fetch_bytes: i32,
     judge: Judge,
     patience: Duration,
+    /// The words of the one objection that time can cure.
+    curable: Option<&'static str>,
     first_objection_at: Option<Monotonic>,
     /// Empty until Metadata has answered.
     logs: Vec<ReadLog>,
@@ -142,6 +144,7 @@ impl LogAudit {
             fetch_bytes: FETCH_BYTES,
             judge: Box::new(judge),
             patience: Duration::ZERO,
+            curable: None,
             first_objection_at: None,
             logs: Vec::new(),
             has_passed: false,
@@ -158,9 +161,9 @@ impl LogAudit {
         LogAudit { fetch_bytes: SMALL_FETCH_BYTES, ..self }
     }
 
-    /// After an objection of the judge, the audit reads everything again, for at most this time.
-    pub fn with_patience(self, patience: Duration) -> LogAudit {
-        LogAudit { patience, ..self }
+    /// After an objection with these words, the audit reads everything again, for at most this time.
+    pub fn with_patience(self, patience: Duration, words: &'static str) -> LogAudit {
+        LogAudit { patience, curable: Some(words), ..self }
     }
 
     fn on_metadata(&mut self, response: &MetadataResponse) -> Checked<bool> {
@@ -200,7 +203,8 @@ impl ModelClient for LogAudit {
         if self.logs.iter().all(ReadLog::is_whole) {
             if let Err(objection) = (self.judge)(&std::mem::take(&mut self.logs), history) {
                 let now = history.true_time();
-                let is_final = now.since(*self.first_objection_at.get_or_insert(now)) >= self.patience;
+                let is_curable = self.curable.is_some_and(|words| objection.0.contains(words));
+                let is_final = !is_curable || now.since(*self.first_objection_at.get_or_insert(now)) >= self.patience;
                 return if is_final { Err(objection) } else { Ok(ClientProgress::Retry) };
             }
             self.has_passed = true;

@@ -53,8 +53,8 @@ impl CommittedMetadata {
         tracing::info!("STATE {}: {}", self.name(id), describe_state(&state));
         self.on_leader(id, state.leader_epoch, state.leader)?;
         if let Some(before) = self.state_at(id, PartitionEpoch(state.partition_epoch.0 - 1)) {
-            let first = self.partitions[&id].states.values().next().unwrap_or(before);
-            if state.replicas.len() < first.replicas.len().min(REPLICAS) {
+            let promised = if self.name(id).starts_with(BALLAST) { 1 } else { REPLICAS };
+            if state.replicas.len() < before.replicas.len().min(promised) {
                 return Err(Violation(format!("{} loses a replica: {}", self.name(id), describe_state(&state))));
             }
             count_changes(before, &state, situations);

@@ -11,6 +11,8 @@ use crate::{Checked, Excuse, Violation};
 use batch::RecordView;
 use std::collections::BTreeSet;
 
+pub const NO_DEAD_LETTER: &str = "has no dead letter";
+
 /// `logs` has the batches of each replica of each partition. `letters` has the batches of the dead-letter topic.
 pub fn audit_replicas(ledger: &mut Ledger, removal: Removal, logs: &[Vec<&[u8]>], letters: &[u8]) -> Checked<()> {
     let mut kept = Vec::new();
@@ -106,7 +108,7 @@ fn cause_of(
     let has_failed = queue.was_archiving(offset) || (!is_accepted && removed_by == Removal::Nothing);
     let may_have_failed = is_rejected || may_be_exhausted;
     match has_letter {
-        false if takes_letter && has_failed => Err(queue.violation(offset, "has no dead letter")),
+        false if takes_letter && has_failed => Err(queue.violation(offset, NO_DEAD_LETTER)),
         true if !(takes_letter && may_have_failed) => Err(queue.violation(offset, "has a dead letter without cause")),
         _ => Ok(cause),
     }

@@ -6,7 +6,7 @@ mod ledger;
 mod queue;
 mod records;
 
-pub use audit::{audit_leaders, audit_replicas};
+pub use audit::{NO_DEAD_LETTER, audit_leaders, audit_replicas};
 pub use drain::Drain;
 pub use ledger::{Ledger, SharedLedger};
 pub use queue::{ARCHIVING, Exchange};

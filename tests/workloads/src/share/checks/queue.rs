@@ -208,6 +208,24 @@ impl Queue {
 mod tests {
     use super::*;
     use crate::share::scenario::ShareScenario;
+    use base::Offset;
+    use link::ShareStateBatch;
+
+    #[test]
+    fn an_unconfirmed_reject_may_be_taken_back() {
+        const AVAILABLE: i8 = 0;
+        let needs_letter = |stored: [i8; 2]| {
+            let rules = ShareScenario::exact().groups[0];
+            let mut queue = Queue::new(QueueId { group: rules.name, partition: 0 }, rules);
+            for delivery_state in stored {
+                let batch = ShareStateBatch { first: Offset(0), last: Offset(0), delivery_state, delivery_count: 1 };
+                queue.on_stored(&ShareState { state_epoch: 0, start: None, batches: vec![batch] }, Tick(0));
+            }
+            queue.was_archiving(0)
+        };
+        assert!(needs_letter([ARCHIVING, ARCHIVED]));
+        assert!(!needs_letter([ARCHIVING, AVAILABLE]));
+    }
 
     #[test]
     fn a_confirmation_binds_the_fetches_after_it() {
