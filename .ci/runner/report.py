@@ -43,7 +43,9 @@ def marked_lines(outcomes: list[Outcome], mark: str) -> list[str]:
 
 def conclusion(outcomes: list[Outcome]) -> str:
     """A reader may get only the end of the output, so the reasons of failures come last."""
-    lines = marked_lines(outcomes, "allowed") + marked_lines(outcomes, "notice")
+    # Only a whole run has the step that judges skips.
+    skips = marked_lines(outcomes, "allowed") or marked_lines(outcomes, "skipped")
+    lines = skips + marked_lines(outcomes, "notice")
     for kind, meaning in SECOND_TRIES.items():
         tries = marked_lines(outcomes, f"second try: {kind}")
         lines += [f"second tries {meaning}: {len(tries)}", *(f"    {one}" for one in tries)]

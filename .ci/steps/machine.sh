@@ -37,3 +37,10 @@ require-rust-linters() {
     { rustfmt --version && clippy-driver --version; } >/dev/null 2>&1 ||
         fail "rustfmt and Clippy: run 'rustup component add rustfmt clippy'"
 }
+
+require-nightly() { rustup run nightly rustc --version >/dev/null 2>&1 || fail "nightly Rust: run 'rustup toolchain install nightly'"; }
+
+require-miri() {
+    rustup run nightly cargo miri --version >/dev/null 2>&1 ||
+        fail "Miri: run 'rustup toolchain install nightly --component miri,rust-src'"
+}
