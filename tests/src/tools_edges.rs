@@ -2,7 +2,7 @@
 //! tools that succeed, and the names of exceptions of those that fail. Error texts may differ.
 
 use crate::cases::case::CaseContext;
-use crate::cases::traps;
+use crate::cases::traps::records;
 use crate::node::secured_run::{SecuredRun, properties_text};
 use crate::process::FinishedProcess;
 use crate::tools::{CONFIGS, CONSUMER, GROUPS, OFFSETS, TOPICS, need, placement, tool};
@@ -113,7 +113,7 @@ fn create(context: &CaseContext<'_>, topic: &str, partitions: i32) -> Result<()>
 fn produce(context: &CaseContext<'_>, topic: &str, count: i64) -> Result<()> {
     let mut raw = context.raw();
     for time in 0..count {
-        let answer = raw.ask(9, &traps::produce(topic, vec![(0, traps::batch(&[time], b"v"))]))?;
+        let answer = raw.ask(9, &records::produce(topic, vec![(0, records::batch(&[time], b"v"))]))?;
         if answer["answer"]["Responses"][0]["PartitionResponses"][0]["ErrorCode"] != 0 {
             return Err(answer.to_string().into());
         }

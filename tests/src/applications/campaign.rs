@@ -2,7 +2,7 @@
 
 use super::instance::Instance;
 use super::records::{Output, Values, count};
-use crate::cases::CaseContext;
+use crate::cases::case::CaseContext;
 use crate::{Fault, Result, wait};
 use harness::{NODE_PATIENCE, scratch_folder};
 use perf::client::Connection;

@@ -4,7 +4,7 @@
 use super::campaign::{Application, Campaign, STAGE_PATIENCE};
 use super::instance::JavaProgram;
 use super::records::{Order, Output, Values, is_complete};
-use crate::cases::CaseContext;
+use crate::cases::case::CaseContext;
 use crate::{Result, wait};
 use harness::{NODE_PATIENCE, free_ports, scratch_folder};
 use serde_json::{Value, json};

@@ -8,7 +8,7 @@
 use super::groups::ensure_type;
 use super::libraries::{installed, printed, python_program};
 use super::records::Input;
-use crate::cases::CaseContext;
+use crate::cases::case::CaseContext;
 use crate::transactional::insist;
 use crate::{Result, wait};
 use harness::NODE_PATIENCE;

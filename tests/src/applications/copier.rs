@@ -2,7 +2,7 @@
 
 use super::campaign::{Application, Campaign};
 use super::records::{Input, Order, Output, Values};
-use crate::cases::CaseContext;
+use crate::cases::case::CaseContext;
 use crate::{Result, jvm};
 use std::net::SocketAddr;
 use std::ops::Range;

@@ -7,7 +7,7 @@
 
 use super::instance::sources;
 use super::records::{Input, Order, Output};
-use crate::cases::{CaseContext, Skip};
+use crate::cases::case::{CaseContext, Skip};
 use crate::topics::create;
 use crate::{Result, wait};
 use harness::NODE_PATIENCE;

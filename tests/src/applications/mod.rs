@@ -16,7 +16,7 @@ mod streams;
 mod telemetry;
 
 use crate::Result;
-use crate::cases::{Case, CaseContext};
+use crate::cases::case::{Case, CaseContext};
 use campaign::RunningApplication;
 use consumers::Library;
 pub use groups::broker_settings;

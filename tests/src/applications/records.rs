@@ -1,7 +1,7 @@
 //! The input of an application, and the check of its output.
 
 use crate::Result;
-use crate::cases::CaseContext;
+use crate::cases::case::CaseContext;
 use crate::topics::create;
 use base::WallMillis;
 use batch::BatchBuilder;

@@ -5,7 +5,7 @@ use super::groups::ensure_type;
 use super::instance::JavaProgram;
 use super::records::{Input, Order, Output, Values};
 use crate::Result;
-use crate::cases::CaseContext;
+use crate::cases::case::CaseContext;
 use base::Random;
 use harness::scratch_folder;
 use std::net::SocketAddr;

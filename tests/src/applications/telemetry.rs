@@ -1,7 +1,7 @@
 //! The producers of Java and librdkafka push their metrics (KIP-714). One then closes, and the other is killed.
 
 use super::libraries::python_program;
-use crate::cases::CaseContext;
+use crate::cases::case::CaseContext;
 use crate::cases::telemetry_node::TelemetryNode;
 use crate::raw::RawConnection;
 use crate::{Result, jvm, tools, topics, wait};

@@ -2,7 +2,7 @@
 
 use super::invocation::{expect_equal, expect_text, pollux};
 use crate::cases::case::CaseContext;
-use crate::cases::traps::{batch, produce};
+use crate::cases::traps::records::{batch, produce};
 use crate::transactional::{NamedTopic, RawProducer, TransactionProtocol, insist};
 use crate::{Result, topics};
 use client::{ClientConfig, Cluster, GroupKind, Properties, Seek, SeekPosition, SeekTarget};

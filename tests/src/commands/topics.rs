@@ -2,7 +2,7 @@
 
 use super::invocation::{Invocation, expect_equal, expect_text, pollux};
 use crate::cases::case::CaseContext;
-use crate::cases::traps::{TIME, batch, produce};
+use crate::cases::traps::records::{TIME, batch, produce};
 use crate::{Result, topics};
 use harness::free_ports;
 use serde_json::{Value, json};

@@ -12,7 +12,7 @@ pub struct Tag {
 }
 
 /// Topic id, partition, batch, record and length.
-pub const LENGTH_MIN: usize = 16 + 4 + 8 + 4 + 4;
+const LENGTH_MIN: usize = 16 + 4 + 8 + 4 + 4;
 
 /// The bytes behind the tag, eight at a time.
 fn pattern(tag: Tag) -> impl Iterator<Item = [u8; 8]> {

@@ -117,7 +117,7 @@ pub(crate) fn delete_records_request(topic: &str, partition_index: i32, offset: 
 }
 
 /// Gives the partitions of a topic these replicas, and elects their preferred leaders.
-pub fn move_and_elect(topic: &str, replicas: &[Vec<NodeId>]) -> Vec<VersionedRequest> {
+pub(crate) fn move_and_elect(topic: &str, replicas: &[Vec<NodeId>]) -> Vec<VersionedRequest> {
     let partition = |(partition_index, nodes): (i32, &Vec<NodeId>)| {
         let replicas = Some(nodes.iter().map(|node| node.0).collect());
         ReassignablePartition { partition_index, replicas, ..Default::default() }

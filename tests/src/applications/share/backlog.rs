@@ -4,7 +4,7 @@ use super::delivery::ensure_equal;
 use super::program::{Consumer, MODE, Program};
 use super::queue::Queue;
 use crate::applications::records::Input;
-use crate::cases::CaseContext;
+use crate::cases::case::CaseContext;
 use crate::{Result, wait};
 use harness::NODE_PATIENCE;
 use serde_json::{Value, json};

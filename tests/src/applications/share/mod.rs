@@ -11,7 +11,7 @@ mod scenes;
 
 use super::instance::JavaProgram;
 use super::libraries::{installed, python_program};
-use crate::cases::CaseContext;
+use crate::cases::case::CaseContext;
 use crate::{Fault, Result, wait};
 use harness::scratch_folder;
 use program::Program;

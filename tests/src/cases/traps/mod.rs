@@ -7,14 +7,13 @@ mod first_batches;
 pub(crate) mod groups;
 mod large;
 mod nodes;
-mod records;
+pub(crate) mod records;
 mod retention;
 mod scale;
 mod stored_transactions;
 mod transactions;
 
 use super::case::Case;
-pub(crate) use records::{TIME, batch, produce};
 
 pub(super) fn cases() -> impl Iterator<Item = Case> {
     let files = [

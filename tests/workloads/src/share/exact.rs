@@ -3,7 +3,7 @@
 
 use super::checks::{Drain, NO_DEAD_LETTER, SharedLedger, audit_leaders};
 use super::clients::Producer;
-use super::{DEAD_LETTER_PATIENCE, DEAD_LETTER_TOPIC, PARTITIONS, TOPIC};
+use super::terms::{DEAD_LETTER_PATIENCE, DEAD_LETTER_TOPIC, PARTITIONS, TOPIC};
 use crate::share::scenario::Removal;
 use crate::tools::LogAudit;
 use crate::{Checked, Participant, Violation};

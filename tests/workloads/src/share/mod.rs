@@ -18,10 +18,7 @@ use base::{GROUP_TOPIC, Random, SHARE_TOPIC};
 use checks::{Drain, Ledger, NO_DEAD_LETTER, audit_leaders, audit_replicas};
 use clients::{Consumer, Producer, Transactor};
 use scenario::ShareScenario;
-use std::time::Duration;
-
-/// A dead letter may be written so long after the lag has gone.
-const DEAD_LETTER_PATIENCE: Duration = Duration::from_secs(15);
+use terms::DEAD_LETTER_PATIENCE;
 
 pub struct ShareWorkload {
     site: WorkloadSite,

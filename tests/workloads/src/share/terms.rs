@@ -1,10 +1,13 @@
 //! The names that the clients and the checks have in common.
 
 use std::fmt;
+use std::time::Duration;
 
 /// All consumers subscribe to this topic.
 pub const TOPIC: &str = "jobs";
 pub const PARTITIONS: i32 = 3;
+/// A dead letter may be written so long after the lag has gone.
+pub const DEAD_LETTER_PATIENCE: Duration = Duration::from_secs(15);
 pub const DEAD_LETTER_TOPIC: &str = "dlq.jobs";
 pub const GROUPS: [&str; 2] = ["early", "late"];
 
