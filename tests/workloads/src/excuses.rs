@@ -59,6 +59,8 @@ excuses! {
         "A ShareFetch without a response may have acquired the record.";
     UNSEEN_LOAD: "delivery counts that an unseen load may have repeated",
         "An acquisition is not stored. Only the simulator sees when a share partition loads its state.";
+    FAILED_SHARE_REQUEST: "share requests that Apache Kafka has failed",
+        "Kafka 4.4 may answer UNKNOWN_SERVER_ERROR while leaders move. A node of Pollux may not.";
     LOST_LOCK: "acknowledgements of records that were no longer acquired",
         "A lock ends with its timeout, its session or its leader.";
 }

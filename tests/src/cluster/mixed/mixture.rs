@@ -94,7 +94,11 @@ impl Mixture {
                     let groups = GroupWorkload::new(&site, random).for_kafka(has_kafka);
                     Box::new(groups.for_older_coordinators(options.program.is_some()))
                 }
-                WorkloadKind::Share => Box::new(ShareWorkload::new(&site, seed, random)),
+                WorkloadKind::Share => {
+                    let is_kafka = |node: &NodeId| options.product == Product::Kafka || node.0 > VOTERS;
+                    let kafka_brokers = site.brokers.iter().copied().filter(is_kafka).collect();
+                    Box::new(ShareWorkload::new(&site, seed, random).with_kafka(kafka_brokers))
+                }
                 WorkloadKind::Tier => Box::new(TierWorkload::new(&site, tiered_topics(&kinds), random)),
             }
         }));

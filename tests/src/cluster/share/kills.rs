@@ -46,6 +46,8 @@ impl<'a> Kills<'a> {
             moves_replicas: false,
         };
         let (workload, queues) = ShareWorkload::exact(&site, Random::from_seed(random.next_u64()));
+        let kafka_brokers = cluster.brokers().filter(|broker| broker.product == Product::Kafka);
+        let workload = workload.with_kafka(kafka_brokers.map(|broker| NodeId(broker.id)).collect());
         let options = CarrierOptions {
             request_timeout: RECOVERY / 3,
             backoff_max: BACKOFF_MAX,

@@ -14,7 +14,7 @@ use crate::dialect::Dialect;
 use crate::tools::LogAudit;
 use crate::vocabulary::fork;
 use crate::{Checked, Operator, Participant, Situations, Workload, WorkloadSite, pick};
-use base::{GROUP_TOPIC, Random, SHARE_TOPIC};
+use base::{GROUP_TOPIC, NodeId, Random, SHARE_TOPIC};
 use checks::{Drain, Ledger, NO_DEAD_LETTER, audit_leaders, audit_replicas};
 use clients::{Consumer, Producer, Transactor};
 use scenario::ShareScenario;
@@ -45,6 +45,12 @@ impl ShareWorkload {
         tracing::info!(?scenario);
         let ledger = SharedLedger::new(Ledger::new(&scenario.groups));
         ShareWorkload { site: site.clone(), scenario, ledger, consumers: Vec::new(), random }
+    }
+
+    /// These brokers run Apache Kafka.
+    pub fn with_kafka(self, brokers: Vec<NodeId>) -> ShareWorkload {
+        self.ledger.lock().kafka_brokers = brokers;
+        self
     }
 
     pub fn compacts_topic(&self) -> bool {

@@ -30,6 +30,7 @@ pub struct Ledger {
     pub(crate) least_starts: [i64; PARTITIONS as usize],
     pub(crate) confirmations: BTreeMap<NodeId, u64>,
     pub(crate) failed_acknowledgements: u64,
+    pub(crate) kafka_brokers: Vec<NodeId>,
     queues: BTreeMap<QueueId, Queue>,
     last_tick: Tick,
 }

@@ -168,6 +168,14 @@ impl Fetcher {
         self.metadata_expires_at = if leads_all { Monotonic(u64::MAX) } else { now + METADATA_AGE_MAX };
     }
 
+    fn succeeds(&self, what: &str, code: i16, ledger: &mut Ledger) -> Checked<bool> {
+        if code == ErrorCode::UnknownServerError.code() && ledger.kafka_brokers.contains(&self.node) {
+            ledger.situations.excuse(Excuse::FAILED_SHARE_REQUEST);
+            return Ok(false);
+        }
+        all_succeed(what, [code])
+    }
+
     /// Returns whether the broker has served all partitions.
     fn on_response(
         &mut self,
@@ -177,11 +185,11 @@ impl Fetcher {
     ) -> Checked<bool> {
         let mut is_served = true;
         match response {
-            Some(ResponseKind::ShareFetch(response)) if all_succeed("ShareFetch", [response.error_code])? => {
+            Some(ResponseKind::ShareFetch(response)) if self.succeeds("ShareFetch", response.error_code, ledger)? => {
                 is_served = self.on_fetched(&mut open, response, ledger)?;
             }
             Some(ResponseKind::ShareAcknowledge(response))
-                if all_succeed("ShareAcknowledge", [response.error_code])? =>
+                if self.succeeds("ShareAcknowledge", response.error_code, ledger)? =>
             {
                 for data in response.responses.iter().flat_map(|topic| &topic.partitions) {
                     is_served &= self.on_acknowledged(&mut open, data.partition_index, data.error_code, ledger)?;
@@ -220,7 +228,7 @@ impl Fetcher {
         let mut delivered = 0;
         for data in response.responses.iter().flat_map(|topic| &topic.partitions) {
             is_served &= self.on_acknowledged(open, data.partition_index, data.acknowledge_error_code, ledger)?;
-            is_served &= all_succeed("a partition in ShareFetch", [data.error_code])?;
+            is_served &= self.succeeds("a partition in ShareFetch", data.error_code, ledger)?;
             delivered += self.on_acquired(data, open, ledger)?;
         }
         match open.record_limit {
@@ -275,7 +283,7 @@ impl Fetcher {
                 return Ok(true);
             }
             ledger.failed_acknowledgements += 1;
-            return all_succeed("an acknowledgement", [code]);
+            return self.succeeds("an acknowledgement", code, ledger);
         }
         let exchange = self.exchange(partition, open, ledger);
         *ledger.confirmations.entry(self.node).or_default() += 1;
