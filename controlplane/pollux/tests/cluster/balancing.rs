@@ -223,10 +223,10 @@ fn the_controller_fills_a_new_broker_and_replaces_a_lost_one() {
     until("two replicas", || site.run("cluster replicate t --replicas 2 --execute").success.then_some(()));
     assert!(site.run("cluster settings set balance.auto=maybe").err.contains("true or false"));
     site.json("cluster settings set balance.auto=true balance.absence.ms=1s balance.throttle.bytes=1KiB");
-    site.json("cluster settings set leader.replication.throttled.rate=80000000");
+    site.json("cluster settings set leader.replication.throttled.rate=2048");
     let mut third = site.start(3).ready();
     site.await_moves("controller");
-    assert_eq!(site.json("cluster settings show leader.replication.throttled.rate")[0]["value"], "80000000");
+    assert_eq!(site.json("cluster settings show leader.replication.throttled.rate")[0]["value"], "2048");
     site.json("cluster settings reset leader.replication.throttled.rate");
 
     // The next controller has to find the moves, to raise their throttle.
