@@ -60,10 +60,20 @@ pub(super) fn started_copies(raw: &mut RawConnection, topic: Uuid) -> Result<Vec
 }
 
 pub(super) fn write_segment(raw: &mut RawConnection, segment: &RemoteLogSegmentMetadataRecord) -> Result<()> {
-    write(raw, segment, &[&SEGMENT_FRAME, &*segment.to_bytes(0)?].concat())
+    write(raw, segment, &[[&SEGMENT_FRAME, &*segment.to_bytes(0)?].concat()])
 }
 
-pub(super) fn write_update(raw: &mut RawConnection, segment: &RemoteLogSegmentMetadataRecord, state: i8) -> Result<()> {
+/// Writes one batch. A broker that saw only the start of a deletion would finish it with records of its own.
+pub(super) fn write_updates(
+    raw: &mut RawConnection,
+    segment: &RemoteLogSegmentMetadataRecord,
+    states: &[i8],
+) -> Result<()> {
+    let values = states.iter().map(|state| update_of(segment, *state)).collect::<Result<Vec<_>>>()?;
+    write(raw, segment, &values)
+}
+
+fn update_of(segment: &RemoteLogSegmentMetadataRecord, state: i8) -> Result<Vec<u8>> {
     let mut update = RemoteLogSegmentMetadataUpdateRecord {
         broker_id: segment.broker_id,
         event_timestamp_ms: segment.event_timestamp_ms,
@@ -74,12 +84,14 @@ pub(super) fn write_update(raw: &mut RawConnection, segment: &RemoteLogSegmentMe
     update.remote_log_segment_id.id = ids.id;
     update.remote_log_segment_id.topic_id_partition.id = ids.topic_id_partition.id;
     update.remote_log_segment_id.topic_id_partition.name = ids.topic_id_partition.name.clone();
-    write(raw, segment, &[&UPDATE_FRAME, &*update.to_bytes(0)?].concat())
+    Ok([&UPDATE_FRAME, &*update.to_bytes(0)?].concat())
 }
 
-fn write(raw: &mut RawConnection, segment: &RemoteLogSegmentMetadataRecord, value: &[u8]) -> Result<()> {
+fn write(raw: &mut RawConnection, segment: &RemoteLogSegmentMetadataRecord, values: &[Vec<u8>]) -> Result<()> {
     let mut batch = BatchBuilder::new();
-    batch.append(before_now(Duration::ZERO)?, None, Some(value), &[]);
+    for value in values {
+        batch.append(before_now(Duration::ZERO)?, None, Some(value), &[]);
+    }
     let partition = partition_for(segment.remote_log_segment_id.topic_id_partition.id, 0);
     let request = produce_request(TOPIC, partition, batch.build().into(), -1, NODE_PATIENCE);
     check_produced(&raw.connection()?.call(PRODUCE_VERSION, &request)?)

@@ -41,8 +41,7 @@ impl StoredTopic<'_> {
             }
             ("forgets", [offset]) => {
                 let segment = self.attempts(raw, *offset)?.pop().ok_or("the segment has no metadata")?;
-                metadata_topic::write_update(raw, &segment, DELETE_STARTED)?;
-                metadata_topic::write_update(raw, &segment, DELETE_FINISHED)
+                metadata_topic::write_updates(raw, &segment, &[DELETE_STARTED, DELETE_FINISHED])
             }
             ("forks", [offset, epoch]) => self.add_foreign_segment(raw, *offset, i32::try_from(*epoch)?),
             _ => Err(format!("a store has no verb {verb} for {} numbers", numbers.len()).into()),
@@ -88,6 +87,6 @@ impl StoredTopic<'_> {
             fs::write(self.folder().join(format!("{offset:020}-{}.{suffix}", segment.remote_log_segment_id.id)), "")?;
         }
         metadata_topic::write_segment(raw, &segment)?;
-        metadata_topic::write_update(raw, &segment, COPY_FINISHED)
+        metadata_topic::write_updates(raw, &segment, &[COPY_FINISHED])
     }
 }
