@@ -135,7 +135,8 @@ const FOLDERS: &[&str] = &["controlplane/", "dataplane/", "nvme/"];
 
 /// Code of ours that all stages use. It belongs to the stage of its caller, like the standard library, the allocator,
 /// and all other code that is not ours.
-const HELPERS: &[&str] = &["dataplane/arena/", "dataplane/base/", "dataplane/checksum/", "dataplane/wire/"];
+const HELPERS: &[&str] =
+    &["dataplane/arena/", "dataplane/base/", "dataplane/checksum/", "dataplane/counters/", "dataplane/wire/"];
 
 /// Returns the stage of a function in this source file. `None` if it belongs to the stage of its caller.
 pub fn find(file: &str, function: &str) -> Option<usize> {
