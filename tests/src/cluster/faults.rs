@@ -3,7 +3,7 @@
 use super::load::{Load, TOPIC};
 use crate::Result;
 use crate::applications::{self, ExactlyOnce};
-use crate::cases::CaseContext;
+use crate::cases::case::CaseContext;
 use crate::jvm::{Classes, Runner};
 use base::Random;
 use harness::cluster::{Cluster, Link, Member, Product, VOTERS, all_cuts, eventually};

@@ -148,7 +148,7 @@ fn advertised_wildcard(context: &mut CaseContext<'_>) -> Result<Value> {
         // The process must end by itself (Kafka's does so at the format). A process that hangs is another result.
         Err(fault) => {
             let fault = fault.to_string();
-            let refused = ["the node ended with", "kafka-storage failed", "pollux format failed"]
+            let refused = ["has ended with an unplanned exit status", "kafka-storage failed", "pollux format failed"]
                 .iter()
                 .any(|text| fault.contains(text));
             if refused { Ok(json!({ "refused, naming it": fault.contains("0.0.0.0") })) } else { Err(fault.into()) }
