@@ -19,7 +19,7 @@ pub mod restarts;
 pub mod unreading;
 pub mod workloads;
 
-pub use harness::{self as nodes, topics, usage as process};
+pub use harness::{topics, usage as process};
 pub use perf_tool::client;
 
 /// The resident memory that all processes of an idle node may have, with the built-in settings and one data core.

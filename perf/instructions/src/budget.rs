@@ -1,7 +1,6 @@
 //! The budget file: what each case may cost, by the names of its costs.
 
 use crate::costs::{ALL, Cost, Costs, is_stage, names};
-use perf::nodes;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
@@ -34,7 +33,7 @@ pub struct Budget {
 }
 
 impl Budget {
-    pub fn parse(text: &str) -> nodes::Result<Budget> {
+    pub fn parse(text: &str) -> harness::Result<Budget> {
         let budget = Budget { cases: toml::from_str(text)? };
         let mut limits = budget.cases.values().flat_map(BTreeMap::keys).filter(|key| key.starts_with("limit"));
         match limits.find(|key| !limit_keys().any(|known| known == **key)) {
@@ -101,8 +100,8 @@ impl Budget {
     pub fn confirm(
         &self,
         mut measured: Vec<Costs>,
-        mut measure: impl FnMut(&[&str]) -> nodes::Result<Vec<Costs>>,
-    ) -> nodes::Result<Vec<Costs>> {
+        mut measure: impl FnMut(&[&str]) -> harness::Result<Vec<Costs>>,
+    ) -> harness::Result<Vec<Costs>> {
         for _ in 0..REPEATS_MAX {
             let exceeding = measured.iter().filter(|costs| !self.excesses(costs).is_empty());
             let cases: Vec<&str> = exceeding.map(|costs| &*costs.case).collect();

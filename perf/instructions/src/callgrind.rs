@@ -2,8 +2,8 @@
 //! depends on other processes, so it can compare two builds on a busy machine.
 
 use crate::profile::Profile;
-use perf::nodes::Result;
-use perf::nodes::{process, wait};
+use harness::Result;
+use harness::{process, wait};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;

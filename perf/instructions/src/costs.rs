@@ -6,7 +6,7 @@ use crate::ranking::Ranking;
 use crate::source_lines::{Place, SourceLines};
 use crate::stages::{OTHER, STAGES};
 use crate::system_calls::SystemCalls;
-use perf::nodes::Result;
+use harness::Result;
 use std::rc::Rc;
 
 /// The instructions of all stages.

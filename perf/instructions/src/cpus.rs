@@ -3,7 +3,7 @@
 //! A node with several CPUs spins between requests that arrive quickly, and Valgrind counts these instructions too. A
 //! fast machine would therefore count more than a slow one. A node with one CPU never spins.
 
-use perf::nodes::Result;
+use harness::Result;
 use rustix::thread::{CpuSet, sched_getaffinity, sched_setaffinity};
 
 #[derive(Clone, Copy, Debug)]

@@ -1,8 +1,8 @@
 //! The thread of the data core, seen from outside: whether it sleeps, and a way to hold it while requests are sent.
 
 use crate::cpus::Cpus;
-use perf::nodes::Result;
-use perf::nodes::process;
+use harness::Result;
+use harness::process;
 use rustix::process::Signal;
 use std::time::{Duration, Instant};
 

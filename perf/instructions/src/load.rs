@@ -6,8 +6,8 @@ use crate::data_core::DataCore;
 use crate::lockstep::Lockstep;
 use crate::profile::Profile;
 use crate::security::{AUTHORIZER, Endpoint, create_acls};
-use perf::nodes::subject::Pollux;
-use perf::nodes::{BrokerOptions, BrokerProcess, Result, scratch_folder};
+use harness::subject::Pollux;
+use harness::{BrokerOptions, BrokerProcess, Result, scratch_folder};
 use perf::topics::prepare_topic;
 
 /// There is one node for each. The name of a case ends with the name of its variant.

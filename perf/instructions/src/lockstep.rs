@@ -6,8 +6,8 @@ use crate::data_core::DataCore;
 use crate::security::Endpoint;
 use base::{Random, WallMillis};
 use batch::BatchBuilder;
+use harness::{Result, succeeded};
 use perf::client::{Connection, produce_request};
-use perf::nodes::{Result, succeeded};
 use std::time::Duration;
 use wire::messages::{ProduceRequest, ProduceResponse};
 

@@ -1,6 +1,6 @@
 //! The metrics of a node, with one sample for each core.
 
-use perf::nodes::{Result, metric};
+use harness::{Result, metric};
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpStream};
 

@@ -7,8 +7,8 @@ use crate::data_core::DataCore;
 use crate::lockstep::{Lockstep, PATIENCE};
 use crate::profile::Profile;
 use crate::security::{Endpoint, VOTER_LOGIN, create_acls, has_authorizer};
-use perf::nodes::subject::Pollux;
-use perf::nodes::{BrokerOptions, BrokerProcess, ProcessesToKill, Result, free_ports, scratch_folder, wait};
+use harness::subject::Pollux;
+use harness::{BrokerOptions, BrokerProcess, ProcessesToKill, Result, free_ports, scratch_folder, wait};
 use perf::topics::prepare_replicated_topic;
 use std::path::Path;
 

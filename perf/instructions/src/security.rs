@@ -1,9 +1,9 @@
 //! Nodes with 10,000 ACLs, and listeners with TLS.
 
+use harness::NODE_PATIENCE;
+use harness::secured_run::{texts_of, tls_file};
+use harness::{BrokerOptions, Result, free_ports, succeeded, wait};
 use perf::client::{ClientSecurity, Connection};
-use perf::nodes::NODE_PATIENCE;
-use perf::nodes::secured_run::{texts_of, tls_file};
-use perf::nodes::{BrokerOptions, Result, free_ports, succeeded, wait};
 use std::net::SocketAddr;
 use std::time::Duration;
 use wire::ErrorCode;

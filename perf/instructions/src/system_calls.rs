@@ -1,8 +1,8 @@
 //! Tells which instructions enter the kernel.
 
 use crate::profile::{Profile, Site};
+use harness::Result;
 use object::{Architecture, Object, ObjectSection, SectionKind};
-use perf::nodes::Result;
 use std::collections::HashMap;
 use std::path::Path;
 

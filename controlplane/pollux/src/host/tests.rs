@@ -2,7 +2,7 @@
 
 use crate::host::checks::{check_host, device_obstacles, start_refusal};
 use crate::host::files::HostFiles;
-use perf::nodes::scratch_folder;
+use harness::scratch_folder;
 use port::DpdkContents;
 use settings::NodeConfig;
 

@@ -4,8 +4,8 @@ use crate::data_core::DataCore;
 use crate::lockstep::PATIENCE;
 use crate::metrics::Metrics;
 use crate::security::Endpoint;
+use harness::Result;
 use perf::client::Connection;
-use perf::nodes::Result;
 use std::net::SocketAddr;
 
 /// The settings of the cases with one partition.

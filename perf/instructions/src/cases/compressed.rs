@@ -5,8 +5,8 @@ use super::case::{Case, Node, SMALL_CACHE_BYTES, SMALL_CACHES, Window, Workload}
 use crate::lockstep::{PATIENCE, PRODUCE_VERSION, TIME, ensure_appended};
 use base::Random;
 use batch::{BATCH_HEADER_SIZE, BatchBuilder, BatchView, Codec, update_crc};
+use harness::Result;
 use perf::client::{Connection, produce_request};
-use perf::nodes::Result;
 use wire::ErrorCode;
 use wire::messages::ProduceRequest;
 

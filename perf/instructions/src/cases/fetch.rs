@@ -5,8 +5,8 @@ use super::case::{Case, Node, SMALL_CACHE_BYTES, SMALL_CACHES, WARM_UP_ROUNDS, W
 use crate::lockstep::{PATIENCE, PRODUCE_VERSION, TIME, ensure_appended, one_record};
 use base::Random;
 use batch::{BatchBuilder, Batches};
+use harness::{Result, succeeded};
 use perf::client::{Connection, fetch_request, produce_request};
-use perf::nodes::{Result, succeeded};
 use wire::messages::{FetchRequest, ProduceRequest};
 
 /// The newest version that names topics.

@@ -2,8 +2,8 @@
 
 use super::case::{Case, Node, Window, Workload};
 use crate::lockstep::{PRODUCE_VERSION, ensure_appended, one_record};
+use harness::Result;
 use perf::client::Connection;
-use perf::nodes::Result;
 use wire::messages::ProduceRequest;
 
 const PARTITIONS: usize = 50;

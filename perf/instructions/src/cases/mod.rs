@@ -16,8 +16,8 @@ use crate::profile::Profile;
 use crate::security::{Endpoint, create_acls};
 use batch::Codec;
 use case::{Node, WARM_UP_ROUNDS, Window, Workload};
-use perf::nodes::subject::Pollux;
-use perf::nodes::{BrokerOptions, BrokerProcess, Result, scratch_folder};
+use harness::subject::Pollux;
+use harness::{BrokerOptions, BrokerProcess, Result, scratch_folder};
 use perf::topics::prepare_topic;
 
 pub const CASES: [Case; 8] = [

@@ -5,7 +5,7 @@ use crate::differential::encoder::{Chosen, encode};
 use crate::node::BrokerOptions;
 use crate::raw::RawConnection;
 use crate::{Result, wait};
-use perf::nodes::secured_run::SecuredRun;
+use harness::secured_run::SecuredRun;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
