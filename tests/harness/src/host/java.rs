@@ -128,7 +128,7 @@ pub fn compile(sources: &Path, classes: &Path) -> Result<()> {
     need(process::run(copy, "cp", b"", COMPILING)?, "cp").map(drop)
 }
 
-/// The files of a folder with this extension, in order.
+/// Returns the sorted paths of the files in `folder` that have this extension.
 fn files_of(folder: &Path, extension: &str) -> Result<Vec<PathBuf>> {
     let mut files = fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
     files.retain(|file| file.extension().is_some_and(|found| found == extension));

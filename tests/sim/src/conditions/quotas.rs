@@ -32,7 +32,7 @@ const LONG_MEASUREMENT_ONE_IN: u64 = 4;
 /// No client gets near this.
 const AMPLE: f64 = 1e9;
 
-/// The choices for each client id of the workloads, on each broker.
+/// The quotas that a seed may draw for the workloads. A quota applies to each client id on each broker.
 fn workload_quotas(appetite: Appetite) -> &'static [f64] {
     match appetite {
         Appetite::Produce => &[3000.0, 10_000.0, AMPLE],

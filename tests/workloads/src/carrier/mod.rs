@@ -27,7 +27,8 @@ use std::time::Duration;
 use transport::Surroundings;
 use wire::{ApiKey, ResponseKind};
 
-/// One Produce request of librdkafka in so many has records that are close to their message timeout.
+/// librdkafka shortens the timeout of Produce when records are about to expire. The model does so once in this many
+/// requests, on average.
 const HURRY_INTERVAL: u64 = 16;
 /// What is left of that timeout, at most.
 const HURRY_MAX: Duration = Duration::from_millis(20);
