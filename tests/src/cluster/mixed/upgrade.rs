@@ -7,13 +7,13 @@ use crate::Result;
 use crate::cluster::Prepared;
 use crate::commands::invocation::{expect_equal, expect_text};
 use crate::tools::need;
-use harness::cluster::{ClusterOptions, Product, Release, VOTERS};
-use harness::{NODE_PATIENCE, java, process, subject};
+use harness::cluster::{Cluster, ClusterOptions, Product, Release, VOTERS};
+use harness::{NODE_PATIENCE, java, process, subject, wait};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// An election has an even chance to choose a node of the other release.
-const ELECTIONS_MAX: u32 = 20;
+/// A busy machine may cause further elections.
+const ELECTIONS_MAX: u32 = 5;
 
 #[derive(Clone, clap::Args)]
 pub struct Upgrade {
@@ -53,7 +53,7 @@ impl Side {
         Ok(())
     }
 
-    /// Kills the active controller until one of these nodes has taken over.
+    /// Makes one of these nodes the active controller.
     fn take_the_lead(&self, run: &mut MixedRun<'_>) -> Result<()> {
         for _ in 0..ELECTIONS_MAX {
             let active = run.cluster().active_controller()?;
@@ -61,14 +61,25 @@ impl Side {
                 println!("node {active} leads the quorum");
                 return Ok(());
             }
-            println!("killing node {active} for another election");
-            // A leader that resigns names its successors, and two nodes might always name each other.
-            run.cluster().member(active).kill()?;
-            run.cluster().active_controller()?;
+            elect(run.cluster(), self.nodes[0], active)?;
             run.recover()?;
         }
         Err(format!("none of the nodes {:?} wins an election", self.nodes).into())
     }
+}
+
+/// Of two voters with equal logs, the same one may win each time. So the third voter misses a record first.
+fn elect(cluster: &mut Cluster, wanted: i32, active: i32) -> Result<()> {
+    let rival = (1..=VOTERS).find(|id| ![wanted, active].contains(id)).ok_or("the quorum has no third voter")?;
+    println!("killing node {rival} and then node {active}, so that node {wanted} wins the election");
+    cluster.member(rival).kill()?;
+    let end = cluster.quorum()?.current_voters.iter().map(|voter| voter.log_end_offset).max();
+    wait::until("a new record of metadata", NODE_PATIENCE, || {
+        Ok((Some(cluster.quorum()?.high_watermark) > end).then_some(()))
+    })?;
+    cluster.member(active).kill()?;
+    cluster.member(rival).launch()?;
+    cluster.active_controller().map(drop)
 }
 
 impl Upgrade {
