@@ -4,8 +4,6 @@
 
 use clap::{Parser, ValueEnum};
 use pollux_tests::Result;
-use pollux_tests::crash::check::Retention;
-use pollux_tests::crash::places::{PartitionKinds, WriteSpeed};
 use pollux_tests::crash::transactions::{self, TransactionPlan};
 use pollux_tests::crash::{self, Plan};
 use pollux_tests::guest::{Guest, GuestHardware};
@@ -16,6 +14,7 @@ use pollux_tests::reference::Kafka;
 use pollux_tests::subject::{Pollux, program};
 use std::process::{Command, ExitCode};
 use std::time::Duration;
+use workloads::records::{SizeRetention, SteadyOptions};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum TestedBroker {
@@ -60,10 +59,10 @@ struct Arguments {
     load: f64,
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Milliseconds between two batches of a writer
+    /// The mean pause of a producer in milliseconds. Up to five batches follow each
     #[arg(long, default_value_t = 2.0)]
     between: f64,
-    /// Records in a batch, at most. A record has up to 3,000 bytes
+    /// Records in a batch, at most. Most records have up to 3,000 bytes
     #[arg(long, default_value_t = 8)]
     batch: u64,
     /// Use another codec in each partition
@@ -74,10 +73,10 @@ struct Arguments {
     plain: bool,
     /// retention.bytes of the topics
     #[arg(long)]
-    retention: Option<u64>,
+    retention: Option<usize>,
     /// segment.bytes of topics with a retention
     #[arg(long, default_value_t = 1 << 20)]
-    segment: u64,
+    segment: usize,
     /// Also create, fill and delete so many topics again and again
     #[arg(long, default_value_t = 0)]
     bulk: usize,
@@ -130,15 +129,18 @@ fn plan(arguments: &Arguments) -> Plan {
     Plan {
         rounds: arguments.rounds,
         time: Duration::from_secs_f64(arguments.seconds),
-        topics: arguments.topics,
-        partitions: arguments.partitions,
         load: Duration::from_secs_f64(arguments.load),
-        pace: WriteSpeed {
-            between: Duration::from_secs_f64(arguments.between / 1000.0),
-            batch_max: arguments.batch.max(1),
+        records: SteadyOptions {
+            topics: (0..arguments.topics.max(1)).map(|number| &*format!("crash-{number}").leak()).collect(),
+            partitions: arguments.partitions,
+            mean_pause: Duration::from_secs_f64(arguments.between / 1000.0),
+            batch_records_max: arguments.batch.max(1),
+            varies_codecs: arguments.codecs,
+            varies_idempotence: arguments.plain,
+            retention: arguments
+                .retention
+                .map(|retention_bytes| SizeRetention { retention_bytes, segment_bytes: arguments.segment }),
         },
-        mixture: PartitionKinds { codecs: arguments.codecs, plain: arguments.plain },
-        retention: arguments.retention.map(|bytes| Retention { bytes, segment: arguments.segment }),
         bulk: arguments.bulk,
         compacted: arguments.compacted,
         victims,

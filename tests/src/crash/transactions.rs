@@ -4,19 +4,16 @@
 
 use super::interruptions::StateLogReader;
 use crate::Result;
-use crate::driver::{Driver, carrier_options, wall_time};
+use crate::driver::{Driver, lone_carrier_options, wall_time};
 use crate::node::{BrokerProcess, ProcessesToKill};
 use base::{NodeId, Random, WallMillis};
 use std::time::{Duration, Instant};
-use workloads::{
-    CarrierOptions, TransactionProtocol, TransactionWorkload, TransactionalIdOptions, WorkloadOptions, WorkloadSite,
-};
+use workloads::{TransactionProtocol, TransactionWorkload, TransactionalIdOptions, WorkloadOptions, WorkloadSite};
 
 /// The partitions of each topic of the coordinators.
 const INTERNAL_PARTITIONS: i32 = 3;
 /// The deadline for the next transactions after a kill, for a response, and for the end of all transactions.
 const PATIENCE: Duration = Duration::from_secs(60);
-const RETRY_PAUSE: Duration = Duration::from_millis(5);
 /// Rounds that may be added until each victim was killed between PREPARE and COMPLETE.
 const EXTRA_ROUNDS_MAX: u32 = 150;
 const SHORT_TIMEOUT: Duration = Duration::from_millis(500);
@@ -138,14 +135,7 @@ fn start_clients(broker: &dyn BrokerProcess, options: WorkloadOptions, random: &
         moves_replicas: false,
     };
     let workload = TransactionWorkload::new(&site, options, Random::from_seed(random.next_u64()));
-    let carriers = CarrierOptions {
-        is_direct: true,
-        request_timeout: PATIENCE,
-        backoff_min: RETRY_PAUSE,
-        backoff_max: 4 * RETRY_PAUSE,
-        idle_interval: RETRY_PAUSE,
-        ..carrier_options(&[broker.address()], site.coordinator_partitions)
-    };
+    let carriers = lone_carrier_options(broker.address(), site.coordinator_partitions, PATIENCE);
     let mut driver = Driver::start(vec![Box::new(workload)], carriers, PATIENCE, Random::from_seed(random.next_u64()))?;
     driver.expect_answers();
     Ok(driver)

@@ -1,4 +1,4 @@
-//! The records of a crash run. Their bytes say which record it is.
+//! Values that say which record they belong to.
 
 use base::Random;
 

@@ -21,8 +21,9 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use workloads::{Carrier, CarrierOptions, History, Participant, Shared, Situations, Workload};
 
-/// An operator pauses for a long time between its tasks. It only has to finish them before the audit.
-const OPERATOR_PREFIX: &str = "the operator";
+/// An audit may read what a campaign of hours has written.
+const AUDIT_TIME_MAX: Duration = Duration::from_secs(600);
+const LONE_RETRY_PAUSE: Duration = Duration::from_millis(5);
 /// Adding up all situations takes time from the nodes.
 const BETWEEN_COUNTS: Duration = Duration::from_millis(50);
 
@@ -33,6 +34,22 @@ pub(crate) fn carrier_options(brokers: &[SocketAddr], coordinator_partitions: u3
         request_timeout: Duration::from_secs(8),
         lookup_timeout: Duration::from_secs(4),
         ..CarrierOptions::new((1..).map(NodeId).zip(addresses).collect(), coordinator_partitions)
+    }
+}
+
+/// The clients of a lone broker look nothing up, and retry soon.
+pub(crate) fn lone_carrier_options(
+    broker: SocketAddr,
+    coordinator_partitions: u32,
+    request_timeout: Duration,
+) -> CarrierOptions {
+    CarrierOptions {
+        is_direct: true,
+        request_timeout,
+        backoff_min: LONE_RETRY_PAUSE,
+        backoff_max: 4 * LONE_RETRY_PAUSE,
+        idle_interval: LONE_RETRY_PAUSE,
+        ..carrier_options(&[broker], coordinator_partitions)
     }
 }
 
@@ -86,12 +103,15 @@ impl Driver {
         Ok(carriers.len() - 1)
     }
 
-    /// Each success renews the deadline, because an audit may have much to read.
+    /// Each success renews the deadline, up to `AUDIT_TIME_MAX`.
     pub fn run_to_its_end(&mut self, participant: Participant) -> Result<()> {
         let index = self.add(participant)?;
+        let began = self.clients.lock().time();
         while !self.clients.lock().carriers[index].is_done() {
-            let before = self.clients.lock().carriers[index].successes();
-            self.wait_for_all("a success", |at, one| at != index || one.is_done() || one.successes() > before)?;
+            let now = self.clients.lock().time();
+            let is_in_time = now.since(began) < AUDIT_TIME_MAX;
+            let has_advanced = |one: &Carrier| one.is_done() || (is_in_time && one.has_advanced_since(now));
+            self.wait_for_all("progress", |at, one| at != index || has_advanced(one))?;
         }
         // A carrier also ends at a violation.
         self.ensure_no_violation()
@@ -128,9 +148,7 @@ impl Driver {
     pub fn wait_for_progress(&mut self, ids: &[usize]) -> Result<()> {
         let since = self.clients.lock().time();
         let commits = self.read(|history| history.commits().to_vec());
-        self.wait_for_all("a success", |_, one| {
-            one.has_advanced_since(since) || one.name().starts_with(OPERATOR_PREFIX)
-        })?;
+        self.wait_for_all("a success", |_, one| one.has_advanced_since(since) || one.is_operator())?;
         self.wait_until("a new transaction of every id", |driver| {
             driver.read(|history| ids.iter().all(|id| history.has_committed_since(*id, &commits)))
         })
@@ -153,10 +171,18 @@ impl Driver {
         situations
     }
 
-    /// A request that times out on an open connection becomes a violation.
+    /// The longest gap between the successes of any client whose name `counts`, since the last call.
+    pub fn take_longest_gap(&self, counts: impl Fn(&str) -> bool) -> Duration {
+        let carriers = &mut self.clients.lock().carriers;
+        let counted = carriers.iter_mut().filter(|one| !one.is_done() && counts(one.name()));
+        counted.map(Carrier::take_longest_gap).max().unwrap_or_default()
+    }
+
+    /// From now on, a request that times out on an open connection is a violation.
     pub fn expect_answers(&mut self) {
         self.expects_answers = true;
-        self.clients.lock().carriers.iter_mut().for_each(|carrier| carrier.expect_answers(Monotonic::ZERO));
+        let now = self.clients.lock().time();
+        self.clients.lock().carriers.iter_mut().for_each(|carrier| carrier.expect_answers(now));
     }
 
     /// Names a node that may have lost its roles without knowing it, and that may read its requests late.

@@ -33,4 +33,9 @@ pub trait ModelClient: Send + std::fmt::Debug {
     /// A request has become a *stray*: the client has given it up, but it may reach its broker until this true time.
     /// The call comes before `on_responses`.
     fn on_stray(&mut self, _: ApiKey, _until: Monotonic, _: &mut History) {}
+
+    /// An operator pauses for a long time between its tasks. It only has to finish them before the audit.
+    fn is_operator(&self) -> bool {
+        false
+    }
 }

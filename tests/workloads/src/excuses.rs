@@ -29,6 +29,8 @@ excuses! {
         "An unclean election may lose any record.";
     SHORT_FOLLOWER: "offsets out of range at a follower",
         "A follower's log may end before the consumer's position (KIP-392).";
+    DELETED_OBJECT: "deleted remote records that a replica has failed to read",
+        "A replica that has not learned the new log start looks for a deleted object, and answers UNKNOWN_SERVER_ERROR.";
     EARLY_DELETION: "DeleteRecords requests beyond the high watermark",
         "The high watermark of a new or deposed leader may be below an acknowledged offset.";
     FORGOTTEN_EPOCH: "leader epochs that a leader no longer knew",

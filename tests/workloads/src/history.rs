@@ -12,6 +12,8 @@ pub struct History {
     now: Now,
     true_time: Monotonic,
     is_ending: bool,
+    /// The workload of tiered reads has begun.
+    pub(crate) has_tiering: bool,
     pub(crate) transactions: Ledger,
     delayed: VecDeque<VersionedRequest>,
     situations: Situations,

@@ -177,6 +177,7 @@ impl<'a> MixedRun<'a> {
         self.wait_for_tiering()?;
         self.driver.calm()?;
         self.driver.end_clients()?;
+        self.driver.expect_answers();
         self.driver.audit()?;
         let required = self.mixture.kinds.iter().flat_map(|kind| kind.required_situations());
         self.driver.report(&Vec::from_iter(required.copied()))?;

@@ -69,9 +69,9 @@ pub struct Carrier {
     backoff: Duration,
     /// Requests that are sent after this time must be answered.
     calm_since: Option<Monotonic>,
-    successes: u64,
     /// When the requests of the last success were sent.
     advanced_at: Option<Monotonic>,
+    longest_gap: Duration,
 }
 
 impl Carrier {
@@ -88,8 +88,8 @@ impl Carrier {
             wakes_at: Monotonic::ZERO,
             backoff: options.backoff_min,
             calm_since: None,
-            successes: 0,
             advanced_at: None,
+            longest_gap: Duration::ZERO,
         }
     }
 
@@ -97,8 +97,13 @@ impl Carrier {
         &self.participant.name
     }
 
-    pub fn successes(&self) -> u64 {
-        self.successes
+    /// The longest time from a successful request to the next successful response, since the last call.
+    pub fn take_longest_gap(&mut self) -> Duration {
+        std::mem::take(&mut self.longest_gap)
+    }
+
+    pub fn is_operator(&self) -> bool {
+        self.participant.client.is_operator()
     }
 
     pub fn is_done(&self) -> bool {
@@ -264,8 +269,8 @@ impl Carrier {
         match self.participant.client.on_responses(&responses, around.history)? {
             ClientProgress::Made => {
                 self.backoff = self.options.backoff_min;
-                self.successes += 1;
-                self.advanced_at = Some(self.phase_began_at);
+                let before = self.advanced_at.replace(self.phase_began_at).unwrap_or(self.phase_began_at);
+                self.longest_gap = self.longest_gap.max(around.time.since(before));
             }
             ClientProgress::Retry => {
                 self.routes.distrust();

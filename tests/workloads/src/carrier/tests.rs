@@ -170,6 +170,6 @@ fn only_a_coordinator_that_was_deposed_before_the_request_is_excused() {
     bench.network.deposed = vec![NodeId(0)];
     bench.answer(HeartbeatResponse::default());
     bench.answer(HeartbeatResponse::default());
-    assert_eq!(bench.carrier.successes(), 1);
+    assert!(bench.carrier.advanced_at.is_some());
     assert_eq!(bench.history.situations().get(Excuse::DEPOSED_COORDINATOR.name), 1);
 }

@@ -1,13 +1,15 @@
 //! The records outside transactions. Each has a number. Once acks=all or a consumer has shown a record at an offset,
-//! the record has no other offset, the offset has no other record, and only DeleteRecords or the cleaner removes it.
+//! the record has no other offset, the offset has no other record, and only a deletion or the cleaner removes it.
 
 use crate::{Checked, Shared, Violation};
-use batch::{BatchView, Batches};
+use base::Random;
+use batch::{BatchView, Batches, Records, inflate};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// The key of a record is its number modulo this.
 const KEYS: u64 = 7;
+const INFLATED_BYTES_MAX: usize = 64 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RecordTopic {
@@ -21,9 +23,12 @@ pub enum RecordTopic {
     Unclean,
     /// Only plots write to it.
     Staged,
+    /// A topic of `SteadyRecords`, with its name.
+    Steady(&'static str),
 }
 
 impl RecordTopic {
+    /// The topics of `RecordWorkload`.
     pub const ALL: [RecordTopic; 5] =
         [RecordTopic::Kept, RecordTopic::Keyed, RecordTopic::Trimmed, RecordTopic::Unclean, RecordTopic::Staged];
 
@@ -34,7 +39,12 @@ impl RecordTopic {
             RecordTopic::Trimmed => "trimmed",
             RecordTopic::Unclean => "unclean",
             RecordTopic::Staged => "staged",
+            RecordTopic::Steady(name) => name,
         }
+    }
+
+    pub(super) fn is_steady(self) -> bool {
+        matches!(self, RecordTopic::Steady(_))
     }
 
     pub fn partitions(self) -> i32 {
@@ -55,7 +65,20 @@ impl Log {
     }
 
     pub fn named(topic: &str, index: i32) -> Option<Log> {
-        Log::all().find(|log| log.topic.name() == topic && log.index == index)
+        Log::all().find(|log| log.is_named(topic, index))
+    }
+
+    pub(super) fn is_named(self, topic: &str, index: i32) -> bool {
+        self.topic.name() == topic && self.index == index
+    }
+
+    /// The number of a record, and then bytes that depend on the log, the number and the length.
+    fn value(self, number: u64, padding: usize) -> Vec<u8> {
+        let name = self.topic.name().bytes().fold(0u64, |hash, byte| hash.wrapping_mul(31) ^ u64::from(byte));
+        let mut value = [&number.to_be_bytes()[..], &vec![0; padding]].concat();
+        let seed = name ^ (self.index as u64) << 48 ^ number << 16 ^ padding as u64;
+        Random::from_seed(seed).fill(&mut value[size_of::<u64>()..]);
+        value
     }
 }
 
@@ -103,7 +126,7 @@ impl Ledger {
         let offsets = &mut self.logs.entry(log).or_default().offsets;
         let number = offsets.len() as u64;
         offsets.push(None);
-        let value = [&number.to_be_bytes()[..], &vec![number as u8; padding]].concat();
+        let value = log.value(number, padding);
         NewRecord { number, key: [(number % KEYS) as u8], value }
     }
 
@@ -128,14 +151,21 @@ impl Ledger {
         let damaged = || Violation(format!("the batch at offset {} of {log} is damaged", batch.base_offset()));
         batch.check_crc().map_err(|_| damaged())?;
         let mut offsets = Vec::new();
-        for record in batch.records().ok_or_else(damaged)? {
+        let codec = batch.codec().map_err(|_| damaged())?;
+        let body = inflate(codec, batch.body(), INFLATED_BYTES_MAX).map_err(|_| damaged())?;
+        for record in Records::new(&body, batch.records_count()) {
             let record = record.map_err(|_| damaged())?;
-            let number = record.value.and_then(<[u8]>::first_chunk).ok_or_else(damaged)?;
+            let (number, padding) = record.value.and_then(<[u8]>::split_first_chunk).ok_or_else(damaged)?;
+            let number = u64::from_be_bytes(*number);
             let offset = batch.base_offset().0 + i64::from(record.offset_delta);
-            self.on_committed(log, u64::from_be_bytes(*number), offset)?;
+            if record.value != Some(&log.value(number, padding.len())) {
+                return Err(Violation(format!("the record at offset {offset} of {log} has a wrong value")));
+            }
+            self.on_committed(log, number, offset)?;
             offsets.push(offset);
         }
-        Ok(offsets)
+        let is_whole = offsets.iter().copied().eq(batch.base_offset().0..batch.next_offset().0);
+        if is_whole || log.topic == RecordTopic::Keyed { Ok(offsets) } else { Err(damaged()) }
     }
 
     /// The offset after the last record that is known to be committed.
@@ -193,6 +223,15 @@ mod tests {
         assert!(ledger.audit(log, 0, &[]).is_err());
         ledger.allow_deletion(log, 6);
         assert_eq!(ledger.audit(log, 0, &[]), Ok(0));
+    }
+
+    #[test]
+    fn a_record_of_another_partition_is_found() {
+        let logs = [0, 1].map(|index| Log { topic: RecordTopic::Kept, index });
+        let mut ledger = Ledger::default();
+        let [first, _] = logs.map(|log| ledger.new_record(log, 10));
+        let bytes = batch::BatchBuilder::new().append(base::WallMillis(1), None, Some(&first.value), &[]).build();
+        assert_eq!(logs.map(|log| ledger.audit(log, 0, &bytes).is_ok()), [true, false]);
     }
 
     #[test]

@@ -5,8 +5,10 @@ mod committer;
 mod consumer;
 mod ledger;
 mod producer;
+mod steady;
 
 pub use ledger::{Ledger, Log, RecordTopic, SharedLedger};
+pub use steady::{SizeRetention, SteadyOptions, SteadyRecords};
 
 use crate::dialect::Dialect;
 use crate::requests::{move_and_elect, produce_to, topic_creation_with};
@@ -83,7 +85,7 @@ impl Workload for RecordWorkload {
                 RecordTopic::Keyed => &[Guarantee::Idempotent],
                 // A replica that never had a deleted batch cannot recognise its duplicate.
                 RecordTopic::Trimmed => &[Guarantee::AllReplicas],
-                RecordTopic::Staged => &[],
+                RecordTopic::Staged | RecordTopic::Steady(_) => &[],
                 RecordTopic::Unclean => &[Guarantee::LeaderOnly],
             };
             for guarantee in guarantees {
@@ -124,7 +126,7 @@ pub fn topic_setup() -> Operator {
 
 fn creation(topic: RecordTopic) -> VersionedRequest {
     let settings: &[(&str, &str)] = match topic {
-        RecordTopic::Kept | RecordTopic::Staged => &[],
+        RecordTopic::Kept | RecordTopic::Staged | RecordTopic::Steady(_) => &[],
         RecordTopic::Keyed => {
             &[("cleanup.policy", "compact"), ("segment.ms", "2000"), ("min.cleanable.dirty.ratio", "0.3")]
         }

@@ -7,7 +7,7 @@ use crate::{
     Checked, ClientAction, ClientProgress, Excuse, History, ModelClient, Pace, VersionedRequest, Violation, all_succeed,
 };
 use base::{ProducerEpoch, ProducerId, Sequence, WallMillis};
-use batch::{BatchBuilder, BatchProducer};
+use batch::{BatchBuilder, BatchProducer, Codec, Compression};
 use bytes::Bytes;
 use wire::messages::InitProducerIdRequest;
 use wire::{ErrorCode, ResponseKind};
@@ -16,6 +16,14 @@ use wire::{ErrorCode, ResponseKind};
 const EXPIRY_INTERVAL: u64 = 8;
 /// A batch with such a value takes the data plane's path for large batches.
 const LARGE_VALUE_BYTES: u64 = 20_000;
+pub const FAILED_BATCHES: &str = "Produce requests that failed for another cause than the storage";
+
+#[derive(Clone, Copy, Debug)]
+pub struct BatchShape {
+    pub records_max: u64,
+    pub padding_max: u64,
+    pub codec: Codec,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Guarantee {
@@ -40,6 +48,8 @@ pub struct Producer {
     dialect: Dialect,
     ledger: SharedLedger,
     pace: Pace,
+    /// Without it, most batches are small.
+    shape: Option<BatchShape>,
     id: Option<ProducerId>,
     epoch: i16,
     /// A batch of this epoch is acknowledged.
@@ -59,6 +69,7 @@ impl Producer {
             dialect,
             ledger,
             pace,
+            shape: None,
             id: None,
             epoch: 0,
             is_epoch_known: false,
@@ -67,6 +78,10 @@ impl Producer {
             last_offset: None,
             is_done: false,
         }
+    }
+
+    pub fn with_shape(self, shape: BatchShape) -> Producer {
+        Producer { shape: Some(shape), ..self }
     }
 
     fn add_batch(&mut self, wall: WallMillis) {
@@ -81,8 +96,10 @@ impl Producer {
         }
         let mut numbers = Vec::new();
         let records_max = if random.chance(1, 5) { 30 } else { 3 };
-        for _ in 0..=random.below(records_max) {
-            let padding = if random.chance(1, 300) { LARGE_VALUE_BYTES } else { random.below(40) };
+        let shape = self.shape.unwrap_or(BatchShape { records_max, padding_max: 40, codec: Codec::None });
+        builder.compression(Compression { codec: shape.codec, ..Compression::NONE });
+        for _ in 0..=random.below(shape.records_max) {
+            let padding = if random.chance(1, 300) { LARGE_VALUE_BYTES } else { random.below(shape.padding_max) };
             let record = self.ledger.lock().new_record(self.log, padding as usize);
             builder.append(wall, Some(&record.key), Some(&record.value), &[]);
             numbers.push(record.number);
@@ -108,6 +125,10 @@ impl Producer {
                 Excuse::LEADER_ONLY
             });
             return Ok(());
+        }
+        // Such a producer is alone in its log, and gives up no batch.
+        if self.log.topic.is_steady() && self.id.is_some() && offset != batch.numbers[0] as i64 {
+            return Err(Violation(format!("record {} of {} has the offset {offset}", batch.numbers[0], self.log)));
         }
         history.count("batches acknowledged with acks=all");
         self.is_epoch_known = true;
@@ -159,6 +180,9 @@ impl ModelClient for Producer {
             if !follows_gap && all_succeed(&format!("Produce to {}", self.log), [result.error_code])? {
                 self.on_acknowledged(&batch, result.base_offset, history)?;
             } else {
+                if !follows_gap && result.error_code != ErrorCode::KafkaStorageError.code() {
+                    history.count(FAILED_BATCHES);
+                }
                 has_failed = true;
             }
             if has_failed {

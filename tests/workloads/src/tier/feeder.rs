@@ -63,6 +63,7 @@ impl Feeder {
 
 impl ModelClient for Feeder {
     fn next_action(&mut self, history: &mut History) -> ClientAction {
+        history.has_tiering = true;
         if history.is_ending() {
             return ClientAction::Done;
         }

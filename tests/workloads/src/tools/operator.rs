@@ -39,6 +39,10 @@ impl Operator {
 }
 
 impl ModelClient for Operator {
+    fn is_operator(&self) -> bool {
+        true
+    }
+
     fn next_action(&mut self, history: &mut History) -> ClientAction {
         match self.tasks.front_mut() {
             None => ClientAction::Done,

@@ -64,8 +64,10 @@ pub(crate) struct Producer {
     has_stray_initialization: bool,
     /// The producer has waited since it lost the transactional id, and takes it back now.
     has_waited: bool,
-    /// The true time at which the producer last asked for an epoch without naming its old one.
-    started_at: Monotonic,
+    /// No request that arrived before this true time has fenced the producer. A new start or a commit has shown that.
+    unfenced_at: Monotonic,
+    /// The true time of the first attempt of the last EndTxn.
+    end_sent_at: Monotonic,
     /// A request of the old protocol may arrive late. Only a new epoch keeps it out of the next transaction.
     needs_new_epoch: bool,
 }
@@ -92,7 +94,8 @@ impl Producer {
             updated: Monotonic::ZERO,
             has_stray_initialization: false,
             has_waited: false,
-            started_at: Monotonic::ZERO,
+            unfenced_at: Monotonic::ZERO,
+            end_sent_at: Monotonic::ZERO,
             needs_new_epoch: false,
         }
     }
@@ -149,7 +152,7 @@ impl Producer {
                 if *keeps_identity {
                     history.count("InitProducerId requests that name the last epoch");
                 } else {
-                    self.started_at = history.true_time();
+                    self.unfenced_at = history.true_time();
                 }
                 self.requests.initialize(*keeps_identity)
             }
@@ -162,6 +165,9 @@ impl Producer {
                 let is_fenced = self.is_zombie(history) && history.transactions.ownership(self.id).is_initialized;
                 if *commits && !is_fenced {
                     history.transactions.on_commit_asked(self.number());
+                }
+                if self.attempts == 0 {
+                    self.end_sent_at = history.true_time();
                 }
                 self.requests.end(*commits)
             }
@@ -241,6 +247,9 @@ impl Producer {
                     true => history.transactions.on_commit_acknowledged(number)?,
                     false => history.transactions.on_result(number, false, "its producer has aborted it")?,
                 }
+                if *commits {
+                    self.unfenced_at = self.end_sent_at;
+                }
                 (self.updated, self.has_stray_initialization) = (began, false);
                 let (result, protocol) = (if *commits { "commits" } else { "aborts" }, self.options.protocol);
                 history.count(&format!("{result} with the {} protocol", format!("{protocol:?}").to_lowercase()));
@@ -291,7 +300,7 @@ impl Producer {
         let is_initialization = matches!(step, Step::Initialize { .. });
         let is_unknown_retry = is_initialization && self.attempts > 1 && !self.stores_last_epoch;
         let is_overtaken = (self.has_stray_initialization && !is_initialization)
-            || self.started_at < history.transactions.ownership(self.id).strays_until;
+            || self.unfenced_at < history.transactions.ownership(self.id).strays_until;
         // This error would end the producer. A commit that comes too late gets PRODUCER_FENCED (KAFKA-20785).
         let ends_late_commit = error == ErrorCode::InvalidTxnState
             && *step == (Step::End { commits: true })
