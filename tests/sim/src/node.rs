@@ -30,6 +30,8 @@ pub const TIER_SOCKET: &str = "/run/remote";
 const MIB: usize = 1 << 20;
 /// A real device needs more turns than the simulated one, because a turn does not wait.
 const OPENING_TURNS_MAX: u64 = 1 << 32;
+/// A real opening never sleeps. It may need another turn although it waits for no request.
+const OPENING_TURN_TIME: Duration = Duration::from_micros(100);
 const LISTENER: &str = "PLAINTEXT";
 /// What a turn with work costs in the quota of request time.
 pub const TURN_COST: Duration = Duration::from_micros(50);
@@ -247,7 +249,7 @@ impl<D: Disk> Node<D> {
     pub fn next_deadline(&self, now: Now) -> Option<Monotonic> {
         match &self.state {
             State::Down => None,
-            State::Opening { .. } => self.disk.next_event(),
+            State::Opening { .. } => self.disk.next_event().or(Some(now.monotonic + OPENING_TURN_TIME)),
             State::Running { cores, .. } => cores.iter().filter_map(|core| core.next_deadline(now)).min(),
         }
     }

@@ -30,7 +30,9 @@ fn seeds_that_failed_before() {
         };
         Some(format!("sim --{} --seed {seed} fails {}", row[0], result.err()?))
     };
-    let failures: Vec<String> = rows(include_str!("../seeds/failed.txt")).filter_map(failure).collect();
+    let with_harness = crate::seeds::number("POLLUX_SIM_HARNESS_SEEDS", 0) != 0;
+    let listed = rows(include_str!("../seeds/failed.txt")).filter(|row| with_harness || !row.contains(&"harness:"));
+    let failures: Vec<String> = listed.filter_map(failure).collect();
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 

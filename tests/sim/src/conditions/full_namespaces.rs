@@ -49,6 +49,11 @@ impl FullNamespaces {
         self.witness.borrow().ballast.clone().filter(|ballast| !ballast.borrow().is_gone())
     }
 
+    fn delete_ballast(&self, world: &mut World) -> Checked<()> {
+        let deletions = (1..=self.fillings).map(|filling| topic_deletion(&topic_of(filling)));
+        administer(world, "the deletion of the ballast", deletions.collect())
+    }
+
     fn begin_filling(&mut self, world: &mut World) -> Steered<Ballast> {
         self.fillings += 1;
         let topic = topic_of(self.fillings);
@@ -89,9 +94,10 @@ impl Part for FullNamespaces {
         faults.hit(world, full.unwrap_or(any))
     }
 
-    fn calm(&mut self, _: &mut World) -> Checked<()> {
+    fn calm(&mut self, world: &mut World) -> Checked<()> {
         self.ballast().iter().for_each(|ballast| ballast.borrow_mut().release());
-        Ok(())
+        // A suspect log without another replica waits for the operator, and retention deletes nothing of it.
+        if world.damaged().next().is_some() { self.delete_ballast(world) } else { Ok(()) }
     }
 
     fn recover(&mut self, world: &mut World) -> Checked<()> {
@@ -100,10 +106,6 @@ impl Part for FullNamespaces {
         world.run_until("a write after a full namespace, and all earlier records", |_| {
             self.witness.borrow().is_done()
         })?;
-        administer(
-            world,
-            "the deletion of the ballast",
-            (1..=self.fillings).map(|filling| topic_deletion(&topic_of(filling))).collect(),
-        )
+        self.delete_ballast(world)
     }
 }

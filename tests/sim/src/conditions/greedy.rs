@@ -2,6 +2,7 @@
 
 use super::operator::is_served;
 use super::requests::{CREATION_VERSION, append, creation_body, fetch, metadata};
+use crate::multi_node::index_of;
 use crate::multi_node::probe::{Call, Outcome, Probe, Sight};
 use crate::multi_node::true_wall;
 use crate::node::TURN_COST;
@@ -88,6 +89,8 @@ struct Accountant {
 /// The time in which one connection has had no error.
 struct Stretch {
     accountant: Accountant,
+    /// The node was ready at the beginning. A new data plane knows no quotas before that.
+    knows_quotas: bool,
     since: Monotonic,
     served: u32,
 }
@@ -120,7 +123,7 @@ impl Greedy {
 
     fn check(&self, time: Monotonic, holds: impl Fn(f64, Duration) -> bool) -> Checked<()> {
         match &self.stretch {
-            Some(Stretch { accountant, since, served }) if !holds(f64::from(*served), time.since(*since)) => {
+            Some(Stretch { accountant, since, served, .. }) if !holds(f64::from(*served), time.since(*since)) => {
                 Err(Violation(format!(
                     "node {} serves {served} requests in {:?}, but {} allows {RATE} in a second",
                     accountant.node.0,
@@ -143,8 +146,9 @@ impl Probe for Greedy {
         let machines = sight.machines.iter().filter(|_| self.appetite == Appetite::Mutations);
         let quorum_epoch = machines.filter_map(|machine| Some(machine.status(sight.time)?.quorum_epoch)).max();
         let accountant = Accountant { node, quorum_epoch };
-        if self.stretch.as_ref().is_none_or(|stretch| stretch.accountant != accountant) {
-            self.stretch = Some(Stretch { accountant, since: sight.time, served: 0 });
+        if self.stretch.as_ref().is_none_or(|stretch| stretch.accountant != accountant || !stretch.knows_quotas) {
+            let knows_quotas = sight.machines[index_of(node)].is_ready();
+            self.stretch = Some(Stretch { accountant, knows_quotas, since: sight.time, served: 0 });
         }
         let call = Call::new(node, self.login.clone(), self.appetite.request(sight.time));
         Some(Call { client_id: self.appetite.key(), timeout: TIMEOUT, ..call })
@@ -159,8 +163,6 @@ impl Probe for Greedy {
                 self.stretch.iter_mut().for_each(|stretch| stretch.served += u32::from(!is_empty_fetch(response)));
             }
             Outcome::Failed(ErrorCode::ThrottlingQuotaExceeded) => situations.count(self.appetite.situation()),
-            // All brokers are fenced.
-            Outcome::Failed(ErrorCode::InvalidReplicationFactor) => self.stretch = None,
             _ => is_served(call, &outcome).map(|_| self.stretch = None)?,
         }
         self.check(sight.time, |served, lasted| served <= SHARE_MAX * RATE * (lasted + self.span).as_secs_f64())

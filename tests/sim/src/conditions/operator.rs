@@ -61,6 +61,8 @@ pub fn is_served(call: &Call, outcome: &Outcome) -> Checked<bool> {
     match outcome {
         Outcome::Served(_) => Ok(true),
         Outcome::Lost => Ok(false),
+        // The brokers of a new topic are fenced.
+        Outcome::Failed(ErrorCode::InvalidReplicaAssignment | ErrorCode::InvalidReplicationFactor) => Ok(false),
         Outcome::Failed(error) if error.is_retriable() => Ok(false),
         _ => Err(Violation(format!(
             "node {} answers a super user's {} with {outcome:?}",

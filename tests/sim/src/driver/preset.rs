@@ -8,8 +8,11 @@ use crate::scenario::{pick, stream};
 use base::Random;
 use std::time::Duration;
 
-/// A mixed seed has each feature with a chance of one third, or of two thirds if it is a multiple of this number.
-const CROWDED_INTERVAL: u64 = 4;
+/// A mixed seed has each feature with a chance of one third, and one seed in so many with two thirds. No other choice
+/// depends on the seed modulo this prime, so such seeds meet each plot and each kind of quorum.
+const CROWDED_INTERVAL: u64 = 11;
+/// The tests play the mixed seeds up to this one.
+const FIRST_CROWDED_SEED: u64 = 4;
 const TRANSACTIONS: [Feature; 2] = [Feature::TransactionsV1, Feature::TransactionsV2];
 const GROUPS: [Feature; 3] = [Feature::ClassicGroups, Feature::ConsumerGroups, Feature::StreamsGroups];
 const UPKEEP: [Feature; 4] = [Feature::Compaction, Feature::VoterChanges, Feature::Damage, Feature::LostDevices];
@@ -52,7 +55,7 @@ impl Preset {
 
     /// The tests play the seeds from 1 to this one.
     pub fn fixed_seeds(&self) -> u64 {
-        if *self == Preset::Mixed { 4 } else { self.thresholds().usual }
+        if *self == Preset::Mixed { FIRST_CROWDED_SEED } else { self.thresholds().usual }
     }
 
     fn thresholds(&self) -> Thresholds {
@@ -105,7 +108,7 @@ impl Preset {
     }
 
     fn features(&self, seed: u64) -> FeatureSet {
-        let thirds = if seed.is_multiple_of(CROWDED_INTERVAL) { 2 } else { 1 };
+        let thirds = if seed % CROWDED_INTERVAL == FIRST_CROWDED_SEED { 2 } else { 1 };
         let is_drawn = |feature| stream(seed, &format!("has {feature:?}")).chance(thirds, 3);
         let mut features = &self.subjects() | &self.bystanders();
         match self {
