@@ -51,6 +51,8 @@ excuses! {
         "A late join or heartbeat can fence its own member, or report that it owns nothing.";
     EXPIRED_LEASE: "members fenced after their lease",
         "The coordinator may remove a member after a timeout. The member's partitions no longer count as owned.";
+    BLIND_HEARTBEAT: "classic heartbeats that have not renewed an ended lease",
+        "As in Kafka, a loading coordinator accepts the Heartbeat of a removed member. Only SyncGroup begins a lease.";
     ILLEGAL_GENERATION: "illegal generations after a possible downgrade or load",
         "A downgrade gives all members one generation, and a load forgets a generation without an assignment.";
     FAILED_CONVERSION: "conversions of a classic group that Apache Kafka has failed",

@@ -16,6 +16,8 @@ use wire::{ErrorCode, ResponseKind};
 const EXPIRY_INTERVAL: u64 = 8;
 /// A batch with such a value takes the data plane's path for large batches.
 const LARGE_VALUE_BYTES: u64 = 20_000;
+/// As in Kafka, a consumer never gets a batch that is larger than its quota for all windows.
+const LARGE_VALUES_MAX: u32 = 2;
 pub const FAILED_BATCHES: &str = "Produce requests that failed for another cause than the storage";
 
 #[derive(Clone, Copy, Debug)]
@@ -95,11 +97,14 @@ impl Producer {
             });
         }
         let mut numbers = Vec::new();
+        let mut large_values = 0;
         let records_max = if random.chance(1, 5) { 30 } else { 3 };
         let shape = self.shape.unwrap_or(BatchShape { records_max, padding_max: 40, codec: Codec::None });
         builder.compression(Compression { codec: shape.codec, ..Compression::NONE });
         for _ in 0..=random.below(shape.records_max) {
-            let padding = if random.chance(1, 300) { LARGE_VALUE_BYTES } else { random.below(shape.padding_max) };
+            let is_large = random.chance(1, 300) && large_values < LARGE_VALUES_MAX;
+            large_values += u32::from(is_large);
+            let padding = if is_large { LARGE_VALUE_BYTES } else { random.below(shape.padding_max) };
             let record = self.ledger.lock().new_record(self.log, padding as usize);
             builder.append(wall, Some(&record.key), Some(&record.value), &[]);
             numbers.push(record.number);

@@ -203,7 +203,7 @@ impl Protocol for Classic {
             }
             Some(ResponseKind::Heartbeat(response)) if response.error_code == 0 => {
                 if matches!(self.phase, Phase::Stable) {
-                    member.renew_lease(self.sent_at, turn.habits);
+                    member.extend_lease(self.sent_at, turn);
                 }
                 return Ok(Next::AfterInterval);
             }

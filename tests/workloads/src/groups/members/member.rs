@@ -180,6 +180,16 @@ impl Member {
         self.claim.lease_ends_at = session_ends_at.min(rebalance_ends_at);
     }
 
+    /// As `renew_lease`, for a response that does not prove the membership. A lease that has ended stays so.
+    pub fn extend_lease(&mut self, sent_at: Monotonic, turn: &mut Turn<'_>) {
+        let has_ended = !self.has_lease(turn.now);
+        self.renew_lease(sent_at, turn.habits);
+        if has_ended {
+            turn.ledger.situations.excuse(Excuse::BLIND_HEARTBEAT);
+            self.claim.lease_ends_at = Monotonic::ZERO;
+        }
+    }
+
     pub fn on_fenced(&mut self, error: ErrorCode, turn: &mut Turn<'_>) -> Checked<()> {
         if self.has_lease(turn.now) {
             return Err(self.violation(&format!("is fenced with {error:?} before any timeout")));
