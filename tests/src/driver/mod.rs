@@ -21,7 +21,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use workloads::{Carrier, CarrierOptions, History, Participant, Shared, Situations, Workload};
 
-/// An audit may read what a campaign of hours has written.
+/// The time limit of an audit. It is long, because a campaign may have written records for hours.
 const AUDIT_TIME_MAX: Duration = Duration::from_secs(600);
 const LONE_RETRY_PAUSE: Duration = Duration::from_millis(5);
 /// Adding up all situations takes time from the nodes.

@@ -8,8 +8,8 @@ use crate::scenario::{pick, stream};
 use base::Random;
 use std::time::Duration;
 
-/// A mixed seed has each feature with a chance of one third, and one seed in so many with two thirds. No other choice
-/// depends on the seed modulo this prime, so such seeds meet each plot and each kind of quorum.
+/// A mixed seed has each feature with a chance of one third. At this interval, a *crowded* seed has twice that chance.
+/// Plots and quorums repeat at other intervals. This one is a prime, so that crowded seeds get all of them.
 const CROWDED_INTERVAL: u64 = 11;
 /// The tests play the mixed seeds up to this one.
 const FIRST_CROWDED_SEED: u64 = 4;

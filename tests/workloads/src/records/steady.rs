@@ -1,5 +1,5 @@
-//! The clients of records as a steady load, at any rate and on any number of partitions. No admin disturbs them, so
-//! each error is the effect of a fault.
+//! A steady load with one producer for each partition, and one consumer. The caller chooses the rate and the
+//! partitions. No admin moves leaders or deletes records, so only a fault can cause an error.
 
 use super::consumer::{Consumer, FAILED_FETCHES};
 use super::ledger::{Log, RecordTopic, SharedLedger};
@@ -72,7 +72,8 @@ impl SteadyRecords {
         self.ends().values().sum()
     }
 
-    /// Reads what was committed since the last call, or all that retention has left. The producers may go on.
+    /// Returns a client that checks the records since the last call, while the producers keep writing.
+    /// With retention, it checks all records that are left.
     pub fn audit_recent(&mut self) -> Participant {
         let next = self.ends().into_iter().map(|(log, end)| (log, (end - OVERLAP).max(0))).collect();
         let positions = std::mem::replace(&mut self.unaudited, next);
@@ -146,7 +147,7 @@ impl Workload for SteadyRecords {
 
 struct RetentionCheck {
     ledger: SharedLedger,
-    /// What was committed when the audit began.
+    /// The committed end offset of each log when the audit began.
     ends: BTreeMap<Log, i64>,
     retention_bytes: usize,
     bytes_max: usize,
