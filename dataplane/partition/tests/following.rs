@@ -180,9 +180,36 @@ fn a_compacted_log_that_is_behind_drops_an_end_which_the_leader_cannot_prove() {
         node.apply(ReplicaAssignment { config, ..led_by_another(5) }).unwrap();
         let Some(FollowChange::Start { mut log, .. }) = node.partitions.take_follow_changes().pop() else { panic!() };
         let next = stamped(&batch(1, 10), 8, next_epoch);
-        log.cut_unproven(node.now, &mut node.store, Offset(committed), &next).transpose().unwrap();
+        log.cut_unproven(node.now, &mut node.store, Offset(committed), Offset::ZERO, &next).transpose().unwrap();
         let position = node.wait_for(|node| log.settle(node.now, &mut node.store).ok().flatten());
         assert_eq!(position.offset, Offset(end), "{policy} {committed} {next_epoch}");
+    }
+}
+
+#[test]
+fn a_follower_drops_an_uncommitted_end_whose_offsets_the_leader_has_deleted() {
+    let cases = [
+        (2, 4, Some(4), true),
+        (2, 4, None, true),
+        (2, 4, Some(3), false),
+        (2, 2, Some(4), false),
+        (4, 4, Some(4), false),
+    ];
+    for case @ (committed, leader_start, next_epoch, is_emptied) in cases {
+        let mut node = Node::new(64, 1);
+        let mut log = follow_and_append(&mut node);
+        let opening = stamped(&crate::transactions::transactional((7, 0), 0), 3, 3);
+        node.wait_for(|node| log.append(node.now, &mut node.store, &opening).ok());
+        log.on_accepted(Offset(committed), Offset::ZERO);
+        node.wait_for(|node| log.settle(node.now, &mut node.store).unwrap());
+        let mut log = start_following(&mut node, led_by_another(5));
+        let next = next_epoch.map(|epoch| stamped(&batch(1, 10), 4, epoch)).unwrap_or_default();
+        log.cut_unproven(node.now, &mut node.store, Offset(4), Offset(leader_start), &next).transpose().unwrap();
+        let position = node.wait_for(|node| log.settle(node.now, &mut node.store).ok().flatten());
+        assert_eq!(position.offset, Offset(4));
+        assert_eq!(position.log_start == Offset(4), is_emptied, "{case:?}");
+        assert_eq!(node.store.partition(log.slot()).producers().open_count() == 0, is_emptied, "{case:?}");
+        assert_eq!(log.cut_unproven(node.now, &mut node.store, Offset(4), Offset(leader_start), &next), None);
     }
 }
 

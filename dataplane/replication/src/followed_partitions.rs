@@ -252,6 +252,7 @@ impl FollowedPartitions {
         }
         let diverging = &answer.diverging_epoch;
         let committed = Offset(answer.high_watermark);
+        let leader_start = Offset(answer.log_start_offset);
         let records = answer.records.as_deref().unwrap_or_default();
         if answer.error_code != ErrorCode::None.code() {
             self.on_error(turn, id, answer.error_code);
@@ -260,7 +261,7 @@ impl FollowedPartitions {
             let cut = followed.log.on_diverging(turn.now, turn.store, LeaderEpoch(diverging.epoch), leader_end);
             budget.spend(CUT_WEIGHT);
             self.on_cut(turn, id, cut);
-        } else if let Some(cut) = followed.log.cut_unproven(turn.now, turn.store, committed, records) {
+        } else if let Some(cut) = followed.log.cut_unproven(turn.now, turn.store, committed, leader_start, records) {
             budget.spend(CUT_WEIGHT);
             self.on_cut(turn, id, cut);
         } else {

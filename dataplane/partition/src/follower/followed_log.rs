@@ -145,35 +145,45 @@ impl FollowedLog {
         Ok(Some(position))
     }
 
-    /// Call it before `on_accepted`. A leader that was filled from a cleaned log knows each epoch only from its first
-    /// remaining batch on. So it may accept records that were never committed (dataplane/FOLLOWERS.md#truncation).
+    /// Call it before `on_accepted`. Compaction and deletion can hide from a leader where an epoch has ended. So it may
+    /// accept records that were never committed (dataplane/FOLLOWERS.md#truncation).
     #[inline]
     pub fn cut_unproven(
         &mut self,
         now: Now,
         store: &mut Store,
         committed: Offset,
+        leader_start: Offset,
         records: &[u8],
     ) -> Option<Result<Cut, FollowError>> {
         if self.was_accepted {
             return None;
         }
-        let to = self.proven_end(store, committed, records)?;
+        let to = self.proven_end(store, records)?;
+        let log = store.partition(self.log);
+        if log.end() == leader_start {
+            // A new log start alone would keep transactions that never end.
+            return Some(self.empty(store, leader_start));
+        }
+        // The cut is safe only for a log that lacks committed records, because that one cannot be elected.
+        if log.config().compaction.is_none() || log.end() >= committed {
+            return None;
+        }
         Some(self.cut(now, store, to).map(|cut| match cut {
             Cut::Records { to, former_end, .. } => Cut::Unproven { to, former_end },
             other => other,
         }))
     }
 
-    /// `None` if all records may stay. A log that lacks committed ones cannot be elected, so it may lose more.
+    /// The end of the records that are surely the leader's. `None` if all are.
     #[cold]
-    fn proven_end(&self, store: &Store, committed: Offset, records: &[u8]) -> Option<Offset> {
+    fn proven_end(&self, store: &Store, records: &[u8]) -> Option<Offset> {
         let log = store.partition(self.log);
         let last_epoch = log.epochs().latest()?.epoch;
         let goes_on = last_epoch == self.leader_epoch
             || BatchView::parse(records).is_ok_and(|(next, _)| next.header().partition_leader_epoch == last_epoch);
         let proven = log.high_watermark().max(log.log_start());
-        (log.config().compaction.is_some() && !goes_on && proven < log.end() && log.end() < committed).then_some(proven)
+        (!goes_on && proven < log.end()).then_some(proven)
     }
 
     /// The leader has answered without an error and without a diverging epoch.
@@ -266,8 +276,7 @@ impl FollowedLog {
         if start <= store.partition(self.log).end() {
             return Ok(None);
         }
-        store.restart_at(self.log, start)?;
-        Ok(Some(Cut::Everything { at: start }))
+        self.empty(store, start).map(Some)
     }
 
     /// The fetch offset was out of range, and the leader's log ends here. `None` if that was not the reason.
@@ -294,6 +303,11 @@ impl FollowedLog {
         Ok(Some(Cut::Remote { end }))
     }
 
+    fn empty(&self, store: &mut Store, at: Offset) -> Result<Cut, FollowError> {
+        store.restart_at(self.log, at)?;
+        Ok(Cut::Everything { at })
+    }
+
     fn cut(&mut self, now: Now, store: &mut Store, to: Offset) -> Result<Cut, FollowError> {
         let log = store.partition(self.log);
         debug_assert!(to <= log.end());
@@ -305,8 +319,7 @@ impl FollowedLog {
             // Only tiered storage knows the producers there. The log start must not rise: as a leader, this replica
             // would delete the remote records before it.
             let at = to.min(log.log_start());
-            store.restart_at(self.log, at)?;
-            return Ok(Cut::Everything { at });
+            return self.empty(store, at);
         }
         let cut = match log.end() {
             end if end == to => Cut::EmptyEpoch,

@@ -19,7 +19,7 @@ use crate::replica::follower_progress::FollowerProgress;
 use crate::replica::followers::SyncFacts;
 use crate::replica::peers::Peers;
 use crate::tokens::PartitionToken;
-use base::{Monotonic, NodeId, PartitionId};
+use base::{Monotonic, NodeId, Offset, PartitionId};
 use handoff::{ClusterNews, FetchEntry, FollowerFetch, FollowerNews, IsrDecision, IsrVerdict, PartitionNotice};
 use mistakes::Mistake;
 use nvme_log::Store;
@@ -122,6 +122,7 @@ impl Leader {
             return None;
         }
         let facts = self.facts(context, replica);
+        let log = replica.log();
         let leadership = replica.leadership_mut();
         let follower =
             leadership.followers_mut()?.get_mut(node).filter(|follower| !follower.is_outdated(fetch, &self.peers))?;
@@ -132,7 +133,7 @@ impl Leader {
         let has_lost_records = follower.end() > Some(entry.offset);
         let has_moved = follower.end() != Some(entry.offset) || follower.log_start() != Some(entry.log_start);
         follower.on_fetch(facts.now, facts.leader_end, fetch, entry);
-        if !leadership.isr().contains(&node) {
+        if !leadership.isr().contains(&node) && !has_only_deleted_offsets(context.store.partition(log), entry) {
             leadership.on_outsider_fetch(node, facts);
             self.send_proposal(context.effects, replica);
         }
@@ -266,6 +267,12 @@ impl Leader {
         let leader_end = context.store.partition(replica.log()).readable_end();
         SyncFacts { now: context.now.monotonic, leader_end, peers: &self.peers }
     }
+}
+
+/// Whether a follower has records, and all lie before the leader's log start. The leader has forgotten their epochs, so
+/// it cannot tell whether they were committed. A Fetch before version 5 has no log start.
+fn has_only_deleted_offsets(log: &nvme_log::Partition, entry: &FetchEntry) -> bool {
+    entry.offset == log.log_start() && (Offset::ZERO..entry.offset).contains(&entry.log_start)
 }
 
 /// Tells the sessions that watch a partition its new high watermark or log start.
