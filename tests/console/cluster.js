@@ -7,6 +7,8 @@ import { createInterface } from "node:readline";
 
 const POLLUX = process.env.POLLUX_BIN ?? "pollux";
 const LIFE_MAX_MS = 600_000;
+/** What a node logs after a panic, or when one of its processes ends unasked. */
+const CRASH = /panicked|a process of the node|the console has ended/;
 
 /** @param {string} user */
 export const passwordOf = (user) => `secret-of-${user}`;
@@ -158,8 +160,10 @@ export class Cluster {
 
   async stopNodes() {
     const [nodes] = this.#children.keys();
-    nodes?.kill();
-    await this.#children.get(nodes);
+    if (!nodes) return;
+    nodes.kill();
+    const log = (await this.#children.get(nodes)) ?? "";
+    if (nodes.exitCode !== 0 || CRASH.test(log)) throw new Error(`exit code ${nodes.exitCode} of ${log}`);
   }
 
   async stop() {

@@ -22,6 +22,8 @@ SHIPPED = ROOT / "hw-configs/monitoring"
 TLS = ROOT / "tests/golden/tls"
 NODES = 3
 PATIENCE_SECONDS = 90
+# What a node logs after a panic, or when one of its processes ends unasked.
+CRASH = re.compile('"target":"panic"|a process of the node|a node has ended')
 LOGIN = "org.apache.kafka.common.security.scram.ScramLoginModule required username=node password=secret;"
 SETTINGS = [
     "listener.security.protocol.map=PLAINTEXT:SASL_SSL,CONTROLLER:SASL_SSL",
@@ -83,6 +85,10 @@ def running(command: list[str], log: Path, ready: str) -> Generator[int]:
     finally:
         process.terminate()
         process.wait(PATIENCE_SECONDS)
+    text = log.read_text()
+    assert process.returncode == 0, f"{command[0]} has ended with {process.returncode}: {text[-4000:]}"
+    crashes = [line for line in text.splitlines() if CRASH.search(line)]
+    assert not crashes, crashes
 
 
 def children(pid: int) -> list[int]:

@@ -2,6 +2,7 @@
 
 import os
 from collections.abc import Callable, Generator
+from contextlib import ExitStack
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -45,8 +46,9 @@ def create(image: Image, folder: Path) -> Generator[Callable[[Definition], Conta
         return created[-1]
 
     yield container
-    for each in created:
-        each.stop("KILL")
+    with ExitStack() as stops:
+        for each in created:
+            stops.callback(each.stop, "KILL")
 
 
 @pytest.fixture

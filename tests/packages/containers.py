@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 from uuid import uuid4
 
-from programs import DEADLINE_SECONDS, Word, attempt, run, running
+from programs import DEADLINE_SECONDS, Word, attempt, has_no_crash, run, running
 
 BRIDGE = "containers"
 NETWORK = "192.0.2"
@@ -99,7 +99,7 @@ class Container:
         code = self._process.wait(DEADLINE_SECONDS)
         self._process = None
         self._cleanup.close()
-        print(f"==== {self.definition.dns_name}\n{self.log()}")
+        has_no_crash(self.definition.dns_name, self.log())
         return code
 
     def log(self) -> str:

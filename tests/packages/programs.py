@@ -1,16 +1,21 @@
 """Runs programs, and waits for conditions."""
 
 import os
+import re
 import subprocess
 import time
 from collections.abc import Callable, Generator
 from contextlib import contextmanager
 from pathlib import Path
+from tempfile import NamedTemporaryFile
+from typing import IO
 from urllib.request import ProxyHandler, build_opener
 
 HW_CONFIGS = Path(__file__).resolve().parents[2] / "hw-configs"
 DEADLINE_SECONDS = 240
 POLL_SECONDS = 0.3
+# What a node logs after a panic, or when one of its processes ends unasked.
+CRASH = re.compile('panicked|"target":"panic"|a process of the node')
 
 Word = str | Path
 
@@ -35,13 +40,31 @@ def run(*words: Word, stdin: str = "") -> str:
 
 
 @contextmanager
-def running(*words: Word) -> Generator[subprocess.Popen[bytes]]:
-    process = subprocess.Popen(words, stdin=subprocess.DEVNULL)
+def running(*words: Word, log: IO[bytes] | None = None) -> Generator[subprocess.Popen[bytes]]:
+    process = subprocess.Popen(words, stdin=subprocess.DEVNULL, stderr=log)
     try:
         yield process
     finally:
         process.terminate()
         process.wait(DEADLINE_SECONDS)
+
+
+@contextmanager
+def running_node(*words: Word) -> Generator[None]:
+    """Yields when the node is ready. The node must not crash, and must stop with exit code 0."""
+    with NamedTemporaryFile() as file:
+        try:
+            with running(*words, log=file.file) as process:
+                wait_for_node()
+                yield
+        finally:
+            has_no_crash("the node", Path(file.name).read_text())
+    assert process.returncode == 0, f"the node has ended with {process.returncode}"
+
+
+def has_no_crash(name: str, log: str) -> None:
+    print(f"==== {name}\n{log}")
+    assert not CRASH.search(log), f"{name} has crashed"
 
 
 def happens_within(seconds: float, condition: Callable[[], object]) -> bool:

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from programs import HW_CONFIGS, attempt, package, run, running, serves_first_record, wait_for_node
+from programs import HW_CONFIGS, attempt, package, run, running_node, serves_first_record
 
 
 def test_the_archive_is_complete_and_runs(folder: Path) -> None:
@@ -15,8 +15,7 @@ def test_the_archive_is_complete_and_runs(folder: Path) -> None:
     for name in ("aws-lc-sys ", "zstd-sys ", "tokio ", "The libraries of the web console"):
         assert any(work.startswith(name) and "Copyright" in work for work in works), name
     pollux = folder / "bin/pollux"
-    with running(pollux, "start", "--config", share / "pollux/examples/laptop.toml", "--data", folder / "data"):
-        wait_for_node()
+    with running_node(pollux, "start", "--config", share / "pollux/examples/laptop.toml", "--data", folder / "data"):
         serves_first_record(pollux)
 
 

@@ -5,7 +5,7 @@ import re
 import stat
 from pathlib import Path
 
-from programs import Word, attempt, has_first_record, package, run, running, serves_first_record, wait_for_node
+from programs import Word, attempt, has_first_record, package, run, running_node, serves_first_record
 
 UNIT = "lib/systemd/system/pollux.service"
 # Of 100. `systemd-analyze security` prints a tenth of it.
@@ -33,10 +33,8 @@ def test_records_outlive_an_upgrade_a_removal_and_a_purge(root: Path) -> None:
     unit = dict(re.findall(r"^(\w+)=(.*)$", (root / UNIT).read_text(), re.MULTILINE))
     start = ["chroot", f"--userspec={unit['User']}:{unit['Group']}", root, *unit["ExecStart"].split()]
     nobody: list[Word] = ["chroot", "--userspec=nobody:nogroup", root]
-    with running(*start) as node:
-        wait_for_node()
+    with running_node(*start):
         serves_first_record(*nobody, "pollux")
-    assert node.returncode == 0
     for private in ("/etc/pollux/pollux.toml", "/var/lib/pollux/namespace"):
         assert "Permission denied" in attempt(*nobody, "head", "-c0", private).stderr
 
@@ -54,8 +52,7 @@ def test_records_outlive_an_upgrade_a_removal_and_a_purge(root: Path) -> None:
     run("chroot", root, "groupmod", "--new-name", "brokers", "pollux")
     run(*dpkg, "--install", "/pollux.deb")
     assert "pollux" in run("chroot", root, "id", "--name", "--groups", "pollux").split()
-    with running(*start):
-        wait_for_node()
+    with running_node(*start):
         has_first_record(*nobody, "pollux")
 
 
