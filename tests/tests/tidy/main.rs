@@ -1,5 +1,6 @@
-//! The sources themselves: lengths, the dependency rule between packages, unsafe code, leftovers, module comments.
+//! The sources themselves: lengths, unsafe code, leftovers, module comments.
 
+mod dependencies;
 mod documents;
 mod exports;
 mod links;
@@ -9,7 +10,6 @@ mod structure;
 mod versions;
 
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -19,199 +19,6 @@ const FUNCTION_LINES_MAX: usize = 70;
 /// A function may be this long where a table or a state machine reads better whole; between the two it is reported.
 const FUNCTION_LINES_REFUSED: usize = 110;
 const ROOM_COMMENT_MAX: usize = 15;
-
-/// What a package may depend on, beside crates from outside: the table of packages. Dependencies of tests alone are
-/// free.
-const ALLOWED: &[(&str, &[&str])] = &[
-    ("checksum", &[]),
-    ("base", &["checksum"]),
-    ("counters", &["base"]),
-    ("arena", &["base"]),
-    ("batch", &["base", "arena"]),
-    ("mistakes", &[]),
-    ("compaction", &["base", "batch", "mistakes"]),
-    ("settings", &["base"]),
-    ("settings-status", &["settings"]),
-    ("codec", &["base"]),
-    ("wire", &["base", "codec", "wire-codegen"]),
-    ("wire-codegen", &[]),
-    ("access", &["base", "link", "settings", "wire"]),
-    ("tls", &["base", "settings", "x509-sys"]),
-    ("sasl", &["base", "link", "settings", "tls", "wire"]),
-    ("packet", &["arena", "checksum"]),
-    ("tcp", &["base", "arena", "packet"]),
-    ("port", &["base", "arena", "packet", "dpdk-sys", "tap-sys"]),
-    ("net", &["base", "tls", "arena", "packet", "tcp", "port"]),
-    ("names", &["base", "wire"]),
-    ("inspect", &["base", "packet", "port", "link"]),
-    ("handoff", &["base", "arena", "batch", "settings"]),
-    ("offload", &["base"]),
-    ("view", &["base", "access", "settings", "link"]),
-    (
-        "session",
-        &["base", "access", "sasl", "arena", "batch", "codec", "wire", "net", "handoff", "view", "settings", "link"],
-    ),
-    ("share", &["base", "handoff", "link", "mistakes", "settings", "wire"]),
-    (
-        "partition",
-        &[
-            "base",
-            "counters",
-            "arena",
-            "batch",
-            "handoff",
-            "link",
-            "share",
-            "mistakes",
-            "settings",
-            "nvme-log",
-            "tier-link",
-        ],
-    ),
-    (
-        "replication",
-        &[
-            "base",
-            "counters",
-            "names",
-            "sasl",
-            "tls",
-            "wire",
-            "net",
-            "view",
-            "settings",
-            "partition",
-            "nvme-log",
-            "tier-link",
-        ],
-    ),
-    (
-        "data-core",
-        &[
-            "base",
-            "counters",
-            "access",
-            "sasl",
-            "tls",
-            "arena",
-            "batch",
-            "settings",
-            "wire",
-            "net",
-            "port",
-            "tcp",
-            "inspect",
-            "handoff",
-            "offload",
-            "view",
-            "session",
-            "share",
-            "partition",
-            "replication",
-            "tier-link",
-            "link",
-            "nvme-format",
-            "nvme-plan",
-            "nvme-log",
-            "nvme-device",
-        ],
-    ),
-    ("dpdk-sys", &["base", "arena", "packet"]),
-    ("tap-sys", &[]),
-    ("x509-sys", &[]),
-    ("spdk-sys", &["base", "dpdk-sys"]),
-    ("nvme-format", &["base", "checksum"]),
-    ("nvme-plan", &["base", "arena"]),
-    ("nvme-log", &["base", "arena", "batch", "compaction", "mistakes", "nvme-format", "nvme-plan"]),
-    ("nvme-device", &["base", "arena", "nvme-plan", "spdk-sys"]),
-    ("nvme-tools", &["base", "arena", "batch", "nvme-format", "nvme-plan", "nvme-log", "nvme-device"]),
-    ("link", &["base"]),
-    ("tier-link", &["base", "link"]),
-    ("tier-format", &["base", "batch", "tier-link"]),
-    ("tier-manager", &["base", "batch", "link", "mistakes", "settings", "tier-link", "wire"]),
-    ("tier-service", &["base", "batch", "tier-format", "tier-link"]),
-    ("tier-process", &["base", "names", "settings", "tls", "tier-format", "tier-link", "tier-service"]),
-    (
-        "tier-tools",
-        &[
-            "base",
-            "batch",
-            "client",
-            "commands",
-            "settings",
-            "wire",
-            "tier-format",
-            "tier-link",
-            "tier-manager",
-            "tier-process",
-            "tier-service",
-        ],
-    ),
-    ("quorum", &["base", "batch", "mistakes", "wire"]),
-    // The assignments and the view that an image is told as are the link's messages.
-    ("image", &["base", "access", "wire", "settings", "link"]),
-    ("controller", &["base", "access", "sasl", "batch", "wire", "image", "settings", "settings-status", "tier-link"]),
-    ("telemetry", &["base", "batch", "checksum", "settings", "wire"]),
-    ("assignors", &["base", "wire"]),
-    ("balancer", &["base", "wire"]),
-    ("coordinators", &["base", "access", "assignors", "batch", "mistakes", "wire", "image", "settings", "link"]),
-    (
-        "node",
-        &[
-            "base",
-            "names",
-            "access",
-            "assignors",
-            "balancer",
-            "sasl",
-            "batch",
-            "mistakes",
-            "wire",
-            "image",
-            "settings",
-            "link",
-            "quorum",
-            "controller",
-            "coordinators",
-            "telemetry",
-            "tier-link",
-            "tier-manager",
-            "view",
-        ],
-    ),
-    ("client", &["base", "names", "balancer", "sasl", "tls", "batch", "settings", "tier-manager", "wire"]),
-    ("commands", &["base", "balancer", "client", "wire"]),
-    ("console", &["client", "sasl", "settings", "tls"]),
-    ("perf-tool", &["base", "names", "client", "sasl", "batch", "wire"]),
-    ("testkit", &[]),
-    ("workloads", &["base", "batch", "link", "sasl", "wire"]),
-    // The dataplane's counter pages are mapped by the arena's code.
-    (
-        "daemon",
-        &[
-            "base",
-            "counters",
-            "names",
-            "access",
-            "sasl",
-            "tls",
-            "arena",
-            "batch",
-            "wire",
-            "image",
-            "settings",
-            "link",
-            "quorum",
-            "controller",
-            "coordinators",
-            "node",
-            "tier-link",
-        ],
-    ),
-];
-
-/// Level 8, and perf: they see everything, or public APIs only.
-const FREE: &[&str] = &["pollux", "tests", "harness", "perf", "instructions", "sim", "fuzz-targets"];
 
 /// Rooms where unsafe code has a place; each block of it carries its reason.
 const UNSAFE_ALLOWED: &[&str] =
@@ -362,52 +169,6 @@ fn function_lengths_are_counted() {
     let text = "pub fn a(\n    x: u8,\n) {\n    b();\n}\n\nimpl C {\n    fn d() {}\n    async fn e() {\n    }\n}\n";
     let found: Vec<(usize, usize)> = functions(text).iter().map(|(line, length, _)| (*line, *length)).collect();
     assert_eq!(found, [(1, 5), (9, 2)]);
-}
-
-#[test]
-fn packages_depend_on_what_they_may() {
-    let allowed: BTreeMap<&str, &[&str]> = ALLOWED.iter().copied().collect();
-    let mut wrong = Vec::new();
-    for package in packages() {
-        if FREE.contains(&package.name.as_str()) {
-            continue;
-        }
-        let Some(may) = allowed.get(package.name.as_str()) else {
-            wrong.push(format!("{} is not in the table of packages", package.name));
-            continue;
-        };
-        let beyond = package.needs.iter().filter(|need| !may.contains(&need.as_str()));
-        wrong.extend(beyond.map(|need| format!("{} may not depend on {need}", package.name)));
-    }
-    none("the dependency rule", &wrong);
-}
-
-#[test]
-fn only_tests_can_make_deliberate_mistakes() {
-    let asks = |manifest: &Path| {
-        let text = fs::read_to_string(manifest).expect("a manifest");
-        let mut tables = text.split("\n[").filter(|table| !table.starts_with("dev-dependencies]"));
-        tables.any(|table| table.lines().any(|line| line.contains("mistakes") && line.contains("possible")))
-    };
-    let manifests =
-        packages().into_iter().map(|package| package.folder).chain([root()]).map(|at| at.join("Cargo.toml"));
-    let wrong: Vec<String> = manifests.filter(|manifest| asks(manifest)).map(|manifest| shown(&manifest)).collect();
-    none("only dev-dependencies may ask for the feature `possible` of `mistakes`", &wrong);
-}
-
-#[test]
-fn the_product_has_no_simulator() {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let words =
-        ["tree", "--offline", "--package", "pollux", "--edges", "normal", "--prefix", "none", "--format", "{f} {p}"];
-    let output = Command::new(cargo).args(words).current_dir(root()).output().expect("cargo runs");
-    let crates = String::from_utf8_lossy(&output.stdout);
-    assert!(crates.contains("pollux-nvme-device"), "{}", String::from_utf8_lossy(&output.stderr));
-    let simulates = |line: &&str| line.split([' ', ',']).any(|feature| feature == "sim");
-    none(
-        "crates of the executable with the feature `sim`",
-        &crates.lines().filter(simulates).map(str::to_owned).collect::<Vec<_>>(),
-    );
 }
 
 fn holds_rust(folder: &Path) -> bool {
