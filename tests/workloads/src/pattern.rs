@@ -2,6 +2,7 @@
 //! with bytes that are computed from them. So a record shows by itself whether it is complete and in the right place.
 
 use base::{PartitionId, PartitionIndex, TopicId, Uuid};
+use batch::BatchView;
 
 /// Identifies a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,6 +14,7 @@ pub struct Tag {
 
 /// Topic id, partition, batch, record and length.
 const LENGTH_MIN: usize = 16 + 4 + 8 + 4 + 4;
+const INFLATED_BYTES_MAX: usize = 64 << 20;
 
 /// The bytes behind the tag, eight at a time.
 fn pattern(tag: Tag) -> impl Iterator<Item = [u8; 8]> {
@@ -60,6 +62,12 @@ pub fn tag_of(bytes: &[u8]) -> Result<Tag, String> {
         Some(part) => Err(format!("{tag:?} has another byte within 8 of {}", part * 8 + LENGTH_MIN)),
         None => Ok(tag),
     }
+}
+
+/// The records of a batch, decompressed. `None` if the batch is damaged.
+pub(crate) fn checked_body(batch: &BatchView<'_>) -> Option<Vec<u8>> {
+    batch.check_crc().ok()?;
+    batch::inflate(batch.codec().ok()?, batch.body(), INFLATED_BYTES_MAX).ok()
 }
 
 #[cfg(test)]

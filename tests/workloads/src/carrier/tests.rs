@@ -169,7 +169,8 @@ fn only_a_coordinator_that_was_deposed_before_the_request_is_excused() {
     let mut bench = Bench::of_member(Dialect::Java);
     bench.network.deposed = vec![NodeId(0)];
     bench.answer(HeartbeatResponse::default());
+    assert!(bench.carrier.advanced_at.take().is_some());
     bench.answer(HeartbeatResponse::default());
-    assert!(bench.carrier.advanced_at.is_some());
+    assert_eq!(bench.carrier.advanced_at, None);
     assert_eq!(bench.history.situations().get(Excuse::DEPOSED_COORDINATOR.name), 1);
 }

@@ -1,15 +1,15 @@
 //! The records outside transactions. Each has a number. Once acks=all or a consumer has shown a record at an offset,
 //! the record has no other offset, the offset has no other record, and only a deletion or the cleaner removes it.
 
+use crate::pattern::checked_body;
 use crate::{Checked, Shared, Violation};
 use base::Random;
-use batch::{BatchView, Batches, Records, inflate};
+use batch::{BatchView, Batches, Records};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// The key of a record is its number modulo this.
 const KEYS: u64 = 7;
-const INFLATED_BYTES_MAX: usize = 64 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RecordTopic {
@@ -149,10 +149,8 @@ impl Ledger {
     /// Checks a committed batch. Returns the offsets of its records.
     pub fn on_read(&mut self, log: Log, batch: &BatchView<'_>) -> Checked<Vec<i64>> {
         let damaged = || Violation(format!("the batch at offset {} of {log} is damaged", batch.base_offset()));
-        batch.check_crc().map_err(|_| damaged())?;
+        let body = checked_body(batch).ok_or_else(damaged)?;
         let mut offsets = Vec::new();
-        let codec = batch.codec().map_err(|_| damaged())?;
-        let body = inflate(codec, batch.body(), INFLATED_BYTES_MAX).map_err(|_| damaged())?;
         for record in Records::new(&body, batch.records_count()) {
             let record = record.map_err(|_| damaged())?;
             let (number, padding) = record.value.and_then(<[u8]>::split_first_chunk).ok_or_else(damaged)?;
