@@ -14,7 +14,6 @@ pub struct Tag {
 
 /// Topic id, partition, batch, record and length.
 const LENGTH_MIN: usize = 16 + 4 + 8 + 4 + 4;
-const INFLATED_BYTES_MAX: usize = 64 << 20;
 
 /// The bytes behind the tag, eight at a time.
 fn pattern(tag: Tag) -> impl Iterator<Item = [u8; 8]> {
@@ -64,10 +63,10 @@ pub fn tag_of(bytes: &[u8]) -> Result<Tag, String> {
     }
 }
 
-/// The records of a batch, decompressed. `None` if the batch is damaged.
-pub(crate) fn checked_body(batch: &BatchView<'_>) -> Option<Vec<u8>> {
+/// The records of a batch, decompressed. `None` if the batch is damaged or too large.
+pub(crate) fn checked_body(batch: &BatchView<'_>, bytes_max: usize) -> Option<Vec<u8>> {
     batch.check_crc().ok()?;
-    batch::inflate(batch.codec().ok()?, batch.body(), INFLATED_BYTES_MAX).ok()
+    batch::inflate(batch.codec().ok()?, batch.body(), bytes_max).ok()
 }
 
 #[cfg(test)]

@@ -80,11 +80,7 @@ fn a_follower_with_only_deleted_offsets_joins_after_it_has_dropped_them() {
     let mut node = leader(&[1, 2]);
     node.append(10);
     node.copy(2, 10);
-    let entries = vec![DeleteRecordsEntry { index: EntryIndex(0), partition: P, before: Some(Offset(10)) }];
-    let request_id = node.request_id();
-    let deadline = node.now.monotonic + Duration::from_secs(5);
-    node.send(Command::DeleteRecords(DeleteRecords { request_id, deadline, entries }));
-    node.turns(20);
+    node.begin_deletion(10);
     node.copy_with(3, FetchEntry { log_start: Offset::ZERO, ..entry(P, 10, 1) }).unwrap();
     assert_eq!(node.proposal(), None);
     node.copy_with(3, FetchEntry { log_start: Offset(10), ..entry(P, 10, 1) }).unwrap();

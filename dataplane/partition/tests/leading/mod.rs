@@ -65,6 +65,14 @@ impl Node {
         self.produce(Acks::Leader, P, batch(records, 10)).expect("it is appended");
     }
 
+    fn begin_deletion(&mut self, before: i64) {
+        let entries = vec![DeleteRecordsEntry { index: EntryIndex(0), partition: P, before: Some(Offset(before)) }];
+        let deadline = self.now.monotonic + Duration::from_secs(5);
+        let request_id = self.request_id();
+        self.send(Command::DeleteRecords(DeleteRecords { request_id, deadline, entries }));
+        self.turns(20);
+    }
+
     fn seconds(&mut self, count: usize) {
         (0..count).for_each(|_| self.pass(Duration::from_secs(1)));
     }

@@ -80,24 +80,17 @@ fn delete_records_waits_for_the_log_starts_of_unfenced_followers() {
     let mut node = leader(&[1, 2]);
     node.append(10);
     node.copy(2, 10);
-    let delete = |node: &mut Node, before| {
-        let entries = vec![DeleteRecordsEntry { index: EntryIndex(0), partition: P, before: Some(Offset(before)) }];
-        let deadline = node.now.monotonic + Duration::from_secs(5);
-        let request_id = node.request_id();
-        node.send(Command::DeleteRecords(DeleteRecords { request_id, deadline, entries }));
-        node.turns(20);
-    };
     let deleted = |node: &mut Node| match node.outcomes.pop() {
         Some(Outcome::RecordsDeleted { entries, .. }) => entries[0].1,
         other => panic!("{other:?}"),
     };
-    delete(&mut node, 4);
+    node.begin_deletion(4);
     assert!(matches!(node.news_for(2).pop(), Some(FollowerNews::Offsets(LeaderOffsets { log_start: Offset(4), .. }))));
     node.set_third(BrokerStanding { is_fenced: true, ..standing(3) });
     assert!(!node.has_answered());
     node.copy_with(2, FetchEntry { log_start: Offset(4), ..entry(P, 10, 1) }).unwrap();
     assert_eq!(deleted(&mut node), Ok(Offset(4)));
-    delete(&mut node, 6);
+    node.begin_deletion(6);
     node.seconds(6);
     assert_eq!(deleted(&mut node), Err(DeleteRecordsError::TimedOut));
 }

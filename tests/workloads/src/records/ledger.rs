@@ -10,6 +10,7 @@ use std::fmt;
 
 /// The key of a record is its number modulo this.
 const KEYS: u64 = 7;
+const INFLATED_BYTES_MAX: usize = 64 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RecordTopic {
@@ -149,7 +150,7 @@ impl Ledger {
     /// Checks a committed batch. Returns the offsets of its records.
     pub fn on_read(&mut self, log: Log, batch: &BatchView<'_>) -> Checked<Vec<i64>> {
         let damaged = || Violation(format!("the batch at offset {} of {log} is damaged", batch.base_offset()));
-        let body = checked_body(batch).ok_or_else(damaged)?;
+        let body = checked_body(batch, INFLATED_BYTES_MAX).ok_or_else(damaged)?;
         let mut offsets = Vec::new();
         for record in Records::new(&body, batch.records_count()) {
             let record = record.map_err(|_| damaged())?;

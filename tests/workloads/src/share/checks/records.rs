@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A batch with such a value takes the data plane's path for large batches.
 const LARGE_VALUE_BYTES: usize = 40_000;
+const INFLATED_BYTES_MAX: usize = 8 << 20;
 
 #[derive(Clone, Copy, Debug)]
 pub struct SentBatch {
@@ -131,7 +132,7 @@ impl Records {
 pub fn for_each_record(batches: &[u8], mut visit: impl FnMut(i64, &RecordView<'_>) -> Checked<()>) -> Checked<()> {
     for batch in Batches::new(batches).map_while(Result::ok).filter(|batch| !batch.is_control()) {
         let damaged = || Violation(format!("the batch at offset {} is damaged", batch.base_offset()));
-        let body = pattern::checked_body(&batch).ok_or_else(damaged)?;
+        let body = pattern::checked_body(&batch, INFLATED_BYTES_MAX).ok_or_else(damaged)?;
         for record in batch::Records::new(&body, batch.records_count()) {
             let record = record.map_err(|_| damaged())?;
             visit(batch.base_offset().0 + i64::from(record.offset_delta), &record)?;
