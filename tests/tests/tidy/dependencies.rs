@@ -134,7 +134,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("quorum", &["base", "batch", "mistakes", "wire"]),
-    // The assignments and the view that an image is told as are the link's messages.
+    // `image` builds assignments and views, which are messages of `link`.
     ("image", &["base", "access", "wire", "settings", "link"]),
     ("controller", &["base", "access", "sasl", "batch", "wire", "image", "settings", "settings-status", "tier-link"]),
     ("telemetry", &["base", "batch", "checksum", "settings", "wire"]),
@@ -196,7 +196,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Level 8, and perf: they see everything, or public APIs only.
+/// These packages may depend on any other.
 const FREE: &[&str] = &["pollux", "tests", "harness", "perf", "instructions", "sim", "fuzz-targets"];
 
 #[test]

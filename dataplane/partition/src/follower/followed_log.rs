@@ -162,7 +162,7 @@ impl FollowedLog {
         let to = self.proven_end(store, records)?;
         let log = store.partition(self.log);
         if log.end() == leader_start {
-            // A new log start alone would keep transactions that never end.
+            // Uncommitted records may have opened a transaction. It would stay open if only the log start moved.
             return Some(self.empty(store, leader_start));
         }
         // The cut is safe only for a log that lacks committed records, because that one cannot be elected.
