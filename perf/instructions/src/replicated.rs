@@ -99,11 +99,10 @@ pub fn run(cpus: Cpus, settings: &[String], loads: &[&ReplicatedLoad]) -> Result
 fn start_cluster(cpus: Cpus, settings: &[String], counts: &Path) -> Result<Vec<Pollux>> {
     let ports = free_ports(NODES.len())?;
     let voters: Vec<_> = NODES.iter().zip(ports).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
-    let is_replaced = |ours: &str| settings.iter().any(|theirs| theirs.split('=').next() == ours.split('=').next());
     let mut nodes = Vec::new();
     for id in NODES {
         let mut own = vec![format!("node.id={id}"), format!("controller.quorum.voters={}", voters.join(","))];
-        own.extend(SETTINGS.into_iter().filter(|ours| !is_replaced(ours)).map(str::to_owned));
+        own.extend(SETTINGS.map(str::to_owned));
         if has_authorizer(settings) {
             own.extend(VOTER_LOGIN.map(str::to_owned));
         }

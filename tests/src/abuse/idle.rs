@@ -22,10 +22,7 @@ pub struct Plan {
 
 pub fn run(plan: &Plan) -> Result<()> {
     // Each data core has its own memory, so the result must not depend on the CPUs of the machine.
-    let mut own = plan.own.clone();
-    if !own.iter().any(|setting| setting.contains("cores=")) {
-        own.push("cores=1".to_owned());
-    }
+    let own = [vec!["cores=1".to_owned()], plan.own.clone()].concat();
     let mut node = Pollux::start_new(&BrokerOptions { own, ..BrokerOptions::default() })?;
     crate::crash::create(node.address(), "idle", 8)?;
     let mut connections = Vec::new();

@@ -116,11 +116,10 @@ fn node_options(users: &[User], port: u16, own: Vec<String>) -> BrokerOptions {
         ("sasl.enabled.mechanisms", "PLAIN"),
         ("listener.name.other.plain.sasl.jaas.config", &jaas),
     ];
-    let several_cores = (!own.iter().any(|set| set.contains("cores="))).then(|| "cores=4".to_owned());
     BrokerOptions {
         settings: settings.map(|(name, value)| (name.to_owned(), value.to_owned())).into(),
         second_listener: Some(port),
-        own: own.into_iter().chain(several_cores).collect(),
+        own: [vec!["cores=4".to_owned()], own].concat(),
         ..BrokerOptions::default()
     }
 }

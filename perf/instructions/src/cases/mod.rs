@@ -71,12 +71,10 @@ pub fn run(
     Ok(())
 }
 
-/// The settings of the node. One of the user replaces the one of the case, because a node refuses to get both.
+/// The settings of the node. One of the user replaces the one of the case.
 fn node_settings(case: &Case, of_user: &[String]) -> Vec<String> {
-    let key = |setting: &str| setting.split('=').next().unwrap_or_default().to_owned();
     let mut settings = vec![format!("cores={}", case.cores), "durability=cache".to_owned()];
     settings.extend(case.settings.iter().map(|setting| (*setting).to_owned()));
-    settings.retain(|setting| of_user.iter().all(|other| key(other) != key(setting)));
     settings.extend_from_slice(of_user);
     settings
 }
@@ -122,9 +120,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_setting_of_the_user_replaces_the_one_of_the_case() {
+    fn the_settings_of_the_user_come_after_those_of_the_case() {
         let settings = node_settings(&CASES[1], &["durability=flush".to_owned(), "io=threads".to_owned()]);
-        assert_eq!(settings[0], "cores=4");
-        assert_eq!(settings[1..], [CASES[1].settings, &["durability=flush", "io=threads"]].concat());
+        assert_eq!(settings[..2], ["cores=4", "durability=cache"]);
+        assert_eq!(settings[2..], [CASES[1].settings, &["durability=flush", "io=threads"]].concat());
     }
 }

@@ -69,7 +69,6 @@ impl BenchNode {
         let data = scratch_folder_in(Path::new(MEMORY_FOLDER), "ports")?;
         let is_kernel = driver == LinkDriver::Kernel;
         let mut own: Vec<String> = SETTINGS.map(str::to_owned).into();
-        own.retain(|usual| !setup.settings.iter().any(|set| set.split('=').next() == usual.split('=').next()));
         own.push(format!("cores=[{BROKER_CORE}]"));
         own.extend(setup.settings.iter().filter(|set| !(is_kernel && set.starts_with("port."))).cloned());
         let node = Pollux::start_new(&BrokerOptions {

@@ -80,7 +80,7 @@ pub struct BrokerOptions {
     pub jvm_options: Option<Vec<String>>,
     /// The executable of Pollux. By default it is that of `subject::program`.
     pub program: Option<PathBuf>,
-    /// Settings of Pollux as `KEY=VALUE`.
+    /// Settings of Pollux as `KEY=VALUE`. A later one replaces an earlier one.
     pub own: Vec<String>,
     pub base_settings: BaseSettings,
     /// The port of a second listener with the name OTHER.

@@ -3,6 +3,7 @@
 pub mod broker;
 pub mod metric;
 pub mod node_process;
+mod overrides;
 pub mod reference;
 pub mod secured_run;
 pub mod subject;

@@ -1,6 +1,7 @@
 //! Starts Pollux: `pollux start` and its two child processes.
 
 use super::broker::PROTOCOLS;
+use super::overrides::last_of_each;
 use crate::cluster::Product;
 use crate::error::Result;
 use crate::metric;
@@ -71,7 +72,8 @@ impl Pollux {
         let scratch = scratch_folder("pollux")?;
         let ports = free_ports(2)?;
         let (port, metrics) = (ports[0], ports[1]);
-        let wire = |wiring| Wiring::new(wiring, data_cores(&options.own)?);
+        let wished = last_of_each(&options.own);
+        let wire = |wiring| Wiring::new(wiring, data_cores(&wished)?);
         let wiring = options.wiring.or_else(WiringOptions::of_program).map(wire).transpose()?;
         let host = wiring.as_ref().map_or(Ipv4Addr::LOCALHOST, |wiring| wiring.node().address);
         let (mut prefix, mut own) = (options.prefix.clone(), vec![format!("metrics=\"127.0.0.1:{metrics}\"")]);
@@ -96,11 +98,11 @@ impl Pollux {
             address: SocketAddr::from((host, port)),
             process: None,
             prefix,
-            own: [own, options.own.clone()].concat(),
+            own: [own, wished.clone()].concat(),
             program: options.program.as_deref().map_or_else(program, executable)?,
             base_settings: options.base_settings,
             listens: options.second_listener.is_none(),
-            wished: options.own.clone(),
+            wished,
             data,
             target: None,
             wiring,
@@ -108,7 +110,7 @@ impl Pollux {
         };
         if options.nvme_tcp {
             // `data.size` limits only a file, so the target must have that size.
-            let (size, usual) = (NodeConfig::laptop(&options.own)?.data.size, TargetOptions::default());
+            let (size, usual) = (NodeConfig::laptop(&pollux.wished)?.data.size, TargetOptions::default());
             pollux.format_on(NvmeTarget::start_new(TargetOptions { bytes: size.unwrap_or(usual.bytes), ..usual })?)?;
         }
         Ok(pollux)
