@@ -77,8 +77,9 @@ impl Load {
 /// Starts a node with one data core and runs these loads on it, one after the other. Returns the windows of each.
 pub fn run(cpus: Cpus, variant: &Variant, settings: &[String], loads: &[&'static Load]) -> Result<Vec<Vec<Profile>>> {
     let counts = scratch_folder("callgrind")?;
-    let mut own = vec!["cores=1".to_owned(), format!("durability=\"{}\"", variant.durability)];
+    let mut own = vec!["cores=1".to_owned()];
     own.extend_from_slice(settings);
+    own.push(format!("durability=\"{}\"", variant.durability));
     own.extend(AUTHORIZER.into_iter().filter(|_| variant.has_acls).map(str::to_owned));
     let prefix = [cpus.prefix(), callgrind::prefix(counts.path())].concat();
     let mut options = BrokerOptions { own, prefix, ..BrokerOptions::default() };

@@ -83,7 +83,7 @@ struct Target {
 
 impl Target {
     fn start(mut own: Vec<String>) -> Result<Target> {
-        own.insert(0, format!("share_budget={}MiB", BUDGET / MIB));
+        own.push(format!("share_budget={}MiB", BUDGET / MIB));
         let limits = ["group.share.max.share.sessions", "group.share.max.size"];
         let settings = limits.map(|name| (name.to_owned(), SESSIONS_MAX.to_string())).into();
         let node = Pollux::start_new(&BrokerOptions { own, settings, ..BrokerOptions::default() })?;

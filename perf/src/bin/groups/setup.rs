@@ -108,11 +108,12 @@ impl Setup {
         if self.kafka_only {
             return Ok(None);
         }
-        let mut own = vec![format!("durability=\"{durability}\"")];
+        let mut own: Vec<String> = Vec::new();
         if self.quick {
             own.extend(["data.size=\"256MiB\"", "cores=1"].map(str::to_owned));
         }
         own.extend(self.settings.iter().cloned());
+        own.push(format!("durability=\"{durability}\""));
         let pollux = Pollux::start_new(&BrokerOptions { own, ..self.broker_options() })?;
         Side::new(Box::new(pollux), !self.quick).map(Some)
     }
