@@ -71,7 +71,7 @@ pub fn run(
     Ok(())
 }
 
-/// The settings of the node. One of the user replaces the one of the case.
+/// The settings of the node. The user's settings come last, so they replace those of the case.
 fn node_settings(case: &Case, of_user: &[String]) -> Vec<String> {
     let mut settings = vec![format!("cores={}", case.cores), "durability=cache".to_owned()];
     settings.extend(case.settings.iter().map(|setting| (*setting).to_owned()));

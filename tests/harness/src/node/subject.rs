@@ -110,7 +110,8 @@ impl Pollux {
         };
         if options.nvme_tcp {
             // `data.size` limits only a file, so the target must have that size.
-            let (size, usual) = (NodeConfig::laptop(&pollux.wished)?.data.size, TargetOptions::default());
+            let size = NodeConfig::laptop(&pollux.wished)?.data.size;
+            let usual = TargetOptions::default();
             pollux.format_on(NvmeTarget::start_new(TargetOptions { bytes: size.unwrap_or(usual.bytes), ..usual })?)?;
         }
         Ok(pollux)
