@@ -10,7 +10,7 @@
   </properties>
   <dependencies>
     <dependency>
-      <groupId>pollux</groupId><artifactId>pollux-junit</artifactId><version>0.2.0</version>
+      <groupId>pollux</groupId><artifactId>pollux-junit</artifactId><version>0.3.0</version>
       <scope>test</scope>
     </dependency>
     <dependency>
