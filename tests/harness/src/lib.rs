@@ -19,7 +19,7 @@ pub mod wait;
 pub use error::{Fault, Result, Skip, succeeded};
 pub use host::ports::free_ports;
 pub use host::scratch::{scratch_folder, scratch_folder_in};
-pub use host::{java, network_namespace, process, usage, wiring};
+pub use host::{delayed_calls, java, network_namespace, process, usage, wiring};
 pub use node::broker::{
     BaseSettings, BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, TargetFault, common_settings,
 };
@@ -27,4 +27,4 @@ pub use node::node_process::NodeProcess;
 pub use node::verdict::{EXIT_DEVICE_LOST, EXIT_FAILURE, EXIT_TEMPORARY};
 pub use node::{metric, reference, secured_run, subject};
 pub use requests::{produce, topics};
-pub use stores::{memory_file, nvme_target, seaweed, tier_directory};
+pub use stores::{loop_disk, memory_file, nvme_target, seaweed, tier_directory};

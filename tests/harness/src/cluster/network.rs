@@ -144,6 +144,22 @@ impl Network {
         self.change_rules("del", links)
     }
 
+    /// The router drops all packets that match one of these expressions of nftables, also those of the clients. All
+    /// expressions take effect at the same moment.
+    pub fn drop_packets(&self, expressions: &[String]) -> Result<()> {
+        let mut line = "nft add table inet faults".to_owned();
+        for hook in ["input", "postrouting"] {
+            line += &format!("; add chain inet faults {hook} {{ type filter hook {hook} priority 0; }}");
+            line.extend(expressions.iter().map(|matching| format!("; add rule inet faults {hook} {matching} drop")));
+        }
+        self.router.run(&line).map(drop)
+    }
+
+    /// Undoes `drop_packets`.
+    pub fn pass_packets(&self) -> Result<()> {
+        self.router.run("nft delete table inet faults").map(drop)
+    }
+
     fn change_rules(&self, verb: &str, links: &[Link]) -> Result<()> {
         for link in links {
             let [from, to] = [link.from, link.to].map(|id| self.address(id));

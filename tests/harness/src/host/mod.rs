@@ -1,5 +1,6 @@
 //! What tests need from their machine: processes, ports, folders, networks and a JVM.
 
+pub mod delayed_calls;
 pub mod java;
 pub mod network_namespace;
 pub mod ports;

@@ -169,6 +169,11 @@ impl NodeProcess {
         self.plan().restarts.extend(codes.iter().map(|&code| AllowedRestart { process: subcommand.to_owned(), code }));
     }
 
+    /// In this run, the supervisor may kill and restart this process any number of times because it hangs.
+    pub fn allow_hang(&self, subcommand: &str) {
+        self.plan().hangs.push(subcommand.to_owned());
+    }
+
     /// The supervisor may have to kill this process at the deadline of a stop.
     pub fn allow_slow_stop(&self, subcommand: &str) {
         self.plan().slow_stops.push(subcommand.to_owned());

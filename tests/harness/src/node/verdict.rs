@@ -20,6 +20,7 @@ const EXIT_JVM_TERMINATED: i32 = 143;
 const CRASHES: [&str; 4] = ["panicked", r#""target":"panic""#, "has crashed while stopping", "a node has ended"];
 const RESTART: &str = "a process of the node has ended";
 const CONSOLE_RESTART: &str = "the console has ended";
+const HANG: &str = "a process of the node hangs";
 const SLOW_STOP: &str = "did not stop in time";
 /// The supervisor ends the node after these lines.
 const FAILURES: [&str; 3] =
@@ -36,6 +37,7 @@ pub(super) struct PlannedEnds {
     pub kills: Vec<String>,
     pub restarts: Vec<AllowedRestart>,
     pub slow_stops: Vec<String>,
+    pub hangs: Vec<String>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -60,6 +62,8 @@ impl PlannedEnds {
     /// The first line in a log of Pollux that the plan does not explain.
     pub(super) fn unplanned_line<'a>(&self, log: &'a str) -> Option<&'a str> {
         let mut kills = self.kills.clone();
+        // The supervisor announces each of its own kills.
+        kills.extend(log.lines().filter(|line| line.contains(HANG)).map(|line| field(line, "process")));
         let mut take_kill =
             |process: &str| kills.iter().position(|it| it == process).map(|at| kills.remove(at)).is_some();
         log.split_inclusive('\n').find(|line| {
@@ -77,6 +81,8 @@ impl PlannedEnds {
                 }
             } else if line.contains(CONSOLE_RESTART) {
                 !(line.contains("SIGKILL") && take_kill("console"))
+            } else if line.contains(HANG) {
+                !self.hangs.contains(&process())
             } else if line.contains(SLOW_STOP) {
                 !self.slow_stops.contains(&process())
             } else {
@@ -100,6 +106,16 @@ fn field(line: &str, name: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_planned_hang_explains_one_kill_for_each_announcement() {
+        let plan = PlannedEnds { hangs: vec!["dataplane".to_owned()], ..PlannedEnds::default() };
+        let end = format!("WARN {RESTART} process=dataplane signal=9\n");
+        let hang = format!("ERROR {HANG} process=dataplane\n{end}");
+        assert_eq!(plan.unplanned_line(&hang.repeat(2)), None);
+        assert!(plan.unplanned_line(&hang.replace("dataplane", "controlplane")).is_some());
+        assert!(plan.unplanned_line(&(hang + &end)).is_some());
+    }
 
     #[test]
     fn a_plan_explains_only_its_own_process_cause_and_count() {
