@@ -67,8 +67,8 @@ spec:
   serviceName: pollux-nodes
   # One pod alone never gets ready.
   podManagementPolicy: Parallel
-  # In a rolling update, the replicas of a pod get this time to catch up before the next pod stops.
-  minReadySeconds: 60
+  # In a rolling update, the clients get this time to settle before the next pod stops.
+  minReadySeconds: 10
   selector:
     matchLabels: {app.kubernetes.io/name: pollux}
   template:
@@ -137,8 +137,9 @@ spec:
           resources:
             requests: {cpu: "2", memory: 2Gi}
             limits: {cpu: "2", memory: 2Gi}
+          # A new pod is ready when its replicas are in sync. So a rolling update and the disruption budget wait for that.
           readinessProbe:
-            httpGet: {path: /ready, port: metrics}
+            httpGet: {path: /caught-up, port: metrics}
             periodSeconds: 5
             timeoutSeconds: 5
           # The supervisor answers this also during a recovery and without a quorum, when a restart would not help.

@@ -42,6 +42,30 @@ tests:
         exp_samples:
           - {labels: '{job="pollux", instance="a", severity="critical"}', value: 1}
 
+  - name: PolluxNodeIll
+    interval: 1m
+    input_series:
+      - series: pollux_ill_node{job="pollux", instance="a", broker="2", cause="full"}
+        values: _x30 1x30
+    promql_expr_test:
+      - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxNodeIll"}', exp_samples: []}
+      - eval_time: 60m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxNodeIll", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", broker="2", cause="full", severity="warning"}', value: 1}
+
+  - name: PolluxNodeSymptom
+    interval: 1m
+    input_series:
+      - series: pollux_node_symptom{job="pollux", instance="a", cause="full"}
+        values: _x30 1x30
+    promql_expr_test:
+      - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxNodeSymptom"}', exp_samples: []}
+      - eval_time: 60m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxNodeSymptom", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", instance="a", cause="full", severity="warning"}', value: 1}
+
   - name: PolluxDataPlaneRestarts
     interval: 1m
     input_series:

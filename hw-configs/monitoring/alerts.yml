@@ -29,6 +29,22 @@ groups:
           summary: "{{ $labels.instance }} runs, but cannot serve clients."
           description: "Ask /ready on its metrics address for the reason, and read the node's log."
 
+      - alert: PolluxNodeIll
+        expr: max by (job, broker, cause) (max_over_time(pollux_ill_node[2m])) == 1
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "Broker {{ $labels.broker }} has handed its partitions over. The cause is {{ $labels.cause }}."
+          description: "Run `pollux cluster health`. failover.md explains each cause."
+
+      - alert: PolluxNodeSymptom
+        expr: pollux_node_symptom == 1
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} finds itself ill. The cause is {{ $labels.cause }}."
+          description: "Partitions that no other broker can take over still wait for it. failover.md explains each cause."
+
       - alert: PolluxDataPlaneRestarts
         expr: increase(pollux_links_lost_total[15m]) > 2
         labels: {severity: warning}

@@ -13,10 +13,15 @@ from servers import NODES, PATIENCE_SECONDS, ROOT, SHIPPED, Cluster, Prometheus,
 
 # What Grafana puts in for the variables of the dashboard.
 VARIABLES = {"job": "pollux", "instance": ".*", "topic": ".*", "group": ".*", "__rate_interval": "1m"}
-# These have a sample only with SPDK, or while a transaction is open.
-WITHOUT_SAMPLES = {"pollux_device_critical_warning", "pollux_transaction_oldest_open_age_seconds"}
+# These have a sample only with SPDK, while a transaction is open, or while a node is ill.
+WITHOUT_SAMPLES = {
+    "pollux_device_critical_warning",
+    "pollux_transaction_oldest_open_age_seconds",
+    "pollux_ill_node",
+    "pollux_node_symptom",
+}
 # An overloaded test machine may meet the conditions of these alerts, but not for long enough to fire them.
-MAY_BE_PENDING = {"PolluxCoreBusy", "PolluxProduceSlow", "PolluxRequestsFail"}
+MAY_BE_PENDING = {"PolluxCoreBusy", "PolluxNodeSymptom", "PolluxProduceSlow", "PolluxRequestsFail"}
 
 
 def promtool(*words: str, text: str = "") -> subprocess.CompletedProcess[str]:

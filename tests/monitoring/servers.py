@@ -102,6 +102,8 @@ class Cluster:
         command = [os.environ["POLLUX_BIN"], "start", "--ephemeral", f"--nodes={NODES}", "--log-format=json"]
         command += ["--add-scram=SCRAM-SHA-256=[name=node,password=secret]", f"--set=metrics={self.targets[0]}"]
         command += [f"--set={setting}" for setting in SETTINGS]
+        # The lag of a frozen leader's partitions has to stay unknown for longer than a scrape interval.
+        command += ["--set=fast_failover=false"]
         command += ["--set=remote.log.storage.system.enable=true", f"--set=tier.store={folder / 'store'}"]
         command += ["--set=rlmm.config.remote.log.metadata.topic.num.partitions=1"]
         self._launcher = cleanup.enter_context(running(command, self._log, "the cluster is ready"))

@@ -4,7 +4,7 @@
 use crate::placement::UsableBroker;
 use base::{BrokerEpoch, Monotonic, NodeId};
 use image::ClusterImage;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use wire::MetadataRecordKind;
 use wire::messages::BrokerHeartbeatRequest;
@@ -29,8 +29,10 @@ pub struct BrokerSessions {
     session_timeout: Duration,
     brokers: BTreeMap<NodeId, BrokerActivity>,
     last_heartbeats: BTreeMap<(NodeId, BrokerEpoch), Monotonic>,
-    /// A broker whose session has ended, but whose leaderships were too many to move in one event.
-    unfinished_fencing: Option<(NodeId, BrokerEpoch)>,
+    /// Brokers whose leaderships were too many to move in one event. Their fence is finished even if nobody asks again.
+    unfinished_fences: BTreeMap<NodeId, BrokerEpoch>,
+    /// Brokers that are leaving their ISRs in several events, for a shutdown or because their directories have failed.
+    unfinished_removals: BTreeSet<NodeId>,
 }
 
 #[derive(Clone, Debug)]
@@ -50,7 +52,8 @@ impl BrokerSessions {
             session_timeout,
             brokers: BTreeMap::new(),
             last_heartbeats: BTreeMap::new(),
-            unfinished_fencing: None,
+            unfinished_fences: BTreeMap::new(),
+            unfinished_removals: BTreeSet::new(),
         };
         for broker in cluster.brokers.values() {
             sessions.registered(broker.id, broker.fenced);
@@ -96,6 +99,8 @@ impl BrokerSessions {
         broker.offset = offset;
         if fenced {
             broker.shutdown_offset = None;
+            self.unfinished_fences.remove(&id);
+            self.unfinished_removals.remove(&id);
         }
     }
 
@@ -113,7 +118,7 @@ impl BrokerSessions {
 
     /// The next broker to fence because its session has ended. Each session is returned once.
     pub fn take_expired(&mut self, now: Monotonic) -> Option<(NodeId, BrokerEpoch)> {
-        if let Some(unfinished) = self.unfinished_fencing.take() {
+        if let Some(unfinished) = self.unfinished_fences.pop_first() {
             return Some(unfinished);
         }
         let expired = self.last_heartbeats.iter().find(|(_, heartbeat)| self.is_expired(**heartbeat, now));
@@ -124,7 +129,26 @@ impl BrokerSessions {
 
     /// `take_expired` returns this broker again, because it still leads partitions.
     pub fn continue_fencing(&mut self, id: NodeId, epoch: BrokerEpoch) {
-        self.unfinished_fencing = Some((id, epoch));
+        self.unfinished_fences.insert(id, epoch);
+    }
+
+    pub fn continue_removal(&mut self, id: NodeId) {
+        self.unfinished_removals.insert(id);
+    }
+
+    /// Returns true if the broker's last heartbeat left a removal unfinished.
+    pub fn take_removal(&mut self, id: NodeId) -> bool {
+        self.unfinished_removals.remove(&id)
+    }
+
+    /// The brokers that have left only some of their ISRs so far.
+    pub fn leaving(&self) -> Vec<NodeId> {
+        self.unfinished_fences.keys().chain(&self.unfinished_removals).copied().collect()
+    }
+
+    /// The controller could read no heartbeats for so long.
+    pub fn prolong(&mut self, pause: Duration, now: Monotonic) {
+        self.last_heartbeats.values_mut().for_each(|heartbeat| *heartbeat = now.min(*heartbeat + pause));
     }
 
     /// The brokers that may get new replicas.

@@ -6,6 +6,7 @@ use crate::index::MetadataIndex;
 use crate::indexed_image::IndexedImage;
 use crate::options::ControllerOptions;
 use crate::partition_change::{ChangeContext, Election, PartitionTarget, partition_change};
+use base::health::{IllNode, Illness};
 use base::{BrokerEpoch, NodeId, PartitionId, TopicId, Uuid};
 use image::{BrokerRegistration, MetadataImage, MetadataRecord, MetadataVersion, PartitionRegistration, Resource};
 use settings::{BrokerSettings, SettingTexts};
@@ -21,12 +22,21 @@ pub(crate) struct ClusterState<'a> {
     pub settings: &'a BrokerSettings,
     /// The offset of the next record in the log.
     pub next_offset: i64,
+    pub ill_nodes: &'a [IllNode],
+    /// These brokers are leaving their ISRs in several events. If they could return meanwhile, that might never end.
+    pub leaving: &'a [NodeId],
 }
 
 impl<'a> ClusterState<'a> {
-    pub fn new(options: &'a ControllerOptions, metadata: &'a IndexedImage, next_offset: i64) -> ClusterState<'a> {
+    pub fn new(
+        options: &'a ControllerOptions,
+        metadata: &'a IndexedImage,
+        next_offset: i64,
+        ill_nodes: &'a [IllNode],
+        leaving: &'a [NodeId],
+    ) -> ClusterState<'a> {
         let (image, index, settings) = (metadata.image(), metadata.index(), metadata.settings());
-        ClusterState { options, image, index, settings, next_offset }
+        ClusterState { options, image, index, settings, next_offset, ill_nodes, leaving }
     }
 
     pub fn level(&self) -> MetadataVersion {
@@ -56,6 +66,19 @@ impl<'a> ClusterState<'a> {
 
     pub fn is_active_broker(&self, node: NodeId) -> bool {
         self.image.cluster.is_active(node)
+    }
+
+    pub fn illness(&self, node: NodeId) -> Option<Illness> {
+        self.ill_nodes.iter().find(|ill| ill.node == node).map(|ill| ill.illness)
+    }
+
+    pub fn min_isr(&self, topic: TopicId) -> usize {
+        min_isr(self.image, self.settings, topic)
+    }
+
+    pub fn has_online_directory(&self, partition: &PartitionRegistration, node: NodeId) -> bool {
+        let broker = self.image.cluster.broker(node);
+        partition.directory(node).is_some_and(|it| broker.is_some_and(|broker| broker.has_online_directory(it)))
     }
 
     /// The directory of a new replica until its broker reports one.
@@ -88,17 +111,15 @@ impl<'a> ClusterState<'a> {
         is_active: &dyn Fn(NodeId) -> bool,
         adjust: impl FnOnce(&mut PartitionTarget),
     ) -> Option<MetadataRecord> {
-        let has_online_directory = |node: NodeId| {
-            let broker = self.image.cluster.broker(node);
-            partition.directory(node).is_some_and(|it| broker.is_some_and(|broker| broker.has_online_directory(it)))
-        };
         let mut target = PartitionTarget::unchanged(partition);
         adjust(&mut target);
         let context = ChangeContext {
-            is_electable: &|node| is_active(node) && has_online_directory(node),
+            is_electable: &|node| is_active(node) && self.has_online_directory(partition, node),
+            // The followers of an isolated broker still reach it, so it serves better as a leader.
+            is_avoided: &|node| self.illness(node).is_some_and(|illness| illness != Illness::Isolated),
             default_directory: &|node| self.default_directory(node),
             level: self.level(),
-            min_isr: min_isr(self.image, self.settings, id.topic),
+            min_isr: self.min_isr(id.topic),
             elr_enabled: self.elr_enabled(),
         };
         partition_change(id, partition, &context, target)

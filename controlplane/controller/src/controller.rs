@@ -13,6 +13,7 @@ use crate::security::mutation_quota::MutationBuckets;
 use crate::security::requester::Requester;
 use crate::security::token_hmacs::TokenHmacs;
 use crate::state_history::StateHistory;
+use base::health::IllNode;
 use base::{Monotonic, NodeId, Now};
 use image::{MetadataImage, MetadataRecord, ReplayError};
 use wire::{ErrorCode, RequestKind, ResponseKind};
@@ -57,6 +58,8 @@ pub struct Controller {
     options: ControllerOptions,
     history: StateHistory,
     leadership: Option<Leadership>,
+    /// Empty unless this controller is active.
+    ill_nodes: Vec<IllNode>,
 }
 
 /// What only the active controller keeps.
@@ -70,7 +73,7 @@ struct Leadership {
 impl Controller {
     pub fn new(options: ControllerOptions) -> Controller {
         let metadata = IndexedImage::new(options.node, options.settings.clone());
-        Controller { history: StateHistory::new(metadata), leadership: None, options }
+        Controller { history: StateHistory::new(metadata), leadership: None, ill_nodes: Vec::new(), options }
     }
 
     /// Runs a request of one of the `CONTROLLER_APIS`.
@@ -78,7 +81,14 @@ impl Controller {
         let RequestContext { now, version, choices, kraft_version, requester } = context;
         let api = request.api();
         let requester = &requester.cloned().unwrap_or_else(|| Requester::own(api));
-        let state = ClusterState::new(&self.options, self.history.latest(), self.history.next_offset());
+        let leaving = self.leadership.as_ref().map_or_else(Vec::new, |leadership| leadership.sessions.leaving());
+        let state = ClusterState::new(
+            &self.options,
+            self.history.latest(),
+            self.history.next_offset(),
+            &self.ill_nodes,
+            &leaving,
+        );
         let decision = match &mut self.leadership {
             Some(Leadership { sessions, schedule, mutations, token_hmacs }) => {
                 let controller = &mut ActiveController {
@@ -108,17 +118,38 @@ impl Controller {
         }
     }
 
-    /// Does one event of periodic work. `None` if nothing is due.
+    /// Does one event of periodic work, which may make no record. `None` if nothing is due.
     pub fn poll(&mut self, now: Now) -> Option<MetadataAppend> {
-        loop {
-            let Leadership { sessions, schedule, .. } = self.leadership.as_mut()?;
-            let state = ClusterState::new(&self.options, self.history.latest(), self.history.next_offset());
-            let records = schedule.run(state, sessions, now)?;
-            let append = self.append(records);
-            if !append.is_empty() {
-                return Some(append);
-            }
+        let Leadership { sessions, schedule, .. } = self.leadership.as_mut()?;
+        let leaving = sessions.leaving();
+        let state = ClusterState::new(
+            &self.options,
+            self.history.latest(),
+            self.history.next_offset(),
+            &self.ill_nodes,
+            &leaving,
+        );
+        let records = schedule.run(state, sessions, now)?;
+        Some(self.append(records))
+    }
+
+    /// Call this before `poll`. If that comes late, the process has stood still, and the sessions last so much longer.
+    pub fn discount_pause(&mut self, now: Monotonic) {
+        if let Some(Leadership { sessions, schedule, .. }) = &mut self.leadership {
+            sessions.prolong(schedule.take_delay(now), now);
         }
+    }
+
+    /// These brokers hand their partitions over, and join no ISR that is large enough without them.
+    pub fn set_ill_nodes(&mut self, ill: &[IllNode]) {
+        if let Some(leadership) = self.leadership.as_mut().filter(|_| self.ill_nodes != ill) {
+            leadership.schedule.set_ill_nodes(ill);
+            self.ill_nodes = ill.to_vec();
+        }
+    }
+
+    pub fn ill_nodes(&self) -> &[IllNode] {
+        &self.ill_nodes
     }
 
     /// When `poll` has work to do at the earliest.
@@ -133,9 +164,12 @@ impl Controller {
         let image = self.image();
         let before_transaction = self.history.before_transaction().map(IndexedImage::image);
         let records = first_records(&self.options, image, before_transaction)?;
+        let mut schedule = Schedule::new(&self.options, now.monotonic);
+        // The last controller may have ended in the middle of a fence or an unfence.
+        schedule.elect_leaderless_from(self.state().index().leaderless().keys().next().copied());
         self.leadership = Some(Leadership {
             sessions: BrokerSessions::new(self.options.session_timeout, &image.cluster, now.monotonic),
-            schedule: Schedule::new(&self.options, now.monotonic),
+            schedule,
             mutations: MutationBuckets::new(&self.options.settings),
             token_hmacs: TokenHmacs::of(&self.options.settings, image),
         });
@@ -146,6 +180,7 @@ impl Controller {
     /// them.
     pub fn renounce(&mut self) {
         self.leadership = None;
+        self.ill_nodes.clear();
         self.history.roll_back();
     }
 

@@ -3,7 +3,7 @@
 
 use crate::cluster_state::ClusterState;
 use crate::error::ApiError;
-use crate::options::{ELECTIONS_MAX, SWEEP_MAX};
+use crate::options::SWEEP_MAX;
 use crate::partition_change::Election;
 use crate::records::registration_change;
 use base::{NodeId, PartitionId, PartitionIndex};
@@ -37,6 +37,10 @@ impl<'a> EventRecords<'a> {
         self.records.extend(record.into());
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.records.is_empty()
+    }
+
     pub fn into_vec(self) -> Vec<MetadataRecord> {
         self.records
     }
@@ -55,7 +59,8 @@ impl<'a> EventRecords<'a> {
             Some(BrokerChange::Added(node)) => (None, Some(node), None),
             Some(BrokerChange::UncleanShutdown(node)) => (Some(node), None, Some(node)),
         };
-        let is_active = |node: NodeId| gone != Some(node) && (added == Some(node) || state.is_active_broker(node));
+        let stays = |node: NodeId| gone != Some(node) && !state.leaving.contains(&node);
+        let is_active = |node: NodeId| stays(node) && (added == Some(node) || state.is_active_broker(node));
         for id in partitions {
             self.push(state.change_partition_among(id, indexed(&state, id), &is_active, |target| {
                 target.election = state.automatic_election(id.topic);
@@ -68,20 +73,20 @@ impl<'a> EventRecords<'a> {
     /// Updates partitions that have this broker in their ISR, up to the limit of one event. Returns true if some are
     /// left. The index no longer contains the updated ones, so the next event continues with the rest.
     pub fn leave_isrs(&mut self, broker: NodeId, change: BrokerChange) -> bool {
-        // Without ELR the last member stays in the ISR, so the index would still contain these partitions next time.
-        let limit = if self.state.elr_enabled() { SWEEP_MAX } else { usize::MAX };
-        self.update_some(self.state.index.in_isr(broker), limit, change)
+        // Without ELR the last member stays in the ISR. Such a partition is done when it has no leader.
+        let index = self.state.index;
+        let stranded = index.stranded(broker).filter(|_| self.state.elr_enabled());
+        self.update_some(index.in_isr(broker).into_iter().chain(stranded).flat_map(CowSet::keys), change)
     }
 
     /// As `leave_isrs`, for partitions that have this broker among their eligible leader replicas.
     pub fn leave_elrs(&mut self, broker: NodeId, change: BrokerChange) -> bool {
-        self.update_some(self.state.index.in_elr(broker), SWEEP_MAX, change)
+        self.update_some(self.state.index.in_elr(broker).into_iter().flat_map(CowSet::keys), change)
     }
 
-    fn update_some(&mut self, partitions: Option<&CowSet<PartitionId>>, limit: usize, change: BrokerChange) -> bool {
-        let Some(partitions) = partitions else { return false };
-        self.update_partitions(Some(change), partitions.keys().copied().take(limit));
-        partitions.len() > limit
+    fn update_some<'i>(&mut self, mut partitions: impl Iterator<Item = &'i PartitionId>, change: BrokerChange) -> bool {
+        self.update_partitions(Some(change), partitions.by_ref().take(SWEEP_MAX).copied());
+        partitions.next().is_some()
     }
 
     /// Fences a broker. Its leaderships move first, so that no record names a fenced leader. Returns true if some are
@@ -97,23 +102,21 @@ impl<'a> EventRecords<'a> {
 
     /// Elects leaders for partitions without one, beginning with `from`. Returns where the next event continues.
     pub fn elect_leaderless(&mut self, added: Option<NodeId>, from: PartitionId) -> Option<PartitionId> {
-        let mut leaderless = self.state.index.leaderless().range_from(&from).map(|(id, ())| *id);
-        let now: Vec<PartitionId> = leaderless.by_ref().take(SWEEP_MAX).collect();
-        let next = leaderless.next();
+        let (now, next) = next_chunk(self.state.index.leaderless(), from);
         self.update_partitions(added.map(BrokerChange::Added), now.into_iter());
         next
     }
 
-    /// Holds elections of one kind, up to `ELECTIONS_MAX`. Returns true if some may be left.
-    pub fn elect_some<'i>(&mut self, election: Election, partitions: impl Iterator<Item = &'i PartitionId>) -> bool {
-        for id in partitions {
-            if self.records.len() >= ELECTIONS_MAX {
-                break;
-            }
-            let partition = indexed(&self.state, *id);
-            self.push(self.state.change_partition(*id, partition, |target| target.election = election));
+    /// Elects preferred replicas, beginning with `from`. Returns where the next event continues.
+    pub fn elect_preferred(&mut self, from: PartitionId) -> Option<PartitionId> {
+        let (now, next) = next_chunk(self.state.index.imbalanced(), from);
+        for id in now {
+            self.push(
+                self.state
+                    .change_partition(id, indexed(&self.state, id), |target| target.election = Election::Preferred),
+            );
         }
-        self.records.len() >= ELECTIONS_MAX
+        next
     }
 
     /// Elects the leader of one partition on request. The result is an error if there is nothing to do, or nobody to
@@ -147,4 +150,13 @@ impl<'a> EventRecords<'a> {
 
 fn indexed<'a>(state: &ClusterState<'a>, id: PartitionId) -> &'a PartitionRegistration {
     state.image.topics.partition(id).expect("the index follows the image record by record")
+}
+
+/// The partitions that one event visits, beginning with `from`, and where the next event continues.
+pub(crate) fn next_chunk(
+    partitions: &CowSet<PartitionId>,
+    from: PartitionId,
+) -> (Vec<PartitionId>, Option<PartitionId>) {
+    let mut rest = partitions.range_from(&from).map(|(id, ())| *id);
+    (rest.by_ref().take(SWEEP_MAX).collect(), rest.next())
 }

@@ -32,6 +32,7 @@ impl AclContent {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct MetadataIndex {
     in_isr: CowMap<NodeId, CowSet<PartitionId>>,
+    stranded: CowMap<NodeId, CowSet<PartitionId>>,
     in_elr: CowMap<NodeId, CowSet<PartitionId>>,
     /// The number of partitions that a broker leads. Never 0.
     leader_counts: CowMap<NodeId, usize>,
@@ -73,7 +74,12 @@ impl MetadataIndex {
             && fresh == MetadataIndex { registered_at: fresh.registered_at.clone(), ..self.clone() }
     }
 
-    /// The partitions that have this broker in their ISR.
+    /// The partitions that have no leader, and only this broker in their ISR.
+    pub fn stranded(&self, node: NodeId) -> Option<&CowSet<PartitionId>> {
+        self.stranded.get(&node)
+    }
+
+    /// The other partitions that have this broker in their ISR.
     pub fn in_isr(&self, node: NodeId) -> Option<&CowSet<PartitionId>> {
         self.in_isr.get(&node)
     }
@@ -182,7 +188,11 @@ impl MetadataIndex {
         before: Option<&PartitionRegistration>,
         after: Option<&PartitionRegistration>,
     ) {
-        update_keys(&mut self.in_isr, id, before, after, |partition| &partition.isr);
+        fn is_stranded(partition: &PartitionRegistration) -> bool {
+            partition.leader.is_none() && partition.isr.len() == 1
+        }
+        update_keys(&mut self.in_isr, id, before, after, |it| if is_stranded(it) { &[] } else { &it.isr[..] });
+        update_keys(&mut self.stranded, id, before, after, |it| if is_stranded(it) { &it.isr[..] } else { &[] });
         update_keys(&mut self.in_elr, id, before, after, |partition| &partition.eligible_leader_replicas);
         update_keys(&mut self.in_directory, id, before, after, |partition| &partition.directories);
         let (old_leader, new_leader) = (before.and_then(|p| p.leader), after.and_then(|p| p.leader));

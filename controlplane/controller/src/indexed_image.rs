@@ -2,9 +2,11 @@
 
 use crate::effective_settings::{effective_broker_settings, min_isr};
 use crate::index::MetadataIndex;
+use base::health::in_sync_to_keep;
 use base::{NodeId, PartitionId, PartitionIndex, TopicId, Uuid};
 use image::{MetadataDelta, MetadataImage, ReplayError, replay};
 use settings::BrokerSettings;
+use std::collections::BTreeMap;
 use wire::MetadataRecordKind;
 
 /// What the controller knows from the metadata log. Cloning costs a few reference counts, because image and indexes are
@@ -48,6 +50,22 @@ impl IndexedImage {
     /// This node's settings with the dynamic settings applied.
     pub fn settings(&self) -> &BrokerSettings {
         &self.settings
+    }
+
+    /// Whether the broker is in the ISR of any partition.
+    pub fn is_in_any_isr(&self, node: NodeId) -> bool {
+        self.index.in_isr(node).is_some()
+    }
+
+    /// Whether an early step may take the broker out of all its ISRs. This may visit each of them.
+    pub fn can_spare(&self, node: NodeId) -> bool {
+        let mut partitions = self.index.in_isr(node).into_iter().flat_map(|partitions| partitions.keys());
+        let mut keeps = BTreeMap::new();
+        self.index.in_elr(node).is_none()
+            && partitions.all(|id| {
+                let keep = *keeps.entry(id.topic).or_insert_with(|| in_sync_to_keep(self.min_isr(id.topic)));
+                self.image.topics.partition(*id).is_some_and(|partition| partition.isr.len() > keep)
+            })
     }
 
     /// Whether any partition is being reassigned.

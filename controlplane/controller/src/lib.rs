@@ -17,6 +17,7 @@ mod effective_settings;
 mod error;
 mod event_records;
 mod first_records;
+mod handover;
 mod index;
 mod indexed_image;
 mod options;
@@ -37,7 +38,7 @@ pub use effective_settings::{allows_unclean_election, effective_broker_settings,
 pub use error::ApiError;
 pub use first_records::bootstrap_records;
 pub use indexed_image::IndexedImage;
-pub use options::{ControllerOptions, RECORDS_MAX};
+pub use options::{ControllerOptions, RECORDS_MAX, SWEEP_MAX};
 pub use placement::Choices;
 pub use request_context::RequestContext;
 pub use requests::{CONTROLLER_APIS, error_response, refusal, timeout_response};

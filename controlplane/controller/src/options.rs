@@ -12,12 +12,9 @@ pub const RECORDS_MAX: usize = 10_000;
 /// The most bytes of ACLs, credentials or quotas in one request. With their framing, they fit into a batch of 8 MiB.
 pub(crate) const BATCH_BYTES_MAX: usize = 7 << 20;
 
-/// The most partitions that one event changes when a broker is fenced, unfenced or registered again. The next event
-/// continues with the rest, so that no event keeps the others waiting for long.
-pub(crate) const SWEEP_MAX: usize = 10_000;
-
-/// The most elections that one periodic task starts in one event.
-pub(crate) const ELECTIONS_MAX: usize = 1_000;
+/// The most partitions that one event visits in a fence, a handover or a round of elections. The next event continues
+/// with the rest. That keeps the events short, also on the nodes that apply the records.
+pub const SWEEP_MAX: usize = 128;
 
 #[derive(Clone, Debug)]
 pub struct ControllerOptions {

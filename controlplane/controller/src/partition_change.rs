@@ -53,6 +53,8 @@ impl PartitionTarget {
 pub struct ChangeContext<'a> {
     /// Whether a broker can lead the partition now: it is active, and the directory of its replica is online.
     pub is_electable: &'a dyn Fn(NodeId) -> bool,
+    /// Whether a broker is ill. It then leads only if no other replica with all committed records can.
+    pub is_avoided: &'a dyn Fn(NodeId) -> bool,
     /// The directory of a new replica until its broker reports one.
     pub default_directory: &'a dyn Fn(NodeId) -> Uuid,
     pub level: MetadataVersion,
@@ -147,8 +149,8 @@ impl Change<'_> {
         let is_complete = |node: &NodeId| isr.contains(node) || (isr.is_empty() && elr.contains(node));
         let may_lead = |node: &NodeId| is_complete(node) && is_electable(*node);
         let preferred = replicas.first().filter(|_| *election == Election::Preferred);
-        let mut candidates = preferred.into_iter().chain(&self.before.leader).chain(replicas).copied();
-        if let Some(leader) = candidates.find(may_lead) {
+        let candidates = preferred.into_iter().chain(&self.before.leader).chain(replicas).copied();
+        if let Some(leader) = candidates.filter(may_lead).min_by_key(|node| (self.context.is_avoided)(*node)) {
             return (Some(leader), false);
         }
         let any = || replicas.iter().copied().find(|node| *election == Election::Unclean && is_electable(*node));
@@ -256,6 +258,7 @@ mod tests {
     /// The partition after `gone` left the ISR and can no longer lead.
     fn without(partition: &PartitionRegistration, gone: &[i32], election: Election) -> PartitionRegistration {
         let context = ChangeContext {
+            is_avoided: &|_| false,
             is_electable: &|node| !gone.contains(&node.0),
             default_directory: &|_| Uuid(1),
             level: MetadataVersion::LATEST,

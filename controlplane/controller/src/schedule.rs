@@ -3,11 +3,12 @@
 use crate::broker_sessions::BrokerSessions;
 use crate::cluster_state::ClusterState;
 use crate::event_records::EventRecords;
+use crate::handover::Handovers;
 use crate::options::{ControllerOptions, SWEEP_MAX};
-use crate::partition_change::Election;
 use crate::security::token_expiry;
 use crate::security::token_hmacs::token_secret;
-use base::{Monotonic, Now, PartitionId};
+use base::health::IllNode;
+use base::{Monotonic, NodeId, Now, PartitionId};
 use image::MetadataRecord;
 use settings::Value;
 use std::time::Duration;
@@ -22,6 +23,8 @@ enum Task {
     ElectLeaderless(PartitionId),
     /// Fence a broker whose session has ended.
     FenceBroker,
+    /// Move partitions away from an ill broker.
+    HandOver,
     /// Return leaderships to preferred replicas.
     BalanceLeaders,
     /// Write a record without content, so that others see the log move.
@@ -35,6 +38,11 @@ enum Task {
 pub(crate) struct Schedule {
     /// Where the election of leaders continues after a broker was unfenced. `None` if no election is unfinished.
     leaderless_from: Option<PartitionId>,
+    /// The brokers whose heartbeats wait for that election.
+    unfenced: Vec<NodeId>,
+    /// Where the election of preferred replicas continues.
+    balance_from: PartitionId,
+    handovers: Handovers,
     fence: Timer,
     balance: Option<Timer>,
     /// `None` if metadata.max.idle.interval.ms is 0, or if the quorum has no other node.
@@ -66,6 +74,9 @@ impl Schedule {
         let sweep_interval = Duration::from_millis(sweep_ms.unwrap_or(0).clamp(1, u32::MAX.into()).unsigned_abs());
         Schedule {
             leaderless_from: None,
+            unfenced: Vec::new(),
+            balance_from: PartitionId::default(),
+            handovers: Handovers::default(),
             fence: timer((options.session_timeout / 8).max(Duration::from_millis(1))),
             balance: options.leader_balance_interval.map(timer),
             no_op: Timer::for_no_ops(options, now),
@@ -80,7 +91,7 @@ impl Schedule {
             return Monotonic::ZERO;
         }
         let optional = self.balance.iter().chain(&self.no_op).chain(&self.tokens).map(|timer| timer.next);
-        optional.fold(self.fence.next.min(self.unclean.next), Monotonic::min)
+        optional.chain(self.handovers.next_deadline()).fold(self.fence.next.min(self.unclean.next), Monotonic::min)
     }
 
     pub fn on_voters_changed(&mut self, options: &ControllerOptions, now: Monotonic) {
@@ -90,6 +101,31 @@ impl Schedule {
     /// Elects leaders for partitions without one in the next events, beginning with this partition.
     pub fn elect_leaderless_from(&mut self, next: Option<PartitionId>) {
         self.leaderless_from = next;
+        if next.is_none() {
+            self.unfenced.clear();
+        }
+    }
+
+    /// Does a share of the elections that follow the unfence of a broker. Returns true if some are left.
+    pub fn elect_after_unfence(&mut self, broker: NodeId, is_new: bool, records: &mut EventRecords<'_>) -> bool {
+        if is_new {
+            self.leaderless_from = Some(PartitionId::default());
+            self.unfenced.push(broker);
+        }
+        let Some(from) = self.leaderless_from.filter(|_| self.unfenced.contains(&broker)) else { return false };
+        self.elect_leaderless_from(records.elect_leaderless(is_new.then_some(broker), from));
+        self.leaderless_from.is_some()
+    }
+
+    pub fn set_ill_nodes(&mut self, ill: &[IllNode]) {
+        self.handovers.set(ill);
+    }
+
+    /// By how much the check of the sessions is late. The same time is not returned again.
+    pub fn take_delay(&mut self, now: Monotonic) -> Duration {
+        let delay = now.since(self.fence.next);
+        self.fence.next = self.fence.next.max(now);
+        delay
     }
 
     /// Does one event's share of a task that is due, and returns its records. `None` if nothing is due.
@@ -105,11 +141,19 @@ impl Schedule {
         let at_once = |unfinished: bool| unfinished.then_some(Duration::ZERO);
         let pause = match task {
             Task::ElectLeaderless(from) => {
-                self.leaderless_from = records.elect_leaderless(None, from);
+                self.elect_leaderless_from(records.elect_leaderless(None, from));
                 None
             }
             Task::FenceBroker => fence_expired(state, sessions, now, &mut records),
-            Task::BalanceLeaders => at_once(records.elect_some(Election::Preferred, state.index.imbalanced().keys())),
+            Task::HandOver => {
+                self.handovers.run(state, now, &mut records);
+                None
+            }
+            Task::BalanceLeaders => {
+                let next = records.elect_preferred(self.balance_from);
+                self.balance_from = next.unwrap_or_default();
+                at_once(next.is_some())
+            }
             Task::WriteNoOp => {
                 records.push(MetadataRecord::v0(NoOpRecord::default()));
                 None
@@ -120,8 +164,8 @@ impl Schedule {
                 at_once(removals.next().is_some())
             }
             Task::ElectUnclean => {
-                let allows = |id: &&PartitionId| state.automatic_election(id.topic) == Election::Unclean;
-                at_once(records.elect_some(Election::Unclean, state.index.leaderless().keys().filter(allows)))
+                self.elect_leaderless_from(records.elect_leaderless(None, PartitionId::default()));
+                None
             }
         };
         self.done(task, pause, now);
@@ -134,6 +178,8 @@ impl Schedule {
             Some(Task::ElectLeaderless(from))
         } else if is_due(&self.fence) {
             Some(Task::FenceBroker)
+        } else if self.handovers.next_deadline().is_some_and(|at| at <= now) {
+            Some(Task::HandOver)
         } else if self.balance.as_ref().is_some_and(is_due) {
             Some(Task::BalanceLeaders)
         } else if self.no_op.as_ref().is_some_and(is_due) {
@@ -148,7 +194,7 @@ impl Schedule {
     /// Sets when the task runs again: after this pause if it is unfinished, otherwise after its interval.
     fn done(&mut self, task: Task, pause: Option<Duration>, now: Monotonic) {
         let timer = match task {
-            Task::ElectLeaderless(_) => return,
+            Task::ElectLeaderless(_) | Task::HandOver => return,
             Task::FenceBroker => Some(&mut self.fence),
             Task::BalanceLeaders => self.balance.as_mut(),
             Task::WriteNoOp => self.no_op.as_mut(),
@@ -191,6 +237,9 @@ mod tests {
         let timer = |seconds| Timer::new(Duration::from_secs(seconds), Monotonic::ZERO);
         Schedule {
             leaderless_from: None,
+            unfenced: Vec::new(),
+            balance_from: PartitionId::default(),
+            handovers: Handovers::default(),
             fence: timer(1),
             balance: Some(timer(2)),
             no_op: (!alone).then(|| timer(2)),

@@ -45,21 +45,26 @@ impl World {
         }
     }
 
+    fn handle(&mut self, request: &RequestKind) -> ControllerOutcome {
+        let version = request.api().stable_versions().max;
+        let context = RequestContext {
+            now: now(self.millis),
+            version,
+            choices: &mut self.random,
+            kraft_version: 1,
+            requester: None,
+        };
+        let outcome = self.controller.handle(context, request);
+        self.append(outcome.append());
+        outcome
+    }
+
     /// The response, and the largest number of records that one event made.
     fn ask(&mut self, request: impl Into<RequestKind>) -> (ResponseKind, usize) {
         let request = request.into();
         let mut largest = 0;
         loop {
-            let version = request.api().stable_versions().max;
-            let context = RequestContext {
-                now: now(self.millis),
-                version,
-                choices: &mut self.random,
-                kraft_version: 1,
-                requester: None,
-            };
-            let outcome = self.controller.handle(context, &request);
-            self.append(outcome.append());
+            let outcome = self.handle(&request);
             largest = largest.max(outcome.append().records().count());
             if let ControllerOutcome::Done { response, answer_at, .. } = outcome {
                 assert_eq!(answer_at, self.log.len() as i64 - 1);
@@ -123,15 +128,28 @@ impl World {
         response.broker_epoch
     }
 
-    fn heartbeat(&mut self, id: i32, fence: bool) -> (BrokerHeartbeatResponse, usize) {
+    fn with_two_brokers() -> World {
+        let mut world = World::new(3);
+        for id in [1, 2] {
+            world.register(id);
+            world.heartbeat(id, false);
+        }
+        world
+    }
+
+    fn plain_heartbeat(&self, id: i32) -> BrokerHeartbeatRequest {
         let broker = self.controller.image().cluster.broker(NodeId(id));
-        let (response, largest) = self.ask(BrokerHeartbeatRequest {
+        BrokerHeartbeatRequest {
             broker_id: id,
             broker_epoch: broker.map_or(0, |broker| broker.epoch.0),
             current_metadata_offset: self.log.len() as i64,
-            want_fence: fence,
+            want_fence: false,
             ..Default::default()
-        });
+        }
+    }
+
+    fn heartbeat(&mut self, id: i32, want_fence: bool) -> (BrokerHeartbeatResponse, usize) {
+        let (response, largest) = self.ask(BrokerHeartbeatRequest { want_fence, ..self.plain_heartbeat(id) });
         let ResponseKind::BrokerHeartbeat(response) = response else { panic!("{response:?}") };
         (response, largest)
     }
@@ -299,11 +317,7 @@ fn an_inactive_controller_answers_not_controller() {
 
 #[test]
 fn a_broker_with_many_partitions_is_fenced_and_unfenced_in_steps() {
-    let mut world = World::new(3);
-    for id in [1, 2] {
-        world.register(id);
-        world.heartbeat(id, false);
-    }
+    let mut world = World::with_two_brokers();
     for topic in 0..3 {
         world.create(&format!("t{topic}"), 8_000, 2);
     }
@@ -313,7 +327,7 @@ fn a_broker_with_many_partitions_is_fenced_and_unfenced_in_steps() {
     };
     assert!(led(&world, Some(NodeId(1))) > 10_000);
     let (answer, largest) = world.heartbeat(1, true);
-    assert!(answer.is_fenced && largest <= 10_001 && world.controller.state().is_consistent());
+    assert!(answer.is_fenced && largest <= 129 && world.controller.state().is_consistent());
     assert_eq!((led(&world, Some(NodeId(1))), led(&world, Some(NodeId(2)))), (0, 24_000));
 
     // The session of broker 2 ends. Its partitions lose their leaders in steps.
@@ -323,20 +337,73 @@ fn a_broker_with_many_partitions_is_fenced_and_unfenced_in_steps() {
     for _ in 0..3 {
         world.millis += 10;
         while let Some(append) = world.controller.poll(now(world.millis)) {
-            assert!(append.records().count() <= 10_001);
+            assert!(append.records().count() <= 129);
             world.append(&append);
-            steps += 1;
+            steps += usize::from(!append.is_empty());
         }
     }
     // The session of broker 1 ends, too. As in Kafka, this fences the broker again.
-    assert_eq!((steps, world.log.len() - before, led(&world, None)), (4, 24_002, 24_000));
+    assert_eq!((steps, world.log.len() - before, led(&world, None)), (189, 24_002, 24_000));
 
     let (answer, largest) = world.heartbeat(2, false);
-    assert!(!answer.is_fenced && largest <= 10_001);
+    assert!(!answer.is_fenced && largest <= 129);
     world.pass(0);
     assert_eq!(led(&world, Some(NodeId(2))), 24_000);
     world.commit(world.log.len());
     world.check();
+}
+
+#[test]
+fn two_brokers_that_leave_in_turns_do_not_elect_each_other() {
+    for want_fence in [false, true] {
+        let mut world = World::with_two_brokers();
+        let configs = vec![create_topics_request::CreatableTopicConfig {
+            name: "min.insync.replicas".into(),
+            value: Some("2".into()),
+            ..Default::default()
+        }];
+        let topic = create_topics_request::CreatableTopic {
+            name: "t".into(),
+            num_partitions: 500,
+            replication_factor: 2,
+            configs,
+            ..Default::default()
+        };
+        world.ask(CreateTopicsRequest { topics: vec![topic], ..Default::default() });
+        let mut open = Vec::from([1, 2].map(|id| {
+            let offline_log_dirs = Vec::from_iter((!want_fence).then_some(Uuid(1000 + id as u128)));
+            RequestKind::from(BrokerHeartbeatRequest { want_fence, offline_log_dirs, ..world.plain_heartbeat(id) })
+        }));
+        for left in [2, 2, 2, 0] {
+            open.retain(|request| matches!(world.handle(request), ControllerOutcome::Again { .. }));
+            assert_eq!(open.len(), left);
+        }
+        world.check();
+    }
+}
+
+#[test]
+fn a_shutdown_in_steps_waits_until_the_others_know_the_new_leader() {
+    let mut world = World::with_two_brokers();
+    // Broker 1 leads only the first partition.
+    let assignment = |partition_index| create_topics_request::CreatableReplicaAssignment {
+        partition_index,
+        broker_ids: if partition_index == 0 { vec![1, 2] } else { vec![2, 1] },
+        ..Default::default()
+    };
+    let topic = create_topics_request::CreatableTopic {
+        name: "t".into(),
+        num_partitions: -1,
+        replication_factor: -1,
+        assignments: (0..500).map(assignment).collect(),
+        ..Default::default()
+    };
+    world.ask(CreateTopicsRequest { topics: vec![topic], ..Default::default() });
+    for may_stop in [false, true] {
+        let (response, _) = world.ask(BrokerHeartbeatRequest { want_shut_down: true, ..world.plain_heartbeat(1) });
+        assert!(matches!(response, ResponseKind::BrokerHeartbeat(it) if it.should_shut_down == may_stop));
+        world.heartbeat(2, false);
+    }
 }
 
 #[test]
@@ -350,7 +417,7 @@ fn an_idle_controller_writes_records_only_for_other_nodes() {
     let mut controller = Controller::new(quorum);
     controller.claim(0, now(0)).unwrap();
     for half_second in 1..=4 {
-        let append = controller.poll(now(500 * half_second)).expect("a record is due");
-        assert_eq!((append.records().count(), controller.poll(now(500 * half_second))), (1, None));
+        let appends = std::iter::from_fn(|| controller.poll(now(500 * half_second)));
+        assert_eq!(appends.map(|append| append.records().count()).sum::<usize>(), 1);
     }
 }

@@ -15,6 +15,7 @@ pub(crate) struct JobPools {
     patterns: Runtime,
     dead_letters: Runtime,
     balancing: Runtime,
+    snapshots: Runtime,
 }
 
 impl JobPools {
@@ -29,6 +30,7 @@ impl JobPools {
             patterns: pool("patterns")?,
             dead_letters: pool("dead-letters")?,
             balancing: pool("balancing")?,
+            snapshots: pool("snapshots")?,
         })
     }
 
@@ -38,6 +40,7 @@ impl JobPools {
         self.patterns.shutdown_background();
         self.dead_letters.shutdown_background();
         self.balancing.shutdown_background();
+        self.snapshots.shutdown_background();
     }
 }
 
@@ -47,6 +50,7 @@ pub(crate) struct JobThreads<T> {
     patterns: Handle,
     dead_letters: Handle,
     balancing: Handle,
+    snapshots: Handle,
     jobs: JoinSet<T>,
 }
 
@@ -57,6 +61,7 @@ impl<T: Send + 'static> JobThreads<T> {
             patterns: pools.patterns.handle().clone(),
             dead_letters: pools.dead_letters.handle().clone(),
             balancing: pools.balancing.handle().clone(),
+            snapshots: pools.snapshots.handle().clone(),
             jobs: JoinSet::new(),
         }
     }
@@ -67,6 +72,7 @@ impl<T: Send + 'static> JobThreads<T> {
             JobPool::Patterns => &self.patterns,
             JobPool::DeadLetters => &self.dead_letters,
             JobPool::Balancing => &self.balancing,
+            JobPool::Snapshots => &self.snapshots,
         };
         self.jobs.spawn_blocking_on(job, pool);
     }

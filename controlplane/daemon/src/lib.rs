@@ -31,6 +31,9 @@ pub use error::DaemonError;
 pub use http::metrics_server::MetricsListener;
 pub use http::proxy::MetricsProxy;
 pub use joined_mark::{was_joined, write_joined_mark};
+pub use node::DATAPLANE_HANG_MAX;
 pub use node::{InitialUser, InitialVoter};
-pub use process::{DaemonOptions, check_control_plane, format_cluster_member, format_control_plane, run_control_plane};
+pub use process::{
+    DaemonOptions, LoopReport, check_control_plane, format_cluster_member, format_control_plane, run_control_plane,
+};
 pub use reading_mark::formatted_reading;

@@ -5,7 +5,7 @@ use crate::clock::{Clock, WAIT_MAX};
 use crate::directory;
 use crate::disk_thread::{self, DiskThread};
 use crate::error::{DaemonError, system};
-use crate::http::metrics_server::{self, LoopStatus, MetricsListener, StatusRequest};
+use crate::http::metrics_server::{self, LoopStatus, MetricsListener, Readiness, StatusRequest};
 use crate::job_threads::{JobPools, JobThreads};
 use crate::joined_mark::{mark_as_joined, was_joined};
 use crate::link_client::{self, LinkEvent, Writer};
@@ -38,6 +38,19 @@ const BURST_TIME_MAX: Duration = Duration::from_millis(5);
 const SLOW_EVENT: Duration = Duration::from_millis(100);
 /// A request that takes this long counts towards its client's quota on time. A shorter one is not worth a message.
 const CHARGED_REQUEST: Duration = Duration::from_micros(50);
+
+/// What the main loop tells its caller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LoopReport {
+    /// The node can serve clients. This comes once.
+    Ready,
+    /// The loop runs. This comes about once in a second.
+    Alive,
+    /// The data plane is connected, and needs a restart.
+    DataplaneHung,
+    /// The data plane has not been connected for `DATAPLANE_HANG_MAX`.
+    DataplaneMissing,
+}
 
 #[derive(Clone, Debug)]
 pub struct DaemonOptions {
@@ -90,9 +103,8 @@ fn format_files(files: &mut MetadataDirectory, options: &DaemonOptions) -> Resul
     files.run_steps(&steps).map_err(|error| DaemonError::Format(error.to_string()))
 }
 
-/// Runs the control plane until SIGTERM or SIGINT stops it, or until it fails. `on_ready` is called once, when the node
-/// can serve clients.
-pub fn run_control_plane(options: DaemonOptions, on_ready: impl FnOnce()) -> Result<(), DaemonError> {
+/// Runs the control plane until SIGTERM or SIGINT stops it, or until it fails.
+pub fn run_control_plane(options: DaemonOptions, on_report: impl FnMut(LoopReport)) -> Result<(), DaemonError> {
     let mut files = directory::open(&options.directory)?;
     let path = &options.directory;
     if options.ephemeral {
@@ -148,7 +160,7 @@ pub fn run_control_plane(options: DaemonOptions, on_ready: impl FnOnce()) -> Res
         scrapes: Vec::new(),
         exit: None,
     };
-    let result = runtime.block_on(process.serve(options, on_ready));
+    let result = runtime.block_on(process.serve(options, on_report));
     // Neither a name lookup that hangs nor a long job may delay the end of the process.
     runtime.shutdown_background();
     job_pools.shut_down();
@@ -198,7 +210,7 @@ struct Process {
 }
 
 impl Process {
-    async fn serve(mut self, options: DaemonOptions, on_ready: impl FnOnce()) -> Result<(), DaemonError> {
+    async fn serve(mut self, options: DaemonOptions, mut on_report: impl FnMut(LoopReport)) -> Result<(), DaemonError> {
         let mut is_member = options.config.broker.cluster().has_peers || was_joined(&options.directory);
         self.network.listen(&options.config, is_member)?;
         let has_dataplane = options.config.broker.cluster().is_broker;
@@ -210,7 +222,8 @@ impl Process {
             metrics_server::start(options.metrics.clone(), options.counters.clone(), &options.config).await?;
         let mut terminate = signal(SignalKind::terminate()).map_err(system("a signal handler"))?;
         let mut interrupt = signal(SignalKind::interrupt()).map_err(system("a signal handler"))?;
-        let mut on_ready = Some(on_ready);
+        let mut was_ready = false;
+        let mut next_report = Instant::now();
         self.handle(ControlPlaneEvent::Time);
         while self.exit.is_none() {
             let latest = Instant::now() + WAIT_MAX;
@@ -244,9 +257,14 @@ impl Process {
                 is_member = true;
                 mark_as_joined(options.directory.clone());
             }
-            if on_ready.is_some() && self.node.is_ready() {
+            if !was_ready && self.node.is_ready() {
                 tracing::debug!("the node can serve clients");
-                on_ready.take().into_iter().for_each(|on_ready| on_ready());
+                was_ready = true;
+                on_report(LoopReport::Ready);
+            }
+            if latest >= next_report {
+                next_report = latest + WAIT_MAX;
+                on_report(self.sign_of_life());
             }
         }
         self.disk.close();
@@ -257,6 +275,14 @@ impl Process {
             }
             ExitReason::Fault(why) => Err(DaemonError::Fault(why)),
             ExitReason::Refused(why) => Err(DaemonError::Refused(why)),
+        }
+    }
+
+    fn sign_of_life(&self) -> LoopReport {
+        match self.node.is_dataplane_hung() {
+            true if self.node.is_dataplane_connected() => LoopReport::DataplaneHung,
+            true => LoopReport::DataplaneMissing,
+            false => LoopReport::Alive,
         }
     }
 
@@ -284,7 +310,9 @@ impl Process {
         let now = self.clock.now();
         let lag = || LagMetrics::new(self.node.lag_report(now.monotonic), now.monotonic);
         match request {
-            StatusRequest::Readiness(reply) => drop(reply.send(self.node.status(now))),
+            StatusRequest::Readiness(reply) => {
+                _ = reply.send(Readiness { unready: self.node.unready(now), has_caught_up: self.node.has_caught_up() })
+            }
             StatusRequest::MeasureLag(reply) if lag().is_fresh() => _ = reply.send(()),
             StatusRequest::MeasureLag(reply) => {
                 self.scrapes.retain(|scrape| !scrape.is_closed());

@@ -125,7 +125,12 @@ fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
 
 fn start(options: DaemonOptions) -> (JoinHandle<Result<(), DaemonError>>, Receiver<()>) {
     let (tell, ready) = channel();
-    (std::thread::spawn(move || run_control_plane(options, move || tell.send(()).unwrap())), ready)
+    let on_report = move |report| {
+        if report == pollux_daemon::LoopReport::Ready {
+            tell.send(()).unwrap()
+        }
+    };
+    (std::thread::spawn(move || run_control_plane(options, on_report)), ready)
 }
 
 fn terminate() {
@@ -276,7 +281,7 @@ fn the_process_serves_a_data_plane_and_stops() {
 
     assert!(matches!(format_control_plane(&options), Err(DaemonError::Formatted(_))));
     let other = DaemonOptions { cluster_id: "another".to_owned(), ..options.clone() };
-    assert!(matches!(run_control_plane(other, || ()), Err(DaemonError::OtherCluster { .. })));
+    assert!(matches!(run_control_plane(other, drop), Err(DaemonError::OtherCluster { .. })));
 
     // The second start loads the same metadata. With tiered storage, its page has all metrics.
     let tiered = ["remote.log.storage.system.enable=true", "tier.store=/unused"].map(str::to_owned);

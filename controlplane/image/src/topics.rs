@@ -219,6 +219,11 @@ impl TopicsImage {
         self.by_name.iter().map(|(name, id)| (name, *id))
     }
 
+    /// In the order of their ids, beginning with this id.
+    pub fn iter_from(&self, first: &TopicId) -> impl Iterator<Item = &Arc<TopicImage>> {
+        self.by_id.range_from(first).map(|(_, topic)| topic)
+    }
+
     pub fn get(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
         self.by_id.get(&id)
     }

@@ -18,6 +18,7 @@ mod to_dataplane;
 mod topic_usage;
 mod transactions;
 mod view;
+mod vitals;
 
 pub use assignments::*;
 pub use frame::{Framer, LinkFrameError};
@@ -31,9 +32,10 @@ pub use to_dataplane::*;
 pub use topic_usage::*;
 pub use transactions::*;
 pub use view::*;
+pub use vitals::Vitals;
 
 /// Both ends must have the same version. Raise it with every change of a message.
-pub const PROTOCOL_VERSION: u16 = 10;
+pub const PROTOCOL_VERSION: u16 = 11;
 
 /// Largest message in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 20;

@@ -1,5 +1,6 @@
 //! Messages from the data plane to the control plane.
 
+use crate::Vitals;
 use crate::isr::IsrProposal;
 use crate::repair::ReplicaReport;
 use crate::share::ShareToControlPlane;
@@ -98,6 +99,8 @@ pub enum ToControlPlane {
     Tier(TierToControlPlane),
     /// At most `IMAGE_ITEMS_MAX` in one message.
     ReplicaReports(Vec<ReplicaReport>),
+    /// Sent when they change. A connection begins with the default.
+    Vitals(Box<Vitals>),
 }
 
 /// The data plane's first message on every connection.

@@ -8,6 +8,7 @@ use crate::tier::TierCall;
 use crate::topic_usage::UsageCursor;
 use crate::transactions::MarkersMessage;
 use crate::view::ViewPart;
+use base::health::FailoverState;
 use base::{CoreId, LeaderEpoch, NodeId, Offset, PartitionId, Uuid};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -53,6 +54,7 @@ pub enum ToDataplane {
     },
     /// Refuse produce requests, make all records durable, and answer with `ToControlPlane::Stopped`.
     Stop,
+    /// Core 0 answers with `ToControlPlane::Pong`, and begins a round of `Vitals`.
     Ping(u64),
     /// Read what clients have sent so far, forward their requests, and then answer with
     /// `ToControlPlane::SocketsDrained` and this number. A newer number replaces an unanswered one.
@@ -91,6 +93,8 @@ pub enum ToDataplane {
     Tier(TierCall),
     /// At most `IMAGE_ITEMS_MAX` in one message.
     RepairOrders(Vec<RepairOrder>),
+    /// Sent when it changes. A connection begins with the default.
+    Failover(FailoverState),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

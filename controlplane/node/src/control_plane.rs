@@ -2,35 +2,35 @@
 //! what the components ask for.
 
 use crate::admin::AdminRequests;
-use crate::admin::client_request::decode;
 use crate::admin::config_changes::StoreCheck;
 use crate::balancing::Balancing;
 use crate::broker::life_cycle::LifeCycle;
-use crate::broker::requests::{BrokerIdentity, is_of_other_node, missing_producer_id_blocks};
+use crate::broker::requests::{BrokerIdentity, missing_producer_id_blocks};
 use crate::broker::run_record::RunRecord;
 use crate::broker::unserved_tail::UnservedTail;
 use crate::broker::{Broker, BrokerOutput, ProducerIdUser};
 use crate::client_telemetry;
 use crate::coordination::Coordination;
-use crate::dataplane::link_end::DataplaneLink;
+use crate::dataplane::metadata_feed::{send_first_images, send_publication};
+use crate::dataplane::request_intake::RequestIntake;
 use crate::dead_letters::DeadLetters;
 use crate::events::{ControlPlaneEvent, ControlPlaneOptions, ControlPlaneOutputs, DiskWork, ExitReason};
+use crate::health::Health;
+use crate::health::readiness::{CatchUp, Unready};
 use crate::jobs::{ControlPlaneJob, ControlPlaneJobResult};
 use crate::joining::{CaughtUp, JoinChecks};
-use crate::metadata::effective_settings::EffectiveSettings;
 use crate::metadata::start_error::ControlPlaneStartError;
 use crate::metadata::startup::load_metadata;
 use crate::network::Network;
-use crate::network::sockets::Sockets;
 use crate::security::sender::Sender;
 use crate::shutdown::{Shutdown, ShutdownProgress, ShutdownStep};
-use crate::status::ControlPlaneStatus;
+use crate::status::{ControlPlaneStatus, is_fenced, obstacle};
 use crate::surroundings::SharedParts;
 use crate::tier::{Tiering, missing_tiering};
 use base::{Monotonic, NodeId, Now, Random, SHARE_TOPIC, Uuid};
 use coordinators::{Coordinators, GroupStatistics, LagReport};
-use image::{Credentials, ImageOrigin, Publication, TopicsImage};
-use link::{ControlPlaneHello, DataplaneHello, ForwardedRequest, PROTOCOL_VERSION, ToControlPlane, ToDataplane};
+use image::{Credentials, Publication, TopicsImage};
+use link::{DataplaneHello, ForwardedRequest, ToControlPlane, ToDataplane};
 use quorum::{DirectoryReader, LoadReport};
 use settings::BrokerSettings;
 use std::sync::Arc;
@@ -44,6 +44,9 @@ pub struct ControlPlane {
     network: Network,
     join_checks: JoinChecks,
     broker: Broker,
+    health: Health,
+    catch_up: CatchUp,
+    intake: RequestIntake,
     admin: AdminRequests,
     balancing: Balancing,
     coordination: Coordination,
@@ -52,8 +55,6 @@ pub struct ControlPlane {
     shutdown: Shutdown,
     /// `None` unless `client_telemetry` is set.
     telemetry: Option<TelemetryReceiver>,
-    forwarded_requests: u64,
-    malformed_requests: u64,
     disk: Vec<DiskWork>,
     exit: Option<ExitReason>,
 }
@@ -83,25 +84,21 @@ impl ControlPlane {
             node,
             is_broker: settings.cluster().is_broker,
             broker: Broker::new(life_cycle, settings),
+            health: Health::new(node, settings),
+            catch_up: CatchUp::default(),
+            intake: RequestIntake::default(),
             join_checks: JoinChecks::new(run_file.is_none()),
             admin: AdminRequests::new(node),
             balancing: Balancing::default(),
             coordination: Coordination::new(node, settings.clone(), seed()),
             network: Network::new(&metadata, settings, seed()),
             tiering: Tiering::new(node, metadata.cluster_id(), settings, &mut seed, now),
-            shared: SharedParts {
-                sockets: Sockets::new(metadata.cluster_id()),
-                metadata,
-                link: DataplaneLink::default(),
-                settings: EffectiveSettings::new(node, settings.clone()),
-            },
+            shared: SharedParts::new(node, metadata, settings),
             dead_letters: DeadLetters::new(node, settings),
             shutdown: Shutdown::default(),
             telemetry: settings
                 .receives_telemetry()
                 .then(|| TelemetryReceiver::new(settings.typed().telemetry_max_bytes, seed())),
-            forwarded_requests: 0,
-            malformed_requests: 0,
             disk,
             exit: None,
         };
@@ -143,6 +140,10 @@ impl ControlPlane {
         if self.exit.is_some() {
             return ControlPlaneOutputs::default();
         }
+        self.shared.metadata.begin_event();
+        if matches!(event, ControlPlaneEvent::Quorum(_) | ControlPlaneEvent::RunStored(_)) {
+            self.health.symptoms().on_disk_done(now.monotonic);
+        }
         match event {
             ControlPlaneEvent::Message(message) => self.on_message(message, now),
             ControlPlaneEvent::LinkLost => self.on_link_lost(now),
@@ -160,18 +161,22 @@ impl ControlPlane {
                 self.dead_letters.on_built(built, &mut self.shared.lend(now));
             }
             ControlPlaneEvent::JobDone(ControlPlaneJobResult::Balancing(plan)) => self.balancing.on_planned(plan),
+            ControlPlaneEvent::JobDone(ControlPlaneJobResult::Snapshot(file)) => {
+                self.shared.metadata.on_snapshot_encoded(file)
+            }
             ControlPlaneEvent::MeasureLag { series_max } => self.coordination.measure_lag(series_max),
             ControlPlaneEvent::Stop => self.begin_stop(now),
             ControlPlaneEvent::Time => {}
         }
         self.take_metadata_outputs();
         self.advance(now);
+        self.health.symptoms().on_disk_work(&self.disk, now.monotonic);
         ControlPlaneOutputs {
             messages: self.shared.link.take_messages(),
             disk: std::mem::take(&mut self.disk),
             network: self.shared.sockets.take_work(),
             tier: self.tiering.take_messages(),
-            jobs: self.take_jobs(),
+            jobs: self.take_jobs(now),
             errors: self.shared.link.take_errors(),
             controller_answers: self.network.take_answers(),
             disconnect: self.shared.link.take_refusal(),
@@ -184,6 +189,8 @@ impl ControlPlane {
         let deadlines = [
             self.shared.metadata.next_deadline(),
             self.network.next_deadline(),
+            self.health.next_deadline(),
+            self.checks_catch_up().then_some(Monotonic::ZERO),
             self.broker.next_deadline(self.shared.link.is_connected()),
             self.telemetry.as_ref().and_then(TelemetryReceiver::next_deadline),
             self.admin.next_deadline(),
@@ -194,63 +201,6 @@ impl ControlPlane {
             self.shutdown.next_deadline(),
         ];
         if self.exit.is_some() { None } else { deadlines.into_iter().flatten().min() }
-    }
-
-    /// Clients can be served: the data plane has applied everything that it was sent. A node that is only a controller
-    /// is ready when it knows the quorum's leader, and has the metadata.
-    pub fn is_ready(&self) -> bool {
-        if !self.is_broker {
-            let has_metadata = self.shared.metadata.image().features.metadata_version.is_some();
-            return has_metadata && self.shared.metadata.quorum().leader().is_some() && !self.shutdown.has_begun();
-        }
-        let is_up_to_date =
-            self.shared.link.is_initialized() && self.shared.link.applied().includes(self.shared.link.sent());
-        self.broker.life_cycle().is_unfenced() && is_up_to_date && !self.shutdown.has_begun()
-    }
-
-    pub fn status(&self, now: Now) -> ControlPlaneStatus {
-        ControlPlaneStatus {
-            broker: self.broker.life_cycle().phase(),
-            repairs: self.broker.repair_statistics(),
-            dead_letters: self.dead_letters.statistics(),
-            held_back_topics: self.balancing.held_back_topics(),
-            pending_responses: self.admin.held() + self.broker.held(),
-            forwarded_requests: self.forwarded_requests,
-            malformed_requests: self.malformed_requests,
-            ready: self.is_ready(),
-            ..ControlPlaneStatus::read(&self.shared.metadata, &self.shared.link, now)
-        }
-    }
-
-    /// `None` without tiered storage. It visits every replica, so call it only for the metrics.
-    pub fn tier_status(&self, now: Now) -> Option<tier_manager::TierStatus> {
-        self.tiering.status(now)
-    }
-
-    pub fn topics(&self) -> &TopicsImage {
-        &self.shared.metadata.image().topics
-    }
-
-    /// `None` until a data plane is connected and may get messages.
-    pub fn data_cores(&self) -> Option<u16> {
-        self.shared.link.hello().filter(|_| self.shared.link.is_initialized()).map(|hello| hello.cores)
-    }
-
-    pub fn client_metrics(&self) -> TelemetrySnapshot {
-        self.telemetry.as_ref().map(TelemetryReceiver::snapshot).unwrap_or_default()
-    }
-
-    /// Visits every group, so call it only for the metrics.
-    pub fn group_statistics(&self) -> GroupStatistics {
-        self.coordination.coordinators().group_statistics()
-    }
-
-    pub fn is_measuring_lag(&self) -> bool {
-        self.coordination.coordinators().is_measuring_lag()
-    }
-
-    pub fn lag_report(&self, now: Monotonic) -> Option<Arc<LagReport>> {
-        self.coordination.coordinators().lag_report(now)
     }
 
     /// Lets the components work until none has anything left to do. Each may make work for the others.
@@ -271,11 +221,17 @@ impl ControlPlane {
             if self.exit.is_some() {
                 return;
             }
+            has_work |= self.health.advance(&mut self.shared.lend(now));
+            self.broker.life_cycle_mut().set_wants_fence(self.health.wants_fence());
             // After a pause of the process, this broker's heartbeat must come before the controller ends its session.
             has_work |= self.advance_broker(now);
             has_work |= self.shared.metadata.advance_controller(now);
             has_work |= self.admin.advance(&mut self.shared.lend(now));
             has_work |= self.balancing.advance(self.shutdown.has_begun(), &mut self.shared.lend(now));
+            let verdict = self.health.verdict_on_offsets(now.monotonic);
+            while let Some(request) = self.intake.release(verdict, &mut self.shared.link) {
+                self.on_request(request, now);
+            }
             has_work |= self.coordination.advance(&mut self.shared.lend(now));
             has_work |= self.dead_letters.advance(&mut self.shared.lend(now));
             has_work |= self.tiering.advance(&mut self.shared.lend(now));
@@ -284,7 +240,7 @@ impl ControlPlane {
             }
             has_work |= self.network.advance(&mut self.shared.lend(now));
             self.take_metadata_outputs();
-            has_work |= self.shared.metadata.write_snapshot_if_due(now);
+
             has_work |= self.advance_shutdown(now);
             if !has_work {
                 break;
@@ -293,10 +249,18 @@ impl ControlPlane {
         if let Some(receiver) = &mut self.telemetry {
             receiver.advance(now.monotonic);
         }
+        if self.checks_catch_up() {
+            let image = self.shared.metadata.image();
+            self.catch_up.advance(self.node, &image.topics, image.provenance.offset);
+        }
         // While requests wait in memory, further large ones stay with the data plane.
         if self.exit.is_none() && !self.coordination.has_waiting_requests() {
             self.shared.link.request_bodies();
         }
+    }
+
+    fn checks_catch_up(&self) -> bool {
+        self.catch_up.has_work(self.shared.metadata.image().provenance.offset) && self.is_ready()
     }
 
     fn check_cluster(&mut self) {
@@ -307,10 +271,12 @@ impl ControlPlane {
         }
     }
 
-    fn take_jobs(&mut self) -> Vec<ControlPlaneJob> {
+    fn take_jobs(&mut self, now: Now) -> Vec<ControlPlaneJob> {
+        let snapshot = self.shared.metadata.begin_snapshot_if_due(now).map(Box::new).map(ControlPlaneJob::Snapshot);
         let letters = self.dead_letters.take_jobs().into_iter().map(Box::new).map(ControlPlaneJob::DeadLetters);
         let plan = self.balancing.take_job().map(ControlPlaneJob::Balancing);
-        self.coordination.take_jobs().into_iter().map(ControlPlaneJob::Coordinator).chain(letters).chain(plan).collect()
+        let coordinators = self.coordination.take_jobs().into_iter().map(ControlPlaneJob::Coordinator);
+        coordinators.chain(letters).chain(plan).chain(snapshot).collect()
     }
 
     fn take_metadata_outputs(&mut self) {
@@ -340,22 +306,14 @@ impl ControlPlane {
         }
         self.coordination.on_publication(publication, self.shared.settings.current());
         self.broker.on_publication(publication);
+        self.health.former_leaders(publication).for_each(|broker| self.shared.sockets.on_handover(broker));
         self.tiering.on_publication(publication, self.shared.settings.current());
         if !self.is_broker {
             self.shared.metadata.forget_removed_until(i64::MAX);
         }
-        let Some(hello) = self.shared.link.hello().filter(|_| self.shared.link.is_initialized()) else { return };
-        // The partitions that the image assigns to this id are now meant for the other node.
-        if publication.image.cluster.broker(self.node).is_some_and(|known| is_of_other_node(known, hello)) {
-            return self.refuse(format!(
-                "another node has registered as broker {}; give each node its own node.id",
-                self.node
-            ));
+        if let Err(reason) = send_publication(&mut self.shared, self.node, publication) {
+            self.refuse(reason);
         }
-        // A snapshot may end below the high watermark. It is still newer than the caught-up image that was sent first.
-        let origin = ImageOrigin { caught_up: true, ..self.shared.metadata.image_origin() };
-        self.shared.link.send_changes(publication, self.node, &origin);
-        self.shared.settings.report_invalid(&publication.image, publication.delta.configs.iter());
     }
 
     fn refuse(&mut self, reason: String) {
@@ -379,6 +337,7 @@ impl ControlPlane {
         if !self.shared.link.on_heard(now.monotonic) && !matches!(message, ToControlPlane::Hello(_)) {
             return;
         }
+        self.health.symptoms().on_message();
         let Some(message) = self.dead_letters.take_own(message, &self.shared.lend(now)) else { return };
         let Some(message) = self.tiering.take_own(message, now) else { return };
         match message {
@@ -404,7 +363,9 @@ impl ControlPlane {
                 }
             }
             ToControlPlane::ReplicaReports(reports) => self.broker.on_reports(&reports, now.monotonic),
-            ToControlPlane::Pong(_) | ToControlPlane::Usage(_) | ToControlPlane::Tier(_) => {}
+            ToControlPlane::Pong(_) => self.health.symptoms().on_pong(now.monotonic),
+            ToControlPlane::Vitals(vitals) => self.health.symptoms().on_vitals(*vitals, now.monotonic),
+            ToControlPlane::Usage(_) | ToControlPlane::Tier(_) => {}
             ToControlPlane::AutoCreateTopics { topics, principal, token_authenticated, client_host, client_id } => {
                 match Sender::parse(&principal, token_authenticated, &client_host, client_id) {
                     Ok(sender) => self.admin.create_topics(&topics, Some(sender), &self.shared.lend(now)),
@@ -463,6 +424,8 @@ impl ControlPlane {
         self.admin.on_link_lost(&mut self.shared.sockets);
         self.broker.on_link_lost(&mut self.shared.lend(now));
         self.coordination.on_link_lost();
+        self.intake.on_link_lost();
+        self.health.symptoms().on_link_lost();
         self.dead_letters.on_link_lost(&mut self.shared.lend(now));
         self.tiering.on_link_lost(now);
     }
@@ -473,25 +436,8 @@ impl ControlPlane {
         if let Some(reason) = missing_tiering(self.node, self.shared.metadata.image(), self.shared.settings.current()) {
             return self.refuse(reason);
         }
-        let (known, producer_ids) = (hello.assignments_offset, hello.producer_ids_in_hand);
-        self.shared.link.send(ToDataplane::Hello(ControlPlaneHello {
-            protocol_version: PROTOCOL_VERSION,
-            cluster_id: self.shared.metadata.cluster_id().to_owned(),
-            node_id: self.node,
-            incarnation,
-        }));
-        let (origin, image) = (self.shared.metadata.image_origin(), self.shared.metadata.image());
-        // A new run does not know which removals the last run had recorded, so it gets all that are still in memory.
-        let removed = self.shared.metadata.removed_since(known.unwrap_or(-1));
-        self.shared.link.send_images(image, removed, self.broker.life_cycle().strays_in_doubt(), self.node, &origin);
-        self.shared.settings.report_invalid(image, image.configs.keys());
-        tracing::debug!(
-            metadata_offset = image.provenance.offset,
-            "sent the data plane its partitions and the cluster's metadata"
-        );
-        if self.shared.metadata.has_other_nodes() {
-            self.shared.link.send(ToDataplane::SessionRenewed);
-        }
+        let producer_ids = hello.producer_ids_in_hand;
+        send_first_images(&mut self.shared, self.node, incarnation, self.broker.life_cycle());
         self.broker.allocate_producer_ids(ProducerIdUser::Dataplane, missing_producer_id_blocks(producer_ids));
         for request in self.shared.link.take_early_requests() {
             self.on_request(request, now);
@@ -502,18 +448,8 @@ impl ControlPlane {
 /// Requests of clients.
 impl ControlPlane {
     fn on_request(&mut self, forwarded: ForwardedRequest, now: Now) {
-        self.forwarded_requests += 1;
-        let request = match decode(&forwarded) {
-            Ok(decoded) => decoded,
-            Err(error) => {
-                tracing::warn!(
-                    error,
-                    client = forwarded.client_host,
-                    "a request cannot be decoded; closing the client's connection"
-                );
-                return self.reject(forwarded.id);
-            }
-        };
+        let verdict = self.health.verdict_on_offsets(now.monotonic);
+        let Some((forwarded, request)) = self.intake.admit(forwarded, verdict, &mut self.shared.link) else { return };
         let caller = request.caller;
         if Coordinators::serves(caller.api) {
             self.coordination.request(&forwarded, request, self.shared.metadata.rules().authorizer());
@@ -524,13 +460,8 @@ impl ControlPlane {
             client_telemetry::respond(receiver, &forwarded, &request, &mut self.shared.lend(now));
         } else {
             tracing::error!(api = %caller.api, "the data plane forwarded a request that the control plane does not serve; this is a bug in Pollux; closing the client's connection");
-            self.reject(caller.id);
+            self.intake.reject(caller.id, &mut self.shared.link);
         }
-    }
-
-    fn reject(&mut self, id: u64) {
-        self.malformed_requests += 1;
-        self.shared.link.close_client(id);
     }
 }
 
@@ -543,6 +474,7 @@ impl ControlPlane {
                 BrokerOutput::StoreRun(content) => self.disk.push(DiskWork::StoreRun(content)),
                 BrokerOutput::Serve { incarnation } => self.serve(incarnation, now),
                 BrokerOutput::ProducerIds { first, count } => self.coordination.on_producer_ids(first, count),
+                BrokerOutput::SessionRenewed => self.health.on_session_renewed(),
                 BrokerOutput::Fail(error) => self.fail(error),
                 BrokerOutput::Refuse(reason) => self.refuse(reason),
             }
@@ -582,5 +514,87 @@ impl ControlPlane {
             ShutdownStep::Exit(reason) => self.exit = Some(reason),
         }
         true
+    }
+}
+
+/// For probes, metrics and the supervisor.
+impl ControlPlane {
+    pub fn is_ready(&self) -> bool {
+        self.obstacle().is_none()
+    }
+
+    /// Why clients cannot be served, if so.
+    pub fn unready(&self, now: Now) -> Option<Unready> {
+        match self.obstacle()? {
+            Unready::Starting if self.shared.metadata.quorum().live_leader(now).is_none() => Some(Unready::NoLeader),
+            obstacle => Some(obstacle),
+        }
+    }
+
+    fn obstacle(&self) -> Option<Unready> {
+        let obstacle = || obstacle(&self.shared, self.is_broker.then_some(&self.broker), &self.health);
+        self.shutdown.has_begun().then_some(Unready::Stopping).or_else(obstacle)
+    }
+
+    /// Each replica of this node has been in sync since the start, unless its partition moves or has no leader.
+    pub fn has_caught_up(&self) -> bool {
+        self.catch_up.is_done()
+    }
+
+    pub fn is_dataplane_connected(&self) -> bool {
+        self.shared.link.is_connected()
+    }
+
+    /// The data plane needs a restart. If it is not connected, the caller has to rule out that it recovers its log.
+    pub fn is_dataplane_hung(&self) -> bool {
+        let is_replaced = is_fenced(&self.shared.metadata) && self.has_other_nodes();
+        self.is_broker && self.health.is_dataplane_hung(&self.shared.link, is_replaced)
+    }
+
+    pub fn status(&self, now: Now) -> ControlPlaneStatus {
+        ControlPlaneStatus {
+            broker: self.broker.life_cycle().phase(),
+            repairs: self.broker.repair_statistics(),
+            dead_letters: self.dead_letters.statistics(),
+            held_back_topics: self.balancing.held_back_topics(),
+            pending_responses: self.admin.held() + self.broker.held(),
+            forwarded_requests: self.intake.forwarded(),
+            malformed_requests: self.intake.malformed(),
+            ready: self.is_ready(),
+            has_caught_up: self.has_caught_up(),
+            health: self.health.status(&self.shared),
+            ..ControlPlaneStatus::read(&self.shared.metadata, &self.shared.link, now)
+        }
+    }
+
+    /// `None` without tiered storage. It visits every replica, so call it only for the metrics.
+    pub fn tier_status(&self, now: Now) -> Option<tier_manager::TierStatus> {
+        self.tiering.status(now)
+    }
+
+    pub fn topics(&self) -> &TopicsImage {
+        &self.shared.metadata.image().topics
+    }
+
+    /// `None` until a data plane is connected and may get messages.
+    pub fn data_cores(&self) -> Option<u16> {
+        self.shared.link.hello().filter(|_| self.shared.link.is_initialized()).map(|hello| hello.cores)
+    }
+
+    pub fn client_metrics(&self) -> TelemetrySnapshot {
+        self.telemetry.as_ref().map(TelemetryReceiver::snapshot).unwrap_or_default()
+    }
+
+    /// Visits every group, so call it only for the metrics.
+    pub fn group_statistics(&self) -> GroupStatistics {
+        self.coordination.coordinators().group_statistics()
+    }
+
+    pub fn is_measuring_lag(&self) -> bool {
+        self.coordination.coordinators().is_measuring_lag()
+    }
+
+    pub fn lag_report(&self, now: Monotonic) -> Option<Arc<LagReport>> {
+        self.coordination.coordinators().lag_report(now)
     }
 }

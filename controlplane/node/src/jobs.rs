@@ -2,7 +2,9 @@
 
 use crate::balancing::plan_job::{FinishedPlan, PlanJob};
 use crate::dead_letters::letter_job::{BuiltLetters, LetterJob};
+use crate::metadata::pipeline::snapshots::SnapshotJob;
 use coordinators::{CoordinatorJob, JobKind, JobResult};
+use quorum::SnapshotFile;
 
 /// The threads that run a job. No job should wait for one of another pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,6 +13,7 @@ pub enum JobPool {
     Patterns,
     DeadLetters,
     Balancing,
+    Snapshots,
 }
 
 /// A pure computation that owns its input.
@@ -19,6 +22,7 @@ pub enum ControlPlaneJob {
     Coordinator(CoordinatorJob),
     DeadLetters(Box<LetterJob>),
     Balancing(Box<PlanJob>),
+    Snapshot(Box<SnapshotJob>),
 }
 
 #[derive(Clone, Debug)]
@@ -26,6 +30,7 @@ pub enum ControlPlaneJobResult {
     Coordinator(JobResult),
     DeadLetters(BuiltLetters),
     Balancing(FinishedPlan),
+    Snapshot(SnapshotFile),
 }
 
 impl ControlPlaneJob {
@@ -37,6 +42,7 @@ impl ControlPlaneJob {
             },
             ControlPlaneJob::DeadLetters(_) => JobPool::DeadLetters,
             ControlPlaneJob::Balancing(_) => JobPool::Balancing,
+            ControlPlaneJob::Snapshot(_) => JobPool::Snapshots,
         }
     }
 
@@ -45,6 +51,7 @@ impl ControlPlaneJob {
             ControlPlaneJob::Coordinator(job) => ControlPlaneJobResult::Coordinator(job.run()),
             ControlPlaneJob::DeadLetters(job) => ControlPlaneJobResult::DeadLetters(job.run()),
             ControlPlaneJob::Balancing(job) => ControlPlaneJobResult::Balancing(job.run()),
+            ControlPlaneJob::Snapshot(job) => ControlPlaneJobResult::Snapshot(job.run()),
         }
     }
 }

@@ -1,10 +1,14 @@
 //! The state of the control plane for metrics and readiness.
 
+use crate::broker::Broker;
 use crate::broker::custody::RepairStatistics;
 use crate::broker::life_cycle::BrokerPhase;
 use crate::dataplane::link_end::{DataplaneLink, LinkOffsets};
 use crate::dead_letters::DeadLetterStatistics;
+use crate::health::readiness::Unready;
+use crate::health::{Health, HealthStatus};
 use crate::metadata::pipeline::MetadataPipeline;
+use crate::surroundings::SharedParts;
 use base::Now;
 use quorum::StateName;
 use std::time::Duration;
@@ -48,6 +52,9 @@ pub struct ControlPlaneStatus {
     pub malformed_requests: u64,
     /// Clients can be served.
     pub ready: bool,
+    /// The replicas of this node have all been in sync since its start.
+    pub has_caught_up: bool,
+    pub health: HealthStatus,
 }
 
 impl ControlPlaneStatus {
@@ -99,6 +106,34 @@ impl ControlPlaneStatus {
             answered_requests: link.responses(),
             malformed_requests: 0,
             ready: false,
+            has_caught_up: false,
+            health: HealthStatus::default(),
         }
     }
+}
+
+/// A node that is only a controller is ready when it knows the quorum's leader, and has the metadata.
+pub(crate) fn obstacle(shared: &SharedParts, broker: Option<&Broker>, health: &Health) -> Option<Unready> {
+    let metadata = &shared.metadata;
+    let link = &shared.link;
+    let obstacles: &[(bool, Unready)] = if let Some(broker) = broker {
+        &[
+            (!link.is_connected(), Unready::NoDataplane),
+            (!broker.life_cycle().is_unfenced() || !link.is_initialized(), Unready::Starting),
+            (is_fenced(metadata), Unready::Fenced),
+            (health.has_lost_session(), Unready::NoSession),
+            (!link.applied().includes(link.sent()), Unready::Applying),
+        ]
+    } else {
+        &[
+            (metadata.quorum().leader().is_none(), Unready::NoLeader),
+            (metadata.image().features.metadata_version.is_none(), Unready::Starting),
+        ]
+    };
+    let first = obstacles.iter().find_map(|(applies, obstacle)| applies.then_some(*obstacle));
+    health.stall().or(first)
+}
+
+pub(crate) fn is_fenced(metadata: &MetadataPipeline) -> bool {
+    metadata.image().cluster.broker(metadata.quorum().local().id).is_none_or(|own| own.fenced)
 }

@@ -1,23 +1,35 @@
 //! What the components of the control plane share.
 
 use crate::dataplane::link_end::DataplaneLink;
+use crate::health::diagnosis::Diagnosis;
 use crate::metadata::effective_settings::EffectiveSettings;
 use crate::metadata::pipeline::MetadataPipeline;
 use crate::network::sockets::Sockets;
-use base::Now;
+use base::{NodeId, Now};
 use settings::BrokerSettings;
 
 pub(crate) struct SharedParts {
     pub metadata: MetadataPipeline,
     pub link: DataplaneLink,
     pub sockets: Sockets,
+    pub diagnosis: Diagnosis,
     pub settings: EffectiveSettings,
 }
 
 impl SharedParts {
+    pub fn new(node: NodeId, metadata: MetadataPipeline, settings: &BrokerSettings) -> SharedParts {
+        SharedParts {
+            sockets: Sockets::new(metadata.cluster_id()),
+            metadata,
+            link: DataplaneLink::default(),
+            diagnosis: Diagnosis::default(),
+            settings: EffectiveSettings::new(node, settings.clone()),
+        }
+    }
+
     pub fn lend(&mut self, now: Now) -> Surroundings<'_> {
-        let SharedParts { metadata, link, sockets, settings } = self;
-        Surroundings { metadata, link, sockets, settings: settings.current(), now }
+        let SharedParts { metadata, link, sockets, diagnosis, settings } = self;
+        Surroundings { metadata, link, sockets, diagnosis, settings: settings.current(), now }
     }
 }
 
@@ -26,6 +38,7 @@ pub(crate) struct Surroundings<'a> {
     pub metadata: &'a mut MetadataPipeline,
     pub link: &'a mut DataplaneLink,
     pub sockets: &'a mut Sockets,
+    pub diagnosis: &'a mut Diagnosis,
     /// With the settings that are stored in the cluster.
     pub settings: &'a BrokerSettings,
     pub now: Now,

@@ -37,7 +37,7 @@ fn a_forwarded_response_waits_until_the_asked_broker_has_applied_the_change() {
 fn a_request_follows_the_controller_after_the_fetch_timeout() {
     for (setting, timeout) in [(STATIC_VOTERS, 2 * SECOND), ("controller.quorum.fetch.timeout.ms=400", SECOND * 2 / 5)]
     {
-        let mut cluster = Cluster::of_three(&[STATIC_VOTERS, setting]);
+        let mut cluster = Cluster::of_three(&[STATIC_VOTERS, setting, "fast_failover=false"]);
         cluster.pass(5 * SECOND);
         assert_eq!(cluster.node(1).status().quorum_epoch, 1, "an idle leader keeps its followers");
         cluster.cut_off.insert(1);

@@ -14,6 +14,7 @@ mod console;
 mod device;
 mod directories;
 mod doctor;
+mod hangs;
 mod host;
 mod log_output;
 mod manuals;

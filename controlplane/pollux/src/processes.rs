@@ -6,7 +6,6 @@ use crate::cluster::ignored_id;
 use crate::cluster::marks::{is_member, mark_as_member};
 use crate::cluster::membership::NewMember;
 use crate::cluster::namespace_id::NamespaceId;
-use crate::device;
 use crate::directories::{
     RunDirectory, controlplane_path, counters_path, create, inspection_path, link_path, metrics_path, random, run_path,
 };
@@ -18,7 +17,9 @@ use crate::standard_output::{print_event, print_result};
 use crate::start_error::{StartError, system};
 use crate::starter::end_with_parent_thread;
 use crate::tier_store::prepare_store;
+use crate::{device, hangs};
 use base::{NodeId, Uuid};
+use daemon::LoopReport;
 use settings::{GivenClusterId, NodeConfig};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -68,12 +69,16 @@ pub fn controlplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
     let environment = Environment::prepare(args, None)?;
     leave_data_cores(args)?;
     let _flush_on_exit = audit_log::start(&environment.config, "controlplane")?;
-    daemon::run_control_plane(environment.controlplane_options(args)?, || {
-        // Without a supervisor, the data plane may have claimed its CPUs after this process started.
-        if let Err(error) = leave_data_cores(args) {
-            tracing::warn!(%error, "cannot keep the control plane off the CPUs of the data cores, so it can slow them down");
+    daemon::run_control_plane(environment.controlplane_options(args)?, |report| {
+        if report == LoopReport::Ready {
+            // Without a supervisor, the data plane may have claimed its CPUs after this process started.
+            if let Err(error) = leave_data_cores(args) {
+                tracing::warn!(%error, "cannot keep the control plane off the CPUs of the data cores, so it can slow them down");
+            }
+            print_event(serde_json::json!({ "event": "ready" }));
+        } else if args.supervisor.is_some() {
+            hangs::tell_supervisor(report);
         }
-        print_event(serde_json::json!({ "event": "ready" }));
     })?;
     Ok(ExitCode::SUCCESS)
 }

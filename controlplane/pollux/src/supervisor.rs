@@ -5,6 +5,7 @@
 use crate::announcement::Announcement;
 use crate::cli::NodeArgs;
 use crate::directories::controlplane_path;
+use crate::hangs::{self, ControlPlaneWatch};
 use crate::own_executable::own_executable;
 use crate::security::hidden_arguments::add_arguments;
 use crate::start_error::{EXIT_CONFIG, EXIT_CORRUPTION, EXIT_DEVICE_LOST, EXIT_FAILURE, StartError, system};
@@ -61,8 +62,10 @@ struct Process {
     role: Role,
     child: Option<Child>,
     started: Instant,
-    /// The data plane has listened for clients since it last ended.
-    has_listened: bool,
+    /// When this run of the data plane began to listen for clients.
+    listens_since: Option<Instant>,
+    /// It was killed because it hung, and has not ended yet.
+    is_hung: bool,
     /// The pause before the next restart.
     pause: Duration,
     pause_max: Duration,
@@ -77,7 +80,8 @@ impl Process {
             role,
             child,
             started: now,
-            has_listened: false,
+            listens_since: None,
+            is_hung: false,
             pause: RESTART_PAUSE_FIRST,
             pause_max,
             restart_at: now,
@@ -90,9 +94,22 @@ impl Process {
 
     /// Resets the pause after a long run. Also resets it after a lost device, unless the process had only just started.
     fn on_end(&mut self, code: Option<u8>, ran: Duration) {
-        let ended_early = !std::mem::take(&mut self.has_listened) && ran < EARLY_END;
+        self.is_hung = false;
+        let ended_early = self.listens_since.take().is_none() && ran < EARLY_END;
         if ran >= RESTART_PAUSE_RESET || (code == Some(EXIT_DEVICE_LOST) && !ended_early) {
             self.pause = RESTART_PAUSE_FIRST;
+        }
+    }
+
+    fn pid(&self) -> Option<u32> {
+        self.child.as_ref()?.id()
+    }
+
+    /// The restart follows when the process has ended. A thread that hangs in the kernel can delay that.
+    fn kill_hung(&mut self) {
+        if let Some(child) = self.child.as_mut().filter(|_| !self.is_hung) {
+            tracing::error!(process = self.role.subcommand(), "a process of the node hangs; killing it for a restart");
+            self.is_hung = child.start_kill().is_ok();
         }
     }
 
@@ -109,8 +126,11 @@ fn restart_pause_max(config: &NodeConfig) -> Duration {
     if !cluster.has_peers && cluster.controller_listeners.is_empty() {
         return RESTART_PAUSE_MAX;
     }
-    let session = Duration::from_millis(config.broker.typed().broker_session_timeout_ms.try_into().unwrap_or(0));
-    (session / PAUSES_PER_SESSION).clamp(RESTART_PAUSE_FIRST, RESTART_PAUSE_MAX)
+    (session_timeout(config) / PAUSES_PER_SESSION).clamp(RESTART_PAUSE_FIRST, RESTART_PAUSE_MAX)
+}
+
+fn session_timeout(config: &NodeConfig) -> Duration {
+    Duration::from_millis(config.broker.typed().broker_session_timeout_ms.try_into().unwrap_or(0))
 }
 
 enum ProcessEvent {
@@ -169,6 +189,7 @@ pub struct Supervisor {
     /// The address for clients, once the data plane listens.
     address: Option<serde_json::Value>,
     controlplane_is_ready: bool,
+    watch: ControlPlaneWatch,
 }
 
 impl Supervisor {
@@ -195,6 +216,7 @@ impl Supervisor {
             inbox,
             address: None,
             controlplane_is_ready: false,
+            watch: ControlPlaneWatch::new(session_timeout(config)),
         })
     }
 
@@ -257,11 +279,19 @@ impl Supervisor {
         let mut controlplane = self.process(Role::ControlPlane)?;
         let mut tier = self.process(Role::Tier)?;
         let mut failure = None;
+        let mut looks = tokio::time::interval(hangs::LOOK_INTERVAL);
+        looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while failure.is_none() {
             let (process, event) = tokio::select! {
                 () = signals.received() => break,
                 Some(report) = self.inbox.recv() => {
-                    self.on_report(&report, &mut dataplane);
+                    self.on_report(&report, &mut dataplane, &controlplane);
+                    continue;
+                }
+                _ = looks.tick() => {
+                    if self.watch.look(controlplane.pid()) {
+                        controlplane.kill_hung();
+                    }
                     continue;
                 }
                 event = next_event(&mut dataplane), if self.has(Role::Dataplane) => (&mut dataplane, event),
@@ -284,11 +314,19 @@ impl Supervisor {
         Ok(failure.unwrap_or(ExitCode::SUCCESS))
     }
 
-    fn on_report(&mut self, Report { role, value }: &Report, dataplane: &mut Process) {
+    fn on_report(&mut self, Report { role, value }: &Report, dataplane: &mut Process, controlplane: &Process) {
+        if let Some(report) = value["event"].as_str().and_then(hangs::report_of) {
+            self.watch.on_sign_of_life(controlplane.pid());
+            // An ephemeral node would lose its records.
+            if hangs::is_dataplane_hung(report, dataplane.listens_since) && !self.args.ephemeral {
+                dataplane.kill_hung();
+            }
+            return;
+        }
         match (role, value["event"].as_str()) {
             (Role::Dataplane, Some("listening")) => {
                 self.address = Some(value["bootstrap"].clone());
-                dataplane.has_listened = true;
+                dataplane.listens_since = Some(Instant::now());
             }
             (Role::ControlPlane, Some("ready")) => self.controlplane_is_ready = true,
             (Role::Tier, Some("ready")) => {}
@@ -477,7 +515,7 @@ mod tests {
     fn the_pause_grows_while_each_start_loses_the_device() {
         let mut process = Process::new(Role::Dataplane, None, RESTART_PAUSE_MAX);
         let pauses = [true, true, false, false, false, true].map(|has_listened| {
-            process.has_listened |= has_listened;
+            process.listens_since = process.listens_since.or(has_listened.then(Instant::now));
             process.on_end(Some(EXIT_DEVICE_LOST), Duration::ZERO);
             let pause = process.pause_ms();
             process.schedule_restart();

@@ -21,6 +21,11 @@ pub enum QuorumEvent {
     Reply { id: RequestId, reply: Reply },
     /// A request of this replica will get no valid response, for example because the connection was lost.
     NoReply { id: RequestId },
+    /// The node has signs that this leader is gone, and repeats the event while they last. A voter asks for pre-votes
+    /// before its fetch timeout, and an observer asks the other voters for the next leader.
+    LeaderSuspected { leader: NodeId },
+    /// The disk hangs. A leader resigns, because it can append nothing.
+    Resign,
     /// The node is shutting down. A leader resigns. `Quorum::is_stopped` says when the process may end.
     Stop,
 }
@@ -57,7 +62,7 @@ pub enum Delivery {
     /// The next committed batch. Offsets have no gap.
     Committed(CommittedBatch),
     Leadership(Leadership),
-    /// The snapshot from `Quorum::write_snapshot` is durable.
+    /// The snapshot from `Quorum::finish_snapshot` is durable.
     SnapshotWritten {
         id: SnapshotId,
     },

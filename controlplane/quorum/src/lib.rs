@@ -48,7 +48,7 @@ pub use storage::format::{QuorumFormatOptions, format_directory};
 pub use storage::load::{LoadReport, QuorumLoadError, read_meta};
 pub use storage::memory_directory::MemoryDirectory;
 pub use storage::metadata_directory::MetadataDirectory;
-pub use storage::snapshot_file::snapshot_id;
+pub use storage::snapshot_file::{SnapshotFile, snapshot_id};
 pub use storage::space_reserve::{RESERVE_BYTES, RESERVE_FILE};
 pub use storage::state_files::{MetaProperties, StoredFileError};
 pub use storage::stored_records::{StoredRecords, is_stored_as_sole_voter, read_stored_records};

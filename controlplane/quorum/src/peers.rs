@@ -95,9 +95,12 @@ impl Peers {
         self.last_leader = Some((leader, endpoints));
     }
 
-    /// A server that may know the leader. Each `turn` gives the next one.
-    pub(crate) fn server(&self, turn: usize, voters: &VoterSet) -> Option<Destination> {
+    /// A server that may know the leader. Each `turn` gives the next one. The suspect is asked only if it is alone.
+    pub(crate) fn server(&self, turn: usize, voters: &VoterSet, suspect: Option<NodeId>) -> Option<Destination> {
         let mut servers = self.servers(voters);
+        if suspect.is_some() && servers.len() > 1 {
+            servers.retain(|server| server.node != suspect);
+        }
         if servers.is_empty() { None } else { Some(servers.swap_remove(turn % servers.len())) }
     }
 
@@ -148,7 +151,7 @@ mod tests {
     #[test]
     fn servers_take_turns_and_exclude_this_replica() {
         let (peers, voters) = peers();
-        let ports: Vec<u16> = (0..4).map(|turn| peers.server(turn, &voters).unwrap().endpoint.port).collect();
+        let ports: Vec<u16> = (0..4).map(|turn| peers.server(turn, &voters, None).unwrap().endpoint.port).collect();
         assert_eq!(ports, [2, 3, 7, 2]);
     }
 
@@ -165,7 +168,7 @@ mod tests {
             endpoints: Vec::new(),
         });
         for turn in 0..2 {
-            let to = peers.server(turn, &voters).unwrap();
+            let to = peers.server(turn, &voters, None).unwrap();
             peers.send(to, request.clone(), RequestPurpose::FindLeader, &mut cx);
         }
         assert_eq!(peers.finish(RequestId(1)), Some(RequestPurpose::FindLeader));

@@ -15,6 +15,7 @@ use crate::roles::role::StateName;
 use crate::snapshot_writer::{SnapshotError, SnapshotWriter};
 use crate::storage::disk::{DirectoryReader, Ticket};
 use crate::storage::load::{LoadReport, QuorumLoadError, load_directory};
+use crate::storage::snapshot_file::SnapshotFile;
 use crate::voters::changes::{VoterChange, VoterChangeError};
 use base::{LeaderEpoch, Monotonic, NodeId, Now, Offset, Random, WallMillis};
 use bytes::Bytes;
@@ -61,6 +62,8 @@ impl Quorum {
                 QuorumEvent::IncomingRequest { id, request } => self.participant.on_request(id, request, cx),
                 QuorumEvent::Reply { id, reply } => self.participant.on_reply(id, reply, cx),
                 QuorumEvent::NoReply { id } => self.participant.on_no_reply(id, cx),
+                QuorumEvent::LeaderSuspected { leader } => self.participant.on_leader_suspected(leader, cx),
+                QuorumEvent::Resign => self.participant.resign(cx),
                 QuorumEvent::Stop => self.participant.on_stop(cx),
             }
         }
@@ -129,18 +132,20 @@ impl Quorum {
         self.snapshots.is_due(&self.feed, now)
     }
 
-    /// Writes a snapshot of the metadata as it was after a committed batch. `id` is the result of `snapshot_id` for
-    /// that batch, and `last_time` is when the batch was appended. `parts` are the encoded metadata records. Each part
-    /// is taken when the one before is encoded into batches. `Delivery::SnapshotWritten` follows when the snapshot is
-    /// durable.
-    pub fn write_snapshot(
+    /// Begins a snapshot of the metadata as it was after a committed batch. `id` is the result of `snapshot_id` for
+    /// that batch, and `last_time` is when the batch was appended. The caller adds the records, on any thread.
+    pub fn begin_snapshot(
         &mut self,
         id: SnapshotId,
         last_time: WallMillis,
-        parts: impl IntoIterator<Item = Vec<Bytes>>,
         now: Now,
-    ) -> Result<(), SnapshotError> {
-        self.snapshots.write(id, last_time, parts, &mut Context { log: &mut self.log, out: &mut self.out, now })
+    ) -> Result<SnapshotFile, SnapshotError> {
+        self.snapshots.begin(id, last_time, &self.log, now)
+    }
+
+    /// Writes the file from `begin_snapshot`. `Delivery::SnapshotWritten` follows when it is durable.
+    pub fn finish_snapshot(&mut self, file: SnapshotFile) {
+        self.snapshots.finish(file, &mut self.out);
     }
 
     /// Whether the process may end after `QuorumEvent::Stop`. Everything appended is then on disk. A leader has told
@@ -179,6 +184,11 @@ impl Quorum {
 
     pub fn high_watermark(&self) -> Option<Offset> {
         self.log.high_watermark()
+    }
+
+    /// This replica leads, and the other voters have committed records that its own disk has not synced.
+    pub fn is_outrun(&self) -> bool {
+        self.state() == StateName::Leader && self.log.high_watermark() > Some(self.log.durable())
     }
 
     pub fn log_start(&self) -> Offset {

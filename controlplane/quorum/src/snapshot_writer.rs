@@ -8,12 +8,11 @@ use crate::context::Context;
 use crate::event::Delivery;
 use crate::ids::SnapshotId;
 use crate::log::SnapshotInfo;
-use crate::outbox::JobPurpose;
+use crate::outbox::{JobPurpose, Outbox};
 use crate::replicated_log::ReplicatedLog;
 use crate::storage::disk::{DiskLane, FileName, Step};
 use crate::storage::snapshot_file::SnapshotFile;
 use base::{Monotonic, Now, WallMillis};
-use bytes::Bytes;
 use std::time::Duration;
 
 /// How often snapshots are checked for their age.
@@ -33,7 +32,7 @@ pub enum SnapshotError {
 #[derive(Debug)]
 pub(crate) struct SnapshotWriter {
     policy: SnapshotPolicy,
-    /// The snapshot that the disk is writing.
+    /// The snapshot that is being encoded or written.
     writing: Option<(SnapshotId, SnapshotInfo)>,
     /// When the last snapshot was completed.
     last_at: Monotonic,
@@ -61,29 +60,32 @@ impl SnapshotWriter {
         self.writing.is_none() && bytes > 0 && (bytes >= self.policy.bytes_between || is_old)
     }
 
-    /// See `Quorum::write_snapshot`.
-    pub(crate) fn write(
+    /// See `Quorum::begin_snapshot`.
+    pub(crate) fn begin(
         &mut self,
         id: SnapshotId,
         last_time: WallMillis,
-        parts: impl IntoIterator<Item = Vec<Bytes>>,
-        cx: &mut Context,
-    ) -> Result<(), SnapshotError> {
+        log: &ReplicatedLog,
+        now: Now,
+    ) -> Result<SnapshotFile, SnapshotError> {
         if self.writing.is_some() {
             return Err(SnapshotError::Busy);
         }
-        if cx.log.stored().latest_snapshot().is_some_and(|latest| latest >= id) {
+        if log.stored().latest_snapshot().is_some_and(|latest| latest >= id) {
             return Err(SnapshotError::Superseded(id));
         }
-        if !cx.log.may_be_committed(id) {
+        if !log.may_be_committed(id) {
             return Err(SnapshotError::NotCommitted(id));
         }
-        let mut file = SnapshotFile::new(id, last_time, cx.log.voter_history().before(id.offset), cx.now.wall);
-        parts.into_iter().for_each(|records| file.append(&records));
+        self.writing = Some((id, SnapshotInfo { size: 0, last_time }));
+        Ok(SnapshotFile::new(id, last_time, log.voter_history().before(id.offset), now.wall))
+    }
+
+    pub(crate) fn finish(&mut self, file: SnapshotFile, out: &mut Outbox) {
+        let (id, info) = self.writing.as_mut().expect("a snapshot was begun");
         let (steps, size) = file.finish();
-        self.writing = Some((id, SnapshotInfo { size, last_time }));
-        cx.out.run(DiskLane::Snapshots, steps, JobPurpose::SnapshotWritten(id));
-        Ok(())
+        info.size = size;
+        out.run(DiskLane::Snapshots, steps, JobPurpose::SnapshotWritten(*id));
     }
 
     /// The snapshot is durable.

@@ -128,7 +128,9 @@ impl Node {
     fn snapshot(&mut self, now: Now) {
         let (id, time) = self.model.last.unwrap();
         let records = self.model.records.clone();
-        self.quorum.write_snapshot(id, time, [records], now).unwrap();
+        let mut file = self.quorum.begin_snapshot(id, time, now).unwrap();
+        file.append(&records);
+        self.quorum.finish_snapshot(file);
         let out = self.quorum.poll(now);
         self.settle(out, now);
         assert_eq!(self.model.snapshots_written.last(), Some(&id));

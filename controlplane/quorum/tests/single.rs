@@ -149,14 +149,15 @@ fn a_snapshot_ends_at_a_committed_batch() {
     let (id, time) = replica.model.last.unwrap();
     let mut inside = id;
     inside.offset = Offset(id.offset.0 - 1);
-    assert_eq!(replica.quorum.write_snapshot(inside, time, [], at(2)), Err(SnapshotError::NotCommitted(inside)));
+    assert_eq!(replica.quorum.begin_snapshot(inside, time, at(2)).map(drop), Err(SnapshotError::NotCommitted(inside)));
     let mut beyond = id;
     beyond.offset = id.offset.plus(1);
-    assert_eq!(replica.quorum.write_snapshot(beyond, time, [], at(2)), Err(SnapshotError::NotCommitted(beyond)));
-    replica.quorum.write_snapshot(id, time, [], at(2)).unwrap();
+    assert_eq!(replica.quorum.begin_snapshot(beyond, time, at(2)).map(drop), Err(SnapshotError::NotCommitted(beyond)));
+    let file = replica.quorum.begin_snapshot(id, time, at(2)).unwrap();
+    replica.quorum.finish_snapshot(file);
     replica.poll(at(2));
     replica.settle(at(2));
-    assert_eq!(replica.quorum.write_snapshot(id, time, [], at(3)), Err(SnapshotError::Superseded(id)));
+    assert_eq!(replica.quorum.begin_snapshot(id, time, at(3)).map(drop), Err(SnapshotError::Superseded(id)));
 }
 
 #[test]

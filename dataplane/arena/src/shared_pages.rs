@@ -14,6 +14,7 @@ use std::sync::atomic::AtomicU64;
 /// The file system in memory, and the beginning of the names of Pollux's files there.
 const MEMORY: &str = "/dev/shm";
 const PREFIX: &str = "pollux-pages-";
+const BACK_LINK_EXTENSION: &str = "path";
 /// One process has at most this many files there.
 const IN_MEMORY_MAX: u32 = 1000;
 
@@ -28,16 +29,29 @@ fn replace(path: &Path) -> io::Result<File> {
     }
 }
 
-/// Deletes the files in memory whose processes have ended.
+/// Beside a file in memory lies a link to the path that leads to it.
+fn back_link(place: &Path) -> PathBuf {
+    place.with_extension(BACK_LINK_EXTENSION)
+}
+
+fn remove_from_memory(place: &Path) {
+    let _ = std::fs::remove_file(back_link(place));
+    let _ = std::fs::remove_file(place);
+}
+
+/// Deletes the files in memory whose processes have ended, and to which no path leads any more.
 fn remove_orphans(memory: &Path) -> io::Result<()> {
     for entry in std::fs::read_dir(memory)?.flatten() {
-        if !entry.file_name().as_encoded_bytes().starts_with(PREFIX.as_bytes()) {
+        let place = entry.path();
+        if !entry.file_name().as_encoded_bytes().starts_with(PREFIX.as_bytes()) || place.extension().is_some() {
             continue;
         }
         // This process cannot open files of other users, and leaves them.
-        let Ok(file) = File::options().read(true).write(true).open(entry.path()) else { continue };
-        if rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive).is_ok() {
-            let _ = std::fs::remove_file(entry.path());
+        let Ok(file) = File::options().read(true).write(true).open(&place) else { continue };
+        let has_path =
+            || std::fs::read_link(back_link(&place)).and_then(std::fs::read_link).is_ok_and(|target| target == place);
+        if rustix::fs::flock(&file, FlockOperation::NonBlockingLockExclusive).is_ok() && !has_path() {
+            remove_from_memory(&place);
         }
     }
     Ok(())
@@ -77,7 +91,7 @@ struct InMemory {
 
 impl Drop for InMemory {
     fn drop(&mut self) {
-        let _ = std::fs::remove_file(&self.place);
+        remove_from_memory(&self.place);
     }
 }
 
@@ -97,11 +111,18 @@ impl SharedPages {
         {
             return Ok(pages);
         }
-        // If there is no file system in memory, the file goes to its path after all.
+        SharedPages::create_in_memory(path, bytes)
+    }
+
+    /// As `create`, but the path always becomes a link to a file in memory. So a write to a page never waits for the file
+    /// system of the path, for example while that is frozen.
+    pub fn create_in_memory(path: &Path, bytes: usize) -> io::Result<SharedPages> {
+        replace(path)?;
+        // If the file system in memory is missing or full, the file goes to its path after all.
         SharedPages::in_memory(Path::new(MEMORY), path, bytes).or_else(|_| SharedPages::sized(&replace(path)?, bytes))
     }
 
-    /// The file of a killed process stays until the next one is created, so that its last counts can be read.
+    /// The file of a killed process stays until its path is replaced or removed, so that others can read it.
     fn in_memory(memory: &Path, path: &Path, bytes: usize) -> io::Result<SharedPages> {
         remove_orphans(memory)?;
         for number in 0..IN_MEMORY_MAX {
@@ -118,6 +139,8 @@ impl SharedPages {
             let pages = SharedPages::sized(&file, bytes).and_then(|pages| {
                 std::fs::remove_file(path)?;
                 std::os::unix::fs::symlink(&place, path)?;
+                // Without the link, the file is only deleted sooner after a crash.
+                let _ = std::os::unix::fs::symlink(std::path::absolute(path)?, back_link(&place));
                 Ok(pages)
             });
             if pages.is_err() {
@@ -239,6 +262,10 @@ mod tests {
         // A killed process leaves a file without a lock.
         std::fs::write(&place, [0; BLOCK_SIZE]).unwrap();
         assert!(SharedPages::open(&path).is_ok(), "the last counts of a killed process can be read");
+        std::os::unix::fs::symlink(&path, back_link(&place)).unwrap();
+        remove_orphans(&memory).unwrap();
+        assert!(place.exists(), "the next process of its node has not read it yet");
+        std::fs::remove_file(&path).unwrap();
         remove_orphans(&memory).unwrap();
         assert!(!place.exists());
         SharedPages::create(&path, 1).unwrap();

@@ -9,6 +9,7 @@
 mod collections;
 pub mod crc32c;
 mod files;
+pub mod health;
 pub mod ip_network;
 mod kafka;
 pub mod limits;

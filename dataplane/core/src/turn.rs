@@ -368,6 +368,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
             }
             CoreMessage::Clients(message) => self.clients.on_message(core, message),
             CoreMessage::Storage(message) => self.storage.on_message(core, message),
+            CoreMessage::Examine => self.storage.examine(core),
             CoreMessage::ReadUsage(from) => report_usage(core, &mut self.storage, &mut self.clients, from),
             CoreMessage::Node(message) => self.services.as_mut().expect(TO_CORE_0).on_message(core, message),
         }

@@ -1,5 +1,6 @@
 //! What cores tell each other about the followers of partitions that this node leads (dataplane/REPLICATION.md).
 
+use base::health::FailoverState;
 use base::{BrokerEpoch, CoreId, LeaderEpoch, Monotonic, NodeId, Offset, PartitionEpoch, PartitionId};
 use std::sync::Arc;
 use std::time::Duration;
@@ -99,4 +100,5 @@ pub enum ClusterNews {
     /// The controller has accepted a heartbeat. A node without a cluster never gets this.
     SessionRenewed,
     IsrDecisions(Vec<IsrDecision>),
+    Failover(Arc<FailoverState>),
 }

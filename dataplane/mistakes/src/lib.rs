@@ -54,6 +54,8 @@ pub enum Mistake {
     LastCopyEmptied,
     /// The leader of the quorum changes the voters while an earlier change may be uncommitted.
     OverlappingVoterChanges,
+    /// A handover counts all replicas on healthy brokers as successors, also those outside the ISR.
+    HandoverToLaggingReplica,
 }
 
 #[cfg(feature = "possible")]

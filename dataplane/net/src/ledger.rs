@@ -47,7 +47,7 @@ impl Ledger {
     pub(crate) fn open(path: &Path) -> io::Result<(Ledger, Leftovers)> {
         let earlier = SharedPages::open(path);
         let connections = earlier.iter().flat_map(|pages| pages.words().as_chunks().0).filter_map(decode).collect();
-        let pages = SharedPages::create(path, CONNECTIONS_MAX * WORDS * size_of::<u64>())?;
+        let pages = SharedPages::create_in_memory(path, CONNECTIONS_MAX * WORDS * size_of::<u64>())?;
         Ok((Ledger { pages }, Leftovers { connections, ..Leftovers::default() }))
     }
 

@@ -109,6 +109,7 @@ pub struct LeaderMetrics {
     pub waiting_batches: u64,
     /// Totals of the ISR changes that the core has asked for.
     pub shrinks: u64,
+    pub early_shrinks: u64,
     pub expansions: u64,
     pub failed_updates: u64,
 }

@@ -572,3 +572,22 @@ enum Begun {
     /// Only the control plane can answer the request.
     ForControlPlane,
 }
+
+/// An older request probably waits for the hung core. By default, a Fetch waits 500 ms for records.
+const PENDING_TIME_MAX: Duration = Duration::from_millis(700);
+
+/// After a hung node has handed its partitions over.
+impl Sessions {
+    /// Ends the connections whose requests cannot begin, or wait for a hung core. Their clients look for the new leaders.
+    pub fn dismiss_waiting<S: Streams>(&mut self, turn: &mut Turn<'_, S>, has_hung_core: bool) {
+        let mut streams =
+            if self.admission.is_gate_open() { Vec::new() } else { self.connections.with_waiting_request() };
+        if has_hung_core {
+            let overdue =
+                self.pending.beginnings().filter(|(_, began)| turn.now.monotonic.since(*began) > PENDING_TIME_MAX);
+            streams.extend(overdue.map(|(stream, _)| stream));
+        }
+        let context = &mut Context::new(turn, &self.node, &mut self.effects);
+        streams.into_iter().for_each(|stream| self.connections.end(context, stream, EndReason::SteppedBack));
+    }
+}

@@ -7,6 +7,7 @@ use crate::consistency::{connections_per_ip, ensure_consistent};
 use crate::kind::{Mutability, Scope};
 use crate::node::cluster::ClusterSettings;
 use crate::node::internal_replicas::UnsetReplicas;
+use crate::node::options::NodeOptions;
 use crate::security::authorizer::AuthorizerSettings;
 use crate::security::dynamic::{ensure_permitted, provided_passwords};
 use crate::security::java_options::JavaOptions;
@@ -36,6 +37,8 @@ struct Static {
     providers: ConfigProviders,
     java: JavaOptions,
     client_telemetry: bool,
+    /// `None` means `auto`.
+    fast_failover: Option<bool>,
     unset_replicas: UnsetReplicas,
 }
 
@@ -80,10 +83,18 @@ impl BrokerSettings {
         &self,
         providers: ConfigProviders,
         java: JavaOptions,
-        client_telemetry: bool,
+        node: &NodeOptions,
         unset_replicas: UnsetReplicas,
     ) -> BrokerSettings {
-        let file = Arc::new(Static { texts: self.file().clone(), providers, java, client_telemetry, unset_replicas });
+        let NodeOptions { client_telemetry, fast_failover, .. } = *node;
+        let file = Arc::new(Static {
+            texts: self.file().clone(),
+            providers,
+            java,
+            client_telemetry,
+            fast_failover,
+            unset_replicas,
+        });
         BrokerSettings::build(file, SettingTexts::new(), SettingTexts::new(), Capped::No).expect("the file was checked")
     }
 
@@ -227,6 +238,15 @@ impl BrokerSettings {
     /// Pollux's setting `client_telemetry`. It stands in for a receiver plugin in Kafka's `metric.reporters`.
     pub fn receives_telemetry(&self) -> bool {
         self.inner.file.client_telemetry
+    }
+
+    /// Whether the node takes early steps (`fast_failover`). With `auto`, a timeout above Kafka's default switches them off.
+    pub fn has_fast_failover(&self) -> bool {
+        let values = self.typed();
+        let has_longer_timeout = values.broker_session_timeout_ms > 9_000
+            || values.controller_quorum_fetch_timeout_ms > 2_000
+            || values.replica_lag_time_max_ms > 30_000;
+        self.inner.file.fast_failover.unwrap_or(!has_longer_timeout)
     }
 
     pub(crate) fn by_name(&self) -> ValuesByName<'_> {

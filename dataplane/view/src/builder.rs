@@ -145,8 +145,7 @@ fn apply_change(view: &mut View, change: ViewChange) -> Result<(), MetadataError
 
 fn put_topic(view: &mut View, topic: ViewTopic) {
     let name: Arc<str> = Arc::from(topic.name);
-    let mut partitions = topic.partitions;
-    partitions.sort_by_key(|partition| partition.index);
+
     // If a topic was deleted and created again, the old id must not find the new topic.
     if let Some(old) = view.topics.get(&*name)
         && old.id != topic.id
@@ -156,21 +155,14 @@ fn put_topic(view: &mut View, topic: ViewTopic) {
         Arc::make_mut(&mut view.deleted).add(old, Arc::clone(&name));
     }
     view.names.insert(topic.id, Arc::clone(&name));
-    let topic = Topic { id: topic.id, name: Arc::clone(&name), partitions: Arc::new(partitions) };
+    let topic = Topic { id: topic.id, name: Arc::clone(&name), partitions: topic.partitions.into() };
     view.topics.insert(name, Arc::new(topic));
 }
 
-/// A large topic comes in many changes. Only the first one of a view copies the topic's partitions.
 fn put_partitions(view: &mut View, id: TopicId, changed: Vec<ViewPartition>) -> Result<(), MetadataError> {
     let topic = view.names.get(&id).and_then(|name| view.topics.get_mut(name));
     let topic = Arc::make_mut(topic.ok_or(MetadataError::UnknownTopic(id))?);
-    let partitions = Arc::make_mut(&mut topic.partitions);
-    for partition in changed {
-        match partitions.binary_search_by_key(&partition.index, |known| known.index) {
-            Ok(at) => partitions[at] = partition,
-            Err(at) => partitions.insert(at, partition),
-        }
-    }
+    changed.into_iter().for_each(|partition| topic.partitions.put(partition));
     Ok(())
 }
 
@@ -232,16 +224,18 @@ mod tests {
     }
 
     #[test]
-    fn the_changes_of_one_delta_copy_a_topic_once() {
+    fn a_delta_copies_only_the_neighbours_of_its_partitions() {
         let mut builder = ViewBuilder::new("c".into(), View::default());
-        builder.apply(part(1, true, true, vec![topic(1, "a", 100)])).unwrap();
-        let mut place_after_change = |index| {
-            let change = ViewChange::Partitions { topic: TopicId(Uuid(1)), partitions: vec![partition(index, 7)] };
-            builder.apply(part(2, false, false, vec![change])).unwrap();
-            let (pending, _) = builder.pending.as_ref().expect("the last part has not come");
-            pending.topic("a").unwrap().partitions.as_ptr()
-        };
-        assert_eq!(place_after_change(0), place_after_change(1));
+        let first = builder.apply(part(1, true, true, vec![topic(1, "a", 256)])).unwrap().unwrap();
+        let partitions = [200, 900, 300].map(|index| partition(index, 7)).to_vec();
+        let change = ViewChange::Partitions { topic: TopicId(Uuid(1)), partitions };
+        let second = builder.apply(part(2, false, true, vec![change])).unwrap().unwrap();
+        let [before, after] = [&first, &second].map(|view| view.topic("a").unwrap());
+        assert!(std::ptr::eq(&before.partitions[0], &after.partitions[0]));
+        assert!(after.partitions.iter().map(|found| found.index.0).eq((0..256).chain([300, 900])));
+        let epochs = [-1, 199, 200, 256, 300, 900]
+            .map(|index| after.partition(PartitionIndex(index)).map(|found| found.leader_epoch.0));
+        assert_eq!(epochs, [None, Some(0), Some(7), None, Some(7), Some(7)]);
     }
 
     #[test]

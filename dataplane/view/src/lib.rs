@@ -8,6 +8,7 @@
 
 mod builder;
 mod deleted_topics;
+mod partition_list;
 mod save_schedule;
 mod saved;
 mod security;

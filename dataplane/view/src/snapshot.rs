@@ -1,6 +1,7 @@
 //! A view of the cluster.
 
 use crate::deleted_topics::DeletedTopics;
+use crate::partition_list::PartitionList;
 use crate::security::Security;
 use access::{Acls, Quotas, SharedMap};
 use base::{CoreId, IdHasher, NodeId, PartitionId, PartitionIndex, TopicId};
@@ -13,17 +14,12 @@ use std::sync::Arc;
 pub struct Topic {
     pub id: TopicId,
     pub name: Arc<str>,
-    pub partitions: Arc<Vec<ViewPartition>>,
+    pub partitions: PartitionList,
 }
 
 impl Topic {
     pub fn partition(&self, index: PartitionIndex) -> Option<&ViewPartition> {
-        // Unless the indexes have gaps, each is the position of its partition.
-        if let Some(partition) = self.partitions.get(index.0 as usize).filter(|partition| partition.index == index) {
-            return Some(partition);
-        }
-        let at = self.partitions.binary_search_by_key(&index, |partition| partition.index).ok()?;
-        Some(&self.partitions[at])
+        self.partitions.find(index)
     }
 
     /// Whether this is one of Kafka's own topics.
@@ -151,7 +147,7 @@ impl View {
         let mut changes = Vec::with_capacity(self.topics.len() + self.brokers.len() + 8);
         changes.extend(self.brokers.values().map(|broker| ViewChange::Broker((**broker).clone())));
         changes.extend(self.topics().map(|topic| {
-            let partitions = Vec::clone(&topic.partitions);
+            let partitions = topic.partitions.iter().cloned().collect();
             ViewChange::Topic(ViewTopic { id: topic.id, name: topic.name.to_string(), partitions })
         }));
         changes.extend(self.configs.iter().map(|(resource, entries)| {

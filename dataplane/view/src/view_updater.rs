@@ -98,6 +98,12 @@ impl ViewUpdater {
         &self.published
     }
 
+    /// Whether the view may yet get changes up to this metadata offset from the updates that were pushed.
+    pub fn is_behind(&self, metadata_offset: i64) -> bool {
+        let is_busy = self.views.is_none() || !self.waiting.is_empty();
+        is_busy && self.published.metadata_offset() < Some(metadata_offset)
+    }
+
     pub fn push(&mut self, update: ViewUpdate) {
         self.waiting.push_back(update);
     }

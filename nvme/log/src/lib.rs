@@ -69,3 +69,4 @@ pub use store::Store;
 pub use store::reindexing::reindex_extent;
 pub use store::repairing::LogRepairs;
 pub use store::tiered::bound_active_segment;
+pub use store::vitals::{WatchedWrites, WriteWatch, take_was_full};

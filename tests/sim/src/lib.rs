@@ -27,7 +27,6 @@ pub use driver::{
     Campaign, ClusterOutcome, MISTAKES, MistakeSearch, Preset, play_seeds, run_cluster_seed, without_panic,
 };
 pub use feature::Feature;
-pub use multi_node::cluster_parts;
 pub use port_network::PortEvents;
 pub use single_node::fault_kinds::{FaultCounts, SimFault};
 pub use single_node::recorded::{RecordedCheck, RecordedSimulation, record};
@@ -36,3 +35,16 @@ pub use single_node::simulator::SimOutcome;
 pub use single_node::stats::Stats;
 pub use single_node::{FAULTS_MIN, TIME_MIN, run_plain, run_seed};
 pub use trace::Trace;
+
+/// For tests that script a cluster. As unit tests, they would have the whole node compiled a second time.
+pub mod cluster_parts {
+    pub use crate::conditions::ballast::{Ballast, BallastPlan};
+    pub use crate::conditions::operator::administer;
+    pub use crate::conditions::requests::{append, creation};
+    pub use crate::multi_node::ClusterScenario;
+    pub use crate::multi_node::fabric::{BROKER_PORT, Cut, Host};
+    pub use crate::multi_node::probe::{Call, Outcome, Probe, Sight, Steered};
+    pub use crate::multi_node::true_wall;
+    pub use crate::multi_node::{Fault, Faults};
+    pub use crate::multi_node::{World, index_of};
+}

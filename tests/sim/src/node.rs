@@ -131,7 +131,7 @@ impl NodeOptions {
 enum State<D: Disk> {
     Down,
     Opening { opening: Box<Opening>, queue: D::Queue, plan: Plan, turns: u64 },
-    Running { cores: Vec<NodeCore<D>>, readings: Vec<CoreReadings> },
+    Running { cores: Vec<NodeCore<D>>, readings: Vec<CoreReadings>, counters: Vec<CoreCounters> },
 }
 
 pub struct Node<D: Disk = SimDisk> {
@@ -143,6 +143,8 @@ pub struct Node<D: Disk = SimDisk> {
     state: State<D>,
     /// The counters of the processes that have ended.
     past_readings: Vec<CoreReadings>,
+    /// The last core gets no turn before this time.
+    core_hangs_until: Option<Monotonic>,
 }
 
 /// The result of a turn.
@@ -159,7 +161,7 @@ pub enum TurnResult {
 
 impl<D: Disk> Node<D> {
     pub fn new(disk: D, network: SimNetwork, port: Option<PortNetwork>, options: NodeOptions) -> Node<D> {
-        Node { disk, network, port, options, state: State::Down, past_readings: Vec::new() }
+        Node { disk, network, port, options, state: State::Down, past_readings: Vec::new(), core_hangs_until: None }
     }
 
     pub fn is_down(&self) -> bool {
@@ -203,7 +205,24 @@ impl<D: Disk> Node<D> {
         if let State::Running { readings, .. } = std::mem::replace(&mut self.state, State::Down) {
             self.past_readings.extend(readings);
         }
+        self.core_hangs_until = None;
         self.network.kill_nodes();
+    }
+
+    pub fn hang_last_core(&mut self, until: Monotonic) {
+        self.core_hangs_until = self.core_hangs_until.max(Some(until));
+    }
+
+    /// The number of cores that get turns.
+    fn live_cores(&self, now: Now) -> usize {
+        usize::from(self.options.open.cores) - usize::from(self.core_hangs_until > Some(now.monotonic))
+    }
+
+    /// Stands in for the monitor of a network port.
+    pub fn report_link(&self, is_down: bool) {
+        if let State::Running { counters, .. } = &self.state {
+            counters[0].set(Counter::PortLinksDown, is_down.into());
+        }
     }
 
     /// The sum of a counter over all cores and all runs.
@@ -225,8 +244,9 @@ impl<D: Disk> Node<D> {
 
     /// Returns whether some core has work now.
     pub fn has_arrivals(&mut self, now: Now) -> bool {
+        let live = self.live_cores(now);
         let State::Running { cores, .. } = &mut self.state else { return false };
-        cores.iter_mut().any(|core| core.has_arrivals(now))
+        cores.iter_mut().take(live).any(|core| core.has_arrivals(now))
     }
 
     /// Returns whether the namespace has stopped on some core.
@@ -238,10 +258,13 @@ impl<D: Disk> Node<D> {
     /// Returns whether the process would end now, because its namespace has stopped on every core and all requests
     /// were answered.
     pub fn has_failed(&self, now: Now) -> bool {
-        let State::Running { cores, readings } = &self.state else { return false };
+        let State::Running { cores, readings, .. } = &self.state else { return false };
         let failed = cores.iter().any(|core| core.failure(now).is_some());
         let stopped = readings.iter().all(|core| core.get(Counter::NamespaceStopped) == 1);
-        assert!(!failed || stopped, "a core goes on though its namespace has stopped elsewhere");
+        assert!(
+            !failed || stopped || self.core_hangs_until.is_some(),
+            "a core goes on though its namespace has stopped elsewhere"
+        );
         failed
     }
 
@@ -250,20 +273,23 @@ impl<D: Disk> Node<D> {
         match &self.state {
             State::Down => None,
             State::Opening { .. } => self.disk.next_event().or(Some(now.monotonic + OPENING_TURN_TIME)),
-            State::Running { cores, .. } => cores.iter().filter_map(|core| core.next_deadline(now)).min(),
+            State::Running { cores, .. } => {
+                let deadlines = cores.iter().take(self.live_cores(now)).filter_map(|core| core.next_deadline(now));
+                deadlines.chain(self.core_hangs_until.filter(|until| *until > now.monotonic)).min()
+            }
         }
     }
 
     /// Gives some of the cores a turn, in any order.
     pub fn turn(&mut self, now: Now, random: &mut Random) -> TurnResult {
+        let count = self.live_cores(now);
         match &mut self.state {
             State::Down => TurnResult::Went(0),
             State::Opening { .. } => self.turn_opening(now, random),
             State::Running { cores, .. } => {
                 TURN_END.set(now.monotonic + TURN_COST);
                 let mut work = 0;
-                let count = cores.len();
-                let first = random.below(count as u64) as usize;
+                let first = random.below(cores.len() as u64) as usize;
                 for index in 0..count {
                     let core = &mut cores[(first + index) % count];
                     // A core sleeps until it has work, and may miss its turn.
@@ -309,6 +335,7 @@ impl<D: Disk> Node<D> {
         let count = self.options.open.cores;
         let sleepers: Vec<Arc<Sleeper>> = (0..count).map(|_| Arc::new(Sleeper::new(|| {}))).collect();
         let words = heap_words(usize::from(count));
+        let counters: Vec<_> = (0..count).map(|id| CoreCounters::new(Arc::clone(&words), CoreId(id))).collect();
         let facts = Arc::new(NodeFacts {
             node: self.options.identity.id,
             cluster_id: CLUSTER.into(),
@@ -376,11 +403,11 @@ impl<D: Disk> Node<D> {
                 mesh,
                 services,
                 tier_socket: self.options.broker.typed().remote_log_storage_system_enable.then(|| TIER_SOCKET.into()),
-                counters: CoreCounters::new(Arc::clone(&words), id),
+                counters: counters[usize::from(id.0)].clone(),
                 clocks: self.options.has_timed_turns.then_some(TURN_CLOCKS),
             }));
         }
-        State::Running { cores, readings: readings(&words) }
+        State::Running { cores, readings: readings(&words), counters }
     }
 
     fn start_services(

@@ -102,7 +102,8 @@ fn a_hundred_thousand_waiting_requests_are_answered_with_bounded_memory() -> Che
     const HEAP_PER_REQUEST_MAX: usize = 2048;
     const WAY: Duration = Duration::from_millis(10);
     const STALL: Duration = Duration::from_millis(1300);
-    let mut scenario = ClusterScenario::plain();
+    // The leader must go on waiting for its follower.
+    let mut scenario = ClusterScenario { settings: vec!["fast_failover=false".to_owned()], ..ClusterScenario::plain() };
     scenario.weather.delay = WAY;
     let mut world = idle_cluster(&scenario)?;
     let id = world.observer.metadata().find(LOG.topic.name(), PartitionIndex(LOG.index)).unwrap();

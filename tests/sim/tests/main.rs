@@ -1,6 +1,7 @@
 //! The tests of `tests/sim`, in one executable, because linking each takes longer than running it.
 
 mod acknowledgements;
+mod ill_node;
 mod listed;
 mod presets;
 mod recording;

@@ -136,7 +136,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("quorum", &["base", "batch", "mistakes", "wire"]),
     // `image` builds assignments and views, which are messages of `link`.
     ("image", &["base", "access", "wire", "settings", "link"]),
-    ("controller", &["base", "access", "sasl", "batch", "wire", "image", "settings", "settings-status", "tier-link"]),
+    (
+        "controller",
+        &["base", "mistakes", "access", "sasl", "batch", "wire", "image", "settings", "settings-status", "tier-link"],
+    ),
     ("telemetry", &["base", "batch", "checksum", "settings", "wire"]),
     ("assignors", &["base", "wire"]),
     ("balancer", &["base", "wire"]),

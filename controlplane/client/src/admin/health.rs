@@ -6,6 +6,7 @@ use crate::admin::nodes::survey;
 use crate::cluster::Cluster;
 use crate::cluster::metadata::PartitionMetadata;
 use crate::error::{ErrorKind, Result};
+use base::health::IllNode;
 use serde::Serialize;
 
 /// A problem names so many of its partitions.
@@ -28,6 +29,15 @@ pub struct Health {
     pub partition_count: usize,
     pub offline_partitions: usize,
     pub under_replicated_partitions: usize,
+    pub ill_nodes: Vec<NamedIllness>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct NamedIllness {
+    pub id: i32,
+    pub cause: &'static str,
+    /// The cause is gone, and the node returns soon.
+    pub recovering: bool,
 }
 
 /// Fails only if no broker answers.
@@ -47,6 +57,7 @@ impl Health {
             ..Health::default()
         };
         health.check_nodes(survey);
+        health.check_illnesses(survey);
         health.check_broker_count(survey);
         health.check_storage(survey);
         health.check_quorum(survey);
@@ -68,6 +79,19 @@ impl Health {
                 (_, Some(Err(error))) => self.problems.push(format!("node {id} is unreachable: {error}")),
                 _ => self.problems.push(format!("node {id} is down; start it, or look at its log")),
             }
+        }
+    }
+
+    fn check_illnesses(&mut self, survey: &Survey) {
+        for IllNode { node, illness, is_recovering } in
+            survey.quorum.iter().flat_map(|quorum| quorum.ill_nodes.iter().copied())
+        {
+            let cause = illness.name();
+            self.ill_nodes.push(NamedIllness { id: node.0, cause, recovering: is_recovering });
+            self.problems.push(match is_recovering {
+                true => format!("node {node} was ill ({cause}), and returns if it stays healthy"),
+                false => format!("node {node} is ill ({cause}): {}", illness.description()),
+            });
         }
     }
 
@@ -179,7 +203,7 @@ mod tests {
             metadata: Metadata { cluster_id: None, brokers: vec![broker(1), broker(2)], topics },
             fenced: Vec::new(),
             storage: [1, 2].map(|id| (id, Ok(vec![directory.clone()]))).into(),
-            quorum: Ok(ControllerQuorum { leader: 1, epoch: 1, voters }),
+            quorum: Ok(ControllerQuorum { leader: 1, epoch: 1, voters, ill_nodes: Vec::new() }),
             default_replication_factor: Some(2),
         }
     }

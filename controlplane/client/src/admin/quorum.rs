@@ -2,10 +2,11 @@
 
 use crate::cluster::{Cluster, Target};
 use crate::error::{Result, Subject, check, only_entry};
+use base::health::IllNode;
 use serde::Serialize;
-use wire::messages::DescribeQuorumRequest;
 use wire::messages::describe_quorum_request::{PartitionData, TopicData};
 use wire::messages::describe_quorum_response::{Node as VoterListeners, PartitionData as LogState, ReplicaState};
+use wire::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
 
 /// A voter fetches twice in a second. After this time without a fetch, it counts as down.
 const SILENCE_MAX_MS: i64 = 10_000;
@@ -16,6 +17,9 @@ pub struct ControllerQuorum {
     pub leader: i32,
     pub epoch: i32,
     pub voters: Vec<ControllerVoter>,
+    /// Only the controllers of Pollux tell them.
+    #[serde(skip)]
+    pub ill_nodes: Vec<IllNode>,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -29,19 +33,32 @@ pub struct ControllerVoter {
 
 /// What the active controller knows of the metadata log, and the listeners of the voters.
 pub(super) fn quorum_state(cluster: &mut Cluster) -> Result<(LogState, Vec<VoterListeners>)> {
+    ask_controller(cluster).map(|(state, response)| (state, response.nodes))
+}
+
+/// Returns the state of the metadata log, and the rest of the response.
+fn ask_controller(cluster: &mut Cluster) -> Result<(LogState, DescribeQuorumResponse)> {
     let mut log = TopicData { topic_name: "__cluster_metadata".into(), ..Default::default() };
     log.partitions.push(PartitionData::default());
-    let request = DescribeQuorumRequest { topics: vec![log], ..Default::default() };
+    let mut request = DescribeQuorumRequest { topics: vec![log], ..Default::default() };
+    request.unknown_tags.push(IllNode::TAG, Default::default());
     cluster.retry(|cluster| {
-        let response = cluster.call(Target::Any, 2, &request)?;
+        let mut response = cluster.call(Target::Any, 2, &request)?;
         check(response.error_code, None, Subject::Cluster)?;
-        let state = only_entry(only_entry(response.topics, Subject::Cluster)?.partitions, Subject::Cluster)?;
-        check(state.error_code, None, Subject::Cluster).map(|()| (state, response.nodes))
+        let topics = std::mem::take(&mut response.topics);
+        let state = only_entry(only_entry(topics, Subject::Cluster)?.partitions, Subject::Cluster)?;
+        check(state.error_code, None, Subject::Cluster).map(|()| (state, response))
     })
 }
 
 pub(super) fn describe_quorum(cluster: &mut Cluster) -> Result<ControllerQuorum> {
-    let (state, _) = quorum_state(cluster)?;
+    let (state, response) = ask_controller(cluster)?;
+    let lists = response
+        .unknown_tags
+        .iter()
+        .filter(|(tag, _)| *tag == IllNode::TAG)
+        .filter_map(|(_, text)| str::from_utf8(text).ok());
+    let ill_nodes = lists.flat_map(str::lines).filter_map(IllNode::from_line).collect();
     // The leader reports its present time for itself, so the clock of this host does not matter.
     let now = state.current_voters.iter().map(|voter| voter.last_fetch_timestamp).max().unwrap_or(0);
     let is_recent = |voter: &ReplicaState| now.saturating_sub(voter.last_fetch_timestamp) <= SILENCE_MAX_MS;
@@ -52,5 +69,5 @@ pub(super) fn describe_quorum(cluster: &mut Cluster) -> Result<ControllerQuorum>
     });
     let mut voters: Vec<ControllerVoter> = voters.collect();
     voters.sort_unstable_by_key(|voter| voter.id);
-    Ok(ControllerQuorum { leader: state.leader_id, epoch: state.leader_epoch, voters })
+    Ok(ControllerQuorum { leader: state.leader_id, epoch: state.leader_epoch, voters, ill_nodes })
 }

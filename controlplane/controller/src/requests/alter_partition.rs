@@ -3,6 +3,7 @@
 use crate::cluster_state::ClusterState;
 use crate::error::ApiResult;
 use crate::request_context::{ActiveController, Decision};
+use base::health::in_sync_to_keep;
 use base::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionId, PartitionIndex, TopicId};
 use image::topics::ids;
 use image::{MetadataRecord, PartitionRegistration, TopicImage};
@@ -19,7 +20,7 @@ pub(super) fn decide(controller: &ActiveController<'_>, request: &AlterPartition
         let found = state.image.topics.get(TopicId(topic.topic_id)).ok_or(ErrorCode::UnknownTopicId);
         let result = |proposal: &PartitionData| {
             let isr = proposed_isr(proposal, controller.version);
-            let altered = found.and_then(|found| alter_isr(state, leader, found, proposal, &isr, &mut records));
+            let altered = found.and_then(|found| alter_isr(controller, leader, found, proposal, &isr, &mut records));
             altered.unwrap_or_else(|code| response::PartitionData {
                 partition_index: proposal.partition_index,
                 error_code: code.code(),
@@ -49,7 +50,7 @@ fn proposed_isr(proposal: &PartitionData, version: i16) -> Vec<Member> {
 }
 
 fn alter_isr(
-    state: &ClusterState<'_>,
+    controller: &ActiveController<'_>,
     broker: NodeId,
     topic: &TopicImage,
     proposal: &PartitionData,
@@ -58,7 +59,14 @@ fn alter_isr(
 ) -> Result<response::PartitionData, ErrorCode> {
     let id = PartitionId { topic: topic.id, index: PartitionIndex(proposal.partition_index) };
     let partition = topic.partition(id.index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let state = &controller.state;
     check_proposal(state, broker, partition, proposal, isr)?;
+    let is_large_enough = || partition.isr.len() >= in_sync_to_keep(state.min_isr(id.topic));
+    let is_kept_out =
+        |node: NodeId| state.leaving.contains(&node) || (state.illness(node).is_some() && is_large_enough());
+    if isr.iter().any(|(node, _)| !partition.isr.contains(node) && is_kept_out(*node)) {
+        return Err(ErrorCode::IneligibleReplica);
+    }
     let record = state.change_partition(id, partition, |target| {
         target.election = state.automatic_election(id.topic);
         target.isr = isr.iter().map(|(node, _)| *node).collect();

@@ -4,10 +4,11 @@ use crate::broker_sessions::BrokerControlState;
 use crate::cluster_state::ClusterState;
 use crate::error::{ApiError, ApiResult};
 use crate::event_records::{BrokerChange, EventRecords};
+use crate::options::SWEEP_MAX;
 use crate::records::registration_change;
 use crate::request_context::{ActiveController, Decision};
 use base::{BrokerEpoch, NodeId, PartitionId, Uuid};
-use image::{BrokerRegistration, MetadataRecord};
+use image::{BrokerRegistration, CowSet, MetadataRecord};
 use std::collections::BTreeSet;
 use wire::ErrorCode;
 use wire::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationChangeRecord};
@@ -21,20 +22,32 @@ pub(super) fn decide(controller: &mut ActiveController<'_>, request: &BrokerHear
         return Err(ApiError::new(ErrorCode::StaleBrokerEpoch, message));
     };
     let broker = state.requesting_broker(request.broker_id, request.broker_epoch)?;
-    let next = sessions.next_state(request, registered_at, state.index.leads_any_partition(id));
+    // A controlled shutdown that has moved the last leadership in an earlier event must still wait for the others.
+    let has_led = sessions.take_removal(id) || state.index.leads_any_partition(id);
+    let next = sessions.next_state(request, registered_at, has_led);
+    let loses_directories =
+        next == sessions.state(id) && has_lost_all_directories(broker, request) && has_many_isrs(state, id);
     let mut records = EventRecords::new(*state);
     let unfinished = match next {
+        BrokerControlState::Unfenced if loses_directories => records.leave_isrs(id, BrokerChange::Removed(id)),
+        BrokerControlState::Unfenced if next == sessions.state(id) => {
+            schedule.elect_after_unfence(id, false, &mut records)
+        }
         _ if next == sessions.state(id) => false,
         BrokerControlState::Fenced | BrokerControlState::ShutdownNow => records.fence(broker),
         BrokerControlState::Unfenced => {
             let unfence = BrokerRegistrationChangeRecord { fenced: -1, ..registration_change(broker) };
             records.push(MetadataRecord::v0(unfence));
-            schedule.elect_leaderless_from(records.elect_leaderless(Some(id), PartitionId::default()));
-            false
+            schedule.elect_after_unfence(id, true, &mut records)
         }
         BrokerControlState::ControlledShutdown => begin_controlled_shutdown(broker, &mut records),
     };
     if unfinished {
+        if next.is_fenced() {
+            sessions.continue_fencing(id, broker.epoch);
+        } else if loses_directories || next == BrokerControlState::ControlledShutdown {
+            sessions.continue_removal(id);
+        }
         return Ok(Decision { records: records.into_vec(), response: None });
     }
     sessions.update(id, next.is_fenced(), Some(request.current_metadata_offset));
@@ -49,6 +62,19 @@ pub(super) fn decide(controller: &mut ActiveController<'_>, request: &BrokerHear
         ..Default::default()
     };
     Ok(Decision::divisible(records.into_vec(), response))
+}
+
+fn has_lost_all_directories(broker: &BrokerRegistration, request: &BrokerHeartbeatRequest) -> bool {
+    !broker.directories.is_empty() && broker.directories.iter().all(|it| request.offline_log_dirs.contains(it))
+}
+
+/// Whether the broker needs several events to leave its ISRs. Without ELR, it cannot leave them all.
+fn has_many_isrs(state: &ClusterState<'_>, broker: NodeId) -> bool {
+    state.elr_enabled() && isrs_of(state, broker).map(CowSet::len).sum::<usize>() > SWEEP_MAX
+}
+
+fn isrs_of<'a>(state: &ClusterState<'a>, broker: NodeId) -> impl Iterator<Item = &'a CowSet<PartitionId>> {
+    state.index.in_isr(broker).into_iter().chain(state.index.stranded(broker))
 }
 
 /// Moves the broker's leaderships away. Returns true if some are left.
@@ -71,7 +97,12 @@ fn report_directories(
         let is_offline = |directory: &&Uuid| request.offline_log_dirs.contains(directory);
         let failed: Vec<Uuid> = broker.directories.iter().filter(is_offline).copied().collect();
         for directory in &failed {
-            let partitions = state.index.in_directory(*directory);
+            // Of the many partitions in a sole directory, only those with the broker in their ISR need a visit.
+            let has_many = state.index.in_directory(*directory).nth(SWEEP_MAX).is_some();
+            let partitions: Box<dyn Iterator<Item = PartitionId>> = match broker.directories.len() {
+                1 if has_many => Box::new(isrs_of(state, broker.id).flat_map(|partitions| partitions.keys().copied())),
+                _ => Box::new(state.index.in_directory(*directory)),
+            };
             records.update_partitions(Some(BrokerChange::Removed(broker.id)), partitions);
         }
         if !failed.is_empty() {

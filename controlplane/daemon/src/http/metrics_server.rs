@@ -1,4 +1,4 @@
-//! The control plane's HTTP routes: `/metrics` for Prometheus, and `/ready` for readiness probes.
+//! The control plane's HTTP routes: `/metrics` for Prometheus, and `/ready` and `/caught-up` for probes.
 
 use crate::certificates::Certificates;
 use crate::error::DaemonError;
@@ -12,7 +12,7 @@ use crate::metrics::topics::TopicScrape;
 use crate::metrics::{self, ProcessMetrics};
 use base::FileError;
 use hyper::{Method, StatusCode, Uri};
-use node::{ControlPlaneStatus, GroupStatistics, TelemetrySnapshot};
+use node::{ControlPlaneStatus, GroupStatistics, TelemetrySnapshot, Unready};
 use settings::{BrokerSettings, NodeConfig};
 use std::io;
 use std::net::SocketAddr;
@@ -30,12 +30,17 @@ const LAG_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Asks the main loop for the current status.
 pub(crate) enum StatusRequest {
-    Readiness(oneshot::Sender<ControlPlaneStatus>),
+    Readiness(oneshot::Sender<Readiness>),
     /// The reply comes when the lag of the groups is measured.
     MeasureLag(oneshot::Sender<()>),
     Metrics(oneshot::Sender<LoopStatus>),
     /// Begins a reading of the topics.
     Topics(oneshot::Sender<(TopicScrape, LagMetrics)>),
+}
+
+pub(crate) struct Readiness {
+    pub unready: Option<Unready>,
+    pub has_caught_up: bool,
 }
 
 pub(crate) struct LoopStatus {
@@ -113,8 +118,15 @@ impl Routes for Pages {
                 ("/metrics", None) => {
                     TextResponse::new(StatusCode::BAD_REQUEST, "use series=node, or leave it out to get all series\n")
                 }
-                ("/ready", _) => ready(&self.ask_loop(StatusRequest::Readiness).await?),
-                ("/", _) => TextResponse::new(StatusCode::OK, "/metrics\n/ready\n"),
+                ("/ready", _) => ready(self.ask_loop(StatusRequest::Readiness).await?.unready),
+                ("/caught-up", _) => match self.ask_loop(StatusRequest::Readiness).await? {
+                    Readiness { unready: None, has_caught_up: false } => TextResponse::new(
+                        StatusCode::SERVICE_UNAVAILABLE,
+                        "replicas of this node have not caught up since its start\n",
+                    ),
+                    Readiness { unready, .. } => ready(unready),
+                },
+                ("/", _) => TextResponse::new(StatusCode::OK, "/metrics\n/ready\n/caught-up\n"),
                 _ => TextResponse::new(StatusCode::NOT_FOUND, "not found; see /metrics and /ready\n"),
             })
         })
@@ -147,14 +159,9 @@ impl Pages {
     }
 }
 
-fn ready(status: &ControlPlaneStatus) -> TextResponse {
-    if status.ready {
-        return TextResponse::new(StatusCode::OK, "ready\n");
+fn ready(unready: Option<Unready>) -> TextResponse {
+    match unready {
+        None => TextResponse::new(StatusCode::OK, "ready\n"),
+        Some(reason) => TextResponse::new(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
     }
-    let reason = match (status.active_controller, status.link_up) {
-        (false, _) => "the metadata quorum has no leader",
-        (true, false) => "the data plane is not connected",
-        (true, true) => "the data plane has not applied all metadata yet",
-    };
-    TextResponse::new(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n"))
 }

@@ -6,6 +6,7 @@ mod base_units;
 mod dead_letters;
 pub(crate) mod event_timer;
 mod groups;
+mod health;
 pub(crate) mod lag;
 pub(crate) mod telemetry;
 pub(crate) mod tier;
@@ -181,6 +182,7 @@ pub(crate) fn metrics(
     put_quorum(&mut page, status);
     put_cluster(&mut page, status);
     put_repairs(&mut page, status);
+    health::put_health(&mut page, &status.health);
     put_link(&mut page, status, own);
     dead_letters::put_dead_letters(&mut page, &status.dead_letters);
     put_events(&mut page, own);
@@ -258,6 +260,11 @@ fn put_repairs(page: &mut Page, status: &ControlPlaneStatus) {
 fn put_link(page: &mut Page, status: &ControlPlaneStatus, own: &ProcessMetrics) {
     page.gauge("dataplane_up", "1 while the data plane is connected.", flag(status.link_up));
     page.gauge("ready", "1 while the node can serve clients.", flag(status.ready));
+    page.gauge(
+        "caught_up",
+        "1 once the replicas of this node have been in sync since its start.",
+        flag(status.has_caught_up),
+    );
     let silence = status.link_silence.unwrap_or(Duration::ZERO).as_secs_f64();
     page.gauge("link_silence_seconds", "Time since the last message from the data plane.", silence);
     page.counter("links_lost_total", "Lost connections to the data plane.", own.links_lost);

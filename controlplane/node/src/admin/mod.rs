@@ -10,6 +10,7 @@ mod refusal_log;
 mod topic_creation;
 
 use crate::dataplane::link_end::{Caller, LinkOffsets};
+use crate::metadata::pipeline::requests;
 use crate::network::controller_client::{CLIENT_CALL_TIMEOUT, CallFailure, ControllerCall, ControllerClient};
 use crate::network::envelope::{CREATION_ON_USE, Origin, is_forwarded};
 use crate::network::frames::FrameHead;
@@ -122,7 +123,7 @@ impl AdminRequests {
                 Some(response.into())
             }
             (RequestKind::DescribeQuorum(request), _) if node.metadata.is_controller() => {
-                Some(node.metadata.describe_quorum(version, request, Some(requester), node.now))
+                Some(requests::quorum_description(node.metadata, version, request, Some(requester), node.now))
             }
             _ => token_refusal(version, &request, requester).or_else(|| timeout_response(version, &request)),
         };

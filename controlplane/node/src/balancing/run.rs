@@ -5,6 +5,7 @@
 
 use super::plan_job::replica_state;
 use super::survey::{BrokerSurvey, Subject};
+use crate::metadata::pipeline::requests;
 use crate::surroundings::Surroundings;
 use balancer::{
     Initiator, Move, Mover, Observation, PartitionName, ReplicaState, StoredThrottles, ThrottleEdit, ThrottleHolder,
@@ -108,7 +109,7 @@ impl Run {
 }
 
 pub(super) fn decide(request: RequestKind, node: &mut Surroundings<'_>) -> ResponseKind {
-    node.metadata.request(request.api().stable_versions().max, &request, None, node.now).into_response()
+    requests::decide(node.metadata, request.api().stable_versions().max, &request, None, node.now).into_response()
 }
 
 fn edit(edits: &[ThrottleEdit], node: &mut Surroundings<'_>) -> Result<(), String> {

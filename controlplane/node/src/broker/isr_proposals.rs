@@ -10,7 +10,7 @@ use wire::messages::alter_partition_request::{BrokerState, PartitionData, TopicD
 use wire::messages::{AlterPartitionRequest, AlterPartitionResponse};
 
 /// Partitions in one request. The controller decides them in one event.
-const PARTITIONS_MAX: usize = 1_000;
+const PARTITIONS_MAX: usize = controller::SWEEP_MAX;
 /// The pause after a request that has left proposals unanswered.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 

@@ -44,6 +44,8 @@ pub(crate) enum BrokerOutput {
     StoreRun(Bytes),
     /// Send the data plane hello and its images, and from then on every change.
     Serve { incarnation: Uuid },
+    /// The controller has accepted a heartbeat, and the broker is not fenced.
+    SessionRenewed,
     /// A block for the transaction coordinators.
     ProducerIds { first: i64, count: u32 },
     /// The control plane cannot continue.
@@ -214,8 +216,11 @@ impl Broker {
                     let call = BrokerCall { purpose: Purpose::LifeCycle(step), request: *request };
                     self.controller.call(call, node.now.monotonic);
                 }
-                BrokerAction::PingDataplane => node.link.ping(),
-                BrokerAction::RenewSession => node.link.send(ToDataplane::SessionRenewed),
+
+                BrokerAction::RenewSession => {
+                    node.link.send(ToDataplane::SessionRenewed);
+                    self.outputs.push(BrokerOutput::SessionRenewed);
+                }
                 BrokerAction::RefuseDataplane(reason) => node.link.refuse(reason),
                 BrokerAction::StoreRun(content) => self.outputs.push(BrokerOutput::StoreRun(content)),
                 BrokerAction::Serve { incarnation } => self.outputs.push(BrokerOutput::Serve { incarnation }),
@@ -269,10 +274,10 @@ fn context<'a>(node: &'a Surroundings<'_>) -> Option<BrokerContext<'a>> {
         settings: node.settings,
         has_other_nodes: node.metadata.has_other_nodes(),
         has_caught_up: node.metadata.has_caught_up(),
-        dataplane_is_silent: node.link.is_silent(node.now.monotonic, session_timeout(node.settings)),
+        dataplane_is_silent: node.link.is_silent(),
     })
 }
 
-fn session_timeout(settings: &BrokerSettings) -> Duration {
+pub(crate) fn session_timeout(settings: &BrokerSettings) -> Duration {
     Duration::from_millis(u64::try_from(settings.typed().broker_session_timeout_ms).unwrap_or(0))
 }

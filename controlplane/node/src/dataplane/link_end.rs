@@ -2,6 +2,7 @@
 
 use crate::dataplane::large_requests::LargeRequests;
 use crate::dataplane::stored_partitions::StoredPartitions;
+use base::health::FailoverState;
 use base::{Monotonic, NodeId, PartitionId};
 use bytes::{Bytes, BytesMut};
 use image::assignments::{all_assignments, changed_assignments, removed_replicas};
@@ -15,9 +16,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use wire::{ApiKey, ErrorSet, ResponseKind};
 
-/// The data plane counts as silent only when this many pings are unanswered: the answer to the last one may still be on
-/// its way.
-const SILENT_PINGS: u32 = 2;
 /// The largest response. It has to fit into the 512 MiB of messages that may wait for the data plane.
 const RESPONSE_BYTES_MAX: usize = 448 << 20;
 
@@ -61,8 +59,10 @@ struct Connection {
     applied: LinkOffsets,
     last_heard: Monotonic,
     pings: u64,
-    /// Pings since the last message from the data plane.
-    unanswered_pings: u32,
+    /// A core has not answered for a session timeout.
+    is_silent: bool,
+    /// What the data plane was told last.
+    failover: FailoverState,
     /// Requests that came before the data plane was initialized. The link's credit limits them.
     early_requests: Vec<ForwardedRequest>,
     large_requests: LargeRequests,
@@ -210,13 +210,14 @@ impl DataplaneLink {
     /// Sends what a publication changes.
     pub fn send_changes(&mut self, publication: &Publication, node: NodeId, origin: &ImageOrigin) {
         let (mut assignments, mut view) = (false, false);
-        for part in changed_assignments(publication, node, origin) {
-            self.send(ToDataplane::Assignments(Box::new(part)));
-            assignments = true;
-        }
+        // The view goes first, so that a former leader can name the new one to its waiting clients.
         for part in changed_view(publication, origin) {
             self.send(ToDataplane::View(Box::new(part)));
             view = true;
+        }
+        for part in changed_assignments(publication, node, origin) {
+            self.send(ToDataplane::Assignments(Box::new(part)));
+            assignments = true;
         }
         self.note_sent(publication.image.provenance.offset, assignments, view);
     }
@@ -315,7 +316,7 @@ impl DataplaneLink {
 
     /// A message has arrived. Returns false if no data plane is connected: the message comes from a refused one.
     pub fn on_heard(&mut self, now: Monotonic) -> bool {
-        (self.connection.last_heard, self.connection.unanswered_pings) = (now, 0);
+        self.connection.last_heard = now;
         self.is_connected()
     }
 
@@ -324,14 +325,25 @@ impl DataplaneLink {
         self.is_connected().then(|| now.since(self.connection.last_heard))
     }
 
-    /// The data plane has answered nothing for longer than `limit`.
-    pub fn is_silent(&self, now: Monotonic, limit: Duration) -> bool {
-        self.connection.unanswered_pings >= SILENT_PINGS && now.since(self.connection.last_heard) > limit
+    pub fn is_silent(&self) -> bool {
+        self.connection.is_silent
+    }
+
+    pub fn set_silent(&mut self, is_silent: bool) {
+        self.connection.is_silent = is_silent;
+    }
+
+    /// Sends the state if it has changed.
+    pub fn set_failover(&mut self, state: FailoverState) {
+        if self.is_initialized() && state != self.connection.failover {
+            self.connection.failover = state.clone();
+            self.send(ToDataplane::Failover(state));
+        }
     }
 
     pub fn ping(&mut self) {
         self.connection.pings += 1;
-        self.connection.unanswered_pings += 1;
+
         self.send(ToDataplane::Ping(self.connection.pings));
     }
 
@@ -408,18 +420,6 @@ pub(crate) mod tests {
         assert_eq!(link.take_messages(), [ToDataplane::Stop]);
         assert_eq!(link.take_refusal().as_deref(), Some("another cluster"));
         assert!(!link.on_heard(Monotonic::ZERO));
-    }
-
-    #[test]
-    fn one_unanswered_ping_is_no_silence() {
-        let (limit, later) = (Duration::from_secs(9), Monotonic::ZERO + Duration::from_secs(60));
-        let mut link = connected();
-        link.ping();
-        assert!(!link.is_silent(later, limit));
-        link.ping();
-        assert!(link.is_silent(later, limit) && !link.is_silent(Monotonic::ZERO, limit));
-        link.on_heard(later);
-        assert!(!link.is_silent(later + limit, limit));
     }
 
     #[test]

@@ -4,7 +4,7 @@
 //! Kafka. A response of another node has no metadata offset. To learn when this node has the response's records, the
 //! client then asks for the quorum's high watermark (controlplane/CLUSTER.md rule 1).
 
-use crate::metadata::pipeline::{ControllerPlace, Fate, MetadataPipeline, Uncommitted};
+use crate::metadata::pipeline::{ControllerPlace, Fate, MetadataPipeline, Uncommitted, requests};
 use crate::network::envelope::{Origin, wrap};
 use crate::network::peer_client::{PeerClient, PeerRequest};
 use crate::network::sockets::{PeerAddress, Sockets};
@@ -53,6 +53,8 @@ struct OpenCall<T> {
     deadline: Monotonic,
     /// Once the controller has answered, further attempts ask for the high watermark.
     response: Option<ResponseKind>,
+    /// This node's controller needs further events for it.
+    is_unfinished: bool,
 }
 
 impl<T: ControllerCall> PeerRequest for OpenCall<T> {
@@ -108,7 +110,7 @@ impl<T: ControllerCall> ControllerClient<T> {
 
     /// The request leaves in `advance`.
     pub fn call(&mut self, call: T, now: Monotonic) {
-        self.unsent.push_back(OpenCall { call, deadline: now + self.timeout, response: None });
+        self.unsent.push_back(OpenCall { call, deadline: now + self.timeout, response: None, is_unfinished: false });
     }
 
     /// These calls get no result. The controller may still carry them out.
@@ -208,11 +210,16 @@ impl<T: ControllerCall> ControllerClient<T> {
             }
             return false;
         }
-        let has_any = !self.unsent.is_empty();
-        for open in self.unsent.drain(..) {
+        let mut has_any = false;
+        for open in std::mem::take(&mut self.unsent) {
+            if open.is_unfinished && !metadata.may_continue() {
+                self.unsent.push_back(open);
+                continue;
+            }
+            has_any = true;
             let request = open.call.request();
             let decided = match (&open.response, open.call.client()) {
-                (Some(_), _) => metadata.request(0, &describe_quorum(), None, now),
+                (Some(_), _) => requests::decide(metadata, 0, &describe_quorum(), None, now),
                 (None, Some(from)) => {
                     let requester = metadata.rules().forwarded(request.api(), &from.sender);
                     if VoterRequest::is_needed(request, metadata) {
@@ -220,9 +227,17 @@ impl<T: ControllerCall> ControllerClient<T> {
                         self.voter_requests.push((open, request));
                         continue;
                     }
-                    metadata.request(from.head.version, request, Some(&requester), now)
+                    requests::decide(metadata, from.head.version, request, Some(&requester), now)
                 }
-                (None, None) => metadata.request(request.api().stable_versions().max, request, None, now),
+                (None, None) => {
+                    let Some(decided) =
+                        requests::decide_in_steps(metadata, request.api().stable_versions().max, request, None, now)
+                    else {
+                        self.unsent.push_back(OpenCall { is_unfinished: true, ..open });
+                        continue;
+                    };
+                    decided
+                }
             };
             self.local.push_back((open, decided));
         }

@@ -1,6 +1,7 @@
 //! Answers the requests that arrive on a controller listener: those of other quorum replicas, of brokers, and of tools.
 
-use crate::metadata::pipeline::{Fate, Uncommitted};
+use crate::health::messages::{Pulse, PulseReply, from_tags, to_tags};
+use crate::metadata::pipeline::{Fate, Uncommitted, requests};
 use crate::network::controller_descriptions::{
     QUORUM_APIS, api_versions, describe_cluster, is_served, unsupported_api_versions,
 };
@@ -21,7 +22,10 @@ use settings::{BrokerSettings, SecurityProtocol};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
-use wire::messages::{EnvelopeRequest, EnvelopeResponse, SaslAuthenticateResponse, SaslHandshakeResponse};
+use wire::messages::{
+    ApiVersionsRequest, ApiVersionsResponse, EnvelopeRequest, EnvelopeResponse, SaslAuthenticateResponse,
+    SaslHandshakeResponse,
+};
 use wire::{ApiKey, ErrorCode, RequestKind, ResponseKind};
 
 struct Connection {
@@ -50,6 +54,14 @@ struct DecidedRequest {
     outcome: Uncommitted,
 }
 
+/// A request that takes the controller several events.
+struct UnfinishedRequest {
+    connection: u64,
+    head: FrameHead,
+    request: RequestKind,
+    requester: Requester,
+}
+
 struct OpenVoterRequest {
     connection: u64,
     /// Of the request itself, if it came in an envelope.
@@ -66,6 +78,7 @@ pub(crate) struct ControllerListener {
     connections: BTreeMap<u64, Connection>,
     /// In the order of their offsets.
     decided: VecDeque<DecidedRequest>,
+    unfinished: VecDeque<UnfinishedRequest>,
     voter_requests: Vec<OpenVoterRequest>,
     /// The requests of muted connections, by the end of the throttle time and the connection.
     muted: BTreeMap<(Monotonic, u64), Bytes>,
@@ -122,7 +135,7 @@ impl ControllerListener {
             let decided = self.decided.pop_front().expect("it was just looked at");
             self.respond(decided.connection, Ok(decided.into_response(fate)), context);
         }
-        if self.advance_voter_requests(context) {
+        if self.advance_voter_requests(context) || self.continue_request(context) {
             return true;
         }
         let Some(due) = self.muted.first_entry().filter(|it| it.key().0 <= context.now.monotonic) else { return false };
@@ -138,6 +151,17 @@ impl ControllerListener {
     pub fn next_deadline(&self) -> Option<Monotonic> {
         let voter_requests = self.voter_requests.iter().map(|open| open.request.deadline());
         voter_requests.chain(self.muted.keys().next().map(|(until, _)| *until)).min()
+    }
+
+    /// Returns true if a request has had its next step.
+    fn continue_request(&mut self, context: &mut Surroundings<'_>) -> bool {
+        self.unfinished.retain(|open| self.connections.contains_key(&open.connection));
+        let Some(open) = self.unfinished.pop_front_if(|_| context.metadata.may_continue()) else { return false };
+        let UnfinishedRequest { connection, head, request, requester } = open;
+        if let Some(response) = self.handle_as(&requester, connection, head, request, context).transpose() {
+            self.respond(connection, response, context);
+        }
+        true
     }
 
     /// Returns true if a request has appended records.
@@ -187,7 +211,10 @@ impl ControllerListener {
             }
             Some(RequestKind::ApiVersions(request)) => {
                 connection.is_pollux = request.client_software_name == SOFTWARE_NAME;
-                api_versions(context.metadata, head.version).into()
+                match connection.take_pulse(id, &request, client_id, context) {
+                    Some(reply) => ApiVersionsResponse { unknown_tags: to_tags(&reply), ..Default::default() }.into(),
+                    None => api_versions(context.metadata, head.version).into(),
+                }
             }
             Some(RequestKind::SaslHandshake(_)) => SaslHandshakeResponse { error_code, ..Default::default() }.into(),
             Some(RequestKind::SaslAuthenticate(_)) => {
@@ -221,7 +248,7 @@ impl ControllerListener {
                 // Unlike Kafka's, our brokers ask for the high watermark. The right to fetch the log is enough for that.
                 let fetching = metadata.rules().authorizer().rights(ApiKey::Fetch, requester.rights.caller().clone());
                 let is_node = *is_pollux && fetching.allows_quietly(AclOperation::ClusterAction, AclResource::Cluster);
-                metadata.describe_quorum(version, body, Some(requester).filter(|_| !is_node), context.now)
+                requests::quorum_description(metadata, version, body, Some(requester).filter(|_| !is_node), context.now)
             }
             RequestKind::Envelope(envelope) => match requester.check_cluster(head.api) {
                 Ok(()) => return self.open_envelope(id, envelope, context),
@@ -288,8 +315,17 @@ impl ControllerListener {
             let enveloped_head = is_enveloped.then_some(head);
             self.voter_requests.push(OpenVoterRequest { connection, enveloped_head, request });
         } else if timed_out.is_none() {
-            let outcome = context.metadata.request(head.version, &request, Some(requester), context.now);
-            self.decided.push_back(DecidedRequest { connection, head, request, is_enveloped, outcome });
+            match requests::decide_in_steps(context.metadata, head.version, &request, Some(requester), context.now) {
+                Some(outcome) => {
+                    self.decided.push_back(DecidedRequest { connection, head, request, is_enveloped, outcome })
+                }
+                None => self.unfinished.push_back(UnfinishedRequest {
+                    connection,
+                    head,
+                    request,
+                    requester: requester.clone(),
+                }),
+            }
         }
         timed_out
     }
@@ -316,6 +352,28 @@ impl ControllerListener {
 }
 
 impl Connection {
+    /// `None` if the request has no pulse that counts. A pulse needs the same right as a heartbeat.
+    fn take_pulse(
+        &self,
+        id: u64,
+        request: &ApiVersionsRequest,
+        client_id: Option<String>,
+        node: &mut Surroundings<'_>,
+    ) -> Option<PulseReply> {
+        if request.unknown_tags.is_empty() || self.principal.is_none() || !node.settings.has_fast_failover() {
+            return None;
+        }
+        // The rights are not known before the quorum has a leader.
+        let Ok(requester) = self.requester(ApiKey::BrokerHeartbeat, client_id, node) else { return Some(None) };
+        if !requester.rights.allows_quietly(AclOperation::ClusterAction, AclResource::Cluster) {
+            return None;
+        }
+        let pulse =
+            from_tags::<Pulse>(&request.unknown_tags).filter(|pulse| pulse.cluster_id == node.metadata.cluster_id())?;
+        node.diagnosis.on_pulse(pulse, Some(id), node.metadata);
+        Some(node.diagnosis.reply())
+    }
+
     /// Fails if the peer's rights are not known yet. A peer repeats its request after a close, but not after a denial.
     fn requester(&self, api: ApiKey, client_id: Option<String>, node: &Surroundings<'_>) -> Result<Requester, String> {
         let principal = self.principal.clone().ok_or_else(|| format!("{api} came before the login"))?;

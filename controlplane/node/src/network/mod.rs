@@ -59,7 +59,10 @@ impl Network {
                 self.listener.on_authenticated(id, principal);
             }
             NetworkEvent::Frame { socket: SocketId::Accepted(id), frame } => self.listener.on_frame(id, &frame, node),
-            NetworkEvent::Closed { socket: SocketId::Accepted(id), .. } => self.listener.on_closed(id),
+            NetworkEvent::Closed { socket: SocketId::Accepted(id), .. } => {
+                self.listener.on_closed(id);
+                node.diagnosis.on_closed(id);
+            }
             NetworkEvent::Frame { socket, frame } => node.sockets.on_arrival(socket, Ok(frame)),
             NetworkEvent::Closed { socket, reason } => node.sockets.on_arrival(socket, Err(reason)),
         }

@@ -33,6 +33,8 @@ pub(crate) trait PeerRequest {
     const PEER: PeerKind = PeerKind::Controller;
     /// An API by which the right kind of listener is known.
     const LISTENER_SERVES: Option<ApiKey> = None;
+    /// The request fails if its broker hangs and hands partitions over.
+    const ENDS_WITH_HANDOVER: bool = true;
 
     fn api(&self) -> ApiKey;
     fn in_version(&self, version: i16) -> Result<RequestKind, String>;
@@ -93,6 +95,10 @@ impl<T: PeerRequest> PeerClient<T> {
     pub fn has_room(&self, to: &PeerAddress) -> bool {
         let busy = |peer: &Peer<T>| peer.connections.iter().filter(|one| one.request.is_some()).count();
         self.peers.get(to).is_none_or(|peer| busy(peer) + peer.waiting.len() < CONNECTIONS_MAX)
+    }
+
+    pub fn has_connections(&self) -> bool {
+        self.peers.values().any(|peer| !peer.connections.is_empty())
     }
 
     /// Takes responses, ends what has timed out, and sends what waits.
@@ -203,6 +209,9 @@ impl<T: PeerRequest> Peer<T> {
             let Some((request, deadline)) = self.waiting.pop_front_if(|_| at < CONNECTIONS_MAX) else { return };
             if at == self.connections.len() {
                 let socket = turn.sockets.connect(turn.address, T::PEER);
+                if let Some(broker) = turn.address.broker.filter(|_| T::ENDS_WITH_HANDOVER) {
+                    turn.sockets.end_with_handover(socket, broker.node);
+                }
                 self.connections.push(Connection {
                     socket,
                     versions: None,
@@ -255,7 +264,7 @@ impl<T: PeerRequest> Connection<T> {
             }
             None => match turn.sockets.expected_at(turn.address).filter(|_| self.head == IDENTIFICATION) {
                 Some(broker) => broker.request().into(),
-                None => versions_request(),
+                None => versions_request().into(),
             },
         };
         turn.sockets.send(self.socket, self.head.encode_request(Some(turn.client_id), &body)?);
@@ -286,7 +295,7 @@ impl<T: PeerRequest> Connection<T> {
             ResponseKind::ApiVersions(response) if response.error_code != 0 => {
                 Err(format!("the node refused ApiVersions with error code {}", response.error_code))
             }
-            ResponseKind::ApiVersions(response) => {
+            ResponseKind::ApiVersions(response) if self.versions.is_none() => {
                 T::LISTENER_SERVES.map(|api| common_version(api, &response.api_keys)).transpose()?;
                 turn.sockets.on_api_versions(&response.api_keys);
                 self.suspicion = self.suspicion.filter(|_| self.head != IDENTIFICATION);
@@ -316,12 +325,12 @@ fn refuses_version(frame: &[u8]) -> bool {
         .is_some_and(|body| body.starts_with(&ErrorCode::UnsupportedVersion.code().to_be_bytes()))
 }
 
-pub(super) fn versions_request() -> RequestKind {
-    RequestKind::from(ApiVersionsRequest {
+pub(crate) fn versions_request() -> ApiVersionsRequest {
+    ApiVersionsRequest {
         client_software_name: SOFTWARE_NAME.into(),
         client_software_version: env!("CARGO_PKG_VERSION").into(),
         ..Default::default()
-    })
+    }
 }
 
 fn common_version(api: ApiKey, theirs: &[ApiVersion]) -> Result<i16, String> {

@@ -58,6 +58,8 @@ pub(crate) struct Sockets {
     dialed: u64,
     /// Has an entry for each open socket that this node has dialed.
     arrivals: BTreeMap<SocketId, VecDeque<Arrival>>,
+    /// The sockets that carry requests for the partitions of a broker.
+    to_leaders: BTreeMap<SocketId, NodeId>,
     work: Vec<NetworkWork>,
     controller_software: ControllerSoftware,
 }
@@ -89,7 +91,19 @@ impl Sockets {
 
     pub fn close(&mut self, socket: SocketId) {
         self.arrivals.remove(&socket);
+        self.to_leaders.remove(&socket);
         self.work.push(NetworkWork::Close { socket });
+    }
+
+    pub fn end_with_handover(&mut self, socket: SocketId, broker: NodeId) {
+        self.to_leaders.insert(socket, broker);
+    }
+
+    /// Fails the requests that wait for this broker. Their owners look the leaders up again.
+    pub fn on_handover(&mut self, broker: NodeId) {
+        for (socket, _) in self.to_leaders.extract_if(.., |_, to| *to == broker) {
+            self.arrivals.entry(socket).or_default().push_back(Err("the broker is ill".to_owned()));
+        }
     }
 
     pub fn on_arrival(&mut self, socket: SocketId, arrival: Arrival) {

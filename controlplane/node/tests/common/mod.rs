@@ -364,6 +364,7 @@ pub fn count_downs(downs: &[ToDataplane]) -> BTreeMap<&'static str, usize> {
             ToDataplane::ProducerIds { .. } => "producer ids",
             ToDataplane::Stop => "stop",
             ToDataplane::Ping(_) => "ping",
+            ToDataplane::Failover(_) => "failover",
             ToDataplane::DrainSockets(_) => "read all",
             ToDataplane::TransactionVerified { .. } => "verified",
             ToDataplane::WriteMarkers(_) => "markers",

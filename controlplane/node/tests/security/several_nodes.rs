@@ -52,6 +52,41 @@ fn a_denied_broker_logs_the_cure_and_joins_with_that_right() {
 }
 
 #[test]
+fn a_pulse_needs_the_right_of_a_heartbeat() {
+    let mut cluster = Cluster::of_three(&SECURED);
+    cluster.pass(Duration::from_secs(1));
+    let world = cluster.node(1);
+    // Node 2 has a data plane, and no symptom, wait, limit, follower or probe.
+    let pulse = [&[CLUSTER.len() as u8], CLUSTER.as_bytes(), &[4, 1], &[0; 8]].concat();
+    for (user, length, gets_bulletin) in [
+        (None, pulse.len(), false),
+        (Some("ann"), pulse.len(), false),
+        (Some("node-2"), pulse.len() - 1, false),
+        (Some("node-2"), pulse.len(), true),
+    ] {
+        connect_tool(world, user);
+        let mut request = ApiVersionsRequest {
+            client_software_name: "tool".into(),
+            client_software_version: "1".into(),
+            ..Default::default()
+        };
+        request.unknown_tags.push(20_000, pulse[..length].to_vec().into());
+        let frame = crate::controller_listener::frame(3, &request);
+        world.event(ControlPlaneEvent::Network(NetworkEvent::Frame { socket: TOOL, frame }));
+        let frame = world.network.drain(..).find_map(|work| match work {
+            NetworkWork::Send { socket: TOOL, frame } => Some(frame),
+            _ => None,
+        });
+        let response =
+            wire::ResponseKind::decode(wire::ApiKey::ApiVersions, 3, &mut wire::Decoder::new(&frame.unwrap()[4..]));
+        assert!(
+            matches!(response, Ok(wire::ResponseKind::ApiVersions(it)) if it.unknown_tags.is_empty() != gets_bulletin),
+            "{user:?}"
+        );
+    }
+}
+
+#[test]
 fn without_a_quorum_only_super_users_that_have_logged_in_are_served() {
     let settings = [&SECURED[..], &["allow.everyone.if.no.acl.found=true"]].concat();
     let world = &mut World::start(member_options(1, &settings), member_disk(1, &[]), Now::default()).unwrap();

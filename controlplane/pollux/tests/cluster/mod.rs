@@ -4,6 +4,7 @@ mod absence;
 mod balancing;
 mod founding;
 mod growing;
+mod ill_node;
 mod lost_device;
 mod one_host;
 mod replication;

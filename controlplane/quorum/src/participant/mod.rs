@@ -22,6 +22,7 @@ use crate::storage::state_files::ElectionState;
 use crate::voters::changes::{VoterChange, VoterChangeError};
 use base::{LeaderEpoch, Monotonic, NodeId, Now, Offset, Random};
 use bytes::Bytes;
+use std::time::Duration;
 
 #[derive(Debug)]
 pub(crate) struct Participant {
@@ -32,6 +33,7 @@ pub(crate) struct Participant {
     timer: ElectionTimer,
     peers: Peers,
     fetches: FetchServer,
+    suspicion: Option<Suspicion>,
     is_stopping: bool,
 }
 
@@ -46,6 +48,7 @@ impl Participant {
             timer,
             peers: Peers::new(&config),
             fetches: FetchServer::default(),
+            suspicion: None,
             is_stopping: false,
             config,
         };
@@ -75,7 +78,7 @@ impl Participant {
         let may_lead = self.may_lead(log);
         let role = match &self.role {
             Role::Unattached(unattached) => {
-                let has_servers = self.peers.server(0, log.voters()).is_some();
+                let has_servers = !self.peers.servers(log.voters()).is_empty();
                 unattached.next_deadline(has_servers, may_lead)
             }
             Role::Leader(leader) => leader.next_deadline(),
@@ -243,7 +246,8 @@ impl Participant {
 
     /// A new poll of all voters, for a vote or pre-vote. `ask_voters` sends the requests.
     fn voter_poll(&mut self, cx: &Context) -> VoterPoll {
-        let voters = cx.log.voters().iter().map(|voter| voter.key);
+        let suspect = self.suspect(cx.now);
+        let voters = cx.log.voters().iter().map(|voter| voter.key).filter(|key| Some(key.id) != suspect);
         VoterPoll::new(self.config.local, voters, self.next_election(cx.now), cx.now)
     }
 
@@ -357,7 +361,7 @@ impl Participant {
     }
 
     /// Ends the leadership within the epoch. The voters are told in the following polls.
-    fn resign(&mut self, cx: &mut Context) {
+    pub(crate) fn resign(&mut self, cx: &mut Context) {
         let Role::Leader(leader) = &self.role else { return };
         let role = self.resigned(leader.successors(cx.log.voters()), cx.now);
         self.change_to(role, self.election, cx);
@@ -405,12 +409,13 @@ impl Participant {
 
     /// Asks the next server whether it knows the leader.
     fn find_leader(&mut self, cx: &mut Context) {
+        let suspect = self.suspect(cx.now);
         let request = QuorumRequest::Fetch(FetchRequest {
             wait_ms: 0,
             ..fetch_request(self.config.local, self.election.epoch, cx.log)
         });
         let Role::Unattached(unattached) = &mut self.role else { return };
-        if let Some(to) = self.peers.server(unattached.servers_asked(), cx.log.voters()) {
+        if let Some(to) = self.peers.server(unattached.servers_asked(), cx.log.voters(), suspect) {
             self.peers.send(to, request, RequestPurpose::FindLeader, cx);
             unattached.on_asked();
         }
@@ -418,15 +423,54 @@ impl Participant {
 
     /// Fetches the next part of the log, or of a snapshot.
     fn fetch(&mut self, cx: &mut Context) {
+        let suspect = self.suspect(cx.now);
         let Role::Follower(follower) = &mut self.role else { return };
         let (leader, endpoints) = follower.leader();
         let Some(mut to) = self.peers.destination(leader, endpoints) else { return };
         let (request, purpose) = follower.next_request(self.config.local, self.election.epoch, cx.log);
         if purpose == RequestPurpose::Fetch && follower.is_leader_late(cx.now) {
             // Only an observer gets here: a voter starts an election. Another server may know a new leader.
-            to = self.peers.server(self.timer.random_turn(), cx.log.voters()).unwrap_or(to);
+            to = self.peers.server(self.timer.random_turn(), cx.log.voters(), suspect).unwrap_or(to);
         }
         self.peers.send(to, request, purpose, cx);
         follower.on_fetch_sent();
+    }
+}
+
+/// A suspicion ends after this time, unless the node repeats it.
+const SUSPICION_TIME: Duration = Duration::from_millis(300);
+/// The other voters begin their elections this far apart, in the order of their ids.
+const ELECTION_TURN: Duration = Duration::from_millis(30);
+
+#[derive(Clone, Copy, Debug)]
+struct Suspicion {
+    leader: NodeId,
+    until: Monotonic,
+}
+
+/// Replaces a leader before the fetch timeout, when the node has other signs that it is gone (controlplane/FAILOVER.md).
+/// This only changes when a replica asks. The rules for votes stay the same, so a wrong suspicion is safe.
+impl Participant {
+    pub(crate) fn on_leader_suspected(&mut self, leader: NodeId, cx: &mut Context) {
+        self.suspicion = Some(Suspicion { leader, until: cx.now.monotonic + SUSPICION_TIME });
+        let may_lead = self.may_lead(cx.log);
+        let Role::Follower(follower) = &mut self.role else { return };
+        if follower.leader().0 != leader || follower.is_leader_late(cx.now) {
+            return;
+        }
+        if may_lead {
+            let earlier =
+                cx.log.voters().iter().filter(|voter| voter.key.id != leader && voter.key.id < self.config.local.id);
+            follower.on_leader_suspected(ELECTION_TURN * earlier.count() as u32, cx.now);
+        } else {
+            follower.on_leader_suspected(Duration::ZERO, cx.now);
+            self.peers.forget_requests();
+            follower.on_fetch_failed(cx.now);
+        }
+    }
+
+    /// Nobody waits for an answer of this node. So a split vote ends at once, and not at the election timeout.
+    fn suspect(&self, now: Now) -> Option<NodeId> {
+        self.suspicion.filter(|suspicion| now.monotonic < suspicion.until).map(|suspicion| suspicion.leader)
     }
 }

@@ -8,6 +8,9 @@ use batch::BATCH_HEADER_SIZE;
 use bytes::Bytes;
 use std::collections::VecDeque;
 
+/// Appends share a batch only up to this size, because each node applies a batch in one event.
+const MERGED_RECORDS_MAX: usize = 128;
+
 /// Why an append was refused. None of its records is in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QuorumAppendError {
@@ -15,7 +18,7 @@ pub enum QuorumAppendError {
     NotLeader(LeaderEpoch),
     #[error("the records have {size} bytes, and do not fit into one batch of {BATCH_BYTES_MAX} bytes")]
     TooLarge { size: usize },
-    #[error("{BATCHES_WAITING_MAX} full batches already wait for the disk")]
+    #[error("{BATCHES_WAITING_MAX} batches already wait for the disk")]
     Busy,
 }
 
@@ -44,7 +47,8 @@ impl AppendQueue {
         let is_full = self.batches.len() >= BATCHES_WAITING_MAX;
         match self.batches.back_mut() {
             Some(Waiting::Records { records: last, size, .. })
-                if *size + added <= BATCH_BYTES_MAX - BATCH_HEADER_SIZE =>
+                if *size + added <= BATCH_BYTES_MAX - BATCH_HEADER_SIZE
+                    && last.len() + records.len() <= MERGED_RECORDS_MAX =>
             {
                 last.extend(records);
                 *size += added;

@@ -93,6 +93,12 @@ impl Follower {
         self.has_fetched = false;
     }
 
+    /// The leader seems to be gone: a voter grants pre-votes, and asks for them after `backoff`. An answer undoes that.
+    pub(crate) fn on_leader_suspected(&mut self, backoff: Duration, now: Now) {
+        self.leader_deadline = self.leader_deadline.min(now.monotonic + backoff);
+        self.has_fetched = false;
+    }
+
     /// Whether the next fetch may be sent. A fetch tells the leader that everything before its offset is on disk here.
     /// So it waits until the log is written.
     pub(crate) fn may_fetch(&self, log: &ReplicatedLog, now: Now) -> bool {

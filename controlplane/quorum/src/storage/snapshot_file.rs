@@ -13,8 +13,8 @@ use batch::BATCH_HEADER_SIZE;
 use bytes::Bytes;
 
 /// Makes the steps that write a snapshot.
-#[derive(Debug)]
-pub(crate) struct SnapshotFile {
+#[derive(Clone, Debug)]
+pub struct SnapshotFile {
     id: SnapshotId,
     /// The timestamp of all records.
     at: WallMillis,
@@ -42,7 +42,7 @@ impl SnapshotFile {
     }
 
     /// Adds records, in as few batches as possible. A record that is larger than a batch gets its own.
-    pub(crate) fn append(&mut self, mut records: &[Bytes]) {
+    pub fn append(&mut self, mut records: &[Bytes]) {
         while !records.is_empty() {
             let mut size = BATCH_HEADER_SIZE;
             let fitting = records.iter().take_while(|record| {

@@ -206,7 +206,9 @@ impl Replica {
     /// Writes a snapshot of the model.
     pub fn snapshot(&mut self, now: Now) -> Result<SnapshotId, pollux_quorum::SnapshotError> {
         let (id, time) = self.model.last.expect("a record is committed");
-        self.quorum.write_snapshot(id, time, self.model.records.chunks(7).map(<[Bytes]>::to_vec), now)?;
+        let mut file = self.quorum.begin_snapshot(id, time, now)?;
+        self.model.records.chunks(7).for_each(|part| file.append(part));
+        self.quorum.finish_snapshot(file);
         self.poll(now);
         Ok(id)
     }

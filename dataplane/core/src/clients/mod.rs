@@ -215,6 +215,7 @@ impl Clients {
             ClientsMessage::CutOff(is_cut_off) => return self.sessions.on_cut_off(is_cut_off),
             ClientsMessage::QuotaReport(report) => return self.sessions.on_quota_report(turn.now, &report),
             ClientsMessage::ShareSession(note) => self.sessions.on_share_note(&mut turn, note),
+            ClientsMessage::DismissWaiting { has_hung_core } => self.sessions.dismiss_waiting(&mut turn, has_hung_core),
             ClientsMessage::LinkUp => self.sessions.on_link_up(&mut turn),
             ClientsMessage::LinkDown => self.sessions.on_link_down(&mut turn),
             ClientsMessage::ForwardAnswer { id, response } => self.sessions.on_forward_answer(&mut turn, id, response),

@@ -6,7 +6,7 @@ use base::{CoreId, ListenerId, PartitionId};
 use handoff::{ClusterNews, Command, Internal, Outcome, ProposedIsr, RefusedBatch, ShareCommand};
 use link::{
     PartitionAssignment, PartitionRemoval, RepairOrder, ReplicaReport, ShareAnswer, ShareCall, StoredPartition,
-    TierCall, TierToControlPlane, ToControlPlane, USAGE_PAGE_ITEMS, UsageCursor, VerificationMessage,
+    TierCall, TierToControlPlane, ToControlPlane, USAGE_PAGE_ITEMS, UsageCursor, VerificationMessage, Vitals,
 };
 use net::StreamId;
 use nvme_log::{PassError, PassOptions, PassReport, SlabPoolReply, SlabPoolRequest, StopReason};
@@ -32,6 +32,8 @@ pub enum CoreMessage<D> {
     Storage(StorageMessage),
     /// From core 0. Answered by `ToControlPlane::Usage`.
     ReadUsage(UsageCursor),
+    /// From core 0. Answered by `NodeMessage::Examined`.
+    Examine,
     /// To core 0.
     Node(NodeMessage),
 }
@@ -114,6 +116,10 @@ pub enum ClientsMessage {
     NameRefusedTopic(Box<RefusedBatch>),
     /// The sender has begun or ceased to lead partitions that are cut off from the cluster.
     CutOff(bool),
+    /// See `Sessions::dismiss_waiting`.
+    DismissWaiting {
+        has_hung_core: bool,
+    },
     /// What the sender's clients have used of their quotas.
     QuotaReport(Arc<[QuotaUse]>),
     ShareSession(ShareSessionNote),
@@ -249,6 +255,10 @@ pub enum NodeMessage {
     },
     SocketsDrained {
         drain: u64,
+    },
+    Examined {
+        core: CoreId,
+        vitals: Box<Vitals>,
     },
     Slabs(SlabPoolRequest),
     Cleaner {

@@ -131,6 +131,11 @@ impl AssignmentDistributor {
         Some(std::mem::take(&mut set.by_core))
     }
 
+    /// The metadata offset of the set that `next_set` returns next.
+    pub(crate) fn next_offset(&self) -> Option<i64> {
+        self.complete.front().map(|set| set.id.metadata_offset)
+    }
+
     /// A core has applied its share. Returns the placements of the set once all cores have.
     pub(crate) fn on_applied(&mut self, core: CoreId, number: u64) -> Option<(AssignmentSetId, Placements)> {
         let set = self.in_progress.as_mut().filter(|set| set.id.number == number)?;

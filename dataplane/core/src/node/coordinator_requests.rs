@@ -4,6 +4,8 @@
 //! Every control plane numbers its requests anew. So commands get ids of the data plane, and the outcome of a command
 //! from an earlier connection is dropped.
 
+use crate::context::CoreContext;
+use crate::mesh::message::CoreMessage;
 use crate::node::control_plane_link::ControlPlaneLink;
 use arena::{Arena, BufferRef};
 use base::{CoreId, IdMap, Monotonic, Offset, PartitionId};
@@ -16,6 +18,8 @@ use link::{
     InternalAppendMessage, InternalAppendRefusal, InternalReadMessage, InternalReadRefusal, InternalSliceMessage,
     MarkersMessage, ShareToControlPlane, ToControlPlane, TransactionMarker,
 };
+use net::Streams;
+use offload::Offload;
 use session::ErrorCode;
 use session::limits::ENTRIES_A_COMMAND;
 use std::collections::BTreeMap;
@@ -34,6 +38,37 @@ pub(crate) struct CoordinatorRequests {
 }
 
 impl CoordinatorRequests {
+    /// Sends the append to the core of its partition, or refuses it.
+    pub(crate) fn send_append(
+        &mut self,
+        core: &mut CoreContext<impl Streams, impl Offload>,
+        view: &View,
+        link: &mut ControlPlaneLink,
+        last: InternalAppendMessage,
+    ) {
+        let append = link.whole_append(last);
+        let Some(owner) = view.core_of(append.partition) else {
+            let result = Err(InternalAppendRefusal::OtherEpoch { current: None });
+            return link.stage(&ToControlPlane::InternalAppended { id: append.id, result });
+        };
+        core.mesh.send(owner, CoreMessage::Command(self.append_command(core.now.monotonic, append)));
+    }
+
+    /// Sends the read to the core of its partition, or refuses it.
+    pub(crate) fn send_read(
+        &mut self,
+        core: &mut CoreContext<impl Streams, impl Offload>,
+        view: &View,
+        link: &mut ControlPlaneLink,
+        read: InternalReadMessage,
+    ) {
+        let Some(owner) = view.core_of(read.partition) else {
+            let result = Err(InternalReadRefusal::OtherEpoch { current: None });
+            return link.stage(&ToControlPlane::InternalRead { id: read.id, result });
+        };
+        core.mesh.send(owner, CoreMessage::Command(self.read_command(read)));
+    }
+
     pub(crate) fn append_command(&mut self, now: Monotonic, append: InternalAppendMessage) -> Command {
         Command::Internal(Internal::Append(InternalAppend {
             id: self.begin(append.id),

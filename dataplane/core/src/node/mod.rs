@@ -9,6 +9,7 @@ pub(crate) mod control_plane_link;
 pub(crate) mod coordinator_requests;
 pub(crate) mod core_loads;
 pub(crate) mod effective_settings;
+mod health_link;
 mod leader_link;
 mod link_messages;
 pub(crate) mod node_services;

@@ -12,6 +12,7 @@ use crate::node::connection_quotas::ConnectionLimits;
 use crate::node::control_plane_link::ControlPlaneLink;
 use crate::node::coordinator_requests::{CoordinatorRequests, send_outcome};
 use crate::node::effective_settings::EffectiveSettings;
+use crate::node::health_link::HealthLink;
 use crate::node::leader_link::{LeaderLink, send_answers, tell_all};
 use crate::node::link_messages::{forward, items, read_usage, send_orders, send_verified};
 use crate::node::producer_id_supply::ProducerIdSupply;
@@ -21,12 +22,11 @@ use crate::startup::calibration::{FlushCalibration, Measurement};
 use crate::storage::cleaner_report::log_pass;
 use crate::storage::partition_report::PartitionReportCollector;
 use arena::Arena;
+use base::health::FailoverState;
 use base::{CoreId, ListenerId, Monotonic, Now, PartitionId, RepeatedEvents, Work};
 use counters::Counter;
 use handoff::{ClusterNews, Outcome};
-use link::{
-    DataplaneHello, InternalAppendMessage, InternalAppendRefusal, InternalReadRefusal, ToControlPlane, ToDataplane,
-};
+use link::{DataplaneHello, ToControlPlane, ToDataplane};
 use net::{Close, StreamEvent, StreamId, Streams};
 use nvme_log::{NamespaceSpace, PassError, SlabPool, SpaceLevel, StopReason, SuperblockWriter};
 use nvme_plan::{Completion, Plan, Token};
@@ -64,6 +64,7 @@ pub struct NodeServices {
     link: ControlPlaneLink,
     coordinator_requests: CoordinatorRequests,
     leaders: LeaderLink,
+    health: HealthLink,
     view: ViewUpdater,
     settings: EffectiveSettings,
     acceptor: Acceptor,
@@ -99,6 +100,7 @@ impl NodeServices {
             link: ControlPlaneLink::default(),
             coordinator_requests: CoordinatorRequests::default(),
             leaders: LeaderLink::default(),
+            health: HealthLink::new(hello.cores),
             view: ViewUpdater::new(ViewBuilder::new(hello.cluster_id.clone(), options.view)),
             cleaner: CleanerSchedule::new(hello.cores, CleanerSettings::of(&options.settings)),
             settings: EffectiveSettings::new(hello.node_id, options.settings),
@@ -219,6 +221,7 @@ impl NodeServices {
         self.assignments.on_link_down();
         self.producer_ids.on_link_down();
         self.reports.on_link_down();
+        self.health.on_link_down(core);
     }
 
     /// Handles messages of the control plane, some in every turn. Returns the work done.
@@ -258,6 +261,7 @@ impl NodeServices {
             ToDataplane::Hello(_) => {
                 self.link.on_hello();
                 self.leaders.on_link_up(core);
+                self.health.set_state(core, FailoverState::default());
                 core.mesh.send_all(|| CoreMessage::Clients(ClientsMessage::LinkUp));
             }
             ToDataplane::Assignments(part) => {
@@ -276,16 +280,12 @@ impl NodeServices {
             ToDataplane::RequestTime { id, took } => forward(core, id, ClientsMessage::ForwardTime { id, took }),
             ToDataplane::ReleaseCredit { id } => forward(core, id, ClientsMessage::ReleaseCredit { id }),
             ToDataplane::InternalAppendPart { id, bytes } => self.link.begin_append(id, &bytes),
-            ToDataplane::InternalAppend(append) => self.on_internal_append(core, append),
-            ToDataplane::InternalRead(read) => match self.view().core_of(read.partition) {
-                Some(owner) => {
-                    core.mesh.send(owner, CoreMessage::Command(self.coordinator_requests.read_command(read)))
-                }
-                None => {
-                    let result = Err(InternalReadRefusal::OtherEpoch { current: None });
-                    self.link.stage(&ToControlPlane::InternalRead { id: read.id, result });
-                }
-            },
+            ToDataplane::InternalAppend(append) => {
+                self.coordinator_requests.send_append(core, self.view.published(), &mut self.link, append)
+            }
+            ToDataplane::InternalRead(read) => {
+                self.coordinator_requests.send_read(core, self.view.published(), &mut self.link, read)
+            }
             ToDataplane::ProducerIds { first, count } => {
                 self.producer_ids.on_block(first, count);
                 (0..self.hello.cores).for_each(|to| self.send_producer_ids(core, CoreId(to)));
@@ -305,23 +305,14 @@ impl NodeServices {
             ToDataplane::RepairOrders(orders) => send_orders(core, &self.assignments, orders),
             ToDataplane::CountErrors { api_key, error_codes } => core.counters.record_errors(api_key, error_codes),
             ToDataplane::Stop => self.stop(core),
-            ToDataplane::Ping(number) => self.link.stage(&ToControlPlane::Pong(number)),
+            ToDataplane::Ping(number) => self.health.on_ping(core, &mut self.link, number),
+            ToDataplane::Failover(state) => self.health.set_state(core, state),
             ToDataplane::DrainSockets(number) => {
                 let drain = self.drains.begin(number, core.mesh.cores());
                 core.mesh.send_all(|| CoreMessage::Clients(ClientsMessage::DrainSockets { drain }));
             }
         }
         Ok(())
-    }
-
-    fn on_internal_append(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, last: InternalAppendMessage) {
-        let append = self.link.whole_append(last);
-        let Some(owner) = self.view().core_of(append.partition) else {
-            let result = Err(InternalAppendRefusal::OtherEpoch { current: None });
-            return self.link.stage(&ToControlPlane::InternalAppended { id: append.id, result });
-        };
-        let command = self.coordinator_requests.append_command(core.now.monotonic, append);
-        core.mesh.send(owner, CoreMessage::Command(command));
     }
 
     /// Handles a message that a core has sent to core 0's services.
@@ -369,6 +360,9 @@ impl NodeServices {
                     self.link.stage(&ToControlPlane::SocketsDrained(number));
                 }
             }
+            NodeMessage::Examined { core, vitals } => {
+                self.health.on_examined(&mut self.link, core, *vitals, self.slab_pool.level())
+            }
             NodeMessage::Slabs(request) => {
                 self.slab_pool.on_request(core.now, request);
                 self.send_slabs(core);
@@ -407,6 +401,10 @@ impl NodeServices {
 
     /// Sends each core its share of the next assignments, if the cores have applied the ones before.
     fn send_assignments(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
+        // The view goes first, so that a former leader can name the new one when it refuses its waiting requests (KIP-951).
+        if self.assignments.next_offset().is_some_and(|offset| self.view.is_behind(offset)) {
+            return;
+        }
         for (to, share) in self.assignments.next_set(self.view.published()).into_iter().flatten().enumerate() {
             core.mesh.send(CoreId(to as u16), CoreMessage::Storage(StorageMessage::Assign(share)));
         }
@@ -543,6 +541,26 @@ impl NodeServices {
         result
     }
 
+    pub(crate) fn flush_link(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
+        let (sent, dropped) = (self.link.flush(&mut core.net, &core.arena), self.link.take_dropped());
+        if sent > 0 || dropped > 0 {
+            core.counters.add(Counter::LinkSent, sent as u64);
+            core.counters.add(Counter::LinkDropped, dropped);
+        }
+    }
+
+    /// Whether the next turn has work though nothing arrives.
+    pub(crate) fn has_work(&self) -> bool {
+        self.link.is_copying()
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
+        Monotonic::earliest([self.next_poll, self.acceptor.next_deadline(), self.link.next_deadline()])
+    }
+}
+
+/// The clean stop of all cores.
+impl NodeServices {
     /// Stops all cores. Each core is told once, however often somebody asks.
     pub(crate) fn stop(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
         if self.stopping.is_none() {
@@ -576,22 +594,5 @@ impl NodeServices {
     /// Whether the process may end: all cores have stopped, and the control plane has read that or had its time for it.
     pub(crate) fn is_done(&self, now: Monotonic) -> bool {
         self.has_stopped() && self.link.has_ended(now)
-    }
-
-    pub(crate) fn flush_link(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
-        let (sent, dropped) = (self.link.flush(&mut core.net, &core.arena), self.link.take_dropped());
-        if sent > 0 || dropped > 0 {
-            core.counters.add(Counter::LinkSent, sent as u64);
-            core.counters.add(Counter::LinkDropped, dropped);
-        }
-    }
-
-    /// Whether the next turn has work though nothing arrives.
-    pub(crate) fn has_work(&self) -> bool {
-        self.link.is_copying()
-    }
-
-    pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
-        Monotonic::earliest([self.next_poll, self.acceptor.next_deadline(), self.link.next_deadline()])
     }
 }

@@ -20,6 +20,8 @@ use nvme_log::{
 use nvme_plan::{Completion, Namespace, Plan};
 use session::NodeFacts;
 use settings::SyncMethod;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64};
 use std::time::Duration;
@@ -178,10 +180,18 @@ pub(crate) fn map_memory(queue: &mut DeviceQueue, core: CoreId, size: ArenaSize)
     Ok(nvme_device::arena_for(queue, &mut clock::now, core, size)?)
 }
 
+/// Whether the records lie outside the file system of the counters.
+fn has_records_elsewhere(options: &DataplaneOptions) -> bool {
+    let DeviceName::Path(namespace) = &options.namespace else { return true };
+    let file_system = |path: &Path| path.ancestors().find_map(|path| path.metadata().ok()).map(|facts| facts.dev());
+    !options.ephemeral && file_system(namespace) != options.counters.parent().and_then(file_system)
+}
+
 /// The counters in a file that the control plane maps. If neither the file system nor memory has room for it, the node
 /// still serves clients: they may have to delete topics to make room.
 fn shared_counters(options: &DataplaneOptions, cores: usize) -> Result<Words, DataplaneError> {
-    match SharedPages::create(&options.counters, counters::mapping_bytes(cores)) {
+    let create = if has_records_elsewhere(options) { SharedPages::create_in_memory } else { SharedPages::create };
+    match create(&options.counters, counters::mapping_bytes(cores)) {
         Ok(pages) => Ok(Arc::new(pages)),
         Err(error) if base::is_full(error.kind()) => {
             let path = options.counters.display();

@@ -11,6 +11,7 @@ pub(crate) fn count_leaders(counters: &CoreCounters, metrics: LeaderMetrics) {
     counters.set(Counter::ProduceWaiting, metrics.waiting_batches);
     for (total, value) in [
         (Counter::IsrShrinks, metrics.shrinks),
+        (Counter::EarlyIsrShrinks, metrics.early_shrinks),
         (Counter::IsrExpansions, metrics.expansions),
         (Counter::IsrUpdatesFailed, metrics.failed_updates),
     ] {
@@ -22,7 +23,7 @@ pub(crate) fn log_cut_off(core: CoreId, is_cut_off: bool) {
     if is_cut_off {
         tracing::warn!(
             core = core.0,
-            "no heartbeat has reached the controller for broker.session.timeout.ms, and followers have stopped fetching; \
+            "this node hangs, or has lost contact with the controller and with its followers; \
              other brokers probably lead now, so this node sends clients away. Check its control plane and the network"
         );
     } else {

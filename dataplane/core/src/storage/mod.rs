@@ -4,6 +4,7 @@ pub(crate) mod assignments_in_progress;
 pub(crate) mod cache_growth;
 pub(crate) mod cleaner_report;
 pub(crate) mod device_requests;
+mod examination;
 pub(crate) mod following;
 pub(crate) mod host_memory;
 mod leader_report;
@@ -68,6 +69,7 @@ pub(crate) struct Storage {
     report_number: u64,
     scrub_report: ScrubReport,
     pressure: PressureLevel,
+    drive: examination::DriveWatch,
     /// Keeps a full namespace from filling the log with warnings.
     refused_slabs: RepeatedEvents,
     is_stopping: bool,
@@ -93,6 +95,7 @@ impl Storage {
             report_number: 0,
             scrub_report: ScrubReport::default(),
             pressure: PressureLevel::None,
+            drive: Default::default(),
             refused_slabs: RepeatedEvents::default(),
             is_stopping: false,
             stopped_at: None,
@@ -333,6 +336,7 @@ impl Storage {
     pub(crate) fn on_event(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, event: LogEvent) {
         match &event {
             LogEvent::Committed { bytes, took } => {
+                self.drive.on_committed(*took);
                 let page = core.counters.page();
                 page.add(Counter::Commits, 1);
                 page.add(Counter::ProduceInPlace, self.store.take_appends_in_place());
@@ -577,6 +581,11 @@ impl Storage {
         ] {
             counters.set(gauge, value);
         }
+    }
+
+    /// Answers `CoreMessage::Examine`.
+    pub(crate) fn examine(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
+        self.drive.report(core, &mut self.store, &self.partitions, self.pressure);
     }
 }
 

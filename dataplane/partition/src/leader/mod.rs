@@ -16,10 +16,11 @@ use crate::leader::review::Review;
 use crate::partition_table::PartitionTable;
 use crate::replica::Replica;
 use crate::replica::follower_progress::FollowerProgress;
-use crate::replica::followers::SyncFacts;
-use crate::replica::peers::Peers;
+
+use crate::replica::peers::{Peers, SyncFacts};
 use crate::tokens::PartitionToken;
-use base::{Monotonic, NodeId, Offset, PartitionId};
+use base::health::Succession;
+use base::{Monotonic, NodeId, Offset, PartitionId, RepeatedEvents};
 use handoff::{ClusterNews, FetchEntry, FollowerFetch, FollowerNews, IsrDecision, IsrVerdict, PartitionNotice};
 use mistakes::Mistake;
 use nvme_log::Store;
@@ -42,6 +43,7 @@ pub(crate) struct Leader {
     /// From when the controller may have fenced this node. `None` without a cluster.
     session_end: Option<Monotonic>,
     metrics: LeaderMetrics,
+    silent_followers: RepeatedEvents<NodeId>,
 }
 
 impl Leader {
@@ -49,12 +51,13 @@ impl Leader {
         let millis = |value: i64| Duration::from_millis(value.clamp(0, i32::MAX.into()).unsigned_abs());
         let lag_max = millis(broker.typed().replica_lag_time_max_ms);
         Leader {
-            peers: Peers::new(lag_max),
+            peers: Peers::new(lag_max, millis(broker.typed().replica_fetch_wait_max_ms.into())),
             review: Review::new(lag_max),
             link: 0,
             session_timeout: millis(broker.typed().broker_session_timeout_ms.into()),
             session_end: None,
             metrics: LeaderMetrics::default(),
+            silent_followers: RepeatedEvents::default(),
         }
     }
 
@@ -79,6 +82,7 @@ impl Leader {
     ) -> Vec<PartitionToken> {
         match news {
             ClusterNews::Brokers(brokers) => self.peers.set_brokers(&brokers),
+            ClusterNews::Failover(state) => self.peers.set_failover(state),
             ClusterNews::LinkUp(number) => self.link = number,
             ClusterNews::SessionRenewed => {
                 let now = context.now.monotonic;
@@ -189,9 +193,15 @@ impl Leader {
     pub(crate) fn review_some(&mut self, context: &mut Context<'_>, table: &mut PartitionTable) -> Vec<PartitionToken> {
         let now = context.now.monotonic;
         let may_be_fenced = self.session_end.is_some_and(|end| end <= now);
-        let tokens = self.review.begin_turn(table, may_be_fenced);
+        if self.review.is_late(now) {
+            self.peers.on_pause_ended(now);
+        }
+        let tokens = self.review.begin_turn(table, may_be_fenced || self.peers.succession() != Succession::None);
         for token in &tokens {
             let partition = table.get_mut(*token).expect("it was just found");
+            if partition.acknowledgements.awaiting_followers() > 0 {
+                self.drop_silent(context, &mut partition.replica);
+            }
             self.review_isr(context, &mut partition.replica);
             partition.replica.leadership_mut().check_contact(now, may_be_fenced, &self.peers);
             self.review.count(context.store, *token, partition);
@@ -200,10 +210,25 @@ impl Leader {
             if (gauges.cut_off > 0) != (self.metrics.cut_off > 0) {
                 context.effects.notify(PartitionNotice::CutOff(gauges.cut_off > 0));
             }
-            let LeaderMetrics { shrinks, expansions, failed_updates, .. } = self.metrics;
-            self.metrics = LeaderMetrics { shrinks, expansions, failed_updates, ..gauges };
+            let LeaderMetrics { shrinks, early_shrinks, expansions, failed_updates, .. } = self.metrics;
+            self.metrics = LeaderMetrics { shrinks, early_shrinks, expansions, failed_updates, ..gauges };
         }
         tokens
+    }
+
+    fn drop_silent(&mut self, context: &Context<'_>, replica: &mut Replica) {
+        let facts = self.facts(context, replica);
+        let Some(follower) = replica.leadership_mut().drop_silent(facts) else { return };
+        let now = context.now.monotonic;
+        self.metrics.early_shrinks += 1;
+        if self.silent_followers.begins(now, follower) {
+            tracing::warn!(
+                %follower,
+                partition = %replica.id(),
+                silent_ms = self.peers.last_fetch(follower).map(|at| now.since(at).as_millis() as u64),
+                "a follower has stopped fetching while producers wait for it alone; it leaves the ISR early"
+            );
+        }
     }
 
     /// Only a fetch lets a follower join the ISR. So one that may join and only watches is made to ask again.
@@ -211,7 +236,7 @@ impl Leader {
         let facts = self.facts(context, replica);
         replica.leadership_mut().review(facts);
         self.send_proposal(context.effects, replica);
-        if replica.leadership().has_candidate(&self.peers) {
+        if replica.leadership().has_candidate(facts) {
             self.wake_all(context.effects, replica);
         }
     }
@@ -265,7 +290,12 @@ impl Leader {
 
     fn facts(&self, context: &Context<'_>, replica: &Replica) -> SyncFacts<'_> {
         let leader_end = context.store.partition(replica.log()).readable_end();
-        SyncFacts { now: context.now.monotonic, leader_end, peers: &self.peers }
+        SyncFacts {
+            now: context.now.monotonic,
+            leader_end,
+            peers: &self.peers,
+            min_insync_replicas: replica.min_insync_replicas(),
+        }
     }
 }
 

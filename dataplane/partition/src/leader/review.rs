@@ -19,6 +19,8 @@ const REVIEWED_PER_TURN: usize = 256;
 pub(crate) struct Review {
     interval: Duration,
     timer: Option<TimerToken>,
+    /// When the last turn of the review ran.
+    last_turn: Monotonic,
     /// The slot of the table at which the running pass goes on. 0 between passes.
     next_slot: usize,
     /// Something has changed that the running pass may have missed.
@@ -34,6 +36,7 @@ impl Review {
         Review {
             interval: (lag_max / 2).clamp(Duration::from_millis(1), INTERVAL_MAX),
             timer: None,
+            last_turn: Monotonic::ZERO,
             next_slot: 0,
             repeats: false,
             unsettled: BTreeMap::new(),
@@ -49,6 +52,11 @@ impl Review {
 
     pub(crate) fn keep_running(&mut self, now: Monotonic, effects: &mut Effects) {
         self.timer.get_or_insert_with(|| effects.set_timer(now + self.interval, Timer::Review));
+    }
+
+    /// Whether the timer has fired so late that the core must have stood still.
+    pub(crate) fn is_late(&self, now: Monotonic) -> bool {
+        now.since(self.last_turn) > self.interval + INTERVAL_MAX / 2
     }
 
     /// Begins the next pass without a pause.
@@ -97,6 +105,7 @@ impl Review {
         effects: &mut Effects,
         has_session: bool,
     ) -> Option<LeaderMetrics> {
+        self.last_turn = now;
         let is_complete = self.next_slot == 0;
         let pauses = is_complete && !std::mem::take(&mut self.repeats);
         let goes_on = !pauses || has_session || !self.unsettled.is_empty();

@@ -218,6 +218,16 @@ impl Partitions {
         true
     }
 
+    /// The brokers that have fetched from this node lately.
+    pub fn followers(&self, now: Monotonic) -> impl Iterator<Item = NodeId> {
+        self.leader.peers().followers(now)
+    }
+
+    /// Whether an assigned partition has no log, because the namespace is full.
+    pub fn has_unplaced(&self) -> bool {
+        self.effects.retries.first_unplaced().is_some()
+    }
+
     pub fn leader_metrics(&self) -> LeaderMetrics {
         self.leader.metrics()
     }

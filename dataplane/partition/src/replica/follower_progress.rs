@@ -1,6 +1,6 @@
 //! How far one follower has copied a partition, as its fetches under the present leader epoch have told the leader.
 
-use crate::replica::peers::Peers;
+use crate::replica::peers::{Peers, SyncFacts};
 use base::{BrokerEpoch, Monotonic, NodeId, Offset};
 use handoff::{FetchEntry, FollowerFetch, FollowerRound, FollowerSessionId};
 use mistakes::Mistake;
@@ -56,8 +56,20 @@ impl FollowerProgress {
         if Mistake::BrokerEpochFromMetadata.is_made() { peers.epoch(self.node) } else { self.broker_epoch }
     }
 
-    pub(crate) fn is_eligible(&self, peers: &Peers) -> bool {
+    /// Whether the follower may join this ISR. One on an ill broker may only if the ISR needs it.
+    pub(crate) fn is_eligible(&self, isr: &[NodeId], facts: SyncFacts<'_>) -> bool {
+        let peers = facts.peers;
         peers.is_eligible(self.node, self.broker_epoch(peers))
+            && (isr.len() < facts.in_sync_to_keep() || !peers.is_ill(self.node))
+    }
+
+    pub(crate) fn is_silent(&self, now: Monotonic, peers: &Peers) -> bool {
+        peers.is_silent(now, self.node, self.caught_up_at.unwrap_or(Monotonic::ZERO))
+    }
+
+    /// The follower has left the ISR. The high watermark does not wait for it before its next fetch.
+    pub(crate) fn on_removed(&mut self) {
+        self.last_fetch = None;
     }
 
     /// The offset that the high watermark must not pass because of this follower.
@@ -122,14 +134,16 @@ impl FollowerProgress {
 
     /// The follower is outside the maximal ISR. The high watermark waits for it while it is caught up and may join.
     /// Otherwise it could never reach a high watermark that keeps moving.
-    pub(crate) fn count_as_outsider(&mut self, now: Monotonic, leader_end: Offset, peers: &Peers) {
-        let is_eligible = self.is_eligible(peers);
+    pub(crate) fn count_as_outsider(&mut self, isr: &[NodeId], facts: SyncFacts<'_>) {
+        let SyncFacts { now, leader_end, peers, .. } = facts;
+        let is_eligible = self.is_eligible(isr, facts);
         if !is_eligible {
             // A broker that comes back has to catch up again before producers wait for it.
             self.caught_up_at = None;
             self.last_fetch = None;
         }
-        self.holds_watermark = is_eligible && self.last_fetch.is_some() && self.is_caught_up(now, leader_end, peers);
+        let is_fetching = self.last_fetch.is_some() && !self.is_silent(now, peers);
+        self.holds_watermark = is_eligible && is_fetching && self.is_caught_up(now, leader_end, peers);
     }
 
     /// The mistake of a leader that has no maximal ISR.

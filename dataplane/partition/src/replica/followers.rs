@@ -4,8 +4,8 @@
 //! high watermark waits for the members of both, the *maximal ISR*.
 
 use crate::replica::follower_progress::FollowerProgress;
-use crate::replica::peers::Peers;
-use base::{BrokerEpoch, Monotonic, NodeId, Offset};
+use crate::replica::peers::{Peers, SyncFacts};
+use base::{BrokerEpoch, NodeId, Offset};
 use mistakes::Mistake;
 
 pub(crate) type IsrMembers = Vec<(NodeId, Option<BrokerEpoch>)>;
@@ -28,15 +28,6 @@ enum Proposal {
     Refused,
     /// `link` is the number of the link that has carried it, if an answer is expected.
     Open { members: IsrMembers, link: Option<u64> },
-}
-
-/// What decides whether a follower belongs into the ISR now.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct SyncFacts<'a> {
-    pub now: Monotonic,
-    /// The end of the records that followers can read.
-    pub leader_end: Offset,
-    pub peers: &'a Peers,
 }
 
 impl Followers {
@@ -94,7 +85,7 @@ impl Followers {
             if isr.contains(&follower.node()) {
                 follower.count_as_member(facts.now);
             } else if proposed.iter().all(|(node, _)| *node != follower.node()) {
-                follower.count_as_outsider(facts.now, facts.leader_end, facts.peers);
+                follower.count_as_outsider(isr, facts);
             } else if Mistake::NoMaximalIsr.is_made() {
                 follower.ignore_for_watermark();
             } else {
@@ -129,12 +120,33 @@ impl Followers {
             return;
         }
         self.proposal = Proposal::None;
-        let SyncFacts { now, leader_end, peers } = facts;
+        let SyncFacts { now, leader_end, peers, .. } = facts;
         let stays = |node: &NodeId| self.get(*node).is_none_or(|one| one.is_caught_up(now, leader_end, peers));
         if self.is_recovering || !isr.iter().all(stays) {
             let staying: Vec<NodeId> = isr.iter().copied().filter(stays).collect();
             self.propose(staying.into_iter(), peers);
         }
+    }
+
+    /// Proposes an ISR without a silent member, if the high watermark waits for that one alone. Returns the member.
+    pub(crate) fn drop_silent(&mut self, isr: &[NodeId], facts: SyncFacts<'_>) -> Option<NodeId> {
+        if self.has_open_proposal() || isr.len() <= facts.in_sync_to_keep() {
+            return None;
+        }
+        let members = || self.all.iter().filter(|follower| isr.contains(&follower.node()));
+        let is_silent = |member: &&FollowerProgress| member.is_silent(facts.now, facts.peers);
+        let silent = members().find(is_silent)?;
+        let node = silent.node();
+        if !members().all(|other| other.node() == node || (other.end() > silent.end() && !is_silent(&other))) {
+            return None;
+        }
+        self.propose(isr.iter().copied().filter(|member| *member != node), facts.peers);
+        Some(node)
+    }
+
+    pub(crate) fn on_isr_changed(&mut self, before: &[NodeId], after: &[NodeId]) {
+        let removed = self.all.iter_mut().filter(|one| before.contains(&one.node()) && !after.contains(&one.node()));
+        removed.for_each(FollowerProgress::on_removed);
     }
 
     /// The open proposal, unless this link has carried it. It then counts as sent.

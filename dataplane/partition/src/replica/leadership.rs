@@ -2,8 +2,9 @@
 
 use crate::changes::assignments::ReplicaAssignment;
 use crate::replica::follower_progress::FollowerProgress;
-use crate::replica::followers::{Followers, SyncFacts};
-use crate::replica::peers::Peers;
+use crate::replica::followers::Followers;
+use crate::replica::peers::{Peers, SyncFacts};
+use base::health::Succession;
 use base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionEpoch, PartitionId};
 use handoff::{IsrDecision, IsrVerdict, ProposedIsr};
 use mistakes::Mistake;
@@ -119,6 +120,7 @@ impl Leadership {
                 growth = assignment.isr.len() as isize - self.isr.len() as isize;
             }
             if !self.resigns_alone(node, assignment) {
+                self.followers.iter_mut().for_each(|followers| followers.on_isr_changed(&self.isr, &assignment.isr));
                 self.isr.clone_from(&assignment.isr);
             }
             let before = std::mem::replace(&mut self.partition_epoch, assignment.partition_epoch);
@@ -224,8 +226,20 @@ impl Leadership {
 
     /// Followers stop fetching when they learn of another leader. That is the only sign for a node without a controller.
     pub(crate) fn check_contact(&mut self, now: Monotonic, may_be_fenced: bool, peers: &Peers) {
-        let is_abandoned = || self.isr.len() > 1 && !self.isr.iter().any(|node| peers.is_fetching(now, *node));
-        self.is_cut_off = may_be_fenced && is_abandoned();
+        let mut members = self.isr.iter().filter_map(|node| self.followers()?.get(*node));
+        let is_replaced = match peers.succession() {
+            // The controller hands a partition over only to a healthy broker.
+            Succession::Certain if members.any(|member| !peers.is_ill(member.node())) => true,
+            _ if may_be_fenced && !self.isr.iter().any(|node| peers.is_fetching(now, *node)) => true,
+            Succession::Possible => members.all(|member| member.is_silent(now, peers)),
+            Succession::Certain | Succession::None => false,
+        };
+        self.is_cut_off = self.isr.len() > 1 && is_replaced;
+    }
+
+    /// See `Followers::drop_silent`.
+    pub(crate) fn drop_silent(&mut self, facts: SyncFacts<'_>) -> Option<NodeId> {
+        self.followers.as_mut()?.drop_silent(&self.isr, facts)
     }
 
     /// Proposes to remove lagging members, and decides anew for whom the high watermark waits.
@@ -239,7 +253,7 @@ impl Leadership {
     pub(crate) fn on_outsider_fetch(&mut self, node: NodeId, facts: SyncFacts<'_>) {
         let SyncFacts { now, leader_end, peers, .. } = facts;
         let joins =
-            self.candidates(peers).any(|one| one.node() == node && !one.has_fallen_behind(now, leader_end, peers));
+            self.candidates(facts).any(|one| one.node() == node && !one.has_fallen_behind(now, leader_end, peers));
         let Some(followers) = &mut self.followers else { return };
         if joins {
             let end = followers.get(node).and_then(FollowerProgress::end);
@@ -251,16 +265,18 @@ impl Leadership {
     }
 
     /// Whether a follower that only watches would join the ISR if it asked again.
-    pub(crate) fn has_candidate(&self, peers: &Peers) -> bool {
-        self.candidates(peers).any(|candidate| candidate.watcher().is_some())
+    pub(crate) fn has_candidate(&self, facts: SyncFacts<'_>) -> bool {
+        self.candidates(facts).any(|candidate| candidate.watcher().is_some())
     }
 
     /// A new member needs all committed records. Those of earlier epochs may be committed though the high watermark of
     /// this leader has not reached them.
-    fn candidates(&self, peers: &Peers) -> impl Iterator<Item = &FollowerProgress> {
+    fn candidates(&self, facts: SyncFacts<'_>) -> impl Iterator<Item = &FollowerProgress> {
         let needed = Some(self.high_watermark.max(self.epoch_start));
         let all = self.followers().filter(|followers| followers.may_grow()).map_or(&[][..], Followers::all);
-        all.iter().filter(move |one| !self.isr.contains(&one.node()) && one.end() >= needed && one.is_eligible(peers))
+        all.iter().filter(move |one| {
+            !self.isr.contains(&one.node()) && one.end() >= needed && one.is_eligible(&self.isr, facts)
+        })
     }
 
     /// The open proposal, unless this link has carried it.

@@ -199,6 +199,10 @@ impl Replica {
         self.leadership.has_min_isr(self.config.min_insync_replicas())
     }
 
+    pub(crate) fn min_insync_replicas(&self) -> u32 {
+        self.config.min_insync_replicas()
+    }
+
     /// The end of what a reader may see now (nvme/README.md rule 1, dataplane/README.md rule 14).
     pub(crate) fn visible_end(&self, store: &Store, reader: ReaderKind) -> Offset {
         match reader {

@@ -1,7 +1,9 @@
 //! What a core knows of the other brokers: their standing in the metadata, and when each has fetched last.
 
-use base::{BrokerEpoch, IdMap, Monotonic, NodeId};
+use base::health::{FailoverState, Succession};
+use base::{BrokerEpoch, IdMap, Monotonic, NodeId, Offset};
 use handoff::BrokerStanding;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A follower has stopped fetching if its next request is this late.
@@ -12,19 +14,62 @@ pub(crate) struct Peers {
     brokers: IdMap<NodeId, Peer>,
     /// `replica.lag.time.max.ms`.
     lag_max: Duration,
+    /// `replica.fetch.wait.max.ms`. A session does not report the wait of each Fetch.
+    usual_wait: Duration,
+    failover: Arc<FailoverState>,
+    /// The end of this core's last pause. No silence counts from before it.
+    listening_since: Monotonic,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Peer {
     standing: BrokerStanding,
     last_fetch: Option<Monotonic>,
-    /// When the broker counts as having stopped fetching.
-    silent_from: Monotonic,
+    /// When the next Fetch should have come.
+    fetch_due: Option<Monotonic>,
+}
+
+/// What decides whether a follower belongs into the ISR now.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SyncFacts<'a> {
+    pub now: Monotonic,
+    /// The end of the records that followers can read.
+    pub leader_end: Offset,
+    pub peers: &'a Peers,
+    pub min_insync_replicas: u32,
+}
+
+impl SyncFacts<'_> {
+    pub(crate) fn in_sync_to_keep(self) -> usize {
+        base::health::in_sync_to_keep(self.min_insync_replicas as usize)
+    }
 }
 
 impl Peers {
-    pub(crate) fn new(lag_max: Duration) -> Peers {
-        Peers { brokers: IdMap::default(), lag_max }
+    pub(crate) fn new(lag_max: Duration, usual_wait: Duration) -> Peers {
+        Peers {
+            brokers: IdMap::default(),
+            lag_max,
+            usual_wait,
+            failover: Arc::default(),
+            listening_since: Monotonic::ZERO,
+        }
+    }
+
+    pub(crate) fn set_failover(&mut self, state: Arc<FailoverState>) {
+        self.failover = state;
+    }
+
+    pub(crate) fn succession(&self) -> Succession {
+        self.failover.succession
+    }
+
+    pub(crate) fn is_ill(&self, node: NodeId) -> bool {
+        self.failover.ill_nodes.contains(&node)
+    }
+
+    pub(crate) fn on_pause_ended(&mut self, now: Monotonic) {
+        self.listening_since = now;
     }
 
     pub(crate) fn lag_max(&self) -> Duration {
@@ -34,7 +79,7 @@ impl Peers {
     pub(crate) fn set_brokers(&mut self, brokers: &[BrokerStanding]) {
         let peer = |standing: BrokerStanding| match self.brokers.get(&standing.node) {
             Some(known) => Peer { standing, ..*known },
-            None => Peer { standing, last_fetch: None, silent_from: Monotonic::ZERO },
+            None => Peer { standing, last_fetch: None, fetch_due: None },
         };
         self.brokers = brokers.iter().map(|standing| (standing.node, peer(*standing))).collect();
     }
@@ -43,7 +88,7 @@ impl Peers {
     pub(crate) fn on_fetch(&mut self, now: Monotonic, node: NodeId, max_wait: Duration) {
         if let Some(peer) = self.brokers.get_mut(&node) {
             peer.last_fetch = Some(now);
-            peer.silent_from = peer.silent_from.max(now + max_wait.min(self.lag_max) + FETCH_OVERDUE);
+            peer.fetch_due = peer.fetch_due.max(Some(now + max_wait.max(self.usual_wait).min(self.lag_max)));
         }
     }
 
@@ -52,7 +97,24 @@ impl Peers {
     }
 
     pub(crate) fn is_fetching(&self, now: Monotonic, node: NodeId) -> bool {
-        self.brokers.get(&node).is_some_and(|peer| now < peer.silent_from)
+        self.fetch_due(node).is_some_and(|due| now < due + FETCH_OVERDUE)
+    }
+
+    fn fetch_due(&self, node: NodeId) -> Option<Monotonic> {
+        self.brokers.get(&node)?.fetch_due
+    }
+
+    /// Whether the broker's next Fetch is late enough for an early step. It had no reason to fetch before `expected_since`.
+    pub(crate) fn is_silent(&self, now: Monotonic, node: NodeId, expected_since: Monotonic) -> bool {
+        let first_due = expected_since.max(self.listening_since) + self.usual_wait;
+        let due = self.fetch_due(node).map_or(first_due, |due| due.max(first_due));
+        self.failover.fetch_overdue.is_some_and(|overdue| now >= due + overdue)
+    }
+
+    /// The brokers that have fetched lately.
+    pub(crate) fn followers(&self, now: Monotonic) -> impl Iterator<Item = NodeId> {
+        let overdue = self.failover.fetch_overdue.unwrap_or(FETCH_OVERDUE);
+        self.brokers.keys().copied().filter(move |node| self.fetch_due(*node).is_some_and(|due| now < due + overdue))
     }
 
     pub(crate) fn epoch(&self, node: NodeId) -> Option<BrokerEpoch> {

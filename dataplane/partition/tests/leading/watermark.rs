@@ -63,12 +63,16 @@ fn it_waits_for_a_caught_up_replica_outside_the_isr_until_that_is_fenced() {
     node.append(5);
     node.assign(state(0, 1, &[1, 2]));
     node.copy(2, 5);
-    assert_eq!(node.committed(), 0);
-    node.set_third(BrokerStanding { is_fenced: true, ..standing(3) });
-    assert_eq!(node.committed(), 5);
-    node.set_third(standing(3));
-    node.copy(3, 0);
+    assert_eq!(node.committed(), 5, "the replica has not fetched since it left the ISR");
+    node.copy(3, 2);
     node.append(5);
     node.copy(2, 10);
-    assert_eq!(node.committed(), 10, "producers do not wait while the replica catches up");
+    assert_eq!(node.committed(), 5);
+    node.set_third(BrokerStanding { is_fenced: true, ..standing(3) });
+    assert_eq!(node.committed(), 10);
+    node.set_third(standing(3));
+    node.copy(3, 2);
+    node.append(5);
+    node.copy(2, 15);
+    assert_eq!(node.committed(), 15, "producers do not wait while the replica catches up");
 }

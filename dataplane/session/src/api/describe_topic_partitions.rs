@@ -107,8 +107,7 @@ fn describe(
     range: std::ops::Range<usize>,
 ) -> DescribeTopicPartitionsResponseTopic {
     let ids = |nodes: &[base::NodeId]| nodes.iter().map(|node| node.0).collect::<Vec<i32>>();
-    let shown = topic.partitions.get(range).unwrap_or_default();
-    let partitions = shown.iter().map(|partition| {
+    let partitions = range.map(|position| &topic.partitions[position]).map(|partition| {
         let leader = partition.leader.filter(|leader| cluster.is_reachable(*leader));
         DescribeTopicPartitionsResponsePartition {
             partition_index: partition.index.0,

@@ -64,6 +64,10 @@ impl Admission {
         self.gate.admits(api) && !self.awaits_startup(api) && (!needs_credit || self.has_credit(stream, request))
     }
 
+    pub fn is_gate_open(&self) -> bool {
+        self.gate == Gate::Open
+    }
+
     pub fn on_cut_off(&mut self, is_cut_off: bool) {
         self.cut_off_cores = if is_cut_off { self.cut_off_cores + 1 } else { self.cut_off_cores - 1 };
     }

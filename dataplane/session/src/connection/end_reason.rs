@@ -74,6 +74,10 @@ pub enum EndReason {
     )]
     CutOff(ApiKey),
     #[error(
+        "the client waited for a core or a drive that hangs. Other brokers have taken over, and it has to ask them"
+    )]
+    SteppedBack,
+    #[error(
         "the client sent {0} before this node has got the ACLs from its control plane. Until then it serves only \
          super.users, and other clients have to connect again"
     )]

@@ -215,6 +215,11 @@ impl PendingRequests {
         self.requests.iter().find(|(_, request)| is_its(request)).map(|(token, _)| to_id(self.core, token))
     }
 
+    /// The connection of each request, and when the request began.
+    pub fn beginnings(&self) -> impl Iterator<Item = (StreamId, Monotonic)> {
+        self.requests.iter().map(|(_, request)| (request.slot.stream, request.began))
+    }
+
     /// The connection of a request. `None` if the request is not pending any more.
     pub fn connection_of(&self, id: PendingRequestId) -> Option<StreamId> {
         self.requests.get(to_token(id)).map(|request| request.slot.stream)

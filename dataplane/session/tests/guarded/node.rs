@@ -122,7 +122,7 @@ impl Node {
     pub fn add_follower(&mut self) {
         let view = self.views.published();
         let broker = link::ViewBroker { id: NodeId(2), ..link::ViewBroker::clone(view.broker(NodeId(1)).unwrap()) };
-        let mut partitions = Vec::clone(&view.topic("t").unwrap().partitions);
+        let mut partitions = view.topic("t").unwrap().partitions.iter().cloned().collect::<Vec<_>>();
         partitions[0].replicas.push(NodeId(2));
         self.change(vec![
             ViewChange::Broker(broker),

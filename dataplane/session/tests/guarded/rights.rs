@@ -292,7 +292,8 @@ fn a_coordinator_is_named_only_to_those_who_may_describe_its_key() {
         (0, base::GROUP_TOPIC, Group("own"), ErrorCode::GroupAuthorizationFailed),
         (1, base::TRANSACTION_TOPIC, TransactionalId("own"), ErrorCode::TransactionalIdAuthorizationFailed),
     ] {
-        let partitions = Vec::clone(&node.cores[0].sessions.view().topic("t").unwrap().partitions);
+        let partitions =
+            node.cores[0].sessions.view().topic("t").unwrap().partitions.iter().cloned().collect::<Vec<_>>();
         let id = TopicId(Uuid(1 + key_type as u128));
         node.change(vec![ViewChange::Topic(ViewTopic { id, name: topic.into(), partitions })]);
         let request = FindCoordinatorRequest { key_type, key: "own".into(), ..Default::default() };

@@ -66,6 +66,8 @@ pub struct NodeOptions {
     /// The most series of each metric that names topics or groups.
     pub metrics_series_max: usize,
     pub(crate) client_telemetry: bool,
+    /// None means `auto`.
+    pub(crate) fast_failover: Option<bool>,
     pub dma_addresses: DmaAddresses,
     /// None means `auto`.
     pub(crate) jaas_file: Option<PathBuf>,
@@ -149,6 +151,14 @@ impl OwnSettings {
         item.value.boolean().map_or_else(|| item.refuse(format!("{key} has to be true or false")), Ok)
     }
 
+    fn boolean_or_auto(&self, key: &str) -> Result<Option<bool>, Finding> {
+        let item = self.item(key);
+        match item.value.boolean() {
+            None if !item.value.is_word("auto") => item.refuse(format!("{key} has to be auto, true or false")),
+            value => Ok(value),
+        }
+    }
+
     fn count(&self, key: &str) -> Result<usize, Finding> {
         let item = self.item(key);
         let count = item.value.integer().and_then(|number| usize::try_from(number).ok());
@@ -202,6 +212,7 @@ impl OwnSettings {
             let text = "client_telemetry is true, but metrics is off, so nobody can read what clients push";
             findings.warn(self.item("client_telemetry").place.says(text));
         }
+        let fast_failover = findings.keep(self.boolean_or_auto("fast_failover"));
         let jaas_file = self.path_or_auto("jaas_file", host, findings);
         let audit_log = self.audit_log(host, findings);
         let audit_log_size = findings.keep(self.size("audit_log_size", 1 << 20));
@@ -215,6 +226,7 @@ impl OwnSettings {
             metrics_required,
             metrics_series_max: metrics_series_max?,
             client_telemetry: client_telemetry?,
+            fast_failover: fast_failover?,
             dma_addresses,
             jaas_file: jaas_file?,
             audit_log: audit_log?,

@@ -235,6 +235,11 @@ impl DeviceRequests {
         self.plan.push_back(DeviceRequest { token: Token(slot.to_bits()), class, deadline, operation });
     }
 
+    /// The requests that are not complete.
+    pub fn open(&self) -> impl Iterator<Item = (Token, &Purpose)> {
+        self.in_flight.iter().map(|(slot, purpose)| (Token(slot.to_bits()), purpose))
+    }
+
     /// Hands the requests over in the order in which the device must get them.
     pub fn submit(&mut self, plan: &mut Plan) {
         if plan.is_empty() {

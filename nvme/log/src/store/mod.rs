@@ -5,6 +5,7 @@ mod reading;
 pub mod reindexing;
 pub mod repairing;
 pub mod tiered;
+pub mod vitals;
 
 use crate::api::*;
 use crate::checkpoint::checkpointer::Checkpointer;
@@ -64,6 +65,7 @@ pub struct Store {
     lease_time: Duration,
     /// A clean stop was asked for.
     is_stopping: bool,
+    was_full: bool,
     /// Why the namespace has stopped.
     stop_reason: Option<StopReason>,
     /// `poll_background` has staged a record in a new commit.
@@ -99,6 +101,7 @@ impl Store {
             ring_zeroes,
             lease_time: options.lease_time,
             is_stopping: false,
+            was_full: false,
             stop_reason: None,
             staged_in_background: false,
         }
@@ -400,6 +403,7 @@ impl Store {
         }
         let result = self.appender.append_batch(now, slot, batch, &mut self.resources, &mut self.tail_cache);
         if result == Err(AppendError::Full) {
+            self.was_full = true;
             self.checkpointer.reclaim(now, &self.resources);
         }
         result

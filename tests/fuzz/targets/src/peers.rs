@@ -216,6 +216,7 @@ pub fn link_up_seeds() -> Vec<Vec<u8>> {
         ToControlPlane::DirectoryFailed { directory: Uuid(5), reason: "rot".into() },
         ToControlPlane::Stopped,
         ToControlPlane::Pong(9),
+        ToControlPlane::Vitals(Default::default()),
         ToControlPlane::Usage(Box::new(UsagePage {
             core: CoreId(1),
             from: UsageCursor::FIRST,
@@ -369,6 +370,7 @@ pub fn link_down_seeds() -> Vec<Vec<u8>> {
         ToDataplane::WriteMarkers(Box::new(markers())),
         ToDataplane::Stop,
         ToDataplane::Ping(9),
+        ToDataplane::Failover(Default::default()),
         ToDataplane::DrainSockets(10),
     ];
     streams(7, &[messages, share_messages_down(), tier_calls()].concat())

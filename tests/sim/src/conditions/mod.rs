@@ -2,15 +2,15 @@
 
 pub mod acls;
 pub mod addresses;
-mod ballast;
+pub mod ballast;
 pub mod full_namespaces;
 mod greedy;
 pub mod late_requests;
 pub mod logins;
-mod operator;
+pub mod operator;
 mod permits;
 pub mod quotas;
-mod requests;
+pub mod requests;
 mod visitor;
 mod witness;
 

@@ -34,6 +34,7 @@ pub const MISTAKES: &[MistakeSearch] = &[
     search(Mistake::ConfirmBeforeStoring, &["is delivered again after its confirmation"]),
     search(Mistake::DeleteBeforeCopyFinished, &["which no finished copy has"]),
     search(Mistake::LastCopyEmptied, &["lacks committed records"]),
+    search(Mistake::HandoverToLaggingReplica, &["lacks committed records"]),
 ];
 
 /// Stands in for the method that `Mistake` has only with the feature `possible`.

@@ -3,7 +3,7 @@
 use super::parts::{PARTS, PartKind};
 use crate::feature::{Feature, FeatureSet};
 use crate::features::{transactions, voters};
-use crate::multi_node::{ClusterScenario, Restart, fault_names};
+use crate::multi_node::{ClusterScenario, Restart, early_step_names, fault_names};
 use crate::scenario::{pick, stream};
 use base::Random;
 use std::time::Duration;
@@ -158,7 +158,8 @@ impl Preset {
             names.extend(workloads::DIALECT_SITUATIONS);
         }
         names.extend(fault_names().filter(|_| seeds >= rare));
-        names.into_iter().map(str::to_owned).collect()
+        let early_steps = early_step_names().filter(|_| *self == Preset::Mixed && seeds >= rare);
+        names.into_iter().map(str::to_owned).chain(early_steps).collect()
     }
 
     /// Returns whether each pair of features must meet in so many seeds.

@@ -3,7 +3,7 @@
 use super::parts::PARTS;
 use super::preset::Preset;
 use crate::feature::{Feature, FeatureSet};
-use crate::multi_node::{Faults, Machine, RETRANSMISSION_MAX, Restart, Weather, World, audit_replicas};
+use crate::multi_node::{EARLY_SHRINKS, Faults, Machine, RETRANSMISSION_MAX, Restart, Weather, World, audit_replicas};
 use crate::part::Part;
 use crate::scenario::{pick, stream};
 use crate::trace::Trace;
@@ -15,7 +15,8 @@ use std::time::Duration;
 use workloads::{Checked, Situations, Violation};
 
 /// The situations that the data planes count.
-const COUNTED: [(Counter, &str); 3] = [
+const COUNTED: [(Counter, &str); 4] = [
+    (Counter::EarlyIsrShrinks, EARLY_SHRINKS),
     (Counter::FollowerTruncations, "truncations"),
     (Counter::FollowerEmptyEpochs, "empty leader epochs removed"),
     (Counter::FollowerRestarts, "logs started again at the leader's log start"),

@@ -110,6 +110,15 @@ pub struct Cut {
     pub until: Monotonic,
 }
 
+/// The senders whose packets a cut loses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    All,
+    /// The end that has opened the connection, as behind a firewall.
+    Dialers,
+    Clients,
+}
+
 /// The packets on their way from one end of a connection.
 #[derive(Debug)]
 struct Direction {
@@ -147,7 +156,7 @@ pub struct Fabric {
     /// When the first packet of each direction arrives.
     arrivals: BinaryHeap<Reverse<(Monotonic, End)>>,
     resets: VecDeque<Delivery>,
-    cuts: Vec<Cut>,
+    cuts: Vec<(Scope, Cut)>,
     stalled_api: Option<ApiKey>,
     /// Each waits for its request.
     holds: Vec<(Traffic, Duration)>,
@@ -188,13 +197,17 @@ impl Fabric {
     }
 
     pub fn cut(&mut self, cut: Cut) {
-        self.cuts.retain(|cut| cut.until > self.now);
-        self.cuts.push(cut);
+        self.cut_in(Scope::All, cut);
+    }
+
+    pub fn cut_in(&mut self, scope: Scope, cut: Cut) {
+        self.cuts.retain(|(_, cut)| cut.until > self.now);
+        self.cuts.push((scope, cut));
     }
 
     /// Ends a cut before its time.
     pub fn lift(&mut self, cut: Cut) {
-        self.cuts.retain(|other| *other != cut);
+        self.cuts.retain(|(_, other)| *other != cut);
     }
 
     /// Loses the packets in which one broker begins a request of this API to another. Other connections go on.
@@ -302,8 +315,14 @@ impl Fabric {
             return None;
         }
         let is_cut = |from: Host, to: Host| {
-            self.cuts.iter().any(|cut| {
-                cut.until > self.now
+            self.cuts.iter().any(|(scope, cut)| {
+                let is_in_scope = match scope {
+                    Scope::All => true,
+                    Scope::Dialers => end.has_dialed() == (from == direction.from),
+                    Scope::Clients => !matches!(from, Host::Node(_)),
+                };
+                is_in_scope
+                    && cut.until > self.now
                     && cut.from.is_none_or(|host| host == from)
                     && cut.to.is_none_or(|host| host == to)
                     && cut.port.is_none_or(|port| port == direction.port)

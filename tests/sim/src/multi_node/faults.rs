@@ -1,7 +1,7 @@
 //! Chooses faults, and the moments at which they hurt most. Faults overlap, and each ends by itself.
 
 use super::checks::Moment;
-use super::fabric::{BROKER_PORT, CONTROLLER_PORT, Cut, Host};
+use super::fabric::{BROKER_PORT, CONTROLLER_PORT, Cut, Host, Scope};
 use super::scenario::ClusterScenario;
 use super::world::{World, index_of};
 use crate::scenario::{pick, stream};
@@ -14,10 +14,11 @@ use workloads::{Checked, some_time};
 
 /// A fault waits so long for its moment. Then it hits any node.
 const AIMING_TIME_MAX: Duration = Duration::from_millis(1500);
+const SLOW_REQUEST: Duration = Duration::from_millis(500);
 const CLOCK_STEP_MAX_MS: u64 = 10_000;
 const DEVICE_STALL_MAX: Duration = Duration::from_secs(4);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
     DataPlaneKilled,
     ControlPlaneKilled,
@@ -38,6 +39,15 @@ pub enum Fault {
     DeviceFails,
     DeviceStalls,
     ClockSet,
+    CoreHangs,
+    DriveHangs,
+    DriveSlows,
+    MetadataDiskHangs,
+    AllDisksHang,
+    FollowersBlocked,
+    FetchesBlocked,
+    AllDialsBlocked,
+    PortLinkDown,
 }
 
 impl Fault {
@@ -54,13 +64,14 @@ impl Fault {
         }
     }
 
-    fn is_cut(self) -> bool {
-        matches!(self, Fault::Isolated | Fault::OneWayCut | Fault::ReplicationCut | Fault::ControllersCut)
+    /// A lone node has no cuts, and nobody to hand its partitions over to.
+    fn needs_peers(self) -> bool {
+        (Fault::Isolated..=Fault::ControllersCut).contains(&self) || self >= Fault::CoreHangs
     }
 }
 
 /// Each fault with its name and its weight.
-const FAULTS: [(Fault, &str, usize); 19] = [
+const FAULTS: [(Fault, &str, usize); 28] = [
     (Fault::DataPlaneKilled, "kills of a data plane", 6),
     (Fault::ControlPlaneKilled, "kills of a control plane", 4),
     (Fault::NodeKilled, "kills of a node", 3),
@@ -80,6 +91,15 @@ const FAULTS: [(Fault, &str, usize); 19] = [
     (Fault::DeviceFails, "failures of a device", 2),
     (Fault::DeviceStalls, "stalls of a device", 2),
     (Fault::ClockSet, "steps of a wall clock", 2),
+    (Fault::CoreHangs, "hangs of one core", 2),
+    (Fault::DriveHangs, "hangs of a drive", 1),
+    (Fault::DriveSlows, "slow drives", 1),
+    (Fault::MetadataDiskHangs, "hangs of a metadata disk", 1),
+    (Fault::AllDisksHang, "hangs of both disks of a node", 2),
+    (Fault::FollowersBlocked, "firewalls before a broker's listener", 1),
+    (Fault::FetchesBlocked, "firewalls that stop a node's fetches", 1),
+    (Fault::AllDialsBlocked, "firewalls that stop all requests of a node", 1),
+    (Fault::PortLinkDown, "ports without a link", 1),
 ];
 
 pub fn fault_names() -> impl Iterator<Item = &'static str> {
@@ -103,7 +123,7 @@ impl Faults {
         let mut random = stream(scenario.seed, "faults");
         let is_alone = scenario.nodes().len() == 1;
         let certain = if is_alone { Fault::ControlPlaneKilled } else { Fault::OneWayCut };
-        let possible = FAULTS.iter().filter(|(fault, ..)| !(is_alone && fault.is_cut()));
+        let possible = FAULTS.iter().filter(|(fault, ..)| !(is_alone && fault.needs_peers()));
         let kinds = possible.filter(|(fault, ..)| *fault == certain || random.chance(2, 3));
         let choices = kinds.flat_map(|(fault, _, weight)| std::iter::repeat_n(*fault, *weight)).collect();
         for machine in &mut world.machines {
@@ -244,6 +264,30 @@ impl Faults {
                 let faults = FaultPlan { stall: PerMillion(500_000), stall_for, ..FaultPlan::none() };
                 machine.disturb_device(faults, time + lasts / 2);
             }
+            Fault::CoreHangs => machine.hang_last_core(until),
+            Fault::DriveHangs => machine.disturb_device(all_stall(lasts / 2), time + lasts / 2),
+            Fault::DriveSlows => machine.disturb_device(all_stall(SLOW_REQUEST), until),
+            Fault::MetadataDiskHangs => machine.hang_metadata_disk(until),
+            Fault::AllDisksHang => {
+                machine.hang_metadata_disk(until);
+                self.cause(world, Fault::DriveHangs, node, lasts)?;
+            }
+            Fault::FollowersBlocked => {
+                for other in self.scenario.nodes() {
+                    let cut = Cut {
+                        from: Some(Host::Node(other)),
+                        to: Some(Host::Node(node)),
+                        port: Some(BROKER_PORT),
+                        until,
+                    };
+                    world.fabric.cut_in(Scope::Dialers, cut);
+                }
+            }
+            Fault::FetchesBlocked | Fault::AllDialsBlocked => {
+                let port = (fault == Fault::FetchesBlocked).then_some(BROKER_PORT);
+                world.fabric.cut_in(Scope::Dialers, Cut { from: Some(Host::Node(node)), to: None, port, until });
+            }
+            Fault::PortLinkDown => machine.lose_link(until, &mut world.fabric),
             Fault::ClockSet => {
                 world.step_wall_clock(node, self.random.below(2 * CLOCK_STEP_MAX_MS) as i64 - CLOCK_STEP_MAX_MS as i64);
             }
@@ -288,4 +332,8 @@ impl Faults {
             _ => FaultPlan { write_error: often, ..FaultPlan::none() },
         }
     }
+}
+
+fn all_stall(stall_for: Duration) -> FaultPlan {
+    FaultPlan { stall: PerMillion::ALWAYS, stall_for, ..FaultPlan::none() }
 }

@@ -3,7 +3,7 @@
 
 use super::checks::Observer;
 use super::clock::MachineClock;
-use super::fabric::{CONTROLLER_PORT, End, Fabric, Host, Packet};
+use super::fabric::{BROKER_PORT, CONTROLLER_PORT, Cut, End, Fabric, Host, Packet, Scope};
 use super::scenario::ClusterScenario;
 use super::sockets::{ControlSockets, DataSockets};
 use crate::cluster::CLUSTER;
@@ -34,6 +34,7 @@ pub struct Machine {
     socket_faults: SimFaults,
     data_wakes_at: Option<Monotonic>,
     data_paused_until: Monotonic,
+    link_down_until: Monotonic,
     /// When the device works again.
     device_heals_at: Option<Monotonic>,
     /// What it has then.
@@ -86,6 +87,7 @@ impl Machine {
             data_sockets: DataSockets::new(Host::Node(id), network),
             data_wakes_at: Some(Monotonic::ZERO),
             data_paused_until: Monotonic::ZERO,
+            link_down_until: Monotonic::ZERO,
             device_heals_at: None,
             socket_faults: scenario.sockets,
             usual_device_faults: FaultPlan::none(),
@@ -186,6 +188,7 @@ impl Machine {
             data.set_device_faults(self.usual_device_faults.clone());
         }
         let now = self.clock.read(time);
+        data.node().report_link(time < self.link_down_until);
         let has_worked = data.turn(now, observer.situations())?;
         tracing::trace!(has_worked, "the data plane has had a turn");
         self.data_sockets.transmit(fabric);
@@ -314,6 +317,21 @@ impl Machine {
 
     pub fn pause_data_plane(&mut self, until: Monotonic) {
         self.data_paused_until = self.data_paused_until.max(until);
+    }
+
+    pub fn hang_last_core(&mut self, until: Monotonic) {
+        self.data.iter_mut().for_each(|data| data.hang_last_core(self.clock.read(until).monotonic));
+    }
+
+    pub fn hang_metadata_disk(&mut self, until: Monotonic) {
+        self.control.hang_disk(self.control_now(until).monotonic);
+    }
+
+    /// Clients use a network port, and the other nodes use the kernel.
+    pub fn lose_link(&mut self, until: Monotonic, fabric: &mut Fabric) {
+        self.link_down_until = until;
+        fabric
+            .cut_in(Scope::Clients, Cut { from: None, to: Some(Host::Node(self.id)), port: Some(BROKER_PORT), until });
     }
 
     pub fn pause_control_plane(&mut self, time: Monotonic, until: Monotonic) {

@@ -165,6 +165,9 @@ impl ClusterScenario {
             scenario.shorten_timeouts(random);
         }
         scenario.vary_workload(random);
+        if random.chance(1, 8) {
+            scenario.settings.push("fast_failover=false".to_owned());
+        }
         scenario
     }
 

@@ -191,7 +191,7 @@ impl World {
             .map_err(|error| Violation(format!("the device of node {node} cannot be read: {error}")))
     }
 
-    pub(crate) fn add_probe<P: Probe + 'static>(&mut self, probe: P) -> Steered<P> {
+    pub fn add_probe<P: Probe + 'static>(&mut self, probe: P) -> Steered<P> {
         let probe = Steered::<P>::new(probe.into());
         self.add_steered(probe.clone());
         probe

@@ -127,6 +127,10 @@ impl ControlProcess {
         self.disk.interrupt(&mut self.random);
     }
 
+    pub fn hang_disk(&mut self, until: Monotonic) {
+        self.disk.hang(until);
+    }
+
     pub fn replace_disk(&mut self, disk: MetadataDisk) {
         assert!(self.plane.is_none());
         self.disk = disk;

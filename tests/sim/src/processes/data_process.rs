@@ -58,6 +58,10 @@ impl DataProcess {
         self.node.disk.set_faults(faults);
     }
 
+    pub fn hang_last_core(&mut self, until: Monotonic) {
+        self.node.hang_last_core(until);
+    }
+
     pub fn expect_damage(&mut self) {
         self.may_be_damaged = true;
     }

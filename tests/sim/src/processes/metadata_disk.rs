@@ -16,6 +16,7 @@ pub struct MetadataDisk {
     run_file: Option<Bytes>,
     /// Work with the time at which it is done.
     queue: VecDeque<(Monotonic, DiskWork)>,
+    hangs_until: Monotonic,
 }
 
 impl MetadataDisk {
@@ -39,12 +40,16 @@ impl MetadataDisk {
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        self.queue.front().map(|(at, _)| *at)
+        self.queue.front().map(|(at, _)| self.hangs_until.max(*at))
+    }
+
+    pub fn hang(&mut self, until: Monotonic) {
+        self.hangs_until = self.hangs_until.max(until);
     }
 
     /// Does the next piece of work if it is due.
     pub fn poll(&mut self, now: Monotonic) -> Option<ControlPlaneEvent> {
-        Some(match self.queue.pop_front_if(|(at, _)| *at <= now)?.1 {
+        Some(match self.queue.pop_front_if(|(at, _)| self.hangs_until.max(*at) <= now)?.1 {
             DiskWork::StoreRun(content) => {
                 self.run_file = Some(content);
                 ControlPlaneEvent::RunStored(Ok(()))

@@ -35,7 +35,6 @@ pub(crate) enum BrokerAction {
     Request(BrokerStep, Box<RequestKind>),
     /// Replace the file of the data plane's run, and call `on_run_stored` when it is durable.
     StoreRun(Bytes),
-    PingDataplane,
     /// Tell the data plane that the controller has accepted a heartbeat.
     RenewSession,
     /// Send the data plane hello and its images, and from then on every change.
@@ -110,6 +109,8 @@ pub(crate) struct LifeCycle {
     /// Heartbeats ask the controller to release the broker.
     is_leaving: bool,
     has_left: bool,
+    /// The broker is ill, and no partition needs it.
+    wants_fence: bool,
     /// The next registration takes the broker out of all eligible leader replicas.
     is_unclean: bool,
 }
@@ -134,6 +135,7 @@ impl LifeCycle {
             failed_directories: Vec::new(),
             is_leaving: false,
             has_left: false,
+            wants_fence: false,
             is_unclean: false,
         }
     }
@@ -271,6 +273,12 @@ impl LifeCycle {
     /// The stray partitions that must not be deleted. Call this when the broker has registered.
     pub fn strays_in_doubt(&self) -> BTreeSet<PartitionId> {
         self.registration.as_ref().and_then(|it| it.lineage.as_ref()).expect("the lineage was checked").kept().clone()
+    }
+
+    pub fn set_wants_fence(&mut self, wants_fence: bool) {
+        if std::mem::replace(&mut self.wants_fence, wants_fence) != wants_fence {
+            self.heartbeats.hasten();
+        }
     }
 
     pub fn has_failed_directory(&self) -> bool {
@@ -478,18 +486,17 @@ impl LifeCycle {
         if self.has_left || !self.heartbeats.is_due(self.identity.node(), context.image, context.now) {
             return Vec::new();
         }
-        let mut actions = Vec::from_iter((self.state == State::Serving).then_some(BrokerAction::PingDataplane));
+
         if context.dataplane_is_silent && !context.has_other_nodes {
             tracing::warn!("the data plane has not answered for a session timeout; its broker sends no heartbeats");
             self.heartbeats.on_sent(context.image.provenance.offset, context.now, heartbeat_interval(context.settings));
             self.heartbeats.on_ended();
-            return actions;
+            return Vec::new();
         }
         if context.dataplane_is_silent && self.image_shows(context, |own| !own.fenced) {
             tracing::warn!("the data plane has not answered for a session timeout; its broker asks to be fenced");
         }
-        actions.extend(self.heartbeat(context));
-        actions
+        self.heartbeat(context)
     }
 
     fn heartbeat(&mut self, context: &BrokerContext<'_>) -> Vec<BrokerAction> {
@@ -498,7 +505,7 @@ impl LifeCycle {
         let request = BrokerHeartbeatRequest {
             cordoned_log_dirs: self.identity.cordon(context.image, context.settings),
             want_shut_down: self.is_leaving,
-            want_fence: context.dataplane_is_silent,
+            want_fence: context.dataplane_is_silent || self.wants_fence,
             offline_log_dirs: self.failed_directories.clone(),
             ..self.identity.heartbeat(epoch, offset)
         };

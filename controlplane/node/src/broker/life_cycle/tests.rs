@@ -73,7 +73,7 @@ fn a_broker_without_its_data_plane_sends_no_heartbeats() {
         serve(broker, context);
         context.now = broker.next_deadline().unwrap();
         context.dataplane_is_silent = true;
-        assert_eq!(broker.advance(&context), [BrokerAction::PingDataplane]);
+        assert_eq!(broker.advance(&context), []);
         context.now = broker.next_deadline().unwrap();
         context.dataplane_is_silent = false;
         assert_eq!(requested(&broker.advance(&context)), [BrokerStep::Heartbeat]);

@@ -5,7 +5,7 @@
 
 use super::messages::{current_leader, decode_change, encode_error};
 use super::version_probe::VersionProbe;
-use crate::metadata::pipeline::{Fate, MetadataPipeline, Uncommitted};
+use crate::metadata::pipeline::{Fate, MetadataPipeline, Uncommitted, requests};
 use crate::network::sockets::Sockets;
 use access::audit;
 use base::{LeaderEpoch, Monotonic, Now, Offset};
@@ -143,9 +143,13 @@ impl VoterRequest {
         }
         self.deadline = now.monotonic + VOTER_WAIT_MAX;
         self.stage = match change {
-            VoterChange::RaiseVersion => {
-                Stage::Decided(Box::new(metadata.request(self.version, &self.request, Some(&self.requester), now)))
-            }
+            VoterChange::RaiseVersion => Stage::Decided(Box::new(requests::decide(
+                metadata,
+                self.version,
+                &self.request,
+                Some(&self.requester),
+                now,
+            ))),
             _ => Stage::Appended { epoch: metadata.quorum().epoch(), offset },
         };
         Ok((!self.sender_can_wait()).then(|| self.success()))
@@ -155,7 +159,8 @@ impl VoterRequest {
     fn validate_features(&self, metadata: &mut MetadataPipeline, now: Now) -> Option<ResponseKind> {
         let RequestKind::UpdateFeatures(request) = &self.request else { return None };
         let trial = UpdateFeaturesRequest { validate_only: true, ..request.clone() };
-        let response = metadata.request(self.version, &trial.into(), Some(&self.requester), now).into_response();
+        let response =
+            requests::decide(metadata, self.version, &trial.into(), Some(&self.requester), now).into_response();
         let is_valid = matches!(&response, ResponseKind::UpdateFeatures(response) if response.error_code == 0);
         (request.validate_only || !is_valid).then_some(response)
     }

@@ -21,7 +21,7 @@ pub(super) struct VersionProbe {
 impl VersionProbe {
     pub fn send(address: PeerAddress, sockets: &mut Sockets) -> VersionProbe {
         let socket = sockets.connect(&address, PeerKind::Controller);
-        let frame = HEAD.encode_request(Some("raft-client"), &versions_request());
+        let frame = HEAD.encode_request(Some("raft-client"), &versions_request().into());
         sockets.send(socket, frame.expect("the request has no foreign content"));
         VersionProbe { address, socket, levels: None }
     }

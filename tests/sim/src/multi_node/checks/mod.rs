@@ -3,6 +3,7 @@
 
 mod audit;
 mod copies;
+pub mod early_steps;
 mod metadata;
 mod observer;
 mod replicas;

@@ -2,6 +2,7 @@
 //! most of these violations only after further faults.
 
 use super::copies::Copies;
+use super::early_steps::EarlySteps;
 use super::metadata::{CommittedMetadata, describe_state, is_fully_replicated};
 use super::replicas::{LogMarks, Replicas};
 use crate::node::Node;
@@ -54,6 +55,7 @@ struct WatchedNode {
     /// The coordinators' reads without an answer, by their ids.
     reads: BTreeMap<u64, (PartitionId, LeaderEpoch)>,
     metadata_log_end: i64,
+    early_steps: EarlySteps,
 }
 
 #[derive(Debug, Default)]
@@ -202,6 +204,7 @@ impl Observer {
         let end_before = std::mem::replace(&mut self.nodes.entry(node).or_default().metadata_log_end, status.log_end);
         self.situations.count_if(status.log_start > end_before, "metadata snapshots fetched");
         self.check_metadata_log(node, &status)?;
+        self.nodes.entry(node).or_default().early_steps.count(&status.health, &mut self.situations);
         let Some(leader) = status.quorum_leader.map(NodeId) else { return Ok(()) };
         match self.controllers.insert(status.quorum_epoch, leader) {
             None => self.situations.count("elections of an active controller"),

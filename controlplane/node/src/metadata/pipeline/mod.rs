@@ -1,28 +1,29 @@
 //! The metadata pipeline: the controller turns requests into records, the quorum commits them, and the loader makes
 //! images of what is committed.
 
+pub(crate) mod requests;
+pub(crate) mod snapshots;
+mod steps;
+
 use crate::events::DiskWork;
 use crate::metadata::features::unsupported_level_in;
-use crate::security::audit::{RefusalAudit, record_changes};
+use crate::security::audit::RefusalAudit;
 use crate::security::rules::Rules;
 use access::Caller;
+use base::health::IllNode;
 use base::{LeaderEpoch, Monotonic, Now, Offset, Random, WallMillis};
 use bytes::Bytes;
-use controller::{Controller, ControllerOutcome, MetadataAppend, RequestContext, Requester};
+use controller::{Controller, MetadataAppend};
 use image::{
     ImageOrigin, MetadataImage, MetadataLoader, MetadataProvenance, MetadataRecord, Publication, RemovedTopic,
 };
-use quorum::protocol::describe_quorum_response;
 use quorum::{
     CommittedBatch, Delivery, IncomingRequestId, Leadership, Quorum, QuorumAppendError, QuorumEvent, QuorumOutputs,
-    ReplicaKey, Reply, SentRequest, SnapshotId, VoterChange, VoterChangeError, VoterEndpoint,
+    ReplicaKey, Reply, SentRequest, SnapshotFile, SnapshotId, VoterChange, VoterChangeError, VoterEndpoint,
 };
+use snapshots::SnapshotJob;
 use std::collections::VecDeque;
-use wire::messages::DescribeQuorumRequest;
-use wire::{ApiKey, RequestKind, ResponseKind};
-
-/// Records that are encoded at a time when the quorum writes a snapshot.
-const SNAPSHOT_PART: usize = 5_000;
+use wire::ResponseKind;
 
 /// What the pipeline wants done. The caller takes it after every call.
 #[derive(Default)]
@@ -96,6 +97,7 @@ pub(crate) struct MetadataPipeline {
     refusals: RefusalAudit,
     random: Random,
     unsent: VecDeque<UnsentBatch>,
+    steps: steps::Steps,
     /// Records of the snapshot that the quorum is delivering.
     snapshot: Option<Vec<Bytes>>,
     /// The offset of the last record that the loader has; -1 before the first.
@@ -139,6 +141,7 @@ impl MetadataPipeline {
             refusals: RefusalAudit::default(),
             random,
             unsent: VecDeque::new(),
+            steps: steps::Steps::default(),
             snapshot: None,
             loaded: -1,
             last_batch: None,
@@ -162,56 +165,8 @@ impl MetadataPipeline {
     pub fn advance_quorum(&mut self, now: Now) -> bool {
         let sent = self.send_batches(now);
         let outputs = self.quorum.poll(now);
-        self.on_quorum_outputs(outputs, now) || sent || self.activate_controller(now)
-    }
-
-    /// Lets the controller do its own work, such as fencing brokers. Returns true if there was any.
-    pub fn advance_controller(&mut self, now: Now) -> bool {
-        let mut has_work = false;
-        while self.stage < Stage::Closing
-            && let Some(append) = self.controller.poll(now)
-        {
-            self.append(append);
-            has_work = true;
-        }
-        has_work
-    }
-
-    /// Lets the active controller handle a request of its APIs, or DescribeQuorum. `requester` is `None` only if this
-    /// process asks for itself.
-    pub fn request(
-        &mut self,
-        version: i16,
-        request: &RequestKind,
-        requester: Option<&Requester>,
-        now: Now,
-    ) -> Uncommitted {
-        assert!(self.is_controller(), "only the active controller decides");
-        let deactivations = self.deactivations;
-        if let RequestKind::DescribeQuorum(request) = request {
-            let response = self.describe_quorum(version, request, requester, now);
-            return Uncommitted { offset: self.controller.next_offset() - 1, deactivations, response };
-        }
-        let caller = requester.map(|requester| requester.rights.caller());
-        loop {
-            let before = caller.map(|_| self.controller.image().clone());
-            let kraft_version = self.quorum.kraft_version();
-            let context = RequestContext { now, version, choices: &mut self.random, kraft_version, requester };
-            let outcome = self.controller.handle(context, request);
-            if let Some((caller, before)) = caller.zip(before) {
-                record_changes(caller, request.api(), &before, outcome.append().records());
-            }
-            match outcome {
-                ControllerOutcome::Again { append } => self.append(append),
-                ControllerOutcome::Done { append, answer_at, response } => {
-                    self.append(append);
-                    if let Some(caller) = caller {
-                        self.refusals.on_response(caller, &response, now.monotonic);
-                    }
-                    return Uncommitted { offset: answer_at, deactivations, response };
-                }
-            }
-        }
+        let has_outputs = self.on_quorum_outputs(outputs, now);
+        self.load_committed() || has_outputs || sent || self.activate_controller(now)
     }
 
     pub fn check_voter_change(&self, change: &VoterChange, now: Now) -> Result<(), VoterChangeError> {
@@ -240,17 +195,8 @@ impl MetadataPipeline {
         (decided.offset <= self.image().provenance.offset).then_some(Fate::Published)
     }
 
-    pub fn describe_quorum(
-        &self,
-        version: i16,
-        request: &DescribeQuorumRequest,
-        requester: Option<&Requester>,
-        now: Now,
-    ) -> ResponseKind {
-        if let Some(Err(error)) = requester.map(|requester| requester.check_cluster(ApiKey::DescribeQuorum)) {
-            return controller::refusal(version, &request.clone().into(), &error);
-        }
-        describe_quorum_response(request, self.quorum.describe(now).as_ref(), version).into()
+    pub fn set_ill_nodes(&mut self, ill: &[IllNode]) {
+        self.controller.set_ill_nodes(ill);
     }
 
     pub fn take_quorum_requests(&mut self) -> Vec<SentRequest> {
@@ -261,9 +207,9 @@ impl MetadataPipeline {
         std::mem::take(&mut self.quorum_replies)
     }
 
-    /// The next image, once it includes everything that the quorum has committed.
+    /// The next image. The first one includes everything that the quorum has committed.
     pub fn poll_publication(&mut self) -> Option<Publication> {
-        if !self.has_caught_up() {
+        if !self.steps.may_publish(self.has_caught_up()) {
             return None;
         }
         let publication = self.publish();
@@ -289,8 +235,7 @@ impl MetadataPipeline {
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        let controller = self.controller.next_deadline().filter(|_| self.stage < Stage::Closing);
-        Monotonic::earliest([self.quorum.next_deadline(), controller])
+        Monotonic::earliest([self.quorum.next_deadline(), self.next_step()])
     }
 
     /// The last published image.
@@ -375,29 +320,6 @@ impl MetadataPipeline {
         self.quorum.is_stopped(now)
     }
 
-    /// Writes a snapshot of the published image if the quorum asks for one. Returns true if it has begun one.
-    pub fn write_snapshot_if_due(&mut self, now: Now) -> bool {
-        let is_blocked = self.stage > Stage::Running || self.loader.in_transaction();
-        if is_blocked || !self.quorum.is_snapshot_due(now) {
-            return false;
-        }
-        let Some((id, last_time)) = self.last_batch else { return false };
-        if self.image().provenance.offset + 1 != id.offset.0 {
-            return false;
-        }
-        let image = self.image().clone();
-        let mut records = image::snapshot_records(&image).map(|record| record.encode());
-        let parts = std::iter::from_fn(|| {
-            let part: Vec<Bytes> = records.by_ref().take(SNAPSHOT_PART).collect();
-            (!part.is_empty()).then_some(part)
-        });
-        if let Err(error) = self.quorum.write_snapshot(id, last_time, parts, now) {
-            tracing::debug!(%error, "no snapshot of the metadata can be written now");
-            return false;
-        }
-        true
-    }
-
     /// Returns true if there were any outputs.
     fn on_quorum_outputs(&mut self, outputs: QuorumOutputs, now: Now) -> bool {
         let has_any = !outputs.jobs.is_empty() || !outputs.reads.is_empty() || !outputs.deliveries.is_empty();
@@ -429,13 +351,20 @@ impl MetadataPipeline {
 
     fn on_delivery(&mut self, delivery: Delivery, now: Now) {
         match delivery {
-            Delivery::SnapshotBegin { .. } => self.snapshot = Some(Vec::new()),
+            Delivery::SnapshotBegin { .. } => {
+                self.steps.on_snapshot();
+                self.load_committed();
+                self.snapshot = Some(Vec::new());
+            }
             Delivery::SnapshotBatch(batch) => {
                 let snapshot = self.snapshot.as_mut().expect("SnapshotBegin comes before the batches");
                 snapshot.extend(batch.records);
             }
             Delivery::SnapshotEnd { id } => self.load_snapshot(id),
-            Delivery::Committed(batch) => self.on_committed(&batch),
+            Delivery::Committed(batch) => {
+                self.steps.on_committed(batch);
+                self.load_committed();
+            }
             Delivery::Leadership(Leadership::Leader { epoch, .. }) => {
                 self.leader_epoch = Some(epoch);
                 self.activate_controller(now);
@@ -575,5 +504,74 @@ impl MetadataPipeline {
 
     fn fail(&mut self, error: impl std::fmt::Display) {
         self.outputs.fault.get_or_insert(error.to_string());
+    }
+}
+
+/// Work in steps, and on other threads.
+impl MetadataPipeline {
+    pub fn begin_event(&mut self) {
+        self.steps.begin_event();
+    }
+
+    /// Returns true if it has applied a batch.
+    fn load_committed(&mut self) -> bool {
+        let mut has_work = false;
+        while self.outputs.fault.is_none()
+            && let Some(batch) = self.steps.next_batch()
+        {
+            self.on_committed(&batch);
+            has_work = true;
+        }
+        has_work
+    }
+
+    /// Lets the controller do a step of its own work, such as fencing brokers. Returns true if it has made records.
+    pub fn advance_controller(&mut self, now: Now) -> bool {
+        self.controller.discount_pause(now.monotonic);
+        if !self.steps.has_budget() || !self.has_room() {
+            return false;
+        }
+        let Some(append) = self.controller.poll(now) else { return false };
+        self.steps.end_step();
+        let has_records = !append.is_empty();
+        self.append(append);
+        has_records
+    }
+
+    /// Whether a request that `decide_in_steps` has left unfinished may be repeated now. If not, ask in the next event.
+    pub fn may_continue(&mut self) -> bool {
+        self.steps.await_step();
+        !self.is_controller() || (self.steps.has_budget() && self.has_room())
+    }
+
+    fn has_room(&self) -> bool {
+        self.stage < Stage::Closing && self.controller.next_offset() - self.loaded <= steps::RECORDS_AHEAD_MAX
+    }
+
+    fn next_step(&self) -> Option<Monotonic> {
+        if self.steps.is_due(self.has_room()) {
+            return Some(Monotonic::ZERO);
+        }
+        self.controller.next_deadline().filter(|_| self.has_room())
+    }
+
+    /// Begins a snapshot if the quorum asks for one. `on_snapshot_encoded` takes the result of the job.
+    pub fn begin_snapshot_if_due(&mut self, now: Now) -> Option<SnapshotJob> {
+        let is_blocked = self.stage > Stage::Running || self.loader.in_transaction();
+        if is_blocked || !self.quorum.is_snapshot_due(now) {
+            return None;
+        }
+        let (id, last_time) = self.last_batch.filter(|(id, _)| self.image().provenance.offset + 1 == id.offset.0)?;
+        let begun = self.quorum.begin_snapshot(id, last_time, now);
+        let file = begun
+            .inspect_err(|error| tracing::debug!(%error, "no snapshot of the metadata can be written now"))
+            .ok()?;
+        Some(SnapshotJob::new(self.image().clone(), file))
+    }
+
+    pub fn on_snapshot_encoded(&mut self, file: SnapshotFile) {
+        if self.stage == Stage::Running {
+            self.quorum.finish_snapshot(file);
+        }
     }
 }

@@ -1,0 +1,177 @@
+//! The leader of the quorum collects the pulses, decides who is ill, and writes the bulletin. None of this is in the
+//! metadata log. A new leader goes on from the last bulletin that it got.
+
+use super::findings::{Evidence, Member};
+use super::messages::{Bulletin, Pulse, PulseReply};
+use super::patience::{PATIENCE_MAX, PATIENCE_MIN, TICK};
+use crate::metadata::pipeline::MetadataPipeline;
+use base::health::Illness;
+use base::{Monotonic, NodeId};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// A broker that sends no pulse for so long, and is not ill, is left to Kafka's timeouts.
+const FORGET_AFTER: Duration = Duration::from_secs(15);
+/// Stalls with a common cause end up to this far apart. The last of them is no illness.
+const UNREST: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(crate) struct Diagnosis {
+    /// This node leads the quorum.
+    is_active: bool,
+    members: BTreeMap<NodeId, Member>,
+    bulletin: Bulletin,
+    /// Something has come that should not wait for the next tick.
+    has_news: bool,
+    handovers: BTreeMap<Illness, u64>,
+}
+
+impl Diagnosis {
+    pub fn is_active(&self) -> bool {
+        self.is_active
+    }
+
+    pub fn reply(&self) -> PulseReply {
+        self.is_active.then(|| self.bulletin.clone())
+    }
+
+    /// `socket` is the number of the accepted connection.
+    pub fn on_pulse(&mut self, pulse: Pulse, socket: Option<u64>, metadata: &MetadataPipeline) {
+        let Pulse { node, condition, .. } = pulse;
+        if !self.is_active || metadata.image().cluster.broker(node).is_none() {
+            return;
+        }
+        let is_following = self.members.values().any(|other| other.condition.followers.contains(&node));
+        let member = self.members.entry(node).or_default();
+        // A pulse may arrive late on a connection that its sender has given up.
+        if member.is_heard() && socket < member.socket {
+            return;
+        }
+        let has_bad_probe = condition
+            .probes
+            .iter()
+            .any(|(id, probe)| (probe.is_refused || probe.wait > TICK) && self.bulletin.case(*id).is_none());
+        self.has_news |= has_bad_probe || member.is_suspect() || condition.symptom != member.condition.symptom;
+        member.socket = socket;
+        member.is_connected = true;
+        member.silence = Duration::ZERO;
+        if condition.has_dataplane {
+            member.absence = Duration::ZERO;
+        }
+        if condition.strain >= PATIENCE_MIN / 2 {
+            member.unrest = UNREST;
+        }
+        member.was_following = is_following;
+        member.condition = condition;
+    }
+
+    pub fn on_closed(&mut self, socket: u64) {
+        for member in self.members.values_mut().filter(|member| member.socket == Some(socket)) {
+            member.is_connected = false;
+            self.has_news = true;
+        }
+    }
+
+    pub(super) fn begin(&mut self, last: &Bulletin, now: Monotonic) {
+        self.is_active = true;
+        self.has_news = true;
+        for id in &last.brokers {
+            let probation = &mut self.members.entry(*id).or_default().probation;
+            if let Some(case) = last.case(*id) {
+                probation.update(Some(case.illness), now);
+                probation.update(Some(case.illness).filter(|_| !case.is_recovering), now);
+            }
+        }
+    }
+
+    pub(super) fn end(&mut self) {
+        *self = Diagnosis { handovers: std::mem::take(&mut self.handovers), ..Diagnosis::default() };
+    }
+
+    pub(super) fn bulletin(&self) -> &Bulletin {
+        &self.bulletin
+    }
+
+    pub(super) fn handovers(&self) -> &BTreeMap<Illness, u64> {
+        &self.handovers
+    }
+
+    /// No other broker sends pulses any more. They may have another leader.
+    pub(super) fn is_abandoned(&self, own: NodeId) -> bool {
+        let mut others = self.members.iter().filter(|(id, member)| **id != own && !member.is_fenced).peekable();
+        others.peek().is_some() && others.all(|(_, member)| !member.is_heard())
+    }
+
+    pub(super) fn on_tick(&mut self) {
+        self.has_news = self.is_active;
+        for member in self.members.values_mut() {
+            member.silence += TICK;
+            member.absence += TICK;
+            member.unrest = member.unrest.saturating_sub(TICK);
+            let is_present = member.is_heard() && member.condition.has_dataplane && !member.is_fenced;
+            member.presence = if is_present { member.presence + TICK } else { Duration::ZERO };
+        }
+    }
+
+    /// Decides again if there is news. Returns whether it has.
+    pub(super) fn review(&mut self, own_patience: Duration, metadata: &MetadataPipeline, now: Monotonic) -> bool {
+        if !std::mem::take(&mut self.has_news) {
+            return false;
+        }
+        self.members.retain(|id, member| {
+            let Some(broker) = metadata.image().cluster.broker(*id) else { return false };
+            member.is_fenced = broker.fenced;
+            member.silence < FORGET_AFTER || member.probation.is_out()
+        });
+        let serving = self.members.values().filter(|member| !member.is_fenced && !member.probation.is_out());
+        let patience = serving
+            .map(|member| member.condition.patience)
+            .fold(own_patience, Duration::max)
+            .clamp(PATIENCE_MIN, PATIENCE_MAX);
+        self.update_probations(metadata.quorum().local().id, patience, now);
+        let listed = || self.members.iter().filter(|(_, member)| !member.is_fenced || member.probation.is_out());
+        self.bulletin = Bulletin {
+            brokers: listed().map(|(id, _)| *id).collect(),
+            suspects: listed()
+                .filter(|(_, member)| member.is_suspect() && !member.probation.is_out())
+                .map(|(id, _)| *id)
+                .collect(),
+            ill_nodes: listed().filter_map(|(id, member)| member.probation.case(*id)).collect(),
+            patience,
+        };
+        true
+    }
+
+    fn update_probations(&mut self, own: NodeId, patience: Duration, now: Monotonic) {
+        let evidence = Evidence::new(own, patience, &self.members);
+        let mut findings = Vec::new();
+        for (id, member) in &self.members {
+            let finding = evidence.finding(*id);
+            findings.push(finding);
+            let Some(illness) = finding.filter(|_| !member.probation.is_out()) else { continue };
+            *self.handovers.entry(illness).or_default() += 1;
+            let probes = evidence.witnesses(*id).iter().map(|(witness, probe)| match probe.is_refused {
+                true => format!("node {witness} is refused"),
+                false => format!("node {witness} waits {} ms", probe.wait.as_millis()),
+            });
+            tracing::warn!(
+                node = %id,
+                cause = illness.name(),
+                limit_ms = patience.as_millis() as u64,
+                no_pulse_ms = member.is_connected.then_some(member.silence.as_millis() as u64),
+                stall_ms = member.condition.strain.as_millis() as u64,
+                commit_ms = member.condition.commit_time.map(|time| time.as_millis() as u64),
+                probes = Vec::from_iter(probes).join(", "),
+                "a broker is ill and hands its partitions over: {}",
+                illness.description()
+            );
+        }
+        for ((id, member), finding) in self.members.iter_mut().zip(findings) {
+            let was_out = member.probation.is_out();
+            member.probation.update(finding, now);
+            if was_out && !member.probation.is_out() {
+                tracing::info!(node = %id, "a broker is healthy again, and may join the ISRs");
+            }
+        }
+    }
+}

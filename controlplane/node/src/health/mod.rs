@@ -1,0 +1,330 @@
+//! Finds ill nodes, and takes the early steps against them. controlplane/FAILOVER.md describes the design.
+//!
+//! Each wait here is a sum of *ticks*. A tick that comes late counts like any other, so the time in which this process
+//! stood still is never held against another.
+
+pub(crate) mod diagnosis;
+pub(crate) mod doubt;
+mod findings;
+pub(crate) mod messages;
+mod patience;
+mod probation;
+mod probes;
+mod pulses;
+pub(crate) mod readiness;
+mod self_fence;
+mod symptoms;
+mod watch;
+
+use crate::broker::session_timeout;
+use crate::dataplane::link_end::DataplaneLink;
+use crate::surroundings::{SharedParts, Surroundings};
+use base::health::{FailoverState, IllNode, Illness, Succession};
+use base::{Monotonic, NodeId, PartitionId, RepeatedEvents};
+use doubt::{Doubt, Verdict};
+use image::Publication;
+use messages::Condition;
+use patience::{PATIENCE_MAX, TICK};
+use probes::Probes;
+use pulses::{Pulses, Receiver};
+use quorum::{QuorumEvent, StateName};
+use readiness::Unready;
+use self_fence::SelfFence;
+use settings::BrokerSettings;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use symptoms::Symptoms;
+
+/// Without early steps, a tick comes with each heartbeat, but at least this often.
+const SLOW_TICK_MAX: Duration = Duration::from_secs(2);
+/// A hung node waits so long for the metadata of its handover, because that lets it name the new leaders. Then it
+/// sends its clients away without them.
+const HANDOVER_TIME: Duration = Duration::from_millis(300);
+/// A data plane that hangs for so long needs a restart.
+pub const DATAPLANE_HANG_MAX: Duration = Duration::from_secs(30);
+/// The same for a fenced one, in multiples of the limit. It serves nothing, and holds the connections of clients.
+const FENCED_HANG_FACTOR: u32 = 8;
+
+/// For the metrics.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HealthStatus {
+    /// What this node finds wrong with itself.
+    pub symptom: Option<Illness>,
+    /// From the last bulletin.
+    pub ill_nodes: Vec<IllNode>,
+    pub host_patience: Duration,
+    pub disk_patience: Duration,
+    /// The early steps that this process has taken.
+    pub handovers: BTreeMap<Illness, u64>,
+    pub early_elections: u64,
+    pub resignations: u64,
+    pub self_fences: u64,
+}
+
+pub(crate) struct Health {
+    own: NodeId,
+    is_enabled: bool,
+    /// Early steps are enabled, and the cluster has other nodes.
+    is_active: bool,
+    session: Duration,
+    period: Duration,
+    next_tick: Option<Monotonic>,
+    symptoms: Symptoms,
+    symptom: Option<Illness>,
+    logged: RepeatedEvents<&'static str>,
+    pulses: Pulses,
+    probes: Probes,
+    self_fence: SelfFence,
+    doubt: Doubt,
+    /// For how long this node has hung since its handover began.
+    replaced_for: Duration,
+    /// The time since the controller last accepted a heartbeat.
+    session_age: Duration,
+    /// The other brokers that leave requests unanswered.
+    unresponsive: Vec<NodeId>,
+    resignations: u64,
+}
+
+impl Health {
+    pub fn new(own: NodeId, settings: &BrokerSettings) -> Health {
+        Health {
+            own,
+            is_enabled: settings.has_fast_failover(),
+            is_active: false,
+            session: session_timeout(settings),
+            period: TICK,
+            next_tick: None,
+            symptoms: Symptoms::default(),
+            symptom: None,
+            logged: RepeatedEvents::default(),
+            pulses: Pulses::default(),
+            probes: Probes::new(own, settings.cluster().inter_broker_listener),
+            self_fence: SelfFence::default(),
+            doubt: Doubt::default(),
+            replaced_for: Duration::ZERO,
+            session_age: Duration::ZERO,
+            unresponsive: Vec::new(),
+            resignations: 0,
+        }
+    }
+
+    pub fn symptoms(&mut self) -> &mut Symptoms {
+        &mut self.symptoms
+    }
+
+    pub fn on_session_renewed(&mut self) {
+        self.session_age = Duration::ZERO;
+    }
+
+    /// The timeouts of the watches need no deadline of their own.
+    pub fn next_deadline(&self) -> Option<Monotonic> {
+        self.next_tick
+    }
+
+    /// Call this before the broker, the controller and the clients of other brokers. Returns true if the quorum got an event.
+    pub fn advance(&mut self, node: &mut Surroundings<'_>) -> bool {
+        let now = node.now.monotonic;
+        let is_tick = self.next_tick.is_none_or(|at| at <= now);
+        let mut has_work = is_tick && self.tick(node);
+        node.link.set_silent(node.link.is_initialized() && self.symptoms.core_wait() > self.session);
+        let symptom = self.symptoms.worst(self.session);
+        if std::mem::replace(&mut self.symptom, symptom) != symptom {
+            self.pulses.hasten();
+            self.log_symptom(now);
+        }
+        if self.is_active {
+            has_work |= self.exchange(is_tick, node);
+            self.follow_bulletin(node);
+        }
+        has_work
+    }
+
+    /// Returns true if the quorum got an event.
+    fn tick(&mut self, node: &mut Surroundings<'_>) -> bool {
+        let now = node.now.monotonic;
+        let has_stood_still = self.has_stood_still(now);
+        self.symptoms.on_delay(now.since(self.next_tick.unwrap_or(now)), now);
+        let has_other_nodes = node.metadata.has_other_nodes();
+        self.is_active |= self.is_enabled && has_other_nodes;
+        let heartbeat =
+            Duration::from_millis(node.settings.typed().broker_heartbeat_interval_ms.try_into().unwrap_or(0));
+        self.period = if self.is_active { TICK } else { heartbeat.clamp(TICK, SLOW_TICK_MAX) };
+        self.next_tick = Some(now + self.period);
+        self.symptoms.on_tick(self.period, node.link, now);
+        self.session_age =
+            if has_other_nodes && node.link.is_initialized() { self.session_age + self.period } else { Duration::ZERO };
+
+        if self.is_active {
+            self.pulses.on_tick(now);
+            node.diagnosis.on_tick();
+            let lacks_bulletin = self.pulses.has_lost_contact(Doubt::gap_min(self.symptoms.host_patience()));
+            self.doubt.on_tick(has_stood_still, !lacks_bulletin && !node.diagnosis.is_abandoned(self.own));
+            let leader = self.pulses.leader().filter(|_| node.metadata.quorum().state() != StateName::Observer);
+            self.probes.on_tick(self.pulses.bulletin(), leader, node);
+            self.step_back(node);
+        }
+        self.resign_if_stalled(node)
+    }
+
+    fn step_back(&mut self, node: &Surroundings<'_>) {
+        let has_handed_over = if self.pulses.receiver() == Receiver::Foreign {
+            self.self_fence.judge_alone(self.symptom, node.metadata, node.now.monotonic);
+            self.self_fence.is_wanted()
+        } else {
+            let is_listed = self.pulses.bulletin().case(self.own).is_some();
+            self.self_fence.follow_handover(self.symptom.filter(|_| is_listed), node.metadata);
+            is_listed
+        };
+        let is_replaced = has_handed_over && self.symptom.is_some_and(Illness::is_hang);
+        self.replaced_for = if is_replaced { self.replaced_for + TICK } else { Duration::ZERO };
+    }
+
+    /// The voters go on fetching from a leader whose disk hangs, so none of them would ever begin an election.
+    fn resign_if_stalled(&mut self, node: &mut Surroundings<'_>) -> bool {
+        let wait = self.symptoms.metadata_disk_wait();
+        let is_stalled = wait >= self.session || (self.is_active && self.symptoms.is_metadata_disk_stalled());
+        let resigns = is_stalled && node.metadata.quorum().is_outrun();
+        if resigns {
+            self.resignations += 1;
+            tracing::warn!(
+                stall_ms = wait.as_millis() as u64,
+                "the disk of the data directory has not synced records that the other voters have; this controller resigns"
+            );
+            node.metadata.handle(QuorumEvent::Resign, node.now);
+        }
+        resigns
+    }
+
+    /// Only the controller knows whether a drive is slower than the others, and the data plane logs the rest.
+    fn log_symptom(&mut self, now: Monotonic) {
+        if let Some(illness) =
+            self.symptom.filter(|illness| illness.is_hang() && self.logged.begins(now, illness.name()))
+        {
+            let stall_ms = self.symptoms.condition(self.session).strain.as_millis() as u64;
+            tracing::warn!(cause = illness.name(), stall_ms, "this node is stalled: {}", illness.description());
+        }
+    }
+
+    /// Takes and sends pulses and probes. Returns true if the quorum got an event.
+    fn exchange(&mut self, is_tick: bool, node: &mut Surroundings<'_>) -> bool {
+        let now = node.now.monotonic;
+        match (node.metadata.quorum().state() == StateName::Leader, node.diagnosis.is_active()) {
+            (true, false) => {
+                node.diagnosis.begin(self.pulses.bulletin(), now);
+                self.pulses.hasten();
+            }
+            (false, true) => node.diagnosis.end(),
+            _ => {}
+        }
+        if let Some(took) = self.pulses.receive(node) {
+            self.symptoms.on_delay(took, now);
+        }
+        if self.probes.advance(is_tick, |id| self.pulses.is_suspect(id), node) {
+            self.pulses.hasten();
+        }
+        let has_dataplane = node.link.is_connected();
+        let condition =
+            || Condition { has_dataplane, probes: self.probes.reaches(), ..self.symptoms.condition(self.session) };
+        self.pulses.send(is_tick, condition, node);
+        if node.diagnosis.review(self.symptoms.host_patience(), node.metadata, now)
+            && !node.diagnosis.is_abandoned(self.own)
+        {
+            self.pulses.on_bulletin(node.diagnosis.bulletin().clone());
+            if self.probes.advance(false, |id| self.pulses.is_suspect(id), node) {
+                self.pulses.hasten();
+            }
+        }
+        node.metadata.set_ill_nodes(&node.diagnosis.bulletin().ill_nodes);
+        let probe = self.pulses.leader().and_then(|leader| self.probes.reach(leader));
+        self.pulses.suspect_leader(is_tick, self.patience(), probe, node)
+    }
+
+    /// The limit for other nodes.
+    fn patience(&self) -> Duration {
+        self.symptoms.host_patience().max(self.pulses.bulletin().patience.min(PATIENCE_MAX))
+    }
+
+    /// Tells the data plane who is ill, and stops waiting for brokers that do not answer.
+    fn follow_bulletin(&mut self, node: &mut Surroundings<'_>) {
+        self.doubt.set_listed(self.pulses.bulletin().case(self.own).is_some());
+        let ill_nodes = &self.pulses.bulletin().ill_nodes;
+        let is_unresponsive =
+            |illness: Illness| illness.is_absence() || illness.is_hang() || illness == Illness::Unreachable;
+        let unresponsive =
+            Vec::from_iter(ill_nodes.iter().filter(|case| is_unresponsive(case.illness)).map(|case| case.node));
+        unresponsive.iter().filter(|id| !self.unresponsive.contains(id)).for_each(|id| node.sockets.on_handover(*id));
+        self.unresponsive = unresponsive;
+        let is_replaced = self.replaced_for >= HANDOVER_TIME;
+        node.link.set_failover(FailoverState {
+            fetch_overdue: Some(self.patience().max(self.symptoms.disk_patience()) * 2),
+            ill_nodes: ill_nodes.iter().map(|case| case.node).collect(),
+            succession: match is_replaced {
+                true => Succession::Certain,
+                false if self.pulses.has_lost_contact(self.patience()) => Succession::Possible,
+                false => Succession::None,
+            },
+            has_stale_metadata: is_replaced && self.symptoms.metadata_disk_wait() >= self.symptoms.disk_patience(),
+        });
+    }
+
+    /// The unresponsive brokers that lose a leadership by this publication. Requests to them have to go to the new leader.
+    pub fn former_leaders(&self, publication: &Publication) -> impl Iterator<Item = NodeId> {
+        let Publication { before, image, delta } = publication;
+        self.unresponsive.iter().copied().filter(move |broker| {
+            let mut ids = delta
+                .partitions
+                .iter()
+                .flat_map(|(topic, indexes)| indexes.keys().map(|index| PartitionId { topic: *topic, index: *index }));
+            let leads =
+                |topics: &image::TopicsImage, id| topics.partition(id).is_some_and(|it| it.leader == Some(*broker));
+            ids.any(|id| leads(&before.topics, id) && !leads(&image.topics, id))
+        })
+    }
+
+    /// Whether the coordinator may name committed offsets now.
+    pub fn verdict_on_offsets(&self, now: Monotonic) -> Verdict {
+        if self.has_stood_still(now) {
+            Verdict::Wait
+        } else {
+            self.doubt.verdict(self.patience().max(self.symptoms.disk_patience()))
+        }
+    }
+
+    fn has_stood_still(&self, now: Monotonic) -> bool {
+        self.is_active && now.since(self.next_tick.unwrap_or(now)) >= Doubt::gap_min(self.symptoms.host_patience())
+    }
+
+    pub fn wants_fence(&self) -> bool {
+        self.self_fence.is_wanted()
+    }
+
+    /// Whether only a restart can help the data plane. That may be wrong for one that is not connected: it may recover its log.
+    pub fn is_dataplane_hung(&self, link: &DataplaneLink, is_fenced: bool) -> bool {
+        let is_useless = is_fenced && link.is_initialized() && self.symptom == Some(Illness::HungCore);
+        let wait = self.symptoms.core_wait();
+        wait >= DATAPLANE_HANG_MAX.max(self.session)
+            || (is_useless && wait >= self.symptoms.host_patience() * FENCED_HANG_FACTOR)
+    }
+
+    pub fn stall(&self) -> Option<Unready> {
+        self.symptom.filter(|illness| illness.is_hang()).map(Unready::Stalled)
+    }
+
+    /// While followers fetch, it is more likely that the quorum is down. Leaders then go on.
+    pub fn has_lost_session(&self) -> bool {
+        self.session_age > self.session + self.period && !self.symptoms.has_followers()
+    }
+
+    pub fn status(&self, shared: &SharedParts) -> HealthStatus {
+        HealthStatus {
+            symptom: self.symptom.filter(|illness| *illness != Illness::SlowDrive),
+            ill_nodes: self.pulses.bulletin().ill_nodes.clone(),
+            host_patience: self.patience(),
+            disk_patience: self.symptoms.disk_patience(),
+            handovers: shared.diagnosis.handovers().clone(),
+            early_elections: self.pulses.early_elections(),
+            resignations: self.resignations,
+            self_fences: self.self_fence.count(),
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! What a node finds wrong with its own data plane and with the disk of its metadata.
+
+use super::messages::Condition;
+use super::patience::{Patience, TICK};
+use crate::dataplane::link_end::DataplaneLink;
+use crate::events::DiskWork;
+use base::Monotonic;
+use base::health::Illness;
+use link::Vitals;
+use quorum::DiskLane;
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// A drive may be slow if all its commits take so long, for `SLOW_FOR`.
+const SLOW_COMMIT: Duration = Duration::from_millis(100);
+const SLOW_FOR: Duration = Duration::from_secs(2);
+/// The time of a commit says something about the drive for so long.
+const COMMIT_MEMORY: Duration = Duration::from_secs(10);
+/// A healthy disk may take so many sessions for a snapshot.
+const SNAPSHOT_SESSIONS: u32 = 6;
+/// A link may be down for so long while it is negotiated anew.
+const LINK_DOWN_FOR: Duration = Duration::from_secs(1);
+
+/// It starts anew with each connection of the link.
+#[derive(Debug, Default)]
+struct DataplaneSigns {
+    /// The data plane has applied its first images. That is long work, and no hang.
+    has_served: bool,
+    pinged_at: Option<Monotonic>,
+    /// For how long a message is overdue: the answer to a ping, or the first ones of a connection.
+    silence: Duration,
+    vitals: Vitals,
+    link_down_for: Duration,
+    /// When the last commit ended, and how long it took.
+    last_commit: Option<(Monotonic, Duration)>,
+    /// The sum of the slow commits since the last fast one.
+    slow_for: Duration,
+}
+
+#[derive(Debug, Default)]
+struct MetadataDisk {
+    /// For each open job, whether it belongs to a snapshot.
+    jobs: VecDeque<bool>,
+    /// When the disk began the first of them.
+    began: Monotonic,
+    wait: Duration,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Symptoms {
+    /// The time between two ticks, and so between two rounds of the vitals.
+    period: Duration,
+    dataplane: DataplaneSigns,
+    disk: MetadataDisk,
+    /// For what waits for CPU time or for the network.
+    host_patience: Patience,
+    disk_patience: Patience,
+}
+
+/// Events.
+impl Symptoms {
+    pub fn on_link_lost(&mut self) {
+        self.dataplane = DataplaneSigns::default();
+    }
+
+    /// Any message shows that core 0 runs.
+    pub fn on_message(&mut self) {
+        self.dataplane.silence = Duration::ZERO;
+    }
+
+    pub fn on_pong(&mut self, now: Monotonic) {
+        if let Some(sent) = self.dataplane.pinged_at.take().filter(|_| self.dataplane.has_served) {
+            self.host_patience.on_delay(now.since(sent), now);
+        }
+    }
+
+    pub fn on_vitals(&mut self, vitals: Vitals, now: Monotonic) {
+        let signs = &mut self.dataplane;
+        // A wait has ended if its count has fallen. On average, it began half a round before the count did.
+        let ended = |rounds: fn(&Vitals) -> u32| match rounds(&signs.vitals) {
+            before if rounds(&vitals) < before => self.period * before + TICK / 2,
+            _ => Duration::ZERO,
+        };
+        self.host_patience.on_delay(ended(|it| it.core_rounds), now);
+        self.disk_patience.on_delay(ended(|it| it.drive_rounds).max(ended(|it| it.flush_rounds)), now);
+        if let Some(took) = vitals.commit_time.filter(|_| vitals.core_rounds == 0) {
+            // One long commit is no slow drive.
+            signs.slow_for = if took >= SLOW_COMMIT { signs.slow_for + took.min(SLOW_FOR / 3) } else { Duration::ZERO };
+            signs.last_commit = Some((now, took));
+        }
+        signs.vitals = vitals;
+    }
+
+    pub fn on_disk_work(&mut self, work: &[DiskWork], now: Monotonic) {
+        if self.disk.jobs.is_empty() {
+            self.disk.began = now;
+        }
+        self.disk
+            .jobs
+            .extend(work.iter().map(|work| matches!(work, DiskWork::Job(job) if job.lane == DiskLane::Snapshots)));
+    }
+
+    pub fn on_disk_done(&mut self, now: Monotonic) {
+        if self.disk.jobs.pop_front() == Some(false) && self.dataplane.has_served {
+            self.disk_patience.on_delay(now.since(self.disk.began), now);
+        }
+        self.disk.began = now;
+        self.disk.wait = Duration::ZERO;
+    }
+
+    /// This process or a pulse has been held up.
+    pub(super) fn on_delay(&mut self, length: Duration, now: Monotonic) {
+        self.host_patience.on_delay(length, now);
+    }
+
+    /// Adds the period to each wait, and pings the data plane.
+    pub(super) fn on_tick(&mut self, period: Duration, link: &mut DataplaneLink, now: Monotonic) {
+        self.period = period;
+        self.host_patience.update(now);
+        self.disk_patience.update(now);
+        if !self.disk.jobs.is_empty() {
+            self.disk.wait += period.min(now.since(self.disk.began));
+        }
+        let signs = &mut self.dataplane;
+        signs.has_served |= link.is_initialized() && link.applied().view >= 0;
+        signs.link_down_for = if signs.vitals.is_link_down { signs.link_down_for + period } else { Duration::ZERO };
+        if signs.last_commit.take_if(|(ended, _)| now.since(*ended) > COMMIT_MEMORY).is_some() {
+            signs.slow_for = Duration::ZERO;
+        }
+        if signs.pinged_at.is_some() || (!link.is_initialized() && link.stored().is_none()) {
+            signs.silence += period;
+        } else if link.is_initialized() {
+            signs.pinged_at = Some(now);
+            link.ping();
+        }
+    }
+}
+
+/// Findings.
+impl Symptoms {
+    pub(super) fn host_patience(&self) -> Duration {
+        self.host_patience.limit().max(self.period * 2)
+    }
+
+    /// A thread that completes writes needs CPU time too.
+    pub(super) fn disk_patience(&self) -> Duration {
+        self.disk_patience.limit().max(self.host_patience())
+    }
+
+    /// For how long some core has not answered.
+    pub(super) fn core_wait(&self) -> Duration {
+        self.dataplane.silence.max(self.period * self.dataplane.vitals.core_rounds)
+    }
+
+    fn drive_wait(&self) -> Duration {
+        self.period * self.dataplane.vitals.drive_rounds
+    }
+
+    pub(super) fn metadata_disk_wait(&self) -> Duration {
+        self.disk.wait
+    }
+
+    /// A snapshot may take long on a healthy disk.
+    pub(super) fn is_metadata_disk_stalled(&self) -> bool {
+        self.disk.jobs.front() == Some(&false) && self.disk.wait >= self.disk_patience() * 3 / 2
+    }
+
+    pub(super) fn has_followers(&self) -> bool {
+        !self.dataplane.vitals.followers.is_empty()
+    }
+
+    /// The worst symptom. Clients do not wait for the metadata disk, so that has a whole `session`.
+    pub(super) fn worst(&self, session: Duration) -> Option<Illness> {
+        let signs = &self.dataplane;
+        let sessions = if self.disk.jobs.front() == Some(&true) { SNAPSHOT_SESSIONS } else { 1 };
+        let symptoms = [
+            (Illness::HungCore, signs.has_served && self.core_wait() >= self.host_patience()),
+            (Illness::HungDrive, self.drive_wait() >= self.disk_patience()),
+            (Illness::HungMetadataDisk, self.disk.wait >= (session * sessions).max(self.disk_patience())),
+            (Illness::LinkDown, signs.link_down_for >= LINK_DOWN_FOR),
+            (Illness::Full, signs.vitals.is_full),
+            (Illness::SlowDrive, signs.slow_for >= SLOW_FOR),
+        ];
+        symptoms.into_iter().find_map(|(illness, is_found)| is_found.then_some(illness))
+    }
+
+    /// The node's part of a pulse.
+    pub(super) fn condition(&self, session: Duration) -> Condition {
+        Condition {
+            symptom: self.worst(session),
+            strain: self.core_wait().max(self.drive_wait()).max(self.disk.wait),
+            commit_time: self.dataplane.last_commit.map(|(_, took)| took),
+            patience: self.host_patience(),
+            followers: self.dataplane.vitals.followers.clone(),
+            ..Condition::default()
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! Core 0 collects the vitals of all cores for the control plane, and passes on what that says about early steps.
+
+use crate::context::CoreContext;
+use crate::mesh::message::{ClientsMessage, CoreMessage};
+use crate::node::control_plane_link::ControlPlaneLink;
+use crate::node::leader_link::tell_all;
+use base::CoreId;
+use base::health::{FailoverState, Succession};
+use handoff::ClusterNews;
+use link::{ToControlPlane, Vitals};
+use net::Streams;
+use nvme_log::SpaceLevel;
+use offload::Offload;
+use std::sync::Arc;
+
+/// A core that has missed so many rounds is named in the log, and clients stop waiting for it after a handover.
+const HUNG_ROUNDS: u32 = 4;
+
+#[derive(Clone, Debug, Default)]
+struct CoreRound {
+    is_asked: bool,
+    vitals: Vitals,
+}
+
+#[derive(Debug)]
+pub(crate) struct HealthLink {
+    cores: Vec<CoreRound>,
+    is_full: bool,
+    /// What the connected control plane knows.
+    reported: Vitals,
+    state: Arc<FailoverState>,
+}
+
+impl HealthLink {
+    pub(crate) fn new(cores: u16) -> HealthLink {
+        HealthLink {
+            cores: vec![CoreRound::default(); cores.into()],
+            is_full: false,
+            reported: Vitals::default(),
+            state: Arc::default(),
+        }
+    }
+
+    /// Answers the ping, and asks each core that has answered its last question.
+    pub(crate) fn on_ping(
+        &mut self,
+        core: &mut CoreContext<impl Streams, impl Offload>,
+        link: &mut ControlPlaneLink,
+        number: u64,
+    ) {
+        link.stage(&ToControlPlane::Pong(number));
+        for (id, round) in (0..).map(CoreId).zip(&mut self.cores) {
+            if std::mem::replace(&mut round.is_asked, true) {
+                round.vitals.core_rounds = round.vitals.core_rounds.saturating_add(1);
+            } else {
+                core.mesh.send(id, CoreMessage::Examine);
+            }
+            if round.vitals.core_rounds == HUNG_ROUNDS {
+                tracing::warn!(core = id.0, "a data core does not answer; it hangs, or gets no CPU time");
+            }
+        }
+        if self.state.succession == Succession::Certain {
+            let has_hung_core = self.cores.iter().any(|round| round.vitals.core_rounds >= HUNG_ROUNDS);
+            for (id, _) in (0..).map(CoreId).zip(&self.cores).filter(|(_, round)| round.vitals.core_rounds == 0) {
+                core.mesh.send(id, CoreMessage::Clients(ClientsMessage::DismissWaiting { has_hung_core }));
+            }
+        }
+        self.report(link);
+    }
+
+    pub(crate) fn on_examined(&mut self, link: &mut ControlPlaneLink, from: CoreId, vitals: Vitals, space: SpaceLevel) {
+        self.is_full = vitals.is_full || (self.is_full && space == SpaceLevel::Exhausted);
+        self.cores[usize::from(from.0)] = CoreRound { is_asked: false, vitals };
+        if self.cores.iter().all(|round| !round.is_asked) {
+            self.report(link);
+        }
+    }
+
+    fn report(&mut self, link: &mut ControlPlaneLink) {
+        let mut vitals = Vitals { is_full: self.is_full, ..Vitals::default() };
+        self.cores.iter().for_each(|round| vitals.merge(&round.vitals));
+        if vitals != self.reported && link.takes_questions() {
+            self.reported = vitals.clone();
+            link.stage(&ToControlPlane::Vitals(Box::new(vitals)));
+        }
+    }
+
+    pub(crate) fn set_state(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, state: FailoverState) {
+        if state.has_stale_metadata != self.state.has_stale_metadata {
+            core.mesh.send_all(|| CoreMessage::Clients(ClientsMessage::CutOff(state.has_stale_metadata)));
+        }
+        if state != *self.state {
+            self.state = Arc::new(state);
+            tell_all(core, &ClusterNews::Failover(Arc::clone(&self.state)));
+        }
+    }
+
+    /// Without its control plane, the node would not hear of a handover.
+    pub(crate) fn on_link_down(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
+        self.reported = Vitals::default();
+        if self.state.fetch_overdue.is_some() {
+            self.set_state(
+                core,
+                FailoverState { succession: Succession::Possible, ..FailoverState::clone(&self.state) },
+            );
+        }
+    }
+}

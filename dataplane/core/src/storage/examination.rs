@@ -1,0 +1,45 @@
+//! One core's part of the vitals of its data plane.
+
+use crate::context::CoreContext;
+use crate::mesh::message::NodeMessage;
+use counters::Counter;
+use link::Vitals;
+use net::Streams;
+use nvme_log::{PressureLevel, Store, WatchedWrites, WriteWatch, take_was_full};
+use offload::Offload;
+use partition::Partitions;
+use std::time::Duration;
+
+#[derive(Debug, Default)]
+pub(super) struct DriveWatch {
+    awaited: WriteWatch,
+    flushes: WriteWatch,
+    commit_time: Option<Duration>,
+}
+
+impl DriveWatch {
+    pub(super) fn on_committed(&mut self, took: Duration) {
+        self.commit_time = Some(took);
+    }
+
+    #[cold]
+    pub(super) fn report(
+        &mut self,
+        core: &mut CoreContext<impl Streams, impl Offload>,
+        store: &mut Store,
+        partitions: &Partitions,
+        pressure: PressureLevel,
+    ) {
+        let awaited = if pressure == PressureLevel::None { WatchedWrites::Commits } else { WatchedWrites::Journal };
+        let vitals = Vitals {
+            core_rounds: 0,
+            drive_rounds: self.awaited.look(store, awaited),
+            flush_rounds: self.flushes.look(store, WatchedWrites::PeriodicFlushes),
+            commit_time: self.commit_time.take(),
+            is_full: take_was_full(store) || partitions.has_unplaced(),
+            is_link_down: core.counters.get(Counter::PortLinksDown) > 0,
+            followers: partitions.followers(core.now.monotonic).collect(),
+        };
+        core.send_to_node(NodeMessage::Examined { core: core.id, vitals: Box::new(vitals) });
+    }
+}
