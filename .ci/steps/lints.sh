@@ -13,14 +13,14 @@ lint-python() {
 # Most Java programs get `-Xlint -Werror` where they run.
 lint-clients() {
     local sources=tests/conformance/applications installed="$PWD/target/applications"
-    local programs=("$sources"/python/{logins,consumers,impatient_copier,share,telemetry}.py)
+    local programs=("$sources"/python/{logins,consumers,failover,impatient_copier,share,telemetry}.py)
     "$installed/python/bin/python" -m ruff check --no-cache "${programs[@]}"
     "$installed/python/bin/python" -m ty check --python "$installed/python" "${programs[@]}"
     npm run --silent --prefix "$installed/oauth" check
     javac -Xlint:all,-processing -Werror -cp "$KAFKA_LIBS/*" -d "$installed/classes" dataplane/access/tests/Oracle.java \
         tests/conformance/reference/WarmUp.java
     test -z "$(gofmt -l "$sources/go")"
-    CGO_ENABLED=0 GOGC=400 go vet -C "$sources/go" -gcflags="all=-N -l -dwarf=false" ./logins ./consumers
+    CGO_ENABLED=0 GOGC=400 go vet -C "$sources/go" -gcflags="all=-N -l -dwarf=false" ./logins ./consumers ./failover
 }
 
 lint-c() {

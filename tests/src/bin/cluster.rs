@@ -7,6 +7,7 @@ use pollux_tests::cluster::changes::balance::Balancing;
 use pollux_tests::cluster::changes::decay::Decay;
 use pollux_tests::cluster::changes::growth::Growth;
 use pollux_tests::cluster::changes::nearest::Nearest;
+use pollux_tests::cluster::failover::{Failover, FailoverScale, SteadyCluster};
 use pollux_tests::cluster::faults::{self, SHORT_TIMEOUTS, Victims};
 use pollux_tests::cluster::groups::GroupRounds;
 use pollux_tests::cluster::mixed::{Mixed, Upgrade};
@@ -14,8 +15,7 @@ use pollux_tests::cluster::share::ShareRounds;
 use pollux_tests::cluster::throughput::Throughput;
 use pollux_tests::cluster::with_kafka::{Migration, OlderKafka};
 use pollux_tests::cluster::{
-    Addressing, ClusterOptions, Prepared, Product, SharedCluster, SideBySide, admin_tools, commands, failover,
-    tier_replicas,
+    Addressing, ClusterOptions, Prepared, Product, SharedCluster, SideBySide, admin_tools, commands, tier_replicas,
 };
 use pollux_tests::node::secured_run::{Protection, SecuredRun};
 use pollux_tests::{Result, jvm};
@@ -28,7 +28,7 @@ use std::process::ExitCode;
 struct Arguments {
     #[command(subcommand)]
     campaign: Campaign,
-    /// What the three nodes of a test run. A measurement always runs both
+    /// What the three nodes of a test run. A measurement ignores it
     #[arg(long, global = true, value_enum, default_value = "pollux")]
     against: Product,
     /// Add a broker of Apache Kafka as node 4. It takes every second kill
@@ -118,14 +118,12 @@ enum Campaign {
     Nearest(Nearest),
     /// Run `pollux cluster` and `pollux topic` while nodes fail
     Commands,
-    /// Measure the time from a failure to the first acknowledged record, with the default timeouts
-    Failover {
-        #[arg(long, default_value_t = 1000)]
-        partitions: i32,
-        /// Failures of each kind in each cluster
-        #[arg(long, default_value_t = 3)]
-        pairs: usize,
-    },
+    /// Measure for how long each fault of one node stops the clients, with the default timeouts. Needs root
+    Failover(Failover),
+    /// Measure how the time and the work of a failover grow with the partitions
+    FailoverScale(FailoverScale),
+    /// Count the false alarms of a healthy cluster under a light load, or measure its idle CPU time
+    Steady(SteadyCluster),
     /// Measure records per second, CPU time and latencies
     Throughput(Throughput),
 }
@@ -133,7 +131,7 @@ enum Campaign {
 impl Campaign {
     fn namespaces(&self) -> Option<Addressing> {
         match self {
-            Campaign::Cuts { .. } => Some(Addressing::Ipv4),
+            Campaign::Cuts { .. } | Campaign::Failover(_) => Some(Addressing::Ipv4),
             Campaign::Addresses { ipv6: false, .. } => Some(Addressing::NamesOnIpv4),
             Campaign::Addresses { ipv6: true, .. } => Some(Addressing::NamesOnIpv6),
             _ => None,
@@ -206,10 +204,11 @@ fn options(arguments: &Arguments, product: Product) -> ClusterOptions {
     options.static_voters = arguments.static_voters;
     options.namespaces = arguments.campaign.namespaces();
     match arguments.campaign {
-        Campaign::Failover { .. } => {
+        Campaign::Failover(_) | Campaign::FailoverScale(_) | Campaign::Steady(_) => {
             options.jvm_options = jvm::kafka_options();
-            // Kafka's default. The short interval of the tests would keep a broker with many partitions busy.
+            // Kafka's defaults. The short intervals of the tests would keep a broker with many partitions busy.
             options.settings.push("log.retention.check.interval.ms=300000".to_owned());
+            options.settings.push("transaction.abort.timed.out.transaction.cleanup.interval.ms=10000".to_owned());
         }
         Campaign::Throughput(Throughput { flush, .. }) => {
             options.jvm_options = jvm::kafka_options();
@@ -244,7 +243,7 @@ fn ensure_possible(arguments: &Arguments, campaigns: &[Campaign]) -> Result<()> 
             let pair = format!("campaign {} cannot follow campaign {}", at + 1, earlier + 1);
             return Err(format!("{pair} on one cluster: tests/CLUSTERS.md lists the orders that work").into());
         }
-        let is_measurement = matches!(campaign, Failover { .. } | Throughput(_));
+        let is_measurement = matches!(campaign, Failover(_) | FailoverScale(_) | Steady(_) | Throughput(_));
         let has_fixed_security =
             matches!(campaign, Application { .. } | Growth(_) | Migration(_) | Kafka39(_) | TierReplicas);
         if arguments.secure && (is_measurement || has_fixed_security) {
@@ -266,7 +265,9 @@ fn run(arguments: &Arguments, campaigns: Vec<Campaign>) -> Result<()> {
         Campaign::Migration(migration) => migration.run(options(arguments, Product::Kafka), arguments.rate),
         Campaign::Kafka39(older) => older.run(&options(arguments, Product::Kafka), arguments.rate),
         Campaign::TierReplicas => tier_replicas::run(options(arguments, arguments.against)),
-        Campaign::Failover { partitions, pairs } => failover::measure(&mut both()?, partitions, pairs),
+        Campaign::Failover(ref failover) => failover.measure(|product| options(arguments, product)),
+        Campaign::FailoverScale(ref scale) => scale.measure(options(arguments, Product::Pollux)),
+        Campaign::Steady(steady) => steady.run(&options(arguments, Product::Pollux)),
         Campaign::Throughput(throughput) => throughput.measure(&mut both()?),
         _ => run_on_one_cluster(arguments, campaigns),
     }
