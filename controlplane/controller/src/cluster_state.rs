@@ -3,9 +3,9 @@
 use crate::effective_settings::{allows_unclean_election, min_isr};
 use crate::error::{ApiError, ApiResult};
 use crate::index::MetadataIndex;
-use crate::indexed_image::IndexedImage;
 use crate::options::ControllerOptions;
 use crate::partition_change::{ChangeContext, Election, PartitionTarget, partition_change};
+use crate::state_history::StateHistory;
 use base::health::{IllNode, Illness};
 use base::{BrokerEpoch, NodeId, PartitionId, TopicId, Uuid};
 use image::{BrokerRegistration, MetadataImage, MetadataRecord, MetadataVersion, PartitionRegistration, Resource};
@@ -30,11 +30,12 @@ pub(crate) struct ClusterState<'a> {
 impl<'a> ClusterState<'a> {
     pub fn new(
         options: &'a ControllerOptions,
-        metadata: &'a IndexedImage,
-        next_offset: i64,
+        history: &'a StateHistory,
         ill_nodes: &'a [IllNode],
         leaving: &'a [NodeId],
     ) -> ClusterState<'a> {
+        let metadata = history.latest();
+        let next_offset = history.next_offset();
         let (image, index, settings) = (metadata.image(), metadata.index(), metadata.settings());
         ClusterState { options, image, index, settings, next_offset, ill_nodes, leaving }
     }

@@ -82,13 +82,7 @@ impl Controller {
         let api = request.api();
         let requester = &requester.cloned().unwrap_or_else(|| Requester::own(api));
         let leaving = self.leadership.as_ref().map_or_else(Vec::new, |leadership| leadership.sessions.leaving());
-        let state = ClusterState::new(
-            &self.options,
-            self.history.latest(),
-            self.history.next_offset(),
-            &self.ill_nodes,
-            &leaving,
-        );
+        let state = ClusterState::new(&self.options, &self.history, &self.ill_nodes, &leaving);
         let decision = match &mut self.leadership {
             Some(Leadership { sessions, schedule, mutations, token_hmacs }) => {
                 let controller = &mut ActiveController {
@@ -122,13 +116,7 @@ impl Controller {
     pub fn poll(&mut self, now: Now) -> Option<MetadataAppend> {
         let Leadership { sessions, schedule, .. } = self.leadership.as_mut()?;
         let leaving = sessions.leaving();
-        let state = ClusterState::new(
-            &self.options,
-            self.history.latest(),
-            self.history.next_offset(),
-            &self.ill_nodes,
-            &leaving,
-        );
+        let state = ClusterState::new(&self.options, &self.history, &self.ill_nodes, &leaving);
         let records = schedule.run(state, sessions, now)?;
         Some(self.append(records))
     }

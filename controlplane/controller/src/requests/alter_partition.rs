@@ -20,7 +20,7 @@ pub(super) fn decide(controller: &ActiveController<'_>, request: &AlterPartition
         let found = state.image.topics.get(TopicId(topic.topic_id)).ok_or(ErrorCode::UnknownTopicId);
         let result = |proposal: &PartitionData| {
             let isr = proposed_isr(proposal, controller.version);
-            let altered = found.and_then(|found| alter_isr(controller, leader, found, proposal, &isr, &mut records));
+            let altered = found.and_then(|found| alter_isr(state, leader, found, proposal, &isr, &mut records));
             altered.unwrap_or_else(|code| response::PartitionData {
                 partition_index: proposal.partition_index,
                 error_code: code.code(),
@@ -50,7 +50,7 @@ fn proposed_isr(proposal: &PartitionData, version: i16) -> Vec<Member> {
 }
 
 fn alter_isr(
-    controller: &ActiveController<'_>,
+    state: &ClusterState<'_>,
     broker: NodeId,
     topic: &TopicImage,
     proposal: &PartitionData,
@@ -59,7 +59,6 @@ fn alter_isr(
 ) -> Result<response::PartitionData, ErrorCode> {
     let id = PartitionId { topic: topic.id, index: PartitionIndex(proposal.partition_index) };
     let partition = topic.partition(id.index).ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    let state = &controller.state;
     check_proposal(state, broker, partition, proposal, isr)?;
     let is_large_enough = || partition.isr.len() >= in_sync_to_keep(state.min_isr(id.topic));
     let is_kept_out =

@@ -15,7 +15,8 @@ pub(crate) fn send_first_images(shared: &mut SharedParts, node: NodeId, incarnat
         node_id: node,
         incarnation,
     }));
-    let (origin, image) = (shared.metadata.image_origin(), shared.metadata.image());
+    let origin = shared.metadata.image_origin();
+    let image = shared.metadata.image();
     // A new run does not know which removals the last run had recorded, so it gets all that are still in memory.
     let removed = shared.metadata.removed_since(known.unwrap_or(-1));
     shared.link.send_images(image, removed, life_cycle.strays_in_doubt(), node, &origin);

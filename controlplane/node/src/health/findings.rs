@@ -36,7 +36,7 @@ pub(super) struct Member {
     pub absence: Duration,
     /// For how long the broker has been present and unfenced.
     pub presence: Duration,
-    /// For how much longer its last stall counts as trouble.
+    /// The broker has stalled lately. It counts as well again after this time.
     pub unrest: Duration,
     /// It fetched from another broker when its last pulse came.
     pub was_following: bool,

@@ -17,7 +17,7 @@ const FOREIGN_INTERVAL: Duration = Duration::from_secs(10);
 const BULLETIN_AGE_MAX: Duration = Duration::from_secs(5);
 /// If no early election succeeds within this time, the quorum's own timeouts take over.
 const SUSPICION_TIME_MAX: Duration = Duration::from_secs(2);
-/// With fewer voters, the others have no majority without their leader.
+/// An early election needs so many voters. In a smaller quorum, the followers alone are no majority.
 const VOTERS_MIN: usize = 3;
 
 /// What the last answer has shown.

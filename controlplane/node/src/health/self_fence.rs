@@ -1,5 +1,5 @@
-//! When an ill broker asks to be fenced before its session ends. Clients then no longer find it in the metadata. Under
-//! controllers that know no pulses, this is the only way to hand partitions over.
+//! Decides when an ill broker asks to be fenced before its session ends. The fence hides the broker from clients.
+//! Under controllers that ignore pulses, it is the only way to hand partitions over.
 
 use super::patience::TICK;
 use super::probation::Probation;

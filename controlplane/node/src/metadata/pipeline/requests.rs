@@ -25,7 +25,8 @@ pub(crate) fn decide(
     }
 }
 
-/// As `decide`, but a broker's request that changes many partitions returns `None`. Repeat it when `may_continue`.
+/// Like `decide`, but does only one step of a heartbeat or a registration. Returns `None` if steps are left.
+/// The caller then repeats the request once `MetadataPipeline::may_continue` is true.
 pub(crate) fn decide_in_steps(
     metadata: &mut MetadataPipeline,
     version: i16,
