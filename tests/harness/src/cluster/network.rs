@@ -2,10 +2,14 @@
 //! reach every node whichever links are cut. A node may have a host name, and move to another address.
 
 use crate::Result;
+use crate::host::wiring::port_settings;
 use crate::network_namespace::NetworkNamespace;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::unix::fs::FileExt;
 use tempfile::NamedTempFile;
+
+/// The interface of `Network::add_port`.
+const TAP: &str = "tap0";
 
 /// How nodes and clients find the nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -158,6 +162,26 @@ impl Network {
     /// Undoes `drop_packets`.
     pub fn pass_packets(&self) -> Result<()> {
         self.router.run("nft delete table inet faults").map(drop)
+    }
+
+    /// Gives a node a TAP device beside its uplink, which the clients reach through the node's kernel. Returns the
+    /// address of the port, and the settings of Pollux that put `listener` on it. This works only with IPv4.
+    pub fn add_port(&self, id: i32, listener: &str) -> Result<(IpAddr, Vec<String>)> {
+        let namespace = &self.host(id).namespace;
+        let [gateway, address] = [1, 2].map(|host| Ipv4Addr::new(10, 35, id as u8, host));
+        namespace.inside(|| Ok(std::fs::write("/proc/sys/net/ipv4/ip_forward", "1")?))?;
+        namespace.run(&format!("ip tuntap add dev {TAP} mode tap multi_queue"))?;
+        namespace.run(&format!("ip address add {gateway}/24 dev {TAP}"))?;
+        // Like a switch, the kernel tells nobody while the link is down.
+        namespace.run("ip route add blackhole 10.35.0.0/16")?;
+        self.set_port_link(id, true)?;
+        self.router.run(&format!("ip route add {address} via {} dev node{id} onlink", self.address(id)))?;
+        Ok((address.into(), port_settings(&[listener], &format!("tap:{TAP}"), address, gateway)))
+    }
+
+    /// Plugs in or pulls the cable of a node's port.
+    pub fn set_port_link(&self, id: i32, is_up: bool) -> Result<()> {
+        self.host(id).namespace.run(&format!("ip link set {TAP} {}", if is_up { "up" } else { "down" })).map(drop)
     }
 
     fn change_rules(&self, verb: &str, links: &[Link]) -> Result<()> {

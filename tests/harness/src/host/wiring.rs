@@ -186,15 +186,22 @@ impl Wiring {
         if !self.is_port() {
             return Vec::new();
         }
-        let entries: Vec<String> = listeners.iter().map(|listener| format!("{listener}:data")).collect();
-        vec![
-            format!("listener_ports={}", entries.join(",")),
-            format!("port.data.device={}:{}", self.options.driver, self.node.interface),
-            format!("port.data.addresses={}/24", self.node.address),
-            format!("port.data.gateways={}", self.clients.address),
-            format!("port.data.mtu={}", self.options.mtu),
-        ]
+        let device = format!("{}:{}", self.options.driver, self.node.interface);
+        let mut settings = port_settings(listeners, &device, self.node.address, self.clients.address);
+        settings.push(format!("port.data.mtu={}", self.options.mtu));
+        settings
     }
+}
+
+/// The settings of Pollux that put these listeners on a port named `data`.
+pub(crate) fn port_settings(listeners: &[&str], device: &str, address: Ipv4Addr, gateway: Ipv4Addr) -> Vec<String> {
+    let entries: Vec<String> = listeners.iter().map(|listener| format!("{listener}:data")).collect();
+    vec![
+        format!("listener_ports={}", entries.join(",")),
+        format!("port.data.device={device}"),
+        format!("port.data.addresses={address}/24"),
+        format!("port.data.gateways={gateway}"),
+    ]
 }
 
 impl Drop for Wiring {

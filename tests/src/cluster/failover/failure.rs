@@ -1,6 +1,6 @@
 //! The faults of one node: their goals, what they need, and how they begin and end.
 
-use super::nodes::Nodes;
+use super::nodes::{Equipment, Nodes};
 use crate::Result;
 use client::connection::Connection;
 use harness::cluster::{Network, Product, VOTERS};
@@ -44,6 +44,8 @@ pub(super) enum Failure {
     NoFollowers,
     /// The node cannot reach the broker listeners of the others
     NoPeers,
+    /// The network port of the node's clients has no link. Only for Pollux
+    NoLink,
     /// The node has no room for records
     Full,
 }
@@ -65,7 +67,7 @@ impl Failure {
             DataplaneDeath | NodePause | ControllerPause | NodeCut | ControllerCut => Some(1.0),
             HungCore | HungDrive | Full => Some(1.0),
             ControllerDisk => Some(2.0),
-            NoFollowers | NoPeers => Some(3.0),
+            NoFollowers | NoPeers | NoLink => Some(3.0),
         }
     }
 
@@ -78,8 +80,17 @@ impl Failure {
         matches!(self, CleanStop | DataplaneDeath | Full)
     }
 
-    pub fn needs_disks(self, product: Product) -> bool {
-        matches!((self, product), (ControllerDisk | HungDrive, _) | (Full, Product::Kafka))
+    /// Apache Kafka has neither data cores nor network ports.
+    pub fn is_possible(self, product: Product) -> bool {
+        product == Product::Pollux || !matches!(self, HungCore | NoLink)
+    }
+
+    pub fn equipment(self, product: Product) -> Equipment {
+        match (self, product) {
+            (ControllerDisk | HungDrive, _) | (Full, Product::Kafka) => Equipment::Disks,
+            (NoLink, _) => Equipment::Port,
+            _ => Equipment::Plain,
+        }
     }
 
     pub fn pollux_settings(self) -> &'static [&'static str] {
@@ -109,8 +120,9 @@ impl Failure {
             NodePause | ControllerPause => guard = Box::new(victim.pause()?),
             NodeCut | ControllerCut | NoFollowers | NoPeers => {
                 let port = victim.address.port();
-                self.cut(network(nodes)?, id, port)?;
+                self.cut(nodes.network()?, id, port)?;
             }
+            NoLink => nodes.network()?.set_port_link(id, false)?,
             ControllerDisk => {
                 victim.running()?.allow_hang("controlplane");
                 guard = Box::new([nodes.disks(id).metadata.freeze()?, nodes.disks(id).records.freeze()?]);
@@ -142,7 +154,8 @@ impl Failure {
         let victim = nodes.cluster().member(id);
         match self {
             CleanStop => victim.wait_for_end(),
-            NodeCut | ControllerCut | NoFollowers | NoPeers => network(nodes)?.pass_packets(),
+            NodeCut | ControllerCut | NoFollowers | NoPeers => nodes.network()?.pass_packets(),
+            NoLink => nodes.network()?.set_port_link(id, true),
             Full if victim.product == Product::Kafka => {
                 victim.kill()?;
                 nodes.disks(id).records.make_room()
@@ -150,10 +163,6 @@ impl Failure {
             _ => Ok(()),
         }
     }
-}
-
-fn network(nodes: &mut Nodes) -> Result<&Network> {
-    Ok(nodes.cluster().network.as_ref().ok_or("the nodes have no network namespaces")?)
 }
 
 /// Fills a node through a topic with a single replica. Returns when the node got full.

@@ -1,12 +1,25 @@
-//! Three nodes with metrics, and optionally with disks that can fail.
+//! Three nodes with metrics, and optionally with disks or a network port that can fail.
 
 use crate::{Result, metric};
-use harness::cluster::{Cluster, ClusterOptions, NodePlan, Product, Quorum, Roles, VOTERS};
+use harness::cluster::{Cluster, ClusterOptions, Listeners, Network, NodePlan, Product, Quorum, Roles, VOTERS};
 use harness::free_ports;
 use harness::loop_disk::LoopDisk;
 use std::net::{SocketAddr, TcpStream};
 
 const DISK_BYTES: u64 = 3 << 30;
+/// A core with a port takes a whole CPU, so only this node gets one.
+const NODE_WITH_PORT: i32 = 1;
+/// The TCP port for replication, if clients use a network port.
+const REPLICATION_PORT: u16 = 9094;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Equipment {
+    Plain,
+    /// Each node has its metadata and its records on two loop devices.
+    Disks,
+    /// One node serves its clients through a TAP port.
+    Port,
+}
 
 pub(super) struct NodeDisks {
     pub metadata: LoopDisk,
@@ -26,17 +39,18 @@ impl NodeDisks {
 pub(super) struct Nodes {
     /// The first field, so that the nodes end before their disks do.
     cluster: Cluster,
+    equipment: Equipment,
     disks: Vec<NodeDisks>,
     metrics: Vec<SocketAddr>,
 }
 
 impl Nodes {
     /// `Cluster::recover` starts the nodes.
-    pub fn format(options: &ClusterOptions, has_disks: bool) -> Result<Nodes> {
+    pub fn format(options: &ClusterOptions, equipment: Equipment) -> Result<Nodes> {
         if options.kafka_broker {
             return Err("--kafka-broker does not work with this campaign".into());
         }
-        let mut nodes = Nodes { cluster: Cluster::empty(options)?, disks: Vec::new(), metrics: Vec::new() };
+        let mut nodes = Nodes { cluster: Cluster::empty(options)?, equipment, disks: Vec::new(), metrics: Vec::new() };
         let quorum = if options.static_voters { Quorum::Static } else { Quorum::Initial };
         for id in 1..=VOTERS {
             let mut plan = NodePlan::new(id, options.product, Roles::Both, quorum);
@@ -45,14 +59,41 @@ impl Nodes {
                 plan.settings.push(format!("metrics={address}"));
                 nodes.metrics.push(address);
             }
-            if has_disks {
+            if equipment == Equipment::Disks {
                 let disks = NodeDisks { metadata: LoopDisk::mount(DISK_BYTES)?, records: LoopDisk::mount(DISK_BYTES)? };
                 plan.settings.extend(disks.settings(options.product));
                 nodes.disks.push(disks);
             }
-            nodes.cluster.add(&plan)?;
+            if equipment == Equipment::Port {
+                nodes.add_beside_port(plan)?;
+            } else {
+                nodes.cluster.add(&plan)?;
+            }
         }
         Ok(nodes)
+    }
+
+    /// Replication needs the kernel, so it gets a listener of its own on each node.
+    fn add_beside_port(&mut self, mut plan: NodePlan) -> Result<()> {
+        let Listeners { broker: mut clients, controller } = self.cluster.listeners(plan.id)?;
+        let peers = SocketAddr::new(controller.ip(), REPLICATION_PORT);
+        if plan.id == NODE_WITH_PORT {
+            let (address, settings) = self.network()?.add_port(plan.id, "PLAINTEXT")?;
+            clients.set_ip(address);
+            plan.settings.extend(settings);
+        }
+        plan.settings.extend([
+            format!("listeners=PLAINTEXT://{clients},PEERS://{peers},CONTROLLER://{controller}"),
+            "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,PEERS:PLAINTEXT,CONTROLLER:PLAINTEXT".to_owned(),
+            "inter.broker.listener.name=PEERS".to_owned(),
+        ]);
+        self.cluster.add(&plan)?;
+        self.cluster.member(plan.id).address = clients;
+        Ok(())
+    }
+
+    pub fn network(&self) -> Result<&Network> {
+        Ok(self.cluster.network.as_ref().ok_or("the nodes have no network namespaces")?)
     }
 
     pub fn cluster(&mut self) -> &mut Cluster {
@@ -67,8 +108,11 @@ impl Nodes {
         self.disks.iter().flat_map(|disks| [&disks.metadata, &disks.records]).try_for_each(LoopDisk::sync)
     }
 
-    /// The active controller, or another node.
+    /// The node with the port if there is one. Otherwise the active controller, or another node.
     pub fn victim(&self, is_controller: bool) -> Result<i32> {
+        if self.equipment == Equipment::Port {
+            return Ok(NODE_WITH_PORT);
+        }
         let active = self.cluster.active_controller()?;
         Ok(if is_controller { active } else { active % VOTERS + 1 })
     }

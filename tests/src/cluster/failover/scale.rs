@@ -4,7 +4,7 @@
 //! are served. A single look at all partitions then has to confirm that.
 
 use super::callgrind;
-use super::nodes::{Nodes, Scrape};
+use super::nodes::{Equipment, Nodes, Scrape};
 use super::routes::{metadata, pause_since};
 use crate::Result;
 use client::connection::Connection;
@@ -66,7 +66,7 @@ impl FailoverScale {
         let mut holds = true;
         for &partitions in &self.partitions {
             println!("{partitions} partitions");
-            let mut nodes = Nodes::format(&options, false)?;
+            let mut nodes = Nodes::format(&options, Equipment::Plain)?;
             holds &= self.measure_size(&mut nodes, partitions).map_err(|fault| nodes.cluster().explain(&fault))?;
             nodes.cluster().kill_all()?;
         }

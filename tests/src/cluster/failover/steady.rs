@@ -1,6 +1,6 @@
 //! Watches a healthy cluster, in which each fence, election or change of a partition is a false alarm.
 
-use super::nodes::{Nodes, Scrape};
+use super::nodes::{Equipment, Nodes, Scrape};
 use crate::Result;
 use client::connection::Connection;
 use harness::cluster::{ClusterOptions, VOTERS};
@@ -69,7 +69,7 @@ impl Census {
 impl SteadyCluster {
     pub fn run(self, options: &ClusterOptions) -> Result<()> {
         let time = Duration::try_from_secs_f64(self.minutes * 60.0)?;
-        let mut nodes = Nodes::format(options, false)?;
+        let mut nodes = Nodes::format(options, Equipment::Plain)?;
         let holds = self.watch(&mut nodes, time).map_err(|fault| nodes.cluster().explain(&fault))?;
         nodes.cluster().kill_all()?;
         if holds { Ok(()) } else { Err("a requirement was missed".into()) }

@@ -1,7 +1,7 @@
 //! Runs the chosen faults against each product, prints their figures, and judges those of Pollux.
 
 use super::failure::Failure;
-use super::nodes::Nodes;
+use super::nodes::{Equipment, Nodes};
 use super::row::{self, Figure, RowOptions};
 use super::{clients, probes};
 use crate::Result;
@@ -46,7 +46,7 @@ impl Failover {
 
     fn failures(&self, product: Product) -> impl Iterator<Item = Failure> {
         let chosen = if self.rows.is_empty() { Failure::value_variants() } else { &self.rows };
-        chosen.iter().copied().filter(move |failure| product == Product::Pollux || *failure != Failure::HungCore)
+        chosen.iter().copied().filter(move |failure| failure.is_possible(product))
     }
 
     /// Pollux gets new nodes each time, because it remembers faults. Those of Kafka are `kept`, with their warm JVMs.
@@ -64,11 +64,11 @@ impl Failover {
 
     fn format(&self, mut options: ClusterOptions, failure: Failure) -> Result<Nodes> {
         options.pollux_settings.extend(failure.pollux_settings().iter().map(ToString::to_string));
-        let has_disks = match options.product {
-            Product::Pollux => failure.needs_disks(Product::Pollux),
-            Product::Kafka => self.failures(Product::Kafka).any(|failure| failure.needs_disks(Product::Kafka)),
-        };
-        Nodes::format(&options, has_disks)
+        let product = options.product;
+        let needs_disks = |failure: Failure| failure.equipment(product) == Equipment::Disks;
+        // The nodes of Kafka serve all rows.
+        let keeps_disks = product == Product::Kafka && self.failures(product).any(needs_disks);
+        Nodes::format(&options, if keeps_disks { Equipment::Disks } else { failure.equipment(product) })
     }
 
     fn prepare(&self, nodes: &mut Nodes, is_new: bool) -> Result<()> {
