@@ -85,8 +85,10 @@ impl<'a> EventRecords<'a> {
     }
 
     fn update_some<'i>(&mut self, mut partitions: impl Iterator<Item = &'i PartitionId>, change: BrokerChange) -> bool {
+        let before = self.records.len();
         self.update_partitions(Some(change), partitions.by_ref().take(SWEEP_MAX).copied());
-        partitions.next().is_some()
+        // Without a record, the next event would do the same, and the request would never end.
+        self.records.len() > before && partitions.next().is_some()
     }
 
     /// Fences a broker. Its leaderships move first, so that no record names a fenced leader. Returns true if some are

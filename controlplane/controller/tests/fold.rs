@@ -383,6 +383,17 @@ fn two_brokers_that_leave_in_turns_do_not_elect_each_other() {
 }
 
 #[test]
+fn a_broker_with_many_last_replicas_is_unregistered() {
+    let mut world = World::with_two_brokers();
+    world.create("t", 600, 1);
+    world.heartbeat(1, true);
+    let request = RequestKind::from(UnregisterBrokerRequest { broker_id: 1, ..Default::default() });
+    assert!((0..10).any(|_| matches!(world.handle(&request), ControllerOutcome::Done { .. })));
+    assert!(world.controller.image().cluster.broker(NodeId(1)).is_none());
+    world.check();
+}
+
+#[test]
 fn a_shutdown_in_steps_waits_until_the_others_know_the_new_leader() {
     let mut world = World::with_two_brokers();
     // Broker 1 leads only the first partition.
