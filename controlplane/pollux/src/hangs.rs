@@ -1,5 +1,5 @@
-//! How the supervisor finds a process that hangs. The control plane gives it signs of life, and says whether the data
-//! plane answers. Neither is watched while it loads its log.
+//! How the supervisor finds a process that hangs. The control plane and the tier process give it signs of life, and the
+//! control plane says whether the data plane answers. No process is watched while it loads its log.
 
 use daemon::{DATAPLANE_HANG_MAX, LoopReport};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 /// How often the supervisor looks. A look that comes late counts the same, so a pause of the whole node is no hang.
 pub const LOOK_INTERVAL: Duration = Duration::from_secs(1);
-/// A control plane hangs if it is silent for so much longer than a session. Its broker is fenced by then.
+/// A process hangs if it is silent for so much longer than a session. The broker of a control plane is fenced by then.
 const SESSION_MARGIN: Duration = Duration::from_secs(6);
 const SILENCE_MIN: Duration = Duration::from_secs(15);
 /// One that works, or waits for a CPU, gets so many times as long.
@@ -20,7 +20,7 @@ const EVENTS: [(LoopReport, &str); 3] = [
     (LoopReport::DataplaneMissing, "dataplane-missing"),
 ];
 
-/// Prints a sign of life. It is dropped if the pipe is full, so a stopped supervisor does not stop the control plane.
+/// Prints a sign of life. It is dropped if the pipe is full, so a stopped supervisor does not stop this process.
 pub fn tell_supervisor(report: LoopReport) {
     let Some((_, event)) = EVENTS.iter().find(|(known, _)| *known == report) else { return };
     let mut out = std::io::stdout();
@@ -44,16 +44,17 @@ pub fn is_dataplane_hung(report: LoopReport, listens_since: Option<Instant>) -> 
     })
 }
 
-pub struct ControlPlaneWatch {
+/// Watches a process that gives signs of life.
+pub struct LifeWatch {
     limit: Duration,
     /// The process that has given the last sign of life.
     pid: Option<u32>,
     silence: Duration,
 }
 
-impl ControlPlaneWatch {
-    pub fn new(session: Duration) -> ControlPlaneWatch {
-        ControlPlaneWatch { limit: SILENCE_MIN.max(session + SESSION_MARGIN), pid: None, silence: Duration::ZERO }
+impl LifeWatch {
+    pub fn new(session: Duration) -> LifeWatch {
+        LifeWatch { limit: SILENCE_MIN.max(session + SESSION_MARGIN), pid: None, silence: Duration::ZERO }
     }
 
     pub fn on_sign_of_life(&mut self, pid: Option<u32>) {
@@ -81,7 +82,7 @@ mod tests {
 
     #[test]
     fn a_process_that_loads_its_log_does_not_hang() {
-        let mut watch = ControlPlaneWatch::new(Duration::from_secs(9));
+        let mut watch = LifeWatch::new(Duration::from_secs(9));
         watch.on_sign_of_life(Some(1));
         assert!((0..1000).all(|_| !watch.look(Some(std::process::id()))));
         assert!(!is_dataplane_hung(LoopReport::DataplaneMissing, None));
@@ -90,7 +91,7 @@ mod tests {
 
     #[test]
     fn a_silent_control_plane_hangs_only_after_its_session() {
-        let mut watch = ControlPlaneWatch::new(Duration::from_secs(60));
+        let mut watch = LifeWatch::new(Duration::from_secs(60));
         let pid = Some(std::process::id());
         watch.on_sign_of_life(pid);
         let hangs: Vec<u32> = (0..1000).filter(|_| watch.look(pid)).collect();

@@ -101,7 +101,12 @@ pub fn tier_process(args: &ProcessArgs) -> Result<ExitCode, StartError> {
         tracing::error!(%error, "cannot prepare the store of tiered storage");
     }
     let on_ready = || print_event(serde_json::json!({ "event": "ready" }));
-    tier_process::run_tier_process(store, run_dir.path(), data_core::usable_memory(), &on_ready)?;
+    let on_alive = || {
+        if args.supervisor.is_some() {
+            hangs::tell_supervisor(LoopReport::Alive);
+        }
+    };
+    tier_process::run_tier_process(store, run_dir.path(), data_core::usable_memory(), &on_ready, &on_alive)?;
     Ok(ExitCode::SUCCESS)
 }
 

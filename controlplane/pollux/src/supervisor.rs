@@ -5,7 +5,7 @@
 use crate::announcement::Announcement;
 use crate::cli::NodeArgs;
 use crate::directories::controlplane_path;
-use crate::hangs::{self, ControlPlaneWatch};
+use crate::hangs::{self, LifeWatch};
 use crate::own_executable::own_executable;
 use crate::security::hidden_arguments::add_arguments;
 use crate::start_error::{EXIT_CONFIG, EXIT_CORRUPTION, EXIT_DEVICE_LOST, EXIT_FAILURE, StartError, system};
@@ -189,7 +189,8 @@ pub struct Supervisor {
     /// The address for clients, once the data plane listens.
     address: Option<serde_json::Value>,
     controlplane_is_ready: bool,
-    watch: ControlPlaneWatch,
+    controlplane_watch: LifeWatch,
+    tier_watch: LifeWatch,
 }
 
 impl Supervisor {
@@ -216,7 +217,8 @@ impl Supervisor {
             inbox,
             address: None,
             controlplane_is_ready: false,
-            watch: ControlPlaneWatch::new(session_timeout(config)),
+            controlplane_watch: LifeWatch::new(session_timeout(config)),
+            tier_watch: LifeWatch::new(session_timeout(config)),
         })
     }
 
@@ -285,12 +287,18 @@ impl Supervisor {
             let (process, event) = tokio::select! {
                 () = signals.received() => break,
                 Some(report) = self.inbox.recv() => {
-                    self.on_report(&report, &mut dataplane, &controlplane);
+                    match report.role {
+                        Role::Tier => self.tier_watch.on_sign_of_life(tier.pid()),
+                        _ => self.on_report(&report, &mut dataplane, &controlplane),
+                    }
                     continue;
                 }
                 _ = looks.tick() => {
-                    if self.watch.look(controlplane.pid()) {
+                    if self.controlplane_watch.look(controlplane.pid()) {
                         controlplane.kill_hung();
+                    }
+                    if self.tier_watch.look(tier.pid()) {
+                        tier.kill_hung();
                     }
                     continue;
                 }
@@ -316,7 +324,7 @@ impl Supervisor {
 
     fn on_report(&mut self, Report { role, value }: &Report, dataplane: &mut Process, controlplane: &Process) {
         if let Some(report) = value["event"].as_str().and_then(hangs::report_of) {
-            self.watch.on_sign_of_life(controlplane.pid());
+            self.controlplane_watch.on_sign_of_life(controlplane.pid());
             // An ephemeral node would lose its records.
             if hangs::is_dataplane_hung(report, dataplane.listens_since) && !self.args.ephemeral {
                 dataplane.kill_hung();
@@ -329,7 +337,6 @@ impl Supervisor {
                 dataplane.listens_since = Some(Instant::now());
             }
             (Role::ControlPlane, Some("ready")) => self.controlplane_is_ready = true,
-            (Role::Tier, Some("ready")) => {}
             _ => tracing::debug!(process = role.subcommand(), %value, "a process printed an unknown report"),
         }
         if self.has_served() || !self.controlplane_is_ready || (self.cpus.is_some() && self.address.is_none()) {

@@ -71,15 +71,21 @@ fn a_hung_broker_fences_itself_if_the_controller_ignores_pulses() {
 }
 
 #[test]
-fn a_hung_control_plane_is_restarted_and_its_request_can_be_retried() {
+fn hung_processes_are_restarted_and_a_held_request_can_be_retried() {
     let folder = tempfile::tempdir().unwrap();
-    let mut node = Running::start(&folder.path().join("data"), &[]).ready();
+    let store = format!("tier.store={}", folder.path().join("store").display());
+    let settings =
+        ["remote.log.storage.system.enable=true", "rlmm.config.remote.log.metadata.topic.num.partitions=1", &store];
+    let mut node = Running::start(&folder.path().join("data"), &settings).ready();
+    until("the tier process", || (node.metric("tier_process_up") == 1).then_some(()));
     node.produce("kept", 100.0, 1.5);
     let mut client = node.client();
+    let hung_tier = hang(&node, "tier-process");
     let hung = hang(&node, "controlplane");
     let mut list = || client.call(4, &ListGroupsRequest::default()).expect("answered").error_code;
     assert!(wire::ErrorCode::from_code(list()).unwrap().is_retriable());
     until("an answer", || (list() == 0).then_some(()));
     assert_ne!(node.part("controlplane"), Some(hung));
+    until("a new tier process", || node.part("tier-process").filter(|pid| *pid != hung_tier));
     node.stop();
 }

@@ -23,12 +23,14 @@ use tier_service::{Buckets, ServiceOptions, ServiceOutput, TierService};
 use tokio::net::UnixListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
-use tokio::time::{Instant, Sleep};
+use tokio::time::{Instant, MissedTickBehavior, Sleep};
 
 /// Frames that the service has not seen. At this limit, the connections stop reading.
 const FRAMES_MAX: usize = 64;
-/// Unused buffers are freed after this time without traffic. The loop never sleeps longer.
+/// Unused buffers are freed after this time without traffic. The service never sleeps longer.
 const IDLE_TIME: Duration = Duration::from_secs(30);
+/// The time between two signs of life.
+const ALIVE_INTERVAL: Duration = Duration::from_secs(3);
 /// The start reads this key to learn whether the store works. No such object exists.
 const PROBE_KEY: &str = "pollux-probe";
 
@@ -44,13 +46,15 @@ pub enum TierProcessError {
     System(#[from] io::Error),
 }
 
-/// Serves the sockets in `run_dir` until SIGTERM or SIGINT. `on_ready` is called when they listen.
+/// Serves the sockets in `run_dir` until SIGTERM or SIGINT. `on_ready` is called when they listen, and `on_alive`
+/// every few seconds while the loop runs.
 /// `memory_bytes` is what the whole node may use, if that is known.
 pub fn run_tier_process(
     settings: &StoreSettings,
     run_dir: &Path,
     memory_bytes: Option<u64>,
     on_ready: &dyn Fn(),
+    on_alive: &dyn Fn(),
 ) -> Result<(), TierProcessError> {
     let buffers = BufferPool::default();
     let open = |name, access| TierStore::with_threads(name, settings, access, buffers.clone()).map(Rc::new);
@@ -88,11 +92,14 @@ pub fn run_tier_process(
         let mut probe = pin!(probe.fuse());
         let mut timer = pin!(tokio::time::sleep(IDLE_TIME));
         let mut idle = tokio::time::interval(IDLE_TIME);
+        let mut alive = tokio::time::interval(ALIVE_INTERVAL);
+        alive.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 biased;
                 _ = terminate.recv() => return Ok(()),
                 _ = interrupt.recv() => return Ok(()),
+                _ = alive.tick() => on_alive(),
                 accepted = control.accept() => process.add_control(accepted?.0.into_std()?),
                 accepted = cores.accept() => { process.add(accepted?.0.into_std()?); }
                 _ = idle.tick() => {
