@@ -240,7 +240,6 @@ impl ControlPlane {
             }
             has_work |= self.network.advance(&mut self.shared.lend(now));
             self.take_metadata_outputs();
-
             has_work |= self.advance_shutdown(now);
             if !has_work {
                 break;

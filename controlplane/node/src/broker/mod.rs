@@ -216,7 +216,6 @@ impl Broker {
                     let call = BrokerCall { purpose: Purpose::LifeCycle(step), request: *request };
                     self.controller.call(call, node.now.monotonic);
                 }
-
                 BrokerAction::RenewSession => {
                     node.link.send(ToDataplane::SessionRenewed);
                     self.outputs.push(BrokerOutput::SessionRenewed);

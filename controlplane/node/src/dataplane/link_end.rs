@@ -343,7 +343,6 @@ impl DataplaneLink {
 
     pub fn ping(&mut self) {
         self.connection.pings += 1;
-
         self.send(ToDataplane::Ping(self.connection.pings));
     }
 

@@ -120,6 +120,9 @@ impl Diagnosis {
         }
         self.members.retain(|id, member| {
             let Some(broker) = metadata.image().cluster.broker(*id) else { return false };
+            if let Some(illness) = member.probation.acute().filter(|_| broker.fenced && !member.is_fenced) {
+                tracing::info!(node = %id, cause = illness.name(), "an ill broker is fenced, so clients do not see it");
+            }
             member.is_fenced = broker.fenced;
             member.silence < FORGET_AFTER || member.probation.is_out()
         });

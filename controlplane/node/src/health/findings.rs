@@ -97,11 +97,7 @@ impl<'a> Evidence<'a> {
             return self.absence(id).or_else(|| self.lasting_absence(id)).or_else(|| self.ailment(id));
         }
         let illness = self.absence(id).or_else(|| self.ailment(id)).filter(|_| !member.is_fenced)?;
-        match illness {
-            Illness::Dead => Some(illness),
-
-            _ => Some(illness).filter(|_| self.are_most_well(id)),
-        }
+        (illness == Illness::Dead || self.are_most_well(id)).then_some(illness)
     }
 
     /// Two signs: the pulses are missing, and the data plane fails all its witnesses.

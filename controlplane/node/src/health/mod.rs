@@ -80,6 +80,8 @@ pub(crate) struct Health {
     replaced_for: Duration,
     /// The time since the controller last accepted a heartbeat.
     session_age: Duration,
+    /// Other brokers fetched from this one at that time.
+    had_followers: bool,
     /// The other brokers that leave requests unanswered.
     unresponsive: Vec<NodeId>,
     resignations: u64,
@@ -103,6 +105,7 @@ impl Health {
             doubt: Doubt::default(),
             replaced_for: Duration::ZERO,
             session_age: Duration::ZERO,
+            had_followers: false,
             unresponsive: Vec::new(),
             resignations: 0,
         }
@@ -114,6 +117,7 @@ impl Health {
 
     pub fn on_session_renewed(&mut self) {
         self.session_age = Duration::ZERO;
+        self.had_followers = self.symptoms.has_followers();
     }
 
     /// The timeouts of the watches need no deadline of their own.
@@ -167,6 +171,7 @@ impl Health {
     }
 
     fn step_back(&mut self, node: &Surroundings<'_>) {
+        let has_wanted_fence = self.self_fence.is_wanted();
         let has_handed_over = if self.pulses.receiver() == Receiver::Foreign {
             self.self_fence.judge_alone(self.symptom, node.metadata, node.now.monotonic);
             self.self_fence.is_wanted()
@@ -175,6 +180,15 @@ impl Health {
             self.self_fence.follow_handover(self.symptom.filter(|_| is_listed), node.metadata);
             is_listed
         };
+        if let Some(illness) = self.self_fence.cause().filter(|_| !has_wanted_fence) {
+            tracing::warn!(
+                cause = illness.name(),
+                stall_ms = self.symptoms.condition(self.session).strain.as_millis() as u64,
+                limit_ms = self.symptoms.host_patience().as_millis() as u64,
+                "this broker asks to be fenced, and no partition needs it: {}",
+                illness.description()
+            );
+        }
         let is_replaced = has_handed_over && self.symptom.is_some_and(Illness::is_hang);
         self.replaced_for = if is_replaced { self.replaced_for + TICK } else { Duration::ZERO };
     }
@@ -302,17 +316,17 @@ impl Health {
     pub fn is_dataplane_hung(&self, link: &DataplaneLink, is_fenced: bool) -> bool {
         let is_useless = is_fenced && link.is_initialized() && self.symptom == Some(Illness::HungCore);
         let wait = self.symptoms.core_wait();
-        wait >= DATAPLANE_HANG_MAX.max(self.session)
-            || (is_useless && wait >= self.symptoms.host_patience() * FENCED_HANG_FACTOR)
+        wait >= DATAPLANE_HANG_MAX.max(self.session) || (is_useless && wait >= self.patience() * FENCED_HANG_FACTOR)
     }
 
     pub fn stall(&self) -> Option<Unready> {
         self.symptom.filter(|illness| illness.is_hang()).map(Unready::Stalled)
     }
 
-    /// While followers fetch, it is more likely that the quorum is down. Leaders then go on.
+    /// Heartbeats also fail while the quorum is down, and leaders then go on. So the other brokers must be gone too.
     pub fn has_lost_session(&self) -> bool {
-        self.session_age > self.session + self.period && !self.symptoms.has_followers()
+        let has_lost_peers = || self.had_followers || self.probes.have_all_failed(self.patience());
+        self.session_age > self.session + self.period && !self.symptoms.has_followers() && has_lost_peers()
     }
 
     pub fn status(&self, shared: &SharedParts) -> HealthStatus {

@@ -13,6 +13,8 @@ const RELAPSE_WITHIN: Duration = Duration::from_secs(30);
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Probation {
     illness: Option<Illness>,
+    /// The finding with which the illness began.
+    first: Option<Illness>,
     /// `None` while the illness lasts.
     ends: Option<Monotonic>,
     length: Duration,
@@ -25,12 +27,17 @@ impl Probation {
             if self.illness.is_none() {
                 let is_relapse = self.ends.is_some_and(|ended| now.since(ended) < RELAPSE_WITHIN);
                 self.length = if is_relapse { PROBATION_MAX.min(self.length * 2) } else { PROBATION_MIN };
+                self.first = finding;
             }
             self.illness = finding;
             self.ends = None;
-        } else if self.illness == Some(Illness::Dead) {
+        } else if self.illness == Some(Illness::Dead) && self.first == self.illness {
             // A new process has started.
             *self = Probation::default();
+        } else if self.illness == Some(Illness::Dead) {
+            // The restart of a hung process may not have cured it.
+            self.illness = self.first;
+            self.ends = Some(now + self.length);
         } else if self.illness.is_some() && now >= *self.ends.get_or_insert(now + self.length) {
             self.illness = None;
         }
@@ -70,5 +77,17 @@ mod tests {
             now.since(began).as_secs()
         });
         assert_eq!(lengths, [2, 4, 8, 16, 32, 32, 2]);
+    }
+
+    #[test]
+    fn a_restart_ends_the_probation_only_after_a_death() {
+        let after = |findings: &[Illness]| {
+            let mut probation = Probation::default();
+            findings.iter().for_each(|illness| probation.update(Some(*illness), Monotonic::ZERO));
+            probation.update(None, Monotonic::ZERO);
+            probation.case(NodeId(1)).map(|case| (case.illness, case.is_recovering))
+        };
+        assert_eq!(after(&[Illness::Dead]), None);
+        assert_eq!(after(&[Illness::HungCore, Illness::Dead]), Some((Illness::HungCore, true)));
     }
 }

@@ -1,5 +1,6 @@
 //! Each broker probes the data planes of a few others on their inter-broker listener. It is their *witness*.
 
+use super::findings::has_failed;
 use super::messages::{Bulletin, Reach};
 use super::watch::Watch;
 use crate::network::sockets::PeerAddress;
@@ -78,6 +79,11 @@ impl Probes {
 
     pub fn reach(&self, id: NodeId) -> Option<Reach> {
         self.probes.get(&id).map(|probe| probe.watch.reach())
+    }
+
+    /// False if this broker watches no other.
+    pub fn have_all_failed(&self, patience: Duration) -> bool {
+        !self.probes.is_empty() && self.probes.values().all(|probe| has_failed(probe.watch.reach(), patience))
     }
 
     pub fn reaches(&self) -> BTreeMap<NodeId, Reach> {

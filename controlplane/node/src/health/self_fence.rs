@@ -15,7 +15,8 @@ const TURNS: usize = 8;
 
 #[derive(Debug, Default)]
 pub(super) struct SelfFence {
-    is_wanted: bool,
+    /// Why the broker wants the fence, if it does.
+    cause: Option<Illness>,
     ill_for: Duration,
     probation: Probation,
     count: u64,
@@ -23,7 +24,11 @@ pub(super) struct SelfFence {
 
 impl SelfFence {
     pub fn is_wanted(&self) -> bool {
-        self.is_wanted
+        self.cause.is_some()
+    }
+
+    pub fn cause(&self) -> Option<Illness> {
+        self.cause
     }
 
     pub fn count(&self) -> u64 {
@@ -43,7 +48,7 @@ impl SelfFence {
         let symptom = symptom.filter(|illness| !matches!(illness, Illness::SlowDrive | Illness::HungMetadataDisk));
         self.ill_for = if symptom.is_some() { self.ill_for + TICK } else { Duration::ZERO };
         let rank = metadata.image().cluster.brokers.keys().take_while(|id| **id < own).count() % TURNS;
-        self.probation.update(symptom.filter(|_| self.is_wanted || self.ill_for > TURN * rank as u32), now);
+        self.probation.update(symptom.filter(|_| self.is_wanted() || self.ill_for > TURN * rank as u32), now);
         self.decide(self.probation.case(own).map(|case| case.illness), metadata);
     }
 
@@ -55,14 +60,7 @@ impl SelfFence {
                 && metadata.image().cluster.brokers.values().any(|other| other.id != own && other.fenced)
         };
         let illness = illness.filter(|illness| !is_needed(illness) && metadata.controller().state().can_spare(own));
-        if let Some(illness) = illness.filter(|_| !self.is_wanted) {
-            self.count += 1;
-            tracing::warn!(
-                cause = illness.name(),
-                "this broker asks to be fenced, and no partition needs it: {}",
-                illness.description()
-            );
-        }
-        self.is_wanted = illness.is_some();
+        self.count += u64::from(illness.is_some() && !self.is_wanted());
+        self.cause = illness;
     }
 }

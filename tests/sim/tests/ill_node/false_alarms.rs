@@ -91,6 +91,22 @@ fn a_pause_of_the_controller_ends_no_short_session() -> Checked<()> {
 }
 
 #[test]
+fn without_a_quorum_only_a_broker_that_is_cut_off_is_unready() -> Checked<()> {
+    let controller = NodeId(4);
+    let mut ward = Ward::start(ClusterScenario { voters: vec![controller], ..ClusterScenario::plain() }, 6)?;
+    // After its return, this broker leads nothing, so nobody fetches from it.
+    let [follower, cut_off] = [NodeId(1), NodeId(2)];
+    ward.hit(Fault::NodeKilled, follower, SECOND)?;
+    ward.run_with_load(8 * SECOND)?;
+    assert!(ward.world.observer.metadata().newest_states().all(|(_, state)| state.leader != Some(follower)));
+    ward.hit(Fault::MachinePaused, controller, 40 * SECOND)?;
+    ward.hit(Fault::Isolated, cut_off, 40 * SECOND)?;
+    ward.world.run_for(14 * SECOND)?;
+    assert!(ward.status(follower).ready && !ward.status(cut_off).ready);
+    Ok(())
+}
+
+#[test]
 fn one_setting_or_a_longer_timeout_switches_the_early_steps_off() -> Checked<()> {
     for setting in ["fast_failover=false", "replica.lag.time.max.ms=60000"] {
         let mut ward =

@@ -486,7 +486,6 @@ impl LifeCycle {
         if self.has_left || !self.heartbeats.is_due(self.identity.node(), context.image, context.now) {
             return Vec::new();
         }
-
         if context.dataplane_is_silent && !context.has_other_nodes {
             tracing::warn!("the data plane has not answered for a session timeout; its broker sends no heartbeats");
             self.heartbeats.on_sent(context.image.provenance.offset, context.now, heartbeat_interval(context.settings));
