@@ -290,6 +290,11 @@ impl Socket for OwnedFd {
         let _ = rustix::net::shutdown(&*self, Shutdown::Write);
     }
 
+    fn reset(&mut self) {
+        // If this fails, the connection has ended already.
+        let _ = rustix::net::sockopt::set_socket_linger(&*self, Some(Duration::ZERO));
+    }
+
     fn is_movable(&self) -> bool {
         true
     }

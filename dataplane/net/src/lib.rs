@@ -100,6 +100,8 @@ pub enum Close {
     /// Sends the queued bytes first, for a limited time. Receives nothing more.
     AfterSending,
     Now,
+    /// The peer sees a broken connection, and may lose bytes that it has not received.
+    Reset,
 }
 
 /// Bytes received from and sent to clients.

@@ -63,6 +63,13 @@ impl<S: Socket> Socket for AnySocket<S> {
         }
     }
 
+    fn reset(&mut self) {
+        match self {
+            AnySocket::Host(socket) => socket.reset(),
+            AnySocket::Port(socket) => socket.reset(),
+        }
+    }
+
     fn is_movable(&self) -> bool {
         match self {
             AnySocket::Host(socket) => socket.is_movable(),

@@ -95,6 +95,10 @@ impl Socket for PortSocket {
         self.shared.borrow_mut().stack.finish(self.id);
     }
 
+    fn reset(&mut self) {
+        self.shared.borrow_mut().stack.abort(self.id);
+    }
+
     fn is_movable(&self) -> bool {
         false
     }

@@ -207,11 +207,11 @@ impl SecureStreams {
     pub(crate) fn on_ended<S: Socket>(
         &mut self,
         stream: Stream<S>,
-        reason: CloseReason,
+        says_goodbye: bool,
         timers: &mut TimerWheel<StreamId>,
     ) {
         let Some(mut channel) = stream.channel else { return };
-        if reason == CloseReason::Local {
+        if says_goodbye {
             channel.say_goodbye(&stream.socket, None);
         }
         self.end_stage(&mut channel, timers);

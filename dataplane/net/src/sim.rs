@@ -374,6 +374,10 @@ impl Socket for SimSocket {
         net.has_node_acted = true;
     }
 
+    fn reset(&mut self) {
+        self.network.0.borrow_mut().connection(self.id).broken = true;
+    }
+
     fn is_movable(&self) -> bool {
         self.network.0.borrow().movable
     }

@@ -13,6 +13,8 @@ pub trait Socket {
     fn send_bytes(&self, bytes: &[u8]) -> io::Result<usize>;
     /// Tells the peer that no more bytes follow.
     fn finish_sending(&mut self);
+    /// Makes the connection end with a reset. The caller drops the socket next.
+    fn reset(&mut self);
     /// Whether another core can serve the connection. A network card delivers a connection to one core for ever.
     fn is_movable(&self) -> bool;
 }

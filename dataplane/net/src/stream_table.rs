@@ -245,6 +245,11 @@ impl<S: Socket> StreamTable<S> {
         self.secure.on_closing(stream, &mut self.timers);
         match close {
             Close::Now => self.end(id, CloseReason::Local),
+            Close::Reset => {
+                stream.socket.reset();
+                // The goodbye of TLS would make this an orderly end.
+                self.remove(id, CloseReason::Local, false);
+            }
             Close::AfterSending if stream.phase != Phase::Open => {}
             Close::AfterSending => {
                 stream.target = None;
@@ -549,11 +554,15 @@ impl<S: Socket> StreamTable<S> {
 
     /// Closes the socket. The next poll reports it.
     fn end(&mut self, id: StreamId, reason: CloseReason) {
+        self.remove(id, reason, reason == CloseReason::Local);
+    }
+
+    fn remove(&mut self, id: StreamId, reason: CloseReason, says_goodbye: bool) {
         let Some(stream) = self.streams.remove(id.0) else { return };
         if let Some(timer) = stream.phase.timer() {
             self.timers.cancel(timer);
         }
-        self.secure.on_ended(stream, reason, &mut self.timers);
+        self.secure.on_ended(stream, says_goodbye, &mut self.timers);
         self.ended.push_back((id, reason));
     }
 

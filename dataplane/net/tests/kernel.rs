@@ -318,6 +318,18 @@ fn a_reset_ends_a_stream_in_any_phase() {
 }
 
 #[test]
+fn the_peer_can_tell_a_reset_from_an_orderly_end() {
+    let (mut node, address) = kernel_node(MIB);
+    for (close, expected) in [(Close::Reset, Err(ErrorKind::ConnectionReset)), (Close::Now, Ok(0))] {
+        let mut client = connect(address);
+        let stream = node.next_stream();
+        node.streams.close(stream, close);
+        node.until("the end", |node| node.closed.contains_key(&stream));
+        assert_eq!(client.read(&mut [0]).map_err(|error| error.kind()), expected);
+    }
+}
+
+#[test]
 fn the_id_of_an_ended_stream_does_nothing() {
     let (mut node, address) = kernel_node(MIB);
     let _client = connect(address);

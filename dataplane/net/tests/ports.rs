@@ -160,6 +160,15 @@ fn neighboring_segments_arrive_as_one_piece_and_take_no_memory_of_the_stack() {
 }
 
 #[test]
+fn a_reset_reaches_the_peer_as_an_error() {
+    let (mut link, stream) = Link::connected();
+    link.node.streams.close(stream, pollux_net::Close::Reset);
+    link.run_for(Duration::from_millis(5));
+    let received = link.client.receive(link.connection, &*link.client_port, &mut [0]);
+    assert_eq!(received.map_err(|error| error.kind()), Err(std::io::ErrorKind::ConnectionReset));
+}
+
+#[test]
 fn the_window_of_a_paused_stream_closes() {
     let (mut link, stream) = Link::connected();
     link.node.streams.pause(stream);

@@ -289,7 +289,7 @@ fn requests_wait_for_a_control_plane_that_is_down_and_are_never_sent_twice() {
     world.settle();
     world.now.monotonic = world.now.monotonic + Duration::from_secs(11);
     world.settle();
-    assert!(!matches!(peer.state(), net::sim::PeerState::Open), "CreateTopics has no error that makes clients retry");
+    assert_eq!(peer.state(), net::sim::PeerState::Broken, "CreateTopics has no error that makes clients retry");
 }
 
 #[test]

@@ -152,7 +152,7 @@ fn a_client_is_disconnected_if_no_broker_is_in_service() {
         world.settle();
         let mut groups = world.ask(4, &coordinator());
         for peer in [&mut early, &mut groups] {
-            assert_eq!((peer.read(), peer.state()), (Vec::new(), PeerState::Finished));
+            assert_eq!((peer.read(), peer.state()), (Vec::new(), PeerState::Broken));
         }
         let ended: Vec<EndReason> = world.bench.sessions.outputs().ended.drain(..).map(|(_, reason)| reason).collect();
         assert_eq!(ended, [ApiKey::Metadata, ApiKey::FindCoordinator].map(EndReason::NoBrokerInService));

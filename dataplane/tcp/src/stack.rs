@@ -390,6 +390,15 @@ impl Stack {
         }
     }
 
+    /// Ends the connection at once with a reset. `close` has to follow.
+    pub fn abort(&mut self, id: ConnectionId) {
+        let Ok(connection) = self.connection(id) else { return };
+        let held = connection.held();
+        connection.abort(ErrorKind::ConnectionAborted);
+        let freed = held - connection.held();
+        self.unacknowledged -= freed;
+    }
+
     /// Gives the connection up, as close(2) does. The stack still delivers what it has taken, for a limited time.
     pub fn close(&mut self, id: ConnectionId) {
         let (now, is_kept) = (self.now, self.table.abandon(id));

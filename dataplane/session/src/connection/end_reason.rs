@@ -98,6 +98,12 @@ pub enum EndReason {
 }
 
 impl EndReason {
+    /// The client has done nothing wrong, and should ask again.
+    pub(crate) fn wants_retry(&self) -> bool {
+        use EndReason::{AclsNotLoaded, ControlPlaneUnavailable, CutOff, NoBrokerInService, SteppedBack};
+        matches!(self, ControlPlaneUnavailable(_) | NoBrokerInService(_) | CutOff(_) | SteppedBack | AclsNotLoaded(_))
+    }
+
     pub(crate) fn malformed(api: ApiKey, error: DecodeError) -> EndReason {
         EndReason::MalformedRequest(format!("{api}: {error}"))
     }
