@@ -73,9 +73,15 @@ impl Health {
         if survey.metadata.brokers.is_empty() {
             self.problems.push("no broker is ready; look at the logs of the nodes".to_owned());
         }
+        // A fenced node may still run. `check_illnesses` then says what to do.
+        let runs = |id: i32| {
+            let mut cases = survey.quorum.iter().flat_map(|quorum| &quorum.ill_nodes);
+            cases.any(|case| case.node.0 == id && !case.illness.is_absence())
+        };
         for Node { id, state, .. } in &self.nodes {
             match (state, survey.storage.get(id)) {
                 (NodeState::Up, _) => {}
+                _ if runs(*id) => {}
                 (_, Some(Err(error))) => self.problems.push(format!("node {id} is unreachable: {error}")),
                 _ => self.problems.push(format!("node {id} is down; start it, or look at its log")),
             }
@@ -179,6 +185,8 @@ mod tests {
     use crate::cluster::metadata::{Broker, Metadata, TopicMetadata};
     use crate::config::address::Address;
     use crate::error::ClientError;
+    use base::NodeId;
+    use base::health::Illness;
     use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
     fn broker(id: i32) -> Broker {
@@ -235,6 +243,11 @@ mod tests {
             survey.quorum.as_mut().expect("a quorum").voters[index].in_contact = false;
         }
         expect_finding(false, "node 4 is down", |survey| survey.fenced.push(broker(4)));
+        expect_finding(false, "node 4 is ill (hung_core)", |survey| {
+            let case = IllNode { node: NodeId(4), illness: Illness::HungCore, is_recovering: false };
+            survey.fenced.push(broker(4));
+            survey.quorum.as_mut().expect("a quorum").ill_nodes.push(case);
+        });
         expect_finding(false, "needs 3 brokers", |survey| {
             survey.default_replication_factor = Some(3);
             survey.metadata.topics.clear();

@@ -127,7 +127,7 @@ impl Routes for Pages {
                     Readiness { unready, .. } => ready(unready),
                 },
                 ("/", _) => TextResponse::new(StatusCode::OK, "/metrics\n/ready\n/caught-up\n"),
-                _ => TextResponse::new(StatusCode::NOT_FOUND, "not found; see /metrics and /ready\n"),
+                _ => TextResponse::new(StatusCode::NOT_FOUND, "not found; see /metrics, /ready and /caught-up\n"),
             })
         })
     }

@@ -177,7 +177,8 @@ impl Health {
             self.self_fence.is_wanted()
         } else {
             let is_listed = self.pulses.bulletin().case(self.own).is_some();
-            self.self_fence.follow_handover(self.symptom.filter(|_| is_listed), node.metadata);
+            let is_useless = self.symptoms.has_hung_core() || self.symptom == Some(Illness::LinkDown);
+            self.self_fence.follow_handover(self.symptom.filter(|_| is_listed && is_useless), node.metadata);
             is_listed
         };
         if let Some(illness) = self.self_fence.cause().filter(|_| !has_wanted_fence) {
@@ -314,7 +315,7 @@ impl Health {
 
     /// Whether only a restart can help the data plane. That may be wrong for one that is not connected: it may recover its log.
     pub fn is_dataplane_hung(&self, link: &DataplaneLink, is_fenced: bool) -> bool {
-        let is_useless = is_fenced && link.is_initialized() && self.symptom == Some(Illness::HungCore);
+        let is_useless = is_fenced && link.is_initialized() && self.symptoms.has_hung_core();
         let wait = self.symptoms.core_wait();
         wait >= DATAPLANE_HANG_MAX.max(self.session) || (is_useless && wait >= self.patience() * FENCED_HANG_FACTOR)
     }

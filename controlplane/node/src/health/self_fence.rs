@@ -35,10 +35,9 @@ impl SelfFence {
         self.count
     }
 
-    /// The controller does the handover. The fence follows if the broker is of no use to clients, and no partition needs it.
+    /// The controller does the handover. `symptom` makes the broker useless to clients, so it wants the fence once it is in no ISR.
     pub fn follow_handover(&mut self, symptom: Option<Illness>, metadata: &MetadataPipeline) {
         let own = metadata.quorum().local().id;
-        let symptom = symptom.filter(|illness| matches!(illness, Illness::HungCore | Illness::LinkDown));
         self.decide(symptom.filter(|_| !metadata.controller().state().is_in_any_isr(own)), metadata);
     }
 

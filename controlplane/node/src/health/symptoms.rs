@@ -30,6 +30,8 @@ struct DataplaneSigns {
     /// For how long a message is overdue: the answer to a ping, or the first ones of a connection.
     silence: Duration,
     vitals: Vitals,
+    /// The drive hangs, and began that while all cores answered. A core that hangs later probably waits for it.
+    has_drive_hung_first: bool,
     link_down_for: Duration,
     /// When the last commit ended, and how long it took.
     last_commit: Option<(Monotonic, Duration)>,
@@ -121,6 +123,8 @@ impl Symptoms {
         if !self.disk.jobs.is_empty() {
             self.disk.wait += period.min(now.since(self.disk.began));
         }
+        self.dataplane.has_drive_hung_first =
+            self.has_hung_drive() && (self.dataplane.has_drive_hung_first || !self.has_hung_core());
         let signs = &mut self.dataplane;
         signs.has_served |= link.is_initialized() && link.applied().view >= 0;
         signs.link_down_for = if signs.vitals.is_link_down { signs.link_down_for + period } else { Duration::ZERO };
@@ -152,6 +156,14 @@ impl Symptoms {
         self.dataplane.silence.max(self.period * self.dataplane.vitals.core_rounds)
     }
 
+    pub(super) fn has_hung_core(&self) -> bool {
+        self.dataplane.has_served && self.core_wait() >= self.host_patience()
+    }
+
+    fn has_hung_drive(&self) -> bool {
+        self.drive_wait() >= self.disk_patience()
+    }
+
     fn drive_wait(&self) -> Duration {
         self.period * self.dataplane.vitals.drive_rounds
     }
@@ -174,8 +186,8 @@ impl Symptoms {
         let signs = &self.dataplane;
         let sessions = if self.disk.jobs.front() == Some(&true) { SNAPSHOT_SESSIONS } else { 1 };
         let symptoms = [
-            (Illness::HungCore, signs.has_served && self.core_wait() >= self.host_patience()),
-            (Illness::HungDrive, self.drive_wait() >= self.disk_patience()),
+            (Illness::HungCore, self.has_hung_core() && !(signs.has_drive_hung_first && self.has_hung_drive())),
+            (Illness::HungDrive, self.has_hung_drive()),
             (Illness::HungMetadataDisk, self.disk.wait >= (session * sessions).max(self.disk_patience())),
             (Illness::LinkDown, signs.link_down_for >= LINK_DOWN_FOR),
             (Illness::Full, signs.vitals.is_full),

@@ -91,6 +91,18 @@ fn a_hung_core_costs_a_second() -> Checked<()> {
 }
 
 #[test]
+fn a_core_that_waits_for_a_hung_drive_is_not_blamed() -> Checked<()> {
+    let mut ward = Ward::start(ClusterScenario::plain(), 6)?;
+    let node = ward.victim(false);
+    ward.hit(Fault::DriveHangs, node, LONG)?;
+    ward.run_with_load(SECOND)?;
+    ward.hit(Fault::CoreHangs, node, LONG)?;
+    ward.run_with_load(2 * SECOND)?;
+    assert_eq!((ward.illness(node), ward.status(node).health.self_fences), (Some(Illness::HungDrive), 1));
+    Ok(())
+}
+
+#[test]
 fn a_slow_drive_costs_nothing_after_five_seconds() -> Checked<()> {
     each_victim(1, |mut ward, victim| {
         ward.hit(Fault::DriveSlows, victim, LONG)?;
