@@ -26,7 +26,7 @@ const SASL: &[&str] = &[
 fn view_with_credentials() -> Arc<View> {
     let credential = Some(sasl::scram_credential(ScramMechanism::Sha256, b"salted", b"salt", 4096));
     let token = Some(ViewToken { owner: "User:alice".into(), expires_at: i64::MAX });
-    let mut changes = common::view_of([("t".to_owned(), TOPIC)]).to_changes();
+    let mut changes = Vec::from_iter(common::view_of([("t".to_owned(), TOPIC)]).changes());
     changes.push(ViewChange::Security(SecurityChange::ScramUser { name: "alice".into(), mechanism: 1, credential }));
     changes.push(ViewChange::Security(SecurityChange::Token { id: "t1".into(), token }));
     let provenance = Provenance { cluster_id: "c".into(), quorum_epoch: 1, metadata_offset: 9, caught_up: true };

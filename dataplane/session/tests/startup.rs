@@ -23,7 +23,7 @@ fn stated(fenced: bool) -> Arc<View> {
         ViewChange::Controller(_) => ViewChange::Controller(Some(NodeId(1))),
         other => other,
     };
-    let changes = whole.to_changes().into_iter().map(change).collect();
+    let changes = whole.changes().map(change).collect();
     let provenance = Provenance { cluster_id: "c".into(), quorum_epoch: 1, metadata_offset: 9, caught_up: true };
     let mut builder = ViewBuilder::new("c".into(), View::default());
     builder.apply(ViewPart { provenance, is_whole: true, last: true, changes }).unwrap().unwrap()

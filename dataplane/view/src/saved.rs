@@ -22,9 +22,17 @@ pub enum SavedViewError {
 
 /// The view as bytes. `None` if no image was ever applied.
 pub fn encode_view(view: &View) -> Option<Vec<u8>> {
-    let saved: (u16, Provenance, Vec<ViewChange>) =
-        (SAVED_VERSION, view.provenance.clone()?, without_secrets(view.to_changes()));
-    Some(postcard::to_stdvec(&saved).expect("serialising to memory cannot fail"))
+    const INFALLIBLE: &str = "serialising to memory cannot fail";
+    let provenance = view.provenance.as_ref()?;
+    // Further views wait for this job. A copy of all topics at once would need as much new memory as the view has.
+    let mut count = 0usize;
+    let mut changes = Vec::new();
+    for change in view.changes().filter_map(without_secrets) {
+        count += 1;
+        changes = postcard::to_extend(&change, changes).expect(INFALLIBLE);
+    }
+    // postcard writes a Vec as its length and its items.
+    Some([postcard::to_stdvec(&(SAVED_VERSION, provenance, count)).expect(INFALLIBLE), changes].concat())
 }
 
 /// The view that `encode_view` wrote. The control plane has not confirmed it in this run.
@@ -37,22 +45,22 @@ pub fn decode_view(bytes: &[u8]) -> Result<View, SavedViewError> {
     let (provenance, changes) = postcard::from_bytes::<(Provenance, Vec<ViewChange>)>(rest).map_err(malformed)?;
     let mut builder = ViewBuilder::new(provenance.cluster_id.clone(), View::default());
     // An older release has saved passwords.
-    let part = ViewPart { provenance, is_whole: true, last: true, changes: without_secrets(changes) };
+    let changes = changes.into_iter().filter_map(without_secrets).collect();
+    let part = ViewPart { provenance, is_whole: true, last: true, changes };
     let view = builder.apply(part).map_err(|error| SavedViewError::Malformed(error.to_string()))?;
     Ok(View { confirmed: false, knows_security: false, ..View::clone(&view.expect("the only part is the last")) })
 }
 
 /// The other settings of TLS and SASL are left out too: a key store does not open without its password.
-fn without_secrets(mut changes: Vec<ViewChange>) -> Vec<ViewChange> {
-    changes.retain(|change| !matches!(change, ViewChange::Security(_)));
-    for change in &mut changes {
-        if let ViewChange::Config { resource: ConfigResource::Broker(_) | ConfigResource::BrokerDefault, entries } =
-            change
-        {
+fn without_secrets(mut change: ViewChange) -> Option<ViewChange> {
+    match &mut change {
+        ViewChange::Security(_) => return None,
+        ViewChange::Config { resource: ConfigResource::Broker(_) | ConfigResource::BrokerDefault, entries } => {
             entries.retain(|(name, _)| !is_secret_setting(name) && !is_security_setting(name));
         }
+        _ => {}
     }
-    changes
+    Some(change)
 }
 
 #[cfg(test)]
@@ -83,7 +91,7 @@ mod tests {
             (true, false),
             "the control plane has not confirmed the stored view"
         );
-        assert_eq!(again.to_changes(), view.to_changes());
+        assert_eq!(Vec::from_iter(again.changes()), Vec::from_iter(view.changes()));
         assert_eq!(again.overrides(&ConfigResource::Topic("t".into())).len(), 1);
         assert_eq!(encode_view(&View::default()), None);
     }

@@ -143,19 +143,17 @@ impl View {
     }
 
     /// The view as changes to an empty view, without its ACLs, credentials and quotas.
-    pub fn to_changes(&self) -> Vec<ViewChange> {
-        let mut changes = Vec::with_capacity(self.topics.len() + self.brokers.len() + 8);
-        changes.extend(self.brokers.values().map(|broker| ViewChange::Broker((**broker).clone())));
-        changes.extend(self.topics().map(|topic| {
+    pub fn changes(&self) -> impl Iterator<Item = ViewChange> {
+        let brokers = self.brokers.values().map(|broker| ViewChange::Broker((**broker).clone()));
+        let topics = self.topics().map(|topic| {
             let partitions = topic.partitions.iter().cloned().collect();
             ViewChange::Topic(ViewTopic { id: topic.id, name: topic.name.to_string(), partitions })
-        }));
-        changes.extend(self.configs.iter().map(|(resource, entries)| {
-            let (resource, entries) = (resource.clone(), Vec::clone(entries));
-            ViewChange::Config { resource, entries }
-        }));
-        changes.push(ViewChange::Features { epoch: self.features.0, levels: self.features.1.clone() });
-        changes.push(ViewChange::Controller(self.controller));
-        changes
+        });
+        let configs = self
+            .configs
+            .iter()
+            .map(|(resource, entries)| ViewChange::Config { resource: resource.clone(), entries: Vec::clone(entries) });
+        let features = ViewChange::Features { epoch: self.features.0, levels: self.features.1.clone() };
+        brokers.chain(topics).chain(configs).chain([features, ViewChange::Controller(self.controller)])
     }
 }

@@ -10,8 +10,10 @@ use nvme_log::Store;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The longest pause between two passes.
+/// The longest pause between two passes, unless very many partitions are unsettled.
 const INTERVAL_MAX: Duration = Duration::from_millis(500);
+/// The pause is at least so long for each unsettled partition. That keeps the passes to a small share of the core's time.
+const PAUSE_PER_PARTITION: Duration = Duration::from_micros(20);
 /// Partitions that one turn looks at.
 const REVIEWED_PER_TURN: usize = 256;
 
@@ -19,8 +21,8 @@ const REVIEWED_PER_TURN: usize = 256;
 pub(crate) struct Review {
     interval: Duration,
     timer: Option<TimerToken>,
-    /// When the last turn of the review ran.
-    last_turn: Monotonic,
+    /// The next turn of the review is due no later than this.
+    turn_due: Monotonic,
     /// The slot of the table at which the running pass goes on. 0 between passes.
     next_slot: usize,
     /// Something has changed that the running pass may have missed.
@@ -36,7 +38,7 @@ impl Review {
         Review {
             interval: (lag_max / 2).clamp(Duration::from_millis(1), INTERVAL_MAX),
             timer: None,
-            last_turn: Monotonic::ZERO,
+            turn_due: Monotonic::ZERO,
             next_slot: 0,
             repeats: false,
             unsettled: BTreeMap::new(),
@@ -56,7 +58,7 @@ impl Review {
 
     /// Whether the timer has fired so late that the core must have stood still.
     pub(crate) fn is_late(&self, now: Monotonic) -> bool {
-        now.since(self.last_turn) > self.interval + INTERVAL_MAX / 2
+        now.since(self.turn_due) > INTERVAL_MAX / 2
     }
 
     /// Begins the next pass without a pause.
@@ -105,11 +107,12 @@ impl Review {
         effects: &mut Effects,
         has_session: bool,
     ) -> Option<LeaderMetrics> {
-        self.last_turn = now;
+        let interval = self.interval.max(PAUSE_PER_PARTITION * self.unsettled.len() as u32);
+        self.turn_due = now + interval;
         let is_complete = self.next_slot == 0;
         let pauses = is_complete && !std::mem::take(&mut self.repeats);
         let goes_on = !pauses || has_session || !self.unsettled.is_empty();
-        let pause = if pauses { self.interval } else { Duration::from_nanos(1) };
+        let pause = if pauses { interval } else { Duration::from_nanos(1) };
         self.timer = goes_on.then(|| effects.set_timer(now + pause, Timer::Review));
         is_complete.then(|| std::mem::take(&mut self.counted))
     }

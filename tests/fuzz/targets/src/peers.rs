@@ -96,7 +96,7 @@ pub fn saved_view(data: &[u8]) {
         assert_eq!(again.provenance(), view.provenance());
         assert_eq!(again.topic_count(), view.topic_count());
         let sorted = |view: &View| {
-            let mut changes: Vec<Vec<u8>> = view.to_changes().iter().map(encoded).collect();
+            let mut changes: Vec<Vec<u8>> = view.changes().map(|change| encoded(&change)).collect();
             changes.sort();
             changes
         };
