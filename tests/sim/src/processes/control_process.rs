@@ -14,6 +14,8 @@ use wire::ErrorCode;
 use workloads::{Checked, Shared, Violation};
 
 const RECONNECT_PAUSE: Duration = Duration::from_millis(10);
+/// A control plane that stops waits so long for its disk.
+const CLOSE_TIME: Duration = Duration::from_secs(1);
 
 /// Sees the messages that a control plane exchanges with its data plane.
 pub trait LinkWatcher: std::fmt::Debug {
@@ -268,6 +270,11 @@ impl ControlProcess {
             return Err(Violation(format!("the control plane refuses the data plane: {reason}")));
         }
         match outputs.exit {
+            Some(ExitReason::Fault(error))
+                if error.contains("was not closed") && self.disk.has_hung_within(CLOSE_TIME, now.monotonic) =>
+            {
+                self.kill(now.monotonic + RECONNECT_PAUSE)
+            }
             Some(ExitReason::Fault(error) | ExitReason::Refused(error)) => {
                 return Err(Violation(format!("the control plane fails: {error}")));
             }

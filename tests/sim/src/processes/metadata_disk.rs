@@ -47,6 +47,10 @@ impl MetadataDisk {
         self.hangs_until = self.hangs_until.max(until);
     }
 
+    pub fn has_hung_within(&self, time: Duration, now: Monotonic) -> bool {
+        self.hangs_until > Monotonic::ZERO && now.since(self.hangs_until) < time
+    }
+
     /// Does the next piece of work if it is due.
     pub fn poll(&mut self, now: Monotonic) -> Option<ControlPlaneEvent> {
         Some(match self.queue.pop_front_if(|(at, _)| self.hangs_until.max(*at) <= now)?.1 {
