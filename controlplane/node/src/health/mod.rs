@@ -80,7 +80,7 @@ pub(crate) struct Health {
     replaced_for: Duration,
     /// The time since the controller last accepted a heartbeat.
     session_age: Duration,
-    /// Other brokers fetched from this one at that time.
+    /// Other brokers fetched from this one when the controller last accepted a heartbeat.
     had_followers: bool,
     /// The other brokers that leave requests unanswered.
     unresponsive: Vec<NodeId>,
@@ -324,7 +324,8 @@ impl Health {
         self.symptom.filter(|illness| illness.is_hang()).map(Unready::Stalled)
     }
 
-    /// Heartbeats also fail while the quorum is down, and leaders then go on. So the other brokers must be gone too.
+    /// True if the heartbeats fail, and this node has lost the other brokers too. Failed heartbeats alone may mean that
+    /// the quorum is down, and then nobody is fenced.
     pub fn has_lost_session(&self) -> bool {
         let has_lost_peers = || self.had_followers || self.probes.have_all_failed(self.patience());
         self.session_age > self.session + self.period && !self.symptoms.has_followers() && has_lost_peers()

@@ -30,7 +30,7 @@ struct DataplaneSigns {
     /// For how long a message is overdue: the answer to a ping, or the first ones of a connection.
     silence: Duration,
     vitals: Vitals,
-    /// The drive hangs, and began that while all cores answered. A core that hangs later probably waits for it.
+    /// The drive began to hang while all cores still answered. A core that hangs later probably waits for it.
     has_drive_hung_first: bool,
     link_down_for: Duration,
     /// When the last commit ended, and how long it took.

@@ -510,7 +510,8 @@ impl Connection {
     pub fn end<S: Streams>(&mut self, context: &mut Context<'_, S>, reason: EndReason) {
         if !self.is_closing {
             self.next_request = None;
-            // franz-go takes an orderly end before the first response for a missing login, and gives its records up.
+            // If a connection ends in order before its first response, franz-go suspects a missing login, and fails its
+            // records. After a reset, it retries.
             let is_reset = reason.wants_retry() && context.net.queued(self.stream) == 0;
             context.effects.outputs.ended.push((self.client.address, reason));
             self.close(context.net, if is_reset { Close::Reset } else { Close::AfterSending });
