@@ -1,10 +1,11 @@
 //! Opens and locks the file or block device of a namespace.
 
-use crate::file_options::{Access, FileOptions, LOCK_RETRY};
+use crate::file_options::{Access, ENDED_HOLDER_FACTOR, FileOptions, LOCK_RETRY};
 use crate::open_error::{DeviceOpenError, open_error};
 use crate::sys;
 use base::BLOCK_SIZE;
 use rustix::fs::FlockOperation;
+use rustix::process::Pid;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt};
@@ -65,11 +66,21 @@ pub(crate) fn lock(file: &File, options: &FileOptions) -> Result<(), DeviceOpenE
                 std::thread::sleep(LOCK_RETRY);
             }
             Err(rustix::io::Errno::WOULDBLOCK) => {
-                return Err(DeviceOpenError::Locked { path: options.path.clone(), holder: sys::lock_holder(file) });
+                let holder = sys::lock_holder(file);
+                if holder.is_some_and(has_ended) && start.elapsed() < options.lock_wait * ENDED_HOLDER_FACTOR {
+                    std::thread::sleep(LOCK_RETRY);
+                } else if rustix::fs::flock(file, operation).is_err() {
+                    return Err(DeviceOpenError::Locked { path: options.path.clone(), holder });
+                }
             }
             Err(error) => return Err(open_error(&options.path, "lock", error.into())),
         }
     }
+}
+
+fn has_ended(pid: u32) -> bool {
+    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
+    pid.is_some_and(|pid| rustix::process::test_kill_process(pid) == Err(rustix::io::Errno::SRCH))
 }
 
 /// Tries a direct read of one block. Only this shows whether the file system accepts the alignment of our transfers.

@@ -73,6 +73,28 @@ fn an_open_waits_for_a_predecessor_that_is_about_to_go() {
     leaving.join().unwrap();
 }
 
+#[cfg(target_os = "linux")]
+#[test]
+fn an_open_waits_longer_for_the_lock_of_a_process_that_has_ended() {
+    let scratch = tempfile::tempdir().unwrap();
+    drop(open_file(creating(&scratch, 10)).unwrap());
+    // A child takes the lock and ends. This file keeps the lock, as the io_uring of a data plane does.
+    let leftover = File::open(options(&scratch).path).unwrap();
+    let mut child = std::process::Command::new("flock");
+    assert!(child.arg("0").stdin(leftover.try_clone().unwrap()).status().unwrap().success());
+    let DeviceOpenError::Locked { holder, .. } = open_file(options(&scratch)).unwrap_err() else { panic!() };
+    if holder.is_none() {
+        return println!("skipped: /proc/locks does not name a process that has ended");
+    }
+    let lock_wait = Duration::from_millis(500);
+    let closing = std::thread::spawn(move || {
+        std::thread::sleep(2 * lock_wait);
+        drop(leftover);
+    });
+    open_file(FileOptions { lock_wait, ..options(&scratch) }).unwrap();
+    closing.join().unwrap();
+}
+
 #[test]
 fn queues_keep_the_namespace_locked() {
     let scratch = tempfile::tempdir().unwrap();

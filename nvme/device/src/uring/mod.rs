@@ -311,6 +311,9 @@ impl Drop for UringNamespace {
             // The kernel may still write into these buffers, so they and their pieces are never freed.
             mem::forget(mem::replace(&mut self.in_flight, InFlight::new(0)));
             mem::forget(mem::take(&mut self.transfers));
+        } else {
+            // The kernel closes the ring later. Its files would keep the namespace locked until then.
+            let _ = self.ring.submitter().unregister_files();
         }
     }
 }
