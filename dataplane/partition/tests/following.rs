@@ -115,6 +115,27 @@ fn a_replica_is_stale_after_a_long_lag_or_pause_but_not_after_a_slow_fill() {
 }
 
 #[test]
+fn a_fill_that_waits_for_space_has_paused() {
+    let mut node = Node::new(24, 1);
+    let mut log = follow_compacted(&mut node, "10000");
+    log.on_accepted(Offset(1 << 20), Offset::ZERO);
+    let mut append_after_gap = |node: &mut Node| {
+        let next = stamped(&batch(1, 100_000), node.store.partition(log.slot()).end().0 + 1, 3);
+        node.wait_for(|node| match log.append(node.now, &mut node.store, &next) {
+            Err(FollowError::Pressure) => None,
+            appended => Some(appended),
+        })
+    };
+    let refusal = (0..1000).find_map(|_| append_after_gap(&mut node).err());
+    assert_eq!(refusal, Some(FollowError::Full));
+    let is_stale = (0..30).any(|_| {
+        node.pass(Duration::from_secs(1));
+        append_after_gap(&mut node) == Err(FollowError::Stale)
+    });
+    assert!(is_stale);
+}
+
+#[test]
 fn a_fill_goes_on_across_a_gap_only_under_the_same_leader() {
     for leader in [2, 3] {
         let mut node = Node::new(64, 1);

@@ -222,11 +222,11 @@ impl FollowedLog {
         // The answer may be much older than `now`, for example if this process was suspended.
         let answered_after = self.asked_at.max(batch.header().max_timestamp).min(now.wall);
         let mut freshness = self.freshness.get();
-        let is_admitted = freshness.admits(now.wall, answered_after, store.partition(self.log), batch.header());
-        self.freshness.set(freshness);
-        if !is_admitted {
+        if !freshness.admits(now.wall, answered_after, store.partition(self.log), batch.header()) {
+            self.freshness.set(freshness);
             return Err(FollowError::Stale);
         }
+        // A batch that the store refuses must not end the pause of a fill.
         store.append_batch(now, self.log, batch, AppendMode::Follower)?;
         let log = store.partition(self.log);
         if log.end() >= self.leader_high_watermark && freshness.on_caught_up(answered_after, log) {
