@@ -21,6 +21,10 @@ use wire::messages::fetch_response::{FetchableTopicResponse, PartitionData};
 const NEW_PARTITION_WAITS: Duration = Duration::from_millis(5);
 /// New partitions come in bursts. For this long after one, a Fetch waits so briefly that it need not be given up.
 const BURST_TIME: Duration = Duration::from_millis(100);
+const BURST_TIME_MAX: Duration = Duration::from_secs(5);
+/// A new connection begins with a full Fetch, which costs time for each partition of the session. So the wait and
+/// the burst are repeated once for each so many partitions.
+const PARTITIONS_PER_WAIT: u32 = 500;
 /// A partition for which the store has no room holds up the rest of a response for this long.
 const PRESSURE_WAIT_MAX: Duration = Duration::from_millis(100);
 /// The longest wait of a Fetch while another partition waits for tiered storage, and may soon need the connection.
@@ -152,11 +156,12 @@ impl Fetcher {
         }
         self.partitions.add(log);
         self.connection.forget_trouble();
-        self.burst_ends_at = now + BURST_TIME;
+        let factor = 1 + self.partitions.count() as u32 / PARTITIONS_PER_WAIT;
+        self.burst_ends_at = now + (BURST_TIME * factor).min(BURST_TIME_MAX);
         if let Round::Fetching { wait, gives_up_at } = &mut self.round
-            && *wait > NEW_PARTITION_WAITS
+            && *wait > NEW_PARTITION_WAITS * factor
         {
-            gives_up_at.get_or_insert(now + NEW_PARTITION_WAITS);
+            gives_up_at.get_or_insert(now + NEW_PARTITION_WAITS * factor);
         }
     }
 
@@ -278,7 +283,7 @@ impl Fetcher {
         }
         if self.partitions.take_awaits_high_watermark() {
             // A leader of Apache Kafka does not end a wait for a new high watermark.
-            self.burst_ends_at = now + BURST_TIME;
+            self.burst_ends_at = self.burst_ends_at.max(now + BURST_TIME);
         }
         let until_retry = self.partitions.next_retry().map_or(Duration::MAX, |at| at.since(now));
         let in_burst = if now < self.burst_ends_at { NEW_PARTITION_WAITS } else { Duration::MAX };

@@ -5,6 +5,10 @@ use std::time::Duration;
 
 /// The shortest time between two saves. After a crash, the saved view lacks the changes of about this long.
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);
+/// A failover changes partitions in many steps, and a save between them would hold it up. A step has at least so many.
+const STEP_PARTITIONS_MIN: usize = 64;
+/// Such steps put a save off by at most this long.
+const POSTPONEMENT_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Default)]
 pub(crate) struct SaveSchedule {
@@ -12,6 +16,8 @@ pub(crate) struct SaveSchedule {
     has_changed: bool,
     /// The earliest time of the next save.
     next_save: Monotonic,
+    /// When steps began to put the next save off.
+    postponed_since: Option<Monotonic>,
 }
 
 impl SaveSchedule {
@@ -28,7 +34,15 @@ impl SaveSchedule {
         self.has_changed.then_some(self.next_save)
     }
 
+    /// The view is about to take a new state for so many partitions.
+    pub(crate) fn on_partitions_changed(&mut self, count: usize, now: Monotonic) {
+        if count >= STEP_PARTITIONS_MIN && now.since(*self.postponed_since.get_or_insert(now)) < POSTPONEMENT_MAX {
+            self.next_save = now + SAVE_INTERVAL;
+        }
+    }
+
     pub(crate) fn on_save_begun(&mut self, now: Monotonic) {
+        self.postponed_since = None;
         self.has_changed = false;
         self.next_save = now + SAVE_INTERVAL;
     }

@@ -6,7 +6,7 @@ use crate::save_schedule::SaveSchedule;
 use crate::saved::encode_view;
 use crate::snapshot::View;
 use base::{CoreId, Monotonic, PartitionId, Work};
-use link::ViewPart;
+use link::{ViewChange, ViewPart};
 use std::any::Any;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -19,6 +19,18 @@ pub enum ViewUpdate {
     Place(AssignmentSetId, Vec<(PartitionId, Option<CoreId>)>),
     /// The link is down, so an incomplete image or delta is dropped.
     Disconnected,
+}
+
+impl ViewUpdate {
+    /// How many partitions of known topics it changes.
+    fn changed_partitions(&self) -> usize {
+        let ViewUpdate::Part(part) = self else { return 0 };
+        let count = |change: &ViewChange| match change {
+            ViewChange::Partitions { partitions, .. } if !part.is_whole => partitions.len(),
+            _ => 0,
+        };
+        part.changes.iter().map(count).sum()
+    }
 }
 
 /// Identifies a set of assignments: its number since the start, and its metadata offset.
@@ -128,6 +140,9 @@ impl ViewUpdater {
     /// A job with all waiting changes, and with a save if one is due. None if there is nothing to do, or a helper still
     /// has the last job.
     pub fn next_work(&mut self, now: Monotonic) -> Option<Box<dyn Work>> {
+        if self.views.is_some() && !self.waiting.is_empty() {
+            self.schedule.on_partitions_changed(self.waiting.iter().map(ViewUpdate::changed_partitions).sum(), now);
+        }
         let saves = self.urgent_save == UrgentSave::Wanted || self.schedule.due_at().is_some_and(|at| at <= now);
         if self.waiting.is_empty() && !saves {
             return None;
@@ -198,8 +213,8 @@ impl Work for ViewWork {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use base::{NodeId, PartitionIndex, TopicId, Uuid};
-    use link::{Provenance, ViewChange};
+    use base::{LeaderEpoch, NodeId, PartitionEpoch, PartitionIndex, TopicId, Uuid};
+    use link::{Provenance, ViewPartition, ViewTopic};
     use std::time::Duration;
 
     fn part(offset: i64, image: bool, controller: i32) -> ViewUpdate {
@@ -283,6 +298,34 @@ mod tests {
         updater.push(ViewUpdate::Place(AssignmentSetId { number: 0, metadata_offset: 250 }, Vec::new()));
         assert!(run(&mut updater, at(90_000)).is_empty());
         assert_eq!(updater.next_deadline(), None);
+    }
+
+    #[test]
+    fn the_steps_of_a_failover_put_a_save_off_for_five_minutes_at_most() {
+        let topic = TopicId(Uuid(1));
+        let partitions = Vec::from_iter((0..128).map(|index| ViewPartition {
+            index: PartitionIndex(index),
+            leader: None,
+            leader_epoch: LeaderEpoch(0),
+            partition_epoch: PartitionEpoch(0),
+            replicas: vec![NodeId(1)],
+            isr: vec![NodeId(1)],
+            eligible_leader_replicas: Vec::new(),
+            last_known_elr: Vec::new(),
+            offline: Vec::new(),
+        }));
+        let mut updater = updater_with_image();
+        let mut saved_by = |second: i64, change: ViewChange| {
+            let ViewUpdate::Part(mut delta) = part(second, false, 1) else { unreachable!() };
+            delta.changes.push(change);
+            updater.push(ViewUpdate::Part(delta));
+            run(&mut updater, at(1000 * second as u64))
+        };
+        let creation = ViewTopic { id: topic, name: "t".into(), partitions: partitions.clone() };
+        assert_eq!(saved_by(20, ViewChange::Topic(creation)), [20], "a new topic is no failover");
+        let step = |second| saved_by(second, ViewChange::Partitions { topic, partitions: partitions.clone() });
+        assert_eq!(Vec::from_iter((100..500).flat_map(step)), [409]);
+        assert_eq!(run(&mut updater, at(509_000)), [499]);
     }
 
     #[test]

@@ -135,6 +135,17 @@ fn a_new_partition_does_not_wait_for_a_parked_fetch() {
 }
 
 #[test]
+fn a_burst_of_new_partitions_lasts_longer_in_a_large_session() {
+    let mut script = Script::start(2000, &PATIENT);
+    script.fetch_when(|script, fetch| fetch.max_wait_ms == 25_000 && script.session.len() == 2000);
+    let began = Instant::now();
+    script.assign(2000..2001, 2, EPOCH);
+    script.fetch_when(|script, fetch| fetch.max_wait_ms == 25_000 && script.session.len() == 2001);
+    assert!(began.elapsed() >= Duration::from_millis(500));
+    script.stop();
+}
+
+#[test]
 fn a_silent_leader_gets_a_new_connection_after_the_socket_timeout() {
     let began = Instant::now();
     let mut script = Script::start(1, &["replica.socket.timeout.ms=300", "replica.fetch.wait.max.ms=10"]);

@@ -81,8 +81,15 @@ impl Leader {
         news: ClusterNews,
     ) -> Vec<PartitionToken> {
         match news {
-            ClusterNews::Brokers(brokers) => self.peers.set_brokers(&brokers),
-            ClusterNews::Failover(state) => self.peers.set_failover(state),
+            ClusterNews::Brokers(brokers) => {
+                self.peers.set_brokers(&brokers);
+                self.review.include_parked();
+            }
+            ClusterNews::Failover(state) => {
+                if self.peers.set_failover(state) {
+                    self.review.include_parked();
+                }
+            }
             ClusterNews::LinkUp(number) => self.link = number,
             ClusterNews::SessionRenewed => {
                 let now = context.now.monotonic;
@@ -106,7 +113,14 @@ impl Leader {
             self.review_isr(context, replica);
             // The open commit may have records from before the partition had followers.
             context.effects.unannounced().note(token, replica.leadership_mut());
+        } else {
+            self.forget(token);
         }
+    }
+
+    /// The partition has no followers any more, or has failed, or is gone.
+    pub(crate) fn forget(&mut self, token: PartitionToken) {
+        self.review.forget(token);
     }
 
     /// Takes a follower's fetch offset as its durable end, unless the fetch gets an error or the logs diverge. Returns
@@ -204,7 +218,7 @@ impl Leader {
             }
             self.review_isr(context, &mut partition.replica);
             partition.replica.leadership_mut().check_contact(now, may_be_fenced, &self.peers);
-            self.review.count(context.store, *token, partition);
+            self.review.count(context.store, *token, partition, &self.peers);
         }
         if let Some(gauges) = self.review.end_turn(now, context.effects, self.session_end.is_some()) {
             if (gauges.cut_off > 0) != (self.metrics.cut_off > 0) {

@@ -1,9 +1,11 @@
 //! The schedule of the *review*: a pass over the unsettled partitions of a core, for what changes by time alone. It also
 //! counts the gauges. A partition is *settled* while all its replicas are in sync and have all records, so idle
-//! partitions cost nothing. A node without a cluster runs no review.
+//! partitions cost nothing. It is *parked* while it would be settled but for brokers that may not join its ISR, so a
+//! broker that is down costs nothing either. A node without a cluster runs no review.
 
 use crate::effects::{Effects, LeaderMetrics, Timer};
 use crate::partition_table::{Partition, PartitionTable};
+use crate::replica::peers::Peers;
 use crate::tokens::PartitionToken;
 use base::{Monotonic, TimerToken};
 use nvme_log::Store;
@@ -29,6 +31,9 @@ pub(crate) struct Review {
     repeats: bool,
     /// By their slot in the table.
     unsettled: BTreeMap<usize, PartitionToken>,
+    parked: BTreeMap<usize, PartitionToken>,
+    /// The next pass also looks at the parked partitions.
+    includes_parked: bool,
     /// The gauges of the running pass.
     counted: LeaderMetrics,
 }
@@ -42,14 +47,30 @@ impl Review {
             next_slot: 0,
             repeats: false,
             unsettled: BTreeMap::new(),
+            parked: BTreeMap::new(),
+            includes_parked: false,
             counted: LeaderMetrics::default(),
         }
     }
 
     /// Has a partition looked at until it is settled.
     pub(crate) fn add(&mut self, now: Monotonic, effects: &mut Effects, token: PartitionToken) {
-        self.unsettled.insert(token.0.index(), token);
+        let slot = token.0.index();
+        if self.parked.remove(&slot).is_some() && slot < self.next_slot {
+            self.counted.under_replicated += 1;
+        }
+        self.unsettled.insert(slot, token);
         self.keep_running(now, effects);
+    }
+
+    /// This node does not lead the partition any more.
+    pub(crate) fn forget(&mut self, token: PartitionToken) {
+        self.parked.remove(&token.0.index());
+    }
+
+    /// Other brokers than before may join an ISR.
+    pub(crate) fn include_parked(&mut self) {
+        self.includes_parked = true;
     }
 
     pub(crate) fn keep_running(&mut self, now: Monotonic, effects: &mut Effects) {
@@ -74,6 +95,9 @@ impl Review {
     /// Returns the next partitions to review, after the timer has fired. Each has followers. Settled partitions are
     /// included only if `all` is set. The caller calls `count` for each, and then `end_turn`.
     pub(crate) fn begin_turn(&mut self, table: &PartitionTable, all: bool) -> Vec<PartitionToken> {
+        if self.next_slot == 0 && std::mem::take(&mut self.includes_parked) {
+            self.unsettled.append(&mut self.parked);
+        }
         let mut tokens: Vec<PartitionToken> = if all {
             table.iter_from(self.next_slot).map(|(token, _)| token).take(REVIEWED_PER_TURN + 1).collect()
         } else {
@@ -83,20 +107,28 @@ impl Review {
         tokens.truncate(REVIEWED_PER_TURN);
         tokens.retain(|token| {
             self.unsettled.remove(&token.0.index());
+            self.forget(*token);
             table.get(*token).is_some_and(|one| one.replica.leadership().has_followers() && !one.replica.has_failed())
         });
         tokens
     }
 
-    pub(crate) fn count(&mut self, store: &Store, token: PartitionToken, partition: &Partition) {
+    pub(crate) fn count(&mut self, store: &Store, token: PartitionToken, partition: &Partition, peers: &Peers) {
         let replica = &partition.replica;
-        if replica.leadership().is_settled(store.partition(replica.log()).end()) {
+        let leadership = replica.leadership();
+        let in_sync_to_keep = base::health::in_sync_to_keep(replica.min_insync_replicas() as usize);
+        let is_barred =
+            |node| !peers.is_unfenced(node) || (peers.is_ill(node) && leadership.isr().len() >= in_sync_to_keep);
+        if replica.has_min_isr() && leadership.is_settled(store.partition(replica.log()).end(), is_barred) {
+            if leadership.is_under_replicated() {
+                self.parked.insert(token.0.index(), token);
+            }
             return;
         }
         self.unsettled.insert(token.0.index(), token);
-        self.counted.under_replicated += u64::from(replica.leadership().is_under_replicated());
+        self.counted.under_replicated += u64::from(leadership.is_under_replicated());
         self.counted.under_min_isr += u64::from(!replica.has_min_isr());
-        self.counted.cut_off += u64::from(replica.leadership().is_cut_off());
+        self.counted.cut_off += u64::from(leadership.is_cut_off());
         self.counted.waiting_batches += partition.acknowledgements.awaiting_followers() as u64;
     }
 
@@ -111,9 +143,10 @@ impl Review {
         self.turn_due = now + interval;
         let is_complete = self.next_slot == 0;
         let pauses = is_complete && !std::mem::take(&mut self.repeats);
-        let goes_on = !pauses || has_session || !self.unsettled.is_empty();
+        let goes_on = !pauses || has_session || !self.unsettled.is_empty() || !self.parked.is_empty();
         let pause = if pauses { interval } else { Duration::from_nanos(1) };
         self.timer = goes_on.then(|| effects.set_timer(now + pause, Timer::Review));
-        is_complete.then(|| std::mem::take(&mut self.counted))
+        let counted = is_complete.then(|| std::mem::take(&mut self.counted))?;
+        Some(LeaderMetrics { under_replicated: counted.under_replicated + self.parked.len() as u64, ..counted })
     }
 }

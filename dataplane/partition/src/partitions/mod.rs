@@ -518,6 +518,7 @@ impl Partitions {
         self.refuse_all(now, store, token, PartitionError::Unknown);
         if let Some(mut partition) = self.table.remove(token) {
             self.usage.collect(&mut partition);
+            self.leader.forget(token);
             self.leaders -= usize::from(partition.replica.leadership().is_leader());
             self.followed.stop(partition.replica.id());
             self.waiting_fetches.on_partition_removed(partition);
@@ -528,6 +529,7 @@ impl Partitions {
     fn fail(&mut self, now: Now, store: &mut Store, token: PartitionToken) {
         let Some(partition) = self.table.get_mut(token) else { return };
         if partition.replica.fail() {
+            self.leader.forget(token);
             self.refuse_all(now, store, token, PartitionError::Storage);
         }
     }

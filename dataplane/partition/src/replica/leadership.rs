@@ -201,11 +201,15 @@ impl Leadership {
         self.isr.len() < self.replica_count
     }
 
-    /// Whether time alone can change nothing: all replicas are in sync and have all records, and no proposal is due.
-    pub(crate) fn is_settled(&self, log_end: Offset) -> bool {
-        let have_all = |followers: &Followers| followers.all().iter().all(|follower| follower.end() == Some(log_end));
-        let is_complete = !self.is_under_replicated() && !self.is_cut_off && self.high_watermark == log_end;
-        is_complete && self.followers().is_none_or(|followers| followers.may_grow() && have_all(followers))
+    /// Whether time alone can change nothing: the members of the ISR have all records, the other replicas are barred
+    /// from it, and no proposal is due.
+    pub(crate) fn is_settled(&self, log_end: Offset, is_barred: impl Fn(NodeId) -> bool) -> bool {
+        let is_done = |follower: &FollowerProgress| match self.isr.contains(&follower.node()) {
+            true => follower.end() == Some(log_end),
+            false => is_barred(follower.node()),
+        };
+        let are_done = |followers: &Followers| followers.may_grow() && followers.all().iter().all(is_done);
+        !self.is_cut_off && self.high_watermark == log_end && self.followers().is_none_or(are_done)
     }
 
     pub(crate) fn has_followers(&self) -> bool {

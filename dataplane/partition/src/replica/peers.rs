@@ -56,8 +56,9 @@ impl Peers {
         }
     }
 
-    pub(crate) fn set_failover(&mut self, state: Arc<FailoverState>) {
-        self.failover = state;
+    /// Returns whether other brokers are ill than before.
+    pub(crate) fn set_failover(&mut self, state: Arc<FailoverState>) -> bool {
+        std::mem::replace(&mut self.failover, state).ill_nodes != self.failover.ill_nodes
     }
 
     pub(crate) fn succession(&self) -> Succession {

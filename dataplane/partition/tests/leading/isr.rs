@@ -22,6 +22,41 @@ fn a_follower_leaves_after_replica_lag_time_max_ms_and_counts_until_the_controll
 }
 
 #[test]
+fn a_partition_that_lacks_a_fenced_broker_is_counted_once_and_takes_it_back() {
+    let parked = || {
+        let mut node = leader(&[1, 2]);
+        node.set_third(BrokerStanding { is_fenced: true, ..standing(3) });
+        node.copy(2, 0);
+        node.copy(3, 0);
+        node.seconds(3);
+        assert_eq!(node.partitions.leader_metrics().under_replicated, 1);
+        node
+    };
+    let gauges = |node: &mut Node| {
+        node.seconds(2);
+        let metrics = node.partitions.leader_metrics();
+        (metrics.under_replicated, metrics.under_min_isr)
+    };
+    let mut node = parked();
+    node.append(1);
+    assert_eq!(gauges(&mut node), (1, 0));
+    let mut node = parked();
+    node.assign(ReplicaAssignment { leader: Some(NodeId(2)), ..state(1, 1, &[1, 2]) });
+    assert_eq!(gauges(&mut node), (0, 0));
+    let mut node = parked();
+    node.assign(state(0, 1, &[1]));
+    assert_eq!(gauges(&mut node), (1, 1));
+    let mut node = parked();
+    let removal = pollux_partition::ReplicaRemoval { partition: P, removed_at: i64::MAX };
+    node.partitions.remove(node.now, &mut node.store, removal).unwrap();
+    assert_eq!(gauges(&mut node), (0, 0));
+    let mut node = parked();
+    node.set_third(standing(3));
+    node.seconds(1);
+    assert_eq!(node.news_for(3), [FollowerNews::AskAgain]);
+}
+
+#[test]
 fn a_follower_that_is_stuck_at_the_high_watermark_does_not_join_again() {
     let mut node = leader(&[1, 2]);
     node.copy(2, 0);
