@@ -16,7 +16,7 @@ pub(super) fn put_health(page: &mut Page, health: &HealthStatus) {
     for illness in Illness::ALL {
         page.sample("handovers_total", &cause(illness), health.handovers.get(&illness).unwrap_or(&0));
     }
-    let help = "Times that this voter asked for an election before controller.quorum.fetch.timeout.ms.";
+    let help = "Elections before controller.quorum.fetch.timeout.ms that this voter asked for and got.";
     page.counter("early_elections_total", help, health.early_elections);
     page.counter(
         "controller_resignations_total",

@@ -1,8 +1,9 @@
 //! The leader of the quorum collects the pulses, decides who is ill, and writes the bulletin. None of this is in the
 //! metadata log. A new leader goes on from the last bulletin that it got.
 
-use super::findings::{Evidence, Member};
+use super::findings::{Evidence, Member, has_common_trouble};
 use super::messages::{Bulletin, Pulse, PulseReply};
+use super::pace::REST;
 use super::patience::{PATIENCE_MAX, PATIENCE_MIN, TICK};
 use crate::metadata::pipeline::MetadataPipeline;
 use base::health::Illness;
@@ -12,8 +13,6 @@ use std::time::Duration;
 
 /// A broker that sends no pulse for so long, and is not ill, is left to Kafka's timeouts.
 const FORGET_AFTER: Duration = Duration::from_secs(15);
-/// Stalls with a common cause end up to this far apart. The last of them is no illness.
-const UNREST: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct Diagnosis {
@@ -36,7 +35,7 @@ impl Diagnosis {
     }
 
     /// `socket` is the number of the accepted connection.
-    pub fn on_pulse(&mut self, pulse: Pulse, socket: Option<u64>, metadata: &MetadataPipeline) {
+    pub fn on_pulse(&mut self, pulse: Pulse, socket: Option<u64>, metadata: &MetadataPipeline, now: Monotonic) {
         let Pulse { node, condition, .. } = pulse;
         if !self.is_active || metadata.image().cluster.broker(node).is_none() {
             return;
@@ -51,15 +50,15 @@ impl Diagnosis {
             .probes
             .iter()
             .any(|(id, probe)| (probe.is_refused || probe.wait > TICK) && self.bulletin.case(*id).is_none());
-        self.has_news |= has_bad_probe || member.is_suspect() || condition.symptom != member.condition.symptom;
+        let before = &member.condition;
+        let has_changed = (condition.symptom, condition.has_stalled) != (before.symptom, before.has_stalled);
+        self.has_news |= has_bad_probe || member.is_suspect() || has_changed;
         member.socket = socket;
         member.is_connected = true;
+        member.rests_until = condition.may_rest.then_some(now + TICK + REST);
         member.silence = Duration::ZERO;
         if condition.has_dataplane {
             member.absence = Duration::ZERO;
-        }
-        if condition.strain >= PATIENCE_MIN / 2 {
-            member.unrest = UNREST;
         }
         member.was_following = is_following;
         member.condition = condition;
@@ -76,7 +75,8 @@ impl Diagnosis {
         self.is_active = true;
         self.has_news = true;
         for id in &last.brokers {
-            let probation = &mut self.members.entry(*id).or_default().probation;
+            let Member { condition, probation, .. } = self.members.entry(*id).or_default();
+            condition.has_stalled = last.has_common_trouble;
             if let Some(case) = last.case(*id) {
                 probation.update(Some(case.illness), now);
                 probation.update(Some(case.illness).filter(|_| !case.is_recovering), now);
@@ -102,15 +102,15 @@ impl Diagnosis {
         others.peek().is_some() && others.all(|(_, member)| !member.is_heard())
     }
 
-    pub(super) fn on_tick(&mut self) {
+    pub(super) fn on_tick(&mut self, now: Monotonic) {
         self.has_news = self.is_active;
-        for member in self.members.values_mut() {
-            member.silence += TICK;
-            member.absence += TICK;
-            member.unrest = member.unrest.saturating_sub(TICK);
-            let is_present = member.is_heard() && member.condition.has_dataplane && !member.is_fenced;
-            member.presence = if is_present { member.presence + TICK } else { Duration::ZERO };
-        }
+        self.members.values_mut().for_each(|member| member.on_tick(now));
+    }
+
+    /// The leader rests until `full`, unless a pulse is overdue before that, or a broker does not rest.
+    pub(super) fn rest_end(&self, full: Monotonic) -> Monotonic {
+        let overdue = |member: &Member| member.rests_until.map_or(Monotonic::ZERO, |due| due + TICK / 2);
+        self.members.values().map(overdue).fold(full, Monotonic::min)
     }
 
     /// Decides again if there is news. Returns whether it has.
@@ -141,6 +141,7 @@ impl Diagnosis {
                 .collect(),
             ill_nodes: listed().filter_map(|(id, member)| member.probation.case(*id)).collect(),
             patience,
+            has_common_trouble: has_common_trouble(&self.members),
         };
         true
     }

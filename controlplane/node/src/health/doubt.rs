@@ -44,6 +44,11 @@ impl Doubt {
         }
     }
 
+    /// No count of ticks is running.
+    pub fn is_settled(&self) -> bool {
+        self.catch_up.is_zero() && self.without_contact_for.is_zero()
+    }
+
     pub fn verdict(&self, patience: Duration) -> Verdict {
         let awaits_cut_off = (TICK..patience * 2 + CUT_OFF_MARGIN).contains(&self.without_contact_for);
         if awaits_cut_off || !self.catch_up.is_zero() {

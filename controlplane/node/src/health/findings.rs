@@ -4,8 +4,8 @@
 use super::messages::{Condition, Reach};
 use super::patience::TICK;
 use super::probation::Probation;
-use base::NodeId;
 use base::health::Illness;
+use base::{Monotonic, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -30,14 +30,14 @@ pub(super) struct Member {
     pub socket: Option<u64>,
     /// That connection is still open.
     pub is_connected: bool,
+    /// When the next pulse is due, if the broker rests. No silence counts before that.
+    pub rests_until: Option<Monotonic>,
     /// The time since the last pulse.
     pub silence: Duration,
     /// The time since the last pulse with a connected data plane.
     pub absence: Duration,
     /// For how long the broker has been present and unfenced.
     pub presence: Duration,
-    /// The broker has stalled lately. It counts as well again after this time.
-    pub unrest: Duration,
     /// It fetched from another broker when its last pulse came.
     pub was_following: bool,
     pub is_fenced: bool,
@@ -54,11 +54,30 @@ impl Member {
         !self.is_connected || self.absence >= SUSPECT_AFTER
     }
 
+    pub fn on_tick(&mut self, now: Monotonic) {
+        let silence = match self.rests_until.take_if(|due| *due <= now) {
+            Some(_) => SUSPECT_AFTER,
+            None if self.rests_until.is_some() => Duration::ZERO,
+            None => TICK,
+        };
+        self.silence += silence;
+        self.absence += silence;
+        let is_present = self.is_heard() && self.condition.has_dataplane && !self.is_fenced;
+        self.presence = if is_present { self.presence + TICK } else { Duration::ZERO };
+    }
+
     fn is_troubled(&self) -> bool {
         // All drives of a cluster may be slow for good.
         let has_symptom = self.condition.symptom.is_some_and(|it| it != Illness::SlowDrive);
-        !self.is_heard() || has_symptom || !self.unrest.is_zero()
+        !self.is_heard() || has_symptom || self.condition.has_stalled
     }
+}
+
+/// Whether several brokers have stalled lately, and at least half of all.
+pub(super) fn has_common_trouble(members: &BTreeMap<NodeId, Member>) -> bool {
+    let serving = || members.values().filter(|member| !member.is_fenced);
+    let stalled = serving().filter(|member| member.condition.has_stalled).count();
+    stalled > 1 && 2 * stalled >= serving().count()
 }
 
 pub(super) fn has_failed(probe: Reach, patience: Duration) -> bool {

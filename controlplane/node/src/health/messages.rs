@@ -27,10 +27,14 @@ pub(crate) struct Reach {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Condition {
     pub has_dataplane: bool,
+    /// The node is idle, so its next pulse may come a rest later.
+    pub may_rest: bool,
     /// What the node finds wrong with itself.
     pub symptom: Option<Illness>,
     /// For how long it has been waiting for a core or for a disk.
     pub strain: Duration,
+    /// Such a wait has been long within the last second.
+    pub has_stalled: bool,
     /// The time of a recent journal commit.
     pub commit_time: Option<Duration>,
     /// The limit that the delays of its host and its network call for.
@@ -57,6 +61,8 @@ pub(crate) struct Bulletin {
     pub ill_nodes: Vec<IllNode>,
     /// The widest limit among the brokers and the controller.
     pub patience: Duration,
+    /// Most brokers stall. They share the cause, so no follower is to blame for a late Fetch.
+    pub has_common_trouble: bool,
 }
 
 impl Bulletin {

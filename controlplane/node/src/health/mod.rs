@@ -7,6 +7,7 @@ pub(crate) mod diagnosis;
 pub(crate) mod doubt;
 mod findings;
 pub(crate) mod messages;
+mod pace;
 mod patience;
 mod probation;
 mod probes;
@@ -24,6 +25,7 @@ use base::{Monotonic, NodeId, PartitionId, RepeatedEvents};
 use doubt::{Doubt, Verdict};
 use image::Publication;
 use messages::Condition;
+use pace::Pace;
 use patience::{PATIENCE_MAX, TICK};
 use probes::Probes;
 use pulses::{Pulses, Receiver};
@@ -63,14 +65,15 @@ pub struct HealthStatus {
 
 pub(crate) struct Health {
     own: NodeId,
+    is_broker: bool,
     is_enabled: bool,
     /// Early steps are enabled, and the cluster has other nodes.
     is_active: bool,
     session: Duration,
-    period: Duration,
-    next_tick: Option<Monotonic>,
+    pace: Pace,
     symptoms: Symptoms,
     symptom: Option<Illness>,
+    has_stalled: bool,
     logged: RepeatedEvents<&'static str>,
     pulses: Pulses,
     probes: Probes,
@@ -91,13 +94,14 @@ impl Health {
     pub fn new(own: NodeId, settings: &BrokerSettings) -> Health {
         Health {
             own,
+            is_broker: settings.cluster().is_broker,
             is_enabled: settings.has_fast_failover(),
             is_active: false,
             session: session_timeout(settings),
-            period: TICK,
-            next_tick: None,
+            pace: Pace::new(),
             symptoms: Symptoms::default(),
             symptom: None,
+            has_stalled: false,
             logged: RepeatedEvents::default(),
             pulses: Pulses::default(),
             probes: Probes::new(own, settings.cluster().inter_broker_listener),
@@ -122,13 +126,13 @@ impl Health {
 
     /// The timeouts of the watches need no deadline of their own.
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        self.next_tick
+        self.pace.due()
     }
 
     /// Call this before the broker, the controller and the clients of other brokers. Returns true if the quorum got an event.
     pub fn advance(&mut self, node: &mut Surroundings<'_>) -> bool {
         let now = node.now.monotonic;
-        let is_tick = self.next_tick.is_none_or(|at| at <= now);
+        let is_tick = self.pace.due().is_none_or(|at| at <= now);
         let mut has_work = is_tick && self.tick(node);
         node.link.set_silent(node.link.is_initialized() && self.symptoms.core_wait() > self.session);
         let symptom = self.symptoms.worst(self.session);
@@ -136,31 +140,45 @@ impl Health {
             self.pulses.hasten();
             self.log_symptom(now);
         }
+        if std::mem::replace(&mut self.has_stalled, self.symptoms.has_stalled()) != self.has_stalled {
+            self.pulses.hasten();
+        }
         if self.is_active {
             has_work |= self.exchange(is_tick, node);
             self.follow_bulletin(node);
+            self.plan_rest(node);
         }
         has_work
+    }
+
+    /// A node rests only once all questions of its last tick are answered.
+    fn plan_rest(&mut self, node: &Surroundings<'_>) {
+        let now = node.now.monotonic;
+        let is_waiting = || !self.symptoms.is_calm() || !self.pulses.is_calm() || self.probes.is_waiting();
+        self.pace.plan(|full| if is_waiting() { now } else { node.diagnosis.rest_end(full) }, now);
     }
 
     /// Returns true if the quorum got an event.
     fn tick(&mut self, node: &mut Surroundings<'_>) -> bool {
         let now = node.now.monotonic;
         let has_stood_still = self.has_stood_still(now);
-        self.symptoms.on_delay(now.since(self.next_tick.unwrap_or(now)), now);
+        self.symptoms.on_delay(self.pace.lateness(now), now);
         let has_other_nodes = node.metadata.has_other_nodes();
         self.is_active |= self.is_enabled && has_other_nodes;
         let heartbeat =
             Duration::from_millis(node.settings.typed().broker_heartbeat_interval_ms.try_into().unwrap_or(0));
-        self.period = if self.is_active { TICK } else { heartbeat.clamp(TICK, SLOW_TICK_MAX) };
-        self.next_tick = Some(now + self.period);
-        self.symptoms.on_tick(self.period, node.link, now);
-        self.session_age =
-            if has_other_nodes && node.link.is_initialized() { self.session_age + self.period } else { Duration::ZERO };
+        let period = if self.is_active { TICK } else { heartbeat.clamp(TICK, SLOW_TICK_MAX) };
+        let rest = self.pace.rest();
+        let is_serving = !self.is_broker || node.link.is_initialized();
+        let is_idle = self.is_active && is_serving && self.symptoms.is_idle(now) && self.doubt.is_settled();
+        self.pace.on_tick(period, is_idle && !has_stood_still, now);
+        self.symptoms.on_tick(period, rest, node.link, now);
+        let has_session = has_other_nodes && node.link.is_initialized();
+        self.session_age = if has_session { self.session_age + period + rest } else { Duration::ZERO };
 
         if self.is_active {
             self.pulses.on_tick(now);
-            node.diagnosis.on_tick();
+            node.diagnosis.on_tick(now);
             let lacks_bulletin = self.pulses.has_lost_contact(Doubt::gap_min(self.symptoms.host_patience()));
             self.doubt.on_tick(has_stood_still, !lacks_bulletin && !node.diagnosis.is_abandoned(self.own));
             let leader = self.pulses.leader().filter(|_| node.metadata.quorum().state() != StateName::Observer);
@@ -184,7 +202,7 @@ impl Health {
         if let Some(illness) = self.self_fence.cause().filter(|_| !has_wanted_fence) {
             tracing::warn!(
                 cause = illness.name(),
-                stall_ms = self.symptoms.condition(self.session).strain.as_millis() as u64,
+                stall_ms = self.symptoms.strain().as_millis() as u64,
                 limit_ms = self.symptoms.host_patience().as_millis() as u64,
                 "this broker asks to be fenced, and no partition needs it: {}",
                 illness.description()
@@ -215,7 +233,7 @@ impl Health {
         if let Some(illness) =
             self.symptom.filter(|illness| illness.is_hang() && self.logged.begins(now, illness.name()))
         {
-            let stall_ms = self.symptoms.condition(self.session).strain.as_millis() as u64;
+            let stall_ms = self.symptoms.strain().as_millis() as u64;
             tracing::warn!(cause = illness.name(), stall_ms, "this node is stalled: {}", illness.description());
         }
     }
@@ -238,8 +256,12 @@ impl Health {
             self.pulses.hasten();
         }
         let has_dataplane = node.link.is_connected();
-        let condition =
-            || Condition { has_dataplane, probes: self.probes.reaches(), ..self.symptoms.condition(self.session) };
+        let condition = || Condition {
+            has_dataplane,
+            may_rest: self.pace.may_rest(),
+            probes: self.probes.reaches(),
+            ..self.symptoms.condition(self.session)
+        };
         self.pulses.send(is_tick, condition, node);
         if node.diagnosis.review(self.symptoms.host_patience(), node.metadata, now)
             && !node.diagnosis.is_abandoned(self.own)
@@ -270,8 +292,13 @@ impl Health {
         unresponsive.iter().filter(|id| !self.unresponsive.contains(id)).for_each(|id| node.sockets.on_handover(*id));
         self.unresponsive = unresponsive;
         let is_replaced = self.replaced_for >= HANDOVER_TIME;
+        // A follower may share the cause of this node's stall.
+        let fetch_patience = match self.has_stalled || self.pulses.bulletin().has_common_trouble {
+            true => PATIENCE_MAX,
+            false => self.patience().max(self.symptoms.disk_patience()),
+        };
         node.link.set_failover(FailoverState {
-            fetch_overdue: Some(self.patience().max(self.symptoms.disk_patience()) * 2),
+            fetch_overdue: Some(fetch_patience * 2),
             ill_nodes: ill_nodes.iter().map(|case| case.node).collect(),
             succession: match is_replaced {
                 true => Succession::Certain,
@@ -306,7 +333,9 @@ impl Health {
     }
 
     fn has_stood_still(&self, now: Monotonic) -> bool {
-        self.is_active && now.since(self.next_tick.unwrap_or(now)) >= Doubt::gap_min(self.symptoms.host_patience())
+        // The pause may have begun during the rest. The gap has a margin of one tick for that.
+        let gap = self.pace.lateness(now) + self.pace.rest().saturating_sub(TICK);
+        self.is_active && gap >= Doubt::gap_min(self.symptoms.host_patience())
     }
 
     pub fn wants_fence(&self) -> bool {
@@ -328,7 +357,7 @@ impl Health {
     /// the quorum is down, and then nobody is fenced.
     pub fn has_lost_session(&self) -> bool {
         let has_lost_peers = || self.had_followers || self.probes.have_all_failed(self.patience());
-        self.session_age > self.session + self.period && !self.symptoms.has_followers() && has_lost_peers()
+        self.session_age > self.session + self.pace.period() && !self.symptoms.has_followers() && has_lost_peers()
     }
 
     pub fn status(&self, shared: &SharedParts) -> HealthStatus {

@@ -77,6 +77,10 @@ impl Probes {
         has_news
     }
 
+    pub fn is_waiting(&self) -> bool {
+        self.probes.values().any(|probe| probe.watch.is_waiting())
+    }
+
     pub fn reach(&self, id: NodeId) -> Option<Reach> {
         self.probes.get(&id).map(|probe| probe.watch.reach())
     }

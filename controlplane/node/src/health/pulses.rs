@@ -36,6 +36,8 @@ struct RemoteLeader {
     id: NodeId,
     watch: Watch<false>,
     suspected_since: Option<Monotonic>,
+    /// This voter asks the others to replace it. They may refuse.
+    is_challenged: bool,
 }
 
 #[derive(Default)]
@@ -76,6 +78,13 @@ impl Pulses {
         let is_late =
             |leader: &RemoteLeader| leader.id == id && (TICK..BULLETIN_AGE_MAX).contains(&leader.watch.reach().wait);
         self.bulletin.suspects.contains(&id) || self.remote.as_ref().is_some_and(is_late)
+    }
+
+    /// The last pulse is answered, and the answer names nobody.
+    pub fn is_calm(&self) -> bool {
+        let is_waiting = self.remote.as_ref().is_some_and(|leader| leader.watch.is_waiting());
+        let has_leader = matches!(self.receiver, Receiver::Leader | Receiver::Foreign);
+        has_leader && !is_waiting && self.bulletin.suspects.is_empty() && self.bulletin.ill_nodes.is_empty()
     }
 
     pub fn hasten(&mut self) {
@@ -121,12 +130,14 @@ impl Pulses {
             Some((id, address))
                 if self.remote.as_ref().is_none_or(|it| it.id != id || *it.watch.address() != address) =>
             {
-                Some(RemoteLeader { id, watch: Watch::new(quorum.local().id, address), suspected_since: None })
+                let watch = Watch::new(quorum.local().id, address);
+                Some(RemoteLeader { id, watch, suspected_since: None, is_challenged: false })
             }
             None if node.diagnosis.is_active() => None,
             _ => return,
         };
         if let Some(former) = std::mem::replace(&mut self.remote, next) {
+            self.early_elections += u64::from(former.is_challenged);
             former.watch.close(node.sockets);
         }
     }
@@ -145,7 +156,7 @@ impl Pulses {
             Some(leader) if leader.watch.is_due(is_wanted.then_some(interval), now) => {
                 leader.watch.ask(to_tags(&pulse()), node.sockets, now)
             }
-            None if is_wanted => node.diagnosis.on_pulse(pulse(), None, node.metadata),
+            None if is_wanted => node.diagnosis.on_pulse(pulse(), None, node.metadata, now),
             _ => return,
         }
         self.has_news = false;
@@ -173,12 +184,13 @@ impl Pulses {
             || quorum.voters().len() < VOTERS_MIN
         {
             leader.suspected_since = None;
+            leader.is_challenged = false;
             return false;
         }
         let now = node.now.monotonic;
         let begins = leader.suspected_since.is_none();
         if begins && !is_observer() && quorum.live_leader(node.now) == Some(leader.id) {
-            self.early_elections += 1;
+            leader.is_challenged = true;
             tracing::warn!(
                 leader = %leader.id,
                 refused = reach.is_refused,
@@ -187,6 +199,7 @@ impl Pulses {
             );
         }
         let is_due = (begins || is_tick) && now.since(*leader.suspected_since.get_or_insert(now)) < SUSPICION_TIME_MAX;
+        leader.is_challenged &= leader.suspected_since.is_some_and(|since| now.since(since) < SUSPICION_TIME_MAX);
         if is_due {
             node.metadata.handle(QuorumEvent::LeaderSuspected { leader: leader.id }, node.now);
         }

@@ -1,7 +1,7 @@
 //! What a node finds wrong with its own data plane and with the disk of its metadata.
 
 use super::messages::Condition;
-use super::patience::{Patience, TICK};
+use super::patience::{PATIENCE_MIN, Patience, TICK};
 use crate::dataplane::link_end::DataplaneLink;
 use crate::events::DiskWork;
 use base::Monotonic;
@@ -16,6 +16,12 @@ const SLOW_COMMIT: Duration = Duration::from_millis(100);
 const SLOW_FOR: Duration = Duration::from_secs(2);
 /// The time of a commit says something about the drive for so long.
 const COMMIT_MEMORY: Duration = Duration::from_secs(10);
+/// A wait of this length is a stall. Other nodes may have it too, and then it is nobody's illness.
+const STALL_MIN: Duration = PATIENCE_MIN.checked_div(2).unwrap();
+/// Stalls with a common cause end up to this far apart. The last of them is no illness.
+const STALL_MEMORY: Duration = Duration::from_secs(1);
+/// A node is idle when its last commit is so old.
+const IDLE_AFTER: Duration = Duration::from_secs(1);
 /// A healthy disk may take so many sessions for a snapshot.
 const SNAPSHOT_SESSIONS: u32 = 6;
 /// A link may be down for so long while it is negotiated anew.
@@ -30,6 +36,8 @@ struct DataplaneSigns {
     /// For how long a message is overdue: the answer to a ping, or the first ones of a connection.
     silence: Duration,
     vitals: Vitals,
+    /// The first round of the waits in `vitals` was longer by this rest.
+    rest: Duration,
     /// The drive began to hang while all cores still answered. A core that hangs later probably waits for it.
     has_drive_hung_first: bool,
     link_down_for: Duration,
@@ -37,6 +45,12 @@ struct DataplaneSigns {
     last_commit: Option<(Monotonic, Duration)>,
     /// The sum of the slow commits since the last fast one.
     slow_for: Duration,
+}
+
+impl DataplaneSigns {
+    fn has_waits(&self) -> bool {
+        self.vitals.core_rounds > 0 || self.vitals.drive_rounds > 0 || self.vitals.flush_rounds > 0
+    }
 }
 
 #[derive(Debug, Default)]
@@ -57,6 +71,8 @@ pub(crate) struct Symptoms {
     /// For what waits for CPU time or for the network.
     host_patience: Patience,
     disk_patience: Patience,
+    /// What is left of the `STALL_MEMORY`.
+    stall_memory: Duration,
 }
 
 /// Events.
@@ -80,17 +96,29 @@ impl Symptoms {
         let signs = &mut self.dataplane;
         // A wait has ended if its count has fallen. On average, it began half a round before the count did.
         let ended = |rounds: fn(&Vitals) -> u32| match rounds(&signs.vitals) {
-            before if rounds(&vitals) < before => self.period * before + TICK / 2,
+            before if rounds(&vitals) < before => signs.rest + self.period * before + TICK / 2,
             _ => Duration::ZERO,
         };
-        self.host_patience.on_delay(ended(|it| it.core_rounds), now);
-        self.disk_patience.on_delay(ended(|it| it.drive_rounds).max(ended(|it| it.flush_rounds)), now);
+        let core_delay = ended(|it| it.core_rounds);
+        let drive_delay = ended(|it| it.drive_rounds).max(ended(|it| it.flush_rounds));
+        self.host_patience.on_delay(core_delay, now);
+        self.disk_patience.on_delay(drive_delay, now);
+        if !core_delay.is_zero() || !drive_delay.is_zero() {
+            signs.rest = Duration::ZERO;
+        }
         if let Some(took) = vitals.commit_time.filter(|_| vitals.core_rounds == 0) {
             // One long commit is no slow drive.
             signs.slow_for = if took >= SLOW_COMMIT { signs.slow_for + took.min(SLOW_FOR / 3) } else { Duration::ZERO };
             signs.last_commit = Some((now, took));
         }
         signs.vitals = vitals;
+        self.note_stall();
+    }
+
+    fn note_stall(&mut self) {
+        if self.strain().max(self.time_of(self.dataplane.vitals.drive_rounds)) >= STALL_MIN {
+            self.stall_memory = STALL_MEMORY;
+        }
     }
 
     pub fn on_disk_work(&mut self, work: &[DiskWork], now: Monotonic) {
@@ -115,13 +143,13 @@ impl Symptoms {
         self.host_patience.on_delay(length, now);
     }
 
-    /// Adds the period to each wait, and pings the data plane.
-    pub(super) fn on_tick(&mut self, period: Duration, link: &mut DataplaneLink, now: Monotonic) {
+    /// Adds the period to each wait, and pings the data plane. `rest` has come between the period and this tick.
+    pub(super) fn on_tick(&mut self, period: Duration, rest: Duration, link: &mut DataplaneLink, now: Monotonic) {
         self.period = period;
         self.host_patience.update(now);
         self.disk_patience.update(now);
         if !self.disk.jobs.is_empty() {
-            self.disk.wait += period.min(now.since(self.disk.began));
+            self.disk.wait += (period + rest).min(now.since(self.disk.began));
         }
         self.dataplane.has_drive_hung_first =
             self.has_hung_drive() && (self.dataplane.has_drive_hung_first || !self.has_hung_core());
@@ -135,8 +163,13 @@ impl Symptoms {
             signs.silence += period;
         } else if link.is_initialized() {
             signs.pinged_at = Some(now);
+            if !signs.has_waits() {
+                signs.rest = rest;
+            }
             link.ping();
         }
+        self.stall_memory = self.stall_memory.saturating_sub(period + rest);
+        self.note_stall();
     }
 }
 
@@ -153,7 +186,7 @@ impl Symptoms {
 
     /// For how long some core has not answered.
     pub(super) fn core_wait(&self) -> Duration {
-        self.dataplane.silence.max(self.period * self.dataplane.vitals.core_rounds)
+        self.dataplane.silence.max(self.time_of(self.dataplane.vitals.core_rounds))
     }
 
     pub(super) fn has_hung_core(&self) -> bool {
@@ -164,8 +197,33 @@ impl Symptoms {
         self.drive_wait() >= self.disk_patience()
     }
 
+    /// This leaves the rest out. So another node that rests finds a common stall before this one finds a hang.
     fn drive_wait(&self) -> Duration {
         self.period * self.dataplane.vitals.drive_rounds
+    }
+
+    pub(super) fn strain(&self) -> Duration {
+        self.core_wait().max(self.drive_wait()).max(self.disk.wait)
+    }
+
+    pub(super) fn has_stalled(&self) -> bool {
+        !self.stall_memory.is_zero()
+    }
+
+    fn time_of(&self, rounds: u32) -> Duration {
+        if rounds == 0 { Duration::ZERO } else { self.dataplane.rest + self.period * rounds }
+    }
+
+    /// No count of ticks or rounds is running.
+    pub(super) fn is_calm(&self) -> bool {
+        let signs = &self.dataplane;
+        signs.pinged_at.is_none() && !signs.has_waits() && !signs.vitals.is_link_down
+    }
+
+    /// Nobody writes to this node, and its disk does no work.
+    pub(super) fn is_idle(&self, now: Monotonic) -> bool {
+        let is_written = self.dataplane.last_commit.is_some_and(|(ended, _)| now.since(ended) < IDLE_AFTER);
+        self.is_calm() && !is_written && self.disk.jobs.is_empty()
     }
 
     pub(super) fn metadata_disk_wait(&self) -> Duration {
@@ -200,7 +258,8 @@ impl Symptoms {
     pub(super) fn condition(&self, session: Duration) -> Condition {
         Condition {
             symptom: self.worst(session),
-            strain: self.core_wait().max(self.drive_wait()).max(self.disk.wait),
+            strain: self.strain(),
+            has_stalled: self.has_stalled(),
             commit_time: self.dataplane.last_commit.map(|(_, took)| took),
             patience: self.host_patience(),
             followers: self.dataplane.vitals.followers.clone(),

@@ -67,6 +67,10 @@ impl<const TO_BROKER: bool> Watch<TO_BROKER> {
         self.reach
     }
 
+    pub fn is_waiting(&self) -> bool {
+        self.waiting_since.is_some()
+    }
+
     pub fn on_tick(&mut self, now: Monotonic) {
         self.reach.wait += self.waiting_since.map_or(Duration::ZERO, |since| TICK.min(now.since(since)));
     }

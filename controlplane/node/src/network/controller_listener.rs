@@ -370,7 +370,7 @@ impl Connection {
         }
         let pulse =
             from_tags::<Pulse>(&request.unknown_tags).filter(|pulse| pulse.cluster_id == node.metadata.cluster_id())?;
-        node.diagnosis.on_pulse(pulse, Some(id), node.metadata);
+        node.diagnosis.on_pulse(pulse, Some(id), node.metadata, node.now.monotonic);
         Some(node.diagnosis.reply())
     }
 

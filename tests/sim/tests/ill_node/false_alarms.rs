@@ -11,45 +11,75 @@ const BLINK: Duration = Duration::from_millis(200);
 
 #[test]
 fn harmless_seeds_show_no_early_step() -> Checked<()> {
+    let mut alarms = Vec::new();
     for seed in 0..number("POLLUX_SIM_HARMLESS_SEEDS", 4) {
-        let mut random = Random::from_seed(seed);
-        let mut scenario = ClusterScenario { seed, cores_max: 2, ..ClusterScenario::plain() };
-        // No stall here reaches the deadlines that a real store has.
-        scenario.store.write_deadline = 10 * SECOND;
-        scenario.store.read_deadline = 10 * SECOND;
-        scenario.weather.loss = (seed % 2 == 0).then_some(100);
-        let mut ward = Ward::start(scenario, 6)?;
-        let changes = ward.changes();
-        for _ in 0..10 {
-            let node = NodeId(1 + random.below(3) as i32);
-            let long = Duration::from_millis(random.below(5000));
-            let short = [
-                Fault::MachinePaused,
-                Fault::DataPlanePaused,
-                Fault::CoreHangs,
-                Fault::DriveHangs,
-                Fault::MetadataDiskHangs,
-            ];
-            let (fault, nodes, lasts) = match random.below(10) as usize {
-                choice @ 0..5 => (short[choice], vec![node], BLINK),
-                5 | 6 => (Fault::ControlPlanePaused, vec![node], long),
-                // The nodes share a host or a disk.
-                choice => (
-                    [Fault::MachinePaused, Fault::AllDisksHang, Fault::DriveSlows][choice - 7],
-                    ward.world.scenario.nodes(),
-                    long,
-                ),
-            };
-            nodes.iter().try_for_each(|node| ward.hit(fault, *node, lasts))?;
-            ward.run_with_load(lasts + SECOND + Duration::from_millis(random.below(500)))?;
-            assert_eq!(
-                (ward.early_steps(), ward.changes()),
-                (0, changes),
-                "seed {seed}: {fault:?} of {nodes:?} for {lasts:?}"
-            );
+        alarms.extend(false_alarm(seed)?);
+    }
+    assert!(alarms.is_empty(), "{alarms:#?}");
+    Ok(())
+}
+
+#[test]
+fn a_stall_of_all_drives_is_no_illness_in_an_idle_or_a_busy_cluster() -> Checked<()> {
+    for (fault, millis) in [(Fault::AllDisksHang, 4700), (Fault::DriveSlows, 3500), (Fault::DriveSlows, 1100)] {
+        for idle_millis in [0, 1700] {
+            let mut ward = Ward::start(patient_stores(6), 6)?;
+            let lasts = Duration::from_millis(millis);
+            ward.world.run_for(Duration::from_millis(idle_millis))?;
+            ward.world.scenario.nodes().into_iter().try_for_each(|node| ward.hit(fault, node, lasts))?;
+            ward.run_with_load(lasts + SECOND)?;
+            assert_eq!(ward.early_steps(), 0, "{fault:?} for {lasts:?} after {idle_millis} ms");
         }
     }
     Ok(())
+}
+
+/// No stall here reaches the deadlines that a real store has.
+fn patient_stores(seed: u64) -> ClusterScenario {
+    let mut scenario = ClusterScenario { seed, cores_max: 2, ..ClusterScenario::plain() };
+    scenario.store.write_deadline = 10 * SECOND;
+    scenario.store.read_deadline = 10 * SECOND;
+    scenario
+}
+
+/// Plays a harmless seed, and describes its first early step.
+fn false_alarm(seed: u64) -> Checked<Option<String>> {
+    let mut random = Random::from_seed(seed);
+    let mut scenario = patient_stores(seed);
+    scenario.weather.loss = seed.is_multiple_of(2).then_some(100);
+    let mut ward = Ward::start(scenario, 6)?;
+    let changes = ward.changes();
+    for _ in 0..10 {
+        // Without writes, the nodes begin to rest.
+        ward.world.run_for(Duration::from_millis(if seed % 3 == 1 { 1500 + random.below(500) } else { 0 }))?;
+        let node = NodeId(1 + random.below(3) as i32);
+        let long = Duration::from_millis(random.below(5000));
+        let short = [
+            Fault::MachinePaused,
+            Fault::DataPlanePaused,
+            Fault::CoreHangs,
+            Fault::DriveHangs,
+            Fault::MetadataDiskHangs,
+        ];
+        let (fault, nodes, lasts) = match random.below(10) as usize {
+            choice @ 0..5 => (short[choice], vec![node], BLINK),
+            5 | 6 => (Fault::ControlPlanePaused, vec![node], long),
+            // The nodes share a host or a disk.
+            choice => (
+                [Fault::MachinePaused, Fault::AllDisksHang, Fault::DriveSlows][choice - 7],
+                ward.world.scenario.nodes(),
+                long,
+            ),
+        };
+        nodes.iter().try_for_each(|node| ward.hit(fault, *node, lasts))?;
+        ward.run_with_load(lasts + SECOND + Duration::from_millis(random.below(500)))?;
+        let (steps, changed) = (ward.early_steps(), ward.changes() - changes);
+        if steps > 0 || changed > 0 {
+            let trouble = format!("{fault:?} of {nodes:?} for {lasts:?}");
+            return Ok(Some(format!("seed {seed}: {steps} steps and {changed} changes after {trouble}")));
+        }
+    }
+    Ok(None)
 }
 
 #[test]

@@ -91,6 +91,19 @@ fn a_hung_core_costs_a_second() -> Checked<()> {
 }
 
 #[test]
+fn an_idle_cluster_meets_the_same_goals() -> Checked<()> {
+    let faults = [Fault::MachinePaused, Fault::Isolated, Fault::CoreHangs, Fault::DriveHangs];
+    for (fault, goal) in faults.map(|fault| (fault, SECOND)).into_iter().chain([(Fault::NodeKilled, SECOND / 2)]) {
+        each_victim(if fault == Fault::CoreHangs { 8 } else { 1 }, |mut ward, victim| {
+            ward.world.run_for(3 * SECOND)?;
+            ward.hit(fault, victim, 4 * SECOND)?;
+            expect_goal(&mut ward, &format!("idle, {fault:?}"), victim, goal, None)
+        })?;
+    }
+    Ok(())
+}
+
+#[test]
 fn a_core_that_waits_for_a_hung_drive_is_not_blamed() -> Checked<()> {
     let mut ward = Ward::start(ClusterScenario::plain(), 6)?;
     let node = ward.victim(false);
