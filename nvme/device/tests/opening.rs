@@ -80,8 +80,8 @@ fn an_open_waits_longer_for_the_lock_of_a_process_that_has_ended() {
     drop(open_file(creating(&scratch, 10)).unwrap());
     // A child takes the lock and ends. This file keeps the lock, as the io_uring of a data plane does.
     let leftover = File::open(options(&scratch).path).unwrap();
-    let mut child = std::process::Command::new("flock");
-    assert!(child.arg("0").stdin(leftover.try_clone().unwrap()).status().unwrap().success());
+    let status = std::process::Command::new("flock").arg("0").stdin(leftover.try_clone().unwrap()).status();
+    assert!(status.unwrap().success());
     let DeviceOpenError::Locked { holder, .. } = open_file(options(&scratch)).unwrap_err() else { panic!() };
     if holder.is_none() {
         return println!("skipped: /proc/locks does not name a process that has ended");
