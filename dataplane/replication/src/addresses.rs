@@ -54,12 +54,16 @@ pub(crate) struct Addresses {
 impl Addresses {
     /// The address to connect to, or the lookup that has to come first.
     pub(crate) fn choose(&mut self, leader: NodeId, advertised: HostAndPort) -> Result<SocketAddr, HostLookup> {
-        if self.advertised.as_ref() != Some(&advertised) {
+        if !self.are_for(&advertised) {
             *self = Addresses { advertised: Some(advertised.clone()), ..Addresses::default() };
         }
         let literal = ip_literal(&advertised.host).map(|literal| SocketAddr::new(literal, advertised.port));
         let chosen = literal.or(self.untried.front().copied());
         chosen.ok_or_else(|| HostLookup { leader, advertised, failed: std::mem::take(&mut self.failed) })
+    }
+
+    pub(crate) fn are_for(&self, advertised: &HostAndPort) -> bool {
+        self.advertised.as_ref() == Some(advertised)
     }
 
     pub(crate) fn on_resolved(&mut self, addresses: Vec<SocketAddr>) {

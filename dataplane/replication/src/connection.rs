@@ -16,6 +16,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
+use view::View;
 use wire::{DecodeError, Decoder, ErrorCode, ErrorSet, Request, Response};
 
 #[derive(Debug, thiserror::Error)]
@@ -129,15 +130,9 @@ impl Connection {
     /// Connects and logs in if that is needed and due. Returns whether `send` may follow.
     pub(crate) fn open(&mut self, turn: &mut FollowerTurn<'_, impl Streams>) -> Result<bool, ConnectionError> {
         if matches!(self.state, State::Closed { retry_at } if retry_at <= turn.now.monotonic) {
-            let broker = turn.view.broker(self.leader).ok_or(ConnectionError::Unregistered(self.leader))?;
-            let wanted = &self.options.listener;
-            let listener = broker.listeners.iter().find(|(name, ..)| name.eq_ignore_ascii_case(wanted));
-            let protocol = self.options.protocol;
-            let Some((_, host, port, _)) = listener.filter(|(.., id)| *id == protocol.id()) else {
-                return Err(ConnectionError::NoListener(wanted.clone(), protocol));
-            };
-            let advertised = HostAndPort { host: host.clone(), port: *port };
-            self.state = match self.addresses.choose(self.leader, advertised) {
+            let advertised = self.advertised(turn.view)?;
+            let host = &advertised.host;
+            self.state = match self.addresses.choose(self.leader, advertised.clone()) {
                 Ok(address) => {
                     let login = self.options.sasl.clone()?.map(ClientLogin::new);
                     let stream = turn.net.connect(address, self.options.receive_buffer);
@@ -158,6 +153,23 @@ impl Connection {
             self.send_login_frame(turn.now.monotonic, turn.net, &frame);
         }
         Ok(self.stream().is_some() && self.is_logged_in())
+    }
+
+    fn advertised(&self, view: &View) -> Result<HostAndPort, ConnectionError> {
+        let broker = view.broker(self.leader).ok_or(ConnectionError::Unregistered(self.leader))?;
+        let wanted = &self.options.listener;
+        let listener = broker.listeners.iter().find(|(name, ..)| name.eq_ignore_ascii_case(wanted));
+        let protocol = self.options.protocol;
+        let Some((_, host, port, _)) = listener.filter(|(.., id)| *id == protocol.id()) else {
+            return Err(ConnectionError::NoListener(wanted.clone(), protocol));
+        };
+        Ok(HostAndPort { host: host.clone(), port: *port })
+    }
+
+    /// Whether the leader advertises another listener than when the stream was opened.
+    #[cold]
+    fn has_moved(&self, view: &View) -> bool {
+        self.advertised(view).is_ok_and(|advertised| !self.addresses.are_for(&advertised))
     }
 
     fn is_logged_in(&self) -> bool {
@@ -290,9 +302,13 @@ impl Connection {
     pub(crate) fn on_fetched(
         &mut self,
         now: Monotonic,
+        view: &View,
         codes: impl Iterator<Item = i16>,
     ) -> Result<(), ConnectionError> {
         let mut codes = codes.peekable();
+        if codes.peek().is_some_and(|first| PeerSuspicion::disowns(*first)) && self.has_moved(view) {
+            return Err(ConnectionError::Disowned);
+        }
         if let Some(suspicion) = &mut self.suspicion
             && let Some(&first) = codes.peek()
         {

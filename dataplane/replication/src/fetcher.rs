@@ -12,6 +12,7 @@ use net::Streams;
 use partition::{FollowError, FollowedLog};
 use std::rc::Rc;
 use std::time::Duration;
+use view::View;
 use wire::ErrorCode;
 use wire::messages::FetchResponse;
 use wire::messages::fetch_response::{FetchableTopicResponse, PartitionData};
@@ -194,7 +195,7 @@ impl Fetcher {
         match &mut self.round {
             Round::Fetching { gives_up_at, .. } => {
                 if let Some(response) = self.connection.take_response()? {
-                    self.on_fetched(turn.now.monotonic, response)?;
+                    self.on_fetched(turn.now.monotonic, turn.view, response)?;
                 } else if gives_up_at.take_if(|at| *at <= turn.now.monotonic).is_some()
                     && self.connection.is_unanswered()
                 {
@@ -217,14 +218,14 @@ impl Fetcher {
         self.connection.check(turn.now.monotonic, turn.net)
     }
 
-    fn on_fetched(&mut self, now: Monotonic, response: FetchResponse) -> Result<(), ConnectionError> {
+    fn on_fetched(&mut self, now: Monotonic, view: &View, response: FetchResponse) -> Result<(), ConnectionError> {
         let session = self.partitions.session();
         self.round = Round::Settling;
         match ErrorCode::from_code(response.error_code) {
             Some(ErrorCode::None) => {
                 session.on_response(response.session_id);
                 let answers = response.responses.iter().flat_map(|topic| &topic.partitions);
-                self.connection.on_fetched(now, answers.map(|answer| answer.error_code))?;
+                self.connection.on_fetched(now, view, answers.map(|answer| answer.error_code))?;
                 self.round = Round::Applying(Answers::new(response.responses));
             }
             // The same request would fail again, so it has to pause.

@@ -96,6 +96,25 @@ fn a_node_that_leads_none_of_the_partitions_loses_the_connection() {
 }
 
 #[test]
+fn a_follower_leaves_the_former_ip_address_of_its_leader() {
+    let mut script = Script::start(0, &[]);
+    script.move_leader("127.0.0.1");
+    script.assign(0..1, 2, EPOCH);
+    script.fetch_when(|_, fetch| fetch.session_id == SESSION);
+    script.move_leader("127.0.0.1");
+    let port = |script: &Script| script.socket.as_ref().unwrap().local_addr().unwrap().port();
+    let former = port(&script);
+    let began = Instant::now();
+    while port(&script) == former {
+        assert!(began.elapsed() < crate::common::DEADLINE, "the follower stays with the wrong node");
+        script.answer(vec![with_error(0, ErrorCode::NotLeaderOrFollower)]);
+        script.next_fetch();
+    }
+    assert_eq!(script.round(with_batches(0, &[batch_at(0..1, 1)])).fetch_offset, 1);
+    script.stop();
+}
+
+#[test]
 fn the_name_of_a_leader_is_looked_up_again_when_it_leads_again() {
     let mut script = Script::start(1, &PATIENT);
     script.next_fetch();

@@ -40,6 +40,22 @@ pub struct Script {
     pub directory: TempDir,
 }
 
+fn new_leader(plane: &ControlPlane, host: &str) -> (TcpListener, ViewBroker) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    rustix::net::sockopt::set_socket_timeout(&listener, rustix::net::sockopt::Timeout::Recv, Some(DEADLINE)).unwrap();
+    let BoundListener { name, security_protocol, .. } = plane.hello.as_ref().unwrap().listeners[0].clone();
+    let leader = ViewBroker {
+        id: NodeId(2),
+        epoch: BrokerEpoch(2),
+        incarnation: Uuid(6),
+        rack: None,
+        fenced: false,
+        in_controlled_shutdown: false,
+        listeners: vec![(name, host.into(), listener.local_addr().unwrap().port(), security_protocol)],
+    };
+    (listener, leader)
+}
+
 impl Script {
     /// Broker 1 follows so many partitions of topic `t`, and its first Fetch is not read yet.
     pub fn start(partitions: i32, set: &[&str]) -> Script {
@@ -53,19 +69,7 @@ impl Script {
         let dataplane = start(directory.path(), ephemeral, &[&["cores=[0]"], set].concat());
         let mut plane = ControlPlane::connect(directory.path());
         plane.state(metadata_offset, 0, 0);
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        rustix::net::sockopt::set_socket_timeout(&listener, rustix::net::sockopt::Timeout::Recv, Some(DEADLINE))
-            .unwrap();
-        let BoundListener { name, security_protocol, .. } = plane.hello.as_ref().unwrap().listeners[0].clone();
-        let leader = ViewBroker {
-            id: NodeId(2),
-            epoch: BrokerEpoch(2),
-            incarnation: Uuid(6),
-            rack: None,
-            fenced: false,
-            in_controlled_shutdown: false,
-            listeners: vec![(name, "localhost".into(), listener.local_addr().unwrap().port(), security_protocol)],
-        };
+        let (listener, leader) = new_leader(&plane, "localhost");
         let mut script = Script {
             dataplane,
             plane,
@@ -81,6 +85,13 @@ impl Script {
         };
         script.change_view(vec![ViewChange::Broker(leader), metadata_version(33)]);
         script
+    }
+
+    /// The leader advertises a new listener. An open connection stays.
+    pub fn move_leader(&mut self, host: &str) {
+        let (listener, leader) = new_leader(&self.plane, host);
+        self.listener = listener;
+        self.change_view(vec![ViewChange::Broker(leader)]);
     }
 
     pub fn change_view(&mut self, changes: Vec<ViewChange>) {
