@@ -73,9 +73,9 @@ impl Member {
     }
 }
 
-/// Whether several brokers have stalled lately, and at least half of all.
+/// Whether half of the healthy brokers have stalled lately, and at least two.
 pub(super) fn has_common_trouble(members: &BTreeMap<NodeId, Member>) -> bool {
-    let serving = || members.values().filter(|member| !member.is_fenced);
+    let serving = || members.values().filter(|member| !member.is_fenced && !member.probation.is_out());
     let stalled = serving().filter(|member| member.condition.has_stalled).count();
     stalled > 1 && 2 * stalled >= serving().count()
 }

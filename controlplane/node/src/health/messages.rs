@@ -61,7 +61,7 @@ pub(crate) struct Bulletin {
     pub ill_nodes: Vec<IllNode>,
     /// The widest limit among the brokers and the controller.
     pub patience: Duration,
-    /// Most brokers stall. They share the cause, so no follower is to blame for a late Fetch.
+    /// Half of the brokers have stalled. They share the cause, so no follower is to blame for a late Fetch.
     pub has_common_trouble: bool,
 }
 

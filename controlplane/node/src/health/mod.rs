@@ -293,10 +293,9 @@ impl Health {
         self.unresponsive = unresponsive;
         let is_replaced = self.replaced_for >= HANDOVER_TIME;
         // A follower may share the cause of this node's stall.
-        let fetch_patience = match self.has_stalled || self.pulses.bulletin().has_common_trouble {
-            true => PATIENCE_MAX,
-            false => self.patience().max(self.symptoms.disk_patience()),
-        };
+        let is_lenient = self.has_stalled || self.pulses.bulletin().has_common_trouble;
+        self.symptoms.set_lenient(is_lenient);
+        let fetch_patience = if is_lenient { PATIENCE_MAX } else { self.patience().max(self.symptoms.disk_patience()) };
         node.link.set_failover(FailoverState {
             fetch_overdue: Some(fetch_patience * 2),
             ill_nodes: ill_nodes.iter().map(|case| case.node).collect(),
@@ -333,7 +332,7 @@ impl Health {
     }
 
     fn has_stood_still(&self, now: Monotonic) -> bool {
-        // The pause may have begun during the rest. The gap has a margin of one tick for that.
+        // A pause that begins while the node rests delays its tick by less than it lasts. `gap_min` allows one tick for that.
         let gap = self.pace.lateness(now) + self.pace.rest().saturating_sub(TICK);
         self.is_active && gap >= Doubt::gap_min(self.symptoms.host_patience())
     }

@@ -4,6 +4,7 @@
 use super::findings::has_failed;
 use super::messages::{Bulletin, Condition, Pulse, PulseReply, Reach, from_tags, to_tags};
 use super::patience::TICK;
+use super::symptoms::STALL_MEMORY;
 use super::watch::Watch;
 use crate::network::sockets::PeerAddress;
 use crate::surroundings::Surroundings;
@@ -94,6 +95,7 @@ impl Pulses {
     pub fn on_tick(&mut self, now: Monotonic) {
         self.remote.iter_mut().for_each(|leader| leader.watch.on_tick(now));
         self.bulletin_age += TICK;
+        self.bulletin.has_common_trouble &= self.bulletin_age <= STALL_MEMORY;
         if self.bulletin_age > BULLETIN_AGE_MAX {
             self.bulletin.ill_nodes.clear();
             self.bulletin.suspects.clear();

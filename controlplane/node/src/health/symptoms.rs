@@ -4,11 +4,11 @@ use super::messages::Condition;
 use super::patience::{PATIENCE_MIN, Patience, TICK};
 use crate::dataplane::link_end::DataplaneLink;
 use crate::events::DiskWork;
-use base::Monotonic;
 use base::health::Illness;
+use base::{Monotonic, NodeId};
 use link::Vitals;
 use quorum::DiskLane;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 /// A drive may be slow if all its commits take so long, for `SLOW_FOR`.
@@ -19,7 +19,7 @@ const COMMIT_MEMORY: Duration = Duration::from_secs(10);
 /// A wait of this length is a stall. Other nodes may have it too, and then it is nobody's illness.
 const STALL_MIN: Duration = PATIENCE_MIN.checked_div(2).unwrap();
 /// Stalls with a common cause end up to this far apart. The last of them is no illness.
-const STALL_MEMORY: Duration = Duration::from_secs(1);
+pub(super) const STALL_MEMORY: Duration = Duration::from_secs(1);
 /// A node is idle when its last commit is so old.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
 /// A healthy disk may take so many sessions for a snapshot.
@@ -36,7 +36,9 @@ struct DataplaneSigns {
     /// For how long a message is overdue: the answer to a ping, or the first ones of a connection.
     silence: Duration,
     vitals: Vitals,
-    /// The first round of the waits in `vitals` was longer by this rest.
+    /// The brokers that fetch from this one.
+    followers: BTreeSet<NodeId>,
+    /// The node rested for so long during the first round of the waits in `vitals`.
     rest: Duration,
     /// The drive began to hang while all cores still answered. A core that hangs later probably waits for it.
     has_drive_hung_first: bool,
@@ -73,6 +75,8 @@ pub(crate) struct Symptoms {
     disk_patience: Patience,
     /// What is left of the `STALL_MEMORY`.
     stall_memory: Duration,
+    /// The data plane waits long for each Fetch now. So it also names followers that have stopped before.
+    is_lenient: bool,
 }
 
 /// Events.
@@ -111,13 +115,23 @@ impl Symptoms {
             signs.slow_for = if took >= SLOW_COMMIT { signs.slow_for + took.min(SLOW_FOR / 3) } else { Duration::ZERO };
             signs.last_commit = Some((now, took));
         }
+        let is_credible = |id: &NodeId| !self.is_lenient || signs.followers.contains(id);
+        signs.followers = vitals.followers.iter().copied().filter(is_credible).collect();
         signs.vitals = vitals;
         self.note_stall();
     }
 
     fn note_stall(&mut self) {
-        if self.strain().max(self.time_of(self.dataplane.vitals.drive_rounds)) >= STALL_MIN {
+        let is_snapshot = self.disk.jobs.front() == Some(&true);
+        let disk_wait = if is_snapshot { Duration::ZERO } else { self.disk.wait };
+        if self.core_wait().max(self.time_of(self.dataplane.vitals.drive_rounds)).max(disk_wait) >= STALL_MIN {
             self.stall_memory = STALL_MEMORY;
+        }
+    }
+
+    pub(super) fn set_lenient(&mut self, is_lenient: bool) {
+        if std::mem::replace(&mut self.is_lenient, is_lenient) && !is_lenient {
+            self.dataplane.followers.clone_from(&self.dataplane.vitals.followers);
         }
     }
 
@@ -197,7 +211,7 @@ impl Symptoms {
         self.drive_wait() >= self.disk_patience()
     }
 
-    /// This leaves the rest out. So another node that rests finds a common stall before this one finds a hang.
+    /// The time in which the node rested does not count. So other resting nodes report a common stall before it is a hang.
     fn drive_wait(&self) -> Duration {
         self.period * self.dataplane.vitals.drive_rounds
     }
@@ -236,7 +250,7 @@ impl Symptoms {
     }
 
     pub(super) fn has_followers(&self) -> bool {
-        !self.dataplane.vitals.followers.is_empty()
+        !self.dataplane.followers.is_empty()
     }
 
     /// The worst symptom. Clients do not wait for the metadata disk, so that has a whole `session`.
@@ -262,7 +276,7 @@ impl Symptoms {
             has_stalled: self.has_stalled(),
             commit_time: self.dataplane.last_commit.map(|(_, took)| took),
             patience: self.host_patience(),
-            followers: self.dataplane.vitals.followers.clone(),
+            followers: self.dataplane.followers.clone(),
             ..Condition::default()
         }
     }

@@ -177,6 +177,22 @@ fn a_node_that_steps_back_frees_its_waiting_clients() -> Checked<()> {
 }
 
 #[test]
+fn a_node_that_is_cut_off_in_a_common_stall_frees_its_clients_soon_after() -> Checked<()> {
+    let mut ward = Ward::start(ClusterScenario::plain(), 6)?;
+    let node = ward.victim(false);
+    let index = (0..6).find(|index| ward.state(TOPIC, *index).leader == Some(node)).unwrap();
+    ward.world.scenario.nodes().into_iter().try_for_each(|node| ward.hit(Fault::DriveSlows, node, SECOND / 4))?;
+    ward.run_with_load(SECOND)?;
+    ward.hit(Fault::Isolated, node, LONG)?;
+    let call = Call::new(node, None, append(TOPIC, index, b"value", true_wall(ward.world.time())));
+    let waiter = ward.world.add_probe(Waiter { call: Some(call), outcome: None });
+    ward.world.run_for(5 * SECOND)?;
+    let outcome = &waiter.borrow().outcome;
+    assert!(matches!(outcome, Some(Outcome::Failed(ErrorCode::NotLeaderOrFollower))), "{outcome:?}");
+    Ok(())
+}
+
+#[test]
 fn no_early_step_takes_a_needed_replica() -> Checked<()> {
     let mut ward = Ward::start(ClusterScenario::plain(), 6)?;
     let [controller, first] = [true, false].map(|is_controller| ward.victim(is_controller));
