@@ -101,7 +101,9 @@ impl ViewBuilder {
         let mut next = View::clone(&self.published);
         for (partition, core) in changes {
             let in_pending = self.pending.as_mut().map(|(pending, _)| &mut pending.placements);
-            for placements in [Some(&mut next.placements), in_pending].into_iter().flatten() {
+            // Each assignment names the core again. A write would copy a 256th of all placements.
+            let maps = [Some(&mut next.placements), in_pending].into_iter().flatten();
+            for placements in maps.filter(|placements| placements.get(&partition) != core.as_ref()) {
                 match core {
                     Some(core) => placements.insert(partition, core),
                     None => placements.remove(&partition),
@@ -189,6 +191,15 @@ mod tests {
             last_known_elr: vec![],
             offline: vec![],
         }
+    }
+
+    #[test]
+    fn an_unchanged_placement_copies_nothing() {
+        let mut builder = ViewBuilder::new("c".into(), View::default());
+        let id = PartitionId { topic: TopicId(Uuid(1)), index: PartitionIndex(0) };
+        let [first, same, moved] = [1, 1, 2].map(|core| builder.place([(id, Some(CoreId(core)))]));
+        assert!(std::ptr::eq(first.placements.get(&id).unwrap(), same.placements.get(&id).unwrap()));
+        assert_eq!([same.core_of(id), moved.core_of(id)], [Some(CoreId(1)), Some(CoreId(2))]);
     }
 
     fn topic(id: u128, name: &str, partitions: i32) -> ViewChange {
