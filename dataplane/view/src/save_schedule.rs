@@ -3,11 +3,11 @@
 use base::Monotonic;
 use std::time::Duration;
 
-/// The shortest time between two saves. After a crash, the saved view lacks the changes of about this long.
+/// The shortest time between two saves.
 const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 /// A failover changes partitions in many steps, and a save between them would hold it up. A step has at least so many.
 const STEP_PARTITIONS_MIN: usize = 64;
-/// Such steps put a save off by at most this long.
+/// Such steps put a save off only for this long.
 const POSTPONEMENT_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Default)]

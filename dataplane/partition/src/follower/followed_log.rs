@@ -226,7 +226,7 @@ impl FollowedLog {
             self.freshness.set(freshness);
             return Err(FollowError::Stale);
         }
-        // A batch that the store refuses must not end the pause of a fill.
+        // A batch that the store refuses must not count as progress of a fill.
         store.append_batch(now, self.log, batch, AppendMode::Follower)?;
         let log = store.partition(self.log);
         if log.end() >= self.leader_high_watermark && freshness.on_caught_up(answered_after, log) {

@@ -1,7 +1,7 @@
 //! The schedule of the *review*: a pass over the unsettled partitions of a core, for what changes by time alone. It also
 //! counts the gauges. A partition is *settled* while all its replicas are in sync and have all records, so idle
-//! partitions cost nothing. It is *parked* while it would be settled but for brokers that may not join its ISR, so a
-//! broker that is down costs nothing either. A node without a cluster runs no review.
+//! partitions cost nothing. It is *parked* while its ISR is large enough, and lacks only brokers that may not join it.
+//! Then it costs nothing either. A node without a cluster runs no review.
 
 use crate::effects::{Effects, LeaderMetrics, Timer};
 use crate::partition_table::{Partition, PartitionTable};
@@ -63,12 +63,12 @@ impl Review {
         self.keep_running(now, effects);
     }
 
-    /// This node does not lead the partition any more.
+    /// The partition is not parked any more.
     pub(crate) fn forget(&mut self, token: PartitionToken) {
         self.parked.remove(&token.0.index());
     }
 
-    /// Other brokers than before may join an ISR.
+    /// The set of brokers that may join an ISR has changed.
     pub(crate) fn include_parked(&mut self) {
         self.includes_parked = true;
     }

@@ -56,7 +56,7 @@ impl Peers {
         }
     }
 
-    /// Returns whether other brokers are ill than before.
+    /// Returns whether the set of ill brokers has changed.
     pub(crate) fn set_failover(&mut self, state: Arc<FailoverState>) -> bool {
         std::mem::replace(&mut self.failover, state).ill_nodes != self.failover.ill_nodes
     }
