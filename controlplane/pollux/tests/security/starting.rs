@@ -101,7 +101,9 @@ fn temporary_nodes_stay_secured_and_are_audited_without_a_log() {
         cluster.stop();
         assert_eq!(cluster.log().lines().count(), 1);
         let lines = fs::read_to_string(folder.path().join(audit).join("dataplane.jsonl")).unwrap();
-        let last: serde_json::Value = serde_json::from_str(lines.lines().last().unwrap()).unwrap();
-        assert!(last["event"] == "failed_login" && last["node"] == 1 && last["time"].is_string(), "{lines}");
+        // The probes of other nodes may log in at any time.
+        let mut entries = lines.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).unwrap());
+        let failed = entries.find(|entry| entry["event"] == "failed_login");
+        assert!(failed.is_some_and(|entry| entry["node"] == 1 && entry["time"].is_string()), "{lines}");
     }
 }
