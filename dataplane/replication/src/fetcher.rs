@@ -23,8 +23,8 @@ const NEW_PARTITION_WAITS: Duration = Duration::from_millis(5);
 /// New partitions come in bursts. For this long after one, a Fetch waits so briefly that it need not be given up.
 const BURST_TIME: Duration = Duration::from_millis(100);
 const BURST_TIME_MAX: Duration = Duration::from_secs(5);
-/// A new connection begins with a full Fetch, which costs time for each partition of the session. So each so many
-/// partitions add one `NEW_PARTITION_WAITS` to the wait, and one `BURST_TIME` to the burst.
+/// A new connection begins with a full Fetch, which costs time for each partition of the session. So each group of
+/// this many partitions adds one `NEW_PARTITION_WAITS` to the wait, and one `BURST_TIME` to the burst.
 const PARTITIONS_PER_WAIT: u32 = 500;
 /// A partition for which the store has no room holds up the rest of a response for this long.
 const PRESSURE_WAIT_MAX: Duration = Duration::from_millis(100);

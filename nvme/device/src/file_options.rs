@@ -6,7 +6,7 @@ use std::time::Duration;
 
 /// How long an opening waits for another process to release the namespace (nvme/README.md rule 12).
 pub(crate) const LOCK_WAIT: Duration = Duration::from_secs(2);
-/// It waits so many times as long if that process has ended. The kernel closes an io_uring and its files in the
+/// Multiplies the wait for a lock whose holder has ended. The kernel closes an io_uring and its files in the
 /// background, which can take seconds on a busy host.
 pub(crate) const ENDED_HOLDER_FACTOR: u32 = 15;
 /// Time between two attempts meanwhile.

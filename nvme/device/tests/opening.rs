@@ -78,7 +78,7 @@ fn an_open_waits_for_a_predecessor_that_is_about_to_go() {
 fn an_open_waits_longer_for_the_lock_of_a_process_that_has_ended() {
     let scratch = tempfile::tempdir().unwrap();
     drop(open_file(creating(&scratch, 10)).unwrap());
-    // A child takes the lock and ends. This file keeps the lock, as the io_uring of a data plane does.
+    // A child process locks the file through a copy of `leftover`, and ends. The lock stays until `leftover` closes.
     let leftover = File::open(options(&scratch).path).unwrap();
     let status = std::process::Command::new("flock").arg("0").stdin(leftover.try_clone().unwrap()).status();
     assert!(status.unwrap().success());

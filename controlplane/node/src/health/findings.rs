@@ -30,7 +30,7 @@ pub(super) struct Member {
     pub socket: Option<u64>,
     /// That connection is still open.
     pub is_connected: bool,
-    /// When the next pulse is due, if the broker rests. No silence counts before that.
+    /// The time of the next pulse of an idle broker. Until then, `silence` and `absence` do not grow.
     pub rests_until: Option<Monotonic>,
     /// The time since the last pulse.
     pub silence: Duration,

@@ -10,9 +10,9 @@ pub(super) const REST: Duration = Duration::from_millis(150);
 #[derive(Debug)]
 pub(super) struct Pace {
     period: Duration,
-    /// The end of the period.
+    /// The time of the next tick if the node does not rest.
     earliest: Monotonic,
-    /// The end of the period and of the rest. `None` before the first tick.
+    /// The time of the next tick, which a rest may put after `earliest`. `None` before the first tick.
     due: Option<Monotonic>,
     /// The node was idle at the last tick, and its pulse has said so.
     may_rest: bool,

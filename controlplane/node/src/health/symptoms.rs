@@ -211,7 +211,8 @@ impl Symptoms {
         self.drive_wait() >= self.disk_patience()
     }
 
-    /// The time in which the node rested does not count. So other resting nodes report a common stall before it is a hang.
+    /// Omits the pause of an idle node (`REST`). If all drives stall together, the other idle nodes then have time to
+    /// report their stalls before this node reports a hang.
     fn drive_wait(&self) -> Duration {
         self.period * self.dataplane.vitals.drive_rounds
     }

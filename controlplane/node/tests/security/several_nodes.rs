@@ -56,7 +56,7 @@ fn a_pulse_needs_the_right_of_a_heartbeat() {
     let mut cluster = Cluster::of_three(&SECURED);
     cluster.pass(Duration::from_secs(1));
     let world = cluster.node(1);
-    // Node 2 has a data plane, and no rest, symptom, wait, stall, limit, follower or probe.
+    // A pulse of node 2. It says that the node has a data plane. All its other fields are zero or empty.
     let pulse = [&[CLUSTER.len() as u8], CLUSTER.as_bytes(), &[4, 1], &[0; 10]].concat();
     for (user, length, gets_bulletin) in [
         (None, pulse.len(), false),
