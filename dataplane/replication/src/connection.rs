@@ -74,6 +74,8 @@ pub(crate) struct Connection {
     times_out_at: Option<Monotonic>,
     buffer: ResponseBuffer,
     response: Option<Bytes>,
+    /// The open stream has brought a response.
+    has_answered: bool,
     /// What an event has reported, until `check` returns it.
     error: Option<ConnectionError>,
     trouble: Option<Trouble>,
@@ -96,6 +98,7 @@ impl Connection {
             times_out_at: None,
             buffer: ResponseBuffer::default(),
             response: None,
+            has_answered: false,
             error: None,
             trouble: None,
         }
@@ -125,6 +128,11 @@ impl Connection {
 
     pub(crate) fn has_trouble(&self) -> bool {
         self.trouble.is_some()
+    }
+
+    /// Whether an earlier stream has failed, and this one has brought no response yet.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        self.has_trouble() && !self.has_answered
     }
 
     /// Connects and logs in if that is needed and due. Returns whether `send` may follow.
@@ -259,6 +267,7 @@ impl Connection {
             Ok(None) => self.times_out_at = Some(now + self.options.socket_timeout),
             Ok(response) => {
                 self.response = response;
+                self.has_answered = true;
                 self.accepts_by = None;
                 self.times_out_at = None;
             }
@@ -354,6 +363,7 @@ impl Connection {
         self.request = BytesMut::new();
         self.buffer = ResponseBuffer::default();
         self.response = None;
+        self.has_answered = false;
         self.error = None;
     }
 

@@ -14,8 +14,8 @@ use std::rc::Rc;
 use std::time::Duration;
 use view::View;
 use wire::ErrorCode;
-use wire::messages::FetchResponse;
 use wire::messages::fetch_response::{FetchableTopicResponse, PartitionData};
+use wire::messages::{ApiVersionsRequest, ApiVersionsResponse, FetchResponse};
 
 /// How long a new partition waits for a Fetch that the leader holds back. The protocol cannot cancel a request, so the
 /// follower then opens a new connection.
@@ -26,6 +26,9 @@ const BURST_TIME_MAX: Duration = Duration::from_secs(5);
 /// A new connection begins with a full Fetch, which costs time for each partition of the session. So each group of
 /// this many partitions adds one `NEW_PARTITION_WAITS` to the wait, and one `BURST_TIME` to the burst.
 const PARTITIONS_PER_WAIT: u32 = 500;
+/// After a failure, a session of so many partitions builds its full Fetch only when the leader has answered ApiVersions.
+/// Otherwise each attempt to reach a dead leader would cost time for each partition.
+const PROBES_FROM_PARTITIONS: usize = 500;
 /// A partition for which the store has no room holds up the rest of a response for this long.
 const PRESSURE_WAIT_MAX: Duration = Duration::from_millis(100);
 /// The longest wait of a Fetch while another partition waits for tiered storage, and may soon need the connection.
@@ -34,6 +37,8 @@ const WAIT_DURING_LOAD: Duration = Duration::from_millis(50);
 enum Round {
     /// No request is in flight. The next one leaves when the logs are durable.
     Settling,
+    /// ApiVersions is in flight, to find out whether the leader runs.
+    Probing,
     Fetching {
         wait: Duration,
         gives_up_at: Option<Monotonic>,
@@ -151,7 +156,11 @@ impl Fetcher {
         self.partitions.count() > 0 && self.connection.has_trouble()
     }
 
-    pub(crate) fn follow(&mut self, now: Monotonic, log: FollowedLog) {
+    pub(crate) fn follow(&mut self, now: Monotonic, net: &mut impl Streams, log: FollowedLog) {
+        if matches!(self.round, Round::Probing) {
+            // The broker was elected, so it runs. The probe may be waiting at its former address.
+            self.disconnect(net);
+        }
         if self.partitions.count() == 0 {
             self.connection.forget_addresses();
         }
@@ -212,6 +221,11 @@ impl Fetcher {
                     self.round = Round::Settling;
                 }
             }
+            Round::Probing => {
+                if self.connection.take_response::<ApiVersionsResponse>()?.is_some() {
+                    self.round = Round::Settling;
+                }
+            }
             Round::Settling => self.connection.take_login_response(turn.now.monotonic, turn.net)?,
             Round::Applying(_) => {}
         }
@@ -251,6 +265,11 @@ impl Fetcher {
 
     fn connect_and_send(&mut self, turn: &mut FollowerTurn<'_, impl Streams>) -> Result<(), ConnectionError> {
         if !self.connection.open(turn)? {
+            return Ok(());
+        }
+        if self.connection.is_in_doubt() && self.partitions.count() >= PROBES_FROM_PARTITIONS {
+            self.connection.send(turn, 0, &ApiVersionsRequest::default(), Duration::ZERO);
+            self.round = Round::Probing;
             return Ok(());
         }
         if let Some((request, asked)) = self.partitions.questions_request() {
@@ -314,7 +333,7 @@ impl Fetcher {
                 Monotonic::earliest([sends_at, self.partitions.next_retry(), self.connection.times_out_at()])
             }
             Round::Fetching { gives_up_at, .. } => Monotonic::earliest([*gives_up_at, self.connection.times_out_at()]),
-            Round::Asking { .. } => self.connection.times_out_at(),
+            Round::Probing | Round::Asking { .. } => self.connection.times_out_at(),
             Round::Applying(answers) => Some(answers.continues_at()),
         }
     }

@@ -40,7 +40,7 @@ impl Replication {
     /// The caller passes on all changes before it calls `apply_responses` or `send_requests`.
     pub fn on_change(&mut self, now: Monotonic, net: &mut impl Streams, change: FollowChange) {
         match change {
-            FollowChange::Start { leader, log } => self.fetcher(leader, log.is_withdrawn()).follow(now, log),
+            FollowChange::Start { leader, log } => self.fetcher(leader, log.is_withdrawn()).follow(now, net, log),
             FollowChange::Stop { leader, partition, is_withdrawn } => {
                 self.fetcher(leader, is_withdrawn).unfollow(net, partition)
             }

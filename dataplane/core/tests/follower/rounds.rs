@@ -5,7 +5,7 @@ use counters::Counter;
 use std::io::Write;
 use std::time::{Duration, Instant};
 use wire::ErrorCode;
-use wire::messages::FetchResponse;
+use wire::messages::{ApiVersionsRequest, ApiVersionsResponse, FetchResponse};
 
 /// With these settings, a test that waits for a backoff or for a parked Fetch fails.
 const PATIENT: [&str; 2] = ["replica.fetch.backoff.ms=600000", "replica.fetch.wait.max.ms=25000"];
@@ -161,6 +161,39 @@ fn a_burst_of_new_partitions_lasts_longer_in_a_large_session() {
     script.assign(2000..2001, 2, EPOCH);
     script.fetch_when(|script, fetch| fetch.max_wait_ms == 25_000 && script.session.len() == 2001);
     assert!(began.elapsed() >= Duration::from_millis(500));
+    script.stop();
+}
+
+/// The follower has 500 partitions, has lost its connection, and waits for the answer to its probe.
+fn probing() -> Script {
+    let mut script = Script::start(500, &PATIENT);
+    script.fetch_when(|script, fetch| fetch.max_wait_ms == 25_000 && script.session.len() == 500);
+    script.socket = None;
+    script.request::<ApiVersionsRequest>();
+    script
+}
+
+#[test]
+fn a_large_session_builds_no_fetch_until_its_failed_leader_answers() {
+    let mut script = probing();
+    for _ in 0..3 {
+        script.socket = None;
+        script.request::<ApiVersionsRequest>();
+    }
+    script.respond(&ApiVersionsResponse::default());
+    assert_eq!(script.next_fetch().session_epoch, 0);
+    assert_eq!(script.session.len(), 500);
+    assert_eq!(script.round(with_batches(0, &[batch_at(0..1, 1)])).fetch_offset, 1);
+    script.stop();
+}
+
+#[test]
+fn a_new_partition_does_not_wait_for_an_unanswered_probe() {
+    let mut script = probing();
+    script.move_leader("127.0.0.1");
+    script.assign(500..501, 2, EPOCH);
+    script.position(500);
+    assert_eq!(script.session.len(), 501);
     script.stop();
 }
 
