@@ -166,11 +166,15 @@ impl CommittedMetadata {
         let newest = history.leaders.keys().next_back();
         history.believers.iter().filter(|(_, epoch)| Some(*epoch) < newest).map(|(node, _)| *node).collect()
     }
-}
 
-/// Returns whether a partition has a leader, all its replicas in sync, and no reassignment.
-pub fn is_fully_replicated(state: &ViewPartition) -> bool {
-    state.leader.is_some() && state.isr.len() == state.replicas.len() && state.replicas.len() <= REPLICAS
+    /// Returns whether a partition has a leader, all its replicas in sync, and no reassignment.
+    pub fn is_fully_replicated(&self, id: PartitionId) -> bool {
+        let Some(state) = self.newest_state(id) else { return false };
+        // As in Kafka, an added partition gets as many replicas as partition 0 has, also during a reassignment.
+        let at_creation = self.state_at(id, PartitionEpoch(0)).map_or(0, |first| first.replicas.len());
+        let is_moving = state.replicas.len() > REPLICAS.max(at_creation);
+        state.leader.is_some() && state.isr.len() == state.replicas.len() && !is_moving
+    }
 }
 
 pub fn describe_state(state: &ViewPartition) -> String {

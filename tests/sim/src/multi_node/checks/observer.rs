@@ -3,7 +3,7 @@
 
 use super::copies::Copies;
 use super::early_steps::EarlySteps;
-use super::metadata::{CommittedMetadata, describe_state, is_fully_replicated};
+use super::metadata::{CommittedMetadata, describe_state};
 use super::replicas::{LogMarks, Replicas};
 use crate::node::Node;
 use crate::processes::LinkWatcher;
@@ -149,7 +149,7 @@ impl Observer {
     }
 
     pub fn is_fully_replicated(&self) -> bool {
-        self.lossy.is_empty() && self.metadata.newest_states().all(|(_, state)| is_fully_replicated(state))
+        self.lossy.is_empty() && self.metadata.newest_states().all(|(id, _)| self.metadata.is_fully_replicated(id))
     }
 
     /// Returns whether every replica has all records of its partition, and knows that they are committed.
@@ -171,7 +171,7 @@ impl Observer {
 
     /// As `is_settled`, for one partition.
     pub fn is_level(&self, id: PartitionId) -> bool {
-        let state = self.metadata.newest_state(id).filter(|state| is_fully_replicated(state));
+        let state = self.metadata.newest_state(id).filter(|_| self.metadata.is_fully_replicated(id));
         state.zip(self.partitions.get(&id)).is_some_and(|(state, replicas)| replicas.are_level(&state.replicas))
     }
 
