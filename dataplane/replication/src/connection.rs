@@ -180,7 +180,7 @@ impl Connection {
         self.advertised(view).is_ok_and(|advertised| !self.addresses.are_for(&advertised))
     }
 
-    fn is_logged_in(&self) -> bool {
+    pub(crate) fn is_logged_in(&self) -> bool {
         self.login.as_ref().is_none_or(ClientLogin::is_complete)
     }
 

@@ -26,9 +26,11 @@ const BURST_TIME_MAX: Duration = Duration::from_secs(5);
 /// A new connection begins with a full Fetch, which costs time for each partition of the session. So each group of
 /// this many partitions adds one `NEW_PARTITION_WAITS` to the wait, and one `BURST_TIME` to the burst.
 const PARTITIONS_PER_WAIT: u32 = 500;
-/// After a failure, a session of so many partitions builds its full Fetch only when the leader has answered ApiVersions.
+/// After a failure, a fetcher of so many partitions builds its full Fetch only when the leader has answered ApiVersions.
 /// Otherwise each attempt to reach a dead leader would cost time for each partition.
 const PROBES_FROM_PARTITIONS: usize = 500;
+/// Every broker has this version of ApiVersions.
+const PROBE_VERSION: i16 = 0;
 /// A partition for which the store has no room holds up the rest of a response for this long.
 const PRESSURE_WAIT_MAX: Duration = Duration::from_millis(100);
 /// The longest wait of a Fetch while another partition waits for tiered storage, and may soon need the connection.
@@ -156,10 +158,16 @@ impl Fetcher {
         self.partitions.count() > 0 && self.connection.has_trouble()
     }
 
+    /// Whether the leader has failed, and has not answered the ApiVersions request or the login that came next.
+    fn waits_for_sign_of_life(&self) -> bool {
+        matches!(self.round, Round::Probing) || (self.connection.is_in_doubt() && !self.connection.is_logged_in())
+    }
+
     pub(crate) fn follow(&mut self, now: Monotonic, net: &mut impl Streams, log: FollowedLog) {
-        if matches!(self.round, Round::Probing) {
-            // The broker was elected, so it runs. The probe may be waiting at its former address.
+        if self.waits_for_sign_of_life() {
+            // The broker most likely runs again, because it leads a new partition. It may have another address now.
             self.disconnect(net);
+            self.connection.forget_addresses();
         }
         if self.partitions.count() == 0 {
             self.connection.forget_addresses();
@@ -268,7 +276,7 @@ impl Fetcher {
             return Ok(());
         }
         if self.connection.is_in_doubt() && self.partitions.count() >= PROBES_FROM_PARTITIONS {
-            self.connection.send(turn, 0, &ApiVersionsRequest::default(), Duration::ZERO);
+            self.connection.send(turn, PROBE_VERSION, &ApiVersionsRequest::default(), Duration::ZERO);
             self.round = Round::Probing;
             return Ok(());
         }

@@ -21,7 +21,7 @@ pub(crate) const EPOCH_ENDS_VERSION: i16 = 4;
 const REPLICA_STATE_SINCE: i16 = 15;
 
 /// As in Kafka, `metadata.version` decides, because each registered broker supports it. So a new connection needs no
-/// ApiVersions request.
+/// ApiVersions request to choose the version.
 pub(crate) fn fetch_version(view: &View) -> i16 {
     match metadata_level(view) {
         27.. => 18, // 4.1-IV1

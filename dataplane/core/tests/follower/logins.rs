@@ -9,6 +9,7 @@ fn start(mechanism: &str) -> Script {
     let set = [
         "listener.security.protocol.map=PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",
         "inter.broker.listener.name=PLAINTEXT",
+        "replica.socket.timeout.ms=600000",
         &format!("sasl.enabled.mechanisms={mechanism}"),
         &format!("sasl.mechanism.inter.broker.protocol={mechanism}"),
         &format!("listener.name.plaintext.{}.sasl.jaas.config={module}", mechanism.to_lowercase()),
@@ -41,6 +42,20 @@ fn a_follower_tries_again_after_a_refusal_and_renews_its_login_between_fetches()
     first_message(&mut script);
     script.respond(&SaslAuthenticateResponse::default());
     assert_eq!(script.next_fetch().session_epoch, 1, "the fetch session goes on");
+    script.stop();
+}
+
+#[test]
+fn a_new_partition_does_not_wait_for_an_unanswered_login_after_a_failure() {
+    let mut script = start("PLAIN");
+    script.request::<SaslHandshakeRequest>();
+    script.socket = None;
+    script.request::<SaslHandshakeRequest>();
+    script.move_leader("127.0.0.1");
+    script.assign(1..2, 2, EPOCH);
+    assert_eq!(first_message(&mut script), "\0node\0secret");
+    script.respond(&SaslAuthenticateResponse::default());
+    script.position(1);
     script.stop();
 }
 

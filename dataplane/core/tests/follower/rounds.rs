@@ -198,6 +198,16 @@ fn a_new_partition_does_not_wait_for_an_unanswered_probe() {
 }
 
 #[test]
+fn a_new_partition_during_a_probe_has_the_name_of_the_leader_looked_up_again() {
+    let mut script = probing();
+    let jobs = script.counter(Counter::OffloadJobs);
+    script.assign(500..501, 2, EPOCH);
+    script.position(500);
+    assert!(script.counter(Counter::OffloadJobs) > jobs, "no helper thread has got a lookup");
+    script.stop();
+}
+
+#[test]
 fn a_silent_leader_gets_a_new_connection_after_the_socket_timeout() {
     let began = Instant::now();
     let mut script = Script::start(1, &["replica.socket.timeout.ms=300", "replica.fetch.wait.max.ms=10"]);
