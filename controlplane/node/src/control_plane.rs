@@ -16,7 +16,7 @@ use crate::dataplane::request_intake::RequestIntake;
 use crate::dead_letters::DeadLetters;
 use crate::events::{ControlPlaneEvent, ControlPlaneOptions, ControlPlaneOutputs, DiskWork, ExitReason};
 use crate::health::Health;
-use crate::health::readiness::{CatchUp, Unready};
+use crate::health::readiness::{Backlog, CatchUp, Unready};
 use crate::jobs::{ControlPlaneJob, ControlPlaneJobResult};
 use crate::joining::{CaughtUp, JoinChecks};
 use crate::metadata::start_error::ControlPlaneStartError;
@@ -45,6 +45,7 @@ pub struct ControlPlane {
     join_checks: JoinChecks,
     broker: Broker,
     health: Health,
+    backlog: Backlog,
     catch_up: CatchUp,
     intake: RequestIntake,
     admin: AdminRequests,
@@ -85,6 +86,7 @@ impl ControlPlane {
             is_broker: settings.cluster().is_broker,
             broker: Broker::new(life_cycle, settings),
             health: Health::new(node, settings),
+            backlog: Backlog::default(),
             catch_up: CatchUp::default(),
             intake: RequestIntake::default(),
             join_checks: JoinChecks::new(run_file.is_none()),
@@ -170,6 +172,7 @@ impl ControlPlane {
         }
         self.take_metadata_outputs();
         self.advance(now);
+        self.backlog.observe(self.obstacle(), self.shared.link.applied(), now.monotonic);
         self.health.symptoms().on_disk_work(&self.disk, now.monotonic);
         ControlPlaneOutputs {
             messages: self.shared.link.take_messages(),
@@ -518,6 +521,7 @@ impl ControlPlane {
 
 /// For probes, metrics and the supervisor.
 impl ControlPlane {
+    /// The node serves clients, and its data plane has applied all metadata.
     pub fn is_ready(&self) -> bool {
         self.obstacle().is_none()
     }
@@ -526,6 +530,7 @@ impl ControlPlane {
     pub fn unready(&self, now: Now) -> Option<Unready> {
         match self.obstacle()? {
             Unready::Starting if self.shared.metadata.quorum().live_leader(now).is_none() => Some(Unready::NoLeader),
+            Unready::Applying if self.backlog.is_excused(now.monotonic) => None,
             obstacle => Some(obstacle),
         }
     }
@@ -559,7 +564,7 @@ impl ControlPlane {
             pending_responses: self.admin.held() + self.broker.held(),
             forwarded_requests: self.intake.forwarded(),
             malformed_requests: self.intake.malformed(),
-            ready: self.is_ready(),
+            ready: self.unready(now).is_none(),
             has_caught_up: self.has_caught_up(),
             health: self.health.status(&self.shared),
             ..ControlPlaneStatus::read(&self.shared.metadata, &self.shared.link, now)

@@ -12,6 +12,7 @@ mod joining;
 mod large;
 mod life;
 mod log;
+mod readiness;
 mod reference;
 mod requests;
 mod security;

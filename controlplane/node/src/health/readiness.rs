@@ -1,11 +1,15 @@
 //! Why a node is not ready, and whether its replicas have caught up since its start.
 
+use crate::dataplane::link_end::LinkOffsets;
 use base::health::Illness;
-use base::{NodeId, PartitionId, PartitionIndex};
+use base::{Monotonic, NodeId, PartitionId, PartitionIndex};
 use image::TopicsImage;
+use std::time::Duration;
 
 /// Partitions that one event looks at.
 const PARTITIONS_A_STEP: usize = 10_000;
+/// A ready node stays ready while its data plane applies some of its waiting metadata this often.
+const APPLY_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unready {
@@ -25,6 +29,37 @@ pub enum Unready {
     NoSession,
     #[error("the data plane has not applied all metadata yet")]
     Applying,
+}
+
+/// Keeps a ready node ready while its data plane works through new metadata. A failover sends much of that to all healthy
+/// nodes at once, and a load balancer would otherwise have no node left.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) enum Backlog {
+    /// The node has not been ready since its start, or since another obstacle.
+    #[default]
+    Inexcusable,
+    Empty,
+    Waiting {
+        applied: LinkOffsets,
+        /// When the backlog began, or when `applied` last grew.
+        since: Monotonic,
+    },
+}
+
+impl Backlog {
+    pub fn observe(&mut self, obstacle: Option<Unready>, applied: LinkOffsets, now: Monotonic) {
+        *self = match (obstacle, *self) {
+            (None, _) => Backlog::Empty,
+            (Some(Unready::Applying), Backlog::Inexcusable) => return,
+            (Some(Unready::Applying), Backlog::Waiting { applied: before, .. }) if before == applied => return,
+            (Some(Unready::Applying), _) => Backlog::Waiting { applied, since: now },
+            (Some(_), _) => Backlog::Inexcusable,
+        };
+    }
+
+    pub fn is_excused(&self, now: Monotonic) -> bool {
+        matches!(self, Backlog::Waiting { since, .. } if now.since(*since) < APPLY_PAUSE_MAX)
+    }
 }
 
 /// Goes through the partitions once, and stops at each replica of this node until that is in sync.
