@@ -21,6 +21,9 @@ const TOPIC_PARTITIONS_MAX: i32 = 5000;
 const SAMPLE: i32 = 6;
 const EVENT_BUCKETS: &str = "pollux_controlplane_event_cpu_seconds_bucket";
 const EVENT_SECONDS_MAX: f64 = 0.01;
+/// With the default of `lane_ring`, this size gives a journal of 1 GiB. The small journal of other tests would make a
+/// large failover begin several checkpoints, and each of them lists all partitions.
+const ROOMY_JOURNAL: [&str; 2] = ["size=16GiB", "lane_ring=2GiB"];
 /// A process under Valgrind can be silent for seconds. Long timeouts alone would switch the early steps off.
 const UNDER_VALGRIND: [&str; 6] = [
     "fast_failover=true",
@@ -60,6 +63,7 @@ type Running = BTreeMap<i32, Connection>;
 
 impl FailoverScale {
     pub fn measure(&self, mut options: ClusterOptions) -> Result<()> {
+        options.settings.splice(..0, ROOMY_JOURNAL.map(str::to_owned));
         if self.instructions {
             options.settings.splice(..0, UNDER_VALGRIND.map(str::to_owned));
         }
