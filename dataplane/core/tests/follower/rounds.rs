@@ -114,16 +114,21 @@ fn a_follower_leaves_the_former_ip_address_of_its_leader() {
     script.stop();
 }
 
+/// Broker 2 leads the partition. Returns whether that took a job for a lookup, beside the one that each assignment takes.
+fn assignment_causes_lookup(script: &mut Script, index: i32, epoch: i32) -> bool {
+    let jobs = script.counter(Counter::OffloadJobs);
+    script.assign(index..index + 1, 2, epoch);
+    assert_eq!(script.position(index).current_leader_epoch, epoch);
+    script.counter(Counter::OffloadJobs) > jobs + 1
+}
+
 #[test]
 fn the_name_of_a_leader_is_looked_up_again_when_it_leads_again() {
     let mut script = Script::start(1, &PATIENT);
     script.next_fetch();
     for epoch in [EPOCH + 1, EPOCH + 3, EPOCH + 5] {
         script.lead(epoch);
-        let jobs = script.counter(Counter::OffloadJobs);
-        script.assign(0..1, 2, epoch + 1);
-        assert_eq!(script.position(0).current_leader_epoch, epoch + 1);
-        assert!(script.counter(Counter::OffloadJobs) > jobs, "no helper thread has got a lookup");
+        assert!(assignment_causes_lookup(&mut script, 0, epoch + 1));
     }
     script.stop();
 }
@@ -200,10 +205,12 @@ fn a_new_partition_does_not_wait_for_an_unanswered_probe() {
 #[test]
 fn a_new_partition_during_a_probe_has_the_name_of_the_leader_looked_up_again() {
     let mut script = probing();
-    let jobs = script.counter(Counter::OffloadJobs);
-    script.assign(500..501, 2, EPOCH);
-    script.position(500);
-    assert!(script.counter(Counter::OffloadJobs) > jobs, "no helper thread has got a lookup");
+    assert!(assignment_causes_lookup(&mut script, 500, EPOCH));
+    let always = (501..504).all(|index| {
+        script.answer(vec![]);
+        assignment_causes_lookup(&mut script, index, EPOCH)
+    });
+    assert!(!always, "a working connection needs no lookup");
     script.stop();
 }
 
