@@ -172,7 +172,7 @@ impl ControlPlane {
         }
         self.take_metadata_outputs();
         self.advance(now);
-        self.backlog.observe(self.obstacle(), self.shared.link.applied(), now.monotonic);
+        self.backlog.observe(self.obstacle(), &self.shared.link, now.monotonic);
         self.health.symptoms().on_disk_work(&self.disk, now.monotonic);
         ControlPlaneOutputs {
             messages: self.shared.link.take_messages(),
@@ -521,7 +521,7 @@ impl ControlPlane {
 
 /// For probes, metrics and the supervisor.
 impl ControlPlane {
-    /// The node serves clients, and its data plane has applied all metadata.
+    /// The node serves clients, and its data plane has applied all metadata. Probes ask `unready`, which excuses a backlog.
     pub fn is_ready(&self) -> bool {
         self.obstacle().is_none()
     }

@@ -35,9 +35,9 @@ fn a_ready_node_stays_ready_until_its_data_plane_makes_no_progress() {
     assert_eq!(probe_after(&world, 5), Some(Unready::Applying));
 
     world.now.monotonic = world.now.monotonic + Duration::from_secs(1);
-    world.event(ControlPlaneEvent::Time);
-    assert_eq!(probe_after(&world, 4), Some(Unready::Applying), "an event is no progress");
     world.event(ControlPlaneEvent::Message(ToControlPlane::ViewApplied { metadata_offset }));
+    assert_eq!(probe_after(&world, 4), Some(Unready::Applying), "the assignments have made no progress");
+    world.event(ControlPlaneEvent::Message(ToControlPlane::AssignmentsApplied { metadata_offset }));
     assert_eq!(probe_after(&world, 4), None);
 }
 

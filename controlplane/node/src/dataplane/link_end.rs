@@ -46,6 +46,12 @@ impl LinkOffsets {
     pub(crate) fn includes(self, other: LinkOffsets) -> bool {
         self.assignments >= other.assignments && self.view >= other.view
     }
+
+    /// The lowest of these offsets that is below its counterpart in `other`.
+    pub(crate) fn lowest_behind(self, other: LinkOffsets) -> Option<i64> {
+        let pairs = [(self.assignments, other.assignments), (self.view, other.view)];
+        pairs.into_iter().filter(|(own, other)| own < other).map(|(own, _)| own).min()
+    }
 }
 
 /// The state of one connection. It starts anew when a data plane connects or disconnects.

@@ -1,6 +1,6 @@
 //! Why a node is not ready, and whether its replicas have caught up since its start.
 
-use crate::dataplane::link_end::LinkOffsets;
+use crate::dataplane::link_end::DataplaneLink;
 use base::health::Illness;
 use base::{Monotonic, NodeId, PartitionId, PartitionIndex};
 use image::TopicsImage;
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// Partitions that one event looks at.
 const PARTITIONS_A_STEP: usize = 10_000;
-/// A ready node stays ready while its data plane applies some of its waiting metadata this often.
+/// The longest time for which the data plane of a ready node may make no progress with its waiting metadata.
 const APPLY_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -40,14 +40,16 @@ pub(crate) enum Backlog {
     Inexcusable,
     Empty,
     Waiting {
-        applied: LinkOffsets,
-        /// When the backlog began, or when `applied` last grew.
+        /// Of the view or of the assignments, whichever is further behind. So neither hides that the other is stuck.
+        applied: Option<i64>,
+        /// When the backlog began, or when `applied` last changed.
         since: Monotonic,
     },
 }
 
 impl Backlog {
-    pub fn observe(&mut self, obstacle: Option<Unready>, applied: LinkOffsets, now: Monotonic) {
+    pub fn observe(&mut self, obstacle: Option<Unready>, link: &DataplaneLink, now: Monotonic) {
+        let applied = link.applied().lowest_behind(link.sent());
         *self = match (obstacle, *self) {
             (None, _) => Backlog::Empty,
             (Some(Unready::Applying), Backlog::Inexcusable) => return,
