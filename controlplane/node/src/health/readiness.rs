@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// Partitions that one event looks at.
 const PARTITIONS_A_STEP: usize = 10_000;
-/// The longest time for which the data plane of a ready node may make no progress with its waiting metadata.
+/// A ready node becomes unready if metadata waits, and its data plane confirms none of it for this long.
 const APPLY_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
