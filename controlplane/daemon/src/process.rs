@@ -257,7 +257,7 @@ impl Process {
                 is_member = true;
                 mark_as_joined(options.directory.clone());
             }
-            if !was_ready && self.node.is_ready() {
+            if !was_ready && self.node.is_ready_and_current() {
                 tracing::debug!("the node can serve clients");
                 was_ready = true;
                 on_report(LoopReport::Ready);

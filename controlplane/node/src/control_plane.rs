@@ -9,7 +9,7 @@ use crate::broker::requests::{BrokerIdentity, missing_producer_id_blocks};
 use crate::broker::run_record::RunRecord;
 use crate::broker::unserved_tail::UnservedTail;
 use crate::broker::{Broker, BrokerOutput, ProducerIdUser};
-use crate::client_telemetry;
+use crate::client_telemetry::ClientTelemetry;
 use crate::coordination::Coordination;
 use crate::dataplane::metadata_feed::{send_first_images, send_publication};
 use crate::dataplane::request_intake::RequestIntake;
@@ -34,7 +34,7 @@ use link::{DataplaneHello, ForwardedRequest, ToControlPlane, ToDataplane};
 use quorum::{DirectoryReader, LoadReport};
 use settings::BrokerSettings;
 use std::sync::Arc;
-use telemetry::{TelemetryReceiver, TelemetrySnapshot};
+use telemetry::TelemetrySnapshot;
 
 pub struct ControlPlane {
     node: NodeId,
@@ -54,8 +54,7 @@ pub struct ControlPlane {
     dead_letters: DeadLetters,
     tiering: Tiering,
     shutdown: Shutdown,
-    /// `None` unless `client_telemetry` is set.
-    telemetry: Option<TelemetryReceiver>,
+    telemetry: ClientTelemetry,
     disk: Vec<DiskWork>,
     exit: Option<ExitReason>,
 }
@@ -98,9 +97,7 @@ impl ControlPlane {
             shared: SharedParts::new(node, metadata, settings),
             dead_letters: DeadLetters::new(node, settings),
             shutdown: Shutdown::default(),
-            telemetry: settings
-                .receives_telemetry()
-                .then(|| TelemetryReceiver::new(settings.typed().telemetry_max_bytes, seed())),
+            telemetry: ClientTelemetry::new(settings, seed),
             disk,
             exit: None,
         };
@@ -195,7 +192,7 @@ impl ControlPlane {
             self.health.next_deadline(),
             self.checks_catch_up().then_some(Monotonic::ZERO),
             self.broker.next_deadline(self.shared.link.is_connected()),
-            self.telemetry.as_ref().and_then(TelemetryReceiver::next_deadline),
+            self.telemetry.next_deadline(),
             self.admin.next_deadline(),
             self.balancing.next_deadline(),
             self.coordination.next_deadline(),
@@ -248,9 +245,7 @@ impl ControlPlane {
                 break;
             }
         }
-        if let Some(receiver) = &mut self.telemetry {
-            receiver.advance(now.monotonic);
-        }
+        self.telemetry.advance(now.monotonic);
         if self.checks_catch_up() {
             let image = self.shared.metadata.image();
             self.catch_up.advance(self.node, &image.topics, image.provenance.offset);
@@ -262,7 +257,7 @@ impl ControlPlane {
     }
 
     fn checks_catch_up(&self) -> bool {
-        self.catch_up.has_work(self.shared.metadata.image().provenance.offset) && self.is_ready()
+        self.catch_up.has_work(self.shared.metadata.image().provenance.offset) && self.is_ready_and_current()
     }
 
     fn check_cluster(&mut self) {
@@ -299,9 +294,7 @@ impl ControlPlane {
 
     /// Gives a new image to everyone who needs it.
     fn publish(&mut self, publication: &Publication) {
-        if let Some(receiver) = &mut self.telemetry {
-            client_telemetry::update_subscriptions(receiver, publication);
-        }
+        self.telemetry.on_publication(publication);
         if self.shared.settings.on_publication(publication) {
             self.balancing.on_settings_changed();
             self.coordination.on_settings_changed(self.shared.settings.current().clone());
@@ -359,11 +352,7 @@ impl ControlPlane {
                 Err(error) => self.shared.link.refuse(error),
             },
             ToControlPlane::BodyCancelled { id } => self.shared.link.large_requests().cancel(id),
-            ToControlPlane::ConnectionClosed(id) => {
-                if let Some(receiver) = &mut self.telemetry {
-                    receiver.on_connection_closed(id);
-                }
-            }
+            ToControlPlane::ConnectionClosed(id) => self.telemetry.on_connection_closed(id),
             ToControlPlane::ReplicaReports(reports) => self.broker.on_reports(&reports, now.monotonic),
             ToControlPlane::Pong(_) => self.health.symptoms().on_pong(now.monotonic),
             ToControlPlane::Vitals(vitals) => self.health.symptoms().on_vitals(*vitals, now.monotonic),
@@ -420,9 +409,7 @@ impl ControlPlane {
         if self.shared.link.disconnect() && !self.shutdown.has_begun() {
             tracing::warn!("lost the connection to the data plane");
         }
-        if let Some(receiver) = &mut self.telemetry {
-            receiver.on_link_lost();
-        }
+        self.telemetry.on_link_lost();
         self.admin.on_link_lost(&mut self.shared.sockets);
         self.broker.on_link_lost(&mut self.shared.lend(now));
         self.coordination.on_link_lost();
@@ -457,9 +444,8 @@ impl ControlPlane {
             self.coordination.request(&forwarded, request, self.shared.metadata.rules().authorizer());
         } else if AdminRequests::serves(caller.api) {
             self.admin.request(forwarded, request, &mut self.shared.lend(now));
-        } else if let Some(receiver) = self.telemetry.as_mut().filter(|_| client_telemetry::APIS.contains(&caller.api))
-        {
-            client_telemetry::respond(receiver, &forwarded, &request, &mut self.shared.lend(now));
+        } else if self.telemetry.serves(caller.api) {
+            self.telemetry.request(&forwarded, &request, &mut self.shared.lend(now));
         } else {
             tracing::error!(api = %caller.api, "the data plane forwarded a request that the control plane does not serve; this is a bug in Pollux; closing the client's connection");
             self.intake.reject(caller.id, &mut self.shared.link);
@@ -521,8 +507,9 @@ impl ControlPlane {
 
 /// For probes, metrics and the supervisor.
 impl ControlPlane {
-    /// The node serves clients, and its data plane has applied all metadata. Probes ask `unready`, which excuses a backlog.
-    pub fn is_ready(&self) -> bool {
+    /// The node serves clients, and its data plane has applied all metadata.
+    /// Probes ask `unready`, which excuses a backlog.
+    pub fn is_ready_and_current(&self) -> bool {
         self.obstacle().is_none()
     }
 
@@ -586,7 +573,7 @@ impl ControlPlane {
     }
 
     pub fn client_metrics(&self) -> TelemetrySnapshot {
-        self.telemetry.as_ref().map(TelemetryReceiver::snapshot).unwrap_or_default()
+        self.telemetry.snapshot()
     }
 
     /// Visits every group, so call it only for the metrics.

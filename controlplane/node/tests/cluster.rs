@@ -260,7 +260,7 @@ fn a_second_node_with_the_same_id_waits_for_the_session_of_the_first() {
     twin.hello.directories = vec![Uuid(0x8000)];
     cluster.start(5, member_options(4, &[STATIC_VOTERS]), member_disk(4, &[])).connect(twin);
     cluster.pass(20 * SECOND);
-    assert!(cluster.node(4).node.is_ready() && !cluster.node(5).node.is_ready());
+    assert!(cluster.node(4).node.is_ready_and_current() && !cluster.node(5).node.is_ready_and_current());
     cluster.cut_off.insert(4);
     cluster.until_ready();
     cluster.cut_off.clear();

@@ -93,5 +93,5 @@ fn damaged_requests_of_every_served_api_end_nothing() {
     }
     // A valid request may have fenced the broker until its next heartbeat.
     world.pass(std::time::Duration::from_secs(5));
-    assert!(world.end.is_none() && world.node.is_ready());
+    assert!(world.end.is_none() && world.node.is_ready_and_current());
 }

@@ -135,7 +135,7 @@ impl Cluster {
     }
 
     pub fn until_ready(&mut self) -> Duration {
-        self.until(|cluster| cluster.nodes.values().all(|world| world.node.is_ready()))
+        self.until(|cluster| cluster.nodes.values().all(|world| world.node.is_ready_and_current()))
     }
 
     pub fn pass(&mut self, time: Duration) {

@@ -88,6 +88,6 @@ fn replicas_get_directories_when_the_cluster_does() {
     let response = scene.cluster.ask(6, 2, &request);
     assert_eq!(response.error_code, 0, "{response:?}");
     scene.start_on_new_device(4, member_disk(4, &[]));
-    assert!(scene.is_online(5) && scene.cluster.node(4).node.is_ready());
+    assert!(scene.is_online(5) && scene.cluster.node(4).node.is_ready_and_current());
     assert_eq!(scene.leader(), None, "a replica without a directory counts as online on any device");
 }

@@ -121,7 +121,7 @@ fn a_replica_drops_records_only_after_it_has_left_the_elr() {
         scene.cluster.pass(7 * SECOND);
         assert_eq!(scene.elr().is_empty(), !leads_alone_elsewhere);
         assert_eq!(scene.was_permitted_to_drop(5), !leads_alone_elsewhere);
-        assert!(scene.cluster.node(5).node.is_ready());
+        assert!(scene.cluster.node(5).node.is_ready_and_current());
     }
 }
 

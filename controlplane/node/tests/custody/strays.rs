@@ -48,7 +48,7 @@ fn a_replica_that_has_moved_away_and_back_stays() {
     scene.move_to(&[5]);
     scene.begin_move(&[5, 4]);
     scene.start(4, disk, plane);
-    assert!(scene.cluster.node(4).node.is_ready() && scene.plane(4).removed.is_empty());
+    assert!(scene.cluster.node(4).node.is_ready_and_current() && scene.plane(4).removed.is_empty());
 }
 
 #[test]

@@ -112,7 +112,8 @@ impl Machine {
     }
 
     pub fn is_ready(&self) -> bool {
-        self.control.plane().is_some_and(ControlPlane::is_ready) && self.data_plane().is_none_or(Node::is_running)
+        self.control.plane().is_some_and(ControlPlane::is_ready_and_current)
+            && self.data_plane().is_none_or(Node::is_running)
     }
 
     pub fn status(&self, time: Monotonic) -> Option<node::ControlPlaneStatus> {
