@@ -11,7 +11,7 @@ use wire::{ApiKey, RequestKind, ResponseKind};
 
 const APIS: [ApiKey; 2] = [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry];
 
-/// It has a receiver only if `client_telemetry` is set.
+/// Holds a receiver if the setting `client_telemetry` is on. Otherwise it serves no request, and ignores all events.
 pub(crate) struct ClientTelemetry(Option<TelemetryReceiver>);
 
 impl ClientTelemetry {
@@ -24,7 +24,7 @@ impl ClientTelemetry {
         self.0.is_some() && APIS.contains(&api)
     }
 
-    /// Takes a request that this type `serves`. As in Kafka, it needs no right.
+    /// Answers a request. The caller must check `serves` first. As in Kafka, the client needs no ACL.
     pub fn request(&mut self, from: &ForwardedRequest, request: &ClientRequest, node: &mut Surroundings<'_>) {
         let receiver = self.0.as_mut().expect("no request is served without a receiver");
         let client = TelemetryClient {

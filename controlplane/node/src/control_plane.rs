@@ -508,7 +508,7 @@ impl ControlPlane {
 /// For probes, metrics and the supervisor.
 impl ControlPlane {
     /// The node serves clients, and its data plane has applied all metadata.
-    /// Probes ask `unready`, which excuses a backlog.
+    /// Probes use `unready` instead, which lets a ready node stay ready while it applies new metadata.
     pub fn is_ready_and_current(&self) -> bool {
         self.obstacle().is_none()
     }

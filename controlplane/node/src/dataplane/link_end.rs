@@ -47,7 +47,7 @@ impl LinkOffsets {
         self.assignments >= other.assignments && self.view >= other.view
     }
 
-    /// Compares the assignments and the view with those of `other`. Of the ones that are behind, returns the lower offset.
+    /// The lowest offset that is behind the same offset in `other`. `None` if neither offset is behind.
     pub(crate) fn lowest_behind(self, other: LinkOffsets) -> Option<i64> {
         let pairs = [(self.assignments, other.assignments), (self.view, other.view)];
         pairs.into_iter().filter(|(own, other)| own < other).map(|(own, _)| own).min()

@@ -40,7 +40,8 @@ pub(crate) enum Backlog {
     Inexcusable,
     Empty,
     Waiting {
-        /// Of the view or of the assignments, whichever is further behind. So neither hides that the other is stuck.
+        /// The applied offset of the view or of the assignments, whichever is further behind.
+        /// So progress of one cannot hide that the other is stuck.
         applied: Option<i64>,
         /// When the backlog began, or when `applied` last changed.
         since: Monotonic,

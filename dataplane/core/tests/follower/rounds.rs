@@ -114,7 +114,8 @@ fn a_follower_leaves_the_former_ip_address_of_its_leader() {
     script.stop();
 }
 
-/// Broker 2 leads the partition. Returns whether that took a job for a lookup, beside the one that each assignment takes.
+/// Makes broker 2 the leader of the partition, and returns whether the follower then looks up its address.
+/// Each assignment takes one helper job, so a second job is the lookup.
 fn assignment_causes_lookup(script: &mut Script, index: i32, epoch: i32) -> bool {
     let jobs = script.counter(Counter::OffloadJobs);
     script.assign(index..index + 1, 2, epoch);

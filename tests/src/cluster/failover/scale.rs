@@ -21,8 +21,8 @@ const TOPIC_PARTITIONS_MAX: i32 = 5000;
 const SAMPLE: i32 = 6;
 const EVENT_BUCKETS: &str = "pollux_controlplane_event_cpu_seconds_bucket";
 const EVENT_SECONDS_MAX: f64 = 0.01;
-/// These settings give a journal of 1 GiB, because a journal takes at most 1/16 of `size`. With the small journal of other
-/// tests, a large failover would write several checkpoints, and each of them lists all partitions.
+/// Settings for a journal of 1 GiB. A journal takes at most 1/16 of `size`, so it is smaller than this `lane_ring`.
+/// Other tests use a small journal. With that, a large failover would write several checkpoints, and each lists all partitions.
 const ROOMY_JOURNAL: [&str; 2] = ["size=16GiB", "lane_ring=2GiB"];
 /// A process under Valgrind can be silent for seconds. Long timeouts alone would switch the early steps off.
 const UNDER_VALGRIND: [&str; 6] = [
