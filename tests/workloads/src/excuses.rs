@@ -21,6 +21,8 @@ excuses! {
         "As in Kafka, a coordinator answers from its old state until it learns of its successor.";
     DEPOSED_LEADER: "gaps in a sequence that a deposed leader has reported",
         "A leader that has not learned of its successor lacks the batches that the successor has taken.";
+    FORGOTTEN_BATCH: "repeated batches that a producer snapshot lacks",
+        "As in Kafka, a replica that starts from the object store knows only the last batch of each producer.";
     DEPOSED_SHARE_LEADER: "finished records that a deposed leader has delivered",
         "As in Kafka, a share partition delivers from its old state until it learns of its successor.";
     LEADER_ONLY: "batches acknowledged with acks=1",

@@ -3,9 +3,10 @@
 use super::routes::Subject;
 use super::splitting::{group_of, transaction_of};
 use super::transport::ClientTransport;
+use crate::transactions::reports_gap;
 use crate::{Excuse, all_succeed, error_codes};
 use base::NodeId;
-use wire::{ErrorCode, RequestKind, ResponseKind};
+use wire::{RequestKind, ResponseKind};
 
 /// Who was deposed when a request was sent.
 #[derive(Debug, Default)]
@@ -38,10 +39,6 @@ impl Doubts {
         }
         (self.leader && reports_gap(response)).then_some(Excuse::DEPOSED_LEADER)
     }
-}
-
-fn reports_gap(response: &ResponseKind) -> bool {
-    error_codes(response).contains(&ErrorCode::OutOfOrderSequenceNumber.code())
 }
 
 /// Returns whether a response has offsets, a membership or a final refusal. An acknowledged write counts, whoever has

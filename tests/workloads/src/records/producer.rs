@@ -3,6 +3,7 @@
 use super::ledger::{Log, RecordTopic, SharedLedger};
 use crate::dialect::Dialect;
 use crate::requests::{ACKS_ALL, produce_to};
+use crate::transactions::reports_gap;
 use crate::{
     Checked, ClientAction, ClientProgress, Excuse, History, ModelClient, Pace, VersionedRequest, Violation, all_succeed,
 };
@@ -58,6 +59,8 @@ pub struct Producer {
     is_epoch_known: bool,
     sequence: i32,
     unacknowledged: Vec<SentBatch>,
+    /// The producer has sent these batches more than once.
+    is_repeating: bool,
     /// The base offset of the last batch that acks=all has confirmed.
     last_offset: Option<i64>,
     is_done: bool,
@@ -77,6 +80,7 @@ impl Producer {
             is_epoch_known: false,
             sequence: 0,
             unacknowledged: Vec::new(),
+            is_repeating: false,
             last_offset: None,
             is_done: false,
         }
@@ -122,6 +126,17 @@ impl Producer {
         self.sequence = 0;
     }
 
+    /// Drops the first batches if a leader with a producer snapshot may no longer know them. Returns the responses to the
+    /// others. If the dropped batches were not stored, the last batch fails the check of its sequence.
+    fn drop_forgotten<'a>(&mut self, responses: &'a [ResponseKind], history: &mut History) -> &'a [ResponseKind] {
+        let forgotten = responses.iter().take_while(|response| reports_gap(response)).count();
+        if !history.has_tiering || !self.is_repeating || forgotten == responses.len() {
+            return responses;
+        }
+        self.unacknowledged.drain(..forgotten).for_each(|_| history.excuse(Excuse::FORGOTTEN_BATCH));
+        &responses[forgotten..]
+    }
+
     fn on_acknowledged(&mut self, batch: &SentBatch, offset: i64, history: &mut History) -> Checked<()> {
         if self.guarantee == Guarantee::LeaderOnly {
             history.excuse(if self.log.topic == RecordTopic::Unclean {
@@ -155,7 +170,8 @@ impl ModelClient for Producer {
             let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };
             return ClientAction::Send(vec![VersionedRequest::new(4, request)]);
         }
-        if self.unacknowledged.is_empty() {
+        self.is_repeating = !self.unacknowledged.is_empty();
+        if !self.is_repeating {
             if let Some(pause) = self.pace.pause() {
                 return pause;
             }
@@ -177,11 +193,12 @@ impl ModelClient for Producer {
             self.id = all_succeed("InitProducerId", [response.error_code])?.then_some(ProducerId(response.producer_id));
             return Ok(if self.id.is_some() { ClientProgress::Made } else { ClientProgress::Retry });
         }
+        let responses = self.drop_forgotten(responses, history);
         let mut has_failed = false;
         for (batch, response) in std::mem::take(&mut self.unacknowledged).into_iter().zip(responses) {
+            let follows_gap = has_failed && reports_gap(response);
             let ResponseKind::Produce(response) = response else { unreachable!("the producer has sent batches") };
             let result = &response.responses[0].partition_responses[0];
-            let follows_gap = has_failed && result.error_code == ErrorCode::OutOfOrderSequenceNumber.code();
             if !follows_gap && all_succeed(&format!("Produce to {}", self.log), [result.error_code])? {
                 self.on_acknowledged(&batch, result.base_offset, history)?;
             } else {
@@ -206,5 +223,43 @@ impl ModelClient for Producer {
         }
         self.is_done = history.is_ending() && !has_failed;
         Ok(if has_failed { ClientProgress::Retry } else { ClientProgress::Made })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ErrorCode::OutOfOrderSequenceNumber as Gap;
+    use base::Random;
+    use std::time::Duration;
+    use wire::messages::ProduceResponse;
+    use wire::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
+
+    fn response(error: ErrorCode) -> ResponseKind {
+        let partition = PartitionProduceResponse { error_code: error.code(), base_offset: 70, ..Default::default() };
+        let topic = TopicProduceResponse { partition_responses: vec![partition], ..Default::default() };
+        ProduceResponse { responses: vec![topic], ..Default::default() }.into()
+    }
+
+    /// Returns whether a producer accepts these responses to two batches.
+    fn accepts(errors: [ErrorCode; 2], has_tiering: bool, is_repeating: bool) -> bool {
+        let log = Log { topic: RecordTopic::Kept, index: 0 };
+        let pace = Pace::new(Duration::ZERO, Random::from_seed(1));
+        let mut producer = Producer::new(log, Guarantee::Idempotent, Dialect::Java, SharedLedger::default(), pace);
+        producer.id = Some(ProducerId(1));
+        producer.is_repeating = is_repeating;
+        producer.add_batch(WallMillis(0));
+        producer.add_batch(WallMillis(0));
+        let mut history = History::default();
+        history.has_tiering = has_tiering;
+        producer.on_responses(&errors.map(response), &mut history).is_ok()
+    }
+
+    #[test]
+    fn a_leader_may_forget_only_a_repeated_batch_of_a_tiered_log() {
+        assert!(accepts([Gap, ErrorCode::None], true, true));
+        assert!(!accepts([Gap, Gap], true, true), "a snapshot has the last batch");
+        assert!(!accepts([Gap, ErrorCode::None], false, true), "no replica starts from a snapshot");
+        assert!(!accepts([Gap, ErrorCode::None], true, false), "a new batch is in no snapshot");
     }
 }

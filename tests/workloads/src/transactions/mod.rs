@@ -18,6 +18,7 @@ pub use layout::{
     COMPACTED_TOPIC, PLAIN_TOPIC, TransactionProtocol, TransactionalIdOptions, WorkloadOptions, transactional_id,
 };
 pub use producer::error_codes;
+pub(crate) use producer::reports_gap;
 pub use state_records::{StateRecord, StoredState};
 
 use crate::dialect::Dialect;

@@ -421,6 +421,11 @@ fn partition_result(response: &ProduceResponse, output: usize, history: &History
     Ok((found.error_code, found.base_offset))
 }
 
+/// Returns whether a response has OUT_OF_ORDER_SEQUENCE_NUMBER.
+pub(crate) fn reports_gap(response: &ResponseKind) -> bool {
+    error_codes(response).contains(&ErrorCode::OutOfOrderSequenceNumber.code())
+}
+
 /// The error codes in a response to a producer.
 pub fn error_codes(response: &ResponseKind) -> Vec<i16> {
     match response {
