@@ -47,7 +47,8 @@ impl LinkOffsets {
         self.assignments >= other.assignments && self.view >= other.view
     }
 
-    /// The lowest offset that is behind the same offset in `other`. `None` if neither offset is behind.
+    /// Compares `assignments` and `view` with their values in `other`.
+    /// Returns the lowest of those that lag behind, or `None` if neither lags.
     pub(crate) fn lowest_behind(self, other: LinkOffsets) -> Option<i64> {
         let pairs = [(self.assignments, other.assignments), (self.view, other.view)];
         pairs.into_iter().filter(|(own, other)| own < other).map(|(own, _)| own).min()

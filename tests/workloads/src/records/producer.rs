@@ -126,8 +126,9 @@ impl Producer {
         self.sequence = 0;
     }
 
-    /// Drops the first batches if a leader with a producer snapshot may no longer know them. Returns the responses to the
-    /// others. If the dropped batches were not stored, the last batch fails the check of its sequence.
+    /// Drops the first repeated batches if the leader refused them as out of order, and returns the other responses.
+    /// A leader that starts from a producer snapshot knows only the last batch.
+    /// This hides no loss: if a dropped batch is not stored, the leader refuses the last batch too.
     fn drop_forgotten<'a>(&mut self, responses: &'a [ResponseKind], history: &mut History) -> &'a [ResponseKind] {
         let forgotten = responses.iter().take_while(|response| reports_gap(response)).count();
         if !history.has_tiering || !self.is_repeating || forgotten == responses.len() {
