@@ -248,6 +248,18 @@ tests:
         exp_samples:
           - {labels: '{job="pollux", instance="a", severity="warning"}', value: 1}
 
+  - name: PolluxDriveWear
+    interval: 1m
+    input_series:
+      - series: pollux_drive_writes_per_day{job="pollux", instance="a"}
+        values: 3x59 3.5x400
+    promql_expr_test:
+      - {eval_time: 58m, expr: 'ALERTS{alertname="PolluxDriveWear"}', exp_samples: []}
+      - eval_time: 450m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxDriveWear", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", instance="a", severity="warning"}', value: 1}
+
   - name: PolluxSpaceAlmostFull
     interval: 1m
     input_series:

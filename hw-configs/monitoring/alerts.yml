@@ -178,6 +178,16 @@ groups:
           summary: "The namespace of {{ $labels.instance }} is {{ $value | humanizePercentage }} full."
           description: "A full namespace refuses producers. Delete or trim topics now, or lower their retention."
 
+      - alert: PolluxDriveWear
+        expr: max by (job, instance) (pollux_drive_writes_per_day) > 3
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} overwrites its namespace {{ $value | humanize }} times a day."
+          description: >-
+            Compare that with the drive writes per day (DWPD) for which the drive is rated, and set this limit to the
+            rating. Larger batches (`linger.ms`) write less. So does a larger drive for each of its bytes.
+
       - alert: PolluxDeviceErrors
         expr: |-
           max by (job, instance) (pollux_namespace_stopped) > 0

@@ -9,7 +9,7 @@ use crate::cluster::namespace_id::NamespaceId;
 use crate::directories::{
     RunDirectory, controlplane_path, counters_path, create, inspection_path, link_path, metrics_path, random, run_path,
 };
-use crate::host::{HostFiles, device_obstacles, start_refusal};
+use crate::host::{HostFiles, budgets_on, device_obstacles, start_refusal};
 use crate::node_ids::{NodeIds, random_cluster_id};
 use crate::security::audit_log;
 use crate::security::initial_users::initial_users;
@@ -34,7 +34,7 @@ pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
         let reason = "this node is only a controller, so it has no data plane; run only `pollux controlplane`";
         return Err(StartError::Invalid(reason.to_owned()));
     }
-    let options = environment.dataplane_options(args.node.ephemeral)?;
+    let mut options = environment.dataplane_options(args.node.ephemeral)?;
     let host = HostFiles::new(Path::new("/"));
     let config = device::with_remembered(&environment.config);
     if let Some(reason) = start_refusal(&host, &config) {
@@ -46,6 +46,7 @@ pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
         None => Some(data_core::claim_cpus(&environment.config.node.cores)?),
     };
     let plan = args.cpus.as_ref().or(claimed.as_ref().map(|claimed| &claimed.plan)).expect("one of the two is set");
+    options.config.network = budgets_on(&host, &config, plan.data.len());
     let _flush_on_exit = audit_log::start(&environment.config, "dataplane")?;
     let used = Some(options.namespace.clone()).filter(|_| !args.node.ephemeral);
     let result = data_core::run_dataplane(options, plan.clone(), |bootstrap| {

@@ -6,7 +6,7 @@ use crate::mesh::jobs::Jobs;
 use crate::mesh::message::{CoreMessage, NodeMessage};
 use arena::Arena;
 use base::{CoreId, Now, Random};
-use counters::CoreCounters;
+use counters::{CoreCounters, Counter};
 use link::ToControlPlane;
 use net::Streams;
 
@@ -28,6 +28,23 @@ impl<S: Streams, O> CoreContext<S, O> {
     /// The part of the context that the sessions know.
     pub(crate) fn turn(&mut self) -> session::Turn<'_, S> {
         session::Turn { now: self.now, random: &mut self.random, net: &mut self.net, arena: &self.arena }
+    }
+
+    /// Adds what the network and the rings have counted in this turn.
+    pub(crate) fn count_traffic(&mut self) {
+        let (traffic, mesh) = (self.net.take_traffic(), self.mesh.take_counts());
+        let page = self.counters.page();
+        for (counter, count) in [
+            (Counter::BytesReceived, traffic.received),
+            (Counter::BytesSent, traffic.sent),
+            (Counter::HandoffSent, mesh.sent),
+            (Counter::HandoffWakes, mesh.wakes),
+            (Counter::HandoffNoCredit, mesh.congested),
+        ] {
+            if count > 0 {
+                page.add(counter, count);
+            }
+        }
     }
 
     pub(crate) fn send_to_node(&mut self, message: NodeMessage) {

@@ -1,6 +1,8 @@
 //! The loop of one core. `Core::turn` is one turn, in the order that dataplane/README.md#the-loop explains. Every step
 //! has a budget. The loop gets its time, network and device from its caller, so the simulator runs the same loop.
 
+mod between_turns;
+
 use crate::budget::{Budget, COMPLETIONS_A_STEP, JOBS_A_TURN, NET_OPERATIONS_A_TURN, RETURNS_A_TURN};
 use crate::clients::Clients;
 use crate::context::CoreContext;
@@ -13,12 +15,14 @@ use crate::node::node_services::NodeServices;
 use crate::storage::Storage;
 use crate::storage::device_requests::DeviceRequests;
 use crate::storage::following::FollowStep;
+use crate::storage::moves::{Moves, Parked};
+use crate::storage::unreadable::warn_of_unreadable;
 use crate::usage_report::report_usage;
-use base::{CoreId, Monotonic, Now, Offset, PartitionId, WallMillis};
+use base::{CoreId, Monotonic, Now, WallMillis};
 use counters::Counter;
 use handoff::Command;
 use net::{StreamEvent, Streams};
-use nvme_log::{LogEvent, PressureLevel, ReadError, StopReason, Store};
+use nvme_log::{LogEvent, PressureLevel, StopReason, Store};
 use nvme_plan::Namespace;
 use offload::Offload;
 use session::Gate;
@@ -30,6 +34,7 @@ pub struct Core<S: Streams, N, O> {
     context: CoreContext<S, O>,
     clients: Clients,
     storage: Storage,
+    moves: Moves,
     device: DeviceRequests<N>,
     /// Core 0 has these, and other cores do not.
     services: Option<NodeServices>,
@@ -66,6 +71,9 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         work += self.take_completions() + self.exchange();
         // 6. Timers come after completions, so that an answer that came in time is not called late.
         self.fire_timers();
+        if self.moves.is_moving() {
+            work += self.advance_move();
+        }
         // 7. All answers of the turn leave together, with the fetches that tell leaders what is durable.
         work += self.follow(FollowStep::Fetch) + self.send();
         if work > 0 {
@@ -76,7 +84,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         work += self.submit_background();
         if work > 0 {
             self.memory.touch_ahead();
-            self.count_traffic();
+            self.context.count_traffic();
             self.runs_again |= !self.storage.is_at_rest();
         }
         debug_assert!(
@@ -106,6 +114,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         storage.connect_to_tier(parts.id, parts.tier_socket);
         let mut core = Core {
             storage,
+            moves: Moves::default(),
             memory: CoreMemory::new([parts.store_arena, parts.arena.clone()]),
             context: CoreContext {
                 id: parts.id,
@@ -161,7 +170,9 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         let before = self.budget.log_events;
         while let Some(event) = self.storage.next_event(self.context.now, &mut self.budget.log_events) {
             match event {
-                LogEvent::Unreadable { partition, from, error } => self.warn_of_unreadable(partition, from, error),
+                LogEvent::Unreadable { partition, from, error } => {
+                    warn_of_unreadable(self.clients.view(), partition, from, error)
+                }
                 LogEvent::Damaged { partition, offsets } => {
                     let topic = self.clients.view().topic_by_id(partition.topic).map(|topic| &*topic.name);
                     self.storage.scrub_report_mut().on_damaged(topic, partition, offsets);
@@ -177,23 +188,9 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         count
     }
 
-    fn warn_of_unreadable(&self, partition: PartitionId, from: Offset, error: ReadError) {
-        let topic = self.clients.view().topic_by_id(partition.topic);
-        tracing::warn!(
-            topic = topic.map(|topic| &*topic.name),
-            %partition,
-            from = from.0,
-            %error,
-            "cannot read records from about this offset on; fetches of other records continue. If no other replica \
-             repairs them, stop the node and run `pollux repair --extents`, which prints the damaged offsets"
-        );
-    }
-
     /// Which client requests may begin.
     fn gate(&self) -> Gate {
         match self.storage.pressure() {
-            // dataplane/README.md rule 4: no new requests while the ring to some core is full.
-            _ if self.context.mesh.is_congested() => Gate::Closed,
             PressureLevel::None => Gate::Open,
             // nvme/README.md rule 9: producers wait until the journal has caught up.
             _ => Gate::NoProduce,
@@ -350,6 +347,8 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         match message {
             CoreMessage::Command(command) => {
                 assert!(self.clients.outputs().appends.is_empty(), "no command overtakes a batch on the direct path");
+                let command = if self.moves.is_idle() { Some(command) } else { self.moves.screen(core, command) };
+                let Some(command) = command else { return };
                 if let (Command::DescribeLogs(_), Some(services)) = (&command, &self.services) {
                     self.storage.set_space(services.space());
                 }
@@ -367,10 +366,48 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
                 self.storage.set_settings(*settings);
             }
             CoreMessage::Clients(message) => self.clients.on_message(core, message),
-            CoreMessage::Storage(message) => self.storage.on_message(core, message),
+            CoreMessage::Storage(message) => {
+                let message =
+                    if self.moves.is_idle() { Some(message) } else { self.moves.screen_message(core, message) };
+                message.into_iter().for_each(|message| self.storage.on_message(core, message));
+            }
+            CoreMessage::Move(message) => {
+                let parked = self.moves.on_message(core, self.storage.stored(), message);
+                if self.moves.is_draining() {
+                    self.clients.set_partition_leaving(true);
+                }
+                self.take_parked(parked);
+            }
             CoreMessage::Examine => self.storage.examine(core),
             CoreMessage::ReadUsage(from) => report_usage(core, &mut self.storage, &mut self.clients, from),
             CoreMessage::Node(message) => self.services.as_mut().expect(TO_CORE_0).on_message(core, message),
+        }
+    }
+
+    /// Returns the work done.
+    #[inline(never)]
+    fn advance_move(&mut self) -> usize {
+        let was_draining = self.moves.is_draining();
+        // The batches of the direct path have to be in the log before their partition counts as drained.
+        if self.has_direct_work() {
+            return 0;
+        }
+        let Some(parked) = self.moves.advance(&mut self.context, self.storage.stored()) else { return 0 };
+        self.take_parked(parked);
+        if was_draining && !self.moves.is_moving() {
+            self.clients.set_partition_leaving(false);
+        }
+        self.storage.send_outputs(&mut self.context);
+        self.runs_again = true;
+        1
+    }
+
+    fn take_parked(&mut self, parked: Vec<Parked>) {
+        for parked in parked {
+            self.on_message(match parked {
+                Parked::Command(command) => CoreMessage::Command(command),
+                Parked::Message(message) => CoreMessage::Storage(message),
+            });
         }
     }
 
@@ -408,7 +445,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
             core.watchdog.end_step(Step::Device);
         }
         let events = self.handle_log_events();
-        self.storage.send_slab_requests(&mut self.context);
+        self.storage.send_store_requests(&mut self.context);
         count + events
     }
 
@@ -467,6 +504,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         core.counters.set(Counter::ReceiveUsed, core.arena.used_bytes() as u64);
         core.counters.set(Counter::ReceiveCapacity, core.arena.capacity() as u64);
         core.jobs.set_gauges();
+        self.device.set_gauges(core.now.monotonic);
         self.storage.set_gauges(&core.counters);
         self.clients.set_gauges(&core.counters, core.net.tls_counts());
         if let Some(services) = &mut self.services {
@@ -474,104 +512,14 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         }
     }
 
-    /// Adds what the network and the rings have counted in this turn.
-    fn count_traffic(&mut self) {
-        let core = &mut self.context;
-        let (traffic, mesh) = (core.net.take_traffic(), core.mesh.take_counts());
-        let page = core.counters.page();
-        for (counter, count) in [
-            (Counter::BytesReceived, traffic.received),
-            (Counter::BytesSent, traffic.sent),
-            (Counter::HandoffSent, mesh.sent),
-            (Counter::HandoffWakes, mesh.wakes),
-            (Counter::HandoffNoCredit, mesh.congested),
-        ] {
-            if count > 0 {
-                page.add(counter, count);
-            }
-        }
-    }
-
-    /// When the loop has work though nothing arrives.
-    pub fn next_deadline(&self, now: Now) -> Option<Monotonic> {
-        let services = self.services.as_ref();
-        let has_work = self.runs_again
-            || self.storage.has_work()
-            || self.clients.has_work(self.gate())
-            || services.is_some_and(|services| services.has_work())
-            || !self.device.is_empty();
-        if has_work {
-            return Some(now.monotonic);
-        }
-        let deadlines = [
-            self.storage.next_deadline(),
-            self.clients.next_deadline(now),
-            self.context.net.next_deadline(),
-            self.context.mesh.next_deadline(self.context.now.monotonic),
-            self.device.next_deadline(),
-            services.and_then(|services| services.next_deadline()),
-            self.storage.failed().map(|(ends_at, _)| ends_at),
-            self.memory.next_deadline(),
-        ];
-        Monotonic::earliest(deadlines)
-    }
-
-    /// Whether something has arrived from another core, the device or a helper thread. The last check before a sleep.
-    /// Only the network is left, for which the loop sleeps.
-    pub(crate) fn has_news(&mut self, now: Now) -> bool {
-        !self.context.mesh.is_empty() || self.device.has_completions(now) || self.context.jobs.has_finished()
-    }
-
-    /// Whether the next turn has work. `has_news` and `next_deadline` say the same without asking the network.
-    pub fn has_arrivals(&mut self, now: Now) -> bool {
-        self.next_deadline(now).is_some_and(|at| at <= now.monotonic) || self.has_news(now) || self.context.net.look()
-    }
-
-    /// Tells the device and the other threads whether the loop is about to sleep. They wake no other loop.
-    pub(crate) fn announce_sleep(&mut self, sleeping: bool) {
-        self.device.announce_sleep(sleeping);
-        let sleeper = self.context.mesh.sleeper();
-        if sleeping {
-            assert!(!self.runs_again, "the loop does not sleep on work that is left over");
-            assert!(self.device.is_empty(), "the device has all requests before the loop sleeps");
-            debug_assert!(!self.storage.has_work(), "the loop has handled all events of the log before it sleeps");
-            sleeper.announce();
-        } else {
-            sleeper.retract();
-        }
-    }
-
-    fn has_no_messages(&self) -> bool {
-        self.context.mesh.is_empty() && !self.context.mesh.is_congested()
-    }
-
-    /// Why the data plane must end, once waiting requests have been answered. The next process opens the namespace and
-    /// finds out what the device has stored (nvme/README.md rule 6).
-    pub fn failure(&self, now: Now) -> Option<StopReason> {
-        let (ends_at, reason) = self.storage.failed()?;
-        (now.monotonic >= ends_at).then_some(reason)
-    }
-
-    /// Whether this core has stopped and may end. `worked` says whether the last turn did anything: its answers leave
-    /// with the next turn.
-    pub fn is_done(&mut self, worked: bool) -> bool {
-        let Some(since) = self.storage.stopped_at() else { return false };
-        let now = self.context.now.monotonic;
-        let is_quiet = !worked && self.has_no_messages();
-        (is_quiet || now.since(since) >= STOPPED_ANSWERS_FOR)
-            && self.services.as_ref().is_none_or(|services| services.is_done(now))
-    }
-
-    /// Stops the whole data plane, because the process got a signal. Only core 0 does so.
-    pub fn on_signal(&mut self) {
-        if let Some(services) = &mut self.services {
-            services.stop(&mut self.context);
-        }
-    }
-
     /// The logs of this core, which the simulator checks.
     pub fn store(&self) -> &Store {
         self.storage.store()
+    }
+
+    /// A partition that has left this core, and may be in no store yet.
+    pub fn partition_in_transit(&self) -> Option<base::PartitionId> {
+        self.moves.in_transit()
     }
 
     /// For the driver, which puts the core to sleep.

@@ -21,8 +21,8 @@ pub enum Command {
     /// The request does not wait any longer, so its partitions forget it. This command has no outcome. An earlier
     /// command of the request still has one.
     Cancel(PendingRequestId),
-    /// Goes to every core: a follower has sent a Fetch, which also counts for the partitions that its session only
-    /// watches. This command has no outcome.
+    /// Goes to the own core, which notes it in the shared `FetchTimes`: a follower has sent a Fetch. That also counts
+    /// for the partitions that its session only watches. This command has no outcome.
     FollowerAlive {
         node: NodeId,
         max_wait: Duration,
@@ -36,6 +36,61 @@ pub enum Command {
     ShareAcquire(ShareAcquire),
     /// A request of a coordinator, which runs in the control plane.
     Internal(Internal),
+}
+
+impl Command {
+    /// The partitions that `divide` looks for.
+    pub fn partitions(&self) -> Box<dyn Iterator<Item = PartitionId> + '_> {
+        match self {
+            Command::Produce(it) => Box::new(it.entries.iter().map(|entry| entry.partition)),
+            Command::Fetch(it) => Box::new(it.entries.iter().map(|entry| entry.partition)),
+            Command::ListOffsets(it) => Box::new(it.entries.iter().map(|entry| entry.partition)),
+            Command::EpochEnds(it) => Box::new(it.entries.iter().map(|entry| entry.partition)),
+            Command::DeleteRecords(it) => Box::new(it.entries.iter().map(|entry| entry.partition)),
+            Command::DescribeProducers(it) => Box::new(it.entries.iter().map(|entry| entry.partition)),
+            Command::ReadWindow(it) => Box::new(it.ranges.iter().take(1).map(|range| range.partition)),
+            Command::DescribeLogs(DescribeLogs { partitions, .. })
+            | Command::Internal(
+                Internal::WriteMarkers(WriteMarkers { partitions, .. }) | Internal::ListEnds { partitions, .. },
+            ) => Box::new(partitions.iter().copied()),
+            Command::Internal(
+                Internal::Append(InternalAppend { partition, .. })
+                | Internal::Read(InternalRead { partition, .. })
+                | Internal::Prune { partition, .. },
+            ) => Box::new(std::iter::once(*partition)),
+            Command::NoteRefusals(_)
+            | Command::Cancel(_)
+            | Command::FollowerAlive { .. }
+            | Command::Share(_)
+            | Command::ShareAcquire(_) => Box::new(std::iter::empty()),
+        }
+    }
+
+    /// The request of a client whose partitions the command names. `None` for a coordinator.
+    pub fn request_id(&self) -> Option<PendingRequestId> {
+        match self {
+            Command::Produce(Produce { request_id, .. })
+            | Command::Fetch(Fetch { request_id, .. })
+            | Command::ReadWindow(ReadWindow { request_id, .. })
+            | Command::ListOffsets(ListOffsets { request_id, .. })
+            | Command::EpochEnds(EpochEnds { request_id, .. })
+            | Command::DeleteRecords(DeleteRecords { request_id, .. })
+            | Command::DescribeProducers(DescribeProducers { request_id, .. })
+            | Command::DescribeLogs(DescribeLogs { request_id, .. }) => Some(*request_id),
+            _ => None,
+        }
+    }
+
+    /// Whether the command may change a log.
+    pub fn changes_logs(&self) -> bool {
+        use Internal::{Append, Prune, WriteMarkers};
+        matches!(
+            self,
+            Command::Produce(_)
+                | Command::DeleteRecords(_)
+                | Command::Internal(Append(_) | WriteMarkers(_) | Prune { .. })
+        )
+    }
 }
 
 /// Kafka's `acks`.
@@ -126,13 +181,11 @@ pub struct Fetch {
     pub ready_max: u32,
     /// Stored ranges that the outcome may have. Beyond these, each entry has one range for all its records.
     pub ranges_max: u32,
-    /// Another command had the first entries of this request. If they wait for records, they continue to.
-    pub goes_on: bool,
     /// The earlier entries have records. A first batch above the limits is then not returned.
     pub has_bytes: bool,
     /// Waits for records if this core has fewer than `bytes_min` bytes and no entry has an error or a divergence. Each
     /// entry then reports new records with `Outcome::FetchProgress`, until this core has reported `bytes_min` bytes or
-    /// urgent news. `Cancel` and the next Fetch command without `goes_on` end the wait.
+    /// urgent news. `Cancel` ends the wait.
     pub wait: bool,
     /// `fetch.min.bytes` of the request. A core that has as many bytes does not wait, and needs no `Cancel`.
     pub bytes_min: u32,

@@ -3,6 +3,7 @@
 use base::health::FailoverState;
 use base::{BrokerEpoch, CoreId, LeaderEpoch, Monotonic, NodeId, Offset, PartitionEpoch, PartitionId};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// The fetch session of a follower: the core of its connection, and its slot there (a `base::SlotToken`).
@@ -90,11 +91,35 @@ pub struct BrokerStanding {
     pub is_stopping: bool,
 }
 
+/// When a broker has fetched last, on any core of this node. All cores share it, so that a Fetch needs no message to
+/// each of them. Both times only rise, and 0 stands for none.
+#[derive(Debug, Default)]
+pub struct FetchTimes {
+    last: AtomicU64,
+    due: AtomicU64,
+}
+
+impl FetchTimes {
+    /// A Fetch has arrived `now`, and the next one should come by `due`.
+    pub fn note(&self, now: Monotonic, due: Monotonic) {
+        self.last.fetch_max(now.0 + 1, Ordering::Relaxed);
+        self.due.fetch_max(due.0 + 1, Ordering::Relaxed);
+    }
+
+    pub fn last(&self) -> Option<Monotonic> {
+        self.last.load(Ordering::Relaxed).checked_sub(1).map(Monotonic)
+    }
+
+    pub fn due(&self) -> Option<Monotonic> {
+        self.due.load(Ordering::Relaxed).checked_sub(1).map(Monotonic)
+    }
+}
+
 /// From core 0 to the partitions of a core.
 #[derive(Clone, Debug)]
 pub enum ClusterNews {
     /// All brokers, whenever one of them changes.
-    Brokers(Arc<[BrokerStanding]>),
+    Brokers(Arc<[(BrokerStanding, Arc<FetchTimes>)]>),
     /// A control plane has connected, and knows no earlier proposal. Links are numbered from 1.
     LinkUp(u64),
     /// The controller has accepted a heartbeat. A node without a cluster never gets this.

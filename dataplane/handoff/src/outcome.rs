@@ -1,12 +1,13 @@
 //! The answers of the core that owns the partitions. Entries come in any order, with their index in the request.
 
-use crate::command::{ProduceEntry, StoredRange};
+use crate::command::{Command, ProduceEntry, StoredRange};
 use crate::entry::{EntryIndex, PendingRequestId, Produced};
 use crate::error::*;
 use crate::leading::{FollowerNews, FollowerSessionId};
+use crate::published_offsets::{PartitionChange, PublishedOffsets};
 use crate::share::{AcquiredRange, ShareConsumer, ShareError, ShareSupply};
-use arena::Parcel;
-use base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence};
+use arena::{BufferRef, Parcel};
+use base::{CoreId, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence};
 use std::sync::Arc;
 
 #[derive(Debug)]
@@ -38,6 +39,17 @@ pub enum Outcome {
     FollowerNews {
         session: FollowerSessionId,
         entries: Vec<(PartitionId, FollowerNews)>,
+    },
+    /// Partitions for which fetches of this core wait have published other offsets. This answers no command.
+    PartitionNews(Vec<PartitionChange>),
+    /// The core has taken a part out of a command, because its partition moves. That part has an outcome of its own.
+    Divided {
+        request_id: PendingRequestId,
+    },
+    /// The command, or such a part, has to go to the new core of its partition.
+    Rerouted {
+        to: CoreId,
+        command: Box<Command>,
     },
     Window {
         request_id: PendingRequestId,
@@ -156,9 +168,23 @@ pub struct FetchedRecords {
     pub is_moved_to_tier: bool,
     /// The consumer gets no records, and should read from this broker.
     pub preferred_replica: Option<NodeId>,
+    /// For a consumer: where the core shows the offsets of the partition from now on.
+    pub published: Option<Arc<PublishedOffsets>>,
 }
 
 impl FetchedRecords {
+    /// The same answer for a further consumer. `ready` are the opened bytes of this one, which has no others.
+    pub fn shared(&self, ready: &[BufferRef]) -> FetchedRecords {
+        assert!(self.rest.is_empty(), "only records in memory are shared");
+        FetchedRecords {
+            aborted: self.aborted.clone(),
+            ready: ready.iter().map(|bytes| bytes.clone().into_parcel()).collect(),
+            rest: Vec::new(),
+            published: None,
+            ..*self
+        }
+    }
+
     /// Gives the memory of `ready` back. The bytes are read again when the response is sent.
     pub fn release_memory(&mut self) {
         if let Some(again) = self.again.take() {

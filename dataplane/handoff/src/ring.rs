@@ -2,7 +2,7 @@
 //! the sender.
 //!
 //! A push wakes nobody. After a batch of pushes the sender calls `base::Sleeper::notify` for the receiving core, which
-//! wakes that core only if it has announced its sleep. The receiver announces its sleep, looks at every ring once more,
+//! wakes that core only if it has announced its sleep. The receiver announces its sleep, looks for messages once more,
 //! and only then sleeps.
 #![allow(unsafe_code)]
 

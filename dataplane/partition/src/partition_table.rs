@@ -7,9 +7,11 @@ use crate::produce::append_queue::AppendQueue;
 use crate::replica::Replica;
 use crate::tokens::{PartitionToken, RequestToken};
 use base::{IdMap, LeaderEpoch, Offset, PartitionId, SlotToken, Slots};
-use handoff::{EntryIndex, PartitionError};
+use handoff::{EntryIndex, PartitionError, PublishedOffsets};
 use link::TopicUsage;
 use nvme_log::LogSlot;
+use std::cell::{Cell, OnceCell};
+use std::sync::Arc;
 
 /// One partition: its replica, and the requests that wait for it.
 #[derive(Debug)]
@@ -25,7 +27,33 @@ pub(crate) struct Partition {
     /// DeleteRecords entries that wait until the new log start is durable, and the followers have it.
     pub deletions: Vec<WaitingDeletion>,
     pub byte_count: ByteCount,
+    /// Set once a consumer has asked for the partition.
+    pub published: OnceCell<Arc<PublishedOffsets>>,
     pub produced: ProducedCount,
+    pub load: Load,
+}
+
+/// The work for a partition since the core last took the count. One unit takes the core about 2 us.
+#[derive(Debug, Default)]
+pub(crate) struct Load(Cell<u64>);
+
+impl Load {
+    /// Counts an append or a read.
+    #[inline]
+    pub(crate) fn add(&self, bytes: u64) {
+        self.0.set(self.0.get() + 1 + bytes / 4096);
+    }
+
+    pub(crate) fn take(&self) -> u64 {
+        self.0.take()
+    }
+}
+
+impl Partition {
+    /// Whether a fetch of any core may wait for records.
+    pub(crate) fn has_waiting_fetches(&self) -> bool {
+        !self.fetch_waiters.is_empty() || self.published.get().is_some_and(|published| published.has_waiting())
+    }
 }
 
 /// What producers have appended to a partition since the core last took the count.
@@ -86,7 +114,9 @@ impl PartitionTable {
             fetch_waiters: Vec::new(),
             deletions: Vec::new(),
             byte_count: ByteCount::default(),
+            published: OnceCell::new(),
             produced: ProducedCount::default(),
+            load: Load::default(),
         });
         let token = self.partitions.insert(partition);
         let token = PartitionToken(token);

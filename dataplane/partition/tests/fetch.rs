@@ -227,7 +227,8 @@ fn waiting_fetches_get_news_once() {
     node.produce(Acks::All, P(3), bytes.clone()).expect("appended");
     node.turns(5);
     assert!(node.outcomes.is_empty());
-    // A fetch ends the wait of the one before it. It gets records, so it does not wait itself.
+    // A fetch that gets records does not wait.
+    node.send(Command::Cancel(second));
     let mut again = node.fetch_command(both(0), true);
     again.request_id = second;
     node.send(Command::Fetch(again));

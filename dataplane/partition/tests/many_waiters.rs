@@ -12,7 +12,7 @@ const P: fn(u128) -> PartitionId = partition;
 /// Sends one part of a fetch. All its entries wait at the ends of their partitions.
 fn run(node: &mut Node, request_id: PendingRequestId, first: u32, entries: Vec<FetchEntry>) {
     let mut command = node.fetch_command(entries, true);
-    (command.request_id, command.goes_on) = (request_id, first > 0);
+    command.request_id = request_id;
     for (at, entry) in command.entries.iter_mut().enumerate() {
         entry.index = EntryIndex(first + at as u32);
     }
@@ -44,7 +44,7 @@ fn the_parts_of_a_fetch_wait_together() {
     node.produce(Acks::All, P(3), batch(1, 10)).expect("appended");
     node.turns(5);
     assert!(node.outcomes.is_empty(), "the client knows of enough bytes");
-    // The first part of a new fetch ends the wait of the old one.
+    node.send(Command::Cancel(request_id));
     run(&mut node, request_id, 0, vec![entry(P(1), 0, 1000)]);
     node.produce(Acks::All, P(2), batch(1, 10)).expect("appended");
     node.turns(5);

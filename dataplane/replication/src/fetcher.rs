@@ -333,6 +333,15 @@ impl Fetcher {
         }
     }
 
+    /// Whether nothing is to do before an event of the connection, a change of the partitions, or `next_deadline`.
+    pub(crate) fn only_waits(&self) -> bool {
+        match self.round {
+            Round::Probing | Round::Fetching { .. } | Round::Asking { .. } => true,
+            Round::Settling => self.partitions.count() == 0 && self.connection.stream().is_none(),
+            Round::Applying(_) => false,
+        }
+    }
+
     /// When there is work though neither the leader nor the device answers.
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
         match &self.round {

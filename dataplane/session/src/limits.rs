@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// How many bits of a fetch session's id name its core.
-pub const FETCH_SESSION_ID_CORE_BITS: u32 = 8;
+pub const FETCH_SESSION_ID_CORE_BITS: u32 = base::CORES_MAX.ilog2();
 
 /// A fetch session may be evicted when it was not used for this long, or when it is this old. This is Kafka's
 /// `min.incremental.fetch.session.eviction.ms`.
@@ -21,7 +21,7 @@ pub(crate) const FOLLOWER_ITEMS_A_STEP: usize = 1024;
 /// A new high watermark or log start waits this long for records, with which it reaches a follower at no cost.
 pub(crate) const FOLLOWER_OFFSETS_DELAY: Duration = Duration::from_millis(10);
 
-/// A session tells all cores at most this often that its follower fetches.
+/// A session notes at most this often that its follower fetches.
 pub(crate) const FOLLOWER_ALIVE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Partitions in the share sessions of one core, at about 100 bytes each. A session that exceeds this ends.
@@ -107,6 +107,16 @@ pub const PRODUCE_COMMANDS_MAX: usize = 16;
 /// Elements in the arrays of a request, or partitions in a response, that a loop handles itself. A helper thread
 /// handles requests with more.
 pub const ITEMS_ON_THE_LOOP_MAX: usize = 256;
+
+/// The same for the partitions of a Fetch. One without news takes a tenth of the time of the others.
+pub const FETCHED_ON_THE_LOOP_MAX: usize = 1024;
+
+/// A fetch asks the core of a partition for this long after that core's last answer, even without news. A core that
+/// hangs publishes nothing, so its partitions would look quiet for ever.
+pub(crate) const QUIET_CORE_TRUSTED_FOR: Duration = Duration::from_secs(5);
+
+/// Waiting fetches that one turn answers after news of their partitions.
+pub(crate) const WOKEN_FETCHES_A_TURN: usize = 32;
 
 /// Producers in one DescribeProducers response, which then has 300 MB. A request may name a partition many times.
 pub const DESCRIBED_PRODUCERS_MAX: usize = 8_000_000;

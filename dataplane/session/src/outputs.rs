@@ -1,6 +1,7 @@
 //! What the sessions leave to be done: messages that their core carries away, and timers.
 
 use crate::connection::end_reason::EndReason;
+use crate::fetch::watches::Watches;
 use crate::guard::meters::Meters;
 use crate::limits::{BATCHES_AT_ONCE, ITEMS_ON_THE_LOOP_MAX, SPARE_LONG_PRODUCES_MAX, SPARE_PRODUCES_MAX};
 use crate::produce::arriving_batch::ArrivingBatch;
@@ -100,6 +101,8 @@ pub struct SessionOutputs {
     pub fetched: u64,
     /// The part of them that went to consumers, by topic. A long list takes the core several turns.
     pub consumed: Vec<(TopicId, u64)>,
+    /// Fetches that have begun to wait, and only for quiet partitions.
+    pub fetch_waits: u64,
     /// Connections that this node ended.
     pub ended: Vec<(Option<SocketAddr>, EndReason)>,
     /// For `Sessions::on_quota_report` of all other cores. Only `Sessions::on_time` adds to it.
@@ -126,7 +129,7 @@ impl SessionOutputs {
         let SessionOutputs { commands, moves, up, bodies, work, producer_ids_wanted, fetched, ended, .. } = self;
         let nothing_sent =
             commands.is_empty() && moves.is_empty() && up.is_empty() && bodies.is_empty() && work.is_empty();
-        let has_counts = *fetched > 0 || !self.consumed.is_empty() || !ended.is_empty();
+        let has_counts = *fetched > 0 || self.fetch_waits > 0 || !self.consumed.is_empty() || !ended.is_empty();
         !nothing_sent || *producer_ids_wanted || has_counts || !self.share_notes.is_empty()
     }
 }
@@ -159,11 +162,14 @@ pub(crate) struct Effects {
     pub spare_produces: Vec<Box<OrdinaryProduce>>,
     pub command_lists: CommandLists,
     pub meters: Meters,
+    pub watches: Watches,
+    /// A partition is leaving this core, so all batches go in commands.
+    pub avoids_direct_path: bool,
     report_timer: Option<TimerToken>,
 }
 
 impl Effects {
-    pub fn new(now: Monotonic) -> Effects {
+    pub fn new(now: Monotonic, core: CoreId) -> Effects {
         Effects {
             timers: TimerWheel::new(now),
             outputs: SessionOutputs::default(),
@@ -171,6 +177,8 @@ impl Effects {
             spare_produces: Vec::new(),
             command_lists: CommandLists::default(),
             meters: Meters::default(),
+            watches: Watches::new(core),
+            avoids_direct_path: false,
             report_timer: None,
         }
     }

@@ -11,6 +11,7 @@
 //! - `ShareConsumers` serves ShareFetch and ShareAcknowledge.
 //! - `ForwardedRequests` sends requests to the control plane.
 
+mod beginning;
 mod forwarding;
 
 use crate::cluster::own_answers;
@@ -20,26 +21,21 @@ use crate::connection::admission::{Admission, Gate};
 use crate::connection::connections::{Connections, NextRequest};
 use crate::connection::end_reason::EndReason;
 use crate::connection::moving_connection::MovingConnection;
-use crate::connection::response_queue::ResponseSlot;
 use crate::context::{Context, NodeContext, NodeFacts, Turn};
 use crate::fetch::fetch_session_cache::FetchSessionCounts;
 use crate::forward::forwarded_requests::ForwardedRequests;
-use crate::guard;
 use crate::guard::meters::{Meters, ThrottleCounts};
 use crate::limits::{ITEMS_ON_THE_LOOP_MAX, TIMERS_A_TURN};
 use crate::login::{LOGIN_JOB, LoginCounts, LoginTurn, Logins};
 use crate::outputs::{Effects, SessionOutputs, Timer, drop_on_helper};
 use crate::produce::ordinary_produce::Expiry;
-use crate::produce::path_choice::begin_ordinary;
-use crate::request::Request;
 use crate::request::pending_requests::{HelperOutcome, PendingRequests};
-use crate::request::response::{Answer, reply};
-use crate::route::{Route, route};
+use crate::request::response::Answer;
 use crate::share::exchange::SHARE_JOB;
 use crate::share::notes::ShareSessionNote;
 use crate::share::{ShareConsumers, ShareSessionCounts};
 use access::{QuotaUse, QuotaWindows};
-use base::{CoreId, ListenerId, Monotonic, Now, Principal, ProducerIdStock, Work};
+use base::{CoreId, CoreSet, ListenerId, Monotonic, Now, Principal, ProducerIdStock, Work};
 use handoff::{DirectAnswer, Outcome, PendingRequestId};
 use link::ToControlPlane;
 use net::{StreamEvent, StreamId, Streams};
@@ -49,7 +45,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use view::View;
-use wire::{ApiKey, DecodeError};
 
 #[derive(Debug)]
 pub struct Sessions {
@@ -78,7 +73,7 @@ impl Sessions {
         settings: BrokerSettings,
         receive_share: usize,
     ) -> Sessions {
-        let mut effects = Effects::new(now.monotonic);
+        let mut effects = Effects::new(now.monotonic, core);
         effects.meters = Meters::new(QuotaWindows::of(&settings), cores);
         let fetch_sessions = settings.typed().max_incremental_fetch_session_cache_slots.max(1) as usize;
         Sessions {
@@ -132,6 +127,18 @@ impl Sessions {
         }
     }
 
+    /// A partition is about to leave this core, or stays after all. Meanwhile no request takes the direct path.
+    pub fn set_partition_leaving(&mut self, is_leaving: bool) {
+        self.effects.avoids_direct_path = is_leaving;
+    }
+
+    /// The view has a partition on another core. A later Produce must not overtake those that went to the old one.
+    pub fn on_partition_moved(&mut self, view: Arc<View>) {
+        self.effects.avoids_direct_path = false;
+        self.connections.await_all_answers();
+        self.on_view(view);
+    }
+
     pub fn on_settings(&mut self, settings: BrokerSettings) {
         self.node.settings = settings;
     }
@@ -177,6 +184,15 @@ impl Sessions {
                 self.advance(turn, stream);
             }
         }
+    }
+
+    pub fn slow_cores(&self) -> &CoreSet {
+        self.admission.slow_cores()
+    }
+
+    /// These cores have too many messages of this one. Connections that were held back for others go on.
+    pub fn set_slow_cores(&mut self, cores: CoreSet) {
+        self.admission.set_slow_cores(cores).into_iter().for_each(|stream| self.connections.set_ready(stream));
     }
 
     pub fn fetch_session_counts(&self) -> FetchSessionCounts {
@@ -279,6 +295,7 @@ impl Sessions {
         self.logins.on_closed(&self.node, &mut self.effects, stream, &mut connection);
         connection.cancel_timer(&mut self.effects.timers);
         connection.expire_produces(Expiry::ConnectionClosed, &mut self.effects);
+        self.admission.on_closed(stream);
         self.shares.on_connection_closed(&mut self.effects, stream);
         self.pending.on_connection_closed(&mut self.effects, stream);
         if (self.forwarded.on_connection_closed(stream) || always_reports) && self.admission.credit().is_link_up() {
@@ -326,6 +343,7 @@ impl Sessions {
                 }
             }
             Outcome::Fetched { request_id, .. }
+            | Outcome::Divided { request_id }
             | Outcome::FetchDelayed { request_id, .. }
             | Outcome::FetchProgress { request_id, .. }
             | Outcome::Produced { request_id, .. }
@@ -340,6 +358,11 @@ impl Sessions {
             Outcome::FollowerNews { session, entries } => {
                 let answer = self.pending.on_follower_news(context, session, entries);
                 self.reply_and_advance(turn, answer);
+            }
+            Outcome::Rerouted { to, command } => self.pending.on_rerouted(context.effects, to, *command),
+            Outcome::PartitionNews(changes) => {
+                self.effects.watches.on_news(turn.arena, changes);
+                self.wake_fetches(turn);
             }
             Outcome::Share(consumer, outcome) => {
                 let answer = self.shares.on_outcome(context, &consumer, outcome);
@@ -424,6 +447,9 @@ impl Sessions {
             }
         }
         self.expired = expired;
+        if self.effects.watches.has_woken() {
+            self.wake_fetches(turn);
+        }
         self.connections.end_slow_frame(&mut Context::new(turn, &self.node, &mut self.effects));
         while let Some(stream) = self.connections.begin_retry_large() {
             self.advance(turn, stream);
@@ -448,7 +474,8 @@ impl Sessions {
     /// When the next turn has work though nothing arrives.
     pub fn next_deadline(&self, now: Now) -> Option<Monotonic> {
         let retry = self.connections.is_awaiting_any_memory().then(|| now.monotonic + Duration::from_millis(1));
-        let goes_on = self.connections.has_ready() || !self.effects.flushing.is_empty();
+        let goes_on =
+            self.connections.has_ready() || !self.effects.flushing.is_empty() || self.effects.watches.has_woken();
         if goes_on { Some(now.monotonic) } else { retry.into_iter().chain(self.next_timer()).min() }
     }
 
@@ -457,7 +484,11 @@ impl Sessions {
         loop {
             let context = &mut Context::new(turn, &self.node, &mut self.effects);
             match self.connections.next_request(context, &mut self.admission, stream) {
-                NextRequest::Begin(slot, request) => self.begin(turn, slot, request),
+                NextRequest::Begin(slot, request) => {
+                    let earlier = self.effects.outputs.commands.len();
+                    self.begin(turn, slot, request);
+                    self.admission.on_commands(stream, &self.effects.outputs.commands[earlier..]);
+                }
                 NextRequest::AwaitLastResponse => return self.shorten_wait(turn, stream),
                 NextRequest::Move(core) => return self.effects.outputs.moves.push((core, stream)),
                 NextRequest::LogIn => return self.logins(turn).on_received(stream),
@@ -466,73 +497,14 @@ impl Sessions {
         }
     }
 
-    fn begin<S: Streams>(&mut self, turn: &mut Turn<'_, S>, slot: ResponseSlot, mut request: Request) {
-        let Sessions { core, node, connections, pending, recent_topics, effects, .. } = self;
-        let context = &mut Context::new(turn, node, effects);
-        if node.screens_requests
-            && let Some(connection) = connections.get_mut(slot.stream)
-        {
-            if let Err(reason) = guard::screen(context, connection, &mut request) {
-                return connection.end(context, reason);
-            }
-            // The response of an ordinary Produce has no throttle time.
-            if request.info.throttle_ms > 0 {
-                return self.begin_general(turn, slot, request);
-            }
-        }
-        let is_produce = request.info.api == ApiKey::Produce;
-        if !(is_produce && begin_ordinary(context, *core, connections, pending, recent_topics, slot, &mut request)) {
-            self.begin_general(turn, slot, request);
-        }
-    }
-
-    /// Begins any request but an ordinary Produce.
-    #[inline(never)]
-    fn begin_general<S: Streams>(&mut self, turn: &mut Turn<'_, S>, slot: ResponseSlot, mut request: Request) {
-        let api = request.info.api;
-        let Some(connection) = self.connections.get_mut(slot.stream) else { return };
-        if connection.is_renewed_by(api, turn.now.monotonic) {
-            return self.logins(turn).on_handshake(slot, &request);
-        }
-        let requester = connection.requester(&self.node, api);
-        let context = &mut Context::new(turn, &self.node, &mut self.effects);
-        if matches!(api, ApiKey::ShareFetch | ApiKey::ShareAcknowledge) {
-            let answer = self.shares.begin(context, slot, requester, request);
-            return answer.into_iter().for_each(|answer| self.connections.reply(context, answer));
-        }
-        let answered = |reply| Begun::Here(Some(Answer::new(slot, reply)));
-        let begun = match route(api) {
-            Some(Route::Partitions) => self.pending.begin(context, slot, &requester, &mut request).map(Begun::Here),
-            Some(Route::View) => match self.admission.refusal(self.node.client_view(request.info.listener), api) {
-                Some(reason) => Ok(answered(Err(reason))),
-                None => own_answers::respond(context, &mut self.producer_ids, connection, &requester.rights, &request)
-                    .map(|bytes| bytes.map_or(Begun::ForControlPlane, |bytes| answered(Ok(reply(bytes))))),
-            },
-            Some(Route::ControlPlane) => Ok(self
-                .admission
-                .coordinator_refusal(api)
-                .map_or(Begun::ForControlPlane, |reason| answered(Err(reason)))),
-            None => unreachable!("requests that are not served end their connection"),
-        };
-        let answer = match begun {
-            Ok(Begun::Here(answer)) => answer,
-            Ok(Begun::ForControlPlane) => self.forward(turn, slot, request),
-            // The request is too long for the loop. It is the only one of its connection until it is answered, since a
-            // helper thread finishes it at any time.
-            Err(DecodeError::ElementLimitReached) => {
-                connection.responses().make_exclusive(slot.number);
-                self.pending.begin_on_helper(context, slot, requester, request);
-                None
-            }
-            Err(error) => Some(Answer::new(slot, Err(EndReason::malformed(api, error)))),
-        };
-        if let Some(answer) = answer {
-            self.connections.reply(&mut Context::new(turn, &self.node, &mut self.effects), answer);
-        }
-    }
-
     fn logins<'a, S>(&'a mut self, turn: &'a mut Turn<'_, S>) -> LoginTurn<'a, S> {
         self.logins.in_turn(turn, &self.node, &mut self.effects, &mut self.connections)
+    }
+
+    fn wake_fetches<S: Streams>(&mut self, turn: &mut Turn<'_, S>) {
+        for answer in self.pending.wake_fetches(&mut Context::new(turn, &self.node, &mut self.effects)) {
+            self.reply_and_advance(turn, Some(answer));
+        }
     }
 
     fn reply_and_advance<S: Streams>(&mut self, turn: &mut Turn<'_, S>, answer: Option<Answer>) {
@@ -565,14 +537,6 @@ impl Sessions {
     }
 }
 
-/// How a request has begun.
-enum Begun {
-    /// The answer, unless the request waits for partitions.
-    Here(Option<Answer>),
-    /// Only the control plane can answer the request.
-    ForControlPlane,
-}
-
 /// An older request probably waits for the hung core. By default, a Fetch waits 500 ms for records.
 const PENDING_TIME_MAX: Duration = Duration::from_millis(700);
 
@@ -583,6 +547,7 @@ impl Sessions {
         let mut streams =
             if self.admission.is_gate_open() { Vec::new() } else { self.connections.with_waiting_request() };
         if has_hung_core {
+            self.effects.watches.distrust_all();
             let overdue =
                 self.pending.beginnings().filter(|(_, began)| turn.now.monotonic.since(*began) > PENDING_TIME_MAX);
             streams.extend(overdue.map(|(stream, _)| stream));

@@ -10,8 +10,8 @@ use common::Bench;
 use handoff::*;
 use net::sim::{SimFaults, SimPeer, SimStreams};
 use pollux_session::limits::{
-    BATCHES_AT_ONCE, DESCRIBED_PRODUCERS_MAX, ENTRIES_A_COMMAND, ITEMS_ON_THE_LOOP_MAX, ORDINARY_BATCHES_MAX,
-    PRODUCE_COMMANDS_MAX, REQUESTS_A_TURN,
+    BATCHES_AT_ONCE, DESCRIBED_PRODUCERS_MAX, ENTRIES_A_COMMAND, FETCHED_ON_THE_LOOP_MAX, ITEMS_ON_THE_LOOP_MAX,
+    ORDINARY_BATCHES_MAX, PRODUCE_COMMANDS_MAX, REQUESTS_A_TURN,
 };
 use pollux_session::{HelperJob, Sessions, Turn};
 use std::time::Duration;
@@ -328,14 +328,19 @@ fn no_request_overtakes_a_produce_that_needs_many_commands() {
 
 #[test]
 fn a_long_fetch_session_is_handled_by_helpers_and_in_batches() {
+    const FETCHED: usize = FETCHED_ON_THE_LOOP_MAX + 33;
     let mut world = World::new();
-    world.send(12, &fetch(TOPICS, (0, 0)));
+    world.bench.sessions.on_view(common::view_of((0..FETCHED).map(|n| (name(n).to_string(), id(n)))));
+    // A helper drops the earlier view.
+    world.settle();
+    world.run_helpers();
+    world.send(12, &fetch(FETCHED, (0, 0)));
     assert_eq!(
         (world.run_helpers(), world.run_helpers()),
         (1, 1),
         "one job reads the request, another finds the cores"
     );
-    let runs = TOPICS.div_ceil(ENTRIES_A_COMMAND);
+    let runs = FETCHED.div_ceil(ENTRIES_A_COMMAND);
     assert_eq!(world.answer_commands(), (runs, 1), "the first look");
     assert_eq!(world.run_helpers(), 1, "a helper drops the answers of the first phase");
     // The time is up: all partitions are read again.
@@ -344,7 +349,7 @@ fn a_long_fetch_session_is_handled_by_helpers_and_in_batches() {
     assert_eq!(world.answer_commands().0, 1 + runs, "one Cancel, and all partitions again");
     assert_eq!(world.run_helpers(), 1);
     let answer = world.read::<FetchRequest>(12, 1);
-    assert_eq!(answer.responses.len(), TOPICS);
+    assert_eq!(answer.responses.len(), FETCHED);
     assert!(answer.session_id != 0);
 
     // The next request of the session names no partition, and reads as many.

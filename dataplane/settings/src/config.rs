@@ -12,6 +12,7 @@ use crate::input::placeholders::{check_providers_exist, resolved};
 use crate::input::reading::ConfigReading;
 use crate::input::written::Written;
 use crate::node::binding::choose_families;
+use crate::node::budgets::{NetworkOptions, UnsetBudgets};
 use crate::node::cluster_id::GivenClusterId;
 use crate::node::cluster_rules::{Member, ignore_peers, listen_as_voter};
 use crate::node::data_directory::{HostPaths, PathContents, data_directory, report_only};
@@ -23,7 +24,7 @@ use crate::node::kafka_settings::{
 use crate::node::listener_list::Listener;
 use crate::node::listeners::{ListenerPorts, listeners};
 use crate::node::moved_listener::keep_secured_listener;
-use crate::node::options::{DataOptions, NetworkOptions, NodeOptions, OwnSettings};
+use crate::node::options::{DataOptions, NodeOptions, OwnSettings};
 use crate::node::ports::{PortSettings, read_ports};
 use crate::node::reading_choice::DirectoryByReading;
 use crate::node::security_rules::{check_authorizer, check_listeners};
@@ -167,6 +168,9 @@ pub struct NodeConfig {
     pub warnings: Vec<String>,
 }
 
+/// What `journal_max = "auto"` stands for.
+const JOURNAL_MAX: u64 = 4 << 30;
+
 impl NodeConfig {
     /// The built-in configuration, with settings of the command line in the form `KEY=VALUE`.
     pub fn laptop(overrides: &[String]) -> Result<NodeConfig, ConfigError> {
@@ -203,6 +207,10 @@ impl NodeConfig {
         let java = JavaOptions::new(&sources.variables, config.node.jaas_file.clone());
         config.broker = config.broker.for_node(providers, java, &config.node, UnsetReplicas::of(&items));
         config.network.caches_grow = !["tail_cache", "read_cache"].iter().any(|key| sources.is_given(&items, key));
+        config.network.unset = UnsetBudgets::new(|key| sources.is_given(&items, key));
+        if !sources.is_given(&items, "lane_ring") {
+            config.data.journal_max.get_or_insert(JOURNAL_MAX);
+        }
         Ok(config)
     }
 
@@ -418,6 +426,9 @@ mod tests {
         spoken.node.metrics_required = false;
         assert!(!spoken.network.caches_grow && silent.network.caches_grow, "a size that is named holds");
         spoken.network.caches_grow = true;
+        spoken.network.unset = silent.network.unset;
+        assert_eq!([spoken.data.journal_max, silent.data.journal_max], [None, Some(4 << 30)], "so does a ring");
+        spoken.data.journal_max = silent.data.journal_max;
         assert_eq!((spoken.node, spoken.data), (silent.node, silent.data));
         assert_eq!((spoken.network, spoken.listeners), (silent.network, silent.listeners));
     }

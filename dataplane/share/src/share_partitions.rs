@@ -191,6 +191,11 @@ impl SharePartitions {
         }
     }
 
+    /// Whether some share group reads this log.
+    pub fn has_log(&self, partition: PartitionId) -> bool {
+        self.by_log.contains_key(&partition)
+    }
+
     #[inline]
     pub fn has_calls(&self) -> bool {
         !self.calling.is_empty()

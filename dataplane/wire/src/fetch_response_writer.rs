@@ -120,6 +120,46 @@ impl<'a> FetchResponseWriter<'a> {
         Ok(position)
     }
 
+    /// As `partition`, for one without an error, aborted transactions or tagged fields. `offsets` are its high
+    /// watermark, last stable offset and log start. Its list of aborted transactions is null unless it `lists_aborted`.
+    #[inline]
+    pub fn usual_partition(
+        &mut self,
+        index: i32,
+        offsets: [i64; 3],
+        lists_aborted: bool,
+        records: usize,
+    ) -> Result<usize, EncodeError> {
+        let [high_watermark, last_stable_offset, log_start_offset] = offsets;
+        if !self.v.flexible {
+            let data = PartitionData {
+                partition_index: index,
+                high_watermark,
+                last_stable_offset,
+                log_start_offset,
+                aborted_transactions: lists_aborted.then(Vec::new),
+                ..PartitionData::default()
+            };
+            return self.partition(&data, records);
+        }
+        self.partitions_left = self.partitions_left.checked_sub(1).expect("no more partitions than were announced");
+        let mut fields = [0; 35];
+        fields[..4].copy_from_slice(&index.to_be_bytes());
+        fields[6..14].copy_from_slice(&high_watermark.to_be_bytes());
+        fields[14..22].copy_from_slice(&last_stable_offset.to_be_bytes());
+        fields[22..30].copy_from_slice(&log_start_offset.to_be_bytes());
+        fields[30] = u8::from(lists_aborted);
+        // No preferred read replica.
+        fields[31..].fill(0xff);
+        self.out.extend_from_slice(&fields);
+        put_length(self.out, Some(records), true)?;
+        let position = self.out.len();
+        self.record_bytes += records;
+        self.out.extend_from_slice(&[0]);
+        self.end_topic();
+        Ok(position)
+    }
+
     /// Behind the last partition of a topic, writes the tagged fields of the topic, of which there are none.
     #[inline]
     fn end_topic(&mut self) {

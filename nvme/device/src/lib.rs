@@ -54,7 +54,9 @@ pub use open_error::DeviceOpenError;
 pub use recording::{CrashImage, CrashImages, ImageOptions, RecordedRun, Recorder, Recording};
 pub use registered::{ArenaError, arena_for, arena_registered_with};
 #[cfg(feature = "sim")]
-pub use sim::{FaultPlan, InjectedFault, Latency, Overlap, PerMillion, SimDisk, SimNamespace, SimOptions, Tear};
+pub use sim::{
+    FaultPlan, InjectedFault, Latency, OneQueue, Overlap, PerMillion, SimDisk, SimNamespace, SimOptions, Tear,
+};
 pub use threaded::ThreadedNamespace;
 #[cfg(target_os = "linux")]
 pub use uring::UringNamespace;

@@ -17,7 +17,8 @@ pub const RING_DEFAULT: u64 = 64 * MIB;
 const RING_SETTING_MIN: u64 = MIB;
 /// The smallest ring into which the journal is divided.
 const RING_MIN: u64 = 128 * 1024;
-const LANES_MIN: u16 = 4;
+/// A format makes room for at least so many rings.
+pub const LANES_MIN: u16 = 4;
 /// The journal takes at most 1/16 of the namespace, but it may always take `JOURNAL_MIN`.
 const JOURNAL_PART: u64 = 16;
 const JOURNAL_MIN: u64 = 4 * MIB;

@@ -125,6 +125,8 @@ pub struct StoreOptions {
     /// New rings are filled with zeroes before use. Under `Durability::Flush`, so is the new space of a file that grows
     /// slowly (nvme/README.md rule 13). Only for devices with `Geometry::needs_zeroed_rings`.
     pub zero_ahead: bool,
+    /// Freed extents are trimmed if the device supports it (nvme/README.md rule 7).
+    pub trims: bool,
     /// The size to which the namespace's file may grow. If the superblock has a higher limit, that limit stays.
     pub bytes_max: u64,
     /// The scrub reads all stored bytes within this time, if its budget allows that.
@@ -158,6 +160,7 @@ impl Default for StoreOptions {
             read_deadline: Duration::from_secs(10),
             high_watermark_interval: Duration::from_secs(5),
             zero_ahead: true,
+            trims: true,
             bytes_max: 0,
             scrub_interval: Duration::from_secs(14 * 24 * 3600),
             scrub_bytes_per_second: 32 * MIB as u64,

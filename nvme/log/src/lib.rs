@@ -50,7 +50,8 @@ pub use memory::OVERSIZED_MAX;
 pub use nvme_format::blob::{AbortedRange, EpochStart, ProducerBatch, ProducerState, Segment};
 pub use nvme_format::superblock::FlushMethod;
 pub use opening::{
-    ImportGuard, JournalDamage, OpenError, OpenOptions, Opened, Opening, PageSubstitute, RecoveryReport, ensure_fits,
+    ImportGuard, JournalDamage, LANE_JOB_BYTES, LaneJob, LaneResult, LaneRun, OpenError, OpenOptions, Opened, Opening,
+    PageSubstitute, RecoveryReport, ensure_fits,
 };
 pub use partition::Partition;
 pub use partition::cleanable::CleanableRange;
@@ -66,6 +67,7 @@ pub use scrub::split::{DamagedStretch, SplitStretch, split_stretch};
 pub use seed::StoreSeed;
 pub use space::slab_pool::SlabPool;
 pub use store::Store;
+pub use store::moving::{AwaitedCheckpoint, LogMoves, MovingLog};
 pub use store::reindexing::reindex_extent;
 pub use store::repairing::LogRepairs;
 pub use store::tiered::bound_active_segment;

@@ -8,6 +8,8 @@ use crate::config::StoreOptions;
 use crate::damage::KnownDamage;
 use crate::damage::unknown_loss::is_loss_guard;
 use crate::device::device_requests::DeviceRequests;
+use crate::device::drive_budget::DriveBudget;
+use crate::device::drive_share::DriveShare;
 use crate::journal::commits::CommitPolicy;
 use crate::journal::ring_zeroes::NewRing;
 use crate::journal::{Journal, JournalMark};
@@ -26,12 +28,13 @@ use crate::space::free_blocks::FreeBlocks;
 use crate::space::limits::SpaceLimits;
 use crate::space::trims::Trims;
 use arena::Arena;
-use base::{CoreId, PartitionId, ShardId, Uuid};
+use base::{CoreId, Durability, PartitionId, ShardId, Uuid};
 use nvme_format::blob::PartitionBlob;
 use nvme_format::directory::{ScrubPlace, ViewPlace};
 use nvme_format::place::BlobPlace;
 use nvme_format::region::RegionMap;
 use nvme_plan::Geometry;
+use std::sync::Arc;
 
 /// One core's part of an opened namespace.
 #[derive(Debug)]
@@ -41,6 +44,7 @@ pub struct StoreSeed {
     pub(crate) namespace: Uuid,
     pub(crate) map: RegionMap,
     pub(crate) geometry: Geometry,
+    pub(crate) drive: Arc<DriveBudget>,
     /// Where its journal begins.
     pub(crate) journal: JournalMark,
     /// `None` if the whole ring was written before.
@@ -97,14 +101,15 @@ pub fn load(seed: &mut StoreSeed, options: &StoreOptions, arena: Arena) -> Loade
     let (shard, map) = (ShardId(seed.core.0), seed.map);
     let policy = CommitPolicy::new(options.durability, &seed.geometry, options.durable_writes);
     let ring = (map.ring(seed.journal.lane), map.ring_blocks);
-    let trims = seed.geometry.trims.then(|| Trims::new(seed.cores));
+    let limits = SpaceLimits::new(map, seed.cores);
+    let trims = (seed.geometry.trims && options.trims).then(|| Trims::new(seed.cores, limits.held_trim_bytes()));
     let mut store = LoadedStore {
         resources: Resources {
             partitions: PartitionTable::default(),
             copy_outs: PartitionQueue::default(),
             stale_blobs: Vec::new(),
             replaced: Default::default(),
-            space: CoreSpace::new(seed.core, SpaceLimits::new(map, seed.cores), free, trims, options.lease_time),
+            space: CoreSpace::new(seed.core, limits, free, trims, options.lease_time),
             shard,
             numbers,
             damage: KnownDamage::new(scrub),
@@ -120,6 +125,10 @@ pub fn load(seed: &mut StoreSeed, options: &StoreOptions, arena: Arena) -> Loade
         checkpointer: Checkpointer::new(seed.namespace, map, shard, newest, ViewPages::new(view)),
         tail_cache: TailCache::new(options.tail_cache, options.copy_out_window),
     };
+    if options.durability == Durability::Flush || seed.geometry.reads_beside_commits {
+        store.resources.requests.share_drive(DriveShare::new(Arc::clone(&seed.drive), seed.core));
+    }
+    store.resources.space.limit_open_indexes(options.index_cache as u64);
     store.resources.space.add_used(used);
     directory.into_iter().for_each(|place| store.checkpointer.storage_mut().add_to_directory(place));
     for (blob, stored) in partitions {

@@ -22,7 +22,7 @@ fn cut_the_end(is_replicated: bool) -> (u64, Vec<ProducerState>) {
     let mut random = Random::from_seed(2);
     let (mut node, slot) = new_log(&mut random);
     if is_replicated {
-        node.store().mark_replicated(slot);
+        node.store().mark_replicated(slot, false);
     }
     for number in 0..2000 {
         let producer = if number % 1999 == 0 { 9 } else { i64::from(number % 3) };

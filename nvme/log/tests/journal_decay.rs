@@ -158,3 +158,25 @@ fn a_damaged_commit_costs_no_records_of_the_commits_after_it() {
     assert_eq!(node.report.suspects, [(partition(1), Offset(0))]);
     assert_eq!(log_of(&node, 2).expect("it is there").end(), Offset(6));
 }
+
+/// The copy of inline batches needs the commit that shows the first damage, though that one is not replayed.
+#[test]
+fn any_two_damaged_blocks_leave_a_namespace_that_opens() {
+    let mut run = Run::new(Durability::Cache);
+    let slots = [run.create(1), run.create(2)];
+    run.idle();
+    let first = run.head();
+    for slot in [slots[0], slots[1], slots[0]] {
+        let bytes = batch(&mut run.random, 1, 5000, run.node.now.wall);
+        run.node.append(slot, &bytes, 0).expect("appended");
+        run.node.settle();
+    }
+    let end = run.head();
+    let mut crashed = run.crash();
+    let intact = crashed.medium.clone();
+    for one in first..end {
+        crashed.medium = intact.clone();
+        crashed.medium.write(Block(crashed.ring.0 + one), &[7; BLOCK_SIZE]);
+        (one + 1..end).for_each(|other| assert!(!crashed.open_without(other).report.suspects.is_empty()));
+    }
+}

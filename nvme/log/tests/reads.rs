@@ -156,6 +156,8 @@ fn classes(requests: &[DeviceRequest]) -> Vec<Class> {
 #[test]
 fn many_tail_reads_do_not_stop_other_reads() {
     let mut options = options(1);
+    // Otherwise the budget of the drive puts the reads of a backlog last in the plan.
+    options.store.durability = Durability::Cache;
     options.store.tail_cache = 64 << 10;
     let (mut node, slots) = filled(1, 300, &options);
     let backlog = [20, 40].map(|from| stretch(&mut node, slots[0], from));

@@ -241,7 +241,7 @@ impl Simulation {
         let now = node.now;
         let store = &mut node.cores[core].store;
         if slot.index().is_multiple_of(2) {
-            store.mark_replicated(slot);
+            store.mark_replicated(slot, false);
         }
         let base = Offset(store.partition(slot).end().0 + if follows { self.random.below(3) as i64 } else { 0 });
         let stamped = stamped(&bytes, base, epoch);

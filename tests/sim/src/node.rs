@@ -7,7 +7,9 @@ use crate::port_network::PortNetwork;
 use arena::{Arena, ArenaSize};
 use base::{BLOCK_SIZE, CoreId, ListenerId, Monotonic, NodeId, Now, Random, Sleeper, Uuid};
 use counters::{CoreCounters, CoreReadings, Counter, heap_words, readings};
-use data_core::{Core, CoreParts, LINK_LISTENER, NodeServices, NodeServicesOptions, WatchdogClocks, meshes};
+use data_core::{
+    Core, CoreParts, LINK_LISTENER, MovePolicy, NodeServices, NodeServicesOptions, WatchdogClocks, meshes,
+};
 use net::Streams;
 use net::sim::{SimNetwork, SimStreams};
 use nvme_device::sim::{SimDisk, SimNamespace};
@@ -85,6 +87,13 @@ impl Disk for SimDisk {
     }
 }
 
+pub const MOVE_POLICIES: [MovePolicy; 4] = [
+    MovePolicy::ByLoad,
+    MovePolicy::Restless(Duration::from_millis(30)),
+    MovePolicy::Restless(Duration::from_millis(300)),
+    MovePolicy::Restless(Duration::from_secs(2)),
+];
+
 /// What tells a node from the others of its cluster.
 #[derive(Clone, Debug)]
 pub struct NodeIdentity {
@@ -111,6 +120,10 @@ pub struct NodeOptions {
     pub name_server: NameServer,
     /// Without this, a turn costs nothing.
     pub has_timed_turns: bool,
+    /// A supervised start has from so many cores to `open.cores`.
+    pub cores_min: u16,
+    /// Each start takes one of these.
+    pub moves: &'static [MovePolicy],
 }
 
 impl NodeOptions {
@@ -124,6 +137,8 @@ impl NodeOptions {
             broker,
             name_server: NameServer::default(),
             has_timed_turns: false,
+            cores_min: 1,
+            moves: &MOVE_POLICIES,
         }
     }
 }
@@ -240,6 +255,12 @@ impl<D: Disk> Node<D> {
     pub fn stores(&self) -> impl Iterator<Item = &Store> {
         let cores = if let State::Running { cores, .. } = &self.state { &cores[..] } else { &[] };
         cores.iter().map(Core::store)
+    }
+
+    /// The partition that is on its way between two cores.
+    pub fn partition_in_transit(&self) -> Option<base::PartitionId> {
+        let State::Running { cores, .. } = &self.state else { return None };
+        cores.iter().find_map(Core::partition_in_transit)
     }
 
     /// Returns whether some core has work now.
@@ -450,6 +471,7 @@ impl<D: Disk> Node<D> {
             partitions,
             superblock,
             slab_pool,
+            moves: workloads::pick(random, self.options.moves),
             calibration: None,
             memory,
         })

@@ -5,4 +5,5 @@ mod ill_node;
 mod listed;
 mod presets;
 mod recording;
+mod scale;
 mod seeds;

@@ -125,8 +125,20 @@ fn put_dataplane(page: &mut Page, counters: &Path, controlplane_up: bool) {
             page.distribution(histogram.name(), &labels, &core.histogram(*histogram));
         }
     }
+    put_wear(page, &cores);
     put_requests(page, &cores);
     apis::put_broker_errors(page, &cores);
+}
+
+fn put_wear(page: &mut Page, cores: &[CoreReadings]) {
+    let sum = |counter| cores.iter().map(|core| core.get(counter)).sum::<u64>() as f64;
+    let help =
+        "How often a day the node overwrites its namespace: device_daily_write_bytes by namespace_capacity_bytes.";
+    page.begin("drive_writes_per_day", "gauge", help);
+    let capacity = sum(Counter::NamespaceCapacity);
+    if capacity > 0.0 {
+        page.sample("drive_writes_per_day", "", sum(Counter::DeviceDailyBytes) / capacity);
+    }
 }
 
 /// The time since an event. `time` says when it happened, in milliseconds since 1970.

@@ -4,9 +4,10 @@ use crate::host::cards::{CardChecks, used_by_host};
 use crate::host::dma::DmaChecks;
 use crate::host::files::{HostFiles, PciKind};
 use crate::host::finding::{HostFinding, Severity, Verdict};
+use crate::host::layout::{Layout, describe_budgets, room_in_memory};
 use base::DeviceName;
 use port::{DpdkContents, card_pool_bytes};
-use settings::{Cores, NodeConfig, PortDeviceName, PortSettings};
+use settings::{Cores, NetworkOptions, NodeConfig, PortDeviceName, PortSettings};
 
 const HUGEPAGE: u64 = 2 << 20;
 /// The folder with the counts of these pages, below that of the host or of a NUMA node.
@@ -23,7 +24,9 @@ const LOG_RESERVE_MIN: u64 = 64 << 20;
 pub fn check_host(host: &HostFiles, config: &NodeConfig, dpdk: Option<&DpdkContents>) -> Vec<HostFinding> {
     let checks = HostChecks::new(host, config);
     let finding = HostFinding::new;
-    let mut findings = vec![finding("hugepages", checks.hugepages())];
+    let mut findings = Vec::from_iter(checks.layout.as_ref().map(|layout| finding("layout", layout.describe_cpus())));
+    findings.push(finding("memory", describe_budgets(&checks.budgets(checks.cores()))));
+    findings.push(finding("hugepages", checks.hugepages()));
     findings.extend(checks.of_devices(dpdk));
     for (address, _) in &checks.devices {
         findings.push(finding(&format!("NUMA placement of {address}"), checks.placement(address)));
@@ -34,6 +37,11 @@ pub fn check_host(host: &HostFiles, config: &NodeConfig, dpdk: Option<&DpdkConte
         findings.extend(checks.port(port).into_iter().map(|verdict| finding(&subject, verdict)));
     }
     findings
+}
+
+/// The memory budgets of a node that starts now with so many data cores.
+pub fn budgets_on(host: &HostFiles, config: &NodeConfig, cores: usize) -> NetworkOptions {
+    HostChecks::without_layout(host, config).budgets(cores)
 }
 
 /// The likely reasons why a port did not open.
@@ -47,7 +55,7 @@ pub fn device_obstacles(host: &HostFiles, config: &NodeConfig, dpdk: Option<&Dpd
 
 /// Why a start must not open the devices. DPDK would open them, and they would then do harm.
 pub fn start_refusal(host: &HostFiles, config: &NodeConfig) -> Option<String> {
-    let checks = HostChecks::new(host, config);
+    let checks = HostChecks::without_layout(host, config);
     let needless = checks.on_vfio().find_map(|(address, _)| checks.dma().needless_physical_addresses(address));
     needless.map(str::to_owned).or_else(|| checks.devices.iter().find_map(|(address, _)| used_by_host(host, address)))
 }
@@ -57,16 +65,21 @@ struct HostChecks<'a> {
     config: &'a NodeConfig,
     /// The addresses of the PCI devices that the configuration names, and what it takes them for.
     devices: Vec<(&'a str, PciKind)>,
+    layout: Option<Layout>,
 }
 
 impl<'a> HostChecks<'a> {
     fn new(host: &'a HostFiles, config: &'a NodeConfig) -> HostChecks<'a> {
+        HostChecks { layout: Layout::new(host, &config.node.cores), ..HostChecks::without_layout(host, config) }
+    }
+
+    fn without_layout(host: &'a HostFiles, config: &'a NodeConfig) -> HostChecks<'a> {
         let cards = config.ports.iter().filter_map(|port| Some((port.device.pci_address()?, PciKind::NetworkCard)));
         let drive = match &config.data.device {
             Some(DeviceName::Nvme(id)) => id.pci_address().map(|address| (address, PciKind::Drive)),
             _ => None,
         };
-        HostChecks { host, config, devices: cards.chain(drive).collect() }
+        HostChecks { host, config, devices: cards.chain(drive).collect(), layout: None }
     }
 
     fn dma(&self) -> DmaChecks<'a> {
@@ -115,12 +128,35 @@ impl<'a> HostChecks<'a> {
         count.and_then(|count| count.parse().ok()).unwrap_or(0)
     }
 
-    fn needed_hugepages(&self) -> u64 {
-        let cores = match self.config.node.cores {
-            Cores::Auto => self.data_cpus().len().saturating_sub(1).max(1),
+    fn cores(&self) -> usize {
+        match self.config.node.cores {
+            Cores::Auto => self.layout.as_ref().map_or(1, |layout| layout.plan.data.len()),
             Cores::Count(count) => count.into(),
             Cores::Cpus(ref cpus) => cpus.len(),
+        }
+    }
+
+    /// Budgets in hugepages grow only into pages that are free and that the node does not need otherwise. A node with
+    /// given cores leaves those to other programs.
+    fn budgets(&self, cores: usize) -> NetworkOptions {
+        let allowed = self.host.hugepage_allowance().unwrap_or(u64::MAX) / HUGEPAGE;
+        let free = self.free_hugepages("sys/kernel/mm").min(allowed);
+        let spare = free.saturating_sub(self.hugepages_for(cores)) * HUGEPAGE;
+        let room = match self.config.node.cores {
+            _ if self.devices.is_empty() => room_in_memory(),
+            // The share of each budget is rounded up to whole pages.
+            Cores::Auto => spare.saturating_sub(cores as u64 * 3 * HUGEPAGE),
+            Cores::Count(_) | Cores::Cpus(_) => 0,
         };
+        self.config.network.for_cores(cores, room)
+    }
+
+    fn needed_hugepages(&self) -> u64 {
+        self.hugepages_for(self.cores())
+    }
+
+    /// The hugepages that a node with so many cores needs at least.
+    fn hugepages_for(&self, cores: usize) -> u64 {
         let (network, ports) = (&self.config.network, &self.config.ports);
         let buffers = ports.iter().map(|port| {
             let family = port.device.pci_address().and_then(|address| self.host.card_family(address));

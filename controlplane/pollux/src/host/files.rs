@@ -2,6 +2,7 @@
 //! host lacks the feature.
 
 use port::CardFamily;
+use settings::Cores;
 use std::fs;
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::{Path, PathBuf};
@@ -51,6 +52,32 @@ impl HostFiles {
 
     pub fn text(&self, path: &str) -> Option<String> {
         Some(fs::read_to_string(self.root.join(path)).ok()?.trim().to_owned())
+    }
+
+    pub fn root(&self) -> &Path {
+        &self.root
+    }
+
+    /// The CPUs that a node could use: those of this process, and those that `cores` names.
+    pub fn usable_cpus(&self, cores: &Cores) -> Vec<usize> {
+        let online = self.cpus("sys/devices/system/cpu/online").into_iter().map(usize::from);
+        let allowed = (self.root == Path::new("/")).then(data_core::allowed_cpus).and_then(Result::ok);
+        let is_named = |cpu: usize| matches!(cores, Cores::Cpus(cpus) if cpus.iter().any(|it| usize::from(*it) == cpu));
+        online.filter(|cpu| is_named(*cpu) || allowed.as_ref().is_none_or(|allowed| allowed.contains(cpu))).collect()
+    }
+
+    /// The bytes of 2 MiB pages that the cgroups of this process still allow it. `None` without a limit.
+    pub fn hugepage_allowance(&self) -> Option<u64> {
+        let groups = self.text("proc/self/cgroup").unwrap_or_default();
+        let paths = groups.lines().filter_map(|line| line.splitn(3, ':').nth(2));
+        let versions = [("", "max", "current"), ("/hugetlb", "limit_in_bytes", "usage_in_bytes")];
+        let left = |folder: &Path, (mount, limit, used): (&str, &str, &str)| {
+            let file = |name| format!("sys/fs/cgroup{mount}{}/hugetlb.2MB.{name}", folder.display());
+            let bytes = |name| self.text(&file(name))?.parse::<u64>().ok();
+            Some(bytes(limit)?.saturating_sub(bytes(used).unwrap_or(0)))
+        };
+        let folders = paths.flat_map(|path| Path::new(path).ancestors());
+        folders.flat_map(|folder| versions.map(|version| left(folder, version))).flatten().min()
     }
 
     pub fn exists(&self, path: &str) -> bool {

@@ -6,10 +6,11 @@ pub mod container;
 mod dma;
 mod files;
 mod finding;
+mod layout;
 pub mod open_files;
 #[cfg(test)]
 mod tests;
 
-pub use checks::{check_host, device_obstacles, start_refusal};
+pub use checks::{budgets_on, check_host, device_obstacles, start_refusal};
 pub use files::HostFiles;
 pub use finding::HostFinding;

@@ -15,7 +15,7 @@ use crate::driver::watchdog::Step;
 use crate::mesh::jobs::JobOwner;
 use crate::mesh::message::{ClientsMessage, CoreMessage, MovedClient, NewClient, NodeMessage, StorageMessage};
 use arena::Buffer;
-use base::{CoreId, Monotonic, Now, Principal, RepeatedEvents, TopicId, Work};
+use base::{CoreId, CoreSet, Monotonic, Now, Principal, RepeatedEvents, TopicId, Work};
 use counters::{CoreCounters, Counter};
 use handoff::{DirectAnswer, Outcome, PendingRequestId, RefusedBatch, RefusedTopic};
 use link::TopicUsage;
@@ -204,6 +204,7 @@ impl Clients {
                 }
                 return self.sessions.on_view(view);
             }
+            ClientsMessage::MovedView(view) => return self.sessions.on_partition_moved(view),
             ClientsMessage::ProducerIds { first, count } => return self.sessions.on_producer_ids(first, count),
             ClientsMessage::ForwardPart { id, bytes } => return self.sessions.on_forward_part(id, bytes),
             ClientsMessage::ForwardTime { id, took } => return self.sessions.on_forward_time(turn.now, id, took),
@@ -265,6 +266,13 @@ impl Clients {
         if std::mem::replace(&mut self.gate, gate) != gate {
             self.sessions.set_gate(&mut core.turn(), gate);
         }
+        if self.sessions.slow_cores() != core.mesh.slow_cores() {
+            self.sessions.set_slow_cores(core.mesh.slow_cores().clone());
+        }
+    }
+
+    pub(crate) fn set_partition_leaving(&mut self, is_leaving: bool) {
+        self.sessions.set_partition_leaving(is_leaving);
     }
 
     pub(crate) fn set_settings(&mut self, settings: BrokerSettings) {
@@ -343,6 +351,7 @@ impl Clients {
             core.jobs.submit(core.now.monotonic, JobOwner::Sessions(request), work);
         }
         core.counters.add(Counter::FetchBytes, std::mem::take(&mut out.fetched));
+        core.counters.add(Counter::FetchWaits, std::mem::take(&mut out.fetch_waits));
         for (peer, reason) in out.ended.drain(..) {
             core.counters.add(Counter::FramesRefused, 1);
             let kind = (peer.map(|peer| peer.ip()), discriminant(&reason));
@@ -377,9 +386,10 @@ impl Clients {
         self.sessions.view()
     }
 
-    /// Whether the next turn has work though nothing arrives. `gate` is what `set_gate` will be called with.
-    pub(crate) fn has_work(&self, gate: Gate) -> bool {
-        self.drain.is_some() || self.sessions.has_outputs_left() || self.gate != gate
+    /// Whether the next turn has work though nothing arrives. The arguments are what `set_gate` will see.
+    pub(crate) fn has_work(&self, gate: Gate, slow_cores: &CoreSet) -> bool {
+        let opens = self.gate != gate || self.sessions.slow_cores() != slow_cores;
+        self.drain.is_some() || self.sessions.has_outputs_left() || opens
     }
 
     /// When a timer of a connection or a request fires.

@@ -9,7 +9,8 @@ use link::{
     TierCall, TierToControlPlane, ToControlPlane, USAGE_PAGE_ITEMS, UsageCursor, VerificationMessage, Vitals,
 };
 use net::StreamId;
-use nvme_log::{PassError, PassOptions, PassReport, SlabPoolReply, SlabPoolRequest, StopReason};
+use nvme_log::{MovingLog, PassError, PassOptions, PassReport, SlabPoolReply, SlabPoolRequest, StopReason};
+use partition::MovingPartition;
 use session::{MovingConnection, ShareSessionNote};
 use settings::BrokerSettings;
 use std::net::SocketAddr;
@@ -34,8 +35,40 @@ pub enum CoreMessage<D> {
     ReadUsage(UsageCursor),
     /// From core 0. Answered by `NodeMessage::Examined`.
     Examine,
+    Move(MoveMessage),
     /// To core 0.
     Node(NodeMessage),
+}
+
+/// The steps of a partition's move between two cores, in their order (dataplane/MOVES.md).
+pub enum MoveMessage {
+    /// From core 0. Answered by `MoveNews::Load`. The core sends itself the rest of a long survey.
+    Survey { slot: usize, load: CoreLoad },
+    /// From core 0 to the old core. Answered by `MoveNews::Stays` or by the steps below.
+    Leave { partition: PartitionId, to: CoreId },
+    /// From the old core to the new one.
+    Arrive { from: CoreId, partition: Box<(MovingPartition, MovingLog)> },
+    /// From the new core to the old one, together with `MoveNews::Served`. Answered by `MoveNews::Forgotten`.
+    Served,
+    /// From core 0 to the new core.
+    Forgotten,
+}
+
+/// To core 0.
+pub enum MoveNews {
+    Load(CoreId, CoreLoad),
+    Stays,
+    Served,
+    /// No checkpoint of the old core has the partition.
+    Forgotten,
+}
+
+/// The work of a core since the last survey, in units of about 2 us.
+#[derive(Clone, Debug, Default)]
+pub struct CoreLoad {
+    pub total: u64,
+    /// The partitions with the most work that may move, the busiest first.
+    pub hottest: Vec<(PartitionId, u64)>,
 }
 
 /// A client that no core serves yet. `S` is its stream, that stream on its way to another core, or an `Arrival`.
@@ -83,6 +116,8 @@ pub enum ClientsMessage {
         is_at_limit: bool,
     },
     View(Arc<View>),
+    /// The first view in which a partition is on its new core.
+    MovedView(Arc<View>),
     ProducerIds {
         first: i64,
         count: u32,
@@ -141,6 +176,8 @@ pub enum StorageMessage {
     },
     RepairOrder(Box<RepairOrder>),
     Slabs(SlabPoolReply),
+    /// The sender has made room in the budget of the drive, and this core is next.
+    DriveTurn,
     /// Store the view, so that this node can answer clients after a restart without a control plane.
     SaveView {
         bytes: Vec<u8>,
@@ -261,6 +298,14 @@ pub enum NodeMessage {
         vitals: Box<Vitals>,
     },
     Slabs(SlabPoolRequest),
+    Move(MoveNews),
+    /// A coordinator's command names a partition that is on the core `to` now.
+    Rerouted {
+        partition: PartitionId,
+        to: CoreId,
+        from: CoreId,
+        command: Box<Command>,
+    },
     Cleaner {
         core: CoreId,
         news: CleanerNews,
@@ -280,12 +325,16 @@ const USAGES_A_PARTITION: usize = 4;
 /// To make or encode the survey of a log takes as long as to serve so many partitions.
 const SURVEY_WEIGHT: usize = 4;
 
+/// The same for a slice of the survey of loads.
+const SURVEY_SLICE_WEIGHT: usize = 64;
+
 impl<D> CoreMessage<D> {
     /// What the message takes of a turn's budget: one for itself, and one for each partition in it.
     pub fn weight(&self) -> usize {
         1 + match self {
             CoreMessage::Command(command) => partitions_asked(command),
             CoreMessage::Outcome(outcome) => partitions_answered(outcome),
+            CoreMessage::Move(MoveMessage::Survey { .. }) => SURVEY_SLICE_WEIGHT,
             CoreMessage::ReadUsage(_) => USAGE_PAGE_ITEMS / USAGES_A_PARTITION,
             CoreMessage::Node(NodeMessage::ToControlPlane(message)) => match &**message {
                 ToControlPlane::Usage(page) => page.topics.len() / USAGES_A_PARTITION,
@@ -331,6 +380,7 @@ fn partitions_answered(outcome: &Outcome) -> usize {
         Outcome::Fetched { entries, .. } => entries.len(),
         Outcome::FetchProgress { entries, .. } => entries.len(),
         Outcome::FollowerNews { entries, .. } => entries.len() / NEWS_A_PARTITION,
+        Outcome::PartitionNews(changes) => changes.len(),
         Outcome::OffsetsListed { entries, .. } => entries.len(),
         Outcome::EpochEnds { entries, .. } => entries.len(),
         Outcome::RecordsDeleted { entries, .. } => entries.len(),
@@ -339,6 +389,8 @@ fn partitions_answered(outcome: &Outcome) -> usize {
         Outcome::MarkersWritten { results, .. } => results.len(),
         Outcome::Window { .. }
         | Outcome::FetchDelayed { .. }
+        | Outcome::Divided { .. }
+        | Outcome::Rerouted { .. }
         | Outcome::Share(..)
         | Outcome::EndsListed { .. }
         | Outcome::InternalAppended { .. }

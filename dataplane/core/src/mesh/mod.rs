@@ -1,19 +1,25 @@
-//! The rings between one core and all others. A core's messages to itself take a queue without atomics.
+//! The rings between one core and all others. A core's messages to itself take a queue without atomics. A sender
+//! flags its ring, so that a turn looks only at the rings that have messages.
 
 pub(crate) mod jobs;
 pub(crate) mod message;
 
 use crate::mesh::message::CoreMessage;
-use base::{CoreId, Monotonic, Sleeper};
+use base::{CoreId, CoreSet, Monotonic, SharedCoreSet, Sleeper};
 use handoff::ring::{Receiver, Sender, ring};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Messages that a ring holds. A core with more messages to another one begins no new client requests.
+/// Messages that a ring holds. A connection whose request adds to a full ring begins no further one.
 const RING_CAPACITY: usize = 1024;
 /// How long a core sleeps at most while its messages wait for room in a ring.
 const FULL_RING_RETRY: Duration = Duration::from_millis(1);
+
+/// The cores that have sent messages to one core. Processors fetch pairs of 64-byte lines.
+#[derive(Default)]
+#[repr(align(128))]
+struct Arrivals(SharedCoreSet);
 
 /// One core's ends of all rings.
 pub struct Mesh<D> {
@@ -23,13 +29,19 @@ pub struct Mesh<D> {
     receivers: Vec<Option<Receiver<CoreMessage<D>>>>,
     /// By core: messages that `flush` moves into its ring, in order (dataplane/README.md rule 4).
     outboxes: Vec<VecDeque<CoreMessage<D>>>,
-    /// The number of messages in all outboxes.
-    unsent: usize,
+    /// The cores whose outboxes have messages.
+    unsent: CoreSet,
+    /// The cores whose rings had no room for all messages at the last `flush`.
+    slow: CoreSet,
     /// Messages of this core to itself.
     own: VecDeque<CoreMessage<D>>,
     sleepers: Vec<Arc<Sleeper>>,
-    /// The core whose ring `receive_within` looks at next.
-    next: usize,
+    /// By the receiving core.
+    arrivals: Arc<[Arrivals]>,
+    /// The cores whose messages have arrived and are not all taken. This core stands for `own`.
+    unread: CoreSet,
+    /// The sender of the last message that was taken.
+    last: CoreId,
     counts: MeshCounts,
 }
 
@@ -45,16 +57,20 @@ pub struct MeshCounts {
 /// One mesh for each core.
 pub fn meshes<D: Send>(sleepers: &[Arc<Sleeper>]) -> Vec<Mesh<D>> {
     let cores = sleepers.len();
+    let arrivals: Arc<[Arrivals]> = (0..cores).map(|_| Arrivals::default()).collect();
     let mut meshes: Vec<Mesh<D>> = (0..cores)
         .map(|core| Mesh {
             core: CoreId(core as u16),
             senders: (0..cores).map(|_| None).collect(),
             receivers: (0..cores).map(|_| None).collect(),
             outboxes: (0..cores).map(|_| VecDeque::new()).collect(),
-            unsent: 0,
+            unsent: CoreSet::default(),
+            slow: CoreSet::default(),
             own: VecDeque::new(),
             sleepers: sleepers.to_vec(),
-            next: 0,
+            arrivals: Arc::clone(&arrivals),
+            unread: CoreSet::default(),
+            last: CoreId(cores as u16 - 1),
             counts: MeshCounts::default(),
         })
         .collect();
@@ -81,9 +97,10 @@ impl<D: Send> Mesh<D> {
     pub fn send(&mut self, to: CoreId, message: CoreMessage<D>) {
         if to == self.core {
             self.own.push_back(message);
+            self.unread.insert(to);
         } else {
             self.outboxes[usize::from(to.0)].push_back(message);
-            self.unsent += 1;
+            self.unsent.insert(to);
             self.counts.sent += 1;
         }
     }
@@ -96,26 +113,32 @@ impl<D: Send> Mesh<D> {
     }
 
     /// Moves messages into the rings, and wakes sleeping cores that get some.
+    #[inline]
     pub fn flush(&mut self) {
-        debug_assert_eq!(self.unsent, self.outboxes.iter().map(VecDeque::len).sum::<usize>(), "the count is right");
-        if self.unsent == 0 {
-            return;
+        if self.has_unsent() {
+            self.unsent.clone().for_each(|to| self.flush_to(to));
+            self.slow.clone_from(&self.unsent);
         }
-        for to in 0..self.cores() {
-            let Some(sender) = &mut self.senders[to] else { continue };
-            let before = self.unsent;
-            while let Some(message) = self.outboxes[to].pop_front() {
-                if let Err(message) = sender.push(message) {
-                    self.outboxes[to].push_front(message);
-                    self.counts.congested += 1;
-                    break;
-                }
-                self.unsent -= 1;
+    }
+
+    fn flush_to(&mut self, to: CoreId) {
+        let index = usize::from(to.0);
+        let (outbox, sender) = (&mut self.outboxes[index], self.senders[index].as_mut().expect("it is another core"));
+        let before = outbox.len();
+        while let Some(message) = outbox.pop_front() {
+            if let Err(message) = sender.push(message) {
+                outbox.push_front(message);
+                self.counts.congested += 1;
+                break;
             }
-            // Also if the messages are left from an earlier call: the core may have emptied the ring and fallen asleep.
-            if self.unsent < before {
-                self.counts.wakes += u64::from(self.sleepers[to].notify());
-            }
+        }
+        if outbox.is_empty() {
+            self.unsent.remove(to);
+        }
+        // Also if the messages are left from an earlier call: the core may have emptied the ring and fallen asleep.
+        if outbox.len() < before {
+            self.arrivals[index].0.insert(self.core);
+            self.counts.wakes += u64::from(self.sleepers[index].notify());
         }
     }
 
@@ -123,38 +146,56 @@ impl<D: Send> Mesh<D> {
         std::mem::take(&mut self.counts)
     }
 
-    /// Whether messages wait for room in a ring. The core then begins no new client requests.
-    pub fn is_congested(&self) -> bool {
-        self.unsent > 0
+    /// Whether messages wait for `flush`, or for room in a ring.
+    pub fn has_unsent(&self) -> bool {
+        !self.unsent.is_empty()
+    }
+
+    /// The cores that take this core's messages too slowly.
+    pub(crate) fn slow_cores(&self) -> &CoreSet {
+        &self.slow
     }
 
     /// When `flush` has to run again. A core that empties a ring does not wake its sender.
     pub(crate) fn next_deadline(&self, flushed_at: Monotonic) -> Option<Monotonic> {
-        self.is_congested().then(|| flushed_at + FULL_RING_RETRY)
+        self.has_unsent().then(|| flushed_at + FULL_RING_RETRY)
     }
 
-    /// The next message, if the turn's budget is not used up. Each message takes its weight from the budget. Looks at
-    /// the own queue and at each ring in turn, so that no core has to wait for another.
+    /// The next message, if the turn's budget is not used up. Each message takes its weight from the budget. The own
+    /// queue and the rings take turns, so that no core has to wait for another.
     pub fn receive_within(&mut self, budget: &mut usize) -> Option<CoreMessage<D>> {
         if *budget == 0 {
             return None;
         }
-        let cores = self.cores();
-        let message = (0..cores).find_map(|_| {
-            let from = self.next;
-            self.next = (from + 1) % cores;
-            match &mut self.receivers[from] {
-                Some(receiver) => receiver.pop(),
-                None => self.own.pop_front(),
+        if self.cores() > 1 {
+            self.unread.insert_all(&self.own_arrivals().take());
+        }
+        loop {
+            let from = self.unread.next_after(self.last)?;
+            // A sender flags its ring after the push. So this core may have taken the message of a flag already.
+            let (message, is_empty) = match &mut self.receivers[usize::from(from.0)] {
+                Some(receiver) => (receiver.pop(), receiver.is_empty()),
+                None => (self.own.pop_front(), self.own.is_empty()),
+            };
+            if is_empty {
+                self.unread.remove(from);
             }
-        })?;
-        *budget = budget.saturating_sub(message.weight());
-        Some(message)
+            if let Some(message) = message {
+                self.last = from;
+                *budget = budget.saturating_sub(message.weight());
+                return Some(message);
+            }
+        }
     }
 
     /// Whether no message has arrived. Part of the last check before a sleep.
+    #[inline]
     pub fn is_empty(&self) -> bool {
-        self.own.is_empty() && self.receivers.iter().flatten().all(Receiver::is_empty)
+        self.unread.is_empty() && (self.cores() == 1 || self.own_arrivals().is_empty())
+    }
+
+    fn own_arrivals(&self) -> &SharedCoreSet {
+        &self.arrivals[usize::from(self.core.0)].0
     }
 }
 
@@ -184,15 +225,28 @@ mod tests {
         let (mut receiver, mut sender) = (both.remove(1), both.remove(0));
         (0..=RING_CAPACITY).for_each(|_| sender.send(CoreId(1), command(0)));
         sender.flush();
-        assert!(sender.is_congested());
+        assert!(sender.slow_cores().contains(CoreId(1)));
         let mut receive = || std::iter::from_fn(|| receiver.receive_within(&mut usize::MAX.clone())).count();
         assert_eq!(receive(), RING_CAPACITY);
         assert_eq!(sender.next_deadline(Monotonic(5)), Some(Monotonic(5) + FULL_RING_RETRY), "nobody wakes the sender");
         sleepers[1].announce();
         sender.flush();
-        assert_eq!((sender.take_counts().wakes, sender.is_congested()), (1, false));
+        assert_eq!((sender.take_counts().wakes, sender.slow_cores().is_empty()), (1, true));
         assert_eq!(receive(), 1);
         assert_eq!(sender.next_deadline(Monotonic(6)), None);
+    }
+
+    #[test]
+    fn the_senders_take_turns_and_keep_their_order() {
+        let sleepers = [(); 70].map(|()| Arc::new(Sleeper::new(|| ())));
+        let mut all = meshes::<()>(&sleepers);
+        for (from, count) in [(69, 3), (2, 1), (5, 2)] {
+            (0..count).for_each(|number| all[from].send(CoreId(5), command(from as u32 * 10 + number)));
+            all[from].flush();
+        }
+        let taken = std::iter::from_fn(|| all[5].receive_within(&mut usize::MAX.clone()));
+        assert_eq!(Vec::from_iter(taken.map(|message| message.weight() - 1)), [20, 50, 690, 51, 691, 692]);
+        assert!(all.iter().all(Mesh::is_empty));
     }
 
     #[test]

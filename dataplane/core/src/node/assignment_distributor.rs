@@ -2,21 +2,21 @@
 //! and sends the cores one set of assignments after the other.
 
 use crate::mesh::message::CoreAssignments;
-use crate::node::core_loads::CoreLoads;
-use base::{CoreId, PartitionId};
+use crate::node::placements::Placements;
+use base::{CoreId, NodeId, PartitionId};
 use link::AssignmentsPart;
-use std::collections::{BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use view::{AssignmentSetId, MetadataError, View};
 
 /// The core of each partition that a set adds, and `None` for each partition that it removes.
-type Placements = Vec<(PartitionId, Option<CoreId>)>;
+type PlacementChanges = Vec<(PartitionId, Option<CoreId>)>;
 
 /// An image or a delta of the assignments, with the share of each core.
 #[derive(Debug)]
 struct AssignmentSet {
     id: AssignmentSetId,
     by_core: Vec<CoreAssignments>,
-    placements: Placements,
+    placements: PlacementChanges,
     /// The cores that have not applied their share.
     missing: BTreeSet<CoreId>,
 }
@@ -25,9 +25,8 @@ struct AssignmentSet {
 pub(crate) struct AssignmentDistributor {
     cluster_id: String,
     cores: u16,
-    /// The core of each partition of this node.
-    placements: HashMap<PartitionId, CoreId>,
-    partitions: CoreLoads,
+    node: NodeId,
+    placements: Placements,
     /// A set of which the last part has not come.
     incomplete: Option<AssignmentSet>,
     complete: VecDeque<AssignmentSet>,
@@ -41,12 +40,12 @@ pub(crate) struct AssignmentDistributor {
 }
 
 impl AssignmentDistributor {
-    pub(crate) fn new(cluster_id: String, cores: u16) -> AssignmentDistributor {
+    pub(crate) fn new(cluster_id: String, node: NodeId, cores: u16) -> AssignmentDistributor {
         AssignmentDistributor {
             cluster_id,
             cores,
-            placements: HashMap::new(),
-            partitions: CoreLoads::new(cores),
+            node,
+            placements: Placements::new(cores),
             incomplete: None,
             complete: VecDeque::new(),
             in_progress: None,
@@ -59,8 +58,7 @@ impl AssignmentDistributor {
     /// A core has recovered these partitions, and keeps them.
     pub(crate) fn on_recovered(&mut self, core: CoreId, partitions: impl IntoIterator<Item = PartitionId>) {
         for partition in partitions {
-            self.placements.insert(partition, core);
-            self.partitions.add(core);
+            self.placements.set(partition, core, false);
         }
     }
 
@@ -81,13 +79,12 @@ impl AssignmentDistributor {
         let mut set = self.incomplete.take().unwrap_or_else(|| self.new_set(part.is_whole));
         set.id.metadata_offset = part.provenance.metadata_offset;
         for assignment in part.assignments {
-            let core = self.core_for(assignment.partition);
+            let core = self.placements.place(assignment.partition, assignment.replicas.first() == Some(&self.node));
             set.placements.push((assignment.partition, Some(core)));
             set.by_core[usize::from(core.0)].assignments.push(assignment);
         }
         for removal in part.removals {
-            let Some(core) = self.placements.remove(&removal.partition) else { continue };
-            self.partitions.remove(core);
+            let Some(core) = self.placements.remove(removal.partition) else { continue };
             set.placements.push((removal.partition, None));
             set.by_core[usize::from(core.0)].removals.push(removal);
         }
@@ -112,12 +109,36 @@ impl AssignmentDistributor {
     }
 
     pub(crate) fn core_of(&self, partition: PartitionId) -> Option<CoreId> {
-        self.placements.get(&partition).copied()
+        self.placements.core_of(partition)
     }
 
-    /// The core that has the partition. A new partition goes to the core with the fewest.
-    fn core_for(&mut self, partition: PartitionId) -> CoreId {
-        *self.placements.entry(partition).or_insert_with(|| self.partitions.add_to_least())
+    pub(crate) fn placements(&self) -> &Placements {
+        &self.placements
+    }
+
+    /// Whether the cores have applied all assignments that have come.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.incomplete.is_none() && self.complete.is_empty() && self.in_progress.is_none() && self.applied.is_some()
+    }
+
+    /// Whether the next set removes the partition.
+    pub(crate) fn next_removes(&self, partition: PartitionId) -> bool {
+        self.complete.front().is_some_and(|set| set.placements.contains(&(partition, None)))
+    }
+
+    /// A partition has moved. The sets that have waited meanwhile name it on its new core, up to its removal.
+    pub(crate) fn on_moved(&mut self, partition: PartitionId, from: CoreId, to: CoreId) {
+        for set in self.complete.iter_mut().chain(&mut self.incomplete) {
+            let [old, new] =
+                set.by_core.get_disjoint_mut([from, to].map(|core| usize::from(core.0))).expect("two cores");
+            new.assignments.extend(old.assignments.extract_if(.., |it| it.partition == partition));
+            new.removals.extend(old.removals.extract_if(.., |it| it.partition == partition));
+            for (_, core) in set.placements.iter_mut().filter(|(id, _)| *id == partition) {
+                let Some(core) = core else { return };
+                *core = to;
+            }
+        }
+        self.placements.move_to(partition, to);
     }
 
     /// Each core's share of the next set, once all cores have applied the set before it. The first set waits for the
@@ -137,7 +158,7 @@ impl AssignmentDistributor {
     }
 
     /// A core has applied its share. Returns the placements of the set once all cores have.
-    pub(crate) fn on_applied(&mut self, core: CoreId, number: u64) -> Option<(AssignmentSetId, Placements)> {
+    pub(crate) fn on_applied(&mut self, core: CoreId, number: u64) -> Option<(AssignmentSetId, PlacementChanges)> {
         let set = self.in_progress.as_mut().filter(|set| set.id.number == number)?;
         set.missing.remove(&core);
         let done = self.in_progress.take_if(|set| set.missing.is_empty())?;
@@ -209,7 +230,7 @@ pub(crate) mod tests {
     /// Seed 1797100386 of the node's simulation: assignments of an earlier link were acknowledged on this one.
     #[test]
     fn assignments_of_an_earlier_link_are_not_acknowledged_on_this_one() {
-        let (mut distributor, view) = (AssignmentDistributor::new("c".into(), 1), view());
+        let (mut distributor, view) = (AssignmentDistributor::new("c".into(), NodeId(1), 1), view());
         let apply_next = |distributor: &mut AssignmentDistributor| {
             let number = distributor.next_set(&view).expect("the set is complete")[0].number;
             distributor.on_applied(CoreId(0), number).expect("the only core has applied it").0
@@ -228,7 +249,7 @@ pub(crate) mod tests {
 
     #[test]
     fn a_set_is_applied_when_every_core_has_applied_its_share() {
-        let (mut distributor, view) = (AssignmentDistributor::new("c".into(), 2), view());
+        let (mut distributor, view) = (AssignmentDistributor::new("c".into(), NodeId(1), 2), view());
         distributor.on_part(part(5, &[0, 1], &[], false), &view).unwrap();
         assert!(distributor.next_set(&view).is_none(), "its last part has not come");
         distributor.on_part(part(5, &[2], &[], true), &view).unwrap();
@@ -252,7 +273,7 @@ pub(crate) mod tests {
     #[test]
     fn the_first_assignments_wait_for_the_view_of_the_control_plane() {
         let saved = view::decode_view(&view::encode_view(&view()).unwrap()).unwrap();
-        let mut distributor = AssignmentDistributor::new("c".into(), 1);
+        let mut distributor = AssignmentDistributor::new("c".into(), NodeId(1), 1);
         distributor.on_part(part(5, &[0], &[], true), &saved).unwrap();
         assert!(distributor.next_set(&View::default()).is_none(), "the cluster's settings are not known");
         assert!(distributor.next_set(&saved).is_none(), "the settings may have changed since the view was saved");
@@ -261,7 +282,7 @@ pub(crate) mod tests {
 
     #[test]
     fn a_recovered_partition_keeps_its_core() {
-        let (mut distributor, view) = (AssignmentDistributor::new("c".into(), 2), view());
+        let (mut distributor, view) = (AssignmentDistributor::new("c".into(), NodeId(1), 2), view());
         distributor.on_recovered(CoreId(1), [id(7)]);
         distributor.on_part(part(1, &[7], &[], true), &view).unwrap();
         let shares = distributor.next_set(&view).unwrap();

@@ -141,6 +141,32 @@ impl CoordinatorRequests {
         by_core.into_iter().map(command).collect()
     }
 
+    /// The partition has moved from the core `from` to `to`. Returns the commands that stand for this one.
+    pub(crate) fn reroute(
+        &mut self,
+        mut command: Command,
+        partition: PartitionId,
+        [from, to]: [CoreId; 2],
+    ) -> Vec<(CoreId, Command)> {
+        let (Command::Internal(Internal::WriteMarkers(WriteMarkers { id, partitions, .. }))
+        | Command::Internal(Internal::ListEnds { id, partitions })) = &mut command
+        else {
+            return vec![(to, command)];
+        };
+        let Some(link_id) = self.link_ids.get(id).copied() else { return Vec::new() };
+        if partitions.iter().all(|other| *other == partition) {
+            return vec![(to, command)];
+        }
+        let (id, partitions) = (self.begin(link_id), partitions.extract_if(.., |other| *other == partition).collect());
+        let part = match &command {
+            Command::Internal(Internal::WriteMarkers(markers)) => {
+                Internal::WriteMarkers(WriteMarkers { id, partitions, ..*markers })
+            }
+            _ => Internal::ListEnds { id, partitions },
+        };
+        vec![(from, command), (to, Command::Internal(part))]
+    }
+
     /// A command has its outcome. Returns the id for the answer, unless an earlier control plane has asked.
     pub(crate) fn finish(&mut self, id: u64) -> Option<u64> {
         self.link_ids.remove(&id)

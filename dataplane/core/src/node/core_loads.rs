@@ -1,4 +1,4 @@
-//! How many partitions, or how many connections, each core has. New ones go to the core with the fewest.
+//! How many connections each core has. New ones go to the core with the fewest.
 
 use base::CoreId;
 
@@ -14,9 +14,10 @@ impl CoreLoads {
 
     /// Chooses the core with the fewest, and counts one more for it.
     pub(crate) fn add_to_least(&mut self) -> CoreId {
-        let least = (0..self.0.len()).min_by_key(|core| self.0[*core]).expect("a node has a core");
-        self.0[least] += 1;
-        CoreId(least as u16)
+        let cores = base::serving_cores(self.0.len() as u16);
+        let least = CoreId(cores.min_by_key(|core| self.0[usize::from(*core)]).expect("a node has a core"));
+        self.add(least);
+        least
     }
 
     pub(crate) fn add(&mut self, core: CoreId) {

@@ -5,7 +5,7 @@ use crate::context::CoreContext;
 use crate::mesh::message::{CoreMessage, StorageMessage};
 use crate::node::assignment_distributor::AssignmentDistributor;
 use base::CoreId;
-use handoff::{BrokerStanding, ClusterNews, IsrDecision, IsrVerdict, ProposedIsr};
+use handoff::{BrokerStanding, ClusterNews, FetchTimes, IsrDecision, IsrVerdict, ProposedIsr};
 use link::{IsrAnswer, IsrMember, IsrOutcome, IsrProposal, ToControlPlane};
 use net::Streams;
 use offload::Offload;
@@ -19,7 +19,7 @@ pub(crate) struct LeaderLink {
     /// The number of the last link.
     link: u64,
     /// What the cores were told last.
-    brokers: Arc<[BrokerStanding]>,
+    brokers: Arc<[(BrokerStanding, Arc<FetchTimes>)]>,
 }
 
 impl LeaderLink {
@@ -35,10 +35,12 @@ impl LeaderLink {
             is_fenced: broker.fenced,
             is_stopping: broker.in_controlled_shutdown,
         });
-        let brokers: Arc<[BrokerStanding]> = brokers.collect();
-        if brokers != self.brokers {
-            tell_all(core, &ClusterNews::Brokers(Arc::clone(&brokers)));
-            self.brokers = brokers;
+        let brokers: Vec<BrokerStanding> = brokers.collect();
+        if brokers.iter().ne(self.brokers.iter().map(|(standing, _)| standing)) {
+            let known: BTreeMap<_, _> = self.brokers.iter().map(|(standing, times)| (standing.node, times)).collect();
+            let times = |node| known.get(&node).map_or_else(Arc::default, |times| Arc::clone(times));
+            self.brokers = brokers.into_iter().map(|standing| (standing, times(standing.node))).collect();
+            tell_all(core, &ClusterNews::Brokers(Arc::clone(&self.brokers)));
         }
     }
 

@@ -4,9 +4,10 @@
 use crate::clients::socket_drain::SocketDrainCollector;
 use crate::context::CoreContext;
 use crate::mesh::jobs::JobOwner;
-use crate::mesh::message::{CleanerNews, ClientsMessage, CoreMessage, NodeMessage, StorageMessage};
+use crate::mesh::message::{ClientsMessage, CoreMessage, NodeMessage, StorageMessage};
 use crate::node::acceptor::Acceptor;
 use crate::node::assignment_distributor::AssignmentDistributor;
+use crate::node::cleaner_news::CleanerReports;
 use crate::node::cleaner_schedule::CleanerSchedule;
 use crate::node::connection_quotas::ConnectionLimits;
 use crate::node::control_plane_link::ControlPlaneLink;
@@ -15,23 +16,24 @@ use crate::node::effective_settings::EffectiveSettings;
 use crate::node::health_link::HealthLink;
 use crate::node::leader_link::{LeaderLink, send_answers, tell_all};
 use crate::node::link_messages::{forward, items, read_usage, send_orders, send_verified};
+use crate::node::mover::{MOVE_SET, Mover};
 use crate::node::producer_id_supply::ProducerIdSupply;
+use crate::node::services_options::NodeServicesOptions;
 use crate::node::share_link::{on_share_message, send_share_calls};
 use crate::node::tier_calls::{send_tier_answer, send_tier_call};
-use crate::startup::calibration::{FlushCalibration, Measurement};
-use crate::storage::cleaner_report::log_pass;
+use crate::startup::calibration::FlushCalibration;
 use crate::storage::partition_report::PartitionReportCollector;
 use arena::Arena;
 use base::health::FailoverState;
-use base::{CoreId, ListenerId, Monotonic, Now, PartitionId, RepeatedEvents, Work};
+use base::{CoreId, ListenerId, Monotonic, Now, Work};
 use counters::Counter;
 use handoff::{ClusterNews, Outcome};
 use link::{DataplaneHello, ToControlPlane, ToDataplane};
 use net::{Close, StreamEvent, StreamId, Streams};
-use nvme_log::{NamespaceSpace, PassError, SlabPool, SpaceLevel, StopReason, SuperblockWriter};
+use nvme_log::{NamespaceSpace, SlabPool, SpaceLevel, StopReason, SuperblockWriter};
 use nvme_plan::{Completion, Plan, Token};
 use offload::Offload;
-use settings::{BrokerSettings, CleanerSettings, HostAndPort};
+use settings::{CleanerSettings, HostAndPort};
 use std::sync::Arc;
 use view::{MetadataError, View, ViewBuilder, ViewUpdate, ViewUpdateResult, ViewUpdater};
 
@@ -40,24 +42,6 @@ pub const LINK_LISTENER: ListenerId = ListenerId(u16::MAX);
 
 /// Messages of the control plane, and items in them, that core 0 handles in one turn.
 const LINK_ITEMS_A_TURN: usize = 64;
-
-/// What core 0's services start with.
-pub struct NodeServicesOptions {
-    /// The first message of each link. `NodeServices` sets its number of producer ids, and raises its offsets.
-    pub hello: DataplaneHello,
-    /// The settings of the configuration file.
-    pub settings: BrokerSettings,
-    /// The view that the last run stored.
-    pub view: View,
-    /// The partitions that each core has recovered.
-    pub partitions: Vec<(CoreId, Vec<PartitionId>)>,
-    pub superblock: SuperblockWriter,
-    pub slab_pool: SlabPool,
-    /// The measurement of the device, if one is needed.
-    pub calibration: Option<Box<Measurement>>,
-    /// Memory for writes to the device.
-    pub memory: Arena,
-}
 
 pub struct NodeServices {
     hello: DataplaneHello,
@@ -76,8 +60,8 @@ pub struct NodeServices {
     slab_pool: SlabPool,
     calibration: FlushCalibration,
     cleaner: CleanerSchedule,
-    /// Passes that find no space are tried again every second. This keeps them from filling the log with warnings.
-    without_space: RepeatedEvents<PartitionId>,
+    cleaner_reports: CleanerReports,
+    mover: Mover,
     /// Something has happened since the last `poll` that may lead to requests to the device or to the cores.
     may_have_requests: bool,
     /// The earliest deadline of the slab pool, the cleaner and the view. Every turn asks for it, and few change it.
@@ -92,7 +76,7 @@ pub struct NodeServices {
 impl NodeServices {
     pub fn new(options: NodeServicesOptions) -> NodeServices {
         let hello = options.hello;
-        let mut assignments = AssignmentDistributor::new(hello.cluster_id.clone(), hello.cores);
+        let mut assignments = AssignmentDistributor::new(hello.cluster_id.clone(), hello.node_id, hello.cores);
         for (core, partitions) in options.partitions {
             assignments.on_recovered(core, partitions);
         }
@@ -112,7 +96,8 @@ impl NodeServices {
             superblock: options.superblock,
             slab_pool: options.slab_pool,
             calibration: FlushCalibration::new(options.calibration),
-            without_space: RepeatedEvents::default(),
+            cleaner_reports: CleanerReports::default(),
+            mover: Mover::new(options.moves, hello.cores),
             may_have_requests: true,
             next_poll: None,
             memory: options.memory,
@@ -183,9 +168,9 @@ impl NodeServices {
             producer_ids_in_hand: self.producer_ids.count(),
             ..self.hello.clone()
         })));
-        let number = self.reports.begin(self.hello.cores);
+        self.reports.begin(self.hello.cores);
         core.counters.set(Counter::LinkUp, 1);
-        core.mesh.send_all(|| CoreMessage::Storage(StorageMessage::ReportPartitions { number }));
+        self.send_assignments(core);
         // The first connection is a part of every start. A later one ends an outage.
         if self.assignments.applied().is_some() {
             tracing::info!("the control plane has connected again");
@@ -367,29 +352,25 @@ impl NodeServices {
                 self.slab_pool.on_request(core.now, request);
                 self.send_slabs(core);
             }
-            NodeMessage::Cleaner { core: from, news } => self.on_cleaner_news(core, from, news),
+            NodeMessage::Cleaner { core: from, news } => {
+                self.cleaner_reports.on_news(core, &mut self.cleaner, self.view.published(), (from, news))
+            }
+            NodeMessage::Move(news) => {
+                let may_begin = self.stopping.is_none() && !self.reports.is_collecting();
+                self.mover
+                    .on_news(core, &mut self.assignments, may_begin, news)
+                    .into_iter()
+                    .for_each(|it| self.view.push(it));
+                self.go_on_with_view(core);
+            }
+            NodeMessage::Rerouted { partition, to, from, command } => {
+                let commands = self.coordinator_requests.reroute(*command, partition, [from, to]);
+                commands.into_iter().for_each(|(to, command)| core.mesh.send(to, CoreMessage::Command(command)));
+            }
             NodeMessage::Stopped => {
                 self.stopping = self.stopping.map(|cores| cores.saturating_sub(1));
                 self.report_stop(core.now);
             }
-        }
-    }
-
-    /// The next `poll` sends the orders that follow from the news.
-    fn on_cleaner_news(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, from: CoreId, news: CleanerNews) {
-        match news {
-            CleanerNews::Surveyed(dirtiest) => {
-                if self.cleaner.on_surveyed(core.now.monotonic, from, dirtiest) {
-                    core.counters.set(Counter::CleanerLastRun, u64::try_from(core.now.wall.0).unwrap_or(0));
-                }
-            }
-            CleanerNews::PassEnded { partition, result } => {
-                if *result != Err(PassError::NoSpace) || self.without_space.begins(core.now.monotonic, partition) {
-                    log_pass(self.view(), partition, &result);
-                }
-                self.cleaner.on_pass_ended(from);
-            }
-            CleanerNews::PassRefused => self.cleaner.on_pass_refused(from),
         }
     }
 
@@ -399,8 +380,15 @@ impl NodeServices {
         }
     }
 
-    /// Sends each core its share of the next assignments, if the cores have applied the ones before.
+    /// Sends each core its share of the next assignments, if the cores have applied the ones before. Like the request for
+    /// a report of their partitions, these wait while a partition moves.
     fn send_assignments(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
+        if let Some(number) = (!self.mover.is_in_transit()).then(|| self.reports.take_unsent()).flatten() {
+            core.mesh.send_all(|| CoreMessage::Storage(StorageMessage::ReportPartitions { number }));
+        }
+        if self.mover.is_in_transit() || self.mover.unsettled().is_some_and(|id| self.assignments.next_removes(id)) {
+            return;
+        }
         // The view goes first, so that a former leader can name the new one when it refuses its waiting requests (KIP-951).
         if self.assignments.next_offset().is_some_and(|offset| self.view.is_behind(offset)) {
             return;
@@ -432,6 +420,10 @@ impl NodeServices {
                 ViewUpdateResult::Encoded { bytes, metadata_offset } => {
                     core.mesh.send(core.id, CoreMessage::Storage(StorageMessage::SaveView { bytes, metadata_offset }));
                 }
+                ViewUpdateResult::Placed(MOVE_SET, view) => {
+                    core.mesh.send_all(|| CoreMessage::Clients(ClientsMessage::MovedView(Arc::clone(&view))));
+                    self.mover.on_placed();
+                }
                 ViewUpdateResult::Placed(set, view) => {
                     core.mesh.send_all(|| CoreMessage::Clients(ClientsMessage::View(Arc::clone(&view))));
                     if self.assignments.is_of_this_link(set) {
@@ -445,6 +437,10 @@ impl NodeServices {
                 }
             }
         }
+        self.go_on_with_view(core);
+    }
+
+    fn go_on_with_view(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
         self.send_assignments(core);
         self.update_view(core);
         self.stop_cores_if_saved(core);
@@ -487,6 +483,7 @@ impl NodeServices {
         }
         if self.assignments.applied().is_some() {
             self.calibration.poll(core, &mut self.superblock, &self.memory);
+            self.mover.poll(core);
         }
         self.superblock.poll(core.now, plan);
         self.slab_pool.poll(core.now, plan);
@@ -501,7 +498,7 @@ impl NodeServices {
 
     fn plan_next_poll(&mut self) {
         let deadlines = [self.slab_pool.next_deadline(), self.cleaner.next_deadline(), self.view.next_deadline()];
-        self.next_poll = Monotonic::earliest(deadlines);
+        self.next_poll = Monotonic::earliest([Monotonic::earliest(deadlines), self.mover.next_deadline()]);
     }
 
     /// The file system may have space for a growth that it refused. Called from time to time, and sometimes with the
@@ -575,7 +572,7 @@ impl NodeServices {
     }
 
     fn stop_cores_if_saved(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
-        if !self.view.is_saving_now() && std::mem::take(&mut self.stop_awaits_view) {
+        if !self.view.is_saving_now() && !self.mover.is_busy() && std::mem::take(&mut self.stop_awaits_view) {
             core.mesh.send_all(|| CoreMessage::Storage(StorageMessage::Stop));
         }
     }

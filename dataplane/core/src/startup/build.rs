@@ -5,10 +5,13 @@ use crate::core_parts::CoreParts;
 use crate::driver::clock::{self, WATCHDOG_CLOCKS};
 use crate::driver::{DrivenCore, run_core};
 use crate::mesh::Mesh;
-use crate::node::node_services::{LINK_LISTENER, NodeServices, NodeServicesOptions};
+use crate::node::core_balance::MovePolicy;
+use crate::node::node_services::{LINK_LISTENER, NodeServices};
+use crate::node::services_options::NodeServicesOptions;
 use crate::startup::calibration::Measurement;
+use crate::startup::drive::map_memory;
 use crate::startup::listeners::bind_listeners;
-use crate::startup::open::{MIB, Shared, boot_id, map_memory, may_have_lost};
+use crate::startup::open::{MIB, Shared, boot_id, may_have_lost};
 use crate::startup::options::{DataplaneError, system};
 use crate::startup::ports::CorePorts;
 use crate::turn::Core;
@@ -157,6 +160,7 @@ pub(crate) fn build_services(
         settings: options.config.broker.clone(),
         view: saved.unwrap_or_default(),
         partitions,
+        moves: if options.config.node.move_partitions { MovePolicy::ByLoad } else { MovePolicy::Never },
         calibration: calibration(shared, &opened.superblock),
         superblock: SuperblockWriter::new(opened.superblock),
         slab_pool: opened.slab_pool,

@@ -3,9 +3,12 @@
 use crate::startup::affinity::{self, ThreadId};
 use crate::startup::cpu_claims::{ClaimPrefix, CpuClaim, CpuUse, HOST};
 use crate::startup::options::{DataplaneError, system};
+use crate::startup::topology::{Topology, within_quota};
+use base::CORES_MAX;
 use settings::Cores;
 use std::cmp::Reverse;
 use std::fmt;
+use std::path::Path;
 use std::str::FromStr;
 use std::sync::OnceLock;
 
@@ -25,9 +28,6 @@ pub struct ClaimedCpus {
     _claims: Vec<CpuClaim>,
 }
 
-/// The id of a fetch session contains the number of its core.
-const CORES_MAX: usize = 1 << session::limits::FETCH_SESSION_ID_CORE_BITS;
-
 /// The CPUs that this process could use when it started. A plan restricts threads to fewer CPUs, so the process must
 /// not ask again later.
 #[derive(Clone, Debug)]
@@ -36,6 +36,7 @@ struct ProcessCpus {
     cpus: Vec<usize>,
     /// How many CPUs the process can keep busy under the mask and its cgroup's CPU quota. At least one.
     quota: usize,
+    topology: Topology,
 }
 
 /// Chooses and claims the CPUs of a node's data cores. If the settings do not name CPUs, it takes those that the data
@@ -48,13 +49,15 @@ fn choose(process: &ProcessCpus, cores: &Cores, prefix: ClaimPrefix<'_>) -> Resu
     check(process, cores)?;
     let mut cpus: Vec<CpuUse> = process.cpus.iter().map(|cpu| prefix.look(*cpu)).collect();
     let count = count(process, cores, &cpus);
+    let preferred = preferred_cpus(process, &cpus).unwrap_or_default();
+    let rank = |cpu: &CpuUse| preferred.iter().position(|number| *number == cpu.number()).unwrap_or(usize::MAX);
     let (mut data, mut claims) = (Vec::new(), Vec::new());
     while data.len() < count {
         let cpu = match cores {
             Cores::Cpus(wanted) => cpus.iter_mut().find(|cpu| cpu.number() == usize::from(wanted[data.len()])),
             // The CPU with the fewest data cores, and the last of these: the first CPUs serve more interrupts. More
             // data cores than CPUs are slow, but allowed for tests.
-            _ => cpus.iter_mut().min_by_key(|cpu| (cpu.data_cores(), Reverse(cpu.number()))),
+            _ => cpus.iter_mut().min_by_key(|cpu| (cpu.data_cores(), rank(cpu), Reverse(cpu.number()))),
         };
         let cpu = cpu.expect("a process has a CPU, and `check` has found the CPUs that the settings name");
         // If another node has just claimed this CPU, the next attempt may choose another one.
@@ -65,16 +68,42 @@ fn choose(process: &ProcessCpus, cores: &Cores, prefix: ClaimPrefix<'_>) -> Resu
     Ok(ClaimedCpus { plan: plan(process, &cpus, data), _claims: claims })
 }
 
+/// The plan that a node would get on a host without other nodes. Claims nothing.
+pub fn plan_cpus(cores: &Cores, cpus: Vec<usize>, topology: Topology) -> Result<CpuPlan, DataplaneError> {
+    let quota = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    let is_limited = process_cpus()?.cpus.len() > quota;
+    let process = ProcessCpus { quota: if is_limited { quota } else { cpus.len() }, cpus, topology };
+    let own = format!("pollux-plan-{}-{:?}", std::process::id(), std::thread::current().id());
+    choose(&process, cores, ClaimPrefix(&own)).map(|claimed| claimed.plan)
+}
+
 /// How many data cores a node would get now. Claims nothing.
 pub(crate) fn count_data_cores(cores: &Cores) -> Result<usize, DataplaneError> {
     let process = process_cpus()?;
     Ok(count(process, cores, &process.cpus.iter().map(|cpu| HOST.look(*cpu)).collect::<Vec<_>>()))
 }
 
+/// On a large host, the CPUs that data cores get first. Other nodes keep the physical cores that they use.
+fn preferred_cpus(process: &ProcessCpus, cpus: &[CpuUse]) -> Option<Vec<usize>> {
+    process.topology.data_cpus(&on_free_cores(process, cpus, CpuUse::has_other_nodes))
+}
+
+/// The CPUs that share no physical core with one that `is_used`.
+fn on_free_cores(process: &ProcessCpus, cpus: &[CpuUse], is_used: fn(&CpuUse) -> bool) -> Vec<usize> {
+    let used: Vec<usize> = cpus.iter().filter(|cpu| is_used(cpu)).map(CpuUse::number).collect();
+    let is_free = |cpu: &usize| !used.iter().any(|other| process.topology.share_a_core(*cpu, *other));
+    cpus.iter().map(CpuUse::number).filter(is_free).collect()
+}
+
 fn count(process: &ProcessCpus, cores: &Cores, cpus: &[CpuUse]) -> usize {
     let free = cpus.iter().filter(|cpu| !cpu.has_other_nodes()).count();
     match cores {
-        Cores::Auto => free.min(process.quota).saturating_sub(1).clamp(1, CORES_MAX),
+        Cores::Auto => match preferred_cpus(process, cpus) {
+            Some(preferred) if process.quota < cpus.len() => preferred.len().min(within_quota(process.quota)),
+            Some(preferred) => preferred.len(),
+            None => free.min(process.quota).saturating_sub(1),
+        }
+        .clamp(1, CORES_MAX),
         Cores::Count(count) => usize::from(*count).max(1),
         Cores::Cpus(wanted) => wanted.len(),
     }
@@ -115,7 +144,13 @@ fn plan(process: &ProcessCpus, cpus: &[CpuUse], data: Vec<usize>) -> CpuPlan {
     }
     let free = numbers(|cpu| cpu.data_cores() == 0);
     let crowded = !shared.is_empty() || free.is_empty() || data.len() >= process.quota;
-    let others = if free.is_empty() { numbers(|cpu| !cpu.has_this_node()) } else { free };
+    // A thread on the second CPU of a data core's physical core would slow that core down.
+    let apart = on_free_cores(process, cpus, |cpu| cpu.data_cores() > 0);
+    let others = match (free.is_empty(), process.topology.data_cpus(&process.cpus)) {
+        (true, _) => numbers(|cpu| !cpu.has_this_node()),
+        (false, Some(_)) if !apart.is_empty() => apart,
+        (false, _) => free,
+    };
     CpuPlan { data, others, crowded }
 }
 
@@ -133,7 +168,7 @@ fn process_cpus() -> Result<&'static ProcessCpus, DataplaneError> {
     }
     let cpus = affinity::allowed_cpus().map_err(system("read the affinity mask of this process"))?;
     let quota = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    Ok(AT_START.get_or_init(|| ProcessCpus { cpus, quota }))
+    Ok(AT_START.get_or_init(|| ProcessCpus { topology: Topology::read(Path::new("/"), &cpus), cpus, quota }))
 }
 
 /// The number of journal lanes in a new namespace: one for each CPU that the process can use, or one for each data core
@@ -204,7 +239,7 @@ mod tests {
     use super::*;
 
     fn process(cpus: usize, quota: usize) -> ProcessCpus {
-        ProcessCpus { cpus: (0..cpus).collect(), quota }
+        ProcessCpus { cpus: (0..cpus).collect(), quota, topology: Topology::default() }
     }
 
     fn data(claimed: &ClaimedCpus) -> &[usize] {
@@ -246,6 +281,22 @@ mod tests {
         assert!(cores(1).crowded && !cores(2).crowded);
         let asked = choose(&process(8, 1), &Cores::Count(2), prefix).expect("a plan").plan;
         assert!(asked.crowded && asked.data == [7, 6], "the settings ask for two: {asked:?}");
+    }
+
+    #[test]
+    fn a_large_host_gives_each_data_core_a_physical_core() {
+        let name = format!("pollux-test-large-{}", std::process::id());
+        let (cpus, topology) = crate::startup::topology::tests::host(2, 28);
+        let process = |quota| ProcessCpus { cpus: cpus.clone(), quota, topology: topology.clone() };
+        let plan = |cores, quota| choose(&process(quota), &cores, ClaimPrefix(&name)).expect("a plan").plan;
+        let auto = plan(Cores::Auto, 112);
+        assert_eq!(auto.data, Vec::from_iter((4..28).chain(32..56).rev()));
+        assert_eq!(auto.others, Vec::from_iter([0, 28, 56, 84].into_iter().flat_map(|first| first..first + 4)));
+        assert!(!auto.crowded);
+        assert_eq!([4, 32].map(|quota| plan(Cores::Auto, quota).data.len()), [3, 28]);
+        assert_eq!(plan(Cores::Count(3), 112).data, [55, 54, 53]);
+        assert_eq!(plan(Cores::Count(100), 112).data.len(), 100, "a count keeps its meaning");
+        assert_eq!(plan(Cores::Cpus(vec![60, 4]), 112).data, [60, 4]);
     }
 
     #[test]

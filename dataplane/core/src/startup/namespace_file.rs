@@ -3,8 +3,9 @@
 use crate::startup::options::{DataplaneError, DataplaneOptions};
 use base::{BLOCK_SIZE, FileError};
 use nvme_device::DeviceOpenError;
-use nvme_format::region::{FormatPlan, initial_blocks};
+use nvme_format::region::{FormatPlan, LANES_MIN, initial_blocks};
 use rustix::process::{Resource, getrlimit};
+use settings::DataOptions;
 use std::path::Path;
 
 /// What the control plane takes of the file system at a first start: its reserve of 4 MiB, and its small files.
@@ -19,6 +20,14 @@ pub(crate) fn size_max(options: &DataplaneOptions, file: &Path, taken: u64) -> R
     let directory = existing_directory(file);
     let free = nvme_device::free_bytes(directory).map_err(FileError::on("measuring the free space of", directory))?;
     Ok((free + taken) / 10 * 9)
+}
+
+/// The number and the size of the rings of a new journal, for so many CPUs and within `journal_max`. Each start
+/// divides the journal anew, so only their product and the largest ring matter.
+pub(crate) fn journal_plan(data: &DataOptions, cpus: u16) -> (u16, u64) {
+    let Some(most) = data.journal_max else { return (cpus, data.lane_ring) };
+    let ring_bytes = data.lane_ring.min(most / u64::from(LANES_MIN));
+    (cpus.min(u16::try_from(most / ring_bytes).unwrap_or(u16::MAX)), ring_bytes)
 }
 
 /// The size of a new file: its fixed regions and its first slabs. If `bytes_max` is too small for them, the file
@@ -64,4 +73,19 @@ pub(crate) fn ensure_room(file: &Path, bytes: u64) -> Result<(), DeviceOpenError
 /// The directory of the file, or the nearest one above it, because the data directory may not exist yet.
 fn existing_directory(file: &Path) -> &Path {
     file.ancestors().skip(1).find(|folder| folder.exists()).unwrap_or(Path::new("."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use settings::NodeConfig;
+
+    #[test]
+    fn a_new_journal_has_at_most_4_gib_unless_its_rings_are_set() {
+        let plan = |text: &str, cpus| journal_plan(&NodeConfig::read("node.toml", text, &[]).unwrap().data, cpus);
+        assert_eq!([plan("", 2), plan("", 96)], [(2, 1 << 30), (4, 1 << 30)]);
+        assert_eq!(plan("[data]\nlane_ring = \"2GiB\"", 96), (96, 2 << 30));
+        assert_eq!(plan("[data]\nlane_ring = \"256MiB\"\njournal_max = \"4GiB\"", 96), (16, 256 << 20));
+        assert_eq!(journal_plan(&NodeConfig::laptop(&[]).unwrap().data, 96), (64, 64 << 20));
+    }
 }

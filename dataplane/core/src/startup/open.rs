@@ -2,12 +2,14 @@
 
 use crate::driver::clock;
 use crate::startup::cpus::{CpuPlan, lanes_to_format};
-use crate::startup::namespace_file::{ensure_within_limit, first_size, is_lost, present_size, size_max};
+use crate::startup::drive::{drive, map_memory};
+use crate::startup::lane_workers::run_jobs;
+use crate::startup::namespace_file::{ensure_within_limit, first_size, is_lost, journal_plan, present_size, size_max};
 use crate::startup::options::{DataplaneError, DataplaneOptions, system};
 use crate::storage::cache_growth::CACHED_PART;
 use crate::storage::host_memory::HostMemory;
 use arena::{Arena, ArenaSize, Dma, SharedPages};
-use base::{CoreId, DeviceName, Durability, FileError, NodeId, Now, RepeatedEvents, Uuid};
+use base::{CoreId, DeviceName, Durability, FileError, NodeId, RepeatedEvents, Uuid};
 use counters::Words;
 use net::kernel_socket::{SocketOptions, Waker};
 use nvme_device::spdk::{NvmeOpenError, SpdkOptions};
@@ -17,9 +19,10 @@ use nvme_log::{
     FormatOptions, Formatting, OVERSIZED_MAX, OpenError, OpenOptions, Opened, Opening, RecoveryReport, StoreOptions,
     SuperblockProbe,
 };
-use nvme_plan::{Completion, Namespace, Plan};
+use nvme_plan::Namespace;
 use session::NodeFacts;
 use settings::SyncMethod;
+use std::ops::ControlFlow;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -56,7 +59,7 @@ const STAGING_BYTES: usize = 32 * MIB;
 const OVERSIZED_BUFFERS: usize = 3;
 /// Room for the headers and the padding that the log writes with the largest batch.
 const LARGEST_BATCH_FRAMING: usize = 2 * MIB;
-/// Memory for the recovery. It reads and writes checkpoints, and copies records from the journal to extents.
+/// Memory for the recovery on core 0, which writes the checkpoints of all cores.
 const OPENING_BYTES: usize = 128 * MIB;
 /// Size of a namespace that exists only in memory. Only its written blocks take memory.
 const EPHEMERAL_BYTES: u64 = 64 << 30;
@@ -134,6 +137,7 @@ impl Shared {
             retention_interval: Duration::from_millis(retention_interval as u64),
             high_watermark_interval: Duration::from_millis(watermark_interval.clamp(1, i32::MAX.into()) as u64),
             bytes_max: self.options.config.data.size.filter(|_| self.device.geometry().grows).unwrap_or(0),
+            trims: self.options.config.data.trim,
             scrub_interval: self.options.config.data.scrub_interval,
             scrub_bytes_per_second: self.options.config.data.scrub_rate,
             ..StoreOptions::default()
@@ -173,11 +177,6 @@ impl Shared {
         let options = QueueOptions { core, wake, worker_cpus };
         self.device.attach(&options).map_err(system("create a queue of the device"))
     }
-}
-
-/// Makes an arena whose buffers the device can use.
-pub(crate) fn map_memory(queue: &mut DeviceQueue, core: CoreId, size: ArenaSize) -> Result<Arena, DataplaneError> {
-    Ok(nvme_device::arena_for(queue, &mut clock::now, core, size)?)
 }
 
 /// Whether the records lie outside the file system of the counters.
@@ -302,32 +301,12 @@ fn open_device(options: &DataplaneOptions, lanes: u16, cores: u16, access: Acces
         return Err(DataplaneError::Lost(options.namespace.clone()));
     }
     let bytes_max = size_max(options, &file.path, 0)?;
-    let new_size = first_size(bytes_max, lanes, data.lane_ring, data.slab);
+    let (lanes, ring_bytes) = journal_plan(data, lanes);
+    let new_size = first_size(bytes_max, lanes, ring_bytes, data.slab);
     ensure_within_limit(present_size(&file.path).unwrap_or(new_size))?;
     file.create = Some(new_size);
-    file.create_written = Some(first_size(bytes_max, lanes, data.lane_ring.min(WRITTEN_RING_MAX), data.slab));
+    file.create_written = Some(first_size(bytes_max, lanes, ring_bytes.min(WRITTEN_RING_MAX), data.slab));
     Ok(nvme_device::open(&DeviceOpenOptions::File { file, engine })?)
-}
-
-/// Runs formatting or recovery until it ends. `step` gets each completion of the device, and puts further requests into
-/// the plan.
-fn drive<R>(queue: &mut DeviceQueue, mut step: impl FnMut(Now, &mut Plan, Option<Completion>) -> Option<R>) -> R {
-    let mut plan = Plan::new();
-    let mut completions = Vec::new();
-    loop {
-        let now = clock::now();
-        if let Some(end) = step(now, &mut plan, None) {
-            return end;
-        }
-        queue.submit_plan(now, &mut plan);
-        let count = queue.poll(now, usize::MAX, &mut completions);
-        for completion in completions.drain(..) {
-            step(now, &mut plan, Some(completion));
-        }
-        if count == 0 {
-            std::thread::yield_now();
-        }
-    }
 }
 
 fn format_device(
@@ -338,8 +317,9 @@ fn format_device(
     queue: &mut DeviceQueue,
 ) -> Result<(), DataplaneError> {
     let node = NodeId(options.config.node.id);
+    let (lanes, ring_bytes) = journal_plan(&options.config.data, lanes);
     let mut format = FormatOptions::new(options.cluster_in_superblock(), node, options.directory_id, lanes);
-    format.ring_bytes = options.config.data.lane_ring;
+    format.ring_bytes = ring_bytes;
     format.slab_bytes = options.config.data.slab;
     format.erases = erases;
     if device.writes_new_space() {
@@ -374,24 +354,47 @@ pub(crate) fn open_namespace(shared: &Shared, queue: &mut DeviceQueue) -> Result
         if options.is_member {
             opening = opening.for_member();
         }
-        drive(queue, |now, plan, completion| match completion {
-            Some(completion) => {
-                opening.on_completion(now, completion);
-                None
-            }
-            None => opening.poll(now, plan),
-        })
+        run_opening(shared, queue, &arena, opening.lending_jobs())
     };
-    let opened = match recover(queue) {
+    let opened = match recover(queue)? {
         Err(OpenError::NotFormatted) => {
             ensure_formattable(options, device)?;
             format_device(options, shared.lanes, false, device, queue)?;
-            recover(queue)?
+            recover(queue)??
         }
         opened => opened?,
     };
     warn_of_changes(&opened.report);
     Ok(opened)
+}
+
+/// The outer error is one of the threads that run the opening's jobs.
+fn run_opening(
+    shared: &Shared,
+    queue: &mut DeviceQueue,
+    arena: &Arena,
+    mut opening: Opening,
+) -> Result<Result<Opened, OpenError>, DataplaneError> {
+    loop {
+        let next = drive(queue, |now, plan, completion| match completion {
+            Some(completion) => {
+                opening.on_completion(now, completion);
+                None
+            }
+            None => match opening.poll(now, plan) {
+                Some(result) => Some(ControlFlow::Break(result)),
+                None => Some(opening.take_jobs()).filter(|jobs| !jobs.is_empty()).map(ControlFlow::Continue),
+            },
+        });
+        match next {
+            ControlFlow::Break(result) => return Ok(result),
+            ControlFlow::Continue(jobs) => {
+                let cpus = (&shared.plan.data[..], &shared.plan.others[..]);
+                let results = run_jobs(&shared.device, cpus, (queue, arena), jobs)?;
+                results.into_iter().for_each(|result| opening.on_job_done(result));
+            }
+        }
+    }
 }
 
 /// Logs what the opening has changed for good.

@@ -3,7 +3,9 @@
 
 use crate::startup::cpus::{count_data_cores, lanes_to_format};
 use crate::startup::listeners::bind_with;
-use crate::startup::namespace_file::{ensure_room, ensure_within_limit, first_size, is_lost, present_size, size_max};
+use crate::startup::namespace_file::{
+    ensure_room, ensure_within_limit, first_size, is_lost, journal_plan, present_size, size_max,
+};
 use crate::startup::open::probe;
 use crate::startup::options::{DataplaneError, DataplaneOptions, system};
 use arena::Region;
@@ -81,13 +83,8 @@ fn check_new_file(options: &DataplaneOptions, path: &Path, lanes: u16) -> Result
     }
     let bytes_max = size_max(options, path, 0)?;
     let blocks = bytes_max / BLOCK_SIZE as u64;
-    let plan = FormatPlan {
-        blocks,
-        blocks_max: blocks,
-        cpus: lanes,
-        ring_bytes: options.config.data.lane_ring,
-        slab_bytes: options.config.data.slab,
-    };
+    let (lanes, ring_bytes) = journal_plan(&options.config.data, lanes);
+    let plan = FormatPlan { blocks, blocks_max: blocks, cpus: lanes, ring_bytes, slab_bytes: options.config.data.slab };
     let most = RegionMap::compute(plan).map_err(FormatError::from)?.cores_max();
     let cores = count_data_cores(&options.config.node.cores)? as u16;
     if cores > most {

@@ -181,6 +181,7 @@ fn report(opened: &Opened) {
             clean = report.clean,
             first = report.first,
             commits = report.commits,
+            read_mib = report.read_bytes >> 20,
             partitions = report.partitions,
             steps = ?report.steps,
             "recovered the partitions of the namespace"

@@ -1,6 +1,7 @@
 //! The requests of one core to the device. Requests that a client may wait for are submitted before the loop sends its
 //! answers, and background requests after that.
 
+use crate::storage::wear_meter::WearMeter;
 use base::{IdMap, Monotonic, Now};
 use counters::{CoreCounters, Counter, Histogram};
 use nvme_plan::{Completion, DeviceError, Namespace, Operation, Plan, Promise, Token};
@@ -29,6 +30,7 @@ pub(crate) struct DeviceRequests<N> {
     /// When each read was submitted.
     reads: IdMap<Token, Monotonic>,
     next_look_for_room: Monotonic,
+    wear: WearMeter,
 }
 
 impl<N: Namespace> DeviceRequests<N> {
@@ -46,6 +48,7 @@ impl<N: Namespace> DeviceRequests<N> {
             is_sleep_announced: false,
             reads: IdMap::default(),
             next_look_for_room: Monotonic::ZERO,
+            wear: WearMeter::default(),
         }
     }
 
@@ -140,7 +143,9 @@ impl<N: Namespace> DeviceRequests<N> {
                 self.counters.add(Counter::Flushes, u64::from(*promise == Promise::Flushed));
                 self.counters.add(Counter::DeviceWrites, 1);
                 self.counters.add(Counter::DeviceWriteBytes, range.bytes());
+                self.wear.add(range.bytes());
             }
+            Some(Operation::WriteZeroes { range }) => self.wear.add(range.bytes()),
             Some(Operation::Read { range, .. }) => {
                 self.counters.add(Counter::DeviceReads, 1);
                 self.counters.add(Counter::DeviceReadBytes, range.bytes());
@@ -154,6 +159,10 @@ impl<N: Namespace> DeviceRequests<N> {
         {
             self.counters.record(Histogram::DeviceRead, now.monotonic.since(submitted));
         }
+    }
+
+    pub(crate) fn set_gauges(&mut self, now: Monotonic) {
+        self.counters.set(Counter::DeviceDailyBytes, self.wear.daily_bytes(now));
     }
 
     /// Whether every request has been submitted.

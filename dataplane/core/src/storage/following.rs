@@ -74,6 +74,9 @@ impl Following {
         while let Some(job) = replication.take_login_job() {
             core.jobs.submit(core.now.monotonic, JobOwner::LoginAtLeader, Call::boxed(|| job.run()));
         }
+        if matches!(step, FollowStep::Fetch) {
+            replication.park_waiting();
+        }
         if count > 0 {
             core.watchdog.end_step(Step::Partition);
         }

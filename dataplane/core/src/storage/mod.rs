@@ -9,10 +9,14 @@ pub(crate) mod following;
 pub(crate) mod host_memory;
 mod leader_report;
 pub(crate) mod log_event_queue;
+pub(crate) mod moves;
 pub(crate) mod partition_report;
 pub(crate) mod scrub_report;
 mod share_report;
+mod store_report;
 mod transaction_report;
+pub(crate) mod unreadable;
+mod wear_meter;
 
 use crate::context::CoreContext;
 use crate::mesh::jobs::JobOwner;
@@ -105,6 +109,10 @@ impl Storage {
 
     pub(crate) fn store(&self) -> &Store {
         &self.store
+    }
+
+    pub(crate) fn stored(&mut self) -> moves::Stored<'_> {
+        moves::Stored { partitions: &mut self.partitions, store: &mut self.store }
     }
 
     pub(crate) fn following(&mut self) -> &mut Following {
@@ -223,6 +231,7 @@ impl Storage {
                 }
                 self.store.on_slab_reply(now, reply);
             }
+            StorageMessage::DriveTurn => self.store.on_drive_turn(),
             StorageMessage::SaveView { bytes, metadata_offset } => {
                 if let Err(error) = self.store.save_view(bytes, metadata_offset) {
                     tracing::warn!(%error, "cannot store the cluster's metadata; after a restart, clients wait for the control plane");
@@ -453,8 +462,11 @@ impl Storage {
         debug_assert!(outputs.is_empty(), "every kind of output is sent");
     }
 
-    /// Asks core 0 for free slabs, and gives slabs back.
-    pub(crate) fn send_slab_requests(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
+    /// Asks core 0 for free slabs, gives slabs back, and tells the core that is next on the drive.
+    pub(crate) fn send_store_requests(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
+        if let Some(next) = self.store.take_drive_turn() {
+            core.mesh.send(next, CoreMessage::Storage(StorageMessage::DriveTurn));
+        }
         while let Some(request) = self.store.take_slab_request() {
             core.send_to_node(NodeMessage::Slabs(request));
         }
@@ -567,20 +579,7 @@ impl Storage {
         count_leaders(counters, self.partitions.leader_metrics());
         count_shares(counters, self.partitions.share_counts());
         self.following.set_gauges(counters);
-        let block = base::BLOCK_SIZE as u64;
-        let (journal_used, journal) = self.store.journal_use();
-        for (gauge, value) in [
-            (Counter::JournalUsed, journal_used * block),
-            (Counter::JournalCapacity, journal * block),
-            (Counter::NamespaceFree, self.store.free_bytes()),
-            (Counter::NamespaceUsed, self.store.used_bytes()),
-            (Counter::BlockCacheUsed, self.store.block_cache_use().bytes as u64),
-            (Counter::BlockCacheCapacity, self.store.block_cache_use().capacity as u64),
-            (Counter::Leaders, self.partitions.leader_count() as u64),
-            (Counter::Partitions, self.store.partition_count() as u64),
-        ] {
-            counters.set(gauge, value);
-        }
+        store_report::set_gauges(counters, &self.store, &self.partitions);
     }
 
     /// Answers `CoreMessage::Examine`.

@@ -63,6 +63,7 @@ pub(crate) struct PartitionReportCollector {
     missing: BTreeSet<CoreId>,
     /// The number of the last request for reports.
     number: u64,
+    is_unsent: bool,
 }
 
 impl PartitionReportCollector {
@@ -70,7 +71,17 @@ impl PartitionReportCollector {
     pub(crate) fn begin(&mut self, cores: u16) -> u64 {
         self.missing = (0..cores).map(CoreId).collect();
         self.number += 1;
+        self.is_unsent = true;
         self.number
+    }
+
+    pub(crate) fn is_collecting(&self) -> bool {
+        !self.missing.is_empty()
+    }
+
+    /// The number of a request that has not gone to the cores yet.
+    pub(crate) fn take_unsent(&mut self) -> Option<u64> {
+        std::mem::take(&mut self.is_unsent).then_some(self.number)
     }
 
     /// Whether this is the number of the present control plane's request.

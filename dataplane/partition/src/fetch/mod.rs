@@ -6,6 +6,7 @@ mod follower_limits;
 pub(crate) mod found_records;
 mod limits;
 pub(crate) mod nearest;
+pub(crate) mod publishing;
 pub(crate) mod read_window;
 pub(crate) mod stored_ranges;
 pub(crate) mod waiting_fetches;
@@ -16,6 +17,7 @@ use crate::fetch::follower_limits::{CatchUpLimit, catch_up_limit};
 use crate::fetch::found_records::{FoundRecords, Wanted};
 use crate::fetch::limits::Limits;
 use crate::fetch::nearest::{preferred_replica, serving_replica};
+use crate::fetch::publishing::published_offsets;
 use crate::fetch::stored_ranges::{LogPlace, range_of_log, range_of_remote, range_of_stretch};
 use crate::fetch::waiting_fetches::{EntryToWait, FetchToWait};
 use crate::leader::catch_ups::HeldRequest;
@@ -263,7 +265,7 @@ impl FetchRequest {
             serving_replica(store, table, partition, current_epoch, of_followers).map_err(FetchError::Partition)?;
         let follower = check_reader(replica, reader, current_epoch).map_err(FetchError::Partition)?;
         let watcher = follower.and_then(FollowerProgress::watcher);
-        let log = replica.log();
+        let (log, is_consumer) = (replica.log(), matches!(reader, ReaderKind::Consumer(_)));
         let visible_end = replica.visible_end(store, reader);
         entry.answer = FetchedRecords {
             high_watermark: replica.high_watermark(),
@@ -271,8 +273,10 @@ impl FetchRequest {
             log_start: store.partition(log).log_start(),
             is_watched: watcher.is_some() && watcher == round.map(|round| round.session),
             diverging: check_offset(store, replica, &entry.asked)?,
+            published: table.get(token).filter(|_| is_consumer).map(|partition| published_offsets(store, partition)),
             ..FetchedRecords::default()
         };
+        table.get(token).into_iter().for_each(|partition| partition.load.add(0));
         entry.place.cuts = store.partition(log).cuts();
         entry.is_on_follower = !replica.leadership().is_leader();
         if let ReadFrom::Nearest(brokers) = read_from

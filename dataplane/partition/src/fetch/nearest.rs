@@ -26,7 +26,7 @@ pub(crate) fn serving_replica<'a>(
 }
 
 #[inline(never)]
-fn follower_serves(store: &Store, partition: &Partition, reader: ReaderKind) -> bool {
+pub(crate) fn follower_serves(store: &Store, partition: &Partition, reader: ReaderKind) -> bool {
     let Partition { replica, following, .. } = partition;
     let is_allowed = match reader {
         ReaderKind::Consumer(_) => following.serves_consumers(store.partition(replica.log()).cuts()),

@@ -98,7 +98,9 @@ impl WindowRequest {
         let mut left = self.command.bytes_max;
         for range in &self.command.ranges {
             // After a range that is not read to its end, nothing may follow. Remote bytes get their own window.
-            if left == 0 || !rest.is_empty() || remote_source_of(range).is_some() {
+            // So do those of a partition that has moved to another core.
+            let is_elsewhere = || !parts.is_empty() && table.token(range.partition).is_none();
+            if left == 0 || !rest.is_empty() || remote_source_of(range).is_some() || is_elsewhere() {
                 rest.push(*range);
                 continue;
             }
@@ -112,7 +114,8 @@ impl WindowRequest {
                 cuts.push((bytes, cut));
             };
             match source_of(&wanted) {
-                Some(RangeSource::Extent(stretch, skip)) if stretch.slot() == log => {
+                Some(RangeSource::Extent(stretch, skip)) => {
+                    let stretch = context.store.stretch_in(log, stretch).ok_or(PartitionError::Storage)?;
                     add((Part::Device(stretch), skip..skip + wanted.length as usize));
                 }
                 Some(RangeSource::Log(place)) if place.cuts == context.store.partition(log).cuts() => {

@@ -190,9 +190,9 @@ impl WaitingFetches {
     }
 
     /// A partition is removed. If it has very many waiting fetches, `notify` has not reached them yet.
-    pub(crate) fn on_partition_removed(&mut self, mut partition: Box<Partition>) {
-        if partition.fetch_waiters.len() > WAKES_PER_TURN {
-            self.orphans.append(&mut partition.fetch_waiters);
+    pub(crate) fn on_partition_removed(&mut self, waiters: &mut Vec<FetchWaiter>) {
+        if waiters.len() > WAKES_PER_TURN {
+            self.orphans.append(waiters);
         }
     }
 

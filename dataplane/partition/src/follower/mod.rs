@@ -47,9 +47,16 @@ pub(crate) struct FollowedLeaders {
 
 impl FollowedLeaders {
     /// The replica has taken the role of this assignment.
-    pub(crate) fn on_assigned(&mut self, store: &mut Store, replica: &Replica, assignment: &ReplicaAssignment) {
-        if assignment.replicas.len() > 1 {
-            store.mark_replicated(replica.log());
+    pub(crate) fn on_assigned(
+        &mut self,
+        store: &mut Store,
+        replica: &Replica,
+        assignment: &ReplicaAssignment,
+        is_in_sync: bool,
+    ) {
+        let catches_up = replica.source().is_some() && !is_in_sync;
+        if assignment.replicas.len() > 1 || !catches_up && store.partition(replica.log()).catches_up() {
+            store.mark_replicated(replica.log(), catches_up);
         }
         self.update(store, replica);
     }

@@ -69,7 +69,7 @@ impl Leader {
         &self.peers
     }
 
-    pub(crate) fn on_follower_alive(&mut self, now: Monotonic, node: NodeId, max_wait: Duration) {
+    pub(crate) fn on_follower_alive(&self, now: Monotonic, node: NodeId, max_wait: Duration) {
         self.peers.on_fetch(now, node, max_wait);
     }
 

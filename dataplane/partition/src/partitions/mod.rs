@@ -1,6 +1,7 @@
 //! All partitions of one core. `Partitions` hands each input (a command, an assignment, an event of the store, a
 //! finished job, a timer) to the component that it concerns, and collects the outputs.
 
+pub(crate) mod moving;
 mod roles;
 mod usage;
 
@@ -10,6 +11,7 @@ use crate::changes::retries::Retry;
 use crate::changes::settings_updates::SettingsUpdates;
 use crate::effects::{Context, Effects, JobId, JobOwner, PartitionOutputs, Timer};
 use crate::fetch::FetchRequest;
+use crate::fetch::publishing::{abandon, check_published, publish, publish_records};
 use crate::fetch::read_window::WindowRequest;
 use crate::fetch::waiting_fetches::{Change, WaitingFetches};
 use crate::follower::{FollowChange, FollowedLeaders};
@@ -339,6 +341,9 @@ impl Partitions {
 
     /// Handles expired timers, and continues with long checks and long lists of waiting fetches.
     pub fn on_time(&mut self, now: Now, store: &mut Store) {
+        if cfg!(debug_assertions) {
+            self.table.iter_from(0).take(64).for_each(|(_, partition)| check_published(store, partition));
+        }
         self.appender.run_checks(&mut Context { now, store, effects: &mut self.effects }, &mut self.table);
         self.appender.checks_mut().end_turn();
         self.waiting_fetches.continue_work(store, &mut self.table);
@@ -432,9 +437,6 @@ impl Partitions {
     }
 
     fn on_fetch(&mut self, now: Now, store: &mut Store, fetch: Fetch) {
-        if !fetch.goes_on {
-            self.waiting_fetches.end(&mut self.table, fetch.request_id);
-        }
         if let ReaderKind::Follower(follower) = fetch.reader {
             self.count_fetch(now, store, follower, &fetch);
         } else {
@@ -466,6 +468,9 @@ impl Partitions {
         if self.appender.advance(&mut Context { now, store, effects: &mut self.effects }, partition) {
             if !partition.fetch_waiters.is_empty() {
                 self.waiting_fetches.notify(store, token, partition, Change::MoreRecords);
+            }
+            if partition.published.get().is_some() {
+                publish_records(&mut Context { now, store, effects: &mut self.effects }, self.core, partition);
             }
             let seen_by_all = partition.replica.last_stable_offset(store);
             partition.byte_count.forget_below(seen_by_all);
@@ -517,11 +522,12 @@ impl Partitions {
     fn drop_partition(&mut self, now: Now, store: &mut Store, token: PartitionToken) {
         self.refuse_all(now, store, token, PartitionError::Unknown);
         if let Some(mut partition) = self.table.remove(token) {
+            abandon(&mut self.effects, &mut partition);
             self.usage.collect(&mut partition);
             self.leader.forget(token);
             self.leaders -= usize::from(partition.replica.leadership().is_leader());
             self.followed.stop(partition.replica.id());
-            self.waiting_fetches.on_partition_removed(partition);
+            self.waiting_fetches.on_partition_removed(&mut partition.fetch_waiters);
         }
     }
 
@@ -567,6 +573,7 @@ impl Partitions {
     fn notify_fetches(&mut self, store: &Store, token: PartitionToken, change: Change) {
         if let Some(partition) = self.table.get(token) {
             self.waiting_fetches.notify(store, token, partition, change);
+            publish(store, &mut self.effects, partition);
         }
     }
 }

@@ -2,11 +2,13 @@
 //! and its part in tiered storage.
 
 use super::Partitions;
+use super::moving::PartitionMoves;
 use crate::changes::assignments::{AssignmentError, ReplicaAssignment, ReplicaRemoval};
 use crate::changes::retries::Retry;
 use crate::changes::stray_search::StraySearch;
 use crate::effects::{Context, LeaderMetrics};
 use crate::fetch::byte_count::ByteCount;
+use crate::fetch::publishing::publish;
 use crate::fetch::waiting_fetches::Change;
 use crate::follower::{FollowedLog, FollowerStanding};
 use crate::leader::tell_offsets;
@@ -28,6 +30,28 @@ use tier_link::{RemoteAnswer, RemoteError, RemoteRequest, TierToCore};
 impl Partitions {
     pub fn repairs(&mut self) -> Repairs<'_> {
         Repairs::new(self.node, &mut self.repairs, &mut self.table, &mut self.followed, &mut self.effects)
+    }
+
+    pub fn moves(&mut self) -> PartitionMoves<'_> {
+        let is_occupied = !self.repairs.is_empty() || self.deletions.len() > 0 || self.stopped;
+        let Partitions { table, appender, reads, waiting_fetches, followed, leader, shares, effects, .. } = self;
+        let (tier_steps, settings, leaders, image) =
+            (&mut self.tier_steps, &self.settings, &mut self.leaders, self.image);
+        PartitionMoves {
+            table,
+            appender,
+            reads,
+            waiting_fetches,
+            followed,
+            leader,
+            shares,
+            tier_steps,
+            settings,
+            effects,
+            leaders,
+            image,
+            is_occupied,
+        }
     }
 
     #[inline]
@@ -140,12 +164,13 @@ impl Partitions {
         let goes_on = |node| still_throttles && assignment.replicas.contains(&node) && !assignment.isr.contains(&node);
         end_catch_ups(&mut self.effects, assignment.partition, &goes_on);
         self.leader.on_assigned(&mut Context { now, store, effects: &mut self.effects }, token, replica);
-        self.followed.on_assigned(store, replica, &assignment);
+        self.followed.on_assigned(store, replica, &assignment, following.is_in_sync());
         self.leaders = self.leaders + usize::from(replica.leadership().is_leader()) - usize::from(led);
         if store.partition(replica.log()).producers().first_open().is_some() {
             self.appender.transaction_watch.watch(now.monotonic, &mut self.effects, assignment.partition);
         }
         self.repairs().review_defects(store, assignment.partition);
+        self.table.get(token).into_iter().for_each(|partition| publish(store, &mut self.effects, partition));
         let epoch = assignment.leader_epoch;
         match change? {
             RoleChange::None => self.notify_fetches(store, token, Change::Role),
@@ -250,7 +275,9 @@ impl Partitions {
         let context = &mut Context { now, store, effects: &mut self.effects };
         for token in self.leader.review_some(context, &mut self.table) {
             self.advance_watermarks(now, store, token);
-            if let Some(partition) = self.table.get_mut(token).filter(|one| one.replica.leadership().is_cut_off()) {
+            let Some(partition) = self.table.get_mut(token) else { continue };
+            publish(store, &mut self.effects, partition);
+            if partition.replica.leadership().is_cut_off() {
                 let context = &mut Context { now, store, effects: &mut self.effects };
                 self.appender.refuse_acks(context, partition, PartitionError::NotLeader);
             }
@@ -398,6 +425,7 @@ impl Partitions {
         }
         if bytes > 0 && partition.following.is_in_sync() {
             partition.byte_count.append(stored.end(), bytes as usize);
+            partition.load.add(bytes.into());
             // Producers wait for these records.
             self.effects.clients().note(now);
         }
@@ -406,6 +434,7 @@ impl Partitions {
             let change = if goes_on { Change::MoreRecords } else { Change::Role };
             self.waiting_fetches.notify(store, token, partition, change);
         }
+        publish(store, &mut self.effects, partition);
         partition.byte_count.forget_below(partition.replica.last_stable_offset(store));
     }
 
@@ -415,7 +444,7 @@ impl Partitions {
         partition.map_or_else(FollowerStanding::default, |partition| FollowerStanding {
             is_in_sync: partition.following.is_in_sync(),
             is_throttled: partition.replica.throttled().as_follower && self.throttles.follower().has_rate(),
-            awaits_high_watermark: !partition.fetch_waiters.is_empty()
+            awaits_high_watermark: partition.has_waiting_fetches()
                 && partition.replica.high_watermark() < store.partition(log.slot()).end(),
         })
     }
@@ -436,7 +465,7 @@ impl Partitions {
 
     /// Whether `outputs` has news for waiting fetches.
     #[inline]
-    pub fn has_fetch_news(&self) -> bool {
-        self.waiting_fetches.has_news()
+    pub fn has_fetch_news(&mut self) -> bool {
+        self.waiting_fetches.has_news() || !self.effects.outputs().outcomes.is_empty()
     }
 }

@@ -27,6 +27,10 @@ pub(crate) struct Acknowledgements {
 }
 
 impl Acknowledgements {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.until_durable.is_empty() && self.until_committed.is_empty()
+    }
+
     pub(crate) fn await_durable(&mut self, pending: PendingAck) {
         insert(&mut self.until_durable, pending);
     }

@@ -195,6 +195,7 @@ impl Appender {
         if bytes > 0 && owner.origin() == AppendOrigin::Client {
             context.effects.counts().batches += 1;
             context.effects.counts().bytes += bytes as u64;
+            partition.load.add(bytes as u64);
             partition.produced.add(bytes as u64, (pending.end.0 - pending.answer.base_offset.0) as u64);
         }
         self.await_acknowledgement(context, partition, pending);

@@ -50,6 +50,15 @@ pub(crate) struct ReadRequests {
 
 impl ReadRequests {
     /// Requests without an answer.
+    /// The requests that are being read now.
+    pub(crate) fn tokens(&self) -> Vec<base::SlotToken> {
+        self.requests.iter().map(|(token, _)| token).collect()
+    }
+
+    pub(crate) fn has(&self, token: base::SlotToken) -> bool {
+        self.requests.get(token).is_some()
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.requests.len()
     }

@@ -1,6 +1,7 @@
 //! The inputs of a core that concern defects and their repair (dataplane/REPAIR.md).
 
 use crate::effects::Effects;
+use crate::fetch::publishing::publish;
 use crate::follower::{FetchPosition, FollowError, FollowedLeaders, FollowedLog};
 use crate::partition_table::PartitionTable;
 use crate::repair::replica_repair::{ReplicaRepair, SourceAnswer};
@@ -154,6 +155,7 @@ impl<'a> Repairs<'a> {
                 is_withdrawn: repair.is_withdrawn(),
             });
             self.followed.update(store, replica);
+            publish(store, self.effects, partition);
         }
         if repair.is_over() {
             self.all.remove(&id);

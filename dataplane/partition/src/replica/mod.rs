@@ -17,7 +17,7 @@ use batch::AppendRules;
 use handoff::{Isolation, LeaderOffsets, PartitionError, ReaderKind};
 use mistakes::Mistake;
 use nvme_log::{ChangeError, LogSlot, ReserveUse, Store};
-use settings::TopicSettings;
+use settings::{SettingTexts, TopicSettings};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -39,6 +39,18 @@ pub(crate) struct Replica {
     freshness: Rc<Cell<Freshness>>,
     /// The number of the last image of assignments that named the partition.
     image: u64,
+}
+
+/// A whole replica on its way to another core.
+#[derive(Debug)]
+pub(crate) struct MovingReplica {
+    id: PartitionId,
+    topic_name: Arc<str>,
+    leadership: Leadership,
+    overrides: SettingTexts,
+    throttled: ThrottledRoles,
+    source: Option<NodeId>,
+    freshness: Freshness,
 }
 
 /// What keeps a replica from its usual work (dataplane/REPAIR.md). Damage alone does not.
@@ -83,6 +95,37 @@ impl Replica {
             source: None,
             freshness: Rc::default(),
             image: 0,
+        }
+    }
+
+    pub(crate) fn into_moving(self) -> MovingReplica {
+        let Replica { id, topic_name, leadership, config, throttled, source, freshness, .. } = self;
+        let (overrides, freshness) = (config.into_overrides(), freshness.get());
+        MovingReplica { id, topic_name, leadership, overrides, throttled, source, freshness }
+    }
+
+    /// `config` makes the settings of a topic from its name and from what it sets itself.
+    pub(crate) fn from_moving(
+        moving: MovingReplica,
+        log: LogSlot,
+        image: u64,
+        config: impl FnOnce(&str, SettingTexts) -> TopicConfig,
+    ) -> Replica {
+        let MovingReplica { id, topic_name, leadership, overrides, throttled, source, freshness } = moving;
+        let (config, freshness) = (config(&topic_name, overrides), Rc::new(Cell::new(freshness)));
+        let condition = Condition::default();
+        Replica {
+            id,
+            topic_name,
+            log,
+            leadership,
+            config,
+            throttled,
+            failed: false,
+            condition,
+            source,
+            freshness,
+            image,
         }
     }
 

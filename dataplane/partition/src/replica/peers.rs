@@ -2,7 +2,7 @@
 
 use base::health::{FailoverState, Succession};
 use base::{BrokerEpoch, IdMap, Monotonic, NodeId, Offset};
-use handoff::BrokerStanding;
+use handoff::{BrokerStanding, FetchTimes};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,12 +21,10 @@ pub(crate) struct Peers {
     listening_since: Monotonic,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct Peer {
     standing: BrokerStanding,
-    last_fetch: Option<Monotonic>,
-    /// When the next Fetch should have come.
-    fetch_due: Option<Monotonic>,
+    fetches: Arc<FetchTimes>,
 }
 
 /// What decides whether a follower belongs into the ISR now.
@@ -77,24 +75,20 @@ impl Peers {
         self.lag_max
     }
 
-    pub(crate) fn set_brokers(&mut self, brokers: &[BrokerStanding]) {
-        let peer = |standing: BrokerStanding| match self.brokers.get(&standing.node) {
-            Some(known) => Peer { standing, ..*known },
-            None => Peer { standing, last_fetch: None, fetch_due: None },
-        };
-        self.brokers = brokers.iter().map(|standing| (standing.node, peer(*standing))).collect();
+    pub(crate) fn set_brokers(&mut self, brokers: &[(BrokerStanding, Arc<FetchTimes>)]) {
+        let peers = brokers.iter().cloned().map(|(standing, fetches)| (standing.node, Peer { standing, fetches }));
+        self.brokers = peers.collect();
     }
 
     /// A Fetch of the broker has arrived, which may wait for `max_wait`.
-    pub(crate) fn on_fetch(&mut self, now: Monotonic, node: NodeId, max_wait: Duration) {
-        if let Some(peer) = self.brokers.get_mut(&node) {
-            peer.last_fetch = Some(now);
-            peer.fetch_due = peer.fetch_due.max(Some(now + max_wait.max(self.usual_wait).min(self.lag_max)));
+    pub(crate) fn on_fetch(&self, now: Monotonic, node: NodeId, max_wait: Duration) {
+        if let Some(peer) = self.brokers.get(&node) {
+            peer.fetches.note(now, now + max_wait.max(self.usual_wait).min(self.lag_max));
         }
     }
 
     pub(crate) fn last_fetch(&self, node: NodeId) -> Option<Monotonic> {
-        self.brokers.get(&node)?.last_fetch
+        self.brokers.get(&node)?.fetches.last()
     }
 
     pub(crate) fn is_fetching(&self, now: Monotonic, node: NodeId) -> bool {
@@ -102,7 +96,7 @@ impl Peers {
     }
 
     fn fetch_due(&self, node: NodeId) -> Option<Monotonic> {
-        self.brokers.get(&node)?.fetch_due
+        self.brokers.get(&node)?.fetches.due()
     }
 
     /// Whether the broker's next Fetch is late enough for an early step. It had no reason to fetch before `expected_since`.

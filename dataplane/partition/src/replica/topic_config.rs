@@ -28,6 +28,10 @@ pub(crate) struct ThrottledRoles {
 }
 
 impl TopicConfig {
+    pub(crate) fn into_overrides(self) -> SettingTexts {
+        self.overrides
+    }
+
     pub(crate) fn new(
         topic: &str,
         overrides: SettingTexts,

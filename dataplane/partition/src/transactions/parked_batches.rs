@@ -96,6 +96,10 @@ impl ParkedBatches {
         self.queues.is_empty()
     }
 
+    pub(crate) fn has_partition(&self, partition: PartitionId) -> bool {
+        self.queues.range(keys_of(partition)).next().is_some()
+    }
+
     pub(crate) fn has_producer(&self, partition: PartitionId, producer: ProducerId) -> bool {
         self.queues.contains_key(&(partition, producer))
     }

@@ -128,7 +128,6 @@ impl Node {
             ready_max: base::limits::RESPONSE_WINDOW as u32,
             ranges_max: 512,
             delayed_since: None,
-            goes_on: false,
             has_bytes: false,
             wait,
             bytes_min: 1,

@@ -27,6 +27,9 @@ pub struct Node {
     pub partitions: Partitions,
     pub now: Now,
     pub random: Random,
+    /// Of the brokers 1 to 4.
+    #[allow(dead_code, reason = "the tests of the core share this file")]
+    pub fetch_times: [std::sync::Arc<handoff::FetchTimes>; 4],
     /// Jobs that no helper thread has run yet.
     pub work: Vec<(JobId, Box<dyn Work>)>,
     /// While this is true, no job is run.
@@ -128,6 +131,7 @@ impl Node {
             random,
             work: Vec::new(),
             hold_work: false,
+            fetch_times: Default::default(),
             disorder: false,
             outcomes: Vec::new(),
             notices: Vec::new(),

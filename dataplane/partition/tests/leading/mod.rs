@@ -54,7 +54,8 @@ impl Node {
     }
 
     fn set_third(&mut self, third: BrokerStanding) {
-        self.tell(ClusterNews::Brokers([standing(1), standing(2), third, standing(4)].into()));
+        let brokers = [standing(1), standing(2), third, standing(4)];
+        self.tell(ClusterNews::Brokers(brokers.into_iter().zip(self.fetch_times.clone()).collect()));
     }
 
     fn assign(&mut self, assignment: ReplicaAssignment) {

@@ -13,21 +13,19 @@ use crate::limits::UNFENCED_TIME_MAX;
 use crate::outputs::Timer;
 use crate::request::Request;
 use crate::route::{is_telemetry, may_go_up};
-use base::{Monotonic, NodeId, TimerToken, TimerWheel};
+use base::{CoreId, CoreSet, IdMap, Monotonic, NodeId, TimerToken, TimerWheel};
+use handoff::Command;
 use link::WHOLE_REQUEST_BYTES_MAX;
 use net::StreamId;
 use view::View;
 use wire::ApiKey;
 
-/// Which requests may begin while storage or another core has too much to do (nvme/README.md rule 9,
-/// dataplane/README.md rule 4).
+/// Which requests may begin while storage has too much to do (nvme/README.md rule 9).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Gate {
     Open,
     /// The journal has too much to write.
     NoProduce,
-    /// Another core has too many messages of this one.
-    Closed,
 }
 
 impl Gate {
@@ -35,7 +33,6 @@ impl Gate {
         match self {
             Gate::Open => true,
             Gate::NoProduce => api != ApiKey::Produce,
-            Gate::Closed => false,
         }
     }
 }
@@ -43,6 +40,10 @@ impl Gate {
 #[derive(Debug)]
 pub struct Admission {
     gate: Gate,
+    /// The cores that have too many messages of this one (dataplane/README.md rule 4).
+    slow_cores: CoreSet,
+    /// Connections whose last request went to such a core. They begin no further one.
+    held: IdMap<StreamId, CoreId>,
     /// Armed while requests about the cluster wait.
     startup_timer: Option<TimerToken>,
     credit: LinkCredit,
@@ -53,7 +54,14 @@ pub struct Admission {
 impl Admission {
     pub fn new(now: Monotonic, cores: u16, timers: &mut TimerWheel<Timer>) -> Admission {
         let startup_timer = Some(timers.insert(now + UNFENCED_TIME_MAX, Timer::Startup));
-        Admission { gate: Gate::Open, startup_timer, credit: LinkCredit::new(cores), cut_off_cores: 0 }
+        Admission {
+            gate: Gate::Open,
+            slow_cores: CoreSet::default(),
+            held: IdMap::default(),
+            startup_timer,
+            credit: LinkCredit::new(cores),
+            cut_off_cores: 0,
+        }
     }
 
     /// Whether the request may begin now.
@@ -61,11 +69,40 @@ impl Admission {
         let api = request.info.api;
         // Without credit, telemetry is refused at once.
         let needs_credit = may_go_up(api) && !is_telemetry(api);
-        self.gate.admits(api) && !self.awaits_startup(api) && (!needs_credit || self.has_credit(stream, request))
+        let is_held = !self.held.is_empty() && self.held.contains_key(&stream);
+        self.gate.admits(api)
+            && !is_held
+            && !self.awaits_startup(api)
+            && (!needs_credit || self.has_credit(stream, request))
     }
 
     pub fn is_gate_open(&self) -> bool {
-        self.gate == Gate::Open
+        self.gate == Gate::Open && self.held.is_empty()
+    }
+
+    pub fn slow_cores(&self) -> &CoreSet {
+        &self.slow_cores
+    }
+
+    /// Returns the connections that may go on now, in a fixed order.
+    pub fn set_slow_cores(&mut self, cores: CoreSet) -> Vec<StreamId> {
+        let released = self.held.extract_if(|_, core| !cores.contains(*core));
+        let mut released: Vec<StreamId> = released.map(|(stream, _)| stream).collect();
+        released.sort();
+        self.slow_cores = cores;
+        released
+    }
+
+    /// A request of the connection has led to these commands.
+    #[inline]
+    pub fn on_commands(&mut self, stream: StreamId, commands: &[(CoreId, Command)]) {
+        if let Some((core, _)) = commands.iter().find(|(core, _)| self.slow_cores.contains(*core)) {
+            self.held.insert(stream, *core);
+        }
+    }
+
+    pub fn on_closed(&mut self, stream: StreamId) {
+        self.held.remove(&stream);
     }
 
     pub fn on_cut_off(&mut self, is_cut_off: bool) {
@@ -101,7 +138,7 @@ impl Admission {
 
     /// Returns whether requests that wait have to be looked at again.
     pub fn set_gate(&mut self, gate: Gate) -> bool {
-        std::mem::replace(&mut self.gate, gate) != gate && gate != Gate::Closed
+        std::mem::replace(&mut self.gate, gate) != gate
     }
 
     /// Returns whether requests about the cluster need not wait any longer: the control plane says that this node is in
@@ -178,11 +215,29 @@ mod tests {
     }
 
     #[test]
+    fn a_slow_core_holds_back_only_the_connections_that_use_it() {
+        let [to_slow, to_other] = streams();
+        let mut admission = Admission::new(Monotonic::ZERO, 3, &mut TimerWheel::new(Monotonic::ZERO));
+        let to = |core| [(CoreId(core), Command::Cancel(crate::outputs::NO_REQUEST))];
+        let mut slow = CoreSet::default();
+        slow.insert(CoreId(1));
+        assert_eq!(admission.set_slow_cores(slow.clone()), []);
+        admission.on_commands(to_slow, &to(1));
+        admission.on_commands(to_other, &to(2));
+        let produce = request::<ProduceRequest>(9);
+        assert_eq!([to_slow, to_other].map(|stream| admission.admits(stream, &produce)), [false, true]);
+        slow.insert(CoreId(2));
+        assert_eq!(admission.set_slow_cores(slow), []);
+        assert_eq!(admission.set_slow_cores(CoreSet::default()), [to_slow]);
+        assert!(admission.admits(to_slow, &produce));
+    }
+
+    #[test]
     fn a_gate_keeps_requests_from_beginning() {
         let [stream] = streams();
         let mut admission = Admission::new(Monotonic::ZERO, 1, &mut TimerWheel::new(Monotonic::ZERO));
         for (gate, looks_again, produce, other) in
-            [(Gate::NoProduce, true, false, true), (Gate::Closed, false, false, false), (Gate::Open, true, true, true)]
+            [(Gate::NoProduce, true, false, true), (Gate::Open, true, true, true)]
         {
             assert_eq!(admission.set_gate(gate), looks_again);
             let admitted = [request::<ProduceRequest>(9), request::<ApiVersionsRequest>(3)];

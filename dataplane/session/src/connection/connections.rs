@@ -244,6 +244,11 @@ impl Connections {
         if is_peer_finishing { NextRequest::AwaitLastResponse } else { NextRequest::Nothing }
     }
 
+    /// No connection begins a request before its present ones are answered.
+    pub fn await_all_answers(&mut self) {
+        self.connections.values_mut().for_each(|connection| connection.responses().await_all());
+    }
+
     /// A quota has changed. One that was set too low by mistake may have muted its clients for hours.
     pub fn end_mutes(&mut self, timers: &mut TimerWheel<Timer>) {
         self.connections.values_mut().for_each(|connection| connection.cut_mute_short(timers));

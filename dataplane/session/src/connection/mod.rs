@@ -369,7 +369,7 @@ impl Connection {
     fn may_follow<S: Streams>(&mut self, context: &mut Context<'_, S>, api: ApiKey) -> bool {
         let pending = self.responses.pending();
         match api {
-            _ if self.moves_to.is_some() => pending == 0,
+            _ if self.moves_to.is_some() || self.responses.has_awaited() => pending == 0,
             ApiKey::Produce => self.responses.produces() == pending && pending < PIPELINED_PRODUCES_MAX,
             ApiKey::Fetch if context.net.queued(self.stream) > 0 => {
                 self.await_flush(context.effects);

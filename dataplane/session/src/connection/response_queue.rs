@@ -80,6 +80,8 @@ pub struct ResponseQueue {
     /// The number of the first request in the queue.
     first: u64,
     produces: usize,
+    /// No request begins before those below this number have left the queue.
+    awaited: u64,
     /// Parts that the network gave back unsent. They go before everything else.
     returned: VecDeque<ResponsePart>,
     /// Parts that the network got since it had last sent everything.
@@ -97,6 +99,7 @@ impl Default for ResponseQueue {
             queue: VecDeque::new(),
             first: 0,
             produces: 0,
+            awaited: 0,
             returned: VecDeque::new(),
             in_network: VecDeque::new(),
             reading: None,
@@ -111,6 +114,15 @@ impl ResponseQueue {
         self.queue.push_back(Place { state: PlaceState::Waiting, is_produce });
         self.produces += usize::from(is_produce);
         ResponseNumber(self.first + self.queue.len() as u64 - 1)
+    }
+
+    pub fn await_all(&mut self) {
+        self.awaited = self.first + self.queue.len() as u64;
+    }
+
+    #[inline]
+    pub fn has_awaited(&self) -> bool {
+        self.first < self.awaited
     }
 
     /// Counts the newest request as another API than Produce, so that no further Produce may begin beside it.

@@ -23,6 +23,8 @@ const DEBUGGING_REPLICA: i32 = -2;
 pub struct DecodedFetch {
     pub metadata: FetchMetadata,
     pub fetches: PartitionFetches,
+    /// The number of topics in `fetches`.
+    pub topic_count: usize,
     /// Partitions that the session drops.
     pub forgotten: Vec<PartitionKey>,
     pub reader: ReaderKind,
@@ -51,6 +53,7 @@ impl DecodedFetch {
         Ok(DecodedFetch {
             metadata: FetchMetadata { session_id, epoch, privileged: replica >= 0, uses_topic_ids },
             fetches: fetches(&request, uses_topic_ids),
+            topic_count: request.topics.len(),
             forgotten: forgotten(&request, uses_topic_ids),
             reader: match replica {
                 DEBUGGING_REPLICA => ReaderKind::Debugging,
@@ -78,6 +81,7 @@ fn fetches(request: &FetchRequestView<'_>, by_id: bool) -> PartitionFetches {
     let mut fetches = Vec::new();
     for topic in request.topics.iter() {
         let key = topic_key(&topic.topic.lossy(), topic.topic_id, by_id);
+        fetches.reserve(topic.partitions.len());
         for partition in topic.partitions.iter() {
             fetches.push((
                 PartitionKey { topic: key.clone(), index: PartitionIndex(partition.partition) },

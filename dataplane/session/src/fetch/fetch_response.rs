@@ -7,26 +7,24 @@ use crate::cluster::client_view::{BrokerEndpoint, ClientView};
 use crate::connection::response_part::ResponsePart;
 use crate::connection::response_queue::Reply;
 use crate::fetch::fetch_request::TOPIC_IDS_SINCE;
-use crate::fetch::fetch_session::{
-    FetchSession, PartitionKey, RequestedPartition, ResponseSummary, SentOffsets, TopicKey,
-};
+use crate::fetch::fetch_session::{FetchSession, PartitionKey, TopicKey};
 use crate::fetch::fetch_session_cache::{FetchContext, NO_SESSION};
 use crate::fetch::follower_sessions::FollowerResponse;
+use crate::fetch::located_partition::{LocatedPartition, Source};
+use crate::fetch::partition_response::{PartitionResponse, Records};
 use crate::fetch::pending_fetch::PendingFetch;
 use crate::guard::requester::ClientQuotas;
 use crate::limits::{COPIED_RECORDS_MAX, ITEMS_ON_THE_LOOP_MAX};
 use crate::outputs::SessionOutputs;
 use crate::request::RequestInfo;
 use crate::request::errors;
-use arena::{Arena, BufferRef, Parcel};
+use arena::{Arena, BufferRef};
 use base::limits::RESPONSE_WINDOW;
-use base::{Monotonic, NodeId, TopicId, Uuid};
+use base::{Monotonic, TopicId, Uuid};
 use bytes::BytesMut;
-use handoff::{FetchedRecords, Isolation, LeaderOffsets, ReaderKind, StoredRange};
+use handoff::{FetchedPartition, Isolation, ReaderKind};
 use std::collections::VecDeque;
-use wire::messages::fetch_response::{
-    AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
-};
+use wire::messages::fetch_response::NodeEndpoint;
 use wire::{ApiKey, ErrorCode, ErrorSet, FetchResponseHead, FetchResponseWriter};
 
 /// From this version on, errors come with the current leader and its address (KIP-951). Older versions have a field for
@@ -63,14 +61,6 @@ pub struct FetchResponse {
     pub session: Option<(i32, Box<FetchSession>)>,
 }
 
-/// Records of one partition, not yet opened by the core that sends them.
-#[derive(Debug)]
-pub enum Records {
-    /// The first bytes of the parcel, as many as the range has, and where they are stored.
-    Cached(Parcel, StoredRange),
-    Stored(StoredRange),
-}
-
 /// Adds the bytes of one partition's records to a list by topic. Neighbours with the same topic share an entry.
 fn add_topic_bytes(list: &mut Vec<(TopicId, u64)>, records: &[Records]) {
     for Records::Cached(_, range) | Records::Stored(range) in records {
@@ -79,13 +69,6 @@ fn add_topic_bytes(list: &mut Vec<(TopicId, u64)>, records: &[Records]) {
             _ => list.push((range.partition.topic, range.length.into())),
         }
     }
-}
-
-#[derive(Debug)]
-struct PartitionResponse {
-    data: PartitionData,
-    records: Vec<Records>,
-    record_bytes: usize,
 }
 
 impl FetchResponse {
@@ -97,50 +80,26 @@ impl FetchResponse {
     ) -> FetchResponse {
         let options = fetch.options();
         let quotas = fetch.client().quotas;
-        let is_long = fetch.partition_count() > ITEMS_ON_THE_LOOP_MAX;
         let committed = options.reader == ReaderKind::Consumer(Isolation::ReadCommitted);
         // The saved view of an earlier run may name leaders of that time.
         let has_leaders = info.version >= CURRENT_LEADER_SINCE && cluster.view.is_confirmed();
-        let mut record_bytes = 0;
-        let mut errors = ErrorSet::default();
-        let mut partitions: Vec<(RequestedPartition, PartitionResponse)> = Vec::with_capacity(fetch.partition_count());
-        let mut unknown = Vec::new();
-        for (located, answer) in fetch.into_answers() {
-            let index = located.requested.key.index.0;
-            let mut partition = match (located.location, answer) {
-                (Err(error), _) if located.is_unknown_or_denied() => {
-                    unknown.push((located.requested, error));
-                    continue;
-                }
-                (Err(error), _) => PartitionResponse::error(index, error),
-                (Ok(_), Some(Err(error))) => PartitionResponse::error(index, errors::of_fetch(error)),
-                (Ok(_), Some(Ok(records))) => PartitionResponse::new(index, records, committed),
-                (Ok(_), None) => PartitionResponse::unknown(index, ErrorCode::UnknownServerError),
-            };
-            record_bytes += partition.record_bytes as u64;
-            errors.insert(partition.data.error_code);
-            if has_leaders {
-                partition.add_leader(cluster, &located.requested.key);
+        let (located, answers) = fetch.into_answers();
+        let mut partitions = partition_responses(&located, answers, committed);
+        let (mut record_bytes, mut errors) = (0, ErrorSet::default());
+        for (located, partition) in &mut partitions {
+            record_bytes += partition.record_bytes() as u64;
+            if partition.error_code() != 0 {
+                errors.insert(partition.error_code());
+                has_leaders.then(|| partition.add_leader(cluster, &located.requested.key));
             }
-            partitions.push((located.requested, partition));
-        }
-        // Like Kafka, this puts unknown and denied partitions last, and unknown ids first among them. Other errors stay
-        // where the request has their partition.
-        unknown.sort_by_key(|(_, error)| *error != ErrorCode::UnknownTopicId);
-        for (requested, error) in unknown {
-            errors.insert(error.code());
-            let partition = PartitionResponse::unknown(requested.key.index.0, error);
-            partitions.push((requested, partition));
         }
         // Followers take addresses from the metadata.
-        let endpoints = match options.reader {
-            ReaderKind::Follower(_) => Vec::new(),
-            _ => leader_endpoints(cluster, &partitions),
-        };
+        let needs_endpoints = !errors.is_empty() && !matches!(options.reader, ReaderKind::Follower(_));
+        let endpoints = if needs_endpoints { leader_endpoints(cluster, &partitions) } else { Vec::new() };
         let (session_id, session) = update_session(session, options.uses_topic_ids, &mut partitions);
-        let partitions = partitions.into_iter().map(|(requested, partition)| (requested.key.topic, partition));
-        let (bytes, records) = encode(info, 0, session_id, group_by_topic(partitions), &endpoints);
-        let session = session.map(|session| (session_id, session));
+        let head = Head { info, error_code: 0, session_id, committed };
+        let (bytes, records) = encode(head, &mut partitions, |located| &located.requested.key.topic, &endpoints);
+        let is_long = records.len() > ITEMS_ON_THE_LOOP_MAX;
         let response = FetchResponse {
             other_bytes: bytes.len(),
             bytes,
@@ -151,7 +110,7 @@ impl FetchResponse {
             errors,
             is_for_follower: matches!(options.reader, ReaderKind::Follower(_)),
             copied: Vec::new(),
-            session,
+            session: session.map(|session| (session_id, session)),
         };
         if is_long { response.with_small_records_copied() } else { response }
     }
@@ -160,21 +119,20 @@ impl FetchResponse {
     pub fn for_follower(info: RequestInfo, response: FollowerResponse) -> FetchResponse {
         let FollowerResponse { session_id, answers, offsets } = response;
         let is_long = answers.len() > ITEMS_ON_THE_LOOP_MAX;
-        let without_records = |(id, LeaderOffsets { high_watermark, last_stable_offset, log_start })| {
-            (id, Ok(FetchedRecords { high_watermark, last_stable_offset, log_start, ..FetchedRecords::default() }))
-        };
         let mut record_bytes = 0;
         let mut errors = ErrorSet::default();
-        let partitions = answers.into_iter().chain(offsets.into_iter().map(without_records)).map(|(id, answer)| {
+        let answers = answers.into_iter().map(|(id, answer)| {
             let partition = match answer {
                 Ok(records) => PartitionResponse::new(id.index.0, records, false),
                 Err(error) => PartitionResponse::error(id.index.0, error),
             };
-            record_bytes += partition.record_bytes as u64;
-            errors.insert(partition.data.error_code);
-            (TopicKey::Id(id.topic), partition)
+            record_bytes += partition.record_bytes() as u64;
+            errors.insert(partition.error_code());
+            (id, partition)
         });
-        let (bytes, records) = encode(info, 0, session_id, group_by_topic(partitions), &Vec::new());
+        let quiet = offsets.into_iter().map(|(id, offsets)| (id, PartitionResponse::quiet(id.index.0, offsets)));
+        let mut partitions: Vec<_> = answers.chain(quiet).map(|(id, it)| (TopicKey::Id(id.topic), it)).collect();
+        let (bytes, records) = encode(Head::new(info, 0, session_id), &mut partitions, |topic| topic, &Vec::new());
         let response = FetchResponse {
             bytes,
             records,
@@ -211,10 +169,11 @@ impl FetchResponse {
     /// The response to a request that is refused as a whole. While topics have names, every partition has the error
     /// too.
     pub fn refusal(info: RequestInfo, error: ErrorCode, partitions: impl Iterator<Item = PartitionKey>) -> Vec<u8> {
-        let partitions = partitions
+        let mut partitions: Vec<_> = partitions
             .filter(|_| info.version < TOPIC_IDS_SINCE)
-            .map(|key| (key.topic, PartitionResponse::unknown(key.index.0, error)));
-        encode(info, error.code(), NO_SESSION, group_by_topic(partitions), &Vec::new()).0
+            .map(|key| (key.topic, PartitionResponse::unknown(key.index.0, error)))
+            .collect();
+        encode(Head::new(info, error.code(), NO_SESSION), &mut partitions, |topic| topic, &Vec::new()).0
     }
 
     /// The response to a client above its quota. It creates no session. An existing one goes on, and learns nothing.
@@ -223,7 +182,7 @@ impl FetchResponse {
             FetchContext::Incremental { session_id } => session_id,
             FetchContext::Sessionless | FetchContext::Full { .. } => NO_SESSION,
         };
-        encode(info, 0, session_id, Vec::new(), &Vec::new()).0
+        encode(Head::new(info, 0, session_id), &mut [], |topic| topic, &Vec::new()).0
     }
 
     /// Counts the records and the errors for the metrics.
@@ -290,100 +249,44 @@ impl FetchResponse {
     }
 }
 
-impl PartitionResponse {
-    fn new(index: i32, records: FetchedRecords, committed: bool) -> PartitionResponse {
-        let mut partition = PartitionResponse::unknown(index, ErrorCode::None);
-        let data = &mut partition.data;
-        data.high_watermark = records.high_watermark.0;
-        data.last_stable_offset = records.last_stable_offset.0;
-        data.log_start_offset = records.log_start.0;
-        data.aborted_transactions = (committed && records.diverging.is_none() && records.preferred_replica.is_none())
-            .then(|| {
-                let aborted = records.aborted.iter().map(|(producer, first)| AbortedTransaction {
-                    producer_id: producer.0,
-                    first_offset: first.0,
-                    ..Default::default()
-                });
-                aborted.collect()
-            });
-        data.preferred_read_replica = records.preferred_replica.map_or(-1, |node| node.0);
-        if records.is_moved_to_tier {
-            data.error_code = ErrorCode::OffsetMovedToTieredStorage.code();
-            data.last_stable_offset = -1;
-        }
-        if let Some((epoch, end)) = records.diverging {
-            data.diverging_epoch = EpochEndOffset { epoch: epoch.0, end_offset: end.0, ..Default::default() };
-        }
-        partition.take_records(records);
-        partition
-    }
+type Partitions<'a> = Vec<(&'a LocatedPartition, PartitionResponse)>;
 
-    /// What Kafka sends for a partition that nobody knows: no offsets and no records.
-    fn unknown(index: i32, error: ErrorCode) -> PartitionResponse {
-        let data = PartitionData {
-            partition_index: index,
-            error_code: error.code(),
-            high_watermark: -1,
-            aborted_transactions: Some(Vec::new()),
-            ..Default::default()
-        };
-        PartitionResponse { data, records: Vec::new(), record_bytes: 0 }
-    }
-
-    /// What Kafka sends for a partition that cannot be read: the same with `null` for the aborted transactions.
-    fn error(index: i32, error: ErrorCode) -> PartitionResponse {
-        let mut partition = PartitionResponse::unknown(index, error);
-        partition.data.aborted_transactions = None;
-        partition
-    }
-
-    /// Takes the first `records.bytes` bytes.
-    fn take_records(&mut self, records: FetchedRecords) {
-        self.record_bytes = records.bytes as usize;
-        let mut left = self.record_bytes;
-        let mut stored = records.again;
-        for parcel in records.ready {
-            if left == 0 {
-                break;
+/// Like Kafka, this puts unknown and denied partitions last, and unknown ids first among them. Other errors stay where
+/// the request has their partition.
+fn partition_responses(
+    located: &[LocatedPartition],
+    answers: impl Iterator<Item = FetchedPartition>,
+    committed: bool,
+) -> Partitions<'_> {
+    let mut answers = answers.peekable();
+    let (mut partitions, mut unknown) = (Vec::with_capacity(located.len()), Vec::new());
+    for (number, located) in (0..).zip(located) {
+        let index = located.requested.key.index.0;
+        let partition = match (&located.source, located.location) {
+            (Source::Quiet(offsets), _) => PartitionResponse::quiet(index, *offsets),
+            (_, Err(error)) if located.is_unknown_or_denied() => {
+                unknown.push((located, error));
+                continue;
             }
-            let (length, range) = (parcel.len(), stored.expect("records in memory come with their range"));
-            stored = Some(range.after(length as u32));
-            let count = length.min(left);
-            left -= count;
-            self.records.push(Records::Cached(parcel, range.first(count as u32)));
-        }
-        for mut range in records.rest {
-            if left == 0 {
-                break;
-            }
-            range.length = range.length.min(left as u32);
-            left -= range.length as usize;
-            self.records.push(Records::Stored(range));
-        }
-        assert_eq!(left, 0, "the records have as many bytes as the core said");
-    }
-
-    fn add_leader(&mut self, cluster: ClientView<'_>, key: &PartitionKey) {
-        let has_moved = [ErrorCode::NotLeaderOrFollower.code(), ErrorCode::FencedLeaderEpoch.code()];
-        if !has_moved.contains(&self.data.error_code) {
-            return;
-        }
-        let Some(partition) = key.topic.find(cluster.view).and_then(|topic| topic.partition(key.index)) else { return };
-        self.data.current_leader = LeaderIdAndEpoch {
-            leader_id: partition.leader.map_or(-1, |leader| leader.0),
-            leader_epoch: partition.leader_epoch.0,
-            ..Default::default()
+            (_, Err(error)) => PartitionResponse::error(index, error),
+            (_, Ok(_)) => match answers.next_if(|answer| answer.index.0 == number).map(|answer| answer.result) {
+                Some(Ok(records)) => PartitionResponse::new(index, records, committed),
+                Some(Err(error)) => PartitionResponse::error(index, errors::of_fetch(error)),
+                None => PartitionResponse::unknown(index, ErrorCode::UnknownServerError),
+            },
         };
+        partitions.push((located, partition));
     }
+    unknown.sort_by_key(|(_, error)| *error != ErrorCode::UnknownTopicId);
+    for (located, error) in unknown {
+        partitions.push((located, PartitionResponse::unknown(located.requested.key.index.0, error)));
+    }
+    partitions
 }
 
 /// The addresses of the leaders that `add_leader` has named.
-fn leader_endpoints(
-    cluster: ClientView<'_>,
-    partitions: &[(RequestedPartition, PartitionResponse)],
-) -> Vec<NodeEndpoint> {
-    let leaders = partitions.iter().map(|(_, partition)| NodeId(partition.data.current_leader.leader_id));
-    let endpoints = cluster.endpoints_of(leaders.filter(|leader| leader.0 >= 0));
+fn leader_endpoints(cluster: ClientView<'_>, partitions: &Partitions<'_>) -> Vec<NodeEndpoint> {
+    let endpoints = cluster.endpoints_of(partitions.iter().filter_map(|(_, partition)| partition.leader()));
     let endpoint = |endpoint: BrokerEndpoint| NodeEndpoint {
         node_id: endpoint.node.0,
         host: endpoint.host,
@@ -399,31 +302,23 @@ fn leader_endpoints(
 fn update_session(
     session: ResponseSession,
     uses_topic_ids: bool,
-    partitions: &mut Vec<(RequestedPartition, PartitionResponse)>,
+    partitions: &mut Partitions<'_>,
 ) -> (i32, Option<Box<FetchSession>>) {
-    let offsets = |partition: &PartitionResponse| SentOffsets {
-        high_watermark: partition.data.high_watermark,
-        log_start: partition.data.log_start_offset,
-    };
     match session {
         ResponseSession::None | ResponseSession::New { id: NO_SESSION, .. } => (NO_SESSION, None),
         ResponseSession::New { id, privileged, now } => {
-            let partitions = partitions.iter().map(|(requested, partition)| {
-                (requested.clone(), (partition.data.error_code == 0).then(|| offsets(partition)))
+            let partitions = partitions.iter().map(|(located, partition)| {
+                let summary = partition.summary();
+                (located.requested.clone(), (!summary.has_error).then_some(summary.offsets))
             });
             (id, Some(Box::new(FetchSession::new(now, privileged, uses_topic_ids, partitions))))
         }
         ResponseSession::Known { id, mut session } => {
             if let Some(session) = &mut session {
-                partitions.retain(|(requested, partition)| {
-                    let summary = ResponseSummary {
-                        has_records: partition.record_bytes > 0,
-                        has_error: partition.data.error_code != 0,
-                        redirects: partition.data.diverging_epoch.epoch >= 0
-                            || partition.data.preferred_read_replica >= 0,
-                        offsets: offsets(partition),
-                    };
-                    session.include_in_response(&requested.key, summary)
+                partitions.retain(|(located, partition)| {
+                    let summary = partition.summary();
+                    let is_known = matches!(located.source, Source::Quiet(..)) && located.sent == Some(summary.offsets);
+                    !is_known && session.include_in_response(&located.requested.key, summary)
                 });
             }
             (id, session)
@@ -431,44 +326,47 @@ fn update_session(
     }
 }
 
-type TopicResponses = Vec<(TopicKey, Vec<PartitionResponse>)>;
-
-/// Joins partitions that follow one another and have the same topic.
-fn group_by_topic(partitions: impl Iterator<Item = (TopicKey, PartitionResponse)>) -> TopicResponses {
-    let mut topics: TopicResponses = Vec::new();
-    for (key, partition) in partitions {
-        match topics.last_mut() {
-            Some((topic, partitions)) if *topic == key => partitions.push(partition),
-            _ => topics.push((key, vec![partition])),
-        }
-    }
-    topics
-}
-
-/// Encodes a response without its records. Returns them with their positions.
-fn encode(
+/// What a response has apart from its partitions.
+#[derive(Clone, Copy)]
+struct Head {
     info: RequestInfo,
     error_code: i16,
     session_id: i32,
-    topics: TopicResponses,
+    /// The client reads with `read_committed`.
+    committed: bool,
+}
+
+impl Head {
+    fn new(info: RequestInfo, error_code: i16, session_id: i32) -> Head {
+        Head { info, error_code, session_id, committed: false }
+    }
+}
+
+/// Encodes a response without its records. Returns them with their positions. Partitions that follow one another and
+/// have the same topic are joined.
+fn encode<K>(
+    Head { info, error_code, session_id, committed }: Head,
+    partitions: &mut [(K, PartitionResponse)],
+    topic_of: impl Fn(&K) -> &TopicKey,
     endpoints: &Vec<NodeEndpoint>,
 ) -> (Vec<u8>, Vec<(usize, Vec<Records>)>) {
     let valid = "a response has only fields that its version has";
     let head = FetchResponseHead { throttle_time_ms: info.throttle_ms as i32, error_code, session_id };
-    let mut out = BytesMut::with_capacity(256);
+    let mut out = BytesMut::with_capacity(128 + 48 * partitions.len());
     let mut records = Vec::new();
+    let is_same = |one: &(K, _), other: &(K, _)| topic_of(&one.0) == topic_of(&other.0);
+    let topics = partitions.chunk_by(is_same).count();
     let mut writer =
-        FetchResponseWriter::begin(&mut out, info.version, info.correlation_id, head, topics.len()).expect(valid);
-    for (topic, partitions) in topics {
-        let (name, id) = match &topic {
+        FetchResponseWriter::begin(&mut out, info.version, info.correlation_id, head, topics).expect(valid);
+    for partitions in partitions.chunk_by_mut(is_same) {
+        let (name, id) = match topic_of(&partitions[0].0) {
             TopicKey::Name(name) => (&**name, Uuid::ZERO),
             TopicKey::Id(id) => ("", id.0),
         };
         writer.topic(name, id, partitions.len()).expect(valid);
-        for partition in partitions {
-            let position = writer.partition(&partition.data, partition.record_bytes).expect(valid);
-            if partition.record_bytes > 0 {
-                records.push((position, partition.records));
+        for (_, partition) in partitions {
+            if let Some(placed) = partition.write(&mut writer, committed).expect(valid) {
+                records.push(placed);
             }
         }
     }
@@ -479,6 +377,7 @@ fn encode(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use handoff::StoredRange;
     use wire::{Decoder, Message, messages};
 
     fn cached(bytes: BufferRef, length: usize) -> Records {
@@ -491,7 +390,7 @@ mod tests {
         Records::Cached(bytes.into_parcel(), range)
     }
 
-    fn response(version: i16, topics: TopicResponses) -> FetchResponse {
+    fn response(version: i16, mut partitions: Vec<(TopicKey, PartitionResponse)>) -> FetchResponse {
         let info = RequestInfo {
             listener: base::ListenerId(0),
             api: ApiKey::Fetch,
@@ -499,7 +398,7 @@ mod tests {
             correlation_id: 42,
             throttle_ms: 0,
         };
-        let (bytes, records) = encode(info, 0, NO_SESSION, topics, &Vec::new());
+        let (bytes, records) = encode(Head::new(info, 0, NO_SESSION), &mut partitions, |topic| topic, &Vec::new());
         FetchResponse { bytes, records, ..FetchResponse::default() }
     }
 
@@ -529,12 +428,10 @@ mod tests {
             (0..MANY).map(|n| if n % 1000 == 7 { 2 * COPIED_RECORDS_MAX } else { n % 90 }).collect();
         // The parcel has more bytes than the response takes.
         let some = |length: usize| cached(BufferRef::from_vec(vec![length as u8; length + 5]), length);
-        let partition = |length: &usize| PartitionResponse {
-            records: vec![some(length / 2), some(length - length / 2)],
-            record_bytes: *length,
-            ..PartitionResponse::unknown(0, ErrorCode::None)
+        let partition = |length: &usize| {
+            PartitionResponse::with_records(vec![some(length / 2), some(length - length / 2)], *length)
         };
-        let topic = |(n, length)| (TopicKey::Id(base::TopicId(Uuid(n as u128))), vec![partition(length)]);
+        let topic = |(n, length)| (TopicKey::Id(base::TopicId(Uuid(n as u128))), partition(length));
         let response = response(18, lengths.iter().enumerate().map(topic).collect()).with_small_records_copied();
         assert_eq!(response.records.len(), 3, "only large records are parts of their own");
         let mut outputs = SessionOutputs::default();
@@ -556,13 +453,14 @@ mod tests {
                 true => TopicKey::Id(base::TopicId(Uuid(n))),
                 false => TopicKey::Name(format!("t{n}").into()),
             };
-            let with = |text: &'static str| PartitionResponse {
-                records: vec![cached(BufferRef::from_static(text.as_bytes()), text.len())],
-                record_bytes: text.len(),
-                ..PartitionResponse::unknown(0, ErrorCode::None)
+            let with = |text: &'static str| {
+                PartitionResponse::with_records(
+                    vec![cached(BufferRef::from_static(text.as_bytes()), text.len())],
+                    text.len(),
+                )
             };
             let without = PartitionResponse::unknown(1, ErrorCode::NotLeaderOrFollower);
-            let topics = vec![(topic(1), vec![with("first"), without]), (topic(2), vec![with("second")])];
+            let topics = vec![(topic(1), with("first")), (topic(1), without), (topic(2), with("second"))];
             let read = received(response(version, topics), version);
             let records: Vec<_> =
                 read.responses.iter().flat_map(|t| t.partitions.iter().map(|p| p.records.clone().unwrap())).collect();

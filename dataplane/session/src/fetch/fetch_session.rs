@@ -174,7 +174,7 @@ impl FetchSession {
         &mut self,
         fetches: PartitionFetches,
         forgotten: &[PartitionKey],
-        mut visit: impl FnMut(&PartitionKey, &PartitionFetch, &mut TopicName) -> T,
+        mut visit: impl FnMut(&PartitionKey, &PartitionFetch, &mut TopicName, Option<SentOffsets>) -> T,
     ) -> Vec<T> {
         for (key, fetch) in fetches {
             self.put(key, fetch);
@@ -186,7 +186,10 @@ impl FetchSession {
             }
         }
         self.ranks.shrink_to(2 * self.ranks.len());
-        self.partitions.values_mut().map(|(key, cached)| visit(key, &cached.fetch, &mut cached.topic_name)).collect()
+        self.partitions
+            .values_mut()
+            .map(|(key, cached)| visit(key, &cached.fetch, &mut cached.topic_name, cached.sent))
+            .collect()
     }
 
     /// Whether the response has to include the partition. If so, it counts as sent.
@@ -272,7 +275,12 @@ pub(crate) mod tests {
         FetchSession::new(now, privileged, false, (0..size).map(|i| (partition(i), None)))
     }
 
-    pub fn visit(key: &PartitionKey, fetch: &PartitionFetch, _: &mut TopicName) -> (PartitionKey, PartitionFetch) {
+    pub fn visit(
+        key: &PartitionKey,
+        fetch: &PartitionFetch,
+        _: &mut TopicName,
+        _: Option<SentOffsets>,
+    ) -> (PartitionKey, PartitionFetch) {
         (key.clone(), fetch.clone())
     }
 
@@ -301,7 +309,7 @@ pub(crate) mod tests {
     fn a_partition_that_had_records_is_read_last_next_time() {
         let mut session = session(Monotonic::ZERO, false, 3);
         session.include_in_response(&key(0), ResponseSummary { has_records: true, ..unchanged(1) });
-        let order: Vec<i32> = session.update(vec![], &[], |key, _, _| key.index.0);
+        let order: Vec<i32> = session.update(vec![], &[], |key, _, _, _| key.index.0);
         assert_eq!(order, [1, 2, 0]);
     }
 }

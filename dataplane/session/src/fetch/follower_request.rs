@@ -86,6 +86,10 @@ impl FollowerRequest {
         }
     }
 
+    pub fn on_divided(&mut self) {
+        self.outstanding += 1;
+    }
+
     /// The records take the room of the response in the order of the session. In the order of arrival, a busy partition
     /// could starve one whose answer always comes later.
     pub fn on_fetched(&mut self, partitions: &mut FollowedPartitions, mut entries: Vec<FetchedPartition>) {
@@ -189,7 +193,6 @@ impl FollowerRequest {
                 wait: false,
                 bytes_min: 1,
                 delayed_since: None,
-                goes_on: true,
                 has_bytes: self.room.taken() > 0,
                 entries,
             })

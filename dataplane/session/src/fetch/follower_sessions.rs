@@ -9,7 +9,7 @@ use crate::fetch::followed_partitions::FollowedPartitions;
 use crate::fetch::follower_request::{FollowerAnswers, FollowerRequest};
 use crate::limits::{FOLLOWED_PARTITIONS_MAX, FOLLOWER_ALIVE_INTERVAL};
 use crate::outputs::Effects;
-use base::{BrokerEpoch, CoreId, IdMap, Monotonic, NodeId, PartitionId, SlotToken, Slots};
+use base::{BrokerEpoch, IdMap, Monotonic, NodeId, PartitionId, SlotToken, Slots};
 use handoff::{
     Command, FetchedPartition, FollowerNews, FollowerRound, FollowerSessionId, LeaderOffsets, PendingRequestId,
 };
@@ -32,7 +32,7 @@ struct FollowerSession {
     stream: StreamId,
     node: NodeId,
     broker_epoch: Option<BrokerEpoch>,
-    /// When the cores are told again that the follower fetches.
+    /// When the session notes again that the follower fetches.
     next_alive: Monotonic,
     partitions: FollowedPartitions,
     request: Option<FollowerRequest>,
@@ -91,8 +91,11 @@ impl FollowerSessions {
         }
         if context.now >= session.next_alive {
             session.next_alive = context.now + FOLLOWER_ALIVE_INTERVAL;
-            let alive = |core| (CoreId(core), Command::FollowerAlive { node, max_wait: follower.max_wait });
-            context.effects.outputs.commands.extend((0..context.node.cores).map(alive));
+            context
+                .effects
+                .outputs
+                .commands
+                .push((id.core, Command::FollowerAlive { node, max_wait: follower.max_wait }));
         }
         let bytes_max = context.node.settings.typed().fetch_max_bytes.min(fetch.max_bytes).max(0) as u32;
         debug_assert!(session.request.is_none(), "a connection has one Fetch at a time");
@@ -103,6 +106,12 @@ impl FollowerSessions {
     pub fn on_fetched(&mut self, token: SlotToken, entries: Vec<FetchedPartition>) {
         if let Some(FollowerSession { request: Some(request), partitions, .. }) = self.sessions.get_mut(token) {
             request.on_fetched(partitions, entries);
+        }
+    }
+
+    pub fn on_divided(&mut self, token: SlotToken) {
+        if let Some(FollowerSession { request: Some(request), .. }) = self.sessions.get_mut(token) {
+            request.on_divided();
         }
     }
 

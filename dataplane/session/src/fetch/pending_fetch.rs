@@ -1,26 +1,25 @@
-//! A Fetch that is being answered (KIP-74). The cores of its partitions are asked for records. If there are fewer bytes
-//! than the client wants, the fetch waits until the cores report more, or until its time is up, and then asks once
-//! more.
+//! A Fetch that is being answered (KIP-74). The cores of its partitions are asked for records, unless the partitions are
+//! *quiet*: their published offsets show that the client has all records. If there are fewer bytes than the client wants,
+//! the fetch waits until there are more, or until its time is up, and then asks once more.
 
 use crate::cluster::client_view::ClientView;
 use crate::fetch::fetch_request::DecodedFetch;
-use crate::fetch::fetch_session::{
-    FetchSession, PartitionFetch, PartitionKey, RequestedPartition, TopicKey, TopicName,
-};
+use crate::fetch::fetch_session::{FetchSession, PartitionFetch, PartitionKey, RequestedPartition};
 use crate::fetch::fetch_session_cache::FetchContext;
+use crate::fetch::located_partition::{LocatedPartition, Locator, Source};
 use crate::fetch::read_rights::ReadRights;
 use crate::fetch::response_room::ResponseRoom;
+use crate::fetch::watches::{NewRecords, Waiter};
 use crate::guard::requester::{ClientQuotas, Requester};
-use crate::limits::{ENTRIES_A_COMMAND, ITEMS_ON_THE_LOOP_MAX};
+use crate::limits::{ENTRIES_A_COMMAND, FETCHED_ON_THE_LOOP_MAX, ITEMS_ON_THE_LOOP_MAX};
 use crate::outputs::{Effects, drop_on_helper};
 use crate::request::entry_queue::{group_by_core, send_batch};
-use base::{CoreId, Monotonic, PartitionId, PartitionIndex, Principal, TimerToken};
+use base::{CoreId, CoreSet, Monotonic, PartitionId, Principal, SlotToken, TimerToken};
 use handoff::{
-    Command, EntryIndex, Fetch, FetchEntry, FetchError, FetchProgress, FetchedPartition, FetchedRecords, FollowerFetch,
+    Command, EntryIndex, Fetch, FetchEntry, FetchProgress, FetchedPartition, FetchedRecords, FollowerFetch,
     PendingRequestId, ReadFrom, ReaderKind, counted_bytes,
 };
 use std::sync::Arc;
-use wire::ErrorCode;
 
 /// Answers of at most so many commands are dropped on the loop.
 const DROPPED_ON_THE_LOOP_MAX: usize = ITEMS_ON_THE_LOOP_MAX / ENTRIES_A_COMMAND;
@@ -44,6 +43,13 @@ pub struct FetchClient {
     pub quotas: ClientQuotas,
 }
 
+/// What a fetch works with.
+pub struct FetchTurn<'a> {
+    pub now: Monotonic,
+    pub id: PendingRequestId,
+    pub effects: &'a mut Effects,
+}
+
 #[derive(Debug)]
 pub struct PendingFetch {
     options: FetchOptions,
@@ -51,12 +57,18 @@ pub struct PendingFetch {
     read_from: ReadFrom,
     follower: Option<Box<FollowerFetch>>,
     partitions: Vec<LocatedPartition>,
-    /// The cores of the partitions.
-    cores: Vec<CoreId>,
     phase: Phase,
     /// Ends the wait.
     timer: Option<TimerToken>,
-    /// The first partition that the cores were not asked about in this phase.
+    /// Set while the quiet partitions have waiters of this fetch.
+    wait: Option<SlotToken>,
+    /// The cores that may report new records, because they were asked to wait.
+    reporting: CoreSet,
+    /// Those among them that have answered with too few bytes. They wait for certain.
+    waiting: CoreSet,
+    /// Partitions that were quiet, and whose cores have not been asked to count their new bytes.
+    changed: Vec<usize>,
+    /// The first partition that this phase has not looked at.
     next: usize,
     /// Commands whose outcome has not come.
     outstanding: usize,
@@ -68,7 +80,7 @@ pub struct PendingFetch {
     is_urgent: bool,
     /// The answers to the commands that were sent last, until all have come.
     arrived: Vec<FetchedPartition>,
-    /// The earlier answers of this phase, cut to the limits.
+    /// The earlier answers of this phase, cut to the limits, in the order of the request.
     answers: Vec<Vec<FetchedPartition>>,
     /// Set if this phase waits for remote records. Its answers then keep no memory, which producers may need.
     delayed_since: Option<Monotonic>,
@@ -76,35 +88,11 @@ pub struct PendingFetch {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// The cores are asked for the first time. They will report new records.
+    /// The first look at all partitions. From then on, the fetch learns of new records.
     First,
     Waiting,
-    /// The cores are asked for the last time.
+    /// The last look.
     Last,
-}
-
-/// A partition of the request, with the core that has it or the error for the client.
-#[derive(Debug)]
-pub struct LocatedPartition {
-    pub requested: RequestedPartition,
-    pub location: Result<(PartitionId, CoreId), ErrorCode>,
-    /// Bytes that the partition has for the client, as far as is known.
-    readable: u64,
-}
-
-impl LocatedPartition {
-    pub fn is_unknown_or_denied(&self) -> bool {
-        self.location.is_err_and(is_unknown_or_denied)
-    }
-}
-
-/// Whether the error says that the partition is unknown, or that the client may not know it. As in Kafka, a fetch of
-/// other partitions too still waits for records.
-fn is_unknown_or_denied(error: ErrorCode) -> bool {
-    matches!(
-        error,
-        ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId | ErrorCode::TopicAuthorizationFailed
-    )
 }
 
 impl PendingFetch {
@@ -119,36 +107,33 @@ impl PendingFetch {
         bytes_max: u32,
     ) -> PendingFetch {
         let DecodedFetch { reader, accepts_followers, .. } = fetch;
-        let mut rights = ReadRights::new(requester, reader, session.as_mut().and_then(|it| it.take_readable()));
+        let rights = ReadRights::new(requester, reader, session.as_mut().and_then(|it| it.take_readable()));
+        let mut locator = Locator::new(cluster, rights);
         let partitions: Vec<LocatedPartition> = match &mut session {
-            Some(session) => session.update(fetch.fetches, &fetch.forgotten, |key, fetch, topic_name| {
-                remember_name(cluster, key, topic_name);
+            Some(session) => session.update(fetch.fetches, &fetch.forgotten, |key, fetch, topic_name, sent| {
+                locator.remember_name(key, topic_name);
                 let requested = RequestedPartition { key: key.clone(), fetch: fetch.clone(), topic_name: None };
-                locate(cluster, &mut rights, requested, topic_name.as_deref())
+                let mut located = locator.locate(requested, topic_name.as_deref());
+                located.sent = sent;
+                located
             }),
             None => {
                 let make = |(key, fetch): (PartitionKey, PartitionFetch)| {
                     let mut topic_name = None;
                     if matches!(context, FetchContext::Full { .. }) {
-                        remember_name(cluster, &key, &mut topic_name);
+                        locator.remember_name(&key, &mut topic_name);
                     }
-                    locate(cluster, &mut rights, RequestedPartition { key, fetch, topic_name }, None)
+                    locator.locate(RequestedPartition { key, fetch, topic_name }, None)
                 };
                 fetch.fetches.into_iter().map(make).collect()
             }
         };
         if let Some(session) = session {
-            session.remember_readable(rights.into_remembered());
+            session.remember_readable(locator.into_rights().into_remembered());
         }
         // A session without partitions has ended.
         let has_ended = matches!(context, FetchContext::Incremental { .. }) && partitions.is_empty();
         let has_error = |partition: &LocatedPartition| partition.location.is_err() && !partition.is_unknown_or_denied();
-        let mut cores: Vec<CoreId> = Vec::new();
-        for (_, core) in partitions.iter().filter_map(|partition| partition.location.ok()) {
-            if !cores.contains(&core) {
-                cores.push(core);
-            }
-        }
         PendingFetch {
             options: FetchOptions {
                 context: if has_ended { FetchContext::Sessionless } else { context },
@@ -171,9 +156,12 @@ impl PendingFetch {
             is_urgent: partitions.iter().all(LocatedPartition::is_unknown_or_denied)
                 || partitions.iter().any(has_error),
             partitions,
-            cores,
             phase: Phase::First,
             timer: None,
+            wait: None,
+            reporting: CoreSet::default(),
+            waiting: CoreSet::default(),
+            changed: Vec::new(),
             next: 0,
             outstanding: 0,
             room: ResponseRoom::new(bytes_max),
@@ -201,30 +189,42 @@ impl PendingFetch {
         self.partitions.len()
     }
 
+    /// Whether a helper thread has to make the response.
+    pub fn is_long(&self) -> bool {
+        let opens_session = matches!(self.options.context, FetchContext::Full { .. });
+        let most = if opens_session { ITEMS_ON_THE_LOOP_MAX } else { FETCHED_ON_THE_LOOP_MAX };
+        let with_work = || self.partitions.iter().filter(|partition| !matches!(partition.source, Source::Quiet(..)));
+        self.partitions.len() > most
+            || self.partitions.len() > ITEMS_ON_THE_LOOP_MAX && with_work().count() > ITEMS_ON_THE_LOOP_MAX
+    }
+
     /// Whether the fetch may have to wait for records. A fetch of no partitions does not: a consumer that closes ends
     /// its session with one, and waits for the response.
     pub fn may_wait(&self) -> bool {
         self.options.min_bytes > 0 && !self.is_urgent && !self.partitions.is_empty()
     }
 
-    /// Asks the cores. The fetch waits for records until `timer` fires, or not at all. Like all methods that ask cores,
-    /// this one returns whether the response can be made.
-    pub fn begin(&mut self, id: PendingRequestId, effects: &mut Effects, timer: Option<TimerToken>) -> bool {
+    /// Looks at the partitions. The fetch waits for records until `timer` fires, or not at all. Like all methods that
+    /// ask cores, this one returns whether the response can be made.
+    pub fn begin(&mut self, turn: &mut FetchTurn<'_>, timer: Option<TimerToken>) -> bool {
         self.timer = timer;
         if timer.is_none() {
             self.phase = Phase::Last;
         }
-        self.ask(id, effects)
+        self.ask(turn)
     }
 
-    pub fn on_fetched(&mut self, id: PendingRequestId, effects: &mut Effects, entries: Vec<FetchedPartition>) -> bool {
-        entries.iter().for_each(|entry| self.count(entry));
+    pub fn on_fetched(&mut self, turn: &mut FetchTurn<'_>, mut entries: Vec<FetchedPartition>) -> bool {
+        self.note_answers(turn, &mut entries);
+        self.outstanding -= 1;
+        if self.phase == Phase::Waiting {
+            return self.go_on_waiting(turn);
+        }
         if self.arrived.is_empty() {
             self.arrived = entries;
         } else {
             self.arrived.extend(entries);
         }
-        self.outstanding -= 1;
         if self.delayed_since.is_some() && (self.outstanding > 0 || self.next < self.partitions.len()) {
             release_memory(&mut self.arrived);
         }
@@ -232,7 +232,23 @@ impl PendingFetch {
             return false;
         }
         self.take_arrived();
-        self.ask(id, effects)
+        self.ask(turn)
+    }
+
+    pub fn on_divided(&mut self) {
+        self.outstanding += 1;
+        // The answer to one part does not show whether the other one waits.
+        self.reporting.clone().for_each(|core| self.waiting.insert(core));
+    }
+
+    /// The partition of the command has moved to the core `to`.
+    pub fn on_rerouted(&mut self, to: CoreId, command: &Fetch) {
+        command.entries.iter().for_each(|it| self.partitions[it.index.0 as usize].location = Ok((it.partition, to)));
+        if command.wait {
+            // Another command of this fetch may be on its way to that core.
+            self.reporting.insert(to);
+            self.waiting.insert(to);
+        }
     }
 
     pub fn on_delayed(&mut self, since: Monotonic) {
@@ -244,28 +260,59 @@ impl PendingFetch {
     }
 
     /// A core reports that partitions have more records than before, or an error.
-    pub fn on_news(&mut self, id: PendingRequestId, effects: &mut Effects, entries: &[FetchProgress]) -> bool {
+    pub fn on_progress(&mut self, turn: &mut FetchTurn<'_>, entries: &[FetchProgress]) -> bool {
         for news in entries {
-            let partition = &mut self.partitions[news.index.0 as usize];
-            let readable = u64::from(news.readable);
-            self.readable = self.readable - std::mem::replace(&mut partition.readable, readable) + readable;
+            self.set_readable(news.index.0 as usize, news.readable);
             self.is_urgent |= news.urgent;
         }
-        self.phase == Phase::Waiting && self.has_enough() && self.ask_again(id, effects)
+        self.go_on_waiting(turn)
+    }
+
+    /// A quiet partition has published other offsets. `go_on_waiting` has to follow.
+    pub fn on_change(&mut self, index: EntryIndex, records: Option<&NewRecords>) {
+        let index = index.0 as usize;
+        let partition = &mut self.partitions[index];
+        if !matches!(partition.source, Source::Quiet(..)) {
+            return;
+        }
+        let PartitionFetch { offset, bytes_max, .. } = partition.requested.fetch;
+        let takes_any = self.options.min_bytes <= 1 && !self.options.is_size_negative;
+        // In the first phase, the order of the answers is settled up to `next`.
+        let records = records.filter(|_| takes_any && self.phase == Phase::Waiting);
+        if let Some(answer) = records.and_then(|records| records.answer(offset, bytes_max)) {
+            partition.source = Source::News(Box::new(answer));
+            self.is_urgent = true;
+        } else {
+            self.changed.push(index);
+        }
+    }
+
+    /// Ends the wait if there is enough for the client. Otherwise asks the cores of changed partitions for their bytes.
+    pub fn go_on_waiting(&mut self, turn: &mut FetchTurn<'_>) -> bool {
+        if self.phase != Phase::Waiting || self.outstanding > 0 {
+            return false;
+        }
+        let mut entries = Vec::new();
+        while entries.len() < ENTRIES_A_COMMAND
+            && !self.has_enough()
+            && let Some(index) = self.changed.pop()
+        {
+            if !self.stays_quiet(turn, index) {
+                entries.extend(self.entry(index));
+            }
+        }
+        if self.has_enough() {
+            return self.ask_again(turn);
+        }
+        self.outstanding = self.send_commands(turn, entries);
+        false
     }
 
     /// The fetch waits no longer.
-    pub fn end_wait(&mut self, id: PendingRequestId, effects: &mut Effects) -> bool {
-        self.cancel_timer(effects);
-        match self.phase {
-            Phase::Waiting => self.ask_again(id, effects),
-            Phase::First => {
-                self.phase = Phase::Last;
-                self.cancel_reports(id, effects);
-                false
-            }
-            Phase::Last => false,
-        }
+    pub fn end_wait(&mut self, turn: &mut FetchTurn<'_>) -> bool {
+        self.cancel_timer(turn.effects);
+        self.is_urgent = true;
+        self.go_on_waiting(turn)
     }
 
     pub fn cancel_timer(&mut self, effects: &mut Effects) {
@@ -274,45 +321,111 @@ impl PendingFetch {
         }
     }
 
-    /// The cores need not report new records any more.
-    pub fn cancel_reports(&self, id: PendingRequestId, effects: &mut Effects) {
-        effects.outputs.commands.extend(self.cores.iter().map(|core| (*core, Command::Cancel(id))));
+    /// The fetch needs no news of its partitions any more.
+    pub fn cancel_reports(&mut self, id: PendingRequestId, effects: &mut Effects) {
+        self.wait.take().into_iter().for_each(|wait| effects.watches.end_wait(wait));
+        self.waiting = CoreSet::default();
+        effects.outputs.commands.extend(std::mem::take(&mut self.reporting).map(|core| (core, Command::Cancel(id))));
     }
 
-    /// Each partition with its answer. There is none if its location is an error.
-    pub fn into_answers(self) -> impl Iterator<Item = (LocatedPartition, Option<Result<FetchedRecords, FetchError>>)> {
-        let mut answers: Vec<_> = self.partitions.iter().map(|_| None).collect();
-        for fetched in self.answers.into_iter().flatten() {
-            answers[fetched.index.0 as usize] = Some(fetched.result);
-        }
-        self.partitions.into_iter().zip(answers)
+    /// The partitions, and the answers of those that are neither quiet nor have an error, in the same order.
+    pub fn into_answers(self) -> (Vec<LocatedPartition>, impl Iterator<Item = FetchedPartition>) {
+        (self.partitions, self.answers.into_iter().flatten())
     }
 
     /// Asks the cores about the next partitions, or ends the phase when all have answered.
-    fn ask(&mut self, id: PendingRequestId, effects: &mut Effects) -> bool {
-        self.outstanding = self.send_commands(id, &mut effects.outputs.commands);
-        if self.outstanding > 0 {
-            return false;
+    fn ask(&mut self, turn: &mut FetchTurn<'_>) -> bool {
+        while self.next < self.partitions.len() {
+            let entries = self.look_at_next(turn);
+            self.outstanding = self.send_commands(turn, entries);
+            if self.outstanding > 0 {
+                return false;
+            }
+            self.take_arrived();
         }
         match self.phase {
             Phase::Last => true,
             Phase::First if self.has_enough() => {
-                self.cancel_reports(id, effects);
+                self.cancel_reports(turn.id, turn.effects);
                 true
             }
             Phase::First => {
-                self.start_phase(Phase::Waiting, effects);
-                false
+                // A core counts a fetch that waits there.
+                turn.effects.outputs.fetch_waits += u64::from(self.waiting.is_empty());
+                self.start_phase(Phase::Waiting, turn.effects);
+                self.go_on_waiting(turn)
             }
-            Phase::Waiting => panic!("no command is outstanding while a fetch waits"),
+            Phase::Waiting => panic!("a waiting fetch asks only about partitions that have changed"),
         }
     }
 
-    /// Reads all partitions again, in the order of the request.
-    fn ask_again(&mut self, id: PendingRequestId, effects: &mut Effects) -> bool {
-        self.cancel_reports(id, effects);
-        self.start_phase(Phase::Last, effects);
-        self.ask(id, effects)
+    /// Goes through the partitions until it has enough for a round of commands. Returns those that it has to ask for.
+    fn look_at_next(&mut self, turn: &mut FetchTurn<'_>) -> Vec<(CoreId, FetchEntry)> {
+        let mut entries = Vec::new();
+        // A very long request asks for a quiet partition now and then. The command ends its turn.
+        let asks_from = self.next + FETCHED_ON_THE_LOOP_MAX;
+        while self.next < self.partitions.len() && entries.len() + self.arrived.len() < ENTRIES_A_COMMAND {
+            let index = self.next;
+            self.next += 1;
+            let source = &mut self.partitions[index].source;
+            if index < asks_from && matches!(source, Source::Quiet(..)) {
+                continue;
+            }
+            if let Source::News(records) = std::mem::replace(source, Source::Core) {
+                self.arrived.push(FetchedPartition { index: EntryIndex(index as u32), result: Ok(*records) });
+            } else if index >= asks_from || !self.is_quiet(turn, index) {
+                entries.extend(self.entry(index));
+            }
+            if index >= asks_from && !entries.is_empty() {
+                break;
+            }
+        }
+        entries
+    }
+
+    /// Looks at the watch of a partition. If the fetch may still wait, it gets news of a quiet partition.
+    #[inline]
+    fn is_quiet(&mut self, turn: &mut FetchTurn<'_>, index: usize) -> bool {
+        let may_wait = self.may_still_wait();
+        let (partition, watches) = (&mut self.partitions[index], &mut turn.effects.watches);
+        let is_quiet = |served: &_| partition.is_quiet(*served, self.options.reader, &self.read_from);
+        let looked = partition.location.ok().and_then(|(id, core)| watches.look(turn.now, core, id));
+        let Some((watch, mut served)) = looked.filter(|(_, served)| is_quiet(served)) else { return false };
+        if may_wait {
+            let wait = *self.wait.get_or_insert_with(|| watches.begin_wait(turn.id));
+            let present = watches.add_waiter(watch, Waiter { wait, index: EntryIndex(index as u32) });
+            let Some(present) = present.filter(is_quiet) else { return false };
+            served = present;
+        }
+        partition.source = Source::Quiet(served.offsets);
+        true
+    }
+
+    /// Looks at a partition after its news. If the client takes any records, their number does not matter.
+    fn stays_quiet(&mut self, turn: &mut FetchTurn<'_>, index: usize) -> bool {
+        if !matches!(self.partitions[index].source, Source::Quiet(..)) || self.is_quiet(turn, index) {
+            return true;
+        }
+        let partition = &mut self.partitions[index];
+        partition.source = Source::Core;
+        let looked = partition.location.ok().and_then(|(id, core)| turn.effects.watches.look(turn.now, core, id));
+        let has_records =
+            looked.is_some_and(|(_, it)| it.offsets.last_stable_offset > partition.requested.fetch.offset);
+        self.is_urgent |= has_records && self.options.min_bytes <= 1;
+        false
+    }
+
+    /// Reads the partitions again, in the order of the request. Those without news stay quiet.
+    fn ask_again(&mut self, turn: &mut FetchTurn<'_>) -> bool {
+        self.cancel_reports(turn.id, turn.effects);
+        for index in self.changed.drain(..) {
+            let source = &mut self.partitions[index].source;
+            if matches!(source, Source::Quiet(..)) {
+                *source = Source::Core;
+            }
+        }
+        self.start_phase(Phase::Last, turn.effects);
+        self.ask(turn)
     }
 
     fn start_phase(&mut self, phase: Phase, effects: &mut Effects) {
@@ -330,61 +443,81 @@ impl PendingFetch {
         self.readable.max(u64::from(self.room.taken())) >= u64::from(self.options.min_bytes) || self.is_urgent
     }
 
-    /// Sends the next commands, one for each core. Returns their number.
-    fn send_commands(&mut self, id: PendingRequestId, commands: &mut Vec<(CoreId, Command)>) -> usize {
-        loop {
-            let from = self.next;
-            let batch = &self.partitions[from..self.partitions.len().min(from + ENTRIES_A_COMMAND)];
-            if batch.is_empty() {
-                return 0;
-            }
-            self.next += batch.len();
-            let is_size_negative = self.options.is_size_negative;
-            let entry = |(i, partition): (usize, &LocatedPartition)| {
-                let (id, core) = partition.location.ok()?;
-                Some((core, fetch_entry(from + i, id, &partition.requested.fetch, is_size_negative)))
+    fn may_still_wait(&self) -> bool {
+        self.phase != Phase::Last && !self.has_enough()
+    }
+
+    /// `None` if the partition has an error.
+    fn entry(&self, index: usize) -> Option<(CoreId, FetchEntry)> {
+        let partition = &self.partitions[index];
+        let (id, core) = partition.location.ok()?;
+        Some((core, fetch_entry(index, id, &partition.requested.fetch, self.options.is_size_negative)))
+    }
+
+    /// Sends one command to each core of the entries. Returns their number.
+    fn send_commands(&mut self, turn: &mut FetchTurn<'_>, entries: Vec<(CoreId, FetchEntry)>) -> usize {
+        if entries.is_empty() {
+            return 0;
+        }
+        let count = entries.len();
+        let groups = group_by_core(entries.into_iter(), count);
+        let ranges_max = self.room.ranges_left() / groups.len() as u32;
+        let wait = self.may_still_wait();
+        groups.iter().filter(|_| wait).for_each(|(core, _)| self.reporting.insert(*core));
+        let command = |entries| {
+            Command::Fetch(Fetch {
+                request_id: turn.id,
+                reader: self.options.reader,
+                read_from: self.read_from.clone(),
+                follower: self.follower.clone(),
+                bytes_max: self.room.bytes_left(),
+                // A waiting fetch only counts the bytes.
+                ready_max: if self.phase == Phase::Waiting { 0 } else { self.room.ready_left() },
+                ranges_max,
+                wait,
+                bytes_min: self.options.min_bytes,
+                delayed_since: self.delayed_since,
+                has_bytes: self.room.taken() > 0,
+                entries,
+            })
+        };
+        send_batch(groups, &mut turn.effects.outputs.commands, command)
+    }
+
+    /// Counts the answers of one core towards `min_bytes`. As in Kafka, records count even if the response has no room
+    /// for them.
+    fn note_answers(&mut self, turn: &mut FetchTurn<'_>, entries: &mut [FetchedPartition]) {
+        let (mut sum, mut owner) = (0, None);
+        for FetchedPartition { index, result } in entries {
+            let partition = &self.partitions[index.0 as usize];
+            let (id, core) = partition.location.expect("a core has answered");
+            let bytes = match result {
+                Ok(records) => {
+                    self.is_urgent |= records.diverging.is_some() || records.ends_wait;
+                    if let Some(published) = records.published.take() {
+                        turn.effects.watches.on_answer(turn.now, core, id, published);
+                    }
+                    counted_bytes(records.bytes, partition.requested.fetch.bytes_max)
+                }
+                Err(_) => {
+                    self.is_urgent = true;
+                    0
+                }
             };
-            let groups = group_by_core(batch.iter().enumerate().filter_map(entry), batch.len());
-            if groups.is_empty() {
-                continue;
-            }
-            let ranges_max = self.room.ranges_left() / groups.len() as u32;
-            let wait = self.phase == Phase::First && !self.has_enough();
-            let command = |entries| {
-                Command::Fetch(Fetch {
-                    request_id: id,
-                    reader: self.options.reader,
-                    read_from: self.read_from.clone(),
-                    follower: self.follower.clone(),
-                    bytes_max: self.room.bytes_left(),
-                    ready_max: self.room.ready_left(),
-                    ranges_max,
-                    wait,
-                    bytes_min: self.options.min_bytes,
-                    delayed_since: self.delayed_since,
-                    goes_on: from > 0,
-                    has_bytes: self.room.taken() > 0,
-                    entries,
-                })
-            };
-            return send_batch(groups, commands, command);
+            self.set_readable(index.0 as usize, bytes);
+            sum += u64::from(bytes);
+            owner = Some(core);
+        }
+        match owner.filter(|core| self.reporting.contains(*core) && !self.waiting.contains(*core)) {
+            Some(core) if sum >= u64::from(self.options.min_bytes) => self.reporting.remove(core),
+            Some(core) => self.waiting.insert(core),
+            None => {}
         }
     }
 
-    /// Counts an answer towards `min_bytes`. As in Kafka, records count even if the response has no room for them.
-    fn count(&mut self, fetched: &FetchedPartition) {
-        let partition = &mut self.partitions[fetched.index.0 as usize];
-        let bytes = match &fetched.result {
-            Ok(records) => {
-                self.is_urgent |= records.diverging.is_some() || records.ends_wait;
-                u64::from(counted_bytes(records.bytes, partition.requested.fetch.bytes_max))
-            }
-            Err(_) => {
-                self.is_urgent = true;
-                0
-            }
-        };
-        self.readable = self.readable - std::mem::replace(&mut partition.readable, bytes) + bytes;
+    fn set_readable(&mut self, index: usize, bytes: u32) {
+        let before = std::mem::replace(&mut self.partitions[index].readable, bytes);
+        self.readable = self.readable - u64::from(before) + u64::from(bytes);
     }
 
     /// All cores have answered the last commands. Cuts their records to the limits, in the order of the request.
@@ -397,7 +530,7 @@ impl PendingFetch {
                 self.room.take(records, limit.unwrap_or(0));
             }
         }
-        self.answers.push(arrived);
+        self.answers.extend((!arrived.is_empty()).then_some(arrived));
     }
 }
 
@@ -417,148 +550,5 @@ pub fn fetch_entry(index: usize, partition: PartitionId, fetch: &PartitionFetch,
     }
 }
 
-/// Sets the name of a topic that the client names by id, once the view has the topic.
-fn remember_name(cluster: ClientView<'_>, key: &PartitionKey, name: &mut TopicName) {
-    if let (TopicKey::Id(id), None) = (&key.topic, &name) {
-        *name = cluster.view.topic_by_id(*id).map(|topic| Arc::clone(&topic.name));
-    }
-}
-
-/// `name` is the name that the session remembers of a topic that the client names by id.
-fn locate(
-    cluster: ClientView<'_>,
-    rights: &mut ReadRights<'_>,
-    requested: RequestedPartition,
-    name: Option<&str>,
-) -> LocatedPartition {
-    let key = &requested.key;
-    let (topic, by_id) = (key.topic.find(cluster.view), matches!(key.topic, TopicKey::Id(_)));
-    let known_name = match &key.topic {
-        TopicKey::Name(name) => Some(&**name),
-        TopicKey::Id(_) => topic.map(|topic| &*topic.name).or(name),
-    };
-    if !rights.allow(known_name, topic.map(|topic| topic.id)) {
-        return LocatedPartition { requested, location: Err(ErrorCode::TopicAuthorizationFailed), readable: 0 };
-    }
-    // The core decides whether its replica serves this reader.
-    let location = match cluster.locate_replica(topic.map(|topic| &**topic), key.index.0, by_id) {
-        Err(ErrorCode::UnknownTopicId) => Err(unknown_id(cluster, name, key.index)),
-        location => location,
-    };
-    LocatedPartition { requested, location, readable: 0 }
-}
-
-/// The error for a topic id that the view does not have. Like Kafka, this looks up the name that the session remembers:
-/// another topic may have that name now.
-fn unknown_id(cluster: ClientView<'_>, name: Option<&str>, index: PartitionIndex) -> ErrorCode {
-    let Some(name) = name else { return ErrorCode::UnknownTopicId };
-    match cluster.view.topic(name).and_then(|topic| topic.partition(index)) {
-        Some(partition) if partition.replicas.contains(&cluster.node) => ErrorCode::InconsistentTopicId,
-        Some(_) => ErrorCode::NotLeaderOrFollower,
-        None => ErrorCode::UnknownTopicOrPartition,
-    }
-}
-
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::api::test_view::{all_rights, broker, partition_id, topic, view_on_core};
-    use crate::fetch::fetch_session::tests::{fetch_from, key};
-    use crate::fetch::fetch_session_cache::FetchMetadata;
-    use base::NodeId;
-    use handoff::Isolation;
-
-    const ID: PendingRequestId = PendingRequestId { core: CoreId(0), slot: 0, generation: 0 };
-
-    /// A fetch of the only partition of topic `t`, which core 3 has.
-    fn pending(min_bytes: i32) -> (PendingFetch, Effects) {
-        let view =
-            view_on_core(vec![broker(1, false, &["A"]), topic(1, "t", &[Some(1)])], partition_id(1, 0), CoreId(3));
-        let cluster = ClientView { view: &view, node: NodeId(1), cluster_id: "c", listener_name: "A" };
-        let fetch = DecodedFetch {
-            metadata: FetchMetadata { session_id: 0, epoch: -1, privileged: false, uses_topic_ids: false },
-            fetches: vec![(key(0), fetch_from(0))],
-            forgotten: vec![],
-            reader: ReaderKind::Consumer(Isolation::ReadUncommitted),
-            accepts_followers: false,
-            rack: None,
-            follower: None,
-            is_isolation_level_valid: true,
-            min_bytes,
-            max_bytes: 1000,
-            max_wait_ms: 500,
-        };
-        let effects = Effects::new(Monotonic::ZERO);
-        let requester =
-            &Requester { rights: all_rights(wire::ApiKey::Fetch), quotas: Default::default(), rules_version: 0 };
-        (PendingFetch::new(cluster, requester, fetch, FetchContext::Sessionless, None, 1000), effects)
-    }
-
-    fn found(bytes: u32) -> Vec<FetchedPartition> {
-        let records = FetchedRecords { bytes, ..Default::default() };
-        vec![FetchedPartition { index: EntryIndex(0), result: Ok(records) }]
-    }
-
-    /// The commands since the last call: for each whether it is a Fetch that waits, or `None` for a Cancel.
-    fn commands(effects: &mut Effects) -> Vec<Option<bool>> {
-        let waits = |(core, command)| match command {
-            _ if core != CoreId(3) => panic!("core 3 has the partition"),
-            Command::Fetch(fetch) => Some(fetch.wait),
-            Command::Cancel(ID) => None,
-            other => panic!("{other:?}"),
-        };
-        effects.outputs.commands.drain(..).map(waits).collect()
-    }
-
-    fn timer(effects: &mut Effects) -> Option<TimerToken> {
-        Some(effects.timers.insert(Monotonic(1), crate::outputs::Timer::Startup))
-    }
-
-    #[test]
-    fn a_fetch_waits_until_there_are_enough_bytes_and_then_reads_again() {
-        let (mut fetch, mut effects) = pending(100);
-        let timer = timer(&mut effects);
-        assert!(!fetch.begin(ID, &mut effects, timer));
-        assert!(!fetch.on_fetched(ID, &mut effects, found(10)));
-        assert_eq!(commands(&mut effects), [Some(true)]);
-        let news = |readable| [FetchProgress { index: EntryIndex(0), readable, urgent: false }];
-        assert!(!fetch.on_news(ID, &mut effects, &news(99)) && commands(&mut effects).is_empty());
-        assert!(!fetch.on_news(ID, &mut effects, &news(100)));
-        assert_eq!(commands(&mut effects), [None, Some(false)]);
-        assert!(fetch.on_fetched(ID, &mut effects, found(100)), "the response can be made");
-    }
-
-    #[test]
-    fn a_fetch_with_records_of_an_older_segment_does_not_wait() {
-        let (mut fetch, mut effects) = pending(100);
-        let timer = timer(&mut effects);
-        assert!(!fetch.begin(ID, &mut effects, timer));
-        let result = Ok(FetchedRecords { bytes: 10, ends_wait: true, ..Default::default() });
-        assert!(fetch.on_fetched(ID, &mut effects, vec![FetchedPartition { index: EntryIndex(0), result }]));
-    }
-
-    #[test]
-    fn a_fetch_whose_time_is_up_is_answered_with_what_there_is() {
-        for answered_before in [false, true] {
-            let (mut fetch, mut effects) = pending(100);
-            let timer = timer(&mut effects);
-            fetch.begin(ID, &mut effects, timer);
-            if answered_before {
-                assert!(!fetch.on_fetched(ID, &mut effects, found(0)));
-            }
-            assert!(!fetch.end_wait(ID, &mut effects));
-            let again = if answered_before { vec![Some(true), None, Some(false)] } else { vec![Some(true), None] };
-            assert_eq!(commands(&mut effects), again);
-            assert!(fetch.on_fetched(ID, &mut effects, found(0)) && effects.timers.next_deadline().is_none());
-        }
-    }
-
-    #[test]
-    fn a_fetch_that_finds_enough_does_not_wait() {
-        let (mut fetch, mut effects) = pending(100);
-        let timer = timer(&mut effects);
-        fetch.begin(ID, &mut effects, timer);
-        assert!(fetch.on_fetched(ID, &mut effects, found(100)));
-        assert_eq!(commands(&mut effects), [Some(true), None]);
-    }
-}
+mod tests;

@@ -34,7 +34,10 @@ pub fn begin_ordinary<S: Streams>(
         return false;
     }
     let further = produce.batches().len() / BATCHES_A_REQUEST;
-    if produce.suits_direct_path() && connection.responses().may_take_direct_path() {
+    if produce.suits_direct_path()
+        && !context.effects.avoids_direct_path
+        && connection.responses().may_take_direct_path()
+    {
         direct_path::hand_over(context.effects, &produce, acks, slot, request);
         connection.begin_direct(slot.number, produce, context.effects);
     } else {

@@ -1,32 +1,32 @@
 //! Requests that wait for other cores or for helper threads. This component collects their answers and makes the reply.
 
+mod fetches;
+
 use crate::cluster::view_requests::{TopicsToCreate, is_large};
 use crate::connection::end_reason::EndReason;
 use crate::connection::response_queue::{Reply, ResponseSlot};
 use crate::context::{Context, NodeContext};
-use crate::fetch::fetch_quota;
 use crate::fetch::fetch_request::DecodedFetch;
-use crate::fetch::fetch_response::{FetchResponse, ResponseSession};
-use crate::fetch::fetch_session_cache::{FetchContext, FetchSessionCache, FetchSessionCounts};
+use crate::fetch::fetch_response::FetchResponse;
+use crate::fetch::fetch_session_cache::{FetchSessionCache, FetchSessionCounts};
 use crate::fetch::follower_sessions::FollowerSessions;
-use crate::fetch::pending_fetch::PendingFetch;
+use crate::fetch::pending_fetch::{FetchTurn, PendingFetch};
 use crate::guard::meters::percent_seconds;
-use crate::guard::requester::{ClientQuotas, Requester};
-use crate::limits::ITEMS_ON_THE_LOOP_MAX;
-use crate::outputs::{AnsweredRequest, Effects, HelperJob, NO_REQUEST, Timer, drop_on_helper, to_id, to_token};
+use crate::guard::requester::Requester;
+use crate::limits::{FETCHED_ON_THE_LOOP_MAX, ITEMS_ON_THE_LOOP_MAX};
+use crate::outputs::{AnsweredRequest, Effects, HelperJob, NO_REQUEST, drop_on_helper, to_id, to_token};
 use crate::produce::ordinary_produce::OrdinaryProduce;
 use crate::produce::{direct_path, spread_path};
 use crate::request::helper_tasks::{FinishedTask, TaskResult, read_request, run_task};
 use crate::request::partition_request::PartitionRequest;
 use crate::request::response::{Answer, reply};
 use crate::request::{Request, RequestInfo};
-use access::{AclOperation, AclResource, Quota};
+use access::Quota;
 use arena::BufferRef;
 use base::{Call, CoreId, Monotonic, PartitionId, SlotToken, Slots, Work};
-use handoff::{Acks, FollowerNews, FollowerSessionId, Outcome, PendingRequestId, ReaderKind};
+use handoff::{Acks, Command, FollowerNews, FollowerSessionId, Outcome, PendingRequestId};
 use net::{StreamId, Streams};
-use std::time::Duration;
-use wire::{ApiKey, DecodeError, ErrorCode, ErrorSet};
+use wire::{ApiKey, DecodeError, ErrorSet};
 
 #[derive(Debug)]
 pub struct PendingRequests {
@@ -90,15 +90,16 @@ impl PendingRequests {
         request: &mut Request,
     ) -> Result<Option<Answer>, DecodeError> {
         let (info, node, began) = (request.info, context.node, context.now);
-        let mut decoder = request.body().with_elements_max(ITEMS_ON_THE_LOOP_MAX);
         if info.api == ApiKey::Fetch {
-            let fetch = DecodedFetch::read(info.version, &mut decoder)?;
+            let fetch =
+                DecodedFetch::read(info.version, &mut request.body().with_elements_max(FETCHED_ON_THE_LOOP_MAX))?;
             let id = self.insert(began, slot, info, BufferRef::empty(), State::Helper, requester.quotas.request);
             return Ok(self.begin_fetch(context, id, fetch, requester.clone()));
         }
         if info.api == ApiKey::DescribeLogDirs && is_large(&node.view) {
             return Err(DecodeError::ElementLimitReached);
         }
+        let mut decoder = request.body().with_elements_max(ITEMS_ON_THE_LOOP_MAX);
         let partitions = PartitionRequest::read(node, &requester.rights, info, &request.frame, began, &mut decoder)?;
         let frame = std::mem::replace(&mut request.frame, BufferRef::empty());
         let id = self.insert(began, slot, info, frame, State::Partitions(partitions), requester.quotas.request);
@@ -157,6 +158,14 @@ impl PendingRequests {
     ) -> Option<Answer> {
         let request = self.requests.get_mut(to_token(id))?;
         let is_complete = match (&mut request.state, outcome) {
+            (state, Outcome::Divided { .. }) => {
+                match state {
+                    State::Fetch(fetch) => fetch.on_divided(),
+                    State::Follower(session) => self.followers.on_divided(*session),
+                    _ => request.outstanding += 1,
+                }
+                false
+            }
             (State::Partitions(partitions), outcome) => {
                 request.outstanding -= usize::from(partitions.on_outcome(outcome));
                 let goes_on = partitions.needs_frame() || request.outstanding == 0;
@@ -166,9 +175,11 @@ impl PendingRequests {
                 spread_path::on_produced(&mut context.effects.command_lists, produce, entries, spent);
                 return if produce.is_answered() { self.finish_spread(context, id) } else { None };
             }
-            (State::Fetch(fetch), Outcome::Fetched { entries, .. }) => fetch.on_fetched(id, context.effects, entries),
+            (State::Fetch(fetch), Outcome::Fetched { entries, .. }) => {
+                fetch.on_fetched(&mut fetch_turn(context, id), entries)
+            }
             (State::Fetch(fetch), Outcome::FetchProgress { entries, .. }) => {
-                fetch.on_news(id, context.effects, &entries)
+                fetch.on_progress(&mut fetch_turn(context, id), &entries)
             }
             (State::Fetch(fetch), Outcome::FetchDelayed { since, .. }) => {
                 fetch.on_delayed(since);
@@ -185,6 +196,17 @@ impl PendingRequests {
         if is_complete { self.finish_fetch(context, id) } else { None }
     }
 
+    /// A core has returned a command, because its partition is on the core `to` now.
+    pub fn on_rerouted(&mut self, effects: &mut Effects, to: CoreId, mut command: Command) {
+        if let Command::Fetch(command) = &mut command {
+            match self.requests.get_mut(to_token(command.request_id)) {
+                Some(PendingRequest { state: State::Fetch(fetch), .. }) => fetch.on_rerouted(to, command),
+                _ => command.wait = false,
+            }
+        }
+        effects.outputs.commands.push((to, command));
+    }
+
     /// Partitions that the session of a follower watches have changed.
     pub fn on_follower_news<S>(
         &mut self,
@@ -196,6 +218,20 @@ impl PendingRequests {
         self.advance_follower(context, id)
     }
 
+    /// Gives waiting fetches the news of their quiet partitions. Returns the answers that follow from it.
+    pub fn wake_fetches<S>(&mut self, context: &mut Context<'_, S>) -> Vec<Answer> {
+        let woken = context.effects.watches.wake_some(|id, index, records| {
+            if let Some(PendingRequest { state: State::Fetch(fetch), .. }) = self.requests.get_mut(to_token(id)) {
+                fetch.on_change(index, records);
+            }
+        });
+        let go_on = |id| {
+            let State::Fetch(fetch) = &mut self.requests.get_mut(to_token(id))?.state else { return None };
+            fetch.go_on_waiting(&mut fetch_turn(context, id)).then(|| self.finish_fetch(context, id))?
+        };
+        woken.into_iter().filter_map(go_on).collect()
+    }
+
     /// A fetch waits no longer for records.
     pub fn end_wait<S>(&mut self, context: &mut Context<'_, S>, id: PendingRequestId) -> Option<Answer> {
         let state = &mut self.requests.get_mut(to_token(id))?.state;
@@ -204,7 +240,7 @@ impl PendingRequests {
             return self.advance_follower(context, id);
         }
         let State::Fetch(fetch) = state else { return None };
-        if fetch.end_wait(id, context.effects) { self.finish_fetch(context, id) } else { None }
+        if fetch.end_wait(&mut fetch_turn(context, id)) { self.finish_fetch(context, id) } else { None }
     }
 
     /// The fetch that the connection waits for.
@@ -357,193 +393,6 @@ impl PendingRequests {
         Some(self.answer_with(context, id, bytes, errors))
     }
 
-    /// Tells the fetches of other brokers from those of clients.
-    fn begin_fetch<S: Streams>(
-        &mut self,
-        context: &mut Context<'_, S>,
-        id: PendingRequestId,
-        mut fetch: DecodedFetch,
-        mut requester: Requester,
-    ) -> Option<Answer> {
-        let ReaderKind::Follower(node) = fetch.reader else {
-            return self.begin_client_fetch(context, id, fetch, requester);
-        };
-        let request = self.requests.get_mut(to_token(id))?;
-        if !requester.rights.allows(AclOperation::ClusterAction, AclResource::Cluster) {
-            // It gets an error for each partition, and none of a follower's privileges.
-            self.followers.close(context.effects, request.slot.stream);
-            fetch.metadata.privileged = false;
-            return self.begin_client_fetch(context, id, fetch, requester);
-        }
-        requester.quotas = ClientQuotas::default();
-        request.time_quota = None;
-        let is_peer = node != context.node.facts.node && context.node.view.broker(node).is_some();
-        if is_peer {
-            // Producers may hold all other receive memory while they wait for this follower.
-            context.net.set_essential(request.slot.stream);
-        }
-        if !is_peer || !FollowerSessions::can_serve(&fetch) {
-            return self.begin_client_fetch(context, id, fetch, requester);
-        }
-        fetch_quota::note_work(context, requester.quotas, 0);
-        match self.followers.begin(context, id, request.slot.stream, node, fetch) {
-            Ok(session) => {
-                request.state = State::Follower(session);
-                self.advance_follower(context, id)
-            }
-            Err(error) => {
-                let bytes = FetchResponse::refusal(request.info, error, std::iter::empty());
-                Some(self.answer_with(context, id, Some(bytes), ErrorSet::of(error.code())))
-            }
-        }
-    }
-
-    /// Continues a follower's request. Makes its response when it is due, or has a helper thread make a long one.
-    fn advance_follower<S>(&mut self, context: &mut Context<'_, S>, id: PendingRequestId) -> Option<Answer> {
-        let request = self.requests.get_mut(to_token(id))?;
-        let State::Follower(session) = request.state else { panic!("the request is a follower's") };
-        let cluster = context.node.client_view(request.info.listener);
-        let response = self.followers.advance(context.now, cluster, context.effects, session)?;
-        request.state = State::Helper;
-        if response.answers.len() + response.offsets.len() > ITEMS_ON_THE_LOOP_MAX {
-            self.start_task(context, id, |_, info| {
-                TaskResult::FetchResponse(FetchResponse::for_follower(info, response))
-            });
-            return None;
-        }
-        let response = FetchResponse::for_follower(request.info, response);
-        Some(self.answer_fetch(context, id, response))
-    }
-
-    /// Finds the session of a fetch and the cores of its partitions.
-    fn begin_client_fetch<S>(
-        &mut self,
-        context: &mut Context<'_, S>,
-        id: PendingRequestId,
-        mut fetch: DecodedFetch,
-        requester: Requester,
-    ) -> Option<Answer> {
-        let info = self.requests.get(to_token(id))?.info;
-        fetch.rack.take_if(|_| !context.node.selects_by_rack);
-        fetch_quota::note_work(context, requester.quotas, 0);
-        let found = match fetch.is_isolation_level_valid {
-            true => {
-                self.fetch_sessions.begin_request(context.now, &requester.rights.caller().principal, &fetch.metadata)
-            }
-            false => Err(ErrorCode::UnknownServerError),
-        };
-        let (fetch_context, session) = match found {
-            Ok(found) => found,
-            Err(error) => {
-                // Errors of sessions concern no partitions.
-                let named = if fetch.is_isolation_level_valid { Vec::new() } else { fetch.fetches };
-                let info = RequestInfo { throttle_ms: fetch_quota::take(context, requester.quotas, 0), ..info };
-                let bytes = FetchResponse::refusal(info, error, named.into_iter().map(|(key, _)| key));
-                let answer = self.answer_with(context, id, Some(bytes), ErrorSet::of(error.code()));
-                return Some(Answer { mute_ms: info.throttle_ms, ..answer });
-            }
-        };
-        let bytes_max = context.node.settings.typed().fetch_max_bytes.min(fetch.max_bytes).max(0) as u32;
-        let bytes_max = bytes_max.min(context.effects.meters.fetch_bytes_max(requester.quotas.fetch));
-        let max_wait_ms = fetch.max_wait_ms;
-        let in_session = session.as_ref().map_or(0, |session| session.partition_count());
-        if fetch.fetches.len() + in_session > ITEMS_ON_THE_LOOP_MAX {
-            let mut session = match fetch_context {
-                FetchContext::Incremental { session_id } => {
-                    self.fetch_sessions.lend(session_id).map(|s| (session_id, s))
-                }
-                FetchContext::Sessionless | FetchContext::Full { .. } => None,
-            };
-            self.drop_ended_sessions(context.effects);
-            self.start_task(context, id, move |node, info| {
-                let (cluster, lent) = (node.client_view(info.listener), session.as_mut().map(|(_, lent)| &mut **lent));
-                let fetch = Box::new(PendingFetch::new(cluster, &requester, fetch, fetch_context, lent, bytes_max));
-                TaskResult::FetchLocated { fetch, max_wait_ms, session }
-            });
-            return None;
-        }
-        let cluster = context.node.client_view(info.listener);
-        let fetch = PendingFetch::new(cluster, &requester, fetch, fetch_context, session, bytes_max);
-        if let FetchContext::Incremental { session_id } = fetch_context {
-            self.fetch_sessions.count(session_id);
-            self.fetch_sessions.end_if_empty(session_id);
-        }
-        self.drop_ended_sessions(context.effects);
-        self.ask_for_records(context, id, fetch, max_wait_ms)
-    }
-
-    /// Asks the cores of a fetch's partitions. The fetch waits for records if it may.
-    fn ask_for_records<S>(
-        &mut self,
-        context: &mut Context<'_, S>,
-        id: PendingRequestId,
-        mut fetch: PendingFetch,
-        max_wait_ms: i32,
-    ) -> Option<Answer> {
-        let timer = (max_wait_ms > 0 && fetch.may_wait()).then(|| {
-            let deadline = context.now + Duration::from_millis(max_wait_ms as u64);
-            context.effects.timers.insert(deadline, Timer::Fetch(id))
-        });
-        let is_complete = fetch.begin(id, context.effects, timer);
-        self.requests.get_mut(to_token(id))?.state = State::Fetch(fetch);
-        if is_complete { self.finish_fetch(context, id) } else { None }
-    }
-
-    /// All partitions of a fetch have answered: makes the response, or has a helper thread make a long one.
-    fn finish_fetch<S>(&mut self, context: &mut Context<'_, S>, id: PendingRequestId) -> Option<Answer> {
-        let request = self.requests.get_mut(to_token(id))?;
-        let info = request.info;
-        let State::Fetch(mut fetch) = std::mem::replace(&mut request.state, State::Helper) else {
-            panic!("only fetches are finished here")
-        };
-        fetch.cancel_timer(context.effects);
-        let count = fetch.partition_count();
-        let throttle_ms = fetch_quota::take(context, fetch.client().quotas, fetch.record_bytes());
-        if throttle_ms > 0 {
-            let bytes = FetchResponse::throttled(RequestInfo { throttle_ms, ..info }, fetch.options().context);
-            if count > ITEMS_ON_THE_LOOP_MAX {
-                drop_on_helper(&mut context.effects.outputs, fetch);
-            }
-            return Some(Answer { mute_ms: throttle_ms, ..self.answer(context, id, reply(bytes), false) });
-        }
-        let session = match fetch.options().context {
-            FetchContext::Sessionless => ResponseSession::None,
-            FetchContext::Full { privileged } => {
-                let owner = &fetch.client().principal;
-                let id = self.fetch_sessions.reserve(context.now, context.random, owner, privileged, count);
-                self.drop_ended_sessions(context.effects);
-                ResponseSession::New { id, privileged, now: context.now }
-            }
-            FetchContext::Incremental { session_id: id } => {
-                ResponseSession::Known { id, session: self.fetch_sessions.lend(id) }
-            }
-        };
-        let respond = |node: &NodeContext, info: RequestInfo| {
-            FetchResponse::new(node.client_view(info.listener), info, fetch, session)
-        };
-        if count > ITEMS_ON_THE_LOOP_MAX {
-            self.start_task(context, id, |node, info| TaskResult::FetchResponse(respond(node, info)));
-            return None;
-        }
-        let mut response = respond(context.node, info);
-        if let Some((session_id, session)) = response.session.take() {
-            self.fetch_sessions.put_back(session_id, session);
-        }
-        Some(self.answer_fetch(context, id, response))
-    }
-
-    fn answer_fetch<S>(
-        &mut self,
-        context: &mut Context<'_, S>,
-        id: PendingRequestId,
-        response: FetchResponse,
-    ) -> Answer {
-        response.count(ApiKey::Fetch, &mut context.effects.outputs);
-        fetch_quota::on_response(context, &response);
-        let failed = response.failed;
-        self.answer(context, id, response.into_reply(context.arena), failed)
-    }
-
     /// `bytes` is `None` if the client wants no response.
     fn answer_with<S>(
         &mut self,
@@ -578,4 +427,8 @@ impl PendingRequests {
             }
         }
     }
+}
+
+fn fetch_turn<'a, S>(context: &'a mut Context<'_, S>, id: PendingRequestId) -> FetchTurn<'a> {
+    FetchTurn { now: context.now, id, effects: context.effects }
 }

@@ -235,7 +235,7 @@ mod tests {
 
     /// The connection with this number lies on the core with the same number. Returns the notes of the registry.
     fn tell(registry: &mut SessionRegistry, from: u16, note: ToRegistry) -> Vec<String> {
-        let mut effects = Effects::new(Monotonic::ZERO);
+        let mut effects = Effects::new(Monotonic::ZERO, CoreId(0));
         registry.on_note(&mut effects, PendingRequestId { core: CoreId(from), slot: 0, generation: 0 }, note, 1);
         let name = |content| match content {
             Content::ToConnection(ToConnection::Verdict(Verdict::Entered(..))) => "Entered".to_owned(),

@@ -2,7 +2,8 @@
 //! are. Nothing here belongs to a core, so that a helper thread can make a long response.
 
 use crate::cluster::client_view::{BrokerEndpoint, ClientView};
-use crate::fetch::fetch_response::{FetchResponse, Records};
+use crate::fetch::fetch_response::FetchResponse;
+use crate::fetch::partition_response::Records;
 use crate::request::{RequestInfo, errors};
 use base::{NodeId, PartitionId};
 use bytes::{BufMut, BytesMut};

@@ -2,6 +2,7 @@
 
 pub(crate) mod balancing;
 pub(crate) mod binding;
+pub(crate) mod budgets;
 pub(crate) mod cluster;
 pub(crate) mod cluster_id;
 pub(crate) mod cluster_rules;

@@ -5,6 +5,7 @@ use crate::input::item::Item;
 use crate::input::keys::Key;
 use crate::input::reading::ConfigReading;
 use crate::input::written::Written;
+use crate::node::budgets::{NetworkOptions, UnsetBudgets};
 use crate::node::cluster_id::GivenClusterId;
 use crate::node::data_directory::HostPaths;
 use crate::pollux_settings::{POLLUX_SETTINGS, PolluxSetting};
@@ -65,6 +66,7 @@ pub struct NodeOptions {
     pub metrics_required: bool,
     /// The most series of each metric that names topics or groups.
     pub metrics_series_max: usize,
+    pub move_partitions: bool,
     pub(crate) client_telemetry: bool,
     /// None means `auto`.
     pub(crate) fast_failover: Option<bool>,
@@ -85,6 +87,9 @@ pub struct DataOptions {
     pub size: Option<u64>,
     pub durability: Durability,
     pub lane_ring: u64,
+    /// The most bytes of a new journal. None means no limit.
+    pub journal_max: Option<u64>,
+    pub trim: bool,
     /// None if the size follows from that of the namespace.
     pub slab: Option<u64>,
     pub scrub_interval: std::time::Duration,
@@ -98,23 +103,6 @@ pub struct DataOptions {
 const SCRUB_SECONDS_MAX: i64 = 365 * 24 * 3600;
 /// Largest `coalesce_us`. Timers have a resolution of 1 ms, and must not be much later than that.
 const COALESCE_MICROS_MAX: i64 = 1000;
-
-/// The sizes are memory budgets in bytes for the whole node. The cores share them.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct NetworkOptions {
-    pub receive_budget: u64,
-    /// Bytes that were sent through ports, and that clients have not acknowledged yet.
-    pub unacknowledged_budget: u64,
-    pub copy_out_window: u64,
-    pub tail_cache: u64,
-    pub read_cache: u64,
-    /// The user has given neither cache a size, so the caches may grow with the memory of the host.
-    pub caches_grow: bool,
-    pub index_budget: u64,
-    pub share_budget: u64,
-    /// How long a core collects requests before it serves them.
-    pub coalesce: std::time::Duration,
-}
 
 /// All settings of Pollux itself. Those that the configuration does not set have their defaults. A method that takes
 /// `Findings` reads all its settings before it gives up, so that each error is reported.
@@ -212,6 +200,7 @@ impl OwnSettings {
             let text = "client_telemetry is true, but metrics is off, so nobody can read what clients push";
             findings.warn(self.item("client_telemetry").place.says(text));
         }
+        let move_partitions = findings.keep(self.boolean("move_partitions"));
         let fast_failover = findings.keep(self.boolean_or_auto("fast_failover"));
         let jaas_file = self.path_or_auto("jaas_file", host, findings);
         let audit_log = self.audit_log(host, findings);
@@ -226,6 +215,7 @@ impl OwnSettings {
             metrics_required,
             metrics_series_max: metrics_series_max?,
             client_telemetry: client_telemetry?,
+            move_partitions: move_partitions?,
             fast_failover: fast_failover?,
             dma_addresses,
             jaas_file: jaas_file?,
@@ -346,6 +336,8 @@ impl OwnSettings {
         let size = findings.keep(self.size_or_auto("size", 64 << 20));
         let durability = findings.keep(self.choice("durability", &durability));
         let lane_ring = findings.keep(self.size("lane_ring", 4 << 20));
+        let journal_max = findings.keep(self.size_or_auto("journal_max", 4 << 20));
+        let trim = findings.keep(self.boolean("trim"));
         let slab = findings.keep(self.slab());
         let scrub_interval = findings.keep(self.scrub_interval());
         let scrub_rate = findings.keep(self.size("scrub_rate", 1 << 20));
@@ -357,6 +349,8 @@ impl OwnSettings {
             size: size?,
             durability: durability?,
             lane_ring: lane_ring?,
+            journal_max: journal_max?,
+            trim: trim?,
             slab: slab?,
             scrub_interval: scrub_interval?,
             scrub_rate: scrub_rate?,
@@ -391,6 +385,7 @@ impl OwnSettings {
             tail_cache: tail_cache?,
             read_cache: read_cache?,
             caches_grow: false,
+            unset: UnsetBudgets::default(),
             index_budget: index_budget?,
             share_budget: share_budget?,
         })

@@ -11,7 +11,7 @@ mod state;
 mod tests;
 
 pub use faults::{FaultPlan, InjectedFault, PerMillion};
-pub use options::{Latency, Overlap, SimOptions, Tear};
+pub use options::{Latency, OneQueue, Overlap, SimOptions, Tear};
 
 use crate::medium::Medium;
 use crate::registered::{BufferCheck, RegisteredRegions};

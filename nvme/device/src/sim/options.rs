@@ -24,6 +24,14 @@ impl Latency {
     };
 }
 
+/// A drive that transfers the bytes of all cores one request after the other, before their `Latency` begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OneQueue {
+    pub bytes_per_second: u64,
+    /// The time for which a trim holds the queue.
+    pub trim: Duration,
+}
+
 /// What a power loss may do to a block that is being written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tear {
@@ -51,6 +59,8 @@ pub struct SimOptions {
     pub transfer_max: u32,
     pub in_flight_max: usize,
     pub latency: Latency,
+    /// With this, the drive stands for one that SPDK drives. Without it, no request delays another.
+    pub one_queue: Option<OneQueue>,
     pub tear: Tear,
     pub overlap: Overlap,
     /// Longest time between the completion of a trim and its effect.
@@ -71,6 +81,7 @@ impl SimOptions {
             transfer_max: 1024,
             in_flight_max: 64,
             latency: Latency::SSD,
+            one_queue: None,
             tear: Tear::Sectors,
             overlap: Overlap::Panics,
             trim_delay: Duration::from_millis(50),

@@ -73,6 +73,8 @@ pub(super) struct State {
     untold: BTreeSet<QueueId>,
     /// Number of power losses. Queues from before a loss are dead.
     power: u64,
+    /// When `SimOptions::one_queue` has transferred all requests so far.
+    queue_free_at: Monotonic,
 }
 
 impl State {
@@ -84,7 +86,8 @@ impl State {
             grows: options.grows,
             transfer_max: options.transfer_max,
             in_flight_max: options.in_flight_max,
-            large_folios: true,
+            large_folios: options.one_queue.is_none(),
+            reads_beside_commits: options.one_queue.is_some(),
             ..Geometry::of_file(medium.blocks())
         };
         State {
@@ -102,6 +105,7 @@ impl State {
             reported: 0,
             untold: BTreeSet::new(),
             power: 0,
+            queue_free_at: Monotonic::ZERO,
         }
     }
 
@@ -168,6 +172,7 @@ impl State {
         // The flush of a write begins when the write is complete.
         let flush =
             if flushes(&request.operation) && !refused { self.draw_delay(&Operation::Flush) } else { Duration::ZERO };
+        let delay = delay + self.time_in_queue(now.monotonic, &request.operation);
         let effect = match request.operation {
             // A flush takes effect at the latest possible moment. Until then, a power loss takes everything that the
             // flush should save.
@@ -267,6 +272,19 @@ impl State {
         } else {
             Fate::Normal
         }
+    }
+
+    fn time_in_queue(&mut self, now: Monotonic, operation: &Operation) -> Duration {
+        let Some(queue) = self.options.one_queue else { return Duration::ZERO };
+        let transfer = match operation {
+            Operation::Read { range, .. } | Operation::Write { range, .. } => {
+                Duration::from_nanos(range.bytes() * 1_000_000_000 / queue.bytes_per_second)
+            }
+            Operation::Trim { .. } => queue.trim,
+            _ => Duration::ZERO,
+        };
+        self.queue_free_at = self.queue_free_at.max(now) + transfer;
+        self.queue_free_at.since(now)
     }
 
     fn draw_delay(&mut self, operation: &Operation) -> Duration {

@@ -39,6 +39,8 @@ pub struct CheckpointStorage {
     bytes: u64,
     /// The pages of replaced blobs, until `retire_replaced` has come to them.
     replaced: Vec<Arc<PagePlace>>,
+    /// Pages that the checkpoints of another core still name. None of them is retired.
+    pinned: Vec<Arc<PagePlace>>,
     retired_now: Retired,
     retired_before: Retired,
 }
@@ -120,6 +122,19 @@ impl CheckpointStorage {
             older.iter().for_each(|copy| self.retire(copy));
             self.state_mut(slot, id).copies = std::iter::once(place).chain(kept).collect();
         }
+    }
+
+    /// The partition takes its pages to another core. The next round retires its blobs.
+    pub fn take_pages(&mut self, slot: LogSlot) -> Vec<Arc<PagePlace>> {
+        self.states.get_mut(&slot).map(|state| std::mem::take(&mut state.pages)).unwrap_or_default()
+    }
+
+    pub fn pin(&mut self, mut pages: Vec<Arc<PagePlace>>) {
+        self.pinned.append(&mut pages);
+    }
+
+    pub fn unpin(&mut self) {
+        self.replaced.append(&mut self.pinned);
     }
 
     /// The partition was deleted.

@@ -69,6 +69,8 @@ pub struct Checkpointer {
     next_reclaim: Monotonic,
     /// No round begins, because the scrub reads or repairs a place of the checkpoint.
     is_held_off: bool,
+    /// No round begins, because a partition is leaving this core.
+    awaits_move: bool,
     /// What the scrub has found damaged, and the rounds with all blobs that have to end until it is replaced.
     damaged: BTreeSet<BlockClass>,
     rewrites: u8,
@@ -95,6 +97,7 @@ impl Checkpointer {
             reclaimed_at: 0,
             next_reclaim: Monotonic::ZERO,
             is_held_off: false,
+            awaits_move: false,
             damaged: BTreeSet::new(),
             rewrites: 0,
         }
@@ -130,6 +133,22 @@ impl Checkpointer {
     /// A round that has begun goes on.
     pub fn hold_off_rounds(&mut self, is_held_off: bool) {
         self.is_held_off = is_held_off;
+    }
+
+    pub fn hold_off_for_move(&mut self, awaits_move: bool) {
+        self.awaits_move = awaits_move;
+        self.round.iter_mut().for_each(Round::hurry);
+    }
+
+    /// Whether nothing reads or changes the stored states.
+    pub fn is_between_rounds(&self) -> bool {
+        self.round.is_none() && !self.is_tidying() && !self.is_held_off
+    }
+
+    /// Asks for two rounds that begin from now on. Returns the number of the second checkpoint.
+    pub fn request_two(&mut self) -> u64 {
+        self.wanted = 2;
+        self.newest.checkpoint + 2 + u64::from(self.is_running())
     }
 
     /// Replaces all blobs, both directories and both roots, as soon as there is space. `LogEvent::Repaired` follows.
@@ -199,7 +218,7 @@ impl Checkpointer {
 
     /// When `poll` has something to do though no request completes.
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        let may_go_on = self.is_tidying() || (self.wanted > 0 && !self.is_held_off);
+        let may_go_on = self.is_tidying() || (self.wanted > 0 && !self.is_held_off && !self.awaits_move);
         if self.round.is_some() { self.resumes_at } else { may_go_on.then_some(Monotonic::ZERO) }
     }
 
@@ -216,7 +235,7 @@ impl Checkpointer {
         // stopped by then, so that their appends never ask for that checkpoint.
         let is_urgent = self.wanted > 0 || resources.journal.is_under_pressure();
         if self.round.is_none() {
-            if self.is_held_off || (!is_urgent && (position - self.last_start) * RING_PART < ring) {
+            if self.is_held_off || self.awaits_move || (!is_urgent && (position - self.last_start) * RING_PART < ring) {
                 return;
             }
             let round = self.begin_round(resources);

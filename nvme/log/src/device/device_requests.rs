@@ -1,6 +1,8 @@
 //! The requests of a store to its device, and what each one is for.
 
 use crate::api::{LogSlot, ReadPlan, StopReason};
+use crate::device::drive_budget::{DriveBudget, PIECE_BYTES};
+use crate::device::drive_share::DriveShare;
 use arena::{Buffer, BufferRef};
 use base::{BLOCK_SIZE, Block, BlockRange, IdMap, Monotonic, Now, SlotToken, Slots, Tenancy};
 use nvme_format::blob::IndexPlace;
@@ -118,6 +120,12 @@ impl Purpose {
         }
     }
 
+    /// Whether a read or write of this class gives way to the commits of all cores.
+    fn gives_way(&self, class: Class) -> bool {
+        use Purpose::{CleanerRead, CleanerWrite, CopyRead, ScrubRead};
+        class == Class::Backlog || matches!(self, CleanerRead(_) | CleanerWrite(_) | CopyRead(_) | ScrubRead(_))
+    }
+
     /// Why the namespace stops if the request has failed (nvme/README.md rule 6). `None` if it has stopped before,
     /// or if the request was only a hint.
     pub fn stop_reason(&self, error: DeviceError) -> Option<StopReason> {
@@ -149,6 +157,8 @@ pub struct DeviceRequests {
     transfer_max: u32,
     /// A write or flush that takes longer has failed (nvme/README.md rule 6).
     write_deadline: Duration,
+    /// `None` if commits do not wait for the drive, because they go to the page cache.
+    share: Option<DriveShare>,
 }
 
 impl DeviceRequests {
@@ -160,7 +170,37 @@ impl DeviceRequests {
             plan: Plan::new(),
             transfer_max,
             write_deadline,
+            share: None,
         }
+    }
+
+    pub fn share_drive(&mut self, share: DriveShare) {
+        self.share = Some(share);
+    }
+
+    pub fn share(&mut self) -> Option<&mut DriveShare> {
+        self.share.as_mut()
+    }
+
+    pub fn drive(&self) -> Option<&DriveBudget> {
+        self.share.as_ref().map(DriveShare::drive)
+    }
+
+    /// Whether clients commit on some core of the drive.
+    pub fn is_drive_busy(&self, now: Now) -> bool {
+        self.drive().is_some_and(|drive| drive.is_busy(now.monotonic))
+    }
+
+    /// When `submit` has something to do though no request completes.
+    #[inline]
+    pub fn next_deadline(&self) -> Option<Monotonic> {
+        self.share.as_ref()?.next_deadline()
+    }
+
+    /// The most bytes of one write. Commits cannot overtake it, so it is short if it gives way to them.
+    fn write_max(&self, now: Now, gives_way: bool) -> usize {
+        let most = self.transfer_max as usize * BLOCK_SIZE;
+        if gives_way && self.is_drive_busy(now) { most.min(PIECE_BYTES as usize) } else { most }
     }
 
     /// Largest transfer of one request, in blocks.
@@ -169,8 +209,10 @@ impl DeviceRequests {
     }
 
     /// Returns whether `write` needs only one request for the buffer.
-    pub fn is_one_transfer(&self, bytes: &BufferRef) -> bool {
-        bytes.len() <= self.transfer_max as usize * BLOCK_SIZE
+    pub fn is_one_transfer(&self, class: Class, bytes: &BufferRef) -> bool {
+        // Another core may make the drive busy before the write.
+        let most = self.transfer_max as usize * BLOCK_SIZE;
+        bytes.len() <= if class == Class::Backlog { most.min(PIECE_BYTES as usize) } else { most }
     }
 
     /// Writes a buffer to consecutive blocks, in as many requests as it takes, and returns their number. `purpose` is
@@ -186,7 +228,7 @@ impl DeviceRequests {
     ) -> u32 {
         assert!(bytes.len().is_multiple_of(BLOCK_SIZE) && !bytes.is_empty());
         assert!(promise != Promise::Padded || class == Class::Commit, "later writes overtake other classes");
-        let step = self.transfer_max as usize * BLOCK_SIZE;
+        let step = self.write_max(now, class == Class::Backlog || class == Class::Background);
         let mut count = 0;
         for from in (0..bytes.len()).step_by(step) {
             let to = (from + step).min(bytes.len());
@@ -231,8 +273,14 @@ impl DeviceRequests {
         if let Some(tenancy) = purpose.tenancy() {
             *self.busy.entry(tenancy).or_default() += 1;
         }
+        let gives_way =
+            purpose.gives_way(class) && matches!(operation, Operation::Read { .. } | Operation::Write { .. });
         let slot = self.in_flight.insert(purpose);
-        self.plan.push_back(DeviceRequest { token: Token(slot.to_bits()), class, deadline, operation });
+        let request = DeviceRequest { token: Token(slot.to_bits()), class, deadline, operation };
+        match self.share.as_mut().filter(|_| gives_way) {
+            Some(share) => share.hold(request),
+            None => self.plan.push_back(request),
+        }
     }
 
     /// The requests that are not complete.
@@ -241,7 +289,10 @@ impl DeviceRequests {
     }
 
     /// Hands the requests over in the order in which the device must get them.
-    pub fn submit(&mut self, plan: &mut Plan) {
+    pub fn submit(&mut self, now: Now, plan: &mut Plan) {
+        if let Some(share) = self.share.as_mut().filter(|share| share.has_held()) {
+            share.release(now.monotonic, &mut self.plan);
+        }
         if plan.is_empty() {
             std::mem::swap(plan, &mut self.plan);
         } else {
@@ -250,8 +301,9 @@ impl DeviceRequests {
     }
 
     /// A request is complete. Returns `None` if it is not one of this store.
-    pub fn on_completion(&mut self, token: Token) -> Option<Purpose> {
+    pub fn on_completion(&mut self, now: Now, token: Token) -> Option<Purpose> {
         let purpose = self.in_flight.remove(SlotToken::from_bits(token.0))?;
+        self.share.iter_mut().for_each(|share| share.on_completion(now.monotonic, token));
         self.trims -= usize::from(matches!(purpose, Purpose::Trim));
         if let Some(tenancy) = purpose.tenancy()
             && let Some(count) = self.busy.get_mut(&tenancy)
@@ -293,13 +345,19 @@ mod tests {
         });
         assert_eq!(count, 3);
         let mut plan = Plan::new();
-        requests.submit(&mut plan);
+        requests.submit(Now::default(), &mut plan);
         for (request, blocks) in plan.iter().zip([(0, 2), (2, 4), (4, 5)]) {
             assert!(requests.is_busy(Tenancy(7)));
             assert_eq!(request.deadline, Some(Monotonic(15)));
-            let Some(Purpose::CopyOut(write, _)) = requests.on_completion(request.token) else { panic!() };
+            let Some(Purpose::CopyOut(write, _)) = requests.on_completion(Now::default(), request.token) else {
+                panic!()
+            };
             assert_eq!((write.from, write.to), blocks);
         }
-        assert!(requests.is_idle() && !requests.is_busy(Tenancy(7)) && requests.on_completion(Token(0)).is_none());
+        assert!(
+            requests.is_idle()
+                && !requests.is_busy(Tenancy(7))
+                && requests.on_completion(Now::default(), Token(0)).is_none()
+        );
     }
 }

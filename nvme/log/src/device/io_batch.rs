@@ -32,6 +32,7 @@ pub struct IoBatch {
     in_flight: Slots<Job>,
     is_flushing: bool,
     results: Vec<Vec<u8>>,
+    read_bytes: u64,
     error: Option<DeviceError>,
     /// The error of each block that `read_copy` could not read, oldest first.
     unread: Vec<(Block, DeviceError)>,
@@ -47,6 +48,7 @@ impl IoBatch {
             in_flight: Slots::default(),
             is_flushing: false,
             results: Vec::new(),
+            read_bytes: 0,
             error: None,
             unread: Vec::new(),
         }
@@ -84,11 +86,17 @@ impl IoBatch {
 
     fn add_read(&mut self, range: BlockRange, is_copy: bool) -> usize {
         let result = self.results.len();
+        self.read_bytes += range.bytes();
         self.results.push(vec![0; range.bytes() as usize]);
         let index = |part: BlockRange| (part.start.0 - range.start.0) as usize * BLOCK_SIZE;
         let parts = cut(range.start, range.count.into(), READ_BLOCKS.min(self.transfer_max));
         self.jobs.extend(parts.map(|part| Job::Read { range: part, result, at: index(part), is_copy }));
         result
+    }
+
+    /// The bytes of all reads so far.
+    pub fn read_bytes(&self) -> u64 {
+        self.read_bytes
     }
 
     pub fn result(&self, result: usize) -> &[u8] {

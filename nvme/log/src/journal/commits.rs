@@ -6,6 +6,7 @@ use arena::BufferRef;
 use base::{Block, BlockRange, Durability, Monotonic, Now};
 use nvme_plan::{Class, Geometry, Promise};
 use std::collections::VecDeque;
+use std::time::Duration;
 
 /// Commits in flight with `durability = "flush"`, on a device without a volatile write cache.
 const DEPTH_WITHOUT_FLUSH: usize = 4;
@@ -51,6 +52,19 @@ impl CommitPolicy {
     }
 }
 
+/// A commit of a replica that catches up gives way if it is larger, and if the core had no clients for so long.
+const GIVES_WAY_FROM: usize = 32 << 10;
+const CLIENTS_GONE_AFTER: Duration = Duration::from_millis(100);
+
+/// Who waits for the appends of a commit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Appends {
+    None,
+    /// Only replicas that catch up.
+    CatchUp,
+    Clients,
+}
+
 /// A commit whose bytes are final.
 pub struct ClosedCommit {
     pub sequence: u64,
@@ -60,6 +74,7 @@ pub struct ClosedCommit {
     pub bytes: BufferRef,
     pub effects: Vec<CommitEffect>,
     pub needs_flush: bool,
+    pub appends: Appends,
     /// The policy pads, the commit begins a new folio, and the rest of that folio is unused.
     pub is_padded: bool,
 }
@@ -69,6 +84,7 @@ pub struct SubmittedCommit {
     pub sequence: u64,
     pub bytes: usize,
     pub submitted: Monotonic,
+    pub appends: Appends,
     pub effects: Vec<CommitEffect>,
     pub start: Block,
     /// Parts that are not written.
@@ -96,6 +112,8 @@ pub struct Commits {
     /// All commits up to this sequence survive a power cut.
     flushed: u64,
     last_activity: Monotonic,
+    /// When the last commit for clients was submitted.
+    last_for_clients: Option<Monotonic>,
     /// The emptied lists of durable commits. New commits take them over, and so allocate no memory.
     spare_effects: Vec<Vec<CommitEffect>>,
 }
@@ -110,6 +128,7 @@ impl Commits {
             durable: before,
             flushed: before,
             last_activity: Monotonic::ZERO,
+            last_for_clients: None,
             spare_effects: Vec::new(),
         }
     }
@@ -163,11 +182,17 @@ impl Commits {
     /// Gives the next commit to the device.
     pub fn submit_next(&mut self, now: Now, requests: &mut DeviceRequests) {
         let Some(commit) = self.closed.pop_front() else { return };
-        let ClosedCommit { sequence, wrap, start, bytes, effects, needs_flush, is_padded } = commit;
+        let ClosedCommit { sequence, wrap, start, bytes, effects, needs_flush, appends, is_padded } = commit;
         debug_assert!(self.may_submit(), "the policy limits the commits in flight");
         debug_assert!(self.in_flight.back().is_none_or(|last| last.sequence < sequence), "commits leave in order");
+        let has_clients = || self.last_for_clients.is_some_and(|last| now.monotonic < last + CLIENTS_GONE_AFTER);
+        let gives_way = appends == Appends::CatchUp && bytes.len() > GIVES_WAY_FROM && !is_padded && !has_clients();
+        let class = if gives_way { Class::Backlog } else { Class::Commit };
+        if appends == Appends::Clients {
+            self.last_for_clients = Some(now.monotonic);
+        }
         let (promise, flush) = match self.policy.promise(needs_flush) {
-            Promise::Flushed if wrap.is_none() && requests.is_one_transfer(&bytes) => {
+            Promise::Flushed if wrap.is_none() && requests.is_one_transfer(class, &bytes) => {
                 (Promise::Flushed, Flush::WithWrite)
             }
             Promise::Flushed => (Promise::Accepted, Flush::Follows),
@@ -175,7 +200,7 @@ impl Commits {
             promise => (promise, Flush::NotNeeded),
         };
         let mut write =
-            |start, bytes| requests.write(now, Class::Commit, start, bytes, promise, |_| Purpose::Commit { sequence });
+            |start, bytes| requests.write(now, class, start, bytes, promise, |_| Purpose::Commit { sequence });
         let wrap_writes = wrap.as_ref().map_or(0, |(start, block)| write(*start, block));
         let writes_left = wrap_writes + write(start, &bytes);
         self.last_activity = now.monotonic;
@@ -186,6 +211,7 @@ impl Commits {
             flush,
             effects,
             submitted: now.monotonic,
+            appends,
             bytes: bytes.len(),
         });
     }
@@ -282,7 +308,6 @@ mod tests {
     use super::*;
     use base::BLOCK_SIZE;
     use nvme_plan::{DeviceRequest, Operation, Plan};
-    use std::time::Duration;
 
     fn policy(durability: Durability, volatile_write_cache: bool, durable_writes: bool) -> CommitPolicy {
         CommitPolicy { durability, volatile_write_cache, durable_writes, large_folios: false }
@@ -317,6 +342,7 @@ mod tests {
             bytes: bytes(blocks),
             effects: Vec::new(),
             needs_flush: true,
+            appends: Appends::Clients,
             is_padded: false,
         }
     }
@@ -324,7 +350,7 @@ mod tests {
     /// Returns the requests as (first block, promise). A flush has no promise.
     fn submitted(requests: &mut DeviceRequests) -> Vec<(u64, Option<Promise>)> {
         let mut plan = Plan::new();
-        requests.submit(&mut plan);
+        requests.submit(Now::default(), &mut plan);
         let of = |request: DeviceRequest| match request.operation {
             Operation::Write { range, promise, .. } => (range.start.0, Some(promise)),
             Operation::WriteZeroes { range } => (range.start.0, None),

@@ -13,7 +13,7 @@ use crate::api::{LogEvent, LogSlot, PressureLevel};
 use crate::device::device_requests::DeviceRequests;
 use crate::journal::commit_buffers::{CommitBuffers, pack};
 use crate::journal::commit_effects::CommitEffect;
-use crate::journal::commits::{ClosedCommit, CommitPolicy, Commits};
+use crate::journal::commits::{Appends, ClosedCommit, CommitPolicy, Commits};
 use crate::memory::Memory;
 use crate::partition_table::PartitionTable;
 use crate::write::backpressure::level_of;
@@ -380,8 +380,10 @@ impl Journal {
         assert!(self.next.position - self.trimmed <= self.ring_blocks, "a commit overwrites only trimmed blocks");
         let bytes = open.buffer.split_to(len).freeze();
         let mut room = if self.appenders.is_empty() { None } else { self.buffers.room_to_pack(open.used, memory) };
+        let mut appends = Appends::None;
         for slot in self.appenders.drain(..) {
             let Some(partition) = partitions.get_mut(slot) else { continue };
+            appends = appends.max(if partition.catches_up() { Appends::CatchUp } else { Appends::Clients });
             let newest = match &mut room {
                 Some(room) => partition.on_commit_closed(|batch| pack(room, &bytes[batch])),
                 None => partition.on_commit_closed(|batch| bytes.slice(batch)),
@@ -395,7 +397,7 @@ impl Journal {
         self.stated = header.flushed;
         let (sequence, effects, needs_flush) = (header.sequence, open.effects, open.needs_flush);
         let is_padded = self.commits.pads() && self.can_pad(BlockRange::new(start, blocks as u32));
-        self.commits.push(ClosedCommit { sequence, wrap, start, bytes, effects, needs_flush, is_padded });
+        self.commits.push(ClosedCommit { sequence, wrap, start, bytes, effects, needs_flush, appends, is_padded });
         true
     }
 

@@ -49,10 +49,12 @@ impl Fixture {
         let now = Now::default();
         self.journal.submit(now, &mut self.requests, &self.memory, &mut self.partitions);
         let mut plan = Plan::new();
-        self.requests.submit(&mut plan);
+        self.requests.submit(Now::default(), &mut plan);
         let mut written = Vec::new();
         for request in plan {
-            let Some(Purpose::Commit { sequence }) = self.requests.on_completion(request.token) else { panic!() };
+            let Some(Purpose::Commit { sequence }) = self.requests.on_completion(Now::default(), request.token) else {
+                panic!()
+            };
             let Operation::Write { range, .. } = request.operation else { panic!() };
             written.push(range);
             self.journal.on_written(now, sequence, &mut self.requests);

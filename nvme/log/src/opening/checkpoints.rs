@@ -1,12 +1,12 @@
-//! Loads a checkpoint for every shard. The newest checkpoint is tried first, and the previous one only if the newest is
+//! Loads a checkpoint for every shard of a lane. The newest checkpoint is tried first, and the previous one only if the newest is
 //! not complete.
 
 use super::block_reads::BlockReads;
 use super::lost_pages::PageSubstitute;
-use super::recovered_shard::{RecoveredShard, RecoveredShards};
+use super::replayed_shard::{ReplayedShard, ReplayedShards};
 use super::report::{OpenError, RecoveryReport};
 use crate::device::io_batch::IoBatch;
-use base::{BLOCK_SIZE, ShardId};
+use base::{BLOCK_SIZE, LaneId, ShardId};
 use nvme_format::Superblock;
 use nvme_format::checkpoint::CheckpointReader;
 use nvme_format::decisions::{CheckpointDecision, CheckpointState, WhichCheckpoint, choose_checkpoint};
@@ -29,14 +29,16 @@ struct Checkpoint {
     root: Option<Root>,
     /// Set while the checkpoint is unread.
     reader: Option<CheckpointReader>,
-    loaded: Option<RecoveredShard>,
+    loaded: Option<ReplayedShard>,
 }
 
 impl CheckpointLoader {
     /// `roots` are the root blocks of all shards, two for each.
-    pub fn new(superblock: &Superblock, blocks: u64, roots: &[u8]) -> CheckpointLoader {
+    pub fn new(superblock: &Superblock, blocks: u64, roots: &[u8], lane: LaneId) -> CheckpointLoader {
         let mut shards = Vec::new();
-        for (shard, pair) in (0..superblock.shards()).map(ShardId).zip(roots.chunks_exact(2 * BLOCK_SIZE)) {
+        let all = (0..superblock.shards()).map(ShardId).zip(roots.chunks_exact(2 * BLOCK_SIZE));
+        // An older format has more shards than cores.
+        for (shard, pair) in all.filter(|(shard, _)| shard.0 % superblock.cores == lane.0) {
             let root = |slot: u8| {
                 let block = &pair[usize::from(slot) * BLOCK_SIZE..][..BLOCK_SIZE];
                 match Root::read(block, superblock.namespace, shard, slot) {
@@ -80,9 +82,9 @@ impl CheckpointLoader {
     }
 
     /// Returns the shards as their checkpoints have them. `accept_loss` is what the operator told `pollux repair`.
-    pub fn finish(self, accept_loss: bool, report: &mut RecoveryReport) -> Result<RecoveredShards, OpenError> {
+    pub fn finish(self, accept_loss: bool, report: &mut RecoveryReport) -> Result<ReplayedShards, OpenError> {
         (report.older_checkpoints, report.unreadable_shards) = (Vec::new(), Vec::new());
-        let mut recovered = RecoveredShards::new();
+        let mut recovered = ReplayedShards::new();
         for mut checkpoints in self.shards {
             let shard = checkpoints.shard;
             let loaded = match checkpoints.choose(accept_loss) {
@@ -98,7 +100,7 @@ impl CheckpointLoader {
                 CheckpointDecision::UsePartial(which) => checkpoints.get(which).take(),
                 CheckpointDecision::StartEmpty => {
                     report.unreadable_shards.push(shard);
-                    RecoveredShard::after_loss(shard)
+                    ReplayedShard::after_loss(shard)
                 }
                 CheckpointDecision::Refuse => return Err(OpenError::ShardUnreadable { shard }),
                 CheckpointDecision::Read(_) => unreachable!("all checkpoints to try were read"),
@@ -136,7 +138,7 @@ impl Checkpoint {
         let Some(reader) = self.reader.take_if(|reader| reader.next_reads().next().is_none()) else { return false };
         let read = reader.finish().ok().zip(self.root.clone());
         self.loaded = read.map(|(checkpoint, root)| {
-            RecoveredShard::from_checkpoint(root, checkpoint, is_of_older_format, substitutes)
+            ReplayedShard::from_checkpoint(root, checkpoint, is_of_older_format, substitutes)
         });
         self.state = match &self.loaded {
             None => CheckpointState::Unreadable,
@@ -146,7 +148,7 @@ impl Checkpoint {
         true
     }
 
-    fn take(&mut self) -> RecoveredShard {
+    fn take(&mut self) -> ReplayedShard {
         self.loaded.take().expect("a checkpoint that can be used was loaded")
     }
 }

@@ -1,33 +1,55 @@
-//! A partition that was deleted and then created on another core is in two shards if damage has taken its deletion.
+//! A partition can be in two shards. It may have been moving to another core (nvme/MOVES.md). Or it was deleted and then
+//! created on another core, and damage has taken its deletion.
 
 use super::recovered_shard::RecoveredShards;
+use crate::partition::Partition;
 use base::{PartitionId, ShardId};
+use std::collections::{BTreeMap, BTreeSet};
 
-/// The order of the fields is the order of the copies: those of one partition are neighbours, and the last one stays.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct PartitionCopy {
-    id: PartitionId,
-    created_at: i64,
-    /// A deleted copy has no record after the damage, so it is always suspect.
-    is_proven: bool,
-    shard: ShardId,
-}
-
-/// Leaves one copy of each partition. If both are suspect, it may be the deleted one (nvme/DECAY.md#the-journal).
-pub fn remove_deleted_copies(shards: &mut RecoveredShards) {
-    let mut copies = Vec::new();
-    for (shard, recovered) in shards.iter() {
-        copies.extend(recovered.partitions().map(|partition| PartitionCopy {
-            id: partition.id(),
-            created_at: partition.created_at(),
-            is_proven: partition.suspect_from().is_none(),
-            shard: *shard,
-        }));
-    }
-    copies.sort_unstable();
-    for (copy, next) in copies.iter().zip(copies.iter().skip(1)) {
-        if copy.id == next.id {
-            shards.get_mut(&copy.shard).expect("the copy is from this shard").remove(copy.id);
+/// Leaves one copy of each partition, and returns where the others were. `is_damaged`: some journal lacks commits.
+pub fn remove_older_copies(shards: &mut RecoveredShards, is_damaged: bool) -> Vec<(ShardId, PartitionId)> {
+    let mut newest: BTreeMap<PartitionId, &Partition> = BTreeMap::new();
+    let (mut older, mut doubtful) = (Vec::new(), Vec::new());
+    for partition in shards.values().flat_map(|shard| shard.partitions()) {
+        let Some(other) = newest.insert(partition.id(), partition) else { continue };
+        let (kept, dropped) =
+            if is_newer(other, partition, is_damaged) { (other, partition) } else { (partition, other) };
+        newest.insert(kept.id(), kept);
+        older.push((dropped.shard(), dropped.id()));
+        if may_be_later(dropped, kept) {
+            doubtful.push(kept.id());
         }
     }
+    for (shard, id) in &older {
+        shards.get_mut(shard).expect("the copy is from this shard").remove(*id);
+    }
+    for id in doubtful {
+        shards.values_mut().for_each(|shard| shard.suspect_from_end(id));
+    }
+    older
+}
+
+/// Whether a damaged copy may have had later records than the kept one. A copy without a readable blob does not know when
+/// it was created.
+fn may_be_later(dropped: &Partition, kept: &Partition) -> bool {
+    let is_later = match dropped.created_at() {
+        same if same == kept.created_at() => dropped.version() > kept.version(),
+        other => other == 0 && dropped.extents().next().is_none(),
+    };
+    is_later && dropped.suspect_from().is_some()
+}
+
+/// A move raises the version. Of two suspect copies that no move relates, the deleted one may stay
+/// (nvme/DECAY.md#the-journal).
+fn is_newer(one: &Partition, other: &Partition, is_damaged: bool) -> bool {
+    let tenancies = |partition: &Partition| BTreeSet::from_iter(partition.extents().map(|it| it.state().tenancy));
+    let lower = if one.version() < other.version() { one } else { other };
+    let may_have_moved = || tenancies(lower).is_empty() || !tenancies(one).is_disjoint(&tenancies(other));
+    if one.created_at() == other.created_at() && (!is_damaged || may_have_moved()) {
+        return one.version() > other.version();
+    }
+    // A deleted copy has no record after the damage, so it is always suspect.
+    let rank =
+        |partition: &Partition| (partition.created_at(), partition.suspect_from().is_none(), partition.version());
+    rank(one) > rank(other)
 }

@@ -4,7 +4,7 @@
 use arena::BufferRef;
 use base::{BLOCK_SIZE, Block, BlockRange, LaneId, Uuid};
 use nvme_format::decisions::{JournalDecision, JournalFinding, judge_journal};
-use nvme_format::journal::{CommitHeader, CommitKind, JournalRecords, first_link};
+use nvme_format::journal::{COMMIT_HEADER_SIZE, CommitHeader, CommitKind, JournalRecords, first_link};
 use nvme_format::record::JournalRecordView;
 use nvme_format::root::Root;
 use nvme_format::{Generation, Superblock};
@@ -34,7 +34,8 @@ pub struct JournalScan {
     first_later: Option<NextCommit>,
     /// The sequence of the last commit that has shown damage, or 0. The scan must get that far again.
     witness: u64,
-    commits: Vec<Commit>,
+    /// Accepted commits that the caller has not taken yet.
+    commits: Vec<Commit<Vec<u8>>>,
     damages: Vec<JournalDamage>,
     /// The positions of each commit that the scan has looked for in vain, and of the block that may confirm it.
     missed: Vec<Range<u64>>,
@@ -44,11 +45,13 @@ pub struct JournalScan {
     done: bool,
 }
 
-/// An accepted commit.
-pub struct Commit {
+/// An accepted commit. Inside the scan its bytes are a `Vec`, so that the scan can go to another thread.
+pub struct Commit<Bytes = BufferRef> {
     header: CommitHeader,
     /// The whole commit.
-    bytes: BufferRef,
+    bytes: Bytes,
+    /// How often the scan has found damage before it.
+    damages_before: usize,
 }
 
 /// Commits that are missing although a later commit says that they were durable, or that lie before such a commit.
@@ -131,17 +134,19 @@ impl JournalScan {
         }
     }
 
-    pub fn lane(&self) -> LaneId {
-        self.lane
+    /// The commits that the scan has accepted since the last call.
+    pub fn take_commits(&mut self) -> Vec<Commit> {
+        let shared = |Commit { header, bytes, damages_before }| Commit {
+            header,
+            bytes: BufferRef::from_vec(bytes),
+            damages_before,
+        };
+        self.commits.drain(..).map(shared).collect()
     }
 
-    pub fn commits(&self) -> &[Commit] {
-        &self.commits
-    }
-
-    /// Returns the commits that may refer to extent writes that were never flushed.
-    pub fn unconfirmed(&self) -> impl Iterator<Item = &Commit> {
-        self.commits.iter().filter(|commit| commit.sequence() > self.durable)
+    /// Later commits may refer to extent writes that were never flushed.
+    pub fn confirmed(&self) -> u64 {
+        self.durable
     }
 
     pub fn damages(&self) -> &[JournalDamage] {
@@ -161,13 +166,6 @@ impl JournalScan {
     /// Returns the highest sequence that the lane has used.
     pub fn last_sequence(&self) -> u64 {
         self.next.sequence - 1
-    }
-
-    /// Discards this commit and all later ones, because data that they refer to was lost with the power. None of them
-    /// had been acknowledged.
-    pub fn reject_from(&mut self, sequence: u64) {
-        self.commits.retain(|commit| commit.sequence() < sequence);
-        self.stopped_cleanly = false;
     }
 
     fn read_until(&self) -> u64 {
@@ -200,7 +198,7 @@ impl JournalScan {
         if let Some((header, crc)) = found {
             let Some(bytes) = self.blocks(position, header.written_blocks()) else { return false };
             if header.payload(bytes).is_ok() {
-                commit = Some((Commit { header, bytes: BufferRef::from_vec(bytes.to_vec()) }, crc));
+                commit = Some((Commit { header, bytes: bytes.to_vec(), damages_before: self.damages.len() }, crc));
             }
         }
         let finding = match &commit {
@@ -219,13 +217,13 @@ impl JournalScan {
         true
     }
 
-    fn accept(&mut self, commit: Commit, crc: u32) {
-        debug_assert!(self.commits.last().is_none_or(|last| last.sequence() < commit.sequence()), "replay is in order");
+    fn accept(&mut self, commit: Commit<Vec<u8>>, crc: u32) {
+        debug_assert_eq!(commit.header.sequence, self.next.sequence, "replay is in order");
         debug_assert_eq!(commit.header.position, self.next.position, "a commit counts only in its own place");
         self.durable = self.durable.max(commit.header.flushed);
         self.stopped_cleanly = commit.header.kind == CommitKind::Stop;
         let position = self.next.position + u64::from(commit.header.blocks);
-        self.next = NextCommit { sequence: commit.sequence() + 1, position, previous: Some(crc) };
+        self.next = NextCommit { sequence: commit.header.sequence + 1, position, previous: Some(crc) };
         self.commits.push(commit);
         self.forget_before(position);
     }
@@ -295,13 +293,17 @@ impl Commit {
         self.header.sequence
     }
 
+    pub fn damages_before(&self) -> usize {
+        self.damages_before
+    }
+
     pub fn bytes(&self) -> &BufferRef {
         &self.bytes
     }
 
     /// Iterates over the records. A malformed one ends the iteration.
     pub fn records(&self) -> impl Iterator<Item = JournalRecordView<'_>> {
-        let payload = self.header.payload(&self.bytes).unwrap_or_default();
+        let payload = &self.bytes[COMMIT_HEADER_SIZE..][..self.header.payload_len as usize];
         JournalRecords::new(payload).map_while(Result::ok)
     }
 }
@@ -384,7 +386,7 @@ mod tests {
     }
 
     fn sequences(scan: &JournalScan) -> Vec<u64> {
-        scan.commits().iter().map(Commit::sequence).collect()
+        scan.commits.iter().map(|commit| commit.header.sequence).collect()
     }
 
     #[test]
@@ -395,7 +397,7 @@ mod tests {
         ring.commit(CommitKind::Marker, 1, 10);
         let scan = ring.scan(&[]);
         assert_eq!((sequences(&scan), scan.damages().len(), scan.stopped_cleanly()), (vec![10, 11], 0, false));
-        assert_eq!(scan.unconfirmed().count(), 1, "nothing confirms the marker itself");
+        assert_eq!(scan.confirmed(), 10, "nothing confirms the marker itself");
         ring.commit(CommitKind::Stop, 1, 11);
         assert!(ring.scan(&[]).stopped_cleanly());
     }

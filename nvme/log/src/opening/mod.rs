@@ -8,17 +8,22 @@ mod block_reads;
 mod checkpoints;
 mod duplicates;
 mod import_guard;
+mod journal_copy;
 mod journal_scan;
+mod lane_job;
+mod lane_replay;
 mod lost_pages;
 mod placement;
 mod publishing;
 mod recovered_shard;
+mod replayed_shard;
 mod report;
 mod root_check;
 mod write_check;
 
 pub use import_guard::ImportGuard;
 pub use journal_scan::JournalDamage;
+pub use lane_job::{LANE_JOB_BYTES, LaneJob, LaneResult, LaneRun};
 pub use lost_pages::PageSubstitute;
 pub use report::{OpenError, Opened, RecoveryReport};
 
@@ -28,17 +33,16 @@ use crate::device::superblocks::{SuperblockSearch, write_superblock};
 use crate::journal::ring_zeroes::{FirstZeroes, was_written};
 use arena::Arena;
 use base::{Block, BlockRange, LaneId, Monotonic, Now, Random, Uuid};
-use checkpoints::CheckpointLoader;
-use journal_scan::JournalScan;
+use journal_copy::JournalCopy;
+use lane_replay::ReplayInput;
 use nvme_format::region::RegionMap;
 use nvme_format::superblock::{MEDIA_FORMAT, SuperblockReading};
 use nvme_format::{Generation, Superblock};
 use nvme_plan::{Completion, Geometry, Plan};
 use publishing::Publishing;
 use recovered_shard::{RecoveredShard, RecoveredShards};
-use root_check::RootCheck;
-use std::collections::BTreeMap;
-use write_check::WriteCheck;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 const CHOSEN: &str = "the superblock was chosen in an earlier step";
 /// Each generation leaves out this many sequences, so that it never reuses one of a lost commit.
@@ -70,8 +74,13 @@ pub struct Opening {
     lanes_written: u16,
     /// Blocks at the front of each other ring that this opening has filled with zeroes.
     ring_written: u64,
-    shards: RecoveredShards,
-    scans: Vec<JournalScan>,
+    /// The jobs of the present step that have not begun, and the number of those without a result.
+    jobs: VecDeque<LaneJob>,
+    unfinished: usize,
+    /// The job that the opening runs itself. `None` also if the caller runs the jobs.
+    run: Option<LaneRun>,
+    lends_jobs: bool,
+    results: BTreeMap<LaneId, LaneResult>,
     publishing: Option<Publishing>,
     report: RecoveryReport,
     substitutes: Vec<PageSubstitute>,
@@ -85,13 +94,13 @@ enum Step {
     /// A killed process may have left writes in the device's cache. They are flushed before anything is based on them.
     FirstFlush,
     Roots,
-    Checkpoints(CheckpointLoader),
-    /// For each read, the index of its scan.
-    Journal(Vec<(usize, usize)>),
+    /// A job for each lane loads its checkpoints and replays its journal.
     Replay,
-    WriteCheck(WriteCheck),
-    RootCheck(RootCheck),
-    /// The stores write their data and checkpoints. The superblock of the new generation follows them.
+    /// Roots that may not have been flushed are written again. The copies follow them.
+    RootWrites(Box<Superblock>, Vec<LaneJob>),
+    /// Jobs copy inline batches to their extents.
+    CopyOut(Box<Superblock>),
+    /// The stores write their indexes and checkpoints. The superblock of the new generation follows them.
     Publishing(Box<Superblock>),
     SuperblockUpdate,
     /// The front of each new ring is filled before the first commit.
@@ -107,12 +116,10 @@ impl Step {
             Step::Superblocks(_) => "superblocks",
             Step::FirstFlush => "first flush",
             Step::Roots => "roots",
-            Step::Checkpoints(_) => "checkpoints",
-            Step::Journal(_) => "journal",
             Step::Replay => "replay",
-            Step::WriteCheck(_) => "write check",
-            Step::RootCheck(_) => "root check",
-            Step::Publishing(_) => "copy-out and checkpoints",
+            Step::RootWrites(..) => "root check",
+            Step::CopyOut(_) => "copy-out",
+            Step::Publishing(_) => "checkpoints",
             Step::SuperblockUpdate => "superblock update",
             Step::RingZeroes(_) | Step::Done => "zeroes for the journal",
         }
@@ -140,8 +147,11 @@ impl Opening {
             superblock: None,
             lanes_written: 0,
             ring_written: 0,
-            shards: RecoveredShards::new(),
-            scans: Vec::new(),
+            jobs: VecDeque::new(),
+            unfinished: 0,
+            run: None,
+            lends_jobs: false,
+            results: BTreeMap::new(),
             publishing: None,
             report: RecoveryReport::default(),
             substitutes: Vec::new(),
@@ -160,9 +170,45 @@ impl Opening {
         Opening { is_of_member: true, ..self }
     }
 
+    /// The caller runs the jobs of the lanes, for example on all cores. Otherwise the opening runs one after the other.
+    pub fn lending_jobs(self) -> Opening {
+        Opening { lends_jobs: true, ..self }
+    }
+
+    /// The jobs for which `poll` waits. No request of the opening is in flight meanwhile.
+    pub fn take_jobs(&mut self) -> Vec<LaneJob> {
+        self.jobs.drain(..).collect()
+    }
+
+    /// After a job has failed, the opening needs no further results.
+    pub fn on_job_done(&mut self, result: LaneResult) {
+        self.unfinished = if result.has_failed() { 0 } else { self.unfinished.saturating_sub(1) };
+        self.report.read_bytes += result.read_bytes;
+        self.results.insert(result.lane, result);
+    }
+
+    fn begin_jobs(&mut self, jobs: impl IntoIterator<Item = LaneJob>) {
+        self.jobs = jobs.into_iter().collect();
+        self.unfinished = self.jobs.len();
+    }
+
+    /// Returns whether the step has all its results.
+    fn run_jobs(&mut self, plan: &mut Plan) -> bool {
+        while self.unfinished > 0 && !self.lends_jobs {
+            let next = || self.jobs.pop_front().expect("a job is unfinished").begin(&self.geometry, self.arena.clone());
+            let Some(result) = self.run.get_or_insert_with(next).poll(plan) else { break };
+            self.run = None;
+            self.on_job_done(result);
+        }
+        self.unfinished == 0
+    }
+
     /// Continues as far as possible without waiting for the device. Returns the result at the end.
     pub fn poll(&mut self, now: Now, plan: &mut Plan) -> Option<Result<Opened, OpenError>> {
         loop {
+            if !self.run_jobs(plan) {
+                return None;
+            }
             let ready = match (self.io.poll(plan), &mut self.publishing) {
                 (Ok(true), Some(publishing)) if matches!(self.step, Step::Publishing(_)) => publishing.poll(now, plan),
                 (ready, _) => ready.map_err(OpenError::Device),
@@ -184,6 +230,9 @@ impl Opening {
     }
 
     pub fn on_completion(&mut self, now: Now, completion: Completion) {
+        if let Some(run) = &mut self.run {
+            return run.on_completion(completion);
+        }
         let rest = match &mut self.publishing {
             Some(publishing) => publishing.on_completion(now, completion),
             None => Some(completion),
@@ -219,20 +268,17 @@ impl Opening {
             Step::FirstFlush => self.read_roots(),
             Step::Roots => {
                 self.count_written_lanes();
-                let loader = CheckpointLoader::new(self.superblock(), self.geometry.blocks, self.io.result(0));
-                self.load(loader)?
+                self.begin_replay()
             }
-            Step::Checkpoints(loader) => self.load(loader)?,
-            Step::Journal(reads) => {
-                for (scan, result) in reads {
-                    self.scans[scan].take(self.io.result(result));
-                }
-                self.judge_unread_blocks()?;
-                self.read_journal()
+            Step::Replay => self.take_lanes()?,
+            Step::RootWrites(next, copies) => {
+                self.begin_jobs(copies);
+                Step::CopyOut(next)
             }
-            Step::Replay => self.replay()?,
-            Step::WriteCheck(check) => self.take_write_check(&check)?,
-            Step::RootCheck(check) => self.go_on_with_roots(check)?,
+            Step::CopyOut(next) => {
+                std::mem::take(&mut self.results).into_values().try_for_each(|result| result.replayed.map(drop))?;
+                Step::Publishing(next)
+            }
             Step::Publishing(next) => self.update_superblock(*next),
             Step::SuperblockUpdate => self.fill_rings(self.first_zeroes(now), now),
             Step::RingZeroes(zeroes) => self.fill_rings(zeroes, now),
@@ -262,6 +308,7 @@ impl Opening {
         self.io.clear();
         self.io.forget_copy_error();
         let map = self.superblock().map;
+        self.report.clean = true;
         if self.report.first {
             return Step::Replay;
         }
@@ -285,110 +332,48 @@ impl Opening {
         self.lanes_written = self.superblock().lanes_written + written as u16;
     }
 
-    /// Reads what the loader needs next. At the end, takes the shards from it and begins to read the journal.
-    fn load(&mut self, mut loader: CheckpointLoader) -> Result<Step, OpenError> {
-        if loader.read_next(&mut self.io, &self.substitutes) {
-            return Ok(Step::Checkpoints(loader));
-        }
-        // Another attempt may be able to read what this one would give up.
-        if let Some(error) = self.io.copy_error().filter(|_| loader.has_loss() && !self.options.accept_loss) {
-            return Err(OpenError::Device(error));
-        }
-        self.shards = loader.finish(self.options.accept_loss || self.is_of_member, &mut self.report)?;
-        if !self.scans.is_empty() {
-            // The journal was read before. Only the shards had to be loaded again.
-            return Ok(Step::Replay);
-        }
-        let roots = || self.shards.values().filter_map(RecoveredShard::root);
-        let scan = |lane| JournalScan::new(self.superblock(), LaneId(lane), roots());
-        self.scans = (0..self.superblock().cores).map(scan).collect();
-        self.io.forget_copy_error();
-        Ok(self.read_journal())
-    }
-
-    fn read_journal(&mut self) -> Step {
+    fn begin_replay(&mut self) -> Step {
+        let input = Arc::new(ReplayInput {
+            superblock: self.superblock().clone(),
+            blocks: self.geometry.blocks,
+            roots: self.io.result(0).to_vec(),
+            root_error: self.io.copy_error(),
+            substitutes: std::mem::take(&mut self.substitutes),
+            accept_loss: self.options.accept_loss,
+            is_of_member: self.is_of_member,
+        });
         self.io.clear();
-        let mut reads = Vec::new();
-        for (index, scan) in self.scans.iter().enumerate() {
-            reads.extend(scan.next_read().map(|range| (index, self.io.read_copy(range))));
-        }
-        if reads.is_empty() { Step::Replay } else { Step::Journal(reads) }
+        self.begin_jobs((0..input.superblock.cores).map(|lane| LaneJob::replay(LaneId(lane), Arc::clone(&input))));
+        Step::Replay
     }
 
-    /// A block that the device cannot read matters only in the place of a commit. Another attempt may be able to read it.
-    fn judge_unread_blocks(&mut self) -> Result<(), OpenError> {
-        let is_missed = |(block, _): &(Block, _)| self.scans.iter().any(|scan| scan.has_missed(*block));
-        // A scan may have tried a block twice.
-        let unread: BTreeMap<Block, _> = self.io.unread().iter().copied().collect();
-        let (needed, unused): (Vec<_>, Vec<_>) = unread.into_iter().partition(is_missed);
-        if let Some(&(block, error)) = needed.first().filter(|_| !self.options.accept_loss) {
-            return Err(OpenError::CommitUnreadable { block, error });
-        }
-        self.report.unread_commits = needed.into_iter().map(|(block, _)| block).collect();
-        self.report.unread_unused = unused.into_iter().map(|(block, _)| block).collect();
-        Ok(())
-    }
-
-    /// Applies the journal to the shards, then checks extent writes that may have been lost with the power.
-    fn replay(&mut self) -> Result<Step, OpenError> {
-        let damages = || self.scans.iter().flat_map(JournalScan::damages);
-        self.report.damages = damages().copied().collect();
-        self.report.commits = self.scans.iter().map(|scan| scan.commits().len() as u64).sum();
-        let stopped = self.scans.iter().all(JournalScan::stopped_cleanly);
-        self.report.clean = self.report.first || stopped && self.report.damages.is_empty();
-        let cores = self.superblock().cores.max(1);
-        for scan in &self.scans {
-            let last_damage = scan.damages().last().map(|damage| damage.resumed_at);
-            for commit in scan.commits() {
-                let behind_damage = last_damage.is_some_and(|resumed_at| commit.sequence() >= resumed_at);
-                for view in commit.records() {
-                    if let Some(shard) = self.shards.get_mut(&view.shard) {
-                        shard.replay(&view.record, commit, behind_damage);
-                    }
-                }
-            }
-        }
-        for (id, shard) in &mut self.shards {
-            let last_damage = damages().rfind(|damage| damage.lane.0 == id.0 % cores);
-            shard.finish_replay(last_damage.map(|damage| damage.resumed_at));
-        }
-        self.io.clear();
-        // A device without a volatile cache may have lost them too, with the page cache.
-        let check = WriteCheck::new(&self.scans, &self.shards, self.geometry.blocks, &mut self.io);
-        if check.is_empty() { self.check_roots() } else { Ok(Step::WriteCheck(check)) }
-    }
-
-    fn take_write_check(&mut self, check: &WriteCheck) -> Result<Step, OpenError> {
-        let lost = check.lost(&self.io);
-        if lost.is_empty() {
-            return self.check_roots();
-        }
-        for (scan, sequence) in lost {
-            self.report.rejected.push((self.scans[scan].lane(), sequence));
-            self.scans[scan].reject_from(sequence);
-        }
-        // The rejected commits were applied to the shards already: load those again.
-        Ok(self.read_roots())
-    }
-
-    fn check_roots(&mut self) -> Result<Step, OpenError> {
-        let map = self.superblock().map;
-        let check = RootCheck::new(&self.shards, map, self.geometry.blocks, &mut self.report.older_checkpoints);
-        self.go_on_with_roots(check)
-    }
-
-    fn go_on_with_roots(&mut self, mut check: RootCheck) -> Result<Step, OpenError> {
-        if check.read_next(&mut self.io) {
-            return Ok(Step::RootCheck(check));
+    /// Joins what the lanes have replayed.
+    fn take_lanes(&mut self) -> Result<Step, OpenError> {
+        let (mut shards, mut last, mut copies, mut roots) = (RecoveredShards::new(), 0, Vec::new(), Vec::new());
+        for (lane, result) in std::mem::take(&mut self.results) {
+            let mut replayed = *result.replayed?.expect("the job was a replay");
+            shards.extend(replayed.shards.into_iter().map(|shard| (shard.id, shard.open())));
+            last = last.max(replayed.last_sequence);
+            copies.push((lane, replayed.copy));
+            roots.append(&mut replayed.roots);
+            self.report.add_lane(replayed.report);
         }
         let map = self.superblock().map;
-        check.write_again(&mut self.shards, &mut self.io, map);
-        self.publish()
+        roots.iter().for_each(|root| self.io.write(map.root(root.shard, usize::from(root.slot)), root.encode()));
+        if !roots.is_empty() {
+            self.io.flush();
+        }
+        self.publish(shards, last, copies)
     }
 
-    /// Makes the stores of the new run, which write everything under a new generation.
-    fn publish(&mut self) -> Result<Step, OpenError> {
-        let last = self.scans.iter().map(JournalScan::last_sequence).max().unwrap_or(0);
+    /// Makes the stores of the new run, which write everything under a new generation. `last` is the highest sequence
+    /// that the last run has used.
+    fn publish(
+        &mut self,
+        mut shards: RecoveredShards,
+        last: u64,
+        mut copies: Vec<(LaneId, JournalCopy)>,
+    ) -> Result<Step, OpenError> {
         let superblock = self.superblock();
         let map = divided(superblock, self.options.cores)?.enlarged_to(self.options.store.bytes_max);
         let written = u64::from(self.lanes_written) * superblock.map.ring_blocks / map.ring_blocks;
@@ -403,13 +388,13 @@ impl Opening {
             ring_blocks_max: superblock.ring_blocks_max.max(superblock.map.ring_blocks),
             ..superblock.clone()
         };
-        let mut shards = std::mem::take(&mut self.shards);
         if self.is_of_member {
-            shards.values_mut().filter(|shard| shard.root().is_none()).for_each(RecoveredShard::suspect_all);
-            self.report.has_unknown_loss = shards.values().any(|it| it.root().is_none() || it.has_loss_guard());
+            shards.values_mut().filter(|shard| shard.newest.is_none()).for_each(RecoveredShard::suspect_all);
+            self.report.has_unknown_loss = shards.values().any(|it| it.newest.is_none() || it.has_loss_guard());
         }
-        if !self.report.damages.is_empty() {
-            duplicates::remove_deleted_copies(&mut shards);
+        for (shard, id) in duplicates::remove_older_copies(&mut shards, !self.report.damages.is_empty()) {
+            let lane = usize::from(shard.0 % self.superblock().cores);
+            copies[lane].1.retain(|partition, _| partition != id);
         }
         self.report.undone_imports = import_guard::undo_imports(&mut shards, self.superblock());
         let report = &self.report;
@@ -421,10 +406,16 @@ impl Opening {
         if next.map.roots != map.roots {
             self.io.zero(next.map.roots, 2 * u64::from(next.map.shards));
         }
+        let partitions = placement.cores.iter().flat_map(|(_, partitions)| partitions);
+        let partitions: BTreeMap<_, _> = partitions.map(|(partition, _)| (partition.id(), partition)).collect();
+        let exists =
+            |id, tenancy| partitions.get(&id).is_some_and(|partition| partition.parts().extent(tenancy).is_some());
+        copies.iter_mut().for_each(|(_, copy)| copy.retain(exists));
+        copies.retain(|(_, copy)| !copy.is_empty());
         let (options, arena) = (&self.options.store, &self.arena);
         let publishing = Publishing::new(&next, &self.geometry, options, placement, arena);
         self.publishing = Some(publishing);
-        Ok(Step::Publishing(Box::new(next)))
+        Ok(Step::RootWrites(Box::new(next), copies.into_iter().map(|(lane, copy)| LaneJob::copy(lane, copy)).collect()))
     }
 
     /// Writes the superblock of the new run. Before that, writes the old one to the copies that differ from it, so that

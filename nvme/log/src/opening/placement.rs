@@ -1,6 +1,6 @@
 //! Prepares the new run from what was recovered: finds the free blocks, and gives each partition to a core.
 
-use super::recovered_shard::{Recovered, RecoveredShards};
+use super::recovered_shard::{RecoveredShard, RecoveredShards};
 use super::report::OpenError;
 use crate::checkpoint::checkpoint_storage::StoredState;
 use crate::checkpoint::saved_view::SavedView;
@@ -56,7 +56,7 @@ pub fn place(
     blocks: u64,
     is_damaged: bool,
 ) -> Result<Placement, OpenError> {
-    let mut recovered: Vec<Recovered> = shards.into_values().map(|shard| shard.finish()).collect();
+    let mut recovered: Vec<RecoveredShard> = shards.into_values().collect();
     let mut free = data_blocks(last.map, last.cores, blocks);
     next.map.regions(next.map.lanes).into_iter().for_each(|region| free.remove(region, drop));
     recovered.iter().flat_map(|shard| &shard.storage).for_each(|range| free.remove(numbers(*range), drop));
@@ -74,7 +74,7 @@ pub fn place(
         let own = recovered.get(core);
         let seed = ShardSeed {
             numbers: numbers.beyond(numbers, NUMBERS_SKIPPED),
-            newest: own.filter(|_| !has_new_roots).map_or(Default::default(), |shard| shard.newest),
+            newest: own.filter(|_| !has_new_roots).and_then(|shard| shard.newest).unwrap_or_default(),
             view: own.and_then(|shard| shard.view_place.clone()),
             scrub: if is_new_order { slowest_scrub(&recovered) } else { own.and_then(|shard| shard.scrub) },
             ..ShardSeed::default()
@@ -82,11 +82,12 @@ pub fn place(
         cores.push((seed, Vec::new()));
     }
     let view = recovered.iter_mut().find_map(|shard| shard.view.take());
-    let mut partitions: Vec<_> = recovered.into_iter().flat_map(|shard| shard.partitions).collect();
+    let mut partitions: Vec<_> = recovered.into_iter().flat_map(|shard| shard.partitions.into_values()).collect();
     partitions.sort_by_key(|(partition, _)| partition.id());
+    let owners = base::serving_cores(next.cores);
     for (number, (mut partition, mut stored)) in partitions.into_iter().enumerate() {
         if is_new_order {
-            partition.move_to(ShardId((number % cores.len()) as u16));
+            partition.move_to(ShardId(owners.start + (number % owners.len()) as u16));
             stored.copies.clear();
         }
         cores[usize::from(partition.shard().0)].1.push((partition, stored));
@@ -97,13 +98,13 @@ pub fn place(
 /// Takes the extents of all partitions from the free blocks. A partition whose records may be incomplete may still claim
 /// blocks that it has freed. It comes last, and loses its records if another owner has its blocks.
 fn take_extents(
-    shards: &mut [Recovered],
+    shards: &mut [RecoveredShard],
     free: &mut FreeBlocks,
     is_of_older_format: bool,
     is_damaged: bool,
 ) -> Result<(), OpenError> {
     let mut partitions: Vec<&mut Partition> =
-        shards.iter_mut().flat_map(|it| &mut it.partitions).map(|(it, _)| it).collect();
+        shards.iter_mut().flat_map(|it| it.partitions.values_mut()).map(|(it, _)| it).collect();
     partitions.sort_by_key(|partition| partition.suspect_from().is_some());
     for partition in partitions {
         let is_suspect = partition.suspect_from().is_some();
@@ -136,7 +137,7 @@ fn move_roots(next: &mut Superblock, free: &mut FreeBlocks) -> Result<(), OpenEr
 }
 
 /// No partition misses its scrub when it goes to another core.
-fn slowest_scrub(shards: &[Recovered]) -> Option<ScrubPlace> {
+fn slowest_scrub(shards: &[RecoveredShard]) -> Option<ScrubPlace> {
     let places = shards.iter().filter(|shard| !shard.partitions.is_empty()).map(|shard| shard.scrub);
     let places: Vec<ScrubPlace> = places.collect::<Option<_>>()?;
     let cycle_began = places.iter().map(|place| place.cycle_began).min()?;

@@ -1,4 +1,4 @@
-//! Ends a recovery: makes the stores of the new run, and drives them until each has written its data and a checkpoint.
+//! Ends a recovery: makes the stores of the new run, and drives them until each has written its indexes and a checkpoint.
 
 use super::placement::{Placement, data_blocks};
 use super::report::{OpenError, Opened, RecoveryReport};
@@ -6,6 +6,7 @@ use crate::api::{SlabPoolRequest, SpaceLevel, StopReason};
 use crate::checkpoint::saved_view::SavedView;
 use crate::config::StoreOptions;
 use crate::device::device_requests::Purpose;
+use crate::device::drive_budget::DriveBudget;
 use crate::journal::JournalMark;
 use crate::journal::ring_zeroes::{NewRing, pace};
 use crate::partition::stored::to_filled_blob;
@@ -23,6 +24,7 @@ use nvme_format::{BlockMap, Superblock};
 use nvme_plan::{Completion, Geometry, Plan, Token};
 use std::collections::HashMap;
 use std::ops::Range;
+use std::sync::Arc;
 
 /// The stores' requests get tokens from here on, so that they differ from the opening's own requests.
 const FIRST_TOKEN: u64 = 1 << 62;
@@ -53,7 +55,7 @@ impl Publishing {
         let zeroes = options.zeroes_ahead(geometry);
         let rings_to_zero = zeroes.then(|| cores.saturating_sub(superblock.lanes_written));
         let every = pace(rings_to_zero.unwrap_or(0) + u16::from(geometry.grows));
-        let mut stores = Vec::new();
+        let (mut stores, drive) = (Vec::new(), Arc::new(DriveBudget::new(geometry)));
         for (core, (shard, partitions)) in (0..cores).zip(placement.cores) {
             let mut seed = StoreSeed {
                 core: CoreId(core),
@@ -61,6 +63,7 @@ impl Publishing {
                 namespace: superblock.namespace,
                 map,
                 geometry: geometry.clone(),
+                drive: Arc::clone(&drive),
                 journal: JournalMark::first(LaneId(core), superblock.generation, superblock.first_sequence),
                 new_ring: (zeroes && core >= superblock.lanes_written).then_some(NewRing::new(every)),
                 shard,
@@ -133,7 +136,7 @@ impl Publishing {
         }
         let Some((store, token)) = self.requests.remove(&completion.token.0) else { return Some(completion) };
         completion.token = token;
-        self.stores[store].on_completion(completion);
+        self.stores[store].on_completion(now, completion);
         None
     }
 
@@ -221,7 +224,7 @@ fn share_out(free: &mut FreeBlocks, needs: &[u64]) -> Vec<BlockMap> {
         .collect()
 }
 
-/// The log of one core during an opening: it copies out what only the journal held, and writes the checkpoint with
+/// The log of one core during an opening: it writes the indexes of sealed extents, and the checkpoint with
 /// which the new run begins. It commits nothing.
 struct RecoveryStore {
     /// The seed without its shard.
@@ -237,7 +240,7 @@ impl RecoveryStore {
         &mut self.loaded.resources.space
     }
 
-    /// Writes the next part of the data and of the checkpoint.
+    /// Writes the next part of the indexes and of the checkpoint.
     fn poll(&mut self, now: Now, plan: &mut Plan) {
         let LoadedStore { resources, checkpointer, .. } = &mut self.loaded;
         if self.stop_reason.is_none() {
@@ -248,12 +251,12 @@ impl RecoveryStore {
             }
             self.copy_out.poll(now, 0, resources);
         }
-        resources.requests.submit(plan);
+        resources.requests.submit(now, plan);
     }
 
-    fn on_completion(&mut self, completion: Completion) {
+    fn on_completion(&mut self, now: Now, completion: Completion) {
         let LoadedStore { resources, checkpointer, .. } = &mut self.loaded;
-        let Some(purpose) = resources.requests.on_completion(completion.token) else { return };
+        let Some(purpose) = resources.requests.on_completion(now, completion.token) else { return };
         match (completion.result, purpose) {
             (Err(error), purpose) => self.stop_reason = self.stop_reason.or(purpose.stop_reason(error)),
             (Ok(()), Purpose::Checkpoint) => checkpointer.on_written(),

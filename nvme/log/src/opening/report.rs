@@ -58,6 +58,11 @@ pub enum OpenError {
         block.0
     )]
     CommitUnreadable { block: Block, error: DeviceError },
+    #[error(
+        "the device has returned other bytes for a second read of the journal, and no record was changed; if another start \
+         fails too, check the device and its health"
+    )]
+    JournalChanged,
     #[error("cannot recover the namespace: {0}; if another start fails too, check the device and its health")]
     Device(DeviceError),
     #[error("{0}")]
@@ -85,6 +90,8 @@ pub struct RecoveryReport {
     pub previous_boot: Uuid,
     /// Number of commits that were replayed.
     pub commits: u64,
+    /// Bytes that the opening has read from the journal and from checkpoints.
+    pub read_bytes: u64,
     pub partitions: usize,
     /// Partitions that may have lost records, and the first offset that may be lost.
     pub suspects: Vec<(PartitionId, Offset)>,
@@ -114,6 +121,18 @@ pub struct RecoveryReport {
 }
 
 impl RecoveryReport {
+    /// Adds what the replay of a lane has found.
+    pub(super) fn add_lane(&mut self, mut lane: RecoveryReport) {
+        self.clean &= lane.clean;
+        self.commits += lane.commits;
+        self.damages.append(&mut lane.damages);
+        self.unread_commits.append(&mut lane.unread_commits);
+        self.unread_unused.append(&mut lane.unread_unused);
+        self.older_checkpoints.append(&mut lane.older_checkpoints);
+        self.unreadable_shards.append(&mut lane.unreadable_shards);
+        self.rejected.append(&mut lane.rejected);
+    }
+
     /// Returns the warning for the operator if the opening has raised the media format.
     pub fn upgrade_warning(&self) -> Option<impl fmt::Display> {
         self.raised_from.map(|from| {

@@ -4,12 +4,13 @@
 //! write is torn by a power cut, the next opening needs the previous checkpoint, so its blocks are kept until then.
 
 use super::block_reads::BlockReads;
-use super::recovered_shard::{RecoveredShards, blocks_of};
+use super::replayed_shard::{ReplayedShards, blocks_of};
 use crate::device::io_batch::IoBatch;
 use base::ShardId;
 use nvme_format::checkpoint::{CheckpointReader, state_of};
 use nvme_format::decisions::{CheckpointState, RootDecision, judge_root};
 use nvme_format::region::RegionMap;
+use nvme_format::root::Root;
 
 pub struct RootCheck {
     /// Shards whose root may not have been flushed, and the reader of the previous checkpoint.
@@ -19,7 +20,7 @@ pub struct RootCheck {
 
 impl RootCheck {
     /// Adds the shards to `older` whose newest checkpoint is lost, as the journal shows. The namespace has `blocks`.
-    pub fn new(shards: &RecoveredShards, map: RegionMap, blocks: u64, older: &mut Vec<ShardId>) -> RootCheck {
+    pub fn new(shards: &ReplayedShards, map: RegionMap, blocks: u64, older: &mut Vec<ShardId>) -> RootCheck {
         let mut unconfirmed = Vec::new();
         for (id, shard) in shards {
             let state = shard.previous_root().map_or(CheckpointState::Unreadable, |_| CheckpointState::Unread);
@@ -45,21 +46,18 @@ impl RootCheck {
         !self.reads.is_empty()
     }
 
-    /// Writes the unconfirmed roots once more, unless there is no previous checkpoint to go back to.
-    pub fn write_again(self, shards: &mut RecoveredShards, io: &mut IoBatch, map: RegionMap) {
-        let mut has_written = false;
+    /// Returns the unconfirmed roots, unless there is no previous checkpoint to go back to.
+    pub fn roots_to_write(self, shards: &mut ReplayedShards) -> Vec<Root> {
+        let mut roots = Vec::new();
         for (id, reader) in self.unconfirmed {
             let shard = shards.get_mut(&id).expect("a shard that was checked");
             let (Some(root), Some(previous)) = (shard.root().cloned(), shard.previous_root()) else { continue };
             let checkpoint = reader.finish();
             if judge_root(shard.flushed_checkpoint(), state_of(&checkpoint)) == RootDecision::WriteAgain {
                 shard.hold(blocks_of(previous, &checkpoint.unwrap_or_default()));
-                io.write(map.root(root.shard, usize::from(root.slot)), root.encode());
-                has_written = true;
+                roots.push(root);
             }
         }
-        if has_written {
-            io.flush();
-        }
+        roots
     }
 }

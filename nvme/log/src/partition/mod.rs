@@ -6,6 +6,7 @@ pub mod cleanable;
 pub mod epochs;
 pub mod extent;
 pub(crate) mod layout;
+pub mod parcel;
 pub mod pending_records;
 pub(crate) mod producer_state;
 pub mod recovery;
@@ -19,6 +20,7 @@ mod durable_end;
 use crate::config::{LogConfig, ReserveUse};
 use crate::journal::commit_effects::FreedExtent;
 use crate::space::growth::ExtentGrowth;
+use crate::space::reserves::CompactedBytes;
 use crate::write::sum::Sum;
 use arena::BufferRef;
 use base::{Offset, PartitionId, Position, ProducerId, Random, ShardId, WallMillis};
@@ -76,6 +78,8 @@ pub struct Partition {
     durable_log_start: Offset,
     tiered_end: Option<Offset>,
     reserve_use: ReserveUse,
+    /// The log is that of a replica outside the ISR, so its writes give way to commits.
+    catches_up: bool,
     growth: ExtentGrowth,
     /// No extent has more bytes of blocks.
     largest_extent: u64,
@@ -322,7 +326,12 @@ impl Partition {
         self.reserve_use = reserve_use;
     }
 
-    pub(crate) fn mark_replicated(&mut self) {
+    pub fn catches_up(&self) -> bool {
+        self.catches_up
+    }
+
+    pub(crate) fn mark_replicated(&mut self, catches_up: bool) {
+        self.catches_up = catches_up;
         self.history.keep_recent();
     }
 
@@ -337,6 +346,10 @@ impl Partition {
     /// An upper bound for the bytes of the largest extent.
     pub(crate) fn largest_extent(&self) -> u64 {
         self.largest_extent
+    }
+
+    pub(crate) fn compacted_bytes(&self) -> CompactedBytes {
+        CompactedBytes { largest_log: self.size(), largest_extent: self.largest_extent }
     }
 
     /// Returns whether the batch begins a new segment.

@@ -138,7 +138,7 @@ mod tests {
         let mut plan = Plan::new();
         cache.on_flush_begun();
         cache.on_flushed(&mut requests);
-        requests.submit(&mut plan);
+        requests.submit(base::Now::default(), &mut plan);
         let range = |operation| match operation {
             Operation::Evict { from, count } => from.0..count.map_or(u64::MAX, |count| from.0 + u64::from(count.get())),
             _ => panic!("only evictions follow a flush"),

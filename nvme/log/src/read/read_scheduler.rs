@@ -210,6 +210,8 @@ impl ReadScheduler {
         let expects_commit = !commits.is_idle() || now.monotonic < commits.last_activity() + NEXT_COMMIT_WITHIN;
         let (depth, blocks) = if expects_commit {
             (self.beside_commits, READ_BLOCKS)
+        } else if resources.requests.is_drive_busy(now) {
+            (ALONE, READ_BLOCKS)
         } else {
             (ALONE, long_read_blocks(ALONE, resources.read_cache.blocks()))
         };

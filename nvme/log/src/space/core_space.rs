@@ -34,6 +34,10 @@ pub enum NoSpace {
     Full,
 }
 
+/// The state of a core below this size never ends an extent. Above its limit, an index ends at so many entries.
+const STATE_BYTES_MIN: u64 = 2 << 20;
+const CROWDED_ENTRIES_MAX: usize = 1024;
+
 /// What the slab pool has refused: so many free blocks in this core.
 #[derive(Clone, Copy, Debug)]
 struct Refusal {
@@ -47,6 +51,10 @@ pub struct CoreSpace {
     free: FreeBlocks,
     /// All blocks that the core has, free or not.
     owned: u64,
+    /// Extents that later commits have freed stay in quarantine.
+    frees_until: u64,
+    /// See `open_entries_max`.
+    state_max: u64,
     reserves: Reserves,
     /// Appends can take at least so many blocks. `balance` finds the number, and changes lower it.
     assured: u64,
@@ -84,6 +92,8 @@ impl CoreSpace {
             core,
             limits,
             owned: free.count(),
+            frees_until: u64::MAX,
+            state_max: u64::MAX,
             free,
             reserves: Reserves::new(limits),
             assured: 0,
@@ -122,6 +132,28 @@ impl CoreSpace {
     /// The core has these blocks in use from its start.
     pub fn add_used(&mut self, blocks: u64) {
         self.owned += blocks;
+    }
+
+    /// A partition takes these blocks to another core.
+    pub fn remove_used(&mut self, blocks: u64) {
+        self.owned -= blocks;
+    }
+
+    /// Extents that are freed from now on stay in quarantine, or may leave it again. `flushed` is the present commit.
+    pub fn hold_freed(&mut self, flushed: Option<u64>) {
+        self.frees_until = flushed.unwrap_or(u64::MAX);
+    }
+
+    /// The indexes of all open extents may take about so many bytes.
+    pub fn limit_open_indexes(&mut self, bytes: u64) {
+        self.state_max = bytes.min(self.limits.ring_bytes() / 16);
+    }
+
+    /// An open extent has its index in memory and in each checkpoint. So a core with many busy partitions ends its
+    /// extents sooner (nvme/SPACE.md#extents).
+    #[inline]
+    pub fn open_entries_max(&self) -> usize {
+        if self.reserves.state_bytes() > self.state_max.max(STATE_BYTES_MIN) { CROWDED_ENTRIES_MAX } else { usize::MAX }
     }
 
     pub fn reserves(&self) -> &Reserves {
@@ -278,7 +310,9 @@ impl CoreSpace {
     fn work(&mut self, now: Now, flushed: u64, partitions: usize, requests: &mut DeviceRequests) -> bool {
         let before = self.free.count();
         if self.quarantine.blocks() > 0 {
-            for released in self.quarantine.poll(now.monotonic, self.lease_cut(), flushed, requests) {
+            for released in
+                self.quarantine.poll(now.monotonic, self.lease_cut(), flushed.min(self.frees_until), requests)
+            {
                 match (released, &mut self.trims) {
                     (Released::Written(blocks), Some(trims)) => blocks.ranges().for_each(|range| trims.add(range)),
                     (Released::Written(blocks) | Released::Unwritten(blocks), _) => {
@@ -289,7 +323,7 @@ impl CoreSpace {
         }
         if let Some(trims) = self.trims.as_mut().filter(|trims| trims.next_deadline().is_some()) {
             let untrimmed = trims.take_untrimmed(now.monotonic, self.level == SpaceLevel::Exhausted);
-            if let Some(range) = trims.begin(now.monotonic) {
+            if let Some(range) = trims.begin(now.monotonic, requests.drive()) {
                 requests.trim(range);
             }
             untrimmed.into_iter().for_each(|range| self.free(range));
@@ -333,8 +367,8 @@ impl CoreSpace {
     }
 
     /// The trim has ended, with any result.
-    pub fn on_trimmed(&mut self) {
-        let range = self.trims.as_mut().expect("only `Trims` begins a trim").on_answer();
+    pub fn on_trimmed(&mut self, now: Now, requests: &DeviceRequests) {
+        let range = self.trims.as_mut().expect("only `Trims` begins a trim").on_answer(now.monotonic, requests.drive());
         self.free(range);
     }
 

@@ -25,6 +25,7 @@ const EVICTION_MAX: u64 = 256 * MIB;
 const UNROLLED_PART: u64 = 32;
 const EARLY_ROLL_MAX: u64 = MIB;
 const ACTIVE_PART: u64 = 8;
+const HELD_TRIM_PART: u64 = 256;
 /// The journal record of a batch has 32 bytes for each 64 KiB of it, and may take an eighth of the ring.
 const BATCH_PER_RING_BYTE: u64 = 2048 / 8;
 
@@ -34,6 +35,7 @@ pub struct SpaceLimits {
     namespace: u64,
     cores: u64,
     slab: u64,
+    ring: u64,
     /// Every append needs these two, so they are computed once.
     extent_bytes: u64,
     batch_bytes: u64,
@@ -44,13 +46,29 @@ impl SpaceLimits {
         let namespace = map.blocks_max * BLOCK;
         let slab = map.slab_bytes();
         let batch_bytes = namespace.min(map.ring_blocks * BLOCK * BATCH_PER_RING_BYTE).min(i32::MAX as u64);
-        let limits = SpaceLimits { namespace, cores: cores.into(), slab, extent_bytes: 0, batch_bytes };
+        let limits = SpaceLimits {
+            namespace,
+            cores: cores.into(),
+            slab,
+            ring: map.ring_blocks * BLOCK,
+            extent_bytes: 0,
+            batch_bytes,
+        };
         SpaceLimits { extent_bytes: (limits.step_bytes() / 2).min(slab).max(EXTENT_MIN), ..limits }
     }
 
     /// One core's share of a part of the namespace, in bytes.
     fn share(&self, part: u64) -> u64 {
         self.namespace / part / self.cores
+    }
+
+    /// Freed bytes of one core that may wait for trims which give way to commits.
+    pub fn held_trim_bytes(&self) -> u64 {
+        self.share(HELD_TRIM_PART)
+    }
+
+    pub fn ring_bytes(&self) -> u64 {
+        self.ring
     }
 
     /// Most bytes that a step of the cleaner replaces, unless one extent has more.

@@ -83,6 +83,11 @@ impl Quarantine {
         self.extents.get(&tenancy).map(|freed| &freed.blocks)
     }
 
+    /// Whether a reader may still ask for one of the extents.
+    pub fn has_leases(&self) -> bool {
+        self.extents.values().any(|freed| freed.leases.expire().is_some())
+    }
+
     /// A reader no longer uses a freed extent.
     pub fn give_back_lease(&mut self, tenancy: Tenancy) {
         if let Some(freed) = self.extents.get_mut(&tenancy) {

@@ -43,6 +43,10 @@ impl ReplacedExtents {
     }
 
     /// Returns whether any of the extents is an old copy of this log.
+    pub fn has_any_of(&self, slot: LogSlot) -> bool {
+        self.extents.keys().any(|(of, ..)| *of == slot)
+    }
+
     pub fn has_old_copy_of(&self, slot: LogSlot) -> bool {
         self.extents.range((slot, LogPart::Cleaned, 0)..=(slot, LogPart::Cleaned, u64::MAX)).next().is_some()
     }

@@ -85,6 +85,12 @@ impl Reserves {
         }
     }
 
+    /// The most that the blobs of all partitions take.
+    #[inline]
+    pub fn state_bytes(&self) -> u64 {
+        self.state.blob
+    }
+
     /// The state of a partition has another size.
     pub fn on_resized(&mut self, before: StateSize, after: StateSize) {
         debug_assert!(before.blob <= self.state.blob && before.pages <= self.state.pages, "the sum has {before:?}");

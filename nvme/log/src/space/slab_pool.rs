@@ -15,6 +15,8 @@ const BLOCK: u64 = base::BLOCK_SIZE as u64;
 /// part of that.
 const LEVEL_PART: u64 = 8;
 const SHORT_BLOCKS_MAX: u64 = (16 << 30) / BLOCK;
+/// A large drive is short of space below this part of it, if that is more. It writes so much in about a minute.
+const LARGE_LEVEL_PART: u64 = 64;
 /// After a refusal, the namespace counts as exhausted for so long. Then all cores give back what they can.
 const EXHAUSTED_FOR: Duration = Duration::from_secs(1);
 /// Without plenty of space, the stocks of all cores get this part of the pool at a time.
@@ -178,7 +180,7 @@ impl SlabPool {
     }
 
     fn short_blocks(&self) -> u64 {
-        (self.capacity() / LEVEL_PART).min(SHORT_BLOCKS_MAX)
+        (self.capacity() / LEVEL_PART).min(SHORT_BLOCKS_MAX.max(self.capacity() / LARGE_LEVEL_PART))
     }
 
     /// A level ends only with half as much space again as it began with.

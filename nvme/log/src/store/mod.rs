@@ -1,6 +1,8 @@
 //! The log of one core. `Store` composes the components that do the work: it gives each its turn, and hands every
 //! completion to the right one.
 
+mod cleaning;
+pub mod moving;
 mod reading;
 pub mod reindexing;
 pub mod repairing;
@@ -11,7 +13,6 @@ use crate::api::*;
 use crate::checkpoint::checkpointer::Checkpointer;
 use crate::checkpoint::saved_view::SavedView;
 use crate::cleaner::Cleaner;
-use crate::cleaning::PassOptions;
 use crate::config::{LogConfig, ReserveUse, StoreOptions};
 use crate::deletion::producer_expiry::ProducerExpiry;
 use crate::deletion::retention::Retention;
@@ -19,7 +20,6 @@ use crate::deletion::truncation::TruncationTurn;
 use crate::deletion::truncations::Truncations;
 use crate::device::device_requests::Purpose;
 use crate::journal::ring_zeroes::RingZeroes;
-use crate::partition::Partition;
 use crate::partition::restart_state::RestartState;
 use crate::read::page_cache::PageCache;
 use crate::read::read_scheduler::ReadScheduler;
@@ -27,7 +27,6 @@ use crate::read::tail_cache::TailCache;
 use crate::resources::Resources;
 use crate::scrub::Scrub;
 use crate::seed::{LoadedStore, StoreSeed, load};
-use crate::space::reserves::CompactedBytes;
 use crate::space::unused_blocks::UnusedBlocks;
 use crate::tiering::TierWork;
 use crate::write::acknowledge::Acknowledgements;
@@ -35,8 +34,9 @@ use crate::write::append::{Appender, BatchSource};
 use crate::write::changes::{self, HighWatermarks};
 use crate::write::copy_out::CopyOut;
 use arena::{Arena, Buffer, BufferRef};
-use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionId, Random, ShardId, Tenancy, WallMillis, Work};
+use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionId, Random, ShardId, Tenancy, WallMillis};
 use batch::{BatchHeader, CheckedBatch};
+use moving::LogMoves;
 use nvme_format::blob::GivenUp;
 use nvme_format::record::JournalChange;
 use nvme_plan::{Completion, DeviceError, Plan};
@@ -137,7 +137,7 @@ impl Store {
             self.reads.poll(now, &mut self.resources);
             self.truncations.take_reads(&mut self.reads, &mut self.resources);
         }
-        self.resources.requests.submit(plan);
+        self.resources.requests.submit(now, plan);
         events.append(&mut self.resources.events);
     }
 
@@ -179,7 +179,7 @@ impl Store {
             self.ring_zeroes.poll(now, self.is_stopping, resources);
         }
         self.staged_in_background = !had_staged && resources.journal.has_staged();
-        self.resources.requests.submit(plan);
+        self.resources.requests.submit(now, plan);
         events.append(&mut self.resources.events);
     }
 
@@ -222,6 +222,7 @@ impl Store {
         let Resources { journal, space, requests, backpressure, .. } = &self.resources;
         let deadlines = [
             journal.marker_deadline(),
+            requests.next_deadline(),
             self.acknowledgements.next_deadline(&self.resources),
             self.high_watermarks.next_deadline(),
             space.next_deadline(),
@@ -242,7 +243,7 @@ impl Store {
     }
 
     pub fn on_completion(&mut self, now: Now, completion: Completion, events: &mut Vec<LogEvent>) {
-        let Some(purpose) = self.resources.requests.on_completion(completion.token) else { return };
+        let Some(purpose) = self.resources.requests.on_completion(now, completion.token) else { return };
         let is_gone = completion.result == Err(DeviceError::Gone);
         match (purpose, completion.result) {
             (Purpose::Read(target), _) => {
@@ -255,7 +256,7 @@ impl Store {
             (Purpose::CopyRead(read), _) => self.tier.reads_mut().on_read(read, completion),
             (Purpose::Eviction, _) => self.resources.page_cache.on_evicted(),
             (Purpose::Trim, _) => {
-                self.resources.space.on_trimmed();
+                self.resources.space.on_trimmed(now, &self.resources.requests);
                 self.resources.backpressure.on_freed();
             }
             (purpose, Ok(())) => self.on_written(now, purpose),
@@ -434,8 +435,7 @@ impl Store {
         self.acknowledgements.note_config(&config);
         let partition = self.resources.partitions.get_mut(slot).ok_or(ChangeError::Unknown)?;
         if config.compaction.is_some() && partition.config().compaction.is_none() {
-            let bytes = CompactedBytes { largest_log: partition.size(), largest_extent: partition.largest_extent() };
-            self.resources.space.reserves_mut().add_compacted(bytes);
+            self.resources.space.reserves_mut().add_compacted(partition.compacted_bytes());
         }
         partition.configure(config);
         self.tier.on_configured(slot, partition);
@@ -486,8 +486,8 @@ impl Store {
     }
 
     /// The log has other replicas. It keeps in memory what makes a truncation above its high watermark fast.
-    pub fn mark_replicated(&mut self, slot: LogSlot) {
-        self.resources.partitions.get_mut(slot).into_iter().for_each(Partition::mark_replicated);
+    pub fn mark_replicated(&mut self, slot: LogSlot, catches_up: bool) {
+        self.resources.partitions.get_mut(slot).into_iter().for_each(|log| log.mark_replicated(catches_up));
     }
 
     /// Removes all records, producers and leader epochs. The log continues at the offset, which may also lie before its
@@ -532,6 +532,11 @@ impl Store {
         LogRepairs::new(resources, reads, truncations, checkpointer, scrub)
     }
 
+    pub fn moves(&mut self) -> LogMoves<'_> {
+        let Store { resources, checkpointer, tail_cache, tier, truncations, cleaner, .. } = self;
+        LogMoves { resources, checkpointer, tail_cache, tier, truncations, cleaned: cleaner.slot() }
+    }
+
     /// Ends the suspicion that records are lost: the operator accepts the log as it is.
     pub fn accept_loss(&mut self, slot: LogSlot) -> Result<(), ChangeError> {
         let end = self.resources.partitions.get(slot).ok_or(ChangeError::Unknown)?.end();
@@ -560,32 +565,6 @@ impl Store {
         }
         self.checkpointer.save_view(SavedView { metadata_offset, bytes });
         Ok(())
-    }
-
-    /// Looks for the log that the cleaner should clean next, at some logs in each turn. `LogEvent::Surveyed` follows.
-    pub fn survey_logs(&mut self) {
-        self.cleaner.survey(&mut self.resources);
-    }
-
-    /// Begins a pass over what `Partition::cleanable` allows now. `LogEvent::Cleaned` follows. Returns false if a pass
-    /// is under way, the store stops, or the log has nothing to clean or is being truncated.
-    pub fn clean(&mut self, now: Now, slot: LogSlot, options: PassOptions) -> bool {
-        !self.truncations.is_running(slot) && self.cleaner.begin(now, slot, options, &self.resources)
-    }
-
-    /// Changes `PassOptions::bytes_per_second` of the pass under way.
-    pub fn limit_cleaning(&mut self, bytes_per_second: Option<u64>) {
-        self.cleaner.limit(bytes_per_second);
-    }
-
-    /// The next job of a pass, for a helper thread. The owner asks after each `poll_background`.
-    pub fn take_cleaner_job(&mut self) -> Option<Box<dyn Work>> {
-        self.cleaner.take_job()
-    }
-
-    /// The job has run.
-    pub fn on_cleaner_job(&mut self, work: Box<dyn Work>) {
-        self.cleaner.on_job(work);
     }
 
     /// Asks for a checkpoint now.

@@ -144,6 +144,28 @@ impl Store {
         give_back_lease(&stretch, &mut self.resources);
     }
 
+    /// The stretch in this log, which may have come from another core since the stretch was located. `None` if it is
+    /// one of another log.
+    pub fn stretch_in(&self, slot: LogSlot, stretch: Stretch) -> Option<Stretch> {
+        let (resources, tenancy) = (&self.resources, stretch.tenancy);
+        let has_extent = || {
+            resources.partitions.get(slot).is_some_and(|it| it.parts().extent(tenancy).is_some())
+                || resources.replaced.extent(tenancy).is_some()
+                || resources.space.quarantine().extent(tenancy).is_some()
+        };
+        (stretch.slot == slot || has_extent()).then_some(Stretch { slot, ..stretch })
+    }
+
+    /// The core that has to get `on_drive_turn`, because a request of this one has made room on the drive.
+    #[inline]
+    pub fn take_drive_turn(&mut self) -> Option<base::CoreId> {
+        self.resources.requests.share()?.take_next()
+    }
+
+    pub fn on_drive_turn(&mut self) {
+        self.resources.requests.share().into_iter().for_each(|share| share.on_turn());
+    }
+
     /// Returns up to which of these offsets `aborted` knows the transactions, or the read that has to come first. The result
     /// lies above the first offset, and no batch reaches across it.
     pub fn aborted_known_until(&self, slot: LogSlot, offsets: Range<Offset>) -> Result<Offset, ReadPlan> {

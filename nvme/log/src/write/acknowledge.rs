@@ -6,6 +6,7 @@ use crate::api::{LogEvent, LogSlot};
 use crate::config::LogConfig;
 use crate::device::device_requests::Purpose;
 use crate::journal::commit_effects::CommitEffect;
+use crate::journal::commits::Appends;
 use crate::partition_table::PartitionTable;
 use crate::resources::Resources;
 use base::{Durability, Monotonic, Now};
@@ -50,6 +51,9 @@ impl Acknowledgements {
     pub fn on_commit(&mut self, now: Now, resources: &mut Resources) {
         while let Some(mut commit) = resources.journal.commits_mut().next_durable(now) {
             let took = now.monotonic.since(commit.submitted);
+            if let Some(share) = resources.requests.share().filter(|_| commit.appends == Appends::Clients) {
+                share.on_commit(now.monotonic, commit.submitted, commit.bytes);
+            }
             resources.events.push(LogEvent::Committed { bytes: commit.bytes, took });
             for effect in commit.effects.drain(..) {
                 if self.has_to_wait(&effect, &mut resources.partitions) {

@@ -52,7 +52,8 @@ pub fn admit<'a>(
 ) -> Result<Admission, NoSpace> {
     let size = u64::from(header.size);
     let extent_max = space.limits().extent_bytes();
-    let active = partition.bytes().active_extent();
+    let entries_max = space.open_entries_max();
+    let active = partition.bytes().active_extent().filter(|extent| extent.state().entries.len() < entries_max);
     let active =
         active.filter(|extent| extent.takes(header, extent_max) && !(rolls && extent.state().len >= EXTENT_MIN));
     let needed = active.map_or_else(|| blocks_for(size, entries_for(size)), |extent| extent.blocks_lacking(size));

@@ -21,7 +21,7 @@ use base::{BLOCK_SIZE, LeaderEpoch, Now, Position, Random};
 use batch::{BatchHeader, BatchView, EndTransaction};
 use nvme_format::index::IndexEntry;
 use nvme_format::record::*;
-use nvme_plan::Class;
+use nvme_plan::{Class, Promise};
 use std::collections::BTreeSet;
 use std::ops::Range;
 
@@ -396,6 +396,7 @@ impl AppendCall<'_> {
         let (slot, random) = (self.slot, &mut self.appender.random);
         let partition = partitions.get_mut(slot).expect("checked before");
         let (shard, header) = (partition.shard(), &incoming.header);
+        let catches_up = partition.catches_up();
         let state_before = partition.state_size();
         let (link, facts) = partition.begin_append(numbers.take_version(), incoming.rolls, self.now.wall, random);
         assert!(header.base_offset >= facts.previous_end, "no offset is given out twice");
@@ -432,10 +433,10 @@ impl AppendCall<'_> {
             self.appender.spare_entries = done.entries;
         }
         let promise = page_cache.promise_direct(slot, direct.len());
+        let class = if catches_up && promise != Promise::Padded { Class::Backlog } else { Class::Commit };
         let bytes = ExtentBytes { slot, from: write.range.start, promise, bytes: &direct };
         bytes.keep_in(read_cache.blocks_mut(), tenancy, memory);
-        let writes =
-            bytes.submit(self.now, Class::Commit, extent, requests, |write| Purpose::DirectWrite(write, version));
+        let writes = bytes.submit(self.now, class, extent, requests, |write| Purpose::DirectWrite(write, version));
         self.appender.direct_writes += writes;
         let (record, appended) = (encoded, Some(header.next_offset()));
         let record = PendingRecord { version, record, appended, effects: Vec::new(), writes, needs_flush: true };

@@ -58,6 +58,7 @@ impl CopyOut {
     ) -> bool {
         let Resources { partitions, memory, requests, page_cache, read_cache, .. } = resources;
         let Some(partition) = partitions.get_mut(slot) else { return false };
+        let class = if partition.catches_up() { Class::Backlog } else { Class::CopyOut };
         let is_due = |(step, _): &(CopyOutStep, _)| *step != CopyOutStep::Nothing;
         let due =
             partition.parts_mut().all_bytes_mut().map(|log| (log.next_copy_out(len_max as u64), log)).find(is_due);
@@ -88,7 +89,7 @@ impl CopyOut {
         if index.is_none() {
             write.keep_in(read_cache.blocks_mut(), tenancy, memory);
         }
-        self.in_flight += write.submit(now, Class::CopyOut, extent, requests, |write| Purpose::CopyOut(write, index));
+        self.in_flight += write.submit(now, class, extent, requests, |write| Purpose::CopyOut(write, index));
         // The partition stays in the queue only if work is left now. Otherwise every turn would make a tiny write.
         partition.parts_mut().all_bytes_mut().any(|log| log.next_copy_out(BLOCK) != CopyOutStep::Nothing)
     }

@@ -145,7 +145,7 @@ impl ModelledNode {
         let bytes = stamped(batch, Offset(self.store(core).partition(slot).end().0 + gap), 0);
         let mode = if gap > 0 { AppendMode::Follower } else { AppendMode::Leader { epoch: LeaderEpoch(0) } };
         if slot.index().is_multiple_of(2) {
-            self.store(core).mark_replicated(slot);
+            self.store(core).mark_replicated(slot, false);
         }
         match self.store(core).append_batch(now, slot, &checked(&bytes), mode) {
             Ok(appended) => {

@@ -106,6 +106,8 @@ pub struct Node {
     pub superblock: Superblock,
     pub view: Option<SavedView>,
     pub now: Now,
+    /// A turn begins at this time, even if the device completes nothing.
+    pub wakes_at: Option<Monotonic>,
     /// Number of blocks that the device had to fill with zeroes.
     pub zeroed: u64,
     /// Number of writes of core 0 that bypassed the page cache.
@@ -118,6 +120,8 @@ pub struct Node {
     pub background_bytes: u64,
     /// Bytes that core 0 has read.
     pub read_bytes: u64,
+    /// Bytes that all cores have read and written.
+    pub moved_bytes: u64,
 }
 
 pub fn options(cores: u16) -> OpenOptions {
@@ -235,12 +239,14 @@ impl Node {
             superblock: opened.superblock,
             view: opened.view,
             now,
+            wakes_at: None,
             zeroed: 0,
             uncached: 0,
             padded: Vec::new(),
             writes: Vec::new(),
             background_bytes: 0,
             read_bytes: 0,
+            moved_bytes: 0,
         }
     }
 
@@ -270,6 +276,11 @@ impl Node {
             while let Some(request) = core.store.take_slab_request() {
                 assert!(owed, "the owner may sleep now, though {request:?} is waiting");
                 slab_pool.on_request(now, request);
+            }
+        }
+        for index in 0..cores.len() {
+            if let Some(next) = cores[index].store.take_drive_turn() {
+                cores[usize::from(next.0)].store.on_drive_turn();
             }
         }
         while let Some((core, reply)) = slab_pool.take_reply() {
@@ -303,13 +314,21 @@ impl Node {
                 _ => 0,
             };
             *zeroed += core.plan.iter().map(zeroes).sum::<u64>();
+            let bytes = |request: &DeviceRequest| match request.operation {
+                Operation::Read { range, .. } | Operation::Write { range, .. } => range.bytes(),
+                _ => 0,
+            };
+            self.moved_bytes += core.plan.iter().map(bytes).sum::<u64>();
             submit(&mut *core.queue, now, &mut core.plan);
+            self.moved_bytes -= core.plan.iter().map(bytes).sum::<u64>();
         }
     }
 
     /// The second half of a turn: time passes, and the cores get the completions.
     pub fn complete_requests(&mut self) {
+        let wakes_at = self.wakes_at.filter(|at| *at > self.now.monotonic);
         tick(&mut self.now, &self.disk);
+        self.now.monotonic = wakes_at.map_or(self.now.monotonic, |at| at.min(self.now.monotonic));
         let now = self.now;
         let Node { cores, slab_pool, superblock_writer, .. } = self;
         for core in cores.iter_mut() {

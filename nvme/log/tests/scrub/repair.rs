@@ -260,7 +260,7 @@ fn a_cut_before_a_lost_index_goes_back_past_unknown_damage_and_leaves_the_right_
 fn the_scrub_of_a_replica_returns_to_its_damage_after_a_restart() {
     let mut fixture = Fixture::with_records();
     let (slot, block) = (fixture.slot(), fixture.block(0, 9));
-    fixture.node.store().mark_replicated(slot);
+    fixture.node.store().mark_replicated(slot, false);
     fixture.flip(block);
     let damaged = fixture.scrub().damaged;
     fixture = fixture.kill();

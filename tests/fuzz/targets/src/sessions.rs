@@ -255,9 +255,22 @@ impl SessionFixture {
         }
     }
 
+    fn open_gate(&mut self) {
+        self.with(|sessions, turn| {
+            sessions.set_gate(turn, Gate::Open);
+            sessions.set_slow_cores(base::CoreSet::default());
+        });
+    }
+
     pub fn toggle_gate(&mut self) {
-        let gate = [Gate::Open, Gate::NoProduce, Gate::Closed][self.random.below(3) as usize];
-        self.with(|sessions, turn| sessions.set_gate(turn, gate));
+        let choice = self.random.below(3);
+        let gate = if choice == 1 { Gate::NoProduce } else { Gate::Open };
+        let mut slow_cores = base::CoreSet::default();
+        (0..4).filter(|_| choice == 2).for_each(|core| slow_cores.insert(CoreId(core)));
+        self.with(|sessions, turn| {
+            sessions.set_gate(turn, gate);
+            sessions.set_slow_cores(slow_cores);
+        });
     }
 
     /// Runs a hostile connection from start to end. It sends the frames in one or several pieces and reads the
@@ -309,8 +322,7 @@ impl SessionFixture {
 
     /// Sends requests from the client that behaves well, and checks the responses.
     pub fn well_behaved(&mut self) {
-        let gate = Gate::Open;
-        self.with(|sessions, turn| sessions.set_gate(turn, gate));
+        self.open_gate();
         self.correlation += 1;
         let id = self.correlation;
         match self.random.below(3) {
@@ -423,7 +435,7 @@ impl SessionFixture {
         if !self.link_up {
             self.toggle_link();
         }
-        self.with(|sessions, turn| sessions.set_gate(turn, Gate::Open));
+        self.open_gate();
         self.settle();
         assert_eq!(self.good.state(), PeerState::Open, "the client that behaves was not disturbed");
         self.good.reset();

@@ -168,6 +168,11 @@ impl Preset {
     }
 }
 
+/// Of so many mixed seeds, one has nodes of up to 48 cores, and one has 30 nodes.
+const LARGE_INTERVAL: u64 = 100;
+const WIDE_NODES: u64 = 98;
+const MANY_NODES: u64 = 99;
+
 fn mixed_cluster(seed: u64, features: &FeatureSet, random: &mut Random) -> ClusterScenario {
     let is_separate = features.contains(&Feature::SeparateControllers);
     let mut scenario = if features.contains(&Feature::VoterChanges) {
@@ -175,6 +180,15 @@ fn mixed_cluster(seed: u64, features: &FeatureSet, random: &mut Random) -> Clust
     } else {
         ClusterScenario::of(seed, random).with_some_layout(is_separate, random)
     };
+    // A namespace for so many cores takes too long to fill, and the voters that change have fixed ids.
+    match seed % LARGE_INTERVAL {
+        WIDE_NODES if !features.contains(&Feature::FullNamespaces) => scenario = scenario.with_cores(40, 48),
+        MANY_NODES if !features.contains(&Feature::VoterChanges) => {
+            let first = scenario.nodes().len() as i32 + 1;
+            scenario.brokers.extend((first..=30).map(base::NodeId));
+        }
+        _ => {}
+    }
     // These could hold a write back until its producer has aborted.
     let delays_writes = features.contains(&Feature::Quotas) || features.contains(&Feature::LateRequests);
     scenario.has_late_verifications = features.contains(&Feature::TransactionsV1) && !delays_writes;

@@ -15,7 +15,8 @@ use std::time::Duration;
 use workloads::{Checked, Situations, Violation};
 
 /// The situations that the data planes count.
-const COUNTED: [(Counter, &str); 4] = [
+const COUNTED: [(Counter, &str); 5] = [
+    (Counter::PartitionsMoved, "moves between cores"),
     (Counter::EarlyIsrShrinks, EARLY_SHRINKS),
     (Counter::FollowerTruncations, "truncations"),
     (Counter::FollowerEmptyEpochs, "empty leader epochs removed"),

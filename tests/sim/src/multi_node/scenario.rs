@@ -5,7 +5,7 @@ use super::security::Security;
 use crate::cluster::{CLUSTER, DIRECTORY};
 use crate::dns::{first_address, host_name};
 use crate::feature::{Feature, FeatureSet};
-use crate::node::{NodeIdentity, NodeOptions};
+use crate::node::{MOVE_POLICIES, NodeIdentity, NodeOptions};
 use crate::scenario::{pick, small_store};
 use base::{BLOCK_SIZE, NodeId, Now, Random, Uuid};
 use net::sim::SimFaults;
@@ -74,7 +74,10 @@ pub struct ClusterScenario {
     pub brokers: Vec<NodeId>,
     /// The voters are in `controller.quorum.voters`. Otherwise they are in the log, with their directory ids.
     pub has_static_voters: bool,
+    pub cores_min: u16,
     pub cores_max: u16,
+    /// Otherwise partitions move between cores only for their load.
+    pub has_restless_partitions: bool,
     pub disk: SimOptions,
     pub store: StoreOptions,
     pub sockets: SimFaults,
@@ -117,7 +120,9 @@ impl ClusterScenario {
             joins_automatically: false,
             brokers: node_ids(LAYOUTS[0].brokers),
             has_static_voters: false,
+            cores_min: 1,
             cores_max: 1,
+            has_restless_partitions: true,
             disk: SimOptions { latency: Latency::SSD, ..SimOptions::new(DISK_BYTES / BLOCK_SIZE as u64) },
             store: StoreOptions { zero_ahead: false, ..small_store() },
             sockets: SimFaults::none(),
@@ -188,6 +193,12 @@ impl ClusterScenario {
         scenario.weather.jitter = Duration::from_micros(pick(random, &[50, 10_000]));
         scenario.shorten_timeouts(random);
         scenario
+    }
+
+    /// Each start has from `cores_min` to `cores_max` cores, and the devices have room for them.
+    pub fn with_cores(mut self, cores_min: u16, cores_max: u16) -> ClusterScenario {
+        self.disk.blocks = self.disk.blocks.max(u64::from(cores_max) * DISK_BYTES / 4 / BLOCK_SIZE as u64);
+        ClusterScenario { cores_min, cores_max, ..self }
     }
 
     pub fn with_some_layout(self, has_separate_controllers: bool, random: &mut Random) -> ClusterScenario {
@@ -315,7 +326,9 @@ impl ClusterScenario {
         let advertised_host = self.host_of(id);
         let identity =
             NodeIdentity { id, directory: directory_of(id), advertised_host, has_peers: self.nodes().len() > 1 };
-        NodeOptions { identity, broker, has_timed_turns: self.has_timed_turns, ..NodeOptions::new(open) }
+        let ClusterScenario { has_timed_turns, cores_min, .. } = *self;
+        let moves = if self.has_restless_partitions { &MOVE_POLICIES[..] } else { &[data_core::MovePolicy::ByLoad] };
+        NodeOptions { identity, broker, has_timed_turns, cores_min, moves, ..NodeOptions::new(open) }
     }
 
     /// The steps that format the metadata directory of a node.

@@ -18,7 +18,7 @@ use crate::write::sum::Sum;
 use base::{BLOCK_SIZE, BlockRange, Monotonic, Offset, PartitionId, WallMillis};
 use batch::{BatchHeader, NO_TIMESTAMP};
 use index::IndexWrite;
-use nvme_format::blob::{ExtentState, GivenUp, IndexPlace};
+use nvme_format::blob::{ExtentState, IndexPlace};
 use nvme_format::index::{IndexEntry, encode_blocks, index_blocks};
 use nvme_format::record::{ExtentTaken, JournalChange};
 use nvme_format::{BlockMap, crc};
@@ -112,6 +112,10 @@ impl Extent {
 
     pub fn into_freed(self) -> FreedExtent {
         FreedExtent::new(self.state.blocks, Some(self.state.tenancy), self.leases)
+    }
+
+    pub fn leases(&self) -> ReaderLeases {
+        self.leases
     }
 
     pub fn leases_mut(&mut self) -> &mut ReaderLeases {
@@ -314,7 +318,10 @@ impl Extent {
         headers.iter().for_each(|header| self.note_header(header));
         self.state.entries.extend_from_slice(entries);
         self.state.len += len;
-        self.direct.push((range.start, range.end));
+        match self.direct.last_mut() {
+            Some((_, end)) if *end == range.start => *end = range.end,
+            _ => self.direct.push((range.start, range.end)),
+        }
         self.skip_direct();
     }
 
@@ -360,6 +367,17 @@ impl Extent {
             self.state.submitted = self.state.submitted.max(to);
             self.direct.remove(0);
         }
+    }
+
+    /// The whole blocks that a recovery has to write from the journal: all but those of direct writes.
+    pub fn unwritten(&self) -> impl Iterator<Item = Range<u64>> {
+        let (mut from, until) = (self.state.submitted, self.writable_until());
+        let gaps = self.direct.iter().copied().chain([(until, until)]).map(move |(start, end)| {
+            let gap = from..start.min(until);
+            from = from.max(end);
+            gap
+        });
+        gaps.filter(|gap| !gap.is_empty())
     }
 
     /// Everything below is on the device, though perhaps not flushed.
@@ -457,7 +475,7 @@ impl Extent {
     /// The index blocks lie behind everything that was written, also before a truncation. That includes direct writes
     /// which only the journal names: should this recovery be cut short, the next one still compares them with the
     /// journal.
-    fn index_start(&self) -> u64 {
+    pub fn index_start(&self) -> u64 {
         let direct = self.direct.iter().map(|(_, to)| *to).max().unwrap_or(0);
         self.writable_until().max(self.state.submitted).max(direct)
     }
@@ -541,47 +559,5 @@ impl Extent {
         let (start, crc) = (self.indexed_until(), self.seed);
         let open = self.open.get_or_insert(OpenStretch { start, base, crc });
         open.crc = crc::append_bytes(open.crc, bytes);
-    }
-}
-
-/// The bytes that an operator has given up.
-impl Extent {
-    /// Returns whether the byte at `position` was given up.
-    pub fn is_given_up(&self, position: u64) -> bool {
-        self.given_up_at(position).is_some()
-    }
-
-    /// Returns the range that was given up with the byte at `position`.
-    pub fn given_up_at(&self, position: u64) -> Option<&GivenUp> {
-        given_up::find(&self.state.given_up, position)
-    }
-
-    /// A truncation has ended the log at `end`. The offsets from there on will belong to new records.
-    pub fn end_given_up_at(&mut self, end: Offset) {
-        if let Some(last) = self.state.given_up.last_mut() {
-            last.next = last.next.min(end);
-        }
-    }
-
-    /// Returns whether all bytes were given up.
-    pub fn is_lost(&self) -> bool {
-        self.state.given_up.first().is_some_and(|range| range.from == 0 && u64::from(range.to) == self.state.len)
-    }
-
-    /// Gives up ranges that cannot be read.
-    pub fn give_up(&mut self, ranges: &[GivenUp]) {
-        for range in ranges.iter().filter(|range| u64::from(range.to) <= self.state.len) {
-            given_up::add(&mut self.state.given_up, *range);
-        }
-        self.forget_lost_index();
-    }
-
-    /// The index of a lost extent is not needed. It may be the reason for the loss, so nothing must try to read it.
-    fn forget_lost_index(&mut self) {
-        if self.state.sealed && self.is_lost() {
-            self.state.entries.clear();
-            self.state.index = None;
-            self.index_write = IndexWrite::NoRoom;
-        }
     }
 }

@@ -376,6 +376,13 @@ impl LogBytes {
         }
     }
 
+    /// Keeps only the bytes that a checkpoint has to contain, in a buffer of their own. A recovery reads the others from
+    /// the journal again.
+    pub fn keep_checkpoint_tail(&mut self) {
+        let (parts, bytes) = self.checkpoint_tail(&[]);
+        self.tail = Tail::from_parts(&parts, bytes);
+    }
+
     /// The first extent with bytes that only the tail holds. Later extents may be readable before it, since direct
     /// writes do not wait for copy-outs.
     fn first_unreadable(&self) -> Option<&Extent> {
@@ -418,20 +425,7 @@ impl LogBytes {
         }
         let extents = std::mem::take(&mut blob.extents);
         let mut log = LogBytes::from_extents(blob.id, blob.end_position.0, extents, StateList::Extents, &blob.pages);
-        let bytes = BufferRef::from_vec(std::mem::take(&mut blob.tail_bytes));
-        let (tail, mut at) = (&mut log.tail, 0);
-        for part in &blob.tail {
-            let next = at + part.len as usize;
-            tail.push(TailPiece {
-                position: part.position.0,
-                base: part.base,
-                last: part.last,
-                is_rest: part.is_rest,
-                len: part.len,
-                bytes: TailBytes::Ready(bytes.slice(at..next)),
-            });
-            at = next;
-        }
+        log.tail = Tail::from_parts(&blob.tail, std::mem::take(&mut blob.tail_bytes));
         log.reopen_stretch()?;
         Ok(log)
     }

@@ -3,6 +3,7 @@
 
 use arena::BufferRef;
 use base::Offset;
+use nvme_format::blob::TailPart;
 use std::collections::VecDeque;
 use std::ops::Range;
 
@@ -51,6 +52,24 @@ pub struct Tail {
 }
 
 impl Tail {
+    /// The tail that a checkpoint describes. `bytes` are those of all parts.
+    pub fn from_parts(parts: &[TailPart], bytes: Vec<u8>) -> Tail {
+        let (bytes, mut at) = (BufferRef::from_vec(bytes), 0);
+        let piece = |part: &TailPart| {
+            let from = at;
+            at += part.len as usize;
+            TailPiece {
+                position: part.position.0,
+                base: part.base,
+                last: part.last,
+                is_rest: part.is_rest,
+                len: part.len,
+                bytes: TailBytes::Ready(bytes.slice(from..at)),
+            }
+        };
+        Tail { pieces: parts.iter().map(piece).collect(), staged: 0 }
+    }
+
     #[inline]
     pub fn push(&mut self, piece: TailPiece) {
         debug_assert!(self.pieces.back().is_none_or(|last| last.end() <= piece.position));

@@ -26,6 +26,7 @@ pub const REQUIRED: Required = Required {
         "elections of an active controller",
     ],
     rare: &[
+        "moves between cores",
         "complete plots FetchOutlivesFollower",
         "complete plots LeaderReturns",
         "complete plots JoiningFollowerStalls",

@@ -256,8 +256,13 @@ impl Observer {
                 logs.push(entry);
             }
         }
-        for (index, (id, _)) in before.iter().enumerate() {
-            if !logs.get(index).into_iter().chain(&logs).any(|(present, _)| present == id) {
+        for (index, (id, marks)) in before.iter().enumerate() {
+            if logs.get(index).into_iter().chain(&logs).any(|(present, _)| present == id) {
+                continue;
+            }
+            if data_plane.partition_in_transit() == Some(*id) {
+                logs.push((*id, *marks));
+            } else {
                 self.partitions.entry(*id).or_default().remove(node);
                 self.check_electable(*id)?;
             }

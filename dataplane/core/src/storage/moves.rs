@@ -1,0 +1,270 @@
+//! This core's part in the move of a partition between two cores (dataplane/MOVES.md): it drains a partition that leaves,
+//! keeps its commands meanwhile, and returns them to their senders with the new core.
+
+use crate::context::CoreContext;
+use crate::mesh::message::{CoreLoad, CoreMessage, MoveMessage, MoveNews, NodeMessage, StorageMessage};
+use base::{CoreId, IdMap, Monotonic, PartitionId};
+use counters::Counter;
+use handoff::{Command, Division, Outcome, divide};
+use net::Streams;
+use nvme_log::{AwaitedCheckpoint, LogSlot, Store};
+use offload::Offload;
+use partition::{EarlierReads, MovingPartition, Partitions};
+use std::time::Duration;
+
+/// A partition that is not drained within this time stays.
+const DRAIN_TIME_MAX: Duration = Duration::from_millis(100);
+/// A core passes on commands for so long after their partition has left. A response may take as long to be read.
+const FORWARDS_FOR: Duration = Duration::from_secs(600);
+/// Partitions that a survey names.
+const HOTTEST: usize = 16;
+
+#[derive(Default)]
+pub(crate) struct Moves {
+    step: Option<Step>,
+    /// What has come for the leaving partition, in order.
+    parked: Vec<Parked>,
+    /// The next core of each partition that has left, and until when this one remembers it.
+    left: IdMap<PartitionId, (CoreId, Monotonic)>,
+}
+
+enum Step {
+    /// Commands that change the log wait. With `reads`, all others wait too.
+    Draining {
+        partition: PartitionId,
+        to: CoreId,
+        until: Monotonic,
+        reads: Option<EarlierReads>,
+    },
+    /// The new core writes its checkpoints.
+    Left {
+        partition: PartitionId,
+        to: CoreId,
+    },
+    Forgetting(AwaitedCheckpoint),
+    Arriving {
+        from: CoreId,
+        partition: Box<MovingPartition>,
+        log: LogSlot,
+        checkpoint: AwaitedCheckpoint,
+    },
+}
+
+/// Something for the partitions of a core.
+pub(crate) enum Parked {
+    Command(Command),
+    Message(StorageMessage),
+}
+
+/// The partitions of a core and their log.
+pub(crate) struct Stored<'a> {
+    pub(crate) partitions: &'a mut Partitions,
+    pub(crate) store: &'a mut Store,
+}
+
+impl Moves {
+    /// Whether commands need no look.
+    #[inline]
+    pub(crate) fn is_idle(&self) -> bool {
+        self.step.is_none() && self.left.is_empty()
+    }
+
+    #[inline]
+    pub(crate) fn is_moving(&self) -> bool {
+        self.step.is_some()
+    }
+
+    /// Whether a partition waits for its appends to end.
+    pub(crate) fn is_draining(&self) -> bool {
+        matches!(self.step, Some(Step::Draining { .. }))
+    }
+
+    /// The partition that has left this core, until its new core serves it.
+    pub(crate) fn in_transit(&self) -> Option<PartitionId> {
+        if let Some(Step::Left { partition, .. }) = self.step { Some(partition) } else { None }
+    }
+
+    pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
+        if let Some(Step::Draining { until, .. }) = self.step { Some(until) } else { None }
+    }
+
+    /// The partition for which this has to wait.
+    fn awaited(&self, changes_logs: bool) -> Option<PartitionId> {
+        match &self.step {
+            Some(Step::Draining { partition, reads, .. }) if changes_logs || reads.is_some() => Some(*partition),
+            Some(Step::Left { partition, .. }) => Some(*partition),
+            _ => None,
+        }
+    }
+
+    /// Returns the part of the command that this core carries out now.
+    #[inline(never)]
+    pub(crate) fn screen(
+        &mut self,
+        core: &mut CoreContext<impl Streams, impl Offload>,
+        mut command: Command,
+    ) -> Option<Command> {
+        if let Command::Cancel(id) = command {
+            for parked in &mut self.parked {
+                if let Parked::Command(Command::Fetch(fetch)) = parked {
+                    fetch.wait &= fetch.request_id != id;
+                }
+            }
+        }
+        let awaited = self.awaited(command.changes_logs());
+        loop {
+            let moving = command.partitions().find(|id| Some(*id) == awaited || self.left.contains_key(id));
+            let Some(partition) = moving else { return Some(command) };
+            let (stays, goes) = match divide(command, partition) {
+                Division::Stays(command) => return Some(command),
+                Division::Goes(goes) => (None, goes),
+                Division::Both(stays, goes) => {
+                    let request_id = goes.request_id().expect("only the commands of clients are divided");
+                    core.mesh.send(request_id.core, CoreMessage::Outcome(Outcome::Divided { request_id }));
+                    (Some(stays), goes)
+                }
+            };
+            match self.left.get(&partition) {
+                Some((to, _)) => reroute(core, partition, *to, goes),
+                None => self.parked.push(Parked::Command(goes)),
+            }
+            command = stays?;
+        }
+    }
+
+    /// The same for a message of core 0.
+    #[inline(never)]
+    pub(crate) fn screen_message(
+        &mut self,
+        core: &mut CoreContext<impl Streams, impl Offload>,
+        message: StorageMessage,
+    ) -> Option<StorageMessage> {
+        let partition = match &message {
+            StorageMessage::TierCall(call) => call.partition,
+            StorageMessage::RepairOrder(order) => order.partition,
+            StorageMessage::Assign(set) => {
+                set.assignments.iter().for_each(|assignment| _ = self.left.remove(&assignment.partition));
+                return Some(message);
+            }
+            _ => return Some(message),
+        };
+        match self.left.get(&partition) {
+            Some((to, _)) => core.mesh.send(*to, CoreMessage::Storage(message)),
+            None if self.awaited(true) == Some(partition) => self.parked.push(Parked::Message(message)),
+            None => return Some(message),
+        }
+        None
+    }
+
+    /// Returns what has waited, for another look.
+    pub(crate) fn on_message(
+        &mut self,
+        core: &mut CoreContext<impl Streams, impl Offload>,
+        Stored { partitions, store }: Stored<'_>,
+        message: MoveMessage,
+    ) -> Vec<Parked> {
+        let now = core.now.monotonic;
+        match message {
+            MoveMessage::Survey { slot, load } => {
+                self.left.retain(|_, (_, until)| now < *until);
+                survey(core, partitions, slot, load);
+            }
+            MoveMessage::Leave { partition, to } => {
+                assert!(self.step.is_none(), "one partition of a node moves at a time");
+                if partitions.moves().movable_log(partition).is_some_and(|log| store.moves().is_movable(log)) {
+                    partitions.moves().pause(partition);
+                    store.moves().hold_off_checkpoints(true);
+                    self.step = Some(Step::Draining { partition, to, until: now + DRAIN_TIME_MAX, reads: None });
+                } else {
+                    core.send_to_node(NodeMessage::Move(MoveNews::Stays));
+                }
+            }
+            MoveMessage::Arrive { from, partition } => {
+                let (partition, log) = *partition;
+                let (log, checkpoint) = store.moves().arrive(log);
+                self.step = Some(Step::Arriving { from, partition: Box::new(partition), log, checkpoint });
+            }
+            MoveMessage::Served => {
+                let Some(Step::Left { partition, to }) = self.step.take() else { panic!("a partition has left") };
+                self.left.insert(partition, (to, now + FORWARDS_FOR));
+                self.step = Some(Step::Forgetting(store.moves().forget_left()));
+                return std::mem::take(&mut self.parked);
+            }
+            MoveMessage::Forgotten => store.moves().release_arrived(),
+        }
+        Vec::new()
+    }
+
+    /// Takes the next step if it is due. Returns `None` if none was, and otherwise what has waited for a partition that
+    /// stays.
+    pub(crate) fn advance(
+        &mut self,
+        core: &mut CoreContext<impl Streams, impl Offload>,
+        Stored { partitions, store }: Stored<'_>,
+    ) -> Option<Vec<Parked>> {
+        match self.step.take()? {
+            Step::Draining { partition, to, until, mut reads } => {
+                let mut moves = partitions.moves();
+                let Some(log) = moves.movable_log(partition).filter(|_| core.now.monotonic < until) else {
+                    moves.resume(store, partition);
+                    store.moves().hold_off_checkpoints(false);
+                    core.send_to_node(NodeMessage::Move(MoveNews::Stays));
+                    return Some(std::mem::take(&mut self.parked));
+                };
+                // Followers have to fetch until the last batch is acknowledged.
+                let is_ready = store.moves().prepare(log) && moves.is_drained(partition);
+                if !is_ready || !moves.have_ended(reads.get_or_insert_with(|| moves.present_reads())) {
+                    self.step = Some(Step::Draining { partition, to, until, reads });
+                    return None;
+                }
+                let moving = Box::new((moves.leave(core.now, store, partition), store.moves().leave(log)));
+                core.mesh.send(to, CoreMessage::Move(MoveMessage::Arrive { from: core.id, partition: moving }));
+                self.step = Some(Step::Left { partition, to });
+            }
+            Step::Arriving { from, partition, log, checkpoint } if store.moves().is_complete(checkpoint) => {
+                self.left.remove(&store.partition(log).id());
+                partitions.moves().arrive(core.now, store, log, *partition);
+                core.counters.add(Counter::PartitionsMoved, 1);
+                core.mesh.send(from, CoreMessage::Move(MoveMessage::Served));
+                core.send_to_node(NodeMessage::Move(MoveNews::Served));
+            }
+            Step::Forgetting(checkpoint) if store.moves().is_complete(checkpoint) => {
+                core.send_to_node(NodeMessage::Move(MoveNews::Forgotten));
+            }
+            waiting => {
+                self.step = Some(waiting);
+                return None;
+            }
+        }
+        Some(Vec::new())
+    }
+}
+
+/// The command goes through its sender, which has to learn of the new core before that one answers.
+fn reroute(core: &mut CoreContext<impl Streams, impl Offload>, partition: PartitionId, to: CoreId, command: Command) {
+    let (sender, command) = (command.request_id(), Box::new(command));
+    match sender {
+        Some(request) => core.mesh.send(request.core, CoreMessage::Outcome(Outcome::Rerouted { to, command })),
+        None => core.send_to_node(NodeMessage::Rerouted { partition, to, from: core.id, command }),
+    }
+}
+
+fn survey(
+    core: &mut CoreContext<impl Streams, impl Offload>,
+    partitions: &mut Partitions,
+    slot: usize,
+    mut load: CoreLoad,
+) {
+    let next = partitions.moves().take_loads(slot, |partition, units, may_move| {
+        load.total += units;
+        let rank = load.hottest.partition_point(|(_, more)| *more >= units);
+        if may_move && rank < HOTTEST {
+            load.hottest.truncate(HOTTEST - 1);
+            load.hottest.insert(rank, (partition, units));
+        }
+    });
+    match next {
+        Some(slot) => core.mesh.send(core.id, CoreMessage::Move(MoveMessage::Survey { slot, load })),
+        None => core.send_to_node(NodeMessage::Move(MoveNews::Load(core.id, load))),
+    }
+}

@@ -1,0 +1,147 @@
+//! Takes a partition off this core, or serves one that has come from another core (dataplane/MOVES.md). Its role, its
+//! followers and their watches go on as they were.
+
+use crate::changes::settings_updates::SettingsUpdates;
+use crate::effects::{Context, Effects};
+use crate::fetch::publishing::abandon;
+use crate::fetch::waiting_fetches::{Change, WaitingFetches};
+use crate::follower::FollowedLeaders;
+use crate::follower::standing::FollowingState;
+use crate::leader::Leader;
+use crate::leader::throttling::end_catch_ups;
+use crate::partition_table::{Partition, PartitionTable, ProducedCount};
+use crate::produce::append::Appender;
+use crate::read::read_requests::ReadRequests;
+use crate::replica::{MovingReplica, Replica};
+use crate::sharing::shares::Shares;
+use crate::tiering::steps::TierSteps;
+use base::{Now, PartitionId, SlotToken, is_internal_topic};
+use handoff::PartitionError;
+use nvme_log::{LogSlot, Store};
+
+/// Partitions whose load one turn takes.
+const SURVEYED_A_TURN: usize = 1024;
+
+/// A partition between two cores, without its log.
+#[derive(Debug)]
+pub struct MovingPartition {
+    replica: MovingReplica,
+    following: FollowingState,
+    produced: ProducedCount,
+}
+
+/// The reads that had begun at some moment.
+#[derive(Debug)]
+pub struct EarlierReads(Vec<SlotToken>);
+
+pub struct PartitionMoves<'a> {
+    pub(super) table: &'a mut PartitionTable,
+    pub(super) appender: &'a mut Appender,
+    pub(super) reads: &'a ReadRequests,
+    pub(super) waiting_fetches: &'a mut WaitingFetches,
+    pub(super) followed: &'a mut FollowedLeaders,
+    pub(super) leader: &'a mut Leader,
+    pub(super) shares: &'a Shares,
+    pub(super) tier_steps: &'a mut TierSteps,
+    pub(super) settings: &'a SettingsUpdates,
+    pub(super) effects: &'a mut Effects,
+    pub(super) leaders: &'a mut usize,
+    pub(super) image: u64,
+    /// The core repairs a replica or deletes records, or its namespace has stopped.
+    pub(super) is_occupied: bool,
+}
+
+impl PartitionMoves<'_> {
+    /// Takes the load of some partitions from this slot on, and calls `note` for each that had some. Its last argument
+    /// says whether the partition may move. Returns the slot at which to continue.
+    pub fn take_loads(&self, slot: usize, mut note: impl FnMut(PartitionId, u64, bool)) -> Option<usize> {
+        let mut partitions = self.table.iter_from(slot);
+        for (_, partition) in partitions.by_ref().take(SURVEYED_A_TURN) {
+            let load = partition.load.take();
+            if load > 0 {
+                note(partition.replica.id(), load, self.may_move(partition));
+            }
+        }
+        partitions.next().map(|(token, _)| token.0.index())
+    }
+
+    /// Coordinators and share groups keep state that names the core.
+    fn may_move(&self, partition: &Partition) -> bool {
+        let replica = &partition.replica;
+        !self.is_occupied
+            && replica.is_whole()
+            && !replica.has_failed()
+            && !replica.leadership().is_cut_off()
+            && !is_internal_topic(replica.topic_name())
+            && !self.shares.partitions().has_log(replica.id())
+    }
+
+    /// The log of a partition that may move.
+    pub fn movable_log(&self, id: PartitionId) -> Option<LogSlot> {
+        let partition = self.table.get(self.table.token(id)?)?;
+        self.may_move(partition).then(|| partition.replica.log())
+    }
+
+    /// Fetches no further records for the partition, if it is a follower.
+    pub fn pause(&mut self, id: PartitionId) {
+        self.followed.stop(id);
+    }
+
+    /// The partition stays after all.
+    pub fn resume(&mut self, store: &mut Store, id: PartitionId) {
+        self.table.replica(id).into_iter().for_each(|replica| self.followed.update(store, replica));
+    }
+
+    /// Whether all batches are answered, and the controller owes no answer.
+    pub fn is_drained(&self, id: PartitionId) -> bool {
+        let Some(partition) = self.table.token(id).and_then(|token| self.table.get(token)) else { return false };
+        partition.append_queue.is_empty()
+            && partition.acknowledgements.is_empty()
+            && !self.appender.parked.has_partition(id)
+            && partition.replica.leadership().followers().is_none_or(|followers| !followers.has_open_proposal())
+    }
+
+    pub fn present_reads(&self) -> EarlierReads {
+        EarlierReads(self.reads.tokens())
+    }
+
+    pub fn have_ended(&self, reads: &EarlierReads) -> bool {
+        !reads.0.iter().any(|token| self.reads.has(*token))
+    }
+
+    /// Takes a drained partition out. The fetches that wait for it ask again.
+    pub fn leave(&mut self, now: Now, store: &mut Store, id: PartitionId) -> MovingPartition {
+        let (token, partition) = self.table.find_mut(id).expect("the partition is drained");
+        let context = &mut Context { now, store, effects: self.effects };
+        self.appender.refuse_queue(context, partition, PartitionError::NotLeader);
+        end_catch_ups(self.effects, id, &|_| false);
+        self.tier_steps.refuse_waiting(self.effects, id);
+        self.waiting_fetches.notify(store, token, partition, Change::Role);
+        abandon(self.effects, partition);
+        self.waiting_fetches.on_partition_removed(&mut partition.fetch_waiters);
+        self.leader.forget(token);
+        self.followed.stop(id);
+        let Partition { mut replica, following, produced, .. } = *self.table.remove(token).expect("it was just found");
+        *self.leaders -= usize::from(replica.leadership().is_leader());
+        replica.leadership_mut().followers_mut().into_iter().for_each(|followers| _ = followers.set_unannounced(false));
+        MovingPartition { replica: replica.into_moving(), following, produced }
+    }
+
+    /// Serves a partition whose log is in this core's store.
+    pub fn arrive(&mut self, now: Now, store: &mut Store, log: LogSlot, moving: MovingPartition) {
+        let config = |name: &str, overrides| self.settings.topic_config(name, overrides);
+        let token = self.table.insert(Replica::from_moving(moving.replica, log, self.image, config));
+        let Partition { replica, following, produced, .. } = self.table.get_mut(token).expect("it was just added");
+        (*following, *produced) = (moving.following, moving.produced);
+        *self.leaders += usize::from(replica.leadership().is_leader());
+        store.configure(log, replica.config().log_config()).expect("the log has arrived");
+        if replica.source().is_some() || replica.leadership().has_followers() {
+            store.mark_replicated(log, replica.source().is_some() && !following.is_in_sync());
+        }
+        self.followed.update(store, replica);
+        if store.partition(log).producers().first_open().is_some() {
+            self.appender.transaction_watch.watch(now.monotonic, self.effects, replica.id());
+        }
+        self.leader.on_assigned(&mut Context { now, store, effects: self.effects }, token, replica);
+    }
+}

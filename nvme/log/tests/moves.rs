@@ -1,0 +1,109 @@
+//! A log moves to another core and back, and the power fails after each turn (nvme/MOVES.md).
+
+use crate::common::*;
+use base::*;
+use nvme_device::sim::{SimDisk, SimOptions};
+use pollux_nvme_log::*;
+
+struct Run {
+    node: Node,
+    random: Random,
+    turns_left: usize,
+    /// The log as it was appended, and how much of it is acknowledged.
+    log: Vec<u8>,
+    acknowledged: usize,
+    batches: i32,
+}
+
+impl Run {
+    /// Returns `None` when the power fails.
+    fn until(&mut self, mut is_reached: impl FnMut(&mut Node) -> bool) -> Option<()> {
+        while !is_reached(&mut self.node) {
+            self.node.submit_requests();
+            self.turns_left = self.turns_left.checked_sub(1)?;
+            self.node.complete_requests();
+        }
+        Some(())
+    }
+
+    fn append(&mut self, core: usize, slot: LogSlot, bytes: usize) -> Option<()> {
+        let batch = producer_batch(&mut self.random, 1, bytes, START.wall, (7, 0, self.batches), false);
+        let mode = AppendMode::Leader { epoch: LeaderEpoch(0) };
+        self.until(|node| node.cores[core].store.append_batch(node.now, slot, &checked(&batch), mode).is_ok())?;
+        self.log.extend(stamped(&batch, Offset(self.batches.into()), 0));
+        self.batches += 1;
+        let end = Offset(self.batches.into());
+        self.until(|node| node.cores[core].store.partition(slot).durable_end() == end)?;
+        self.acknowledged = self.log.len();
+        Some(())
+    }
+
+    fn move_log(&mut self, from: usize, slot: LogSlot, to: usize) -> Option<LogSlot> {
+        self.node.cores[from].store.moves().hold_off_checkpoints(true);
+        self.until(|node| node.cores[from].store.moves().prepare(slot))?;
+        let log = self.node.cores[from].store.moves().leave(slot);
+        let (slot, arrived) = self.node.cores[to].store.moves().arrive(log);
+        self.until(|node| node.cores[to].store.moves().is_complete(arrived))?;
+        let forgotten = self.node.cores[from].store.moves().forget_left();
+        self.append(to, slot, 500)?;
+        self.append(to, slot, 40_000)?;
+        self.until(|node| node.cores[from].store.moves().is_complete(forgotten))?;
+        self.node.cores[to].store.moves().release_arrived();
+        Some(slot)
+    }
+
+    fn there_and_back(&mut self, slot: LogSlot) -> Option<()> {
+        [9000, 30_000, 100].into_iter().try_for_each(|bytes| self.append(0, slot, bytes))?;
+        let slot = self.move_log(0, slot, 1)?;
+        self.move_log(1, slot, 0).map(drop)
+    }
+}
+
+#[test]
+fn a_power_cut_during_a_move_loses_nothing() {
+    for turns in 0.. {
+        let (mut random, mut now) = (Random::from_seed(turns as u64), START);
+        let disk = SimDisk::new(SimOptions::new(16 << 10), Random::from_seed(1));
+        format(&disk, 2, 0, &mut random, &mut now);
+        let mut node = open(&disk, &options(2), &mut random, &mut now);
+        let slot = node.create(0, LogConfig::default());
+        node.turns(50);
+        let mut run = Run { node, random, turns_left: turns, log: Vec::new(), acknowledged: 0, batches: 0 };
+        let has_ended = run.there_and_back(slot).is_some();
+        let Run { node, mut random, log, acknowledged, .. } = run;
+        let (disk, mut now) = node.kill();
+        disk.power_loss(&mut random);
+        let mut node =
+            open(&disk, &OpenOptions { boot: Uuid(2), ..options(1 + turns as u16 % 3) }, &mut random, &mut now);
+        assert_eq!((node.report.partitions, &node.report.suspects[..]), (1, &[][..]), "after {turns} turns");
+        let (core, slot) = node.find(partition(0)).unwrap();
+        let end = node.cores[core].store.partition(slot).end();
+        let read = node.read_all(core, slot, end, 1 << 20);
+        assert!(read.len() >= acknowledged && log.starts_with(&read), "after {turns} turns");
+        if has_ended {
+            return assert!(turns > 40 && acknowledged == log.len());
+        }
+    }
+}
+
+#[test]
+fn a_response_under_way_reads_records_that_the_new_core_has_deleted() {
+    let (mut random, mut now) = (Random::from_seed(1), START);
+    let disk = SimDisk::new(SimOptions::new(16 << 10), Random::from_seed(1));
+    format(&disk, 2, 0, &mut random, &mut now);
+    let mut options = options(2);
+    options.store.tail_cache = 64 << 10;
+    let mut node = open(&disk, &options, &mut random, &mut now);
+    let slot = node.create(0, LogConfig::default());
+    let mut run = Run { node, random, turns_left: usize::MAX, log: Vec::new(), acknowledged: 0, batches: 0 };
+    (0..30).try_for_each(|_| run.append(0, slot, 20_000)).unwrap();
+    let leased = stretch(&mut run.node, slot, 0);
+    let slot = run.move_log(0, slot, 1).unwrap();
+    let (now, store) = (run.node.now, &mut run.node.cores[1].store);
+    store.truncate(now, slot, Offset::ZERO).unwrap();
+    run.node.turns(500);
+    let store = &mut run.node.cores[1].store;
+    assert_eq!(store.partition(slot).end(), Offset::ZERO);
+    let ticket = store.read_leased(store.stretch_in(slot, leased).unwrap());
+    assert!(run.log.starts_with(&run.node.wait_read(1, ticket).unwrap()));
+}

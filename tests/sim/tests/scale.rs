@@ -1,0 +1,118 @@
+//! Counts that must not grow with the partitions of a consumer, or faster than the cores of a node.
+
+use base::{NodeId, Random};
+use counters::Counter;
+use pollux_sim::cluster_parts::*;
+use std::time::Duration;
+use wire::messages::FetchRequest;
+use wire::messages::fetch_request::{FetchPartition, FetchTopic};
+use wire::{RequestKind, ResponseKind};
+use workloads::{Checked, VersionedRequest};
+
+const TOPIC: &str = "wide";
+const NODE: NodeId = NodeId(1);
+
+fn start(scenario: ClusterScenario, cores: u16, partitions: i32, only_on: Option<NodeId>) -> Checked<World> {
+    let scenario = ClusterScenario { has_restless_partitions: false, ..scenario.with_cores(cores, cores) };
+    let mut world = World::new(&scenario, Random::from_seed(1));
+    world.run_until("the start of all nodes", World::is_healthy)?;
+    administer(&mut world, "the topic", vec![creation(TOPIC, partitions, only_on)])?;
+    world.run_for(Duration::from_secs(1))?;
+    Ok(world)
+}
+
+fn messages(world: &World) -> u64 {
+    world.machines[0].data_plane().unwrap().total(Counter::HandoffSent)
+}
+
+/// Names all its partitions in each Fetch, as librdkafka does.
+struct Reader {
+    offsets: Vec<i64>,
+}
+
+impl Probe for Reader {
+    fn pause(&self) -> Duration {
+        Duration::from_millis(1)
+    }
+
+    fn next_call(&mut self, _: &mut Sight<'_>) -> Option<Call> {
+        let asked = |(partition, offset): (i32, &i64)| FetchPartition {
+            partition,
+            fetch_offset: *offset,
+            partition_max_bytes: 1 << 20,
+            ..Default::default()
+        };
+        let partitions = (0..).zip(&self.offsets).map(asked).collect();
+        let topics = vec![FetchTopic { topic: TOPIC.into(), partitions, ..Default::default() }];
+        let body = FetchRequest { topics, min_bytes: 1, max_wait_ms: 500, ..Default::default() };
+        Some(Call::new(NODE, None, VersionedRequest::new(12, body)))
+    }
+
+    fn on_outcome(&mut self, _: &Call, outcome: Outcome, _: &mut Sight<'_>) -> Checked<()> {
+        let Outcome::Served(response) = outcome else { panic!("{outcome:?}") };
+        let ResponseKind::Fetch(response) = *response else { unreachable!() };
+        assert_eq!(response.responses[0].partitions.len(), self.offsets.len());
+        for (offset, answer) in self.offsets.iter_mut().zip(&response.responses[0].partitions) {
+            *offset += batch::Batches::new(answer.records.as_deref().unwrap()).count() as i64;
+            assert_eq!(*offset, answer.high_watermark);
+        }
+        Ok(())
+    }
+}
+
+/// Writes one record at a time to the first partition.
+struct Writer;
+
+impl Probe for Writer {
+    fn pause(&self) -> Duration {
+        Duration::from_millis(20)
+    }
+
+    fn next_call(&mut self, sight: &mut Sight<'_>) -> Option<Call> {
+        Some(Call::new(NODE, None, append(TOPIC, 0, b"value", true_wall(sight.time))))
+    }
+
+    fn on_outcome(&mut self, call: &Call, outcome: Outcome, _: &mut Sight<'_>) -> Checked<()> {
+        assert!(matches!((&call.request.body, &outcome), (RequestKind::Produce(_), Outcome::Served(_))), "{outcome:?}");
+        Ok(())
+    }
+}
+
+/// The messages between 8 cores for each record that all consumers get.
+fn messages_a_record(partitions: i32, consumers: usize) -> Checked<f64> {
+    const RECORDS: i64 = 20;
+    let lone = ClusterScenario { voters: vec![NODE], brokers: vec![NODE], ..ClusterScenario::plain() };
+    let mut world = start(lone, 8, partitions, Some(NODE))?;
+    let _writer = world.add_probe(Writer);
+    let readers =
+        Vec::from_iter((0..consumers).map(|_| world.add_probe(Reader { offsets: vec![0; partitions as usize] })));
+    let read = || readers.iter().map(|reader| reader.borrow().offsets[0]).min().unwrap();
+    world.run_until("the first records", |_| read() >= 5)?;
+    let (before, first) = (messages(&world), read());
+    world.run_until("the counted records", |_| read() >= first + RECORDS)?;
+    Ok((messages(&world) - before) as f64 / RECORDS as f64)
+}
+
+#[test]
+fn a_partition_without_news_costs_no_message() -> Checked<()> {
+    let [one, many, shared] = [messages_a_record(1, 1)?, messages_a_record(1000, 1)?, messages_a_record(1, 28)?];
+    println!("messages for a record: {one} with 1 partition, {many} with 1,000, {shared} with 28 consumers");
+    assert!(one > 0.0 && one <= 4.0 && many <= 2.0 * one);
+    assert!(shared <= one + 7.0, "the consumers of a core share its message");
+    Ok(())
+}
+
+#[test]
+fn the_messages_of_an_idle_node_grow_only_with_its_cores() -> Checked<()> {
+    const SECONDS: u64 = 5;
+    let rate = |cores| -> Checked<f64> {
+        let mut world = start(ClusterScenario::plain(), cores, 96, None)?;
+        let before = messages(&world);
+        world.run_for(Duration::from_secs(SECONDS))?;
+        Ok((messages(&world) - before) as f64 / SECONDS as f64)
+    };
+    let [few, many] = [rate(4)?, rate(32)?];
+    println!("messages a second: {few} with 4 cores, {many} with 32");
+    assert!(few > 0.0 && many <= few * 31.0 / 3.0 * 1.1, "each core but core 0 adds the same");
+    Ok(())
+}
