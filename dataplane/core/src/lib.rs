@@ -13,6 +13,7 @@ mod clients;
 mod context;
 mod core_memory;
 mod core_parts;
+mod direct_exchange;
 mod driver;
 mod mesh;
 mod node;

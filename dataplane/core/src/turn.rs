@@ -1,13 +1,12 @@
 //! The loop of one core. `Core::turn` is one turn, in the order that dataplane/README.md#the-loop explains. Every step
 //! has a budget. The loop gets its time, network and device from its caller, so the simulator runs the same loop.
 
-mod between_turns;
-
 use crate::budget::{Budget, COMPLETIONS_A_STEP, JOBS_A_TURN, NET_OPERATIONS_A_TURN, RETURNS_A_TURN};
 use crate::clients::Clients;
 use crate::context::CoreContext;
 use crate::core_memory::CoreMemory;
 use crate::core_parts::CoreParts;
+use crate::direct_exchange::exchange_directly;
 use crate::driver::watchdog::{Step, Watchdog};
 use crate::mesh::jobs::{JobOwner, Jobs};
 use crate::mesh::message::CoreMessage;
@@ -272,7 +271,8 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
     fn exchange(&mut self) -> usize {
         let mut count = 0;
         loop {
-            let done = self.exchange_directly() + self.take_messages();
+            let done =
+                exchange_directly(&mut self.context, &mut self.clients, &mut self.storage) + self.take_messages();
             if done == 0 {
                 return count;
             }
@@ -296,42 +296,6 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         if count > 0 {
             self.storage.send_outputs(&mut self.context);
             self.context.watchdog.end_step(Step::Handoff);
-        }
-        count
-    }
-
-    /// Carries batches from the sessions of this core to its partitions, and the answers back. Returns how many. They
-    /// need no message, and go before messages, since later batches of a client may be in these.
-    fn exchange_directly(&mut self) -> usize {
-        let (core, mut count, mut before, mut appended) = (&mut self.context, 0, 0, 0);
-        loop {
-            for answer in self.storage.direct_answers().drain(..) {
-                count += 1;
-                self.clients.on_appended(core, answer);
-            }
-            let outputs = self.clients.outputs();
-            appended += outputs.appends.len();
-            for append in outputs.appends.drain(..) {
-                count += 1;
-                self.storage.append_directly(core.now, append);
-            }
-            for (request, partition) in outputs.overdue.drain(..) {
-                count += 1;
-                self.storage.expire_directly(core.now, request, partition);
-            }
-            // An answer may let the next request of its client begin. `session::limits::REQUESTS_A_TURN` ends this.
-            if count == before {
-                break;
-            }
-            before = count;
-        }
-        if appended > 0 {
-            core.counters.add(Counter::ProduceDirect, appended as u64);
-            core.watchdog.end_step(Step::Partition);
-        }
-        if count > 0 {
-            self.storage.send_outputs(core);
-            self.clients.send_outputs(core);
         }
         count
     }
@@ -509,6 +473,84 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         self.clients.set_gauges(&core.counters, core.net.tls_counts());
         if let Some(services) = &mut self.services {
             services.look_for_space(self.device.look_for_room(core.now.monotonic));
+        }
+    }
+
+    /// When the loop has work though nothing arrives.
+    pub fn next_deadline(&self, now: Now) -> Option<Monotonic> {
+        let services = self.services.as_ref();
+        let has_work = self.runs_again
+            || self.storage.has_work()
+            || self.clients.has_work(self.gate(), self.context.mesh.slow_cores())
+            || services.is_some_and(|services| services.has_work())
+            || !self.device.is_empty();
+        if has_work {
+            return Some(now.monotonic);
+        }
+        let deadlines = [
+            self.storage.next_deadline(),
+            self.moves.next_deadline(),
+            self.clients.next_deadline(now),
+            self.context.net.next_deadline(),
+            self.context.mesh.next_deadline(self.context.now.monotonic),
+            self.device.next_deadline(),
+            services.and_then(|services| services.next_deadline()),
+            self.storage.failed().map(|(ends_at, _)| ends_at),
+            self.memory.next_deadline(),
+        ];
+        Monotonic::earliest(deadlines)
+    }
+
+    /// Whether something has arrived from another core, the device or a helper thread. The last check before a sleep.
+    /// Only the network is left, for which the loop sleeps.
+    pub(crate) fn has_news(&mut self, now: Now) -> bool {
+        !self.context.mesh.is_empty() || self.device.has_completions(now) || self.context.jobs.has_finished()
+    }
+
+    /// Whether the next turn has work. `has_news` and `next_deadline` say the same without asking the network.
+    pub fn has_arrivals(&mut self, now: Now) -> bool {
+        self.next_deadline(now).is_some_and(|at| at <= now.monotonic) || self.has_news(now) || self.context.net.look()
+    }
+
+    /// Tells the device and the other threads whether the loop is about to sleep. They wake no other loop.
+    pub(crate) fn announce_sleep(&mut self, sleeping: bool) {
+        self.device.announce_sleep(sleeping);
+        let sleeper = self.context.mesh.sleeper();
+        if sleeping {
+            assert!(!self.runs_again, "the loop does not sleep on work that is left over");
+            assert!(self.device.is_empty(), "the device has all requests before the loop sleeps");
+            debug_assert!(!self.storage.has_work(), "the loop has handled all events of the log before it sleeps");
+            sleeper.announce();
+        } else {
+            sleeper.retract();
+        }
+    }
+
+    fn has_no_messages(&self) -> bool {
+        self.context.mesh.is_empty() && !self.context.mesh.has_unsent()
+    }
+
+    /// Why the data plane must end, once waiting requests have been answered. The next process opens the namespace and
+    /// finds out what the device has stored (nvme/README.md rule 6).
+    pub fn failure(&self, now: Now) -> Option<StopReason> {
+        let (ends_at, reason) = self.storage.failed()?;
+        (now.monotonic >= ends_at).then_some(reason)
+    }
+
+    /// Whether this core has stopped and may end. `worked` says whether the last turn did anything: its answers leave
+    /// with the next turn.
+    pub fn is_done(&mut self, worked: bool) -> bool {
+        let Some(since) = self.storage.stopped_at() else { return false };
+        let now = self.context.now.monotonic;
+        let is_quiet = !worked && self.has_no_messages();
+        (is_quiet || now.since(since) >= STOPPED_ANSWERS_FOR)
+            && self.services.as_ref().is_none_or(|services| services.is_done(now))
+    }
+
+    /// Stops the whole data plane, because the process got a signal. Only core 0 does so.
+    pub fn on_signal(&mut self) {
+        if let Some(services) = &mut self.services {
+            services.stop(&mut self.context);
         }
     }
 

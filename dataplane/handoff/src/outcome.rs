@@ -4,7 +4,7 @@ use crate::command::{Command, ProduceEntry, StoredRange};
 use crate::entry::{EntryIndex, PendingRequestId, Produced};
 use crate::error::*;
 use crate::leading::{FollowerNews, FollowerSessionId};
-use crate::published_offsets::{PartitionChange, PublishedOffsets};
+use crate::published_offsets::PublishedOffsets;
 use crate::share::{AcquiredRange, ShareConsumer, ShareError, ShareSupply};
 use arena::{BufferRef, Parcel};
 use base::{CoreId, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence};
@@ -269,4 +269,13 @@ pub struct InternalSlice {
     pub log_start: Offset,
     /// The offset after the last record of the slice.
     pub next: Offset,
+}
+
+/// The published offsets of a partition have changed.
+#[derive(Debug)]
+pub struct PartitionChange {
+    pub partition: PartitionId,
+    /// The new records and their first offset, if they are few and in memory. They are the answer for every consumer
+    /// that waits at this offset, under either isolation level.
+    pub records: Option<(Offset, FetchedRecords)>,
 }

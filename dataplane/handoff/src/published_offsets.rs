@@ -5,8 +5,7 @@
 //! sends the command.
 
 use crate::leading::LeaderOffsets;
-use crate::outcome::FetchedRecords;
-use base::{CoreId, CoreSet, LeaderEpoch, Offset, PartitionId, SharedCoreSet};
+use base::{CoreId, CoreSet, LeaderEpoch, Offset, SharedCoreSet};
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering, fence};
 
 /// How a replica answers a consumer that has all its records.
@@ -93,15 +92,6 @@ impl PublishedOffsets {
         self.sequence.store(sequence + 2, Ordering::SeqCst);
         self.waiting.take()
     }
-}
-
-/// The published offsets of a partition have changed.
-#[derive(Debug)]
-pub struct PartitionChange {
-    pub partition: PartitionId,
-    /// The new records and their first offset, if they are few and in memory. They are the answer for every consumer
-    /// that waits at this offset, under either isolation level.
-    pub records: Option<(Offset, FetchedRecords)>,
 }
 
 #[cfg(test)]

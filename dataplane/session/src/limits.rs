@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// How many bits of a fetch session's id name its core.
-pub const FETCH_SESSION_ID_CORE_BITS: u32 = base::CORES_MAX.ilog2();
+pub(crate) const FETCH_SESSION_ID_CORE_BITS: u32 = base::CORES_MAX.ilog2();
 
 /// A fetch session may be evicted when it was not used for this long, or when it is this old. This is Kafka's
 /// `min.incremental.fetch.session.eviction.ms`.

@@ -11,8 +11,7 @@
 //! - `ShareConsumers` serves ShareFetch and ShareAcknowledge.
 //! - `ForwardedRequests` sends requests to the control plane.
 
-mod beginning;
-mod forwarding;
+mod routing;
 
 use crate::cluster::own_answers;
 use crate::cluster::recent_topics::RecentTopics;

@@ -383,6 +383,8 @@ pub enum LogEvent {
     ScrubEnded { began: WallMillis },
     /// The log start was moved, by retention or by `Store::set_log_start`, and that is durable.
     LogStartMoved { slot: LogSlot, to: Offset },
+    /// Readers see another log start, which is not durable yet.
+    LogStartStaged { slot: LogSlot },
     /// The end of a truncation for which `Store::truncate` returned `Reading`.
     Truncated { slot: LogSlot, result: Result<Offset, TruncateError> },
     /// The end of `Store::survey_logs`.

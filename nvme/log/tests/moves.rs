@@ -39,16 +39,16 @@ impl Run {
     }
 
     fn move_log(&mut self, from: usize, slot: LogSlot, to: usize) -> Option<LogSlot> {
-        self.node.cores[from].store.moves().hold_off_checkpoints(true);
-        self.until(|node| node.cores[from].store.moves().prepare(slot))?;
-        let log = self.node.cores[from].store.moves().leave(slot);
-        let (slot, arrived) = self.node.cores[to].store.moves().arrive(log);
-        self.until(|node| node.cores[to].store.moves().is_complete(arrived))?;
-        let forgotten = self.node.cores[from].store.moves().forget_left();
+        LogMoves::of(&mut self.node.cores[from].store).hold_off_checkpoints(true);
+        self.until(|node| LogMoves::of(&mut node.cores[from].store).prepare(slot))?;
+        let log = LogMoves::of(&mut self.node.cores[from].store).leave(slot);
+        let (slot, arrived) = LogMoves::of(&mut self.node.cores[to].store).arrive(log);
+        self.until(|node| LogMoves::of(&mut node.cores[to].store).is_complete(arrived))?;
+        let forgotten = LogMoves::of(&mut self.node.cores[from].store).forget_left();
         self.append(to, slot, 500)?;
         self.append(to, slot, 40_000)?;
-        self.until(|node| node.cores[from].store.moves().is_complete(forgotten))?;
-        self.node.cores[to].store.moves().release_arrived();
+        self.until(|node| LogMoves::of(&mut node.cores[from].store).is_complete(forgotten))?;
+        LogMoves::of(&mut self.node.cores[to].store).release_arrived();
         Some(slot)
     }
 

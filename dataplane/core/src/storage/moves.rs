@@ -7,9 +7,9 @@ use base::{CoreId, IdMap, Monotonic, PartitionId};
 use counters::Counter;
 use handoff::{Command, Division, Outcome, divide};
 use net::Streams;
-use nvme_log::{AwaitedCheckpoint, LogSlot, Store};
+use nvme_log::{AwaitedCheckpoint, LogMoves, LogSlot, Store};
 use offload::Offload;
-use partition::{EarlierReads, MovingPartition, Partitions};
+use partition::{EarlierReads, MovingPartition, PartitionMoves, Partitions};
 use std::time::Duration;
 
 /// A partition that is not drained within this time stays.
@@ -171,9 +171,12 @@ impl Moves {
             }
             MoveMessage::Leave { partition, to } => {
                 assert!(self.step.is_none(), "one partition of a node moves at a time");
-                if partitions.moves().movable_log(partition).is_some_and(|log| store.moves().is_movable(log)) {
-                    partitions.moves().pause(partition);
-                    store.moves().hold_off_checkpoints(true);
+                if PartitionMoves::of(partitions)
+                    .movable_log(partition)
+                    .is_some_and(|log| LogMoves::of(store).is_movable(log))
+                {
+                    PartitionMoves::of(partitions).pause(partition);
+                    LogMoves::of(store).hold_off_checkpoints(true);
                     self.step = Some(Step::Draining { partition, to, until: now + DRAIN_TIME_MAX, reads: None });
                 } else {
                     core.send_to_node(NodeMessage::Move(MoveNews::Stays));
@@ -181,16 +184,16 @@ impl Moves {
             }
             MoveMessage::Arrive { from, partition } => {
                 let (partition, log) = *partition;
-                let (log, checkpoint) = store.moves().arrive(log);
+                let (log, checkpoint) = LogMoves::of(store).arrive(log);
                 self.step = Some(Step::Arriving { from, partition: Box::new(partition), log, checkpoint });
             }
             MoveMessage::Served => {
                 let Some(Step::Left { partition, to }) = self.step.take() else { panic!("a partition has left") };
                 self.left.insert(partition, (to, now + FORWARDS_FOR));
-                self.step = Some(Step::Forgetting(store.moves().forget_left()));
+                self.step = Some(Step::Forgetting(LogMoves::of(store).forget_left()));
                 return std::mem::take(&mut self.parked);
             }
-            MoveMessage::Forgotten => store.moves().release_arrived(),
+            MoveMessage::Forgotten => LogMoves::of(store).release_arrived(),
         }
         Vec::new()
     }
@@ -204,31 +207,31 @@ impl Moves {
     ) -> Option<Vec<Parked>> {
         match self.step.take()? {
             Step::Draining { partition, to, until, mut reads } => {
-                let mut moves = partitions.moves();
+                let mut moves = PartitionMoves::of(partitions);
                 let Some(log) = moves.movable_log(partition).filter(|_| core.now.monotonic < until) else {
                     moves.resume(store, partition);
-                    store.moves().hold_off_checkpoints(false);
+                    LogMoves::of(store).hold_off_checkpoints(false);
                     core.send_to_node(NodeMessage::Move(MoveNews::Stays));
                     return Some(std::mem::take(&mut self.parked));
                 };
                 // Followers have to fetch until the last batch is acknowledged.
-                let is_ready = store.moves().prepare(log) && moves.is_drained(partition);
+                let is_ready = LogMoves::of(store).prepare(log) && moves.is_drained(partition);
                 if !is_ready || !moves.have_ended(reads.get_or_insert_with(|| moves.present_reads())) {
                     self.step = Some(Step::Draining { partition, to, until, reads });
                     return None;
                 }
-                let moving = Box::new((moves.leave(core.now, store, partition), store.moves().leave(log)));
+                let moving = Box::new((moves.leave(core.now, store, partition), LogMoves::of(store).leave(log)));
                 core.mesh.send(to, CoreMessage::Move(MoveMessage::Arrive { from: core.id, partition: moving }));
                 self.step = Some(Step::Left { partition, to });
             }
-            Step::Arriving { from, partition, log, checkpoint } if store.moves().is_complete(checkpoint) => {
+            Step::Arriving { from, partition, log, checkpoint } if LogMoves::of(store).is_complete(checkpoint) => {
                 self.left.remove(&store.partition(log).id());
-                partitions.moves().arrive(core.now, store, log, *partition);
+                PartitionMoves::of(partitions).arrive(core.now, store, log, *partition);
                 core.counters.add(Counter::PartitionsMoved, 1);
                 core.mesh.send(from, CoreMessage::Move(MoveMessage::Served));
                 core.send_to_node(NodeMessage::Move(MoveNews::Served));
             }
-            Step::Forgetting(checkpoint) if store.moves().is_complete(checkpoint) => {
+            Step::Forgetting(checkpoint) if LogMoves::of(store).is_complete(checkpoint) => {
                 core.send_to_node(NodeMessage::Move(MoveNews::Forgotten));
             }
             waiting => {
@@ -255,7 +258,7 @@ fn survey(
     slot: usize,
     mut load: CoreLoad,
 ) {
-    let next = partitions.moves().take_loads(slot, |partition, units, may_move| {
+    let next = PartitionMoves::of(partitions).take_loads(slot, |partition, units, may_move| {
         load.total += units;
         let rank = load.hottest.partition_point(|(_, more)| *more >= units);
         if may_move && rank < HOTTEST {

@@ -58,7 +58,7 @@ pub(crate) fn abandon(effects: &mut Effects, partition: &mut Partition) {
     }
 }
 
-/// A leader that shows offsets shows the present ones. Its log start follows when it is durable.
+/// A leader that shows offsets shows the present ones. Its log start follows with the next event of the log.
 pub(crate) fn check_published(store: &Store, partition: &Partition) {
     let Some(shown) = partition.published.get().and_then(|published| published.read()) else { return };
     let present = served(store, partition);

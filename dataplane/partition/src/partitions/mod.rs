@@ -279,6 +279,11 @@ impl Partitions {
                 }
             }
             LogEvent::LogStartMoved { slot, to } => self.on_log_start_moved(now, store, slot, to),
+            LogEvent::LogStartStaged { slot } => {
+                if let Some(partition) = self.table.token_of_log(slot).and_then(|token| self.table.get(token)) {
+                    publish(store, &mut self.effects, partition);
+                }
+            }
             LogEvent::Expired { slot, records } => {
                 if let Some(partition) = self.table.token_of_log(slot).and_then(|token| self.table.get(token)) {
                     self.retention_report.on_expired(now, &mut self.effects, &partition.replica, &records);

@@ -1,6 +1,7 @@
 //! Takes a partition off this core, or serves one that has come from another core (dataplane/MOVES.md). Its role, its
 //! followers and their watches go on as they were.
 
+use super::Partitions;
 use crate::changes::settings_updates::SettingsUpdates;
 use crate::effects::{Context, Effects};
 use crate::fetch::publishing::abandon;
@@ -35,23 +36,44 @@ pub struct MovingPartition {
 pub struct EarlierReads(Vec<SlotToken>);
 
 pub struct PartitionMoves<'a> {
-    pub(super) table: &'a mut PartitionTable,
-    pub(super) appender: &'a mut Appender,
-    pub(super) reads: &'a ReadRequests,
-    pub(super) waiting_fetches: &'a mut WaitingFetches,
-    pub(super) followed: &'a mut FollowedLeaders,
-    pub(super) leader: &'a mut Leader,
-    pub(super) shares: &'a Shares,
-    pub(super) tier_steps: &'a mut TierSteps,
-    pub(super) settings: &'a SettingsUpdates,
-    pub(super) effects: &'a mut Effects,
-    pub(super) leaders: &'a mut usize,
-    pub(super) image: u64,
+    table: &'a mut PartitionTable,
+    appender: &'a mut Appender,
+    reads: &'a ReadRequests,
+    waiting_fetches: &'a mut WaitingFetches,
+    followed: &'a mut FollowedLeaders,
+    leader: &'a mut Leader,
+    shares: &'a Shares,
+    tier_steps: &'a mut TierSteps,
+    settings: &'a SettingsUpdates,
+    effects: &'a mut Effects,
+    leaders: &'a mut usize,
+    image: u64,
     /// The core repairs a replica or deletes records, or its namespace has stopped.
-    pub(super) is_occupied: bool,
+    is_occupied: bool,
 }
 
 impl PartitionMoves<'_> {
+    pub fn of(all: &mut Partitions) -> PartitionMoves<'_> {
+        let is_occupied = !all.repairs.is_empty() || all.deletions.len() > 0 || all.stopped;
+        let Partitions { table, appender, reads, waiting_fetches, followed, leader, shares, effects, .. } = all;
+        let (tier_steps, settings, leaders, image) = (&mut all.tier_steps, &all.settings, &mut all.leaders, all.image);
+        PartitionMoves {
+            table,
+            appender,
+            reads,
+            waiting_fetches,
+            followed,
+            leader,
+            shares,
+            tier_steps,
+            settings,
+            effects,
+            leaders,
+            image,
+            is_occupied,
+        }
+    }
+
     /// Takes the load of some partitions from this slot on, and calls `note` for each that had some. Its last argument
     /// says whether the partition may move. Returns the slot at which to continue.
     pub fn take_loads(&self, slot: usize, mut note: impl FnMut(PartitionId, u64, bool)) -> Option<usize> {

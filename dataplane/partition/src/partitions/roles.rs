@@ -2,7 +2,6 @@
 //! and its part in tiered storage.
 
 use super::Partitions;
-use super::moving::PartitionMoves;
 use crate::changes::assignments::{AssignmentError, ReplicaAssignment, ReplicaRemoval};
 use crate::changes::retries::Retry;
 use crate::changes::stray_search::StraySearch;
@@ -30,28 +29,6 @@ use tier_link::{RemoteAnswer, RemoteError, RemoteRequest, TierToCore};
 impl Partitions {
     pub fn repairs(&mut self) -> Repairs<'_> {
         Repairs::new(self.node, &mut self.repairs, &mut self.table, &mut self.followed, &mut self.effects)
-    }
-
-    pub fn moves(&mut self) -> PartitionMoves<'_> {
-        let is_occupied = !self.repairs.is_empty() || self.deletions.len() > 0 || self.stopped;
-        let Partitions { table, appender, reads, waiting_fetches, followed, leader, shares, effects, .. } = self;
-        let (tier_steps, settings, leaders, image) =
-            (&mut self.tier_steps, &self.settings, &mut self.leaders, self.image);
-        PartitionMoves {
-            table,
-            appender,
-            reads,
-            waiting_fetches,
-            followed,
-            leader,
-            shares,
-            tier_steps,
-            settings,
-            effects,
-            leaders,
-            image,
-            is_occupied,
-        }
     }
 
     #[inline]

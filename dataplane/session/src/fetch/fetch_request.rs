@@ -2,6 +2,7 @@
 
 use crate::fetch::fetch_session::{PartitionFetch, PartitionFetches, PartitionKey, TopicKey};
 use crate::fetch::fetch_session_cache::{FINAL_EPOCH, FetchMetadata, NO_SESSION};
+use crate::limits::{FETCHED_ON_THE_LOOP_MAX, ITEMS_ON_THE_LOOP_MAX};
 use base::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, Uuid};
 use handoff::{FollowerFetch, Isolation, ReaderKind};
 use std::time::Duration;
@@ -39,6 +40,15 @@ pub struct DecodedFetch {
 }
 
 impl DecodedFetch {
+    /// Whether a helper thread has to find the cores of its partitions, and of the `in_session` ones of its session.
+    pub fn is_long(&self, in_session: usize, topics_in_view: usize, has_all_rights: bool) -> bool {
+        // A decision about a topic takes as long as the look at many partitions.
+        let topics = self.topic_count + in_session.min(topics_in_view);
+        self.fetches.len().max(in_session) > FETCHED_ON_THE_LOOP_MAX
+            || (in_session > 0 && self.fetches.len() + self.forgotten.len() > ITEMS_ON_THE_LOOP_MAX)
+            || (topics > ITEMS_ON_THE_LOOP_MAX && !has_all_rights)
+    }
+
     pub fn read(version: i16, decoder: &mut Decoder<'_>) -> Result<DecodedFetch, DecodeError> {
         let request = FetchRequestView::decode_view(decoder, version)?;
         let replica = match version >= REPLICA_STATE_SINCE {

@@ -6,9 +6,10 @@
 use crate::cluster::client_view::{BrokerEndpoint, ClientView};
 use crate::connection::response_part::ResponsePart;
 use crate::connection::response_queue::Reply;
+use crate::context::Context;
 use crate::fetch::fetch_request::TOPIC_IDS_SINCE;
 use crate::fetch::fetch_session::{FetchSession, PartitionKey, TopicKey};
-use crate::fetch::fetch_session_cache::{FetchContext, NO_SESSION};
+use crate::fetch::fetch_session_cache::{FetchContext, FetchSessionCache, NO_SESSION};
 use crate::fetch::follower_sessions::FollowerResponse;
 use crate::fetch::located_partition::{LocatedPartition, Source};
 use crate::fetch::partition_response::{PartitionResponse, Records};
@@ -16,8 +17,7 @@ use crate::fetch::pending_fetch::PendingFetch;
 use crate::guard::requester::ClientQuotas;
 use crate::limits::{COPIED_RECORDS_MAX, ITEMS_ON_THE_LOOP_MAX};
 use crate::outputs::SessionOutputs;
-use crate::request::RequestInfo;
-use crate::request::errors;
+use crate::request::{RequestInfo, errors};
 use arena::{Arena, BufferRef};
 use base::limits::RESPONSE_WINDOW;
 use base::{Monotonic, TopicId, Uuid};
@@ -67,6 +67,26 @@ fn add_topic_bytes(list: &mut Vec<(TopicId, u64)>, records: &[Records]) {
         match list.last_mut() {
             Some((topic, sum)) if *topic == range.partition.topic => *sum += u64::from(range.length),
             _ => list.push((range.partition.topic, range.length.into())),
+        }
+    }
+}
+
+impl ResponseSession {
+    /// Reserves a new session, or borrows the one of the request.
+    pub fn take<S>(
+        sessions: &mut FetchSessionCache,
+        context: &mut Context<'_, S>,
+        fetch: &PendingFetch,
+    ) -> ResponseSession {
+        let (owner, count) = (&fetch.client().principal, fetch.partition_count());
+        match fetch.options().context {
+            FetchContext::Sessionless => ResponseSession::None,
+            FetchContext::Full { privileged } => {
+                let id = sessions.reserve(context.now, context.random, owner, privileged, count);
+                sessions.drop_ended(&mut context.effects.outputs);
+                ResponseSession::New { id, privileged, now: context.now }
+            }
+            FetchContext::Incremental { session_id: id } => ResponseSession::Known { id, session: sessions.lend(id) },
         }
     }
 }

@@ -3,7 +3,10 @@
 //! that has created it. For all others, it does not exist.
 
 use crate::fetch::fetch_session::FetchSession;
-use crate::limits::{FETCH_SESSION_ID_CORE_BITS, FETCH_SESSION_IDLE_BEFORE_EVICTION, FETCH_SESSIONS_BYTES_MAX};
+use crate::limits::{
+    FETCH_SESSION_ID_CORE_BITS, FETCH_SESSION_IDLE_BEFORE_EVICTION, FETCH_SESSIONS_BYTES_MAX, ITEMS_ON_THE_LOOP_MAX,
+};
+use crate::outputs::{SessionOutputs, drop_on_helper};
 use base::{CoreId, IdMap, Monotonic, Principal, Random};
 use wire::ErrorCode;
 
@@ -69,6 +72,15 @@ pub struct FetchSessionCounts {
 }
 
 impl FetchSessionCache {
+    /// A helper thread drops the large ones.
+    pub fn drop_ended(&mut self, outputs: &mut SessionOutputs) {
+        for session in self.take_ended() {
+            if session.partition_count() > ITEMS_ON_THE_LOOP_MAX {
+                drop_on_helper(outputs, session);
+            }
+        }
+    }
+
     pub fn new(core: CoreId, slots_max: usize) -> FetchSessionCache {
         assert!(core.0 < 1 << FETCH_SESSION_ID_CORE_BITS, "a session id has room for the number of the core");
         FetchSessionCache {

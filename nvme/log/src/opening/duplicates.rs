@@ -1,7 +1,7 @@
 //! A partition can be in two shards. It may have been moving to another core (nvme/MOVES.md). Or it was deleted and then
 //! created on another core, and damage has taken its deletion.
 
-use super::recovered_shard::RecoveredShards;
+use super::recovered_shard::{RecoveredShards, remove_partition, suspect_from_end};
 use crate::partition::Partition;
 use base::{PartitionId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,10 +21,10 @@ pub fn remove_older_copies(shards: &mut RecoveredShards, is_damaged: bool) -> Ve
         }
     }
     for (shard, id) in &older {
-        shards.get_mut(shard).expect("the copy is from this shard").remove(*id);
+        remove_partition(shards.get_mut(shard).expect("the copy is from this shard"), *id);
     }
     for id in doubtful {
-        shards.values_mut().for_each(|shard| shard.suspect_from_end(id));
+        shards.values_mut().for_each(|shard| suspect_from_end(shard, id));
     }
     older
 }

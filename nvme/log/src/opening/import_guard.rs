@@ -1,6 +1,6 @@
 //! Removes the records of an import that did not end (nvme/README.md rule 18).
 
-use super::recovered_shard::RecoveredShards;
+use super::recovered_shard::{RecoveredShards, insert_emptied, remove_partition};
 use base::{PartitionId, PartitionIndex};
 use nvme_format::Superblock;
 
@@ -51,13 +51,15 @@ pub(super) fn undo_imports(shards: &mut RecoveredShards, superblock: &Superblock
     let mut targets = Vec::new();
     for id in guards {
         let target = counterpart(id);
-        let guard = shards.values_mut().find_map(|shard| shard.remove(id));
+        let guard = shards.values_mut().find_map(|shard| remove_partition(shard, id));
         if guard.is_none_or(|guard| guard.created_at() != ImportGuard::new(target, superblock).created_at) {
             continue;
         }
         for shard in shards.values_mut() {
-            if let Some(removed) = shard.remove(target).filter(|it| it.created_at() != ImportGuard::NEW_TARGET) {
-                shard.insert_emptied(&removed);
+            if let Some(removed) =
+                remove_partition(shard, target).filter(|it| it.created_at() != ImportGuard::NEW_TARGET)
+            {
+                insert_emptied(shard, &removed);
             }
         }
         targets.push(target);

@@ -40,7 +40,7 @@ use nvme_format::superblock::{MEDIA_FORMAT, SuperblockReading};
 use nvme_format::{Generation, Superblock};
 use nvme_plan::{Completion, Geometry, Plan};
 use publishing::Publishing;
-use recovered_shard::{RecoveredShard, RecoveredShards};
+use recovered_shard::RecoveredShards;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -356,7 +356,7 @@ impl Opening {
             last = last.max(replayed.last_sequence);
             copies.push((lane, replayed.copy));
             roots.append(&mut replayed.roots);
-            self.report.add_lane(replayed.report);
+            report::add_lane(&mut self.report, replayed.report);
         }
         let map = self.superblock().map;
         roots.iter().for_each(|root| self.io.write(map.root(root.shard, usize::from(root.slot)), root.encode()));
@@ -389,7 +389,7 @@ impl Opening {
             ..superblock.clone()
         };
         if self.is_of_member {
-            shards.values_mut().filter(|shard| shard.newest.is_none()).for_each(RecoveredShard::suspect_all);
+            shards.values_mut().filter(|shard| shard.newest.is_none()).for_each(recovered_shard::suspect_all);
             self.report.has_unknown_loss = shards.values().any(|it| it.newest.is_none() || it.has_loss_guard());
         }
         for (shard, id) in duplicates::remove_older_copies(&mut shards, !self.report.damages.is_empty()) {

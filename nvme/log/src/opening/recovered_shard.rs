@@ -46,37 +46,37 @@ impl RecoveredShard {
         self.partitions.contains_key(&loss_guard(self.id))
     }
 
-    /// The shard has no checkpoint. The journal alone lacks what only checkpoints store, such as large truncations.
-    pub fn suspect_all(&mut self) {
-        for (partition, _) in self.partitions.values_mut() {
-            recovery::note_continuity(partition, Continuity::SuspectFromStart);
-        }
-    }
-
-    /// Another shard has had a damaged copy of the partition, which may have had more records.
-    pub fn suspect_from_end(&mut self, id: PartitionId) {
-        if let Some((partition, _)) = self.partitions.get_mut(&id).filter(|(it, _)| it.suspect_from().is_none()) {
-            recovery::note_continuity(partition, Continuity::SuspectFromEnd);
-        }
-    }
-
     pub fn partitions(&self) -> impl Iterator<Item = &Partition> {
         self.partitions.values().map(|(partition, _)| partition)
     }
+}
 
-    /// Takes a partition out of the shard. Its extents are free at once, so the opening may overwrite them.
-    pub fn remove(&mut self, id: PartitionId) -> Option<Partition> {
-        self.partitions.remove(&id).map(|(partition, _)| partition)
+/// The shard has no checkpoint. The journal alone lacks what only checkpoints store, such as large truncations.
+pub fn suspect_all(shard: &mut RecoveredShard) {
+    for (partition, _) in shard.partitions.values_mut() {
+        recovery::note_continuity(partition, Continuity::SuspectFromStart);
     }
+}
 
-    /// Adds a partition without records in the place of a removed one. It keeps only the newest leader epoch.
-    pub fn insert_emptied(&mut self, removed: &Partition) {
-        let id = removed.id();
-        let mut partition = Partition::new(id, self.id, self.numbers.take_version(), removed.created_at());
-        if let Some(newest) = removed.epochs().latest() {
-            let started = JournalChange::EpochStarted { epoch: newest.epoch, offset: Offset::ZERO };
-            changes::make(&mut partition, self.numbers.take_version(), &started);
-        }
-        self.partitions.insert(id, (partition, StoredState { id, copies: Vec::new(), pages: Vec::new() }));
+/// Another shard has had a damaged copy of the partition, which may have had more records.
+pub fn suspect_from_end(shard: &mut RecoveredShard, id: PartitionId) {
+    if let Some((partition, _)) = shard.partitions.get_mut(&id).filter(|(it, _)| it.suspect_from().is_none()) {
+        recovery::note_continuity(partition, Continuity::SuspectFromEnd);
     }
+}
+
+/// Takes a partition out of the shard. Its extents are free at once, so the opening may overwrite them.
+pub fn remove_partition(shard: &mut RecoveredShard, id: PartitionId) -> Option<Partition> {
+    shard.partitions.remove(&id).map(|(partition, _)| partition)
+}
+
+/// Adds a partition without records in the place of a removed one. It keeps only the newest leader epoch.
+pub fn insert_emptied(shard: &mut RecoveredShard, removed: &Partition) {
+    let id = removed.id();
+    let mut partition = Partition::new(id, shard.id, shard.numbers.take_version(), removed.created_at());
+    if let Some(newest) = removed.epochs().latest() {
+        let started = JournalChange::EpochStarted { epoch: newest.epoch, offset: Offset::ZERO };
+        changes::make(&mut partition, shard.numbers.take_version(), &started);
+    }
+    shard.partitions.insert(id, (partition, StoredState { id, copies: Vec::new(), pages: Vec::new() }));
 }

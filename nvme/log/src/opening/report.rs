@@ -120,19 +120,19 @@ pub struct RecoveryReport {
     pub steps: Vec<(&'static str, Duration)>,
 }
 
-impl RecoveryReport {
-    /// Adds what the replay of a lane has found.
-    pub(super) fn add_lane(&mut self, mut lane: RecoveryReport) {
-        self.clean &= lane.clean;
-        self.commits += lane.commits;
-        self.damages.append(&mut lane.damages);
-        self.unread_commits.append(&mut lane.unread_commits);
-        self.unread_unused.append(&mut lane.unread_unused);
-        self.older_checkpoints.append(&mut lane.older_checkpoints);
-        self.unreadable_shards.append(&mut lane.unreadable_shards);
-        self.rejected.append(&mut lane.rejected);
-    }
+/// Adds what the replay of a lane has found.
+pub(super) fn add_lane(report: &mut RecoveryReport, mut lane: RecoveryReport) {
+    report.clean &= lane.clean;
+    report.commits += lane.commits;
+    report.damages.append(&mut lane.damages);
+    report.unread_commits.append(&mut lane.unread_commits);
+    report.unread_unused.append(&mut lane.unread_unused);
+    report.older_checkpoints.append(&mut lane.older_checkpoints);
+    report.unreadable_shards.append(&mut lane.unreadable_shards);
+    report.rejected.append(&mut lane.rejected);
+}
 
+impl RecoveryReport {
     /// Returns the warning for the operator if the opening has raised the media format.
     pub fn upgrade_warning(&self) -> Option<impl fmt::Display> {
         self.raised_from.map(|from| {

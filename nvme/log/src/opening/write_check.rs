@@ -16,7 +16,7 @@ const READ_BLOCKS: u32 = 2048;
 #[derive(Default)]
 pub struct WriteCheck {
     /// In the order of the journal.
-    unconfirmed: VecDeque<DirectWrite>,
+    unconfirmed: VecDeque<NamedWrite>,
     /// The blocks that are still to be read. The last range of a write has its commit and its checksum.
     ranges: VecDeque<(BlockRange, Option<(u64, u32)>)>,
     /// How many of them are being read.
@@ -26,7 +26,7 @@ pub struct WriteCheck {
     lost: Option<u64>,
 }
 
-struct DirectWrite {
+struct NamedWrite {
     /// The commit that refers to the write.
     sequence: u64,
     shard: ShardId,
@@ -42,7 +42,7 @@ impl WriteCheck {
     /// Takes a record of the commit with this sequence.
     pub fn note(&mut self, sequence: u64, view: &JournalRecordView<'_>) {
         if let JournalRecord::Partition(link, JournalChange::AppendDirect { facts, done }) = &view.record {
-            self.unconfirmed.push_back(DirectWrite {
+            self.unconfirmed.push_back(NamedWrite {
                 sequence,
                 shard: view.shard,
                 partition: link.partition,
@@ -102,7 +102,7 @@ impl WriteCheck {
     }
 }
 
-impl DirectWrite {
+impl NamedWrite {
     fn blocks(&self, shards: &ReplayedShards) -> Option<BlockMap> {
         let extent = shards.get(&self.shard)?.extent(self.partition, self.tenancy)?;
         let from = self.from.checked_sub(extent.position())?;

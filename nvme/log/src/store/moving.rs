@@ -1,5 +1,6 @@
 //! Hands the log of a partition to the store of another core, without a copy of its records (nvme/MOVES.md).
 
+use super::Store;
 use crate::api::{LogSlot, SpaceLevel};
 use crate::checkpoint::checkpoint_storage::StoredState;
 use crate::checkpoint::checkpointer::Checkpointer;
@@ -32,16 +33,21 @@ pub struct MovingLog {
 pub struct AwaitedCheckpoint(u64);
 
 pub struct LogMoves<'a> {
-    pub(super) resources: &'a mut Resources,
-    pub(super) checkpointer: &'a mut Checkpointer,
-    pub(super) tail_cache: &'a mut TailCache,
-    pub(super) tier: &'a mut TierWork,
-    pub(super) truncations: &'a Truncations,
+    resources: &'a mut Resources,
+    checkpointer: &'a mut Checkpointer,
+    tail_cache: &'a mut TailCache,
+    tier: &'a mut TierWork,
+    truncations: &'a Truncations,
     /// The log that the cleaner works on.
-    pub(super) cleaned: Option<LogSlot>,
+    cleaned: Option<LogSlot>,
 }
 
 impl LogMoves<'_> {
+    pub fn of(store: &mut Store) -> LogMoves<'_> {
+        let Store { resources, checkpointer, tail_cache, tier, truncations, cleaner, .. } = store;
+        LogMoves { resources, checkpointer, tail_cache, tier, truncations, cleaned: cleaner.slot() }
+    }
+
     /// Whether the log could leave once its appends have ended.
     pub fn is_movable(&self, slot: LogSlot) -> bool {
         let Resources { partitions, space, damage, replaced, journal, .. } = &*self.resources;

@@ -108,6 +108,7 @@ pub fn change_reserved(resources: &mut Resources, slot: LogSlot, change: Journal
         | JournalChange::Restarted { at: to }
         | JournalChange::Continued(Continued { log_start: to, .. }) => {
             partition.on_log_start_staged();
+            resources.events.push(LogEvent::LogStartStaged { slot });
             (None, Some(CommitEffect::LogStartMoved { slot, to: *to }))
         }
         JournalChange::Deleted if is_loss_guard(partition.id()) => (None, None),

@@ -30,3 +30,8 @@ pub(super) enum IndexWrite {
 pub const fn entries_for(len: u64) -> usize {
     (len / STRETCH_MAX) as usize + 3
 }
+
+/// The blocks of an extent with so many bytes and index entries.
+pub fn blocks_for(len: u64, entries: usize) -> u64 {
+    len.div_ceil(base::BLOCK_SIZE as u64) + nvme_format::index::index_blocks(entries)
+}

@@ -7,7 +7,7 @@
 mod given_up;
 mod index;
 
-pub use index::{OpenStretch, STRETCH_MAX, STRETCH_TARGET, entries_for};
+pub use index::{OpenStretch, STRETCH_MAX, STRETCH_TARGET, blocks_for, entries_for};
 
 use super::layout::entry_list::EntryList;
 use super::layout::tail::Tail;
@@ -18,7 +18,7 @@ use crate::write::sum::Sum;
 use base::{BLOCK_SIZE, BlockRange, Monotonic, Offset, PartitionId, WallMillis};
 use batch::{BatchHeader, NO_TIMESTAMP};
 use index::IndexWrite;
-use nvme_format::blob::{ExtentState, IndexPlace};
+use nvme_format::blob::{ExtentState, GivenUp, IndexPlace};
 use nvme_format::index::{IndexEntry, encode_blocks, index_blocks};
 use nvme_format::record::{ExtentTaken, JournalChange};
 use nvme_format::{BlockMap, crc};
@@ -53,11 +53,6 @@ pub struct DirectWrite {
     pub written: Sum,
     /// The extent's index entries from this one on are new: those of the batch, and of the stretch that it ended.
     pub first_entry: usize,
-}
-
-/// The blocks of an extent with so many bytes and index entries.
-pub fn blocks_for(len: u64, entries: usize) -> u64 {
-    len.div_ceil(BLOCK) + index_blocks(entries)
 }
 
 impl Extent {
@@ -559,5 +554,47 @@ impl Extent {
         let (start, crc) = (self.indexed_until(), self.seed);
         let open = self.open.get_or_insert(OpenStretch { start, base, crc });
         open.crc = crc::append_bytes(open.crc, bytes);
+    }
+}
+
+/// The bytes that an operator has given up.
+impl Extent {
+    /// Returns whether the byte at `position` was given up.
+    pub fn is_given_up(&self, position: u64) -> bool {
+        self.given_up_at(position).is_some()
+    }
+
+    /// Returns the range that was given up with the byte at `position`.
+    pub fn given_up_at(&self, position: u64) -> Option<&GivenUp> {
+        given_up::find(&self.state.given_up, position)
+    }
+
+    /// A truncation has ended the log at `end`. The offsets from there on will belong to new records.
+    pub fn end_given_up_at(&mut self, end: Offset) {
+        if let Some(last) = self.state.given_up.last_mut() {
+            last.next = last.next.min(end);
+        }
+    }
+
+    /// Returns whether all bytes were given up.
+    pub fn is_lost(&self) -> bool {
+        self.state.given_up.first().is_some_and(|range| range.from == 0 && u64::from(range.to) == self.state.len)
+    }
+
+    /// Gives up ranges that cannot be read.
+    pub fn give_up(&mut self, ranges: &[GivenUp]) {
+        for range in ranges.iter().filter(|range| u64::from(range.to) <= self.state.len) {
+            given_up::add(&mut self.state.given_up, *range);
+        }
+        self.forget_lost_index();
+    }
+
+    /// The index of a lost extent is not needed. It may be the reason for the loss, so nothing must try to read it.
+    fn forget_lost_index(&mut self) {
+        if self.state.sealed && self.is_lost() {
+            self.state.entries.clear();
+            self.state.index = None;
+            self.index_write = IndexWrite::NoRoom;
+        }
     }
 }
