@@ -303,6 +303,21 @@ fn a_card_and_a_drive_share_their_hugepages() {
     }
 }
 
+#[test]
+fn a_large_host_gets_a_layout_and_budgets_that_fit_into_its_hugepages() {
+    let line = |files: &Files, subject: &str| {
+        let files = [&[("sys/devices/system/cpu/online", "0-55"), (PAGES, "20000")], files].concat();
+        let findings = on_host(&files, |host| check_host(host, &config(&["cores=auto"]), Some(&dpdk())));
+        findings.iter().map(ToString::to_string).find(|line| line.contains(subject)).unwrap()
+    };
+    let layout = line(&[], "layout");
+    assert!(layout.contains("49 data cores on the CPUs 7-55 of NUMA node 0") && layout.ends_with("0-6"), "{layout}");
+    let (grown, ungrown) = (line(&[], "tail_cache"), line(&[(PAGES, "0")], "tail_cache"));
+    assert_ne!(grown, ungrown);
+    let limited = [("proc/self/cgroup", "0::/pod/node"), ("sys/fs/cgroup/pod/hugetlb.2MB.max", "1073741824")];
+    assert_eq!(line(&limited, "tail_cache"), ungrown);
+}
+
 /// Each example gets the host that its comments ask for. Its cards are E810s, which have the largest buffers.
 #[test]
 fn each_example_passes_on_the_host_that_it_describes() {
