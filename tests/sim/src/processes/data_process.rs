@@ -108,7 +108,7 @@ impl DataProcess {
             if now.monotonic < self.starts_at {
                 return Ok(false);
             }
-            let cores_min = self.node.options.cores_min;
+            let cores_min = self.node.options.cores_min.min(self.cores_max);
             let cores = cores_min + self.random.below((self.cores_max - cores_min + 1).into()) as u16;
             tracing::info!(at = now.monotonic.millis(), cores, "the data plane starts");
             situations.count(if cores == 1 { "starts with one core" } else { "starts with several cores" });
