@@ -3,9 +3,10 @@
 use base::{NodeId, Random};
 use counters::Counter;
 use pollux_sim::cluster_parts::*;
+use std::collections::BTreeSet;
 use std::time::Duration;
-use wire::messages::FetchRequest;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
+use wire::messages::{FetchRequest, InitProducerIdRequest};
 use wire::{RequestKind, ResponseKind};
 use workloads::{Checked, VersionedRequest};
 
@@ -19,6 +20,10 @@ fn start(scenario: ClusterScenario, cores: u16, partitions: i32, only_on: Option
     administer(&mut world, "the topic", vec![creation(TOPIC, partitions, only_on)])?;
     world.run_for(Duration::from_secs(1))?;
     Ok(world)
+}
+
+fn lone() -> ClusterScenario {
+    ClusterScenario { voters: vec![NODE], brokers: vec![NODE], ..ClusterScenario::plain() }
 }
 
 fn messages(world: &World) -> u64 {
@@ -81,8 +86,7 @@ impl Probe for Writer {
 /// The messages between 8 cores for each record that all consumers get.
 fn messages_a_record(partitions: i32, consumers: usize) -> Checked<f64> {
     const RECORDS: i64 = 20;
-    let lone = ClusterScenario { voters: vec![NODE], brokers: vec![NODE], ..ClusterScenario::plain() };
-    let mut world = start(lone, 8, partitions, Some(NODE))?;
+    let mut world = start(lone(), 8, partitions, Some(NODE))?;
     let _writer = world.add_probe(Writer);
     let readers =
         Vec::from_iter((0..consumers).map(|_| world.add_probe(Reader { offsets: vec![0; partitions as usize] })));
@@ -100,6 +104,34 @@ fn a_partition_without_news_costs_no_message() -> Checked<()> {
     assert!(one > 0.0 && one <= 4.0 && many <= 2.0 * one);
     assert!(shared <= one + 7.0, "the consumers of a core share its message");
     Ok(())
+}
+
+#[test]
+fn each_core_gives_out_producer_ids() -> Checked<()> {
+    struct Newcomer(Option<i64>);
+    impl Probe for Newcomer {
+        fn pause(&self) -> Duration {
+            Duration::from_millis(100)
+        }
+
+        fn next_call(&mut self, _: &mut Sight<'_>) -> Option<Call> {
+            let body = InitProducerIdRequest { transactional_id: None, ..Default::default() };
+            self.0.is_none().then(|| Call::new(NODE, None, VersionedRequest::new(4, body)))
+        }
+
+        fn on_outcome(&mut self, _: &Call, outcome: Outcome, _: &mut Sight<'_>) -> Checked<()> {
+            if let Outcome::Served(response) = outcome
+                && let ResponseKind::InitProducerId(response) = *response
+            {
+                self.0 = Some(response.producer_id);
+            }
+            Ok(())
+        }
+    }
+    let mut world = start(lone(), 48, 1, Some(NODE))?;
+    let clients = Vec::from_iter((0..47).map(|_| world.add_probe(Newcomer(None))));
+    let ids = || BTreeSet::from_iter(clients.iter().filter_map(|client| client.borrow().0));
+    world.run_until("an id for each client", |_| ids().len() == clients.len())
 }
 
 #[test]

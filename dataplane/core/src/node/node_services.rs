@@ -90,7 +90,7 @@ impl NodeServices {
             settings: EffectiveSettings::new(hello.node_id, options.settings),
             acceptor: Acceptor::new(hello.cores, hello.listeners.len() as u16),
             assignments,
-            producer_ids: ProducerIdSupply::default(),
+            producer_ids: ProducerIdSupply::new(hello.cores),
             reports: PartitionReportCollector::default(),
             drains: SocketDrainCollector::default(),
             superblock: options.superblock,
@@ -273,7 +273,7 @@ impl NodeServices {
             }
             ToDataplane::ProducerIds { first, count } => {
                 self.producer_ids.on_block(first, count);
-                (0..self.hello.cores).for_each(|to| self.send_producer_ids(core, CoreId(to)));
+                self.send_producer_ids(core, false);
             }
             ToDataplane::TransactionVerified { id, error_codes } => send_verified(core, id, error_codes),
             ToDataplane::WriteMarkers(markers) => {
@@ -310,10 +310,8 @@ impl NodeServices {
             NodeMessage::ConnectionEnded { core, listener, peer } => self.acceptor.on_ended(core, listener, peer),
             NodeMessage::ConnectionMoved { from, to } => self.acceptor.on_moved(from, to),
             NodeMessage::ProducerIdsWanted { core: to } => {
-                self.send_producer_ids(core, to);
-                if self.producer_ids.asks_for_block() {
-                    self.link.stage(&ToControlPlane::RequestProducerIds);
-                }
+                self.producer_ids.on_wanted(to);
+                self.send_producer_ids(core, true);
             }
             NodeMessage::ToControlPlane(message) => self.link.stage(&message),
             NodeMessage::ProposeIsr { link, proposals } => {
@@ -374,9 +372,12 @@ impl NodeServices {
         }
     }
 
-    fn send_producer_ids(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, to: CoreId) {
-        if let Some((first, count)) = self.producer_ids.next_share() {
+    fn send_producer_ids(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, are_in_use: bool) {
+        while let Some((to, (first, count))) = self.producer_ids.next_share() {
             core.mesh.send(to, CoreMessage::Clients(ClientsMessage::ProducerIds { first, count }));
+        }
+        if (are_in_use || self.producer_ids.has_waiting()) && self.producer_ids.asks_for_block() {
+            self.link.stage(&ToControlPlane::RequestProducerIds);
         }
     }
 
