@@ -32,7 +32,8 @@ impl<S: Streams, O> CoreContext<S, O> {
 
     /// Adds what the network and the rings have counted in this turn.
     pub(crate) fn count_traffic(&mut self) {
-        let (traffic, mesh) = (self.net.take_traffic(), self.mesh.take_counts());
+        let traffic = self.net.take_traffic();
+        let mesh = self.mesh.take_counts();
         let page = self.counters.page();
         for (counter, count) in [
             (Counter::BytesReceived, traffic.received),

@@ -16,7 +16,9 @@ pub(crate) fn exchange_directly(
     clients: &mut Clients,
     storage: &mut Storage,
 ) -> usize {
-    let (mut count, mut before, mut appended) = (0, 0, 0);
+    let mut count = 0;
+    let mut before = 0;
+    let mut appended = 0;
     loop {
         for answer in storage.direct_answers().drain(..) {
             count += 1;

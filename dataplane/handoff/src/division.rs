@@ -32,7 +32,6 @@ macro_rules! divide {
 /// A read of stored ranges and a request of a coordinator are never cut in two. Share consumers are told that the
 /// partition is not on this core.
 pub fn divide(command: Command, partition: PartitionId) -> Division {
-    let whole = |goes: bool, command| if goes { Division::Goes(command) } else { Division::Stays(command) };
     match command {
         Command::Produce(mut it) => divide!(Produce, it.entries, |entry: &ProduceEntry| entry.partition == partition, {
             transactional_id: it.transactional_id.clone(),
@@ -55,13 +54,8 @@ pub fn divide(command: Command, partition: PartitionId) -> Division {
             divide!(DescribeProducers, it.entries, |entry: &DescribeProducersEntry| entry.partition == partition, {})
         }
         Command::DescribeLogs(mut it) => divide!(DescribeLogs, it.partitions, |id: &PartitionId| *id == partition, {}),
-        Command::ReadWindow(ReadWindow { ref ranges, .. }) => {
-            whole(ranges.first().is_some_and(|range| range.partition == partition), command)
-        }
-        _ => {
-            let goes = command.partitions().any(|id| id == partition);
-            whole(goes, command)
-        }
+        _ if command.partitions().any(|id| id == partition) => Division::Goes(command),
+        _ => Division::Stays(command),
     }
 }
 

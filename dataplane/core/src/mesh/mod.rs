@@ -123,7 +123,8 @@ impl<D: Send> Mesh<D> {
 
     fn flush_to(&mut self, to: CoreId) {
         let index = usize::from(to.0);
-        let (outbox, sender) = (&mut self.outboxes[index], self.senders[index].as_mut().expect("it is another core"));
+        let outbox = &mut self.outboxes[index];
+        let sender = self.senders[index].as_mut().expect("it is another core");
         let before = outbox.len();
         while let Some(message) = outbox.pop_front() {
             if let Err(message) = sender.push(message) {

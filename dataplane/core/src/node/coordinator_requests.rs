@@ -157,7 +157,8 @@ impl CoordinatorRequests {
         if partitions.iter().all(|other| *other == partition) {
             return vec![(to, command)];
         }
-        let (id, partitions) = (self.begin(link_id), partitions.extract_if(.., |other| *other == partition).collect());
+        let id = self.begin(link_id);
+        let partitions = partitions.extract_if(.., |other| *other == partition).collect();
         let part = match &command {
             Command::Internal(Internal::WriteMarkers(markers)) => {
                 Internal::WriteMarkers(WriteMarkers { id, partitions, ..*markers })

@@ -31,7 +31,7 @@ pub(crate) struct CoreBalance {
     overloaded: Vec<u32>,
     /// Until when each of these partitions stays.
     resting: IdMap<PartitionId, Monotonic>,
-    /// Once a partition has moved for its load, the numbers of partitions no longer count.
+    /// Set by the first choice by load. While it is set, no partition moves for `Placements::misplaced`.
     follows_load: bool,
 }
 

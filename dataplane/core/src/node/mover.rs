@@ -15,7 +15,7 @@ pub(crate) const MOVE_SET: AssignmentSetId = AssignmentSetId { number: u64::MAX,
 #[derive(Debug)]
 pub(crate) struct Mover {
     balance: CoreBalance,
-    /// When the last survey began, and the one before. `None` before the first assignments.
+    /// When the last survey began, and the one before. `None` before the first `poll`.
     surveyed: Option<(Monotonic, Monotonic)>,
     loads: Vec<CoreLoad>,
     /// The cores that have not answered the survey.
@@ -117,8 +117,8 @@ impl Mover {
             return;
         };
         if let Some(from) = placements.core_of(partition).filter(|from| *from != to) {
-            let (is_served, is_placed, is_forgotten) = (false, false, false);
-            self.current = Some(Move { partition, from, to, began: now, is_served, is_placed, is_forgotten });
+            self.current =
+                Some(Move { partition, from, to, began: now, is_served: false, is_placed: false, is_forgotten: false });
             core.mesh.send(from, CoreMessage::Move(MoveMessage::Leave { partition, to }));
         }
     }

@@ -238,7 +238,7 @@ impl PendingFetch {
     pub fn on_divided(&mut self) {
         self.outstanding += 1;
         // The answer to one part does not show whether the other one waits.
-        self.reporting.clone().for_each(|core| self.waiting.insert(core));
+        self.waiting.insert_all(&self.reporting);
     }
 
     /// The partition of the command has moved to the core `to`.
@@ -308,7 +308,7 @@ impl PendingFetch {
         false
     }
 
-    /// The fetch waits no longer.
+    /// Ends the wait, even if the fetch has too few bytes.
     pub fn end_wait(&mut self, turn: &mut FetchTurn<'_>) -> bool {
         self.cancel_timer(turn.effects);
         self.is_urgent = true;

@@ -36,7 +36,8 @@ impl UnsetBudgets {
 }
 
 impl NetworkOptions {
-    /// The budgets for so many data cores. They add at most `room` bytes, in equal proportions.
+    /// Raises the budgets that are not set for a node with `cores` data cores. Together they grow by at most `room`
+    /// bytes. If that is too little, each gets the same share of its full growth.
     pub fn for_cores(mut self, cores: usize, room: u64) -> NetworkOptions {
         let cores = cores as u64;
         if cores <= CORES_OF_DEFAULTS {

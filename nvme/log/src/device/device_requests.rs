@@ -197,7 +197,8 @@ impl DeviceRequests {
         self.share.as_ref()?.next_deadline()
     }
 
-    /// The most bytes of one write. Commits cannot overtake it, so it is short if it gives way to them.
+    /// The most bytes of one write request. A commit has to wait for a write that the drive has begun. So background
+    /// writes are short while clients commit.
     fn write_max(&self, now: Now, gives_way: bool) -> usize {
         let most = self.transfer_max as usize * BLOCK_SIZE;
         if gives_way && self.is_drive_busy(now) { most.min(PIECE_BYTES as usize) } else { most }

@@ -78,7 +78,7 @@ impl DriveBudget {
         self.window.load(Relaxed) < self.window_min + PIECE_BYTES
     }
 
-    /// Takes bytes of the window if it has them. A request that is alone always fits.
+    /// Reserves `bytes` of the window, and returns whether there was room. An empty window takes a request of any size.
     pub fn try_take(&self, now: Monotonic, bytes: u64) -> bool {
         let window = if self.is_busy(now) { self.window.load(Relaxed) } else { u64::MAX };
         let add = |in_flight: u64| (in_flight == 0 || in_flight + bytes <= window).then_some(in_flight + bytes);

@@ -37,7 +37,7 @@ impl CheckpointLoader {
     pub fn new(superblock: &Superblock, blocks: u64, roots: &[u8], lane: LaneId) -> CheckpointLoader {
         let mut shards = Vec::new();
         let all = (0..superblock.shards()).map(ShardId).zip(roots.chunks_exact(2 * BLOCK_SIZE));
-        // An older format has more shards than cores.
+        // A namespace of an older media format can have more shards than cores, so a lane may have several.
         for (shard, pair) in all.filter(|(shard, _)| shard.0 % superblock.cores == lane.0) {
             let root = |slot: u8| {
                 let block = &pair[usize::from(slot) * BLOCK_SIZE..][..BLOCK_SIZE];

@@ -19,7 +19,7 @@ const BUFFERED_MAX: usize = 8 << 20;
 pub struct ExtentStart {
     /// Its position in the log, from which the records count.
     position: u64,
-    /// The bytes of its last, partial block, which the checkpoint has.
+    /// The bytes in the extent's last block, which is not full. They come from the checkpoint.
     partial_block: Vec<u8>,
     /// Where these begin in the extent.
     from: u64,

@@ -144,7 +144,7 @@ impl JournalScan {
         self.commits.drain(..).map(shared).collect()
     }
 
-    /// Later commits may refer to extent writes that were never flushed.
+    /// The last commit that the journal confirms as flushed. Commits after it may name extent writes that were lost.
     pub fn confirmed(&self) -> u64 {
         self.durable
     }
