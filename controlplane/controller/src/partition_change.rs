@@ -117,9 +117,16 @@ impl Change<'_> {
         record
     }
 
+    /// Unlike Kafka's, a reassignment keeps an eligible replica while the ISR is too small. The replicas in that ISR may
+    /// have lost records in a crash, and the eligible one would then be the last with all of them.
     fn complete_reassignment(&mut self) {
-        let PartitionTarget { removing, adding, replicas, isr, .. } = &mut self.target;
+        let PartitionTarget { removing, adding, replicas, isr, unclean_shutdown, .. } = &mut self.target;
         if let Some((final_replicas, final_isr)) = replica_moves::completed(removing, adding, replicas, isr) {
+            let is_leaving = |node: &NodeId| removing.contains(node) && *unclean_shutdown != Some(*node);
+            let is_isr_small = final_isr.len() < self.context.min_isr.min(final_replicas.len());
+            if is_isr_small && self.before.eligible_leader_replicas.iter().any(is_leaving) {
+                return;
+            }
             (*replicas, *isr) = (final_replicas, final_isr);
             removing.clear();
             adding.clear();
@@ -298,6 +305,16 @@ mod tests {
         assert_eq!(ids(&moved.replicas), [2, 3]);
         assert_eq!(ids(&moved.isr), [3]);
         assert_eq!(ids(&moved.eligible_leader_replicas), [2]);
+    }
+
+    #[test]
+    fn a_reassignment_keeps_an_eligible_replica_until_the_isr_is_large_enough() {
+        let moving = PartitionRegistration { removing: nodes(&[2]), adding: nodes(&[1]), ..partition(&[1]) };
+        let moving = PartitionRegistration { eligible_leader_replicas: nodes(&[2]), leader: None, ..moving };
+        let waiting = without(&moving, &[], Election::Online);
+        assert_eq!((ids(&waiting.replicas), ids(&waiting.eligible_leader_replicas)), (vec![1, 2, 3], vec![2]));
+        let moved = without(&PartitionRegistration { isr: nodes(&[1, 3]), ..waiting }, &[], Election::Online);
+        assert_eq!(ids(&moved.replicas), [1, 3]);
     }
 
     #[test]
