@@ -176,8 +176,11 @@ impl Queue {
         self.fates.get(&offset).is_some_and(|fate| fate.verdicts.contains(&verdict))
     }
 
+    /// The write of an unconfirmed reject may be stored after the accept that has replaced it. That accept stands.
     pub fn was_archiving(&self, offset: i64) -> bool {
-        self.fates.get(&offset).is_some_and(|fate| fate.was_archiving)
+        let is_replaced =
+            |fate: &Fate| fate.confirmation.is_some() && fate.verdicts.ends_with(&[Verdict::Reject, Verdict::Accept]);
+        self.fates.get(&offset).is_some_and(|fate| fate.was_archiving && !is_replaced(fate))
     }
 
     /// Returns whether a consumer has seen the last delivery that the limit allows.
