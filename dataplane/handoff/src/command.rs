@@ -39,30 +39,30 @@ pub enum Command {
 }
 
 impl Command {
-    /// The partitions that `divide` looks for.
-    pub fn partitions(&self) -> Box<dyn Iterator<Item = PartitionId> + '_> {
+    /// The first wanted one of the partitions that `divide` looks for.
+    pub fn find_partition(&self, is_wanted: impl Fn(&PartitionId) -> bool) -> Option<PartitionId> {
         match self {
-            Command::Produce(it) => Box::new(it.entries.iter().map(|entry| entry.partition)),
-            Command::Fetch(it) => Box::new(it.entries.iter().map(|entry| entry.partition)),
-            Command::ListOffsets(it) => Box::new(it.entries.iter().map(|entry| entry.partition)),
-            Command::EpochEnds(it) => Box::new(it.entries.iter().map(|entry| entry.partition)),
-            Command::DeleteRecords(it) => Box::new(it.entries.iter().map(|entry| entry.partition)),
-            Command::DescribeProducers(it) => Box::new(it.entries.iter().map(|entry| entry.partition)),
-            Command::ReadWindow(it) => Box::new(it.ranges.iter().take(1).map(|range| range.partition)),
+            Command::Produce(it) => it.entries.iter().map(|entry| entry.partition).find(is_wanted),
+            Command::Fetch(it) => it.entries.iter().map(|entry| entry.partition).find(is_wanted),
+            Command::ListOffsets(it) => it.entries.iter().map(|entry| entry.partition).find(is_wanted),
+            Command::EpochEnds(it) => it.entries.iter().map(|entry| entry.partition).find(is_wanted),
+            Command::DeleteRecords(it) => it.entries.iter().map(|entry| entry.partition).find(is_wanted),
+            Command::DescribeProducers(it) => it.entries.iter().map(|entry| entry.partition).find(is_wanted),
+            Command::ReadWindow(it) => it.ranges.first().map(|range| range.partition).filter(is_wanted),
             Command::DescribeLogs(DescribeLogs { partitions, .. })
             | Command::Internal(
                 Internal::WriteMarkers(WriteMarkers { partitions, .. }) | Internal::ListEnds { partitions, .. },
-            ) => Box::new(partitions.iter().copied()),
+            ) => partitions.iter().copied().find(is_wanted),
             Command::Internal(
                 Internal::Append(InternalAppend { partition, .. })
                 | Internal::Read(InternalRead { partition, .. })
                 | Internal::Prune { partition, .. },
-            ) => Box::new(std::iter::once(*partition)),
+            ) => Some(*partition).filter(is_wanted),
             Command::NoteRefusals(_)
             | Command::Cancel(_)
             | Command::FollowerAlive { .. }
             | Command::Share(_)
-            | Command::ShareAcquire(_) => Box::new(std::iter::empty()),
+            | Command::ShareAcquire(_) => None,
         }
     }
 

@@ -29,8 +29,7 @@ macro_rules! divide {
     }};
 }
 
-/// A read of stored ranges and a request of a coordinator are never cut in two. Share consumers are told that the
-/// partition is not on this core.
+/// A read of stored ranges and a request of a coordinator are never cut in two.
 pub fn divide(command: Command, partition: PartitionId) -> Division {
     match command {
         Command::Produce(mut it) => divide!(Produce, it.entries, |entry: &ProduceEntry| entry.partition == partition, {
@@ -54,7 +53,7 @@ pub fn divide(command: Command, partition: PartitionId) -> Division {
             divide!(DescribeProducers, it.entries, |entry: &DescribeProducersEntry| entry.partition == partition, {})
         }
         Command::DescribeLogs(mut it) => divide!(DescribeLogs, it.partitions, |id: &PartitionId| *id == partition, {}),
-        _ if command.partitions().any(|id| id == partition) => Division::Goes(command),
+        _ if command.find_partition(|id| *id == partition).is_some() => Division::Goes(command),
         _ => Division::Stays(command),
     }
 }
@@ -75,7 +74,8 @@ mod tests {
         assert!(matches!(divide(command(&[1, 2]), id(3)), Division::Stays(_)));
         assert!(matches!(divide(command(&[3, 3]), id(3)), Division::Goes(_)));
         let Division::Both(stays, goes) = divide(command(&[2, 3, 1]), id(3)) else { panic!("it names others too") };
-        assert_eq!([&stays, &goes].map(|it| Vec::from_iter(it.partitions())), [vec![id(2), id(1)], vec![id(3)]]);
+        let [Command::DescribeLogs(first), Command::DescribeLogs(second)] = [&stays, &goes] else { unreachable!() };
+        assert_eq!([&first.partitions[..], &second.partitions[..]], [&[id(2), id(1)][..], &[id(3)]]);
         assert_eq!(goes.request_id(), Some(request_id));
     }
 }

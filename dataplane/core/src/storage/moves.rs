@@ -5,7 +5,7 @@ use crate::context::CoreContext;
 use crate::mesh::message::{CoreLoad, CoreMessage, MoveMessage, MoveNews, NodeMessage, StorageMessage};
 use base::{CoreId, IdMap, Monotonic, PartitionId};
 use counters::Counter;
-use handoff::{Command, Division, Outcome, divide};
+use handoff::{Command, Division, Outcome, ShareCommand, divide};
 use net::Streams;
 use nvme_log::{AwaitedCheckpoint, LogMoves, LogSlot, Store};
 use offload::Offload;
@@ -111,9 +111,13 @@ impl Moves {
                 }
             }
         }
+        if let Command::Share(ShareCommand::Watch { entries, .. }) = &mut command {
+            // The request gets no records of such a partition and no error. The next one asks the new core.
+            entries.retain(|(_, id)| !self.left.contains_key(id) && self.in_transit() != Some(*id));
+        }
         let awaited = self.awaited(command.changes_logs());
         loop {
-            let moving = command.partitions().find(|id| Some(*id) == awaited || self.left.contains_key(id));
+            let moving = command.find_partition(|id| Some(*id) == awaited || self.left.contains_key(id));
             let Some(partition) = moving else { return Some(command) };
             let (stays, goes) = match divide(command, partition) {
                 Division::Stays(command) => return Some(command),
