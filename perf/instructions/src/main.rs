@@ -10,6 +10,7 @@ mod cpus;
 mod data_core;
 mod load;
 mod lockstep;
+mod many_cores;
 mod metrics;
 mod profile;
 mod ranking;
@@ -76,6 +77,9 @@ struct Arguments {
     /// Run each case without and with 10,000 ACLs, and compare the two instead of using the budget file
     #[arg(long, conflicts_with_all = ["over", "update"])]
     acls: bool,
+    /// Compare a node of 48 cores with one of 4, instead of using the budget file
+    #[arg(long, conflicts_with_all = ["over", "update", "acls", "only"])]
+    many_cores: bool,
     #[command(flatten)]
     wiring: WiringArguments,
 }
@@ -100,6 +104,9 @@ fn main() -> Result<ExitCode> {
     }
     if arguments.acls {
         return compare_acls(&arguments, program);
+    }
+    if arguments.many_cores {
+        return compare_sizes(&arguments, program);
     }
     let path = arguments.budget.display();
     let mut budget = match std::fs::read_to_string(&arguments.budget) {
@@ -164,6 +171,25 @@ fn compare_acls(arguments: &Arguments, program: &mut Program<'_>) -> Result<Exit
         }
     }
     Ok(code)
+}
+
+fn compare_sizes(arguments: &Arguments, program: &mut Program<'_>) -> Result<ExitCode> {
+    let cpus = Cpus::divide()?;
+    let mut measured = Vec::new();
+    for size in &many_cores::SIZES {
+        measured.extend(many_cores::count_records(cpus, size, &arguments.settings, program)?);
+    }
+    println!("{}", table::table(&measured));
+    print_functions(arguments, &measured);
+    // A record has one leader and two followers.
+    let [few, many] = [0, 2].map(|at| measured[at].total() + 2.0 * measured[at + 1].total());
+    println!("a record on three nodes: {few:.0} instructions with 4 cores, {many:.0} with 48");
+    let mut holds = perf::compare::judge("a record with 48 cores against 4", many / few, many_cores::RECORD_RATIO_MAX);
+    let [few, many] = many_cores::SIZES.each_ref().map(many_cores::count_empty_turn);
+    let (few, many) = (few?, many?);
+    println!("an empty turn: {few:.0} instructions with 4 cores and 2 peers, {many:.0} with 48 and 29");
+    holds &= perf::compare::judge("the ratio of the empty turns", many / few, many_cores::EMPTY_TURN_RATIO_MAX);
+    Ok(if holds { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 fn count_on_port(arguments: &Arguments, program: &mut Program<'_>) -> Result<ExitCode> {

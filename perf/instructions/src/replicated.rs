@@ -30,7 +30,7 @@ const INSTRUCTIONS_MAX: [f64; 2] = [16_000.0, 6_000.0];
 /// Idle partitions may make a request so many times as expensive.
 const IDLE_RATIO_MAX: f64 = 1.2;
 
-const NODES: [i32; 3] = [1, 2, 3];
+pub const NODES: [i32; 3] = [1, 2, 3];
 const CLUSTER_ID: &str = "AAAAAAAAAAAAAAAAAAAAAg";
 const SETTINGS: [&str; 6] = [
     "cores=1",
@@ -45,7 +45,7 @@ const SETTINGS: [&str; 6] = [
 const TOPIC: &str = "instructions";
 const PARTITIONS: i32 = 4;
 const CONNECTIONS: usize = 64;
-const RECORD_BYTES: usize = 1024;
+pub const RECORD_BYTES: usize = 1024;
 /// So many rounds fill the tail cache.
 const FILLING_ROUNDS: usize = 72;
 /// The cheapest window counts, so each has a copy-out of every partition.
@@ -96,7 +96,8 @@ pub fn run(cpus: Cpus, settings: &[String], loads: &[&ReplicatedLoad]) -> Result
     Ok(measured)
 }
 
-fn start_cluster(cpus: Cpus, settings: &[String], counts: &Path) -> Result<Vec<Pollux>> {
+/// The first two nodes run under callgrind.
+pub fn start_cluster(cpus: Cpus, settings: &[String], counts: &Path) -> Result<Vec<Pollux>> {
     let ports = free_ports(NODES.len())?;
     let voters: Vec<_> = NODES.iter().zip(ports).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
     let mut nodes = Vec::new();

@@ -12,6 +12,7 @@ mod cluster;
 mod conditions;
 mod dns;
 mod driver;
+mod empty_turns;
 mod feature;
 mod features;
 mod multi_node;
@@ -26,6 +27,7 @@ mod trace;
 pub use driver::{
     Campaign, ClusterOutcome, MISTAKES, MistakeSearch, Preset, play_seeds, run_cluster_seed, without_panic,
 };
+pub use empty_turns::IdleFollower;
 pub use feature::Feature;
 pub use port_network::PortEvents;
 pub use single_node::fault_kinds::{FaultCounts, SimFault};

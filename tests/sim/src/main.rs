@@ -1,7 +1,9 @@
 //! Runs one seed of the simulation, or many.
 
 use clap::{Args, Parser};
-use pollux_sim::{Campaign, Feature, MistakeSearch, Preset, SimOutcome, play_seeds, run_cluster_seed, without_panic};
+use pollux_sim::{
+    Campaign, Feature, IdleFollower, MistakeSearch, Preset, SimOutcome, play_seeds, run_cluster_seed, without_panic,
+};
 use std::hash::{BuildHasher, RandomState};
 use std::io::IsTerminal;
 use std::num::NonZeroUsize;
@@ -46,6 +48,9 @@ struct Arguments {
     /// With --verbose and a preset: also print every request, response and link message
     #[arg(long)]
     messages: bool,
+    /// For `instructions --many-cores`: start an idle node, and run as many empty turns as each line of the input says
+    #[arg(long, num_args = 2, value_names = ["CORES", "PEERS"], value_parser = clap::value_parser!(u16).range(2..=64))]
+    empty_turns: Vec<u16>,
     #[command(flatten, next_help_heading = "Presets")]
     flags: PresetFlags,
 }
@@ -157,12 +162,27 @@ fn find_mistake(search: MistakeSearch, preset: &Preset, seeds: Range<u64>) -> bo
     false
 }
 
+/// Prints a line whenever it waits for the next one.
+fn serve_empty_turns(cores: u16, peers: u16) -> Result<(), Violation> {
+    let mut follower = IdleFollower::start(cores, peers)?;
+    println!("ready");
+    for line in std::io::stdin().lines().map_while(Result::ok) {
+        follower.run_empty_turns(line.parse().map_err(|_| Violation("give a number of turns".to_owned()))?)?;
+        println!("ready");
+    }
+    Ok(())
+}
+
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     if arguments.verbose {
         let level = if arguments.messages { tracing::Level::TRACE } else { tracing::Level::DEBUG };
         let log = tracing_subscriber::fmt().without_time().with_ansi(std::io::stdout().is_terminal());
         log.log_internal_errors(false).with_max_level(level).init();
+    }
+    if let [cores, peers] = arguments.empty_turns[..] {
+        let served = serve_empty_turns(cores, peers).inspect_err(|violation| println!("{violation}"));
+        return if served.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
     let first = if arguments.fresh { u64::from(RandomState::new().hash_one(()) as u32) } else { arguments.seed };
     let Some(end) = first.checked_add(arguments.count) else {

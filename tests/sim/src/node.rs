@@ -327,6 +327,13 @@ impl<D: Disk> Node<D> {
         }
     }
 
+    /// Gives the last core a turn, as a loop does that polls. Returns the work done.
+    pub fn turn_last_core(&mut self, now: Now) -> usize {
+        let State::Running { cores, .. } = &mut self.state else { panic!("the node runs") };
+        let core = cores.last_mut().expect("a node has a core");
+        core.turn(now) + usize::from(core.next_deadline(now) == Some(now.monotonic))
+    }
+
     fn turn_opening(&mut self, now: Now, random: &mut Random) -> TurnResult {
         let State::Opening { opening, queue, plan, turns } = &mut self.state else { unreachable!("it opens") };
         *turns += 1;

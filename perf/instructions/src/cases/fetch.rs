@@ -10,7 +10,7 @@ use perf::client::{Connection, fetch_request, produce_request};
 use wire::messages::{FetchRequest, ProduceRequest};
 
 /// The newest version that names topics.
-const FETCH_VERSION: i16 = 12;
+pub const FETCH_VERSION: i16 = 12;
 /// The default of `max.partition.fetch.bytes`.
 const FETCH_BYTES: usize = 1 << 20;
 const RECORD_BYTES: usize = 1024;
@@ -91,7 +91,7 @@ impl Consumer {
 }
 
 /// Moves `offset` past the whole batches, which must follow it without a gap. Returns their bytes.
-fn advance(offset: &mut i64, records: &[u8]) -> Result<usize> {
+pub fn advance(offset: &mut i64, records: &[u8]) -> Result<usize> {
     let mut bytes = 0;
     for batch in Batches::new(records) {
         let batch = batch?;

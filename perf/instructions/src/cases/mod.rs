@@ -7,6 +7,7 @@ mod fetch;
 mod many_batches;
 
 pub use case::Case;
+pub use fetch::{FETCH_VERSION, advance};
 
 use crate::callgrind::{self, Counter};
 use crate::cpus::Cpus;

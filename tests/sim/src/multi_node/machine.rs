@@ -111,6 +111,13 @@ impl Machine {
         self.data.as_ref().map(DataProcess::node)
     }
 
+    /// Gives the last data core so many turns at one moment. Returns their work.
+    pub fn poll_last_core(&mut self, time: Monotonic, turns: usize) -> usize {
+        let now = self.clock.read(time);
+        let node = self.data.as_mut().expect("it is a broker").node_mut();
+        (0..turns).map(|_| node.turn_last_core(now)).sum()
+    }
+
     pub fn is_ready(&self) -> bool {
         self.control.plane().is_some_and(ControlPlane::is_ready_and_current)
             && self.data_plane().is_none_or(Node::is_running)

@@ -76,6 +76,8 @@ pub struct ClusterScenario {
     pub has_static_voters: bool,
     pub cores_min: u16,
     pub cores_max: u16,
+    /// If this is set, all other nodes have one core.
+    pub only_large: Option<NodeId>,
     /// Otherwise partitions move between cores only for their load.
     pub has_restless_partitions: bool,
     pub disk: SimOptions,
@@ -122,6 +124,7 @@ impl ClusterScenario {
             has_static_voters: false,
             cores_min: 1,
             cores_max: 1,
+            only_large: None,
             has_restless_partitions: true,
             disk: SimOptions { latency: Latency::SSD, ..SimOptions::new(DISK_BYTES / BLOCK_SIZE as u64) },
             store: StoreOptions { zero_ahead: false, ..small_store() },
@@ -322,7 +325,8 @@ impl ClusterScenario {
     }
 
     pub fn node_options(&self, id: NodeId, broker: BrokerSettings) -> NodeOptions {
-        let open = OpenOptions { cores: self.cores_max, store: self.store.clone(), boot: Uuid(1), accept_loss: false };
+        let cores = if self.only_large.is_none_or(|large| large == id) { self.cores_max } else { 1 };
+        let open = OpenOptions { cores, store: self.store.clone(), boot: Uuid(1), accept_loss: false };
         let advertised_host = self.host_of(id);
         let identity =
             NodeIdentity { id, directory: directory_of(id), advertised_host, has_peers: self.nodes().len() > 1 };

@@ -49,6 +49,10 @@ impl DataProcess {
         &self.node
     }
 
+    pub fn node_mut(&mut self) -> &mut Node {
+        &mut self.node
+    }
+
     pub fn has_arrivals(&mut self, now: Now) -> bool {
         self.node.has_arrivals(now)
     }
