@@ -11,6 +11,7 @@ use pollux_tests::cluster::failover::{Failover, FailoverScale, SteadyCluster};
 use pollux_tests::cluster::faults::{self, SHORT_TIMEOUTS, Victims};
 use pollux_tests::cluster::groups::GroupRounds;
 use pollux_tests::cluster::mixed::{Mixed, Upgrade};
+use pollux_tests::cluster::shapes::Shapes;
 use pollux_tests::cluster::share::ShareRounds;
 use pollux_tests::cluster::throughput::Throughput;
 use pollux_tests::cluster::with_kafka::{Migration, OlderKafka};
@@ -126,6 +127,8 @@ enum Campaign {
     Steady(SteadyCluster),
     /// Measure records per second, CPU time and latencies
     Throughput(Throughput),
+    /// Measure CPU time, latencies and disk writes under three loads with librdkafka's producers and consumers
+    Shapes(Shapes),
 }
 
 impl Campaign {
@@ -214,6 +217,12 @@ fn options(arguments: &Arguments, product: Product) -> ClusterOptions {
             options.jvm_options = jvm::kafka_options();
             options.settings.extend((!flush).then(|| "durability=cache".to_owned()));
         }
+        Campaign::Shapes(Shapes { flush, .. }) => {
+            options.jvm_options = jvm::kafka_options();
+            options.settings.extend((!flush).then(|| "durability=cache".to_owned()));
+            options.settings.push("log.retention.check.interval.ms=300000".to_owned());
+            options.pollux_settings.extend(["cores=1", "size=4GiB", "lane_ring=256MiB"].map(str::to_owned));
+        }
         // On a small machine, new JVMs with TLS would miss the short timeouts.
         Campaign::Migration(_) => options.settings.push("broker.heartbeat.interval.ms=500".to_owned()),
         // A short replica lag would hide a follower that cannot find its leader.
@@ -243,7 +252,7 @@ fn ensure_possible(arguments: &Arguments, campaigns: &[Campaign]) -> Result<()> 
             let pair = format!("campaign {} cannot follow campaign {}", at + 1, earlier + 1);
             return Err(format!("{pair} on one cluster: tests/CLUSTERS.md lists the orders that work").into());
         }
-        let is_measurement = matches!(campaign, Failover(_) | FailoverScale(_) | Steady(_) | Throughput(_));
+        let is_measurement = matches!(campaign, Failover(_) | FailoverScale(_) | Steady(_) | Throughput(_) | Shapes(_));
         let has_fixed_security =
             matches!(campaign, Application { .. } | Growth(_) | Migration(_) | Kafka39(_) | TierReplicas);
         if arguments.secure && (is_measurement || has_fixed_security) {
@@ -269,6 +278,7 @@ fn run(arguments: &Arguments, campaigns: Vec<Campaign>) -> Result<()> {
         Campaign::FailoverScale(ref scale) => scale.measure(options(arguments, Product::Pollux)),
         Campaign::Steady(steady) => steady.run(&options(arguments, Product::Pollux)),
         Campaign::Throughput(throughput) => throughput.measure(&mut both()?),
+        Campaign::Shapes(shapes) => shapes.measure(&mut both()?),
         _ => run_on_one_cluster(arguments, campaigns),
     }
 }

@@ -14,6 +14,7 @@ mod load;
 pub mod mixed;
 mod replicas;
 pub(crate) mod roles;
+pub mod shapes;
 pub mod share;
 mod shared;
 mod side_by_side;
