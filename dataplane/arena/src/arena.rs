@@ -50,7 +50,9 @@ impl Arena {
         if len <= first {
             return Err(io::ErrorKind::InvalidInput.into());
         }
-        Ok(Arena { owner, allocations: Rc::new(Allocations::growing(first, Region::anonymous(len)?, None)) })
+        // A helper thread gives the further pages their memory, and it may run on another NUMA node.
+        let region = Region::anonymous(len)?.on_own_node();
+        Ok(Arena { owner, allocations: Rc::new(Allocations::growing(first, region, None)) })
     }
 
     /// A second arena for the same device, in transparent hugepages. The kernel passes such a buffer to the device in

@@ -104,6 +104,30 @@ impl Region {
         Ok(region)
     }
 
+    /// Asks for the pages on the NUMA node of the calling thread, whichever thread touches them first. If that node is
+    /// full, or the system refuses, they come from any node. A thread with a policy of its own keeps that.
+    pub(crate) fn on_own_node(self) -> Region {
+        #[cfg(target_os = "linux")]
+        {
+            const NODES_MAX: usize = 64;
+            let (mut node, mut policy) = (0_u32, libc::MPOL_DEFAULT);
+            // SAFETY: each call writes one integer to the variable whose address it gets, and takes 0 for no address.
+            unsafe {
+                libc::syscall(libc::SYS_getcpu, 0_usize, &raw mut node, 0_usize);
+                libc::syscall(libc::SYS_get_mempolicy, &raw mut policy, 0_usize, 0_usize, 0_usize, 0_usize);
+            }
+            if let Some(mask) = 1_u64.checked_shl(node).filter(|_| policy == libc::MPOL_DEFAULT) {
+                let (start, mode) = (self.base.as_ptr(), libc::MPOL_PREFERRED as usize);
+                // SAFETY: the range is this region, and a policy changes no byte of it. The kernel reads one bit less
+                // than it is told, which is all of `mask`.
+                unsafe {
+                    libc::syscall(libc::SYS_mbind, start, self.len, mode, &raw const mask, NODES_MAX + 1, 0_usize)
+                };
+            }
+        }
+        self
+    }
+
     /// Whether these bytes lie in the region.
     pub(crate) fn contains(&self, bytes: &[u8]) -> bool {
         bytes.as_ptr().addr().wrapping_sub(self.base.addr().get()) < self.len
@@ -250,6 +274,17 @@ fn whole_blocks(bytes: usize) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    #[cfg(all(target_os = "linux", not(miri)))]
+    fn a_region_prefers_the_numa_node_of_its_thread() {
+        let region = Region::anonymous(1 << 20).unwrap().on_own_node();
+        let start = format!("{:x} ", region.base.addr());
+        // A kernel without NUMA lacks this file, and a container may forbid policies.
+        let Ok(maps) = std::fs::read_to_string("/proc/self/numa_maps") else { return };
+        let is_confined = !std::fs::read_to_string("/proc/self/status").unwrap().contains("Seccomp:\t0");
+        assert!(is_confined || maps.lines().any(|line| line.starts_with(&start) && line.contains("prefer:")), "{maps}");
+    }
 
     #[test]
     fn lengths_are_rounded_up_to_blocks_and_checked() {
