@@ -122,7 +122,8 @@ impl Change<'_> {
     fn complete_reassignment(&mut self) {
         let PartitionTarget { removing, adding, replicas, isr, unclean_shutdown, .. } = &mut self.target;
         if let Some((final_replicas, final_isr)) = replica_moves::completed(removing, adding, replicas, isr) {
-            let is_leaving = |node: &NodeId| removing.contains(node) && *unclean_shutdown != Some(*node);
+            let is_leaving =
+                |node: &NodeId| removing.contains(node) && !isr.contains(node) && *unclean_shutdown != Some(*node);
             let is_isr_small = final_isr.len() < self.context.min_isr.min(final_replicas.len());
             if is_isr_small && self.before.eligible_leader_replicas.iter().any(is_leaving) {
                 return;

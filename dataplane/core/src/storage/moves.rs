@@ -112,7 +112,7 @@ impl Moves {
             }
         }
         if let Command::Share(ShareCommand::Watch { entries, .. }) = &mut command {
-            // The request gets no records of such a partition and no error. The next one asks the new core.
+            // The request gets no records of such a partition and no error. After the new view, requests ask the new core.
             entries.retain(|(_, id)| !self.left.contains_key(id) && self.in_transit() != Some(*id));
         }
         let awaited = self.awaited(command.changes_logs());
