@@ -511,6 +511,8 @@ impl Host for SimHost {
         self.listeners.values().any(|listener| !listener.paused && has_client(listener))
     }
 
+    /// Unlike epoll, this visits all sockets. So `instructions --many-cores` finds it by its name, and leaves it out.
+    #[inline(never)]
     fn poll(&mut self, mut on_ready: impl FnMut(StreamId, Readiness)) -> bool {
         self.registered.retain(|(stream, id)| {
             // `on_ready` may drop the socket, which borrows the network, too.

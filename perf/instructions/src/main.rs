@@ -36,6 +36,7 @@ use saturation::BUSY_LOADS;
 use source_lines::SourceLines;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 use system_calls::SystemCalls;
 
 /// Counts the instructions of produce and fetch requests by stage, and their memory allocations and system calls.
@@ -175,10 +176,11 @@ fn compare_acls(arguments: &Arguments, program: &mut Program<'_>) -> Result<Exit
 
 fn compare_sizes(arguments: &Arguments, program: &mut Program<'_>) -> Result<ExitCode> {
     let cpus = Cpus::divide()?;
-    let mut measured = Vec::new();
-    for size in &many_cores::SIZES {
-        measured.extend(many_cores::count_records(cpus, size, &arguments.settings, program)?);
-    }
+    let [small, large] = &many_cores::SIZES;
+    let (of_large, round) = many_cores::count_records(cpus, large, Duration::ZERO, &arguments.settings, program)?;
+    let (mut measured, _) = many_cores::count_records(cpus, small, round, &arguments.settings, program)?;
+    measured.extend(of_large);
+    println!("a round takes {round:.2?}");
     println!("{}", table::table(&measured));
     print_functions(arguments, &measured);
     // A record has one leader and two followers.

@@ -15,6 +15,7 @@ use perf::client::{Connection, fetch_request};
 use perf::topics::prepare_replicated_topic;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
 use wire::messages::FetchRequest;
 use wire::messages::fetch_request::FetchPartition;
 
@@ -40,6 +41,8 @@ const WARM_UP_ROUNDS: usize = 8;
 const ROUNDS: usize = 4;
 const WINDOWS: usize = 3;
 const EMPTY_TURNS: usize = 10_000;
+/// Callgrind counts no kernel either.
+const WITHOUT_SIMULATED_EPOLL: [&str; 2] = ["--toggle-collect=<pollux_net::sim::*Host>::poll", "--collect-atstart=yes"];
 
 struct Consumer {
     connection: Connection,
@@ -68,13 +71,15 @@ impl Consumer {
     }
 }
 
-/// The costs of a record on its leader and on one follower.
+/// Returns the costs of a record on its leader and on one follower, and the time of a round. A counted round takes at least
+/// `round_min`. Timers cost the same for each core and second, so two sizes compare only at the same pace.
 pub fn count_records(
     cpus: Cpus,
     size: &NodeSize,
+    round_min: Duration,
     settings: &[String],
     program: &mut Program<'_>,
-) -> Result<Vec<Costs>> {
+) -> Result<(Vec<Costs>, Duration)> {
     let counts = scratch_folder("callgrind")?;
     let of_each_core = |name: &str, mebibytes: usize| format!("{name}={}MiB", mebibytes * size.cores);
     let mut own = vec![format!("cores={}", size.cores), "size=8GiB".to_owned(), "fast_failover=false".to_owned()];
@@ -104,15 +109,22 @@ pub fn count_records(
     (0..WARM_UP_ROUNDS).try_for_each(|_| round())?;
     counters.iter().try_for_each(Counter::switch_on)?;
     let mut windows = [Vec::new(), Vec::new()];
+    let mut shortest = Duration::MAX;
     for _ in 0..WINDOWS {
         counters.iter().try_for_each(Counter::reset)?;
-        (0..ROUNDS).try_for_each(|_| round())?;
+        let began = Instant::now();
+        for number in 1..=ROUNDS as u32 {
+            round()?;
+            std::thread::sleep((round_min * number).saturating_sub(began.elapsed()));
+        }
+        shortest = shortest.min(began.elapsed() / ROUNDS as u32);
         for (counter, windows) in counters.iter_mut().zip(&mut windows) {
             windows.push((Profile::sum(counter.take_all_threads()?), (ROUNDS * records) as f64));
         }
     }
     nodes.iter_mut().try_for_each(|node| node.kill(ProcessesToKill::Everything))?;
-    size.cases.into_iter().zip(windows).map(|(case, windows)| Costs::of_windows(case, &windows, program)).collect()
+    let costs = size.cases.into_iter().zip(windows).map(|(case, windows)| Costs::of_windows(case, &windows, program));
+    Ok((costs.collect::<Result<_>>()?, shortest))
 }
 
 /// The instructions of an empty turn in the simulator, whose executable lies beside this one.
@@ -120,7 +132,7 @@ pub fn count_empty_turn(size: &NodeSize) -> Result<f64> {
     let counts = scratch_folder("callgrind")?;
     let prefix = callgrind::prefix(counts.path());
     let mut command = Command::new(&prefix[0]);
-    command.args(&prefix[1..]).arg(std::env::current_exe()?.with_file_name("sim"));
+    command.args(&prefix[1..]).args(WITHOUT_SIMULATED_EPOLL).arg(std::env::current_exe()?.with_file_name("sim"));
     command.args(["--empty-turns", &size.cores.to_string(), &size.peers.to_string()]);
     let mut simulator = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     let mut orders = simulator.stdin.take().expect("it is a pipe");
