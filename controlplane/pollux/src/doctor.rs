@@ -112,4 +112,25 @@ fn describe(device: &DeviceName, Inspection { geometry, serial, contents, .. }: 
     let serial = serial.as_ref().map_or("no serial number".to_owned(), |serial| format!("serial number {serial}"));
     let cache = if geometry.volatile_write_cache { "a" } else { "no" };
     format!("\"{device}\": {gibibytes:.1} GiB, {serial}, {cache} volatile write cache; holds {contents}")
+        + &advise_on_write_unit(geometry.write_unit)
+}
+
+fn advise_on_write_unit(bytes: u32) -> String {
+    if bytes as usize <= BLOCK_SIZE {
+        return String::new();
+    }
+    format!(
+        "\n  advice: it writes {} KiB for each small commit, which wears it. Prefer a drive with a write unit of 4 KiB, or \
+         set data.wear_budget if durability is flush",
+        bytes / 1024
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_a_write_unit_above_a_block_gets_advice() {
+        let advice = [0, 4096, 16384].map(super::advise_on_write_unit);
+        assert!(advice[0].is_empty() && advice[1].is_empty() && advice[2].contains("16 KiB"), "{advice:?}");
+    }
 }

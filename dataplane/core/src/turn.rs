@@ -176,6 +176,10 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
                     let topic = self.clients.view().topic_by_id(partition.topic).map(|topic| &*topic.name);
                     self.storage.scrub_report_mut().on_damaged(topic, partition, offsets);
                 }
+                event @ LogEvent::Committed { shared, .. } => {
+                    self.device.on_rewritten(shared as u64);
+                    self.storage.on_event(&mut self.context, event);
+                }
                 event => self.storage.on_event(&mut self.context, event),
             }
         }
@@ -468,7 +472,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         core.counters.set(Counter::ReceiveUsed, core.arena.used_bytes() as u64);
         core.counters.set(Counter::ReceiveCapacity, core.arena.capacity() as u64);
         core.jobs.set_gauges();
-        self.device.set_gauges(core.now.monotonic);
+        nvme_log::report_wear(self.storage.stored().store, self.device.measure_wear(core.now.monotonic));
         self.storage.set_gauges(&core.counters);
         self.clients.set_gauges(&core.counters, core.net.tls_counts());
         if let Some(services) = &mut self.services {

@@ -39,6 +39,8 @@ struct px_identity {
 	uint32_t transfer_bytes;
 	/* It also splits them at multiples of this (NOIOB). 0 if it does not. */
 	uint32_t boundary_bytes;
+	/* The preferred write granularity (NPWG). 0 if the namespace names none. */
+	uint32_t write_unit_bytes;
 	uint32_t queue_pairs;
 	uint32_t namespace_id;
 	/* The next active namespace of the controller. 0 if there is none. */

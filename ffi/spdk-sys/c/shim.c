@@ -191,6 +191,7 @@ void px_identify(struct px_controller *controller, struct px_identity *identity)
 {
 	const struct spdk_nvme_ctrlr_data *data = spdk_nvme_ctrlr_get_data(controller->ctrlr);
 	struct spdk_nvme_ns *ns = controller->ns;
+	const struct spdk_nvme_ns_data *facts = spdk_nvme_ns_get_data(ns);
 	const void *uuid = spdk_nvme_ns_get_uuid(ns);
 	uint32_t flags = spdk_nvme_ns_get_flags(ns);
 
@@ -200,6 +201,7 @@ void px_identify(struct px_controller *controller, struct px_identity *identity)
 		.metadata_bytes = spdk_nvme_ns_get_md_size(ns),
 		.transfer_bytes = spdk_nvme_ns_get_max_io_xfer_size(ns),
 		.boundary_bytes = spdk_nvme_ns_get_optimal_io_boundary(ns) * spdk_nvme_ns_get_sector_size(ns),
+		.write_unit_bytes = facts->nsfeat.optperf ? (facts->npwg + 1U) * spdk_nvme_ns_get_sector_size(ns) : 0,
 		.queue_pairs = spdk_nvme_ctrlr_get_opts(controller->ctrlr)->num_io_queues,
 		.namespace_id = controller->namespace_id,
 		.next_namespace_id = spdk_nvme_ctrlr_get_next_active_ns(controller->ctrlr, controller->namespace_id),

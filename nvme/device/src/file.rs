@@ -258,6 +258,7 @@ fn geometry(
         geometry.volatile_write_cache = device.volatile_write_cache;
         geometry.trims = options.trims && device.trims;
         geometry.grows = false;
+        geometry.write_unit = device.write_unit;
     }
     Ok(geometry)
 }

@@ -56,6 +56,7 @@ impl MemoryDisk {
             in_flight_max: IN_FLIGHT_MAX,
             durable_write_is_one_command: false,
             needs_zeroed_rings: false,
+            page_cache: false,
             ..Geometry::of_file(self.blocks.load(Ordering::Acquire))
         }
     }

@@ -11,8 +11,9 @@ use base::{BLOCK_SIZE, Block, NodeId, Uuid};
 const MAGIC: u64 = u64::from_le_bytes(*b"POLLUXSB");
 /// The version of the whole media format. Each opening writes it, so that an older executable refuses the namespace: it
 /// would take newer records and blobs for damage. Version 2 has compacted logs, and version 3 has transactions. Version 4
-/// has extents that grow, and state in pages. Version 5 has logs whose older records are remote.
-pub const MEDIA_FORMAT: u32 = 5;
+/// has extents that grow, and state in pages. Version 5 has logs whose older records are remote. Version 6
+/// has commits that share blocks.
+pub const MEDIA_FORMAT: u32 = 6;
 /// The oldest version that this code can read.
 const MEDIA_FORMAT_MIN: u32 = 1;
 /// Longest cluster id in bytes. Kafka's tools make ids of 22 characters.

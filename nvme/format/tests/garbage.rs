@@ -129,7 +129,7 @@ fn the_layout_of_stored_structures_never_changes() {
     let sealed = [samples::superblock().encode(2), root().encode(), commit, index];
     assert_eq!(
         sealed.map(|block| crc::crc32c(&block[..block.len() - 4])),
-        [3666877318, 3902637628, 3522807803, 371420051]
+        [1327906962, 3902637628, 3522807803, 371420051]
     );
     let others = [directory().encode(), full_blob().encode(), page()];
     assert_eq!(others.map(|bytes| crc::crc32c(&bytes)), [119289715, 4139312588, 4049291780]);

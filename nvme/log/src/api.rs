@@ -354,8 +354,8 @@ pub enum BlockClass {
 pub enum LogEvent {
     /// All records below the offset are durable.
     Durable { slot: LogSlot, up_to: Offset },
-    /// A journal commit is durable. For metrics.
-    Committed { bytes: usize, took: Duration },
+    /// A journal commit is durable. For metrics. `bytes` are its own blocks, and `shared` those that it has written again.
+    Committed { bytes: usize, shared: usize, took: Duration },
     /// The namespace has stopped. Whether the records from `from` on are stored shows only when it is opened again.
     AppendFailed { slot: LogSlot, from: Offset },
     /// The end of a read that `Store::read` began.

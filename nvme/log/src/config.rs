@@ -127,6 +127,8 @@ pub struct StoreOptions {
     pub zero_ahead: bool,
     /// Freed extents are trimmed if the device supports it (nvme/README.md rule 7).
     pub trims: bool,
+    /// Bytes in a day for all cores, above which small commits are paced (nvme/README.md#the-budget-for-wear).
+    pub wear_budget: Option<u64>,
     /// The size to which the namespace's file may grow. If the superblock has a higher limit, that limit stays.
     pub bytes_max: u64,
     /// The scrub reads all stored bytes within this time, if its budget allows that.
@@ -161,6 +163,7 @@ impl Default for StoreOptions {
             high_watermark_interval: Duration::from_secs(5),
             zero_ahead: true,
             trims: true,
+            wear_budget: None,
             bytes_max: 0,
             scrub_interval: Duration::from_secs(14 * 24 * 3600),
             scrub_bytes_per_second: 32 * MIB as u64,

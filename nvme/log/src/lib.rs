@@ -71,4 +71,4 @@ pub use store::moving::{AwaitedCheckpoint, LogMoves, MovingLog};
 pub use store::reindexing::reindex_extent;
 pub use store::repairing::LogRepairs;
 pub use store::tiered::bound_active_segment;
-pub use store::vitals::{WatchedWrites, WriteWatch, take_was_full};
+pub use store::vitals::{WatchedWrites, WriteWatch, report_wear, take_was_full};

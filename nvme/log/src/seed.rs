@@ -10,9 +10,10 @@ use crate::damage::unknown_loss::is_loss_guard;
 use crate::device::device_requests::DeviceRequests;
 use crate::device::drive_budget::DriveBudget;
 use crate::device::drive_share::DriveShare;
+use crate::journal::Journal;
 use crate::journal::commits::CommitPolicy;
+use crate::journal::ring::JournalMark;
 use crate::journal::ring_zeroes::NewRing;
-use crate::journal::{Journal, JournalMark};
 use crate::memory::Memory;
 use crate::numbers::Numbers;
 use crate::partition::Partition;
@@ -126,7 +127,8 @@ pub fn load(seed: &mut StoreSeed, options: &StoreOptions, arena: Arena) -> Loade
         tail_cache: TailCache::new(options.tail_cache, options.copy_out_window),
     };
     if options.durability == Durability::Flush || seed.geometry.reads_beside_commits {
-        store.resources.requests.share_drive(DriveShare::new(Arc::clone(&seed.drive), seed.core));
+        let wear_budget = options.wear_budget.filter(|_| options.durability == Durability::Flush);
+        store.resources.requests.share_drive(DriveShare::new(Arc::clone(&seed.drive), seed.core, wear_budget));
     }
     store.resources.space.limit_open_indexes(options.index_cache as u64);
     store.resources.space.add_used(used);

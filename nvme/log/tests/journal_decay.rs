@@ -5,7 +5,6 @@ use base::*;
 use nvme_device::Medium;
 use nvme_device::sim::{SimDisk, SimOptions};
 use pollux_nvme_log::*;
-use std::ops::Range;
 use std::time::Duration;
 
 const BLOCKS: u64 = 64 * 256;
@@ -60,12 +59,10 @@ impl Run {
         slot
     }
 
-    /// Appends a record, and returns the blocks of the ring that were written until it was acknowledged.
-    fn append(&mut self, slot: LogSlot) -> Range<u64> {
-        let (from, bytes) = (self.head(), batch(&mut self.random, 1, 300, self.node.now.wall));
+    fn append(&mut self, slot: LogSlot) {
+        let bytes = batch(&mut self.random, 1, 300, self.node.now.wall);
         self.node.append(slot, &bytes, 0).expect("appended");
         self.node.settle();
-        from..self.head()
     }
 
     fn crash(mut self) -> Crashed {
@@ -150,11 +147,14 @@ fn a_damaged_commit_costs_no_records_of_the_commits_after_it() {
     let mut run = Run::new(Durability::Cache);
     let (hit, other) = (run.create(1), run.create(2));
     run.append(other);
-    let damaged = run.append(hit);
+    // The first and the last block of this commit have other commits too.
+    let (inner, bytes) = (run.head(), batch(&mut run.random, 1, 2 * BLOCK_SIZE, run.node.now.wall));
+    run.node.append(hit, &bytes, 0).expect("appended");
+    run.node.settle();
     for _ in 0..5 {
         run.append(other);
     }
-    let node = run.crash().open_without(damaged.start);
+    let node = run.crash().open_without(inner);
     assert_eq!(node.report.suspects, [(partition(1), Offset(0))]);
     assert_eq!(log_of(&node, 2).expect("it is there").end(), Offset(6));
 }

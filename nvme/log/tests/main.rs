@@ -22,4 +22,5 @@ mod settings;
 mod simulation;
 mod space;
 mod tiering;
+mod wear;
 mod writes;

@@ -79,15 +79,15 @@ fn each_folio_of_the_ring_is_padded_once_and_copy_outs_fill_whole_folios() {
     let (mut node, slots) = start(1, random);
     let ring = ring(&node);
     let blocks = ring.end.0 - ring.start.0;
-    let bytes = batch(random, 1, 1000, START.wall);
-    for _ in 0..2 * blocks {
+    let bytes = batch(random, 1, 3500, START.wall);
+    for _ in 0..3 * blocks {
         node.append(slots[0], &bytes, 0).expect("appended");
         node.settle();
     }
     let ends: Vec<u64> = node.padded.iter().map(|range| range.end().0 + u64::from(padding(*range))).collect();
     assert!(ends.is_sorted_by(|a, b| a < b), "only the first lap is padded");
     assert!(ends.iter().all(|end| *end < ring.end.0), "the last block keeps its mark");
-    assert!(ends.len() as u64 > blocks / u64::from(FOLIO_BLOCKS) * 9 / 10, "{} padded commits", ends.len());
+    assert!(ends.len() as u64 > blocks / u64::from(FOLIO_BLOCKS) * 8 / 10, "{} padded commits", ends.len());
 
     let is_full_step = |(class, range): &&(Class, BlockRange)| *class == Class::CopyOut && range.count == FOLIO_BLOCKS;
     let places: Vec<u32> =

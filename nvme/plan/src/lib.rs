@@ -194,6 +194,11 @@ pub struct Geometry {
     pub needs_zeroed_rings: bool,
     /// `Promise::Padded` is supported, and makes the following writes cheaper (nvme/FOLIOS.md).
     pub large_folios: bool,
+    /// `Promise::Cached` writes to the kernel's page cache. So the drive gets a block once for all writes to it between two
+    /// flushes (nvme/README.md#commits-that-share-blocks).
+    pub page_cache: bool,
+    /// The bytes that the drive writes for a smaller write (NVMe: NPWG). 0 if it does not say.
+    pub write_unit: u32,
 }
 
 impl Geometry {
@@ -212,6 +217,8 @@ impl Geometry {
             direct_write_from: 16 * 1024,
             needs_zeroed_rings: true,
             large_folios: false,
+            page_cache: true,
+            write_unit: 0,
         }
     }
 

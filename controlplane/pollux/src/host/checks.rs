@@ -8,7 +8,11 @@ use crate::host::layout::{Layout, describe_budgets, room_in_memory};
 use base::DeviceName;
 use port::{DpdkContents, card_pool_bytes};
 use settings::{Cores, NetworkOptions, NodeConfig, PortDeviceName, PortSettings};
+use std::fs;
+use std::os::unix::fs::FileTypeExt;
 
+/// A node with so many data cores should have a drive of its own.
+const SERVER_CORES: usize = 16;
 const HUGEPAGE: u64 = 2 << 20;
 /// The folder with the counts of these pages, below that of the host or of a NUMA node.
 const HUGEPAGE_COUNTS: &str = "hugepages/hugepages-2048kB";
@@ -26,6 +30,7 @@ pub fn check_host(host: &HostFiles, config: &NodeConfig, dpdk: Option<&DpdkConte
     let finding = HostFinding::new;
     let mut findings = Vec::from_iter(checks.layout.as_ref().map(|layout| finding("layout", layout.describe_cpus())));
     findings.push(finding("memory", describe_budgets(&checks.budgets(checks.cores()))));
+    findings.extend(checks.file_on_server().map(|verdict| finding("drive", verdict)));
     findings.push(finding("hugepages", checks.hugepages()));
     findings.extend(checks.of_devices(dpdk));
     for (address, _) in &checks.devices {
@@ -134,6 +139,16 @@ impl<'a> HostChecks<'a> {
             Cores::Count(count) => count.into(),
             Cores::Cpus(ref cpus) => cpus.len(),
         }
+    }
+
+    fn file_on_server(&self) -> Option<Verdict> {
+        let is_file = match &self.config.data.device {
+            Some(DeviceName::Path(path)) => !fs::metadata(path).is_ok_and(|it| it.file_type().is_block_device()),
+            Some(DeviceName::Nvme(_)) => false,
+            None => true,
+        };
+        let advice = "the records lie in a file, so each commit needs a flush, even with power-loss protection; name a raw drive in data.device";
+        (is_file && self.cores() >= SERVER_CORES).then(|| (Severity::Slow, advice.to_owned()))
     }
 
     /// Budgets in hugepages grow only into pages that are free and that the node does not need otherwise. A node with

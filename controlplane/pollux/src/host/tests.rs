@@ -316,6 +316,11 @@ fn a_large_host_gets_a_layout_and_budgets_that_fit_into_its_hugepages() {
     assert_ne!(grown, ungrown);
     let limited = [("proc/self/cgroup", "0::/pod/node"), ("sys/fs/cgroup/pod/hugetlb.2MB.max", "1073741824")];
     assert_eq!(line(&limited, "tail_cache"), ungrown);
+    let advises_drive = |cores: &str| {
+        let config = NodeConfig::read("file.toml", "", &[cores.to_owned()]).unwrap();
+        on_host(&[], |host| check_host(host, &config, None)).iter().any(|it| it.to_string().contains("raw drive"))
+    };
+    assert_eq!(["cores=4", "cores=16"].map(advises_drive), [false, true]);
 }
 
 /// Each example gets the host that its comments ask for. Its cards are E810s, which have the largest buffers.

@@ -31,6 +31,7 @@ pub fn store_folder(data: &Path, layout: &str) -> PathBuf {
     data.join(format!("store-{layout}"))
 }
 
+#[derive(Clone)]
 pub struct Executable {
     path: PathBuf,
     settings: Vec<&'static str>,

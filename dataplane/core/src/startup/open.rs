@@ -138,6 +138,7 @@ impl Shared {
             high_watermark_interval: Duration::from_millis(watermark_interval.clamp(1, i32::MAX.into()) as u64),
             bytes_max: self.options.config.data.size.filter(|_| self.device.geometry().grows).unwrap_or(0),
             trims: self.options.config.data.trim,
+            wear_budget: self.options.config.data.wear_budget,
             scrub_interval: self.options.config.data.scrub_interval,
             scrub_bytes_per_second: self.options.config.data.scrub_rate,
             ..StoreOptions::default()

@@ -161,8 +161,17 @@ impl<N: Namespace> DeviceRequests<N> {
         }
     }
 
-    pub(crate) fn set_gauges(&mut self, now: Monotonic) {
-        self.counters.set(Counter::DeviceDailyBytes, self.wear.daily_bytes(now));
+    /// A write has repeated so many bytes that still wait in the page cache. The drive gets them once.
+    #[inline]
+    pub(crate) fn on_rewritten(&mut self, bytes: u64) {
+        self.wear.take_back(bytes);
+    }
+
+    /// Sets the gauge of this core's daily bytes, and returns them.
+    pub(crate) fn measure_wear(&mut self, now: Monotonic) -> u64 {
+        let bytes = self.wear.daily_bytes(now);
+        self.counters.set(Counter::DeviceDailyBytes, bytes);
+        bytes
     }
 
     /// Whether every request has been submitted.

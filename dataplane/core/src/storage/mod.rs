@@ -344,7 +344,7 @@ impl Storage {
 
     pub(crate) fn on_event(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, event: LogEvent) {
         match &event {
-            LogEvent::Committed { bytes, took } => {
+            LogEvent::Committed { bytes, took, .. } => {
                 self.drive.on_committed(*took);
                 let page = core.counters.page();
                 page.add(Counter::Commits, 1);

@@ -21,6 +21,11 @@ impl WearMeter {
         self.new += bytes;
     }
 
+    #[inline]
+    pub(crate) fn take_back(&mut self, bytes: u64) {
+        self.new = self.new.saturating_sub(bytes);
+    }
+
     pub(crate) fn daily_bytes(&mut self, now: Monotonic) -> u64 {
         let seconds = now.since(std::mem::replace(&mut self.at, now)).as_secs_f64();
         self.earlier = self.earlier * (-seconds / SECONDS).exp() + std::mem::take(&mut self.new) as f64;

@@ -90,6 +90,8 @@ pub struct DataOptions {
     /// The most bytes of a new journal. None means no limit.
     pub journal_max: Option<u64>,
     pub trim: bool,
+    /// Bytes in a day, above which small commits wait for more records.
+    pub wear_budget: Option<u64>,
     /// None if the size follows from that of the namespace.
     pub slab: Option<u64>,
     pub scrub_interval: std::time::Duration,
@@ -338,6 +340,7 @@ impl OwnSettings {
         let lane_ring = findings.keep(self.size("lane_ring", 4 << 20));
         let journal_max = findings.keep(self.size_or_auto("journal_max", 4 << 20));
         let trim = findings.keep(self.boolean("trim"));
+        let wear_budget = findings.keep(self.wear_budget());
         let slab = findings.keep(self.slab());
         let scrub_interval = findings.keep(self.scrub_interval());
         let scrub_rate = findings.keep(self.size("scrub_rate", 1 << 20));
@@ -351,12 +354,19 @@ impl OwnSettings {
             lane_ring: lane_ring?,
             journal_max: journal_max?,
             trim: trim?,
+            wear_budget: wear_budget?,
             slab: slab?,
             scrub_interval: scrub_interval?,
             scrub_rate: scrub_rate?,
             io: io?,
             sync: sync?,
         })
+    }
+
+    fn wear_budget(&self) -> Result<Option<u64>, Finding> {
+        let value = &self.item("wear_budget").value;
+        let is_off = value.is_word("off") || value.boolean() == Some(false);
+        if is_off { Ok(None) } else { self.size("wear_budget", 1 << 20).map(Some) }
     }
 
     fn coalesce(&self) -> Result<std::time::Duration, Finding> {

@@ -87,6 +87,7 @@ impl State {
             transfer_max: options.transfer_max,
             in_flight_max: options.in_flight_max,
             large_folios: options.one_queue.is_none(),
+            page_cache: options.one_queue.is_none(),
             reads_beside_commits: options.one_queue.is_some(),
             ..Geometry::of_file(medium.blocks())
         };

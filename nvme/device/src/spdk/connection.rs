@@ -82,6 +82,8 @@ impl Connection {
             direct_write_from: DIRECT_WRITE_FROM,
             needs_zeroed_rings: false,
             large_folios: false,
+            page_cache: false,
+            write_unit: identity.write_unit_bytes,
         }
     }
 

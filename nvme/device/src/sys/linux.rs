@@ -163,6 +163,7 @@ pub(crate) struct BlockDevice {
     pub(crate) volatile_write_cache: bool,
     pub(crate) trims: bool,
     pub(crate) logical_block: u32,
+    pub(crate) write_unit: u32,
 }
 
 pub(crate) fn block_device(file: &File) -> io::Result<BlockDevice> {
@@ -174,6 +175,7 @@ pub(crate) fn block_device(file: &File) -> io::Result<BlockDevice> {
             .and_then(|bytes| bytes.parse::<u64>().ok())
             .is_some_and(|bytes| bytes > 0),
         logical_block: rustix::fs::ioctl_blksszget(file)?,
+        write_unit: queue_attribute(&base, "minimum_io_size").and_then(|bytes| bytes.parse().ok()).unwrap_or(0),
     })
 }
 

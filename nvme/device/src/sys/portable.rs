@@ -81,10 +81,11 @@ pub(crate) struct BlockDevice {
     pub(crate) volatile_write_cache: bool,
     pub(crate) trims: bool,
     pub(crate) logical_block: u32,
+    pub(crate) write_unit: u32,
 }
 
 pub(crate) fn block_device(_file: &File) -> io::Result<BlockDevice> {
-    Ok(BlockDevice { volatile_write_cache: true, trims: false, logical_block: 512 })
+    Ok(BlockDevice { volatile_write_cache: true, trims: false, logical_block: 512, write_unit: 0 })
 }
 
 pub(crate) fn has_large_folios(_file: &File) -> bool {

@@ -278,7 +278,7 @@ impl Checkpointer {
     fn begin_round(&mut self, resources: &mut Resources) -> Round {
         self.wanted = self.wanted.saturating_sub(1);
         let scope = self.scope.take().unwrap_or_else(|| self.choose_scope(resources));
-        let start = resources.journal.mark();
+        let start = resources.journal.mark_for_replay();
         let slot = 1 - self.newest.slot;
         let root = Root {
             namespace: self.namespace,
@@ -336,7 +336,7 @@ impl Checkpointer {
         }
         self.paged = round.into_paged();
         self.tidy(resources);
-        resources.journal.trim(self.last_start);
+        resources.journal.ring_mut().trim(self.last_start);
         self.last_start = start.position;
         let Resources { journal, memory, partitions, events, .. } = resources;
         events.extend(self.view.on_published().map(|metadata_offset| LogEvent::ViewSaved { metadata_offset }));

@@ -11,7 +11,7 @@ use super::saved_view::ViewPages;
 use super::visit::{Visit, VisitStep};
 use super::writer::{SLICE, Writer};
 use crate::api::LogSlot;
-use crate::journal::JournalMark;
+use crate::journal::ring::JournalMark;
 use crate::resources::Resources;
 use crate::space::core_space::NoSpace;
 use crate::space::reserves::Claimant;

@@ -30,6 +30,8 @@ pub struct DriveBudget {
     busy_until: AtomicU64,
     next_trim: AtomicU64,
     waiting: SharedCoreSet,
+    /// What all cores write in a day, if there is a budget for it.
+    daily_bytes: AtomicU64,
 }
 
 impl DriveBudget {
@@ -44,7 +46,14 @@ impl DriveBudget {
             busy_until: AtomicU64::new(0),
             next_trim: AtomicU64::new(0),
             waiting: SharedCoreSet::default(),
+            daily_bytes: AtomicU64::new(0),
         }
+    }
+
+    /// Replaces one core's part of the daily bytes, and returns those of all cores.
+    pub fn replace_daily_bytes(&self, before: u64, now: u64) -> u64 {
+        let change = now.wrapping_sub(before);
+        self.daily_bytes.fetch_add(change, Relaxed).wrapping_add(change)
     }
 
     /// Whether some core has lately committed for clients.

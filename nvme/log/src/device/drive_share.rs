@@ -41,12 +41,33 @@ pub struct DriveShare {
     /// The core that has to be told that it is next.
     next: Option<CoreId>,
     usual: [UsualTime; SIZE_CLASSES],
+    wear_budget: Option<u64>,
+    /// This core's part of the drive's daily bytes.
+    daily_bytes: u64,
 }
 
 impl DriveShare {
-    pub fn new(drive: Arc<DriveBudget>, core: CoreId) -> DriveShare {
+    pub fn new(drive: Arc<DriveBudget>, core: CoreId, wear_budget: Option<u64>) -> DriveShare {
         let (held, taken) = (Plan::new(), IdMap::default());
-        DriveShare { drive, core, held, taken, waits: None, is_next: false, next: None, usual: Default::default() }
+        DriveShare {
+            drive,
+            core,
+            held,
+            taken,
+            waits: None,
+            is_next: false,
+            next: None,
+            usual: Default::default(),
+            wear_budget,
+            daily_bytes: 0,
+        }
+    }
+
+    /// Returns whether the drive exceeds its budget for wear.
+    pub fn report_wear(&mut self, daily_bytes: u64) -> bool {
+        let Some(budget) = self.wear_budget else { return false };
+        let before = std::mem::replace(&mut self.daily_bytes, daily_bytes);
+        self.drive.replace_daily_bytes(before, daily_bytes) > budget
     }
 
     pub fn drive(&self) -> &DriveBudget {
@@ -157,7 +178,7 @@ mod tests {
     #[test]
     fn the_window_grows_beside_fast_commits_of_any_size_even_if_the_work_never_pauses() {
         for bytes in [4 << 10, 1 << 20] {
-            let mut share = DriveShare::new(Arc::new(DriveBudget::new(&Geometry::of_file(1))), CoreId(0));
+            let mut share = DriveShare::new(Arc::new(DriveBudget::new(&Geometry::of_file(1))), CoreId(0), None);
             share.drive().take(1);
             (1..1000).for_each(|at| share.on_commit(Monotonic(at * 1000 + 900), Monotonic(at * 1000), bytes));
             assert!(!share.drive().is_nearly_smallest());

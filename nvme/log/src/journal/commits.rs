@@ -21,6 +21,8 @@ pub struct CommitPolicy {
     pub durable_writes: bool,
     /// The device supports `Promise::Padded`.
     pub large_folios: bool,
+    /// Cached writes go to the kernel's page cache.
+    pub page_cache: bool,
 }
 
 impl CommitPolicy {
@@ -31,6 +33,7 @@ impl CommitPolicy {
             volatile_write_cache,
             durable_writes: durable_writes && possible,
             large_folios: geometry.large_folios,
+            page_cache: geometry.page_cache,
         }
     }
 
@@ -77,6 +80,8 @@ pub struct ClosedCommit {
     pub appends: Appends,
     /// The policy pads, the commit begins a new folio, and the rest of that folio is unused.
     pub is_padded: bool,
+    /// Its first block has earlier commits too.
+    pub joins: bool,
 }
 
 /// A commit that the device was given.
@@ -87,6 +92,7 @@ pub struct SubmittedCommit {
     pub appends: Appends,
     pub effects: Vec<CommitEffect>,
     pub start: Block,
+    pub joins: bool,
     /// Parts that are not written.
     pub writes_left: u32,
     pub flush: Flush,
@@ -143,6 +149,17 @@ impl Commits {
         self.policy.durability == Durability::Cache && self.policy.large_folios
     }
 
+    /// Returns whether the durability and the device allow commits to share a block.
+    pub fn shares_blocks(&self) -> bool {
+        self.policy.durability == Durability::Cache && self.policy.page_cache
+    }
+
+    /// Returns whether a block of a complete commit is yet to be written again. No flush may vouch for that commit meanwhile.
+    pub fn is_rewriting(&self) -> bool {
+        self.in_flight.front().is_some_and(|commit| commit.joins)
+            || self.closed.front().is_some_and(|commit| commit.joins)
+    }
+
     pub fn push(&mut self, commit: ClosedCommit) {
         debug_assert!(commit.sequence > self.durable, "no sequence is used twice");
         debug_assert!(self.closed.back().is_none_or(|last| last.sequence < commit.sequence), "commits close in order");
@@ -182,7 +199,7 @@ impl Commits {
     /// Gives the next commit to the device.
     pub fn submit_next(&mut self, now: Now, requests: &mut DeviceRequests) {
         let Some(commit) = self.closed.pop_front() else { return };
-        let ClosedCommit { sequence, wrap, start, bytes, effects, needs_flush, appends, is_padded } = commit;
+        let ClosedCommit { sequence, wrap, start, bytes, effects, needs_flush, appends, is_padded, joins } = commit;
         debug_assert!(self.may_submit(), "the policy limits the commits in flight");
         debug_assert!(self.in_flight.back().is_none_or(|last| last.sequence < sequence), "commits leave in order");
         let has_clients = || self.last_for_clients.is_some_and(|last| now.monotonic < last + CLIENTS_GONE_AFTER);
@@ -207,6 +224,7 @@ impl Commits {
         self.in_flight.push_back(SubmittedCommit {
             sequence,
             start: wrap.map_or(start, |(start, _)| start),
+            joins,
             writes_left,
             flush,
             effects,
@@ -265,6 +283,7 @@ impl Commits {
     /// if the process had been killed.
     fn withdraw(&mut self, now: Now, sequence: u64, requests: &mut DeviceRequests) {
         let Some(commit) = self.in_flight(sequence) else { return };
+        assert!(!commit.joins, "a commit with a flush of its own shares no block");
         requests.write_zeroes(now, Class::Commit, BlockRange::new(commit.start, 1), Purpose::Withdrawal);
     }
 
@@ -310,7 +329,7 @@ mod tests {
     use nvme_plan::{DeviceRequest, Operation, Plan};
 
     fn policy(durability: Durability, volatile_write_cache: bool, durable_writes: bool) -> CommitPolicy {
-        CommitPolicy { durability, volatile_write_cache, durable_writes, large_folios: false }
+        CommitPolicy { durability, volatile_write_cache, durable_writes, large_folios: false, page_cache: true }
     }
 
     #[test]
@@ -344,6 +363,7 @@ mod tests {
             needs_flush: true,
             appends: Appends::Clients,
             is_padded: false,
+            joins: false,
         }
     }
 

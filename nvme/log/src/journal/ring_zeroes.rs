@@ -126,7 +126,7 @@ pub struct RingZeroes {
 impl RingZeroes {
     /// `None` is for a ring that needs no zeroes.
     pub fn new(ring: Option<NewRing>, journal: &mut Journal) -> RingZeroes {
-        journal.keep_below(ring.map(|ring| ring.written));
+        journal.ring_mut().keep_below(ring.map(|ring| ring.written));
         RingZeroes { ring, due: Monotonic::ZERO }
     }
 
@@ -137,13 +137,13 @@ impl RingZeroes {
         let left = journal.ring_use().1 - ring.written;
         let count = if left > 1 {
             let count = ZERO_BLOCKS.min(u64::from(requests.transfer_max())).min(left - 1);
-            let range = journal.begin_zeroing(ring.written, count);
+            let range = journal.ring_mut().begin_zeroing(ring.written, count);
             requests.write_zeroes(now, Class::Background, range, Purpose::RingZeroes);
             count
         } else if left == 1 {
             let Some(mut block) = memory.allocate(BLOCK_SIZE) else { return };
             mark(&mut block);
-            let start = journal.begin_zeroing(ring.written, 1).start;
+            let start = journal.ring_mut().begin_zeroing(ring.written, 1).start;
             let (class, promise) = (Class::Background, Promise::Accepted);
             requests.write(now, class, start, &block.freeze(), promise, |_| Purpose::RingZeroes);
             1
@@ -155,8 +155,8 @@ impl RingZeroes {
     }
 
     pub fn on_written(&mut self, resources: &mut Resources) {
-        resources.journal.end_zeroing();
-        resources.journal.keep_below(self.ring.map(|ring| ring.written));
+        resources.journal.ring_mut().end_zeroing();
+        resources.journal.ring_mut().keep_below(self.ring.map(|ring| ring.written));
         // A commit may have waited, and appends for its end.
         resources.backpressure.on_freed();
         if self.ring.is_some_and(|ring| ring.written == resources.journal.ring_use().1) {
@@ -166,13 +166,13 @@ impl RingZeroes {
 
     fn complete(&mut self, resources: &mut Resources) {
         self.ring = None;
-        resources.journal.keep_below(None);
+        resources.journal.ring_mut().keep_below(None);
         resources.space.send(SlabPoolRequest::RingWritten);
     }
 
     /// When the next zeroes are due.
     pub fn next_deadline(&self, is_stopping: bool, journal: &Journal) -> Option<Monotonic> {
-        let ring = self.ring.as_ref().filter(|_| !journal.is_zeroing())?;
+        let ring = self.ring.as_ref().filter(|_| !journal.ring().is_zeroing())?;
         let blocks = journal.ring_use().1;
         if ring.written == blocks || ring.written < journal.mark().position + LEFT_BLOCKS.min(blocks / 4) {
             return Some(Monotonic::ZERO);

@@ -1,7 +1,8 @@
 use super::*;
 use crate::device::device_requests::Purpose;
 use arena::Arena;
-use base::{CoreId, Durability, ShardId};
+use base::{CoreId, Durability, LaneId, ShardId};
+use nvme_format::Generation;
 use nvme_format::record::JournalRecord;
 use nvme_plan::{Operation, Plan};
 
@@ -22,6 +23,7 @@ impl Fixture {
             volatile_write_cache: false,
             durable_writes: false,
             large_folios: false,
+            page_cache: true,
         };
         let start = JournalMark::first(LaneId(0), Generation(1), 10);
         let delay = Duration::from_millis(2);
@@ -81,7 +83,7 @@ fn commits_go_round_the_ring_and_none_crosses_its_end() {
             wraps += u32::from(is_wrap);
         }
         assert_eq!(position, fixture.journal.mark().position);
-        fixture.journal.trim(before);
+        fixture.journal.ring_mut().trim(before);
     }
     assert!(wraps > 0 && fixture.journal.commits().durable() == fixture.journal.mark().next_sequence - 1);
 }
@@ -95,11 +97,39 @@ fn a_full_ring_takes_internal_records_only() {
     assert_eq!(fixture.stage(3 * BLOCK_SIZE, RingShare::Appends), Err(NoRoom::Ring));
     assert_eq!(fixture.stage(100, RingShare::Internal), Ok(()));
     fixture.commit();
-    fixture.journal.trim(fixture.journal.mark().position / 2);
+    let half = fixture.journal.mark().position / 2;
+    fixture.journal.ring_mut().trim(half);
     assert_eq!(fixture.stage(3 * BLOCK_SIZE, RingShare::Appends), Ok(()));
     fixture.commit();
     fixture.journal.end(&mut fixture.memory, &fixture.partitions);
     assert_eq!(fixture.stage(100, RingShare::Internal), Err(NoRoom::Ended));
+}
+
+#[test]
+fn no_flush_vouches_for_a_block_that_a_closed_commit_will_write_again() {
+    let mut fixture = Fixture::new(64);
+    let policy = CommitPolicy::new(Durability::Cache, &nvme_plan::Geometry::of_file(2000), false);
+    fixture.journal.commits = Commits::new(policy, 9);
+    fixture.stage(100, RingShare::Appends).expect("the ring is empty");
+    fixture.commit();
+    // The second record does not fit into the commit of the first.
+    (0..2).for_each(|_| fixture.stage(10_000, RingShare::Appends).expect("the ring has room"));
+    assert_eq!(fixture.journal.prepare_flush(), None);
+    assert_eq!(fixture.commit(), [BlockRange::new(RING, 3)]);
+    assert_eq!(fixture.journal.prepare_flush(), Some(11));
+    assert_eq!(fixture.commit(), [BlockRange::new(Block(RING.0 + 3), 3)]);
+}
+
+#[test]
+fn a_paced_commit_keeps_its_deadline_when_the_pacing_ends() {
+    let mut fixture = Fixture::new(64);
+    fixture.journal.set_paced(true);
+    for written in [1, 0] {
+        fixture.stage(100, RingShare::Appends).expect("the ring has room");
+        assert_eq!(fixture.commit().len(), written);
+    }
+    fixture.journal.set_paced(false);
+    assert_eq!(fixture.journal.next_deadline(), Some(Monotonic::ZERO + PACE));
 }
 
 #[test]

@@ -2,12 +2,12 @@
 //! (nvme/README.md rules 3 and 4).
 
 use arena::BufferRef;
-use base::{BLOCK_SIZE, Block, BlockRange, LaneId, Uuid};
+use base::{BLOCK_SIZE, Block, BlockRange, LaneId};
+use nvme_format::Superblock;
 use nvme_format::decisions::{JournalDecision, JournalFinding, judge_journal};
-use nvme_format::journal::{COMMIT_HEADER_SIZE, CommitHeader, CommitKind, JournalRecords, first_link};
+use nvme_format::journal::{CommitKind, CommitOrigin, FoundCommit, JoinedPlace, JournalRecords, first_link};
 use nvme_format::record::JournalRecordView;
 use nvme_format::root::Root;
-use nvme_format::{Generation, Superblock};
 use std::ops::Range;
 
 /// Blocks of one read. They are enough for several device commands at a time.
@@ -17,9 +17,7 @@ const SEARCH_BLOCKS: u64 = 256 * 1024 * 1024 / BLOCK_SIZE as u64;
 
 /// Reads a lane's ring from the oldest commit that a shard still needs.
 pub struct JournalScan {
-    lane: LaneId,
-    namespace: Uuid,
-    generation: Generation,
+    origin: CommitOrigin,
     ring: Block,
     ring_blocks: u64,
     /// Blocks that were read and are still needed. The first is at position `from`.
@@ -47,8 +45,8 @@ pub struct JournalScan {
 
 /// An accepted commit. Inside the scan its bytes are a `Vec`, so that the scan can go to another thread.
 pub struct Commit<Bytes = BufferRef> {
-    header: CommitHeader,
-    /// The whole commit.
+    sequence: u64,
+    /// Its records.
     bytes: Bytes,
     /// How often the scan has found damage before it.
     damages_before: usize,
@@ -69,9 +67,26 @@ pub struct JournalDamage {
 #[derive(Clone, Copy, Debug)]
 struct NextCommit {
     sequence: u64,
+    /// Unless it joins the commit before it.
     position: u64,
+    /// Where it is if it does.
+    joined: Option<JoinedPlace>,
     /// CRC of the header before it. Unknown behind damage.
     previous: Option<u32>,
+}
+
+impl NextCommit {
+    /// A commit that the search has found behind damage.
+    fn resuming_at(found: &FoundCommit) -> NextCommit {
+        let joined = found.joined_place();
+        let position = found.header.position + u64::from(joined.is_some());
+        NextCommit { sequence: found.header.sequence, position, joined, previous: None }
+    }
+
+    /// The position of the first block in which it may lie.
+    fn first_block(&self) -> u64 {
+        self.joined.map_or(self.position, |(position, _)| position)
+    }
 }
 
 impl JournalScan {
@@ -79,19 +94,21 @@ impl JournalScan {
     pub fn new<'a>(superblock: &Superblock, lane: LaneId, roots: impl Iterator<Item = &'a Root>) -> JournalScan {
         let oldest = roots.filter(|root| root.lane == lane).min_by_key(|root| root.next_sequence);
         let next = match oldest {
-            Some(root) => {
-                NextCommit { sequence: root.next_sequence, position: root.position, previous: Some(root.previous) }
-            }
+            Some(root) => NextCommit {
+                sequence: root.next_sequence,
+                position: root.position,
+                joined: None,
+                previous: Some(root.previous),
+            },
             None => NextCommit {
                 sequence: superblock.first_sequence,
                 position: 0,
+                joined: None,
                 previous: Some(first_link(superblock.generation)),
             },
         };
         JournalScan {
-            lane,
-            namespace: superblock.namespace,
-            generation: superblock.generation,
+            origin: CommitOrigin { namespace: superblock.namespace, generation: superblock.generation, lane },
             ring: superblock.map.ring(lane),
             ring_blocks: superblock.map.ring_blocks,
             bytes: Vec::new(),
@@ -127,7 +144,7 @@ impl JournalScan {
         }
         if self.done && self.next.sequence < self.witness {
             self.damages.push(JournalDamage {
-                lane: self.lane,
+                lane: self.origin.lane,
                 sequence: self.next.sequence,
                 resumed_at: self.witness,
             });
@@ -136,8 +153,8 @@ impl JournalScan {
 
     /// The commits that the scan has accepted since the last call.
     pub fn take_commits(&mut self) -> Vec<Commit> {
-        let shared = |Commit { header, bytes, damages_before }| Commit {
-            header,
+        let shared = |Commit { sequence, bytes, damages_before }| Commit {
+            sequence,
             bytes: BufferRef::from_vec(bytes),
             damages_before,
         };
@@ -186,63 +203,78 @@ impl JournalScan {
     }
 
     fn read_next_commit(&mut self) -> bool {
-        let position = self.next.position;
-        let Some(block) = self.blocks(position, 1) else { return false };
-        let found = self.header(block, position).filter(|(header, _)| {
+        let next = self.next.position;
+        let mut joined = None;
+        if let Some((position, at)) = self.next.joined {
+            let Some(block) = self.blocks(position, 1) else { return false };
+            joined = self.origin.commit_at(position, block, at);
+        }
+        let found = match joined {
+            Some(joined) => Some(joined),
+            None => {
+                let Some(block) = self.blocks(next, 1) else { return false };
+                self.origin.commit_at(next, block, 0)
+            }
+        };
+        let found = found.filter(|FoundCommit { header, .. }| {
             header.sequence == self.next.sequence
                 && self.next.previous.is_none_or(|previous| header.previous == previous)
-                && position % self.ring_blocks + u64::from(header.blocks) <= self.ring_blocks
-                && position + header.written_blocks() <= self.limit
+                && header.position % self.ring_blocks + u64::from(header.blocks) <= self.ring_blocks
+                && header.position + header.written_blocks() <= self.limit
         });
         let mut commit = None;
-        if let Some((header, crc)) = found {
-            let Some(bytes) = self.blocks(position, header.written_blocks()) else { return false };
-            if header.payload(bytes).is_ok() {
-                commit = Some((Commit { header, bytes: bytes.to_vec(), damages_before: self.damages.len() }, crc));
-            }
+        if let Some(found) = found {
+            let Some(bytes) = self.blocks(found.header.position, found.header.written_blocks()) else { return false };
+            commit = found.payload(bytes).ok().map(|payload| (found, payload.to_vec()));
         }
         let finding = match &commit {
             Some(_) => JournalFinding::NextCommit,
             None => JournalFinding::NoNextCommit { after_stop: self.stopped_cleanly },
         };
         match (judge_journal(finding), commit) {
-            (JournalDecision::Accept, Some((commit, crc))) => self.accept(commit, crc),
+            (JournalDecision::Accept, Some((found, payload))) => self.accept(found, payload),
             (JournalDecision::Search, _) => {
-                let blocks = found.map_or(1, |(header, _)| header.written_blocks());
-                self.missed.push(position..position + blocks + 1);
-                self.search = Some(position + 1);
+                let end = found.map_or(next + 1, |found| found.header.position + found.header.written_blocks());
+                self.missed.push(next..end + 1);
+                self.search = Some(self.next.first_block());
             }
             _ => self.done = true,
         }
         true
     }
 
-    fn accept(&mut self, commit: Commit<Vec<u8>>, crc: u32) {
-        debug_assert_eq!(commit.header.sequence, self.next.sequence, "replay is in order");
-        debug_assert_eq!(commit.header.position, self.next.position, "a commit counts only in its own place");
-        self.durable = self.durable.max(commit.header.flushed);
-        self.stopped_cleanly = commit.header.kind == CommitKind::Stop;
-        let position = self.next.position + u64::from(commit.header.blocks);
-        self.next = NextCommit { sequence: commit.header.sequence + 1, position, previous: Some(crc) };
-        self.commits.push(commit);
-        self.forget_before(position);
+    fn accept(&mut self, found: FoundCommit, bytes: Vec<u8>) {
+        let header = found.header;
+        debug_assert_eq!(header.sequence, self.next.sequence, "replay is in order");
+        self.durable = self.durable.max(header.flushed);
+        self.stopped_cleanly = header.kind == CommitKind::Stop;
+        let position = header.position + u64::from(header.blocks);
+        self.next = NextCommit {
+            sequence: header.sequence + 1,
+            position,
+            joined: found.place_of_joiner(),
+            previous: Some(found.link),
+        };
+        self.commits.push(Commit { sequence: header.sequence, bytes, damages_before: self.damages.len() });
+        self.forget_before(self.next.first_block());
     }
 
     fn search_later_commit(&mut self, position: u64) -> bool {
         let missing = self.next.sequence;
-        let mut later = None;
+        let mut first = None;
+        let mut witness = None;
         let finding = if position >= (self.next.position + SEARCH_BLOCKS).min(self.limit) {
             JournalFinding::NothingLeft
         } else {
             let Some(block) = self.blocks(position, 1) else { return false };
-            let header = self.header(block, position).map(|(header, _)| header);
-            later = header.filter(|header| header.sequence > missing);
-            JournalFinding::LaterBlock { confirms: later.is_some_and(|header| header.flushed >= missing) }
+            let mut later =
+                self.origin.commits_in(position, block).filter(|found| found.header.sequence > missing).peekable();
+            first = later.peek().map(NextCommit::resuming_at);
+            witness = later.map(|found| found.header).find(|header| header.flushed >= missing);
+            JournalFinding::LaterBlock { confirms: witness.is_some() }
         };
-        if let Some(header) = later {
-            self.first_later.get_or_insert(NextCommit { sequence: header.sequence, position, previous: None });
-        }
-        match (judge_journal(finding), later) {
+        self.first_later = self.first_later.or(first);
+        match (judge_journal(finding), witness) {
             (JournalDecision::Search, _) => {
                 self.search = Some(position + 1);
                 self.forget_before(position);
@@ -259,24 +291,18 @@ impl JournalScan {
 
     fn resume_after_damage(&mut self) {
         let next = self.first_later.take().expect("a later commit has shown the damage");
-        self.damages.push(JournalDamage { lane: self.lane, sequence: self.next.sequence, resumed_at: next.sequence });
+        self.damages.push(JournalDamage {
+            lane: self.origin.lane,
+            sequence: self.next.sequence,
+            resumed_at: next.sequence,
+        });
         self.next = next;
         self.search = None;
-        if next.position < self.from {
+        if next.first_block() < self.from {
             // The search has forgotten that commit, so the scan reads it again.
             self.bytes.clear();
-            self.from = next.position;
+            self.from = next.first_block();
         }
-    }
-
-    /// Returns the header and its CRC if this lane wrote it to this position in this generation.
-    fn header(&self, block: &[u8], position: u64) -> Option<(CommitHeader, u32)> {
-        let (header, crc) = CommitHeader::decode(block).ok()?;
-        let own = header.lane == self.lane
-            && header.namespace == self.namespace
-            && header.generation == self.generation
-            && header.position == position;
-        own.then_some((header, crc))
     }
 
     fn forget_before(&mut self, position: u64) {
@@ -290,7 +316,7 @@ impl JournalScan {
 
 impl Commit {
     pub fn sequence(&self) -> u64 {
-        self.header.sequence
+        self.sequence
     }
 
     pub fn damages_before(&self) -> usize {
@@ -303,15 +329,16 @@ impl Commit {
 
     /// Iterates over the records. A malformed one ends the iteration.
     pub fn records(&self) -> impl Iterator<Item = JournalRecordView<'_>> {
-        let payload = &self.bytes[COMMIT_HEADER_SIZE..][..self.header.payload_len as usize];
-        JournalRecords::new(payload).map_while(Result::ok)
+        JournalRecords::new(&self.bytes).map_while(Result::ok)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use base::{NodeId, ShardId};
+    use base::{NodeId, ShardId, Uuid};
+    use nvme_format::Generation;
+    use nvme_format::journal::{COMMIT_HEADER_SIZE, CommitHeader, SHORT_HEADER_SIZE};
     use nvme_format::region::{FormatPlan, RegionMap};
     use nvme_format::superblock::FlushMethod;
 
@@ -351,24 +378,37 @@ mod tests {
             Ring { superblock, bytes: vec![0; RING_BYTES as usize], sequence: 10, position: 0, previous }
         }
 
-        /// Writes a commit that confirms all earlier ones up to `durable`.
-        fn commit(&mut self, kind: CommitKind, blocks: u32, durable: u64) {
-            let header = CommitHeader {
-                kind,
+        /// The header of the next commit, whose records are `len` zeroes. It confirms all commits up to `durable`.
+        fn header(&self, len: usize, durable: u64) -> CommitHeader {
+            CommitHeader {
+                kind: CommitKind::Records,
                 namespace: self.superblock.namespace,
                 lane: LaneId(0),
                 generation: self.superblock.generation,
                 sequence: self.sequence,
                 position: self.position,
-                blocks,
-                payload_len: 0,
-                payload_crc: nvme_format::crc::crc32c(&[]),
+                blocks: 1,
+                payload_len: len as u32,
+                payload_crc: nvme_format::crc::crc32c(&vec![0; len]),
                 previous: self.previous,
                 flushed: durable,
-            };
+            }
+        }
+
+        fn commit(&mut self, kind: CommitKind, blocks: u32, durable: u64) {
+            let header = CommitHeader { kind, blocks, ..self.header(0, durable) };
             let at = (self.position % RING_BLOCKS) as usize * BLOCK_SIZE;
             self.previous = header.encode(&mut self.bytes[at..at + BLOCK_SIZE]);
             (self.sequence, self.position) = (self.sequence + 1, self.position + u64::from(blocks));
+        }
+
+        /// Lets a commit join the last one, whose records end at the index `at` of the ring. Returns its own end.
+        fn join(&mut self, at: usize, len: usize, durable: u64) -> usize {
+            let header = CommitHeader { position: self.position - 1, ..self.header(len, durable) };
+            let end = at + SHORT_HEADER_SIZE + len;
+            self.previous = header.encode_short(&mut self.bytes[at..]);
+            (self.sequence, self.position) = (self.sequence + 1, end.div_ceil(BLOCK_SIZE) as u64);
+            end
         }
 
         fn damage(&mut self, position: usize) {
@@ -386,7 +426,7 @@ mod tests {
     }
 
     fn sequences(scan: &JournalScan) -> Vec<u64> {
-        scan.commits.iter().map(|commit| commit.header.sequence).collect()
+        scan.commits.iter().map(|commit| commit.sequence).collect()
     }
 
     #[test]
@@ -443,6 +483,31 @@ mod tests {
         let scan = ring.scan(&[]);
         let damage = |sequence| JournalDamage { lane: LaneId(0), sequence, resumed_at: sequence + 1 };
         assert_eq!((sequences(&scan), scan.damages()), (vec![10, 12], &[damage(11), damage(13)][..]));
+    }
+
+    #[test]
+    fn damage_among_joined_commits_costs_only_those_that_it_hits() {
+        let mut ring = Ring::new();
+        ring.commit(CommitKind::Records, 1, 9);
+        let second = ring.join(COMMIT_HEADER_SIZE, 8, 9);
+        let third = ring.join(second, BLOCK_SIZE, 9);
+        ring.join(third, 8, 9);
+        let with_flip = |ring: &mut Ring, at: usize| {
+            ring.bytes[at] ^= 1;
+            let scan = ring.scan(&[]);
+            ring.bytes[at] ^= 1;
+            (sequences(&scan), Vec::from_iter(scan.damages().iter().map(|it| (it.sequence, it.resumed_at))))
+        };
+        assert_eq!(sequences(&ring.scan(&[])), [10, 11, 12, 13]);
+        assert_eq!(with_flip(&mut ring, BLOCK_SIZE), (vec![10, 11], vec![]), "nothing confirms them");
+        ring.commit(CommitKind::Records, 1, 9);
+        ring.join(2 * BLOCK_SIZE + COMMIT_HEADER_SIZE, 8, 13);
+        for (places, hit) in [([0, 127], 10), ([128, second - 1], 11), ([second, BLOCK_SIZE], 12), ([third; 2], 13)] {
+            let others = Vec::from_iter((10..=15).filter(|sequence| *sequence != hit));
+            places
+                .into_iter()
+                .for_each(|at| assert_eq!(with_flip(&mut ring, at), (others.clone(), vec![(hit, hit + 1)])));
+        }
     }
 
     #[test]

@@ -7,7 +7,7 @@ use crate::checkpoint::saved_view::SavedView;
 use crate::config::StoreOptions;
 use crate::device::device_requests::Purpose;
 use crate::device::drive_budget::DriveBudget;
-use crate::journal::JournalMark;
+use crate::journal::ring::JournalMark;
 use crate::journal::ring_zeroes::{NewRing, pace};
 use crate::partition::stored::to_filled_blob;
 use crate::seed::{LoadedStore, ShardSeed, StoreSeed, add_partition, load};

@@ -96,7 +96,7 @@ impl Store {
             producer_expiry: ProducerExpiry::default(),
             unused_blocks: UnusedBlocks::default(),
             high_watermarks: HighWatermarks::new(options.high_watermark_interval),
-            acknowledgements: Acknowledgements::new(options.durability, options.cache_flush_interval),
+            acknowledgements: Acknowledgements::new(options.durability, options.cache_flush_interval, cores),
             ring_zeroes,
             lease_time: options.lease_time,
             is_stopping: false,
@@ -220,7 +220,7 @@ impl Store {
     pub fn next_deadline(&self) -> Option<Monotonic> {
         let Resources { journal, space, requests, backpressure, .. } = &self.resources;
         let deadlines = [
-            journal.marker_deadline(),
+            journal.next_deadline(),
             requests.next_deadline(),
             self.acknowledgements.next_deadline(&self.resources),
             self.high_watermarks.next_deadline(),

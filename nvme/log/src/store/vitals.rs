@@ -52,3 +52,10 @@ impl WriteWatch {
 pub fn take_was_full(store: &mut Store) -> bool {
     std::mem::take(&mut store.was_full)
 }
+
+/// Takes the bytes that this core writes in a day. Its commits are paced while all cores of the drive together exceed
+/// `StoreOptions::wear_budget`.
+pub fn report_wear(store: &mut Store, daily_bytes: u64) {
+    let is_over_budget = store.resources.requests.share().is_some_and(|share| share.report_wear(daily_bytes));
+    store.resources.journal.set_paced(is_over_budget);
+}

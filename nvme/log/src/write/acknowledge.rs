@@ -9,7 +9,7 @@ use crate::journal::commit_effects::CommitEffect;
 use crate::journal::commits::Appends;
 use crate::partition_table::PartitionTable;
 use crate::resources::Resources;
-use base::{Durability, Monotonic, Now};
+use base::{BLOCK_SIZE, Durability, Monotonic, Now};
 use nvme_plan::Class;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -25,6 +25,10 @@ pub struct Acknowledgements {
     /// The shortest `flush.ms` of a partition, or the store's own interval.
     flush_interval: Duration,
     last_flush: Monotonic,
+    /// Each flush also writes the shared blocks of all other cores. So several cores flush at the same moments.
+    is_aligned: bool,
+    /// When the first commit since the last flush was complete.
+    unflushed_since: Option<Monotonic>,
     /// The store flushes, and some partition has had a `flush.messages`.
     counts_records: bool,
     /// An append waits for a flush.
@@ -35,8 +39,13 @@ pub struct Acknowledgements {
 }
 
 impl Acknowledgements {
-    pub fn new(durability: Durability, flush_interval: Duration) -> Acknowledgements {
-        Acknowledgements { flushes: durability == Durability::Cache, flush_interval, ..Acknowledgements::default() }
+    pub fn new(durability: Durability, flush_interval: Duration, cores: u16) -> Acknowledgements {
+        Acknowledgements {
+            flushes: durability == Durability::Cache,
+            flush_interval,
+            is_aligned: cores > 1,
+            ..Acknowledgements::default()
+        }
     }
 
     /// Takes a partition's `flush.ms` and `flush.messages` into account.
@@ -54,7 +63,8 @@ impl Acknowledgements {
             if let Some(share) = resources.requests.share().filter(|_| commit.appends == Appends::Clients) {
                 share.on_commit(now.monotonic, commit.submitted, commit.bytes);
             }
-            resources.events.push(LogEvent::Committed { bytes: commit.bytes, took });
+            let shared = usize::from(commit.joins) * BLOCK_SIZE;
+            resources.events.push(LogEvent::Committed { bytes: commit.bytes - shared, shared, took });
             for effect in commit.effects.drain(..) {
                 if self.has_to_wait(&effect, &mut resources.partitions) {
                     self.held.push_back((commit.sequence, effect));
@@ -64,6 +74,7 @@ impl Acknowledgements {
             }
             resources.journal.commits_mut().reuse_effects(commit.effects);
         }
+        self.unflushed_since.get_or_insert(now.monotonic);
         resources.backpressure.on_freed();
     }
 
@@ -116,18 +127,24 @@ impl Acknowledgements {
 
     /// Begins a flush when it is due.
     pub fn poll(&mut self, now: Now, resources: &mut Resources) {
-        if self.next_deadline(resources).is_none_or(|due| due > now.monotonic) {
+        if self.next_flush(resources).is_none_or(|due| due > now.monotonic) {
             return;
         }
         let Resources { journal, requests, page_cache, backpressure, .. } = resources;
+        let Some(sequence) = journal.prepare_flush() else { return };
         (self.is_flush_wanted, self.last_flush) = (false, now.monotonic);
-        requests.flush(now, Class::Background, Purpose::PeriodicFlush { sequence: journal.commits().durable() });
+        self.unflushed_since = None;
+        requests.flush(now, Class::Background, Purpose::PeriodicFlush { sequence });
         page_cache.on_flush_begun();
         backpressure.on_freed();
     }
 
-    /// When the next flush is due.
+    /// When `poll` has something to do though no request completes.
     pub fn next_deadline(&self, resources: &Resources) -> Option<Monotonic> {
+        self.next_flush(resources).filter(|_| !resources.journal.commits().is_rewriting())
+    }
+
+    fn next_flush(&self, resources: &Resources) -> Option<Monotonic> {
         if !self.flushes || resources.page_cache.is_flushing() {
             return None;
         }
@@ -136,7 +153,16 @@ impl Acknowledgements {
         }
         let commits = resources.journal.commits();
         let is_needed = commits.durable() > commits.flushed();
-        is_needed.then(|| if self.is_flush_wanted { Monotonic::ZERO } else { self.last_flush + self.flush_interval })
+        is_needed.then(|| if self.is_flush_wanted { Monotonic::ZERO } else { self.next_periodic_flush() })
+    }
+
+    fn next_periodic_flush(&self) -> Monotonic {
+        let interval = self.flush_interval.as_nanos() as u64;
+        let aligned = |since: Monotonic| (since.0 + 1).checked_next_multiple_of(interval).map(Monotonic);
+        self.unflushed_since
+            .filter(|_| self.is_aligned)
+            .and_then(aligned)
+            .unwrap_or(self.last_flush + self.flush_interval)
     }
 }
 
@@ -183,6 +209,18 @@ mod tests {
     use nvme_format::record::Version;
 
     #[test]
+    fn several_cores_flush_at_the_same_moments() {
+        let at = |millis| Monotonic::ZERO + Duration::from_millis(millis);
+        let due = |cores, commit| {
+            let mut flushes = Acknowledgements::new(Durability::Cache, Duration::from_millis(20), cores);
+            flushes.last_flush = at(7);
+            flushes.unflushed_since = Some(at(commit));
+            flushes.next_periodic_flush()
+        };
+        assert_eq!([due(1, 45), due(2, 45), due(2, 59)], [at(27), at(60), at(60)]);
+    }
+
+    #[test]
     fn appends_behind_one_that_waits_for_a_flush_wait_too() {
         let mut partitions = PartitionTable::default();
         let mut slots = [1, 2].map(|index| {
@@ -195,7 +233,7 @@ mod tests {
         });
         slots.sort();
         let append = |slot: LogSlot| CommitEffect::Appended { slot, version: Version(1), up_to: Offset(1) };
-        let mut flush = Acknowledgements::new(Durability::Cache, Duration::from_millis(20));
+        let mut flush = Acknowledgements::new(Durability::Cache, Duration::from_millis(20), 1);
         let counting = LogConfig { flush_messages: Some(0), ..LogConfig::default() };
         flush.note_config(&counting);
         assert!(flush.has_to_wait(&append(slots[0]), &mut partitions));
@@ -204,7 +242,7 @@ mod tests {
         assert!(flush.has_to_wait(&append(slots[0]), &mut partitions), "it is behind the first");
         assert!(!flush.has_to_wait(&append(slots[1]), &mut partitions));
         assert!(flush.release(6).is_none() && flush.release(7).is_some() && !flush.any_waits());
-        let mut other = Acknowledgements::new(Durability::Flush, Duration::ZERO);
+        let mut other = Acknowledgements::new(Durability::Flush, Duration::ZERO, 1);
         other.note_config(&counting);
         partitions.get_mut(slots[0]).expect("open").configure(counting);
         assert!(!other.has_to_wait(&append(slots[0]), &mut partitions));

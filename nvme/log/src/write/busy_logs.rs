@@ -1,4 +1,4 @@
-//! Finds the logs whose direct writes are worth padding (nvme/FOLIOS.md). Padding that no later write
+//! Finds the logs whose writes are worth padding (nvme/FOLIOS.md). Padding that no later write
 //! replaces before the next flush goes to the device in vain.
 
 use crate::api::LogSlot;
@@ -10,13 +10,32 @@ const BUSY_BYTES: usize = 4 * FOLIO_BLOCKS as usize * BLOCK_SIZE;
 /// Logs that share a place of the table reset each other's count. Then their writes get no padding.
 const PLACES: usize = 64;
 
+/// Whether a log or a journal is busy.
 #[derive(Clone, Copy, Default)]
-struct Writer {
-    slot: Option<LogSlot>,
+pub struct WriteRate {
     /// Bytes since the last flush began.
     bytes: usize,
     /// It was busy between the last two flushes.
     was_busy: bool,
+}
+
+impl WriteRate {
+    /// Counts a write. Returns whether the writer was busy before it.
+    pub fn on_write(&mut self, len: usize) -> bool {
+        let is_busy = self.was_busy || self.bytes >= BUSY_BYTES;
+        self.bytes += len;
+        is_busy
+    }
+
+    pub fn on_flush_begun(&mut self) {
+        self.was_busy = std::mem::take(&mut self.bytes) >= BUSY_BYTES;
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+struct Writer {
+    slot: Option<LogSlot>,
+    rate: WriteRate,
 }
 
 pub struct BusyLogs {
@@ -34,14 +53,10 @@ impl BusyLogs {
         if writer.slot != Some(slot) {
             *writer = Writer { slot: Some(slot), ..Writer::default() };
         }
-        let is_busy = writer.was_busy || writer.bytes >= BUSY_BYTES;
-        writer.bytes += len;
-        is_busy
+        writer.rate.on_write(len)
     }
 
     pub fn on_flush_begun(&mut self) {
-        for writer in self.writers.iter_mut() {
-            writer.was_busy = std::mem::take(&mut writer.bytes) >= BUSY_BYTES;
-        }
+        self.writers.iter_mut().for_each(|writer| writer.rate.on_flush_begun());
     }
 }

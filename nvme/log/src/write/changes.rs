@@ -63,6 +63,8 @@ pub fn create(resources: &mut Resources, now: Now, id: PartitionId, created_at: 
     resources.space.on_resized(StateSize::default(), size);
     let slot = resources.partitions.insert(partition);
     change_reserved(resources, slot, JournalChange::Created { created_at });
+    // A bad block that held the creation and all records would leave no trace of the partition.
+    resources.journal.end_block();
     Ok(slot)
 }
 

@@ -12,9 +12,11 @@ use std::path::Path;
 use std::process::Command;
 use std::rc::Rc;
 
-pub const FORMATS: [u32; 4] = [1, 2, 3, 4];
+pub const FORMATS: [u32; 5] = [1, 2, 3, 4, 5];
 /// The text file describes this topic after its transaction has got a marker, which the namespace does not have.
 const LEFT_OPEN: &str = "left-open";
+/// A client has read most records of this topic from the object store.
+const TIERED: &str = "tiered";
 
 pub struct Golden {
     pub name: String,
@@ -59,8 +61,14 @@ impl Golden {
         let mut node = open(&disk, &options(2), &mut Random::from_seed(2), &mut now);
         assert_eq!(node.report.raised_from, Some(format));
         let contents = Contents::read(&mut node);
-        contents.assert_as_told(&std::fs::read_to_string(data.join(format!("{name}.txt"))).expect("the text file"));
-        contents.logs.iter().for_each(|(id, log)| log.assert_producers_follow_from_batches(*id));
+        let text = std::fs::read_to_string(data.join(format!("{name}.txt"))).expect("the text file");
+        contents.assert_as_told(&text);
+        let is_local = |id: &PartitionId| !text.contains(&format!("topic {TIERED} id={}", id.topic));
+        contents
+            .logs
+            .iter()
+            .filter(|(id, _)| is_local(id))
+            .for_each(|(id, log)| log.assert_producers_follow_from_batches(*id));
         Golden { name, format, medium, contents }
     }
 
@@ -105,7 +113,7 @@ impl Contents {
             split.filter(move |words| words[0] == kind)
         };
         assert!(lines("partition").count() > 0, "the text has partitions");
-        for words in lines("partition") {
+        for words in lines("partition").filter(|words| words[1] != format!("{TIERED}-0")) {
             let (topic, index) = words[1].rsplit_once('-').expect("a topic and an index");
             let id = lines("topic").find(|words| words[1] == topic).expect("the topic has a line")[2];
             let id = TopicId(id.trim_start_matches("id=").parse().expect("an id"));

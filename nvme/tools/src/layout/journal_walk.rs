@@ -7,7 +7,7 @@ use crate::access::source::READ_BLOCKS;
 use crate::error::BlockReadError;
 use crate::layout::image::ShardImage;
 use base::{BLOCK_SIZE, Block, LaneId};
-use nvme_format::journal::{CommitHeader, CommitKind, first_link};
+use nvme_format::journal::{CommitHeader, CommitKind, CommitOrigin, FoundCommit, JoinedPlace, first_link};
 use nvme_format::superblock::Superblock;
 
 /// How far behind a missing commit the walk looks for a later one.
@@ -95,7 +95,8 @@ pub(crate) fn walk(
         end: JournalEnd::WholeRing,
         bad_block: None,
     };
-    let mut ring = Ring { source, superblock, lane, cached_from: 0, cached: Vec::new(), bad_block: None };
+    let origin = CommitOrigin { namespace: superblock.namespace, generation: superblock.generation, lane };
+    let mut ring = Ring { source, superblock, origin, cached_from: 0, cached: Vec::new(), bad_block: None };
     if let Err(error) = read_commits(&mut ring, &mut walk, previous, visit) {
         walk.end = JournalEnd::Unreadable(error);
     }
@@ -119,39 +120,55 @@ fn read_commits(
     let limit = walk.next_position.saturating_add(ring.blocks());
     let mut previous = Some(previous);
     let mut stopped = false;
-    while walk.next_position < limit {
-        if let Some((header, crc)) = next_commit(ring, walk, limit, previous, visit)? {
+    let mut shared: Option<JoinedPlace> = None;
+    loop {
+        let mut candidate = shared.map(|(position, at)| ring.commit_at(position, at)).transpose()?.flatten();
+        if candidate.is_none() {
+            if walk.next_position >= limit {
+                return Ok(());
+            }
+            candidate = ring.commit_at(walk.next_position, 0)?;
+        }
+        if let Some(found) = next_commit(ring, walk, candidate, limit, previous, visit)? {
+            let header = found.header;
             walk.commits += 1;
             walk.durable = walk.durable.max(header.flushed);
             walk.next_sequence = header.sequence + 1;
-            walk.next_position += u64::from(header.blocks);
-            previous = Some(crc);
+            walk.next_position = header.position + u64::from(header.blocks);
+            previous = Some(found.link);
+            shared = found.place_of_joiner();
             stopped = header.kind == CommitKind::Stop;
             continue;
         }
-        let Some((header, position)) = search_behind_gap(ring, walk, limit)? else {
+        let from = shared.map_or(walk.next_position, |(position, _)| position);
+        let has_begun = candidate.is_some_and(|found| found.header.sequence >= walk.next_sequence);
+        let Some(later) = search_behind_gap(ring, walk, has_begun, from..limit)? else {
             if walk.end == JournalEnd::Quiet && stopped {
                 walk.end = JournalEnd::Stopped;
             }
             return Ok(());
         };
-        let (sequence, resumed_at) = (walk.next_sequence, header.sequence);
-        walk.gaps.push(JournalGap { sequence, position: walk.next_position, resumed_at });
-        (walk.next_sequence, walk.next_position, previous) = (header.sequence, position, None);
+        let (sequence, resumed_at) = (walk.next_sequence, later.header.sequence);
+        let position = candidate.map_or(walk.next_position, |found| found.header.position);
+        walk.gaps.push(JournalGap { sequence, position: position.min(later.header.position), resumed_at });
+        shared = later.joined_place();
+        previous = None;
+        walk.next_sequence = resumed_at;
+        walk.next_position = later.header.position + u64::from(shared.is_some());
     }
-    Ok(())
 }
 
-/// Returns the next commit and the CRC of its header, if it continues the chain.
+/// Returns the candidate if it is whole and continues the chain.
 fn next_commit(
     ring: &mut Ring<'_>,
     walk: &JournalWalk,
+    candidate: Option<FoundCommit>,
     limit: u64,
     previous: Option<u32>,
     visit: VisitCommit<'_>,
-) -> Result<Option<(CommitHeader, u32)>, BlockReadError> {
-    let position = walk.next_position;
-    let Some((header, crc)) = ring.header(position)? else { return Ok(None) };
+) -> Result<Option<FoundCommit>, BlockReadError> {
+    let Some(found @ FoundCommit { header, .. }) = candidate else { return Ok(None) };
+    let position = header.position;
     let written = header.written_blocks();
     let continues = header.sequence == walk.next_sequence
         && previous.is_none_or(|previous| previous == header.previous)
@@ -160,34 +177,34 @@ fn next_commit(
     if !continues {
         return Ok(None);
     }
-    let Ok(payload) = header.payload(ring.bytes(position, written)?) else { return Ok(None) };
+    let Ok(payload) = found.payload(ring.bytes(position, written)?) else { return Ok(None) };
     visit(&header, payload);
-    Ok(Some((header, crc)))
+    Ok(Some(found))
 }
 
-/// Returns the first header after a missing commit and its position, if any later commit says that the missing one was
+/// Returns the first commit after a missing one, if any later commit says that the missing one was
 /// durable. Otherwise the journal ends here, and `walk.end` says how.
 fn search_behind_gap(
     ring: &mut Ring<'_>,
     walk: &mut JournalWalk,
-    limit: u64,
-) -> Result<Option<(CommitHeader, u64)>, BlockReadError> {
+    has_begun: bool,
+    positions: std::ops::Range<u64>,
+) -> Result<Option<FoundCommit>, BlockReadError> {
     let missing = walk.next_sequence;
-    let begun = ring.header(walk.next_position)?.is_some_and(|(header, _)| header.sequence >= missing);
-    walk.end = if begun { JournalEnd::InFlight { sequence: missing } } else { JournalEnd::Quiet };
-    let until = (walk.next_position + SEARCH_BLOCKS).min(limit);
+    walk.end = if has_begun { JournalEnd::InFlight { sequence: missing } } else { JournalEnd::Quiet };
+    let until = (walk.next_position + SEARCH_BLOCKS).min(positions.end);
     let mut first_later = None;
-    for position in walk.next_position + 1..until {
-        let Some((header, _)) = ring.header(position)?.filter(|(header, _)| header.sequence > missing) else {
-            continue;
-        };
-        first_later.get_or_insert((header, position));
-        if header.flushed >= missing {
-            walk.durable = walk.durable.max(header.flushed);
-            walk.witness = walk.witness.max(header.sequence);
-            return Ok(first_later);
+    for position in positions.start..until {
+        let commits = ring.origin.commits_in(position, ring.bytes(position, 1)?);
+        for found @ FoundCommit { header, .. } in commits.filter(|found| found.header.sequence > missing) {
+            first_later.get_or_insert(found);
+            if header.flushed >= missing {
+                walk.durable = walk.durable.max(header.flushed);
+                walk.witness = walk.witness.max(header.sequence);
+                return Ok(first_later);
+            }
+            walk.end = JournalEnd::InFlight { sequence: missing };
         }
-        walk.end = JournalEnd::InFlight { sequence: missing };
     }
     Ok(None)
 }
@@ -196,7 +213,7 @@ fn search_behind_gap(
 struct Ring<'a> {
     source: &'a mut Overlay,
     superblock: &'a Superblock,
-    lane: LaneId,
+    origin: CommitOrigin,
     cached_from: u64,
     cached: Vec<u8>,
     bad_block: Option<BlockReadError>,
@@ -214,7 +231,7 @@ impl Ring<'_> {
         if !cached {
             let place = position % self.blocks();
             let fetch = READ_BLOCKS.max(count).min(self.blocks() - place);
-            let start = Block(self.superblock.map.ring(self.lane).0 + place);
+            let start = Block(self.superblock.map.ring(self.origin.lane).0 + place);
             self.cached = self.source.read(start, fetch).or_else(|_| self.read_one_by_one(start, fetch))?;
             self.cached_from = position;
         }
@@ -238,11 +255,7 @@ impl Ring<'_> {
         Ok(bytes)
     }
 
-    /// Returns the header and its CRC if this lane wrote it to this position in this generation.
-    fn header(&mut self, position: u64) -> Result<Option<(CommitHeader, u32)>, BlockReadError> {
-        let (namespace, generation, lane) = (self.superblock.namespace, self.superblock.generation, self.lane);
-        let Ok((header, crc)) = CommitHeader::decode(self.bytes(position, 1)?) else { return Ok(None) };
-        let own = (header.namespace, header.generation, header.lane) == (namespace, generation, lane);
-        Ok((own && header.position == position).then_some((header, crc)))
+    fn commit_at(&mut self, position: u64, at: usize) -> Result<Option<FoundCommit>, BlockReadError> {
+        Ok(self.origin.commit_at(position, self.bytes(position, 1)?, at))
     }
 }

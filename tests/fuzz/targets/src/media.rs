@@ -8,7 +8,9 @@ use base::{
 };
 use nvme_format::blob::*;
 use nvme_format::index::{ENTRIES_PER_BLOCK, IndexEntry, decode_blocks, encode_blocks, index_blocks as blocks_of};
-use nvme_format::journal::{COMMIT_BLOCKS_MAX, COMMIT_HEADER_SIZE, CommitHeader, CommitKind, JournalRecords};
+use nvme_format::journal::{
+    COMMIT_BLOCKS_MAX, COMMIT_HEADER_SIZE, CommitHeader, CommitKind, CommitOrigin, JournalRecords,
+};
 use nvme_format::place::BlobPlace;
 use nvme_format::record::*;
 use nvme_format::region::{FormatPlan, RING_DEFAULT, RegionMap, SUPERBLOCK_COPIES, superblock_candidates};
@@ -111,13 +113,23 @@ pub fn journal_commit(data: &[u8]) {
         }
         crc::seal_block(&mut commit[..COMMIT_HEADER_SIZE]);
         let Ok((header, named)) = CommitHeader::decode(&commit) else { return };
+        let origin = CommitOrigin { namespace: header.namespace, generation: header.generation, lane: header.lane };
+        let found = origin.commit_at(header.position, &commit, 0).expect("it is in its own place");
         assert!(header.kind == CommitKind::Wrap || header.blocks <= COMMIT_BLOCKS_MAX);
         let mut again = vec![0; COMMIT_HEADER_SIZE];
         assert_eq!(header.encode(&mut again), named);
         assert_eq!(again, commit[..COMMIT_HEADER_SIZE]);
-        if let Ok(payload) = header.payload(&commit) {
+        if let Ok(payload) = found.payload(&commit) {
             crate::depth::reached();
             assert!(JournalRecords::new(payload).count() <= payload.len());
+        }
+        // The same fields as a short header, amid any bytes.
+        let Some((_, at)) = found.place_of_joiner() else { return };
+        let mut block = block_of(data);
+        let link = CommitHeader { kind: CommitKind::Records, ..header }.encode_short(&mut block[at..]);
+        for joined in origin.commits_in(header.position, &block).filter(|joined| joined.link == link) {
+            assert!(joined.header.blocks <= COMMIT_BLOCKS_MAX);
+            assert!(joined.payload(&block).is_err() || joined.header.blocks == 1);
         }
     });
 }

@@ -20,6 +20,8 @@ use requests::{READ_UNCOMMITTED, fetch, init_producer, produce};
 use std::path::Path;
 use workload::{IDEMPOTENT, OPEN, TIERING_FROM, TRANSACTIONS_FROM, Workload};
 
+/// The first media format in which commits share blocks.
+const SHARED_BLOCKS_FROM: u32 = 6;
 const RAISED: &str = "raised the media format";
 
 /// Returns all that a node holds, after its open transaction has ended.
@@ -114,7 +116,9 @@ fn write_directory(
     let mut node = release.start(data, cores);
     Workload::first_run(&node, format, aborts);
     node.stop();
-    let mut node = release.start(data, cores);
+    // Only cached commits share blocks.
+    let durability = if format >= SHARED_BLOCKS_FROM { &["durability=cache"][..] } else { &[] };
+    let mut node = release.clone().with(durability).start(data, cores);
     Workload::second_run(&node, format);
     let has_setting = |lines: &Vec<String>| lines.iter().any(|line| line.starts_with("setting of 1:"));
     let before =
