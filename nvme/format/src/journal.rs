@@ -163,14 +163,16 @@ impl CommitOrigin {
     }
 
     /// The CRC of a short header also covers what a long one has in further fields.
+    #[inline]
     fn short_crc(self, position: u64, header: &[u8]) -> u32 {
-        let mut covered = [0; COMMIT_HEADER_SIZE];
+        let mut covered =
+            [0; SHORT_FIELDS + size_of::<Uuid>() + size_of::<Generation>() + size_of::<LaneId>() + size_of::<u64>()];
         covered[..SHORT_FIELDS].copy_from_slice(&header[..SHORT_FIELDS]);
         let mut sink = &mut covered[SHORT_FIELDS..];
         (self.namespace, self.generation).encode(&mut sink);
         (self.lane, position).encode(&mut sink);
-        let len = COMMIT_HEADER_SIZE - sink.len();
-        crc::crc32c(&covered[..len])
+        debug_assert!(sink.is_empty());
+        crc::crc32c(&covered)
     }
 
     /// Returns the commit whose header the lane has written to the index `at` of the block with this position.

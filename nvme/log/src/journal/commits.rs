@@ -111,6 +111,8 @@ pub enum Flush {
 
 pub struct Commits {
     policy: CommitPolicy,
+    /// That of the policy, which each turn needs several times.
+    depth: usize,
     closed: VecDeque<ClosedCommit>,
     in_flight: VecDeque<SubmittedCommit>,
     /// All commits up to this sequence are complete. Under `Durability::Cache` they may not be flushed yet.
@@ -129,6 +131,7 @@ impl Commits {
     pub fn new(policy: CommitPolicy, before: u64) -> Commits {
         Commits {
             policy,
+            depth: policy.depth(),
             closed: VecDeque::new(),
             in_flight: VecDeque::new(),
             durable: before,
@@ -193,7 +196,7 @@ impl Commits {
 
     /// Returns whether another commit may be given to the device.
     pub fn may_submit(&self) -> bool {
-        self.in_flight.len() < self.policy.depth()
+        self.in_flight.len() < self.depth
     }
 
     /// Gives the next commit to the device.
@@ -308,7 +311,7 @@ impl Commits {
     /// Keeps the list of a durable commit, so that a later one allocates no memory for it.
     pub fn reuse_effects(&mut self, mut effects: Vec<CommitEffect>) {
         // One for each commit in flight, and one for the open commit.
-        if self.spare_effects.len() <= self.policy.depth() {
+        if self.spare_effects.len() <= self.depth {
             effects.clear();
             self.spare_effects.push(effects);
         }

@@ -278,10 +278,9 @@ impl Journal {
     /// Drops a commit without records: its buffer was reserved for a change that was refused afterwards.
     pub fn drop_unused(&mut self) {
         let is_unused = |open: &mut OpenCommit| open.len() == COMMIT_HEADER_SIZE && open.kind() == CommitKind::Records;
-        if let Some(open) = self.open.take_if(is_unused) {
-            let (buffer, effects) = open.into_rest();
-            self.commits.reuse_effects(effects);
-            self.buffers.keep(buffer);
+        if let Some(mut open) = self.open.take_if(is_unused) {
+            self.commits.reuse_effects(open.take_effects());
+            self.buffers.keep(open.into_rest());
         }
     }
 
@@ -332,24 +331,24 @@ impl Journal {
         let sequence = self.ring.next().next_sequence;
         let len = open.len().next_multiple_of(BLOCK_SIZE);
         let sum = open.finish();
-        let header = self.header(open.kind(), (len / BLOCK_SIZE) as u32, sum);
-        let (new, joined) = match self.join(&header, open.records(), memory) {
+        let mut header = self.header(open.kind(), (len / BLOCK_SIZE) as u32, sum);
+        let (new, joined) = match self.join(&mut header, open.records(), memory) {
             Some((new, blocks)) => (new, Some(blocks)),
             None => (self.advance(&header, open.pad()), None),
         };
-        let own = open.take_blocks();
         let joins = joined.is_some();
+        let mut effects = open.take_effects();
+        let (appends, own) = self.hand_over_batches(&mut open, &mut effects, memory, partitions);
+        let bytes = joined.or(own).unwrap_or_else(|| open.take_blocks());
         if open.ends_block() {
             self.shared.close();
         } else if !joins && self.commits.shares_blocks() {
-            self.shared.offer(&own, open.len());
+            self.shared.offer(&bytes, open.len());
         }
-        let appends = self.hand_over_batches(&own, &mut open, memory, partitions);
         let needs_flush = open.needs_flush();
-        let (rest, effects) = open.into_rest();
-        self.buffers.on_closed(len, rest);
+        self.buffers.on_closed(len, open.into_rest());
         let is_padded = self.commits.pads() && self.rate.on_write(new.bytes() as usize) && self.ring.can_pad(new);
-        let (start, bytes) = (Block(new.start.0 - u64::from(joins)), joined.unwrap_or(own));
+        let start = Block(new.start.0 - u64::from(joins));
         self.commits.push(ClosedCommit {
             sequence,
             wrap,
@@ -375,7 +374,7 @@ impl Journal {
     /// Puts the commit into the last block of the one before it, if it can, and moves on behind it. Returns the further
     /// blocks that it takes, and the bytes of all its blocks.
     #[inline]
-    fn join(&mut self, header: &CommitHeader, records: &[u8], memory: &Memory) -> Option<(BlockRange, BufferRef)> {
+    fn join(&mut self, header: &mut CommitHeader, records: &[u8], memory: &Memory) -> Option<(BlockRange, BufferRef)> {
         let may_join = self.shared.is_open()
             && header.kind == CommitKind::Records
             && self.commits.is_idle()
@@ -383,35 +382,43 @@ impl Journal {
         if !may_join {
             return None;
         }
-        let (bytes, link) =
-            self.shared.join(&CommitHeader { position: header.position - 1, ..*header }, records, memory)?;
+        header.position -= 1;
+        let Some((bytes, link)) = self.shared.join(header, records, memory) else {
+            header.position += 1;
+            return None;
+        };
         self.note_confirmation(header);
         Some((self.ring.advance((bytes.len() / BLOCK_SIZE - 1) as u32, link), bytes))
     }
 
-    /// Tells the partitions where the batches of a closed commit are. Returns who waits for them.
+    /// Tells the partitions where the batches of a closed commit are. Returns who waits for them, and the blocks of the
+    /// commit if the batches stay there.
     #[inline]
     fn hand_over_batches(
         &mut self,
-        commit: &BufferRef,
         open: &mut OpenCommit,
+        effects: &mut Vec<CommitEffect>,
         memory: &Memory,
         partitions: &mut PartitionTable,
-    ) -> Appends {
+    ) -> (Appends, Option<BufferRef>) {
         let mut room = if self.appenders.is_empty() { None } else { self.buffers.room_to_pack(open.len(), memory) };
         let mut appends = Appends::None;
+        let mut own = None;
         for slot in self.appenders.drain(..) {
             let Some(partition) = partitions.get_mut(slot) else { continue };
             appends = appends.max(if partition.catches_up() { Appends::CatchUp } else { Appends::Clients });
             let newest = match &mut room {
-                Some(room) => partition.on_commit_closed(|batch| pack(room, &commit[batch])),
-                None => partition.on_commit_closed(|batch| commit.slice(batch)),
+                Some(room) => partition.on_commit_closed(|batch| pack(room, &open.staged()[batch])),
+                None => {
+                    let blocks = own.get_or_insert_with(|| open.take_blocks());
+                    partition.on_commit_closed(|batch| blocks.slice(batch))
+                }
             };
             if let Some((version, up_to)) = newest {
-                open.add_effects([CommitEffect::Appended { slot, version, up_to }]);
+                effects.push(CommitEffect::Appended { slot, version, up_to });
             }
         }
-        appends
+        (appends, own)
     }
 
     fn header(&self, kind: CommitKind, blocks: u32, payload: Sum) -> CommitHeader {

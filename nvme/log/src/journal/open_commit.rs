@@ -116,9 +116,13 @@ impl OpenCommit {
         self.buffer.split_to(self.used.next_multiple_of(BLOCK_SIZE)).freeze()
     }
 
-    /// What is left of the buffer, and the effects.
-    pub(super) fn into_rest(self) -> (Buffer, Vec<CommitEffect>) {
-        (self.buffer, self.effects)
+    pub(super) fn take_effects(&mut self) -> Vec<CommitEffect> {
+        std::mem::take(&mut self.effects)
+    }
+
+    /// What is left of the buffer.
+    pub(super) fn into_rest(self) -> Buffer {
+        self.buffer
     }
 
     /// Adds the bytes up to the index `end` to the sum.
