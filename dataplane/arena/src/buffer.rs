@@ -84,6 +84,7 @@ impl Buffer {
     }
 
     /// Whether `next` begins where this buffer ends, in the same allocation.
+    #[inline]
     pub fn is_followed_by(&self, next: &BufferRef) -> bool {
         matches!(&next.hold, Hold::Arena(reference) if reference.has_allocation_of(&self.reference))
             && self.bytes.addr().get() + self.len == next.bytes.addr().get()
@@ -91,6 +92,7 @@ impl Buffer {
 
     /// Undoes `split_to` and `freeze`: adds the bytes of `next` to this buffer, and empties `next`. Returns false, and
     /// changes nothing, unless `next` follows this buffer and the allocation has no third view.
+    #[inline]
     pub fn rejoin(&mut self, next: &mut BufferRef) -> bool {
         let may_write = self.is_followed_by(next) && self.reference.count() == 2;
         if may_write {

@@ -238,6 +238,10 @@ impl Commits {
     }
 
     fn in_flight(&mut self, sequence: u64) -> Option<&mut SubmittedCommit> {
+        // Most often it is the only one.
+        if self.in_flight.front()?.sequence == sequence {
+            return self.in_flight.front_mut();
+        }
         self.in_flight.iter_mut().find(|commit| commit.sequence == sequence)
     }
 
@@ -312,7 +316,9 @@ impl Commits {
     pub fn reuse_effects(&mut self, mut effects: Vec<CommitEffect>) {
         // One for each commit in flight, and one for the open commit.
         if self.spare_effects.len() <= self.depth {
-            effects.clear();
+            if !effects.is_empty() {
+                effects.clear();
+            }
             self.spare_effects.push(effects);
         }
     }

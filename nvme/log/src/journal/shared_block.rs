@@ -26,7 +26,7 @@ struct Written {
 
 impl Written {
     /// Returns a buffer that has the last block and room for `len` further bytes, and the index of that room.
-    #[inline]
+    #[inline(always)]
     fn reopen(mut self, len: usize, memory: &Memory) -> Option<(Buffer, usize)> {
         if let Some(mut front) = self.front.filter(|_| self.end + len <= self.blocks.len())
             && front.rejoin(&mut self.blocks)
