@@ -91,7 +91,8 @@ impl Contender for NodeContender {
         if let Some((before, after)) = counters_before.zip(self.counters()?) {
             figures.insert(Figure::SlowTurns, (after.slow_turns - before.slow_turns) / seconds);
             let produced_bytes = after.produced_bytes - before.produced_bytes;
-            if produced_bytes > 0.0 {
+            // The page cache takes repeated writes of a block, which the metric counts.
+            if produced_bytes > 0.0 && self.side.flushes() {
                 figures.insert(Figure::WrittenBytes, (after.written_bytes - before.written_bytes) / produced_bytes);
             }
         }
