@@ -152,7 +152,7 @@ fn both_readers_report_a_second_hole_that_no_commit_confirms() {
     }
     let (report, _) = agreed(&medium);
     assert_eq!((report.status, report.lanes[0].breaks), (CheckStatus::Suspect, 2), "{report}");
-    assert!(!report.to_string().contains("had not been acknowledged"), "{report}");
+    assert!(!report.to_string().contains("the journal ends here"), "{report}");
 }
 
 #[test]

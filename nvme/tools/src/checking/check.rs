@@ -219,7 +219,8 @@ fn walk_lanes(
             JournalEnd::InFlight { sequence } if walk.gaps.iter().any(|gap| gap.sequence == sequence) => {}
             JournalEnd::InFlight { sequence } => {
                 let text = format!(
-                    "commit {sequence} was being written when the last run ended; it had not been acknowledged"
+                    "commit {sequence} is incomplete, and no later one says that it was flushed; the journal ends here. \
+                     With durability=cache, the records from there on may have been acknowledged"
                 );
                 report.findings.push(Finding::new(Severity::Recoverable, &place, text));
             }
@@ -251,8 +252,7 @@ fn predict(opened: &RecoveryReport, before: &[ShardImage], after: &[ShardImage],
     prediction.partitions = opened.partitions;
     prediction.rejected = opened.rejected.iter().map(|(lane, sequence)| (lane.0, *sequence)).collect();
     for (lane, sequence) in &opened.rejected {
-        let text =
-            format!("commit {sequence} refers to data that was lost with the power; it had not been acknowledged");
+        let text = format!("commit {sequence} refers to data that was lost with the power; it had not been flushed");
         report.findings.push(Finding::new(Severity::Recoverable, format!("lane {lane}"), text));
     }
     for shard in &opened.older_checkpoints {
