@@ -88,7 +88,10 @@ unsafe extern "C" {
     pub fn px_request_health(controller: *mut px_controller);
 }
 unsafe extern "C" {
-    pub fn px_take_health(controller: *mut px_controller, health: *mut px_health) -> bool;
+    pub fn px_take_health(
+        controller: *mut px_controller,
+        health: *mut px_health,
+    ) -> bool;
 }
 unsafe extern "C" {
     pub fn px_create_queue(
@@ -102,11 +105,19 @@ unsafe extern "C" {
     pub fn px_destroy_queue(queue: *mut px_queue);
 }
 unsafe extern "C" {
-    pub fn px_poll_queue(queue: *mut px_queue, completions: *mut px_completion) -> ::std::os::raw::c_int;
+    pub fn px_poll_queue(
+        queue: *mut px_queue,
+        completions: *mut px_completion,
+    ) -> ::std::os::raw::c_int;
 }
 unsafe extern "C" {
-    pub fn px_read(queue: *mut px_queue, tag: u32, buffer: *mut u8, sector: u64, sectors: u32)
-    -> ::std::os::raw::c_int;
+    pub fn px_read(
+        queue: *mut px_queue,
+        tag: u32,
+        buffer: *mut u8,
+        sector: u64,
+        sectors: u32,
+    ) -> ::std::os::raw::c_int;
 }
 unsafe extern "C" {
     pub fn px_write(
@@ -119,20 +130,45 @@ unsafe extern "C" {
     ) -> ::std::os::raw::c_int;
 }
 unsafe extern "C" {
-    pub fn px_write_zeroes(queue: *mut px_queue, tag: u32, sector: u64, sectors: u32) -> ::std::os::raw::c_int;
+    pub fn px_write_zeroes(
+        queue: *mut px_queue,
+        tag: u32,
+        sector: u64,
+        sectors: u32,
+    ) -> ::std::os::raw::c_int;
 }
 unsafe extern "C" {
-    pub fn px_deallocate(queue: *mut px_queue, tag: u32, sector: u64, sectors: u32) -> ::std::os::raw::c_int;
+    pub fn px_deallocate(
+        queue: *mut px_queue,
+        tag: u32,
+        sector: u64,
+        sectors: u32,
+    ) -> ::std::os::raw::c_int;
 }
 unsafe extern "C" {
     pub fn px_flush(queue: *mut px_queue, tag: u32) -> ::std::os::raw::c_int;
 }
 unsafe extern "C" {
-    pub fn px_register_key(queue: *mut px_queue, tag: u32, key: u64, new_key: u64) -> ::std::os::raw::c_int;
+    pub fn px_register_key(
+        queue: *mut px_queue,
+        tag: u32,
+        key: u64,
+        new_key: u64,
+    ) -> ::std::os::raw::c_int;
 }
 unsafe extern "C" {
-    pub fn px_acquire(queue: *mut px_queue, tag: u32, key: u64, preempted: u64) -> ::std::os::raw::c_int;
+    pub fn px_acquire(
+        queue: *mut px_queue,
+        tag: u32,
+        key: u64,
+        preempted: u64,
+    ) -> ::std::os::raw::c_int;
 }
 unsafe extern "C" {
-    pub fn px_report(queue: *mut px_queue, tag: u32, buffer: *mut u8, bytes: u32) -> ::std::os::raw::c_int;
+    pub fn px_report(
+        queue: *mut px_queue,
+        tag: u32,
+        buffer: *mut u8,
+        bytes: u32,
+    ) -> ::std::os::raw::c_int;
 }
