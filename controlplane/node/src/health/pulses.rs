@@ -16,6 +16,8 @@ use std::time::Duration;
 const FOREIGN_INTERVAL: Duration = Duration::from_secs(10);
 /// A node forgets who is ill when its bulletin is this old.
 const BULLETIN_AGE_MAX: Duration = Duration::from_secs(5);
+/// If the quorum's leader denies for so long that it leads, another controller has probably taken its IP address.
+const DENIAL_TIME_MAX: Duration = Duration::from_secs(5);
 /// If no early election succeeds within this time, the quorum's own timeouts take over.
 const SUSPICION_TIME_MAX: Duration = Duration::from_secs(2);
 /// An early election needs so many voters. In a smaller quorum, the followers alone are no majority.
@@ -37,6 +39,7 @@ struct RemoteLeader {
     id: NodeId,
     watch: Watch<false>,
     suspected_since: Option<Monotonic>,
+    denies_since: Option<Monotonic>,
     /// This voter asks the others to replace it. They may refuse.
     is_challenged: bool,
 }
@@ -117,7 +120,18 @@ impl Pulses {
                 self.bulletin = Bulletin::default();
             }
         }
+        self.leave_wrong_address(node);
         Some(took).filter(|_| was_connected)
+    }
+
+    fn leave_wrong_address(&mut self, node: &mut Surroundings<'_>) {
+        let Some(leader) = &mut self.remote else { return };
+        let now = node.now.monotonic;
+        let denies = self.receiver == Receiver::FormerLeader;
+        leader.denies_since = denies.then(|| leader.denies_since.unwrap_or(now));
+        if leader.denies_since.take_if(|since| now.since(*since) >= DENIAL_TIME_MAX).is_some() {
+            leader.watch.leave_address(node.sockets);
+        }
     }
 
     pub fn on_bulletin(&mut self, bulletin: Bulletin) {
@@ -133,7 +147,7 @@ impl Pulses {
                 if self.remote.as_ref().is_none_or(|it| it.id != id || *it.watch.address() != address) =>
             {
                 let watch = Watch::new(quorum.local().id, address);
-                Some(RemoteLeader { id, watch, suspected_since: None, is_challenged: false })
+                Some(RemoteLeader { id, watch, suspected_since: None, denies_since: None, is_challenged: false })
             }
             None if node.diagnosis.is_active() => None,
             _ => return,

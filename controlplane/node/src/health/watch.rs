@@ -109,6 +109,10 @@ impl<const TO_BROKER: bool> Watch<TO_BROKER> {
         self.receive(sockets, now);
     }
 
+    pub fn leave_address(&mut self, sockets: &mut Sockets) {
+        self.client.leave_address(sockets);
+    }
+
     pub fn close(mut self, sockets: &mut Sockets) {
         self.client.abandon(sockets, |_| true);
         self.client.close_unused(sockets);

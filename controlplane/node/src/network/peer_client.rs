@@ -135,6 +135,13 @@ impl<T: PeerRequest> PeerClient<T> {
         self.peers.values_mut().for_each(|peer| peer.close_unused(sockets));
     }
 
+    /// Closes the unused connections, because they have reached the wrong node. The next one looks for another address.
+    pub fn leave_address(&mut self, sockets: &mut Sockets) {
+        let connections = self.peers.values().flat_map(|peer| &peer.connections);
+        connections.filter(|one| one.request.is_none()).for_each(|one| sockets.avoid_address(one.socket));
+        self.close_unused(sockets);
+    }
+
     /// A waiting request has no earlier deadline than those that occupy the connections.
     pub fn next_deadline(&self) -> Option<Monotonic> {
         self.peers.values().flat_map(|peer| &peer.connections).map(|connection| connection.deadline).min()
