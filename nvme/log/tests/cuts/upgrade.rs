@@ -150,9 +150,16 @@ impl Attempt {
 
 pub fn run(seed: u64, golden: &Golden, counts: &mut Counts) -> Result<(), String> {
     let mut random = Random::from_seed(seed);
-    let first = Attempt::new(golden.medium.clone(), &mut random);
     // The format changes with each seed, so any 25 seeds in a row have each pair of format and phase.
-    let (mut medium, phase) = first.cut(PHASES[seed as usize / FORMATS.len() % PHASES.len()], &mut random)?;
+    let wanted = PHASES[seed as usize / FORMATS.len() % PHASES.len()];
+    let mut cut_first = || Attempt::new(golden.medium.clone(), &mut random).cut(wanted, &mut random);
+    let (mut medium, mut phase) = cut_first()?;
+    // Not every opening has each phase.
+    for _ in 0..20 {
+        if phase != wanted {
+            (medium, phase) = cut_first()?;
+        }
+    }
     counts.add(name_of(golden.format, phase));
     for _ in 0..random.below(3) {
         let phase = PHASES[random.below(PHASES.len() as u64) as usize];
