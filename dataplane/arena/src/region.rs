@@ -110,16 +110,18 @@ impl Region {
         #[cfg(target_os = "linux")]
         {
             const NODES_MAX: usize = 64;
-            let (mut node, mut policy) = (0_u32, libc::MPOL_DEFAULT);
+            let mut node = 0_u32;
+            let mut policy = libc::MPOL_DEFAULT;
             // SAFETY: each call writes one integer to the variable whose address it gets, and takes 0 for no address.
             unsafe {
                 libc::syscall(libc::SYS_getcpu, 0_usize, &raw mut node, 0_usize);
                 libc::syscall(libc::SYS_get_mempolicy, &raw mut policy, 0_usize, 0_usize, 0_usize, 0_usize);
             }
             if let Some(mask) = 1_u64.checked_shl(node).filter(|_| policy == libc::MPOL_DEFAULT) {
-                let (start, mode) = (self.base.as_ptr(), libc::MPOL_PREFERRED as usize);
-                // SAFETY: the range is this region, and a policy changes no byte of it. The kernel reads one bit less
-                // than it is told, which is all of `mask`.
+                let start = self.base.as_ptr();
+                let mode = libc::MPOL_PREFERRED as usize;
+                // SAFETY: the range is this region, and a policy changes no byte of it. For a count of
+                // `NODES_MAX + 1`, mbind reads `NODES_MAX` bits, and `mask` has that many.
                 unsafe {
                     libc::syscall(libc::SYS_mbind, start, self.len, mode, &raw const mask, NODES_MAX + 1, 0_usize)
                 };

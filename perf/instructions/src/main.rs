@@ -187,8 +187,8 @@ fn compare_sizes(arguments: &Arguments, program: &mut Program<'_>) -> Result<Exi
     let [few, many] = [0, 2].map(|at| measured[at].total() + 2.0 * measured[at + 1].total());
     println!("a record on three nodes: {few:.0} instructions with 4 cores, {many:.0} with 48");
     let mut holds = perf::compare::judge("a record with 48 cores against 4", many / few, many_cores::RECORD_RATIO_MAX);
-    let [few, many] = many_cores::SIZES.each_ref().map(many_cores::count_empty_turn);
-    let (few, many) = (few?, many?);
+    let few = many_cores::count_empty_turn(small)?;
+    let many = many_cores::count_empty_turn(large)?;
     println!("an empty turn: {few:.0} instructions with 4 cores and 2 peers, {many:.0} with 48 and 29");
     holds &= perf::compare::judge("the ratio of the empty turns", many / few, many_cores::EMPTY_TURN_RATIO_MAX);
     Ok(if holds { ExitCode::SUCCESS } else { ExitCode::FAILURE })

@@ -22,7 +22,7 @@ use wire::messages::fetch_request::FetchPartition;
 pub struct NodeSize {
     cores: usize,
     peers: usize,
-    /// The names for the leader and for a follower.
+    /// The titles of two columns of the table: for the costs on the leader, and for those on a follower.
     cases: [&'static str; 2],
 }
 

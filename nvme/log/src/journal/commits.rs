@@ -111,7 +111,7 @@ pub enum Flush {
 
 pub struct Commits {
     policy: CommitPolicy,
-    /// That of the policy, which each turn needs several times.
+    /// The number of commits that may be in flight. Each turn needs it several times, so it is computed once.
     depth: usize,
     closed: VecDeque<ClosedCommit>,
     in_flight: VecDeque<SubmittedCommit>,

@@ -36,7 +36,8 @@ const BLOCK: u64 = BLOCK_SIZE as u64;
 pub const COMMIT_MAX: usize = 1024 * 1024;
 /// Closed commits that wait for the one in flight. With more, only internal records are staged.
 const CLOSED_MAX: usize = 4;
-/// Above the budget for wear, commits with less than `PACED_BELOW` bytes are this far apart.
+/// The least time between two commits while the node exceeds `data.wear_budget`. A commit of `PACED_BELOW` bytes or more
+/// does not wait for it.
 const PACE: Duration = Duration::from_millis(5);
 const PACED_BELOW: usize = 32 << 10;
 

@@ -1,4 +1,4 @@
-//! The blocks of a lane: where the next commit goes, and how far commits may go.
+//! The ring of blocks to which one core writes its commits. It knows the place of the next commit, and which blocks are free.
 
 use base::{BLOCK_SIZE, Block, BlockRange, LaneId};
 use nvme_format::Generation;

@@ -67,9 +67,9 @@ pub struct JournalDamage {
 #[derive(Clone, Copy, Debug)]
 struct NextCommit {
     sequence: u64,
-    /// Unless it joins the commit before it.
+    /// The position of its first block, if it does not join the commit before it.
     position: u64,
-    /// Where it is if it does.
+    /// The place of its short header, if it joins that commit.
     joined: Option<JoinedPlace>,
     /// CRC of the header before it. Unknown behind damage.
     previous: Option<u32>,
@@ -407,7 +407,8 @@ mod tests {
             let header = CommitHeader { position: self.position - 1, ..self.header(len, durable) };
             let end = at + SHORT_HEADER_SIZE + len;
             self.previous = header.encode_short(&mut self.bytes[at..]);
-            (self.sequence, self.position) = (self.sequence + 1, end.div_ceil(BLOCK_SIZE) as u64);
+            self.sequence += 1;
+            self.position = end.div_ceil(BLOCK_SIZE) as u64;
             end
         }
 

@@ -148,7 +148,8 @@ fn read_commits(
             }
             return Ok(());
         };
-        let (sequence, resumed_at) = (walk.next_sequence, later.header.sequence);
+        let sequence = walk.next_sequence;
+        let resumed_at = later.header.sequence;
         let position = candidate.map_or(walk.next_position, |found| found.header.position);
         walk.gaps.push(JournalGap { sequence, position: position.min(later.header.position), resumed_at });
         shared = later.joined_place();
