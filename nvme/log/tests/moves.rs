@@ -38,18 +38,35 @@ impl Run {
         Some(())
     }
 
-    fn move_log(&mut self, from: usize, slot: LogSlot, to: usize) -> Option<LogSlot> {
+    /// The first two steps of a move. Both shards have the log afterwards.
+    fn hand_over(&mut self, from: usize, slot: LogSlot, to: usize) -> Option<LogSlot> {
         LogMoves::of(&mut self.node.cores[from].store).hold_off_checkpoints(true);
         self.until(|node| LogMoves::of(&mut node.cores[from].store).prepare(slot))?;
         let log = LogMoves::of(&mut self.node.cores[from].store).leave(slot);
         let (slot, arrived) = LogMoves::of(&mut self.node.cores[to].store).arrive(log);
         self.until(|node| LogMoves::of(&mut node.cores[to].store).is_complete(arrived))?;
+        Some(slot)
+    }
+
+    fn move_log(&mut self, from: usize, slot: LogSlot, to: usize) -> Option<LogSlot> {
+        let slot = self.hand_over(from, slot, to)?;
         let forgotten = LogMoves::of(&mut self.node.cores[from].store).forget_left();
         self.append(to, slot, 500)?;
         self.append(to, slot, 40_000)?;
         self.until(|node| LogMoves::of(&mut node.cores[from].store).is_complete(forgotten))?;
         LogMoves::of(&mut self.node.cores[to].store).release_arrived();
         Some(slot)
+    }
+
+    /// Appends two small batches. Returns the block of the first one's commit.
+    fn append_twice(&mut self, core: usize, slot: LogSlot) -> Block {
+        let before = self.node.disk.seen();
+        self.append(core, slot, 500).unwrap();
+        let after = self.node.disk.seen();
+        let mut ring = (self.node.superblock.map.ring(LaneId(core as u16)).0..).map(|at| BlockRange::new(Block(at), 1));
+        let commit = ring.find(|block| before.read_range(*block) != after.read_range(*block)).unwrap();
+        self.append(core, slot, 500).unwrap();
+        commit.start
     }
 
     fn there_and_back(&mut self, slot: LogSlot) -> Option<()> {
@@ -83,6 +100,32 @@ fn a_power_cut_during_a_move_loses_nothing() {
         if has_ended {
             return assert!(turns > 40 && acknowledged == log.len());
         }
+    }
+}
+
+#[test]
+fn the_new_copy_of_a_moving_log_counts_although_its_journal_is_damaged() {
+    for (from, to, are_both_damaged) in [(0, 1, false), (0, 1, true), (1, 0, false), (1, 0, true)] {
+        let (mut random, mut now) = (Random::from_seed(1), START);
+        let disk = SimDisk::new(SimOptions::new(16 << 10), Random::from_seed(1));
+        format(&disk, 2, 0, &mut random, &mut now);
+        let mut node = open(&disk, &options(2), &mut random, &mut now);
+        node.turns(50);
+        let slot = node.cores[from].store.create(node.now, partition(0), 0, LogConfig::default()).unwrap();
+        node.turns(50);
+        let mut run = Run { node, random, turns_left: usize::MAX, log: Vec::new(), acknowledged: 0, batches: 0 };
+        let old_commit = run.append_twice(from, slot);
+        let slot = run.hand_over(from, slot, to).unwrap();
+        let new_commit = run.append_twice(to, slot);
+        let (disk, mut now) = run.node.kill();
+        let mut medium = disk.seen();
+        let damaged = [new_commit].into_iter().chain(are_both_damaged.then_some(old_commit));
+        damaged.for_each(|block| medium.write(block, &[7; BLOCK_SIZE]));
+        let disk = SimDisk::from_medium(SimOptions::new(16 << 10), medium, Random::from_seed(2));
+        let node = open(&disk, &options(2), &mut run.random, &mut now);
+        assert_eq!(node.report.damages.len(), 1 + usize::from(are_both_damaged));
+        assert_eq!(node.report.suspects, [(partition(0), Offset(2))], "from core {from}");
+        assert_eq!(node.find(partition(0)).unwrap().0, to);
     }
 }
 

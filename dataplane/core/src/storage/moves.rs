@@ -97,6 +97,25 @@ impl Moves {
         }
     }
 
+    /// Deals with the two commands that neither wait for a moving partition nor follow it.
+    fn amend(&mut self, command: &mut Command) {
+        match command {
+            // A `Cancel` overtakes the parked Fetch of its request. That Fetch must not begin to wait afterwards.
+            Command::Cancel(id) => {
+                for parked in &mut self.parked {
+                    if let Parked::Command(Command::Fetch(fetch)) = parked {
+                        fetch.wait &= fetch.request_id != *id;
+                    }
+                }
+            }
+            // The request gets no records of such a partition and no error. After the new view, requests ask the new core.
+            Command::Share(ShareCommand::Watch { entries, .. }) => {
+                entries.retain(|(_, id)| !self.left.contains_key(id) && self.in_transit() != Some(*id));
+            }
+            _ => {}
+        }
+    }
+
     /// Returns the part of the command that this core carries out now.
     #[inline(never)]
     pub(crate) fn screen(
@@ -104,17 +123,7 @@ impl Moves {
         core: &mut CoreContext<impl Streams, impl Offload>,
         mut command: Command,
     ) -> Option<Command> {
-        if let Command::Cancel(id) = command {
-            for parked in &mut self.parked {
-                if let Parked::Command(Command::Fetch(fetch)) = parked {
-                    fetch.wait &= fetch.request_id != id;
-                }
-            }
-        }
-        if let Command::Share(ShareCommand::Watch { entries, .. }) = &mut command {
-            // The request gets no records of such a partition and no error. After the new view, requests ask the new core.
-            entries.retain(|(_, id)| !self.left.contains_key(id) && self.in_transit() != Some(*id));
-        }
+        self.amend(&mut command);
         let awaited = self.awaited(command.changes_logs());
         loop {
             let moving = command.find_partition(|id| Some(*id) == awaited || self.left.contains_key(id));
@@ -273,5 +282,79 @@ fn survey(
     match next {
         Some(slot) => core.mesh.send(core.id, CoreMessage::Move(MoveMessage::Survey { slot, load })),
         None => core.send_to_node(NodeMessage::Move(MoveNews::Load(core.id, load))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::PartitionIndex;
+    use handoff::{EntryIndex, Fetch, PendingRequestId, ReadFrom, ReaderKind, ShareConsumer, ShareSessionNumber};
+    use settings::{DeliverySettings, ShareOffsetReset};
+    use std::sync::Arc;
+
+    fn partition(index: i32) -> PartitionId {
+        PartitionId { index: PartitionIndex(index), ..PartitionId::default() }
+    }
+
+    fn request(generation: u32) -> PendingRequestId {
+        PendingRequestId { core: CoreId(1), slot: 2, generation }
+    }
+
+    fn waiting_fetch(request_id: PendingRequestId) -> Parked {
+        Parked::Command(Command::Fetch(Fetch {
+            request_id,
+            reader: ReaderKind::Debugging,
+            read_from: ReadFrom::Leader,
+            follower: None,
+            bytes_max: 1,
+            ready_max: 1,
+            ranges_max: 1,
+            has_bytes: false,
+            wait: true,
+            bytes_min: 1,
+            delayed_since: None,
+            entries: Vec::new(),
+        }))
+    }
+
+    fn share_consumer() -> Arc<ShareConsumer> {
+        Arc::new(ShareConsumer {
+            connection: request(1),
+            group: "group".into(),
+            member: "member".into(),
+            session: ShareSessionNumber(1),
+            settings: DeliverySettings {
+                lock_duration: Duration::from_secs(30),
+                delivery_limit: 5,
+                record_locks_max: 100,
+                reads_committed: false,
+                allows_renew: true,
+                offset_reset: ShareOffsetReset::Latest,
+                has_dead_letters: false,
+            },
+            adds_partitions: true,
+        })
+    }
+
+    #[test]
+    fn a_cancel_ends_the_wait_of_its_parked_fetch() {
+        let mut moves =
+            Moves { parked: vec![waiting_fetch(request(1)), waiting_fetch(request(2))], ..Moves::default() };
+        moves.amend(&mut Command::Cancel(request(2)));
+        let waits = |parked: &Parked| matches!(parked, Parked::Command(Command::Fetch(fetch)) if fetch.wait);
+        assert_eq!(Vec::from_iter(moves.parked.iter().map(waits)), [true, false]);
+    }
+
+    #[test]
+    fn a_share_fetch_skips_the_partitions_that_have_left() {
+        let step = Some(Step::Left { partition: partition(0), to: CoreId(2) });
+        let mut moves = Moves { step, ..Moves::default() };
+        moves.left.insert(partition(2), (CoreId(2), Monotonic::ZERO + FORWARDS_FOR));
+        let entries = Vec::from_iter((0..3).map(|index| (EntryIndex(index as u32), partition(index))));
+        let mut command = Command::Share(ShareCommand::Watch { consumer: share_consumer(), bytes_min: 1, entries });
+        moves.amend(&mut command);
+        let Command::Share(ShareCommand::Watch { entries, .. }) = command else { unreachable!() };
+        assert_eq!(entries, [(EntryIndex(1), partition(1))]);
     }
 }
