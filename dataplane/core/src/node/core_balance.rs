@@ -2,7 +2,7 @@
 
 use crate::mesh::message::CoreLoad;
 use crate::node::placements::Placements;
-use base::{CoreId, IdMap, Monotonic, PartitionId, Random};
+use base::{CoreId, CoreSet, IdMap, Monotonic, PartitionId, Random};
 use std::time::Duration;
 
 /// When partitions move between the cores of a node.
@@ -31,14 +31,19 @@ pub(crate) struct CoreBalance {
     overloaded: Vec<u32>,
     /// Until when each of these partitions stays.
     resting: IdMap<PartitionId, Monotonic>,
-    /// Set by the first choice by load. While it is set, no partition moves for `Placements::misplaced`.
-    follows_load: bool,
+    /// The cores that have had too much work. They get no partition only because they lead nothing.
+    relieved: CoreSet,
 }
 
 impl CoreBalance {
     pub(crate) fn new(policy: MovePolicy, cores: u16) -> CoreBalance {
         let policy = if cores > 1 { policy } else { MovePolicy::Never };
-        CoreBalance { policy, overloaded: vec![0; cores.into()], resting: IdMap::default(), follows_load: false }
+        CoreBalance {
+            policy,
+            overloaded: vec![0; cores.into()],
+            resting: IdMap::default(),
+            relieved: CoreSet::default(),
+        }
     }
 
     pub(crate) fn interval(&self) -> Option<Duration> {
@@ -64,9 +69,11 @@ impl CoreBalance {
         }
         self.resting.retain(|_, until| now < *until);
         let by_load = self.by_load(placements, loads, BUSY_UNITS * over.as_millis() as u64 / 1000);
-        self.follows_load |= by_load.is_some();
-        let misplaced = || placements.misplaced(|partition| !self.resting.contains_key(&partition));
-        let (partition, to) = by_load.or_else(|| (!self.follows_load).then(misplaced)?)?;
+        if let Some(from) = by_load.and_then(|(partition, _)| placements.core_of(partition)) {
+            self.relieved.insert(from);
+        }
+        let may_move = |partition| !self.resting.contains_key(&partition);
+        let (partition, to) = by_load.or_else(|| placements.misplaced(may_move, &self.relieved))?;
         self.resting.insert(partition, now + REST);
         Some((partition, to))
     }
@@ -92,6 +99,7 @@ impl CoreBalance {
 mod tests {
     use super::*;
     use crate::node::assignment_distributor::tests::id;
+    use std::collections::BTreeSet;
 
     /// Runs surveys of three cores. `units` has the work of each partition in each survey, in a second. All begin on
     /// core 0. Returns the surveys after which one has moved, and the cores at the end.
@@ -122,6 +130,29 @@ mod tests {
         let (moves, mut cores) = run(5000, noisy);
         cores.sort_unstable();
         assert_eq!((moves, cores), (vec![2, 3], vec![0, 1, 2]));
+    }
+
+    #[test]
+    fn cores_get_their_first_leader_also_after_a_move_for_load() {
+        let (mut balance, mut placements) = (CoreBalance::new(MovePolicy::ByLoad, 7), Placements::new(7));
+        // Core 0 has all 6 leaders, which are idle. Core 1 has two busy followers.
+        (0..8).for_each(|index| placements.set(id(index), CoreId(u16::from(index >= 6)), index < 6));
+        let mut moves = 0;
+        for survey in 0..5000 {
+            let mut loads = vec![CoreLoad::default(); 7];
+            for busy in [id(6), id(7)] {
+                let load = &mut loads[usize::from(placements.core_of(busy).unwrap().0)];
+                load.total += 200_000;
+                load.hottest.push((busy, 200_000));
+            }
+            let (now, random) = (Monotonic::ZERO + SURVEY_INTERVAL * survey, &mut Random::from_seed(1));
+            if let Some((partition, to)) = balance.choose(now, random, &placements, (&loads, SURVEY_INTERVAL)) {
+                placements.move_to(partition, to);
+                moves += 1;
+            }
+        }
+        let leading = BTreeSet::from_iter((0..6).map(|index| placements.core_of(id(index))));
+        assert_eq!((leading.len(), moves), (6, 6));
     }
 
     #[test]

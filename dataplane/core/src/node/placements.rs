@@ -1,7 +1,7 @@
 //! The core of each partition of this node. A new partition goes where its topic has the fewest. The partitions that
 //! this node is meant to lead are spread first, because a leader costs more than a follower.
 
-use base::{CoreId, IdMap, PartitionId, TopicId, serving_cores};
+use base::{CoreId, CoreSet, IdMap, PartitionId, TopicId, serving_cores};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Counts {
@@ -91,8 +91,12 @@ impl Placements {
     }
 
     /// A move that mends a placement of an earlier run or release: off a core that should own nothing, or to a core
-    /// that leads nothing. It looks at all partitions only if there is such a core.
-    pub(crate) fn misplaced(&self, may_move: impl Fn(PartitionId) -> bool) -> Option<(PartitionId, CoreId)> {
+    /// that leads nothing and is not `spared`. It looks at all partitions only if there is such a core.
+    pub(crate) fn misplaced(
+        &self,
+        may_move: impl Fn(PartitionId) -> bool,
+        spared: &CoreSet,
+    ) -> Option<(PartitionId, CoreId)> {
         let first = |core: CoreId, only_leaders: bool| {
             let its = self
                 .places
@@ -106,7 +110,7 @@ impl Placements {
         {
             return Some((partition, self.least_used(partition.topic, leads)));
         }
-        let to = self.owners().find(|core| self.counts(*core).leaders == 0)?;
+        let to = self.owners().find(|core| self.counts(*core).leaders == 0 && !spared.contains(*core))?;
         let from = self.owners().max_by_key(|core| self.counts(*core).leaders)?;
         (self.counts(from).leaders > 1).then(|| first(from, true))?.map(|(partition, _)| (partition, to))
     }
@@ -129,7 +133,7 @@ mod tests {
             (0..96).for_each(|n| _ = placements.place(id((n % topics) as u128, n), n * 37 % 96 < 32));
             assert_eq!(placements.counts(CoreId(0)), Counts::default(), "core 0 has the services");
             assert!(placements.owners().all(|core| placements.counts(core).leaders == 1), "{:?}", placements.by_core);
-            assert_eq!(placements.misplaced(|_| true), None);
+            assert_eq!(placements.misplaced(|_| true, &CoreSet::default()), None);
         }
     }
 
@@ -146,12 +150,17 @@ mod tests {
         let mut placements = Placements::new(8);
         (0..7).for_each(|index| placements.set(id(1, index), CoreId(index as u16 % 3), true));
         let mut moves = 0;
-        while let Some((partition, to)) = placements.misplaced(|_| true) {
+        while let Some((partition, to)) = placements.misplaced(|_| true, &CoreSet::default()) {
             placements.move_to(partition, to);
             moves += 1;
         }
         assert_eq!(moves, 5);
         assert!(placements.owners().all(|core| placements.counts(core) == Counts { partitions: 1, leaders: 1 }));
+        placements.move_to(id(1, 0), placements.core_of(id(1, 1)).unwrap());
+        let (_, idle) = placements.misplaced(|_| true, &CoreSet::default()).unwrap();
+        let mut spared = CoreSet::default();
+        spared.insert(idle);
+        assert_eq!(placements.misplaced(|_| true, &spared), None);
         (0..7).for_each(|index| _ = placements.remove(id(1, index)));
         assert!(placements.by_topic.is_empty());
     }
