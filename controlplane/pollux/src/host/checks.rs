@@ -152,12 +152,13 @@ impl<'a> HostChecks<'a> {
     }
 
     /// Budgets in hugepages grow only into pages that are free and that the node does not need otherwise. A node with
-    /// given cores leaves those to other programs.
+    /// given cores or a part of the CPUs leaves those to other programs, unless its cgroup says how many are its own.
     fn budgets(&self, cores: usize) -> NetworkOptions {
         if self.devices.is_empty() {
             return self.config.network.for_cores(cores, room_in_memory());
         }
-        let allowed = self.host.hugepage_allowance().unwrap_or(u64::MAX) / HUGEPAGE;
+        let without_limit = if self.host.allows_all_cpus() { u64::MAX } else { 0 };
+        let allowed = self.host.hugepage_allowance().unwrap_or(without_limit) / HUGEPAGE;
         let free = self.free_hugepages("sys/kernel/mm").min(allowed);
         let spare = free.saturating_sub(self.hugepages_for(cores)) * HUGEPAGE;
         let room = match self.config.node.cores {

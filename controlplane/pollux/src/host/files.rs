@@ -7,6 +7,7 @@ use std::fs;
 use std::net::{IpAddr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 
+const ONLINE_CPUS: &str = "sys/devices/system/cpu/online";
 const PCI_DEVICES: &str = "sys/bus/pci/devices";
 /// The beginning of the PCI class of Ethernet controllers.
 const ETHERNET_CLASS: &str = "0x0200";
@@ -60,10 +61,16 @@ impl HostFiles {
 
     /// The CPUs that a node could use: those of this process, and those that `cores` names.
     pub fn usable_cpus(&self, cores: &Cores) -> Vec<usize> {
-        let online = self.cpus("sys/devices/system/cpu/online").into_iter().map(usize::from);
-        let allowed = (self.root == Path::new("/")).then(data_core::allowed_cpus).and_then(Result::ok);
-        let is_named = |cpu: usize| matches!(cores, Cores::Cpus(cpus) if cpus.iter().any(|it| usize::from(*it) == cpu));
-        online.filter(|cpu| is_named(*cpu) || allowed.as_ref().is_none_or(|allowed| allowed.contains(cpu))).collect()
+        let status = self.text("proc/self/status").unwrap_or_default();
+        let allowed = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:")).map(parse_cpus);
+        let is_allowed = |cpu: &u16| allowed.as_ref().is_none_or(|allowed| allowed.contains(cpu));
+        let is_named = |cpu: &u16| matches!(cores, Cores::Cpus(cpus) if cpus.contains(cpu));
+        self.cpus(ONLINE_CPUS).into_iter().filter(|cpu| is_named(cpu) || is_allowed(cpu)).map(usize::from).collect()
+    }
+
+    /// Whether this process may run on each CPU of the host.
+    pub fn allows_all_cpus(&self) -> bool {
+        self.usable_cpus(&Cores::Auto).len() == self.cpus(ONLINE_CPUS).len()
     }
 
     /// The bytes of 2 MiB pages that the cgroups of this process still allow it. `None` without a limit.
@@ -101,11 +108,7 @@ impl HostFiles {
 
     /// Reads a list of CPUs such as `0-3,8`.
     pub fn cpus(&self, path: &str) -> Vec<u16> {
-        let range = |part: &str| {
-            let (first, last) = part.split_once('-').unwrap_or((part, part));
-            Some(first.parse::<u16>().ok()?..=last.parse().ok()?)
-        };
-        self.text(path).unwrap_or_default().split(',').filter_map(range).flatten().collect()
+        parse_cpus(&self.text(path).unwrap_or_default())
     }
 
     /// The addresses of the network cards.
@@ -184,4 +187,13 @@ impl HostFiles {
         addresses.extend(self.network_table("if_inet6").iter().filter_map(ipv6).map(IpAddr::V6));
         addresses
     }
+}
+
+/// Reads a list such as "0-3,8".
+fn parse_cpus(list: &str) -> Vec<u16> {
+    let range = |part: &str| {
+        let (first, last) = part.split_once('-').unwrap_or((part, part));
+        Some(first.parse::<u16>().ok()?..=last.parse().ok()?)
+    };
+    list.trim().split(',').filter_map(range).flatten().collect()
 }
