@@ -21,7 +21,9 @@ pub struct NetworkOptions {
 /// The budgets are sized for so many cores, and the caches for a quarter as many.
 const CORES_OF_DEFAULTS: u64 = 8;
 const CACHE_FACTOR: u64 = 4;
-/// The keys of the budgets that grow. The first two are the caches.
+/// So many of `GROWING` are the caches. If either has a size, neither grows.
+const CACHES: usize = 2;
+/// The keys of the budgets that grow, the caches first.
 const GROWING: [&str; 6] =
     ["tail_cache", "read_cache", "receive_budget", "copy_out_window", "index_budget", "unacknowledged_budget"];
 
@@ -52,9 +54,11 @@ impl NetworkOptions {
             &mut self.unacknowledged_budget,
         ];
         let wanted: [u64; GROWING.len()] = std::array::from_fn(|number| {
-            let factor = if number < 2 { CACHE_FACTOR } else { 1 };
+            let is_cache = number < CACHES;
+            let grows = if is_cache { self.caches_grow } else { self.unset.0[number] };
+            let factor = if is_cache { CACHE_FACTOR } else { 1 };
             let more = *budgets[number] / CORES_OF_DEFAULTS;
-            if self.unset.0[number] { more * factor * (cores - CORES_OF_DEFAULTS) } else { 0 }
+            if grows { more * factor * (cores - CORES_OF_DEFAULTS) } else { 0 }
         });
         let all = wanted.iter().sum::<u64>().max(1);
         for (budget, wanted) in budgets.into_iter().zip(wanted) {
@@ -83,8 +87,9 @@ mod tests {
     }
 
     #[test]
-    fn a_budget_that_is_set_stays() {
+    fn a_budget_that_is_set_stays_and_so_does_the_other_cache() {
         let text = "[network]\ntail_cache = \"96MiB\"\nreceive_budget = \"8MiB\"";
-        assert_eq!(mebibytes(text, 48, 100_000), [96, 1344, 8, 384]);
+        assert_eq!(mebibytes(text, 48, 100_000), [96, 64, 8, 384]);
+        assert_eq!(mebibytes("[network]\nread_cache = \"32MiB\"", 48, 100_000), [96, 32, 384, 384]);
     }
 }
