@@ -34,6 +34,14 @@ pub(crate) struct CpuUse {
 }
 
 impl CpuUse {
+    pub(crate) fn unused(number: usize) -> CpuUse {
+        CpuUse { number, of_other_nodes: 0, of_this_node: 0, free: Vec::new() }
+    }
+
+    pub(crate) fn add_own_core(&mut self) {
+        self.of_this_node += 1;
+    }
+
     pub(crate) fn number(&self) -> usize {
         self.number
     }
@@ -86,7 +94,7 @@ impl ClaimPrefix<'_> {
             // All claims are taken, or this system has no abstract sockets. The data core runs without a claim.
             Some(Err(_)) | None => {}
         }
-        cpu.of_this_node += 1;
+        cpu.add_own_core();
         true
     }
 }

@@ -46,12 +46,24 @@ pub fn claim_cpus(cores: &Cores) -> Result<ClaimedCpus, DataplaneError> {
 }
 
 fn choose(process: &ProcessCpus, cores: &Cores, prefix: ClaimPrefix<'_>) -> Result<ClaimedCpus, DataplaneError> {
+    let cpus = process.cpus.iter().map(|cpu| prefix.look(*cpu)).collect();
+    let mut claims = Vec::new();
+    let plan = choose_among(process, cores, cpus, |cpu| prefix.claim(cpu, &mut claims))?;
+    Ok(ClaimedCpus { plan, _claims: claims })
+}
+
+/// `take` gives a CPU to a data core. It returns false if another node has just claimed that CPU.
+fn choose_among(
+    process: &ProcessCpus,
+    cores: &Cores,
+    mut cpus: Vec<CpuUse>,
+    mut take: impl FnMut(&mut CpuUse) -> bool,
+) -> Result<CpuPlan, DataplaneError> {
     check(process, cores)?;
-    let mut cpus: Vec<CpuUse> = process.cpus.iter().map(|cpu| prefix.look(*cpu)).collect();
     let count = count(process, cores, &cpus);
     let preferred = preferred_cpus(process, &cpus).unwrap_or_default();
     let rank = |cpu: &CpuUse| preferred.iter().position(|number| *number == cpu.number()).unwrap_or(usize::MAX);
-    let (mut data, mut claims) = (Vec::new(), Vec::new());
+    let mut data = Vec::new();
     while data.len() < count {
         let cpu = match cores {
             Cores::Cpus(wanted) => cpus.iter_mut().find(|cpu| cpu.number() == usize::from(wanted[data.len()])),
@@ -60,21 +72,24 @@ fn choose(process: &ProcessCpus, cores: &Cores, prefix: ClaimPrefix<'_>) -> Resu
             _ => cpus.iter_mut().min_by_key(|cpu| (cpu.data_cores(), rank(cpu), Reverse(cpu.number()))),
         };
         let cpu = cpu.expect("a process has a CPU, and `check` has found the CPUs that the settings name");
-        // If another node has just claimed this CPU, the next attempt may choose another one.
-        if prefix.claim(cpu, &mut claims) {
+        // After a failure, the next attempt may choose another CPU.
+        if take(cpu) {
             data.push(cpu.number());
         }
     }
-    Ok(ClaimedCpus { plan: plan(process, &cpus, data), _claims: claims })
+    Ok(plan(process, &cpus, data))
 }
 
 /// The plan that a node would get on a host without other nodes. Claims nothing.
 pub fn plan_cpus(cores: &Cores, cpus: Vec<usize>, topology: Topology) -> Result<CpuPlan, DataplaneError> {
     let quota = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let is_limited = process_cpus()?.cpus.len() > quota;
+    let unused = cpus.iter().copied().map(CpuUse::unused).collect();
     let process = ProcessCpus { quota: if is_limited { quota } else { cpus.len() }, cpus, topology };
-    let own = format!("pollux-plan-{}-{:?}", std::process::id(), std::thread::current().id());
-    choose(&process, cores, ClaimPrefix(&own)).map(|claimed| claimed.plan)
+    choose_among(&process, cores, unused, |cpu| {
+        cpu.add_own_core();
+        true
+    })
 }
 
 /// How many data cores a node would get now. Claims nothing.

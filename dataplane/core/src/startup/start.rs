@@ -191,7 +191,12 @@ fn report(opened: &Opened) {
         tracing::warn!(copy, "a copy of the superblock was unreadable, damaged or old, and was written again");
     }
     for damage in &report.damages {
-        tracing::error!(?damage, "found damage in the journal");
+        tracing::error!(
+            lane = damage.lane.0,
+            first_missing_commit = damage.sequence,
+            next_intact_commit = damage.resumed_at,
+            "found damage in the journal"
+        );
     }
     if let Some(block) = report.unread_unused.first() {
         tracing::warn!(

@@ -72,6 +72,11 @@ impl Written {
         }
     }
 
+    /// Whether the value is `off` or `false`.
+    pub(crate) fn is_off(&self) -> bool {
+        self.is_word("off") || self.boolean() == Some(false)
+    }
+
     /// The value as an integer, with or without quotes.
     pub(crate) fn integer(&self) -> Option<i64> {
         match self {

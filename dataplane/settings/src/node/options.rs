@@ -10,7 +10,7 @@ use crate::node::cluster_id::GivenClusterId;
 use crate::node::data_directory::HostPaths;
 use crate::pollux_settings::{POLLUX_SETTINGS, PolluxSetting};
 use crate::value::SettingTexts;
-use base::{DeviceName, DmaAddresses, Durability};
+use base::{CORES_MAX, DeviceName, DmaAddresses, Durability};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -21,8 +21,8 @@ const BUDGET_MIN: u64 = 1 << 20;
 /// The CPUs of the data cores.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Cores {
-    /// All free CPUs but one, and at least one. A CPU is free if the affinity mask of the process contains it and no
-    /// other node has claimed it. The CPU quota of the cgroup limits the number.
+    /// All free CPUs but one, and at least one, or the layout of a large host. A CPU is free if the affinity mask of
+    /// the process contains it and no other node has claimed it. The CPU quota of the cgroup limits the number.
     Auto,
     Count(u16),
     Cpus(Vec<u16>),
@@ -238,7 +238,7 @@ impl OwnSettings {
 
     fn audit_log(&self, host: &HostPaths<'_>, findings: &mut Findings) -> Option<AuditLog> {
         match &self.item("audit_log").value {
-            value if value.is_word("off") || value.boolean() == Some(false) => Some(AuditLog::Off),
+            value if value.is_off() => Some(AuditLog::Off),
             value if value.is_word("stderr") => Some(AuditLog::StandardError),
             _ => Some(self.path_or_auto("audit_log", host, findings)?.map_or(AuditLog::Auto, AuditLog::Directory)),
         }
@@ -261,7 +261,7 @@ impl OwnSettings {
 
     fn metrics(&self) -> Result<Option<SocketAddr>, Finding> {
         let item = self.item("metrics");
-        if item.value.is_word("off") || item.value == Written::Boolean(false) {
+        if item.value.is_off() {
             return Ok(None);
         }
         let address = item.value.address().map(|address| address.replace("localhost:", "127.0.0.1:"));
@@ -283,10 +283,9 @@ impl OwnSettings {
             }
             value => small(value).filter(|count| *count > 0).map(Cores::Count),
         };
-        cores.map_or_else(
-            || item.refuse("cores is \"auto\", a count from 1, or a list of different CPUs such as [0, 1]"),
-            Ok,
-        )
+        let rule =
+            format!("cores is \"auto\", a count from 1 to {CORES_MAX}, or a list of different CPUs such as [0, 1]");
+        cores.map_or_else(|| item.refuse(rule), Ok)
     }
 
     fn slab(&self) -> Result<Option<u64>, Finding> {
@@ -364,9 +363,7 @@ impl OwnSettings {
     }
 
     fn wear_budget(&self) -> Result<Option<u64>, Finding> {
-        let value = &self.item("wear_budget").value;
-        let is_off = value.is_word("off") || value.boolean() == Some(false);
-        if is_off { Ok(None) } else { self.size("wear_budget", 1 << 20).map(Some) }
+        if self.item("wear_budget").value.is_off() { Ok(None) } else { self.size("wear_budget", 1 << 20).map(Some) }
     }
 
     fn coalesce(&self) -> Result<std::time::Duration, Finding> {

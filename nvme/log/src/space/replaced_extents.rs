@@ -42,11 +42,11 @@ impl ReplacedExtents {
         self.old_copy_bytes
     }
 
-    /// Returns whether any of the extents is an old copy of this log.
     pub fn has_any_of(&self, slot: LogSlot) -> bool {
         self.extents.keys().any(|(of, ..)| *of == slot)
     }
 
+    /// Returns whether any of the extents is an old copy of this log.
     pub fn has_old_copy_of(&self, slot: LogSlot) -> bool {
         self.extents.range((slot, LogPart::Cleaned, 0)..=(slot, LogPart::Cleaned, u64::MAX)).next().is_some()
     }
