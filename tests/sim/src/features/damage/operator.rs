@@ -8,6 +8,10 @@ use workloads::tier::DOOMED;
 use workloads::{PLAIN_TOPIC, VersionedRequest, pick};
 
 const PLAIN_PARTITIONS: u32 = 2;
+/// The throttle in bytes a second, for each `THROTTLED_BROKERS`. Unfinished reassignments can make each broker a follower, and
+/// the followers of one leader catch up only if the rate covers the new records for all of them.
+const THROTTLE_RATE: usize = 50_000;
+const THROTTLED_BROKERS: usize = 4;
 
 pub fn setup(scenario: &ClusterScenario, random: &mut Random) -> Vec<VersionedRequest> {
     let mut requests = vec![topic_creation(DOOMED, 1)];
@@ -15,10 +19,11 @@ pub fn setup(scenario: &ClusterScenario, random: &mut Random) -> Vec<VersionedRe
     for topic in [RecordTopic::Kept.name(), RecordTopic::Staged.name()].into_iter().chain(transactional) {
         requests.push(configure_topic(topic, &[("segment.ms", pick(random, &["300", "3000"]))]));
     }
+    let rate = (THROTTLE_RATE * (scenario.brokers.len() / THROTTLED_BROKERS).max(1)).to_string();
     for side in ["leader", "follower"].into_iter().filter(|_| random.chance(1, 3)) {
         let replicas = format!("{side}.replication.throttled.replicas");
         requests.push(configure_topic(RecordTopic::Kept.name(), &[(&replicas, "*")]));
-        requests.push(configure_brokers(&[(&format!("{side}.replication.throttled.rate"), "50000")]));
+        requests.push(configure_brokers(&[(&format!("{side}.replication.throttled.rate"), &rate)]));
     }
     requests
 }
