@@ -80,10 +80,10 @@ fn keyed(first_key: u32, records: u32, at: WallMillis) -> Vec<u8> {
 }
 
 /// Returns the p99 of the commits, and the bytes that the drive has moved in a second.
-fn run(work: Background) -> (Duration, u64) {
+fn run(work: Background, volatile_write_cache: bool) -> (Duration, u64) {
     let (mut random, mut now) = (Random::from_seed(1), START);
     let one_queue = Some(OneQueue { bytes_per_second: BYTES_PER_SECOND, trim: Duration::from_micros(500) });
-    let disk_options = SimOptions { one_queue, volatile_write_cache: false, ..SimOptions::new(1 << 20) };
+    let disk_options = SimOptions { one_queue, volatile_write_cache, ..SimOptions::new(1 << 20) };
     let disk = SimDisk::new(disk_options, Random::from_seed(2));
     format(&disk, 4, 0, &mut random, &mut now);
     let mut options = options(4);
@@ -157,14 +157,23 @@ impl Node {
     }
 }
 
-#[test]
-fn background_work_at_most_doubles_the_p99_of_commits_and_advances() {
-    let (alone, own_rate) = run(Background::Nothing);
+fn assert_commits_go_first(volatile_write_cache: bool) {
+    let (alone, own_rate) = run(Background::Nothing, volatile_write_cache);
     let kinds = [Background::Backlog, Background::Scrub, Background::Cleaner, Background::CatchUp];
-    let results = kinds.map(|work| (work, run(work)));
+    let results = kinds.map(|work| (work, run(work, volatile_write_cache)));
     println!("alone: {alone:?}, {own_rate} bytes a second; beside work: {results:?}");
     for (work, (p99, rate)) in results {
         assert!(p99 <= 2 * alone, "{work:?}");
         assert!(rate >= own_rate + BYTES_PER_SECOND / 20, "{work:?} gets less than a twentieth of the drive");
     }
+}
+
+#[test]
+fn background_work_at_most_doubles_the_p99_of_commits_and_advances() {
+    assert_commits_go_first(false);
+}
+
+#[test]
+fn the_same_holds_on_a_drive_whose_commits_need_a_flush() {
+    assert_commits_go_first(true);
 }

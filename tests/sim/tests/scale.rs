@@ -6,6 +6,7 @@ use pollux_sim::cluster_parts::*;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
+use wire::messages::produce_request::PartitionProduceData;
 use wire::messages::{FetchRequest, InitProducerIdRequest};
 use wire::{RequestKind, ResponseKind};
 use workloads::{Checked, VersionedRequest};
@@ -103,6 +104,54 @@ fn a_partition_without_news_costs_no_message() -> Checked<()> {
     println!("messages for a record: {one} with 1 partition, {many} with 1,000, {shared} with 28 consumers");
     assert!(one > 0.0 && one <= 4.0 && many <= 2.0 * one);
     assert!(shared <= one + 7.0, "the consumers of a core share its message");
+    Ok(())
+}
+
+/// Writes one small batch to each of 32 partitions in one request.
+struct WideWriter {
+    pause: Duration,
+    requests: u64,
+    batch_bytes: usize,
+}
+
+impl Probe for WideWriter {
+    fn pause(&self) -> Duration {
+        self.pause
+    }
+
+    fn next_call(&mut self, sight: &mut Sight<'_>) -> Option<Call> {
+        let mut request = append(TOPIC, 0, &[7; 116], true_wall(sight.time));
+        let RequestKind::Produce(body) = &mut request.body else { unreachable!() };
+        let entries = &mut body.topic_data[0].partition_data;
+        *entries = (0..32).map(|index| PartitionProduceData { index, ..entries[0].clone() }).collect();
+        self.batch_bytes += entries.iter().map(|entry| entry.records.as_ref().unwrap().len()).sum::<usize>();
+        Some(Call::new(NODE, None, request))
+    }
+
+    fn on_outcome(&mut self, _: &Call, outcome: Outcome, _: &mut Sight<'_>) -> Checked<()> {
+        assert!(matches!(outcome, Outcome::Served(_)), "{outcome:?}");
+        self.requests += 1;
+        Ok(())
+    }
+}
+
+/// The bytes that a flushing node writes for each byte of a batch.
+fn device_bytes_a_byte(cores: u16, pause: Duration) -> Checked<f64> {
+    let mut world = start(lone(), cores, 32, Some(NODE))?;
+    let written = |world: &World| world.machines[0].data_plane().unwrap().total(Counter::DeviceWriteBytes);
+    let before = written(&world);
+    let writer = world.add_probe(WideWriter { pause, requests: 0, batch_bytes: 0 });
+    world.run_until("the counted requests", |_| writer.borrow().requests >= 200)?;
+    Ok((written(&world) - before) as f64 / writer.borrow().batch_bytes as f64)
+}
+
+#[test]
+fn small_batches_cost_each_core_a_commit_and_after_a_pause_a_marker() -> Checked<()> {
+    for (cores, pause_ms, most) in [(1, 20, 4.1), (16, 20, 29.0), (1, 0, 2.7), (16, 0, 12.5)] {
+        let bytes = device_bytes_a_byte(cores, Duration::from_millis(pause_ms))?;
+        println!("device bytes for a byte: {bytes:.2} with {cores} cores and pauses of {pause_ms} ms");
+        assert!(bytes > 1.0 && bytes <= most);
+    }
     Ok(())
 }
 

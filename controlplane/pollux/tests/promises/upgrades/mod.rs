@@ -52,7 +52,8 @@ fn assert_work_goes_on(node: &Running) {
     assert!(init_producer(&mut client, None).producer_id > last.producer().expect("a producer").id.0);
 }
 
-fn assert_opens_whole(stored: StoredDirectory) {
+/// Two cores have written each stored directory.
+fn assert_opens_whole(stored: StoredDirectory, cores: usize) {
     let (pollux, data) = (Executable::current(), stored.unpack());
     let path = data.path().to_str().expect("text");
     let dumped = pollux.run(&["dump", path, "superblock"]).out;
@@ -60,7 +61,7 @@ fn assert_opens_whole(stored: StoredDirectory) {
     let checked = pollux.run(&["check", path]);
     assert_eq!(checked.code, i32::from(stored.ending == Ending::Killed), "{stored:?}: {}", checked.out);
 
-    let mut node = pollux.start(data.path(), 1);
+    let mut node = pollux.start(data.path(), cores);
     assert_same(&settled_contents(&node, stored.format), &stored.expected());
     assert_work_goes_on(&node);
     node.stop();
@@ -74,12 +75,17 @@ fn assert_opens_whole(stored: StoredDirectory) {
 
 #[test]
 fn every_format_opens_whole_after_a_clean_stop() {
-    (1..=MEDIA_FORMAT).for_each(|format| assert_opens_whole(StoredDirectory { format, ending: Ending::Stopped }));
+    (1..=MEDIA_FORMAT).for_each(|format| assert_opens_whole(StoredDirectory { format, ending: Ending::Stopped }, 1));
 }
 
 #[test]
 fn every_format_opens_whole_after_a_kill() {
-    (1..=MEDIA_FORMAT).for_each(|format| assert_opens_whole(StoredDirectory { format, ending: Ending::Killed }));
+    (1..=MEDIA_FORMAT).for_each(|format| assert_opens_whole(StoredDirectory { format, ending: Ending::Killed }, 1));
+}
+
+#[test]
+fn every_format_opens_whole_with_more_cores() {
+    (1..=MEDIA_FORMAT).for_each(|format| assert_opens_whole(StoredDirectory { format, ending: Ending::Killed }, 3));
 }
 
 #[test]
