@@ -7,5 +7,5 @@ mod plan;
 
 pub use member::{KILLED, Member};
 pub use network::{Addressing, Link, Network, all_cuts};
-pub use nodes::{Cluster, ClusterOptions, RECOVERY, VOTERS, eventually};
+pub use nodes::{Cluster, ClusterOptions, RECOVERY, VOTERS, describe_quorum_request, eventually};
 pub use plan::{Listeners, NodePlan, Product, Quorum, Release, Roles};

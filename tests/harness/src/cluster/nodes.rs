@@ -180,9 +180,7 @@ impl Cluster {
 
     /// Waits until the quorum has a leader, and returns its description.
     pub fn quorum(&self) -> Result<describe_quorum_response::PartitionData> {
-        let partitions = vec![PartitionData::default()];
-        let topic = TopicData { topic_name: "__cluster_metadata".into(), partitions, ..Default::default() };
-        let request = DescribeQuorumRequest { topics: vec![topic], ..Default::default() };
+        let request = describe_quorum_request();
         eventually(|| {
             let response = self.connect()?.call(1, &request)?;
             let quorum = response.topics.first().and_then(|topic| topic.partitions.first());
@@ -414,4 +412,10 @@ fn metadata(connection: &mut Connection) -> Result<MetadataResponse> {
 pub fn eventually<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let began = Instant::now();
     wait::until_success("the cluster", RECOVERY, || attempt().inspect_err(|_| secured_run::pause_between_logins(began)))
+}
+
+pub fn describe_quorum_request() -> DescribeQuorumRequest {
+    let partitions = vec![PartitionData::default()];
+    let topic = TopicData { topic_name: "__cluster_metadata".into(), partitions, ..Default::default() };
+    DescribeQuorumRequest { topics: vec![topic], ..Default::default() }
 }

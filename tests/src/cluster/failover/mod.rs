@@ -2,6 +2,7 @@
 
 mod callgrind;
 mod clients;
+mod commit_flood;
 mod failure;
 mod nodes;
 mod probes;

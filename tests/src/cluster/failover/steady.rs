@@ -1,5 +1,6 @@
 //! Watches a healthy cluster, in which each fence, election or change of a partition is a false alarm.
 
+use super::commit_flood::CommitFlood;
 use super::nodes::{Equipment, Nodes, Scrape};
 use crate::Result;
 use client::connection::Connection;
@@ -34,6 +35,9 @@ pub struct SteadyCluster {
     /// Send nothing, and fail if a node takes more than 1 % of a CPU
     #[arg(long)]
     idle: bool,
+    /// So many groups commit offsets at the active controller as fast as they can, while its quorum is timed
+    #[arg(long, value_name = "GROUPS", conflicts_with = "idle")]
+    commit_flood: Option<usize>,
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(i32).range(3..))]
     partitions: i32,
 }
@@ -78,6 +82,7 @@ impl SteadyCluster {
     fn watch(self, nodes: &mut Nodes, time: Duration) -> Result<bool> {
         nodes.cluster().recover()?;
         nodes.cluster().create_topic(TOPIC, self.partitions, &[])?;
+        let flood = self.commit_flood.map(|groups| CommitFlood::prepare(nodes.cluster(), TOPIC, groups)).transpose()?;
         let before = Census::take(nodes)?;
         std::thread::sleep(SETTLING);
         let cpu_before = cpu_by_node(nodes)?;
@@ -86,7 +91,7 @@ impl SteadyCluster {
             std::thread::sleep(time);
             Sightings::default()
         } else {
-            load(nodes, time)?
+            load_beside(flood, nodes, time)?
         };
         let mut holds = true;
         for (id, (after, before)) in (1..).zip(cpu_by_node(nodes)?.into_iter().zip(cpu_before)) {
@@ -121,6 +126,14 @@ impl SteadyCluster {
 
 fn cpu_by_node(nodes: &mut Nodes) -> Result<Vec<Duration>> {
     nodes.cluster().brokers().map(|member| Ok(usage::usage(&member.pids()?)?.cpu)).collect()
+}
+
+fn load_beside(flood: Option<CommitFlood>, nodes: &mut Nodes, time: Duration) -> Result<Sightings> {
+    std::thread::scope(|scope| {
+        let flood = flood.map(|flood| scope.spawn(move || flood.run(time)));
+        let seen = load(nodes, time);
+        flood.map_or(Ok(()), |flood| flood.join().expect("the flood does not panic")).and(seen)
+    })
 }
 
 /// Writes to the partitions in turn. After each record, it looks whether a broker has left the metadata.
