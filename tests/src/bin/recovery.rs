@@ -5,6 +5,7 @@ use clap::{Parser, Subcommand, ValueEnum};
 use pollux_tests::Result;
 use pollux_tests::node::BrokerOptions;
 use pollux_tests::node::BrokerProcess;
+use pollux_tests::recovery::costs::CostLimits;
 use pollux_tests::recovery::{self, Plan, start};
 use pollux_tests::reference::Kafka;
 use pollux_tests::subject::Pollux;
@@ -41,6 +42,9 @@ enum Test {
         /// MiB to write before each further kill
         #[arg(long, default_value_t = 512)]
         mib_between: u64,
+        /// Batches below 16 KiB pass the journal, so a start has to replay them
+        #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=512))]
+        batch_kib: u16,
         #[arg(long, default_value_t = 1000)]
         partitions: i32,
         #[arg(long, default_value_t = 3)]
@@ -48,6 +52,8 @@ enum Test {
         /// Kill both processes and let the supervisor start them again
         #[arg(long)]
         supervised: bool,
+        #[command(flatten)]
+        limits: CostLimits,
     },
     /// Time from the launch of a new node to its first acknowledged record
     First {
@@ -76,10 +82,18 @@ fn prepare(arguments: &Arguments) -> Result<Box<dyn BrokerProcess>> {
 
 fn measure(arguments: &Arguments) -> Result<Vec<Duration>> {
     match arguments.what {
-        Test::Kill { mib, mib_between, partitions, rounds, supervised } => {
+        Test::Kill { mib, mib_between, batch_kib, partitions, rounds, supervised, limits } => {
             let mut broker = prepare(arguments)?;
             broker.start()?;
-            let plan = Plan { bytes: mib << 20, bytes_between: mib_between << 20, partitions, rounds, supervised };
+            let plan = Plan {
+                bytes: mib << 20,
+                bytes_between: mib_between << 20,
+                batch_kib: batch_kib.into(),
+                partitions,
+                rounds,
+                supervised,
+                limits,
+            };
             let served = recovery::run(broker.as_mut(), &plan);
             let served = served.map_err(|fault| format!("{fault}\n{}", broker.log_tail()))?;
             broker.stop()?;

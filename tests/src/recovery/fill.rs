@@ -14,30 +14,35 @@ use std::time::{Duration, Instant};
 use wire::messages::ProduceRequest;
 
 const THREADS: u64 = 4;
-const BATCH: usize = 64 << 10;
 const RECORD: usize = 1 << 10;
-/// Partitions in one request of 1 MiB.
+/// Partitions in one request.
 const TOGETHER: i32 = 16;
 const UNDER_WAY: usize = 2;
 const PATIENCE: Duration = Duration::from_secs(120);
 
 /// A batch that cannot be compressed.
-fn large_batch() -> Bytes {
+fn batch_of(records: usize) -> Bytes {
     let mut random = Random::from_seed(7);
     let mut builder = BatchBuilder::new();
     let mut value = vec![0u8; RECORD];
-    for _ in 0..BATCH / RECORD {
+    for _ in 0..records {
         random.fill(&mut value);
         builder.append(WallMillis(wall()), None, Some(&value), &[]);
     }
     builder.build().into()
 }
 
-/// Writes `bytes` to the partitions. Returns the offset of the last record in each.
-pub fn fill(address: SocketAddr, topic: &str, partitions: i32, bytes: u64) -> Result<Vec<KnownRecord>> {
+/// Writes `bytes` to the partitions, in batches of `batch_kib`. Returns the offset of the last record in each.
+pub fn fill(
+    address: SocketAddr,
+    topic: &str,
+    partitions: i32,
+    bytes: u64,
+    batch_kib: usize,
+) -> Result<Vec<KnownRecord>> {
     // A new topic may have no leaders yet.
     wait::until("every partition's leader", PATIENCE, || Ok(last_records(address, topic, partitions).ok()))?;
-    let batch = large_batch();
+    let batch = batch_of((batch_kib << 10) / RECORD);
     let groups = (partitions as u64).div_ceil(TOGETHER as u64);
     let rounds = bytes / (batch.len() as u64 * partitions as u64);
     let (next, failed) = (AtomicU64::new(0), AtomicBool::new(false));

@@ -2,11 +2,13 @@
 //! with `--ephemeral`.
 
 pub mod client;
+pub mod costs;
 pub mod fill;
 pub mod start;
 
 use crate::{Result, crash};
 use client::{KnownRecord, ReadinessCheck, Served};
+use costs::{CostLimits, Costs};
 use harness::{BrokerProcess, ProcessesToKill};
 use std::time::Instant;
 
@@ -17,20 +19,23 @@ pub struct Plan {
     pub bytes: u64,
     /// Bytes that are written before each further kill, so that the journal has the same length each time.
     pub bytes_between: u64,
+    pub batch_kib: usize,
     pub partitions: i32,
     pub rounds: u32,
     /// The supervisor restarts the processes. Otherwise the supervisor is killed too, and the test runs `pollux
     /// start` again.
     pub supervised: bool,
+    pub limits: CostLimits,
 }
 
 /// Fills the node, kills it several times, and measures the time until a client is served on every partition.
 pub fn run(broker: &mut dyn BrokerProcess, plan: &Plan) -> Result<Vec<Served>> {
+    let first_costs = Costs::of(broker)?;
     crash::create(broker.address(), TOPIC, plan.partitions)?;
     let mut all = Vec::new();
     for round in 1..=plan.rounds {
         let bytes = if round == 1 { plan.bytes } else { plan.bytes_between };
-        let mut known = fill::fill(broker.address(), TOPIC, plan.partitions, bytes)?;
+        let mut known = fill::fill(broker.address(), TOPIC, plan.partitions, bytes, plan.batch_kib)?;
         known.sort_by_key(|known| known.partition);
         if known.len() != plan.partitions as usize {
             return Err(format!("{} of {} partitions were written", known.len(), plan.partitions).into());
@@ -44,6 +49,7 @@ pub fn run(broker: &mut dyn BrokerProcess, plan: &Plan) -> Result<Vec<Served>> {
             served.all_produced,
             served.all_fetched
         );
+        Costs::of(broker)?.check(first_costs, plan.limits)?;
         all.push(served);
     }
     Ok(all)
