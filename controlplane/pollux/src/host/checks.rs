@@ -152,19 +152,18 @@ impl<'a> HostChecks<'a> {
     }
 
     /// Budgets in hugepages grow only into pages that are free and that the node does not need otherwise. A node with
-    /// given cores or a part of the CPUs leaves those to other programs, unless its cgroup says how many are its own.
+    /// given cores or a part of the CPUs leaves those to other programs.
     fn budgets(&self, cores: usize) -> NetworkOptions {
         if self.devices.is_empty() {
             return self.config.network.for_cores(cores, room_in_memory());
         }
-        let without_limit = if self.host.allows_all_cpus() { u64::MAX } else { 0 };
-        let allowed = self.host.hugepage_allowance().unwrap_or(without_limit) / HUGEPAGE;
+        let allowed = self.host.hugepage_allowance().unwrap_or(u64::MAX) / HUGEPAGE;
         let free = self.free_hugepages("sys/kernel/mm").min(allowed);
         let spare = free.saturating_sub(self.hugepages_for(cores)) * HUGEPAGE;
         let room = match self.config.node.cores {
             // The share of each budget is rounded up to whole pages.
-            Cores::Auto => spare.saturating_sub(cores as u64 * 3 * HUGEPAGE),
-            Cores::Count(_) | Cores::Cpus(_) => 0,
+            Cores::Auto if self.host.allows_all_cpus() => spare.saturating_sub(cores as u64 * 3 * HUGEPAGE),
+            Cores::Auto | Cores::Count(_) | Cores::Cpus(_) => 0,
         };
         self.config.network.for_cores(cores, room)
     }

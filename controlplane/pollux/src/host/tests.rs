@@ -318,8 +318,6 @@ fn a_large_host_gets_a_layout_and_budgets_that_fit_into_its_hugepages() {
     assert_eq!(line(&limited, "tail_cache"), ungrown);
     let beside_others = ("proc/self/status", "Name:\tpollux\nCpus_allowed_list:\t0-27\nMems_allowed_list:\t0");
     assert_eq!(line(&[beside_others], "tail_cache"), ungrown, "the other pages may be those of another node");
-    let own_pages = ("sys/fs/cgroup/pod/hugetlb.2MB.max", "34359738368");
-    assert_ne!(line(&[beside_others, limited[0], own_pages], "tail_cache"), ungrown);
     let advises_drive = |cores: &str| {
         let config = NodeConfig::read("file.toml", "", &[cores.to_owned()]).unwrap();
         on_host(&[], |host| check_host(host, &config, None)).iter().any(|it| it.to_string().contains("raw drive"))
