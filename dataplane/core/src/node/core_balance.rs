@@ -31,7 +31,7 @@ pub(crate) struct CoreBalance {
     overloaded: Vec<u32>,
     /// Until when each of these partitions stays.
     resting: IdMap<PartitionId, Monotonic>,
-    /// The cores that have had too much work. They get no partition only because they lead nothing.
+    /// The cores that a partition was chosen to leave for its load. They may stay without a leader.
     relieved: CoreSet,
 }
 
@@ -104,12 +104,18 @@ mod tests {
     /// Runs surveys of three cores. `units` has the work of each partition in each survey, in a second. All begin on
     /// core 0. Returns the surveys after which one has moved, and the cores at the end.
     fn run(surveys: u32, units: impl Fn(u32) -> Vec<u64>) -> (Vec<u32>, Vec<u16>) {
-        let (mut balance, mut placements) = (CoreBalance::new(MovePolicy::ByLoad, 3), Placements::new(3));
+        let mut placements = Placements::new(3);
+        (0..units(0).len() as i32).for_each(|index| placements.set(id(index), CoreId(0), false));
+        run_from(placements, surveys, units)
+    }
+
+    fn run_from(mut placements: Placements, surveys: u32, units: impl Fn(u32) -> Vec<u64>) -> (Vec<u32>, Vec<u16>) {
+        let cores = placements.owners().count();
+        let mut balance = CoreBalance::new(MovePolicy::ByLoad, cores as u16);
         let count = units(0).len() as i32;
-        (0..count).for_each(|index| placements.set(id(index), CoreId(0), false));
         let mut moves = Vec::new();
         for survey in 0..surveys {
-            let mut loads = vec![CoreLoad::default(); 3];
+            let mut loads = vec![CoreLoad::default(); cores];
             for (index, units) in (0..).zip(units(survey)) {
                 let load = &mut loads[usize::from(placements.core_of(id(index)).unwrap().0)];
                 load.total += 5 * units;
@@ -134,25 +140,20 @@ mod tests {
 
     #[test]
     fn cores_get_their_first_leader_also_after_a_move_for_load() {
-        let (mut balance, mut placements) = (CoreBalance::new(MovePolicy::ByLoad, 7), Placements::new(7));
+        let mut placements = Placements::new(7);
         // Core 0 has all 6 leaders, which are idle. Core 1 has two busy followers.
         (0..8).for_each(|index| placements.set(id(index), CoreId(u16::from(index >= 6)), index < 6));
-        let mut moves = 0;
-        for survey in 0..5000 {
-            let mut loads = vec![CoreLoad::default(); 7];
-            for busy in [id(6), id(7)] {
-                let load = &mut loads[usize::from(placements.core_of(busy).unwrap().0)];
-                load.total += 200_000;
-                load.hottest.push((busy, 200_000));
-            }
-            let (now, random) = (Monotonic::ZERO + SURVEY_INTERVAL * survey, &mut Random::from_seed(1));
-            if let Some((partition, to)) = balance.choose(now, random, &placements, (&loads, SURVEY_INTERVAL)) {
-                placements.move_to(partition, to);
-                moves += 1;
-            }
-        }
-        let leading = BTreeSet::from_iter((0..6).map(|index| placements.core_of(id(index))));
-        assert_eq!((leading.len(), moves), (6, 6));
+        let (moves, cores) = run_from(placements, 5000, |_| vec![0, 0, 0, 0, 0, 0, 40_000, 40_000]);
+        assert_eq!((moves.len(), BTreeSet::from_iter(&cores[..6]).len()), (6, 6));
+    }
+
+    #[test]
+    fn a_core_that_gives_its_leader_away_for_its_load_gets_none_back() {
+        let mut placements = Placements::new(2);
+        // Core 0 has two leaders. Core 1 has a very busy follower.
+        (0..3).for_each(|index| placements.set(id(index), CoreId(u16::from(index == 2)), index < 2));
+        let (moves, cores) = run_from(placements, 5000, |_| vec![40_000, 40_000, 160_000]);
+        assert_eq!((moves.len(), cores), (2, vec![0, 0, 1]));
     }
 
     #[test]
