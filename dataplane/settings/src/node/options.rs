@@ -237,10 +237,14 @@ impl OwnSettings {
     }
 
     fn audit_log(&self, host: &HostPaths<'_>, findings: &mut Findings) -> Option<AuditLog> {
-        match &self.item("audit_log").value {
+        let item = self.item("audit_log");
+        match &item.value {
             value if value.is_off() => Some(AuditLog::Off),
             value if value.is_word("stderr") => Some(AuditLog::StandardError),
-            _ => Some(self.path_or_auto("audit_log", host, findings)?.map_or(AuditLog::Auto, AuditLog::Directory)),
+            Written::Text(_) => {
+                Some(self.path_or_auto("audit_log", host, findings)?.map_or(AuditLog::Auto, AuditLog::Directory))
+            }
+            _ => findings.keep(item.refuse("audit_log has to be a path, auto, stderr or off")),
         }
     }
 
@@ -363,7 +367,12 @@ impl OwnSettings {
     }
 
     fn wear_budget(&self) -> Result<Option<u64>, Finding> {
-        if self.item("wear_budget").value.is_off() { Ok(None) } else { self.size("wear_budget", 1 << 20).map(Some) }
+        let item = self.item("wear_budget");
+        if item.value.is_off() {
+            return Ok(None);
+        }
+        let bytes = item.value.bytes().ok().filter(|bytes| *bytes >= 1 << 20).map(Some);
+        bytes.map_or_else(|| item.refuse("wear_budget has to be off, or a size from 1MiB on, such as 3TiB"), Ok)
     }
 
     fn coalesce(&self) -> Result<std::time::Duration, Finding> {
