@@ -174,6 +174,6 @@ fn background_work_at_most_doubles_the_p99_of_commits_and_advances() {
 }
 
 #[test]
-fn the_same_holds_on_a_drive_whose_commits_need_a_flush() {
+fn background_work_at_most_doubles_the_p99_of_flushed_commits_and_advances() {
     assert_commits_go_first(true);
 }

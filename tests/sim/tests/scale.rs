@@ -13,6 +13,8 @@ use workloads::{Checked, VersionedRequest};
 
 const TOPIC: &str = "wide";
 const NODE: NodeId = NodeId(1);
+/// Its batch has 186 bytes.
+const SMALL_VALUE: [u8; 116] = [7; 116];
 
 fn start(scenario: ClusterScenario, cores: u16, partitions: i32, only_on: Option<NodeId>) -> Checked<World> {
     let scenario = ClusterScenario { has_restless_partitions: false, ..scenario.with_cores(cores, cores) };
@@ -120,7 +122,7 @@ impl Probe for WideWriter {
     }
 
     fn next_call(&mut self, sight: &mut Sight<'_>) -> Option<Call> {
-        let mut request = append(TOPIC, 0, &[7; 116], true_wall(sight.time));
+        let mut request = append(TOPIC, 0, &SMALL_VALUE, true_wall(sight.time));
         let RequestKind::Produce(body) = &mut request.body else { unreachable!() };
         let entries = &mut body.topic_data[0].partition_data;
         *entries = (0..32).map(|index| PartitionProduceData { index, ..entries[0].clone() }).collect();

@@ -37,6 +37,9 @@ impl Costs {
             ),
             ("what the start has read in MiB", self.read_bytes, limits.read_max),
         ];
+        if limits.read_max.is_some() && self.read_bytes == 0 {
+            println!("notice: the kernel has counted no reads, so --read-max shows nothing; put TMPDIR on a disk");
+        }
         let mut holds = true;
         for (what, bytes, limit) in figures {
             holds &= limit.is_none_or(|limit| judge(what, (bytes >> 20) as f64, limit as f64));

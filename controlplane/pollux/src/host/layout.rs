@@ -32,8 +32,11 @@ impl Layout {
             [] => "share them".to_owned(),
             cpus => format!("get the CPUs {}", ranges(cpus.to_vec())),
         };
-        let count = self.plan.data.len();
-        (Severity::Fine, format!("{count} data cores on the CPUs {data}; the control plane and the helpers {others}"))
+        let cores = match self.plan.data.len() {
+            1 => "1 data core on the CPU".to_owned(),
+            count => format!("{count} data cores on the CPUs"),
+        };
+        (Severity::Fine, format!("{cores} {data}; the control plane and the helpers {others}"))
     }
 }
 

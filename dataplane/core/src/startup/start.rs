@@ -194,7 +194,7 @@ fn report(opened: &Opened) {
         tracing::error!(
             lane = damage.lane.0,
             first_missing_commit = damage.sequence,
-            next_intact_commit = damage.resumed_at,
+            resumed_at = damage.resumed_at,
             "found damage in the journal"
         );
     }

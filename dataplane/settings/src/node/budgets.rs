@@ -21,7 +21,7 @@ pub struct NetworkOptions {
 /// The budgets are sized for so many cores, and the caches for a quarter as many.
 const CORES_OF_DEFAULTS: u64 = 8;
 const CACHE_FACTOR: u64 = 4;
-/// So many of `GROWING` are the caches. If either has a size, neither grows.
+/// The number of caches in `GROWING`. If either has a size, neither grows.
 const CACHES: usize = 2;
 /// The keys of the budgets that grow, the caches first.
 const GROWING: [&str; 6] =
@@ -55,7 +55,7 @@ impl NetworkOptions {
         ];
         let wanted: [u64; GROWING.len()] = std::array::from_fn(|number| {
             let is_cache = number < CACHES;
-            let grows = if is_cache { self.caches_grow } else { self.unset.0[number] };
+            let grows = self.unset.0[number] && (self.caches_grow || !is_cache);
             let factor = if is_cache { CACHE_FACTOR } else { 1 };
             let more = *budgets[number] / CORES_OF_DEFAULTS;
             if grows { more * factor * (cores - CORES_OF_DEFAULTS) } else { 0 }
