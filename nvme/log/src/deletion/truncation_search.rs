@@ -61,7 +61,8 @@ impl TruncationSearch {
             next,
             position,
             producers: EarlierStates::new(to, partition.producers().pages()),
-            producers_from: next,
+            // The cut may lie in a gap that the cleaner has left before the first batch.
+            producers_from: next.min(to),
             history_from: Some(Offset(i64::MIN)),
             history_done: 0,
             segment_largest: nothing,
