@@ -190,6 +190,29 @@ fn a_damaged_stretch_is_read_again_after_a_pause() {
 }
 
 #[test]
+fn a_truncation_keeps_a_large_batch_whose_end_could_not_be_read_before() {
+    let (disk, mut random, options) = from_the_device(43);
+    let mut node = node(&disk, &mut random, &options);
+    let slot = create(&mut node, 1);
+    let expected = rounds(&mut node, &[slot], &mut random, 1, 300_000).remove(0);
+    rounds(&mut node, &[slot], &mut random, 1, 100);
+    node.turns(2000);
+    let (now, end) = (node.now, node.store().partition(slot).end());
+    let Located::Found(mut parts, span) = node.store().locate(now, slot, Offset::ZERO, end, 1) else { panic!() };
+    assert!(parts.len() > 2 && span.next < end);
+    let Part::Device(later) = parts.swap_remove(1) else { panic!("the batch is on the device") };
+    disk.set_faults(FaultPlan { read_error: PerMillion::ALWAYS, ..FaultPlan::none() });
+    let ticket = node.store().read(ReadPlan::Stretch(later));
+    assert!(matches!(node.wait_read(0, ticket), Err(ReadError::Device(_))));
+    disk.set_faults(FaultPlan::none());
+    let now = node.now;
+    node.store().truncate(now, slot, span.next).expect("begun");
+    node.turns(2000);
+    assert_eq!(node.store().partition(slot).end(), span.next);
+    assert!(node.read_all(0, slot, span.next, 1 << 20) == expected);
+}
+
+#[test]
 fn a_read_without_memory_waits_until_its_deadline() {
     let (disk, mut random, mut options) = from_the_device(40);
     options.store.read_cache = 0;

@@ -329,7 +329,7 @@ impl Truncation {
             // The search itself stops at the cut. `find_batches` would leave out a large batch if the cut lies in a gap
             // behind it.
             match log.find_batches(next..log.partition().end(), 1).map(|(parts, ..)| parts.into_iter().next()) {
-                Err(read) => return self.read(read, turn),
+                Err(read) => return self.read(log.at_start_of_batch(read), turn),
                 Ok(Some(Part::Device(stretch))) => return self.read(ReadPlan::Stretch(stretch), turn),
                 Ok(Some(Part::Memory(bytes))) => {
                     self.input = Some(bytes);

@@ -192,6 +192,7 @@ impl TruncationSearch {
     /// Looks at the batches in `bytes`, which contain the batch `next`. Of a batch in several stretches, `bytes` has
     /// only the first. Returns the number of batches.
     pub fn add(&mut self, bytes: &[u8], partition: &Partition) -> usize {
+        debug_assert!(bytes.first_chunk().is_some_and(|chunk| BatchHeader::from_bytes(chunk).is_ok()));
         let mut at = 0;
         let mut count = 0;
         while at < bytes.len() && self.next < self.to {

@@ -173,6 +173,18 @@ impl<'a> SearchedLog<'a> {
         Ok((search.parts, FoundSpan { position, next: search.next, first_batch_max: search.first_len }))
     }
 
+    /// `find_batches` asks first for a stretch whose last read has failed. Only the first stretch of a large batch has a
+    /// header, so this replaces the read of a later one.
+    pub fn at_start_of_batch(self, read: ReadPlan) -> ReadPlan {
+        let ReadPlan::Stretch(stretch) = &read else { return read };
+        let first = self.bytes().extent(stretch.tenancy).and_then(|extent| {
+            let entries = self.entries(extent).ok()?;
+            let offset = entries.last_with(|entry| entry.position <= stretch.position)?.offset;
+            Some(extent.stretch(self.slot, entries.get(entries.partition_point(|entry| entry.offset < offset))?))
+        });
+        ReadPlan::Stretch(first.expect("`find_batches` has found the stretch in this index"))
+    }
+
     fn find_bytes(self, kind: LogPart, positions: Range<u64>, replaced: &'a ReplacedExtents) -> Relocated {
         let (mut at, end) = (positions.start, positions.end);
         let log = self.partition.parts().bytes_at(kind, at);
