@@ -4,6 +4,7 @@ use super::harness::violation;
 use super::model::{ModelLog, decode, difference};
 use base::Offset;
 use pollux_nvme_log::Partition;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 /// What has led to a state.
@@ -60,6 +61,14 @@ impl History {
 
     pub fn may_be_missing(&self) -> bool {
         self.states.iter().any(|(_, log)| log.is_none())
+    }
+
+    /// Whether several states match a recovered log, and a pass would treat them differently.
+    pub fn is_ambiguous(&self, log: &Partition, bytes: &[u8]) -> bool {
+        let (offsets, batches) = ([log.log_start(), log.dirty_offset(), log.end()], decode(bytes));
+        let models = self.states.iter().filter_map(|(_, model)| model.as_ref());
+        let equal = models.filter(|model| model.offsets() == offsets && model.visible() == batches);
+        BTreeSet::from_iter(equal.map(|model| model.hidden_transactional_data())).len() > 1
     }
 
     /// Goes on from the state that a recovery has brought back. `bytes` are its batches. Returns whether the recovery

@@ -178,6 +178,12 @@ impl ModelLog {
         self.batches_from(self.start)
     }
 
+    /// The base offsets of the transactional batches below the log start. They decide whether a pass keeps a marker.
+    pub fn hidden_transactional_data(&self) -> Vec<Offset> {
+        let hidden = &self.batches[..self.batches.len() - self.visible().len()];
+        hidden.iter().filter(|batch| batch.is_transactional_data()).map(|batch| batch.header.base_offset).collect()
+    }
+
     pub fn append(&mut self, bytes: &[u8]) {
         for batch in decode(bytes) {
             self.end = batch.header.next_offset();

@@ -393,6 +393,7 @@ impl ModelledNode {
         if !(report.damages.is_empty() && report.suspects.is_empty() && report.older_checkpoints.is_empty()) {
             violation(format!("the recovery has found damage: {report:?}"));
         }
+        let mut ambiguous = Vec::new();
         for (id, mut log) in std::mem::take(&mut self.logs) {
             let Some((core, slot)) = self.find(id) else {
                 if !log.history.may_be_missing() {
@@ -404,6 +405,7 @@ impl ModelledNode {
             let start = self.store(core).partition(slot).log_start();
             let bytes = read_log(&mut self.node, (core, slot), start, max);
             let bytes = bytes.unwrap_or_else(|error| violation(format!("{id} cannot be read after a crash: {error}")));
+            ambiguous.extend(log.history.is_ambiguous(self.store(core).partition(slot), &bytes).then_some(id));
             match log.history.recover(self.store(core).partition(slot), &bytes) {
                 Some(true) => self.tally.count("recoveries to the log after the pass"),
                 Some(false) => self.tally.count("recoveries to the log before the pass"),
@@ -415,6 +417,11 @@ impl ModelledNode {
         for id in self.partitions() {
             let ((core, slot), config) = (self.find(id).expect("it was recovered"), self.logs[&id].config.clone());
             self.store(core).configure(slot, config).expect("it exists");
+        }
+        // The model cannot predict the next pass over such a log.
+        for id in ambiguous {
+            self.tally.count("logs deleted after an ambiguous recovery");
+            self.delete(id);
         }
     }
 }

@@ -9,7 +9,7 @@ use std::panic::catch_unwind;
 
 const SEEDS: u64 = 200;
 /// Seeds that have failed before. They run every time.
-const FAILED_BEFORE: [u64; 6] = [28, 40, 308, 1693, 2879, 3081];
+const FAILED_BEFORE: [u64; 8] = [28, 40, 308, 1693, 2879, 3081, 11130, 16267];
 
 /// What must happen in a run, beside a power cut in each phase.
 const KINDS: [&str; 24] = [
