@@ -29,7 +29,7 @@ const QUIET: Shape = Shape { name: "quiet", partitions: 48, records_a_second: 20
 const WIDE: Shape = Shape { name: "wide", partitions: 900, ..QUIET };
 const REPLICATED_BYTES: f64 = 3.0 * 1024.0;
 const FIGURES: [&str; 4] = ["CPU us/record", "p50 in ms", "p99 in ms", "disk bytes/byte"];
-/// Under the load `wide`, Pollux may take this many times the CPU time that it takes under `quiet`.
+/// The limit for Pollux's CPU time under the load `wide`, divided by its CPU time under `quiet`.
 const WIDE_RATIO_MAX: f64 = 1.5;
 const WARM_UP_SECONDS: u64 = 5;
 

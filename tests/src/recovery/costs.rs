@@ -14,7 +14,7 @@ pub struct CostLimits {
     read_max: Option<u64>,
 }
 
-/// Of all processes of a node, since their start.
+/// What all processes of a node have used since their start.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Costs {
     peak_bytes: u64,
@@ -27,7 +27,7 @@ impl Costs {
         Ok(Costs { peak_bytes: usage::resident_peak(&pids)?, read_bytes: usage::device_bytes_read(&pids)? })
     }
 
-    /// `first` has the costs of the start without records.
+    /// Fails above a limit. The memory counts beyond that of `first`, the start of the empty node.
     pub fn check(self, first: Costs, limits: CostLimits) -> Result<()> {
         let figures = [
             (

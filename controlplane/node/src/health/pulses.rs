@@ -16,7 +16,8 @@ use std::time::Duration;
 const FOREIGN_INTERVAL: Duration = Duration::from_secs(10);
 /// A node forgets who is ill when its bulletin is this old.
 const BULLETIN_AGE_MAX: Duration = Duration::from_secs(5);
-/// If the quorum's leader denies for so long that it leads, another controller has probably taken its IP address.
+/// The node at the leader's address may answer for this long that it does not lead. After that, the pulses try another
+/// address, because a different controller has probably taken this one.
 const DENIAL_TIME_MAX: Duration = Duration::from_secs(5);
 /// If no early election succeeds within this time, the quorum's own timeouts take over.
 const SUSPICION_TIME_MAX: Duration = Duration::from_secs(2);

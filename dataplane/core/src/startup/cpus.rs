@@ -72,7 +72,7 @@ fn choose_among(
             _ => cpus.iter_mut().min_by_key(|cpu| (cpu.data_cores(), rank(cpu), Reverse(cpu.number()))),
         };
         let cpu = cpu.expect("a process has a CPU, and `check` has found the CPUs that the settings name");
-        // After a failure, the next attempt may choose another CPU.
+        // If another node has just claimed this CPU, the loop chooses again.
         if take(cpu) {
             data.push(cpu.number());
         }

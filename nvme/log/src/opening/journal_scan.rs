@@ -67,9 +67,9 @@ pub struct JournalDamage {
 #[derive(Clone, Copy, Debug)]
 struct NextCommit {
     sequence: u64,
-    /// The position of its first block, if it does not join the commit before it.
+    /// Where the commit begins if it starts a new block.
     position: u64,
-    /// The place of its short header, if it joins that commit.
+    /// Where its short header lies if it shares a block with the previous commit.
     joined: Option<JoinedPlace>,
     /// CRC of the header before it. Unknown behind damage.
     previous: Option<u32>,

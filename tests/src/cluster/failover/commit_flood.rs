@@ -1,4 +1,5 @@
-//! Floods the coordinators of the active controller with offset commits, and times its quorum, which has the same thread.
+//! Floods the active controller's node with offset commits, and measures how fast its quorum answers meanwhile. The
+//! quorum and the group coordinators run on one thread.
 
 use crate::Result;
 use client::connection::Connection;
@@ -46,7 +47,7 @@ pub(super) struct CommitFlood {
 }
 
 impl CommitFlood {
-    /// Each of the `groups` has its own connection. Without groups, the flood only times the quorum.
+    /// Opens a connection for each of `groups` consumer groups. With 0 groups, `run` measures the quorum without a flood.
     pub fn prepare(cluster: &mut Cluster, topic: &str, groups: usize) -> Result<CommitFlood> {
         let controller = cluster.active_controller()?;
         let listeners = cluster.listeners(controller)?;
