@@ -62,6 +62,9 @@ metrics! {
     PortLinksUp "port_links_up" "Ports whose link is up. Core 0 counts them.",
     PortLinksDown "port_links_down" "Ports whose link is down. Core 0 counts them, and the log names them.",
     PortLinkLosses "port_link_losses_total" "Times that the link of a port went down.",
+    PortMembersUp "port_members_up" "Devices of bonded ports that can carry frames. Core 0 counts them.",
+    PortMembersDown "port_members_down" "Devices of bonded ports that cannot carry frames. Core 0 counts them, and the log names them.",
+    PortMemberLosses "port_member_losses_total" "Times that a device of a bonded port stopped carrying frames.",
     PortAddressConflicts "port_address_conflicts_total" "Times that another host claimed an address of a port.",
     PortReceived "port_received_frames_total" "Frames that the cards gave to this core.",
     PortMissed "port_missed_frames_total" "Frames that the cards dropped, for example because a receive ring was full. Core 0 counts them.",
@@ -225,6 +228,9 @@ impl Counter {
 metrics! {
     /// A distribution of durations. In addition, there is one for the requests of each API.
     Histogram:
+    ProduceWait "produce_wait_seconds" "For a sample of produce requests: the time in this node, apart from the commit and the wait for followers.",
+    ProduceCommit "produce_commit_seconds" "For a sample of produce requests: the time until the batch was durable on this node.",
+    ProduceFollowers "produce_followers_seconds" "For a sample of produce requests: the further time until the followers had the batch.",
     Turn "loop_turn_seconds" "Turns that did some work.",
     TurnOnCpu "loop_slow_turn_on_cpu_seconds" "CPU time of turns above 1 ms.",
     Commit "log_commit_seconds" "From closing a commit to its completion.",
