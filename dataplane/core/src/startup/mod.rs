@@ -3,6 +3,7 @@
 pub(crate) mod affinity;
 pub(crate) mod build;
 pub(crate) mod calibration;
+pub(crate) mod core_ports;
 pub(crate) mod cpu_claims;
 pub(crate) mod cpus;
 mod drive;

@@ -3,11 +3,12 @@
 
 use crate::mesh::meshes;
 use crate::startup::build::{CoreSeed, build, build_services};
+use crate::startup::core_ports::share_out;
 use crate::startup::cpus::{CpuPlan, lanes_to_format, pin};
 use crate::startup::listeners::ListeningSockets;
 use crate::startup::open::{Shared, open_namespace};
 use crate::startup::options::{DataplaneError, DataplaneOptions, system};
-use crate::startup::ports::{open_ports, share_out};
+use crate::startup::ports::open_ports;
 use crate::startup::summary::log_summary;
 use base::{CoreId, Sleeper};
 use net::kernel_socket::{Poller, Waker};
