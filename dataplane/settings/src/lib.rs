@@ -61,7 +61,7 @@ pub use node::data_directory::{DEFAULT_DATA_DIRECTORY, HostPaths, PathContents, 
 pub use node::listener_list::{Listener, ListenerOnPort};
 pub use node::options::{AuditLog, Cores, DataOptions, IoEngine, NodeOptions, SyncMethod};
 pub use node::port_device::PortDeviceName;
-pub use node::ports::PortSettings;
+pub use node::ports::{Bonding, PortSettings};
 pub use node::replication::ReplicationSettings;
 pub use offset_reset::ShareOffsetReset;
 pub use pollux_settings::{POLLUX_SETTINGS, PORT_SETTINGS, TIER_SETTINGS};

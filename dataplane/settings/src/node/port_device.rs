@@ -32,6 +32,10 @@ impl PortDeviceName {
         if let PortDeviceName::Pci(address) = self { Some(address) } else { None }
     }
 
+    pub(crate) fn is_same_kind(&self, other: &PortDeviceName) -> bool {
+        std::mem::discriminant(self) == std::mem::discriminant(other)
+    }
+
     /// Whether both names mean one device, perhaps through different drivers.
     pub(crate) fn is_same_device(&self, other: &PortDeviceName) -> bool {
         self == other || (self.interface().is_some() && self.interface() == other.interface())

@@ -16,11 +16,23 @@ const VLAN_IDS: RangeInclusive<u16> = 1..=4094;
 const MTUS: RangeInclusive<u16> = 1280..=9000;
 const ETHERNET_MTU: u16 = 1500;
 
+/// How the devices of a port form one link.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Bonding {
+    /// One device carries all frames, and the other takes over when it fails.
+    ActiveBackup,
+    /// Link aggregation with the switch (IEEE 802.1AX).
+    Lacp,
+}
+
 /// One `[[port]]` table.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PortSettings {
     pub name: String,
     pub device: PortDeviceName,
+    /// Only with a `bond`. It is of the same kind as `device`.
+    pub second_device: Option<PortDeviceName>,
+    pub bond: Option<Bonding>,
     /// At least one.
     pub addresses: Vec<IpNetwork>,
     /// At most one for each IP version.
@@ -31,6 +43,13 @@ pub struct PortSettings {
     pub allow: Option<Vec<IpNetwork>>,
     pub congestion_control: CongestionControl,
     pub large_receive_offload: bool,
+}
+
+impl PortSettings {
+    /// `device`, and then `second_device` if the port has one.
+    pub fn devices(&self) -> impl Iterator<Item = &PortDeviceName> {
+        std::iter::once(&self.device).chain(&self.second_device)
+    }
 }
 
 /// The ports in the order in which the configuration first names them. None if one of them has an error.
@@ -110,6 +129,8 @@ impl PortTable<'_> {
     fn read(&self, findings: &mut Findings) -> Option<PortSettings> {
         let name = findings.keep(self.checked_name());
         let device = findings.keep(self.device());
+        let second_device = findings.keep(self.second_device(device.as_ref()));
+        let bond = findings.keep(self.bond());
         let addresses = findings.keep(self.addresses());
         let gateways = addresses.as_ref().and_then(|addresses| findings.keep(self.gateways(addresses)));
         let vlan = findings.keep(self.number("vlan", VLAN_IDS));
@@ -120,6 +141,8 @@ impl PortTable<'_> {
         Some(PortSettings {
             name: name?,
             device: device?,
+            second_device: second_device?,
+            bond: bond?,
             addresses: addresses?,
             gateways: gateways?,
             vlan: vlan?,
@@ -142,6 +165,40 @@ impl PortTable<'_> {
         match self.text("device")? {
             Some(device) => device.parse().or_else(|reason: String| self.refuse("device", reason)),
             None => self.refuse("device", "add a device, such as \"0000:3b:00.0\" or \"af_packet:veth0\""),
+        }
+    }
+
+    /// `first` is None if `device` has an error.
+    fn second_device(&self, first: Option<&PortDeviceName>) -> Result<Option<PortDeviceName>, Finding> {
+        let key = "second_device";
+        let Some(text) = self.text(key)? else { return Ok(None) };
+        let second: PortDeviceName = text.parse().or_else(|reason: String| self.refuse(key, reason))?;
+        match first {
+            Some(first) if first.is_same_device(&second) => {
+                self.refuse(key, "second_device is the same device as device; name another one, or remove it")
+            }
+            Some(first) if !first.is_same_kind(&second) => self.refuse(
+                key,
+                format!("{first} and {second} are of different kinds; bond two cards, or two interfaces of one kind"),
+            ),
+            _ => Ok(Some(second)),
+        }
+    }
+
+    fn bond(&self) -> Result<Option<Bonding>, Finding> {
+        let has_second = self.item("second_device").is_some();
+        match self.item("bond").map(|item| &item.value) {
+            None if has_second => self.refuse(
+                "second_device",
+                r#"two devices need a bond; add bond = "lacp" if the switch aggregates them, or else bond = "active-backup""#,
+            ),
+            None => Ok(None),
+            Some(value) if value.is_word("lacp") => Ok(Some(Bonding::Lacp)),
+            Some(value) if !value.is_word("active-backup") => {
+                self.refuse("bond", "bond has to be one of active-backup, lacp")
+            }
+            Some(_) if has_second => Ok(Some(Bonding::ActiveBackup)),
+            Some(_) => self.refuse("bond", "active-backup needs a backup; add second_device, or remove bond"),
         }
     }
 
@@ -205,9 +262,11 @@ impl PortTable<'_> {
     fn ensure_distinct(&self, port: &PortSettings, earlier: &[PortSettings]) -> Result<(), Finding> {
         for other in earlier {
             let name = &other.name;
-            if other.device.is_same_device(&port.device) {
-                return self
-                    .refuse("device", format!("port {name} has the same device; put the addresses in one table"));
+            for (key, device) in ["device", "second_device"].into_iter().zip(port.devices()) {
+                if other.devices().any(|taken| taken.is_same_device(device)) {
+                    return self
+                        .refuse(key, format!("port {name} has the same device; put the addresses in one table"));
+                }
             }
             let mut addresses = port.addresses.iter().map(|network| network.address());
             if let Some(both) = addresses.find(|own| other.addresses.iter().any(|network| network.address() == *own)) {
@@ -254,6 +313,20 @@ mod tests {
     }
 
     #[test]
+    fn a_bond_has_two_devices_and_lacp_may_have_one() {
+        let bond_of = |more: &str| {
+            let port = read(more, &[]).unwrap().ports.remove(0);
+            (port.bond, port.devices().map(ToString::to_string).collect::<Vec<_>>().join(" "))
+        };
+        assert_eq!(bond_of(""), (None, "af_packet:veth0".to_owned()));
+        assert_eq!(bond_of("bond = 'lacp'"), (Some(Bonding::Lacp), "af_packet:veth0".to_owned()));
+        for (word, bond) in [("lacp", Bonding::Lacp), ("active-backup", Bonding::ActiveBackup)] {
+            let more = format!("second_device = 'af_packet:veth1'\nbond = '{word}'");
+            assert_eq!(bond_of(&more), (Some(bond), "af_packet:veth0 af_packet:veth1".to_owned()));
+        }
+    }
+
+    #[test]
     fn the_command_line_alone_makes_a_port() {
         let set = [
             "port.a.device=tap:tap0",
@@ -292,6 +365,16 @@ mod tests {
         for (more, start) in [
             ("mtuu = 1\n", "f.toml:8: unknown setting mtuu; did you mean mtu?"),
             ("vlan = 4095\n", "f.toml:8: port data: vlan has to be a number from 1 to 4094"),
+            ("second_device = 'af_packet:veth1'\n", "f.toml:8: port data: two devices need a bond; add bond ="),
+            ("bond = 'active-backup'\n", "f.toml:8: port data: active-backup needs a backup; add second_device"),
+            ("bond = '802.3ad'\n", "f.toml:8: port data: bond has to be one of active-backup, lacp"),
+            ("bond = 'lacp'\nsecond_device = 'eth1'\n", "f.toml:9: port data: \"eth1\" is not a device"),
+            ("bond = 'lacp'\nsecond_device = 'af_xdp:veth0'\n", "f.toml:9: port data: second_device is the same"),
+            ("bond = 'lacp'\nsecond_device = 'tap:a'\n", "f.toml:9: port data: af_packet:veth0 and tap:a are of diff"),
+            (
+                &(second("af_packet:veth1", "10.0.1.2/24") + "bond = 'lacp'\nsecond_device = 'af_packet:veth0'\n"),
+                "f.toml:13: port b: port data has the same device",
+            ),
             ("[[port]]\nmtu = 1500\n", "f.toml:8: give each [[port]] a name"),
             ("[[port]]\nname = \"data\"\n", "f.toml:8: another [[port]] has the name data"),
             ("[[port]]\nname = \"b\"\n", "f.toml:9: port b: add a device"),
