@@ -116,6 +116,18 @@ tests:
         exp_samples:
           - {labels: '{job="pollux", instance="a", severity="critical"}', value: 1}
 
+  - name: PolluxPortMemberDown
+    interval: 1m
+    input_series:
+      - series: pollux_port_members_down{job="pollux", instance="a", core="0"}
+        values: 0x29 1x30
+    promql_expr_test:
+      - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxPortMemberDown"}', exp_samples: []}
+      - eval_time: 60m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxPortMemberDown", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", instance="a", severity="warning"}', value: 1}
+
   - name: PolluxNoActiveController
     interval: 1m
     input_series:

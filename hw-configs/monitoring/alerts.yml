@@ -80,6 +80,16 @@ groups:
           summary: "A network port of {{ $labels.instance }} has no link."
           description: "Check the cable and the switch. The node's log names the port."
 
+      - alert: PolluxPortMemberDown
+        expr: sum by (job, instance) (pollux_port_members_down) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A device of a bonded port of {{ $labels.instance }} cannot carry frames."
+          description: >-
+            The port works only while it has another device. Check the cable, and the port and the LACP settings of the
+            switch. The node's log names the device.
+
   - name: pollux-cluster
     rules:
       - alert: PolluxNoActiveController
