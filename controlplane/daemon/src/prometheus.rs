@@ -46,6 +46,10 @@ const BOUNDS: [Duration; 34] = [
     Duration::from_secs(30),
 ];
 
+/// Up to `FINE_END`, the buckets of a fine histogram have this width. Further ones are those of `BOUNDS`.
+const FINE_STEP: Duration = Duration::from_micros(10);
+const FINE_END: Duration = Duration::from_millis(1);
+
 /// The quantiles of a summary. Quantile 1 is the longest time.
 const QUANTILES: [f64; 5] = [0.5, 0.9, 0.99, 0.999, 1.0];
 
@@ -122,7 +126,15 @@ impl Page {
 
     /// Writes buckets, sum and count of a histogram. Call `begin` before the first one.
     pub fn distribution(&mut self, name: &str, labels: &str, snapshot: &HistogramSnapshot) {
-        self.buckets(name, labels, &snapshot.counts_up_to(&BOUNDS), snapshot.count(), snapshot.sum());
+        self.buckets(name, labels, &BOUNDS, &snapshot.counts_up_to(&BOUNDS), snapshot.count(), snapshot.sum());
+    }
+
+    /// Writes a whole histogram without labels, whose buckets resolve `FINE_STEP`.
+    pub fn fine_histogram(&mut self, name: &str, help: &str, snapshot: &HistogramSnapshot) {
+        let fine = (1..).map(|step| FINE_STEP * step).take_while(|bound| *bound <= FINE_END);
+        let bounds = Vec::from_iter(fine.chain(BOUNDS.into_iter().filter(|bound| *bound > FINE_END)));
+        self.begin(name, "histogram", help);
+        self.buckets(name, "", &bounds, &snapshot.counts_up_to(&bounds), snapshot.count(), snapshot.sum());
     }
 
     /// Writes a whole histogram without labels.
@@ -138,14 +150,14 @@ impl Page {
             total += count;
             total
         });
-        self.buckets(name, labels, &up_to, total, durations.sum);
+        self.buckets(name, labels, &BOUNDS, &up_to, total, durations.sum);
     }
 
     /// `up_to` has, for each bound, the number of durations that do not exceed it.
-    fn buckets(&mut self, name: &str, labels: &str, up_to: &[u64], total: u64, sum: Duration) {
+    fn buckets(&mut self, name: &str, labels: &str, bounds: &[Duration], up_to: &[u64], total: u64, sum: Duration) {
         let separator = if labels.is_empty() { "" } else { "," };
         let bucket = format!("{name}_bucket");
-        for (bound, count) in BOUNDS.iter().zip(up_to) {
+        for (bound, count) in bounds.iter().zip(up_to) {
             let le = format!("{labels}{separator}le=\"{}\"", bound.as_secs_f64());
             self.sample(&bucket, &le, count);
         }

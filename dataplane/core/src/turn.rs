@@ -105,9 +105,12 @@ pub const STOPPED_ANSWERS_FOR: Duration = Duration::from_millis(500);
 const TO_CORE_0: &str = "these messages are sent to core 0";
 
 impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
-    pub fn new(parts: CoreParts<S, N, O>) -> Core<S, N, O> {
+    pub fn new(mut parts: CoreParts<S, N, O>) -> Core<S, N, O> {
         assert_eq!(parts.services.is_some(), parts.id == CoreId(0), "core 0 alone has the services of the node");
         let counters = parts.counters;
+        if let Some(clocks) = parts.clocks {
+            parts.partitions.set_sample_clock(clocks.now);
+        }
         let mut storage = Storage::new(parts.directory, parts.store, &parts.store_arena, parts.partitions);
         storage.following().log_in_with(parts.sessions.facts().sasl.clone());
         storage.connect_to_tier(parts.id, parts.tier_socket);

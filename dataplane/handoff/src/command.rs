@@ -117,6 +117,8 @@ impl Acks {
 pub struct Produce {
     pub request_id: PendingRequestId,
     pub acks: Acks,
+    /// The answers have to have the `BatchTimes`.
+    pub is_sampled: bool,
     /// The API version of the request. Zstandard needs 7 or later.
     pub version: i16,
     /// How long the answer may wait for replicas.

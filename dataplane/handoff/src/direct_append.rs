@@ -20,6 +20,8 @@ pub struct DirectAppend {
     pub index: EntryIndex,
     pub partition: PartitionId,
     pub acks: Acks,
+    /// The answer has to have the `BatchTimes`.
+    pub is_sampled: bool,
     /// The API version of the request. Zstandard needs 7 or later.
     pub version: i16,
     /// The whole request, and where its batch for this partition is.

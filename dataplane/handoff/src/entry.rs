@@ -20,6 +20,16 @@ pub struct Produced {
     pub index: EntryIndex,
     pub result: Result<AppendedBatch, ProduceError>,
     pub log_start: Offset,
+    pub times: BatchTimes,
+}
+
+/// How long a batch of a sampled request has waited in the log. Both are 0 for all other batches.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BatchTimes {
+    /// From the append until the batch was durable on this node.
+    pub commit_nanos: u64,
+    /// From then until the batch was answered.
+    pub followers_nanos: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

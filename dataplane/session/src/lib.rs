@@ -35,6 +35,7 @@ pub use guard::meters::ThrottleCounts;
 pub use login::LoginCounts;
 pub use outputs::{AnsweredRequest, HelperJob, SessionOutputs};
 pub use produce::arriving_batch::ArrivingBatch;
+pub use produce::sampling::{ProduceStages, SampledProduce};
 pub use request::errors::{of_list_offsets as list_offsets_error_code, produce_error_code};
 pub use sessions::Sessions;
 pub use share::ShareSessionCounts;

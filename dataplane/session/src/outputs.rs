@@ -6,12 +6,13 @@ use crate::guard::meters::Meters;
 use crate::limits::{BATCHES_AT_ONCE, ITEMS_ON_THE_LOOP_MAX, SPARE_LONG_PRODUCES_MAX, SPARE_PRODUCES_MAX};
 use crate::produce::arriving_batch::ArrivingBatch;
 use crate::produce::ordinary_produce::OrdinaryProduce;
+use crate::produce::sampling::SampledProduce;
 use crate::produce::spread_path::CommandLists;
 use crate::share::notes::ShareSessionNote;
 use access::{Quota, QuotaUse};
 use arena::BufferRef;
 use base::{Call, CoreId, Monotonic, PartitionId, SlotToken, TimerToken, TimerWheel, TopicId, Work};
-use handoff::{Command, DirectAppend, DirectRequestId, PendingRequestId};
+use handoff::{BatchTimes, Command, DirectAppend, DirectRequestId, PendingRequestId};
 use link::ToControlPlane;
 use net::StreamId;
 use std::any::Any;
@@ -97,6 +98,8 @@ pub struct SessionOutputs {
     pub answered: Vec<AnsweredRequest>,
     /// The errors of those among them that have some.
     pub errors: Vec<(ApiKey, ErrorSet)>,
+    /// The sampled Produce requests among them.
+    pub sampled: Vec<SampledProduce>,
     /// Bytes of records in fetch responses.
     pub fetched: u64,
     /// The part of them that went to consumers, by topic. A long list takes the core several turns.
@@ -115,6 +118,14 @@ impl SessionOutputs {
     pub(crate) fn count_errors(&mut self, api: ApiKey, errors: ErrorSet) {
         if !errors.is_empty() {
             self.errors.push((api, errors));
+        }
+    }
+
+    /// Does nothing for a weight of 0. The request has to be added to `answered` too.
+    #[inline]
+    pub(crate) fn count_sample(&mut self, weight: u16, took: Duration, times: BatchTimes) {
+        if weight > 0 {
+            self.sampled.push(SampledProduce { weight, took, times });
         }
     }
 

@@ -28,6 +28,7 @@ use crate::limits::{ITEMS_ON_THE_LOOP_MAX, TIMERS_A_TURN};
 use crate::login::{LOGIN_JOB, LoginCounts, LoginTurn, Logins};
 use crate::outputs::{Effects, SessionOutputs, Timer, drop_on_helper};
 use crate::produce::ordinary_produce::Expiry;
+use crate::produce::sampling::Sampler;
 use crate::request::pending_requests::{HelperOutcome, PendingRequests};
 use crate::request::response::Answer;
 use crate::share::exchange::SHARE_JOB;
@@ -57,6 +58,7 @@ pub struct Sessions {
     forwarded: ForwardedRequests,
     producer_ids: ProducerIdStock,
     recent_topics: RecentTopics,
+    sampler: Sampler,
     effects: Effects,
     /// Reused by `on_time`.
     expired: Vec<Timer>,
@@ -85,6 +87,7 @@ impl Sessions {
             forwarded: ForwardedRequests::new(core),
             producer_ids: ProducerIdStock::default(),
             recent_topics: RecentTopics::default(),
+            sampler: Sampler::new(now.monotonic.0.wrapping_add(core.0.into())),
             node: NodeContext::new(cores, facts, settings),
             effects,
             expired: Vec::new(),

@@ -77,6 +77,7 @@ impl World {
             index: handoff::EntryIndex(i as u32),
             result: Ok(AppendedBatch { base_offset: Offset(base_offset), append_time: None, log_start: Offset(0) }),
             log_start: Offset(0),
+            times: Default::default(),
         });
         let outcome = Outcome::Produced { request_id, last: true, entries: entries.collect(), spent: Vec::new() };
         self.with(|sessions, turn| sessions.on_outcome(turn, outcome));

@@ -41,7 +41,7 @@ impl World {
     fn append(&mut self, base_offset: i64) -> Vec<u8> {
         let append = self.bench.sessions.outputs().appends.remove(0);
         let result = Ok(AppendedBatch { base_offset: Offset(base_offset), append_time: None, log_start: Offset(3) });
-        let produced = Produced { index: append.index, result, log_start: Offset(3) };
+        let produced = Produced { index: append.index, result, log_start: Offset(3), times: Default::default() };
         let answer = DirectAnswer { request_id: append.request_id, produced };
         self.act(|sessions, turn| sessions.on_appended(turn, answer));
         append.frame[append.records].to_vec()
@@ -109,7 +109,7 @@ fn no_batch_overtakes_one_of_its_connection_on_the_general_path() {
         let entries = produce.entries.iter().map(|entry| {
             let base_offset = Offset(1 + number as i64);
             let result = Ok(AppendedBatch { base_offset, append_time: None, log_start: Offset(0) });
-            Produced { index: entry.index, result, log_start: Offset(0) }
+            Produced { index: entry.index, result, log_start: Offset(0), times: Default::default() }
         });
         let outcome = Outcome::Produced {
             request_id: produce.request_id,
@@ -180,7 +180,7 @@ fn a_connection_moves_to_the_core_that_leads_its_partitions() {
         }));
         for request_id in waiting {
             let result = Ok(AppendedBatch { base_offset: Offset(7), append_time: None, log_start: Offset(0) });
-            let produced = Produced { index: EntryIndex(0), result, log_start: Offset(0) };
+            let produced = Produced { index: EntryIndex(0), result, log_start: Offset(0), times: Default::default() };
             let outcome = Outcome::Produced { request_id, last: true, entries: vec![produced], spent: Vec::new() };
             world.act(|sessions, turn| sessions.on_outcome(turn, outcome));
         }

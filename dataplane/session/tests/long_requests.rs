@@ -133,7 +133,8 @@ impl World {
             Command::Produce(Produce { request_id, entries, .. }) => {
                 assert!(entries.len() <= BATCHES_AT_ONCE, "{} batches in one command", entries.len());
                 let appended = AppendedBatch { base_offset: Offset(7), append_time: None, log_start: Offset(0) };
-                let produced = |index| Produced { index, result: Ok(appended), log_start: Offset(0) };
+                let produced =
+                    |index| Produced { index, result: Ok(appended), log_start: Offset(0), times: Default::default() };
                 let mut done = Vec::new();
                 for entry in entries {
                     self.appended.push((entry.partition, entry.records.expect("it has records").to_vec()));

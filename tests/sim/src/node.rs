@@ -6,7 +6,7 @@ use crate::dns::{NameServer, ResolvingOffload, SimResolver};
 use crate::port_network::PortNetwork;
 use arena::{Arena, ArenaSize};
 use base::{BLOCK_SIZE, CoreId, ListenerId, Monotonic, NodeId, Now, Random, Sleeper, Uuid};
-use counters::{CoreCounters, CoreReadings, Counter, heap_words, readings};
+use counters::{CoreCounters, CoreReadings, Counter, HistogramSnapshot, heap_words, readings};
 use data_core::{
     Core, CoreParts, LINK_LISTENER, MovePolicy, NodeServices, NodeServicesOptions, WatchdogClocks, meshes,
 };
@@ -249,6 +249,15 @@ impl<D: Disk> Node<D> {
     pub fn present(&self, counter: Counter) -> u64 {
         let State::Running { readings, .. } = &self.state else { return 0 };
         readings.iter().map(|core| core.get(counter)).sum()
+    }
+
+    /// The sum of a distribution over the cores that run now.
+    pub fn distribution(&self, of_core: impl Fn(&CoreReadings) -> HistogramSnapshot) -> HistogramSnapshot {
+        let mut sum = HistogramSnapshot::empty();
+        if let State::Running { readings, .. } = &self.state {
+            readings.iter().for_each(|core| sum.merge(&of_core(core)));
+        }
+        sum
     }
 
     /// The store of each core, while the node runs.

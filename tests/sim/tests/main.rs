@@ -4,6 +4,7 @@ mod acknowledgements;
 mod ill_node;
 mod listed;
 mod presets;
+mod produce_stages;
 mod recording;
 mod scale;
 mod seeds;

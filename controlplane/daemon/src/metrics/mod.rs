@@ -30,6 +30,9 @@ use wire::ApiKey;
 const EVENT_MICROS_MAX: u64 = 60_000_000;
 const EVENT_DIGITS: u8 = 2;
 
+/// These have many buckets, so the page has one histogram for all cores together.
+const PRODUCE_STAGES: [Histogram; 3] = [Histogram::ProduceWait, Histogram::ProduceCommit, Histogram::ProduceFollowers];
+
 /// Metrics of this process. Those of the control plane come from its status.
 #[derive(Clone, Debug)]
 pub(crate) struct ProcessMetrics {
@@ -118,7 +121,12 @@ fn put_dataplane(page: &mut Page, counters: &Path, controlplane_up: bool) {
         }
         base_units::put_in_seconds(page, *counter, kind, &cores);
     }
-    for histogram in Histogram::ALL {
+    for stage in PRODUCE_STAGES {
+        let mut sum = HistogramSnapshot::empty();
+        cores.iter().for_each(|core| sum.merge(&core.histogram(stage)));
+        page.fine_histogram(stage.name(), stage.help(), &sum);
+    }
+    for histogram in Histogram::ALL.iter().filter(|histogram| !PRODUCE_STAGES.contains(histogram)) {
         page.begin(histogram.name(), "histogram", histogram.help());
         for core in &cores {
             let labels = format!("core=\"{}\"", core.core());
@@ -342,6 +350,28 @@ fn put_events(page: &mut Page, own: &ProcessMetrics) {
 mod tests {
     use super::*;
     use base::CoreId;
+
+    #[test]
+    fn only_the_stages_of_produce_have_buckets_of_ten_microseconds() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("counters");
+        let words: Words = Arc::new(SharedPages::create(&path, counters::mapping_bytes(2)).unwrap());
+        let cores = [0, 1].map(|core| counters::CoreCounters::new(words.clone(), CoreId(core)));
+        for (core, micros) in [(0, 15), (1, 25), (0, 965), (1, 975), (1, 1200)] {
+            cores[core].record(Histogram::ProduceCommit, Duration::from_micros(micros));
+        }
+        let text = dataplane_metrics(&path);
+        let expected = [("0.00001", 0), ("0.00002", 1), ("0.00003", 2), ("0.00096", 2), ("0.00097", 3)];
+        for (bound, count) in expected.into_iter().chain([("0.00098", 4), ("0.001", 4), ("0.0015", 5)]) {
+            assert!(
+                text.contains(&format!("pollux_produce_commit_seconds_bucket{{le=\"{bound}\"}} {count}\n")),
+                "{bound}"
+            );
+        }
+        let buckets = |start| text.lines().filter(|line| line.starts_with(start)).count();
+        assert_eq!(buckets("pollux_produce_wait_seconds_bucket"), 119);
+        assert_eq!(buckets("pollux_log_commit_seconds_bucket{core=\"0\""), 35);
+    }
 
     #[test]
     fn only_a_core_that_knows_the_health_of_the_drive_shows_it() {

@@ -16,15 +16,16 @@ use crate::mesh::jobs::JobOwner;
 use crate::mesh::message::{ClientsMessage, CoreMessage, MovedClient, NewClient, NodeMessage, StorageMessage};
 use arena::Buffer;
 use base::{CoreId, CoreSet, Monotonic, Now, Principal, RepeatedEvents, TopicId, Work};
-use counters::{CoreCounters, Counter};
+use counters::{CoreCounters, Counter, Histogram};
 use handoff::{DirectAnswer, Outcome, PendingRequestId, RefusedBatch, RefusedTopic};
 use link::TopicUsage;
 use net::{StreamEvent, StreamId, Streams, TlsCounts};
 use offload::Offload;
-use session::{ArrivingBatch, EndReason, Gate, HelperJob, SessionOutputs, Sessions};
+use session::{ArrivingBatch, EndReason, Gate, HelperJob, ProduceStages, SampledProduce, SessionOutputs, Sessions};
 use settings::BrokerSettings;
 use std::mem::{Discriminant, discriminant};
 use std::net::IpAddr;
+use std::time::Duration;
 use view::View;
 
 /// Entries of `SessionOutputs::consumed` that are counted at once. A response may have thousands of topics.
@@ -325,6 +326,9 @@ impl Clients {
             while let Some((api, errors)) = out.errors.pop() {
                 core.counters.record_errors(api.code(), errors.codes());
             }
+            while let Some(sample) = out.sampled.pop() {
+                record_stages(&core.counters, sample, within);
+            }
         }
     }
 
@@ -427,4 +431,14 @@ impl Clients {
             counters.add(total, value - counters.get(total));
         }
     }
+}
+
+#[cold]
+fn record_stages(counters: &CoreCounters, sample: SampledProduce, within_turn: Duration) {
+    let ProduceStages { wait, commit, followers } = sample.stages(within_turn);
+    let page = counters.page();
+    let weight = u64::from(sample.weight);
+    page.record_many(Histogram::ProduceWait, wait, weight);
+    page.record_many(Histogram::ProduceCommit, commit, weight);
+    page.record_many(Histogram::ProduceFollowers, followers, weight);
 }

@@ -142,6 +142,11 @@ impl Partitions {
         }
     }
 
+    /// Lets sampled batches tell their times more exactly than the turns do. `clock` counts like `Now::monotonic`.
+    pub fn set_sample_clock(&mut self, clock: fn() -> u64) {
+        self.appender.set_sample_clock(clock);
+    }
+
     /// Begins a command. Its outcome comes now or later.
     pub fn on_command(&mut self, now: Now, store: &mut Store, command: Command) {
         let Partitions { table, appender, effects, .. } = self;

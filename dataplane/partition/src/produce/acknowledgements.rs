@@ -4,7 +4,7 @@
 use crate::produce::append_queue::{AppendOwner, ProduceId};
 use crate::tokens::RequestToken;
 use base::{Monotonic, Offset};
-use handoff::AppendedBatch;
+use handoff::{AppendedBatch, BatchTimes};
 use std::collections::VecDeque;
 
 #[derive(Clone, Copy, Debug)]
@@ -16,6 +16,19 @@ pub(crate) struct PendingAck {
     pub appended_at: Monotonic,
     /// The request's time for replicas is over: when the batch is durable here, it is committed or gets an error.
     pub late: bool,
+    /// When a sampled batch with `acks=all` became durable on this node.
+    pub durable_at: Option<Monotonic>,
+}
+
+impl PendingAck {
+    /// The times of a sampled batch that is answered `now`.
+    pub(crate) fn times(&self, now: Monotonic) -> BatchTimes {
+        let durable_at = self.durable_at.unwrap_or(now);
+        BatchTimes {
+            commit_nanos: durable_at.0.saturating_sub(self.appended_at.0),
+            followers_nanos: now.0.saturating_sub(durable_at.0),
+        }
+    }
 }
 
 /// Both queues are sorted by `end`. A duplicate waits for the batch that it repeats, so a new entry may belong before
@@ -24,6 +37,8 @@ pub(crate) struct PendingAck {
 pub(crate) struct Acknowledgements {
     until_durable: VecDeque<PendingAck>,
     until_committed: VecDeque<PendingAck>,
+    /// The smallest `end` of the sampled batches in `until_committed` that have no `durable_at`.
+    next_sampled_end: Option<Offset>,
 }
 
 impl Acknowledgements {
@@ -38,6 +53,31 @@ impl Acknowledgements {
     #[inline(always)]
     pub(crate) fn await_committed(&mut self, pending: PendingAck) {
         insert(&mut self.until_committed, pending);
+    }
+
+    /// A sampled batch that ends here waits in `await_committed`, and is not durable yet.
+    pub(crate) fn expect_sampled(&mut self, end: Offset) {
+        self.next_sampled_end = Some(self.next_sampled_end.map_or(end, |next| next.min(end)));
+    }
+
+    /// Whether `time_sampled` has something to do.
+    #[inline]
+    pub(crate) fn has_sampled_below(&self, durable: Offset) -> bool {
+        self.next_sampled_end.is_some_and(|end| end <= durable)
+    }
+
+    /// Notes the time in the sampled batches that have become durable. It skips older batches, however many wait.
+    #[cold]
+    pub(crate) fn time_sampled(&mut self, now: Monotonic, durable: Offset) {
+        let Some(first_end) = self.next_sampled_end.take() else { return };
+        let first = self.until_committed.partition_point(|pending| pending.end < first_end);
+        for pending in self.until_committed.range_mut(first..).filter(|pending| pending.owner.is_sampled()) {
+            if pending.end > durable {
+                self.next_sampled_end = Some(pending.end);
+                return;
+            }
+            pending.durable_at.get_or_insert(now);
+        }
     }
 
     /// The next batch with `acks=1` that is durable.
@@ -98,11 +138,14 @@ mod tests {
     use base::SlotToken;
     use handoff::{Acks, EntryIndex};
 
+    const SAMPLED: u64 = 9;
+
     fn pending(end: i64, request: u64) -> PendingAck {
+        let is_sampled = request == SAMPLED;
         let request = ProduceId::Command(SlotToken::from_bits(request));
         let answer = AppendedBatch { base_offset: Offset(0), append_time: None, log_start: Offset(0) };
-        let owner = AppendOwner::Producer { request, index: EntryIndex(0), acks: Acks::All };
-        PendingAck { end: Offset(end), owner, answer, appended_at: Monotonic::ZERO, late: false }
+        let owner = AppendOwner::Producer { request, index: EntryIndex(0), acks: Acks::All, is_sampled };
+        PendingAck { end: Offset(end), owner, answer, appended_at: Monotonic::ZERO, late: false, durable_at: None }
     }
 
     #[test]
@@ -120,6 +163,24 @@ mod tests {
         assert_eq!(ends(&mut || acks.pop_committed(Offset(10))), [5, 10]);
         assert_eq!(ends(&mut || acks.pop_committed(Offset(20))), [20]);
         assert!(acks.take_all().is_empty());
+    }
+
+    #[test]
+    fn each_sampled_batch_keeps_the_time_of_its_own_commit() {
+        let mut acks = Acknowledgements::default();
+        for (end, request) in [(10, 1), (20, SAMPLED), (30, 2), (40, SAMPLED)] {
+            acks.await_committed(pending(end, request));
+        }
+        [40, 20].into_iter().for_each(|end| acks.expect_sampled(Offset(end)));
+        assert!(!acks.has_sampled_below(Offset(10)));
+        for (now, durable) in [(5, 30), (8, 40)] {
+            assert!(acks.has_sampled_below(Offset(durable)));
+            acks.time_sampled(Monotonic(now), Offset(durable));
+        }
+        assert!(!acks.has_sampled_below(Offset(50)));
+        let sampled = acks.take_all().into_iter().filter(|pending| pending.owner.is_sampled());
+        let times = sampled.map(|pending| pending.times(Monotonic(20)));
+        assert_eq!(Vec::from_iter(times.map(|it| (it.commit_nanos, it.followers_nanos))), [(5, 15), (8, 12)]);
     }
 
     #[test]

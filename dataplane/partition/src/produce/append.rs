@@ -21,7 +21,7 @@ use crate::transactions::transaction_watch::TransactionWatch;
 use base::{Monotonic, Now, Offset};
 use batch::long_check::CheckOutcome;
 use batch::{AppendOrigin, AppendRules, BatchHeader, BatchView, EndTransaction, TimestampType, ValidationResult};
-use handoff::{Acks, AppendedBatch, DirectAnswer, PartitionError, ProduceError, Produced};
+use handoff::{Acks, AppendedBatch, BatchTimes, DirectAnswer, PartitionError, ProduceError, Produced};
 use mistakes::Mistake;
 use nvme_log::{AppendError, AppendMode, Appended, Store};
 
@@ -39,6 +39,8 @@ pub(crate) struct Appender {
     verifies: bool,
     /// A copy of a received batch in which the leader changes the timestamps. The memory is reused.
     scratch: Vec<u8>,
+    /// Tells the time within a turn, in the nanoseconds of `Now::monotonic`. Only the metrics depend on it.
+    sample_clock: Option<fn() -> u64>,
 }
 
 impl Appender {
@@ -54,7 +56,18 @@ impl Appender {
             transaction_watch: TransactionWatch::default(),
             verifies,
             scratch: Vec::new(),
+            sample_clock: None,
         }
+    }
+
+    pub(crate) fn set_sample_clock(&mut self, clock: fn() -> u64) {
+        self.sample_clock = Some(clock);
+    }
+
+    /// The time for a sampled batch. The time of the turn may be up to 200 us old.
+    #[cold]
+    fn sample_time(&self, now: Now) -> Monotonic {
+        self.sample_clock.map_or(now.monotonic, |clock| Monotonic(clock()))
     }
 
     /// Whether a transaction may begin only after its coordinator has confirmed it.
@@ -184,7 +197,7 @@ impl Appender {
         owner: AppendOwner,
         result: Result<(PendingAck, usize), ProduceError>,
     ) {
-        let (pending, bytes) = match result {
+        let (mut pending, bytes) = match result {
             Ok(appended) => appended,
             Err(error) => return self.finish(context, &partition.replica, owner, Err(error)),
         };
@@ -198,7 +211,21 @@ impl Appender {
             partition.load.add(bytes as u64);
             partition.produced.add(bytes as u64, (pending.end.0 - pending.answer.base_offset.0) as u64);
         }
+        if owner.is_sampled() {
+            self.begin_sample(context, partition, &mut pending);
+        }
         self.await_acknowledgement(context, partition, pending);
+    }
+
+    #[cold]
+    fn begin_sample(&self, context: &Context<'_>, partition: &mut Partition, pending: &mut PendingAck) {
+        pending.appended_at = self.sample_time(context.now);
+        if pending.end <= context.store.partition(partition.replica.log()).durable_end() {
+            // It repeats a batch that is durable already.
+            pending.durable_at = Some(pending.appended_at);
+        } else if matches!(pending.owner, AppendOwner::Producer { acks: Acks::All, .. }) {
+            partition.acknowledgements.expect_sampled(pending.end);
+        }
     }
 
     #[inline(always)]
@@ -228,11 +255,14 @@ impl Appender {
         let Partition { replica, acknowledgements, .. } = partition;
         let durable = context.store.partition(replica.log()).durable_end();
         let moved = replica.advance_high_watermark(context.now, context.store, durable);
+        if acknowledgements.has_sampled_below(durable) {
+            acknowledgements.time_sampled(self.sample_time(context.now), durable);
+        }
         while let Some(pending) = acknowledgements.pop_durable(durable) {
             count_append_time(context, &pending);
             let is_timed_out = pending.late && pending.end > replica.high_watermark();
             let result = if is_timed_out { Err(ProduceError::TimedOut) } else { Ok(pending.answer) };
-            self.finish(context, replica, pending.owner, result);
+            self.finish_pending(context, replica, &pending, result);
         }
         while let Some(pending) = acknowledgements.pop_committed(replica.high_watermark()) {
             debug_assert!(
@@ -242,12 +272,12 @@ impl Appender {
             count_append_time(context, &pending);
             let has_min_isr = replica.has_min_isr();
             let result = if has_min_isr { Ok(pending.answer) } else { Err(ProduceError::NotEnoughReplicasAfterAppend) };
-            self.finish(context, replica, pending.owner, result);
+            self.finish_pending(context, replica, &pending, result);
         }
         moved
     }
 
-    /// A batch is acknowledged or refused.
+    /// A batch is acknowledged or refused, and has not waited in the log.
     #[inline]
     pub(crate) fn finish(
         &mut self,
@@ -255,6 +285,31 @@ impl Appender {
         replica: &Replica,
         owner: AppendOwner,
         result: Result<AppendedBatch, ProduceError>,
+    ) {
+        self.answer(context, replica, owner, result, BatchTimes::default());
+    }
+
+    /// The same for a batch that has waited there.
+    #[inline]
+    fn finish_pending(
+        &mut self,
+        context: &mut Context<'_>,
+        replica: &Replica,
+        pending: &PendingAck,
+        result: Result<AppendedBatch, ProduceError>,
+    ) {
+        let times = pending.owner.is_sampled().then(|| pending.times(self.sample_time(context.now)));
+        self.answer(context, replica, pending.owner, result, times.unwrap_or_default());
+    }
+
+    #[inline]
+    fn answer(
+        &mut self,
+        context: &mut Context<'_>,
+        replica: &Replica,
+        owner: AppendOwner,
+        result: Result<AppendedBatch, ProduceError>,
+        times: BatchTimes,
     ) {
         let Context { store, effects, .. } = context;
         match owner {
@@ -264,7 +319,7 @@ impl Appender {
                     Err(_) if store.is_open(replica.log()) => store.partition(replica.log()).log_start(),
                     Err(_) => Offset::ZERO,
                 };
-                let produced = Produced { index, result, log_start };
+                let produced = Produced { index, result, log_start, times };
                 match request {
                     ProduceId::Command(request) => self.requests.answer_entry(effects, request, produced),
                     ProduceId::Direct(request_id) => effects.answer_directly(DirectAnswer { request_id, produced }),
@@ -297,7 +352,7 @@ impl Appender {
     /// in the log.
     pub(crate) fn refuse_acks(&mut self, context: &mut Context<'_>, partition: &mut Partition, error: PartitionError) {
         for pending in partition.acknowledgements.take_all() {
-            self.finish(context, &partition.replica, pending.owner, Err(ProduceError::Partition(error)));
+            self.finish_pending(context, &partition.replica, &pending, Err(ProduceError::Partition(error)));
         }
     }
 
@@ -327,7 +382,10 @@ impl Appender {
         if let Some(pending) = late.take_if(|pending| pending.end > durable) {
             acknowledgements.await_durable(PendingAck { late: true, ..pending });
         }
-        for owner in late.map(|pending| pending.owner).into_iter().chain(append_queue.expire(request)) {
+        if let Some(pending) = late {
+            self.finish_pending(context, replica, &pending, Err(ProduceError::TimedOut));
+        }
+        for owner in append_queue.expire(request) {
             self.finish(context, replica, owner, Err(ProduceError::TimedOut));
         }
     }
@@ -362,7 +420,8 @@ impl Appender {
         }
         let log = replica.log();
         let log_start = store.partition(log).log_start();
-        let pending = |end, answer| PendingAck { owner, end, answer, appended_at: now.monotonic, late: false };
+        let pending =
+            |end, answer| PendingAck { owner, end, answer, appended_at: now.monotonic, late: false, durable_at: None };
         let (header, mut marker) = (&checked.header, None);
         let mut is_first_of_producer = false;
         if let Some(producer) = header.producer() {

@@ -15,7 +15,7 @@ use std::ops::Range;
 /// The request that a batch belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AppendOwner {
-    Producer { request: ProduceId, index: EntryIndex, acks: Acks },
+    Producer { request: ProduceId, index: EntryIndex, acks: Acks, is_sampled: bool },
     Coordinator { request: RequestToken },
     Marker { request: RequestToken, raises_epoch: bool },
 }
@@ -38,6 +38,10 @@ impl AppendOwner {
     /// Whether the batch is a marker whose epoch is above that of its transaction's batches (KIP-1228).
     pub(crate) fn raises_epoch(self) -> bool {
         matches!(self, AppendOwner::Marker { raises_epoch: true, .. })
+    }
+
+    pub(crate) fn is_sampled(self) -> bool {
+        matches!(self, AppendOwner::Producer { is_sampled: true, .. })
     }
 
     pub(crate) fn produce_id(self) -> Option<ProduceId> {
@@ -256,7 +260,12 @@ pub(crate) mod tests {
         builder.append(NOW, None, Some(b"value"), &[]);
         let bytes = builder.build();
         let checked = inline.then(|| check_inline(&bytes, &RULES, NOW).expect("short").expect("valid"));
-        let owner = AppendOwner::Producer { request: request(number), index: EntryIndex(0), acks: Acks::All };
+        let owner = AppendOwner::Producer {
+            request: request(number),
+            index: EntryIndex(0),
+            acks: Acks::All,
+            is_sampled: false,
+        };
         queue.push(NOW, owner, BatchBytes::Rebuilt(bytes), &RULES, checked)
     }
 
@@ -294,7 +303,8 @@ pub(crate) mod tests {
         assert!(queue.block() && !queue.block());
         push(&mut queue, 2, true);
         let _checking = push(&mut queue, 1, false);
-        let owner = AppendOwner::Producer { request: request(1), index: EntryIndex(0), acks: Acks::All };
+        let owner =
+            AppendOwner::Producer { request: request(1), index: EntryIndex(0), acks: Acks::All, is_sampled: false };
         assert_eq!(queue.expire(request(1)), [owner]);
         assert_eq!(queue.take_all().count(), 2);
     }

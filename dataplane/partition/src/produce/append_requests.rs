@@ -187,7 +187,7 @@ mod tests {
 
     fn refused(index: u32) -> Produced {
         let result = Err(ProduceError::Partition(PartitionError::NotLeader));
-        Produced { index: EntryIndex(index), result, log_start: Offset::ZERO }
+        Produced { index: EntryIndex(index), result, log_start: Offset::ZERO, times: Default::default() }
     }
 
     fn outcomes(effects: &mut Effects) -> Vec<Outcome> {

@@ -21,8 +21,8 @@ use base::{Offset, PartitionId};
 use batch::check::check_inline;
 use batch::{AppendRules, BatchView};
 use handoff::{
-    Acks, DirectAnswer, DirectAppend, EntryIndex, MalformedRecords, NoteRefusals, Outcome, PartitionError, Produce,
-    ProduceError, Produced, VerificationError,
+    Acks, BatchTimes, DirectAnswer, DirectAppend, EntryIndex, MalformedRecords, NoteRefusals, Outcome, PartitionError,
+    Produce, ProduceError, Produced, VerificationError,
 };
 use std::ops::Range;
 
@@ -35,7 +35,7 @@ pub(crate) fn on_produce(
     appender: &mut Appender,
     command: Produce,
 ) {
-    let Produce { request_id, acks, version, deadline, transactional_id, mut entries, answers } = command;
+    let Produce { request_id, acks, is_sampled, version, deadline, transactional_id, mut entries, answers } = command;
     if entries.is_empty() {
         let outcome = Outcome::Produced { request_id, last: true, entries: answers, spent: entries };
         return context.effects.answer(request_id.core, outcome);
@@ -43,7 +43,8 @@ pub(crate) fn on_produce(
     let request = appender.requests.begin_produce(request_id, entries.len(), answers);
     let mut queued_in = appender.requests.take_partition_list();
     for entry in entries.drain(..) {
-        let owner = AppendOwner::Producer { request: ProduceId::Command(request), index: entry.index, acks };
+        let owner =
+            AppendOwner::Producer { request: ProduceId::Command(request), index: entry.index, acks, is_sampled };
         let batch = ClientBatch { owner, version, bytes: entry.records.map(BatchBytes::Received) };
         let Some((token, partition)) = table.find_mut(entry.partition) else {
             note_unready(context, appender, entry.partition, &batch);
@@ -69,8 +70,9 @@ pub(crate) fn on_direct_append(
     appender: &mut Appender,
     append: DirectAppend,
 ) {
-    let DirectAppend { request_id, index, partition, acks, version, frame, records, transactional_id } = append;
-    let owner = AppendOwner::Producer { request: ProduceId::Direct(request_id), index, acks };
+    let DirectAppend { request_id, index, partition, acks, is_sampled, version, frame, records, transactional_id } =
+        append;
+    let owner = AppendOwner::Producer { request: ProduceId::Direct(request_id), index, acks, is_sampled };
     let batch = |frame| ClientBatch { owner, version, bytes: Some(BatchBytes::InFrame(frame, records)) };
     let Some(place) = table.find_mut(partition) else {
         note_unready(context, appender, partition, &batch(frame));
@@ -103,7 +105,7 @@ pub(crate) fn on_note_refusals(context: &mut Context<'_>, appender: &mut Appende
 
 fn unknown_partition(index: EntryIndex) -> Produced {
     let result = Err(ProduceError::Partition(PartitionError::Unknown));
-    Produced { index, result, log_start: Offset::ZERO }
+    Produced { index, result, log_start: Offset::ZERO, times: BatchTimes::default() }
 }
 
 /// Parks a batch that would begin a transaction, and every batch whose producer has parked ones. As in Kafka, that

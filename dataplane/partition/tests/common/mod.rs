@@ -79,6 +79,7 @@ impl Node {
         Produce {
             request_id: self.request_id(),
             acks,
+            is_sampled: false,
             version: 11,
             transactional_id: None,
             deadline: self.now.monotonic + Duration::from_secs(30),

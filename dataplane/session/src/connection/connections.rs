@@ -315,10 +315,12 @@ impl Connections {
         let DirectAnswer { request_id, produced } = answer;
         let stream = StreamId::from_bits(request_id.connection);
         let connection = self.connections.get_mut(&stream)?;
+        let times = produced.times;
         let is_last = connection.responses().on_appended(ResponseNumber(request_id.number), produced, |mut produce| {
             let (refused, took) = (produce.take_refused(), context.now.since(produce.began()));
             let answered = AnsweredRequest { api: ApiKey::Produce, took, failed: !refused.is_empty() };
             context.effects.outputs.answered.push(answered);
+            context.effects.outputs.count_sample(produce.sample_weight(), took, times);
             reply_to(context, produce, refused)
         });
         if !is_last {

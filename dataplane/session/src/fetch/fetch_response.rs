@@ -412,6 +412,7 @@ mod tests {
 
     fn response(version: i16, mut partitions: Vec<(TopicKey, PartitionResponse)>) -> FetchResponse {
         let info = RequestInfo {
+            sample_weight: 0,
             listener: base::ListenerId(0),
             api: ApiKey::Fetch,
             version,

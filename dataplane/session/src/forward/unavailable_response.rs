@@ -296,7 +296,7 @@ mod tests {
         let api = request.api();
         let mut out = bytes::BytesMut::new();
         request.encode(&mut out, version).unwrap();
-        let info = RequestInfo { listener: ListenerId(0), api, version, correlation_id: 7, throttle_ms: 0 };
+        let info = RequestInfo::new(ListenerId(0), api, version, 7);
         let bytes = unavailable_response(info, &out).expect("a response").frame;
         let mut d = Decoder::new(&bytes[4..]);
         assert_eq!(wire::read_response_header(&mut d, api, version), Ok(7));
@@ -396,8 +396,7 @@ mod tests {
 
     #[test]
     fn admin_requests_and_malformed_ones_get_no_response() {
-        let info =
-            |api, version| RequestInfo { listener: ListenerId(0), api, version, correlation_id: 1, throttle_ms: 0 };
+        let info = |api, version| RequestInfo::new(ListenerId(0), api, version, 1);
         let response = |api, version, body: &[u8]| unavailable_response(info(api, version), body);
         assert!(response(ApiKey::CreateTopics, 7, &[]).is_none());
         assert!(response(ApiKey::OffsetCommit, 9, &[1, 2, 3]).is_none());

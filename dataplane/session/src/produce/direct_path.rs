@@ -52,6 +52,7 @@ pub fn hand_over(
             index: EntryIndex(index as u32),
             partition: *partition,
             acks,
+            is_sampled: request.info.is_sampled(),
             version: request.info.version,
             frame,
             records: records.clone(),

@@ -5,6 +5,7 @@ pub(crate) mod arriving_batch;
 pub(crate) mod direct_path;
 pub(crate) mod ordinary_produce;
 pub(crate) mod path_choice;
+pub(crate) mod sampling;
 pub(crate) mod spread_path;
 pub(crate) mod transactional_batches;
 mod unready_batches;
@@ -42,6 +43,7 @@ const INTERNAL_CLIENT: TextView<'_> = TextView::Valid("__admin_client");
 #[derive(Debug)]
 pub struct PendingProduce {
     acks: Acks,
+    is_sampled: bool,
     version: i16,
     deadline: Monotonic,
     /// Set if the request has transactional batches.
@@ -58,10 +60,11 @@ pub struct PendingProduce {
 }
 
 impl PendingProduce {
-    fn new(acks: Acks, version: i16, deadline: Monotonic, cores: u16) -> PendingProduce {
+    fn new(acks: Acks, info: RequestInfo, deadline: Monotonic, cores: u16) -> PendingProduce {
         PendingProduce {
             acks,
-            version,
+            is_sampled: info.is_sampled(),
+            version: info.version,
             deadline,
             transactional_id: None,
             response: ProduceResponse::default(),
@@ -78,15 +81,16 @@ impl PendingProduce {
         cluster: ClientView<'_>,
         rights: &Rights,
         cores: u16,
-        version: i16,
+        info: RequestInfo,
         frame: &[u8],
         began: Monotonic,
         decoder: &mut Decoder<'_>,
     ) -> Result<PendingProduce, DecodeError> {
+        let version = info.version;
         let request = ProduceRequestView::decode_view(decoder, version)?;
         let acks = Acks::from_number(request.acks).ok_or(ErrorCode::InvalidRequiredAcks);
         let deadline = began + Duration::from_millis(request.timeout_ms.max(0) as u64);
-        let mut pending = PendingProduce::new(acks.unwrap_or(Acks::All), version, deadline, cores);
+        let mut pending = PendingProduce::new(acks.unwrap_or(Acks::All), info, deadline, cores);
         let mut transactional = TransactionalBatches::default();
         for (t, topic) in request.topic_data.iter().enumerate() {
             let (by_id, name) = (version >= PRODUCE_TOPIC_IDS_SINCE, topic.name.lossy());
@@ -186,8 +190,7 @@ impl PendingProduce {
         let is_short = self.partition_count <= ITEMS_ON_THE_LOOP_MAX;
         let commands_max = if is_short { usize::MAX } else { PRODUCE_COMMANDS_MAX };
         let sends_refusals = !self.unready.is_empty() && outstanding < commands_max;
-        let PendingProduce { acks, version, deadline, transactional_id, entries, .. } = self;
-        let (acks, version, deadline) = (*acks, *version, *deadline);
+        let PendingProduce { acks, is_sampled, version, deadline, ref transactional_id, ref mut entries, .. } = *self;
         while outstanding < commands_max && !entries.is_empty() {
             let batch = entries.next_batch(|(index, partition, records)| {
                 let records = records.map(|range| frame.slice(range).into_parcel());
@@ -198,6 +201,7 @@ impl PendingProduce {
                 Command::Produce(Produce {
                     request_id,
                     acks,
+                    is_sampled,
                     version,
                     deadline,
                     transactional_id,

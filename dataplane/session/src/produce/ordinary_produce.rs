@@ -30,6 +30,7 @@ pub struct OrdinaryProduce {
     /// The client did not send acks=0.
     wants_response: bool,
     began: Monotonic,
+    sample_weight: u16,
     /// `None` once the deadline has passed.
     deadline: Option<Monotonic>,
     response: ProduceResponseDraft,
@@ -107,6 +108,7 @@ impl OrdinaryProduce {
         }
         self.response.end();
         self.unanswered = self.batches.len();
+        self.sample_weight = request.info.sample_weight;
         (self.listener, self.wants_response) = (listener, acks != Acks::None);
         (self.began, self.deadline) = (now, Some(now + timeout));
         (self.unanswered > 0).then_some(acks)
@@ -153,6 +155,10 @@ impl OrdinaryProduce {
         self.began
     }
 
+    pub fn sample_weight(&self) -> u16 {
+        self.sample_weight
+    }
+
     pub fn wants_response(&self) -> bool {
         self.wants_response
     }
@@ -165,9 +171,7 @@ impl OrdinaryProduce {
     /// The response as if no batch was refused.
     pub fn to_response(&self) -> (RequestInfo, ProduceResponse) {
         let (version, correlation_id) = (self.response.version(), self.response.correlation_id());
-        let info =
-            RequestInfo { listener: self.listener, api: ApiKey::Produce, version, correlation_id, throttle_ms: 0 };
-        (info, self.response.to_response())
+        (RequestInfo::new(self.listener, ApiKey::Produce, version, correlation_id), self.response.to_response())
     }
 
     /// The whole response.

@@ -37,6 +37,7 @@ pub fn send_commands(
     request: &Request,
 ) {
     let (frame, version) = (&request.frame, request.info.version);
+    let is_sampled = request.info.is_sampled();
     let deadline = produce.deadline().expect("the request has just begun");
     let text =
         |at: std::ops::Range<u32>| Arc::from(String::from_utf8_lossy(&frame[at.start as usize..at.end as usize]));
@@ -51,7 +52,8 @@ pub fn send_commands(
         let at = *place.get_or_insert_with(|| {
             let (entries, answers) = spare.pop().unwrap_or_default();
             let transactional_id = transactional_id.clone();
-            let command = Produce { request_id, acks, version, deadline, transactional_id, entries, answers };
+            let command =
+                Produce { request_id, acks, is_sampled, version, deadline, transactional_id, entries, answers };
             commands.push((batch.core, Command::Produce(command)));
             commands.len() - 1
         });

@@ -4,6 +4,7 @@ pub(crate) mod entry_queue;
 pub(crate) mod errors;
 pub(crate) mod helper_tasks;
 pub(crate) mod partition_request;
+mod pending_request;
 pub(crate) mod pending_requests;
 pub(crate) mod producers_query;
 pub(crate) mod questions;
@@ -29,6 +30,18 @@ pub struct RequestInfo {
     pub correlation_id: i32,
     /// The client has exceeded a quota, and has to pause for so long.
     pub throttle_ms: u32,
+    /// For how many requests a sampled Produce stands. 0 for all other requests.
+    pub sample_weight: u16,
+}
+
+impl RequestInfo {
+    pub fn new(listener: ListenerId, api: ApiKey, version: i16, correlation_id: i32) -> RequestInfo {
+        RequestInfo { listener, api, version, correlation_id, throttle_ms: 0, sample_weight: 0 }
+    }
+
+    pub fn is_sampled(&self) -> bool {
+        self.sample_weight > 0
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -47,7 +60,7 @@ impl Request {
         let mut decoder = Decoder::new(&frame);
         let info = match RequestHeaderView::decode(&mut decoder) {
             Ok(RequestHeaderView { api, version, correlation_id, .. }) => {
-                RequestInfo { listener, api, version, correlation_id, throttle_ms: 0 }
+                RequestInfo::new(listener, api, version, correlation_id)
             }
             Err(error) => {
                 unknown_api_versions(listener, &frame).ok_or(EndReason::MalformedRequest(error.to_string()))?
@@ -86,5 +99,5 @@ fn unknown_api_versions(listener: ListenerId, frame: &[u8]) -> Option<RequestInf
     let mut decoder = Decoder::new(frame);
     let (code, version, correlation_id) = (decoder.i16().ok()?, decoder.i16().ok()?, decoder.i32().ok()?);
     let api = ApiKey::from_code(code).filter(|api| *api == ApiKey::ApiVersions && !api.supports(version))?;
-    Some(RequestInfo { listener, api, version, correlation_id, throttle_ms: 0 })
+    Some(RequestInfo::new(listener, api, version, correlation_id))
 }

@@ -75,7 +75,7 @@ impl PartitionRequest {
         let (cluster, version) = (node.client_view(info.listener), info.version);
         Ok(match info.api {
             ApiKey::Produce => {
-                PartitionRequest::Produce(PendingProduce::read(cluster, rights, node.cores, version, frame, began, d)?)
+                PartitionRequest::Produce(PendingProduce::read(cluster, rights, node.cores, info, frame, began, d)?)
             }
             ApiKey::ListOffsets => list_offsets(cluster, rights, version, began, &Message::decode(d, version)?),
             ApiKey::OffsetForLeaderEpoch => epoch_ends(cluster, rights, &Message::decode(d, version)?),

@@ -18,12 +18,13 @@ use crate::produce::ordinary_produce::OrdinaryProduce;
 use crate::produce::{direct_path, spread_path};
 use crate::request::helper_tasks::{FinishedTask, TaskResult, read_request, run_task};
 use crate::request::partition_request::PartitionRequest;
+use crate::request::pending_request::{PendingRequest, State};
 use crate::request::response::{Answer, reply};
 use crate::request::{Request, RequestInfo};
 use access::{AclOperation, AclResource, Quota};
 use arena::BufferRef;
-use base::{Call, CoreId, Monotonic, PartitionId, SlotToken, Slots, Work};
-use handoff::{Acks, Command, FollowerNews, FollowerSessionId, Outcome, PendingRequestId, ReaderKind};
+use base::{Call, CoreId, Monotonic, PartitionId, Slots, Work};
+use handoff::{Acks, BatchTimes, Command, FollowerNews, FollowerSessionId, Outcome, PendingRequestId, ReaderKind};
 use net::{StreamId, Streams};
 use std::time::Duration;
 use wire::{ApiKey, DecodeError, ErrorCode, ErrorSet};
@@ -34,32 +35,6 @@ pub struct PendingRequests {
     requests: Slots<PendingRequest>,
     fetch_sessions: FetchSessionCache,
     followers: FollowerSessions,
-}
-
-#[derive(Debug)]
-struct PendingRequest {
-    slot: ResponseSlot,
-    info: RequestInfo,
-    began: Monotonic,
-    /// The request, while some of its records have not been sent to their cores.
-    frame: BufferRef,
-    /// Commands whose last outcome has not come. Fetches count theirs themselves.
-    outstanding: usize,
-    /// Helper threads charge their time to it.
-    time_quota: Option<Box<Quota>>,
-    state: State,
-}
-
-#[derive(Debug)]
-enum State {
-    Partitions(PartitionRequest),
-    /// An ordinary Produce, all of whose commands are sent.
-    Spread(Box<OrdinaryProduce>),
-    Fetch(PendingFetch),
-    /// This session of a follower has the request.
-    Follower(SlotToken),
-    /// A helper thread works on the request.
-    Helper,
 }
 
 /// What the result of a helper thread leads to.
@@ -157,6 +132,11 @@ impl PendingRequests {
         outcome: Outcome,
     ) -> Option<Answer> {
         let request = self.requests.get_mut(to_token(id))?;
+        if let Outcome::Produced { entries, .. } = &outcome
+            && let Some(last) = entries.last()
+        {
+            request.times = last.times;
+        }
         let is_complete = match (&mut request.state, outcome) {
             (state, Outcome::Divided { .. }) => {
                 match state {
@@ -266,19 +246,8 @@ impl PendingRequests {
         self.followers.close(effects, stream);
         let its = self.requests.iter().filter(|(_, request)| request.slot.stream == stream);
         for token in Vec::from_iter(its.map(|(token, _)| token)) {
-            let Some(PendingRequest { mut state, .. }) = self.requests.remove(token) else { continue };
-            let count = match &mut state {
-                State::Partitions(partitions) => partitions.item_count(),
-                State::Fetch(fetch) => {
-                    fetch.cancel_timer(effects);
-                    fetch.cancel_reports(to_id(self.core, token), effects);
-                    fetch.partition_count()
-                }
-                State::Spread(_) | State::Follower(_) | State::Helper => 0,
-            };
-            if count > ITEMS_ON_THE_LOOP_MAX {
-                drop_on_helper(&mut effects.outputs, state);
-            }
+            let Some(request) = self.requests.remove(token) else { continue };
+            request.state.abandon(effects, to_id(self.core, token));
         }
     }
 
@@ -345,8 +314,9 @@ impl PendingRequests {
         state: State,
         time_quota: Option<Quota>,
     ) -> PendingRequestId {
-        let request =
-            PendingRequest { slot, info, began, frame, outstanding: 0, time_quota: time_quota.map(Box::new), state };
+        let time_quota = time_quota.map(Box::new);
+        let times = BatchTimes::default();
+        let request = PendingRequest { slot, info, began, frame, outstanding: 0, time_quota, times, state };
         to_id(self.core, self.requests.insert(request))
     }
 
@@ -591,6 +561,7 @@ impl PendingRequests {
         let request = self.requests.remove(to_token(id)).expect("the request is pending");
         let took = context.now.since(request.began);
         context.effects.outputs.answered.push(AnsweredRequest { api: request.info.api, took, failed });
+        context.effects.outputs.count_sample(request.info.sample_weight, took, request.times);
         Answer::new(request.slot, Ok(reply))
     }
 }

@@ -27,7 +27,11 @@ enum Begun {
 
 impl Sessions {
     pub(super) fn begin<S: Streams>(&mut self, turn: &mut Turn<'_, S>, slot: ResponseSlot, mut request: Request) {
-        let Sessions { core, node, connections, pending, recent_topics, effects, .. } = self;
+        let Sessions { core, node, connections, pending, recent_topics, sampler, effects, .. } = self;
+        let is_produce = request.info.api == ApiKey::Produce;
+        if is_produce {
+            request.info.sample_weight = sampler.weigh(turn.now.monotonic);
+        }
         let context = &mut Context::new(turn, node, effects);
         if node.screens_requests
             && let Some(connection) = connections.get_mut(slot.stream)
@@ -40,7 +44,6 @@ impl Sessions {
                 return self.begin_general(turn, slot, request);
             }
         }
-        let is_produce = request.info.api == ApiKey::Produce;
         if !(is_produce && begin_ordinary(context, *core, connections, pending, recent_topics, slot, &mut request)) {
             self.begin_general(turn, slot, request);
         }

@@ -268,7 +268,7 @@ impl Partitions {
 
 fn produced(index: EntryIndex) -> Produced {
     let result = Ok(AppendedBatch { base_offset: Offset(0), append_time: None, log_start: Offset(0) });
-    Produced { index, result, log_start: Offset(0) }
+    Produced { index, result, log_start: Offset(0), times: Default::default() }
 }
 
 /// The version decides whether the names or the ids of the topics are sent.

@@ -191,13 +191,13 @@ fn produced_entry(index: EntryIndex, random: &mut Random) -> Produced {
         log_start: Offset(0),
     };
     let result = if random.chance(1, 4) { Err(produce_error(random)) } else { Ok(appended) };
-    Produced { index, result, log_start: Offset(0) }
+    Produced { index, result, log_start: Offset(0), times: Default::default() }
 }
 
 /// Acknowledges a batch of the well-behaved client.
 fn good_batch(index: EntryIndex, number: i64) -> Produced {
     let appended = AppendedBatch { base_offset: Offset(number), append_time: None, log_start: Offset(0) };
-    Produced { index, result: Ok(appended), log_start: Offset(0) }
+    Produced { index, result: Ok(appended), log_start: Offset(0), times: Default::default() }
 }
 
 /// Returns the entries in one outcome or one by one, in any order.
