@@ -20,7 +20,7 @@ pub fn one_record_a_request(size: usize) -> [String; 3] {
 /// Most bytes that a request has beside the value of its record.
 const OVERHEAD_MAX: usize = 400;
 
-/// Runs `pollux perf` with these arguments. Returns its output, or an error if records were lost.
+/// Runs `pollux perf` with these arguments. Returns its output, or an error if it has failed.
 pub fn pollux_perf(words: &[&str]) -> Result<String> {
     #[derive(Parser)]
     struct Words {
@@ -32,7 +32,7 @@ pub fn pollux_perf(words: &[&str]) -> Result<String> {
     let mut out = Vec::new();
     let is_complete = perf_tool::run_perf(&words.command, &mut out)?;
     let out = String::from_utf8_lossy(&out).into_owned();
-    if is_complete { Ok(out) } else { Err(format!("records were lost:\n{out}").into()) }
+    if is_complete { Ok(out) } else { Err(format!("the measurement has failed:\n{out}").into()) }
 }
 
 /// Runs `pollux perf produce` with these arguments.

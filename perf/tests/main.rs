@@ -5,6 +5,7 @@ use std::process::Command;
 #[test]
 fn every_program_says_how_it_is_used() {
     for program in [
+        env!("CARGO_BIN_EXE_acceptance"),
         env!("CARGO_BIN_EXE_builds"),
         env!("CARGO_BIN_EXE_commits"),
         env!("CARGO_BIN_EXE_compaction"),

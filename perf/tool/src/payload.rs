@@ -90,7 +90,7 @@ fn below(random: &mut Random, bound: usize) -> usize {
 }
 
 /// Kafka's tool sends letters from A to Z.
-fn fill_with_letters(bytes: &mut [u8], random: &mut Random) {
+pub(crate) fn fill_with_letters(bytes: &mut [u8], random: &mut Random) {
     random.fill(bytes);
     for byte in bytes {
         *byte = b'A' + ((u16::from(*byte) * 26) >> 8) as u8;

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
-use wire::messages::create_topics_request::CreatableTopic;
+use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use wire::messages::metadata_request::MetadataRequestTopic;
 use wire::messages::metadata_response::MetadataResponseBroker;
@@ -30,11 +30,13 @@ const API_VERSIONS_VERSION: i16 = 3;
 pub(crate) const FIRST_OFFSET: i64 = -2;
 pub(crate) const END_OFFSET: i64 = -1;
 
-/// The topic that `--create-topic` makes. -1 stands for the default of the broker.
+/// A topic to create. -1 stands for the default of the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct NewTopic {
+pub(crate) struct NewTopic<'a> {
     pub partitions: i32,
     pub replication_factor: i16,
+    /// Names and values of the topic's settings.
+    pub configs: &'a [(String, String)],
 }
 
 /// A connection, and the versions that its broker supports.
@@ -146,7 +148,7 @@ impl Admin {
         Err(PerfError::Cluster(format!("no broker answers ({}): check --bootstrap-server", reasons.join("; "))))
     }
 
-    fn connect_to(&self, broker: &Broker) -> Result<Session, PerfError> {
+    pub fn connect_to(&self, broker: &Broker) -> Result<Session, PerfError> {
         self.connect_to_node(broker.id, &Address { host: broker.host.clone(), port: broker.address.port() })
     }
 
@@ -181,12 +183,16 @@ impl Admin {
         answer
     }
 
+    /// The brokers, and the partitions of these topics. It creates no topic.
+    pub fn metadata(&mut self, topics: &[&str]) -> Result<MetadataResponse, PerfError> {
+        let wished = |name: &&str| MetadataRequestTopic { name: Some(KafkaString::from(*name)), ..Default::default() };
+        let topics = Some(topics.iter().map(wished).collect());
+        self.call(12, &MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() })
+    }
+
     /// The leaders of a topic.
     pub fn cluster(&mut self, topic: &str) -> Result<Cluster, PerfError> {
-        let wished = MetadataRequestTopic { name: Some(KafkaString::from(topic)), ..Default::default() };
-        let request =
-            MetadataRequest { topics: Some(vec![wished]), allow_auto_topic_creation: false, ..Default::default() };
-        let response = self.call(12, &request)?;
+        let response = self.metadata(&[topic])?;
         let found = response.topics.first();
         match found.and_then(|found| ErrorCode::from_code(found.error_code)) {
             Some(ErrorCode::None | ErrorCode::LeaderNotAvailable) => {}
@@ -222,12 +228,18 @@ impl Admin {
     }
 
     /// Creates a topic. Returns false if it exists.
-    pub fn create_topic(&mut self, name: &str, topic: NewTopic) -> Result<bool, PerfError> {
-        let NewTopic { partitions, replication_factor } = topic;
+    pub fn create_topic(&mut self, name: &str, topic: NewTopic<'_>) -> Result<bool, PerfError> {
+        let NewTopic { partitions, replication_factor, configs } = topic;
+        let config = |(name, value): &(String, String)| CreatableTopicConfig {
+            name: KafkaString::from(name.as_str()),
+            value: Some(KafkaString::from(value.as_str())),
+            ..Default::default()
+        };
         let topic = CreatableTopic {
             name: KafkaString::from(name),
             num_partitions: partitions,
             replication_factor,
+            configs: configs.iter().map(config).collect(),
             ..Default::default()
         };
         let timeout_ms = TOPIC_TIME_MAX.as_millis() as i32;

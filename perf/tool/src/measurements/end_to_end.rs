@@ -100,7 +100,7 @@ impl Template {
         write_number(number, &mut self.key);
         let header = HeaderView { key: &self.header_key, value: self.header_value.as_deref() };
         let (headers, key) = (vec![header; self.headers], Some(&self.key[..]).filter(|key| !key.is_empty()));
-        take(&NewRecord { due, key, value: &self.value, headers: &headers })
+        take(&NewRecord { number, due, key, value: &self.value, headers: &headers })
     }
 }
 

@@ -1,4 +1,4 @@
-//! The three commands of `pollux perf`, and their common options.
+//! The commands of `pollux perf` that are like Kafka's tools, and their common options.
 
 pub(crate) mod consume;
 pub(crate) mod end_to_end;

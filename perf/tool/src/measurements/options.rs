@@ -63,7 +63,7 @@ impl TopicArgs {
     pub(crate) fn prepare(&self, admin: &mut Admin) -> Result<(), PerfError> {
         if self.create_topic {
             let replication_factor = self.replication_factor.unwrap_or(-1);
-            let topic = NewTopic { partitions: self.partitions.unwrap_or(-1), replication_factor };
+            let topic = NewTopic { partitions: self.partitions.unwrap_or(-1), replication_factor, configs: &[] };
             if admin.create_topic(&self.topic, topic)? {
                 tracing::info!("the topic {} was created", self.topic);
             }

@@ -171,7 +171,7 @@ impl Source {
             }
             let key = self.keys.next(self.next, &mut self.random);
             let value = self.payload.next(self.next, &mut self.random);
-            if !append(&NewRecord { due, key, value, headers: &[] }) {
+            if !append(&NewRecord { number: self.next, due, key, value, headers: &[] }) {
                 return Pause::Full;
             }
             self.next += 1;

@@ -8,6 +8,7 @@ use std::time::Duration;
 /// A record that waits for its acknowledgement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RecordMark {
+    pub number: u64,
     /// When the record had to be sent. Its latency counts from here.
     pub due: Monotonic,
     /// The size of its value.
@@ -17,6 +18,8 @@ pub(crate) struct RecordMark {
 /// A record to send.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NewRecord<'a> {
+    /// Tells the caller which record was acknowledged. It is not sent.
+    pub number: u64,
     /// When it has to be sent.
     pub due: Monotonic,
     pub key: Option<&'a [u8]>,
@@ -84,7 +87,7 @@ impl PendingBatch {
 
     pub fn append(&mut self, now: Now, record: &NewRecord<'_>) {
         self.builder.append(now.wall, record.key, Some(record.value), record.headers);
-        self.marks.push(RecordMark { due: record.due, bytes: record.value.len() as u32 });
+        self.marks.push(RecordMark { number: record.number, due: record.due, bytes: record.value.len() as u32 });
     }
 
     /// Whether a record fits. `ratio` is the expected size after compression, as a share of the size before.

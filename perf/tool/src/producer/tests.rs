@@ -20,7 +20,7 @@ impl DeliverySink for Outcome {
 }
 
 fn append(producer: &mut Producer, now: Now, key: Option<&[u8]>, value: &[u8]) -> bool {
-    producer.append(now, &NewRecord { due: now.monotonic, key, value, headers: &[] })
+    producer.append(now, &NewRecord { number: 0, due: now.monotonic, key, value, headers: &[] })
 }
 
 fn at(millis: u64) -> Now {

@@ -26,14 +26,19 @@ impl Latencies {
     }
 
     pub fn record_micros(&mut self, micros: u64) {
-        self.micros.saturating_record(micros);
-        self.sum += micros;
+        self.record_many(micros, 1);
+    }
+
+    /// Counts several latencies of the same length.
+    pub fn record_many(&mut self, micros: u64, count: u64) {
+        self.micros.saturating_record_n(micros, count);
+        self.sum = self.sum.saturating_add(micros.saturating_mul(count));
         self.max = self.max.max(micros);
     }
 
     pub fn add(&mut self, other: &Latencies) {
         self.micros.add(&other.micros).expect("all histograms have the same bounds");
-        self.sum += other.sum;
+        self.sum = self.sum.saturating_add(other.sum);
         self.max = self.max.max(other.max);
     }
 

@@ -6,5 +6,6 @@ pub(crate) mod date_format;
 pub(crate) mod latencies;
 pub(crate) mod metrics;
 pub(crate) mod picture;
+pub(crate) mod plot;
 pub(crate) mod produce_stats;
 pub(crate) mod report;

@@ -188,10 +188,10 @@ mod tests {
     fn stats() -> ProduceStats {
         let second = |seconds| Monotonic::ZERO + Duration::from_secs(seconds);
         let mut stats = ProduceStats::new(Monotonic::ZERO);
-        stats.delivered(&[RecordMark { due: Monotonic::ZERO, bytes: 1 << 20 }; 3], second(1));
+        stats.delivered(&[RecordMark { number: 0, due: Monotonic::ZERO, bytes: 1 << 20 }; 3], second(1));
         stats.begin_steady(second(1));
-        stats.delivered(&[RecordMark { due: Monotonic::ZERO, bytes: 1 << 20 }], second(2));
-        stats.delivered(&[RecordMark { due: second(1), bytes: 1 << 20 }; 2], second(2));
+        stats.delivered(&[RecordMark { number: 0, due: Monotonic::ZERO, bytes: 1 << 20 }], second(2));
+        stats.delivered(&[RecordMark { number: 0, due: second(1), bytes: 1 << 20 }; 2], second(2));
         stats
     }
 

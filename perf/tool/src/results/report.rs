@@ -57,15 +57,15 @@ impl ReportArgs {
             if let (Some(report), Value::Object(results)) = (report.as_object_mut(), results) {
                 report.extend(results);
             }
-            write(path, &format!("{report:#}\n"))?;
+            write_file(path, &format!("{report:#}\n"))?;
         }
         if let Some(path) = &self.svg {
-            write(path, &picture(title, subtitle, latencies))?;
+            write_file(path, &picture(title, subtitle, latencies))?;
         }
         Ok(())
     }
 }
 
-fn write(path: &Path, text: &str) -> Result<(), PerfError> {
+pub(crate) fn write_file(path: &Path, text: &str) -> Result<(), PerfError> {
     Ok(std::fs::write(path, text).map_err(FileError::on("writing", path))?)
 }

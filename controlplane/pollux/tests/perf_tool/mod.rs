@@ -1,5 +1,7 @@
 //! `pollux perf` against a node.
 
+mod acceptance;
+
 use crate::common::{Running, signal, until};
 use perf::client::{Connection, fetch_request};
 use rustix::process::Signal;

@@ -1,0 +1,172 @@
+//! `pollux perf acceptance` against three nodes, and `pollux perf compare`.
+
+use super::perf;
+use crate::common::{Running, signal, until};
+use crate::promises::executable::Executable;
+use harness::cluster::{Cluster, ClusterOptions, Product};
+use harness::usage::{PausedProcesses, tree};
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+const STALL: Duration = Duration::from_millis(200);
+/// Somebody else's topic, with a name like those of the run.
+const OTHER_TOPIC: &str = "pollux-acceptance-other";
+
+fn start_three_nodes(folder: &Path) -> (Running, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
+    command.args(["start", "--nodes", "3", "--ephemeral", "--set", "metrics=\"127.0.0.1:0\""]);
+    let launcher = Running::spawn(command.env("TMPDIR", folder), 0, 0);
+    let bootstrap = launcher.wait_for("the cluster to be ready", || {
+        Some(launcher.log().split_once("{\"bootstrap\":\"")?.1.split_once('"')?.0.to_owned())
+    });
+    (launcher, bootstrap)
+}
+
+fn metrics_addresses(launcher: &Running) -> String {
+    let log = launcher.log();
+    let lines = log.lines().filter(|line| line.contains("serving metrics"));
+    lines.map(|line| line.rsplit_once("address=").unwrap().1).collect::<Vec<_>>().join(",")
+}
+
+/// The processes of one node.
+fn one_node(launcher: &Running) -> Vec<u32> {
+    let trees = launcher.process.pids().unwrap().into_iter().skip(1).map(|pid| tree(pid).unwrap());
+    trees.max_by_key(Vec::len).unwrap()
+}
+
+/// A cluster as its user knows it.
+struct Nodes {
+    bootstrap: String,
+    /// For the reports.
+    folder: tempfile::TempDir,
+}
+
+impl Nodes {
+    fn at(bootstrap: String) -> Nodes {
+        let nodes = Nodes { bootstrap, folder: tempfile::tempdir().unwrap() };
+        nodes.pollux(&["topic", "create", OTHER_TOPIC]);
+        nodes
+    }
+
+    fn pollux(&self, words: &[&str]) -> String {
+        let outcome = Executable::current().run(&[words, &["-b", &self.bootstrap]].concat());
+        outcome.out + &outcome.log
+    }
+
+    /// Calls `act` with the run's process id when its first step begins. Returns the exit code and the report.
+    fn accept(&self, options: &str, act: impl FnOnce(u32)) -> (Option<i32>, Value) {
+        let json = self.folder.path().join("run.json");
+        let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
+        command.args(["perf", "acceptance", "--bootstrap-server", &self.bootstrap, "--warm-up", "0.1", "--json"]);
+        let mut child = command.arg(&json).args(options.split(' ')).stdout(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
+        if lines.any(|line| line.starts_with("Step 1:")) {
+            act(child.id());
+        }
+        lines.for_each(|line| println!("{line}"));
+        let code = child.wait().unwrap().code();
+        until("the deletion of the run's topics, and of no other", || {
+            let topics = self.pollux(&["topic", "list"]);
+            (topics.matches("pollux-acceptance-").count() == 1 && topics.contains(OTHER_TOPIC)).then_some(())
+        });
+        (code, serde_json::from_str(&std::fs::read_to_string(json).unwrap()).unwrap())
+    }
+}
+
+fn rates(report: &Value) -> Vec<u64> {
+    report["steps"].as_array().unwrap().iter().map(|step| step["rate"].as_u64().unwrap()).collect()
+}
+
+fn finds_the_rate_and_shows_a_stall(nodes: &Nodes, launcher: &Running) {
+    let load = "--p99 30000 --start-rate 200 --max-rate 400 --step-duration 1 --threads 2 --consumers 2";
+    let node = one_node(launcher);
+    let (code, report) = nodes.accept(&format!("{load} --metrics {}", metrics_addresses(launcher)), |_| {
+        std::thread::sleep(STALL);
+        let _paused = PausedProcesses::begin(node).unwrap();
+        std::thread::sleep(STALL);
+    });
+    assert_eq!(code, Some(0), "{report}");
+    assert_eq!(rates(&report), [200, 400]);
+    assert_eq!((&report["highest_rate"], &report["limit"]), (&json!(400), &json!("not_reached")));
+    let expected = json!({
+        "acknowledged": 620, "read": 1240, "lost": 0, "doubled": 0, "reordered": 0, "corrupted": 0, "unread": 0,
+        "first_fault": null,
+    });
+    assert_eq!(report["verification"], expected);
+    let stalled = &report["steps"][0];
+    assert_eq!((&stalled["produce_ms"]["count"], &stalled["end_to_end_ms"]["count"]), (&json!(200), &json!(400)));
+    // Each partition waits for the stopped node. So do all records that are due in the first half of the stall.
+    let slices = stalled["timeline"]["produce_max_ms"].as_array().unwrap();
+    assert!(slices.iter().filter(|millis| millis.as_f64() > Some(100.0)).count() >= 15, "{stalled}");
+    assert_eq!(stalled["nodes"].as_array().unwrap().len(), 3);
+    for stage in ["wait", "commit", "followers"] {
+        assert!(stalled["stages"][stage]["requests"].as_u64() > Some(0), "{}", stalled["stages"]);
+    }
+}
+
+fn compares_only_reports(folder: &Path) {
+    let path = |name: &str| folder.join(name).to_str().unwrap().to_owned();
+    let compare =
+        |second: &str, page: &str| perf(&["compare", &path("run.json"), &path(second), "--html", &path(page)]);
+    assert!(compare("run.json", "both.html").success);
+    let figures = |page: &str| std::fs::read_to_string(path(page)).unwrap().matches("<figcaption>Step ").count();
+    assert_eq!((figures("run.html"), figures("both.html")), (2, 4));
+    for (second, page, expected) in [
+        ("run.html", "both.html", "run.html is not the report of an acceptance run"),
+        ("missing.json", "both.html", "missing.json"),
+        ("run.json", "run.json", "would overwrite a report"),
+    ] {
+        let refused = compare(second, page);
+        assert!(!refused.success && refused.err.contains(expected), "{}", refused.err);
+    }
+}
+
+#[test]
+fn a_run_verifies_its_records_tells_of_faults_and_leaves_no_topic() {
+    let folder = tempfile::tempdir().unwrap();
+    let (launcher, bootstrap) = start_three_nodes(folder.path());
+    let nodes = Nodes::at(bootstrap);
+    finds_the_rate_and_shows_a_stall(&nodes, &launcher);
+    compares_only_reports(nodes.folder.path());
+
+    let (code, report) = nodes.accept("--p99 0.001 --rates 100 --step-duration 0.1", |_| {});
+    assert_eq!((code, &report["highest_rate"], &report["problem"]), (Some(1), &Value::Null, &Value::Null));
+
+    let (code, report) = nodes.accept("--p99 30000 --rates 100 --step-duration 1000", |run| signal(run, Signal::INT));
+    assert_eq!((code, &report["problem"]), (Some(1), &json!("a signal has interrupted the run")));
+    assert_eq!(report["steps"][0]["misses"], json!(["aborted"]));
+
+    let (code, report) = nodes.accept("--p99 30000 --rates 100,100,100,100,100,100 --step-duration 1", |_| {
+        let topics = nodes.pollux(&["topic", "list"]);
+        let own = topics.split_whitespace().find(|word| word.starts_with("pollux-acceptance-") && *word != OTHER_TOPIC);
+        perf(&["produce", "--bootstrap-server", &nodes.bootstrap, "--num-records", "1", "--topic", own.unwrap()]);
+    });
+    assert_eq!((code, &report["verification"]["corrupted"]), (Some(1), &json!(1)), "a record of another client");
+}
+
+#[test]
+fn a_broker_that_dies_in_a_step_fails_the_run() {
+    let program = Some(env!("CARGO_BIN_EXE_pollux").into());
+    let mut cluster = Cluster::start_new(&ClusterOptions { program, ..ClusterOptions::of(Product::Pollux) }).unwrap();
+    let nodes = Nodes::at(cluster.bootstrap());
+    let kill = |_| cluster.member(1).kill().unwrap();
+    let (code, report) = nodes.accept("--p99 30000 --rates 200,200 --step-duration 0.5 --timeout 2", kill);
+    assert!(code == Some(1) && report["problem"].as_str().unwrap().contains("for 2 s (--timeout)"), "{report}");
+    assert_eq!((&report["highest_rate"], &report["verification"]["first_fault"]), (&Value::Null, &Value::Null));
+}
+
+#[test]
+fn one_broker_and_weaker_acknowledgements_are_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = Running::start(&folder.path().join("data"), &["durability=cache"]).ready();
+    let address = node.address().to_string();
+    for (property, expected) in [("acks=all", "needs 3 brokers"), ("acks=1", "needs acks=all")] {
+        let refused =
+            perf(&["acceptance", "--bootstrap-server", &address, "--p99", "1", "--command-property", property]);
+        assert!(!refused.success && refused.err.contains(expected), "{}", refused.err);
+    }
+}
