@@ -88,7 +88,7 @@ pub(super) fn limit_sentence(report: &Report) -> String {
     if step.client_is_limit {
         format!(
             "The client is the limit: at {rate} records/s, it {client}. The cluster may take more. \
-             Give the client idle CPUs, and raise --threads."
+             Give the client idle CPUs and more threads."
         )
     } else {
         format!("The cluster is the limit: {} at {rate} records/s, while the client {client}.", step_result(step))

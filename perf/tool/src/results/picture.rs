@@ -7,6 +7,8 @@ const WIDTH: f64 = 960.0;
 const HEIGHT: f64 = 540.0;
 const AREA: Area = Area { left: 80.0, right: WIDTH - 40.0, top: 80.0, bottom: HEIGHT - 70.0 };
 const POINTS_PER_DECADE: u32 = 20;
+/// The curve rises to the right, so a label on that side has to be lower.
+const BELOW_CURVE: f64 = 30.0;
 
 /// Colours follow the settings of the reader's system.
 const STYLE: &str = "\
@@ -34,7 +36,7 @@ pub(crate) fn picture(title: &str, subtitle: &str, latencies: &Latencies) -> Str
         let point = (decade_of(percent), latencies.percentile(percent));
         if point.0 <= f64::from(decades) {
             plot.dot("mark", point, &format!("{percent} %"));
-            plot.label(point, &format!("{:.3} ms", point.1));
+            plot.label(point, BELOW_CURVE, &format!("{:.3} ms", point.1));
         }
     }
     let title = escaped(title);

@@ -168,11 +168,11 @@ impl Plot {
             &format!("<circle class=\"{class}\" {place} r=\"4\"><title>{}</title></circle>\n", escaped(tip));
     }
 
-    /// Text above a point, or below it where the axis is near.
-    pub fn label(&mut self, (x, y): Point, text: &str) {
+    /// Text above a point. Where the axis is near, it is to the right of the point, and lower by `drop`.
+    pub fn label(&mut self, (x, y): Point, drop: f64, text: &str) {
         let place = match (self.x(x), self.y(y)) {
             (x, y) if x < self.area.left + ROOM_FOR_LABEL => {
-                format!("x=\"{:.1}\" y=\"{:.1}\" text-anchor=\"start\"", x + 8.0, y + 20.0)
+                format!("x=\"{:.1}\" y=\"{:.1}\" text-anchor=\"start\"", x + 8.0, y - 10.0 + drop)
             }
             (x, y) => format!("x=\"{:.1}\" y=\"{:.1}\" text-anchor=\"end\"", x - 8.0, y - 10.0),
         };

@@ -64,6 +64,8 @@ pub(super) fn latency_by_rate(reports: &[Report]) -> String {
         plot.line(&format!("curve run{run} dashed"), steps.iter().map(|step| (step.rate as f64, step.produce_ms.p50)));
         plot.line(&format!("curve run{run}"), steps.iter().map(p99));
         for step in &steps {
+            let median = (step.rate as f64, step.produce_ms.p50);
+            plot.dot(&format!("dot run{run} small"), median, &format!("p50: {} ms", millis(median.1)));
             let class = format!("dot run{run}{}", if step.has_kept_goal() { "" } else { " hollow" });
             let latency = millis(step.produce_ms.p99);
             plot.dot(
@@ -122,7 +124,7 @@ pub(super) fn timeline(name: &str, step: &Step, goal: f64, axis: &Axis) -> Strin
     plot.level("curve goal", goal);
     if let Some(peak) = worst.into_iter().max_by(|one, other| one.1.total_cmp(&other.1)) {
         plot.dot("dot worst", peak, &format!("at {:.2} s", peak.0));
-        plot.label(peak, &format!("{} ms", millis(peak.1)));
+        plot.label(peak, 0.0, &format!("{} ms", millis(peak.1)));
     }
     svg(name, TIMELINE_HEIGHT, plot)
 }

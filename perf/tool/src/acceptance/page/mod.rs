@@ -85,7 +85,7 @@ fn stages(reports: &[Report]) -> String {
         ("wait", "wait in the node"),
         ("commit", "commit"),
         ("followers", "followers"),
-        ("rest", "network and client"),
+        ("rest", "client, network and queues"),
     ];
     let has_stages = |report: &Report| report.steps.iter().any(|step| step.stages.is_some());
     let none = "<p class=\"quiet\">The run has no samples. Nodes of Pollux supply them if <code>--metrics</code> names \
@@ -97,8 +97,8 @@ fn stages(reports: &[Report]) -> String {
     let mut out = "<h2>Where the time goes</h2>\n".to_owned();
     if reports.iter().any(has_stages) {
         out += "<p class=\"quiet\">The nodes time a sample of the produce requests. Each cell has the mean in ms, and \
-                then a bound for the p99. The rest of the client's mean is spent in the network and in queues outside \
-                the nodes.</p>\n";
+                then a bound for the p99. The rest of the client's mean is spent in the client, in the network, and behind \
+                earlier requests of the connection.</p>\n";
     }
     out + &columns(reports, content)
 }
