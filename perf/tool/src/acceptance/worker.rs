@@ -258,7 +258,8 @@ impl<'a> Worker<'a> {
         let waited = format!("for {} s (--timeout)", self.clients.timeout.as_secs_f64());
         let is_answered = self.exchange_until(|worker| worker.producers.are_idle())?;
         if !is_answered && !self.is_stopped() {
-            return Err(PerfError::Cluster(format!("the cluster has acknowledged no record {waited}")));
+            let advice = "check that its brokers run, and that their drives have room for the records of a step";
+            return Err(PerfError::Cluster(format!("the cluster has acknowledged no record {waited}: {advice}")));
         }
         self.exchange_until(|worker| worker.books.verifiers.iter().all(|verifier| verifier.awaited() == 0))?;
         if self.is_stopped() {
