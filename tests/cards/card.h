@@ -82,6 +82,7 @@ struct profile {
 	/* The card reads by virtual address, and only memory that was mapped for this very card. */
 	bool keeps_kernel_driver;
 	bool needs_set_mtu;
+	bool has_fixed_mac;
 	int receive_bytes_max;
 	/* With chains, a second receive ring takes this many buffers for each descriptor of the first. */
 	int aggregation_factor;

@@ -76,7 +76,7 @@ void configure_rss(struct card *card)
 {
 	const struct profile *profile = card->profile;
 	const struct rte_eth_rss_conf *wish = &card->config.rx_adv_conf.rss_conf;
-	unsigned int seed = 1;
+	unsigned int seed = 1 + card->port;
 
 	for (int index = 0; index < KEY_MAX; index++) {
 		card->key.bytes[index] = rand_r(&seed);

@@ -176,6 +176,8 @@ static const struct profile ena = {
 	.has_done_cleanup = true,
 	/* 26.03 ena/ena_ethdev.c: only ena_mtu_set tells the device. Chosen: the device starts with 1,500. */
 	.needs_set_mtu = true,
+	/* Chosen: the cloud assigns the MAC address, and the device takes no other. */
+	.has_fixed_mac = true,
 	/* 26.03 ena/ena_ethdev.c: ena_dev_ops, ena_start, ena_timer_wd_callback and ena_stats_get. */
 	.multicast = MULTICAST_UNFILTERED,
 	.reset_sign = RESET_WATCHDOG,
@@ -204,6 +206,8 @@ static const struct profile gve = {
 	.receive_bytes_max = 4096,
 	/* 26.03 gve/gve_ethdev.c: only gve_dev_mtu_set tells the device. Chosen: the device starts with 1,500. */
 	.needs_set_mtu = true,
+	/* Chosen: the cloud assigns the MAC address, and the device takes no other. */
+	.has_fixed_mac = true,
 	/* 26.03 gve/gve_ethdev.c, gve_rss_hash_conf_get, gve_rss_reta_query and gve_rss_reta_update. */
 	.hides_first_key = true,
 	/* 26.03 gve/gve_ethdev.c, gve_eth_dev_ops and gve_link_update. The driver raises no event. */

@@ -28,6 +28,17 @@ int rte_eth_macaddr_get(uint16_t port, struct rte_ether_addr *mac)
 	return 0;
 }
 
+int rte_eth_dev_default_mac_addr_set(uint16_t port, struct rte_ether_addr *mac)
+{
+	struct card *card = card_of(port);
+
+	if (card->profile->has_fixed_mac) {
+		return -ENOTSUP;
+	}
+	card->mac = *mac;
+	return 0;
+}
+
 int rte_eth_dev_socket_id(uint16_t port __rte_unused)
 {
 	return SOCKET_ID_ANY;

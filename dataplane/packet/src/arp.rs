@@ -1,6 +1,7 @@
 //! ARP for IPv4 over Ethernet (RFC 826).
 
 use crate::address::{ETHERTYPE_VLAN, Mac};
+use crate::parts::joined;
 use std::net::Ipv4Addr;
 
 pub(crate) const ETHERTYPE_ARP: u16 = 0x0806;
@@ -8,6 +9,18 @@ pub(crate) const ETHERTYPE_ARP: u16 = 0x0806;
 const START: [u8; 7] = [0, 1, 8, 0, 6, 4, 0];
 const REQUEST: u8 = 1;
 const REPLY: u8 = 2;
+/// Reverse ARP (RFC 903).
+const ETHERTYPE_RARP: u16 = 0x8035;
+const REVERSE_REQUEST: u8 = 3;
+
+/// A broadcast from which all switches learn where `mac` is. It is a request of Reverse ARP, as hypervisors send for a
+/// guest that has moved. That names no IP address, so it cannot take one from another host.
+pub fn location_frame(mac: Mac, vlan: Option<u16>) -> [u8; 64] {
+    let tag = vlan.map(|id| [ETHERTYPE_VLAN, id].map(u16::to_be_bytes));
+    let tag = tag.as_ref().map_or(&[][..], |tag| tag.as_flattened());
+    let ethertype = ETHERTYPE_RARP.to_be_bytes();
+    joined(&[&Mac::BROADCAST.0, &mac.0, tag, &ethertype, &START, &[REVERSE_REQUEST], &mac.0, &[0; 4], &mac.0])
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Arp {

@@ -18,6 +18,62 @@ pub struct PortOptions {
     pub addresses: Vec<IpAddr>,
     /// The card joins received segments, if it can.
     pub large_receive_offload: bool,
+    pub bond: Option<BondOptions>,
+}
+
+impl PortOptions {
+    pub(crate) fn devices(&self) -> impl Iterator<Item = &str> {
+        let second = self.bond.as_ref().and_then(|bond| bond.second_device.as_deref());
+        std::iter::once(self.device.as_str()).chain(second)
+    }
+
+    pub(crate) fn speaks_lacp(&self) -> bool {
+        self.bond.as_ref().is_some_and(|bond| bond.mode == BondMode::Lacp)
+    }
+}
+
+/// The devices of a bond, which are called its members.
+pub const MEMBERS_MAX: usize = 2;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BondMode {
+    /// One member carries all frames.
+    ActiveBackup,
+    /// All members carry frames on which the switch has agreed (IEEE 802.1AX).
+    Lacp,
+}
+
+#[derive(Clone, Debug)]
+pub struct BondOptions {
+    pub mode: BondMode,
+    /// Of the same kind as the first device. It gets the MAC address of that.
+    pub second_device: Option<String>,
+    /// The VLAN in which the switches have to find the port.
+    pub vlan: Option<u16>,
+}
+
+/// What a member of a bond does, or why it does nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MemberState {
+    Carrying,
+    /// It takes over when the active member fails.
+    Backup,
+    NoLink,
+    /// It stays out until the process ends.
+    Lost(PortLoss),
+    /// The switch has not agreed yet to use the link.
+    Negotiating,
+    /// The link is up, and no LACPDU arrives.
+    NoPartner,
+    /// The link leads to another switch or another group than the member that was chosen.
+    OtherPartner,
+}
+
+impl MemberState {
+    /// Whether the member can carry frames.
+    pub fn is_up(self) -> bool {
+        matches!(self, MemberState::Carrying | MemberState::Backup)
+    }
 }
 
 /// Why a port is of no more use to this process.
@@ -62,6 +118,10 @@ pub struct PortCounts {
     pub segmented: u64,
     /// Bytes of payload that the device read in place.
     pub external_bytes: u64,
+    /// The members of a bond, in the order of its devices. Only the first queue tells them.
+    pub members: [Option<MemberState>; MEMBERS_MAX],
+    /// Times that a member has stopped being up. Only the first queue counts them.
+    pub member_losses: u64,
 }
 
 /// One core's queue pair of a port. No method blocks.
@@ -81,7 +141,7 @@ pub trait Port: Burst + Transmit {
     /// When `receive` or `flush` has work though no frame arrives.
     fn next_deadline(&self) -> Option<Monotonic>;
 
-    /// Bytes of shared payload that the port still refers to.
+    /// Bytes of shared payload that the port still refers to. A bond counts only the members that carry frames.
     fn held_bytes(&self) -> usize;
 
     /// Whether the link is up. This may be slow, so ask only a few times a second.

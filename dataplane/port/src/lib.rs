@@ -6,6 +6,8 @@
 //! turn in which it gave them out, and a core sees only the segments of connections that it owns. Tests: `tests/`.
 #![forbid(unsafe_code)]
 
+mod bond;
+mod device_queue;
 mod dpdk;
 mod interface;
 mod open;
@@ -18,7 +20,9 @@ mod tap;
 pub use dpdk::cards::CardFamily;
 pub use dpdk::device::card_pool_bytes;
 pub use dpdk_sys::DpdkContents;
-pub use interface::{Port, PortCounts, PortFacts, PortLoss, PortOptions};
+pub use interface::{
+    BondMode, BondOptions, MEMBERS_MAX, MemberState, Port, PortCounts, PortFacts, PortLoss, PortOptions,
+};
 pub use open::{OpenPorts, PortError, PortSeed};
 #[cfg(feature = "sim")]
 pub use sim::{SegmentCounts, SegmentFaults, SimCard, SimSegment};

@@ -1,15 +1,20 @@
 //! Opens the ports of a node, and gives each core its queues.
 
+use crate::bond::control::BondControl;
+use crate::bond::negotiator::{BondQueues, Negotiator};
+use crate::bond::queue::{BondSeed, Bonded};
+use crate::device_queue::QueueSeed;
 use crate::dpdk::device::{DpdkDevice, Driver};
-use crate::dpdk::queue::{DpdkQueue, EXTERNAL_MIN, SharedDevice};
-use crate::dpdk::watcher::{WatchedPort, start_watched};
+use crate::dpdk::filters::CardRss;
+use crate::dpdk::queue::{DpdkSeed, EXTERNAL_MIN, SharedDevice};
+use crate::dpdk::watcher::{FirstMember, WatchedPort, start_watched};
 use crate::interface::{Port, PortFacts, PortOptions};
 use crate::owners::{Owners, address_bits, mix};
 use crate::steering::Steering;
-use crate::tap::{TAP_FRAME_MAX, TAP_OFFLOADS, TapQueue, attach_queues};
+use crate::tap::{TAP_FRAME_MAX, TAP_OFFLOADS, attach_queues};
 use arena::Dma;
 use base::DmaAddresses;
-use dpdk_sys::{CardMemory, Eal, EalError, IdleQueue, MemoryPlan};
+use dpdk_sys::{CardMemory, Eal, EalError, MemoryPlan};
 use packet::{Mac, Offloads};
 use std::fs::File;
 use std::net::{IpAddr, UdpSocket};
@@ -41,29 +46,29 @@ pub struct OpenPorts {
 impl OpenPorts {
     /// Opens each port with one queue pair for each core. Call this before threads are pinned or SPDK starts.
     /// `drive` is the PCI address of the NVMe controller that SPDK will use: DPDK learns of all devices at once.
-    /// Each port on DPDK gets a thread, which the caller moves off the data cores.
+    /// Each device on DPDK and each bond with LACP gets a thread, which the caller moves off the data cores.
     pub fn open(
         ports: &[PortOptions],
         cores: usize,
         drive: Option<&str>,
         addresses: DmaAddresses,
     ) -> Result<OpenPorts, PortError> {
-        let is_card = |options: &&PortOptions| matches!(Kind::of(&options.device), Kind::Dpdk(Driver::Pci(_)));
-        let pci: Vec<&str> = ports.iter().filter(is_card).map(|options| options.device.as_str()).chain(drive).collect();
-        let open = |options: &PortOptions| {
-            Opened::new(options, cores, || Eal::start(&pci, addresses))
-                .map_err(|reason| PortError::new(&options.device, reason))
-        };
+        let is_card = |device: &&str| matches!(Kind::of(device), Kind::Dpdk(Driver::Pci(_)));
+        let pci: Vec<&str> = ports.iter().flat_map(PortOptions::devices).filter(is_card).chain(drive).collect();
+        let open = |options| open_devices(options, cores, || Eal::start(&pci, addresses));
         let opened = ports.iter().map(open).collect::<Result<Vec<_>, _>>()?;
-        let cards: Vec<&DpdkDevice> = opened.iter().filter_map(Opened::dpdk).filter(|dpdk| dpdk.is_card).collect();
+        let on_dpdk = || opened.iter().flatten().filter_map(Opened::dpdk);
+        let cards: Vec<&DpdkDevice> = on_dpdk().filter(|dpdk| dpdk.is_card).collect();
         let memory = CardMemory::new(memory_plan(&cards, drive.is_some(), addresses));
-        let is_used = opened.iter().filter_map(Opened::dpdk).any(can_send_in_place);
+        let is_used = on_dpdk().any(can_send_in_place);
         let mut seeds: Vec<Vec<PortSeed>> = (0..cores).map(|_| Vec::new()).collect();
-        for (options, opened) in ports.iter().zip(opened) {
-            let (queues, steering) = opened.into_queues(&options.device, &memory);
-            for (index, queue) in queues.into_iter().enumerate() {
+        for (options, devices) in ports.iter().zip(opened) {
+            let steering = steering_of(options, &devices, cores);
+            let queues =
+                share_out(options, devices, &memory).map_err(|reason| PortError::new(&options.device, reason))?;
+            for (index, queues) in queues.into_iter().enumerate() {
                 let (device, steering) = (options.device.clone(), Arc::clone(&steering));
-                seeds[index].push(PortSeed { device, queue, index, steering });
+                seeds[index].push(PortSeed { device, queues, index, steering });
             }
         }
         Ok(OpenPorts { seeds, memory: is_used.then_some(memory) })
@@ -88,28 +93,75 @@ impl OpenPorts {
 #[derive(Debug)]
 pub struct PortSeed {
     device: String,
-    queue: QueueSeed,
+    queues: CoreQueues,
     index: usize,
     steering: Arc<Steering>,
 }
 
 #[derive(Debug)]
-enum QueueSeed {
-    Tap(File, PortFacts),
-    Dpdk { queue: IdleQueue, shared: SharedDevice },
+enum CoreQueues {
+    Single(QueueSeed),
+    Bond(BondQueues),
+    Negotiating(Arc<Negotiator>),
 }
 
 impl PortSeed {
     /// Call this on the thread of the core, after the thread is pinned.
     pub fn start(self) -> Result<Box<dyn Port>, PortError> {
-        Ok(match self.queue {
-            QueueSeed::Tap(file, facts) => self.steering.port(self.index, TapQueue::new(file, facts)),
-            QueueSeed::Dpdk { queue, shared } => {
-                let queue = queue.attach().map_err(|error| PortError::new(&self.device, error))?;
-                self.steering.port(self.index, DpdkQueue::new(queue, shared, self.index == 0))
-            }
-        })
+        let failed = |error| PortError::new(&self.device, error);
+        let BondQueues { members, bond } = match self.queues {
+            CoreQueues::Single(queue) => return queue.start_port(&self.steering, self.index).map_err(failed),
+            CoreQueues::Bond(queues) => queues,
+            CoreQueues::Negotiating(negotiator) => negotiator.take(self.index),
+        };
+        let members = members.into_iter().map(QueueSeed::start_member).collect::<Result<_, _>>().map_err(failed)?;
+        Ok(self.steering.port(self.index, Bonded::new(members, bond)))
     }
+}
+
+/// The device of a port, or the members of its bond.
+fn open_devices(
+    options: &PortOptions,
+    queues: usize,
+    eal: impl Fn() -> Result<Eal, EalError>,
+) -> Result<Vec<Opened>, PortError> {
+    refuse_addresses_of_kernel(options).map_err(|reason| PortError::new(&options.device, reason))?;
+    let mut devices: Vec<Opened> = Vec::new();
+    for device in options.devices() {
+        let first = devices.first().map(|first| FirstMember { mac: first.facts().mac, rss: first.rss().cloned() });
+        let options = PortOptions { device: device.to_owned(), ..options.clone() };
+        devices.push(Opened::new(options, queues, first, &eal).map_err(|reason| PortError::new(device, reason))?);
+    }
+    Ok(devices)
+}
+
+/// The first device decides which core owns a connection, on whichever member its frames arrive.
+fn steering_of(options: &PortOptions, devices: &[Opened], queues: usize) -> Arc<Steering> {
+    let rss = devices[0].rss().and_then(|rss| rss.owners(queues));
+    for (device, opened) in options.devices().zip(devices) {
+        let PortFacts { mac, offloads: Offloads { checksum, segmentation }, .. } = opened.facts();
+        let mac = display(mac);
+        tracing::debug!(device, mac, queues, rss = rss.is_some(), checksum, segmentation, "the network device is open");
+    }
+    let frame_max = devices.iter().map(|opened| opened.dpdk().map_or(TAP_FRAME_MAX, |dpdk| dpdk.frame_max)).max();
+    Steering::new(rss.unwrap_or(Owners::Hashed { queues }), queues, frame_max.expect("a port has a device"))
+}
+
+/// The queues of each core. An error says what to do.
+fn share_out(options: &PortOptions, devices: Vec<Opened>, memory: &Arc<CardMemory>) -> Result<Vec<CoreQueues>, String> {
+    let mac = devices[0].facts().mac;
+    let mut devices: Vec<_> = devices.into_iter().map(|opened| opened.into_queues(memory).into_iter()).collect();
+    let Some(bond) = &options.bond else { return Ok(devices.remove(0).map(CoreQueues::Single).collect()) };
+    let cores = devices[0].len();
+    let seeds =
+        BondSeed::share_out(BondControl::new(bond.mode, devices.len(), mac, bond.vlan, &options.addresses), cores);
+    let queues =
+        seeds.map(|bond| BondQueues { members: devices.iter_mut().filter_map(Iterator::next).collect(), bond });
+    if !options.speaks_lacp() {
+        return Ok(queues.map(CoreQueues::Bond).collect());
+    }
+    let negotiator = Negotiator::start(queues.collect())?;
+    Ok((0..cores).map(|_| CoreQueues::Negotiating(Arc::clone(&negotiator))).collect())
 }
 
 enum Kind<'a> {
@@ -131,11 +183,11 @@ enum Opened {
 impl Opened {
     /// An error says what to do.
     fn new(
-        options: &PortOptions,
+        options: PortOptions,
         queues: usize,
+        first: Option<FirstMember>,
         eal: impl FnOnce() -> Result<Eal, EalError>,
     ) -> Result<Opened, String> {
-        refuse_addresses_of_kernel(options)?;
         match Kind::of(&options.device) {
             Kind::Tap(interface) => {
                 let [a, b, c, d, e, ..] = mix(options.addresses.first().copied().map_or(0, address_bits)).to_be_bytes();
@@ -145,7 +197,7 @@ impl Opened {
             }
             Kind::Dpdk(_) => {
                 let eal = eal().map_err(|error| error.to_string())?;
-                start_watched(eal, options.clone(), queues).map(Opened::Dpdk)
+                start_watched(eal, options, queues, first).map(Opened::Dpdk)
             }
         }
     }
@@ -157,21 +209,29 @@ impl Opened {
         }
     }
 
-    fn into_queues(self, device: &str, memory: &Arc<CardMemory>) -> (Vec<QueueSeed>, Arc<Steering>) {
-        let (seeds, facts, frame_max, rss): (Vec<_>, _, _, _) = match self {
-            Opened::Tap(files, facts) => {
-                (files.into_iter().map(|file| QueueSeed::Tap(file, facts)).collect(), facts, TAP_FRAME_MAX, None)
-            }
-            Opened::Dpdk(WatchedPort { device, queues, owners, health }) => {
+    fn facts(&self) -> PortFacts {
+        match self {
+            Opened::Tap(_, facts) => *facts,
+            Opened::Dpdk(port) => port.device.facts,
+        }
+    }
+
+    fn rss(&self) -> Option<&CardRss> {
+        match self {
+            Opened::Tap(..) => None,
+            Opened::Dpdk(port) => port.rss.as_ref(),
+        }
+    }
+
+    fn into_queues(self, memory: &Arc<CardMemory>) -> Vec<QueueSeed> {
+        match self {
+            Opened::Tap(files, facts) => files.into_iter().map(|file| QueueSeed::Tap(file, facts)).collect(),
+            Opened::Dpdk(WatchedPort { device, queues, health, .. }) => {
                 let shared = SharedDevice { device, memory: Arc::clone(memory), health };
-                let seeds = queues.into_iter().map(|queue| QueueSeed::Dpdk { queue, shared: shared.clone() });
-                (seeds.collect(), device.facts, device.frame_max, owners)
+                let seed = |(index, queue)| DpdkSeed { queue, shared: shared.clone(), is_first: index == 0 };
+                queues.into_iter().enumerate().map(seed).map(QueueSeed::Dpdk).collect()
             }
-        };
-        let (queues, Offloads { checksum, segmentation }) = (seeds.len(), facts.offloads);
-        let mac = display(facts.mac);
-        tracing::debug!(device, mac, queues, rss = rss.is_some(), checksum, segmentation, "the network device is open");
-        (seeds, Steering::new(rss.unwrap_or(Owners::Hashed { queues }), queues, frame_max))
+        }
     }
 }
 

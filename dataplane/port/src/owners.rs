@@ -36,7 +36,7 @@ impl Owners {
     }
 }
 
-fn hash(flow: &Flow) -> u64 {
+pub(crate) fn hash(flow: &Flow) -> u64 {
     let ports = u64::from(flow.remote.port()) << 16 | u64::from(flow.local.port());
     mix(mix(address_bits(flow.remote.ip()) ^ address_bits(flow.local.ip()).rotate_left(32)) ^ ports)
 }

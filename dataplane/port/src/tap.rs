@@ -3,6 +3,7 @@
 //! Each frame costs one system call, and the kernel copies it. A virtio-net header precedes it (virtio 1.2, section
 //! 5.1.6). So neither end calculates TCP checksums, and a frame may hold a segment of 64 KiB.
 
+use crate::bond::queue::Member;
 use crate::interface::{Port, PortCounts, PortFacts, PortLoss};
 use base::Monotonic;
 use packet::{Burst, ETHERNET_HEADER, Offloads, OutgoingFrame, ReceivedFrame, Transmit, VLAN_TAG};
@@ -64,6 +65,10 @@ impl TapQueue {
     pub(crate) fn new(file: File, facts: PortFacts) -> TapQueue {
         let buffer = vec![0; BURST_BYTES + VIRTIO_HEADER + TAP_FRAME_MAX];
         TapQueue { file, facts, buffer, frames: Vec::new(), counts: PortCounts::default(), is_deleted: false }
+    }
+
+    pub(crate) fn into_file(self) -> File {
+        self.file
     }
 }
 
@@ -156,3 +161,5 @@ impl Port for TapQueue {
         self.counts
     }
 }
+
+impl Member for TapQueue {}

@@ -41,6 +41,8 @@ struct pd_abilities {
 };
 
 struct pd_setup {
+	/* The address on which the device receives. `pd_start` returns -EADDRNOTAVAIL if a card refuses it. */
+	uint8_t mac[6];
 	uint16_t queues;
 	/* 0 leaves the driver's default. */
 	uint16_t mtu;

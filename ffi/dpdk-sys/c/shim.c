@@ -150,6 +150,27 @@ static int configure(struct pd_device *device, const struct pd_setup *setup)
 	return result == 0 && setup->needs_mtu_call ? rte_eth_dev_set_mtu(device->port, setup->mtu) : result;
 }
 
+/* An interface of the kernel keeps its own address, and takes frames for this one too until the process ends. */
+static int set_mac(struct pd_device *device, const uint8_t *mac)
+{
+	struct packet_mreq request = {
+		.mr_ifindex = device->interface_index,
+		.mr_type = PACKET_MR_UNICAST,
+		.mr_alen = RTE_ETHER_ADDR_LEN,
+	};
+
+	if (memcmp(&device->mac, mac, RTE_ETHER_ADDR_LEN) == 0) {
+		return 0;
+	}
+	memcpy(&device->mac, mac, RTE_ETHER_ADDR_LEN);
+	if (device->socket < 0) {
+		return rte_eth_dev_default_mac_addr_set(device->port, &device->mac) == 0 ? 0 : -EADDRNOTAVAIL;
+	}
+	memcpy(request.mr_address, mac, RTE_ETHER_ADDR_LEN);
+	int result = setsockopt(device->socket, SOL_PACKET, PACKET_ADD_MEMBERSHIP, &request, sizeof(request));
+	return result == 0 ? 0 : -errno;
+}
+
 static int on_driver_event(uint16_t port, enum rte_eth_event_type event, void *context, void *details)
 {
 	struct pd_device *device = context;
@@ -185,6 +206,10 @@ int pd_start(struct pd_device *device, const struct pd_setup *setup, struct pd_q
 {
 	*step = "set the MTU, the queues and the offloads";
 	int result = configure(device, setup);
+	if (result == 0) {
+		*step = "set the MAC address of the bond";
+		result = set_mac(device, setup->mac);
+	}
 	/* Not earlier, because a driver may reset its card to configure it. */
 	if (result == 0) {
 		*step = "listen for a reset";

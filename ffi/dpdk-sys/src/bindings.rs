@@ -33,6 +33,7 @@ pub struct pd_abilities {
 #[repr(C)]
 #[derive(Debug, Default, Copy, Clone)]
 pub struct pd_setup {
+    pub mac: [u8; 6usize],
     pub queues: u16,
     pub mtu: u16,
     pub buffers: u16,

@@ -97,7 +97,7 @@ impl DeviceControl {
         let bytes: Vec<u8> = groups.iter().flat_map(|group| group.0).collect();
         // SAFETY: the device is valid, and the function reads six bytes for each group.
         let result = unsafe { call!(pd_join_groups(self.raw.as_ptr(), bytes.as_ptr(), groups.len() as u32)) };
-        check(result, "join the multicast groups of IPv6").map(drop)
+        check(result, "join the multicast groups of IPv6 or LACP").map(drop)
     }
 
     pub fn receive_all_multicast(&self) -> Result<(), DpdkError> {

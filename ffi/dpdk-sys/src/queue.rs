@@ -65,9 +65,15 @@ impl IdleQueue {
     pub fn attach(self) -> Result<EthernetQueue, DpdkError> {
         // SAFETY: the EAL has started, because there is a queue.
         check(unsafe { call!(pd_register_thread()) }, "register the thread of a core")?;
+        Ok(self.lend())
+    }
+
+    /// Gives the queue to the calling thread, and does not register that. So no buffer stays behind in the thread's
+    /// cache after `EthernetQueue::give_back`.
+    pub fn lend(self) -> EthernetQueue {
         // SAFETY: this is the only pointer to the queue.
         unsafe { call!(pd_attach(self.raw.as_ptr())) };
-        Ok(EthernetQueue {
+        EthernetQueue {
             raw: self.raw,
             buffer_bytes: self.buffer_bytes.into(),
             received: [pd_received { bytes: null(), len: 0, is_checked: false }; PD_BURST as usize],
@@ -77,7 +83,7 @@ impl IdleQueue {
             free_tokens: (0..PD_EXTERNAL_MAX as u16).collect(),
             held_bytes: 0,
             external_bytes: 0,
-        })
+        }
     }
 }
 
@@ -98,6 +104,13 @@ pub struct EthernetQueue {
 }
 
 impl EthernetQueue {
+    /// Lets another thread have the queue. The card must hold no external piece.
+    pub fn give_back(mut self) -> IdleQueue {
+        assert_eq!(self.held_bytes, 0, "the references to payload belong to this thread");
+        self.release();
+        IdleQueue::new(self.raw, self.buffer_bytes as u16)
+    }
+
     /// Takes a burst of at most `budget` frames. The last one must have been released.
     pub fn receive(&mut self, budget: usize) -> usize {
         assert_eq!(self.count, 0, "the last burst was released");

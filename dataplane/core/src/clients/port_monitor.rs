@@ -1,22 +1,26 @@
-//! Tells the operator about one core's ports: their metrics, the state of their links, conflicts about their addresses,
-//! and their connections. The driver calls it between two turns.
+//! Tells the operator about one core's ports: their metrics, the state of their links and members, conflicts about
+//! their addresses, and their connections. The driver calls it between two turns.
 
 use base::{CoreId, Monotonic, RepeatedEvents};
 use counters::{CoreCounters, Counter};
 use inspect::{ConnectionLister, ConnectionRow, ListingPlace};
 use net::{PortId, PortNotice, PortStatus, Ports};
-use port::PortLoss;
+use port::{MEMBERS_MAX, MemberState, PortLoss};
 use std::net::IpAddr;
 use std::time::Duration;
 use tcp::{ConnectionInfo, StackEvent, TcpState};
 
 /// How often the metrics and the log are brought up to date.
 const REPORT_INTERVAL: Duration = Duration::from_millis(250);
+/// The log names a member of a bond by its setting.
+const MEMBER_SETTINGS: [&str; MEMBERS_MAX] = ["device", "second_device"];
 
 pub(crate) struct PortMonitor {
     core: CoreId,
     /// By `PortId`.
     names: Vec<String>,
+    /// By `PortId`: what the log has last said about the members of a bond.
+    members: Vec<[Option<MemberState>; MEMBERS_MAX]>,
     lister: ConnectionLister,
     /// Addresses that another host uses too, each logged once.
     conflicts: RepeatedEvents<(IpAddr, bool)>,
@@ -29,6 +33,7 @@ impl PortMonitor {
     pub(crate) fn new(core: CoreId, names: Vec<String>, lister: ConnectionLister) -> PortMonitor {
         PortMonitor {
             core,
+            members: vec![[None; MEMBERS_MAX]; names.len()],
             names,
             lister,
             conflicts: RepeatedEvents::default(),
@@ -60,6 +65,12 @@ impl PortMonitor {
         while let Some((port, notice)) = ports.next_notice() {
             if is_first {
                 self.log(now, port, notice, counters);
+            }
+        }
+        for ((port, logged), status) in self.names.iter().zip(&mut self.members).zip(ports.statuses()) {
+            let before = std::mem::replace(logged, status.port.members);
+            for member in (0..MEMBERS_MAX).filter(|member| logged[*member] != before[*member]) {
+                logged[member].inspect(|state| log_member(port, MEMBER_SETTINGS[member], *state));
             }
         }
         if is_first && self.lost.is_none() {
@@ -107,12 +118,38 @@ impl PortMonitor {
     }
 }
 
+fn log_member(port: &str, member: &str, state: MemberState) {
+    match state {
+        MemberState::Carrying => tracing::info!(port, member, "a member of the bond carries frames"),
+        MemberState::Backup => tracing::info!(port, member, "a member of the bond is ready to take over"),
+        MemberState::Negotiating => tracing::info!(port, member, "a member of the bond waits for the switch to agree"),
+        MemberState::NoLink => tracing::warn!(port, member, "a member of the bond has no link; check cable and switch"),
+        MemberState::Lost(loss) => {
+            tracing::warn!(port, member, "a member of the bond is out until the node restarts, because {loss}");
+        }
+        MemberState::NoPartner => tracing::warn!(
+            port,
+            member,
+            "a member of the bond has a link, but hears no LACP; switch LACP on for this link at the switch, or use active-backup"
+        ),
+        MemberState::OtherPartner => tracing::warn!(
+            port,
+            member,
+            "a member of the bond leads to another LACP group than the other member, so it only stands by; put both links into one group at the switch"
+        ),
+    }
+}
+
 /// What one port adds to the metrics of a core.
-fn metrics(status: PortStatus, counts_links: bool) -> [(Counter, u64); 24] {
+fn metrics(status: PortStatus, counts_links: bool) -> [(Counter, u64); 27] {
     let PortStatus { is_link_up, port, held_bytes, tcp, .. } = status;
+    let members = |is_up: bool| port.members.iter().flatten().filter(|state| state.is_up() == is_up).count() as u64;
     [
         (Counter::PortLinksUp, u64::from(counts_links && is_link_up)),
         (Counter::PortLinksDown, u64::from(counts_links && !is_link_up)),
+        (Counter::PortMembersUp, members(true)),
+        (Counter::PortMembersDown, members(false)),
+        (Counter::PortMemberLosses, port.member_losses),
         (Counter::PortReceived, port.received),
         (Counter::PortMissed, port.missed),
         (Counter::PortPassed, port.passed),

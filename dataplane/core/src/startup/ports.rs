@@ -2,8 +2,8 @@
 
 use crate::startup::options::{DataplaneError, DataplaneOptions};
 use base::DeviceName;
-use port::{OpenPorts, PortOptions};
-use settings::PortSettings;
+use port::{BondMode, BondOptions, OpenPorts, PortOptions};
+use settings::{Bonding, PortSettings};
 
 /// Opens the devices of all ports. DPDK starts only once in a process, so it has to learn of SPDK's drive here, too.
 pub(crate) fn open_ports(options: &DataplaneOptions, cores: usize) -> Result<OpenPorts, DataplaneError> {
@@ -12,6 +12,14 @@ pub(crate) fn open_ports(options: &DataplaneOptions, cores: usize) -> Result<Ope
         mtu: port.mtu,
         addresses: port.addresses.iter().map(|network| network.address()).collect(),
         large_receive_offload: port.large_receive_offload,
+        bond: port.bond.map(|bond| BondOptions {
+            mode: match bond {
+                Bonding::ActiveBackup => BondMode::ActiveBackup,
+                Bonding::Lacp => BondMode::Lacp,
+            },
+            second_device: port.second_device.as_ref().map(ToString::to_string),
+            vlan: port.vlan,
+        }),
     };
     let ports: Vec<PortOptions> = options.config.ports.iter().map(of_settings).collect();
     let drive = match &options.namespace {

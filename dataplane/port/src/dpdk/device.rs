@@ -100,6 +100,10 @@ impl<'a> Driver<'a> {
     fn explain(self, error: &DpdkError, queues: usize) -> String {
         let advice = match (self, error.kind()) {
             (_, ErrorKind::ResourceBusy) => "give each port a device of its own".to_owned(),
+            (Driver::Pci(_), ErrorKind::AddrNotAvailable) => {
+                "the card must be able to change its MAC address; on a virtual function, give both devices the same one"
+                    .to_owned()
+            }
             (Driver::Pci(_), ErrorKind::OutOfMemory) => "raise vm.nr_hugepages".to_owned(),
             (Driver::Pci(_), _) => {
                 "run `pollux doctor` with this configuration; if that finds no problem, check `mtu`".to_owned()
@@ -154,8 +158,13 @@ pub(super) struct StartedDevices {
     pub(super) queues: Vec<IdleQueue>,
 }
 
-/// An error says what to do.
-pub(super) fn start_devices(eal: Eal, options: &PortOptions, queues: usize) -> Result<StartedDevices, String> {
+/// `mac` replaces the device's own address. An error says what to do.
+pub(super) fn start_devices(
+    eal: Eal,
+    options: &PortOptions,
+    queues: usize,
+    mac: Option<Mac>,
+) -> Result<StartedDevices, String> {
     let driver = Driver::of(&options.device);
     let mtu = options.mtu;
     let explain = |error| driver.explain(&error, queues);
@@ -175,7 +184,7 @@ pub(super) fn start_devices(eal: Eal, options: &PortOptions, queues: usize) -> R
         let stopped = StoppedDevice::open(eal, &arguments, driver.interface()).map_err(explain)?;
         match stopped.abilities().queues_max {
             most if each > most.into() => Err(format!("each core needs a queue pair; set `cores` to at most {most}")),
-            _ => start_device(stopped, options, each).map_err(explain),
+            _ => start_device(stopped, options, each, mac).map_err(explain),
         }
     };
     let mut started = start(0)?;
@@ -187,7 +196,12 @@ pub(super) fn start_devices(eal: Eal, options: &PortOptions, queues: usize) -> R
     Ok(started)
 }
 
-fn start_device(stopped: StoppedDevice, options: &PortOptions, queues: usize) -> Result<StartedDevices, DpdkError> {
+fn start_device(
+    stopped: StoppedDevice,
+    options: &PortOptions,
+    queues: usize,
+    mac: Option<Mac>,
+) -> Result<StartedDevices, DpdkError> {
     let driver = Driver::of(&options.device);
     let is_card = driver.interface().is_none();
     let abilities = stopped.abilities();
@@ -203,7 +217,9 @@ fn start_device(stopped: StoppedDevice, options: &PortOptions, queues: usize) ->
     if options.large_receive_offload && !joining {
         tracing::warn!(device = options.device, "this device cannot join segments; remove large_receive_offload");
     }
+    let mac = mac.unwrap_or(Mac(abilities.mac));
     let setup = EthernetSetup {
+        mac: mac.0,
         queues: queues as u16,
         // af_packet of DPDK 22.11 refuses an MTU above 1,500, and passes longer frames anyway.
         mtu: if is_card { options.mtu } else { 0 },
@@ -222,7 +238,7 @@ fn start_device(stopped: StoppedDevice, options: &PortOptions, queues: usize) ->
     if is_card {
         receive_multicast(&control, options)?;
     }
-    let facts = PortFacts { mac: Mac(abilities.mac), mtu: options.mtu, offloads };
+    let facts = PortFacts { mac, mtu: options.mtu, offloads };
     let frame_max = if joining { JOINED_FRAME_MAX } else { limits.buffer_bytes };
     let first = DpdkDevice { device: control.device(), facts, limits, family, is_card, frame_max };
     Ok(StartedDevices { first, controls: vec![control], queues })

@@ -1,9 +1,9 @@
 //! Chooses which multicast frames a card receives, and finds out on which queue it receives a connection.
 
 use crate::interface::PortOptions;
-use crate::owners::{Owners, mix};
+use crate::owners::{Owners, RSS_KEY_MIN, mix};
 use dpdk_sys::{DeviceControl, DpdkError};
-use packet::{Mac, solicited_node};
+use packet::{Mac, SLOW_PROTOCOLS, solicited_node};
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::IpAddr;
@@ -11,9 +11,10 @@ use std::net::IpAddr;
 /// The MAC address of the IPv6 group of all nodes, ff02::1.
 const ALL_NODES: Mac = Mac([0x33, 0x33, 0, 0, 0, 1]);
 
-/// Lets Neighbor Discovery through the card's filter.
+/// Lets LACP and Neighbor Discovery through the card's filter.
 pub(super) fn receive_multicast(control: &DeviceControl, options: &PortOptions) -> Result<(), DpdkError> {
-    let groups = groups_of(&options.addresses);
+    let lacp = options.speaks_lacp().then_some(SLOW_PROTOCOLS);
+    let groups: Vec<Mac> = lacp.into_iter().chain(groups_of(&options.addresses)).collect();
     if groups.is_empty() {
         return Ok(());
     }
@@ -62,14 +63,37 @@ fn groups_of(addresses: &[IpAddr]) -> Vec<Mac> {
     addresses.iter().filter_map(of_address).flatten().filter(|group| seen.insert(group.0)).collect()
 }
 
-/// The card's own choice of a queue. A card that does not tell its key or its table gets ours. None if it does not
-/// take them either.
-pub(super) fn card_owners(control: &DeviceControl, queues: usize) -> Option<Owners> {
-    // A driver may report success and leave the key out.
-    let told = control.rss_key().filter(|key| key.iter().any(|byte| *byte != 0));
-    let key = told.or_else(|| control.set_rss_key(|index| mix(index as u64 + 1).to_be_bytes()[0]))?;
-    let table = control.rss_table().or_else(|| control.set_rss_table(|entry| (entry % queues) as u16))?;
-    Owners::of_card(&key, table, queues)
+/// How a card chooses the queue of a connection.
+#[derive(Clone, Debug)]
+pub(crate) struct CardRss {
+    key: Vec<u8>,
+    table: Vec<u16>,
+}
+
+impl CardRss {
+    /// The card's own choice. A card that does not tell its key or its table gets ours. None if it does not take them
+    /// either.
+    pub(super) fn of_card(control: &DeviceControl, queues: usize) -> Option<CardRss> {
+        // A driver may report success and leave the key out.
+        let told = control.rss_key().filter(|key| key.iter().any(|byte| *byte != 0));
+        let key = told.or_else(|| control.set_rss_key(|index| mix(index as u64 + 1).to_be_bytes()[0]))?;
+        let table = control.rss_table().or_else(|| control.set_rss_table(|entry| (entry % queues) as u16))?;
+        Some(CardRss { key, table })
+    }
+
+    pub(crate) fn owners(&self, queues: usize) -> Option<Owners> {
+        Owners::of_card(&self.key, self.table.clone(), queues)
+    }
+
+    /// Gives another card this key and table. Returns whether that card now chooses the same queues. Its table may be
+    /// too short for that.
+    pub(super) fn copy_to(&self, control: &DeviceControl) -> bool {
+        let queue_of = |table: &[u16], entry: usize| table[entry % table.len()];
+        let key = control.set_rss_key(|index| self.key.get(index).copied().unwrap_or(0));
+        let table = control.set_rss_table(|entry| queue_of(&self.table, entry));
+        let agrees = |table: Vec<u16>| (0..self.table.len()).all(|entry| queue_of(&table, entry) == self.table[entry]);
+        key.is_some_and(|key| key.len() >= RSS_KEY_MIN) && table.is_some_and(agrees)
+    }
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 pub(crate) mod cards;
 pub(crate) mod device;
-mod filters;
+pub(crate) mod filters;
 pub(crate) mod health;
 mod probe;
 pub(crate) mod queue;

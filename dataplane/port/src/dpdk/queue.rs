@@ -1,12 +1,13 @@
 //! The port `dpdk` on one core: what it sends without a copy, and how it gets that memory back.
 
+use crate::bond::queue::Member;
 use crate::dpdk::device::{ChainLimits, DpdkDevice};
 use crate::dpdk::health::PortHealth;
 use crate::dpdk::probe::{FILLERS, Probe};
 use crate::dpdk::stall_guard::StallGuard;
 use crate::interface::{Port, PortCounts, PortFacts, PortLoss};
 use base::Monotonic;
-use dpdk_sys::{CardMemory, EthernetQueue, ExternalPieces};
+use dpdk_sys::{CardMemory, DpdkError, EthernetQueue, ExternalPieces, IdleQueue};
 use packet::{Burst, OutgoingFrame, ReceivedFrame, Transmit};
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,11 +35,33 @@ pub(crate) struct SharedDevice {
     pub(crate) health: Arc<PortHealth>,
 }
 
+/// A queue pair that no thread uses.
+#[derive(Debug)]
+pub(crate) struct DpdkSeed {
+    pub(crate) queue: IdleQueue,
+    pub(crate) shared: SharedDevice,
+    pub(crate) is_first: bool,
+}
+
+impl DpdkSeed {
+    /// Gives the queue to the calling core.
+    pub(crate) fn attach(self) -> Result<DpdkQueue, DpdkError> {
+        Ok(DpdkQueue::new(self.queue.attach()?, self.shared, self.is_first))
+    }
+
+    /// Gives the queue to a thread that will give it back.
+    pub(crate) fn lend(self) -> DpdkQueue {
+        DpdkQueue::new(self.queue.lend(), self.shared, self.is_first)
+    }
+}
+
 pub(crate) struct DpdkQueue {
     queue: EthernetQueue,
     shared: SharedDevice,
     /// This queue counts the missed frames of the port.
     is_first: bool,
+    /// The device is a member of a bond, and does not carry its frames now.
+    is_standby: bool,
     /// Frames are staged that the driver has not taken yet.
     has_staged: bool,
     /// `send` has found no room since the last flush.
@@ -55,13 +78,14 @@ pub(crate) struct DpdkQueue {
 }
 
 impl DpdkQueue {
-    pub(crate) fn new(queue: EthernetQueue, shared: SharedDevice, is_first: bool) -> DpdkQueue {
+    fn new(queue: EthernetQueue, shared: SharedDevice, is_first: bool) -> DpdkQueue {
         let family = shared.device.family;
         DpdkQueue {
             probe: shared.device.is_card.then(|| Probe::new(family.transmit_ring, is_first && family.hides_reset)),
             queue,
             shared,
             is_first,
+            is_standby: false,
             has_staged: false,
             was_full: false,
             guard: StallGuard::default(),
@@ -70,6 +94,10 @@ impl DpdkQueue {
             cleaned_bytes: 0,
             counts: PortCounts::default(),
         }
+    }
+
+    pub(crate) fn give_back(self) -> DpdkSeed {
+        DpdkSeed { queue: self.queue.give_back(), shared: self.shared, is_first: self.is_first }
     }
 
     fn clean(&mut self) {
@@ -90,7 +118,11 @@ impl DpdkQueue {
     /// Many drivers free finished frames only while they send further ones. A filler is a frame from this port to this
     /// port, so the switch drops it.
     fn send_fillers(&mut self) {
-        let mac = self.shared.device.facts.mac.0;
+        let mut mac = self.shared.device.facts.mac.0;
+        if self.is_standby {
+            // The switch learns from the source of a filler. This is another address, which no manufacturer assigns.
+            mac[0] = (mac[0] | 2) ^ 4;
+        }
         let mut filler = [0; FRAME_MIN];
         filler[..12].copy_from_slice([mac, mac].as_flattened());
         filler[12..14].copy_from_slice(&ETHERTYPE_LOOPBACK.to_be_bytes());
@@ -191,7 +223,11 @@ impl Port for DpdkQueue {
     }
 
     fn next_deadline(&self) -> Option<Monotonic> {
-        if self.has_staged { Some(Monotonic::ZERO) } else { (self.queue.held_bytes() > 0).then_some(self.clean_at) }
+        // A member without a link may keep its staged frames for good.
+        if self.has_staged && !self.is_standby {
+            return Some(Monotonic::ZERO);
+        }
+        (self.queue.held_bytes() > 0).then_some(self.clean_at)
     }
 
     fn held_bytes(&self) -> usize {
@@ -214,6 +250,12 @@ impl Port for DpdkQueue {
             external_bytes: self.queue.external_bytes(),
             ..self.counts
         }
+    }
+}
+
+impl Member for DpdkQueue {
+    fn set_standby(&mut self, is_standby: bool) {
+        self.is_standby = is_standby;
     }
 }
 

@@ -4,11 +4,11 @@
 
 use crate::dpdk::cards::CardFamily;
 use crate::dpdk::device::{DpdkDevice, StartedDevices, start_devices};
-use crate::dpdk::filters::card_owners;
+use crate::dpdk::filters::CardRss;
 use crate::dpdk::health::PortHealth;
 use crate::interface::{PortLoss, PortOptions};
-use crate::owners::Owners;
 use dpdk_sys::{DeviceControl, Eal, IdleQueue};
+use packet::Mac;
 use std::sync::{Arc, Weak, mpsc};
 use std::time::Duration;
 
@@ -21,16 +21,28 @@ const WRONG_ANSWERS_MAX: u32 = 10;
 pub(crate) struct WatchedPort {
     pub(crate) device: DpdkDevice,
     pub(crate) queues: Vec<IdleQueue>,
-    /// None if the device's choice of a queue is unknown.
-    pub(crate) owners: Option<Owners>,
+    /// None if the device's choice of a queue is unknown, and for the second member of a bond.
+    pub(crate) rss: Option<CardRss>,
     /// The thread ends when nobody has this any more.
     pub(crate) health: Arc<PortHealth>,
 }
 
-/// Returns when the port runs. An error says what to do.
-pub(crate) fn start_watched(eal: Eal, options: PortOptions, queues: usize) -> Result<WatchedPort, String> {
+/// What the second member of a bond takes over from the first.
+#[derive(Debug)]
+pub(crate) struct FirstMember {
+    pub(crate) mac: Mac,
+    pub(crate) rss: Option<CardRss>,
+}
+
+/// Returns when `options.device` runs. An error says what to do.
+pub(crate) fn start_watched(
+    eal: Eal,
+    options: PortOptions,
+    queues: usize,
+    first: Option<FirstMember>,
+) -> Result<WatchedPort, String> {
     let (report, started) = mpsc::channel();
-    let run = move || match start(eal, &options, queues) {
+    let run = move || match start(eal, &options, queues, first) {
         Ok((port, watcher)) => {
             let health = Arc::downgrade(&port.health);
             report.send(Ok(port)).expect("the caller waits");
@@ -43,21 +55,36 @@ pub(crate) fn start_watched(eal: Eal, options: PortOptions, queues: usize) -> Re
     started.recv().expect("the thread reports before it ends")
 }
 
-fn start(eal: Eal, options: &PortOptions, count: usize) -> Result<(WatchedPort, Watcher), String> {
-    let StartedDevices { first: device, controls, queues } = start_devices(eal, options, count)?;
-    let owners = card_owners(&controls[0], count);
-    if owners.is_none() && count > 1 && device.is_card {
+fn start(
+    eal: Eal,
+    options: &PortOptions,
+    count: usize,
+    first: Option<FirstMember>,
+) -> Result<(WatchedPort, Watcher), String> {
+    let mac = first.as_ref().map(|first| first.mac);
+    let StartedDevices { first: device, controls, queues } = start_devices(eal, options, count, mac)?;
+    let own_rss = || CardRss::of_card(&controls[0], count).filter(|rss| rss.owners(count).is_some());
+    let rss = if first.is_none() { own_rss() } else { None };
+    if count > 1 && device.is_card {
         let device = options.device.as_str();
-        tracing::warn!(
-            device,
-            "the card's RSS is unknown, so cores pass most frames to each other; a newer DPDK may help"
-        );
+        match first {
+            None if rss.is_none() => tracing::warn!(
+                device,
+                "the card's RSS is unknown, so cores pass most frames to each other; a newer DPDK may help"
+            ),
+            Some(FirstMember { rss: Some(rss), .. }) if !rss.copy_to(&controls[0]) => tracing::warn!(
+                device,
+                "the card cannot take the RSS key and table of the bond's first card, so cores pass most of its frames \
+                 to each other; swap device and second_device, or use two cards of one model"
+            ),
+            _ => {}
+        }
     }
     let health = Arc::new(PortHealth::new(controls.iter().map(DeviceControl::device).collect()));
     let table = device.family.hides_reset.then(|| controls[0].rss_table()).flatten();
     let mut watcher = Watcher { family: device.family, controls, table, wrong_answers: 0 };
     watcher.look(&health);
-    Ok((WatchedPort { device, queues, owners, health }, watcher))
+    Ok((WatchedPort { device, queues, rss, health }, watcher))
 }
 
 struct Watcher {

@@ -1,10 +1,11 @@
 //! The port `sim`: cards on a simulated Ethernet segment. The same seed and the same calls give the same faults.
 
+mod bond;
 mod offload;
 mod queue;
 mod wire;
 
-use crate::interface::Port;
+use crate::interface::{BondMode, Port};
 use crate::owners::Owners;
 use crate::steering::Steering;
 use packet::{ETHERNET_HEADER, Mac, VLAN_TAG};
@@ -33,6 +34,13 @@ impl SimSegment {
         let steering = Steering::new(owners, card.queues, ETHERNET_HEADER + VLAN_TAG + usize::from(card.mtu));
         let port = |index| steering.port(index, SimQueue::new(Rc::clone(&self.wire), card, id, index));
         (0..card.queues).map(port).collect()
+    }
+
+    /// Attaches each card to its segment, and returns one port for each queue of their bond. The cards have the same MAC
+    /// address, MTU and number of queues. So each needs a segment of its own, which stands for its cable.
+    pub fn attach_bond(mode: BondMode, vlan: Option<u16>, members: &[(&SimSegment, SimCard)]) -> Vec<Box<dyn Port>> {
+        let members: Vec<_> = members.iter().map(|(segment, card)| (Rc::clone(&segment.wire), *card)).collect();
+        bond::attach(mode, vlan, &members)
     }
 
     /// Applies to the frames that are sent from now on.

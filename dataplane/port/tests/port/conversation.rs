@@ -24,6 +24,7 @@ pub(crate) fn options(device: &str, mtu: u16) -> PortOptions {
         mtu,
         addresses: ADDRESSES.map(|(_, ours)| ours.parse().unwrap()).to_vec(),
         large_receive_offload: false,
+        bond: None,
     }
 }
 

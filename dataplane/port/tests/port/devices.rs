@@ -19,7 +19,7 @@ fn add_veth(mtu: u16, queues: usize) {
 }
 
 /// The queues of all ports, core by core, and an arena from which they can send.
-fn open(ports: &[PortOptions], cores: usize) -> (Vec<Box<dyn Port>>, Arena) {
+pub(crate) fn open(ports: &[PortOptions], cores: usize) -> (Vec<Box<dyn Port>>, Arena) {
     let ports = OpenPorts::open(ports, cores, None, DmaAddresses::Virtual).unwrap();
     let arena = Arena::for_device(CoreId(0), ArenaSize { bytes: 1 << 20, oversized_max: 1 }, ports.dma(None)).unwrap();
     (ports.into_seeds().into_iter().flatten().map(|seed| seed.start().unwrap()).collect(), arena)

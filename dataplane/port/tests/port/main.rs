@@ -1,5 +1,6 @@
 //! The ports: `sim` by itself, and the others against the kernel's TCP in a network namespace.
 
+mod bond;
 mod cards;
 mod conversation;
 mod devices;

@@ -31,9 +31,16 @@ pub(crate) fn can_run(probe: &str) -> bool {
 pub(crate) fn run_inside(case: usize, variables: &[String]) -> Result<(), String> {
     let mut again = Command::new("unshare");
     again.args(["-n", "env"]).args(variables).arg(std::env::current_exe().unwrap());
-    let run = again.args(["--exact", &test_name(), "--nocapture"]).env(INSIDE, case.to_string()).output().unwrap();
+    let run = again
+        .args(["--exact", &test_name(), "--nocapture", "--include-ignored"])
+        .env(INSIDE, case.to_string())
+        .output()
+        .unwrap();
     let output = String::from_utf8_lossy(&[run.stdout, run.stderr].concat()).into_owned();
-    output.lines().filter(|line| line.contains("skipped: ")).for_each(|line| println!("{line}"));
+    output
+        .lines()
+        .filter(|line| line.contains("skipped: ") || line.contains("measured: "))
+        .for_each(|line| println!("{line}"));
     if run.status.success() && output.contains("1 passed") { Ok(()) } else { Err(format!("{}{output}", run.status)) }
 }
 

@@ -1,10 +1,11 @@
-//! The headers of Ethernet, ARP, IPv4, IPv6, ICMP and TCP.
+//! The headers of Ethernet, LACP, ARP, IPv4, IPv6, ICMP and TCP.
 
 use crate::depth::reached;
 use crate::memory::without_allocation;
 use packet::{
     Arp, ETHERNET_HEADER, Envelope, EthernetFrame, EthernetPayload, Flow, Icmp, InternetChecksum, IpPacket, IpProtocol,
-    Mac, PayloadPiece, Recipient, Seq, TcpFlags, TcpHeader, TcpOptions, TcpSegment, Timestamps, VLAN_TAG,
+    LacpEnd, Lacpdu, Mac, PayloadPiece, Recipient, Seq, SlowMessage, TcpFlags, TcpHeader, TcpOptions, TcpSegment,
+    Timestamps, VLAN_TAG,
 };
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -60,6 +61,10 @@ fn put_checksum(frame: &mut [u8], covered: std::ops::Range<usize>, field: usize,
 
 /// A frame, as it is and with valid checksums.
 pub fn ethernet_frame(data: &[u8]) {
+    if let Some(message) = without_allocation(|| SlowMessage::decode(data)) {
+        assert_eq!(SlowMessage::decode(&message.frame(PEER_MAC)), Some(message));
+        reached();
+    }
     let mut mended = data.to_vec();
     mend_checksums(&mut mended);
     for bytes in [data, &mended] {
@@ -118,7 +123,10 @@ fn check_packet(bytes: &[u8], frame: &EthernetFrame<'_>, packet: &IpPacket<'_>, 
 
 /// A frame of each kind, with and without a VLAN tag.
 pub fn ethernet_frame_seeds() -> Vec<Vec<u8>> {
-    [None, Some(100)].into_iter().flat_map(frames_of_each_kind).collect()
+    let end = LacpEnd { system: PEER_MAC, key: 1, port: 2, ..LacpEnd::default() };
+    let slow = [SlowMessage::Lacp(Lacpdu { actor: end, partner: end }), SlowMessage::Marker([7; 12])];
+    let slow = slow.map(|message| message.frame(PEER_MAC).to_vec());
+    [None, Some(100)].into_iter().flat_map(frames_of_each_kind).chain(slow).collect()
 }
 
 pub(crate) fn frames_of_each_kind(vlan: Option<u16>) -> Vec<Vec<u8>> {

@@ -1,5 +1,6 @@
 //! The port `dpdk` on the fake cards of `tests/cards` at the root of the repository.
 
+mod bonds;
 #[path = "../../../../../tests/cards/fake_cards.rs"]
 mod fake_cards;
 mod faults;
@@ -44,6 +45,10 @@ impl Setup {
     }
 }
 
+fn plug_in(driver: &str, wire: &str) -> FakeCard {
+    FakeCard::plug_in(Path::new(&std::env::var_os(BUS).unwrap()), driver, wire)
+}
+
 /// An open port on a fake card, whose wire leads to the kernel.
 struct Bench {
     setup: Setup,
@@ -56,7 +61,7 @@ struct Bench {
 impl Bench {
     fn open(setup: Setup) -> Bench {
         shell(&format!("ip tuntap add kernel mode tap; ip link set kernel mtu {} up", setup.mtu));
-        let card = FakeCard::plug_in(Path::new(&std::env::var_os(BUS).unwrap()), setup.driver, "kernel");
+        let card = plug_in(setup.driver, "kernel");
         let mut options = options(&card.address, setup.mtu);
         options.addresses.truncate(if setup.has_ipv6 { ADDRESSES.len() } else { 1 });
         let another = |number| std::net::IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 1, number]);
@@ -89,10 +94,14 @@ impl Bench {
     }
 }
 
-/// Runs the test for each setup, in a process and a network namespace of its own.
 fn on_each(setups: &[Setup], test: impl FnOnce(Bench)) {
+    with_fake_cards(setups, |setup| test(Bench::open(*setup)));
+}
+
+/// Runs the test for each setup, in a process and a network namespace of its own.
+fn with_fake_cards<T: std::fmt::Debug>(setups: &[T], test: impl FnOnce(&T)) {
     if let Some(case) = case_number() {
-        return test(Bench::open(setups[case]));
+        return test(&setups[case]);
     }
     if !can_preload(&std::env::current_exe().unwrap()) || !can_run(TAP_PROBE) {
         return;

@@ -1,0 +1,8 @@
+//! A port that consists of several devices, its members (dataplane/BONDING.md).
+
+pub(crate) mod control;
+mod lacp;
+pub(crate) mod negotiator;
+pub(crate) mod queue;
+mod selection;
+mod teaching;
