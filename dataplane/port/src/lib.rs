@@ -25,4 +25,4 @@ pub use interface::{
 };
 pub use open::{OpenPorts, PortError, PortSeed};
 #[cfg(feature = "sim")]
-pub use sim::{SegmentCounts, SegmentFaults, SimCard, SimSegment};
+pub use sim::{SegmentCounts, SegmentFaults, SimCard, SimSegment, SimSwitch};

@@ -1,8 +1,10 @@
 //! A connection after its handshake: checks each segment (RFC 9293, section 3.10.7.4, with RFC 5961 and RFC 7323),
 //! translates between sequence numbers and positions, and ends the connection.
 
+use crate::broker_peer::BrokerPeer;
 use crate::congestion::Congestion;
-use crate::handshake::{Agreement, initial_window, timestamp};
+use crate::handshake::{Agreement, echoed_millis, timestamp};
+use crate::keep_alive::KeepAlive;
 use crate::loss_recovery::{Ack, LossRecovery};
 use crate::options::StackOptions;
 use crate::receive_buffer::{BurstPiece, PageBudget};
@@ -10,6 +12,7 @@ use crate::receiver::Receiver;
 use crate::report::{ConnectionInfo, ConnectionNews, StackCounts, TcpState};
 use crate::segment_writer::SegmentWriter;
 use crate::sender::{Sender, SenderTimer};
+use crate::transfers::Transfers;
 use arrayvec::ArrayVec;
 use base::Monotonic;
 use packet::{Burst, Flow, Mac, Seq, TcpFlags, TcpHeader, TcpOptions, TcpSegment, Timestamps, Transmit};
@@ -21,10 +24,6 @@ use std::time::Duration;
 const TIME_WAIT: Duration = Duration::from_secs(60);
 /// How long a connection that its owner has closed may take to end.
 const ORPHAN_TIME_MAX: Duration = Duration::from_secs(60);
-/// Keep-alive with the defaults of Linux (RFC 9293, section 3.8.4).
-const KEEP_ALIVE_IDLE: Duration = Duration::from_secs(7200);
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(75);
-const KEEP_ALIVE_PROBES: u32 = 9;
 /// Invalid segments without payload get one acknowledgment in this time (RFC 5961, section 7).
 const CHALLENGE_PAUSE: Duration = Duration::from_millis(100);
 /// The peer's last timestamp is too old to compare with after this time (RFC 7323, section 5.5).
@@ -79,19 +78,20 @@ pub(crate) struct Connection {
     /// When TIME-WAIT ends, or a connection without an owner is given up.
     ends_at: Option<Monotonic>,
     is_orphan: bool,
-    last_heard: Monotonic,
-    keep_alive_probes: u32,
+    keep_alive: KeepAlive,
     /// A probe of the window or of the peer's life is to be sent.
     is_probe_due: bool,
     is_reset_due: bool,
     next_challenge: Monotonic,
     retransmissions: u64,
+    /// None for a client.
+    broker: Option<Box<BrokerPeer>>,
 }
 
 impl Connection {
     /// `last` is the segment that has completed the handshake.
     pub(crate) fn new(now: Monotonic, options: &StackOptions, agreement: Agreement, last: &TcpHeader) -> Connection {
-        let Agreement { local, peer, round_trip, has_timed_out_twice } = agreement;
+        let Agreement { local, peer, window: own_window, round_trip, has_timed_out_twice } = agreement;
         let numbering = Numbering {
             send_origin: local.initial + 1,
             receive_origin: peer.initial + 1,
@@ -105,8 +105,7 @@ impl Connection {
         let is_syn = last.flags.has(TcpFlags::SYN);
         let window = u64::from(last.window) << if is_syn { 0 } else { numbering.send_scale };
         let capacity = (options.receive_buffer as u64).min(u64::from(u16::MAX) << numbering.receive_scale);
-        let mut receiver =
-            Receiver::new(capacity, initial_window(options).into(), mss, numbering.receive_scale, local.has_sack);
+        let mut receiver = Receiver::new(capacity, own_window.into(), mss, numbering.receive_scale, local.has_sack);
         if is_syn {
             receiver.ack_now();
         }
@@ -121,12 +120,12 @@ impl Connection {
             has_finished_first: false,
             ends_at: None,
             is_orphan: false,
-            last_heard: now,
-            keep_alive_probes: 0,
+            keep_alive: KeepAlive::new(now),
             is_probe_due: false,
             is_reset_due: false,
             next_challenge: now,
             retransmissions: 0,
+            broker: None,
         }
     }
 
@@ -142,6 +141,34 @@ impl Connection {
     /// Bytes that count towards the send budget.
     pub(crate) fn held(&self) -> u64 {
         self.sender.held()
+    }
+
+    pub(crate) fn is_to_broker(&self) -> bool {
+        self.broker.is_some()
+    }
+
+    /// The peer is another broker, which may get `send_buffer` bytes without an acknowledgment.
+    pub(crate) fn set_broker(&mut self, broker: BrokerPeer, send_buffer: usize) {
+        self.broker = Some(Box::new(broker));
+        self.sender.set_broker(send_buffer as u64);
+        self.receiver.stop_delaying_acks();
+    }
+
+    /// Comes before each `transmit`, so it also sees the end of the connection.
+    #[inline]
+    pub(crate) fn share_window(&mut self, now: Monotonic, transfers: &mut Transfers) {
+        if let Some(broker) = &mut self.broker {
+            let is_read = self.phase == Phase::Open && !self.is_orphan;
+            broker.share_window(now, transfers, &self.sender, &mut self.receiver, is_read);
+        }
+    }
+
+    /// Returns the new MTU if the connection falls back to one. `headers` is the length of the headers without options.
+    pub(crate) fn escape_black_hole(&mut self, now: Monotonic, headers: usize) -> Option<u16> {
+        let headers = headers as u64 + self.numbering.options_len();
+        let mtu = self.broker.as_mut()?.escape_black_hole(&mut self.sender, headers)?;
+        self.path_until = Some(now + PATH_MTU_LASTS);
+        Some(mtu)
     }
 
     /// If the segment is a SYN that may end TIME-WAIT, the initial sequence number for the new connection (RFC 6191).
@@ -182,7 +209,7 @@ impl Connection {
         let TcpSegment { header, payload, payload_at } = arrival.segment;
         let position = self.receive_position(header.seq);
         let Some(cumulative) = self.check(now, arrival.segment, position) else { return };
-        (self.last_heard, self.keep_alive_probes) = (now, 0);
+        self.keep_alive = KeepAlive::new(now);
         // RFC 7323, section 4.3.
         if let Some(((_, recent), timestamps)) = self.numbering.timestamps.as_mut().zip(header.options.timestamps)
             && position <= self.receiver.acceptable().start as i64
@@ -254,8 +281,8 @@ impl Connection {
             return None;
         }
         // PAWS (RFC 7323, section 5.3).
-        let is_old =
-            self.timestamp_lead(header).is_some_and(|lead| lead < 0) && now < self.last_heard + TIMESTAMP_LASTS;
+        let is_old = self.timestamp_lead(header).is_some_and(|lead| lead < 0)
+            && now < self.keep_alive.last_heard() + TIMESTAMP_LASTS;
         let is_syn = header.flags.has(TcpFlags::SYN);
         if is_old || !is_in_window || is_syn {
             if is_syn || segment.sequence_len() == 0 {
@@ -309,11 +336,12 @@ impl Connection {
             self.window_from = position;
         }
         let window = is_newest.then(|| u64::from(header.window) << self.numbering.send_scale);
-        let echoed_millis =
-            self.numbering.timestamps.zip(header.options.timestamps).and_then(|((offset, _), echoed)| {
-                now.millis().checked_sub(timestamp(now, offset).wrapping_sub(echoed.echo).into())
-            });
+        let timestamps = self.numbering.timestamps.zip(header.options.timestamps);
+        let echoed_millis = timestamps.and_then(|((offset, _), echoed)| echoed_millis(now, offset, echoed.echo));
         let is_bare = segment.sequence_len() == 0;
+        if is_bare && let Some(broker) = &mut self.broker {
+            broker.on_bare_ack();
+        }
         self.sender.on_ack(now, Ack { cumulative, blocks: &blocks, received_twice, is_bare, echoed_millis }, window);
     }
 
@@ -468,17 +496,13 @@ impl Connection {
         true
     }
 
-    fn keep_alive_at(&self) -> Monotonic {
-        self.last_heard + (KEEP_ALIVE_IDLE + KEEP_ALIVE_INTERVAL * self.keep_alive_probes)
-    }
-
     pub(crate) fn deadline(&self) -> Option<Monotonic> {
         match self.phase {
             Phase::Closed(_) => None,
             Phase::TimeWait => self.ends_at,
             Phase::Open => {
                 let timers = [self.sender.deadline(), self.receiver.deadline(), self.ends_at, self.path_until];
-                Some(timers.into_iter().flatten().fold(self.keep_alive_at(), Monotonic::min))
+                Some(timers.into_iter().flatten().fold(self.keep_alive.deadline(), Monotonic::min))
             }
         }
     }
@@ -497,14 +521,16 @@ impl Connection {
             self.sender.set_mss(self.mss);
         }
         let found = self.sender.on_time(now);
-        let is_silent = now >= self.keep_alive_at();
-        self.keep_alive_probes += u32::from(is_silent);
-        if found == SenderTimer::GaveUp || self.keep_alive_probes > KEEP_ALIVE_PROBES {
+        let is_silent = self.keep_alive.on_time(now);
+        if found == SenderTimer::GaveUp || self.keep_alive.has_failed() {
             self.abort(ErrorKind::TimedOut);
         }
-        counts.timeouts += u64::from(found == SenderTimer::Timeout);
+        if found == SenderTimer::Timeout {
+            counts.timeouts += 1;
+            self.is_probe_due |= self.broker.as_mut().is_some_and(|broker| broker.on_timeout(&self.sender));
+        }
         self.is_probe_due |= is_silent || found == SenderTimer::WindowProbe;
-        found == SenderTimer::Timeout || self.keep_alive_probes > 1 || self.sender.has_unanswered_probe()
+        found == SenderTimer::Timeout || self.keep_alive.has_unanswered_probe() || self.sender.has_unanswered_probe()
     }
 
     fn state(&self) -> TcpState {

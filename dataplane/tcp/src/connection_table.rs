@@ -7,7 +7,7 @@ use crate::report::{ConnectionId, ConnectionInfo, TcpState};
 use base::{Monotonic, Slots, TimerToken, TimerWheel};
 use packet::{Flow, Mac};
 use std::collections::{HashMap, VecDeque};
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 
 /// Connections without an owner that a stack keeps, most of them in TIME-WAIT. Each takes about 1 KiB. Further ones end
 /// at once.
@@ -149,6 +149,17 @@ impl ConnectionTable {
             self.active.push_back(id);
         }
         Some(&mut row.entry)
+    }
+
+    /// The connection, for a change. The error is `WouldBlock` during the handshake.
+    #[inline]
+    pub(crate) fn connection(&mut self, id: ConnectionId) -> io::Result<&mut Connection> {
+        match self.change(id).map(|entry| &mut entry.tcb) {
+            Some(Tcb::Connection(connection)) => Ok(connection),
+            Some(Tcb::Handshake(_)) => Err(ErrorKind::WouldBlock.into()),
+            Some(Tcb::Failed(error)) => Err((*error).into()),
+            None => Err(ErrorKind::NotConnected.into()),
+        }
     }
 
     /// As `change`, for a segment of the current burst.

@@ -6,9 +6,15 @@ use crate::round_trip::RoundTrip;
 use base::Monotonic;
 use packet::{Seq, TCP_HEADER, TcpFlags, TcpHeader, TcpOptions, Timestamps, ip_header_len};
 use std::net::IpAddr;
+use std::time::Duration;
 
 /// A SYN or SYN-ACK is sent again so many times, within 31 s, as a SYN-ACK in Linux.
 const RETRIES_MAX: u8 = 5;
+/// A SYN to another broker is sent again sooner, and for as long. Nobody refuses it while that broker restarts, so a
+/// long pause would delay the connection after the restart.
+const BROKER_PAUSE_MIN: Duration = Duration::from_millis(5);
+const BROKER_PAUSE_MAX: Duration = Duration::from_millis(250);
+const BROKER_RETRIES_MAX: u8 = 128;
 /// The MSS of a peer that names none (RFC 9293, section 3.7.1).
 const MSS_DEFAULT_V4: u16 = 536;
 const MSS_DEFAULT_V6: u16 = 1220;
@@ -36,11 +42,10 @@ pub(crate) struct Offer {
 impl Offer {
     /// What this end offers. `origins` come from `Secret`.
     pub(crate) fn local(options: &StackOptions, address: IpAddr, (initial, clock_offset): (Seq, u32)) -> Offer {
-        let fits = |scale: &u8| options.receive_buffer >> scale <= usize::from(u16::MAX);
         Offer {
             initial,
             mss: options.mtu - (ip_header_len(address) + TCP_HEADER) as u16,
-            window_scale: Some((0..WINDOW_SCALE_MAX).find(fits).unwrap_or(WINDOW_SCALE_MAX)),
+            window_scale: Some(window_scale(options.receive_buffer)),
             has_sack: true,
             timestamp: Some(clock_offset),
         }
@@ -117,6 +122,17 @@ pub(crate) fn timestamp(now: Monotonic, offset: u32) -> u32 {
     offset.wrapping_add(now.millis() as u32)
 }
 
+/// The millisecond of `Monotonic` in which this end has sent the timestamp that a peer echoes.
+#[inline]
+pub(crate) fn echoed_millis(now: Monotonic, offset: u32, echo: u32) -> Option<u64> {
+    now.millis().checked_sub(timestamp(now, offset).wrapping_sub(echo).into())
+}
+
+/// The smallest scale at which a header can tell a window of this size.
+pub(crate) fn window_scale(bytes: usize) -> u8 {
+    (0..WINDOW_SCALE_MAX).find(|scale| bytes >> scale <= usize::from(u16::MAX)).unwrap_or(WINDOW_SCALE_MAX)
+}
+
 /// The window in a SYN, which is never scaled.
 pub(crate) fn initial_window(options: &StackOptions) -> u16 {
     u16::try_from(options.receive_buffer).unwrap_or(u16::MAX)
@@ -127,6 +143,8 @@ pub(crate) fn initial_window(options: &StackOptions) -> u16 {
 pub(crate) struct Agreement {
     pub(crate) local: Offer,
     pub(crate) peer: Offer,
+    /// The window in this end's SYN.
+    pub(crate) window: u16,
     pub(crate) round_trip: RoundTrip,
     /// The handshake's timer expired more than once.
     pub(crate) has_timed_out_twice: bool,
@@ -154,12 +172,27 @@ pub(crate) struct Handshake {
     is_sent: bool,
     retries: u8,
     retry_at: Monotonic,
+    is_to_broker: bool,
 }
 
 impl Handshake {
     pub(crate) fn new(now: Monotonic, local: Offer, peer: Option<Offer>, window: u16) -> Handshake {
-        let retry_at = now + RoundTrip::default().timeout(0);
-        Handshake { local, peer, window, is_syn_due: true, sent_once_at: None, is_sent: false, retries: 0, retry_at }
+        Handshake {
+            local,
+            peer,
+            window,
+            is_syn_due: true,
+            sent_once_at: None,
+            is_sent: false,
+            retries: 0,
+            retry_at: now + RoundTrip::default().timeout(0),
+            is_to_broker: false,
+        }
+    }
+
+    /// This end connects to another broker.
+    pub(crate) fn to_broker(now: Monotonic, local: Offer, window: u16) -> Handshake {
+        Handshake { retry_at: now + BROKER_PAUSE_MIN, is_to_broker: true, ..Handshake::new(now, local, None, window) }
     }
 
     pub(crate) fn state(&self) -> TcpState {
@@ -190,10 +223,27 @@ impl Handshake {
             self.is_syn_due |= is_syn || is_ack;
             return HandshakeStep::Nothing;
         }
-        let mut round_trip = RoundTrip::after_handshake(self.retries > 0);
-        self.sent_once_at.inspect(|sent_at| round_trip.measure(now, *sent_at));
-        let (local, peer) = (self.local.agreed_with(&peer), peer.agreed_with(&self.local));
-        HandshakeStep::Complete(Agreement { local, peer, round_trip, has_timed_out_twice: self.retries > 1 })
+        HandshakeStep::Complete(Agreement {
+            local: self.local.agreed_with(&peer),
+            peer: peer.agreed_with(&self.local),
+            window: self.window,
+            round_trip: self.round_trip(now, header),
+            has_timed_out_twice: self.retries > 1 && !self.is_to_broker,
+        })
+    }
+
+    /// The early repetitions of a SYN to a broker are no sign of a loss. The echoed timestamp tells which one has arrived.
+    fn round_trip(&self, now: Monotonic, last: &TcpHeader) -> RoundTrip {
+        let mut round_trip = RoundTrip::after_handshake(self.retries > 0 && !self.is_to_broker);
+        let echo = self.local.timestamp.zip(last.options.timestamps).filter(|_| self.is_to_broker);
+        let echoed = echo.and_then(|(offset, timestamps)| echoed_millis(now, offset, timestamps.echo));
+        if let Some(sent_at) = self.sent_once_at.or(echoed.map(|at| Monotonic::ZERO + Duration::from_millis(at))) {
+            round_trip.measure(now, sent_at);
+        }
+        if self.is_to_broker {
+            round_trip.set_broker();
+        }
+        round_trip
     }
 
     /// Returns false if `send` does, because the port is full.
@@ -213,8 +263,16 @@ impl Handshake {
     pub(crate) fn on_time(&mut self, now: Monotonic) -> bool {
         if now >= self.retry_at {
             self.retries += 1;
-            (self.is_syn_due, self.retry_at) = (true, now + RoundTrip::default().timeout(self.retries));
+            self.is_syn_due = true;
+            self.retry_at = now + self.pause();
         }
-        self.retries <= RETRIES_MAX
+        self.retries <= if self.is_to_broker { BROKER_RETRIES_MAX } else { RETRIES_MAX }
+    }
+
+    fn pause(&self) -> Duration {
+        match self.is_to_broker {
+            true => BROKER_PAUSE_MAX.min(BROKER_PAUSE_MIN * (1 << self.retries.min(8))),
+            false => RoundTrip::default().timeout(self.retries),
+        }
     }
 }

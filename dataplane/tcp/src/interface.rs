@@ -109,10 +109,21 @@ impl Interface {
     /// Asks all hosts for the neighbor's MAC address, which may have changed.
     pub(crate) fn ask(&mut self, now: Monotonic, id: NeighborId) {
         let Some(target) = self.neighbors.begin_asking(now, id) else { return };
-        let of_version = || self.networks.iter().filter(|network| network.address().is_ipv4() == target.is_ipv4());
-        if let Some(own) = of_version().find(|network| network.contains(target)).or_else(|| of_version().next()) {
-            self.outbox.solicit(Some(own.address()), target);
+        if let Some(own) = self.address_beside(target) {
+            self.outbox.solicit(Some(own), target);
         }
+    }
+
+    /// The own address in the network of a neighbor, or else the first one of its IP version.
+    fn address_beside(&self, neighbor: IpAddr) -> Option<IpAddr> {
+        let of_version = || self.networks.iter().filter(|network| network.address().is_ipv4() == neighbor.is_ipv4());
+        let network = of_version().find(|network| network.contains(neighbor)).or_else(|| of_version().next());
+        network.map(|network| network.address())
+    }
+
+    /// The own address for a connection to `remote`. None if there is no route.
+    pub(crate) fn source_for(&self, remote: IpAddr) -> Option<IpAddr> {
+        self.address_beside(self.next_hop(remote)?)
     }
 
     pub(crate) fn on_arp(&mut self, now: Monotonic, arp: Arp, events: &mut VecDeque<StackEvent>) {

@@ -11,11 +11,14 @@
 #![forbid(unsafe_code)]
 
 mod address_claim;
+mod broker_peer;
+mod brokers;
 mod congestion;
 mod connection;
 mod connection_table;
 mod handshake;
 mod interface;
+mod keep_alive;
 mod listener;
 mod loss_recovery;
 mod neighbors;
@@ -31,7 +34,10 @@ mod segment_writer;
 mod send_buffer;
 mod sender;
 mod stack;
+mod transfers;
+mod unacknowledged;
 
-pub use options::StackOptions;
-pub use report::{ConnectionId, ConnectionInfo, ConnectionNews, StackCounts, StackEvent, TcpState};
+pub use options::{PeerOptions, StackOptions};
+pub use report::{BlackHole, ConnectionId, ConnectionInfo, ConnectionNews, StackCounts, StackEvent, TcpState};
 pub use stack::Stack;
+pub use transfers::PortTransfers;

@@ -138,6 +138,10 @@ impl LossRecovery {
         &self.round_trip
     }
 
+    pub(crate) fn set_broker(&mut self) {
+        self.round_trip.set_broker();
+    }
+
     pub(crate) fn has_sack(&self) -> bool {
         self.has_sack
     }
@@ -182,7 +186,7 @@ impl LossRecovery {
 
     /// The sender has new data.
     pub(crate) fn before_new_data(&mut self, now: Monotonic) {
-        if self.flight() == 0 && now > self.last_sent_at + self.round_trip.timeout(0) {
+        if self.flight() == 0 && now > self.last_sent_at + self.round_trip.idle_time() {
             self.congestion.on_idle(self.mss);
         }
     }
@@ -241,7 +245,8 @@ impl LossRecovery {
             self.probe = Probe::None;
             return;
         };
-        let margin = if self.board.is_single_segment(self.mss) { PEER_ACK_DELAY } else { PROBE_MARGIN };
+        let may_be_delayed = !self.round_trip.is_to_broker() && self.board.is_single_segment(self.mss);
+        let margin = if may_be_delayed { PEER_ACK_DELAY } else { PROBE_MARGIN };
         let wait = self.round_trip.smoothed().map_or(TIMEOUT_INITIAL, |round_trip| round_trip + round_trip + margin);
         self.probe = Probe::At(timeout_at.min(now + wait));
     }
@@ -260,6 +265,8 @@ impl LossRecovery {
         let delivery = self.board.on_ack(now, ack.cumulative, ack.blocks, self.round_trip.minimum());
         if let Some(sent_at) = delivery.sent_at {
             self.round_trip.measure(now, sent_at);
+        } else if advance > 0 && self.round_trip.is_to_broker() {
+            self.measure_by_echo(now, ack);
         }
         // With timestamps, an acknowledgment is never ambiguous (RFC 6298, section 3).
         if advance > 0 && (delivery.sent_at.is_some() || ack.echoed_millis.is_some()) {
@@ -293,6 +300,16 @@ impl LossRecovery {
         }
         if delivery.bytes > 0 || advance > 0 {
             self.schedule_probe(now);
+        }
+    }
+
+    /// If the round trip outgrows a broker's short timeout, each segment is sent twice, and none gives a measurement. The
+    /// echoed timestamp does (RFC 7323, section 4.1), but only in whole milliseconds. After lost acknowledgments it is far
+    /// too old, so a measurement counts as two timeouts at most.
+    fn measure_by_echo(&mut self, now: Monotonic, ack: &Ack<'_>) {
+        if let Some(echoed) = ack.echoed_millis.filter(|echoed| now.millis() > echoed + 1) {
+            let earliest = now.0.saturating_sub(self.round_trip.timeout(1).as_nanos() as u64);
+            self.round_trip.measure(now, Monotonic(earliest).max(Monotonic::ZERO + Duration::from_millis(echoed)));
         }
     }
 

@@ -1,6 +1,6 @@
 //! The MAC addresses of the next hops that connections use.
 //!
-//! An entry begins with the address from which the peer's handshake came, so no segment waits for ARP. It lives as long
+//! An entry begins with the address from which the peer's handshake came, so only a SYN waits for ARP. It lives as long
 //! as a connection uses it, so strangers cannot fill the table. The stack asks for the address again when a connection
 //! gets no answer, or when its frames come from another address.
 
@@ -12,6 +12,9 @@ use std::time::Duration;
 
 /// One neighbor is asked at most this often (RFC 1122, section 2.3.2.1; RFC 4861, section 10).
 const ASK_PAUSE: Duration = Duration::from_secs(1);
+/// While nobody has answered, the pause begins with this one and doubles. A lost question would otherwise delay a
+/// connection to another broker by a second.
+const FIRST_ASK_PAUSE: Duration = Duration::from_millis(4);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct NeighborId(SlotToken);
@@ -24,6 +27,7 @@ struct Neighbor {
     is_confirmed: bool,
     users: usize,
     next_ask: Monotonic,
+    pause: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -35,7 +39,8 @@ pub(crate) struct Neighbors {
 impl Neighbors {
     /// `seen` is the source of a frame that has come by way of this neighbor. `release` must follow.
     pub(crate) fn acquire(&mut self, address: IpAddr, seen: Option<Mac>) -> NeighborId {
-        let new = Neighbor { address, mac: None, is_confirmed: false, users: 0, next_ask: Monotonic::ZERO };
+        let next_ask = Monotonic::ZERO;
+        let new = Neighbor { address, mac: None, is_confirmed: false, users: 0, next_ask, pause: FIRST_ASK_PAUSE };
         let id = NeighborId(*self.by_address.entry(address).or_insert_with(|| self.entries.insert(new)));
         let neighbor = self.entry(id);
         (neighbor.users, neighbor.mac) = (neighbor.users + 1, neighbor.mac.or(seen));
@@ -66,7 +71,8 @@ impl Neighbors {
     /// The address to ask for, unless that was done a moment ago.
     pub(crate) fn begin_asking(&mut self, now: Monotonic, id: NeighborId) -> Option<IpAddr> {
         let neighbor = Some(self.entry(id)).filter(|neighbor| now >= neighbor.next_ask)?;
-        neighbor.next_ask = now + ASK_PAUSE;
+        neighbor.next_ask = now + if neighbor.mac.is_some() { ASK_PAUSE } else { neighbor.pause };
+        neighbor.pause = ASK_PAUSE.min(2 * neighbor.pause);
         Some(neighbor.address)
     }
 

@@ -1,5 +1,6 @@
 //! What a stack starts with.
 
+use crate::transfers::PortTransfers;
 use base::{CongestionControl, IpNetwork};
 use packet::{Mac, Offloads};
 use std::net::IpAddr;
@@ -31,7 +32,18 @@ pub struct StackOptions {
     pub send_buffer: usize,
     /// Bytes of the arena for received payload that waits: it is out of order, or nobody has read it in its turn.
     pub receive_budget: usize,
-    /// Bytes that all connections together may have sent without an acknowledgment. Above it, a connection sends only a
-    /// few segments at a time.
+    /// Bytes that all clients together may get without an acknowledgment. Above it, a connection sends only a few
+    /// segments at a time. The connections with other brokers have a second budget of this size.
     pub send_budget: usize,
+}
+
+/// What differs for the connections with other brokers (dataplane/PEERS.md).
+#[derive(Clone, Debug)]
+pub struct PeerOptions {
+    /// Bytes of the largest receive window of a connection that this stack has opened.
+    pub receive_buffer: usize,
+    /// Bytes that one connection may have sent without an acknowledgment.
+    pub send_buffer: usize,
+    /// The same value for all stacks of a port.
+    pub transfers: PortTransfers,
 }

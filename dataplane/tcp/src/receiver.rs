@@ -27,6 +27,7 @@ pub(crate) struct Receiver {
     /// A header has the window without so many low bits.
     scale: u8,
     has_sack: bool,
+    delays_acks: bool,
     /// All bytes before this position have arrived.
     next: u64,
     /// What has arrived after a hole. The range that has changed last comes first (RFC 2018, section 4).
@@ -58,6 +59,7 @@ impl Receiver {
             mss,
             scale,
             has_sack,
+            delays_acks: true,
             next: 0,
             ranges: Vec::new(),
             received_twice: None,
@@ -69,6 +71,17 @@ impl Receiver {
             acks_due: 0,
             ack_at: None,
         }
+    }
+
+    /// Another broker takes an acknowledgment that is a millisecond late for a loss.
+    pub(crate) fn stop_delaying_acks(&mut self) {
+        self.delays_acks = false;
+    }
+
+    /// Changes the largest window. What the peer was promised stays. Below two segments, a window could stay too small
+    /// for a whole one.
+    pub(crate) fn set_capacity(&mut self, bytes: u64) {
+        self.capacity = bytes.max(2 * self.mss + (1 << self.scale)).min(u64::from(u16::MAX) << self.scale);
     }
 
     /// The peer's FIN and all bytes before it have arrived.
@@ -123,7 +136,7 @@ impl Receiver {
             return self.on_out_of_order(start, &frame[bytes], budget);
         }
         // RFC 5681, section 4.2: at once for every second segment, and for one that fills a hole.
-        if self.ack_at.is_some() || end - self.told.start > self.mss || !self.ranges.is_empty() {
+        if self.ack_at.is_some() || end - self.told.start > self.mss || !self.ranges.is_empty() || !self.delays_acks {
             self.ack_now();
         }
         self.ack_at.get_or_insert(now + ACK_DELAY);

@@ -40,6 +40,14 @@ pub enum StackEvent {
     AddressClaimed(IpAddr),
 }
 
+/// The way to a broker carries short frames and drops long ones, and no router has said so.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BlackHole {
+    pub remote: IpAddr,
+    /// Bytes of the longest IP packet that the connection sends now.
+    pub mtu: u16,
+}
+
 /// The states of RFC 9293, section 3.3.2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TcpState {

@@ -11,6 +11,9 @@ const TIMEOUT_AFTER_LOST_SYN: Duration = Duration::from_secs(3);
 const TIMEOUT_MARGIN_NANOS: u64 = 200_000_000;
 /// As in Linux. RFC 6298, section 2.5, allows any limit from 60 s on.
 const TIMEOUT_MAX: Duration = Duration::from_secs(120);
+/// The same two limits between brokers. A needless timeout costs a few segments, and the timestamps reveal it.
+const BROKER_MARGIN_NANOS: u64 = 5_000_000;
+const BROKER_TIMEOUT_MAX: Duration = Duration::from_secs(1);
 /// The shortest round-trip time is forgotten after this long, because the path may have changed.
 const MINIMUM_LASTS: Duration = Duration::from_secs(300);
 
@@ -22,12 +25,22 @@ pub(crate) struct RoundTrip {
     minimum: u64,
     minimum_until: Monotonic,
     has_lost_syn: bool,
+    is_to_broker: bool,
 }
 
 impl RoundTrip {
     /// For a new connection, before any measurement.
     pub(crate) fn after_handshake(has_lost_syn: bool) -> RoundTrip {
         RoundTrip { has_lost_syn, ..RoundTrip::default() }
+    }
+
+    /// The peer is another broker, so the timeouts are short from now on.
+    pub(crate) fn set_broker(&mut self) {
+        self.is_to_broker = true;
+    }
+
+    pub(crate) fn is_to_broker(&self) -> bool {
+        self.is_to_broker
     }
 
     /// A segment that was sent once, at `sent_at`, has been acknowledged.
@@ -52,10 +65,23 @@ impl RoundTrip {
 
     /// The retransmission timeout after it has doubled `backoff` times.
     pub(crate) fn timeout(&self, backoff: u8) -> Duration {
-        let margin = (4 * self.variation).max(TIMEOUT_MARGIN_NANOS);
+        let first = self.first_timeout(if self.is_to_broker { BROKER_MARGIN_NANOS } else { TIMEOUT_MARGIN_NANOS });
+        let most = match self.is_to_broker {
+            true => first.saturating_mul(2).clamp(BROKER_TIMEOUT_MAX.as_nanos() as u64, TIMEOUT_MAX.as_nanos() as u64),
+            false => TIMEOUT_MAX.as_nanos() as u64,
+        };
+        Duration::from_nanos(first.saturating_mul(1 << backoff.min(16)).min(most))
+    }
+
+    /// After so long without sending, a connection begins slow start again. A broker's short timeout would pass
+    /// between two responses.
+    pub(crate) fn idle_time(&self) -> Duration {
+        Duration::from_nanos(self.first_timeout(TIMEOUT_MARGIN_NANOS))
+    }
+
+    fn first_timeout(&self, margin_min: u64) -> u64 {
         let initial = if self.has_lost_syn { TIMEOUT_AFTER_LOST_SYN } else { TIMEOUT_INITIAL };
-        let first = self.smoothed.map_or(initial.as_nanos() as u64, |smoothed| smoothed + margin);
-        Duration::from_nanos(first.saturating_mul(1 << backoff.min(16)).min(TIMEOUT_MAX.as_nanos() as u64))
+        self.smoothed.map_or(initial.as_nanos() as u64, |smoothed| smoothed + margin_min.max(4 * self.variation))
     }
 }
 
@@ -73,5 +99,8 @@ mod tests {
         assert_eq!((round_trip.timeout(0).as_millis(), round_trip.minimum().as_millis()), (450 + 4 * 250, 400));
         (0..200).for_each(|_| round_trip.measure(millis(2000), millis(2000)));
         assert_eq!(round_trip.timeout(0).as_millis(), 200);
+        round_trip.set_broker();
+        assert_eq!([0, 1, 200].map(|backoff| round_trip.timeout(backoff).as_millis()), [5, 10, 1000]);
+        assert_eq!(round_trip.idle_time().as_millis(), 200);
     }
 }

@@ -34,6 +34,11 @@ impl Secret {
         (Seq(hash as u32) + now.0 / SEQUENCE_TICK_NANOS, (hash >> 32) as u32)
     }
 
+    /// Where the search for the source port of a new connection begins (RFC 6056, section 3.3.2).
+    pub(crate) fn first_source_port(&self, flow: &Flow, earlier_connections: u64) -> u16 {
+        self.hash(flow, [u64::MAX - 1, earlier_connections]) as u16
+    }
+
     /// The initial sequence number that stands for a handshake. Its low three bits name the peer's MSS, the next one
     /// the period, and the other 28 prove that this stack has made it. None if the MSS is too small for a cookie.
     pub(crate) fn cookie(&self, now: Monotonic, flow: &Flow, peer_initial: Seq, mss: u16) -> Option<Seq> {

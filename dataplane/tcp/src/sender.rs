@@ -12,6 +12,8 @@ use std::ops::Range;
 /// The connection ends after so many unanswered retransmissions or probes of the window. That takes about 15 minutes,
 /// as in Linux.
 const RETRIES_MAX: u8 = 15;
+/// The same between brokers, whose timeouts stay short. That takes about a minute.
+const BROKER_RETRIES_MAX: u8 = 68;
 /// Segments that a connection may have unacknowledged when the budget is used up. So peers that never acknowledge slow
 /// the others down, but cannot stop them.
 const SEGMENTS_WITHOUT_BUDGET: u64 = 4;
@@ -67,6 +69,12 @@ impl Sender {
 
     pub(crate) fn recovery(&self) -> &LossRecovery {
         &self.recovery
+    }
+
+    /// The peer is another broker, which may get so many bytes without an acknowledgment.
+    pub(crate) fn set_broker(&mut self, capacity: u64) {
+        self.capacity = capacity.max(SEGMENTS_WITHOUT_BUDGET * self.recovery.mss());
+        self.recovery.set_broker();
     }
 
     pub(crate) fn set_mss(&mut self, mss: u64) {
@@ -283,7 +291,8 @@ impl Sender {
             SenderTimer::WindowProbe
         };
         self.retries += 1;
-        if self.retries > RETRIES_MAX { SenderTimer::GaveUp } else { found }
+        let retries_max = if self.recovery.round_trip().is_to_broker() { BROKER_RETRIES_MAX } else { RETRIES_MAX };
+        if self.retries > retries_max { SenderTimer::GaveUp } else { found }
     }
 }
 

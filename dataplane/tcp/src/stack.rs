@@ -3,19 +3,21 @@
 //! One turn calls, in this order: `on_burst`; `receive`; `end_burst`; `send_room` and `send`; `transmit`. `accept`,
 //! `on_time` and `next_event` may come anywhere. `send` may also come before `end_burst`, but `transmit` must not.
 
+use crate::brokers::Brokers;
 use crate::connection::{Arrival, Connection};
 use crate::connection_table::{ConnectionTable, Entry, Holder, Tcb};
 use crate::handshake::{Agreement, Handshake, HandshakeStep, Offer, initial_window};
 use crate::interface::Interface;
 use crate::listener::Listener;
-use crate::options::StackOptions;
+use crate::options::{PeerOptions, StackOptions};
 use crate::receive_buffer::PageBudget;
-use crate::report::{ConnectionId, ConnectionInfo, ConnectionNews, StackCounts, StackEvent};
+use crate::report::{BlackHole, ConnectionId, ConnectionInfo, ConnectionNews, StackCounts, StackEvent};
 use crate::round_trip::RoundTrip;
 use crate::runs::Runs;
 use crate::secret::Secret;
 use crate::segment_writer::{SegmentWriter, reset_for};
 use crate::sender::Sender;
+use crate::unacknowledged::Unacknowledged;
 use arena::{Arena, BufferRef};
 use base::Monotonic;
 use packet::{
@@ -24,7 +26,7 @@ use packet::{
 };
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 /// Timers that one call of `on_time` handles.
 const TIMERS_PER_CALL: usize = 64;
@@ -40,9 +42,8 @@ pub struct Stack {
     table: ConnectionTable,
     writer: SegmentWriter,
     pages: PageBudget,
-    /// Payload bytes that the senders hold, and that the port holds.
-    unacknowledged: u64,
-    held_by_port: u64,
+    unacknowledged: Unacknowledged,
+    brokers: Brokers,
     /// Connections that cannot send their SYN until a neighbor has told its MAC address.
     unresolved: Vec<ConnectionId>,
     fired: Vec<ConnectionId>,
@@ -61,8 +62,8 @@ impl Stack {
             table: ConnectionTable::new(now),
             writer: SegmentWriter::new(&options),
             pages: PageBudget::new(arena, options.receive_budget),
-            unacknowledged: 0,
-            held_by_port: 0,
+            unacknowledged: Unacknowledged::default(),
+            brokers: Brokers::new(&options),
             unresolved: Vec::new(),
             fired: Vec::new(),
             events: VecDeque::new(),
@@ -218,9 +219,7 @@ impl Stack {
             connection.abort(ErrorKind::ConnectionAborted);
             return self.on_stranger(flow, from, arrival, Some(initial));
         }
-        let held = connection.held();
-        connection.on_segment(self.now, arrival, &self.pages, &mut self.counts);
-        self.unacknowledged -= held - connection.held();
+        self.unacknowledged.change(connection, |it| it.on_segment(self.now, arrival, &self.pages, &mut self.counts));
     }
 
     fn on_handshake_segment(&mut self, id: ConnectionId, from: Mac, arrival: Arrival<'_>) {
@@ -254,6 +253,9 @@ impl Stack {
     fn establish(&mut self, id: ConnectionId, from: Mac, agreement: Agreement, arrival: Arrival<'_>) {
         let entry = self.table.change_in_burst(id).expect("its handshake has just ended");
         let mut connection = Box::new(Connection::new(self.now, &self.options, agreement, &arrival.segment.header));
+        if agreement.round_trip.is_to_broker() {
+            self.brokers.on_connected(&mut connection);
+        }
         if !arrival.segment.header.flags.has(TcpFlags::SYN) {
             connection.on_segment(self.now, arrival, &self.pages, &mut self.counts);
         }
@@ -311,12 +313,13 @@ impl Stack {
         }
         let peer = Offer::of_cookie(header, mss);
         let local = Offer { initial, ..self.offer(self.now, &flow) }.agreed_with(&peer);
-        let tcb = Tcb::Handshake(Handshake::new(self.now, local, Some(peer), initial_window(&self.options)));
+        let window = initial_window(&self.options);
+        let tcb = Tcb::Handshake(Handshake::new(self.now, local, Some(peer), window));
         let id = self.table.insert(Entry { flow, tcb, holder: Holder::Listener(index), neighbor: None, seen: None });
         self.establish(
             id,
             from,
-            Agreement { local, peer, round_trip: RoundTrip::default(), has_timed_out_twice: false },
+            Agreement { local, peer, window, round_trip: RoundTrip::default(), has_timed_out_twice: false },
             arrival,
         );
     }
@@ -326,21 +329,10 @@ impl Stack {
         self.writer.reply(flow, to, reset_for(segment));
     }
 
-    /// The connection, for a change. The error is `WouldBlock` during the handshake.
-    #[inline]
-    fn connection(&mut self, id: ConnectionId) -> io::Result<&mut Connection> {
-        match self.table.change(id).map(|entry| &mut entry.tcb) {
-            Some(Tcb::Connection(connection)) => Ok(connection),
-            Some(Tcb::Handshake(_)) => Err(ErrorKind::WouldBlock.into()),
-            Some(Tcb::Failed(error)) => Err((*error).into()),
-            None => Err(ErrorKind::NotConnected.into()),
-        }
-    }
-
     /// Copies received bytes, as read(2) on a non-blocking socket does. Between `on_burst` and `end_burst`, `burst`
     /// must be that burst. At other times it is not looked at.
     pub fn receive(&mut self, id: ConnectionId, burst: &(impl Burst + ?Sized), into: &mut [u8]) -> io::Result<usize> {
-        self.connection(id)?.receive(burst, into)
+        self.table.connection(id)?.receive(burst, into)
     }
 
     /// Copies the payload that nobody has read to the receive memory, so that the port can have its buffers back.
@@ -354,62 +346,57 @@ impl Stack {
 
     /// How many of the `waiting` bytes can leave now. If that is not all, an event says when there may be more room.
     pub fn send_room(&mut self, id: ConnectionId, waiting: usize) -> io::Result<usize> {
-        let budget = (self.options.send_budget as u64).saturating_sub(self.unacknowledged + self.held_by_port);
-        let now = self.now;
-        Ok(self.connection(id)?.sender()?.room(now, waiting as u64, budget) as usize)
+        let connection = self.table.connection(id)?;
+        let budget = (self.options.send_budget as u64).saturating_sub(self.unacknowledged.beside(connection));
+        Ok(connection.sender()?.room(self.now, waiting as u64, budget) as usize)
     }
 
     /// Takes bytes for which `send_room` has found room. The stack refers to them until they are acknowledged, and for
     /// 200 ms at most.
     pub fn send(&mut self, id: ConnectionId, bytes: BufferRef) {
         let now = self.now;
-        self.push(id, bytes.len(), |sender| sender.push(now, bytes));
+        self.push(id, |sender| sender.push(now, bytes));
     }
 
     /// As `send`, but copies the bytes.
     pub fn send_copied(&mut self, id: ConnectionId, bytes: &[u8]) {
-        self.push(id, bytes.len(), |sender| sender.push_copy(bytes));
+        self.push(id, |sender| sender.push_copy(bytes));
     }
 
-    fn push(&mut self, id: ConnectionId, len: usize, push: impl FnOnce(&mut Sender)) {
-        if let Ok(sender) = self.connection(id).and_then(Connection::sender) {
-            push(sender);
-            self.unacknowledged += len as u64;
-        }
+    fn push(&mut self, id: ConnectionId, push: impl FnOnce(&mut Sender)) {
+        let Ok(connection) = self.table.connection(id) else { return };
+        self.unacknowledged.change(connection, |it| it.sender().map(push).ok());
     }
 
     /// The port refers to so many bytes of payload. They count towards the send budget.
     pub fn set_held_by_port(&mut self, bytes: usize) {
-        self.held_by_port = bytes as u64;
+        self.unacknowledged.set_held_by_port(bytes as u64);
     }
 
     /// Tells the peer that no more bytes follow.
     pub fn finish(&mut self, id: ConnectionId) {
-        if let Ok(connection) = self.connection(id) {
+        if let Ok(connection) = self.table.connection(id) {
             connection.finish();
         }
     }
 
     /// Ends the connection at once with a reset. `close` has to follow.
     pub fn abort(&mut self, id: ConnectionId) {
-        let Ok(connection) = self.connection(id) else { return };
-        let held = connection.held();
-        connection.abort(ErrorKind::ConnectionAborted);
-        let freed = held - connection.held();
-        self.unacknowledged -= freed;
+        let Ok(connection) = self.table.connection(id) else { return };
+        self.unacknowledged.change(connection, |it| it.abort(ErrorKind::ConnectionAborted));
     }
 
     /// Gives the connection up, as close(2) does. The stack still delivers what it has taken, for a limited time.
     pub fn close(&mut self, id: ConnectionId) {
-        let (now, is_kept) = (self.now, self.table.abandon(id));
-        let Ok(connection) = self.connection(id) else { return self.fail_handshake(id, ErrorKind::ConnectionAborted) };
-        let held = connection.held();
-        connection.close(now);
+        self.brokers.on_closed(id);
+        let is_kept = self.table.abandon(id);
+        let Ok(connection) = self.table.connection(id) else {
+            return self.fail_handshake(id, ErrorKind::ConnectionAborted);
+        };
+        self.unacknowledged.change(connection, |it| it.close(self.now));
         if !is_kept {
-            connection.abort(ErrorKind::ConnectionAborted);
+            self.abort(id);
         }
-        let freed = held - connection.held();
-        self.unacknowledged -= freed;
     }
 
     /// Closes all connections and listeners, because the process ends. `transmit` then tells the peers.
@@ -419,9 +406,9 @@ impl Stack {
         self.listeners.clear();
     }
 
-    /// The MAC address from which the connection's last frame has come.
-    pub fn last_hop(&self, id: ConnectionId) -> Option<Mac> {
-        self.table.get(id)?.seen
+    /// The addresses of a connection, and the MAC address from which its last frame has come.
+    pub fn last_hop(&self, id: ConnectionId) -> Option<(Flow, Mac)> {
+        self.table.get(id).and_then(|entry| Some((entry.flow, entry.seen?)))
     }
 
     /// Makes the peer of a connection that an earlier process had send a segment, which then gets a reset. The peer has
@@ -442,14 +429,14 @@ impl Stack {
     pub fn on_time(&mut self, now: Monotonic) {
         self.now = now;
         self.interface.on_time(now, &mut self.events);
+        self.brokers.transfers().on_time(now);
         self.table.expire(now, TIMERS_PER_CALL, &mut self.fired);
         while let Some(id) = self.fired.pop() {
             let entry = self.table.change(id).expect("a timer ends with its connection");
             let (is_unanswered, has_failed) = match &mut entry.tcb {
                 Tcb::Connection(connection) => {
-                    let held = connection.held();
-                    let is_unanswered = connection.on_time(now, &mut self.counts);
-                    self.unacknowledged -= held - connection.held();
+                    let is_unanswered = self.unacknowledged.change(connection, |it| it.on_time(now, &mut self.counts));
+                    self.brokers.escape_black_hole(now, connection, entry.flow.remote.ip());
                     (is_unanswered, false)
                 }
                 Tcb::Handshake(handshake) => (true, !handshake.on_time(now)),
@@ -482,6 +469,7 @@ impl Stack {
             let to = (&entry.flow, next_hop);
             match &mut entry.tcb {
                 Tcb::Connection(connection) => {
+                    connection.share_window(now, self.brokers.transfers());
                     connection.transmit(now, (writer, port), to, &self.pages, &mut self.counts)
                 }
                 Tcb::Handshake(handshake) => {
@@ -513,7 +501,7 @@ impl Stack {
     pub fn counts(&self) -> StackCounts {
         StackCounts {
             connections: self.table.len() as u64,
-            unacknowledged_bytes: self.unacknowledged + self.held_by_port,
+            unacknowledged_bytes: self.unacknowledged.total(),
             waiting_bytes: self.pages.used() as u64,
             ..self.counts
         }
@@ -522,5 +510,58 @@ impl Stack {
     /// The connections whose `ConnectionId::index` is at least `first`, in the order of that index.
     pub fn connections(&self, first: usize) -> impl Iterator<Item = (ConnectionId, ConnectionInfo)> {
         self.table.infos(first)
+    }
+}
+
+/// The connections with other brokers (dataplane/PEERS.md).
+impl Stack {
+    /// Call this before the first of them.
+    pub fn set_peer_options(&mut self, options: PeerOptions) {
+        self.brokers.set_options(options);
+    }
+
+    pub fn has_address(&self, address: IpAddr) -> bool {
+        self.interface.has_address(address)
+    }
+
+    /// Whether a network or a gateway of the port leads to this other host.
+    pub fn has_route(&self, remote: IpAddr) -> bool {
+        self.interface.source_for(remote).is_some()
+    }
+
+    /// Whether this other host may connect.
+    pub fn admits(&self, remote: IpAddr) -> bool {
+        self.interface.admits(remote)
+    }
+
+    /// Begins a connection, which is writable when it is established. `is_owned` says whether the segments of a
+    /// connection would arrive at this stack, and the source port is chosen for that.
+    pub fn connect_to_broker(
+        &mut self,
+        remote: SocketAddr,
+        is_owned: impl Fn(&Flow) -> bool,
+    ) -> io::Result<ConnectionId> {
+        let source = self.interface.source_for(remote.ip()).ok_or(ErrorKind::NetworkUnreachable)?;
+        let flow = (self.brokers.flows(&self.secret, source, remote))
+            .find(|flow| is_owned(flow) && self.listener_for(flow.local).is_none() && self.table.find(flow).is_none())
+            .ok_or(ErrorKind::AddrNotAvailable)?;
+        let neighbor = self.interface.acquire(self.now, remote.ip(), None);
+        let tcb = Tcb::Handshake(self.brokers.handshake(self.now, self.offer(self.now, &flow)));
+        let id = self.table.insert(Entry { flow, tcb, holder: Holder::Owner, neighbor, seen: None });
+        self.brokers.on_opened(id);
+        Ok(id)
+    }
+
+    /// The peer of an accepted connection has turned out to be a broker.
+    pub fn set_broker(&mut self, id: ConnectionId) {
+        if let Some(connection) = self.table.connection(id).ok().filter(|connection| !connection.is_to_broker()) {
+            self.unacknowledged.move_to_brokers(connection);
+            self.brokers.on_accepted(connection);
+        }
+    }
+
+    /// The last black hole that a connection has found since the call before.
+    pub fn take_black_hole(&mut self) -> Option<BlackHole> {
+        self.brokers.take_black_hole()
     }
 }

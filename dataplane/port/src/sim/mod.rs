@@ -3,6 +3,7 @@
 mod bond;
 mod offload;
 mod queue;
+mod switch;
 mod wire;
 
 use crate::interface::{BondMode, Port};
@@ -12,6 +13,7 @@ use packet::{ETHERNET_HEADER, Mac, VLAN_TAG};
 use queue::SimQueue;
 use std::cell::RefCell;
 use std::rc::Rc;
+pub use switch::SimSwitch;
 use wire::Wire;
 pub use wire::{SegmentCounts, SegmentFaults, SimCard};
 
@@ -46,6 +48,11 @@ impl SimSegment {
     /// Applies to the frames that are sent from now on.
     pub fn set_faults(&self, faults: SegmentFaults) {
         self.wire.borrow_mut().set_faults(faults);
+    }
+
+    /// Without this, frames never wait for each other on their way.
+    pub fn set_switch(&self, switch: SimSwitch) {
+        self.wire.borrow_mut().set_switch(switch);
     }
 
     /// While the link of a card is down, the frames from it and to it are lost.

@@ -1,5 +1,6 @@
 //! Carries frames between the simulated cards, and injects the faults.
 
+use super::switch::{SimSwitch, SwitchQueue};
 use crate::owners::{Owners, RSS_KEY_MIN};
 use base::{Monotonic, Random};
 use packet::{ETHERNET_HEADER, EthernetFrame, EthernetPayload, Mac, Offloads, Recipient, VLAN_TAG};
@@ -33,6 +34,8 @@ pub struct SegmentCounts {
     pub duplicated: u64,
     pub corrupted: u64,
     pub reordered: u64,
+    /// A queue of the switch was full.
+    pub overflowed: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -85,6 +88,7 @@ struct Attachment {
     is_up: bool,
     /// When the card has sent all its frames.
     idle_at: Monotonic,
+    switch_queue: SwitchQueue,
     /// For each queue, by the time of arrival and a serial number.
     arrivals: Vec<BTreeMap<(Monotonic, u64), Arrival>>,
 }
@@ -92,6 +96,7 @@ struct Attachment {
 pub(super) struct Wire {
     random: Random,
     faults: SegmentFaults,
+    switch: Option<SimSwitch>,
     /// The index is the id of a card.
     cards: Vec<Attachment>,
     serial: u64,
@@ -100,7 +105,14 @@ pub(super) struct Wire {
 
 impl Wire {
     pub(super) fn new(seed: u64, faults: SegmentFaults) -> Wire {
-        Wire { random: Random::from_seed(seed), faults, cards: Vec::new(), serial: 0, counts: SegmentCounts::default() }
+        Wire {
+            random: Random::from_seed(seed),
+            faults,
+            switch: None,
+            cards: Vec::new(),
+            serial: 0,
+            counts: SegmentCounts::default(),
+        }
     }
 
     /// Returns the id of the card, and its choice of queues if it tells that.
@@ -115,12 +127,24 @@ impl Wire {
         let owners = || Owners::of_card(&key, table(), card.queues).expect("the key and the table are valid");
         let arrivals = (0..card.queues).map(|_| BTreeMap::new()).collect();
         let idle_at = Monotonic::ZERO;
-        self.cards.push(Attachment { card, owners: owners(), is_plugged: true, is_up: true, idle_at, arrivals });
+        self.cards.push(Attachment {
+            card,
+            owners: owners(),
+            is_plugged: true,
+            is_up: true,
+            idle_at,
+            switch_queue: SwitchQueue::default(),
+            arrivals,
+        });
         (self.cards.len() - 1, card.has_rss.then(owners))
     }
 
     pub(super) fn set_faults(&mut self, faults: SegmentFaults) {
         self.faults = faults;
+    }
+
+    pub(super) fn set_switch(&mut self, switch: SimSwitch) {
+        self.switch = Some(switch);
     }
 
     pub(super) fn set_link(&mut self, mac: Mac, is_up: bool) {
@@ -167,7 +191,19 @@ impl Wire {
         left_at
     }
 
-    fn deliver(&mut self, left_at: Monotonic, receiver: usize, mut bytes: Vec<u8>) {
+    /// Returns when the frame has left the switch, or None if the switch drops it.
+    fn pass_switch(&mut self, entered_at: Monotonic, receiver: usize, frame: &[u8]) -> Option<Monotonic> {
+        let Some(switch) = self.switch else { return Some(entered_at) };
+        if !fits(frame, switch.mtu) {
+            return None;
+        }
+        let left_at = self.cards[receiver].switch_queue.pass(switch, entered_at, frame.len());
+        self.counts.overflowed += u64::from(left_at.is_none());
+        left_at
+    }
+
+    fn deliver(&mut self, sent_at: Monotonic, receiver: usize, mut bytes: Vec<u8>) {
+        let Some(left_at) = self.pass_switch(sent_at, receiver, &bytes) else { return };
         let mut at = left_at + self.faults.delay;
         if self.happens(self.faults.reordering) {
             self.counts.reordered += 1;
