@@ -151,7 +151,7 @@ pub fn run_control_plane(options: DaemonOptions, on_report: impl FnMut(LoopRepor
         disk,
         jobs: JobThreads::on(&job_pools),
         timer: EventTimer::start(),
-        network: Network::new(&options.config.broker),
+        network: Network::new(&options.config, &options.link),
         writer: None,
         tier: TierClient::default(),
         messages: Vec::new(),

@@ -9,6 +9,7 @@ mod attempts;
 mod identity;
 mod known_name;
 mod resolver;
+pub mod tunnel;
 
 pub use attempts::{DialError, attempt_time, dial};
 pub use identity::{ExpectedBroker, PeerSuspicion, WRONG_PEER};

@@ -51,6 +51,14 @@ pub trait Host {
     /// Reports ready sockets at the start of a poll. Returns whether all of them have been reported since the last one.
     fn poll(&mut self, on_ready: impl FnMut(StreamId, Readiness)) -> bool;
 
+    /// Whether a loop that polls ports has to call `poll`. This makes no system call. The answer may be a little late.
+    fn may_have_news(&mut self) -> bool {
+        true
+    }
+
+    /// Makes the next `may_have_news` true.
+    fn expect_news(&mut self) {}
+
     /// When `accept` has work though nothing arrives.
     fn next_deadline(&self) -> Option<Monotonic>;
 }

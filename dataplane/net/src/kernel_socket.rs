@@ -3,6 +3,7 @@
 //! Each socket gets a system call of its own. io_uring was no faster: tests/README.md#measuring has the figures.
 
 mod listener;
+mod lookout;
 
 use crate::host::{Accepted, Host};
 use crate::net::Net;
@@ -14,6 +15,8 @@ use arena::Arena;
 use base::{ListenerId, Monotonic, Now, SlotToken};
 use listener::Listener;
 pub use listener::{SharedListener, SocketOptions};
+use lookout::Alarm;
+pub use lookout::Lookout;
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
 use rustix::io::Errno;
@@ -40,6 +43,8 @@ const _: () = assert!(size_of::<usize>() == size_of::<u64>(), "a stream's token 
 pub struct Poller {
     poll: Poll,
     waker: Waker,
+    /// Only with a `Lookout`.
+    alarm: Option<Alarm>,
 }
 
 /// Wakes a loop that sleeps in `WaitingStreams::wait`, from any thread. A call before the sleep ends the next sleep at
@@ -67,11 +72,19 @@ impl Poller {
     pub fn new() -> io::Result<Poller> {
         let poll = Poll::new()?;
         let waker = Waker(Arc::new(mio::Waker::new(poll.registry(), WAKE)?));
-        Ok(Poller { poll, waker })
+        Ok(Poller { poll, waker, alarm: None })
     }
 
     pub fn waker(&self) -> Waker {
         self.waker.clone()
+    }
+
+    /// Gives the loops of these pollers one lookout. `place` runs first on its thread, and moves it off the data cores.
+    pub fn start_lookout(pollers: &mut [Poller], place: impl FnOnce() + Send + 'static) -> io::Result<Lookout> {
+        let cores = Vec::from_iter(pollers.iter().map(|poller| poller.poll.as_raw_fd()));
+        let (lookout, alarms) = Lookout::start(&cores, place)?;
+        pollers.iter_mut().zip(alarms).for_each(|(poller, alarm)| poller.alarm = Some(alarm));
+        Ok(lookout)
     }
 }
 
@@ -249,6 +262,15 @@ impl Host for KernelHost {
             self.collect(Some(Duration::ZERO), on_ready);
         }
         std::mem::take(&mut self.told_all)
+    }
+
+    #[inline]
+    fn may_have_news(&mut self) -> bool {
+        self.poller.alarm.as_mut().is_none_or(|alarm| alarm.take(!self.ready.is_empty()))
+    }
+
+    fn expect_news(&mut self) {
+        self.poller.alarm.as_ref().inspect(|alarm| alarm.raise());
     }
 
     #[inline]

@@ -9,9 +9,11 @@
 //! core. Tests: `tests/`.
 #![forbid(unsafe_code)]
 
+mod broker_port;
 mod host;
 pub mod kernel_socket;
 mod ledger;
+mod moving_stream;
 mod net;
 mod ports;
 mod readiness;
@@ -24,6 +26,7 @@ pub mod sim;
 mod socket;
 mod stream;
 mod stream_table;
+mod tunnels;
 
 use arena::{Buffer, BufferRef};
 use base::{ListenerId, Monotonic, Now, Principal, SlotToken};
@@ -83,6 +86,23 @@ pub enum StreamEvent {
     AcceptFailed { listener: ListenerId, error: io::Error },
 }
 
+impl StreamEvent {
+    fn stream(&self) -> Option<StreamId> {
+        match self {
+            StreamEvent::Opened { stream, .. }
+            | StreamEvent::Received { stream, .. }
+            | StreamEvent::Readable { stream }
+            | StreamEvent::Filled { stream, .. }
+            | StreamEvent::PeerFinished { stream }
+            | StreamEvent::PeerFinishing { stream }
+            | StreamEvent::Writable { stream, .. }
+            | StreamEvent::Tls { stream, .. }
+            | StreamEvent::Closed { stream, .. } => Some(*stream),
+            StreamEvent::AcceptFailed { .. } => None,
+        }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CloseReason {
     /// This node has called `close`.
@@ -128,9 +148,10 @@ pub trait Streams {
     /// Accepts processes of this host on a Unix socket. Replaces a socket that a dead process has left at the path.
     fn listen_local(&mut self, listener: ListenerId, path: &Path) -> io::Result<()>;
 
-    /// Begins a connection through the host's kernel. Bytes can be queued at once, and leave when it is established.
-    /// `Closed` reports a failure. The stream uses no receive memory: it reports `Readable` instead of `Received`.
-    /// `receive_buffer` is the size of the socket's buffer, if the system is not to choose it.
+    /// Begins a connection to another broker: through the port of `Ports::reach_brokers_through` if that has a route,
+    /// and otherwise through the host's kernel. Bytes can be queued at once, and leave when it is established. `Closed`
+    /// reports a failure. The stream uses no receive memory: it reports `Readable` instead of `Received`.
+    /// `receive_buffer` is the size of a kernel socket's buffer, if the system is not to choose it.
     fn connect(&mut self, address: SocketAddr, receive_buffer: Option<usize>) -> io::Result<StreamId>;
 
     /// As `connect`, to a Unix socket. Fails at once if nobody listens there. The system may limit `send_buffer`.
@@ -185,7 +206,7 @@ pub trait Streams {
 
     /// Whether the stream's socket can leave this core. That never changes during a connection.
     fn is_movable(&self, stream: StreamId) -> bool {
-        self.table().socket(stream).is_some_and(Socket::is_movable)
+        self.table().is_movable(stream)
     }
 
     /// Takes a stream off this core, with its unsent bytes. None if it is not movable, it is closing, its peer has
@@ -205,10 +226,9 @@ pub trait Streams {
     fn ports(&mut self) -> &mut Ports;
 
     /// Counts the polls that have read all sockets with unread bytes. Sockets that are paused or have no memory to
-    /// receive into do not matter. Neither do bytes beyond what one poll takes from a stream.
-    fn complete_polls(&self) -> u64 {
-        self.table().complete_polls()
-    }
+    /// receive into do not matter. Neither do bytes beyond what one poll takes from a stream. With ports, the count
+    /// rises only while somebody asks for it.
+    fn complete_polls(&mut self) -> u64;
 
     /// Queues bytes. `flush` sends them.
     fn send(&mut self, stream: StreamId, bytes: BufferRef) {
@@ -277,6 +297,7 @@ pub trait Streams {
     }
 
     /// Reads from the stream also when receive memory is short. For replication and for the link to the control plane.
+    /// A port treats its peer as another broker.
     fn set_essential(&mut self, stream: StreamId) {
         self.table_mut().set_essential(stream);
     }

@@ -1,11 +1,14 @@
 //! The network of one core: the table of all its streams, and the two parts that bring their sockets: the host, and
 //! the ports that bypass its kernel.
 
+use crate::broker_port::Route;
 use crate::host::Host;
+use crate::moving_stream::MovingStream;
 use crate::ports::{PortId, PortSocket, Ports};
 use crate::send_queue::SendQueue;
 use crate::socket::Socket;
-use crate::stream_table::{MovingStream, StreamTable};
+use crate::stream_table::StreamTable;
+use crate::tunnels::{TUNNEL_LISTENER, Tunnels};
 use crate::{StreamEvent, StreamId, Streams};
 use arena::Arena;
 use base::{ListenerId, Monotonic, Now};
@@ -30,6 +33,12 @@ const POLLS_PER_BURST: u8 = 8;
 pub enum AnySocket<S> {
     Host(S),
     Port(PortSocket),
+}
+
+impl<S> From<PortSocket> for AnySocket<S> {
+    fn from(socket: PortSocket) -> AnySocket<S> {
+        AnySocket::Port(socket)
+    }
 }
 
 impl<S: Socket> Socket for AnySocket<S> {
@@ -76,6 +85,13 @@ impl<S: Socket> Socket for AnySocket<S> {
             AnySocket::Port(socket) => socket.is_movable(),
         }
     }
+
+    fn set_broker(&mut self) {
+        match self {
+            AnySocket::Host(socket) => socket.set_broker(),
+            AnySocket::Port(socket) => socket.set_broker(),
+        }
+    }
 }
 
 pub struct Net<H: Host> {
@@ -85,8 +101,12 @@ pub struct Net<H: Host> {
     /// With ports: when the host is polled again.
     next_host_poll: Monotonic,
     frames_since_complete_poll: usize,
-    /// 0 when the ports have their buffers back.
+    /// 0 when no further poll reads from the last burst.
     polls_left_in_burst: u8,
+    /// The ports do not have their buffers back.
+    is_in_burst: bool,
+    /// Only on the core that the control plane talks to.
+    tunnels: Option<Box<Tunnels>>,
     arena: Arena,
 }
 
@@ -101,6 +121,8 @@ impl<H: Host> Net<H> {
             next_host_poll: Monotonic::ZERO,
             frames_since_complete_poll: 0,
             polls_left_in_burst: 0,
+            is_in_burst: false,
+            tunnels: None,
             arena,
         }
     }
@@ -114,6 +136,14 @@ impl<H: Host> Net<H> {
     /// Accepts the clients that arrive on this core's queue of the port. A listener may have several addresses.
     pub fn listen_on_port(&mut self, listener: ListenerId, port: PortId, address: SocketAddr) -> io::Result<()> {
         self.ports.listen(listener, port, address)
+    }
+
+    /// Lets processes of this host reach other brokers through the port of `Ports::reach_brokers_through`, by a Unix socket
+    /// at this path. One that asks for an address of that port becomes a client of `listener`.
+    pub fn listen_for_tunnels(&mut self, path: &Path, listener: ListenerId) -> io::Result<()> {
+        self.host.listen_local(TUNNEL_LISTENER, path)?;
+        self.tunnels = Some(Box::new(Tunnels::new(listener)));
+        Ok(())
     }
 
     /// For calls that only one kind of host has. They report ready sockets to the table.
@@ -148,10 +178,12 @@ impl<H: Host> Net<H> {
     /// Takes a burst from each port, and asks the host if that is due. Returns the number of frames, and whether all
     /// ready sockets are known.
     fn begin_bursts(&mut self, now: Monotonic) -> (usize, bool) {
+        self.end_bursts();
+        self.is_in_burst = true;
         let table = &mut self.table;
         let (frames, is_drained) = self.ports.begin_bursts(now, |stream, news| table.on_ready(stream, news));
         let mut knows_host = false;
-        if now >= self.next_host_poll {
+        if now >= self.next_host_poll && self.host.may_have_news() {
             self.next_host_poll = now + HOST_INTERVAL;
             knows_host = self.host.poll(|stream, readiness| table.on_ready(stream, readiness));
         }
@@ -163,15 +195,19 @@ impl<H: Host> Net<H> {
 
     fn end_bursts(&mut self) {
         self.polls_left_in_burst = 0;
-        self.ports.end_bursts();
+        if std::mem::take(&mut self.is_in_burst) {
+            self.ports.end_bursts();
+        }
     }
 
     /// As `poll`. The frames of a burst count as work, but take nothing from the budget of the streams.
     fn poll_with_ports(&mut self, now: Now, budget: usize, events: &mut Vec<StreamEvent>) -> usize {
         let (frames, knows_all) = if self.holds_frames() { (0, false) } else { self.begin_bursts(now.monotonic) };
+        let earlier_events = events.len();
         let mut done = self.table.poll(now, budget, knows_all, events);
-        self.polls_left_in_burst -= 1;
-        if self.polls_left_in_burst == 0 || !self.table.has_heads() {
+        self.polls_left_in_burst = if self.table.has_heads() { self.polls_left_in_burst - 1 } else { 0 };
+        // The owner of a readable stream copies straight from the burst, which then ends with the next flush or poll.
+        if !self.table.take_announced() && !self.holds_frames() {
             self.end_bursts();
         }
         let table = &mut self.table;
@@ -183,7 +219,11 @@ impl<H: Host> Net<H> {
             events.push(StreamEvent::Opened { stream, listener, peer: Some(peer) });
             done += 1;
         }
-        budget.min(frames + done + self.accept(now, budget.saturating_sub(done), events))
+        done += self.accept(now, budget.saturating_sub(done), events);
+        if let Some(tunnels) = &mut self.tunnels {
+            tunnels.take_events(&mut self.table, &mut self.ports, events, earlier_events);
+        }
+        budget.min(frames + done)
     }
 }
 
@@ -208,6 +248,9 @@ impl<H: Host> Streams for Net<H> {
     }
 
     fn connect(&mut self, address: SocketAddr, receive_buffer: Option<usize>) -> io::Result<StreamId> {
+        if self.ports.route_to_broker(address.ip()) == Route::Port {
+            return self.ports.connect(address, |socket| self.table.open_outgoing(AnySocket::Port(socket)));
+        }
         let socket = self.host.connect(address, receive_buffer)?;
         let stream = self.table.open_outgoing(AnySocket::Host(socket));
         self.register(stream)
@@ -237,6 +280,11 @@ impl<H: Host> Streams for Net<H> {
         self.ports.is_empty()
     }
 
+    fn complete_polls(&mut self) -> u64 {
+        self.host.expect_news();
+        self.table.complete_polls()
+    }
+
     fn look(&mut self) -> bool {
         // The next poll takes up what the host has answered.
         self.next_host_poll = Monotonic::ZERO;
@@ -256,10 +304,11 @@ impl<H: Host> Streams for Net<H> {
     fn flush(&mut self, now: Now) {
         self.table.flush(now);
         if !self.ports.is_empty() {
-            if self.holds_frames() {
-                self.end_bursts();
-            }
+            self.end_bursts();
             self.ports.flush(now.monotonic);
+            if let Some(tunnels) = &mut self.tunnels {
+                tunnels.go_on(&mut self.table);
+            }
         }
     }
 

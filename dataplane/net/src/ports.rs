@@ -4,6 +4,7 @@
 //! their payload out of the frames. After that the ports get their buffers back (dataplane/NETWORK.md).
 
 use crate::StreamId;
+use crate::broker_port::{BrokerWarnings, Route};
 use crate::ledger::{Ledger, Leftovers};
 use crate::readiness::Readiness;
 use crate::send_queue::SendQueue;
@@ -13,11 +14,11 @@ use port::{Port, PortCounts, PortLoss};
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
-use tcp::{ConnectionId, ConnectionInfo, ConnectionNews, Stack, StackCounts, StackEvent};
+use tcp::{ConnectionId, ConnectionInfo, ConnectionNews, PeerOptions, Stack, StackCounts, StackEvent};
 
 /// Frames that one poll takes from a port.
 const BURST: usize = 64;
@@ -57,10 +58,21 @@ struct PortAndStack {
     ledger: Option<Ledger>,
 }
 
+impl PortAndStack {
+    /// Notes a connection in the ledger. Returns false if no frame of it has arrived yet.
+    fn note(&self, id: ConnectionId) -> bool {
+        let Some((flow, next_hop)) = self.stack.last_hop(id) else { return false };
+        self.ledger.as_ref().inspect(|ledger| ledger.note(id.index(), flow, next_hop));
+        true
+    }
+}
+
 /// A connection of a port's stack. Dropping it closes the connection.
 pub struct PortSocket {
     shared: Rc<RefCell<PortAndStack>>,
     id: ConnectionId,
+    /// This node has connected. It resets the connection in the end, so that no source port waits in TIME-WAIT.
+    is_outgoing: bool,
 }
 
 impl Socket for PortSocket {
@@ -102,22 +114,61 @@ impl Socket for PortSocket {
     fn is_movable(&self) -> bool {
         false
     }
+
+    fn set_broker(&mut self) {
+        self.shared.borrow_mut().stack.set_broker(self.id);
+    }
 }
 
 impl Drop for PortSocket {
     fn drop(&mut self) {
         let PortAndStack { stack, ledger, .. } = &mut *self.shared.borrow_mut();
+        if self.is_outgoing {
+            stack.abort(self.id);
+        }
         stack.close(self.id);
         ledger.as_ref().inspect(|ledger| ledger.forget(self.id.index()));
     }
 }
 
+#[derive(Clone, Copy)]
+struct PortStream {
+    connection: ConnectionId,
+    stream: StreamId,
+    /// The ledger has the connection. An outgoing one learns its next hop only in the handshake.
+    is_noted: bool,
+}
+
 struct OpenPort {
     shared: Rc<RefCell<PortAndStack>>,
-    /// By `ConnectionId::index`. The stack reports only connections that were accepted and not closed.
-    streams: Vec<Option<(ConnectionId, StreamId)>>,
+    /// By `ConnectionId::index`. The stack reports only connections that were accepted or opened, and not closed.
+    streams: Vec<Option<PortStream>>,
     is_link_up: bool,
     leftovers: Leftovers,
+}
+
+impl OpenPort {
+    /// `open` makes the stream of the connection.
+    fn add_stream(
+        &mut self,
+        id: ConnectionId,
+        is_outgoing: bool,
+        open: impl FnOnce(PortSocket) -> StreamId,
+    ) -> StreamId {
+        let stream = open(PortSocket { shared: Rc::clone(&self.shared), id, is_outgoing });
+        self.streams.resize(self.streams.len().max(id.index() + 1), None);
+        self.streams[id.index()] = Some(PortStream { connection: id, stream, is_noted: self.shared.borrow().note(id) });
+        stream
+    }
+
+    #[inline]
+    fn stream_of(&mut self, id: ConnectionId) -> Option<StreamId> {
+        let found = self.streams.get_mut(id.index())?.as_mut().filter(|found| found.connection == id)?;
+        if !found.is_noted {
+            found.is_noted = self.shared.borrow().note(id);
+        }
+        Some(found.stream)
+    }
 }
 
 struct PortListener {
@@ -132,6 +183,9 @@ struct PortListener {
 pub struct Ports {
     ports: Vec<OpenPort>,
     listeners: Vec<PortListener>,
+    /// The port with the inter-broker listener.
+    to_brokers: Option<PortId>,
+    broker_warnings: BrokerWarnings,
     /// The last call of `accept` has left no client waiting, and neither a frame nor an unpaused listener has come
     /// since.
     are_all_accepted: bool,
@@ -220,10 +274,8 @@ impl Ports {
                     notify(&mut self.notices, PortId(index), PortNotice::Address(event));
                     continue;
                 };
-                if let Some(Some((_, stream))) =
-                    open.streams.get(id.index()).filter(|it| it.is_some_and(|it| it.0 == id))
-                {
-                    on_ready(*stream, readiness(news));
+                if let Some(stream) = open.stream_of(id) {
+                    on_ready(stream, readiness(news));
                 }
             }
         }
@@ -235,6 +287,7 @@ impl Ports {
         self.next_link_check = now + LINK_INTERVAL;
         for (index, open) in self.ports.iter_mut().enumerate() {
             let PortAndStack { port, stack, .. } = &mut *open.shared.borrow_mut();
+            stack.take_black_hole().into_iter().for_each(|hole| self.broker_warnings.on_black_hole(now, hole));
             let is_up = port.is_link_up();
             if std::mem::replace(&mut open.is_link_up, is_up) != is_up {
                 notify(&mut self.notices, PortId(index), PortNotice::Link { is_up });
@@ -259,15 +312,7 @@ impl Ports {
         });
         self.are_all_accepted = found.is_none();
         let (listener, id, flow) = found?;
-        let OpenPort { shared, streams, .. } = &mut self.ports[listener.port.0];
-        let stream = open(PortSocket { shared: Rc::clone(shared), id });
-        streams.resize(streams.len().max(id.index() + 1), None);
-        streams[id.index()] = Some((id, stream));
-        let PortAndStack { stack, ledger, .. } = &*shared.borrow();
-        if let Some((ledger, next_hop)) = ledger.as_ref().zip(stack.last_hop(id)) {
-            ledger.note(id.index(), flow, next_hop);
-        }
-        Some((listener.id, stream, flow.remote))
+        Some((listener.id, self.ports[listener.port.0].add_stream(id, false, open), flow.remote))
     }
 
     /// Gives the ports their buffers back.
@@ -320,6 +365,41 @@ impl Ports {
     pub fn connections(&self, port: PortId, first: usize, count: usize, mut show: impl FnMut(usize, ConnectionInfo)) {
         let stack = &self.ports[port.0].shared.borrow().stack;
         stack.connections(first).take(count).for_each(|(id, info)| show(id.index(), info));
+    }
+}
+
+/// The connections with other brokers (dataplane/PEERS.md).
+impl Ports {
+    /// This port has the inter-broker listener. So `Streams::connect` uses it for each address to which it has a route.
+    pub fn reach_brokers_through(&mut self, id: PortId, options: PeerOptions) {
+        self.ports[id.0].shared.borrow_mut().stack.set_peer_options(options);
+        self.to_brokers = Some(id);
+    }
+
+    pub(crate) fn route_to_broker(&self, address: IpAddr) -> Route {
+        self.to_brokers.map_or(Route::Kernel, |id| Route::to(address, &self.ports[id.0].shared.borrow().stack))
+    }
+
+    /// Whether this listener serves an address whose route is `Route::Own`.
+    pub(crate) fn listens_on(&self, listener: ListenerId, address: SocketAddr) -> bool {
+        let serves = |own: SocketAddr| own == address || (own.ip().is_unspecified() && own.port() == address.port());
+        self.listeners.iter().any(|open| open.id == listener && serves(open.address))
+    }
+
+    /// Begins a connection to an address whose route is `Route::Port`. `open` makes its stream.
+    pub(crate) fn connect(
+        &mut self,
+        address: SocketAddr,
+        open: impl FnOnce(PortSocket) -> StreamId,
+    ) -> io::Result<StreamId> {
+        let to_brokers = &mut self.ports[self.to_brokers.ok_or(io::ErrorKind::NetworkUnreachable)?.0];
+        let id = {
+            let PortAndStack { port, stack, .. } = &mut *to_brokers.shared.borrow_mut();
+            // That time is at most `LINK_INTERVAL` ahead.
+            self.broker_warnings.on_connecting(self.next_link_check, address.ip(), stack);
+            stack.connect_to_broker(address, |flow| port.owns(flow))?
+        };
+        Ok(to_brokers.add_stream(id, true, open))
     }
 }
 

@@ -17,4 +17,6 @@ pub trait Socket {
     fn reset(&mut self);
     /// Whether another core can serve the connection. A network card delivers a connection to one core for ever.
     fn is_movable(&self) -> bool;
+    /// The peer is another broker. The kernel's TCP treats all peers alike.
+    fn set_broker(&mut self) {}
 }

@@ -84,6 +84,8 @@ pub(crate) struct Stream<S> {
     pub(crate) essential: bool,
     /// This node has connected, and the owner receives into its own memory.
     pub(crate) outgoing: bool,
+    /// The stream stays on this core, although its socket could move.
+    pub(crate) is_pinned: bool,
     pub(crate) target: Option<Target>,
     pub(crate) next_receive: NextReceive,
     /// Bytes received without a target since the socket was empty, or since the stream had to wait for the next poll.
@@ -120,6 +122,7 @@ impl<S: Socket> Stream<S> {
             paused: false,
             essential: false,
             outgoing: false,
+            is_pinned: false,
             target: None,
             next_receive: NextReceive::UpToReadAhead,
             read_ahead: 0,
@@ -237,6 +240,8 @@ pub(crate) fn reason(error: &io::Error) -> CloseReason {
             CloseReason::PeerReset
         }
         io::ErrorKind::TimedOut => CloseReason::TimedOut,
+        // The error of a port has no number.
+        io::ErrorKind::ConnectionRefused => CloseReason::Failed(Some(rustix::io::Errno::CONNREFUSED.raw_os_error())),
         _ => CloseReason::Failed(error.raw_os_error()),
     }
 }

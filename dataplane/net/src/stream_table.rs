@@ -1,15 +1,16 @@
 //! All streams of a core. The table receives from and sends to the ready ones in turn, within a budget. Its owner
 //! reports which sockets are ready.
 
+use crate::moving_stream::MovingStream;
 use crate::readiness::{Readiness, ReadyStreams};
 use crate::receive_memory::ReceiveMemory;
-use crate::secure::{Channel, HandshakeStep};
+use crate::secure::HandshakeStep;
 use crate::secure_streams::SecureStreams;
 use crate::send_queue::SendQueue;
 use crate::socket::Socket;
 use crate::stream::{LONG, NextReceive, Phase, Sent, Stream, Target, reason};
 use crate::{Close, CloseReason, StreamEvent, StreamId, Traffic};
-use arena::{Arena, Buffer, BufferRef, Parcel};
+use arena::{Arena, Buffer, BufferRef};
 use base::{Monotonic, Now, Principal, Slots, TimerWheel};
 use std::collections::VecDeque;
 use std::io;
@@ -25,23 +26,6 @@ const STARVED_PAUSE: Duration = Duration::from_millis(1);
 /// Bytes that one receive call on a lingering stream drops.
 const DISCARD: usize = 16 << 10;
 
-/// A stream on its way to the table of another core.
-#[derive(Debug)]
-pub struct MovingStream<S> {
-    socket: S,
-    channel: Option<Box<Channel>>,
-    unsent: Vec<Parcel>,
-    paused: bool,
-    essential: bool,
-}
-
-impl<S> MovingStream<S> {
-    pub(crate) fn map_socket<T>(self, map: impl FnOnce(S) -> T) -> MovingStream<T> {
-        let MovingStream { socket, channel, unsent, paused, essential } = self;
-        MovingStream { socket: map(socket), channel, unsent, paused, essential }
-    }
-}
-
 pub struct StreamTable<S> {
     memory: ReceiveMemory,
     streams: Slots<Stream<S>>,
@@ -54,6 +38,7 @@ pub struct StreamTable<S> {
     ended: VecDeque<(StreamId, CloseReason)>,
     /// Streams wait for receive memory.
     starved: bool,
+    has_announced: bool,
     timers: TimerWheel<StreamId>,
     now: Monotonic,
     traffic: Traffic,
@@ -81,6 +66,7 @@ impl<S: Socket> StreamTable<S> {
             finishing: Vec::new(),
             ended: VecDeque::new(),
             starved: false,
+            has_announced: false,
             timers: TimerWheel::new(now),
             now,
             traffic: Traffic::default(),
@@ -140,9 +126,23 @@ impl<S: Socket> StreamTable<S> {
     }
 
     pub(crate) fn set_essential(&mut self, id: StreamId) {
-        if let Some(stream) = self.streams.get_mut(id.0) {
+        if let Some(stream) = self.streams.get_mut(id.0).filter(|stream| !stream.essential) {
             stream.essential = true;
+            stream.socket.set_broker();
         }
+    }
+
+    /// Makes an essential stream that of an ordinary client, which stays on this core.
+    pub(crate) fn pin_as_client(&mut self, id: StreamId) {
+        if let Some(stream) = self.streams.get_mut(id.0) {
+            stream.essential = false;
+            stream.is_pinned = true;
+        }
+    }
+
+    /// Whether a stream of `open_outgoing` that has sent nothing is connected. A failed one is readable.
+    pub(crate) fn is_established(&self, id: StreamId) -> bool {
+        self.streams.get(id.0).is_some_and(|stream| stream.writable && !stream.finish_announced)
     }
 
     pub(crate) fn on_ready(&mut self, id: StreamId, readiness: Readiness) {
@@ -306,37 +306,21 @@ impl<S: Socket> StreamTable<S> {
         self.secure.hand_out_steps();
     }
 
+    pub(crate) fn is_movable(&self, id: StreamId) -> bool {
+        self.streams.get(id.0).is_some_and(|stream| stream.socket.is_movable() && !stream.is_pinned)
+    }
+
     /// Takes the stream out, if it can move to another core.
     pub(crate) fn detach(&mut self, id: StreamId) -> Option<MovingStream<S>> {
         let stream = self.streams.get(id.0)?;
         if stream.phase != Phase::Open || stream.is_in_handshake() || stream.target.is_some() || stream.peer_finished {
             return None;
         }
-        let (paused, essential) = (stream.paused, stream.essential);
-        let Stream { socket, mut channel, queue, .. } = self.streams.remove(id.0)?;
-        if let Some(channel) = &mut channel {
-            self.secure.on_detached(channel);
-        }
-        let unsent = queue.into_buffers().into_iter().map(BufferRef::into_parcel).collect();
-        Some(MovingStream { socket, channel, unsent, paused, essential })
+        Some(MovingStream::pack(self.streams.remove(id.0)?, &mut self.secure))
     }
 
-    pub(crate) fn attach(&mut self, parts: MovingStream<S>) -> StreamId {
-        let id = self.open(parts.socket);
-        let stream = self.streams.get_mut(id.0).expect("it was just opened");
-        stream.paused = parts.paused;
-        stream.essential = parts.essential;
-        stream.channel = parts.channel;
-        if let Some(channel) = &mut stream.channel {
-            self.secure.on_attached(channel);
-            // The socket does not report records that the last core has read.
-            stream.readable = true;
-        }
-        for parcel in parts.unsent {
-            stream.queue.push(self.memory.open(parcel));
-        }
-        // The last core may not have sent everything. Its owner here learns of the progress.
-        stream.left_behind = stream.can_send();
+    pub(crate) fn attach(&mut self, moving: MovingStream<S>) -> StreamId {
+        let id = StreamId(self.streams.insert(moving.unpack(&mut self.secure, &mut self.memory)));
         self.enlist(id);
         id
     }
@@ -482,6 +466,7 @@ impl<S: Socket> StreamTable<S> {
         }
         if stream.outgoing {
             events.push(StreamEvent::Readable { stream: id });
+            self.has_announced = true;
             return Received::Something;
         }
         let room = match &mut stream.target {
@@ -564,6 +549,11 @@ impl<S: Socket> StreamTable<S> {
         }
         self.secure.on_ended(stream, says_goodbye, &mut self.timers);
         self.ended.push_back((id, reason));
+    }
+
+    /// Whether the last poll has reported a stream as `Readable`.
+    pub(crate) fn take_announced(&mut self) -> bool {
+        std::mem::take(&mut self.has_announced)
     }
 
     /// Whether a stream waits until its owner has seen its first bytes.

@@ -1,5 +1,6 @@
 //! The integration tests of `dataplane/net`. One executable links faster than several.
 
+mod brokers;
 mod common;
 mod kernel;
 mod outgoing;

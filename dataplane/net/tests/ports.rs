@@ -318,3 +318,42 @@ fn tls_runs_on_a_port() {
     link.node.streams.close(stream, Close::AfterSending);
     link.until("the response and close_notify", carry);
 }
+
+#[test]
+fn a_loop_with_a_lookout_asks_the_kernel_only_when_it_is_told() {
+    use pollux_net::kernel_socket::{KernelStreams, Poller, SocketOptions};
+    let mut pollers = [Poller::new().unwrap()];
+    let (release, released) = std::sync::mpsc::channel();
+    let _lookout = Poller::start_lookout(&mut pollers, move || released.recv().unwrap_or_default()).unwrap();
+    // If the test fails, the sender has to end before the lookout.
+    let release = release;
+    let ([poller], arena) = (pollers, Arena::heap(CoreId(0), 8 << 20));
+    let mut node =
+        Node::new(KernelStreams::new(poller, arena.clone(), SocketOptions::default(), Now::default()), arena);
+    let port = SimSegment::new(1, SegmentFaults::default()).attach(SimCard::plain(mac(NODE))).remove(0);
+    node.streams.add_port(Now::default(), port, options(NODE));
+    let kernel = node.streams.listen(LISTENER, (Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+    let mut now = Now::default();
+    let mut clients_after_turns = |node: &mut Node<KernelStreams>| {
+        for _ in 0..1000 {
+            now.monotonic = now.monotonic + TURN;
+            node.turn_at(now, 64);
+        }
+        node.opened.len()
+    };
+    assert_eq!(clients_after_turns(&mut node), 0);
+    let _first = std::net::TcpStream::connect(kernel).unwrap();
+    assert_eq!(clients_after_turns(&mut node), 0);
+    let deadline = std::time::Instant::now() + crate::common::PATIENCE;
+    while clients_after_turns(&mut node) == 0 {
+        assert!(std::time::Instant::now() < deadline, "somebody waits for a complete poll");
+        node.streams.complete_polls();
+    }
+    release.send(()).unwrap();
+    for count in 2..5 {
+        let _next = std::net::TcpStream::connect(kernel).unwrap();
+        while clients_after_turns(&mut node) < count {
+            assert!(std::time::Instant::now() < deadline, "the lookout tells of a client");
+        }
+    }
+}

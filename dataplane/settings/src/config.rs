@@ -172,6 +172,13 @@ pub struct NodeConfig {
 const JOURNAL_MAX: u64 = 4 << 30;
 
 impl NodeConfig {
+    /// The index of the port that has the inter-broker listener. None if that listener uses the kernel.
+    pub fn inter_broker_port(&self) -> Option<usize> {
+        let name = self.broker.cluster().inter_broker_listener;
+        let listener = self.listeners.iter().find(|listener| listener.name == name && !listener.controller)?;
+        listener.on_port.as_ref().map(|on_port| on_port.port_index)
+    }
+
     /// The built-in configuration, with settings of the command line in the form `KEY=VALUE`.
     pub fn laptop(overrides: &[String]) -> Result<NodeConfig, ConfigError> {
         NodeConfig::from_sources(&ConfigSources { overrides, ..ConfigSources::default() })

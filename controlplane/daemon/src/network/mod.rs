@@ -9,6 +9,7 @@ mod incoming;
 mod listener;
 mod outgoing;
 mod task;
+mod tunnel;
 
 use crate::error::DaemonError;
 use base::RepeatedEvents;
@@ -17,6 +18,7 @@ use failures::describe;
 use incoming::Incoming;
 use listener::Listener;
 use names::Resolver;
+use names::tunnel::TUNNEL_SOCKET;
 use node::{ControlPlane, Credentials, NetworkEvent, NetworkWork, PeerKind, SocketId};
 use outgoing::Dialer;
 use rustix::process::{Resource, getrlimit};
@@ -26,6 +28,7 @@ use std::collections::HashMap;
 use std::convert::Infallible;
 use std::io;
 use std::net::IpAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use task::{DialedAddress, Notice, SocketTask, now};
@@ -78,7 +81,10 @@ pub(crate) struct Network {
 }
 
 impl Network {
-    pub fn new(settings: &BrokerSettings) -> Network {
+    /// `link` is the path of the link's socket.
+    pub fn new(config: &NodeConfig, link: &Path) -> Network {
+        let settings = &config.broker;
+        let tunnel = config.inter_broker_port().map(|_| link.with_file_name(TUNNEL_SOCKET));
         let (sender, notices) = mpsc::channel(QUEUE_LENGTH);
         let cluster = settings.cluster();
         Network {
@@ -88,8 +94,8 @@ impl Network {
             displaced: None,
             logins: LoginCounts::default(),
             refusals: RepeatedEvents::default(),
-            to_controllers: Dialer::new(cluster.controller_listener_name, sasl::controller_client(settings)),
-            to_brokers: Dialer::new(cluster.inter_broker_listener, sasl::broker_client(settings)),
+            to_controllers: Dialer::new(cluster.controller_listener_name, sasl::controller_client(settings), None),
+            to_brokers: Dialer::new(cluster.inter_broker_listener, sasl::broker_client(settings), tunnel),
             notices,
             sender,
         }

@@ -1,14 +1,17 @@
 //! A connection to a controller or a broker: TLS, the login, and then one request at a time.
 
 use super::failures::{in_time, is_hang_up};
-use super::frames::FrameStream;
+use super::frames::{Duplex, FrameStream};
 use super::handshake_thread::HandshakeThread;
 use super::task::{DialedAddress, Notice, SocketTask, now};
+use super::tunnel;
 use names::{Resolver, attempt_time};
 use sasl::{ClientLogin, ClientStep, LOGIN_FRAME_BYTES_MAX, SaslClient, SaslError};
 use settings::{BrokerSettings, HostAndPort};
 use std::convert::Infallible;
 use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use tls::{ClientTls, Renewing, TlsError};
 use tokio::net::TcpStream;
@@ -27,11 +30,13 @@ pub(super) struct Dialer {
     sasl: Result<Option<SaslClient>, SaslError>,
     /// Not that of a listener, so strangers cannot delay it.
     thread: HandshakeThread,
+    /// The data plane's socket for tunnels, if this node has the listener on a port.
+    tunnel: Option<PathBuf>,
 }
 
 impl Dialer {
-    pub fn new(listener: String, sasl: Result<Option<SaslClient>, SaslError>) -> Arc<Dialer> {
-        Arc::new(Dialer { listener, stores: Mutex::default(), sasl, thread: HandshakeThread::default() })
+    pub fn new(listener: String, sasl: Result<Option<SaslClient>, SaslError>, tunnel: Option<PathBuf>) -> Arc<Dialer> {
+        Arc::new(Dialer { listener, stores: Mutex::default(), sasl, thread: HandshakeThread::default(), tunnel })
     }
 
     pub async fn dial(
@@ -72,7 +77,7 @@ impl Dialer {
             let mut is_any_silent = false;
             for address in resolver.addresses_async(&to.host, to.port, sleep).await? {
                 task.notify(Notice::Dialing(task.socket, DialedAddress { host: to.host.clone(), address })).await?;
-                match timeout(time, TcpStream::connect(address)).await {
+                match timeout(time, self.open(address)).await {
                     Ok(Ok(socket)) => match self.secure(socket, &to.host, settings).await {
                         Ok(stream) => return Ok(stream),
                         Err(error) => handshake_error = Some(error),
@@ -88,16 +93,26 @@ impl Dialer {
         }
     }
 
-    async fn secure(
-        self: &Arc<Self>,
-        socket: TcpStream,
-        host: &str,
-        settings: &BrokerSettings,
-    ) -> io::Result<FrameStream> {
+    async fn open(&self, address: SocketAddr) -> io::Result<Box<dyn Duplex>> {
+        if let Some(path) = &self.tunnel
+            && let Some(stream) = tunnel::open(path, address).await?
+        {
+            return Ok(Box::new(stream));
+        }
+        let socket = TcpStream::connect(address).await?;
         socket.set_nodelay(true)?;
         // Otherwise the kernel goes on sending a request that was given up. A transaction marker could then arrive after
         // its repetition, and end the producer's next transaction.
         socket.set_zero_linger()?;
+        Ok(Box::new(socket))
+    }
+
+    async fn secure(
+        self: &Arc<Self>,
+        socket: Box<dyn Duplex>,
+        host: &str,
+        settings: &BrokerSettings,
+    ) -> io::Result<FrameStream> {
         if !settings.security_protocol(&self.listener).has_tls() {
             return Ok(FrameStream::new(socket));
         }
@@ -107,7 +122,7 @@ impl Dialer {
 
     async fn handshake(
         self: Arc<Self>,
-        socket: TcpStream,
+        socket: Box<dyn Duplex>,
         host: String,
         settings: BrokerSettings,
     ) -> io::Result<FrameStream> {
@@ -168,10 +183,11 @@ mod tests {
     #[tokio::test]
     async fn a_connection_that_is_given_up_is_reset() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let socket = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let dialer = Dialer::new("PLAINTEXT".to_owned(), Ok(None), None);
+        let socket = dialer.open(listener.local_addr().unwrap()).await.unwrap();
         let mut accepted = FrameStream::new(listener.accept().await.unwrap().0);
         let settings = settings::NodeConfig::laptop(&[]).unwrap().broker;
-        drop(Dialer::new("PLAINTEXT".to_owned(), Ok(None)).secure(socket, "peer", &settings).await.unwrap());
+        drop(dialer.secure(socket, "peer", &settings).await.unwrap());
         assert_eq!(accepted.failure().await.kind(), io::ErrorKind::ConnectionReset);
     }
 
@@ -194,7 +210,7 @@ mod tests {
         let task = SocketTask { socket: node::SocketId::Dialed(1), outgoing: mpsc::unbounded_channel().1, sender };
         let settings = settings::NodeConfig::laptop(&[]).unwrap().broker;
         let to = HostAndPort { host: "peer".to_owned(), port };
-        let dialer = Dialer::new("PLAINTEXT".to_owned(), Ok(None));
+        let dialer = Dialer::new("PLAINTEXT".to_owned(), Ok(None), None);
         let both = async { tokio::try_join!(dialer.connect(&resolver, &task, &to, &settings), moved.accept()) };
         timeout(Duration::from_secs(30), both).await.unwrap().unwrap();
         assert_eq!(resolver.addresses("peer", port, Duration::ZERO).unwrap(), [new, closed]);

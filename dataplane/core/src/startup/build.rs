@@ -73,7 +73,8 @@ pub(crate) fn build(
     let arena = map_memory(&mut queue, id, ArenaSize { bytes: receive, oversized_max: request_max })?;
     let mut net = KernelStreams::new(seed.poller, arena.clone(), shared.socket_options(), now);
     *net.node_tls() = shared.tls.clone();
-    if let Some(descriptor) = queue.wake_descriptor() {
+    // A loop with ports never sleeps, and each completion would wake its lookout.
+    if let Some(descriptor) = queue.wake_descriptor().filter(|_| shared.options.config.ports.is_empty()) {
         net.watch(descriptor).map_err(system("watch the device's ring"))?;
     }
     let mut random = Random::from_seed(shared.options.seed ^ u64::from(id.0) << 32);

@@ -6,11 +6,12 @@ use crate::startup::open::Shared;
 use crate::startup::options::{DataplaneError, DataplaneOptions, system};
 use base::{CoreId, FileError};
 use inspect::{CaptureHook, ConnectionLister, InspectionServer, InspectionSocket};
+use names::tunnel::TUNNEL_SOCKET;
 use net::Streams;
-use net::kernel_socket::KernelStreams;
+use net::kernel_socket::{KernelStreams, Lookout, Poller};
 use port::{OpenPorts, PortFacts, PortSeed};
 use settings::PortSettings;
-use tcp::StackOptions;
+use tcp::{PeerOptions, PortTransfers, StackOptions};
 
 /// The largest buffers of a connection if the settings leave them to the system. Linux lets its buffers grow as far.
 const RECEIVE_BUFFER_DEFAULT: usize = 6 << 20;
@@ -22,6 +23,22 @@ const RECEIVE_BUFFER_MIN: usize = 4 << 10;
 pub(crate) struct CorePorts {
     queues: Vec<(PortSeed, CaptureHook)>,
     lister: ConnectionLister,
+    /// Those of the port with the inter-broker listener.
+    transfers: PortTransfers,
+}
+
+/// A loop with ports never sleeps, so it needs a lookout for its kernel sockets.
+pub(crate) fn start_lookout(shared: &Shared, pollers: &mut [Poller]) -> Result<Option<Lookout>, DataplaneError> {
+    if shared.options.config.ports.is_empty() {
+        return Ok(None);
+    }
+    let plan = shared.plan.clone();
+    let place = move || {
+        if let Err(error) = plan.place(None) {
+            tracing::warn!(%error, "cannot move the thread that watches kernel sockets off the CPU of a data core");
+        }
+    };
+    Poller::start_lookout(pollers, place).map(Some).map_err(system("start the thread that watches kernel sockets"))
 }
 
 /// Returns the ports of each core. If there are any, also starts to serve `pollux connections` and `pollux capture`.
@@ -32,9 +49,10 @@ pub(crate) fn share_out(
     let DataplaneOptions { config, inspection: path, .. } = &shared.options;
     let mut server =
         InspectionServer::new(config.ports.iter().map(|port| port.name.clone()).collect(), clock::monotonic);
+    let transfers = PortTransfers::default();
     let of_core = |seeds: Vec<PortSeed>| {
         let (lister, hooks) = server.add_core();
-        CorePorts { queues: seeds.into_iter().zip(hooks).collect(), lister }
+        CorePorts { queues: seeds.into_iter().zip(hooks).collect(), lister, transfers: transfers.clone() }
     };
     let cores = ports.into_seeds().into_iter().map(of_core).collect();
     if config.ports.is_empty() {
@@ -82,8 +100,41 @@ impl CorePorts {
                 net.listen_on_port(id, ports[on_port.port_index], address).map_err(failed)?;
             }
         }
+        if let Some(index) = shared.options.config.inter_broker_port() {
+            net.ports().reach_brokers_through(ports[index], peer_options(shared, self.transfers));
+            if core == CoreId(0) {
+                listen_for_tunnels(shared, net)?;
+            }
+        }
         let names = shared.options.config.ports.iter().map(|port| port.name.clone()).collect();
         Ok((!ports.is_empty()).then(|| PortMonitor::new(core, names, self.lister)))
+    }
+}
+
+fn listen_for_tunnels(shared: &Shared, net: &mut KernelStreams) -> Result<(), DataplaneError> {
+    let name = shared.options.config.broker.cluster().inter_broker_listener;
+    let found = shared.options.client_listeners().find(|(_, listener)| listener.name == name);
+    let (listener, _) = found.expect("the inter-broker listener is on a port");
+    let path = shared.options.link.with_file_name(TUNNEL_SOCKET);
+    Ok(net.listen_for_tunnels(&path, listener).map_err(FileError::on("listening on", &path))?)
+}
+
+/// Kafka's default buffers allow 128 KiB in flight, which is 10 Gbit/s at a round trip of 100 us. So only a size that the
+/// operator has set limits a connection between brokers.
+fn peer_options(shared: &Shared, transfers: PortTransfers) -> PeerOptions {
+    let broker = &shared.options.config.broker;
+    let doubled = |name: &str, bytes: i32| {
+        usize::try_from(bytes)
+            .ok()
+            .filter(|bytes| *bytes > 0 && broker.file().contains_key(name))
+            .map(|bytes| 2 * bytes)
+    };
+    let receive = doubled("replica.socket.receive.buffer.bytes", broker.typed().replica_socket_receive_buffer_bytes);
+    let send = doubled("socket.send.buffer.bytes", broker.typed().socket_send_buffer_bytes);
+    PeerOptions {
+        receive_buffer: receive.map_or(RECEIVE_BUFFER_DEFAULT, |bytes| bytes.max(RECEIVE_BUFFER_MIN)),
+        send_buffer: send.unwrap_or(SEND_BUFFER_DEFAULT),
+        transfers,
     }
 }
 

@@ -3,7 +3,7 @@
 
 use crate::mesh::meshes;
 use crate::startup::build::{CoreSeed, build, build_services};
-use crate::startup::core_ports::share_out;
+use crate::startup::core_ports::{share_out, start_lookout};
 use crate::startup::cpus::{CpuPlan, lanes_to_format, pin};
 use crate::startup::listeners::ListeningSockets;
 use crate::startup::open::{Shared, open_namespace};
@@ -84,7 +84,7 @@ fn helper_options(plan: &CpuPlan, has_tls: bool) -> HelperThreadsOptions {
 fn run_cores(
     shared: &Arc<Shared>,
     mut opened: Opened,
-    pollers: Vec<Poller>,
+    mut pollers: Vec<Poller>,
     ports: OpenPorts,
     queue: DeviceQueue,
     listening: impl FnOnce(String),
@@ -98,6 +98,7 @@ fn run_cores(
     watch_signals(shared, pollers[0].waker())?;
     let stores = std::mem::take(&mut opened.seeds);
     let (ports, _inspection) = share_out(shared, ports)?;
+    let _lookout = start_lookout(shared, &mut pollers)?;
     let parts = stores.into_iter().zip(meshes(&sleepers)).zip(offloads.into_iter().zip(pollers)).zip(ports);
     let mut seeds =
         parts.map(|(((store, mesh), (offload, poller)), ports)| CoreSeed { store, mesh, offload, poller, ports });

@@ -136,11 +136,6 @@ impl Member<'_> {
                  {INTER_BROKER_LISTENER} to one of: {}",
                 names.join(", ")
             )
-        } else if self.open.iter().any(|listener| listener.name == *name && listener.on_port.is_some()) {
-            format!(
-                "brokers reach each other on the listener {name}, so it needs the kernel; set {INTER_BROKER_LISTENER} \
-                 to a listener that is not in listener_ports"
-            )
         } else {
             return Ok(());
         };
