@@ -38,6 +38,18 @@ struct Arguments {
     /// Give all listeners TLS and SCRAM, and all nodes the authorizer
     #[arg(long, global = true)]
     secure: bool,
+    /// Serve clients and brokers through our own TCP. The kernels of the nodes have no route there. Needs root
+    #[arg(long, global = true, value_parser = ["af_packet"])]
+    over: Option<String>,
+    /// Give each node of Pollux one of SPDK's targets for NVMe over TCP as its drive
+    #[arg(long, global = true)]
+    nvme_tcp: bool,
+    /// Drop this percentage of all packets at random. Needs root and nft
+    #[arg(long, global = true, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=20))]
+    loss: u8,
+    /// The nodes have only IPv6 addresses. Needs root
+    #[arg(long, global = true)]
+    ipv6: bool,
     /// Name the voters in controller.quorum.voters, instead of formatting with --initial-controllers
     #[arg(long, global = true)]
     static_voters: bool,
@@ -85,9 +97,6 @@ enum Campaign {
         /// How often each node restarts
         #[arg(long, default_value_t = 20)]
         rounds: u8,
-        /// The nodes have only IPv6 addresses
-        #[arg(long)]
-        ipv6: bool,
     },
     /// Kill nodes beneath an application with transactions
     Application {
@@ -131,25 +140,34 @@ enum Campaign {
     Shapes(Shapes),
 }
 
-impl Campaign {
-    fn namespaces(&self) -> Option<Addressing> {
-        match self {
-            Campaign::Cuts { .. } | Campaign::Failover(_) => Some(Addressing::Ipv4),
-            Campaign::Addresses { ipv6: false, .. } => Some(Addressing::NamesOnIpv4),
-            Campaign::Addresses { ipv6: true, .. } => Some(Addressing::NamesOnIpv6),
-            _ => None,
-        }
+impl Arguments {
+    /// Whether an option changes the network or the drives.
+    fn has_equipment(&self) -> bool {
+        self.over.is_some() || self.nvme_tcp || self.loss > 0
     }
 
+    fn namespaces(&self) -> Option<Addressing> {
+        match self.campaign {
+            Campaign::Addresses { .. } if self.ipv6 => Some(Addressing::NamesOnIpv6),
+            Campaign::Addresses { .. } => Some(Addressing::NamesOnIpv4),
+            _ if self.ipv6 => Some(Addressing::Ipv6),
+            Campaign::Cuts { .. } | Campaign::Failover(_) => Some(Addressing::Ipv4),
+            _ => (self.over.is_some() || self.loss > 0).then_some(Addressing::Ipv4),
+        }
+    }
+}
+
+impl Campaign {
     /// Returns whether the settings, the topics and the load of an earlier campaign leave this one's checks valid.
     fn can_follow(&self, earlier: &Campaign) -> bool {
         use Campaign::*;
         match self {
-            Application { .. } | Kills { .. } | Groups(_) => matches!(earlier, Commands),
+            Application { .. } | Groups(_) => matches!(earlier, Commands),
+            Kills { .. } => matches!(earlier, Commands | Cuts { .. }),
             Share(_) => matches!(earlier, Commands | Groups(_)),
             Tools | Decay(_) => matches!(earlier, Commands | Kills { .. }),
             Nearest(_) => matches!(earlier, Commands | Kills { .. } | Tools | Decay(_)),
-            Mixed(_) => matches!(earlier, Commands | Kills { .. } | Tools | Nearest(_)),
+            Mixed(_) => matches!(earlier, Commands | Cuts { .. } | Kills { .. } | Tools | Nearest(_)),
             _ => false,
         }
     }
@@ -205,7 +223,10 @@ fn options(arguments: &Arguments, product: Product) -> ClusterOptions {
     let mut options = ClusterOptions::of(product);
     options.kafka_broker = arguments.kafka_broker;
     options.static_voters = arguments.static_voters;
-    options.namespaces = arguments.campaign.namespaces();
+    options.namespaces = arguments.namespaces();
+    options.has_cards = arguments.over.is_some() && product == Product::Pollux;
+    options.nvme_tcp = arguments.nvme_tcp;
+    options.loss_percent = arguments.loss;
     match arguments.campaign {
         Campaign::Failover(_) | Campaign::FailoverScale(_) | Campaign::Steady(_) => {
             options.jvm_options = jvm::kafka_options();
@@ -258,13 +279,20 @@ fn ensure_possible(arguments: &Arguments, campaigns: &[Campaign]) -> Result<()> 
         if arguments.secure && (is_measurement || has_fixed_security) {
             return Err("--secure does not work with this campaign: tests/CLUSTERS.md lists those that take it".into());
         }
+        let takes_equipment = matches!(campaign, Mixed(_) | Kills { .. } | Cuts { .. } | Groups(_) | Share(_));
+        if arguments.has_equipment() && !takes_equipment {
+            return Err("--over, --nvme-tcp and --loss work only with mixed, kills, cuts, groups and share".into());
+        }
+        if arguments.ipv6 && !takes_equipment && !matches!(campaign, Addresses { .. }) {
+            return Err("--ipv6 works only with addresses, mixed, kills, cuts, groups and share".into());
+        }
     }
     Ok(())
 }
 
 fn run(arguments: &Arguments, campaigns: Vec<Campaign>) -> Result<()> {
     ensure_possible(arguments, &campaigns)?;
-    let is_on_loopback = arguments.campaign.namespaces().is_none();
+    let is_on_loopback = arguments.namespaces().is_none();
     let _client_file =
         arguments.secure.then(|| SecuredRun::begin(Protection::TlsAndLogins, is_on_loopback)).transpose()?;
     let both = || SideBySide::start(|product| options(arguments, product));

@@ -29,14 +29,16 @@ pub struct Victims {
     kills: u32,
     controller_kills: u32,
     kafka_kills: u32,
+    target_kills: u32,
 }
 
 impl Victims {
     pub fn new(seed: u64) -> Victims {
-        Victims { random: Random::from_seed(seed), kills: 0, controller_kills: 0, kafka_kills: 0 }
+        Victims { random: Random::from_seed(seed), kills: 0, controller_kills: 0, kafka_kills: 0, target_kills: 0 }
     }
 
     /// Kills a random node, but the active controller first. A broker that is no voter takes every second kill.
+    /// If a node has an NVMe target, that takes a third of its kills.
     fn kill_next(&mut self, cluster: &mut Cluster) -> Result<i32> {
         let active = cluster.active_controller()?;
         let last = cluster.members.len() as i32;
@@ -45,8 +47,14 @@ impl Victims {
             kills if last > VOTERS && kills % 2 == 1 => last,
             _ => 1 + self.random.below(VOTERS as u64) as i32,
         };
-        cluster.member(id).kill()?;
         self.kills += 1;
+        if self.kills > 1 && cluster.member(id).target.is_some() && self.random.chance(1, 3) {
+            cluster.member(id).kill_target()?;
+            self.target_kills += 1;
+            println!("kill {}: the target of node {id}", self.kills);
+            return Ok(id);
+        }
+        cluster.member(id).kill()?;
         self.controller_kills += u32::from(id == active);
         self.kafka_kills += u32::from(cluster.member(id).product == Product::Kafka);
         println!("kill {}: node {id}{}", self.kills, if id == active { ", the active controller" } else { "" });
@@ -59,8 +67,9 @@ impl Victims {
     }
 
     fn print(&self) {
-        let Victims { kills, controller_kills, kafka_kills, .. } = self;
-        println!("{kills} kills: {controller_kills} of the active controller, {kafka_kills} of Apache Kafka");
+        let Victims { kills, controller_kills, kafka_kills, target_kills, .. } = self;
+        let others = format!("{kafka_kills} of Apache Kafka, {target_kills} of NVMe targets");
+        println!("{kills} kills: {controller_kills} of the active controller, {others}");
     }
 }
 

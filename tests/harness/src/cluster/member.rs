@@ -1,9 +1,13 @@
 //! One node of a cluster. Pollux and Apache Kafka read the same `server.properties`.
 
 use super::plan::{Product, Release};
+use crate::nvme_target::NvmeTarget;
 use crate::process::{self, need, prefixed};
 use crate::usage::PausedProcesses;
-use crate::{NODE_PATIENCE, NodeProcess, ProcessesToKill, Result, java, subject, wait};
+use crate::{
+    EXIT_DEVICE_LOST, EXIT_FAILURE, NODE_PATIENCE, NodeProcess, ProcessesToKill, Result, TargetFault, java, subject,
+    wait,
+};
 use rustix::process::Signal;
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
@@ -30,6 +34,8 @@ pub struct Member {
     pub prefix: Vec<String>,
     pub jvm_options: Vec<String>,
     pub process: Option<NodeProcess>,
+    /// The drive of the node, if that is no file. It ends after the node.
+    pub target: Option<NvmeTarget>,
 }
 
 impl Member {
@@ -101,8 +107,11 @@ impl Member {
         self.process.is_some()
     }
 
-    /// Starts the node unless it runs, and returns at once.
+    /// Starts the node and its target unless they run, and does not wait for the node.
     pub fn launch(&mut self) -> Result<()> {
+        if let Some(target) = self.target.as_mut().filter(|target| !target.is_running()) {
+            target.end(TargetFault::Death)?;
+        }
         if self.process.is_some() {
             return Ok(());
         }
@@ -158,8 +167,19 @@ impl Member {
             ProcessesToKill::Everything => self.kill(),
             ProcessesToKill::ControlPlane => self.kill_child("controlplane"),
             ProcessesToKill::Dataplane => self.kill_child("dataplane"),
-            ProcessesToKill::Target(..) => Err("a node of a cluster has no NVMe target".into()),
+            ProcessesToKill::Target(..) => Err("call `kill_target` instead".into()),
         }
+    }
+
+    /// Kills the NVMe target, and waits until the data plane has given it up. `launch` starts it again.
+    pub fn kill_target(&mut self) -> Result<()> {
+        let dataplane = self.dataplane()?;
+        // A target that is about to go may also answer with an ordinary error.
+        self.running()?.allow_restarts("dataplane", &[EXIT_DEVICE_LOST, EXIT_FAILURE]);
+        self.target.as_mut().ok_or("the node has no NVMe target")?.begin(TargetFault::Death)?;
+        wait::until("the data plane to give up its device", NODE_PATIENCE, || {
+            Ok((!process::is_alive(dataplane)).then_some(()))
+        })
     }
 
     /// Sends SIGKILL to the supervised process with this subcommand.

@@ -1,37 +1,57 @@
 //! A network namespace for each node, and one with the router between them. The clients run beside the router, so they
-//! reach every node whichever links are cut. A node may have a host name, and move to another address.
+//! reach every node whichever links are cut. A node may have a host name, move to another address, or have a card.
 
 use crate::Result;
 use crate::host::wiring::port_settings;
 use crate::network_namespace::NetworkNamespace;
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::unix::fs::FileExt;
 use tempfile::NamedTempFile;
 
 /// The interface of `Network::add_port`.
 const TAP: &str = "tap0";
+/// The interface of `Network::add_card`.
+const CARD: &str = "card0";
 
 /// How nodes and clients find the nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Addressing {
     Ipv4,
+    Ipv6,
     NamesOnIpv4,
     NamesOnIpv6,
 }
 
 impl Addressing {
+    fn is_ipv6(self) -> bool {
+        matches!(self, Addressing::Ipv6 | Addressing::NamesOnIpv6)
+    }
+
+    fn has_names(self) -> bool {
+        matches!(self, Addressing::NamesOnIpv4 | Addressing::NamesOnIpv6)
+    }
+
+    /// An address in the network of a node's card, and the length of its prefix. The router is host 1, and the node 2.
+    fn card_address(self, id: i32, host: u8) -> (IpAddr, u8) {
+        match self.is_ipv6() {
+            false => (Ipv4Addr::new(10, 35, id as u8, host).into(), 24),
+            true => (Ipv6Addr::new(0xfd35, id as u16, 0, 0, 0, 0, 0, host.into()).into(), 64),
+        }
+    }
+
     /// The router has the number 0. At first, each node has its id as its number.
     fn address(self, number: u16) -> IpAddr {
         let [high, low] = number.to_be_bytes();
         match self {
             Addressing::Ipv4 | Addressing::NamesOnIpv4 => Ipv4Addr::new(10, 36 + high, low, 2).into(),
-            Addressing::NamesOnIpv6 => Ipv6Addr::new(0xfd36, 0, 0, 0, 0, 0, number, 2).into(),
+            Addressing::Ipv6 | Addressing::NamesOnIpv6 => Ipv6Addr::new(0xfd36, 0, 0, 0, 0, 0, number, 2).into(),
         }
     }
 
     /// The command that gives an interface an address at once.
     fn assignment(self, number: u16, interface: &str) -> String {
-        let flag = if self == Addressing::NamesOnIpv6 { "nodad" } else { "" };
+        let flag = if self.is_ipv6() { "nodad" } else { "" };
         format!("ip address add {} dev {interface} {flag}", self.address(number))
     }
 }
@@ -47,6 +67,8 @@ struct Host {
     namespace: NetworkNamespace,
     /// For `Addressing::address`.
     number: u16,
+    /// The address of the port on its card.
+    card: Option<IpAddr>,
 }
 
 pub struct Network {
@@ -63,7 +85,7 @@ impl Network {
         let router = NetworkNamespace::new()?;
         router.enter()?;
         // Nobody answers at an address that no node has.
-        if addressing == Addressing::NamesOnIpv6 {
+        if addressing.is_ipv6() {
             std::fs::write("/proc/sys/net/ipv6/conf/all/forwarding", "1")?;
             std::fs::write("/proc/sys/net/ipv6/conf/default/accept_dad", "0")?;
             router.run("ip route add blackhole ::/0")?;
@@ -71,7 +93,7 @@ impl Network {
             std::fs::write("/proc/sys/net/ipv4/ip_forward", "1")?;
             router.run("ip route add blackhole 0.0.0.0/0")?;
         }
-        let names = (addressing != Addressing::Ipv4).then(NamedTempFile::new).transpose()?;
+        let names = addressing.has_names().then(NamedTempFile::new).transpose()?;
         let mut network = Network { addressing, router, hosts: Vec::new(), names };
         for id in 1..=count {
             let namespace = NetworkNamespace::new()?;
@@ -81,7 +103,7 @@ impl Network {
             network.router.run(&addressing.assignment(0, &format!("node{id}")))?;
             network.router.run(&format!("ip link set node{id} up"))?;
             namespace.run("ip link set uplink up")?;
-            network.hosts.push(Host { namespace, number: id as u16 });
+            network.hosts.push(Host { namespace, number: id as u16, card: None });
             network.attach(id)?;
         }
         Ok(network)
@@ -93,7 +115,7 @@ impl Network {
 
     /// Gives a node its address and its routes, and points its name there.
     fn attach(&self, id: i32) -> Result<()> {
-        let Host { namespace, number } = self.host(id);
+        let Host { namespace, number, .. } = self.host(id);
         let gateway = self.addressing.address(0);
         namespace.run(&self.addressing.assignment(*number, "uplink"))?;
         namespace.run(&format!("ip route replace {gateway} dev uplink"))?;
@@ -176,7 +198,45 @@ impl Network {
         namespace.run("ip route add blackhole 10.35.0.0/16")?;
         self.set_port_link(id, true)?;
         self.router.run(&format!("ip route add {address} via {} dev node{id} onlink", self.address(id)))?;
-        Ok((address.into(), port_settings(&[listener], &format!("tap:{TAP}"), address, gateway)))
+        Ok((address.into(), port_settings(&[listener], &format!("tap:{TAP}"), address.into(), gateway.into())))
+    }
+
+    /// Gives a node a second link to the router, which Pollux drives through af_packet. The node's kernel has no address
+    /// there, and no route to any card.
+    pub fn add_card(&mut self, id: i32) -> Result<()> {
+        if self.names.is_some() {
+            return Err("a node with a host name cannot have a card".into());
+        }
+        let namespace = &self.host(id).namespace;
+        let (gateway, prefix) = self.addressing.card_address(id, 1);
+        self.router.run(&format!("ip link add card{id} type veth peer name {CARD} netns {}", namespace.path()))?;
+        // With offloads, a veth pair passes on frames of 64 KiB without checksums, which no card would deliver.
+        self.router.run(&format!("ethtool -K card{id} tx off tso off gso off"))?;
+        self.router.run(&format!("ip address add {gateway}/{prefix} dev card{id}"))?;
+        self.router.run(&format!("ip link set card{id} up"))?;
+        namespace.disable_ipv6(CARD)?;
+        namespace.run(&format!("ip link set {CARD} up"))?;
+        let cards = if self.addressing.is_ipv6() { "fd35::/16" } else { "10.35.0.0/16" };
+        namespace.run(&format!("ip route add unreachable {cards}"))?;
+        self.hosts[id as usize - 1].card = Some(self.addressing.card_address(id, 2).0);
+        Ok(())
+    }
+
+    /// Where clients and other brokers reach a node.
+    pub fn broker_address(&self, id: i32) -> IpAddr {
+        self.host(id).card.unwrap_or_else(|| self.address(id))
+    }
+
+    /// The settings of Pollux that put `listener` on the node's card, if it has one.
+    pub fn card_settings(&self, id: i32, listener: &str) -> Vec<String> {
+        let (gateway, _) = self.addressing.card_address(id, 1);
+        let settings = |address| port_settings(&[listener], &format!("af_packet:{CARD}"), address, gateway);
+        self.host(id).card.map(settings).unwrap_or_default()
+    }
+
+    /// From now on, the router drops this share of all packets at random.
+    pub fn lose_packets(&self, percent: u8) -> Result<()> {
+        self.drop_packets(&[format!("numgen random mod 100 < {percent}")])
     }
 
     /// Plugs in or pulls the cable of a node's port.
@@ -186,8 +246,11 @@ impl Network {
 
     fn change_rules(&self, verb: &str, links: &[Link]) -> Result<()> {
         for link in links {
-            let [from, to] = [link.from, link.to].map(|id| self.address(id));
-            self.router.run(&format!("ip rule {verb} from {from} to {to} blackhole"))?;
+            let [from, to] = [link.from, link.to].map(|id| BTreeSet::from([self.address(id), self.broker_address(id)]));
+            let family = if self.addressing.is_ipv6() { "-6" } else { "-4" };
+            for (from, to) in from.iter().flat_map(|from| to.iter().map(move |to| (from, to))) {
+                self.router.run(&format!("ip {family} rule {verb} from {from} to {to} blackhole"))?;
+            }
         }
         Ok(())
     }

@@ -3,6 +3,7 @@
 use super::member::Member;
 use super::network::{Addressing, Network};
 use super::plan::{Listeners, NodePlan, Product, Quorum, Roles};
+use crate::nvme_target::{NvmeTarget, TargetOptions};
 use crate::{
     BrokerOptions, BrokerProcess, Fault, NODE_PATIENCE, ProcessesToKill, Result, Skip, common_settings, free_ports,
     java, scratch_folder, secured_run, topics, wait,
@@ -35,6 +36,8 @@ const REPLICATED: [&str; 5] = [
 /// Three nodes of Pollux share a small machine.
 const SMALL: [&str; 6] =
     ["cores=1", "metrics=off", "size=2GiB", "lane_ring=32MiB", "tail_cache=32MiB", "read_cache=32MiB"];
+/// As `size` above.
+const TARGET_BYTES: u64 = 2 << 30;
 
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
@@ -50,6 +53,12 @@ pub struct ClusterOptions {
     pub has_racks: bool,
     /// Each node runs in a network namespace of its own.
     pub namespaces: Option<Addressing>,
+    /// Each voter serves clients and brokers through a card. That needs namespaces, and Pollux with the feature dpdk.
+    pub has_cards: bool,
+    /// Each member of Pollux has an NVMe target. That needs the feature spdk.
+    pub nvme_tcp: bool,
+    /// The share of all packets that the router drops, once the cluster has started.
+    pub loss_percent: u8,
     /// Lines of `server.properties`. Later ones win, and Apache Kafka ignores those of Pollux.
     pub settings: Vec<String>,
     /// Further lines for the members of one product.
@@ -68,6 +77,9 @@ impl ClusterOptions {
             static_voters: false,
             has_racks: false,
             namespaces: None,
+            has_cards: false,
+            nvme_tcp: false,
+            loss_percent: 0,
             settings: Vec::new(),
             pollux_settings: Vec::new(),
             kafka_settings: Vec::new(),
@@ -92,9 +104,14 @@ impl Cluster {
     /// A cluster without members.
     pub fn empty(options: &ClusterOptions) -> Result<Cluster> {
         let count = VOTERS + i32::from(options.kafka_broker);
+        let mut network = options.namespaces.map(|addressing| Network::enter_new(count, addressing)).transpose()?;
+        if options.has_cards {
+            let network = network.as_mut().ok_or("nodes with cards need network namespaces")?;
+            (1..=VOTERS).try_for_each(|id| network.add_card(id))?;
+        }
         Ok(Cluster {
             members: Vec::new(),
-            network: options.namespaces.map(|addressing| Network::enter_new(count, addressing)).transpose()?,
+            network,
             scratch: scratch_folder("cluster")?,
             client_rack: None,
             options: options.clone(),
@@ -113,6 +130,9 @@ impl Cluster {
             cluster.add(&NodePlan::new(VOTERS + 1, Product::Kafka, Roles::Broker, quorum))?;
         }
         cluster.recover().map_err(|fault| cluster.explain(&fault))?;
+        if options.loss_percent > 0 {
+            cluster.network.as_ref().ok_or("losses need network namespaces")?.lose_packets(options.loss_percent)?;
+        }
         Ok(cluster)
     }
 
@@ -265,10 +285,16 @@ impl Cluster {
                 prefix: self.network.as_ref().map(|network| network.prefix(id)).unwrap_or_default(),
                 jvm_options: self.options.jvm_options.clone(),
                 process: None,
+                target: None,
             };
             self.members.insert(position, member);
         }
+        let needs_target = self.options.nvme_tcp && plan.product == Product::Pollux && plan.roles != Roles::Controller;
         let member = self.member(id);
+        if needs_target && member.target.is_none() {
+            let options = TargetOptions { bytes: TARGET_BYTES, ..TargetOptions::default() };
+            member.target = Some(NvmeTarget::start_behind(member.prefix.clone(), options)?);
+        }
         member.product = plan.product;
         member.program.clone_from(&plan.program);
         member.is_broker = plan.roles != Roles::Controller;
@@ -281,6 +307,7 @@ impl Cluster {
     pub fn wipe(&mut self, id: i32) -> Result<()> {
         let member = self.member(id);
         member.kill()?;
+        member.target = None;
         Ok(std::fs::remove_dir_all(member.data())?)
     }
 
@@ -297,8 +324,9 @@ impl Cluster {
             return Ok(*known);
         }
         let host = self.network.as_ref().map_or(Ipv4Addr::LOCALHOST.into(), |network| network.address(id));
+        let broker_host = self.network.as_ref().map_or(host, |network| network.broker_address(id));
         let ports = if self.network.is_some() { NAMESPACE_PORTS.to_vec() } else { free_ports(2)? };
-        let listeners = Listeners { broker: (host, ports[0]).into(), controller: (host, ports[1]).into() };
+        let listeners = Listeners { broker: (broker_host, ports[0]).into(), controller: (host, ports[1]).into() };
         self.listeners.insert(id, listeners);
         Ok(listeners)
     }
@@ -332,6 +360,8 @@ impl Cluster {
         lines.extend(REPLICATED.map(str::to_owned));
         if plan.product == Product::Pollux {
             lines.extend(SMALL.map(str::to_owned));
+            lines.extend(self.network.iter().flat_map(|network| network.card_settings(plan.id, "PLAINTEXT")));
+            lines.extend(self.member(plan.id).target.iter().map(|target| format!("device={}", target.transport_id())));
         }
         let Listeners { broker, controller } = self.listeners(plan.id)?;
         let [broker, controller] = [broker, controller].map(|address| self.endpoint(plan.id, address));

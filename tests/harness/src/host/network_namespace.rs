@@ -60,6 +60,16 @@ impl NetworkNamespace {
         if finished.success { Ok(finished.out) } else { Err(format!("`{line}` failed: {}", finished.err).into()) }
     }
 
+    /// The kernel then sends no frame of its own on the interface.
+    pub(crate) fn disable_ipv6(&self, interface: &str) -> Result<()> {
+        let path = format!("/proc/sys/net/ipv6/conf/{interface}/disable_ipv6");
+        self.inside(|| match std::fs::write(path, "1") {
+            // This kernel has no IPv6.
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+            written => Ok(written?),
+        })
+    }
+
     /// The words to put before a command so that it runs inside the namespace.
     pub fn prefix(&self) -> Vec<String> {
         vec!["nsenter".to_owned(), format!("--net={}", self.path())]

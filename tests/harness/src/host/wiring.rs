@@ -9,7 +9,7 @@ use crate::network_namespace::NetworkNamespace;
 use crate::process::prefixed;
 use clap::{Args, ValueEnum};
 use std::fmt;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU16, Ordering};
 
@@ -101,12 +101,7 @@ impl LinkEnd {
     }
 
     fn bring_up(&self, mtu: u16) -> Result<()> {
-        let path = format!("/proc/sys/net/ipv6/conf/{}/disable_ipv6", self.interface);
-        self.namespace.inside(|| match std::fs::write(path, "1") {
-            // This kernel has no IPv6.
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-            written => Ok(written?),
-        })?;
+        self.namespace.disable_ipv6(&self.interface)?;
         self.namespace.run(&format!("ip link set {} mtu {mtu} up", self.interface)).map(drop)
     }
 
@@ -187,19 +182,19 @@ impl Wiring {
             return Vec::new();
         }
         let device = format!("{}:{}", self.options.driver, self.node.interface);
-        let mut settings = port_settings(listeners, &device, self.node.address, self.clients.address);
+        let mut settings = port_settings(listeners, &device, self.node.address.into(), self.clients.address.into());
         settings.push(format!("port.data.mtu={}", self.options.mtu));
         settings
     }
 }
 
 /// The settings of Pollux that put these listeners on a port named `data`.
-pub(crate) fn port_settings(listeners: &[&str], device: &str, address: Ipv4Addr, gateway: Ipv4Addr) -> Vec<String> {
+pub(crate) fn port_settings(listeners: &[&str], device: &str, address: IpAddr, gateway: IpAddr) -> Vec<String> {
     let entries: Vec<String> = listeners.iter().map(|listener| format!("{listener}:data")).collect();
     vec![
         format!("listener_ports={}", entries.join(",")),
         format!("port.data.device={device}"),
-        format!("port.data.addresses={address}/24"),
+        format!("port.data.addresses={address}/{}", if address.is_ipv4() { 24 } else { 64 }),
         format!("port.data.gateways={gateway}"),
     ]
 }

@@ -39,6 +39,8 @@ impl Default for TargetOptions {
 
 pub struct NvmeTarget {
     options: TargetOptions,
+    /// Words before the command.
+    prefix: Vec<String>,
     process: Option<Process>,
     scratch: tempfile::TempDir,
     file: MemoryFile,
@@ -62,13 +64,18 @@ impl NvmeTarget {
 
     /// Starts a target with an empty namespace.
     pub fn start_new(options: TargetOptions) -> Result<NvmeTarget> {
+        NvmeTarget::start_behind(Vec::new(), options)
+    }
+
+    /// The same with these words before the command, for example to enter the network namespace of a node.
+    pub(crate) fn start_behind(prefix: Vec<String>, options: TargetOptions) -> Result<NvmeTarget> {
         let scratch = scratch_folder("target")?;
         let port = free_ports(1)?[0];
         let file = MemoryFile::new(options.bytes)?;
         if options.is_filled {
             file.fill()?;
         }
-        let mut target = NvmeTarget { options, process: None, scratch, file, port };
+        let mut target = NvmeTarget { options, prefix, process: None, scratch, file, port };
         target.start()?;
         Ok(target)
     }
@@ -76,6 +83,10 @@ impl NvmeTarget {
     /// The value for `data.device`.
     pub fn transport_id(&self) -> String {
         format!("trtype:TCP adrfam:IPv4 traddr:127.0.0.1 trsvcid:{} subnqn:{SUBSYSTEM} ns:1", self.port)
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        self.process.is_some()
     }
 
     pub fn begin(&mut self, fault: TargetFault) -> Result<()> {
@@ -98,7 +109,7 @@ impl NvmeTarget {
     }
 
     fn start(&mut self) -> Result<()> {
-        let mut command = prefixed(&[], PROGRAM.as_ref());
+        let mut command = prefixed(&self.prefix, PROGRAM.as_ref());
         command.args(["--no-huge", "--no-pci", "-s", "512", "--disable-cpumask-locks", "--num-trace-entries", "0"]);
         command.args(["-m", &format!("[{}]", NvmeTarget::CPU)]).arg("-r").arg(self.socket());
         command.args((!self.options.polls).then_some("--interrupt-mode")).env("RUNTIME_DIRECTORY", self.scratch.path());

@@ -73,7 +73,7 @@ impl Nodes {
         Ok(nodes)
     }
 
-    /// Replication needs the kernel, so it gets a listener of its own on each node.
+    /// Replication stays on the kernel, so that only the clients lose the link. It gets a listener of its own on each node.
     fn add_beside_port(&mut self, mut plan: NodePlan) -> Result<()> {
         let Listeners { broker: mut clients, controller } = self.cluster.listeners(plan.id)?;
         let peers = SocketAddr::new(controller.ip(), REPLICATION_PORT);
