@@ -5,15 +5,17 @@
 
 use crate::bond::queue::{BondSeed, Bonded};
 use crate::device_queue::QueueSeed;
-use crate::interface::Port;
+use crate::interface::{MemberState, Port};
 use base::Monotonic;
-use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::sync::mpsc::{self, Receiver, Sender, TryRecvError};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// The pause between two looks at the queues.
 const INTERVAL: Duration = Duration::from_millis(5);
+/// A start waits for a first member until this long after the port has opened. The standard lets a switch wait for 2 s.
+const NEGOTIATION_MAX: Duration = Duration::from_secs(5);
 /// One look empties a receive ring of 1,024 frames, so that clients who knock early do not crowd the LACPDUs out.
 const BURSTS: usize = 16;
 const BURST: usize = 64;
@@ -48,7 +50,7 @@ impl Negotiator {
         Ok(Arc::new(Negotiator { handover: Mutex::new(handover) }))
     }
 
-    /// Returns the queues of a core. The first call ends the thread.
+    /// Returns the queues of a core. The first call ends the thread, and may wait for a negotiation under way.
     pub(crate) fn take(&self, core: usize) -> BondQueues {
         let mut handover = self.handover.lock().expect("nothing panics with this lock");
         if let Some((stop, thread)) = handover.thread.take() {
@@ -64,7 +66,11 @@ fn run(queues: Vec<BondQueues>, stopped: &Receiver<()>) -> Vec<BondQueues> {
     let bond = |BondQueues { members, bond }| Bonded::new(members.into_iter().map(QueueSeed::lend).collect(), bond);
     let mut bonds: Vec<_> = queues.into_iter().map(bond).collect();
     let began = Instant::now();
-    while stopped.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
+    let is_awaited = |first: &mut dyn Port| {
+        let is_negotiating = first.counts().members.contains(&Some(MemberState::Negotiating));
+        is_negotiating && !first.is_link_up() && began.elapsed() < NEGOTIATION_MAX
+    };
+    while stopped.try_recv() == Err(TryRecvError::Empty) || is_awaited(&mut bonds[0]) {
         let now = Monotonic::ZERO + began.elapsed();
         for bond in &mut bonds {
             for _ in 0..BURSTS {
@@ -76,6 +82,7 @@ fn run(queues: Vec<BondQueues>, stopped: &Receiver<()>) -> Vec<BondQueues> {
             }
             bond.flush(now);
         }
+        std::thread::sleep(INTERVAL);
     }
     let parts = bonds.into_iter().map(Bonded::into_parts);
     parts

@@ -6,7 +6,7 @@ use crate::devices::open;
 use crate::frames::burst;
 use crate::namespace::{can_run, case_number, is_in_namespace, shell, wait_for};
 use base::{DmaAddresses, Monotonic};
-use pollux_port::MemberState::{Backup, Carrying, Lost, NoLink};
+use pollux_port::MemberState::{Backup, Carrying, Lost, NoLink, NoPartner};
 use pollux_port::{BondMode, MemberState, OpenPorts, Port, PortLoss, PortOptions};
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -163,13 +163,14 @@ fn lacp_is_negotiated_before_the_cores_start() {
 }
 
 #[test]
-fn a_turn_of_a_bond_allocates_nothing() {
+fn a_start_waits_until_it_knows_that_the_switch_is_silent_and_a_turn_allocates_nothing() {
     if is_in_namespace(false) {
         shell(
             "echo 1 >/proc/sys/net/ipv6/conf/default/disable_ipv6
              for wire in wire0 wire1; do ip tuntap add $wire mode tap; ip link set $wire up; done",
         );
         let (mut ports, _) = open(&[bond_options(BondMode::Lacp, &["tap:wire0", "tap:wire1"], 1500)], 1);
+        assert_eq!(states(&*ports[0]), [NoPartner; 2]);
         let allocations = allocation_counter::measure(|| {
             for turn in 0..1000 {
                 let now = Monotonic::ZERO + turn * Duration::from_millis(5);

@@ -257,6 +257,8 @@ fn lacpdus_pass_a_transmit_ring_that_the_stack_keeps_full() {
     let before = rig.cables.each_ref().map(|cable| cable.lacpdus.len());
     let segments: Vec<Vec<u8>> = (1..=15).map(|port| segment(OURS, SWITCH, port)).collect();
     rig.run_with(4500, |rig| {
+        // The card makes room after the bond has tried its own frames, and before the stack sends.
+        rig.bond[0].flush(rig.now);
         let taken = segments.iter().filter(|segment| rig.bond[0].send(&OutgoingFrame::whole(segment)));
         assert!(taken.count() <= 4);
     });
