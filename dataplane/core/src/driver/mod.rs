@@ -63,6 +63,9 @@ fn run_turns(
     let coalesce = shared.options.config.network.coalesce;
     let mut flush_yield = FlushYield::new(&shared.plan, shared.options.config.data.durability);
     let mut idle = IdlePolicy::new(core.context().net.wakes_loop(), core.namespace().wakes_loop(), shared.plan.crowded);
+    if !core.context().net.wakes_loop() && !shared.plan.crowded {
+        core.context().watchdog.avoid_system_calls();
+    }
     let mut signalled = false;
     let mut counted = Monotonic::ZERO;
     loop {

@@ -42,6 +42,9 @@ const ON_CPU_INTERVAL: Duration = Duration::from_millis(5);
 /// It also reads it after a turn or a pause of this length, in which other threads may have had the CPU.
 const HELD_NANOS: u64 = TURN_SLOW.as_nanos() as u64 / 2;
 
+/// A loop that polls on a CPU of its own reads it only for so long after a slow turn.
+const WARY_NANOS: u64 = 1_000_000_000;
+
 /// The clocks of the watchdog, in nanoseconds. The rest of the loop gets its time as an argument.
 #[derive(Clone, Copy, Debug)]
 pub struct WatchdogClocks {
@@ -77,12 +80,34 @@ pub struct Watchdog {
     slept: u64,
     /// The loop was held for so long since `last_read` that other threads may have had its CPU.
     was_held: bool,
+    /// Until then, the watchdog keeps `last_read` fresh. `None` if it always does.
+    wary_until: Option<u64>,
 }
 
 impl Watchdog {
     pub fn new(clocks: Option<WatchdogClocks>, counters: CoreCounters) -> Watchdog {
         let (last_read, slept, was_held) = (ClockReadings::default(), 0, false);
-        Watchdog { clocks, counters, took: [0; STEPS.len()], began: 0, since: 0, last_read, slept, was_held }
+        Watchdog {
+            clocks,
+            counters,
+            took: [0; STEPS.len()],
+            began: 0,
+            since: 0,
+            last_read,
+            slept,
+            was_held,
+            wary_until: None,
+        }
+    }
+
+    /// The loop polls on a CPU of its own, and must make no system call while its turns are short. The watchdog then
+    /// cannot measure the first slow turn of a series, and counts all of it as time on the CPU.
+    pub(crate) fn avoid_system_calls(&mut self) {
+        self.wary_until = Some(0);
+    }
+
+    fn is_wary(&self) -> bool {
+        self.wary_until.is_none_or(|until| self.began < until)
     }
 
     /// Called at the beginning of a turn, with its time.
@@ -105,7 +130,7 @@ impl Watchdog {
     /// Reads the CPU time again if a slow turn could otherwise be blamed for a pause before it.
     fn read_if_due(&mut self, clocks: WatchdogClocks) {
         let awake = self.since.saturating_sub(self.last_read.now).saturating_sub(self.slept);
-        if awake >= ON_CPU_INTERVAL.as_nanos() as u64 || self.was_held {
+        if (awake >= ON_CPU_INTERVAL.as_nanos() as u64 || self.was_held) && self.is_wary() {
             self.last_read = clocks.read_both((clocks.now)());
             (self.slept, self.was_held) = (0, false);
         }
@@ -167,7 +192,8 @@ impl Watchdog {
         let passed = now.now.saturating_sub(before.now).saturating_sub(std::mem::take(&mut self.slept));
         let off_cpu = passed.saturating_sub(now.on_cpu.saturating_sub(before.on_cpu));
         (self.last_read, self.was_held) = (now, false);
-        let on_cpu = took.saturating_sub(Duration::from_nanos(off_cpu));
+        let on_cpu = if self.is_wary() { took.saturating_sub(Duration::from_nanos(off_cpu)) } else { took };
+        self.wary_until = self.wary_until.map(|_| self.since + WARY_NANOS);
         self.counters.record(Histogram::TurnOnCpu, on_cpu);
         if on_cpu <= TURN_SLOW {
             self.counters.add(Counter::SlowOffCpu, 1);
@@ -192,16 +218,44 @@ mod tests {
         ON_CPU.set(ON_CPU.get() + on_cpu * 1000);
     }
 
-    #[test]
-    fn a_slow_turn_is_measured_on_its_cpu() {
-        let words = counters::heap_words(1);
+    fn watchdog(counters: &CoreCounters) -> Watchdog {
         let on_cpu = || {
             ASKED.set(ASKED.get() + 1);
             ON_CPU.get()
         };
-        let clocks = WatchdogClocks { now: || NOW.get(), on_cpu };
+        Watchdog::new(Some(WatchdogClocks { now: || NOW.get(), on_cpu }), counters.clone())
+    }
+
+    #[test]
+    fn a_polling_loop_reads_its_cpu_time_only_after_a_slow_turn() {
+        let counters = CoreCounters::new(counters::heap_words(1), base::CoreId(0));
+        let mut watch = watchdog(&counters);
+        watch.avoid_system_calls();
+        // Returns how often the turns have read the CPU time.
+        let mut turns = |count, micros, on_cpu| {
+            for _ in 0..count {
+                watch.begin(Monotonic(NOW.get()));
+                pass(micros, on_cpu);
+                watch.end_step(Step::Log);
+                watch.end(1);
+            }
+            ASKED.take()
+        };
+        assert_eq!(turns(10_000, 100, 99) + turns(10, 900, 900), 0);
+        assert_eq!(turns(1, 3000, 3000), 1);
+        assert_eq!(counters.get(Counter::SlowOffCpu), 0, "the small losses of a whole second are not this turn's");
+        turns(1000, 100, 99);
+        turns(1, 4000, 100);
+        assert_eq!((counters.get(Counter::SlowLog), counters.get(Counter::SlowOffCpu)), (2, 1));
+        assert!(turns(10_000, 100, 99) > 0);
+        assert_eq!(turns(10_000, 100, 99), 0);
+    }
+
+    #[test]
+    fn a_slow_turn_is_measured_on_its_cpu() {
+        let words = counters::heap_words(1);
         let counters = CoreCounters::new(words.clone(), base::CoreId(0));
-        let mut watch = Watchdog::new(Some(clocks), counters.clone());
+        let mut watch = watchdog(&counters);
         let mut turn = |micros, on_cpu| {
             watch.begin(Monotonic(NOW.get()));
             pass(1, 1);
