@@ -120,7 +120,11 @@ impl BufferRef {
 
     /// A view of bytes outside any arena. They are neither counted in a budget nor block-aligned.
     pub fn from_vec(bytes: Vec<u8>) -> BufferRef {
-        let bytes = Arc::new(bytes);
+        BufferRef::from_shared(Arc::new(bytes))
+    }
+
+    /// The same for bytes whose owner keeps a reference. `Arc::get_mut` lets it write again once all views have ended.
+    pub fn from_shared(bytes: Arc<Vec<u8>>) -> BufferRef {
         BufferRef { bytes: start(&bytes), len: bytes.len(), hold: Hold::Vec(bytes) }
     }
 

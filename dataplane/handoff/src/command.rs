@@ -2,11 +2,12 @@
 //! core, except on the spread path of Produce. Entries keep the order of the request.
 
 use crate::entry::{EntryIndex, PendingRequestId, Produced};
-use crate::leading::FollowerFetch;
+use crate::fetched::{FetchEntry, StoredRange};
+use crate::follower_round::FollowerCommand;
 use crate::refused_batch::RefusedBatch;
 use crate::share::{ShareAcquire, ShareCommand};
 use arena::Parcel;
-use base::{CoreId, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, ProducerEpoch, ProducerId};
+use base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, ProducerEpoch, ProducerId};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -175,7 +176,7 @@ pub struct Fetch {
     pub request_id: PendingRequestId,
     pub reader: ReaderKind,
     pub read_from: ReadFrom,
-    pub follower: Option<Box<FollowerFetch>>,
+    pub follower: Option<Box<FollowerCommand>>,
     /// What earlier commands have left of the response's limit. No core knows what the others find, so the session cuts
     /// the answers to this limit and to those of the entries.
     pub bytes_max: u32,
@@ -196,20 +197,6 @@ pub struct Fetch {
     pub entries: Vec<FetchEntry>,
 }
 
-#[derive(Clone, Debug)]
-pub struct FetchEntry {
-    pub index: EntryIndex,
-    pub partition: PartitionId,
-    /// The leader epoch that the client knows. `None` skips the check.
-    pub current_epoch: Option<LeaderEpoch>,
-    pub last_fetched_epoch: Option<LeaderEpoch>,
-    pub offset: Offset,
-    /// The log start of a follower. Negative for a consumer.
-    pub log_start: Offset,
-    /// `None` if the client sent a negative limit. That is an error if there are records.
-    pub bytes_max: Option<u32>,
-}
-
 /// What records of a partition count towards `fetch.min.bytes`: as in Kafka, at most the limit of their entry. The core
 /// and the session must count alike, or a fetch would wait for news that the core does not send.
 pub fn counted_bytes(bytes: u32, limit: Option<u32>) -> u32 {
@@ -222,46 +209,6 @@ pub struct ReadWindow {
     pub request_id: PendingRequestId,
     pub ranges: Vec<StoredRange>,
     pub bytes_max: u32,
-}
-
-/// A range of stored records. Only the core that owns the partition understands `location`. For up to 60 s, the range
-/// keeps a deleted extent from being reused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StoredRange {
-    pub owner: CoreId,
-    pub partition: PartitionId,
-    /// Bytes of the range.
-    pub length: u32,
-    /// An extent with its tenancy, position and checksum, or a position in the log or in a remote segment. The last
-    /// number counts the bytes that the reader already has.
-    pub location: [u64; 6],
-}
-
-impl StoredRange {
-    /// The range without its first `bytes`.
-    pub fn after(&self, bytes: u32) -> StoredRange {
-        let mut rest = *self;
-        rest.length -= bytes;
-        rest.location[5] += u64::from(bytes);
-        rest
-    }
-
-    /// The first `bytes` of the range.
-    pub fn first(&self, bytes: u32) -> StoredRange {
-        assert!(bytes <= self.length, "{bytes} of {} bytes", self.length);
-        StoredRange { length: bytes, ..*self }
-    }
-
-    /// Extends this range by `next` if `next` begins where this range ends. Returns whether it did.
-    pub fn join(&mut self, next: &StoredRange) -> bool {
-        let same =
-            self.owner == next.owner && self.partition == next.partition && self.location[..5] == next.location[..5];
-        let follows = same && self.location[5] + u64::from(self.length) == next.location[5];
-        if follows {
-            self.length += next.length;
-        }
-        follows
-    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,8 @@
 //! Takes the part of a command out that concerns a partition which moves to another core (dataplane/MOVES.md).
 
 use crate::command::*;
+use crate::fetched::FetchEntry;
+use crate::follower_round::FollowerCommand;
 use base::PartitionId;
 
 /// What `divide` makes of a command.
@@ -38,7 +40,7 @@ pub fn divide(command: Command, partition: PartitionId) -> Division {
         }),
         Command::Fetch(mut it) => divide!(Fetch, it.entries, |entry: &FetchEntry| entry.partition == partition, {
             read_from: it.read_from.clone(),
-            follower: it.follower.clone(),
+            follower: it.follower.as_ref().map(|follower| FollowerCommand::boxed(follower.fetch)),
         }),
         Command::ListOffsets(mut it) => {
             divide!(ListOffsets, it.entries, |entry: &ListOffsetsEntry| entry.partition == partition, {})

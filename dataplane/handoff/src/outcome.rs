@@ -1,13 +1,14 @@
 //! The answers of the core that owns the partitions. Entries come in any order, with their index in the request.
 
-use crate::command::{Command, ProduceEntry, StoredRange};
+use crate::command::{Command, ProduceEntry};
 use crate::entry::{EntryIndex, PendingRequestId, Produced};
 use crate::error::*;
-use crate::leading::{FollowerNews, FollowerSessionId};
-use crate::published_offsets::PublishedOffsets;
+use crate::fetched::{FetchedPartition, FetchedRecords, StoredRange};
+use crate::follower_round::{FollowerCommand, WatchedChange};
+use crate::leading::FollowerSessionId;
 use crate::share::{AcquiredRange, ShareConsumer, ShareError, ShareSupply};
-use arena::{BufferRef, Parcel};
-use base::{CoreId, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence};
+use arena::Parcel;
+use base::{CoreId, LeaderEpoch, Monotonic, Offset, PartitionId, ProducerEpoch, ProducerId, Sequence};
 use std::sync::Arc;
 
 #[derive(Debug)]
@@ -23,6 +24,8 @@ pub enum Outcome {
     Fetched {
         request_id: PendingRequestId,
         entries: Vec<FetchedPartition>,
+        /// Serves a later command.
+        spent: Option<Box<FollowerCommand>>,
     },
     /// News for a waiting fetch: there are more bytes, or the answer for a partition has changed. A command can cause
     /// several.
@@ -38,7 +41,7 @@ pub enum Outcome {
     /// Partitions that the session of a follower watches have changed. This answers no command.
     FollowerNews {
         session: FollowerSessionId,
-        entries: Vec<(PartitionId, FollowerNews)>,
+        entries: Vec<WatchedChange>,
     },
     /// Partitions for which fetches of this core wait have published other offsets. This answers no command.
     PartitionNews(Vec<PartitionChange>),
@@ -129,69 +132,6 @@ pub struct AcquiredRecords {
     pub stored: StoredRange,
     /// The first bytes of `stored`.
     pub ready: Vec<Parcel>,
-}
-
-#[derive(Debug)]
-pub struct FetchedPartition {
-    pub index: EntryIndex,
-    pub result: Result<FetchedRecords, FetchError>,
-}
-
-/// The answer for one partition. Its offsets were read before its records (dataplane/README.md rule 13).
-#[derive(Debug, Default)]
-pub struct FetchedRecords {
-    pub high_watermark: Offset,
-    pub last_stable_offset: Offset,
-    pub log_start: Offset,
-    /// Aborted transactions in the records that were read: their producers and first offsets. Only with
-    /// `read_committed`.
-    pub aborted: Vec<(ProducerId, Offset)>,
-    /// Where the follower's log diverges from the leader's: the epoch, and its end offset (KIP-595).
-    pub diverging: Option<(LeaderEpoch, Offset)>,
-    /// The first bytes of the answer, in memory and with verified checksums.
-    pub ready: Vec<Parcel>,
-    /// Describes `ready`. If the client does not read now, the session drops the bytes and asks for them again later.
-    /// `None` if `ready` is empty.
-    pub again: Option<StoredRange>,
-    /// The stored ranges after `ready`. The session reads them with `ReadWindow` while the client takes the bytes.
-    pub rest: Vec<StoredRange>,
-    /// Bytes of `ready` and `rest` together. The last batches may end above the limits.
-    pub bytes: u32,
-    /// Length of the first batch, which a response has whole or not at all. If none of it was read, this may also count
-    /// the batches that share its checksum, up to the limits.
-    pub first_batch: u32,
-    /// The fetch must not wait for more bytes, because these begin in an older segment than the last visible record.
-    pub ends_wait: bool,
-    /// The follower's session gets `Outcome::FollowerNews` when the partition changes.
-    pub is_watched: bool,
-    /// A follower has asked for records that only tiered storage has. It gets an error, but with the offsets.
-    pub is_moved_to_tier: bool,
-    /// The consumer gets no records, and should read from this broker.
-    pub preferred_replica: Option<NodeId>,
-    /// For a consumer: where the core shows the offsets of the partition from now on.
-    pub published: Option<Arc<PublishedOffsets>>,
-}
-
-impl FetchedRecords {
-    /// The same answer for a further consumer. `ready` are the opened bytes of this one, which has no others.
-    pub fn shared(&self, ready: &[BufferRef]) -> FetchedRecords {
-        assert!(self.rest.is_empty(), "only records in memory are shared");
-        FetchedRecords {
-            aborted: self.aborted.clone(),
-            ready: ready.iter().map(|bytes| bytes.clone().into_parcel()).collect(),
-            rest: Vec::new(),
-            published: None,
-            ..*self
-        }
-    }
-
-    /// Gives the memory of `ready` back. The bytes are read again when the response is sent.
-    pub fn release_memory(&mut self) {
-        if let Some(again) = self.again.take() {
-            self.ready = Vec::new();
-            self.rest.insert(0, again);
-        }
-    }
 }
 
 /// News about one partition of a waiting fetch.

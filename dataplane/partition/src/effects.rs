@@ -12,7 +12,9 @@ use crate::remote::waits::RemoteWaits;
 use crate::tokens::{QueuedBatchId, ReadOwner, RequestToken};
 use arena::BufferRef;
 use base::{CoreId, IdMap, Monotonic, Now, TimerToken, TimerWheel, WallMillis, Work};
-use handoff::{DirectAnswer, EntryIndex, FetchProgress, Outcome, PartitionNotice, PendingRequestId, Verification};
+use handoff::{
+    DirectAnswer, EntryIndex, FetchProgress, NewsLists, Outcome, PartitionNotice, PendingRequestId, Verification,
+};
 use link::{ReplicaReport, TierToControlPlane};
 use nvme_log::{ReadTicket, Store};
 use std::collections::VecDeque;
@@ -174,6 +176,7 @@ pub(crate) struct Effects {
     next_job: u64,
     reads: IdMap<ReadTicket, (ReadOwner, Option<usize>)>,
     unannounced: Unannounced,
+    news_lists: NewsLists,
     catch_ups: CatchUps,
     redirects: Redirects,
     clients: ClientActivity,
@@ -197,6 +200,7 @@ impl Effects {
             next_job: 0,
             reads: IdMap::default(),
             unannounced: Unannounced::default(),
+            news_lists: NewsLists::default(),
             catch_ups,
             redirects: Redirects::default(),
             clients: ClientActivity::default(),
@@ -214,6 +218,10 @@ impl Effects {
 
     pub(crate) fn unannounced(&mut self) -> &mut Unannounced {
         &mut self.unannounced
+    }
+
+    pub(crate) fn news_lists(&mut self) -> &mut NewsLists {
+        &mut self.news_lists
     }
 
     pub(crate) fn catch_ups(&mut self) -> &mut CatchUps {

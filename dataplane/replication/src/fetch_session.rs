@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 const NO_SESSION: i32 = 0;
 /// The epoch of a full request. It closes the session that it names, and asks for a new one.
 const FULL: i32 = 0;
+/// The memory of a request with more partitions is freed.
+pub(crate) const RECYCLED_PARTITIONS_MAX: usize = 256;
 
 /// What a Fetch asks of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +36,8 @@ pub(crate) struct FetchSession {
     forgotten: BTreeSet<PartitionId>,
     /// The last partition that got records. A full request begins after it, so that none starves without a session.
     last_served: Option<PartitionId>,
+    /// The emptied list of the last request.
+    spare: Vec<(PartitionId, Wanted)>,
 }
 
 /// What one request says about the session. The partitions of a topic follow each other.
@@ -89,7 +93,8 @@ impl FetchSession {
             self.name_all();
         }
         let forgotten = std::mem::take(&mut self.forgotten);
-        let mut partitions = Vec::with_capacity(self.changed.len());
+        let mut partitions = std::mem::take(&mut self.spare);
+        partitions.reserve(self.changed.len());
         self.changed.retain(|id| {
             let Some(member) = self.members.get_mut(id) else { return false };
             member.is_sent = !forgotten.contains(id);
@@ -99,6 +104,14 @@ impl FetchSession {
             !member.is_sent
         });
         SessionRequest { id: self.id, epoch: self.epoch, partitions, forgotten }
+    }
+
+    /// The next request takes the memory of one that was sent.
+    pub(crate) fn recycle(&mut self, mut request: SessionRequest) {
+        if request.partitions.len() <= RECYCLED_PARTITIONS_MAX {
+            request.partitions.clear();
+            self.spare = request.partitions;
+        }
     }
 
     fn name_all(&mut self) {

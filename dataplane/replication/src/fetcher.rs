@@ -3,7 +3,9 @@
 use crate::connection::{Connection, ConnectionError};
 use crate::followed_partitions::{Applied, FollowedPartitions};
 use crate::options::Options;
-use crate::requests::{EPOCH_ENDS_VERSION, QuestionsRequest, QuestionsResponse, fetch_request, fetch_version};
+use crate::requests::{
+    EPOCH_ENDS_VERSION, FetchLists, QuestionsRequest, QuestionsResponse, fetch_request, fetch_version,
+};
 use crate::turn::{Budget, FollowerTurn};
 use crate::withdrawn::WITHDRAWN_EPOCH;
 use base::{Monotonic, NodeId, PartitionId, PartitionIndex, TopicId};
@@ -122,6 +124,7 @@ pub(crate) struct Fetcher {
     connection: Connection,
     partitions: FollowedPartitions,
     round: Round,
+    lists: FetchLists,
     burst_ends_at: Monotonic,
 }
 
@@ -134,6 +137,7 @@ impl Fetcher {
             connection: Connection::new(leader, Rc::clone(options)),
             partitions: FollowedPartitions::new(leader, Rc::clone(options)),
             round: Round::Settling,
+            lists: FetchLists::default(),
             burst_ends_at: Monotonic::ZERO,
         }
     }
@@ -298,7 +302,10 @@ impl Fetcher {
         let version = fetch_version(turn.view);
         let session = self.partitions.next_fetch(turn.store);
         let wait = self.longest_wait(turn.now.monotonic);
-        self.connection.send(turn, version, &fetch_request(&self.options, version, broker_epoch, wait, session), wait);
+        let request = fetch_request(&self.options, version, broker_epoch, wait, &session, &mut self.lists);
+        self.connection.send(turn, version, &request, wait);
+        self.lists.recycle(request);
+        self.partitions.session().recycle(session);
         turn.counters.add(Counter::FollowerFetches, 1);
         self.round = Round::Fetching { wait, gives_up_at: None };
         Ok(())

@@ -1,6 +1,6 @@
 //! The requests that a follower sends, and the answers to its questions.
 
-use crate::fetch_session::{SessionRequest, Wanted};
+use crate::fetch_session::{RECYCLED_PARTITIONS_MAX, SessionRequest, Wanted};
 use crate::options::Options;
 use crate::setback::Setback;
 use base::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionId};
@@ -38,12 +38,33 @@ fn metadata_level(view: &View) -> i16 {
     features.iter().find(|(name, _)| name == "metadata.version").map_or(0, |(_, level)| *level)
 }
 
+/// The emptied lists of the last Fetch, which serve the next one.
+#[derive(Default)]
+pub(crate) struct FetchLists {
+    topics: Vec<FetchTopic>,
+    partitions: Vec<Vec<FetchPartition>>,
+}
+
+impl FetchLists {
+    /// Takes the lists of a request that was sent.
+    pub(crate) fn recycle(&mut self, request: FetchRequest) {
+        self.topics = request.topics;
+        self.partitions.extend(self.topics.drain(..).map(|topic| topic.partitions));
+        self.partitions.iter_mut().for_each(Vec::clear);
+        // A list may have twice the room that it has needed.
+        if self.partitions.iter().map(Vec::capacity).sum::<usize>() > 2 * RECYCLED_PARTITIONS_MAX {
+            *self = FetchLists::default();
+        }
+    }
+}
+
 pub(crate) fn fetch_request(
     options: &Options,
     version: i16,
     broker_epoch: BrokerEpoch,
     wait: Duration,
-    session: SessionRequest,
+    session: &SessionRequest,
+    lists: &mut FetchLists,
 ) -> FetchRequest {
     let partition = |(id, Wanted { position, bytes_max }): &(PartitionId, Wanted)| FetchPartition {
         partition: id.index.0,
@@ -54,12 +75,14 @@ pub(crate) fn fetch_request(
         partition_max_bytes: *bytes_max,
         ..FetchPartition::default()
     };
-    let topics = session.partitions.chunk_by(|(one, _), (next, _)| one.topic == next.topic).map(|of_topic| {
+    let mut topics = std::mem::take(&mut lists.topics);
+    for of_topic in session.partitions.chunk_by(|(one, _), (next, _)| one.topic == next.topic) {
         let (first, _) = of_topic[0];
-        let partitions = of_topic.iter().map(partition).collect();
-        FetchTopic { topic_id: first.topic.0, partitions, ..FetchTopic::default() }
-    });
-    let forgotten = Vec::from_iter(session.forgotten);
+        let mut partitions = lists.partitions.pop().unwrap_or_default();
+        partitions.extend(of_topic.iter().map(partition));
+        topics.push(FetchTopic { topic_id: first.topic.0, partitions, ..FetchTopic::default() });
+    }
+    let forgotten = Vec::from_iter(&session.forgotten);
     let forgotten = forgotten.chunk_by(|one, next| one.topic == next.topic).map(|of_topic| ForgottenTopic {
         topic_id: of_topic[0].topic.0,
         partitions: of_topic.iter().map(|id| id.index.0).collect(),
@@ -71,7 +94,7 @@ pub(crate) fn fetch_request(
         max_bytes: options.response_bytes_max,
         session_id: session.id,
         session_epoch: session.epoch,
-        topics: topics.collect(),
+        topics,
         forgotten_topics_data: forgotten.collect(),
         ..FetchRequest::default()
     };

@@ -67,7 +67,8 @@ impl ResponseBuffer {
     }
 
     fn lend(&mut self, len: usize) -> Bytes {
-        let whole = std::mem::take(&mut self.bytes).freeze();
+        // After `split`, the buffer keeps one reference count for good. Otherwise each `slice` would allocate a new one.
+        let whole = std::mem::take(&mut self.bytes).split().freeze();
         let response = whole.slice(SIZE_BYTES..len);
         let is_small = whole.len() > BYTES_MIN && len < whole.len() / 8;
         self.small_responses = if is_small { self.small_responses + 1 } else { 0 };

@@ -1,9 +1,13 @@
 //! What the sessions leave to be done: messages that their core carries away, and timers.
 
 use crate::connection::end_reason::EndReason;
+use crate::connection::response_part::ResponsePart;
+use crate::fetch::follower_memory::FollowerMemory;
 use crate::fetch::watches::Watches;
 use crate::guard::meters::Meters;
-use crate::limits::{BATCHES_AT_ONCE, ITEMS_ON_THE_LOOP_MAX, SPARE_LONG_PRODUCES_MAX, SPARE_PRODUCES_MAX};
+use crate::limits::{
+    BATCHES_AT_ONCE, ITEMS_ON_THE_LOOP_MAX, SPARE_LONG_PRODUCES_MAX, SPARE_PARTS_MAX, SPARE_PRODUCES_MAX,
+};
 use crate::produce::arriving_batch::ArrivingBatch;
 use crate::produce::ordinary_produce::OrdinaryProduce;
 use crate::produce::sampling::SampledProduce;
@@ -172,6 +176,9 @@ pub(crate) struct Effects {
     #[expect(clippy::vec_box, reason = "the boxes go to the connections")]
     pub spare_produces: Vec<Box<OrdinaryProduce>>,
     pub command_lists: CommandLists,
+    pub follower_memory: FollowerMemory,
+    /// The emptied list of a response that was sent. It serves the next response to a follower.
+    pub spare_parts: VecDeque<ResponsePart>,
     pub meters: Meters,
     pub watches: Watches,
     /// A partition is leaving this core, so all batches go in commands.
@@ -187,6 +194,8 @@ impl Effects {
             flushing: VecDeque::new(),
             spare_produces: Vec::new(),
             command_lists: CommandLists::default(),
+            follower_memory: FollowerMemory::default(),
+            spare_parts: VecDeque::new(),
             meters: Meters::default(),
             watches: Watches::new(core),
             avoids_direct_path: false,
@@ -217,6 +226,14 @@ impl Effects {
     pub fn report_quotas(&mut self) {
         self.report_timer = None;
         self.outputs.quota_reports.extend(std::iter::from_fn(|| self.meters.take_report()));
+    }
+
+    /// Keeps the larger one of two lists for the parts of a response.
+    pub fn keep_parts(&mut self, parts: VecDeque<ResponsePart>) {
+        debug_assert!(parts.is_empty());
+        if (self.spare_parts.capacity()..=SPARE_PARTS_MAX).contains(&parts.capacity()) {
+            self.spare_parts = parts;
+        }
     }
 
     /// Keeps the memory of a request whose response was sent.

@@ -418,7 +418,7 @@ impl Sessions {
         }
     }
 
-    /// Handles timers, and connections that wait for memory.
+    /// Handles timers, fetches that have got news, and connections that wait for memory.
     pub fn on_time<S: Streams>(&mut self, turn: &mut Turn<'_, S>) {
         let mut expired = std::mem::take(&mut self.expired);
         self.effects.timers.expire(turn.now.monotonic, TIMERS_A_TURN, &mut expired);
@@ -449,6 +449,10 @@ impl Sessions {
             }
         }
         self.expired = expired;
+        while self.pending.has_supplied_followers() {
+            let answer = self.pending.advance_supplied_follower(&mut Context::new(turn, &self.node, &mut self.effects));
+            self.reply_and_advance(turn, answer);
+        }
         if self.effects.watches.has_woken() {
             self.wake_fetches(turn);
         }
@@ -476,8 +480,10 @@ impl Sessions {
     /// When the next turn has work though nothing arrives.
     pub fn next_deadline(&self, now: Now) -> Option<Monotonic> {
         let retry = self.connections.is_awaiting_any_memory().then(|| now.monotonic + Duration::from_millis(1));
-        let goes_on =
-            self.connections.has_ready() || !self.effects.flushing.is_empty() || self.effects.watches.has_woken();
+        let goes_on = self.connections.has_ready()
+            || !self.effects.flushing.is_empty()
+            || self.effects.watches.has_woken()
+            || self.pending.has_supplied_followers();
         if goes_on { Some(now.monotonic) } else { retry.into_iter().chain(self.next_timer()).min() }
     }
 

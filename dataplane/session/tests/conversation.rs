@@ -327,6 +327,7 @@ fn a_waiting_fetch_gets_its_response_when_records_arrive_or_its_time_is_up() {
     };
     let fetched = |request_id, bytes| Outcome::Fetched {
         request_id,
+        spent: None,
         entries: vec![handoff::FetchedPartition { index: handoff::EntryIndex(0), result: Ok(found(bytes)) }],
     };
     world.with(|sessions, turn| sessions.on_outcome(turn, fetched(first.request_id, b"")));

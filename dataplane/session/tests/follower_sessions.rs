@@ -63,7 +63,11 @@ impl World {
     }
 
     fn send(&mut self, changed: impl IntoIterator<Item = usize>) {
-        let partitions = vec![FetchPartition::default()];
+        self.send_with(changed, FetchPartition::default());
+    }
+
+    fn send_with(&mut self, changed: impl IntoIterator<Item = usize>, asked: FetchPartition) {
+        let partitions = vec![asked];
         let topic =
             |n| FetchTopic { topic_id: partition(n).topic.0, partitions: partitions.clone(), ..Default::default() };
         self.request.topics = changed.into_iter().map(topic).collect();
@@ -93,7 +97,7 @@ impl World {
     }
 
     fn answer(&mut self, fetch: Fetch) {
-        self.session = fetch.follower.unwrap().round.map(|round| round.session);
+        self.session = fetch.follower.unwrap().fetch.round.map(|round| round.session);
         let news = std::mem::take(&mut self.overtaking);
         self.tell(news);
         let records = || match self.has_records {
@@ -109,10 +113,29 @@ impl World {
         let mut entries: Vec<_> = fetch.entries.iter().map(answer).collect();
         // A core answers in the order in which its reads end.
         entries.sort_by_key(|answer| fetch.entries[answer.index.0 as usize].partition);
-        self.deliver(Outcome::Fetched { request_id: fetch.request_id, entries });
+        self.deliver(Outcome::Fetched { request_id: fetch.request_id, spent: None, entries });
     }
 
     fn tell(&mut self, entries: Vec<(PartitionId, FollowerNews)>) {
+        let change = |(partition, news)| WatchedChange { partition, news, records: None };
+        self.deliver_changes(entries.into_iter().map(change).collect());
+    }
+
+    /// News with 100 bytes of records, each of which is the number of the partition.
+    fn tell_records(&mut self, number: usize, from: i64, epoch: i32) {
+        let partition = partition(number);
+        let records = Some(NewRecords {
+            from: Offset(from),
+            epoch: LeaderEpoch(epoch),
+            offsets: LeaderOffsets { high_watermark: Offset(from), ..Default::default() },
+            pieces: [60, 40].map(|length| arena::BufferRef::from_vec(vec![number as u8; length]).into_parcel()).into(),
+            stored: StoredRange { owner: CoreId(0), partition, length: 100, location: [0; 6] },
+            first_batch: 60,
+        });
+        self.deliver_changes(vec![WatchedChange { partition, news: FollowerNews::AskAgain, records }]);
+    }
+
+    fn deliver_changes(&mut self, entries: Vec<WatchedChange>) {
         self.deliver(Outcome::FollowerNews { session: self.session.unwrap(), entries });
     }
 
@@ -173,4 +196,51 @@ fn a_partition_whose_answer_comes_last_has_its_turn() {
         let served: Vec<_> = world.response().unwrap().responses.iter().map(|topic| topic.topic_id).collect();
         assert_eq!(served, [partition(expected).topic.0]);
     }
+}
+
+/// Asks for offset 5 under leader epoch 3.
+fn at_five(partition_max_bytes: i32) -> FetchPartition {
+    FetchPartition { fetch_offset: 5, current_leader_epoch: 3, partition_max_bytes, ..Default::default() }
+}
+
+#[test]
+fn the_records_in_the_news_of_one_turn_share_a_response_and_need_no_question() {
+    let mut world = World::new();
+    world.send_with([1, 2], at_five(100));
+    world.run_for_ms(1);
+    world.tell_records(1, 5, 3);
+    world.tell_records(2, 5, 3);
+    assert_eq!(world.run_for_ms(1), []);
+    let topics = world.response().unwrap().responses;
+    let served = topics.iter().map(|it| (it.topic_id, it.partitions[0].records.as_deref().unwrap().to_vec()));
+    assert_eq!(Vec::from_iter(served), [1, 2].map(|number| (partition(number).topic.0, vec![number as u8; 100])));
+    assert_eq!(topics[0].partitions[0].high_watermark, 5);
+    world.send([]);
+    assert_eq!(world.run_for_ms(1), [1, 2].map(partition), "the follower may not have taken the records");
+}
+
+#[test]
+fn a_session_asks_again_if_the_records_of_news_do_not_fit_its_request() {
+    for (from, epoch, partition_max, response_max) in
+        [(4, 3, 100, 100), (5, 2, 100, 100), (5, 3, 99, 100), (5, 3, 100, 99)]
+    {
+        let mut world = World::new();
+        world.request.max_bytes = response_max;
+        world.send_with([1], at_five(partition_max));
+        world.run_for_ms(1);
+        world.tell_records(1, from, epoch);
+        assert_eq!(world.run_for_ms(1), [partition(1)]);
+        assert!(world.response().is_none());
+    }
+}
+
+#[test]
+fn news_between_two_requests_makes_the_next_one_ask() {
+    let mut world = World::new();
+    world.send_with([1], at_five(100));
+    world.run_for_ms(510);
+    assert!(world.response().is_some());
+    world.tell_records(1, 5, 3);
+    world.send([]);
+    assert_eq!(world.run_for_ms(1), [partition(1)]);
 }

@@ -150,6 +150,7 @@ impl World {
                 };
                 Outcome::Fetched {
                     request_id: fetch.request_id,
+                    spent: None,
                     entries: fetch.entries.into_iter().map(fetched).collect(),
                 }
             }

@@ -117,7 +117,7 @@ impl World {
                 };
                 let result = if self.is_taken { Err(FetchError::OutOfRange) } else { Ok(records) };
                 let entries = vec![FetchedPartition { index: EntryIndex(0), result }];
-                Some(Outcome::Fetched { request_id: fetch.request_id, entries })
+                Some(Outcome::Fetched { request_id: fetch.request_id, spent: None, entries })
             }
             Command::ReadWindow(window) if self.is_taken => {
                 let result = Err(FetchError::Partition(PartitionError::Storage));

@@ -50,7 +50,7 @@ impl World {
             self.waiting += usize::from(fetch.wait);
             let nothing = |index| FetchedPartition { index, result: Ok(FetchedRecords::default()) };
             let entries = fetch.entries.iter().map(|entry| nothing(entry.index)).collect();
-            let outcome = Outcome::Fetched { request_id: fetch.request_id, entries };
+            let outcome = Outcome::Fetched { request_id: fetch.request_id, spent: None, entries };
             self.with(|sessions, turn| sessions.on_outcome(turn, outcome));
         }
     }

@@ -1,6 +1,7 @@
 //! The memory of a store. It notes when an allocation fails, and whether records are in use, so that the caches can
 //! give memory back.
 
+use crate::api::Part;
 use arena::{Arena, Buffer, BufferRef};
 use nvme_format::record::JournalRecordView;
 
@@ -21,11 +22,22 @@ pub struct Memory {
     is_short: bool,
     /// Records were written or read since `take_use`.
     is_used: bool,
+    /// An empty list for the next result of `locate`.
+    spare_parts: Vec<Part>,
 }
 
 impl Memory {
     pub fn new(arena: Arena) -> Memory {
-        Memory { arena, for_copies: None, is_short: false, is_used: false }
+        Memory { arena, for_copies: None, is_short: false, is_used: false, spare_parts: Vec::new() }
+    }
+
+    pub fn take_spare_parts(&mut self) -> Vec<Part> {
+        std::mem::take(&mut self.spare_parts)
+    }
+
+    pub fn keep_spare_parts(&mut self, parts: Vec<Part>) {
+        debug_assert!(parts.is_empty());
+        self.spare_parts = parts;
     }
 
     pub fn arena(&self) -> &Arena {

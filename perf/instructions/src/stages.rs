@@ -47,6 +47,7 @@ pub const STAGES: &[Stage] = &[
         places: &[
             "dataplane/partition/src/fetch/mod.rs",
             "dataplane/partition/src/fetch/fetch_answer.rs",
+            "dataplane/partition/src/fetch/recent_records.rs",
             "dataplane/partition/src/read/log_read.rs",
             "dataplane/partition/src/fetch/read_window.rs",
             "nvme/log/src/read/locate.rs",

@@ -23,6 +23,7 @@ mod processes;
 mod scenario;
 mod single_node;
 mod trace;
+mod turn_meter;
 
 pub use driver::{
     Campaign, ClusterOutcome, MISTAKES, MistakeSearch, Preset, play_seeds, run_cluster_seed, without_panic,

@@ -4,6 +4,7 @@
 use crate::cluster::{CLUSTER, DIRECTORY, NODE};
 use crate::dns::{NameServer, ResolvingOffload, SimResolver};
 use crate::port_network::PortNetwork;
+use crate::turn_meter::TurnMeter;
 use arena::{Arena, ArenaSize};
 use base::{BLOCK_SIZE, CoreId, ListenerId, Monotonic, NodeId, Now, Random, Sleeper, Uuid};
 use counters::{CoreCounters, CoreReadings, Counter, HistogramSnapshot, heap_words, readings};
@@ -160,6 +161,7 @@ pub struct Node<D: Disk = SimDisk> {
     past_readings: Vec<CoreReadings>,
     /// The last core gets no turn before this time.
     core_hangs_until: Option<Monotonic>,
+    pub meter: TurnMeter,
 }
 
 /// The result of a turn.
@@ -176,7 +178,16 @@ pub enum TurnResult {
 
 impl<D: Disk> Node<D> {
     pub fn new(disk: D, network: SimNetwork, port: Option<PortNetwork>, options: NodeOptions) -> Node<D> {
-        Node { disk, network, port, options, state: State::Down, past_readings: Vec::new(), core_hangs_until: None }
+        Node {
+            disk,
+            network,
+            port,
+            options,
+            state: State::Down,
+            past_readings: Vec::new(),
+            core_hangs_until: None,
+            meter: TurnMeter::default(),
+        }
     }
 
     pub fn is_down(&self) -> bool {
@@ -324,7 +335,7 @@ impl<D: Disk> Node<D> {
                     let core = &mut cores[(first + index) % count];
                     // A core sleeps until it has work, and may miss its turn.
                     if (count == 1 || random.chance(7, 8)) && core.has_arrivals(now) {
-                        work += core.turn(now);
+                        work += self.meter.run(|| core.turn(now));
                     }
                 }
                 if cores.iter_mut().all(|core| core.is_done(false)) {

@@ -8,3 +8,4 @@ mod produce_stages;
 mod recording;
 mod scale;
 mod seeds;
+mod short_way;

@@ -379,7 +379,9 @@ fn partitions_answered(outcome: &Outcome) -> usize {
         Outcome::Produced { entries, .. } => entries.len(),
         Outcome::Fetched { entries, .. } => entries.len(),
         Outcome::FetchProgress { entries, .. } => entries.len(),
-        Outcome::FollowerNews { entries, .. } => entries.len() / NEWS_A_PARTITION,
+        Outcome::FollowerNews { entries, .. } => {
+            entries.len() / NEWS_A_PARTITION + entries.iter().filter(|change| change.records.is_some()).count()
+        }
         Outcome::PartitionNews(changes) => changes.len(),
         Outcome::OffsetsListed { entries, .. } => entries.len(),
         Outcome::EpochEnds { entries, .. } => entries.len(),

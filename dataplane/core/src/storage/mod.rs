@@ -301,7 +301,7 @@ impl Storage {
     #[inline]
     pub(crate) fn poll(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, plan: &mut Plan) {
         self.store.poll(core.now, plan, self.events.newest());
-        if self.partitions.wake_followers(core.now, &self.store) {
+        if self.partitions.wake_followers(core.now, &mut self.store) {
             self.send_outputs(core);
         }
         if self.partitions.has_share_calls() {

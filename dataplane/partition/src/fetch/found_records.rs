@@ -89,7 +89,7 @@ impl FoundRecords {
                 Located::Found(parts, span) if span.position == self.end() => self.add(context.store, parts, span.next),
                 // The cleaned part of a log is not followed by the appended one, and damage leaves holes.
                 Located::Found(parts, _) => {
-                    release(context.store, parts);
+                    context.store.release_parts(parts);
                     break;
                 }
                 Located::NeedsRead(plan) => {
@@ -114,7 +114,7 @@ impl FoundRecords {
 
     /// Nobody will read these records.
     pub(crate) fn release(self, store: &mut Store) {
-        release(store, self.parts);
+        store.release_parts(self.parts);
     }
 
     fn end(&self) -> LogPosition {
@@ -132,13 +132,5 @@ impl FoundRecords {
         self.bytes += parts.iter().map(Part::len).sum::<usize>();
         self.parts.append(&mut parts);
         self.reads_left = READS_IN_VAIN_MAX;
-    }
-}
-
-pub(crate) fn release(store: &mut Store, parts: Vec<Part>) {
-    for part in parts {
-        if let Part::Device(stretch) = part {
-            store.release(stretch);
-        }
     }
 }

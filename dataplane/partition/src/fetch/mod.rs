@@ -8,6 +8,7 @@ mod limits;
 pub(crate) mod nearest;
 pub(crate) mod publishing;
 pub(crate) mod read_window;
+pub(crate) mod recent_records;
 pub(crate) mod stored_ranges;
 pub(crate) mod waiting_fetches;
 
@@ -98,7 +99,7 @@ impl FetchRequest {
             request_id,
             reader,
             read_from,
-            round: follower.and_then(|follower| follower.round),
+            round: follower.and_then(|follower| follower.fetch.round),
             give_way_left: GIVE_WAY_BYTES,
             may_wait: wait,
             bytes_min,
@@ -182,7 +183,7 @@ impl FetchRequest {
     /// All entries are done. Returns what the fetch has to wait for, if anything.
     pub(crate) fn answer(self, effects: &mut Effects) -> Option<FetchToWait> {
         let FetchRequest { request_id, reader, bytes_min, answers, to_wait, .. } = self;
-        effects.answer(request_id.core, Outcome::Fetched { request_id, entries: answers });
+        effects.answer(request_id.core, Outcome::Fetched { request_id, entries: answers, spent: None });
         if !self.may_wait || self.bytes >= bytes_min {
             return None;
         }

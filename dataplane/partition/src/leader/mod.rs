@@ -10,8 +10,9 @@ pub(crate) mod unannounced;
 
 use crate::effects::{Context, Effects, LeaderMetrics, Timer};
 use crate::fetch::check_offset;
+use crate::fetch::recent_records::NewsAllowance;
 use crate::fetch::waiting_fetches::{Change, WaitingFetches};
-use crate::leader::news::tell;
+use crate::leader::news::{tell, tell_records};
 use crate::leader::review::Review;
 use crate::partition_table::PartitionTable;
 use crate::replica::Replica;
@@ -20,7 +21,7 @@ use crate::replica::follower_progress::FollowerProgress;
 use crate::replica::peers::{Peers, SyncFacts};
 use crate::tokens::PartitionToken;
 use base::health::Succession;
-use base::{Monotonic, NodeId, Offset, PartitionId, RepeatedEvents};
+use base::{CoreId, Monotonic, NodeId, Offset, PartitionId, RepeatedEvents};
 use handoff::{ClusterNews, FetchEntry, FollowerFetch, FollowerNews, IsrDecision, IsrVerdict, PartitionNotice};
 use mistakes::Mistake;
 use nvme_log::Store;
@@ -161,23 +162,29 @@ impl Leader {
         has_moved.then_some(token)
     }
 
-    /// Wakes the followers of partitions whose new records have become readable.
+    /// Wakes the followers of partitions whose new records have become readable. `core` is this core.
     #[inline(never)]
     pub(crate) fn announce(
         &mut self,
-        now: Monotonic,
-        store: &Store,
-        effects: &mut Effects,
+        context: &mut Context<'_>,
+        core: CoreId,
         table: &mut PartitionTable,
         waiting: &mut WaitingFetches,
     ) {
-        effects.unannounced().set_open_commit(store.open_commit());
+        context.effects.unannounced().set_open_commit(context.store.open_commit());
+        let mut allowance = NewsAllowance::new(core);
         for _ in 0..ANNOUNCED_PER_TURN {
-            let Some(token) = effects.unannounced().pop_due() else { return };
-            let Some(partition) = table.get_mut(token) else { continue };
-            let (id, log) = (partition.replica.id(), store.partition(partition.replica.log()));
-            let Some(followers) = partition.replica.leadership_mut().followers_mut() else { continue };
-            self.review.add(now, effects, token);
+            let Some(token) = context.effects.unannounced().pop_due() else { return };
+            let Some(partition) = table.get_mut(token).filter(|it| it.replica.leadership().followers().is_some())
+            else {
+                continue;
+            };
+            let recent = allowance.locate(context, &partition.replica);
+            let Context { now, store, effects } = context;
+            let id = partition.replica.id();
+            let log = store.partition(partition.replica.log());
+            let followers = partition.replica.leadership_mut().followers_mut().expect("they were just found");
+            self.review.add(now.monotonic, effects, token);
             let readable_end = log.readable_end();
             if readable_end < log.end() {
                 effects.unannounced().await_commit(token);
@@ -185,14 +192,24 @@ impl Leader {
                 followers.set_unannounced(false);
             }
             for follower in followers.all_mut().iter_mut().filter(|follower| follower.end() < Some(readable_end)) {
-                self.wake(effects, id, follower);
+                let Some(session) = follower.end_watch(&self.peers) else { continue };
+                match recent.as_ref().filter(|recent| recent.begins_at(follower.watermark_limit())) {
+                    Some(recent) => {
+                        let records = recent.share(effects);
+                        tell_records(effects, session, records);
+                        follower.on_records_sent(now.monotonic, readable_end);
+                        partition.load.add(0);
+                    }
+                    None => tell(effects, session, id, FollowerNews::AskAgain),
+                }
             }
             if followers.all().iter().any(FollowerProgress::waits_like_consumer) {
                 waiting.notify(store, token, partition, Change::MoreRecords);
             }
+            recent.into_iter().for_each(|recent| recent.release(store));
         }
-        if effects.unannounced().has_due() {
-            effects.set_timer(Monotonic::ZERO, Timer::Announce);
+        if context.effects.unannounced().has_due() {
+            context.effects.set_timer(Monotonic::ZERO, Timer::Announce);
         }
     }
 

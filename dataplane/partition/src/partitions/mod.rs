@@ -13,6 +13,7 @@ use crate::effects::{Context, Effects, JobId, JobOwner, PartitionOutputs, Timer}
 use crate::fetch::FetchRequest;
 use crate::fetch::publishing::{abandon, check_published, publish, publish_records};
 use crate::fetch::read_window::WindowRequest;
+use crate::fetch::recent_records::answer_at_once;
 use crate::fetch::waiting_fetches::{Change, WaitingFetches};
 use crate::follower::{FollowChange, FollowedLeaders};
 use crate::leader::catch_ups::CatchUps;
@@ -446,9 +447,13 @@ impl Partitions {
         self.waiting_fetches.len()
     }
 
-    fn on_fetch(&mut self, now: Now, store: &mut Store, fetch: Fetch) {
+    fn on_fetch(&mut self, now: Now, store: &mut Store, mut fetch: Fetch) {
         if let ReaderKind::Follower(follower) = fetch.reader {
             self.count_fetch(now, store, follower, &fetch);
+            let context = &mut Context { now, store, effects: &mut self.effects };
+            if answer_at_once(context, self.core, &self.table, follower, &mut fetch) {
+                return;
+            }
         } else {
             self.effects.clients().note(now.monotonic);
         }

@@ -212,11 +212,12 @@ impl Partitions {
     /// Wakes the followers of partitions whose new records can be read. The caller calls this after each `Store::poll`,
     /// which closes journal commits. Returns whether there may be outputs.
     #[inline]
-    pub fn wake_followers(&mut self, now: Now, store: &Store) -> bool {
+    pub fn wake_followers(&mut self, now: Now, store: &mut Store) -> bool {
         if self.effects.unannounced().is_empty() {
             return false;
         }
-        self.leader.announce(now.monotonic, store, &mut self.effects, &mut self.table, &mut self.waiting_fetches);
+        let context = &mut Context { now, store, effects: &mut self.effects };
+        self.leader.announce(context, self.core, &mut self.table, &mut self.waiting_fetches);
         true
     }
 
@@ -236,7 +237,7 @@ impl Partitions {
 
     /// Counts the offsets of a follower's fetch before it is read, so that its answer has the new high watermark.
     pub(super) fn count_fetch(&mut self, now: Now, store: &mut Store, node: NodeId, fetch: &Fetch) {
-        let follower = fetch.follower.as_deref().copied().unwrap_or_default();
+        let follower = fetch.follower.as_ref().map(|follower| follower.fetch).unwrap_or_default();
         if follower.round.is_none() {
             self.leader.on_follower_alive(now.monotonic, node, follower.max_wait);
         }

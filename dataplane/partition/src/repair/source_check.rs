@@ -1,6 +1,5 @@
 //! Before a replica drops records, it reads the leader's copy of them. That copy may be damaged in another place.
 
-use crate::fetch::found_records::release;
 use crate::follower::FollowError;
 use base::{Now, Offset};
 use batch::{BatchError, CheckedBatch};
@@ -71,7 +70,7 @@ fn check_gap(now: Now, store: &mut Store, slot: LogSlot, gap: Range<Offset>) -> 
             Err(FollowError::Repairing)
         }
         Located::Found(parts, _) => {
-            release(store, parts);
+            store.release_parts(parts);
             Err(FollowError::LeaderLacks(from))
         }
     }

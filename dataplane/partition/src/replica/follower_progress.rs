@@ -99,6 +99,12 @@ impl FollowerProgress {
         self.is_watching = fetch.round.is_some() && entry.offset >= leader_end;
     }
 
+    /// News has brought the records up to `leader_end` to the session. So the follower is caught up to `now` once it
+    /// fetches there, as if the session had asked for them.
+    pub(crate) fn on_records_sent(&mut self, now: Monotonic, leader_end: Offset) {
+        self.last_fetch = self.last_fetch.map(|_| (now, leader_end));
+    }
+
     pub(crate) fn watcher(&self) -> Option<FollowerSessionId> {
         self.round.filter(|_| self.is_watching).map(|round| round.session)
     }

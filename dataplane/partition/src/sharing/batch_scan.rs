@@ -2,7 +2,7 @@
 //! for the device, so many scans cannot use up the memory that each of them needs to go on.
 
 use crate::effects::Context;
-use crate::fetch::found_records::{Wanted, release};
+use crate::fetch::found_records::Wanted;
 use crate::fetch::stored_ranges::{LogPlace, range_of_log, range_of_remote};
 use crate::partition_table::PartitionTable;
 use crate::read::log_read::LogRead;
@@ -181,7 +181,7 @@ impl BatchScan {
                 if self.batches.is_empty() {
                     self.place = LogPlace { position: span.position, cuts: context.store.partition(wanted.log).cuts() };
                 } else if !(fits && follows) {
-                    release(context.store, parts);
+                    context.store.release_parts(parts);
                     return Some(Scanned::Done);
                 }
                 let parts = self.prepare_read(context, wanted, parts, span);
@@ -206,7 +206,7 @@ impl BatchScan {
         let is_on_device = parts.iter().any(|part| matches!(part, Part::Device(_)));
         // Only a single batch exceeds a step. It is the last one of the scan, and its first part has the header.
         if len > RESPONSE_WINDOW {
-            release(context.store, parts.split_off(1));
+            context.store.release_parts(parts.split_off(1));
             self.offsets.end = self.offsets.start;
         }
         if is_on_device {

@@ -1,6 +1,5 @@
 //! The logs of this core as its share partitions see them.
 
-use crate::fetch::found_records::release;
 use crate::partition_table::PartitionTable;
 use crate::remote::records::is_remote;
 use base::{Now, Offset, PartitionId};
@@ -44,7 +43,7 @@ impl SharedLogs for LedLogs<'_> {
         match self.store.locate(self.now, replica.log(), Offset(offsets.start), Offset(offsets.end), enough as usize) {
             Located::Found(parts, span) => {
                 let bytes: usize = parts.iter().map(Part::len).sum();
-                release(self.store, parts);
+                self.store.release_parts(parts);
                 if span.next.0 < offsets.end { enough } else { u32::try_from(bytes).unwrap_or(enough) }
             }
             Located::NeedsRead(_) => enough,

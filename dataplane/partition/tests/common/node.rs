@@ -146,7 +146,7 @@ impl Node {
     pub fn turn(&mut self) {
         let now = self.now;
         self.store.poll(now, &mut self.plan, &mut self.events);
-        self.partitions.wake_followers(now, &self.store);
+        self.partitions.wake_followers(now, &mut self.store);
         self.store.poll_background(now, &mut self.plan, &mut self.events);
         if let Some(mut work) = self.store.take_cleaner_job() {
             work.run();

@@ -88,7 +88,7 @@ impl Node {
         let round = Some(FollowerRound { began: self.now.monotonic, session });
         let facts = FollowerFetch { broker_epoch: Some(REGISTERED), max_wait: Duration::ZERO, round };
         let reader = ReaderKind::Follower(NodeId(follower));
-        Fetch { reader, follower: Some(Box::new(facts)), ..self.fetch_command(vec![entry], false) }
+        Fetch { reader, follower: Some(FollowerCommand::boxed(facts)), ..self.fetch_command(vec![entry], false) }
     }
 
     fn run_fetch(&mut self, command: Fetch) -> Result<FetchedRecords, FetchError> {
@@ -112,12 +112,16 @@ impl Node {
 
     /// Takes the news for a session.
     fn news_for(&mut self, slot: u64) -> Vec<FollowerNews> {
+        self.changes_for(slot).into_iter().map(|change| change.news).collect()
+    }
+
+    fn changes_for(&mut self, slot: u64) -> Vec<WatchedChange> {
         let mut all = Vec::new();
         for outcome in &mut self.outcomes {
             if let Outcome::FollowerNews { session, entries } = outcome
                 && session.slot == slot
             {
-                all.extend(entries.drain(..).map(|(_, news)| news));
+                all.append(entries);
             }
         }
         all

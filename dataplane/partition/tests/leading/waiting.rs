@@ -12,12 +12,45 @@ fn a_follower_is_woken_by_a_closed_commit_and_reads_it_before_it_is_durable() {
     node.news_for(2);
     // The device never gets this plan.
     node.store.poll(node.now, &mut nvme_plan::Plan::new(), &mut Vec::new());
-    node.partitions.wake_followers(node.now, &node.store);
+    node.partitions.wake_followers(node.now, &mut node.store);
     node.collect();
     assert_eq!(node.news_for(2), [FollowerNews::AskAgain]);
     assert!(node.copy(2, 1).bytes > 0);
     assert_eq!(node.copy(2, 2).high_watermark, Offset(1), "the leader's own copy counts too");
     assert!(!node.has_answered());
+}
+
+fn bytes_of(records: &FetchedRecords) -> Vec<u8> {
+    records.ready.iter().flat_map(|piece| piece.iter().copied()).collect()
+}
+
+#[test]
+fn the_news_and_the_answer_at_once_have_what_the_general_read_finds() {
+    let mut node = leader(&[1, 2, 3]);
+    node.append(1);
+    node.copy(2, 1);
+    node.copy(3, 1);
+    node.changes_for(2);
+    node.append(2);
+    let records = node.changes_for(2).pop().unwrap().records.expect("they are in memory");
+    assert_eq!((records.from, records.epoch), (Offset(1), LeaderEpoch(0)));
+    let without_session = Fetch { follower: None, ..node.follower_command(3, entry(P, 1, 1 << 20)) };
+    let general = node.run_fetch(without_session).unwrap();
+    assert!(general.bytes > 0);
+    for answer in [records.into(), node.copy(2, 1)] {
+        let facts = |it: &FetchedRecords| (it.offsets(), it.again, it.bytes, it.first_batch, bytes_of(it));
+        assert_eq!(facts(&answer), facts(&general));
+    }
+}
+
+#[test]
+fn the_news_has_no_records_that_exceed_a_window() {
+    let mut node = leader(&[1, 2]);
+    node.copy(2, 0);
+    node.produce(Acks::Leader, P, batch(1, base::limits::RESPONSE_WINDOW)).unwrap();
+    let change = node.changes_for(2).pop().unwrap();
+    assert!(change.news == FollowerNews::AskAgain && change.records.is_none());
+    assert!(node.copy(2, 0).bytes as usize > base::limits::RESPONSE_WINDOW);
 }
 
 #[test]

@@ -461,6 +461,7 @@ impl Connection {
                     context.effects.recycle(produce);
                     self.await_flush(context.effects);
                 }
+                SendStep::Sent(parts) => context.effects.keep_parts(parts),
                 SendStep::Read(records) => return Some(records),
                 SendStep::Close => {
                     self.end(context, EndReason::FailedProduceWithoutAcks);

@@ -43,6 +43,8 @@ pub enum SendStep {
     Send(BufferRef),
     /// Send a copy of the response that the request has written.
     SendCopy(Box<OrdinaryProduce>),
+    /// The network has all of a response. This was the list of its parts.
+    Sent(VecDeque<ResponsePart>),
     /// Read these records, and pass them to `on_read`.
     Read(RecordsToRead),
     Close,
@@ -243,7 +245,11 @@ impl ResponseQueue {
                 (true, None) => return SendStep::Nothing,
             };
             match parts.pop_front() {
-                None => drop(self.pop()),
+                None => {
+                    let parts = std::mem::take(parts);
+                    self.pop();
+                    return SendStep::Sent(parts);
+                }
                 // Records are read only when everything before them has left the node. Otherwise parts that the network
                 // gives back would have to go in front of records that are being read.
                 Some(ResponsePart::Stored(range)) => {
@@ -384,9 +390,14 @@ mod tests {
         vec![(BufferRef::from_vec(text.as_bytes().to_vec()), again)]
     }
 
+    /// The next step that is more than the end of a response.
+    fn next_step(queue: &mut ResponseQueue, queued: usize) -> SendStep {
+        std::iter::repeat_with(|| queue.next_step(queued)).find(|step| !matches!(step, SendStep::Sent(_))).unwrap()
+    }
+
     fn sent(queue: &mut ResponseQueue) -> String {
         let mut all = String::new();
-        while let SendStep::Send(part) = queue.next_step(0) {
+        while let SendStep::Send(part) = next_step(queue, 0) {
             all.push_str(std::str::from_utf8(&part).unwrap());
         }
         all
@@ -447,7 +458,7 @@ mod tests {
     fn sent_until_read(queue: &mut ResponseQueue) -> (String, usize) {
         let mut all = String::new();
         loop {
-            match queue.next_step(0) {
+            match next_step(queue, 0) {
                 SendStep::Send(part) => all.push_str(std::str::from_utf8(&part).unwrap()),
                 SendStep::Read(RecordsToRead { ranges, .. }) => return (all, ranges.len()),
                 other => panic!("{other:?}"),
@@ -482,7 +493,7 @@ mod tests {
             while arrived.len() < expected.len() {
                 rounds += 1;
                 assert!(rounds < 100_000, "seed {seed}: no progress at {}", arrived.len());
-                match queue.next_step(network.len()) {
+                match next_step(&mut queue, network.len()) {
                     SendStep::Send(part) => {
                         network.extend_from_slice(&part);
                         assert!(network.len() <= SEND_AHEAD_BYTES);
@@ -497,7 +508,7 @@ mod tests {
                         queue.on_read(window, rest.chain(ranges[1..].iter().copied()).collect());
                         continue;
                     }
-                    SendStep::AwaitNetwork | SendStep::Nothing => {}
+                    SendStep::AwaitNetwork | SendStep::Nothing | SendStep::Sent(_) => {}
                     SendStep::Close | SendStep::SendCopy(_) => panic!("the only reply is a response with records"),
                 }
                 // The socket takes something, everything, or nothing.

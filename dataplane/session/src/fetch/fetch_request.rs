@@ -4,7 +4,7 @@ use crate::fetch::fetch_session::{PartitionFetch, PartitionFetches, PartitionKey
 use crate::fetch::fetch_session_cache::{FINAL_EPOCH, FetchMetadata, NO_SESSION};
 use crate::limits::{FETCHED_ON_THE_LOOP_MAX, ITEMS_ON_THE_LOOP_MAX};
 use base::{BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, Uuid};
-use handoff::{FollowerFetch, Isolation, ReaderKind};
+use handoff::{FollowerFetch, Isolation, ReaderKind, SpareLists};
 use std::time::Duration;
 use wire::messages::fetch_request::FetchRequestView;
 use wire::{DecodeError, Decoder, MessageView};
@@ -49,7 +49,12 @@ impl DecodedFetch {
             || (topics > ITEMS_ON_THE_LOOP_MAX && !has_all_rights)
     }
 
-    pub fn read(version: i16, decoder: &mut Decoder<'_>) -> Result<DecodedFetch, DecodeError> {
+    /// The list of a follower's partitions comes from `spare`.
+    pub fn read(
+        version: i16,
+        decoder: &mut Decoder<'_>,
+        spare: &mut SpareLists<(PartitionKey, PartitionFetch)>,
+    ) -> Result<DecodedFetch, DecodeError> {
         let request = FetchRequestView::decode_view(decoder, version)?;
         let replica = match version >= REPLICA_STATE_SINCE {
             true => request.replica_state.replica_id,
@@ -62,7 +67,7 @@ impl DecodedFetch {
         let uses_topic_ids = version >= TOPIC_IDS_SINCE;
         Ok(DecodedFetch {
             metadata: FetchMetadata { session_id, epoch, privileged: replica >= 0, uses_topic_ids },
-            fetches: fetches(&request, uses_topic_ids),
+            fetches: fetches(&request, uses_topic_ids, if replica >= 0 { spare.take() } else { Vec::new() }),
             topic_count: request.topics.len(),
             forgotten: forgotten(&request, uses_topic_ids),
             reader: match replica {
@@ -86,9 +91,8 @@ impl DecodedFetch {
     }
 }
 
-fn fetches(request: &FetchRequestView<'_>, by_id: bool) -> PartitionFetches {
+fn fetches(request: &FetchRequestView<'_>, by_id: bool, mut fetches: PartitionFetches) -> PartitionFetches {
     let epoch = |epoch: i32| (epoch >= 0).then_some(LeaderEpoch(epoch));
-    let mut fetches = Vec::new();
     for topic in request.topics.iter() {
         let key = topic_key(&topic.topic.lossy(), topic.topic_id, by_id);
         fetches.reserve(topic.partitions.len());

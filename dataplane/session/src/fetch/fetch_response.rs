@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::fetch::fetch_request::TOPIC_IDS_SINCE;
 use crate::fetch::fetch_session::{FetchSession, PartitionKey, TopicKey};
 use crate::fetch::fetch_session_cache::{FetchContext, FetchSessionCache, NO_SESSION};
-use crate::fetch::follower_sessions::FollowerResponse;
+use crate::fetch::follower_response::FollowerResponse;
 use crate::fetch::located_partition::{LocatedPartition, Source};
 use crate::fetch::partition_response::{PartitionResponse, Records};
 use crate::fetch::pending_fetch::PendingFetch;
@@ -222,14 +222,7 @@ impl FetchResponse {
         let mut from = 0;
         for (position, records) in self.records {
             parts.push_back(ResponsePart::Bytes(bytes.slice(from..position)));
-            parts.extend(records.into_iter().map(|records| match records {
-                Records::Cached(parcel, range) => {
-                    let (records, length) = (arena.open(parcel), range.length as usize);
-                    let records = if length < records.len() { records.slice(0..length) } else { records };
-                    ResponsePart::Cached(records, range)
-                }
-                Records::Stored(range) => ResponsePart::Stored(range),
-            }));
+            parts.extend(records.into_iter().map(|records| records.open(arena)));
             from = position;
         }
         if from < bytes.len() {

@@ -3,7 +3,7 @@
 
 use crate::fetch::fetch_session::PartitionFetch;
 use base::{IdMap, PartitionId};
-use handoff::{FetchedRecords, FollowerNews, LeaderOffsets};
+use handoff::{FetchedRecords, FollowerNews, LeaderOffsets, NewRecords};
 use std::collections::VecDeque;
 
 #[derive(Debug, Default)]
@@ -88,11 +88,20 @@ impl FollowedPartitions {
         }
     }
 
+    /// Whether news has all that a question about its partition would bring. If so, `on_answer` has to follow.
+    pub fn is_answered_by(&self, id: PartitionId, records: &NewRecords) -> bool {
+        self.entries.get(&id).is_some_and(|Entry { state, fetch, .. }| {
+            *state == State::Watched
+                && fetch.offset == records.from
+                && fetch.current_epoch == Some(records.epoch)
+                && fetch.bytes_max >= Some(records.stored.length)
+        })
+    }
+
     /// Takes the answer of a core, cut to the limits. Returns whether the response has to include it.
     pub fn on_answer(&mut self, id: PartitionId, records: &FetchedRecords) -> bool {
         let entry = self.entries.get_mut(&id).expect("a partition stays while it is asked about");
-        let FetchedRecords { high_watermark, last_stable_offset, log_start, .. } = *records;
-        let answered = LeaderOffsets { high_watermark, last_stable_offset, log_start };
+        let answered @ LeaderOffsets { high_watermark, log_start, .. } = records.offsets();
         let has_changed = std::mem::replace(&mut entry.state, State::Listed) == State::AskedAndChanged;
         if records.bytes > 0 || records.diverging.is_some() {
             entry.offsets = Some(answered);
@@ -129,8 +138,8 @@ impl FollowedPartitions {
         !self.untold.is_empty() || !self.left_out.is_empty()
     }
 
-    /// The response is made. Returns the partitions that it includes only for their offsets.
-    pub fn end_request(&mut self) -> Vec<(PartitionId, LeaderOffsets)> {
+    /// The response is made. Lists the partitions that it includes only for their offsets.
+    pub fn end_request(&mut self, offsets: &mut Vec<(PartitionId, LeaderOffsets)>) {
         debug_assert!(self.due.is_empty(), "every fetch offset has reached its core");
         self.due.extend(self.left_out.drain(..).chain(self.served.drain(..)));
         let tell = |id| {
@@ -139,7 +148,7 @@ impl FollowedPartitions {
             let offsets = entry.offsets?;
             (entry.sent.replace(offsets) != Some(offsets)).then_some((id, offsets))
         };
-        self.untold.drain(..).filter_map(tell).collect()
+        offsets.extend(self.untold.drain(..).filter_map(tell));
     }
 }
 

@@ -5,21 +5,21 @@ use crate::cluster::client_view::ClientView;
 use crate::fetch::fetch_request::DecodedFetch;
 use crate::fetch::fetch_session::{PartitionFetch, PartitionKey, TopicKey};
 use crate::fetch::followed_partitions::FollowedPartitions;
+use crate::fetch::follower_memory::{FollowerAnswer, FollowerMemory};
 use crate::fetch::pending_fetch::fetch_entry;
 use crate::fetch::response_room::ResponseRoom;
 use crate::limits::{ENTRIES_A_COMMAND, FOLLOWER_ITEMS_A_STEP, FOLLOWER_OFFSETS_DELAY};
 use crate::outputs::{Effects, Timer};
-use crate::request::entry_queue::{group_by_core, send_batch};
 use crate::request::errors;
 use base::{CoreId, Monotonic, PartitionId, TimerToken};
 use handoff::{
-    Command, Fetch, FetchedPartition, FetchedRecords, FollowerFetch, PendingRequestId, ReadFrom, ReaderKind,
+    Command, Fetch, FetchEntry, FetchedPartition, FetchedRecords, FollowerFetch, PendingRequestId, ReadFrom,
+    ReaderKind, WatchedChange,
 };
+use std::collections::VecDeque;
 use std::time::Duration;
 use std::vec::IntoIter;
 use wire::ErrorCode;
-
-pub type FollowerAnswers = Vec<(PartitionId, Result<FetchedRecords, ErrorCode>)>;
 
 #[derive(Debug)]
 pub struct FollowerRequest {
@@ -27,7 +27,7 @@ pub struct FollowerRequest {
     reader: ReaderKind,
     follower: FollowerFetch,
     /// What the request changes in the session, as far as that is not done yet.
-    changed: IntoIter<(PartitionKey, PartitionFetch)>,
+    changed: VecDeque<(PartitionKey, PartitionFetch)>,
     forgotten: IntoIter<PartitionKey>,
     /// The end of the wait. `None` if the request waits no longer.
     deadline: Option<Monotonic>,
@@ -41,7 +41,7 @@ pub struct FollowerRequest {
     outstanding: usize,
     /// What the others have answered.
     fetched: Vec<FetchedPartition>,
-    answers: FollowerAnswers,
+    answers: Vec<FollowerAnswer>,
 }
 
 impl FollowerRequest {
@@ -52,22 +52,23 @@ impl FollowerRequest {
         fetch: DecodedFetch,
         bytes_max: u32,
         hurries_offsets: bool,
+        memory: &mut FollowerMemory,
     ) -> FollowerRequest {
         let follower = fetch.follower.expect("the request is a follower's");
         FollowerRequest {
             id,
             reader: fetch.reader,
             follower,
-            changed: fetch.fetches.into_iter(),
+            changed: fetch.fetches.into(),
             forgotten: fetch.forgotten.into_iter(),
             deadline: (fetch.min_bytes > 0 && fetch.max_wait_ms > 0).then(|| now + follower.max_wait),
             hurries_offsets,
             timer: None,
             room: ResponseRoom::new(bytes_max),
-            asked: Vec::new(),
+            asked: memory.asked.take(),
             outstanding: 0,
-            fetched: Vec::new(),
-            answers: Vec::new(),
+            fetched: memory.fetched.take(),
+            answers: memory.answers.take(),
         }
     }
 
@@ -75,7 +76,10 @@ impl FollowerRequest {
         self.id
     }
 
-    pub fn into_answers(self) -> FollowerAnswers {
+    pub fn into_answers(self, memory: &mut FollowerMemory) -> Vec<FollowerAnswer> {
+        memory.changed.keep(self.changed.into());
+        memory.asked.keep(self.asked);
+        memory.fetched.keep(self.fetched);
         self.answers
     }
 
@@ -92,15 +96,15 @@ impl FollowerRequest {
 
     /// The records take the room of the response in the order of the session. In the order of arrival, a busy partition
     /// could starve one whose answer always comes later.
-    pub fn on_fetched(&mut self, partitions: &mut FollowedPartitions, mut entries: Vec<FetchedPartition>) {
+    pub fn on_fetched(&mut self, partitions: &mut FollowedPartitions, entries: &mut Vec<FetchedPartition>) {
         self.outstanding -= 1;
-        entries.append(&mut self.fetched);
+        self.fetched.append(entries);
         if self.outstanding > 0 {
-            self.fetched = entries;
             return;
         }
+        std::mem::swap(entries, &mut self.fetched);
         entries.sort_unstable_by_key(|entry| entry.index);
-        for FetchedPartition { index, result } in entries {
+        for FetchedPartition { index, result } in entries.drain(..) {
             let (id, limit) = self.asked[index.0 as usize];
             match result {
                 Ok(records) if records.is_moved_to_tier => {
@@ -116,6 +120,25 @@ impl FollowerRequest {
                 Err(error) => self.refuse(partitions, id, errors::of_fetch(error)),
             }
         }
+    }
+
+    /// Whether the request has asked about all due partitions, and has all answers. Otherwise the records of news could
+    /// take the room of a partition whose turn it is.
+    pub fn only_waits(&self, partitions: &FollowedPartitions) -> bool {
+        self.outstanding == 0 && partitions.due_count() == 0 && self.changed.is_empty() && self.forgotten.len() == 0
+    }
+
+    /// Takes the records out of news, if the response has room for all of them. Returns whether it did.
+    pub fn take_records(&mut self, partitions: &mut FollowedPartitions, change: &mut WatchedChange) -> bool {
+        let id = change.partition;
+        let room = self.room.bytes_left().min(self.room.ready_left());
+        let records = change.records.take_if(|it| it.stored.length <= room && partitions.is_answered_by(id, it));
+        let Some(mut records) = records.map(FetchedRecords::from) else { return false };
+        self.room.take(&mut records, room);
+        let is_included = partitions.on_answer(id, &records);
+        assert!(is_included, "news has at least one batch");
+        self.answers.push((id, Ok(records)));
+        true
     }
 
     /// Does what can be done now. Returns whether the response can be made.
@@ -156,7 +179,7 @@ impl FollowerRequest {
     /// Returns how many changes it has applied. If they are fewer than `FOLLOWER_ITEMS_A_STEP`, none is left.
     fn apply_some(&mut self, partitions: &mut FollowedPartitions) -> usize {
         let mut count = 0;
-        for (key, fetch) in self.changed.by_ref().take(FOLLOWER_ITEMS_A_STEP) {
+        for (key, fetch) in self.changed.drain(..self.changed.len().min(FOLLOWER_ITEMS_A_STEP)) {
             partitions.put(id_of(&key), fetch);
             count += 1;
         }
@@ -169,35 +192,45 @@ impl FollowerRequest {
 
     /// Sends commands about the next due partitions, one to each core.
     fn ask(&mut self, cluster: ClientView<'_>, effects: &mut Effects, partitions: &mut FollowedPartitions) {
-        let count = partitions.due_count().min(ENTRIES_A_COMMAND);
+        let Effects { outputs, follower_memory: memory, .. } = effects;
+        let earlier = outputs.commands.len();
         self.asked.clear();
-        self.asked.reserve(count);
-        let next = |_| {
-            let (id, fetch) = partitions.take_due()?;
+        for _ in 0..partitions.due_count().min(ENTRIES_A_COMMAND) {
+            let Some((id, fetch)) = partitions.take_due() else { continue };
             let entry = fetch_entry(self.asked.len(), id, fetch, false);
             self.asked.push((id, fetch.bytes_max.unwrap_or(0)));
-            let core = core_of(cluster, id).map_err(|error| self.refuse(partitions, id, error)).ok()?;
-            Some((core, entry))
-        };
-        let groups = group_by_core((0..count).filter_map(next), count);
-        let ranges_max = self.room.ranges_left() / groups.len().max(1) as u32;
-        let command = |entries| {
-            Command::Fetch(Fetch {
-                request_id: self.id,
-                reader: self.reader,
-                read_from: ReadFrom::Leader,
-                follower: Some(Box::new(self.follower)),
-                bytes_max: self.room.bytes_left(),
-                ready_max: self.room.ready_left(),
-                ranges_max,
-                wait: false,
-                bytes_min: 1,
-                delayed_since: None,
-                has_bytes: self.room.taken() > 0,
-                entries,
-            })
-        };
-        self.outstanding = send_batch(groups, &mut effects.outputs.commands, command);
+            match core_of(cluster, id) {
+                Ok(core) => match outputs.commands[earlier..].iter_mut().find(|(to, _)| *to == core) {
+                    Some((_, Command::Fetch(command))) => command.entries.push(entry),
+                    _ => outputs.commands.push((core, Command::Fetch(self.command(core, entry, memory)))),
+                },
+                Err(error) => self.refuse(partitions, id, error),
+            }
+        }
+        self.outstanding = outputs.commands.len() - earlier;
+        for (_, command) in &mut outputs.commands[earlier..] {
+            let Command::Fetch(command) = command else { unreachable!("it was made for this request") };
+            command.ranges_max /= self.outstanding as u32;
+        }
+    }
+
+    fn command(&self, core: CoreId, first: FetchEntry, memory: &mut FollowerMemory) -> Fetch {
+        let mut entries = memory.entries.take();
+        entries.push(first);
+        Fetch {
+            request_id: self.id,
+            reader: self.reader,
+            read_from: ReadFrom::Leader,
+            follower: Some(memory.command_for(core, self.follower)),
+            bytes_max: self.room.bytes_left(),
+            ready_max: self.room.ready_left(),
+            ranges_max: self.room.ranges_left(),
+            wait: false,
+            bytes_min: 1,
+            delayed_since: None,
+            has_bytes: self.room.taken() > 0,
+            entries,
+        }
     }
 
     fn refuse(&mut self, partitions: &mut FollowedPartitions, id: PartitionId, error: ErrorCode) {

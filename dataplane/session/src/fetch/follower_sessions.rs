@@ -2,16 +2,21 @@
 //! costs only what has changed. A connection has at most one, which ends with it and takes no slot of the consumers.
 
 use crate::cluster::client_view::ClientView;
+use crate::connection::response_queue::Reply;
 use crate::context::Context;
+use crate::fetch::fetch_quota;
 use crate::fetch::fetch_request::DecodedFetch;
 use crate::fetch::fetch_session_cache::{FINAL_EPOCH, INITIAL_EPOCH, NO_SESSION};
 use crate::fetch::followed_partitions::FollowedPartitions;
-use crate::fetch::follower_request::{FollowerAnswers, FollowerRequest};
+use crate::fetch::follower_request::FollowerRequest;
+use crate::fetch::follower_response::{FollowerResponse, UsualResponses};
+use crate::guard::requester::ClientQuotas;
 use crate::limits::{FOLLOWED_PARTITIONS_MAX, FOLLOWER_ALIVE_INTERVAL};
 use crate::outputs::Effects;
-use base::{BrokerEpoch, IdMap, Monotonic, NodeId, PartitionId, SlotToken, Slots};
+use crate::request::RequestInfo;
+use base::{BrokerEpoch, IdMap, Monotonic, NodeId, SlotToken, Slots};
 use handoff::{
-    Command, FetchedPartition, FollowerNews, FollowerRound, FollowerSessionId, LeaderOffsets, PendingRequestId,
+    Command, FetchedPartition, FollowerCommand, FollowerRound, FollowerSessionId, PendingRequestId, WatchedChange,
 };
 use net::StreamId;
 use wire::ErrorCode;
@@ -22,6 +27,10 @@ pub struct FollowerSessions {
     by_connection: IdMap<StreamId, SlotToken>,
     /// The partitions of all sessions.
     partition_count: usize,
+    /// Sessions whose request has taken records from news. They respond after all messages of the turn, which may
+    /// bring more.
+    supplied: Vec<SlotToken>,
+    responses: UsualResponses,
 }
 
 #[derive(Debug)]
@@ -36,15 +45,6 @@ struct FollowerSession {
     next_alive: Monotonic,
     partitions: FollowedPartitions,
     request: Option<FollowerRequest>,
-}
-
-/// What the response to a follower says.
-#[derive(Debug)]
-pub struct FollowerResponse {
-    pub session_id: i32,
-    pub answers: FollowerAnswers,
-    /// Further partitions, which have only new offsets.
-    pub offsets: Vec<(PartitionId, LeaderOffsets)>,
 }
 
 impl FollowerSessions {
@@ -99,14 +99,24 @@ impl FollowerSessions {
         }
         let bytes_max = context.node.settings.typed().fetch_max_bytes.min(fetch.max_bytes).max(0) as u32;
         debug_assert!(session.request.is_none(), "a connection has one Fetch at a time");
-        session.request = Some(FollowerRequest::new(context.now, id, fetch, bytes_max, context.node.selects_by_rack));
+        let memory = &mut context.effects.follower_memory;
+        let hurries_offsets = context.node.selects_by_rack;
+        session.request = Some(FollowerRequest::new(context.now, id, fetch, bytes_max, hurries_offsets, memory));
         Ok(token)
     }
 
-    pub fn on_fetched(&mut self, token: SlotToken, entries: Vec<FetchedPartition>) {
+    pub fn on_fetched(
+        &mut self,
+        effects: &mut Effects,
+        token: SlotToken,
+        mut entries: Vec<FetchedPartition>,
+        spent: Option<Box<FollowerCommand>>,
+    ) {
         if let Some(FollowerSession { request: Some(request), partitions, .. }) = self.sessions.get_mut(token) {
-            request.on_fetched(partitions, entries);
+            request.on_fetched(partitions, &mut entries);
         }
+        effects.follower_memory.fetched.keep(entries);
+        spent.into_iter().for_each(|command| effects.follower_memory.keep_command(command));
     }
 
     pub fn on_divided(&mut self, token: SlotToken) {
@@ -115,15 +125,55 @@ impl FollowerSessions {
         }
     }
 
-    /// Returns the request that may go on now.
-    pub fn on_news(
+    /// Returns the request that may go on now. One that has got records goes on with `next_supplied`.
+    pub fn on_news<S>(
         &mut self,
+        context: &mut Context<'_, S>,
         id: FollowerSessionId,
-        news: Vec<(PartitionId, FollowerNews)>,
+        mut changes: Vec<WatchedChange>,
     ) -> Option<PendingRequestId> {
-        let session = self.sessions.get_mut(SlotToken::from_bits(id.slot))?;
-        news.into_iter().for_each(|(partition, news)| session.partitions.on_news(partition, news));
-        session.request.as_ref().map(FollowerRequest::id)
+        let token = SlotToken::from_bits(id.slot);
+        let FollowerSession { request, partitions, .. } = self.sessions.get_mut(token)?;
+        let memory = &mut context.effects.follower_memory;
+        let sender = changes.first().and_then(|change| context.node.view.core_of(change.partition));
+        let mut waiting = request.as_mut().filter(|request| request.only_waits(partitions));
+        let mut is_supplied = false;
+        for mut change in changes.drain(..) {
+            if waiting.as_mut().is_some_and(|request| request.take_records(partitions, &mut change)) {
+                is_supplied = true;
+                continue;
+            }
+            partitions.on_news(change.partition, change.news);
+            if let Some(records) = change.records {
+                memory.returning_to(records.stored.owner).pieces.keep(records.pieces);
+            }
+        }
+        if let Some(sender) = sender {
+            memory.returning_to(sender).changes.keep(changes);
+        }
+        if is_supplied {
+            self.supplied.push(token);
+        }
+        request.as_ref().filter(|_| !is_supplied).map(FollowerRequest::id)
+    }
+
+    #[inline]
+    pub fn has_supplied(&self) -> bool {
+        !self.supplied.is_empty()
+    }
+
+    /// Takes a request that has got records from news, and has to go on.
+    pub fn next_supplied(&mut self) -> Option<PendingRequestId> {
+        let mut tokens = std::iter::from_fn(|| self.supplied.pop());
+        tokens.find_map(|token| self.sessions.get(token)?.request.as_ref().map(FollowerRequest::id))
+    }
+
+    /// The reply for a response that `is_usual`. It counts the records.
+    pub fn reply<S>(&mut self, context: &mut Context<'_, S>, info: RequestInfo, response: FollowerResponse) -> Reply {
+        let record_bytes = response.record_bytes();
+        context.effects.outputs.fetched += record_bytes as u64;
+        fetch_quota::note_work(context, ClientQuotas::default(), record_bytes);
+        self.responses.reply(context.arena, context.effects, info, response)
     }
 
     pub fn end_wait(&mut self, effects: &mut Effects, token: SlotToken) {
@@ -144,8 +194,10 @@ impl FollowerSessions {
         self.partition_count -= partitions.len();
         let done = request.take_if(|request| request.advance(now, cluster, effects, partitions));
         self.partition_count += partitions.len();
-        let answers = done?.into_answers();
-        let mut response = FollowerResponse { session_id: *id, answers, offsets: partitions.end_request() };
+        let memory = &mut effects.follower_memory;
+        let answers = done?.into_answers(memory);
+        let mut response = FollowerResponse { session_id: *id, answers, offsets: memory.offsets.take() };
+        partitions.end_request(&mut response.offsets);
         if partitions.len() == 0 {
             let stream = *stream;
             self.close(effects, stream);

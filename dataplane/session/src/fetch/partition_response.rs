@@ -1,8 +1,9 @@
 //! What the response to a Fetch says about one partition.
 
 use crate::cluster::client_view::ClientView;
+use crate::connection::response_part::ResponsePart;
 use crate::fetch::fetch_session::{PartitionKey, ResponseSummary, SentOffsets};
-use arena::Parcel;
+use arena::{Arena, Parcel};
 use base::NodeId;
 use handoff::{FetchedRecords, LeaderOffsets, StoredRange};
 use wire::messages::fetch_response::{AbortedTransaction, EpochEndOffset, LeaderIdAndEpoch, PartitionData};
@@ -14,6 +15,21 @@ pub enum Records {
     /// The first bytes of the parcel, as many as the range has, and where they are stored.
     Cached(Parcel, StoredRange),
     Stored(StoredRange),
+}
+
+impl Records {
+    /// Opens the records on this core.
+    #[inline]
+    pub fn open(self, arena: &Arena) -> ResponsePart {
+        match self {
+            Records::Cached(parcel, range) => {
+                let (records, length) = (arena.open(parcel), range.length as usize);
+                let records = if length < records.len() { records.slice(0..length) } else { records };
+                ResponsePart::Cached(records, range)
+            }
+            Records::Stored(range) => ResponsePart::Stored(range),
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -34,15 +50,14 @@ impl PartitionResponse {
     }
 
     /// `committed`: the client reads with `read_committed`.
-    pub fn new(index: i32, records: FetchedRecords, committed: bool) -> PartitionResponse {
-        let FetchedRecords { high_watermark, last_stable_offset, log_start, .. } = records;
-        let mut partition =
-            PartitionResponse::quiet(index, LeaderOffsets { high_watermark, last_stable_offset, log_start });
+    pub fn new(index: i32, mut records: FetchedRecords, committed: bool) -> PartitionResponse {
+        let mut partition = PartitionResponse::quiet(index, records.offsets());
         let redirects = records.diverging.is_some() || records.preferred_replica.is_some();
         if redirects || records.is_moved_to_tier || (committed && !records.aborted.is_empty()) {
             partition.unusual = Some(Box::new(unusual_data(index, &records, committed && !redirects)));
         }
-        partition.take_records(records);
+        partition.record_bytes = records.bytes as usize;
+        drain_records(&mut records, |records| partition.records.push(records));
         partition
     }
 
@@ -112,32 +127,6 @@ impl PartitionResponse {
         Ok((self.record_bytes > 0).then(|| (position, std::mem::take(&mut self.records))))
     }
 
-    /// Takes the first `records.bytes` bytes.
-    fn take_records(&mut self, records: FetchedRecords) {
-        self.record_bytes = records.bytes as usize;
-        let mut left = self.record_bytes;
-        let mut stored = records.again;
-        for parcel in records.ready {
-            if left == 0 {
-                break;
-            }
-            let (length, range) = (parcel.len(), stored.expect("records in memory come with their range"));
-            stored = Some(range.after(length as u32));
-            let count = length.min(left);
-            left -= count;
-            self.records.push(Records::Cached(parcel, range.first(count as u32)));
-        }
-        for mut range in records.rest {
-            if left == 0 {
-                break;
-            }
-            range.length = range.length.min(left as u32);
-            left -= range.length as usize;
-            self.records.push(Records::Stored(range));
-        }
-        assert_eq!(left, 0, "the records have as many bytes as the core said");
-    }
-
     /// Names the present leader if the error says that there is another one.
     pub fn add_leader(&mut self, cluster: ClientView<'_>, key: &PartitionKey) {
         let has_moved = [ErrorCode::NotLeaderOrFollower.code(), ErrorCode::FencedLeaderEpoch.code()];
@@ -149,6 +138,31 @@ impl PartitionResponse {
             ..Default::default()
         };
     }
+}
+
+/// Takes the first `records.bytes` bytes out. The list of the ready ones keeps its memory.
+pub fn drain_records(records: &mut FetchedRecords, mut take: impl FnMut(Records)) {
+    let mut left = records.bytes as usize;
+    let mut stored = records.again;
+    for parcel in records.ready.drain(..) {
+        if left == 0 {
+            break;
+        }
+        let (length, range) = (parcel.len(), stored.expect("records in memory come with their range"));
+        stored = Some(range.after(length as u32));
+        let count = length.min(left);
+        left -= count;
+        take(Records::Cached(parcel, range.first(count as u32)));
+    }
+    for mut range in records.rest.drain(..) {
+        if left == 0 {
+            break;
+        }
+        range.length = range.length.min(left as u32);
+        left -= range.length as usize;
+        take(Records::Stored(range));
+    }
+    assert_eq!(left, 0, "the records have as many bytes as the core said");
 }
 
 #[cold]

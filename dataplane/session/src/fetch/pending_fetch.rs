@@ -16,8 +16,8 @@ use crate::outputs::{Effects, drop_on_helper};
 use crate::request::entry_queue::{group_by_core, send_batch};
 use base::{CoreId, CoreSet, Monotonic, PartitionId, Principal, SlotToken, TimerToken};
 use handoff::{
-    Command, EntryIndex, Fetch, FetchEntry, FetchProgress, FetchedPartition, FetchedRecords, FollowerFetch,
-    PendingRequestId, ReadFrom, ReaderKind, counted_bytes,
+    Command, EntryIndex, Fetch, FetchEntry, FetchProgress, FetchedPartition, FetchedRecords, FollowerCommand,
+    FollowerFetch, PendingRequestId, ReadFrom, ReaderKind, counted_bytes,
 };
 use std::sync::Arc;
 
@@ -469,7 +469,7 @@ impl PendingFetch {
                 request_id: turn.id,
                 reader: self.options.reader,
                 read_from: self.read_from.clone(),
-                follower: self.follower.clone(),
+                follower: self.follower.as_deref().copied().map(FollowerCommand::boxed),
                 bytes_max: self.room.bytes_left(),
                 // A waiting fetch only counts the bytes.
                 ready_max: if self.phase == Phase::Waiting { 0 } else { self.room.ready_left() },

@@ -69,7 +69,7 @@ fn read(
 ) -> Result<TaskResult, DecodeError> {
     let (_, mut decoder) = open_frame(&frame);
     if info.api == ApiKey::Fetch {
-        let fetch = DecodedFetch::read(info.version, &mut decoder)?;
+        let fetch = DecodedFetch::read(info.version, &mut decoder, &mut Default::default())?;
         return Ok(TaskResult::Decoded(Box::new(fetch), Box::new(requester)));
     }
     if route(info.api) == Some(Route::Partitions) {

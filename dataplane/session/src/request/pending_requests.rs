@@ -23,8 +23,8 @@ use crate::request::response::{Answer, reply};
 use crate::request::{Request, RequestInfo};
 use access::{AclOperation, AclResource, Quota};
 use arena::BufferRef;
-use base::{Call, CoreId, Monotonic, PartitionId, Slots, Work};
-use handoff::{Acks, BatchTimes, Command, FollowerNews, FollowerSessionId, Outcome, PendingRequestId, ReaderKind};
+use base::{Call, CoreId, Monotonic, Slots, Work};
+use handoff::{Acks, BatchTimes, Command, FollowerSessionId, Outcome, PendingRequestId, ReaderKind, WatchedChange};
 use net::{StreamId, Streams};
 use std::time::Duration;
 use wire::{ApiKey, DecodeError, ErrorCode, ErrorSet};
@@ -66,8 +66,8 @@ impl PendingRequests {
     ) -> Result<Option<Answer>, DecodeError> {
         let (info, node, began) = (request.info, context.node, context.now);
         if info.api == ApiKey::Fetch {
-            let fetch =
-                DecodedFetch::read(info.version, &mut request.body().with_elements_max(FETCHED_ON_THE_LOOP_MAX))?;
+            let decoder = &mut request.body().with_elements_max(FETCHED_ON_THE_LOOP_MAX);
+            let fetch = DecodedFetch::read(info.version, decoder, &mut context.effects.follower_memory.changed)?;
             let id = self.insert(began, slot, info, BufferRef::empty(), State::Helper, requester.quotas.request);
             return Ok(self.begin_fetch(context, id, fetch, requester.clone()));
         }
@@ -165,8 +165,8 @@ impl PendingRequests {
                 fetch.on_delayed(since);
                 false
             }
-            (State::Follower(session), Outcome::Fetched { entries, .. }) => {
-                self.followers.on_fetched(*session, entries);
+            (State::Follower(session), Outcome::Fetched { entries, spent, .. }) => {
+                self.followers.on_fetched(context.effects, *session, entries, spent);
                 return self.advance_follower(context, id);
             }
             // A helper thread makes the response already, so the news come too late.
@@ -192,9 +192,20 @@ impl PendingRequests {
         &mut self,
         context: &mut Context<'_, S>,
         session: FollowerSessionId,
-        news: Vec<(PartitionId, FollowerNews)>,
+        news: Vec<WatchedChange>,
     ) -> Option<Answer> {
-        let id = self.followers.on_news(session, news)?;
+        let id = self.followers.on_news(context, session, news)?;
+        self.advance_follower(context, id)
+    }
+
+    #[inline]
+    pub fn has_supplied_followers(&self) -> bool {
+        self.followers.has_supplied()
+    }
+
+    /// Continues one request of a follower that has got records from news.
+    pub fn advance_supplied_follower<S>(&mut self, context: &mut Context<'_, S>) -> Option<Answer> {
+        let id = self.followers.next_supplied()?;
         self.advance_follower(context, id)
     }
 
@@ -409,11 +420,15 @@ impl PendingRequests {
         let cluster = context.node.client_view(request.info.listener);
         let response = self.followers.advance(context.now, cluster, context.effects, session)?;
         request.state = State::Helper;
-        if response.answers.len() + response.offsets.len() > ITEMS_ON_THE_LOOP_MAX {
+        if response.partition_count() > ITEMS_ON_THE_LOOP_MAX {
             self.start_task(context, id, |_, info| {
                 TaskResult::FetchResponse(FetchResponse::for_follower(info, response))
             });
             return None;
+        }
+        if response.is_usual() {
+            let reply = self.followers.reply(context, request.info, response);
+            return Some(self.answer(context, id, reply, false));
         }
         let response = FetchResponse::for_follower(request.info, response);
         Some(self.answer_fetch(context, id, response))

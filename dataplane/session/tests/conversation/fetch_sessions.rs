@@ -44,7 +44,7 @@ impl World {
                 index: found.as_ref().expect("a fetch").entries[0].index,
                 result: Ok(Default::default()),
             }];
-            let outcome = Outcome::Fetched { request_id: found.expect("a fetch").request_id, entries };
+            let outcome = Outcome::Fetched { request_id: found.expect("a fetch").request_id, spent: None, entries };
             self.with(|sessions, turn| sessions.on_outcome(turn, outcome));
             self.now.monotonic = self.now.monotonic + Duration::from_millis(501);
             self.settle();

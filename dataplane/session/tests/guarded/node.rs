@@ -238,9 +238,11 @@ impl Partitions {
                 self.noted_refusals += batches.len();
                 Outcome::Produced { request_id, last: true, entries: Vec::new(), spent: Vec::new() }
             }
-            Command::Fetch(Fetch { request_id, entries, .. }) => {
-                Outcome::Fetched { request_id, entries: entries.iter().map(|entry| self.fetched(entry)).collect() }
-            }
+            Command::Fetch(Fetch { request_id, entries, .. }) => Outcome::Fetched {
+                request_id,
+                spent: None,
+                entries: entries.iter().map(|entry| self.fetched(entry)).collect(),
+            },
             Command::ListOffsets(command) => refuse!(OffsetsListed, command, ListOffsetsError::Partition(error)),
             Command::EpochEnds(command) => refuse!(EpochEnds, command, error),
             Command::DeleteRecords(command) => refuse!(RecordsDeleted, command, DeleteRecordsError::Partition(error)),

@@ -39,7 +39,9 @@ pub fn locate(
     if offsets.is_empty() {
         return Located::Nothing;
     }
-    match log.find_in_any_part(offsets, max_bytes) {
+    let parts = resources.memory.take_spare_parts();
+    let log = SearchedLog::new(slot, resources).expect("it was just found");
+    match log.find_in_any_part(offsets, max_bytes, parts) {
         Err(read) => Located::NeedsRead(read),
         Ok((parts, ..)) if parts.is_empty() => Located::Nothing,
         Ok((parts, span)) => {
@@ -130,11 +132,16 @@ impl<'a> SearchedLog<'a> {
         self.placed.part.base()..self.placed.end.unwrap_or(self.partition.end())
     }
 
-    /// As `find_batches`, in the first part that has any of the batches.
-    fn find_in_any_part(self, offsets: Range<Offset>, max_bytes: usize) -> Result<FoundBatches, ReadPlan> {
+    /// As `find_batches`, in the first part that has any of the batches. `list` is an empty list for the result.
+    fn find_in_any_part(
+        self,
+        offsets: Range<Offset>,
+        max_bytes: usize,
+        mut list: Vec<Part>,
+    ) -> Result<FoundBatches, ReadPlan> {
         let mut from = offsets.start;
         for part in self.parts_from(from) {
-            let found = part.find_batches(from..offsets.end, max_bytes)?;
+            let found = part.find_into(from..offsets.end, max_bytes, std::mem::take(&mut list))?;
             match part.placed.end.filter(|end| found.0.is_empty() && *end < offsets.end) {
                 Some(end) => from = end,
                 None => return Ok(found),
@@ -155,6 +162,11 @@ impl<'a> SearchedLog<'a> {
     /// Finds the batches from the one that contains `offsets.start`, all below `offsets.end`, of at most `max_bytes`.
     /// The first batch is returned whole, however large it is.
     pub fn find_batches(self, offsets: Range<Offset>, max_bytes: usize) -> Result<FoundBatches, ReadPlan> {
+        self.find_into(offsets, max_bytes, Vec::new())
+    }
+
+    fn find_into(self, offsets: Range<Offset>, max_bytes: usize, parts: Vec<Part>) -> Result<FoundBatches, ReadPlan> {
+        debug_assert!(parts.is_empty());
         let (log, from, upper) = (self.bytes(), offsets.start, offsets.end);
         let mut search = Search {
             source: self,
@@ -162,7 +174,7 @@ impl<'a> SearchedLog<'a> {
             from,
             upper,
             max_bytes,
-            parts: Vec::new(),
+            parts,
             start: None,
             first_len: 0,
             bytes: 0,

@@ -71,6 +71,16 @@ impl Store {
         locate(slot, from..upper, max_bytes, Partition::local_start, expires, &mut self.resources)
     }
 
+    /// Ends the leases of parts that `locate` has found. Its next result takes the memory of the list.
+    pub fn release_parts(&mut self, mut parts: Vec<Part>) {
+        for part in parts.drain(..) {
+            if let Part::Device(stretch) = part {
+                self.release(stretch);
+            }
+        }
+        self.resources.memory.keep_spare_parts(parts);
+    }
+
     /// The sequence number of the journal commit that is being built. It rises when that commit's records become readable.
     pub fn open_commit(&self) -> u64 {
         self.resources.journal.mark().next_sequence

@@ -117,7 +117,7 @@ impl Owner {
         } else {
             self.waiting.remove(&fetch.request_id);
         }
-        vec![Outcome::Fetched { request_id: fetch.request_id, entries }]
+        vec![Outcome::Fetched { request_id: fetch.request_id, spent: None, entries }]
     }
 
     /// Returns news for one waiting fetch. Each fetch gets news once.
@@ -384,7 +384,7 @@ pub fn good_outcome(command: Command, number: i64) -> Outcome {
                 ..Default::default()
             };
             let entry = FetchedPartition { index: fetch.entries[0].index, result: Ok(records) };
-            Outcome::Fetched { request_id: fetch.request_id, entries: vec![entry] }
+            Outcome::Fetched { request_id: fetch.request_id, spent: None, entries: vec![entry] }
         }
         other => panic!("{other:?} is not asked for by the client that behaves"),
     }
