@@ -4,6 +4,7 @@ use crate::cluster::initial_controller::InitialController;
 use crate::cluster::marks::{ensure_knows_peers, expects_peers, unbound_server};
 use crate::console::args::{ConsoleArgs, NodeConsoleArgs};
 use crate::directories::host_paths;
+use crate::host::configure::args::ConfigureArgs;
 use crate::host::container::{is_container, mounted_config};
 use crate::log_output::LogFormat;
 use crate::manuals::COMPLETIONS_HELP;
@@ -84,6 +85,14 @@ pub enum Command {
     Export(Deferred<ExportArgs>),
     /// Fill an empty partition with the records of a segment file. The node must be stopped.
     Import(Deferred<PartitionArgs>),
+    /// Write a configuration for network cards and an NVMe drive of this host, and list what the host still needs.
+    #[command(
+        after_help = "The command changes nothing on the host. `pollux doctor` lists the cards and drives. Examples:
+  pollux configure --card ens1f0 --address 10.20.0.11/24 --drive nvme1n1 --output pollux.toml
+  pollux configure --card ens1f0,ens1f1 --bond lacp --address 10.20.0.11/24 --drive 0000:d8:00.0
+  pollux configure --card ens1f0 --address 10.20.0.11/24 --id 1 --controllers 1@one:9093,2@two:9093,3@three:9093"
+    )]
+    Configure(Deferred<ConfigureArgs>),
     /// List the NVMe devices and network cards of this host, and check whether it is ready for a configuration.
     Doctor(Deferred<DoctorArgs>),
     /// List the TCP connections on the ports of a running node. `ss` does not see them.
@@ -402,7 +411,7 @@ fn parse_cluster_id(text: &str) -> Result<GivenClusterId, String> {
 }
 
 /// Formats a string as TOML.
-fn quoted(text: &str) -> String {
+pub fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
 }
 

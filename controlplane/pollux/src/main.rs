@@ -110,6 +110,7 @@ fn run(mut command: Command) -> Result<ExitCode, StartError> {
         Command::Dump(args) => Ok(namespace_tools::exit_code(namespace_tools::dump(&args))),
         Command::Export(args) => Ok(namespace_tools::exit_code(namespace_tools::export(&args))),
         Command::Import(args) => Ok(namespace_tools::exit_code(namespace_tools::import(&args))),
+        Command::Configure(args) => Ok(commands::exit_code(host::configure::configure(&args))),
         Command::Doctor(args) => Ok(namespace_tools::exit_code(doctor::doctor(&args))),
         Command::Connections(args) => Ok(namespace_tools::exit_code(port_tools::connections(&args))),
         Command::Capture(args) => Ok(namespace_tools::exit_code(port_tools::capture(&args))),

@@ -164,3 +164,14 @@ fn the_drive_that_the_directory_remembers_is_checked() {
     fs::write(data.join("device"), format!("trtype:PCIe traddr:ffff:ff:1f.7 ns:1\n{}\n", data.display())).unwrap();
     doctor_fails(folder.path(), &[], "vfio binding of ffff:ff:1f.7");
 }
+
+#[test]
+fn configure_writes_no_file_for_a_card_that_the_host_lacks() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
+    command.current_dir(folder.path());
+    command.args(["configure", "--card", "face:00:00.0", "--address", "192.0.2.10/24", "--output", "pollux.toml"]);
+    let refused = run(command, "pollux", b"", PATIENCE).unwrap();
+    assert!(refused.code == Some(2) && refused.err.contains("the host has no device face:00:00.0"), "{refused:?}");
+    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+}

@@ -23,10 +23,9 @@ impl CardChecks<'_> {
             let advice = "remove the port, so that its listeners use the kernel";
             return vec![(Severity::Obstacle, format!("{title} is not supported, because {reason}; {advice}"))];
         }
-        let driver = self.missing_driver(family.driver);
-        let firmware = family.firmware.and_then(|file| self.missing_firmware(file));
-        let kernel = self.kernel_obstacle(address, family);
-        let obstacles = [driver, firmware, kernel, used_by_host(self.host, address)].into_iter().flatten();
+        let rights = family.kernel_driver.and_then(|_| self.missing_rights(address));
+        let obstacles =
+            self.missing_parts(address, family).into_iter().chain(rights).chain(used_by_host(self.host, address));
         let mut verdicts: Vec<Verdict> = obstacles.map(|text| (Severity::Obstacle, text)).collect();
         if verdicts.is_empty() {
             verdicts.push((Severity::Fine, format!("{title}, for DPDK's driver {}", family.driver)));
@@ -36,6 +35,15 @@ impl CardChecks<'_> {
             verdicts.push((Severity::Slow, format!("{title} sends slowly without write combining; {advice}")));
         }
         verdicts
+    }
+
+    /// The drivers and the firmware that the card lacks, whichever user runs the node.
+    pub(super) fn missing_parts(&self, address: &str, family: &CardFamily) -> Vec<String> {
+        let firmware = family.firmware.and_then(|file| self.missing_firmware(file));
+        [self.missing_driver(family.driver), firmware, self.kernel_obstacle(address, family)]
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
     fn unknown_card(&self) -> Verdict {
@@ -86,11 +94,18 @@ impl CardChecks<'_> {
             let advice = format!("run `modprobe {wanted}` and `driverctl unset-override {address}`");
             return Some(format!("its driver is {driver}, but this card must stay on {wanted}; {advice}"));
         }
-        let name = self.host.pci_names(address, "infiniband_verbs").pop();
-        let Some(file) = name.map(|name| format!("dev/infiniband/{name}")).filter(|file| self.host.exists(file)) else {
-            let advice = "run `modprobe -a ib_uverbs mlx5_ib`, and pass the file into a container";
-            return Some(format!("it has no file in /dev/infiniband; {advice}"));
-        };
+        let advice = "run `modprobe -a ib_uverbs mlx5_ib`, and pass the file into a container";
+        self.verbs_file(address).is_none().then(|| format!("it has no file in /dev/infiniband; {advice}"))
+    }
+
+    fn verbs_file(&self, address: &str) -> Option<String> {
+        let name = self.host.pci_names(address, "infiniband_verbs").pop()?;
+        Some(format!("dev/infiniband/{name}")).filter(|file| self.host.exists(file))
+    }
+
+    /// What this process lacks for a card that stays on its driver of the kernel.
+    fn missing_rights(&self, address: &str) -> Option<String> {
+        let file = self.verbs_file(address)?;
         if self.host.is_denied(&file) {
             return Some(format!("this user may not open /{file}; change its owner with a udev rule"));
         }
@@ -102,12 +117,7 @@ impl CardChecks<'_> {
 /// A card that stays on its driver of the kernel opens although the host uses it. The host would lose its network.
 pub(super) fn used_by_host(host: &HostFiles, address: &str) -> Option<String> {
     host.card_family(address)?.kernel_driver?;
-    let is_used = |name: &String| {
-        // A bond, a bridge or a VLAN lies above the interface.
-        let has_upper = host.pci_names(address, &format!("net/{name}")).iter().any(|link| link.starts_with("upper_"));
-        has_upper || host.routes_through(name) || host.has_global_ipv6(name)
-    };
-    let name = host.pci_names(address, "net").into_iter().find(is_used)?;
+    let name = host.used_interface(address)?;
     Some(format!(
         "the kernel uses {name}, and a port on {address} would take its frames; remove its addresses, or give the port \
          another card or a virtual function"

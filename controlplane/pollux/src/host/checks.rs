@@ -1,8 +1,8 @@
 //! Checks whether the host is ready for a configuration that bypasses the kernel. Each finding says what to do.
 
 use crate::host::cards::{CardChecks, used_by_host};
-use crate::host::dma::DmaChecks;
-use crate::host::files::{HostFiles, PciKind};
+use crate::host::dma::{DmaChecks, needs_vfio};
+use crate::host::files::{HUGEPAGE_COUNTS, HostFiles, PciKind};
 use crate::host::finding::{HostFinding, Severity, Verdict};
 use crate::host::layout::{Layout, describe_budgets, room_in_memory};
 use base::DeviceName;
@@ -13,9 +13,9 @@ use std::os::unix::fs::FileTypeExt;
 
 /// A node with so many data cores should have a drive of its own.
 const SERVER_CORES: usize = 16;
-const HUGEPAGE: u64 = 2 << 20;
-/// The folder with the counts of these pages, below that of the host or of a NUMA node.
-const HUGEPAGE_COUNTS: &str = "hugepages/hugepages-2048kB";
+pub(super) const HUGEPAGE: u64 = 2 << 20;
+/// A core's share of each budget is rounded up to whole pages, which takes at most so many more.
+const ROUNDING_PAGES: u64 = 3;
 /// Hugepages that a node needs besides its budgets, and that each core needs besides its two reserves
 /// (nvme/SPDK.md#hugepages).
 const NODE_BYTES: u64 = 64 << 20;
@@ -49,6 +49,11 @@ pub fn budgets_on(host: &HostFiles, config: &NodeConfig, cores: usize) -> Networ
     HostChecks::without_layout(host, config).budgets(cores)
 }
 
+/// The hugepages to reserve for a node with so many data cores, whose budgets are those of `config`.
+pub(super) fn hugepages_to_reserve(host: &HostFiles, config: &NodeConfig, cores: usize) -> u64 {
+    HostChecks::without_layout(host, config).hugepages_for(cores) + cores as u64 * ROUNDING_PAGES
+}
+
 /// The likely reasons why a port did not open.
 pub fn device_obstacles(host: &HostFiles, config: &NodeConfig, dpdk: Option<&DpdkContents>) -> Vec<HostFinding> {
     let checks = HostChecks::new(host, config);
@@ -79,7 +84,8 @@ impl<'a> HostChecks<'a> {
     }
 
     fn without_layout(host: &'a HostFiles, config: &'a NodeConfig) -> HostChecks<'a> {
-        let cards = config.ports.iter().filter_map(|port| Some((port.device.pci_address()?, PciKind::NetworkCard)));
+        let of_ports = config.ports.iter().flat_map(PortSettings::devices);
+        let cards = of_ports.filter_map(|device| Some((device.pci_address()?, PciKind::NetworkCard)));
         let drive = match &config.data.device {
             Some(DeviceName::Nvme(id)) => id.pci_address().map(|address| (address, PciKind::Drive)),
             _ => None,
@@ -93,10 +99,7 @@ impl<'a> HostChecks<'a> {
 
     /// The devices that need vfio-pci.
     fn on_vfio(&self) -> impl Iterator<Item = (&'a str, PciKind)> {
-        self.devices.iter().copied().filter(|(address, kind)| {
-            let family = self.host.card_family(address).filter(|_| *kind == PciKind::NetworkCard);
-            family.is_none_or(|family| family.kernel_driver.is_none() && family.unsupported.is_none())
-        })
+        self.devices.iter().copied().filter(|(address, kind)| needs_vfio(self.host, address, *kind))
     }
 
     /// What decides whether the devices open.
@@ -108,7 +111,7 @@ impl<'a> HostChecks<'a> {
         }
         let cards = CardChecks { host: self.host, dpdk };
         let of_virtual = |driver| Vec::from_iter(cards.missing_driver(driver).map(|text| (Severity::Obstacle, text)));
-        for PortSettings { device, .. } in &self.config.ports {
+        for device in self.config.ports.iter().flat_map(PortSettings::devices) {
             let verdicts = match device {
                 PortDeviceName::Pci(at) if self.host.pci_kind(at) == Some(PciKind::NetworkCard) => cards.of_card(at),
                 PortDeviceName::AfPacket(_) => of_virtual("af_packet"),
@@ -129,8 +132,7 @@ impl<'a> HostChecks<'a> {
     }
 
     fn free_hugepages(&self, folder: &str) -> u64 {
-        let count = self.host.text(&format!("{folder}/{HUGEPAGE_COUNTS}/free_hugepages"));
-        count.and_then(|count| count.parse().ok()).unwrap_or(0)
+        self.host.hugepages(folder, "free_hugepages")
     }
 
     fn cores(&self) -> usize {
@@ -161,8 +163,9 @@ impl<'a> HostChecks<'a> {
         let free = self.free_hugepages("sys/kernel/mm").min(allowed);
         let spare = free.saturating_sub(self.hugepages_for(cores)) * HUGEPAGE;
         let room = match self.config.node.cores {
-            // The share of each budget is rounded up to whole pages.
-            Cores::Auto if self.host.allows_all_cpus() => spare.saturating_sub(cores as u64 * 3 * HUGEPAGE),
+            Cores::Auto if self.host.allows_all_cpus() => {
+                spare.saturating_sub(cores as u64 * ROUNDING_PAGES * HUGEPAGE)
+            }
             Cores::Auto | Cores::Count(_) | Cores::Cpus(_) => 0,
         };
         self.config.network.for_cores(cores, room)
@@ -175,8 +178,9 @@ impl<'a> HostChecks<'a> {
     /// The hugepages that a node with so many cores needs at least.
     fn hugepages_for(&self, cores: usize) -> u64 {
         let (network, ports) = (&self.config.network, &self.config.ports);
-        let buffers = ports.iter().map(|port| {
-            let family = port.device.pci_address().and_then(|address| self.host.card_family(address));
+        let devices = ports.iter().flat_map(|port| port.devices().map(move |device| (port, device)));
+        let buffers = devices.map(|(port, device)| {
+            let family = device.pci_address().and_then(|address| self.host.card_family(address));
             card_pool_bytes(family, port.mtu, port.large_receive_offload) as u64
         });
         let request = self.config.broker.value("socket.request.max.bytes").and_then(settings::Value::as_integer);
@@ -208,8 +212,7 @@ impl<'a> HostChecks<'a> {
     }
 
     fn placement(&self, address: &str) -> Verdict {
-        // The file holds -1 if the host has only one NUMA node.
-        let Some(node) = self.host.pci_text(address, "numa_node").and_then(|text| text.parse::<u16>().ok()) else {
+        let Some(node) = self.host.pci_numa_node(address) else {
             return (Severity::Fine, "the host names no NUMA node for it".to_owned());
         };
         let folder = format!("sys/devices/system/node/node{node}");
@@ -227,7 +230,7 @@ impl<'a> HostChecks<'a> {
     }
 
     fn isolation(&self) -> Verdict {
-        let isolated = self.host.cpus("sys/devices/system/cpu/isolated");
+        let isolated = self.host.isolated_cpus();
         let Cores::Cpus(cpus) = &self.config.node.cores else {
             let advice = "for the lowest latency, list them in cores and isolate them";
             return (Severity::Slow, format!("the configuration does not name the CPUs of the data cores; {advice}"));
@@ -244,8 +247,7 @@ impl<'a> HostChecks<'a> {
     }
 
     fn governor(&self) -> Verdict {
-        let of_cpu =
-            |cpu| Some((cpu, self.host.text(&format!("sys/devices/system/cpu/cpu{cpu}/cpufreq/scaling_governor"))?));
+        let of_cpu = |cpu: u16| Some((cpu, self.host.governor(cpu.into())?));
         let governors: Vec<(u16, String)> = self.data_cpus().into_iter().filter_map(of_cpu).collect();
         let slow: Vec<&(u16, String)> = governors.iter().filter(|(_, governor)| governor != "performance").collect();
         let Some((_, governor)) = slow.first() else {
@@ -263,7 +265,17 @@ impl<'a> HostChecks<'a> {
         let own = port.addresses.iter().map(|network| network.address()).filter(|address| taken.contains(address));
         let mut obstacles: Vec<String> =
             own.map(|own| format!("the kernel has the address {own} too; remove it with `ip address del`")).collect();
-        match (&port.device, port.device.interface()) {
+        obstacles.extend(port.devices().flat_map(|device| self.interface_obstacles(device)));
+        if obstacles.is_empty() {
+            let devices = port.devices().map(ToString::to_string).collect::<Vec<_>>().join(" and ");
+            return vec![(Severity::Fine, format!("the kernel leaves the addresses on {devices} to the node"))];
+        }
+        obstacles.into_iter().map(|text| (Severity::Obstacle, text)).collect()
+    }
+
+    fn interface_obstacles(&self, device: &PortDeviceName) -> Vec<String> {
+        let mut obstacles = Vec::new();
+        match (device, device.interface()) {
             (_, Some(name)) if !self.host.has_interface(name) => {
                 obstacles.push(format!("this network namespace has no interface {name}; create it, or correct device"));
             }
@@ -278,10 +290,7 @@ impl<'a> HostChecks<'a> {
             }
             _ => {}
         }
-        if obstacles.is_empty() {
-            return vec![(Severity::Fine, format!("the kernel leaves the addresses on {} to the node", port.device))];
-        }
-        obstacles.into_iter().map(|text| (Severity::Obstacle, text)).collect()
+        obstacles
     }
 }
 

@@ -4,11 +4,11 @@ use crate::host::files::{Capability, HostFiles, PciKind};
 use crate::host::finding::{Severity, Verdict};
 use base::DmaAddresses;
 
-const VFIO: &str = "vfio-pci";
+pub(super) const VFIO: &str = "vfio-pci";
 /// vfio also accepts these drivers in the IOMMU group of a device, because they do no DMA.
 const HARMLESS_DRIVERS: [&str; 4] = [VFIO, "pci-stub", "pcieport", "shpchp"];
 /// vfio takes a device without an IOMMU only if this file holds Y.
-const NO_IOMMU_SWITCH: &str = "sys/module/vfio/parameters/enable_unsafe_noiommu_mode";
+pub(super) const NO_IOMMU_SWITCH: &str = "sys/module/vfio/parameters/enable_unsafe_noiommu_mode";
 /// A process needs these to read its physical addresses, and to open vfio without an IOMMU.
 const CAPABILITIES: [Capability; 4] =
     [Capability::DacReadSearch, Capability::IpcLock, Capability::SysAdmin, Capability::SysRawIo];
@@ -30,16 +30,38 @@ impl DmaChecks<'_> {
         self.host.pci_link(address, "iommu_group").is_some() && !is_invented
     }
 
+    pub(super) fn is_iommu_enabled(&self) -> bool {
+        !self.host.names("sys/class/iommu").is_empty()
+    }
+
+    /// The other devices in the IOMMU group of this one whose drivers keep vfio from opening the group, each with the
+    /// reason and what to do.
+    pub(super) fn group_obstacles(&self, address: &str) -> Vec<(String, String)> {
+        let Some(group) = self.host.pci_link(address, "iommu_group") else { return Vec::new() };
+        let obstacle = |other: String| {
+            let driver = self.host.pci_link(&other, "driver").filter(|it| !HARMLESS_DRIVERS.contains(&&**it))?;
+            let advice = match self.host.pci_kind(&other) {
+                Some(kind) => {
+                    format!("if the host does not need that {}, {}; or use another slot", kind.name(), bind(&other))
+                }
+                None => "use another slot".to_owned(),
+            };
+            let text = format!("{other} is in its IOMMU group {group} and has the driver {driver}; {advice}");
+            Some((other, text))
+        };
+        let members = self.host.pci_names(address, "iommu_group/devices").into_iter();
+        members.filter(|other| other != address).filter_map(obstacle).collect()
+    }
+
     /// `on_vfio` has the addresses of the devices that need vfio-pci.
     pub(super) fn iommu(&self, on_vfio: &[&str]) -> Verdict {
         if self.addresses == DmaAddresses::Physical {
             return self.physical_addresses(on_vfio);
         }
-        if !self.host.names("sys/class/iommu").is_empty() {
+        if self.is_iommu_enabled() {
             return (Severity::Fine, "enabled".to_owned());
         }
-        let is_intel = self.host.text("proc/cpuinfo").is_some_and(|text| text.contains("GenuineIntel"));
-        let advice = match is_intel {
+        let advice = match self.host.is_intel() {
             true => "enable VT-d in the firmware, and add intel_iommu=on to the kernel's command line",
             false => "enable it in the firmware (AMD-Vi, or the SMMU of ARM)",
         };
@@ -77,7 +99,6 @@ impl DmaChecks<'_> {
 
     pub(super) fn binding(&self, address: &str, kind: PciKind) -> Verdict {
         let obstacle = |text| (Severity::Obstacle, text);
-        let bind = |address: &str| format!("run `driverctl set-override {address} {VFIO}`");
         if self.host.pci_text(address, "class").is_none() {
             return obstacle(
                 "the host has no such device; put it back, or correct the address (see `lspci -D`)".to_owned(),
@@ -97,18 +118,8 @@ impl DmaChecks<'_> {
         let Some(group) = self.host.pci_link(address, "iommu_group") else {
             return obstacle("it is in no IOMMU group; enable the IOMMU".to_owned());
         };
-        for other in self.host.pci_names(address, "iommu_group/devices") {
-            if let Some(driver) = self.host.pci_link(&other, "driver").filter(|it| !HARMLESS_DRIVERS.contains(&&**it)) {
-                let advice = match self.host.pci_kind(&other) {
-                    Some(kind) => {
-                        format!("if the host does not need that {}, {}; or use another slot", kind.name(), bind(&other))
-                    }
-                    None => "use another slot".to_owned(),
-                };
-                return obstacle(format!(
-                    "{other} is in its IOMMU group {group} and has the driver {driver}; {advice}"
-                ));
-            }
+        if let Some((_, text)) = self.group_obstacles(address).into_iter().next() {
+            return obstacle(text);
         }
         let has_iommu = self.has_iommu(address);
         if !has_iommu && self.addresses == DmaAddresses::Virtual {
@@ -120,4 +131,19 @@ impl DmaChecks<'_> {
         }
         (Severity::Fine, if has_iommu { format!("{VFIO}, IOMMU group {group}") } else { format!("{VFIO}, no IOMMU") })
     }
+}
+
+fn bind(address: &str) -> String {
+    format!("run `{}`", binding_command(address))
+}
+
+/// The binding also holds after a reboot.
+pub(super) fn binding_command(address: &str) -> String {
+    format!("driverctl set-override {address} {VFIO}")
+}
+
+/// False for a card that stays on its driver of the kernel, or that Pollux cannot use at all.
+pub(super) fn needs_vfio(host: &HostFiles, address: &str, kind: PciKind) -> bool {
+    let family = host.card_family(address).filter(|_| kind == PciKind::NetworkCard);
+    family.is_none_or(|family| family.kernel_driver.is_none() && family.unsupported.is_none())
 }

@@ -8,6 +8,8 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 
 const ONLINE_CPUS: &str = "sys/devices/system/cpu/online";
+/// The folder with the counts of hugepages, below that of the host or of a NUMA node.
+pub const HUGEPAGE_COUNTS: &str = "hugepages/hugepages-2048kB";
 const PCI_DEVICES: &str = "sys/bus/pci/devices";
 /// The beginning of the PCI class of Ethernet controllers.
 const ETHERNET_CLASS: &str = "0x0200";
@@ -68,6 +70,29 @@ impl HostFiles {
         self.cpus(ONLINE_CPUS).into_iter().filter(|cpu| is_named(cpu) || is_allowed(cpu)).map(usize::from).collect()
     }
 
+    pub fn online_cpus(&self) -> Vec<usize> {
+        self.cpus(ONLINE_CPUS).into_iter().map(usize::from).collect()
+    }
+
+    /// The CPUs on which the kernel runs only the threads that ask for them.
+    pub fn isolated_cpus(&self) -> Vec<u16> {
+        self.cpus("sys/devices/system/cpu/isolated")
+    }
+
+    /// `None` if the kernel does not scale the frequency of this CPU.
+    pub fn governor(&self, cpu: usize) -> Option<String> {
+        self.text(&format!("sys/devices/system/cpu/cpu{cpu}/cpufreq/scaling_governor"))
+    }
+
+    pub fn is_intel(&self) -> bool {
+        self.text("proc/cpuinfo").is_some_and(|text| text.contains("GenuineIntel"))
+    }
+
+    /// Reads `free_hugepages` or `nr_hugepages` for pages of 2 MiB, in the folder of the host or of a NUMA node.
+    pub fn hugepages(&self, folder: &str, name: &str) -> u64 {
+        self.text(&format!("{folder}/{HUGEPAGE_COUNTS}/{name}")).and_then(|count| count.parse().ok()).unwrap_or(0)
+    }
+
     /// Whether this process may run on each CPU of the host.
     pub fn allows_all_cpus(&self) -> bool {
         self.usable_cpus(&Cores::Auto).len() == self.cpus(ONLINE_CPUS).len()
@@ -117,6 +142,11 @@ impl HostFiles {
         self.names(PCI_DEVICES).into_iter().filter(is_card).collect()
     }
 
+    /// The addresses of the NVMe drives.
+    pub fn drives(&self) -> Vec<String> {
+        self.names(PCI_DEVICES).into_iter().filter(|address| self.pci_kind(address) == Some(PciKind::Drive)).collect()
+    }
+
     /// `None` if the device is missing, or is of another kind.
     pub fn pci_kind(&self, address: &str) -> Option<PciKind> {
         let class = self.pci_text(address, "class")?;
@@ -129,6 +159,38 @@ impl HostFiles {
         let id = |name| u16::from_str_radix(self.pci_text(address, name)?.strip_prefix("0x")?, 16).ok();
         let family = CardFamily::of_pci_ids(id("vendor")?, id("device")?);
         family.filter(|_| self.pci_kind(address) == Some(PciKind::NetworkCard))
+    }
+
+    /// `None` on a host with only one NUMA node, where the file holds -1.
+    pub fn pci_numa_node(&self, address: &str) -> Option<usize> {
+        self.pci_text(address, "numa_node")?.parse().ok()
+    }
+
+    /// The kernel's interfaces of a card: the folder below that of the card, and the name.
+    fn card_interfaces(&self, address: &str) -> Vec<(String, String)> {
+        // The interface of a virtio card belongs to a device between the two.
+        let between = self.pci_names(address, "").into_iter().filter(|name| name.starts_with("virtio"));
+        let folders = between.map(|name| format!("{name}/net")).chain(["net".to_owned()]);
+        let of_folder = |folder: String| {
+            self.pci_names(address, &folder).into_iter().map(move |name| (format!("{folder}/{name}"), name))
+        };
+        folders.flat_map(of_folder).collect()
+    }
+
+    /// The address of the card that has this interface of the kernel.
+    pub fn card_of_interface(&self, interface: &str) -> Option<String> {
+        let has_it = |address: &String| self.card_interfaces(address).iter().any(|(_, name)| name == interface);
+        self.network_cards().into_iter().find(has_it)
+    }
+
+    /// An interface of this card that carries addresses of the kernel.
+    pub fn used_interface(&self, address: &str) -> Option<String> {
+        let is_used = |(folder, name): &(String, String)| {
+            // A bond, a bridge or a VLAN lies above the interface.
+            let has_upper = self.pci_names(address, folder).iter().any(|link| link.starts_with("upper_"));
+            has_upper || self.routes_through(name) || self.has_global_ipv6(name)
+        };
+        self.card_interfaces(address).into_iter().find(is_used).map(|(_, name)| name)
     }
 
     pub fn pci_text(&self, address: &str, name: &str) -> Option<String> {
@@ -167,7 +229,7 @@ impl HostFiles {
     }
 
     /// Whether the kernel has a global IPv6 address on this interface.
-    pub fn has_global_ipv6(&self, interface: &str) -> bool {
+    fn has_global_ipv6(&self, interface: &str) -> bool {
         let is_it =
             |row: &Vec<String>| matches!(&row[..], [_, _, _, scope, _, name] if scope == "00" && name == interface);
         self.network_table("if_inet6").iter().any(is_it)
@@ -190,7 +252,7 @@ impl HostFiles {
 }
 
 /// Reads a list such as "0-3,8".
-fn parse_cpus(list: &str) -> Vec<u16> {
+pub fn parse_cpus(list: &str) -> Vec<u16> {
     let range = |part: &str| {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
         Some(first.parse::<u16>().ok()?..=last.parse().ok()?)

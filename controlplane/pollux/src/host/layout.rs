@@ -7,7 +7,7 @@ use settings::{Cores, NetworkOptions};
 use std::collections::BTreeMap;
 
 /// Budgets that are not set may add this part of the memory that the node may use.
-const MEMORY_PART: u64 = 8;
+pub(super) const MEMORY_PART: u64 = 8;
 
 pub(super) struct Layout {
     pub(super) plan: CpuPlan,
@@ -57,7 +57,7 @@ pub(super) fn room_in_memory() -> u64 {
 }
 
 /// Such as "0-3,8".
-fn ranges(mut cpus: Vec<usize>) -> String {
+pub(super) fn ranges(mut cpus: Vec<usize>) -> String {
     cpus.sort_unstable();
     cpus.dedup();
     let range = |run: &[usize]| match run {

@@ -1,7 +1,8 @@
-//! What a configuration that bypasses the kernel demands of the host.
+//! What a configuration that bypasses the kernel demands of the host, and which configuration fits the host.
 
 mod cards;
 mod checks;
+pub mod configure;
 pub mod container;
 mod dma;
 mod files;

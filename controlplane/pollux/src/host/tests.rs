@@ -160,6 +160,27 @@ fn the_kernel_must_leave_an_interface_alone() {
 }
 
 #[test]
+fn the_second_device_of_a_bond_is_checked_like_the_first() {
+    let bonded = ["port.a.bond=active-backup", "port.a.second_device=0000:3b:00.1"];
+    let second = |name| format!("sys/bus/pci/devices/0000:3b:00.1/{name}");
+    let paths = ["vendor", "device", "numa_node"].map(second);
+    let files = [(&paths[0][..], "0x8086"), (&paths[1][..], "0x1592"), (&paths[2][..], "0"), (PAGES, "0")];
+    let found = complaints(&files, &bonded).join("\n");
+    // With one card, the node needs 368 pages. Each of its two cores has 14 MiB of buffers for the second card.
+    let pages = format!("needs about {};", 368 + 14);
+    for part in [
+        "vfio binding of 0000:3b:00.1",
+        "0000:3b:00.1: the card needs /lib/firmware",
+        "placement of 0000:3b:00.1",
+        &pages,
+    ] {
+        assert!(found.contains(part), "{part}: {found}");
+    }
+    let interfaces = [bonded[0], "port.a.device=af_packet:veth0", "port.a.second_device=af_packet:eth0"];
+    assert_one_problem(&complaints(&[], &interfaces), "ip address flush dev eth0");
+}
+
+#[test]
 fn the_drive_and_unnamed_cpus_are_checked_too() {
     let found = complaints(&[], &["device=trtype:PCIe traddr:0000:01:00.0 ns:1", "cores=2"]).join("\n");
     for part in ["vfio binding of 0000:01:00.0", "[0, 1, 2, 3] are on another one", "list them in cores"] {

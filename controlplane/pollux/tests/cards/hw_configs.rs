@@ -46,20 +46,15 @@ fn server_example() {
     assert_serves(&host, "server-example.toml", "cores=1", "127.0.0.1:9092");
 }
 
-fn start_member(host: &Host, id: u8) -> Running {
-    let voters = "controller.quorum.voters=1@127.0.0.1:9093,2@127.0.0.2:9093,3@127.0.0.3:9093";
-    let settings = format!("id={id} cores=1 listen=127.0.0.{id}:9092 metrics=127.0.0.{id}:9644 {voters}");
-    let command = |subcommand| command(host, "cluster-member.toml", subcommand, &format!("node-{id}"), &settings);
+fn start_member(host: &Host, file: &str, id: u8, settings: &str) -> Running {
+    let command = |subcommand| command(host, file, subcommand, &format!("node-{id}"), settings);
     let formatted = command("format").args(["--cluster-id", "cG9sbHV4LXRlc3QtMDAwMA"]).output().unwrap();
     assert!(formatted.status.success(), "{}", String::from_utf8_lossy(&formatted.stderr));
     host.spawn(command("start"))
 }
 
-#[test]
-fn cluster_member() {
-    let Some(host) = Host::enter() else { return };
-    let _nodes = [1, 2, 3].map(|id| start_member(&host, id));
-    let mut clients = [1, 2, 3].map(|id| connect(&format!("127.0.0.{id}:9092")));
+fn assert_cluster_serves(addresses: [&str; 3]) {
+    let mut clients = addresses.map(connect);
     let request = replicated(creation(TOPIC, 1, &[]), -1);
     let created = until("three brokers for the topic", || {
         clients[0].call(7, &request).unwrap().topics.pop().filter(|topic| topic.error_code == 0)
@@ -67,6 +62,35 @@ fn cluster_member() {
     assert_eq!(created.replication_factor, 3);
     let leader = until("a leader", || clients.iter_mut().position(|client| try_write(client, 0, VALUE) == 0));
     assert_eq!(values(&mut clients[leader], 0)[0], VALUE);
+}
+
+#[test]
+fn cluster_member() {
+    let Some(host) = Host::enter() else { return };
+    let voters = "controller.quorum.voters=1@127.0.0.1:9093,2@127.0.0.2:9093,3@127.0.0.3:9093";
+    let _nodes = [1, 2, 3].map(|id| {
+        let settings = format!("id={id} cores=1 listen=127.0.0.{id}:9092 metrics=127.0.0.{id}:9644 {voters}");
+        start_member(&host, "cluster-member.toml", id, &settings)
+    });
+    assert_cluster_serves(["127.0.0.1:9092", "127.0.0.2:9092", "127.0.0.3:9092"]);
+}
+
+/// TAP devices on a bridge stand in for the cards, and files for the drives.
+#[test]
+fn bare_metal() {
+    let Some(host) = Host::enter() else { return };
+    host.run("ip link add name switch up address 02:00:00:00:00:01 type bridge");
+    host.run("ip address add 10.20.0.1/24 dev switch");
+    for id in 1..=3 {
+        host.run(&format!("ip address add 10.1.0.1{id}/32 dev lo"));
+        host.run(&format!("ip tuntap add dev card{id} mode tap"));
+        host.run(&format!("ip link set card{id} master switch up"));
+    }
+    let _nodes = [1, 2, 3].map(|id| {
+        let settings = format!("cores=1 device=auto port.data.device=tap:card{id} metrics=127.0.0.{id}:9644");
+        start_member(&host, &format!("bare-metal/node-{id}.toml"), id, &settings)
+    });
+    assert_cluster_serves(["10.20.0.11:9092", "10.20.0.12:9092", "10.20.0.13:9092"]);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Which CPUs share a physical core, and which NUMA node has them, as Linux tells in /sys. On a large host, that decides
 //! which CPUs the data cores get.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 /// A host with fewer physical cores counts each CPU as one.
@@ -37,24 +37,28 @@ impl Topology {
         self.place(cpu).0
     }
 
-    pub(crate) fn share_a_core(&self, one: usize, other: usize) -> bool {
+    pub fn share_a_core(&self, one: usize, other: usize) -> bool {
         self.place(one) == self.place(other)
     }
 
-    /// The CPUs among these that should have a data core, in the order in which they get one: one CPU of each physical
-    /// core, NUMA node by NUMA node. The first cores of each node stay free, because they serve more interrupts. `None`
-    /// if the CPUs are too few for a large host.
+    /// As `one_for_each_core`. `None` if the CPUs are too few for a large host.
     pub fn data_cpus(&self, cpus: &[usize]) -> Option<Vec<usize>> {
+        let cores: BTreeSet<(usize, usize)> = cpus.iter().map(|cpu| self.place(*cpu)).collect();
+        (cores.len() >= LARGE_FROM).then(|| self.one_for_each_core(cpus))
+    }
+
+    /// The CPUs among these that should have a data core, in the order in which they get one: one CPU of each physical
+    /// core, NUMA node by NUMA node. The first cores of each node stay free, because they serve more interrupts.
+    pub fn one_for_each_core(&self, cpus: &[usize]) -> Vec<usize> {
         let mut by_node: BTreeMap<usize, BTreeMap<usize, usize>> = BTreeMap::new();
         for cpu in cpus {
             let (node, core) = self.place(*cpu);
             by_node.entry(node).or_default().entry(core).or_insert(*cpu);
         }
-        let is_large = by_node.values().map(BTreeMap::len).sum::<usize>() >= LARGE_FROM;
         let of_node = |cores: &BTreeMap<usize, usize>| {
             cores.values().skip(cores.len().div_ceil(FREE_PART)).copied().collect::<Vec<_>>()
         };
-        is_large.then(|| by_node.values().flat_map(of_node).rev().collect())
+        by_node.values().flat_map(of_node).rev().collect()
     }
 }
 
