@@ -7,17 +7,22 @@ install-manual() {
     local -A places=([hw-configs]=pollux/examples)
     for file in "$share"/pollux/examples/*; do places[hw-configs/${file##*/}]=pollux/examples/${file##*/}; done
     for file in hw-configs/{monitoring,compose,kubernetes}/*; do places[$file]=pollux/${file#*/}; done
-    for file in hw-configs/packages/systemd/*.conf; do places[$file]=pollux/systemd/${file##*/}; done
+    for file in hw-configs/bare-metal/*; do places[$file]=pollux/examples/${file#*/}; done
+    for file in hw-configs/packages/{systemd/*.conf,udev/*}; do places[$file]=pollux/${file#*/*/}; done
 
     local manual=(controlplane/pollux/docs/*)
     local reference=(README.md {controlplane{,/client,/console,/tier},dataplane,nvme,perf{,/pgo}}/*.md
         tests/conformance/known-differences.txt hw-configs/packages/systemd/pollux.service)
     for file in "${manual[@]}"; do places[$file]=doc/pollux/manual/${file##*/}; done
     for file in "${reference[@]}"; do places[$file]=doc/pollux/reference/$file; done
-    for file in "${manual[@]}" "${reference[@]}"; do
-        install -D -m 644 "$file" "$share/${places[$file]}"
-        if [[ $file == *.md ]]; then packaged-page "$file" >"$share/${places[$file]}"; fi
-    done
+    # The pages take seconds, and are the same in each kind.
+    if [ ! -d "$work/pages" ]; then
+        for file in "${manual[@]}" "${reference[@]}"; do
+            install -D -m 644 "$file" "$work/pages/${places[$file]}"
+            if [[ $file == *.md ]]; then packaged-page "$file" >"$work/pages/${places[$file]}"; fi
+        done
+    fi
+    cp -r "$work/pages/doc" "$share"
 }
 
 # packaged-page PAGE: prints the page with links that fit `places`.

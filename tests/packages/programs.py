@@ -2,6 +2,7 @@
 
 import os
 import re
+import stat
 import subprocess
 import time
 from collections.abc import Callable, Generator
@@ -37,6 +38,13 @@ def run(*words: Word, stdin: str = "") -> str:
     result = attempt(*words, stdin=stdin)
     assert result.returncode == 0, f"{words}: exit code {result.returncode}\n{result.stdout}{result.stderr}"
     return result.stdout
+
+
+def prepare_root(root: Path) -> None:
+    run("mount", "-t", "proc", "proc", root / "proc")
+    (root / "dev/null").unlink(missing_ok=True)
+    os.mknod(root / "dev/null", stat.S_IFCHR, os.makedev(1, 3))
+    (root / "dev/null").chmod(0o666)
 
 
 @contextmanager

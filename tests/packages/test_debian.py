@@ -2,10 +2,9 @@
 
 import os
 import re
-import stat
 from pathlib import Path
 
-from programs import Word, attempt, has_first_record, package, run, running_node, serves_first_record
+from programs import Word, attempt, has_first_record, package, prepare_root, run, running_node, serves_first_record
 
 UNIT = "lib/systemd/system/pollux.service"
 # Of 100. `systemd-analyze security` prints a tenth of it.
@@ -17,10 +16,7 @@ def test_lintian_reports_nothing() -> None:
 
 
 def test_records_outlive_an_upgrade_a_removal_and_a_purge(root: Path) -> None:
-    run("mount", "-t", "proc", "proc", root / "proc")
-    (root / "dev/null").unlink(missing_ok=True)
-    os.mknod(root / "dev/null", stat.S_IFCHR, os.makedev(1, 3))
-    (root / "dev/null").chmod(0o666)
+    prepare_root(root)
     dpkg: list[Word] = ["chroot", root, "dpkg", "--no-triggers"]
     if "POLLUX_FRESH_ROOT" in os.environ:
         run("chroot", root, "apt-get", "install", "--yes", "--no-install-recommends", "/pollux.deb")
