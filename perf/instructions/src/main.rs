@@ -3,6 +3,7 @@
 
 mod attribution;
 mod budget;
+mod busy_replicas;
 mod callgrind;
 mod cases;
 mod costs;
@@ -29,7 +30,7 @@ use costs::{Costs, Program};
 use cpus::Cpus;
 use harness::Result;
 use harness::subject;
-use harness::wiring::WiringArguments;
+use harness::wiring::{LinkDriver, WiringArguments, WiringOptions};
 use load::{CACHE, LOADS, Load, VARIANTS, WITH_ACLS};
 use replicated::REPLICATED_LOADS;
 use saturation::BUSY_LOADS;
@@ -81,6 +82,9 @@ struct Arguments {
     /// Compare a node of 48 cores with one of 4, instead of using the budget file
     #[arg(long, conflicts_with_all = ["over", "update", "acls", "only"])]
     many_cores: bool,
+    /// Count a busy leader and a busy follower instead, which has no budget. With `--over tap`, they use ports
+    #[arg(long, conflicts_with_all = ["update", "acls", "only", "many_cores"])]
+    busy_replicas: bool,
     #[command(flatten)]
     wiring: WiringArguments,
 }
@@ -100,6 +104,9 @@ fn main() -> Result<ExitCode> {
         system_calls: SystemCalls::default(),
         is_ranked: arguments.top > 0,
     };
+    if arguments.busy_replicas {
+        return count_busy_replicas(&arguments, program);
+    }
     if arguments.wiring.is_set() {
         return count_on_port(&arguments, program);
     }
@@ -210,6 +217,22 @@ fn count_on_port(arguments: &Arguments, program: &mut Program<'_>) -> Result<Exi
     let ratio = network.map(|cost| cost.amount).sum::<f64>() / PLAIN_NETWORK_INSTRUCTIONS;
     let holds = perf::compare::judge("the network's cost without offloads against plain TCP", ratio, NETWORK_RATIO_MAX);
     Ok(if holds { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn count_busy_replicas(arguments: &Arguments, program: &mut Program<'_>) -> Result<ExitCode> {
+    arguments.wiring.apply()?;
+    if WiringOptions::of_program().is_some_and(|wiring| wiring.driver != LinkDriver::Tap) {
+        return Err("--busy-replicas needs `--over tap`, or no --over for kernel sockets".into());
+    }
+    let cases = busy_replicas::run(Cpus::divide()?, &arguments.settings)?;
+    let measured = cases.iter().map(|it| Costs::of_windows(&it.case, &it.windows, program));
+    let measured = measured.collect::<Result<Vec<_>>>()?;
+    println!("{}", table::table(&measured));
+    for ([case, _], [leader, follower]) in cases.as_chunks().0.iter().zip(measured.as_chunks().0) {
+        println!("{}", table::cluster_capacity(case.load.name, leader, follower, case.load.unit_bytes()));
+    }
+    print_functions(arguments, &measured);
+    Ok(ExitCode::SUCCESS)
 }
 
 fn print_functions(arguments: &Arguments, measured: &[Costs]) {

@@ -85,7 +85,7 @@ pub fn count_records(
     let mut own = vec![format!("cores={}", size.cores), "size=8GiB".to_owned(), "fast_failover=false".to_owned()];
     own.extend([of_each_core("tail_cache", 2), of_each_core("lane_ring", 8)]);
     own.extend_from_slice(settings);
-    let mut nodes = start_cluster(cpus, &own, counts.path())?;
+    let mut nodes = start_cluster(cpus, &own, counts.path(), 2)?;
     let pids = [nodes[0].dataplane()?, nodes[1].dataplane()?];
     let processes = pids.map(|pid| DataCore::new(pid, cpus));
     let mut counters = pids.map(|pid| Counter::new(pid, counts.path()));

@@ -64,7 +64,7 @@ struct CountedNode {
 /// Runs the loads one after the other on one cluster. Returns the windows of each case.
 pub fn run(cpus: Cpus, settings: &[String], loads: &[&ReplicatedLoad]) -> Result<Vec<(&'static str, Windows)>> {
     let counts = scratch_folder("callgrind")?;
-    let mut nodes = start_cluster(cpus, settings, counts.path())?;
+    let mut nodes = start_cluster(cpus, settings, counts.path(), 2)?;
     let counted = |pid| CountedNode { core: DataCore::new(pid, cpus), counter: Counter::new(pid, counts.path()) };
     let mut counted = [nodes[0].dataplane()?, nodes[1].dataplane()?].map(counted);
     let leader = nodes[0].address();
@@ -96,8 +96,8 @@ pub fn run(cpus: Cpus, settings: &[String], loads: &[&ReplicatedLoad]) -> Result
     Ok(measured)
 }
 
-/// The first two nodes run under callgrind.
-pub fn start_cluster(cpus: Cpus, settings: &[String], counts: &Path) -> Result<Vec<Pollux>> {
+/// The first `counted` nodes run under callgrind. A single one has its CPU alone.
+pub fn start_cluster(cpus: Cpus, settings: &[String], counts: &Path, counted: usize) -> Result<Vec<Pollux>> {
     let ports = free_ports(NODES.len())?;
     let voters: Vec<_> = NODES.iter().zip(ports).map(|(id, port)| format!("{id}@127.0.0.1:{port}")).collect();
     let mut nodes = Vec::new();
@@ -108,8 +108,11 @@ pub fn start_cluster(cpus: Cpus, settings: &[String], counts: &Path) -> Result<V
             own.extend(VOTER_LOGIN.map(str::to_owned));
         }
         own.extend_from_slice(settings);
-        let valgrind = if nodes.len() < 2 { callgrind::prefix(counts) } else { Vec::new() };
-        let prefix = [cpus.prefix(), valgrind].concat();
+        let prefix = match nodes.len() < counted {
+            true => [cpus.prefix(), callgrind::prefix(counts)].concat(),
+            false if counted == 1 => Vec::new(),
+            false => cpus.prefix(),
+        };
         let mut node = Pollux::prepare(&BrokerOptions { own, prefix, ..BrokerOptions::default() })?;
         node.format(&["--cluster-id", CLUSTER_ID])?;
         node.launch()?;

@@ -17,7 +17,7 @@ use wire::ApiKey;
 use wire::messages::ProduceRequest;
 
 const TOPIC: &str = "instructions";
-const PARTITIONS: i32 = 4;
+pub const PARTITIONS: i32 = 4;
 const FETCH_VERSION: i16 = 12;
 const SMALL_RECORD: usize = 1024;
 const LARGE_RECORD: usize = 65_000;
@@ -87,6 +87,12 @@ pub const BUSY_LOADS: [BusyLoad; 4] = [
     },
 ];
 
+/// A request waits for the followers, so more connections keep a node busy.
+pub const REPLICATED_BUSY_LOADS: [BusyLoad; 2] = [
+    BusyLoad { name: "MB", connections: 16, ..BUSY_LOADS[0] },
+    BusyLoad { name: "request", connections: 64, ..BUSY_LOADS[2] },
+];
+
 impl BusyLoad {
     /// Bytes of records in one unit of the figures.
     pub fn unit_bytes(&self) -> f64 {
@@ -99,11 +105,18 @@ impl BusyLoad {
     }
 
     /// Keeps requests in flight on one connection, and counts the answers.
-    fn drive(&self, node: SocketAddr, partition: i32, answered: &AtomicU64, stop: &AtomicBool) -> Result<()> {
+    fn drive(
+        &self,
+        node: SocketAddr,
+        topic: &str,
+        partition: i32,
+        answered: &AtomicU64,
+        stop: &AtomicBool,
+    ) -> Result<()> {
         let mut connection = Connection::open(node, PATIENCE)?;
-        let produce = one_record(TOPIC, partition, self.size);
+        let produce = one_record(topic, partition, self.size);
         let fetched = BATCHES_PER_FETCH * self.size;
-        let fetch = fetch_request(TOPIC, partition, 0, (fetched + self.size / 2) as i32, PATIENCE);
+        let fetch = fetch_request(topic, partition, 0, (fetched + self.size / 2) as i32, PATIENCE);
         let mut sent = VecDeque::new();
         while !stop.load(Ordering::Relaxed) {
             while sent.len() < IN_FLIGHT {
@@ -123,7 +136,8 @@ impl BusyLoad {
         Ok(())
     }
 
-    fn windows(&self, node: SocketAddr, counter: &mut Counter) -> Result<Vec<(Profile, f64)>> {
+    /// `node` leads the topic.
+    pub fn windows(&self, node: SocketAddr, topic: &str, counter: &mut Counter) -> Result<Vec<(Profile, f64)>> {
         let (answered, stop) = (&AtomicU64::new(0), &AtomicBool::new(false));
         let count = || answered.load(Ordering::Relaxed);
         let wait_for = |goal| wait::until("the answers of a window", PATIENCE, || Ok((count() >= goal).then_some(())));
@@ -138,7 +152,8 @@ impl BusyLoad {
             (0..WINDOWS).map(window).collect()
         };
         std::thread::scope(|scope| {
-            let client = |number| scope.spawn(move || self.drive(node, number as i32 % PARTITIONS, answered, stop));
+            let client =
+                |number| scope.spawn(move || self.drive(node, topic, number as i32 % PARTITIONS, answered, stop));
             let clients: Vec<_> = (0..self.connections).map(client).collect();
             let windows = measure();
             stop.store(true, Ordering::Relaxed);
@@ -162,7 +177,7 @@ pub fn run(cpus: Cpus, settings: &[String]) -> Result<Vec<Vec<(Profile, f64)>>> 
         if load.stops_offloads {
             node.wiring().expect("`--over` gives each node a link").clients().set_offloads(false)?;
         }
-        load.windows(node.address(), &mut counter)
+        load.windows(node.address(), TOPIC, &mut counter)
     };
     let windows = BUSY_LOADS.iter().map(run_load).collect::<Result<_>>();
     let windows = windows.map_err(|fault| format!("{fault}\n{}", node.log_tail()))?;

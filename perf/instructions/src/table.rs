@@ -45,6 +45,14 @@ pub fn capacity(costs: &Costs, unit_bytes: f64) -> String {
     )
 }
 
+/// The cores that each of three nodes needs if producers send them 100 Gbit/s together. A node leads a third of that, and
+/// follows the rest.
+pub fn cluster_capacity(name: &str, leader: &Costs, follower: &Costs, unit_bytes: f64) -> String {
+    let units = LINK_GIGABITS / 8e-9 / unit_bytes;
+    let cores = units * (leader.total() + 2.0 * follower.total()) / 3.0 / INSTRUCTIONS_PER_SECOND;
+    format!("{name}: {LINK_GIGABITS} Gbit/s with three replicas take {cores:.1} cores on each of three nodes")
+}
+
 /// The `count` most expensive functions behind each cost of a case.
 pub fn functions(costs: &Costs, count: usize) -> String {
     let mut text = String::new();
