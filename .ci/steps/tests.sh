@@ -107,4 +107,11 @@ spdk() {
     compare --against both --nvme-tcp
     target/ci/crash --nvme-tcp --rounds 6 --check
     target/ci/crash --nvme-tcp --kill target --rounds 5 --set cores=2
+    target/ci/cluster mixed --faults 10 --rate 300 --over af_packet --nvme-tcp
+}
+
+# with-spdk COMMAND...: runs it with a release build that has DPDK and SPDK.
+with-spdk() {
+    cargo build --quiet --release -p pollux --features spdk --target-dir target/spdk
+    POLLUX_BIN="$PWD/target/spdk/release/pollux" "$@"
 }

@@ -7,6 +7,7 @@ use crate::{Result, metric, subject, wait};
 use clap::{Args, ValueEnum};
 use harness::cluster::Product;
 use harness::process::{self, prefixed};
+use harness::tier_directory::tiering_settings;
 use harness::wiring::{LinkDriver, Wiring, WiringOptions};
 use harness::{
     BrokerOptions, BrokerProcess, EXIT_DEVICE_LOST, EXIT_FAILURE, NODE_PATIENCE, NodeProcess, ProcessesToKill,
@@ -73,6 +74,8 @@ pub struct Guest {
     forwarded: SocketAddr,
     /// The TAP device behind the card.
     wiring: Option<Wiring>,
+    /// The next start begins with `pollux replace-device`.
+    has_new_drive: bool,
 }
 
 impl Guest {
@@ -82,7 +85,7 @@ impl Guest {
             wiring => wiring.map(|wiring| Wiring::new(wiring, TAP_QUEUES)).transpose()?,
         };
         let forwarded = SocketAddr::from((Ipv4Addr::LOCALHOST, free_ports(1)?[0]));
-        let mut guest = Guest { hardware, process: None, scratch: scratch_folder("guest")?, forwarded, wiring };
+        let mut guest = Guest { hardware, process: None, scratch: scratch_folder("guest")?, forwarded, wiring, has_new_drive: false };
         let mut prepare = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/guest/prepare"));
         prepare.current_dir(guest.scratch.path()).arg(subject::program()?);
         if let Some(wiring) = &guest.wiring {
@@ -159,6 +162,26 @@ impl Guest {
         Ok(())
     }
 
+    /// The settings for tiered storage on the guest's disk for metadata.
+    pub fn tier_settings() -> Vec<String> {
+        let settings = tiering_settings().into_iter().map(|(name, value)| format!("{name}={value}"));
+        settings.chain(["tier.store=/data/tier", "log.retention.check.interval.ms=500"].map(str::to_owned)).collect()
+    }
+
+    /// Kills the guest, and starts it with an empty NVMe drive. The node gives up all its records.
+    pub fn replace_drive(&mut self) -> Result<()> {
+        self.stop()?;
+        let drive = std::fs::File::options().write(true).open(self.scratch.path().join("namespace"))?;
+        let len = drive.metadata()?.len();
+        drive.set_len(0).and_then(|()| drive.set_len(len))?;
+        self.has_new_drive = true;
+        self.start()?;
+        let log = self.log()?;
+        let done = log.lines().find(|line| line.contains("has an empty namespace"));
+        println!("{}", done.ok_or_else(|| format!("`replace-device` has not run:\n{log}"))?.trim());
+        Ok(())
+    }
+
     fn log(&self) -> Result<String> {
         Ok(std::fs::read_to_string(self.scratch.path().join("log"))?)
     }
@@ -188,7 +211,9 @@ impl BrokerProcess for Guest {
             qemu.args(IOMMU);
         }
         qemu.current_dir(self.scratch.path()).args(MACHINE.split_whitespace());
-        qemu.args(["-append", "console=ttyS0 quiet panic=-1 intel_iommu=on"]);
+        // The kernel hands the last word to `../guest/init` as a variable.
+        let has_new_drive = std::mem::take(&mut self.has_new_drive);
+        qemu.args(["-append", &format!("console=ttyS0 quiet panic=-1 intel_iommu=on has_new_drive={has_new_drive}")]);
         qemu.args([
             "-nic",
             &format!("user,restrict=on,model=virtio-net-pci,hostfwd=tcp:{}-:{GUEST_PORT}", self.forwarded),

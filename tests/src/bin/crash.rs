@@ -83,6 +83,9 @@ struct Arguments {
     /// Also write and read a compacted topic, whose log is cleaned all the time
     #[arg(long)]
     compacted: bool,
+    /// With `--against guest`: move the records to tiered storage, in a directory of the guest
+    #[arg(long, conflicts_with_all = ["retention", "transactions"])]
+    tiered: bool,
     /// Run transactional producers instead of the other clients. Rounds are added until each kind of kill has fallen
     /// between PREPARE and COMPLETE
     #[arg(long, conflicts_with_all = [
@@ -143,6 +146,7 @@ fn plan(arguments: &Arguments) -> Plan {
         },
         bulk: arguments.bulk,
         compacted: arguments.compacted,
+        tiered: arguments.tiered,
         victims,
         seed: arguments.seed,
     }
@@ -157,7 +161,22 @@ fn kill_and_check(broker: &mut dyn BrokerProcess, arguments: &Arguments) -> Resu
     transactions::run(broker, &TransactionPlan { rounds, load, victims, seed })
 }
 
+fn run_in_guest(mut options: BrokerOptions, arguments: &Arguments) -> Result<()> {
+    options.own.extend(arguments.tiered.then(Guest::tier_settings).into_iter().flatten());
+    let mut guest = Guest::start_new(&options, arguments.hardware)?;
+    kill_and_check(&mut guest, arguments)?;
+    guest.check_card()?;
+    guest.replace_card()?;
+    guest.replace_drive()?;
+    let usual = plan(arguments);
+    let records = SteadyOptions { topics: vec!["on-the-new-drive"], ..usual.records.clone() };
+    crash::run(&mut guest, &Plan { rounds: 1, time: Duration::ZERO, records, compacted: false, tiered: false, ..usual })
+}
+
 fn run(arguments: &Arguments) -> Result<()> {
+    if arguments.tiered && arguments.against != TestedBroker::Guest {
+        return Err("--tiered needs `--against guest`; the program `tier` has the kills of other nodes".into());
+    }
     arguments.wiring.apply()?;
     let backoff = arguments.compacted.then(|| ("log.cleaner.backoff.ms".to_owned(), "10".to_owned()));
     let is_kafka = arguments.against == TestedBroker::Kafka;
@@ -175,10 +194,7 @@ fn run(arguments: &Arguments) -> Result<()> {
         return kafka.stop();
     }
     if arguments.against == TestedBroker::Guest {
-        let mut guest = Guest::start_new(&options, arguments.hardware)?;
-        kill_and_check(&mut guest, arguments)?;
-        guest.check_card()?;
-        return guest.replace_card();
+        return run_in_guest(options, arguments);
     }
     let mut pollux = Pollux::start_new(&options)?;
     kill_and_check(&mut pollux, arguments)?;

@@ -7,6 +7,7 @@ mod interruptions;
 pub mod transactions;
 pub mod value;
 
+use crate::cluster::tier::client::{LOCAL_START, TopicClient};
 use crate::compacted::TOPIC_SETTINGS;
 use crate::driver::{Driver, lone_carrier_options};
 use crate::node::{BrokerProcess, ProcessesToKill};
@@ -22,6 +23,12 @@ use wire::messages::{DeleteTopicsRequest, InitProducerIdRequest};
 use workloads::records::{SteadyOptions, SteadyRecords};
 
 const COMPACTED_TOPIC: &str = "crash-compacted";
+const TIERED: [(&str, &str); 4] = [
+    ("segment.bytes", "1048576"),
+    ("segment.ms", "5000"),
+    ("remote.storage.enable", "true"),
+    ("local.retention.bytes", "1"),
+];
 const PATIENCE: Duration = Duration::from_secs(90);
 /// Pollux answers when a stalled write has missed its deadline of 30 s. As in Kafka, the timeout of a request limits
 /// only the wait for replicas.
@@ -42,6 +49,8 @@ pub struct Plan {
     pub bulk: usize,
     /// A compacted topic is written and read, too.
     pub compacted: bool,
+    /// The topics move their records to tiered storage, so the audit reads them from there.
+    pub tiered: bool,
     pub victims: Vec<ProcessesToKill>,
     pub seed: u64,
 }
@@ -76,6 +85,11 @@ pub fn run(broker: &mut dyn BrokerProcess, plan: &Plan) -> Result<()> {
     }
     // The first success of a producer may be InitProducerId.
     driver.wait_for_progress(&[])?;
+    if plan.tiered {
+        for (topic, (name, value)) in plan.records.topics.iter().flat_map(|topic| TIERED.map(|setting| (topic, setting))) {
+            harness::topics::change_setting(address, topic, name, value)?;
+        }
+    }
     let bulk = (plan.bulk > 0).then(|| BulkProducer::start(address, plan.bulk)).transpose()?;
     let compaction = plan.compacted.then(|| CompactionLoad::start(address, COMPACTED_TOPIC)).transpose()?;
     let mut longest = Gaps::default();
@@ -91,6 +105,10 @@ pub fn run(broker: &mut dyn BrokerProcess, plan: &Plan) -> Result<()> {
     }
     bulk.map_or(Ok(()), BulkProducer::finish)?;
     compaction.map_or(Ok(()), CompactionLoad::finish)?;
+    if plan.tiered {
+        plan.records.topics.iter().try_for_each(|topic| TopicClient::new(&[address], topic).wait_for(LOCAL_START, 1))?;
+        println!("the first records are only in tiered storage");
+    }
     driver.end_clients()?;
     driver.audit()?;
     driver.report(&["batches acknowledged with acks=all"])?;

@@ -182,6 +182,15 @@ impl Member {
         })
     }
 
+    /// Kills the node, and gives it an empty drive with `pollux replace-device`. It must have an NVMe target.
+    pub fn replace_target(&mut self) -> Result<()> {
+        self.kill()?;
+        self.target.as_mut().ok_or("the node has no NVMe target")?.replace_drive()?;
+        let mut command = self.pollux("replace-device")?;
+        command.arg("--config").arg(self.settings_path());
+        need(process::run(command, "replace-device", b"", NODE_PATIENCE)?, "pollux replace-device").map(drop)
+    }
+
     /// Sends SIGKILL to the supervised process with this subcommand.
     pub fn kill_child(&mut self, subcommand: &str) -> Result<()> {
         let pid = self.running()?.kill_child(subcommand)?;

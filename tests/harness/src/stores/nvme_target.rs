@@ -85,6 +85,13 @@ impl NvmeTarget {
         format!("trtype:TCP adrfam:IPv4 traddr:127.0.0.1 trsvcid:{} subnqn:{SUBSYSTEM} ns:1", self.port)
     }
 
+    /// Starts the target again at the same address, with an empty namespace.
+    pub(crate) fn replace_drive(&mut self) -> Result<()> {
+        self.begin(TargetFault::Death)?;
+        self.file = MemoryFile::new(self.options.bytes)?;
+        self.start()
+    }
+
     pub(crate) fn is_running(&self) -> bool {
         self.process.is_some()
     }

@@ -24,6 +24,9 @@ enum FaultKind {
     Restart,
     /// Each partition gets its replicas in another order. With a fourth broker, it may get other replicas.
     MoveLeaders,
+    KillTarget,
+    /// The node gets an empty NVMe target, and has to fill it again.
+    ReplaceDevice,
 }
 
 const TIER_KILL: FaultKind = FaultKind::KillProcess("tier-process");
@@ -37,6 +40,8 @@ const KINDS: [FaultKind; 8] = [
     FaultKind::Restart,
     FaultKind::MoveLeaders,
 ];
+/// These join the others if the nodes have NVMe targets.
+const TARGET_KINDS: [FaultKind; 2] = [FaultKind::KillTarget, FaultKind::ReplaceDevice];
 /// Most pauses outlast the node's session, and some the timeouts of the clients.
 const PAUSE_MIN: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = STALE_TIME_MAX;
@@ -116,9 +121,11 @@ impl<'a> MixedRun<'a> {
     fn draw_kind(&mut self, victim: i32) -> FaultKind {
         if self.deck.is_empty() {
             self.deck.extend(KINDS);
+            self.deck.extend(TARGET_KINDS.into_iter().filter(|_| self.loaded.cluster.members[0].target.is_some()));
         }
         match self.deck.swap_remove(self.mixture.random.below(self.deck.len() as u64) as usize) {
             FaultKind::KillProcess(_) if self.cluster().member(victim).product == Product::Kafka => FaultKind::KillNode,
+            kind if TARGET_KINDS.contains(&kind) && self.cluster().member(victim).target.is_none() => FaultKind::KillNode,
             TIER_KILL if !self.has(WorkloadKind::Tier) => FaultKind::KillNode,
             // Kafka 4.4 drops the transaction markers for a partition without a leader.
             FaultKind::KillAllNodes if self.has_kafka() => FaultKind::KillNode,
@@ -144,6 +151,8 @@ impl<'a> MixedRun<'a> {
             FaultKind::KillProcess(subcommand) => self.cluster().member(id).kill_child(subcommand)?,
             FaultKind::KillAllNodes => self.cluster().kill_all()?,
             FaultKind::Restart => self.cluster().member(id).stop()?,
+            FaultKind::KillTarget => self.cluster().member(id).kill_target()?,
+            FaultKind::ReplaceDevice => self.cluster().member(id).replace_target()?,
             FaultKind::MoveLeaders => self.move_leaders()?,
             FaultKind::Pause => {
                 self.driver.set_stale_node(Some(id));
@@ -151,7 +160,7 @@ impl<'a> MixedRun<'a> {
                 std::thread::sleep(PAUSE_MIN + some_time(&mut self.mixture.random, PAUSE_MAX - PAUSE_MIN));
             }
         }
-        if stays_down && matches!(kind, FaultKind::KillNode | FaultKind::Restart) {
+        if stays_down && matches!(kind, FaultKind::KillNode | FaultKind::Restart | FaultKind::KillTarget) {
             self.serve_without_a_node()?;
         }
         self.recover()
