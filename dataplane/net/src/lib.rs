@@ -150,7 +150,7 @@ pub trait Streams {
 
     /// Begins a connection to another broker: through the port of `Ports::reach_brokers_through` if that has a route,
     /// and otherwise through the host's kernel. Bytes can be queued at once, and leave when it is established. `Closed`
-    /// reports a failure. The stream uses no receive memory: it reports `Readable` instead of `Received`.
+    /// reports a failure. The stream reports `Readable` instead of `Received`, and its owner brings the memory.
     /// `receive_buffer` is the size of a kernel socket's buffer, if the system is not to choose it.
     fn connect(&mut self, address: SocketAddr, receive_buffer: Option<usize>) -> io::Result<StreamId>;
 
@@ -226,8 +226,8 @@ pub trait Streams {
     fn ports(&mut self) -> &mut Ports;
 
     /// Counts the polls that have read all sockets with unread bytes. Sockets that are paused or have no memory to
-    /// receive into do not matter. Neither do bytes beyond what one poll takes from a stream. With ports, the count
-    /// rises only while somebody asks for it.
+    /// receive into do not matter. Neither do bytes beyond what one poll takes from a stream. With ports, whoever
+    /// waits for a rise has to ask in each turn.
     fn complete_polls(&mut self) -> u64;
 
     /// Queues bytes. `flush` sends them.

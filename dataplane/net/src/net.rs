@@ -100,7 +100,8 @@ pub struct Net<H: Host> {
     ports: Ports,
     /// With ports: when the host is polled again.
     next_host_poll: Monotonic,
-    frames_since_complete_poll: usize,
+    /// The frames since somebody has asked for a complete poll. None if nobody waits for one.
+    frames_since_asked: Option<usize>,
     /// 0 when no further poll reads from the last burst.
     polls_left_in_burst: u8,
     /// The ports do not have their buffers back.
@@ -119,7 +120,7 @@ impl<H: Host> Net<H> {
             host,
             ports: Ports::default(),
             next_host_poll: Monotonic::ZERO,
-            frames_since_complete_poll: 0,
+            frames_since_asked: None,
             polls_left_in_burst: 0,
             is_in_burst: false,
             tunnels: None,
@@ -187,8 +188,8 @@ impl<H: Host> Net<H> {
             self.next_host_poll = now + HOST_INTERVAL;
             knows_host = self.host.poll(|stream, readiness| table.on_ready(stream, readiness));
         }
-        let knows_all = knows_host && (is_drained || self.frames_since_complete_poll >= FRAMES_PER_COMPLETE_POLL);
-        self.frames_since_complete_poll = if knows_all { 0 } else { self.frames_since_complete_poll + frames };
+        let knows_all = knows_host && (is_drained || self.frames_since_asked >= Some(FRAMES_PER_COMPLETE_POLL));
+        self.frames_since_asked = self.frames_since_asked.filter(|_| !knows_all).map(|earlier| earlier + frames);
         self.polls_left_in_burst = if frames > 0 { POLLS_PER_BURST } else { 1 };
         (frames, knows_all)
     }
@@ -282,6 +283,7 @@ impl<H: Host> Streams for Net<H> {
 
     fn complete_polls(&mut self) -> u64 {
         self.host.expect_news();
+        self.frames_since_asked.get_or_insert(0);
         self.table.complete_polls()
     }
 

@@ -395,7 +395,7 @@ impl Ports {
         let to_brokers = &mut self.ports[self.to_brokers.ok_or(io::ErrorKind::NetworkUnreachable)?.0];
         let id = {
             let PortAndStack { port, stack, .. } = &mut *to_brokers.shared.borrow_mut();
-            // That time is at most `LINK_INTERVAL` ahead.
+            // For a warning, the time of the next link check is near enough to now.
             self.broker_warnings.on_connecting(self.next_link_check, address.ip(), stack);
             stack.connect_to_broker(address, |flow| port.owns(flow))?
         };

@@ -140,9 +140,14 @@ impl<S: Socket> StreamTable<S> {
         }
     }
 
-    /// Whether a stream of `open_outgoing` that has sent nothing is connected. A failed one is readable.
+    /// Whether a stream of `open_outgoing` that has sent nothing is connected. One that has failed is writable too.
     pub(crate) fn is_established(&self, id: StreamId) -> bool {
         self.streams.get(id.0).is_some_and(|stream| stream.writable && !stream.finish_announced)
+    }
+
+    /// This may be known before the peer's last bytes are read.
+    pub(crate) fn has_peer_left(&self, id: StreamId) -> bool {
+        self.streams.get(id.0).is_none_or(|stream| stream.finish_announced)
     }
 
     pub(crate) fn on_ready(&mut self, id: StreamId, readiness: Readiness) {

@@ -88,6 +88,7 @@ impl Tunnels {
                 table.set_essential(stream);
                 self.ends.insert(stream, End::Asking(Vec::new()));
             }
+            StreamEvent::Received { stream, .. } if table.has_peer_left(stream) => self.abandon(table, stream),
             StreamEvent::Received { stream, bytes } => match self.ends.get_mut(&stream)? {
                 End::Asking(question) if question.len() + bytes.len() <= QUESTION_BYTES => {
                     question.extend_from_slice(&bytes);
@@ -106,6 +107,8 @@ impl Tunnels {
                     pass_on(table, &mut self.waiting, [stream, local], &self.buffer[..count]);
                 }
             }
+            // The rest of the response is read when the local stream has room.
+            StreamEvent::PeerFinishing { stream } if matches!(self.ends.get(&stream), Some(End::Remote(_))) => {}
             StreamEvent::PeerFinished { stream } | StreamEvent::PeerFinishing { stream } => self.abandon(table, stream),
             StreamEvent::Closed { stream, reason } => self.on_closed(table, stream, reason),
             _ => {}

@@ -283,6 +283,31 @@ fn no_poll_is_complete_until_a_port_has_had_no_frame() {
 }
 
 #[test]
+fn frames_from_before_a_drain_do_not_make_a_poll_complete() {
+    let (mut link, stream) = Link::connected();
+    let mut now = Now { monotonic: link.now, wall: WallMillis(0) };
+    // While the clock stands still, the host is not asked, as on a core whose lookout is quiet.
+    for _ in 0..20_000 {
+        link.now = now.monotonic;
+        link.unsent = vec![0];
+        link.turn();
+    }
+    link.node.received.remove(&stream);
+    for _ in 0..200 {
+        link.client.send_room(link.connection, 1).unwrap();
+        link.client.send_copied(link.connection, &[0]);
+        link.client.transmit(link.now, &mut *link.client_port);
+    }
+    link.client_port.flush(link.now);
+    let before = link.node.streams.complete_polls();
+    while link.node.streams.complete_polls() == before {
+        now.monotonic = now.monotonic + 10 * TURN;
+        link.node.turn_at(now, 1000);
+    }
+    assert!(link.node.received(stream).len() >= 200);
+}
+
+#[test]
 fn the_rest_of_a_long_frame_goes_from_its_burst_straight_to_its_buffer() {
     let (mut link, stream) = Link::connected();
     let bytes = pattern(6, 8 * MSS);

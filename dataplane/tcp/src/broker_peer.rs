@@ -74,7 +74,9 @@ impl BrokerPeer {
         }
         // The first of many transfers must not get the whole window before the others are counted.
         let window = transfers.transfer_window().min(2 * len).max(first_window);
-        receiver.set_capacity(at_distance(window, sender.recovery().round_trip().minimum()).min(response.window_max));
+        receiver.set_response_window(
+            at_distance(window, sender.recovery().round_trip().minimum()).min(response.window_max),
+        );
     }
 
     pub(crate) fn on_bare_ack(&mut self) {

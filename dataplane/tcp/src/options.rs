@@ -32,8 +32,8 @@ pub struct StackOptions {
     pub send_buffer: usize,
     /// Bytes of the arena for received payload that waits: it is out of order, or nobody has read it in its turn.
     pub receive_budget: usize,
-    /// Bytes that all clients together may get without an acknowledgment. Above it, a connection sends only a few
-    /// segments at a time. The connections with other brokers have a second budget of this size.
+    /// Bytes that all connections together may have sent without an acknowledgment. Above it, a connection sends only a
+    /// few segments at a time. Once another broker has fetched, clients get at most half of it.
     pub send_budget: usize,
 }
 

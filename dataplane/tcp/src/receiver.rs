@@ -28,6 +28,9 @@ pub(crate) struct Receiver {
     scale: u8,
     has_sack: bool,
     delays_acks: bool,
+    /// The payload is the responses of another broker. Its owner reads them in the turn in which they arrive, so the window
+    /// does not depend on the pages that clients leave.
+    takes_responses: bool,
     /// All bytes before this position have arrived.
     next: u64,
     /// What has arrived after a hole. The range that has changed last comes first (RFC 2018, section 4).
@@ -60,6 +63,7 @@ impl Receiver {
             scale,
             has_sack,
             delays_acks: true,
+            takes_responses: false,
             next: 0,
             ranges: Vec::new(),
             received_twice: None,
@@ -78,9 +82,10 @@ impl Receiver {
         self.delays_acks = false;
     }
 
-    /// Changes the largest window. What the peer was promised stays. Below two segments, a window could stay too small
-    /// for a whole one.
-    pub(crate) fn set_capacity(&mut self, bytes: u64) {
+    /// Sets the window for another broker's responses. What the peer was promised stays. Below two segments, a window
+    /// could stay too small for a whole one.
+    pub(crate) fn set_response_window(&mut self, bytes: u64) {
+        self.takes_responses = true;
         self.capacity = bytes.max(2 * self.mss + (1 << self.scale)).min(u64::from(u16::MAX) << self.scale);
     }
 
@@ -180,7 +185,7 @@ impl Receiver {
         if self.ranges.len() >= RANGES_MAX && !self.ranges.iter().any(touches) {
             return false;
         }
-        let stored = self.buffer.store(start, bytes, budget, false);
+        let stored = self.buffer.store(start, bytes, budget, self.takes_responses);
         if stored > 0 {
             let joined = self.take_touching(start..start + stored as u64);
             self.ranges.insert(0, joined);
@@ -247,8 +252,11 @@ impl Receiver {
     /// peer's window at least doubles by that.
     pub(crate) fn advance_window(&mut self, budget: &PageBudget) {
         let unread = self.unread();
-        let least =
-            if unread == 0 { (SEGMENTS_WITHOUT_BUDGET * self.mss).max(self.mss + (1 << self.scale)) } else { 0 };
+        let least = match unread {
+            0 if self.takes_responses => self.capacity,
+            0 => (SEGMENTS_WITHOUT_BUDGET * self.mss).max(self.mss + (1 << self.scale)),
+            _ => 0,
+        };
         let end = self.next + self.capacity.saturating_sub(unread).min(least.max(budget.free() as u64));
         // Avoidance of the silly window syndrome (RFC 9293, section 3.8.6.2.2).
         let step = self.mss.min(self.capacity / 2);

@@ -347,7 +347,7 @@ impl Stack {
     /// How many of the `waiting` bytes can leave now. If that is not all, an event says when there may be more room.
     pub fn send_room(&mut self, id: ConnectionId, waiting: usize) -> io::Result<usize> {
         let connection = self.table.connection(id)?;
-        let budget = (self.options.send_budget as u64).saturating_sub(self.unacknowledged.beside(connection));
+        let budget = self.unacknowledged.room_for(connection, self.options.send_budget as u64);
         Ok(connection.sender()?.room(self.now, waiting as u64, budget) as usize)
     }
 

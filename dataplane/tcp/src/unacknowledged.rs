@@ -1,4 +1,4 @@
-//! Counts the payload that the senders of a stack hold. Clients and other brokers each have a budget for it.
+//! Counts the payload that the senders of a stack hold. Once a broker fetches, half of its budget is kept for brokers.
 
 use crate::connection::Connection;
 
@@ -6,8 +6,9 @@ use crate::connection::Connection;
 pub(crate) struct Unacknowledged {
     by_clients: u64,
     by_brokers: u64,
-    /// Bytes that the port still refers to. They count for the clients.
+    /// Bytes that the port still refers to.
     held_by_port: u64,
+    has_followers: bool,
 }
 
 impl Unacknowledged {
@@ -23,6 +24,7 @@ impl Unacknowledged {
 
     /// The peer of this connection has turned out to be a broker.
     pub(crate) fn move_to_brokers(&mut self, connection: &Connection) {
+        self.has_followers = true;
         self.by_clients -= connection.held();
         self.by_brokers += connection.held();
     }
@@ -31,10 +33,12 @@ impl Unacknowledged {
         self.held_by_port = bytes;
     }
 
-    /// What counts towards the budget of this connection.
+    /// The bytes of the budget that this connection may still take.
     #[inline]
-    pub(crate) fn beside(&self, connection: &Connection) -> u64 {
-        if connection.is_to_broker() { self.by_brokers } else { self.by_clients + self.held_by_port }
+    pub(crate) fn room_for(&self, connection: &Connection, budget: u64) -> u64 {
+        let free = budget.saturating_sub(self.total());
+        let kept = if self.has_followers { (budget / 2).saturating_sub(self.by_brokers) } else { 0 };
+        if connection.is_to_broker() { free.max(kept) } else { free.saturating_sub(kept) }
     }
 
     pub(crate) fn total(&self) -> u64 {

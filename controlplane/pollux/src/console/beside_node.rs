@@ -122,7 +122,7 @@ impl Drop for ConsoleProcess {
     }
 }
 
-/// Prefers a listener at which visitors log in. Returns its address too, unless it is the first listener.
+/// Prefers a listener at which visitors log in, and then one on the kernel, which may have no route to a port. Returns its address too, unless it is the first listener.
 fn choose_listener(config: &NodeConfig) -> Result<(Option<String>, SecurityProperties), StartError> {
     let mut usable = Vec::new();
     for (index, listener) in config.listeners.iter().filter(|listener| !listener.controller).enumerate() {
@@ -134,13 +134,23 @@ fn choose_listener(config: &NodeConfig) -> Result<(Option<String>, SecurityPrope
             address.host = rustix::system::uname().nodename().to_string_lossy().into_owned();
         }
         if config.broker.cluster().is_broker && !needs_certificate && (index == 0 || address.port != 0) {
-            usable.push(((index > 0).then(|| address.to_string()), security));
+            usable.push((listener, (index > 0).then(|| address.to_string()), security));
         }
     }
     let reason = "--console needs a broker with a listener that requires no client certificate; add such a listener, \
                   or run `pollux console` by itself";
-    let best = usable.into_iter().min_by_key(|(_, security)| !security.protocol().has_sasl());
-    best.ok_or_else(|| StartError::Invalid(reason.to_owned()))
+    let best = usable
+        .into_iter()
+        .min_by_key(|(listener, _, security)| (!security.protocol().has_sasl(), listener.on_port.is_some()));
+    let (listener, address, security) = best.ok_or_else(|| StartError::Invalid(reason.to_owned()))?;
+    if listener.on_port.is_some() {
+        tracing::info!(
+            listener = listener.name,
+            "the console connects through the kernel to a listener on a port; if this host has no route there, run \
+             `pollux console` on a host of the clients"
+        );
+    }
+    Ok((address, security))
 }
 
 /// Gives nodes free ports for their metrics, if they would otherwise have none by default. The charts need them.

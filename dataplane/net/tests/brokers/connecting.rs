@@ -66,6 +66,26 @@ fn a_leader_learns_at_once_that_its_follower_was_killed_and_restarted() {
 }
 
 #[test]
+fn clients_whose_requests_fill_the_receive_memory_do_not_slow_a_follower() {
+    let mut rack = Rack::new(&[1, 1, 1], 1500);
+    let follower = rack.core(0).connect(address(1));
+    rack.fetch(follower, 2 << 20);
+    let alone = rack.fetch(follower, 1 << 20);
+    rack.core(0).serves_brokers = false;
+    let producers = [(); 20].map(|()| rack.core(2).connect(address(0)));
+    rack.until("the clients", |rack| rack.core(0).clients.len() == producers.len());
+    for (producer, (client, _)) in producers.into_iter().zip(rack.core(0).clients.clone()) {
+        rack.core(0).streams.pause(client);
+        rack.core(2).streams.send_copied(producer, &[0; 200_000]);
+    }
+    (0..1000).for_each(|_| rack.turn());
+    assert!(rack.core(0).counts().waiting_bytes >= 1 << 20);
+    rack.fetch(follower, 2 << 20);
+    let beside = rack.fetch(follower, 1 << 20);
+    assert!(beside < 2 * alone, "{beside:?} against {alone:?}");
+}
+
+#[test]
 fn clients_that_acknowledge_nothing_do_not_slow_a_follower() {
     let mut rack = Rack::new(&[1, 1, 1], 1500);
     let follower = rack.core(0).connect(address(1));
@@ -82,7 +102,7 @@ fn clients_that_acknowledge_nothing_do_not_slow_a_follower() {
         rack.core(1).streams.send_copied(client, &[0; 100_000]);
     }
     (0..100).for_each(|_| rack.turn());
-    assert!(rack.core(1).counts().unacknowledged_bytes >= super::SEND_BUDGET as u64);
+    assert!(rack.core(1).counts().unacknowledged_bytes >= super::SEND_BUDGET as u64 / 2);
     let beside = rack.fetch(follower, 1 << 20);
     assert!(beside < 2 * alone, "{beside:?} against {alone:?}");
 }

@@ -40,6 +40,8 @@ struct Core {
     host: SimNetwork,
     /// Whether it takes its clients for brokers.
     serves_brokers: bool,
+    /// Operations of one poll.
+    budget: usize,
     clients: Vec<(StreamId, SocketAddr)>,
     requests: BTreeMap<StreamId, Vec<u8>>,
     /// Bytes that each outgoing stream still expects.
@@ -67,7 +69,7 @@ impl Core {
 
     fn turn(&mut self, now: Now, room: &mut [u8]) {
         let mut events = Vec::new();
-        self.streams.poll(now, 64, &mut events);
+        self.streams.poll(now, self.budget, &mut events);
         for event in events {
             match event {
                 StreamEvent::Opened { stream, listener, peer } => {
@@ -140,6 +142,7 @@ impl Rack {
                 streams,
                 host: network,
                 serves_brokers: true,
+                budget: 64,
                 clients: Vec::new(),
                 requests: BTreeMap::new(),
                 expected: BTreeMap::new(),

@@ -96,3 +96,34 @@ fn the_answer_says_why_there_is_no_connection() {
     hasty.write(&[1; 100]);
     rack.until("the end", |rack| hasty.state() != PeerState::Open && rack.core(0).streams.stream_count() == 0);
 }
+
+#[test]
+fn a_slow_reader_gets_the_whole_response_of_a_broker_that_has_closed() {
+    let mut rack = rack();
+    let (mut peer, _) = open(&mut rack, address(1));
+    let len = 450_000;
+    peer.write(&u32::to_be_bytes(len));
+    rack.until("the tunnel to pause", |rack| rack.core(0).counts().waiting_bytes > 50_000);
+    let (client, _) = rack.core(1).clients[0];
+    rack.core(1).streams.close(client, pollux_net::Close::AfterSending);
+    (0..1000).for_each(|_| rack.turn());
+    assert_eq!(read(&mut rack, &mut peer, len as usize).len(), len as usize);
+    rack.until("the end", |_| peer.state() != PeerState::Open);
+}
+
+#[test]
+fn what_was_given_up_while_the_core_stood_still_has_no_effect() {
+    let mut rack = rack();
+    let (mut open, _) = open(&mut rack, address(1));
+    let mut asking = rack.core(0).host.connect_local(Path::new(PATH)).unwrap();
+    rack.until("the second tunnel", |rack| rack.core(0).streams.stream_count() == 3);
+    open.write(&[0; 4]);
+    asking.write(&encode_question(address(0)));
+    [&mut open, &mut asking].into_iter().for_each(SimPeer::finish);
+    // A busy core reads the bytes in one poll, and their end in a later one.
+    rack.core(0).budget = 1;
+    rack.until("all streams to end", |rack| {
+        rack.core(0).streams.stream_count() == 0 && !rack.core(1).closed.is_empty()
+    });
+    assert!(rack.core(0).clients.is_empty() && rack.core(1).requests.is_empty());
+}
