@@ -1,6 +1,6 @@
 //! Campaigns for tiered storage with real nodes (tests/TIER.md). `bin/tier.rs` has the command line.
 
-pub(super) mod client;
+pub(crate) mod client;
 mod damage;
 mod kills;
 mod large;
