@@ -463,6 +463,7 @@ impl ControlPlane {
                 BrokerOutput::Serve { incarnation } => self.serve(incarnation, now),
                 BrokerOutput::ProducerIds { first, count } => self.coordination.on_producer_ids(first, count),
                 BrokerOutput::SessionRenewed => self.health.on_session_renewed(),
+                BrokerOutput::Relay(orders) => self.balancing.on_relay_orders(orders),
                 BrokerOutput::Fail(error) => self.fail(error),
                 BrokerOutput::Refuse(reason) => self.refuse(reason),
             }

@@ -1,5 +1,6 @@
 //! What the components of the control plane share.
 
+use crate::balancing::relay::orders::RelayOrders;
 use crate::dataplane::link_end::DataplaneLink;
 use crate::health::diagnosis::Diagnosis;
 use crate::metadata::effective_settings::EffectiveSettings;
@@ -13,6 +14,7 @@ pub(crate) struct SharedParts {
     pub link: DataplaneLink,
     pub sockets: Sockets,
     pub diagnosis: Diagnosis,
+    pub relay_orders: RelayOrders,
     pub settings: EffectiveSettings,
 }
 
@@ -23,13 +25,14 @@ impl SharedParts {
             metadata,
             link: DataplaneLink::default(),
             diagnosis: Diagnosis::default(),
+            relay_orders: RelayOrders::default(),
             settings: EffectiveSettings::new(node, settings.clone()),
         }
     }
 
     pub fn lend(&mut self, now: Now) -> Surroundings<'_> {
-        let SharedParts { metadata, link, sockets, diagnosis, settings } = self;
-        Surroundings { metadata, link, sockets, diagnosis, settings: settings.current(), now }
+        let SharedParts { metadata, link, sockets, diagnosis, relay_orders, settings } = self;
+        Surroundings { metadata, link, sockets, diagnosis, relay_orders, settings: settings.current(), now }
     }
 }
 
@@ -39,6 +42,7 @@ pub(crate) struct Surroundings<'a> {
     pub link: &'a mut DataplaneLink,
     pub sockets: &'a mut Sockets,
     pub diagnosis: &'a mut Diagnosis,
+    pub relay_orders: &'a mut RelayOrders,
     /// With the settings that are stored in the cluster.
     pub settings: &'a BrokerSettings,
     pub now: Now,

@@ -1,5 +1,6 @@
 //! The integration tests of `controlplane/node`: one executable, which links faster than several.
 
+mod balancing;
 mod chaos;
 mod cluster;
 mod common;

@@ -3,8 +3,10 @@
 //! All that the next controller needs is in the metadata: `balance.brokers`, the reassignments, and their throttles.
 
 mod answers;
+mod inquiry;
 pub(crate) mod plan_job;
 mod planner;
+pub(crate) mod relay;
 mod roster;
 mod run;
 mod survey;
@@ -14,6 +16,8 @@ use crate::surroundings::Surroundings;
 use base::Monotonic;
 use plan_job::{FinishedPlan, PlanJob};
 use planner::Planner;
+use relay::courier::Courier;
+use relay::messages::Order;
 use std::time::Duration;
 use survey::BrokerSurvey;
 use term::Term;
@@ -28,6 +32,8 @@ pub(crate) struct Balancing {
     /// `None` unless this node is the active controller.
     term: Option<Term>,
     step_at: Option<Monotonic>,
+    /// What this node's broker asks for another node's controller.
+    courier: Courier,
 }
 
 impl Balancing {
@@ -47,12 +53,17 @@ impl Balancing {
         } else if !is_active {
             self.term = None;
             self.step_at = None;
-            self.planner.abandon(node.sockets);
-            self.progress.abandon(node.sockets);
+            self.planner.abandon(node.sockets, node.relay_orders);
+            self.progress.abandon(node.sockets, node.relay_orders);
         }
-        self.planner.advance(node.sockets, now);
-        self.progress.advance(node.sockets, now);
+        self.planner.advance(node);
+        self.progress.advance(node);
+        self.courier.advance(node);
         is_due
+    }
+
+    pub fn on_relay_orders(&mut self, orders: Vec<Order>) {
+        self.courier.on_orders(orders);
     }
 
     pub fn held_back_topics(&self) -> usize {
@@ -68,6 +79,11 @@ impl Balancing {
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        Monotonic::earliest([self.step_at, self.planner.next_deadline(), self.progress.next_deadline()])
+        Monotonic::earliest([
+            self.step_at,
+            self.planner.next_deadline(),
+            self.progress.next_deadline(),
+            self.courier.next_deadline(),
+        ])
     }
 }

@@ -1,8 +1,10 @@
 //! Has a plan made from a new survey.
 
 use super::answers::SurveyAnswers;
+use super::inquiry::Subject;
 use super::plan_job::{FinishedPlan, PlanJob};
-use super::survey::{BrokerSurvey, Subject};
+use super::relay::orders::RelayOrders;
+use super::survey::BrokerSurvey;
 use crate::network::sockets::Sockets;
 use crate::surroundings::Surroundings;
 use balancer::BrokerRole;
@@ -34,20 +36,20 @@ impl Planner {
     pub fn begin(&mut self, roles: BTreeMap<i32, BrokerRole>, evens_out: bool, node: &Surroundings<'_>) {
         debug_assert!(self.is_idle());
         let image = node.metadata.controller().image().clone();
-        self.survey.begin(&[Subject::Sizes, Subject::Settings], node);
+        self.survey.begin(&[Subject::Sizes, Subject::settings()], node);
         self.stage = Stage::Asking(Box::new(PlanJob { image, roles, answers: SurveyAnswers::default(), evens_out }));
     }
 
-    pub fn abandon(&mut self, sockets: &mut Sockets) {
-        self.survey.abandon(sockets);
+    pub fn abandon(&mut self, sockets: &mut Sockets, orders: &mut RelayOrders) {
+        self.survey.abandon(sockets, orders);
         self.stage = match self.stage {
             Stage::Computing { .. } => Stage::Computing { is_wanted: false },
             _ => Stage::Idle,
         };
     }
 
-    pub fn advance(&mut self, sockets: &mut Sockets, now: Monotonic) {
-        self.survey.advance(sockets, now);
+    pub fn advance(&mut self, node: &mut Surroundings<'_>) {
+        self.survey.advance(node);
     }
 
     pub fn take_job(&mut self) -> Option<Box<PlanJob>> {

@@ -3,8 +3,9 @@
 //! Nothing waits for a commit. The log keeps each throttle before its move, and the next controller reads from the
 //! throttles which moves it has to follow.
 
+use super::inquiry::Subject;
 use super::plan_job::replica_state;
-use super::survey::{BrokerSurvey, Subject};
+use super::survey::BrokerSurvey;
 use crate::metadata::pipeline::requests;
 use crate::surroundings::Surroundings;
 use balancer::{

@@ -72,7 +72,7 @@ impl Term {
             self.held_back = 0;
         }
         if !settings.is_automatic || self.roster.update(state.image(), &settings, now) {
-            planner.abandon(node.sockets);
+            planner.abandon(node.sockets, node.relay_orders);
             self.pause = FIRST_PAUSE.min(settings.absence / 4);
             self.plan_at = now + self.pause;
             if let Some(run) = self.run.as_mut().filter(|_| !is_first_look) {
@@ -99,7 +99,7 @@ impl Term {
             self.plan_if_needed(&balanced, planner, node);
         }
         if let Some(run) = self.run.take_if(|run| run.mover.moves_left() == 0) {
-            progress.abandon(node.sockets);
+            progress.abandon(node.sockets, node.relay_orders);
             self.finish(run.mover.tally(), &mut balanced, now);
         }
         if balanced != settings.balanced_brokers {

@@ -12,6 +12,7 @@ pub(crate) mod requests;
 pub(crate) mod run_record;
 pub(crate) mod unserved_tail;
 
+use crate::balancing::relay::messages::{Order, orders_from_tags};
 use crate::network::controller_client::{ControllerCall, ControllerClient};
 use crate::surroundings::Surroundings;
 use base::{Monotonic, Uuid};
@@ -38,7 +39,7 @@ pub(crate) enum ProducerIdUser {
 }
 
 /// What the rest of the node has to do for the broker.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) enum BrokerOutput {
     /// Replace the file of the data plane's run, and call `LifeCycle::on_run_stored` when it is durable.
     StoreRun(Bytes),
@@ -48,6 +49,8 @@ pub(crate) enum BrokerOutput {
     SessionRenewed,
     /// A block for the transaction coordinators.
     ProducerIds { first: i64, count: u32 },
+    /// Ask brokers for the controller, which may have no route to them.
+    Relay(Vec<Order>),
     /// The control plane cannot continue.
     Fail(String),
     /// The node must not run with these settings.
@@ -233,6 +236,11 @@ impl Broker {
         let now = node.now.monotonic;
         match purpose {
             Purpose::LifeCycle(step) => {
+                if let Some(ResponseKind::BrokerHeartbeat(response)) = &response
+                    && !response.unknown_tags.is_empty()
+                {
+                    self.outputs.push(BrokerOutput::Relay(orders_from_tags(&response.unknown_tags)));
+                }
                 let actions = context(node).map(|context| self.life_cycle.on_result(step, response.as_ref(), &context));
                 self.carry_out(actions.unwrap_or_default(), node);
             }

@@ -1,5 +1,6 @@
 //! The requests that this node's broker sends to the controller, as Kafka's brokers do.
 
+use crate::balancing::relay;
 use crate::broker::run_record::RunRecord;
 use crate::metadata::features::supported_features;
 use base::{NodeId, Uuid};
@@ -64,6 +65,7 @@ impl BrokerIdentity {
             broker_id: self.node.0,
             broker_epoch: epoch,
             current_metadata_offset: metadata_offset,
+            unknown_tags: relay::messages::mark(),
             ..Default::default()
         }
     }

@@ -1,5 +1,7 @@
 //! Answers the requests that arrive on a controller listener: those of other quorum replicas, of brokers, and of tools.
 
+use crate::balancing::relay::messages::{Part, mark};
+use crate::balancing::relay::orders::RelayOrders;
 use crate::health::messages::{Pulse, PulseReply, from_tags, to_tags};
 use crate::metadata::pipeline::{Fate, Uncommitted, requests};
 use crate::network::controller_descriptions::{
@@ -133,7 +135,7 @@ impl ControllerListener {
         }
         while let Some(fate) = self.decided.front().and_then(|decided| context.metadata.fate(&decided.outcome)) {
             let decided = self.decided.pop_front().expect("it was just looked at");
-            self.respond(decided.connection, Ok(decided.into_response(fate)), context);
+            self.respond(decided.connection, Ok(decided.into_response(fate, context.relay_orders)), context);
         }
         if self.advance_voter_requests(context) || self.continue_request(context) {
             return true;
@@ -211,8 +213,12 @@ impl ControllerListener {
             }
             Some(RequestKind::ApiVersions(request)) => {
                 connection.is_pollux = request.client_software_name == SOFTWARE_NAME;
-                match connection.take_pulse(id, &request, client_id, context) {
-                    Some(reply) => ApiVersionsResponse { unknown_tags: to_tags(&reply), ..Default::default() }.into(),
+                let reply = match Part::from_tags(&request.unknown_tags) {
+                    Some(part) => connection.take_part(part, client_id, context).then(mark),
+                    None => connection.take_pulse(id, &request, client_id, context).map(|reply| to_tags(&reply)),
+                };
+                match reply {
+                    Some(unknown_tags) => ApiVersionsResponse { unknown_tags, ..Default::default() }.into(),
                     None => api_versions(context.metadata, head.version).into(),
                 }
             }
@@ -374,6 +380,14 @@ impl Connection {
         Some(node.diagnosis.reply())
     }
 
+    /// Returns whether this part of a relay's answer counts. It needs the same right as a heartbeat.
+    fn take_part(&self, part: Part, client_id: Option<String>, node: &mut Surroundings<'_>) -> bool {
+        let requester = self.requester(ApiKey::BrokerHeartbeat, client_id, node);
+        requester.is_ok_and(|it| it.rights.allows_quietly(AclOperation::ClusterAction, AclResource::Cluster))
+            && part.cluster_id() == node.metadata.cluster_id()
+            && node.relay_orders.on_part(part)
+    }
+
     /// Fails if the peer's rights are not known yet. A peer repeats its request after a close, but not after a denial.
     fn requester(&self, api: ApiKey, client_id: Option<String>, node: &Surroundings<'_>) -> Result<Requester, String> {
         let principal = self.principal.clone().ok_or_else(|| format!("{api} came before the login"))?;
@@ -401,10 +415,18 @@ fn throttle_time(response: &ResponseKind) -> Duration {
 }
 
 impl DecidedRequest {
-    fn into_response(self, fate: Fate) -> ResponseKind {
+    fn into_response(self, fate: Fate, relay_orders: &mut RelayOrders) -> ResponseKind {
         let error = match fate {
             Fate::Published if self.is_enveloped => return enveloped(self.head, &self.outcome.into_response()),
-            Fate::Published => return self.outcome.into_response(),
+            Fate::Published => {
+                let mut response = self.outcome.into_response();
+                if let (RequestKind::BrokerHeartbeat(request), ResponseKind::BrokerHeartbeat(response)) =
+                    (&self.request, &mut response)
+                {
+                    relay_orders.on_heartbeat(request, response);
+                }
+                return response;
+            }
             Fate::Resigned => ErrorCode::NotController,
             Fate::Dropped => ErrorCode::UnknownServerError,
         };

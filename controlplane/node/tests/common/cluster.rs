@@ -1,21 +1,32 @@
 //! Several control planes on a network without delay. Node N has the host `node-N`, and logs in under that name.
 
 use super::disk::MemoryDisk;
+use super::peer::{decode_request, response_frame};
 use super::plane::Plane;
 use super::{CLUSTER, TryFromKind, World, options};
 use base::{NodeId, Now, Principal, Uuid};
+use bytes::Bytes;
 use pollux_node::{
     ControlPlaneEvent, ControlPlaneOptions, InitialVoter, NetworkEvent, NetworkWork, PeerKind, SocketId,
     format_member_steps,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use wire::Request;
 use wire::messages::CreateTopicsRequest;
 use wire::messages::create_topics_request::CreatableTopic;
+use wire::{Request, RequestKind, ResponseKind};
 
 pub const STATIC_VOTERS: &str = "controller.quorum.voters=1@node-1:9093,2@node-2:9093,3@node-3:9093";
 pub const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers=node-1:9093,node-2:9093,node-3:9093";
+
+/// Plays the inter-broker listeners of the data planes.
+pub trait BrokerListeners {
+    fn accepts(&mut self, from: i32, to: i32) -> bool;
+    /// `None` if the request stays unanswered.
+    fn answer(&mut self, from: i32, to: i32, request: RequestKind) -> Option<ResponseKind>;
+    /// Sees each request to a controller, and may change it.
+    fn pass_on(&mut self, from: i32, frame: Bytes) -> Bytes;
+}
 
 #[derive(Default)]
 pub struct Cluster {
@@ -23,6 +34,10 @@ pub struct Cluster {
     /// Frames from and to these nodes are lost.
     pub cut_off: BTreeSet<i32>,
     pub now: Now,
+    /// Without this, the data planes have no listeners.
+    pub brokers: Option<Box<dyn BrokerListeners>>,
+    /// The broker to which each such socket leads.
+    broker_ends: BTreeMap<(i32, SocketId), i32>,
     /// The other end of each socket.
     ends: BTreeMap<(i32, SocketId), (i32, SocketId)>,
     accepted: u64,
@@ -178,9 +193,22 @@ impl Cluster {
     fn carry(&mut self, from: i32, work: NetworkWork) {
         let closed = |socket| NetworkEvent::Closed { socket, reason: "closed".to_owned() };
         let (to, event) = match work {
-            // The simulated data planes have no listeners.
-            NetworkWork::Connect { socket, peer: PeerKind::Broker, .. } => {
-                return self.node(from).event(ControlPlaneEvent::Network(closed(socket)));
+            NetworkWork::Connect { socket, peer: PeerKind::Broker, host, .. } => {
+                let to = host.trim_start_matches("node-").parse().ok();
+                match to.filter(|to| self.brokers.as_mut().is_some_and(|brokers| brokers.accepts(from, *to))) {
+                    Some(to) => _ = self.broker_ends.insert((from, socket), to),
+                    None => self.node(from).event(ControlPlaneEvent::Network(closed(socket))),
+                }
+                return;
+            }
+            NetworkWork::Send { socket, frame } if self.broker_ends.contains_key(&(from, socket)) => {
+                let (head, request) = decode_request(&frame);
+                let brokers = self.brokers.as_mut().expect("one has accepted");
+                if let Some(response) = brokers.answer(from, self.broker_ends[&(from, socket)], request) {
+                    let frame = response_frame(head, &response);
+                    self.node(from).event(ControlPlaneEvent::Network(NetworkEvent::Frame { socket, frame }));
+                }
+                return;
             }
             NetworkWork::Connect { socket, host, .. } => {
                 let to = host.trim_start_matches("node-").parse().expect("the host of a node");
@@ -194,10 +222,15 @@ impl Cluster {
             }
             NetworkWork::Send { socket, frame } => {
                 let Some(&(to, socket)) = self.ends.get(&(from, socket)) else { return };
+                let frame = match (&mut self.brokers, socket) {
+                    (Some(brokers), SocketId::Accepted(_)) => brokers.pass_on(from, frame),
+                    _ => frame,
+                };
                 (to, NetworkEvent::Frame { socket, frame })
             }
             NetworkWork::AvoidAddress { .. } => return,
             NetworkWork::Close { socket } => {
+                self.broker_ends.remove(&(from, socket));
                 let Some((to, socket)) = self.ends.remove(&(from, socket)) else { return };
                 self.ends.remove(&(to, socket));
                 (to, closed(socket))

@@ -6,6 +6,8 @@ mod founding;
 mod growing;
 mod ill_node;
 mod lost_device;
+#[cfg(feature = "dpdk")]
+mod no_route;
 mod one_host;
 mod replication;
 mod secured;
