@@ -24,6 +24,14 @@ pub(super) fn metrics_url(text: &str) -> Result<String, String> {
     Ok(format!("http://{}{}", authority.ok_or_else(wrong)?, path.unwrap_or(DEFAULT_PATH)))
 }
 
+/// The URL for the report, which users share. A query of the user may hold the token of a proxy.
+fn without_own_query(url: &str) -> &str {
+    if url.ends_with(DEFAULT_PATH) && url.matches('?').count() == 1 {
+        return url;
+    }
+    url.split_once('?').map_or(url, |(start, _)| start)
+}
+
 /// One series of a histogram.
 #[derive(Clone, Debug, Default)]
 struct Histogram {
@@ -184,7 +192,7 @@ impl<'a> Snapshot<'a> {
         for ((url, page), earlier) in self.urls.iter().zip(&self.pages).zip(&earlier.pages) {
             let new =
                 page.as_ref().zip(earlier.as_ref()).map(|(page, earlier)| page.since(earlier)).unwrap_or_default();
-            nodes.push(NodeStages { url: url.clone(), stages: stages(&new) });
+            nodes.push(NodeStages { url: without_own_query(url).to_owned(), stages: stages(&new) });
             together.iter_mut().zip(new).for_each(|(all, new)| all.extend(new));
         }
         (stages(&together), nodes)
@@ -238,6 +246,14 @@ mod tests {
         let (all, nodes) = between(&[Some(&old), None, Some("")], &[Some(&new), Some(&old), Some(&foreign)]);
         assert_eq!(all.unwrap().commit.requests, 7);
         assert!(nodes[1].stages.is_none() && nodes[2].stages.is_none());
+    }
+
+    #[test]
+    fn a_report_has_no_query_of_the_user() {
+        let urls = ["one:1", "http://two:1/metrics?token=hunter"].map(|text| metrics_url(text).unwrap());
+        let snapshot = Snapshot { urls: &urls, pages: vec![None, None] };
+        let (_, nodes) = snapshot.since(&snapshot);
+        assert_eq!(Vec::from_iter(nodes.iter().map(|node| &node.url)), [&urls[0], "http://two:1/metrics"]);
     }
 
     #[test]

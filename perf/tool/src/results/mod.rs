@@ -1,5 +1,6 @@
 //! Collects the figures of a run, and writes them as text, JSON and a picture.
 
+mod arguments;
 pub(crate) mod arrivals;
 pub(crate) mod consume_stats;
 pub(crate) mod date_format;

@@ -1,6 +1,7 @@
 //! The results of a run as files: JSON for programs, and a picture of the percentiles.
 
 use crate::error::{PerfError, refused};
+use crate::results::arguments::without_secrets;
 use crate::results::latencies::Latencies;
 use crate::results::picture::picture;
 use base::FileError;
@@ -50,8 +51,8 @@ impl ReportArgs {
         if let Some(path) = &self.json {
             let mut report = json!({
                 "title": title,
-                // These words repeat the run.
-                "arguments": std::env::args().skip(1).collect::<Vec<_>>(),
+                // Apart from the secrets, these words repeat the run.
+                "arguments": without_secrets(std::env::args_os().skip(1)),
                 "latency_ms": latency_json(latencies),
             });
             if let (Some(report), Value::Object(results)) = (report.as_object_mut(), results) {
