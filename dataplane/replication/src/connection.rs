@@ -17,7 +17,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
 use view::View;
-use wire::{DecodeError, Decoder, ErrorCode, ErrorSet, Request, Response};
+use wire::{ApiKey, DecodeError, Decoder, ErrorCode, ErrorSet, Request, Response};
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConnectionError {
@@ -298,12 +298,21 @@ impl Connection {
 
     /// The response to the last request, once it is complete. Its records share the memory of the connection.
     pub(crate) fn take_response<R: Response>(&mut self) -> Result<Option<R>, ConnectionError> {
+        self.take_response_with(R::API, R::decode)
+    }
+
+    /// As `take_response`. `read` gets the body and its version.
+    pub(crate) fn take_response_with<T>(
+        &mut self,
+        api: ApiKey,
+        read: impl FnOnce(&mut Decoder<'_>, i16) -> Result<T, DecodeError>,
+    ) -> Result<Option<T>, ConnectionError> {
         let Some(frame) = self.response.take() else { return Ok(None) };
         let mut decoder = Decoder::shared(&frame);
-        if wire::read_response_header(&mut decoder, R::API, self.version)? != self.correlation_id {
+        if wire::read_response_header(&mut decoder, api, self.version)? != self.correlation_id {
             return Err(FrameError::Unasked.into());
         }
-        Ok(Some(R::decode(&mut decoder, self.version)?))
+        Ok(Some(read(&mut decoder, self.version)?))
     }
 
     /// Takes the error codes of the partitions in a Fetch response. Only the leader can serve one of them, so the first

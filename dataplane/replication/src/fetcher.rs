@@ -8,16 +8,16 @@ use crate::requests::{
 };
 use crate::turn::{Budget, FollowerTurn};
 use crate::withdrawn::WITHDRAWN_EPOCH;
-use base::{Monotonic, NodeId, PartitionId, PartitionIndex, TopicId};
+use base::{Monotonic, NodeId, PartitionId, PartitionIndex, TopicId, Uuid};
 use counters::Counter;
 use net::Streams;
 use partition::{FollowError, FollowedLog};
 use std::rc::Rc;
 use std::time::Duration;
 use view::View;
-use wire::ErrorCode;
-use wire::messages::fetch_response::{FetchableTopicResponse, PartitionData};
-use wire::messages::{ApiVersionsRequest, ApiVersionsResponse, FetchResponse};
+use wire::messages::fetch_response::PartitionData;
+use wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
+use wire::{ApiKey, ErrorCode, FetchResponseHead, read_fetch_response};
 
 /// How long a new partition waits for a Fetch that the leader holds back. The protocol cannot cancel a request, so the
 /// follower then opens a new connection.
@@ -37,6 +37,11 @@ const PROBE_VERSION: i16 = 0;
 const PRESSURE_WAIT_MAX: Duration = Duration::from_millis(100);
 /// The longest wait of a Fetch while another partition waits for tiered storage, and may soon need the connection.
 const WAIT_DURING_LOAD: Duration = Duration::from_millis(50);
+/// The list of answers keeps room for so many between two responses.
+const ANSWERS_KEPT: usize = 256;
+
+/// The answers of a Fetch response, each with the id of its topic.
+type AnswerList = Vec<(Uuid, PartitionData)>;
 
 enum Round {
     /// No request is in flight. The next one leaves when the logs are durable.
@@ -56,28 +61,29 @@ enum Round {
 
 /// What is left of a Fetch response.
 struct Answers {
-    topics: Vec<FetchableTopicResponse>,
-    /// The indexes of the next answer.
-    topic: usize,
-    partition: usize,
+    list: AnswerList,
+    /// The index of the next answer.
+    next: usize,
     /// The store has refused the next batch. At this time its partition is paused.
     gives_up_at: Option<Monotonic>,
     waits_for_room: bool,
 }
 
 impl Answers {
-    fn new(topics: Vec<FetchableTopicResponse>) -> Answers {
-        Answers { topics, topic: 0, partition: 0, gives_up_at: None, waits_for_room: false }
+    fn new(list: AnswerList) -> Answers {
+        Answers { list, next: 0, gives_up_at: None, waits_for_room: false }
     }
 
     fn first(&mut self) -> Option<(PartitionId, &mut PartitionData)> {
-        while self.partition == self.topics.get(self.topic)?.partitions.len() {
-            self.topic += 1;
-            self.partition = 0;
-        }
-        let topic = &mut self.topics[self.topic];
-        let answer = &mut topic.partitions[self.partition];
-        Some((PartitionId { topic: TopicId(topic.topic_id), index: PartitionIndex(answer.partition_index) }, answer))
+        let (topic, answer) = self.list.get_mut(self.next)?;
+        Some((PartitionId { topic: TopicId(*topic), index: PartitionIndex(answer.partition_index) }, answer))
+    }
+
+    /// The empty list, for the next response.
+    fn recycle(&mut self) -> AnswerList {
+        self.list.clear();
+        self.list.shrink_to(ANSWERS_KEPT);
+        std::mem::take(&mut self.list)
     }
 
     fn continues_at(&self) -> Monotonic {
@@ -110,7 +116,7 @@ impl Answers {
             }
             budget.spend(0);
             self.gives_up_at = None;
-            self.partition += 1;
+            self.next += 1;
         }
         false
     }
@@ -125,6 +131,8 @@ pub(crate) struct Fetcher {
     partitions: FollowedPartitions,
     round: Round,
     lists: FetchLists,
+    /// It is empty.
+    spare_answers: AnswerList,
     burst_ends_at: Monotonic,
 }
 
@@ -138,6 +146,7 @@ impl Fetcher {
             partitions: FollowedPartitions::new(leader, Rc::clone(options)),
             round: Round::Settling,
             lists: FetchLists::default(),
+            spare_answers: Vec::new(),
             burst_ends_at: Monotonic::ZERO,
         }
     }
@@ -208,6 +217,7 @@ impl Fetcher {
         if let Round::Applying(answers) = &mut self.round
             && answers.apply(turn, &mut self.partitions, budget)
         {
+            self.spare_answers = answers.recycle();
             self.round = Round::Settling;
         }
     }
@@ -215,8 +225,12 @@ impl Fetcher {
     fn take_response(&mut self, turn: &mut FollowerTurn<'_, impl Streams>) -> Result<(), ConnectionError> {
         match &mut self.round {
             Round::Fetching { gives_up_at, .. } => {
-                if let Some(response) = self.connection.take_response()? {
-                    self.on_fetched(turn.now.monotonic, turn.view, response)?;
+                let fetched = self.connection.take_response_with(ApiKey::Fetch, |body, version| {
+                    let mut list = std::mem::take(&mut self.spare_answers);
+                    Ok((read_fetch_response(body, version, &mut list)?, list))
+                })?;
+                if let Some((head, list)) = fetched {
+                    self.on_fetched(turn.now.monotonic, turn.view, head, list)?;
                 } else if gives_up_at.take_if(|at| *at <= turn.now.monotonic).is_some()
                     && self.connection.is_unanswered()
                 {
@@ -244,18 +258,23 @@ impl Fetcher {
         self.connection.check(turn.now.monotonic, turn.net)
     }
 
-    fn on_fetched(&mut self, now: Monotonic, view: &View, response: FetchResponse) -> Result<(), ConnectionError> {
+    fn on_fetched(
+        &mut self,
+        now: Monotonic,
+        view: &View,
+        head: FetchResponseHead,
+        list: AnswerList,
+    ) -> Result<(), ConnectionError> {
         let session = self.partitions.session();
         self.round = Round::Settling;
-        match ErrorCode::from_code(response.error_code) {
+        match ErrorCode::from_code(head.error_code) {
             Some(ErrorCode::None) => {
-                session.on_response(response.session_id);
-                let answers = response.responses.iter().flat_map(|topic| &topic.partitions);
-                self.connection.on_fetched(now, view, answers.map(|answer| answer.error_code))?;
-                self.round = Round::Applying(Answers::new(response.responses));
+                session.on_response(head.session_id);
+                self.connection.on_fetched(now, view, list.iter().map(|(_, answer)| answer.error_code))?;
+                self.round = Round::Applying(Answers::new(list));
             }
             // The same request would fail again, so it has to pause.
-            _ if session.is_full() => return Err(ConnectionError::Refused(response.error_code)),
+            _ if session.is_full() => return Err(ConnectionError::Refused(head.error_code)),
             Some(ErrorCode::FetchSessionIdNotFound) => session.on_evicted(),
             _ => session.restart(),
         }

@@ -9,7 +9,7 @@ use bytes::{BufMut, BytesMut};
 use codec::{EncodeError, Message, MessageVersion, TagWriter, UnknownTags, Wire, put_length, put_string};
 
 /// From this version on, a fetch response names topics by id.
-const TOPIC_IDS_SINCE: i16 = 13;
+pub(crate) const TOPIC_IDS_SINCE: i16 = 13;
 /// From this version on, a fetch response has addresses of leaders.
 const ENDPOINTS_SINCE: i16 = 16;
 

@@ -1,9 +1,9 @@
 //! Frames of requests and responses: an int32 size, a header and a body.
 
-use crate::messages::{RequestHeader, ResponseHeader};
+use crate::messages::ResponseHeader;
 use crate::{ApiKey, Request, Response};
 use bytes::{BufMut, BytesMut};
-use codec::{DecodeError, Decoder, EncodeError, KafkaString, Message, TextView};
+use codec::{DecodeError, Decoder, EncodeError, Message, TextView, UnknownTags, put_string};
 use thiserror::Error;
 
 pub(crate) const SIZE_BYTES: usize = 4;
@@ -94,14 +94,15 @@ pub fn put_request_header(
     correlation_id: i32,
     client_id: Option<&str>,
 ) -> Result<(), EncodeError> {
-    let header = RequestHeader {
-        request_api_key: api.code(),
-        request_api_version: version,
-        correlation_id,
-        client_id: client_id.map(KafkaString::from),
-        ..RequestHeader::default()
-    };
-    header.encode(out, api.request_header_version(version))
+    out.put_i16(api.code());
+    out.put_i16(version);
+    out.put_i32(correlation_id);
+    // The length of the client id has the old encoding in flexible headers too.
+    put_string(out, client_id, false)?;
+    if api.request_header_version(version) >= 2 {
+        UnknownTags::NONE.write(out)?;
+    }
+    Ok(())
 }
 
 #[inline]

@@ -12,6 +12,7 @@ mod api;
 mod error_code;
 mod error_set;
 mod evictable_bytes;
+mod fetch_response_reader;
 mod fetch_response_writer;
 mod header;
 mod log_records;
@@ -26,6 +27,7 @@ pub use codec::{
 pub use error_code::ErrorCode;
 pub use error_set::ErrorSet;
 pub use evictable_bytes::EvictableBytes;
+pub use fetch_response_reader::read_fetch_response;
 pub use fetch_response_writer::{FetchResponseHead, FetchResponseWriter};
 pub use header::{
     HeaderError, RequestHeaderView, encode_request, encode_response, put_request_header, put_response_header,

@@ -74,8 +74,7 @@ fn acks_all_takes_few_messages_and_allocations() -> Checked<()> {
     const MESSAGES_MAX: f64 = 8.9;
     /// The simulated sockets and the simulated device make all of them.
     const OF_LEADER_MAX: [f64; 2] = [12.9, 13.9];
-    /// The follower makes three of them, when it encodes its Fetch and decodes the response.
-    const OF_FOLLOWER_MAX: f64 = 10.4;
+    const OF_FOLLOWER_MAX: f64 = 7.4;
     for (cores, of_leader_max) in [1, 8].into_iter().zip(OF_LEADER_MAX) {
         let Costs { messages, allocations: [leader, followers @ ..] } = costs(cores)?;
         println!("{cores} cores: {messages} messages, {leader} allocations of the leader, {followers:?} of followers");
