@@ -275,6 +275,10 @@ impl Connection {
         }
     }
 
+    pub(crate) fn buffer(&mut self) -> &mut ResponseBuffer {
+        &mut self.buffer
+    }
+
     pub(crate) fn on_closed(&mut self, reason: CloseReason) {
         let error = match reason {
             CloseReason::Failed(Some(number)) => io::Error::from_raw_os_error(number),

@@ -6,6 +6,7 @@ use crate::options::Options;
 use crate::requests::{
     EPOCH_ENDS_VERSION, FetchLists, QuestionsRequest, QuestionsResponse, fetch_request, fetch_version,
 };
+use crate::response_budget::{ResponseBudget, ResponseShare};
 use crate::turn::{Budget, FollowerTurn};
 use crate::withdrawn::WITHDRAWN_EPOCH;
 use base::{Monotonic, NodeId, PartitionId, PartitionIndex, TopicId, Uuid};
@@ -128,6 +129,7 @@ pub(crate) struct Fetcher {
     is_withdrawn: bool,
     options: Rc<Options>,
     connection: Connection,
+    share: ResponseShare,
     partitions: FollowedPartitions,
     round: Round,
     lists: FetchLists,
@@ -137,13 +139,19 @@ pub(crate) struct Fetcher {
 }
 
 impl Fetcher {
-    pub(crate) fn new(leader: NodeId, is_withdrawn: bool, options: &Rc<Options>) -> Fetcher {
+    pub(crate) fn new(
+        leader: NodeId,
+        is_withdrawn: bool,
+        options: &Rc<Options>,
+        budget: &Rc<ResponseBudget>,
+    ) -> Fetcher {
         Fetcher {
             leader,
             is_withdrawn,
             options: Rc::clone(options),
             connection: Connection::new(leader, Rc::clone(options)),
             partitions: FollowedPartitions::new(leader, Rc::clone(options)),
+            share: ResponseShare::new(budget),
             round: Round::Settling,
             lists: FetchLists::default(),
             spare_answers: Vec::new(),
@@ -186,6 +194,7 @@ impl Fetcher {
             self.connection.forget_addresses();
         }
         self.partitions.add(log);
+        self.share.set_following(true);
         self.connection.forget_trouble();
         let factor = 1 + self.partitions.count() as u32 / PARTITIONS_PER_WAIT;
         self.burst_ends_at = now + (BURST_TIME * factor).min(BURST_TIME_MAX);
@@ -200,6 +209,7 @@ impl Fetcher {
         self.partitions.remove(partition);
         if self.partitions.count() == 0 {
             self.disconnect(net);
+            self.share.set_following(false);
         }
     }
 
@@ -321,7 +331,9 @@ impl Fetcher {
         let version = fetch_version(turn.view);
         let session = self.partitions.next_fetch(turn.store);
         let wait = self.longest_wait(turn.now.monotonic);
-        let request = fetch_request(&self.options, version, broker_epoch, wait, &session, &mut self.lists);
+        let bytes_max = self.share.next_limit(self.connection.buffer().last_response_bytes());
+        self.connection.buffer().set_limit(bytes_max);
+        let request = fetch_request(&self.options, version, broker_epoch, wait, bytes_max, &session, &mut self.lists);
         self.connection.send(turn, version, &request, wait);
         self.lists.recycle(request);
         self.partitions.session().recycle(session);
@@ -353,6 +365,7 @@ impl Fetcher {
     /// Gives up the request in flight. A response that has arrived is still applied.
     pub(crate) fn disconnect(&mut self, net: &mut impl Streams) {
         self.connection.close(net);
+        self.share.give_back();
         self.partitions.session().restart();
         if !matches!(self.round, Round::Applying(_)) {
             self.round = Round::Settling;

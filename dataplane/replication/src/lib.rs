@@ -20,6 +20,7 @@ mod options;
 mod pace;
 mod replication;
 mod requests;
+mod response_budget;
 mod response_buffer;
 mod setback;
 mod tiered;

@@ -5,6 +5,7 @@ use crate::addresses::HostLookup;
 use crate::fetcher::Fetcher;
 use crate::login_job::{LoginJob, LoginJobResult};
 use crate::options::Options;
+use crate::response_budget::ResponseBudget;
 use crate::turn::{Budget, FollowerTurn};
 use base::{Monotonic, NodeId};
 use counters::{CoreCounters, Counter};
@@ -18,6 +19,7 @@ use std::rc::Rc;
 
 pub struct Replication {
     options: Rc<Options>,
+    response_budget: Rc<ResponseBudget>,
     /// A fetcher without partitions has no connection. It stays, so that its next request can close its old session.
     #[expect(clippy::vec_box, reason = "fetchers change their places")]
     fetchers: Vec<Box<Fetcher>>,
@@ -31,8 +33,10 @@ pub struct Replication {
 
 impl Replication {
     pub fn new(broker: &BrokerSettings, sasl: &NodeSasl) -> Replication {
+        let options = Rc::new(Options::of(broker, sasl));
         Replication {
-            options: Rc::new(Options::of(broker, sasl)),
+            response_budget: ResponseBudget::of(&options),
+            options,
             fetchers: Vec::new(),
             awake: 0,
             parked_until: None,
@@ -43,7 +47,7 @@ impl Replication {
     fn fetcher(&mut self, leader: NodeId, is_withdrawn: bool) -> &mut Fetcher {
         let index =
             self.fetchers.iter().position(|fetcher| fetcher.is_for(leader, is_withdrawn)).unwrap_or_else(|| {
-                self.fetchers.push(Box::new(Fetcher::new(leader, is_withdrawn, &self.options)));
+                self.fetchers.push(Box::new(Fetcher::new(leader, is_withdrawn, &self.options, &self.response_budget)));
                 self.fetchers.len() - 1
             });
         self.wake(index)

@@ -63,6 +63,7 @@ pub(crate) fn fetch_request(
     version: i16,
     broker_epoch: BrokerEpoch,
     wait: Duration,
+    bytes_max: usize,
     session: &SessionRequest,
     lists: &mut FetchLists,
 ) -> FetchRequest {
@@ -91,7 +92,7 @@ pub(crate) fn fetch_request(
     let mut request = FetchRequest {
         max_wait_ms: wait.as_micros().div_ceil(1000).try_into().unwrap_or(i32::MAX),
         min_bytes: options.bytes_min,
-        max_bytes: options.response_bytes_max,
+        max_bytes: bytes_max.try_into().expect("no limit is above the setting"),
         session_id: session.id,
         session_epoch: session.epoch,
         topics,

@@ -28,6 +28,9 @@ pub(crate) struct ResponseBuffer {
     /// The whole buffer, while its response is in use.
     lent: Option<Bytes>,
     small_responses: u32,
+    last_response_bytes: usize,
+    /// The `max_bytes` of the last Fetch.
+    limit: usize,
 }
 
 impl ResponseBuffer {
@@ -38,6 +41,17 @@ impl ResponseBuffer {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.filled == 0
+    }
+
+    pub(crate) fn last_response_bytes(&self) -> usize {
+        self.last_response_bytes
+    }
+
+    /// Frees a buffer that a lower limit makes too large. With an unchanged limit it stays, for batches above the limit.
+    pub(crate) fn set_limit(&mut self, limit: usize) {
+        if limit < std::mem::replace(&mut self.limit, limit) {
+            self.lent.take_if(|whole| whole.len() > limit + BYTES_MIN);
+        }
     }
 
     /// Where the next bytes go. The buffer grows with the bytes that arrive, not with the size that a peer announces.
@@ -74,6 +88,7 @@ impl ResponseBuffer {
         self.small_responses = if is_small { self.small_responses + 1 } else { 0 };
         self.lent = (self.small_responses < SMALL_RESPONSES_MAX).then_some(whole);
         self.filled = 0;
+        self.last_response_bytes = response.len();
         response
     }
 }
@@ -111,6 +126,19 @@ mod tests {
             assert_eq!(receive(&mut buffer, &frame(3), 1).unwrap(), [0, 1, 2][..]);
         }
         assert_eq!(buffer.room().len(), BYTES_MIN);
+    }
+
+    #[test]
+    fn a_batch_above_the_limit_arrives_and_only_a_lower_limit_frees_its_memory() {
+        let mut buffer = ResponseBuffer::default();
+        let large = frame(1 << 20);
+        buffer.set_limit(200_000);
+        for (limit, room) in [(200_000, RECEIVED_AT_ONCE), (100_000, BYTES_MIN)] {
+            assert!(receive(&mut buffer, &large, usize::MAX).unwrap() == large[SIZE_BYTES..]);
+            assert_eq!(buffer.last_response_bytes(), 1 << 20);
+            buffer.set_limit(limit);
+            assert_eq!(buffer.room().len(), room);
+        }
     }
 
     #[test]
