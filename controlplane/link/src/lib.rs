@@ -35,7 +35,7 @@ pub use view::*;
 pub use vitals::Vitals;
 
 /// Both ends must have the same version. Raise it with every change of a message.
-pub const PROTOCOL_VERSION: u16 = 11;
+pub const PROTOCOL_VERSION: u16 = 12;
 
 /// Largest message in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 20;

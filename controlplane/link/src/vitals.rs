@@ -20,6 +20,8 @@ pub struct Vitals {
     pub is_full: bool,
     /// A network port has no link.
     pub is_link_down: bool,
+    /// That port has the inter-broker listener.
+    pub is_cut_from_brokers: bool,
     /// The brokers that fetch from this one.
     pub followers: BTreeSet<NodeId>,
 }
@@ -33,6 +35,7 @@ impl Vitals {
         self.commit_time = self.commit_time.into_iter().chain(other.commit_time).min();
         self.is_full |= other.is_full;
         self.is_link_down |= other.is_link_down;
+        self.is_cut_from_brokers |= other.is_cut_from_brokers;
         self.followers.extend(&other.followers);
     }
 }

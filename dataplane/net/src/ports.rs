@@ -376,6 +376,11 @@ impl Ports {
         self.to_brokers = Some(id);
     }
 
+    /// Whether the port with the inter-broker listener has no link.
+    pub fn is_cut_from_brokers(&self) -> bool {
+        self.to_brokers.is_some_and(|id| !self.ports[id.0].is_link_up)
+    }
+
     pub(crate) fn route_to_broker(&self, address: IpAddr) -> Route {
         self.to_brokers.map_or(Route::Kernel, |id| Route::to(address, &self.ports[id.0].shared.borrow().stack))
     }

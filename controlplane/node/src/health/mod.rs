@@ -190,6 +190,7 @@ impl Health {
 
     fn step_back(&mut self, node: &Surroundings<'_>) {
         let has_wanted_fence = self.self_fence.is_wanted();
+        self.self_fence.set_cut_from_brokers(self.symptoms.is_cut_from_brokers());
         let has_handed_over = if self.pulses.receiver() == Receiver::Foreign {
             self.self_fence.judge_alone(self.symptom, node.metadata, node.now.monotonic);
             self.self_fence.is_wanted()

@@ -19,6 +19,7 @@ pub(super) struct SelfFence {
     cause: Option<Illness>,
     ill_for: Duration,
     probation: Probation,
+    is_cut_from_brokers: bool,
     count: u64,
 }
 
@@ -33,6 +34,16 @@ impl SelfFence {
 
     pub fn count(&self) -> u64 {
         self.count
+    }
+
+    /// Whether the port of the inter-broker listener has no link.
+    pub fn set_cut_from_brokers(&mut self, is_cut: bool) {
+        self.is_cut_from_brokers = is_cut;
+    }
+
+    /// Without the port of its clients, a broker may still follow. The ISRs may need it if another broker is gone.
+    fn is_needed(&self, illness: Illness, is_other_fenced: impl FnOnce() -> bool) -> bool {
+        illness == Illness::LinkDown && !self.is_cut_from_brokers && is_other_fenced()
     }
 
     /// The controller does the handover. `symptom` makes the broker useless to clients, so it wants the fence once it is in no ISR.
@@ -53,13 +64,22 @@ impl SelfFence {
 
     fn decide(&mut self, illness: Option<Illness>, metadata: &MetadataPipeline) {
         let own = metadata.quorum().local().id;
-        // Without its port, a broker can still follow. The ISRs may need it if another broker is gone.
-        let is_needed = |illness: &Illness| {
-            *illness == Illness::LinkDown
-                && metadata.image().cluster.brokers.values().any(|other| other.id != own && other.fenced)
-        };
-        let illness = illness.filter(|illness| !is_needed(illness) && metadata.controller().state().can_spare(own));
+        let is_other_fenced = || metadata.image().cluster.brokers.values().any(|other| other.id != own && other.fenced);
+        let illness = illness.filter(|illness| !self.is_needed(*illness, is_other_fenced) && metadata.controller().state().can_spare(own));
         self.count += u64::from(illness.is_some() && !self.is_wanted());
         self.cause = illness;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broker_that_cannot_follow_is_not_needed_beside_a_fenced_one() {
+        let mut fence = SelfFence::default();
+        assert!(fence.is_needed(Illness::LinkDown, || true) && !fence.is_needed(Illness::LinkDown, || false));
+        fence.set_cut_from_brokers(true);
+        assert!(!fence.is_needed(Illness::LinkDown, || true));
     }
 }

@@ -254,6 +254,10 @@ impl Symptoms {
         !self.dataplane.followers.is_empty()
     }
 
+    pub(super) fn is_cut_from_brokers(&self) -> bool {
+        self.dataplane.vitals.is_cut_from_brokers
+    }
+
     /// The worst symptom. Clients do not wait for the metadata disk, so that has a whole `session`.
     pub(super) fn worst(&self, session: Duration) -> Option<Illness> {
         let signs = &self.dataplane;

@@ -38,6 +38,7 @@ impl DriveWatch {
             commit_time: self.commit_time.take(),
             is_full: take_was_full(store) || partitions.has_unplaced(),
             is_link_down: core.counters.get(Counter::PortLinksDown) > 0,
+            is_cut_from_brokers: core.net.ports().is_cut_from_brokers(),
             followers: partitions.followers(core.now.monotonic).collect(),
         };
         core.send_to_node(NodeMessage::Examined { core: core.id, vitals: Box::new(vitals) });

@@ -106,3 +106,13 @@ fn clients_that_acknowledge_nothing_do_not_slow_a_follower() {
     let beside = rack.fetch(follower, 1 << 20);
     assert!(beside < 2 * alone, "{beside:?} against {alone:?}");
 }
+
+#[test]
+fn a_core_knows_when_it_is_cut_from_the_other_brokers() {
+    let mut rack = Rack::new(&[1], 1500);
+    for is_up in [false, true] {
+        assert_eq!(rack.core(0).streams.ports().is_cut_from_brokers(), is_up);
+        rack.segment.set_link(super::mac(0), is_up);
+        rack.until("the link", |rack| rack.core(0).streams.ports().is_cut_from_brokers() != is_up);
+    }
+}
