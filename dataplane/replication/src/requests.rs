@@ -49,10 +49,10 @@ impl FetchLists {
     /// Takes the lists of a request that was sent.
     pub(crate) fn recycle(&mut self, request: FetchRequest) {
         self.topics = request.topics;
-        self.partitions.extend(self.topics.drain(..).map(|topic| topic.partitions));
+        self.partitions.extend(self.topics.drain(..).rev().map(|topic| topic.partitions));
         self.partitions.iter_mut().for_each(Vec::clear);
-        // A list may have twice the room that it has needed.
-        if self.partitions.iter().map(Vec::capacity).sum::<usize>() > 2 * RECYCLED_PARTITIONS_MAX {
+        // A list has room for four, or for up to twice what it has needed.
+        if self.partitions.iter().map(Vec::capacity).sum::<usize>() > 4 * RECYCLED_PARTITIONS_MAX {
             *self = FetchLists::default();
         }
     }

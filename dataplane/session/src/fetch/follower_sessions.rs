@@ -151,10 +151,12 @@ impl FollowerSessions {
         if let Some(sender) = sender {
             memory.returning_to(sender).changes.keep(changes);
         }
-        if is_supplied {
+        // The news of further cores may come in this turn.
+        let is_held = self.supplied.contains(&token);
+        if is_supplied && !is_held {
             self.supplied.push(token);
         }
-        request.as_ref().filter(|_| !is_supplied).map(FollowerRequest::id)
+        request.as_ref().filter(|_| !is_supplied && !is_held).map(FollowerRequest::id)
     }
 
     #[inline]
