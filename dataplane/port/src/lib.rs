@@ -25,4 +25,4 @@ pub use interface::{
 };
 pub use open::{OpenPorts, PortError, PortSeed};
 #[cfg(feature = "sim")]
-pub use sim::{SegmentCounts, SegmentFaults, SimCard, SimSegment, SimSwitch};
+pub use sim::{SegmentCounts, SegmentFaults, SimCard, SimSegment, SimSwitch, TurnFrames};

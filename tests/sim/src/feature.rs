@@ -27,6 +27,7 @@ pub enum Feature {
     FullNamespaces,
     ChangingAddresses,
     LateRequests,
+    Ports,
     Librdkafka,
     FranzGo,
 }
@@ -92,6 +93,7 @@ impl Feature {
                 "requests that arrived after their client had given up",
                 "requests that arrived after their node had given up",
             ],
+            Feature::Ports => &["frames between the ports of brokers"],
             Feature::Librdkafka => &["requests in the older version of librdkafka"],
             Feature::FranzGo => &[
                 "connections of FranzGo: Produce",

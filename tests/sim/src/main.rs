@@ -2,7 +2,8 @@
 
 use clap::{Args, Parser};
 use pollux_sim::{
-    Campaign, Feature, IdleFollower, MistakeSearch, Preset, SimOutcome, play_seeds, run_cluster_seed, without_panic,
+    Campaign, Feature, IdleFollower, MistakeSearch, ModelOptions, Preset, SimOutcome, play_seeds, run_cluster_seed,
+    run_latency_model, without_panic,
 };
 use std::hash::{BuildHasher, RandomState};
 use std::io::IsTerminal;
@@ -51,8 +52,13 @@ struct Arguments {
     /// For `instructions --many-cores`: start an idle node, and run as many empty turns as each line of the input says
     #[arg(long, num_args = 2, value_names = ["CORES", "PEERS"], value_parser = clap::value_parser!(u16).range(2..=64))]
     empty_turns: Vec<u16>,
+    /// Print the latency of acks=all in a model of three hosts with ports and fast drives
+    #[arg(long, conflicts_with_all = ["preset", "plain", "twice", "empty_turns"])]
+    latency_model: bool,
     #[command(flatten, next_help_heading = "Presets")]
     flags: PresetFlags,
+    #[command(flatten, next_help_heading = "With --latency-model")]
+    model: ModelOptions,
 }
 
 #[derive(Args)]
@@ -151,6 +157,20 @@ fn run_campaign(arguments: &Arguments, preset: &Preset, seeds: Range<u64>) -> bo
     campaign.has_passed()
 }
 
+/// Returns whether the model has run to its end with all seeds.
+fn print_latency_model(arguments: &Arguments, seeds: Range<u64>) -> bool {
+    let mut has_passed = true;
+    let play = |seed| without_panic(|| run_latency_model(&arguments.model, seed));
+    play_seeds(seeds, arguments.jobs, play, |seed, result| {
+        has_passed &= result.is_ok();
+        match result {
+            Ok(figures) => println!("seed {seed}: {figures}"),
+            Err(violation) => println!("seed {seed} failed {violation}"),
+        }
+    });
+    has_passed
+}
+
 /// Returns whether a seed fails with the mistake, and passes without it.
 fn find_mistake(search: MistakeSearch, preset: &Preset, seeds: Range<u64>) -> bool {
     for seed in seeds {
@@ -190,6 +210,7 @@ fn main() -> ExitCode {
         return ExitCode::FAILURE;
     };
     let has_passed = match (arguments.flags.preset(), arguments.find) {
+        (None, _) if arguments.latency_model => print_latency_model(&arguments, first..end),
         (None, _) => run_single_node(&arguments, first..end),
         (Some(preset), None) => run_campaign(&arguments, &preset, first..end),
         (Some(preset), Some(search)) => find_mistake(search, &preset, first..end),

@@ -3,7 +3,8 @@
 
 use crate::cluster::{CLUSTER, DIRECTORY, NODE};
 use crate::dns::{NameServer, ResolvingOffload, SimResolver};
-use crate::port_network::PortNetwork;
+use crate::polling::{CountedWork, LateQueue, Polling, PollingCores};
+use crate::node_card::NodeCard;
 use crate::turn_meter::TurnMeter;
 use arena::{Arena, ArenaSize};
 use base::{BLOCK_SIZE, CoreId, ListenerId, Monotonic, NodeId, Now, Random, Sleeper, Uuid};
@@ -13,7 +14,7 @@ use data_core::{
 };
 use net::Streams;
 use net::sim::{SimNetwork, SimStreams};
-use nvme_device::sim::{SimDisk, SimNamespace};
+use nvme_device::sim::SimDisk;
 use nvme_log::{
     Durability, FormatOptions, Formatting, OpenOptions, Opened, Opening, RecoveryReport, SlabPool, Store,
     SuperblockWriter,
@@ -25,6 +26,7 @@ use settings::{BrokerSettings, NodeConfig};
 use std::cell::Cell;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -72,15 +74,24 @@ pub trait Disk {
     /// Opens a queue for one core.
     fn queue(&self) -> Self::Queue;
 
+    /// The queue of a core whose turns take time. It adds the requests that it takes to `submitted`.
+    fn late_queue(&self, _submitted: Rc<Cell<u64>>) -> Self::Queue {
+        unreachable!("only the turns on a simulated device take time")
+    }
+
     /// When the next request completes, in simulated time.
     fn next_event(&self) -> Option<Monotonic>;
 }
 
 impl Disk for SimDisk {
-    type Queue = SimNamespace;
+    type Queue = LateQueue;
 
-    fn queue(&self) -> SimNamespace {
-        self.open()
+    fn queue(&self) -> LateQueue {
+        LateQueue::new(self.open(), None)
+    }
+
+    fn late_queue(&self, submitted: Rc<Cell<u64>>) -> LateQueue {
+        LateQueue::new(self.open(), Some(submitted))
     }
 
     fn next_event(&self) -> Option<Monotonic> {
@@ -121,6 +132,8 @@ pub struct NodeOptions {
     pub name_server: NameServer,
     /// Without this, a turn costs nothing.
     pub has_timed_turns: bool,
+    /// With this, the cores poll their card, and each turn takes the time of its counted work.
+    pub polls: Option<Polling>,
     /// A supervised start has from so many cores to `open.cores`.
     pub cores_min: u16,
     /// Each start takes one of these.
@@ -138,6 +151,7 @@ impl NodeOptions {
             broker,
             name_server: NameServer::default(),
             has_timed_turns: false,
+            polls: None,
             cores_min: 1,
             moves: &MOVE_POLICIES,
         }
@@ -154,7 +168,9 @@ pub struct Node<D: Disk = SimDisk> {
     pub disk: D,
     pub network: SimNetwork,
     /// If clients reach the node over a port. The link to the control plane never does.
-    port: Option<PortNetwork>,
+    port: Option<Box<dyn NodeCard>>,
+    /// Set while the cores of `NodeOptions::polls` run.
+    polling: Option<PollingCores>,
     pub options: NodeOptions,
     state: State<D>,
     /// The counters of the processes that have ended.
@@ -177,11 +193,12 @@ pub enum TurnResult {
 }
 
 impl<D: Disk> Node<D> {
-    pub fn new(disk: D, network: SimNetwork, port: Option<PortNetwork>, options: NodeOptions) -> Node<D> {
+    pub fn new(disk: D, network: SimNetwork, port: Option<Box<dyn NodeCard>>, options: NodeOptions) -> Node<D> {
         Node {
             disk,
             network,
             port,
+            polling: None,
             options,
             state: State::Down,
             past_readings: Vec::new(),
@@ -232,6 +249,7 @@ impl<D: Disk> Node<D> {
             self.past_readings.extend(readings);
         }
         self.core_hangs_until = None;
+        self.polling = None;
         self.network.kill_nodes();
     }
 
@@ -271,6 +289,11 @@ impl<D: Disk> Node<D> {
         sum
     }
 
+    /// What the turns of polling cores have done.
+    pub fn counted_work(&self) -> CountedWork {
+        self.polling.as_ref().map(PollingCores::total).unwrap_or_default()
+    }
+
     /// The store of each core, while the node runs.
     pub fn stores(&self) -> impl Iterator<Item = &Store> {
         let cores = if let State::Running { cores, .. } = &self.state { &cores[..] } else { &[] };
@@ -287,7 +310,7 @@ impl<D: Disk> Node<D> {
     pub fn has_arrivals(&mut self, now: Now) -> bool {
         let live = self.live_cores(now);
         let State::Running { cores, .. } = &mut self.state else { return false };
-        cores.iter_mut().take(live).any(|core| core.has_arrivals(now))
+        self.polling.is_none() && cores.iter_mut().take(live).any(|core| core.has_arrivals(now))
     }
 
     /// Returns whether the namespace has stopped on some core.
@@ -314,6 +337,7 @@ impl<D: Disk> Node<D> {
         match &self.state {
             State::Down => None,
             State::Opening { .. } => self.disk.next_event().or(Some(now.monotonic + OPENING_TURN_TIME)),
+            State::Running { cores, .. } if let Some(polling) = &self.polling => polling.next_deadline(now, cores),
             State::Running { cores, .. } => {
                 let deadlines = cores.iter().take(self.live_cores(now)).filter_map(|core| core.next_deadline(now));
                 deadlines.chain(self.core_hangs_until.filter(|until| *until > now.monotonic)).min()
@@ -327,6 +351,9 @@ impl<D: Disk> Node<D> {
         match &mut self.state {
             State::Down => TurnResult::Went(0),
             State::Opening { .. } => self.turn_opening(now, random),
+            State::Running { cores, readings, .. } if let Some(polling) = &mut self.polling => {
+                TurnResult::Went(polling.turn(now, cores, readings))
+            }
             State::Running { cores, .. } => {
                 TURN_END.set(now.monotonic + TURN_COST);
                 let mut work = 0;
@@ -379,7 +406,7 @@ impl<D: Disk> Node<D> {
         TurnResult::Went(work)
     }
 
-    fn build(&self, now: Now, random: &mut Random, opened: Opened) -> State<D> {
+    fn build(&mut self, now: Now, random: &mut Random, opened: Opened) -> State<D> {
         let count = self.options.open.cores;
         let sleepers: Vec<Arc<Sleeper>> = (0..count).map(|_| Arc::new(Sleeper::new(|| {}))).collect();
         let words = heap_words(usize::from(count));
@@ -401,15 +428,18 @@ impl<D: Disk> Node<D> {
         });
         let resolver = SimResolver::new(self.options.name_server.clone());
         let mut cores = Vec::new();
-        let attach = |network: &PortNetwork| network.attach_node(count.into(), self.options.receive_bytes / 4, random);
-        let mut ports = self.port.iter().flat_map(attach).collect::<Vec<_>>().into_iter();
+        let mut queues =
+            Vec::from_iter(self.port.iter().flat_map(|card| card.attach(count.into(), random))).into_iter();
+        let mut meshes = meshes(&sleepers);
+        self.polling = self.options.polls.clone().map(|polling| PollingCores::new(now, polling, &mut meshes));
         let throttles = partition::ReplicationThrottles::new(&self.options.broker);
-        for (seed, mesh) in opened.seeds.into_iter().zip(meshes(&sleepers)) {
+        for (seed, mesh) in opened.seeds.into_iter().zip(meshes) {
             let id = seed.core;
             let mut random = Random::from_seed(random.next_u64());
             let arena = Arena::heap(id, self.options.receive_bytes);
             let mut net = SimStreams::new(self.network.clone(), arena.clone(), now);
-            let namespace = self.disk.queue();
+            let submitted = self.polling.as_ref().map(|polling| polling.submitted(id));
+            let namespace = submitted.map_or_else(|| self.disk.queue(), |submitted| self.disk.late_queue(submitted));
             let store_arena = log_arena(&namespace, id, self.options.store_bytes);
             let store_random = Random::from_seed(random.next_u64());
             let store = Store::from_seed(seed, self.options.open.store.clone(), store_arena.clone(), store_random);
@@ -427,9 +457,8 @@ impl<D: Disk> Node<D> {
             let services = recovered
                 .take()
                 .map(|recovered| self.start_services(&mut net, &mut random, &report, recovered, store_arena.clone()));
-            if let Some((network, (port, options))) = self.port.as_ref().zip(ports.next()) {
-                let port = net.add_port(now, port, options);
-                net.listen_on_port(ListenerId(0), port, network.node_address()).expect("the address is the port's");
+            if let Some(queue) = queues.next() {
+                queue.join(now, id, &mut net, self.options.receive_bytes / 4);
             } else if services.is_some() {
                 net.listen(ListenerId(0), address()).expect("the address is free");
             } else {

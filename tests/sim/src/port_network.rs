@@ -1,10 +1,11 @@
 //! A simulated Ethernet segment with two cards. The node has one, with a queue and a TCP stack for each core. The
 //! clients share the other, and a stack of their own.
 
+use crate::node_card::{CoreQueue, NodeCard};
 use arena::Arena;
 use base::{CongestionControl, CoreId, Monotonic, Random};
 use net::sim::PeerState;
-use packet::{Flow, Mac, Offloads};
+use packet::{EthernetFrame, EthernetPayload, Flow, Mac, Offloads, TcpSegment};
 use port::{Port, SegmentFaults, SimCard, SimSegment};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -34,6 +35,18 @@ pub struct PortScenario {
 }
 
 impl PortScenario {
+    /// A card that computes checksums and tells its hash, and cuts no segments.
+    pub const PLAIN: PortScenario = PortScenario {
+        is_ipv6: false,
+        mtu: 1500,
+        offloads: Offloads { checksum: true, segmentation: false },
+        has_rss: true,
+        release_delay: Duration::ZERO,
+        congestion_control: CongestionControl::Cubic,
+        clients_window: MIB,
+        send_budget: 8 * MIB,
+    };
+
     pub fn some(random: &mut Random) -> PortScenario {
         let offloads = random.below(4);
         PortScenario {
@@ -52,35 +65,49 @@ impl PortScenario {
         if self.is_ipv6 { [0xfd00, 0, 0, 0, 0, 0, 0, host.into()].into() } else { [10, 0, 0, host].into() }
     }
 
-    fn card(&self, host: u8, queues: usize) -> SimCard {
+    pub fn card(&self, mac: Mac, queues: usize) -> SimCard {
         let PortScenario { mtu, offloads, has_rss, release_delay, .. } = *self;
-        SimCard { mtu, offloads, has_rss, release_delay, queues, ..SimCard::plain(Mac([2, 0, 0, 0, 0, host])) }
+        SimCard { mtu, offloads, has_rss, release_delay, queues, ..SimCard::plain(mac) }
     }
 
-    fn options(&self, host: u8, random: &mut Random) -> StackOptions {
+    fn network(&self, host: u8) -> String {
+        format!("{}/24", self.address(host))
+    }
+
+    /// `network` is the address with the length of its prefix.
+    pub fn node_options(&self, mac: Mac, network: &str, random: &mut Random) -> StackOptions {
         let mut secret = [0; 16];
         random.fill(&mut secret);
         StackOptions {
-            mac: self.card(host, 1).mac,
+            mac,
             mtu: self.mtu,
             offloads: self.offloads,
             vlan: None,
-            addresses: vec![format!("{}/24", self.address(host)).parse().expect("it is a network")],
+            addresses: vec![network.parse().expect("it is a network")],
             gateways: Vec::new(),
             allowed: None,
             speaks_for_port: true,
             secret,
             congestion_control: self.congestion_control,
             backlog: 128,
-            receive_buffer: if host == NODE { MIB } else { self.clients_window },
+            receive_buffer: MIB,
             send_buffer: MIB,
             receive_budget: 32 * MIB,
-            send_budget: if host == NODE { self.send_budget } else { 32 * MIB },
+            send_budget: self.send_budget,
         }
+    }
+
+    pub fn client_options(&self, mac: Mac, network: &str, random: &mut Random) -> StackOptions {
+        let options = self.node_options(mac, network, random);
+        StackOptions { receive_buffer: self.clients_window, send_budget: 32 * MIB, ..options }
     }
 }
 
-fn some_faults(random: &mut Random) -> SegmentFaults {
+fn mac(host: u8) -> Mac {
+    Mac([2, 0, 0, 0, 0, host])
+}
+
+pub fn some_faults(random: &mut Random) -> SegmentFaults {
     let mut rate = || [0.0, 0.001, 0.02][random.below(3) as usize];
     SegmentFaults {
         loss: rate(),
@@ -91,6 +118,12 @@ fn some_faults(random: &mut Random) -> SegmentFaults {
         reordering_delay: Duration::from_micros(random.below(3000)),
         delay: Duration::from_micros(random.below(200)),
     }
+}
+
+/// The TCP segment of a frame, and the address of its sender.
+pub fn segment_in(frame: &[u8]) -> Option<(IpAddr, TcpSegment<'_>)> {
+    let EthernetPayload::Ip(packet) = EthernetFrame::decode(frame)?.payload else { return None };
+    Some((packet.source, TcpSegment::decode(&packet)?))
 }
 
 /// What the runs over a port have done.
@@ -115,8 +148,7 @@ impl PortEvents {
     }
 }
 
-/// The clients' host.
-struct ClientHost {
+struct HostState {
     port: Box<dyn Port>,
     stack: Stack,
     /// What clients have written and the stack has not taken, by the index of the connection.
@@ -127,62 +159,32 @@ struct ClientHost {
     events: PortEvents,
 }
 
-/// A clone is another handle to the same network.
+/// A host of clients, with one card and one stack. A clone is another handle to it.
 #[derive(Clone)]
-pub struct PortNetwork {
-    scenario: PortScenario,
-    segment: SimSegment,
-    host: Rc<RefCell<ClientHost>>,
-}
+pub struct ClientHost(Rc<RefCell<HostState>>);
 
-impl PortNetwork {
-    pub fn new(now: Monotonic, scenario: PortScenario, random: &mut Random) -> PortNetwork {
-        let segment = SimSegment::new(random.next_u64(), SegmentFaults::default());
-        let stack = Stack::new(scenario.options(CLIENTS, random), Arena::heap(CoreId(0), 64 * MIB), now);
-        let port = segment.attach(scenario.card(CLIENTS, 1)).remove(0);
-        let (unsent, is_readable, events) = Default::default();
-        let host = ClientHost { port, stack, unsent, is_readable, node_starts: 0, events };
-        PortNetwork { scenario, segment, host: Rc::new(RefCell::new(host)) }
-    }
-
-    pub fn node_address(&self) -> SocketAddr {
-        SocketAddr::new(self.scenario.address(NODE), 9092)
-    }
-
-    /// The port and the options of the stack for each core of a new process.
-    pub fn attach_node(
-        &self,
-        cores: usize,
-        receive_budget: usize,
-        random: &mut Random,
-    ) -> Vec<(Box<dyn Port>, StackOptions)> {
-        let mut host = self.host.borrow_mut();
-        host.node_starts += 1;
-        host.events.starts_with_several_cores += u64::from(cores > 1);
-        let options = StackOptions { receive_budget, ..self.scenario.options(NODE, random) };
-        let ports = self.segment.attach(self.scenario.card(NODE, cores)).into_iter().enumerate();
-        ports.map(|(core, port)| (port, StackOptions { speaks_for_port: core == 0, ..options.clone() })).collect()
-    }
-
-    pub fn change_faults(&self, random: &mut Random) {
-        self.segment.set_faults(some_faults(random));
-    }
-
-    pub fn end_faults(&self) {
-        self.segment.set_faults(SegmentFaults::default());
+impl ClientHost {
+    pub fn new(now: Monotonic, segment: &SimSegment, card: SimCard, options: StackOptions) -> ClientHost {
+        ClientHost(Rc::new(RefCell::new(HostState {
+            stack: Stack::new(options, Arena::heap(CoreId(0), 64 * MIB), now),
+            port: segment.attach(card).remove(0),
+            unsent: BTreeMap::new(),
+            is_readable: BTreeMap::new(),
+            node_starts: 0,
+            events: PortEvents::default(),
+        })))
     }
 
     /// None if the source port is in use.
-    pub fn connect(&self, now: Monotonic, source_port: u16) -> Option<PortPeer> {
-        let local = SocketAddr::new(self.scenario.address(CLIENTS), source_port);
-        let mut host = self.host.borrow_mut();
-        let id = host.stack.connect(now, Flow { local, remote: self.node_address() })?;
-        Some(PortPeer { host: Rc::clone(&self.host), id, state: PeerState::Open, node_starts: host.node_starts })
+    pub fn connect(&self, now: Monotonic, flow: Flow) -> Option<PortPeer> {
+        let mut host = self.0.borrow_mut();
+        let id = host.stack.connect(now, flow)?;
+        Some(PortPeer { host: Rc::clone(&self.0), id, state: PeerState::Open, node_starts: host.node_starts })
     }
 
-    /// A turn of the clients' host. Returns the number of frames that it has received.
+    /// Returns the number of frames that it has received.
     pub fn turn(&self, now: Monotonic) -> usize {
-        let ClientHost { port, stack, unsent, is_readable, .. } = &mut *self.host.borrow_mut();
+        let HostState { port, stack, unsent, is_readable, .. } = &mut *self.0.borrow_mut();
         let frames = port.receive(now, usize::MAX);
         stack.on_burst(now, &**port);
         stack.end_burst(&**port);
@@ -204,19 +206,74 @@ impl PortNetwork {
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        let host = self.host.borrow();
+        let host = self.0.borrow();
         host.port.next_deadline().into_iter().chain(host.stack.next_deadline()).min()
+    }
+}
+
+/// A clone is another handle to the same network.
+#[derive(Clone)]
+pub struct PortNetwork {
+    scenario: PortScenario,
+    segment: SimSegment,
+    host: ClientHost,
+}
+
+impl PortNetwork {
+    pub fn new(now: Monotonic, scenario: PortScenario, random: &mut Random) -> PortNetwork {
+        let segment = SimSegment::new(random.next_u64(), SegmentFaults::default());
+        let options = scenario.client_options(mac(CLIENTS), &scenario.network(CLIENTS), random);
+        let host = ClientHost::new(now, &segment, scenario.card(mac(CLIENTS), 1), options);
+        PortNetwork { scenario, segment, host }
+    }
+
+    fn node_address(&self) -> SocketAddr {
+        SocketAddr::new(self.scenario.address(NODE), 9092)
+    }
+
+    pub fn change_faults(&self, random: &mut Random) {
+        self.segment.set_faults(some_faults(random));
+    }
+
+    pub fn end_faults(&self) {
+        self.segment.set_faults(SegmentFaults::default());
+    }
+
+    /// None if the source port is in use.
+    pub fn connect(&self, now: Monotonic, source_port: u16) -> Option<PortPeer> {
+        let local = SocketAddr::new(self.scenario.address(CLIENTS), source_port);
+        self.host.connect(now, Flow { local, remote: self.node_address() })
+    }
+
+    /// A turn of the clients' host. Returns the number of frames that it has received.
+    pub fn turn(&self, now: Monotonic) -> usize {
+        self.host.turn(now)
+    }
+
+    pub fn next_deadline(&self) -> Option<Monotonic> {
+        self.host.next_deadline()
     }
 
     pub fn events(&self) -> PortEvents {
-        let (host, frames_lost) = (self.host.borrow(), self.segment.counts().lost);
+        let (host, frames_lost) = (self.host.0.borrow(), self.segment.counts().lost);
         PortEvents { frames_lost, retransmissions: host.stack.counts().retransmissions, ..host.events }
+    }
+}
+
+impl NodeCard for PortNetwork {
+    fn attach(&self, cores: usize, random: &mut Random) -> Vec<CoreQueue> {
+        let mut host = self.host.0.borrow_mut();
+        host.node_starts += 1;
+        host.events.starts_with_several_cores += u64::from(cores > 1);
+        let options = self.scenario.node_options(mac(NODE), &self.scenario.network(NODE), random);
+        let queue = |port| CoreQueue { port, options: options.clone(), address: self.node_address(), peers: None };
+        self.segment.attach(self.scenario.card(mac(NODE), cores)).into_iter().map(queue).collect()
     }
 }
 
 /// A client's end of a TCP connection.
 pub struct PortPeer {
-    host: Rc<RefCell<ClientHost>>,
+    host: Rc<RefCell<HostState>>,
     id: ConnectionId,
     state: PeerState,
     /// How often the node had started when the connection began.
@@ -249,6 +306,10 @@ impl PortPeer {
             }
         }
         bytes
+    }
+
+    pub fn reset(self) {
+        self.host.borrow_mut().stack.abort(self.id);
     }
 
     /// What the last read has found.

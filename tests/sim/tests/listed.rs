@@ -1,11 +1,20 @@
 //! Plays the lists in `seeds`: the seeds that have failed before, and those that find the deliberate mistakes.
 
-use pollux_sim::{MISTAKES, MistakeSearch, Preset, run_cluster_seed, run_seed, without_panic};
+use clap::ValueEnum;
+use pollux_sim::{Feature, MISTAKES, MistakeSearch, Preset, run_cluster_seed, run_seed, without_panic};
 use std::collections::BTreeSet;
 
 /// The words of each line that is no comment.
 fn rows(list: &str) -> impl Iterator<Item = Vec<&str>> {
     list.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).map(|line| line.split(' ').collect())
+}
+
+fn preset_of(flag: &str) -> Preset {
+    let feature = |name| Feature::from_str(name, false).expect("it is a feature");
+    match flag.strip_prefix("features=") {
+        Some(names) => Preset::Chosen(names.split(',').map(feature).collect()),
+        None => Preset::named(flag).expect("the first word is a preset"),
+    }
 }
 
 /// One of these seeds must find a mistake.
@@ -26,7 +35,7 @@ fn seeds_that_failed_before() {
         let seed = row[1].parse().expect("the second word is a seed");
         let result = match row[0].strip_prefix("steps=") {
             Some(steps) => without_panic(|| Ok(run_seed(seed, steps.parse().unwrap()))).map(drop),
-            None => run_cluster_seed(&Preset::named(row[0]).expect("the first word is a preset"), seed).map(drop),
+            None => run_cluster_seed(&preset_of(row[0]), seed).map(drop),
         };
         Some(format!("sim --{} --seed {seed} fails {}", row[0], result.err()?))
     };

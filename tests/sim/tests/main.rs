@@ -3,6 +3,7 @@
 mod acknowledgements;
 mod ill_node;
 mod listed;
+mod ports;
 mod presets;
 mod produce_stages;
 mod recording;

@@ -9,13 +9,14 @@ mod wire;
 use crate::interface::{BondMode, Port};
 use crate::owners::Owners;
 use crate::steering::Steering;
+use base::Monotonic;
 use packet::{ETHERNET_HEADER, Mac, VLAN_TAG};
 use queue::SimQueue;
 use std::cell::RefCell;
 use std::rc::Rc;
 pub use switch::SimSwitch;
 use wire::Wire;
-pub use wire::{SegmentCounts, SegmentFaults, SimCard};
+pub use wire::{SegmentCounts, SegmentFaults, SimCard, TurnFrames};
 
 /// A switch and its cables. A clone is another handle to the same segment.
 #[derive(Clone)]
@@ -58,6 +59,27 @@ impl SimSegment {
     /// While the link of a card is down, the frames from it and to it are lost.
     pub fn set_link(&self, mac: Mac, is_up: bool) {
         self.wire.borrow_mut().set_link(mac, is_up);
+    }
+
+    /// The filter sees each frame before the faults do, with the time at which it is sent. False drops the frame.
+    pub fn set_filter(&self, filter: impl FnMut(Monotonic, &[u8]) -> bool + 'static) {
+        self.wire.borrow_mut().set_filter(Box::new(filter));
+    }
+
+    /// The first arrival among the frames that have left for this card since the last call. It wakes a host that sleeps.
+    pub fn take_first_arrival(&self, mac: Mac) -> Option<Monotonic> {
+        self.wire.borrow_mut().take_first_arrival(mac)
+    }
+
+    /// Runs a turn whose length is known only afterwards. The frames that it sends wait for `end_turn`.
+    pub fn record_turn<R>(&self, turn: impl FnOnce() -> R) -> (R, TurnFrames) {
+        self.wire.borrow_mut().begin_recording();
+        let result = turn();
+        (result, self.wire.borrow_mut().end_recording())
+    }
+
+    pub fn end_turn(&self, now: Monotonic, frames: TurnFrames) {
+        self.wire.borrow_mut().carry_all(now, frames);
     }
 
     pub fn counts(&self) -> SegmentCounts {

@@ -75,6 +75,22 @@ impl SimCard {
     }
 }
 
+/// The frames of one turn of a core.
+#[derive(Debug, Default)]
+pub struct TurnFrames {
+    pub received: Vec<Vec<u8>>,
+    /// Each with the id of its card.
+    sent: Vec<(usize, Vec<u8>)>,
+}
+
+impl TurnFrames {
+    pub fn sent_count(&self) -> usize {
+        self.sent.len()
+    }
+}
+
+type Filter = Box<dyn FnMut(Monotonic, &[u8]) -> bool>;
+
 /// A frame on its way to a queue.
 pub(super) struct Arrival {
     pub(super) bytes: Vec<u8>,
@@ -89,6 +105,8 @@ struct Attachment {
     /// When the card has sent all its frames.
     idle_at: Monotonic,
     switch_queue: SwitchQueue,
+    /// For `take_first_arrival`.
+    first_arrival: Option<Monotonic>,
     /// For each queue, by the time of arrival and a serial number.
     arrivals: Vec<BTreeMap<(Monotonic, u64), Arrival>>,
 }
@@ -97,6 +115,8 @@ pub(super) struct Wire {
     random: Random,
     faults: SegmentFaults,
     switch: Option<SimSwitch>,
+    filter: Option<Filter>,
+    recording: Option<TurnFrames>,
     /// The index is the id of a card.
     cards: Vec<Attachment>,
     serial: u64,
@@ -109,6 +129,8 @@ impl Wire {
             random: Random::from_seed(seed),
             faults,
             switch: None,
+            filter: None,
+            recording: None,
             cards: Vec::new(),
             serial: 0,
             counts: SegmentCounts::default(),
@@ -134,6 +156,7 @@ impl Wire {
             is_up: true,
             idle_at,
             switch_queue: SwitchQueue::default(),
+            first_arrival: None,
             arrivals,
         });
         (self.cards.len() - 1, card.has_rss.then(owners))
@@ -145,6 +168,28 @@ impl Wire {
 
     pub(super) fn set_switch(&mut self, switch: SimSwitch) {
         self.switch = Some(switch);
+    }
+
+    pub(super) fn set_filter(&mut self, filter: Filter) {
+        self.filter = Some(filter);
+    }
+
+    pub(super) fn begin_recording(&mut self) {
+        assert!(self.recording.replace(TurnFrames::default()).is_none(), "one turn runs at a time");
+    }
+
+    pub(super) fn end_recording(&mut self) -> TurnFrames {
+        self.recording.take().expect("a recording has begun")
+    }
+
+    pub(super) fn carry_all(&mut self, now: Monotonic, frames: TurnFrames) {
+        for (id, frame) in frames.sent {
+            self.carry(now, id, &frame);
+        }
+    }
+
+    pub(super) fn take_first_arrival(&mut self, mac: Mac) -> Option<Monotonic> {
+        self.cards.iter_mut().rfind(|other| other.card.mac == mac)?.first_arrival.take()
     }
 
     pub(super) fn set_link(&mut self, mac: Mac, is_up: bool) {
@@ -164,17 +209,26 @@ impl Wire {
     }
 
     pub(super) fn take_arrival(&mut self, now: Monotonic, id: usize, queue: usize) -> Option<Arrival> {
-        self.cards[id].arrivals[queue].first_entry().filter(|first| first.key().0 <= now).map(|first| first.remove())
+        let arrival = self.cards[id].arrivals[queue].first_entry().filter(|first| first.key().0 <= now)?.remove();
+        if let Some(recording) = &mut self.recording {
+            recording.received.push(arrival.bytes.clone());
+        }
+        Some(arrival)
     }
 
     /// Sends a frame from the card `id`. Returns when it has left the card.
     pub(super) fn carry(&mut self, now: Monotonic, id: usize, frame: &[u8]) -> Monotonic {
+        if let Some(recording) = &mut self.recording {
+            recording.sent.push((id, frame.to_vec()));
+            return now;
+        }
         let sender = &mut self.cards[id];
         let nanos = sender.card.bytes_per_second.map_or(0, |rate| frame.len() as u64 * 1_000_000_000 / rate);
         let left_at = sender.idle_at.max(now) + Duration::from_nanos(nanos);
         sender.idle_at = left_at;
         self.counts.frames += 1;
-        if !self.is_link_up(id) || self.happens(self.faults.loss) {
+        let is_dropped = self.filter.as_mut().is_some_and(|passes| !passes(now, frame));
+        if is_dropped || !self.is_link_up(id) || self.happens(self.faults.loss) {
             self.counts.lost += 1;
             return left_at;
         }
@@ -218,7 +272,9 @@ impl Wire {
             Recipient::EveryCore | Recipient::AnyCore => 0,
         };
         self.serial += 1;
-        self.cards[receiver].arrivals[queue].insert((at, self.serial), Arrival { bytes, is_intact });
+        let card = &mut self.cards[receiver];
+        card.first_arrival = Monotonic::earliest([card.first_arrival, Some(at)]);
+        card.arrivals[queue].insert((at, self.serial), Arrival { bytes, is_intact });
     }
 
     /// Returns false if the frame has no IP packet. No checksum would reveal damage to ARP or to a MAC address.

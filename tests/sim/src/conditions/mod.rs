@@ -9,6 +9,7 @@ pub mod late_requests;
 pub mod logins;
 pub mod operator;
 mod permits;
+pub mod ports;
 pub mod quotas;
 pub mod requests;
 mod visitor;

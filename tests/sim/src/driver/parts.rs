@@ -39,6 +39,7 @@ pub const PARTS: &[PartKind] = &[
     part!(conditions::full_namespaces: FullNamespaces),
     part!(conditions::addresses: ChangingAddresses),
     part!(conditions::late_requests: LateRequests),
+    part!(conditions::ports: Ports),
     part!(features::records: Records),
     part!(features::compaction: Compaction),
     part!(features::transactions: TransactionsV1, TransactionsV2),

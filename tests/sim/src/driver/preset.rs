@@ -116,6 +116,10 @@ impl Preset {
             Preset::Transactions if seed.is_multiple_of(FILLING_INTERVAL) => features.extend([Feature::FullNamespaces]),
             _ => {}
         }
+        // The seeds with many cores or many nodes take long enough without frames.
+        if *self == Preset::Mixed && [WIDE_NODES, MANY_NODES].contains(&(seed % LARGE_INTERVAL)) {
+            features.remove(&Feature::Ports);
+        }
         if !features.iter().any(|feature| feature.is_workload()) {
             features.insert(Feature::Records);
         }

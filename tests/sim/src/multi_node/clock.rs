@@ -14,7 +14,7 @@ pub fn true_wall(time: Monotonic) -> WallMillis {
     WallMillis(START.wall.0 + time.millis() as i64)
 }
 
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub struct MachineClock {
     /// The monotonic clock at the true time zero.
     origin: Monotonic,
@@ -25,6 +25,9 @@ pub struct MachineClock {
 }
 
 impl MachineClock {
+    /// Shows the true time.
+    pub const TRUE: MachineClock = MachineClock { origin: Monotonic::ZERO, rate: MILLION, skew_ms: 0 };
+
     pub fn new(random: &mut Random) -> MachineClock {
         MachineClock {
             origin: Monotonic(random.below(UPTIME_MAX.as_nanos() as u64)),

@@ -1,13 +1,17 @@
 //! The network between the hosts, as TCP shows it. Each direction of a connection keeps its order. A lost packet stalls
 //! its direction until it is sent again, so connections overtake each other.
 
-use crate::dns::{NameServer, first_address, node_named};
+use super::cuts::{Cut, Cuts, Scope, Way, begins_request};
+pub use super::host::Host;
+use crate::dns::{NameServer, node_named};
 use crate::scenario::pick;
 use base::{Monotonic, NodeId, Random};
 use bytes::Bytes;
+use std::cell::RefCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
+use std::rc::Rc;
 use std::time::Duration;
 use wire::ApiKey;
 use workloads::{Situations, some_time};
@@ -30,25 +34,6 @@ pub enum Traffic {
     /// The requests for which a client calls `Fabric::may_hold`.
     OfClients,
     BetweenNodes(ApiKey),
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Host {
-    Node(NodeId),
-    /// The client with this index.
-    Client(usize),
-    Probe(usize),
-}
-
-impl Host {
-    /// The source of its connections. A node is also reached there, until it moves.
-    pub fn address(self) -> IpAddr {
-        match self {
-            Host::Node(node) => first_address(node),
-            Host::Probe(index) => Ipv4Addr::new(10, 2, (index >> 8) as u8, index as u8).into(),
-            Host::Client(index) => Ipv4Addr::new(10, 1, (index >> 8) as u8, index as u8).into(),
-        }
-    }
 }
 
 /// One end of a connection.
@@ -79,8 +64,7 @@ pub enum Packet {
 
 impl Packet {
     fn begins_request(&self, api: ApiKey) -> bool {
-        // The API key follows the size of the frame.
-        matches!(self, Packet::Data(bytes) if bytes.get(4..6) == Some(&(api as i16).to_be_bytes()))
+        matches!(self, Packet::Data(bytes) if begins_request(bytes, api))
     }
 }
 
@@ -98,25 +82,6 @@ pub struct Weather {
     pub jitter: Duration,
     /// One packet in so many is lost.
     pub loss: Option<u64>,
-}
-
-/// No packet gets from one host to another. `None` stands for any host or TCP port.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cut {
-    pub from: Option<Host>,
-    pub to: Option<Host>,
-    /// The port at which the connection was accepted.
-    pub port: Option<u16>,
-    pub until: Monotonic,
-}
-
-/// The senders whose packets a cut loses.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scope {
-    All,
-    /// The end that has opened the connection, as behind a firewall.
-    Dialers,
-    Clients,
 }
 
 /// The packets on their way from one end of a connection.
@@ -156,8 +121,7 @@ pub struct Fabric {
     /// When the first packet of each direction arrives.
     arrivals: BinaryHeap<Reverse<(Monotonic, End)>>,
     resets: VecDeque<Delivery>,
-    cuts: Vec<(Scope, Cut)>,
-    stalled_api: Option<ApiKey>,
+    cuts: Rc<RefCell<Cuts>>,
     /// Each waits for its request.
     holds: Vec<(Traffic, Duration)>,
     name_server: NameServer,
@@ -175,8 +139,7 @@ impl Fabric {
             directions: BTreeMap::new(),
             arrivals: BinaryHeap::new(),
             resets: VecDeque::new(),
-            cuts: Vec::new(),
-            stalled_api: None,
+            cuts: Rc::default(),
             holds: Vec::new(),
             name_server,
             misled_clients: Vec::new(),
@@ -201,21 +164,25 @@ impl Fabric {
     }
 
     pub fn cut_in(&mut self, scope: Scope, cut: Cut) {
-        self.cuts.retain(|(_, cut)| cut.until > self.now);
-        self.cuts.push((scope, cut));
+        self.cuts.borrow_mut().add(self.now, scope, cut);
+    }
+
+    pub fn cuts(&self) -> Rc<RefCell<Cuts>> {
+        Rc::clone(&self.cuts)
     }
 
     /// Ends a cut before its time.
     pub fn lift(&mut self, cut: Cut) {
-        self.cuts.retain(|(_, other)| *other != cut);
+        self.cuts.borrow_mut().lift(cut);
     }
 
     /// Loses the packets in which one broker begins a request of this API to another. Other connections go on.
     pub fn stall_between_brokers(&mut self, api: Option<ApiKey>) {
-        self.stalled_api = api;
+        self.cuts.borrow_mut().stalled_api = api;
     }
 
-    fn new_end(&mut self) -> End {
+    /// Names a connection that is not open yet.
+    pub fn new_end(&mut self) -> End {
         let end = End(self.next_end);
         self.next_end += 2;
         end
@@ -223,6 +190,11 @@ impl Fabric {
 
     pub fn connect(&mut self, from: Host, to: Host, port: u16) -> End {
         let end = self.new_end();
+        self.open(end, from, to, port);
+        end
+    }
+
+    fn open(&mut self, end: End, from: Host, to: Host, port: u16) {
         let direction = |from, to| Direction {
             from,
             to,
@@ -235,7 +207,6 @@ impl Fabric {
         self.directions.insert(end, direction(from, to));
         self.directions.insert(end.other(), direction(to, from));
         self.send(end, Packet::Open { from, port });
-        end
     }
 
     /// Does nothing if the end is closed.
@@ -314,24 +285,13 @@ impl Fabric {
             self.arrivals.push(Reverse((due, end)));
             return None;
         }
-        let is_cut = |from: Host, to: Host| {
-            self.cuts.iter().any(|(scope, cut)| {
-                let is_in_scope = match scope {
-                    Scope::All => true,
-                    Scope::Dialers => end.has_dialed() == (from == direction.from),
-                    Scope::Clients => !matches!(from, Host::Node(_)),
-                };
-                is_in_scope
-                    && cut.until > self.now
-                    && cut.from.is_none_or(|host| host == from)
-                    && cut.to.is_none_or(|host| host == to)
-                    && cut.port.is_none_or(|port| port == direction.port)
-            })
-        };
+        let cuts = self.cuts.borrow();
+        let way =
+            Way { from: direction.from, to: direction.to, port: direction.port, is_from_dialer: end.has_dialed() };
         let needs_way_back = matches!(direction.packets.front()?.1, Packet::Open { .. });
-        let is_lost = is_cut(direction.from, direction.to)
-            || (needs_way_back && is_cut(direction.to, direction.from))
-            || self.stalled_api.is_some_and(|api| direction.begins_broker_request(api))
+        let is_lost = cuts.block(self.now, way)
+            || (needs_way_back && cuts.block(self.now, way.back()))
+            || cuts.stalled_api.is_some_and(|api| direction.begins_broker_request(api))
             || self.weather.loss.is_some_and(|one_in| self.random.chance(1, one_in));
         if is_lost {
             self.arrivals.push(Reverse((self.now + direction.retransmission, end)));
@@ -365,12 +325,16 @@ impl Fabric {
 
     /// Connects as a client does, which remembers no lookup.
     pub fn dial(&mut self, from: Host, host: &str, port: u16) -> End {
+        let end = self.new_end();
         let address = match &self.name_server.look_up(host)[..] {
-            [] => return self.refuse(from),
+            [] => {
+                self.refuse(end, from);
+                return end;
+            }
             [only] => *only,
             several => pick(&mut self.random, several),
         };
-        let end = self.dial_address(from, SocketAddr::new(address, port));
+        self.dial_address(end, from, SocketAddr::new(address, port));
         if self.note_wrong_node(end, host) {
             self.misled_clients.push(end);
         }
@@ -378,18 +342,18 @@ impl Fabric {
     }
 
     /// An address without a node stays silent, or a router refuses the connection.
-    pub fn dial_address(&mut self, from: Host, address: SocketAddr) -> End {
+    pub fn dial_address(&mut self, end: End, from: Host, address: SocketAddr) {
         if let Some(node) = self.name_server.node_at(address.ip()) {
-            return self.connect(from, Host::Node(node), address.port());
+            return self.open(end, from, Host::Node(node), address.port());
         }
         self.situations.count(VACANT_ADDRESSES);
-        if self.random.chance(1, 2) { self.refuse(from) } else { self.new_end() }
+        if self.random.chance(1, 2) {
+            self.refuse(end, from);
+        }
     }
 
-    fn refuse(&mut self, host: Host) -> End {
-        let end = self.new_end();
+    fn refuse(&mut self, end: End, host: Host) {
         self.resets.push_back(Delivery { host, end, packet: Packet::Reset });
-        end
     }
 
     /// Returns whether a connection to this host name has reached another node.

@@ -1,7 +1,8 @@
 //! Chooses faults, and the moments at which they hurt most. Faults overlap, and each ends by itself.
 
 use super::checks::Moment;
-use super::fabric::{BROKER_PORT, CONTROLLER_PORT, Cut, Host, Scope};
+use super::cuts::{Cut, Scope};
+use super::fabric::{BROKER_PORT, CONTROLLER_PORT, Host};
 use super::scenario::ClusterScenario;
 use super::world::{World, index_of};
 use crate::scenario::{pick, stream};

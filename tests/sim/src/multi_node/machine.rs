@@ -3,7 +3,9 @@
 
 use super::checks::Observer;
 use super::clock::MachineClock;
-use super::fabric::{BROKER_PORT, CONTROLLER_PORT, Cut, End, Fabric, Host, Packet, Scope};
+use super::cuts::{Cut, Scope};
+use super::fabric::{BROKER_PORT, CONTROLLER_PORT, End, Fabric, Host, Packet};
+use super::rack::{MachineCard, Rack, Router};
 use super::scenario::ClusterScenario;
 use super::sockets::{ControlSockets, DataSockets};
 use crate::cluster::CLUSTER;
@@ -18,6 +20,7 @@ use std::time::Duration;
 use workloads::{Checked, Violation};
 
 const TURN_MICROS_MAX: u64 = 20;
+const INSTANT: Duration = Duration::from_nanos(1);
 const SLEEP_MAX: Duration = Duration::from_secs(1);
 /// A machine that takes so many turns without a sleep is in a busy loop.
 const BUSY_TURNS_MAX: u32 = 50_000;
@@ -31,6 +34,11 @@ pub struct Machine {
     /// `None` if the node is only a controller.
     data: Option<DataProcess>,
     data_sockets: DataSockets,
+    /// A broker with a port has these two.
+    card: Option<MachineCard>,
+    router: Option<Router>,
+    /// Its turns take the time of their work, and no other.
+    has_polling_cores: bool,
     socket_faults: SimFaults,
     data_wakes_at: Option<Monotonic>,
     data_paused_until: Monotonic,
@@ -57,24 +65,31 @@ impl Machine {
         scenario: &ClusterScenario,
         objects: &Objects,
         name_server: &NameServer,
+        rack: Option<&mut Rack>,
         mut random: Random,
     ) -> Machine {
-        let clock = MachineClock::new(&mut random);
+        let has_polling_cores = scenario.rack.is_some_and(|rack| rack.instructions_per_us.is_some());
+        let clock = if has_polling_cores { MachineClock::TRUE } else { MachineClock::new(&mut random) };
+        let (card, router) =
+            rack.filter(|_| scenario.brokers.contains(&id)).and_then(|rack| rack.connect(id, clock)).unzip();
         let mut now = clock.read(Monotonic::ZERO);
         let mut seed = || Random::from_seed(random.next_u64());
         let network = SimNetwork::new(seed(), scenario.sockets);
         let settings = scenario.settings_of(id);
         let data = scenario.brokers.contains(&id).then(|| {
+            let polls = card.as_ref().and_then(MachineCard::polling);
+            let card = card.clone().map(|card| Box::new(card) as _);
             let options =
-                NodeOptions { name_server: name_server.clone(), ..scenario.node_options(id, settings.clone()) };
-            DataProcess::new(scenario.disk.clone(), options, network.clone(), seed(), &mut now)
+                NodeOptions { name_server: name_server.clone(), polls, ..scenario.node_options(id, settings.clone()) };
+            DataProcess::new(scenario.disk.clone(), options, network.clone(), card, seed(), &mut now)
         });
         let tier = scenario
             .tier
             .filter(|_| data.is_some())
             .map(|options| TierProcess::new(options, StoreClient::new(objects.clone(), seed()), network.clone()));
         let metadata = MetadataDisk::formatted(&scenario.format_steps(id, now));
-        let control_sockets = ControlSockets::new(Host::Node(id), &settings, name_server.clone());
+        let tunnels = card.is_some().then(|| network.clone());
+        let control_sockets = ControlSockets::new(Host::Node(id), &settings, name_server.clone(), tunnels);
         let options = ControlPlaneOptions { node: id, settings };
         let mut control = ControlProcess::new(options, metadata, network.clone(), seed(), now);
         if data.is_none() {
@@ -85,6 +100,9 @@ impl Machine {
             clock,
             data,
             data_sockets: DataSockets::new(Host::Node(id), network),
+            card,
+            router,
+            has_polling_cores,
             data_wakes_at: Some(Monotonic::ZERO),
             data_paused_until: Monotonic::ZERO,
             link_down_until: Monotonic::ZERO,
@@ -152,13 +170,31 @@ impl Machine {
         self.data_wakes_at = Some(Monotonic::ZERO);
     }
 
-    pub fn receive(&mut self, end: End, packet: &Packet, fabric: &mut Fabric) {
+    /// Learns of the frames that are on their way to the machine. Returns when its router needs a turn.
+    pub fn expect_frames(&mut self) -> Option<Monotonic> {
+        if let Some(at) = self.card.as_ref()?.take_first_arrival() {
+            self.data_wakes_at = Monotonic::earliest([self.data_wakes_at, Some(at)]);
+            self.wakes_at = self.wakes_at.min(at);
+        }
+        self.router.as_mut()?.wakes_at()
+    }
+
+    pub fn turn_router(&mut self, time: Monotonic, fabric: &mut Fabric) {
+        if let Some(router) = &mut self.router
+            && router.wakes_at().is_some_and(|at| at <= time)
+        {
+            router.turn(time, fabric);
+        }
+    }
+
+    pub fn receive(&mut self, time: Monotonic, end: End, packet: &Packet, fabric: &mut Fabric) {
         match packet {
             Packet::Open { port: CONTROLLER_PORT, .. } if self.control.plane().is_none() => {
                 fabric.send(end, Packet::Reset)
             }
             Packet::Open { from, port: CONTROLLER_PORT } => self.control_sockets.accept(end, *from),
             _ if self.control_sockets.receive(end, packet) => {}
+            _ if self.router.as_mut().is_some_and(|router| router.receive(time, end, packet, fabric)) => return,
             _ if self.data_sockets.receive(end, packet) => self.wake(),
             _ => fabric.send(end, Packet::Reset),
         }
@@ -167,17 +203,21 @@ impl Machine {
 
     pub fn turn(&mut self, time: Monotonic, fabric: &mut Fabric, observer: &mut Observer) -> Checked<()> {
         let _span = tracing::info_span!("node", id = self.id.0, time = ?time.since(Monotonic::ZERO)).entered();
+        self.card.iter().for_each(|card| card.set_link(time >= self.link_down_until));
         if self.data_wakes_at.is_some_and(|at| at <= time) {
             self.data_wakes_at = self.turn_data(time, fabric, observer)?;
         }
         let now = self.clock.read(time);
         let has_tier_sent = self.tier.as_mut().is_some_and(|tier| tier.turn(now));
         let control_wakes_at = self.turn_control(time, fabric, observer)?;
-        if self.control.take_link_activity() || has_tier_sent {
+        let has_used_tunnels = self.control_sockets.take_tunnel_activity();
+        if self.control.take_link_activity() || has_tier_sent || has_used_tunnels {
             self.data_wakes_at = Some(time);
         }
         let tier_deadline = self.tier.as_ref().and_then(|tier| tier.next_deadline(now));
-        let deadlines = [self.data_wakes_at, control_wakes_at, tier_deadline.map(|at| self.clock.true_time_of(at))];
+        let link_returns_at = (self.card.is_some() && time < self.link_down_until).then_some(self.link_down_until);
+        let tier_wakes_at = tier_deadline.map(|at| self.clock.true_time_of(at));
+        let deadlines = [self.data_wakes_at, control_wakes_at, tier_wakes_at, link_returns_at];
         self.sleep(time, Monotonic::earliest(deadlines).unwrap_or(time + SLEEP_MAX))
     }
 
@@ -229,6 +269,7 @@ impl Machine {
         let now = self.control_now(time);
         // A login also expires during a pause.
         let login_now = self.clock.read(time);
+        self.control_sockets.poll_tunnels(fabric, observer.situations());
         while let Some(plane) = self.control.plane()
             && let Some(event) = self.control_sockets.next_event(plane, login_now, fabric)
         {
@@ -280,6 +321,8 @@ impl Machine {
             return Err(Violation(format!("the {plane} plane has not slept for {BUSY_TURNS_MAX} turns")));
         }
         let turn = Duration::from_micros(1 + self.random.below(TURN_MICROS_MAX));
+        let turn =
+            if self.has_polling_cores && self.data_plane().is_some_and(Node::is_running) { INSTANT } else { turn };
         self.wakes_at = deadline.clamp(time + turn, time + SLEEP_MAX);
         Ok(())
     }
@@ -335,7 +378,7 @@ impl Machine {
         self.control.hang_disk(self.control_now(until).monotonic);
     }
 
-    /// Clients use a network port, and the other nodes use the kernel.
+    /// Without a card, this stands for a node whose clients use a port, while the other nodes use the kernel.
     pub fn lose_link(&mut self, until: Monotonic, fabric: &mut Fabric) {
         self.link_down_until = until;
         fabric

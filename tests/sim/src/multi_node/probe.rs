@@ -42,7 +42,7 @@ impl Call {
         }
     }
 
-    fn frame(&self) -> Bytes {
+    pub(crate) fn frame(&self) -> Bytes {
         let VersionedRequest { version, body } = &self.request;
         let mut frame = BytesMut::zeroed(size_of::<u32>());
         wire::put_request_header(&mut frame, body.api(), *version, 0, Some(self.client_id))
@@ -53,7 +53,7 @@ impl Call {
         frame.freeze()
     }
 
-    fn read_response(&self, frame: &Bytes) -> Checked<Outcome> {
+    pub(crate) fn read_response(&self, frame: &Bytes) -> Checked<Outcome> {
         let VersionedRequest { version, body } = &self.request;
         let mut decoder = Decoder::shared(frame);
         let response = wire::read_response_header(&mut decoder, body.api(), *version)

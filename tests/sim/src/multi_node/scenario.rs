@@ -1,6 +1,7 @@
 //! What a seed decides before it runs: the roles of the nodes, their settings and devices, the network and the load.
 
 use super::fabric::{BROKER_PORT, CONTROLLER_PORT, Weather};
+use super::rack::RackScenario;
 use super::security::Security;
 use crate::cluster::{CLUSTER, DIRECTORY};
 use crate::dns::{first_address, host_name};
@@ -87,6 +88,8 @@ pub struct ClusterScenario {
     pub usual_device_faults: FaultPlan,
     pub usual_socket_faults: Option<SimFaults>,
     pub weather: Weather,
+    /// Set if the brokers have ports.
+    pub rack: Option<RackScenario>,
     /// Otherwise the nodes know each other by their addresses.
     pub has_host_names: bool,
     /// Turns count towards the quota of request time.
@@ -130,6 +133,7 @@ impl ClusterScenario {
             store: StoreOptions { zero_ahead: false, ..small_store() },
             sockets: SimFaults::none(),
             weather: Weather { delay: Duration::from_micros(100), jitter: Duration::ZERO, loss: None },
+            rack: None,
             has_host_names: false,
             has_timed_turns: false,
             security: Security::default(),
@@ -283,7 +287,8 @@ impl ClusterScenario {
     }
 
     fn host_of(&self, node: NodeId) -> String {
-        if self.has_host_names { host_name(node) } else { first_address(node).to_string() }
+        let address = self.rack.and_then(|rack| rack.outside_address(node)).unwrap_or(first_address(node));
+        if self.has_host_names { host_name(node) } else { address.to_string() }
     }
 
     pub fn settings_of(&self, node: NodeId) -> BrokerSettings {

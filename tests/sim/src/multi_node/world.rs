@@ -5,6 +5,7 @@ use super::clock::true_wall;
 use super::fabric::{BROKER_PORT, Delivery, Fabric, Host, Packet};
 use super::machine::Machine;
 use super::probe::{Probe, ProbeHost, Sight, Steered};
+use super::rack::Rack;
 use super::scenario::{ClusterScenario, directory_of};
 use super::transport::FabricTransport;
 use crate::dns::{NameServer, host_name};
@@ -45,6 +46,8 @@ pub struct World {
     pub scenario: Rc<ClusterScenario>,
     pub machines: Vec<Machine>,
     pub fabric: Fabric,
+    /// Set if the brokers have ports.
+    pub rack: Option<Rack>,
     pub observer: Observer,
     pub history: History,
     pub objects: Objects,
@@ -98,14 +101,16 @@ impl World {
         let mut seed = || Random::from_seed(random.next_u64());
         let objects = Objects::default();
         let names = NameServer::default();
+        let mut rack = scenario.rack.map(|rack| Rack::new(rack, names.clone(), stream(scenario.seed, "rack")));
+        let machine = |id| Machine::new(id, scenario, &objects, &names, rack.as_mut(), seed());
+        let machines = scenario.nodes().into_iter().map(machine).collect();
+        let fabric = Fabric::new(scenario.weather, names, seed());
+        rack.iter().for_each(|rack| rack.obey(fabric.cuts()));
         World {
-            machines: scenario
-                .nodes()
-                .into_iter()
-                .map(|id| Machine::new(id, scenario, &objects, &names, seed()))
-                .collect(),
+            machines,
             objects,
-            fabric: Fabric::new(scenario.weather, names, seed()),
+            fabric,
+            rack,
             observer: Observer::default(),
             history: History::new(&scenario.workload),
             carrier_options: carrier_options(scenario),
@@ -341,13 +346,15 @@ impl World {
     }
 
     /// Goes to the next event, but not beyond `limit`, and gives a turn to all that have work then.
-    fn step(&mut self, limit: Monotonic) -> Checked<()> {
+    pub(crate) fn step(&mut self, limit: Monotonic) -> Checked<()> {
+        let limit = self.machines.iter_mut().filter_map(Machine::expect_frames).fold(limit, Monotonic::min);
         let deadlines = self.machines.iter().map(Machine::wakes_at).chain(self.fabric.next_deadline());
         let deadlines = deadlines.chain(self.probes.iter().map(ProbeHost::wakes_at));
         self.time = deadlines.fold(limit.min(self.clients_wake_at), Monotonic::min).max(self.time);
         while let Some(delivery) = self.fabric.poll(self.time) {
             self.deliver(delivery);
         }
+        self.machines.iter_mut().for_each(|machine| machine.turn_router(self.time, &mut self.fabric));
         for machine in self.machines.iter_mut().filter(|machine| machine.wakes_at() <= self.time) {
             let result = machine.turn(self.time, &mut self.fabric, &mut self.observer);
             result.map_err(|Violation(what)| Violation(format!("in a turn of node {}: {what}", machine.id().0)))?;
@@ -378,7 +385,7 @@ impl World {
             _ => {}
         }
         match host {
-            Host::Node(node) => self.machines[index_of(node)].receive(end, &packet, &mut self.fabric),
+            Host::Node(node) => self.machines[index_of(node)].receive(self.time, end, &packet, &mut self.fabric),
             Host::Probe(index) => self.probes[index].receive(end, &packet),
             Host::Client(index) => {
                 match &packet {

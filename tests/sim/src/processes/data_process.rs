@@ -1,6 +1,7 @@
 //! The data plane with a supervisor, which starts it again whenever it has ended.
 
 use crate::node::{Node, NodeOptions, TurnResult, format};
+use crate::node_card::NodeCard;
 use base::{Monotonic, Now, Random, Uuid};
 use net::sim::SimNetwork;
 use nvme_device::sim::{FaultPlan, SimDisk, SimOptions};
@@ -27,13 +28,14 @@ impl DataProcess {
         disk: SimOptions,
         options: NodeOptions,
         network: SimNetwork,
+        card: Option<Box<dyn NodeCard>>,
         mut random: Random,
         now: &mut Now,
     ) -> DataProcess {
         let disk = SimDisk::new(disk, Random::from_seed(random.next_u64()));
         let cores_max = options.open.cores;
         format(&disk, &options.identity, cores_max, 0, &mut random, now);
-        let node = Node::new(disk, network, None, options);
+        let node = Node::new(disk, network, card, options);
         DataProcess {
             node,
             cores_max,

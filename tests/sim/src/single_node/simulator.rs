@@ -224,7 +224,7 @@ impl<D: Disk> Simulator<D> {
             now,
             model,
             trace: Trace::default(),
-            node: Node::new(disk, network.clone(), port.clone(), options),
+            node: Node::new(disk, network.clone(), port.clone().map(|port| Box::new(port) as _), options),
             network,
             port,
             control_plane: SimulatedControlPlane::new(),

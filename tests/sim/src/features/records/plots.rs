@@ -1,7 +1,8 @@
 //! Sequences of faults that chance would need hundreds of seeds for. A plot uses a partition that no other client
 //! writes to. It gives up if the cluster takes another course, and it checks nothing itself.
 
-use crate::multi_node::fabric::{BROKER_PORT, Cut, Host, RETRANSMISSION_MAX};
+use crate::multi_node::Cut;
+use crate::multi_node::fabric::{BROKER_PORT, Host, RETRANSMISSION_MAX};
 use crate::multi_node::{World, index_of, true_wall};
 use base::{Monotonic, NodeId, PartitionId, PartitionIndex, Random};
 use std::time::Duration;

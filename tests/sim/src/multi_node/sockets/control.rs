@@ -1,16 +1,19 @@
 //! The sockets of a control plane. Like `daemon`, they carry whole frames, look names up, and drive the logins.
 
-use super::dialed::{DialedSocket, take_frame};
+use super::dialed::{DialedSocket, Outlet, take_frame};
+use super::tunnels::Tunnels;
 use crate::dns::{NameServer, SimResolver};
 use crate::multi_node::fabric::{End, Fabric, Host, Packet};
 use crate::multi_node::scenario::CONTROLLER_LISTENER;
 use base::{Monotonic, Now};
 use bytes::{Bytes, BytesMut};
+use net::sim::SimNetwork;
 use node::{ControlPlane, NetworkEvent, NetworkWork, PeerKind, SocketId};
 use sasl::{Credential, CredentialQuery, SaslClient, SaslServer, ServerLogin, ServerStep};
 use settings::BrokerSettings;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
+use workloads::Situations;
 
 enum Side {
     Accepted(Option<ServerLogin>),
@@ -30,12 +33,19 @@ pub struct ControlSockets {
     at_controllers: Option<SaslClient>,
     at_brokers: Option<SaslClient>,
     sockets: BTreeMap<End, ControlSocket>,
+    tunnels: Tunnels,
     /// These still include the frames of logins.
     events: VecDeque<NetworkEvent>,
 }
 
 impl ControlSockets {
-    pub fn new(host: Host, settings: &BrokerSettings, name_server: NameServer) -> ControlSockets {
+    /// `tunnels` has the Unix sockets of the machine, if its data plane has a port.
+    pub fn new(
+        host: Host,
+        settings: &BrokerSettings,
+        name_server: NameServer,
+        tunnels: Option<SimNetwork>,
+    ) -> ControlSockets {
         ControlSockets {
             host,
             resolver: SimResolver::new(name_server),
@@ -43,6 +53,7 @@ impl ControlSockets {
             at_controllers: sasl::controller_client(settings).expect("the settings are valid"),
             at_brokers: sasl::broker_client(settings).expect("the settings are valid"),
             sockets: BTreeMap::new(),
+            tunnels: Tunnels::new(host, tunnels),
             events: VecDeque::new(),
         }
     }
@@ -67,6 +78,18 @@ impl ControlSockets {
             self.events.push_back(NetworkEvent::Frame { socket: *id, frame });
         }
         true
+    }
+
+    /// Takes what has come through the tunnels.
+    pub fn poll_tunnels(&mut self, fabric: &mut Fabric, situations: &mut Situations) {
+        for (end, packet) in self.tunnels.poll(fabric, situations) {
+            self.receive(end, &packet);
+        }
+    }
+
+    /// Returns whether the tunnels may have given work to the data plane since the last call.
+    pub fn take_tunnel_activity(&mut self) -> bool {
+        self.tunnels.take_activity()
     }
 
     pub fn has_events(&self) -> bool {
@@ -101,10 +124,12 @@ impl ControlSockets {
         match &mut self.sockets.get_mut(&end)?.side {
             Side::Accepted(None) => Some(NetworkEvent::Frame { socket, frame }),
             Side::Accepted(Some(login)) => serve_login(login, end, frame, plane, now, fabric),
-            Side::Dialed { socket: dialed, .. } => match dialed.on_frame(frame, now.monotonic, fabric) {
-                Ok(frame) => frame.map(|frame| NetworkEvent::Frame { socket, frame }),
-                Err(error) => Some(NetworkEvent::Closed { socket, reason: error.to_string() }),
-            },
+            Side::Dialed { socket: dialed, .. } => {
+                match dialed.on_frame(frame, now.monotonic, &mut self.tunnels.or(fabric)) {
+                    Ok(frame) => frame.map(|frame| NetworkEvent::Frame { socket, frame }),
+                    Err(error) => Some(NetworkEvent::Closed { socket, reason: error.to_string() }),
+                }
+            }
         }
     }
 
@@ -116,7 +141,7 @@ impl ControlSockets {
                 let frame = [&(frame.len() as u32).to_be_bytes(), &frame[..]].concat().into();
                 match &mut found.side {
                     Side::Accepted(_) => fabric.send(*end, Packet::Data(frame)),
-                    Side::Dialed { socket, .. } => socket.send(frame, now, fabric),
+                    Side::Dialed { socket, .. } => socket.send(frame, now, &mut self.tunnels.or(fabric)),
                 }
             }
             NetworkWork::AvoidAddress { socket } => self.avoid_address(socket),
@@ -130,7 +155,10 @@ impl ControlSockets {
             Ok(addresses) => addresses[0],
             Err(error) => return self.events.push_back(NetworkEvent::Closed { socket: id, reason: error.to_string() }),
         };
-        let end = fabric.dial_address(self.host, address);
+        let end = fabric.new_end();
+        if peer == PeerKind::Controller || !self.tunnels.open(end, address) {
+            fabric.dial_address(end, self.host, address);
+        }
         fabric.note_wrong_node(end, &host);
         let account = if peer == PeerKind::Controller { &self.at_controllers } else { &self.at_brokers };
         let side = Side::Dialed { socket: DialedSocket::new(end, account.clone()), host, address };
@@ -146,7 +174,7 @@ impl ControlSockets {
     fn close(&mut self, id: SocketId, fabric: &mut Fabric) {
         if let Some(end) = self.end_of(id) {
             self.sockets.remove(&end);
-            fabric.send(end, Packet::Finish);
+            self.tunnels.or(fabric).send(end, Packet::Finish);
         }
     }
 
@@ -154,7 +182,7 @@ impl ControlSockets {
     pub fn close_all(&mut self, fabric: &mut Fabric) {
         self.events.clear();
         self.resolver.forget();
-        std::mem::take(&mut self.sockets).into_keys().for_each(|end| fabric.send(end, Packet::Finish));
+        std::mem::take(&mut self.sockets).into_keys().for_each(|end| self.tunnels.or(fabric).send(end, Packet::Finish));
     }
 
     fn end_of(&self, id: SocketId) -> Option<End> {

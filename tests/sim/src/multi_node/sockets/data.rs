@@ -34,7 +34,9 @@ impl DataSockets {
     /// Passes on what the process has opened, written and closed.
     pub fn transmit(&mut self, fabric: &mut Fabric) {
         while let Some((address, peer)) = self.network.take_dialed() {
-            self.peers.push((fabric.dial_address(self.host, address), peer));
+            let end = fabric.new_end();
+            fabric.dial_address(end, self.host, address);
+            self.peers.push((end, peer));
         }
         if !self.network.take_node_activity() {
             return;

@@ -14,6 +14,17 @@ pub fn take_frame(inbound: &mut BytesMut) -> Option<Bytes> {
     })
 }
 
+/// Takes what a socket sends.
+pub trait Outlet {
+    fn send(&mut self, end: End, packet: Packet);
+}
+
+impl Outlet for Fabric {
+    fn send(&mut self, end: End, packet: Packet) {
+        Fabric::send(self, end, packet);
+    }
+}
+
 pub struct DialedSocket {
     end: End,
     login: Option<ClientLogin>,
@@ -30,25 +41,30 @@ impl DialedSocket {
     }
 
     /// Takes a frame with its size.
-    pub fn send(&mut self, request: Bytes, now: Monotonic, fabric: &mut Fabric) {
+    pub fn send(&mut self, request: Bytes, now: Monotonic, outlet: &mut impl Outlet) {
         self.waiting.push(request);
         let handshake = self.login.as_mut().and_then(|login| login.begin_if_due(now));
-        self.go_on(handshake, fabric);
+        self.go_on(handshake, outlet);
     }
 
     /// Returns the frame, unless it belongs to the login.
-    pub fn on_frame(&mut self, frame: Bytes, now: Monotonic, fabric: &mut Fabric) -> Result<Option<Bytes>, SaslError> {
+    pub fn on_frame(
+        &mut self,
+        frame: Bytes,
+        now: Monotonic,
+        outlet: &mut impl Outlet,
+    ) -> Result<Option<Bytes>, SaslError> {
         let Some(login) = self.login.as_mut().filter(|login| login.awaits(&frame)) else { return Ok(Some(frame)) };
         let next = login.on_frame_blocking(now, &frame)?;
-        self.go_on(next, fabric);
+        self.go_on(next, outlet);
         Ok(None)
     }
 
-    fn go_on(&mut self, login_frame: Option<Vec<u8>>, fabric: &mut Fabric) {
+    fn go_on(&mut self, login_frame: Option<Vec<u8>>, outlet: &mut impl Outlet) {
         if let Some(frame) = login_frame {
-            fabric.send(self.end, Packet::Data(frame.into()));
+            outlet.send(self.end, Packet::Data(frame.into()));
         } else if self.login.as_ref().is_none_or(ClientLogin::is_complete) {
-            self.waiting.drain(..).for_each(|request| fabric.send(self.end, Packet::Data(request)));
+            self.waiting.drain(..).for_each(|request| outlet.send(self.end, Packet::Data(request)));
         }
     }
 }

@@ -3,6 +3,7 @@
 mod control;
 mod data;
 mod dialed;
+mod tunnels;
 
 pub use control::ControlSockets;
 pub use data::DataSockets;
