@@ -143,6 +143,10 @@ impl BrokerSurvey {
             }
         }
         self.unanswered -= 1;
+        if image.cluster.broker(id).is_none_or(|broker| !broker.is_active()) {
+            tracing::debug!(broker = %id, "balancing stops asking a broker that is no longer active");
+            return;
+        }
         tracing::warn!(
             broker = %id,
             reason = question.failures.join("; "),

@@ -81,7 +81,8 @@ impl RelayOrders {
         self.offers.get(&broker).is_some_and(|epoch| is_running(broker, *epoch, image))
     }
 
-    /// A relay that can ask this other broker. Different brokers get different relays.
+    /// A relay that can ask this other broker: the one with the next higher id, or else the one with the lowest. So
+    /// brokers with no relay between their ids share one.
     pub fn relay_for(&self, broker: NodeId, image: &MetadataImage) -> Option<NodeId> {
         let ring = self.offers.range(broker..).chain(self.offers.range(..broker));
         ring.map(|(id, _)| *id).find(|id| *id != broker && self.is_relay(*id, image))
