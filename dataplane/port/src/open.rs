@@ -12,7 +12,7 @@ use crate::interface::{Port, PortFacts, PortOptions};
 use crate::owners::{Owners, address_bits, mix};
 use crate::steering::Steering;
 use crate::tap::{TAP_FRAME_MAX, TAP_OFFLOADS, attach_queues};
-use arena::Dma;
+use arena::{Arena, Dma};
 use base::DmaAddresses;
 use dpdk_sys::{CardMemory, Eal, EalError, MemoryPlan};
 use packet::{Mac, Offloads};
@@ -68,7 +68,7 @@ impl OpenPorts {
                 share_out(options, devices, &memory).map_err(|reason| PortError::new(&options.device, reason))?;
             for (index, queues) in queues.into_iter().enumerate() {
                 let (device, steering) = (options.device.clone(), Arc::clone(&steering));
-                seeds[index].push(PortSeed { device, queues, index, steering });
+                seeds[index].push(PortSeed { device, queues, index, steering, memory: Arc::clone(&memory) });
             }
         }
         Ok(OpenPorts { seeds, memory: is_used.then_some(memory) })
@@ -96,6 +96,7 @@ pub struct PortSeed {
     queues: CoreQueues,
     index: usize,
     steering: Arc<Steering>,
+    memory: Arc<CardMemory>,
 }
 
 #[derive(Debug)]
@@ -106,6 +107,22 @@ enum CoreQueues {
 }
 
 impl PortSeed {
+    /// Lets all ports copy what they send from the reserve of a new arena. The reserve is the arena's only oversized
+    /// buffer, and a card that is dead or has no link would keep it.
+    pub fn withhold_reserve(&self, arena: &Arena) {
+        if let Some(reserve) = arena.allocate_oversized(1) {
+            self.memory.withhold(&reserve);
+        }
+    }
+
+    /// Waits for a negotiation of LACP that is under way. Call this for all ports before any of them starts: from the
+    /// first `start` of a bond until the first turn of core 0, nobody speaks LACP for it.
+    pub fn await_agreement(&self) {
+        if let CoreQueues::Negotiating(negotiator) = &self.queues {
+            negotiator.await_agreement();
+        }
+    }
+
     /// Call this on the thread of the core, after the thread is pinned.
     pub fn start(self) -> Result<Box<dyn Port>, PortError> {
         let failed = |error| PortError::new(&self.device, error);

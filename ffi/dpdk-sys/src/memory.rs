@@ -6,8 +6,8 @@ use arena::Dma;
 use base::DmaAddresses;
 use std::io;
 use std::ops::Range;
-use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex, OnceLock};
 
 /// Regions that a process can register. DPDK itself has only 128 lists of memory.
@@ -29,6 +29,8 @@ struct Region {
     start: AtomicUsize,
     /// Becomes 0 when the region is unregistered.
     end: AtomicUsize,
+    /// The cards get copies of these bytes.
+    is_withheld: AtomicBool,
     /// The physical address of each page, if the cards use those.
     pages: OnceLock<Vec<u64>>,
 }
@@ -54,6 +56,13 @@ impl CardMemory {
         Arc::new(DriveAndCards { drive, cards: Arc::clone(self) })
     }
 
+    /// Hides the region with these bytes from `contains`. Call this before anything is sent from it.
+    pub fn withhold(&self, bytes: &[u8]) {
+        if let Some(region) = self.region_of(bytes) {
+            region.is_withheld.store(true, Relaxed);
+        }
+    }
+
     /// Whether a card can read these bytes as one buffer.
     #[inline]
     pub fn contains(&self, bytes: &[u8]) -> bool {
@@ -70,11 +79,17 @@ impl CardMemory {
     }
 
     #[inline]
-    fn find(&self, bytes: &[u8]) -> Option<u64> {
+    fn region_of(&self, bytes: &[u8]) -> Option<&Region> {
         let first = bytes.as_ptr().addr();
         let holds =
             |region: &&Region| region.start.load(Relaxed) <= first && first + bytes.len() <= region.end.load(Relaxed);
-        let region = self.regions[..self.count.load(Acquire)].iter().find(holds)?;
+        self.regions[..self.count.load(Acquire)].iter().find(holds)
+    }
+
+    #[inline]
+    fn find(&self, bytes: &[u8]) -> Option<u64> {
+        let first = bytes.as_ptr().addr();
+        let region = self.region_of(bytes).filter(|region| !region.is_withheld.load(Relaxed))?;
         match region.pages.get() {
             None => Some(first as u64),
             Some(pages) => physical_address(pages, first - region.start.load(Relaxed), bytes.len()),

@@ -125,7 +125,7 @@ fn log_member(port: &str, member: &str, state: MemberState) {
         MemberState::Negotiating => tracing::info!(port, member, "a member of the bond waits for the switch to agree"),
         MemberState::NoLink => tracing::warn!(port, member, "a member of the bond has no link; check cable and switch"),
         MemberState::Lost(loss) => {
-            tracing::warn!(port, member, "a member of the bond is out until the node restarts, because {loss}");
+            tracing::warn!(port, member, "a member of the bond is out until the data plane restarts, because {loss}");
         }
         MemberState::NoPartner => tracing::warn!(
             port,

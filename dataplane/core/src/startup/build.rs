@@ -60,11 +60,13 @@ impl BuiltCore {
     }
 }
 
-/// Builds a core on its own thread. `start_services` starts the services of core 0.
+/// Builds a core on its own thread. `await_cores` returns when all cores have loaded their logs. `start_services`
+/// starts the services of core 0.
 pub(crate) fn build(
     shared: &Shared,
     seed: CoreSeed,
     mut queue: DeviceQueue,
+    await_cores: impl FnOnce() -> Result<(), DataplaneError>,
     start_services: impl FnOnce(&mut KernelStreams, &mut Random, Arena) -> Result<Option<NodeServices>, DataplaneError>,
 ) -> Result<BuiltCore, DataplaneError> {
     let (id, now) = (seed.store.core, clock::now());
@@ -79,6 +81,7 @@ pub(crate) fn build(
     }
     let mut random = Random::from_seed(shared.options.seed ^ u64::from(id.0) << 32);
     let store_arena = shared.store_arena(&mut queue, id)?;
+    seed.ports.withhold_reserve(&store_arena);
     let store_random = Random::from_seed(random.next_u64());
     // The log is loaded before a listener is bound, so that nobody waits for it.
     let keeps_written_blocks = store_arena.capacity() < store_arena.capacity_max();
@@ -95,6 +98,9 @@ pub(crate) fn build(
         share_budget: shared.share(shared.options.config.network.share_budget),
         throttles: shared.throttles.clone(),
     };
+    // The first core that starts a bond ends the thread that speaks LACP for it. So all long waits come before that.
+    seed.ports.await_agreements();
+    await_cores()?;
     let monitor = seed.ports.start(shared, id, &mut net, receive)?;
     let services = start_services(&mut net, &mut random, store_arena.clone())?;
     let is_tiered = settings.typed().remote_log_storage_system_enable;

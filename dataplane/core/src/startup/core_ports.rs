@@ -4,6 +4,7 @@ use crate::clients::port_monitor::PortMonitor;
 use crate::driver::clock;
 use crate::startup::open::Shared;
 use crate::startup::options::{DataplaneError, DataplaneOptions, system};
+use arena::Arena;
 use base::{CoreId, FileError};
 use inspect::{CaptureHook, ConnectionLister, InspectionServer, InspectionSocket};
 use names::tunnel::TUNNEL_SOCKET;
@@ -73,6 +74,16 @@ pub(crate) fn share_out(
 }
 
 impl CorePorts {
+    /// Keeps the cards from reading the only oversized buffer of the log's new arena in place.
+    pub(crate) fn withhold_reserve(&self, arena: &Arena) {
+        self.queues.iter().for_each(|(seed, _)| seed.withhold_reserve(arena));
+    }
+
+    /// Waits for the bonds that still negotiate with their switch.
+    pub(crate) fn await_agreements(&self) {
+        self.queues.iter().for_each(|(seed, _)| seed.await_agreement());
+    }
+
     /// Adds the queues to the core's network, and listens on them. Runs on the core's pinned thread. `receive_memory`
     /// is the size of its arena. Returns `None` on a node without ports.
     pub(crate) fn start(

@@ -105,16 +105,20 @@ fn run_cores(
     let first = seeds.next().expect("there is a core 0");
     let (mut threads, mut joiners) = (Vec::new(), Vec::new());
     let (report, reports) = mpsc::channel();
+    let mut gates = Vec::new();
     for seed in seeds {
+        let (gate, gate_opened) = mpsc::channel();
+        gates.push(gate);
         let (shared, report, (joiner, sockets)) = (Arc::clone(shared), report.clone(), mpsc::channel());
         let thread = thread::Builder::new().name(format!("core-{}", seed.store.core));
-        let thread = thread.spawn(move || run_other_core(&shared, seed, &report, &sockets));
+        let thread = thread.spawn(move || run_other_core(&shared, seed, &report, &gate_opened, &sockets));
         threads.push(thread.map_err(system("start a data core's thread"))?);
         joiners.push(joiner);
     }
     drop(report);
     let await_others = || reports.iter().take(joiners.len()).collect::<Result<(), _>>();
-    let core = build(shared, first, queue, |net, random, memory| {
+    let await_cores = || await_others().map(|()| drop(gates));
+    let core = build(shared, first, queue, await_cores, |net, random, memory| {
         await_others()?;
         let services = build_services(shared, opened, partitions, net, random, memory)?;
         let sockets = ListeningSockets::of(shared, net);
@@ -131,23 +135,33 @@ fn run_cores(
     result
 }
 
-/// Builds and runs a core other than core 0. It reports to core 0 twice: when it is built, and when it accepts from the
-/// sockets that core 0 has bound then. If a report is an error, core 0 ends the data plane with it.
+/// Builds and runs a core other than core 0. It reports to core 0 three times: when it has loaded its log, when it is
+/// built, and when it accepts from the sockets that core 0 has bound then. If a report is an error, core 0 ends the data
+/// plane with it. After the first report, the core waits until core 0 drops the sender of `gate`.
 fn run_other_core(
     shared: &Shared,
     seed: CoreSeed,
     report: &mpsc::Sender<Result<(), DataplaneError>>,
+    gate: &mpsc::Receiver<()>,
     sockets: &mpsc::Receiver<ListeningSockets>,
 ) -> Result<(), DataplaneError> {
     let id = seed.store.core;
     pin(shared.plan.data[usize::from(id.0)]);
     let queue = shared.attach(id, seed.poller.waker());
-    let started = queue.and_then(|queue| build(shared, seed, queue, |_, _, _| Ok(None))).and_then(|mut core| {
-        // Core 0 neither listens nor sends if it has failed.
-        let Some(sockets) = report.send(Ok(())).ok().and_then(|()| sockets.recv().ok()) else { return Ok(None) };
-        sockets.join(core.net())?;
-        Ok(report.send(Ok(())).ok().map(|()| core))
-    });
+    let await_cores = || {
+        // If core 0 has failed, the next report shows that.
+        if report.send(Ok(())).is_ok() {
+            gate.iter().for_each(drop);
+        }
+        Ok(())
+    };
+    let started =
+        queue.and_then(|queue| build(shared, seed, queue, await_cores, |_, _, _| Ok(None))).and_then(|mut core| {
+            // Core 0 neither listens nor sends if it has failed.
+            let Some(sockets) = report.send(Ok(())).ok().and_then(|()| sockets.recv().ok()) else { return Ok(None) };
+            sockets.join(core.net())?;
+            Ok(report.send(Ok(())).ok().map(|()| core))
+        });
     match started {
         Ok(core) => core.map_or(Ok(()), |core| core.run(shared)),
         Err(error) => report.send(Err(error)).or_else(|unsent| unsent.0),

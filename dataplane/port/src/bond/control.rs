@@ -11,6 +11,8 @@ use std::time::Duration;
 
 /// A longer pause of the caller counts as this much. So it does not make the partner's LACPDUs overdue.
 const STEP_MAX: Duration = Duration::from_secs(1);
+/// After so long without a member that carries, only a restart is likely to help. A negotiation of LACP is shorter.
+const OUTAGE_MAX: Duration = Duration::from_secs(5);
 
 /// What a member's device says.
 #[derive(Clone, Copy, Debug, Default)]
@@ -56,6 +58,8 @@ pub(crate) struct BondControl {
     policy: Policy,
     teaching: Teaching,
     losses: u64,
+    /// When a member has last carried frames.
+    carried_at: Monotonic,
 }
 
 impl BondControl {
@@ -77,7 +81,7 @@ impl BondControl {
         let member = |_| MemberRecord { seen: Observation::default(), state: MemberState::NoLink, marker: None };
         let members = (0..members).map(member).collect();
         let teaching = Teaching::new(mac, vlan, addresses);
-        BondControl { mac, now: Monotonic::ZERO, members, policy, teaching, losses: 0 }
+        BondControl { mac, now: Monotonic::ZERO, members, policy, teaching, losses: 0, carried_at: Monotonic::ZERO }
     }
 
     /// A step begins with this call. `observe` and `on_message` follow, and `decide` ends it.
@@ -123,6 +127,16 @@ impl BondControl {
                 self.teaching.begin(self.now);
             }
         }
+        if self.states().any(|state| state == MemberState::Carrying) {
+            self.carried_at = self.now;
+        }
+    }
+
+    /// Whether the bond carries nothing, and a restart would bring a member back. A removed member does not count:
+    /// the start would fail without its device, while the link of the other member may return.
+    pub(super) fn needs_restart(&self) -> bool {
+        let can_return = |state| matches!(state, MemberState::Lost(PortLoss::Reset | PortLoss::Stalled));
+        self.now.since(self.carried_at) >= OUTAGE_MAX && self.states().any(can_return)
     }
 
     fn state_of(&self, member: usize) -> MemberState {

@@ -7,6 +7,8 @@ use crate::bond::queue::{BondSeed, Bonded};
 use crate::device_queue::QueueSeed;
 use crate::interface::{MemberState, Port};
 use base::Monotonic;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{self, Receiver, Sender, TryRecvError};
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
@@ -30,6 +32,9 @@ pub(crate) struct BondQueues {
 #[derive(Debug)]
 pub(crate) struct Negotiator {
     handover: Mutex<Handover>,
+    began: Instant,
+    /// No member carries yet, but one negotiates.
+    is_pending: Arc<AtomicBool>,
 }
 
 #[derive(Debug)]
@@ -44,16 +49,27 @@ impl Negotiator {
     /// `queues` has an entry for each core. An error says what to do.
     pub(crate) fn start(queues: Vec<BondQueues>) -> Result<Arc<Negotiator>, String> {
         let (stop, stopped) = mpsc::channel();
-        let thread = std::thread::Builder::new().name("port-lacp".to_owned()).spawn(move || run(queues, &stopped));
+        let is_pending = Arc::new(AtomicBool::new(true));
+        let published = Arc::clone(&is_pending);
+        let thread = std::thread::Builder::new().name("port-lacp".to_owned());
+        let thread = thread.spawn(move || run(queues, &stopped, &published));
         let thread = thread.map_err(|error| format!("its thread did not start: {error}; raise `ulimit -u`"))?;
         let handover = Handover { thread: Some((stop, thread)), queues: Vec::new() };
-        Ok(Arc::new(Negotiator { handover: Mutex::new(handover) }))
+        Ok(Arc::new(Negotiator { handover: Mutex::new(handover), began: Instant::now(), is_pending }))
+    }
+
+    /// Waits for a negotiation under way. The thread goes on.
+    pub(crate) fn await_agreement(&self) {
+        while self.is_pending.load(Relaxed) && self.began.elapsed() < NEGOTIATION_MAX {
+            std::thread::sleep(INTERVAL);
+        }
     }
 
     /// Returns the queues of a core. The first call ends the thread, and may wait for a negotiation under way.
     pub(crate) fn take(&self, core: usize) -> BondQueues {
         let mut handover = self.handover.lock().expect("nothing panics with this lock");
         if let Some((stop, thread)) = handover.thread.take() {
+            self.await_agreement();
             drop(stop);
             handover.queues = thread.join().expect("the thread does not panic").into_iter().map(Some).collect();
         }
@@ -62,26 +78,24 @@ impl Negotiator {
 }
 
 /// Drops all frames but those of LACP. No stack exists yet that could answer them.
-fn run(queues: Vec<BondQueues>, stopped: &Receiver<()>) -> Vec<BondQueues> {
+fn run(queues: Vec<BondQueues>, stopped: &Receiver<()>, is_pending: &AtomicBool) -> Vec<BondQueues> {
     let bond = |BondQueues { members, bond }| Bonded::new(members.into_iter().map(QueueSeed::lend).collect(), bond);
     let mut bonds: Vec<_> = queues.into_iter().map(bond).collect();
     let began = Instant::now();
-    let is_awaited = |first: &mut dyn Port| {
-        let is_negotiating = first.counts().members.contains(&Some(MemberState::Negotiating));
-        is_negotiating && !first.is_link_up() && began.elapsed() < NEGOTIATION_MAX
-    };
-    while stopped.try_recv() == Err(TryRecvError::Empty) || is_awaited(&mut bonds[0]) {
+    while stopped.try_recv() == Err(TryRecvError::Empty) {
         let now = Monotonic::ZERO + began.elapsed();
         for bond in &mut bonds {
             for _ in 0..BURSTS {
-                let count = bond.receive(now, BURST);
+                bond.receive(now, BURST);
                 bond.release();
-                if count == 0 {
+                if !bond.has_received() {
                     break;
                 }
             }
             bond.flush(now);
         }
+        let is_negotiating = bonds[0].counts().members.contains(&Some(MemberState::Negotiating));
+        is_pending.store(is_negotiating && !bonds[0].is_link_up(), Relaxed);
         std::thread::sleep(INTERVAL);
     }
     let parts = bonds.into_iter().map(Bonded::into_parts);

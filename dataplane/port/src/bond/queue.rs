@@ -10,14 +10,16 @@ use base::Monotonic;
 use crossbeam_queue::ArrayQueue;
 use packet::{Burst, Flow, Mac, Offloads, OutgoingFrame, ReceivedFrame, SlowMessage, Transmit};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU8;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU8};
 use std::time::Duration;
 
 /// How often the first core looks at the links and the messages.
 const TICK: Duration = Duration::from_millis(10);
 /// Messages of one member that wait for a tick. A further one replaces the oldest.
 const INBOX_LEN: usize = 8;
+/// Frames of the longest burst that a core asks for. With room for them from the start, no turn allocates.
+const KEPT_CAPACITY: usize = 64;
 
 /// A queue pair that can be a part of a bond.
 pub(crate) trait Member: Port {
@@ -65,6 +67,8 @@ impl Roles {
 #[derive(Debug)]
 pub(crate) struct SharedBond {
     roles: AtomicU8,
+    /// `BondControl::needs_restart` was true once. A port never takes its loss back.
+    needs_restart: AtomicBool,
     /// For each member. They are apart from the rings between the cores, which other frames can fill.
     inboxes: [ArrayQueue<SlowMessage>; MEMBERS_MAX],
 }
@@ -81,7 +85,7 @@ impl BondSeed {
     /// One for each core.
     pub(crate) fn share_out(control: BondControl, cores: usize) -> impl Iterator<Item = BondSeed> {
         let inboxes = std::array::from_fn(|_| ArrayQueue::new(INBOX_LEN));
-        let shared = Arc::new(SharedBond { roles: AtomicU8::new(0), inboxes });
+        let shared = Arc::new(SharedBond { roles: AtomicU8::new(0), needs_restart: AtomicBool::new(false), inboxes });
         let mut control = Some(control);
         (0..cores).map(move |_| BondSeed { shared: Arc::clone(&shared), control: control.take() })
     }
@@ -122,7 +126,7 @@ impl<Q: Member + ?Sized> Bonded<Q> {
             seed,
             facts: PortFacts { offloads, ..first },
             roles: Roles::default(),
-            kept: Vec::new(),
+            kept: Vec::with_capacity(KEPT_CAPACITY),
             first: 0,
             has_received: false,
             last_tick: None,
@@ -136,7 +140,14 @@ impl<Q: Member + ?Sized> Bonded<Q> {
 
     /// Takes the bond apart, so that another thread can go on with it.
     pub(crate) fn into_parts(self) -> (Vec<Box<Q>>, BondSeed) {
+        // A link may return before the cores start, so they decide anew.
+        self.seed.shared.needs_restart.store(false, Relaxed);
         (self.members, self.seed)
+    }
+
+    /// Whether a member had frames at the last `receive`, even if the bond kept none of them.
+    pub(super) fn has_received(&self) -> bool {
+        self.has_received
     }
 
     /// Tells the control what has happened, and publishes its decision.
@@ -156,6 +167,9 @@ impl<Q: Member + ?Sized> Bonded<Q> {
         let roles = Roles::of(control.states());
         if roles.0 != shared.roles.load(Relaxed) {
             shared.roles.store(roles.0, Relaxed);
+        }
+        if control.needs_restart() {
+            shared.needs_restart.store(true, Relaxed);
         }
     }
 
@@ -309,8 +323,9 @@ impl<Q: Member + ?Sized> Port for Bonded<Q> {
         sum
     }
 
-    /// A bond is lost with its last member.
+    /// A bond is lost with its last member, or with one that a restart brings back while the other carries nothing.
     fn loss(&self) -> Option<PortLoss> {
-        self.members.iter().map(|member| member.loss()).reduce(Option::and).flatten()
+        let join = if self.seed.shared.needs_restart.load(Relaxed) { Option::or } else { Option::and };
+        self.members.iter().map(|member| member.loss()).reduce(join).flatten()
     }
 }

@@ -21,8 +21,11 @@ fn add_veth(mtu: u16, queues: usize) {
 /// The queues of all ports, core by core, and an arena from which they can send.
 pub(crate) fn open(ports: &[PortOptions], cores: usize) -> (Vec<Box<dyn Port>>, Arena) {
     let ports = OpenPorts::open(ports, cores, None, DmaAddresses::Virtual).unwrap();
-    let arena = Arena::for_device(CoreId(0), ArenaSize { bytes: 1 << 20, oversized_max: 1 }, ports.dma(None)).unwrap();
-    (ports.into_seeds().into_iter().flatten().map(|seed| seed.start().unwrap()).collect(), arena)
+    let arena =
+        Arena::for_device(CoreId(0), ArenaSize { bytes: 1 << 20, oversized_max: 8192 }, ports.dma(None)).unwrap();
+    let seeds = ports.into_seeds();
+    seeds[0][0].withhold_reserve(&arena);
+    (seeds.into_iter().flatten().map(|seed| seed.start().unwrap()).collect(), arena)
 }
 
 /// Gives the interface `kernel` its addresses, runs several connections, and takes the link down.

@@ -228,6 +228,22 @@ fn links_to_two_partners_do_not_aggregate_and_the_one_that_agrees_carries() {
 }
 
 #[test]
+fn of_two_partners_that_are_slow_to_agree_one_gets_enough_time() {
+    let mut rig = Rig::lacp();
+    let mut millis_in_sync = [0; 2];
+    rig.run_with(30_000, |rig| {
+        for ((cable, millis), key) in rig.cables.iter_mut().zip(&mut millis_in_sync).zip(1..) {
+            let is_in_sync = cable.lacpdus.last().is_some_and(|lacpdu| lacpdu.actor.state.0 & IN_SYNC.0 == IN_SYNC.0);
+            *millis = if is_in_sync { *millis + STEP_MILLIS } else { 0 };
+            let state = if *millis > 7000 { WORKING } else { WILLING };
+            cable.says = switch_end(1, state).map(|end| LacpEnd { key, ..end });
+        }
+    });
+    let states = states(&*rig.bond[0]);
+    assert!(states.contains(&Carrying) && states.contains(&OtherPartner), "{states:?}");
+}
+
+#[test]
 fn a_loop_and_malformed_frames_are_no_partner() {
     let mut rig = Rig::lacp();
     rig.cables[0].says = switch_end(1, WORKING).map(|end| LacpEnd { system: OURS, ..end });

@@ -88,6 +88,44 @@ fn the_second_card_takes_over_with_the_address_the_rss_and_the_memory_of_the_fir
     });
 }
 
+/// The first card fails, and later the second loses its link. A start would fail without a card that was removed.
+#[test]
+fn a_bond_that_carries_nothing_is_lost_if_a_restart_brings_a_member_back() {
+    on_each_pair(&[["bnxt", "ice"], ["mlx5", "ice"]], |drivers, cards| {
+        let (order, loss, expected) = match drivers[0] {
+            "bnxt" => (Order::Reset, PortLoss::Reset, Some(PortLoss::Reset)),
+            _ => (Order::Remove, PortLoss::Removed, None),
+        };
+        let mut bench = Bench::active_backup(&cards, 2);
+        let losses_after = |bench: &mut Bench, seconds: u32| {
+            (0..seconds).for_each(|_| bench.turn(Duration::from_secs(1)));
+            [bench.ports[0].loss(), bench.ports[1].loss()]
+        };
+        cards[0].order(order);
+        bench.await_states([Lost(loss), Carrying]);
+        assert_eq!(losses_after(&mut bench, 10), [None; 2]);
+        shell("ip link set wire1 down");
+        bench.await_states([Lost(loss), NoLink]);
+        assert_eq!(losses_after(&mut bench, 4), [None; 2]);
+        assert_eq!(losses_after(&mut bench, 1), [expected; 2]);
+    });
+}
+
+#[test]
+fn a_dead_member_does_not_keep_the_only_oversized_buffer() {
+    on_each_pair(&[["bnxt", "ice"]], |_, cards| {
+        let mut bench = Bench::active_backup(&cards, 1);
+        let buffer = bench.arena.allocate_oversized(8000).unwrap().freeze();
+        let mut connection = Connection::open(&mut bench.ports, ADDRESSES[0], 1000);
+        cards[0].order(Order::Stall);
+        connection.send(&[PayloadPiece::Shared(&buffer, 0..8000)]);
+        drop(buffer);
+        cards[0].order(Order::Remove);
+        bench.await_states([Lost(PortLoss::Removed), Carrying]);
+        assert!(bench.arena.allocate_oversized(8000).is_some());
+    });
+}
+
 /// A card of Intel sends fillers for ever. They must not draw the bond's frames to the backup.
 #[test]
 fn the_fillers_of_the_backup_come_from_another_address() {
