@@ -85,7 +85,7 @@ pub enum PortLoss {
     Removed,
     #[error(
         "its device has accepted no frame for {STALL_TIME:?} while the link was up; if that happens again, check the \
-         card's firmware and the switch's pause frames"
+         card's firmware and the switch's pause frames, or that the other end of a veth pair has the port's MTU"
     )]
     Stalled,
 }

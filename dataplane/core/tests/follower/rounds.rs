@@ -238,3 +238,21 @@ fn a_malformed_response_costs_only_the_connection() {
     assert_eq!(script.round(with_batches(0, &[batch_at(0..1, 1)])).fetch_offset, 1);
     script.stop();
 }
+
+#[test]
+fn many_leaders_share_the_budget_for_responses() {
+    let mut script = Script::start(1, &["replica.fetch.response.max.bytes=1000000"]);
+    script.fetch_when(|_, fetch| fetch.max_bytes == 1_000_000);
+    (3..12).for_each(|leader| script.assign(leader..leader + 1, leader, EPOCH));
+    script.answer(vec![]);
+    script.fetch_when(|_, fetch| fetch.max_bytes == 200_000);
+    script.answer(vec![with_batches(0, &Vec::from_iter((0..4000).map(|at| batch_at(at..at + 1, 1))))]);
+    assert_eq!(script.next_fetch().max_bytes, 1_000_000);
+    assert_eq!(script.session[&0].fetch_offset, 4000);
+    script.answer(vec![]);
+    assert_eq!(script.next_fetch().max_bytes, 200_000);
+    (3..12).for_each(|index| script.assign(index..index + 1, 2, EPOCH + 1));
+    script.answer(vec![]);
+    script.fetch_when(|_, fetch| fetch.max_bytes == 1_000_000);
+    script.stop();
+}
