@@ -4,7 +4,7 @@ use crate::brokers::admin::Admin;
 use crate::brokers::background::{Answer, Background, Question};
 use crate::brokers::cluster::Cluster;
 use crate::brokers::links::{LinkEvent, Links};
-use crate::brokers::routes::{Owner, Routes};
+use crate::brokers::routes::{Owner, Routes, SILENCE};
 use crate::error::{PerfError, refused};
 use crate::fetcher::{FetchOptions, FetchedTopic, Fetcher, NEWEST, RecordSink};
 use base::Monotonic;
@@ -98,6 +98,14 @@ impl Fetchers {
         &self.fetchers
     }
 
+    /// The ids of the brokers whose answers are late.
+    pub fn silent_brokers(&self, now: Monotonic) -> impl Iterator<Item = i32> {
+        self.fetchers.iter().flat_map(move |fetcher| {
+            let lanes = (0..fetcher.lanes()).filter(move |lane| fetcher.is_late(*lane, SILENCE, now));
+            lanes.map(move |lane| fetcher.broker(lane))
+        })
+    }
+
     /// Sends what can be sent. Returns when this function has to be called again, if nothing happens before.
     pub fn advance(&mut self, links: &mut Links, now: Monotonic) -> Monotonic {
         while let Some(answer) = self.background.answer() {
@@ -147,6 +155,12 @@ impl Fetchers {
                 } else if self.fetchers[client].is_overdue(lane, self.request_timeout, now) {
                     let reason = "no answer within request.timeout.ms";
                     self.disconnected(owner, &reason, links, now);
+                } else if self.fetchers[client].is_late(lane, SILENCE, now) {
+                    if self.fetchers[client].is_superseded(lane) {
+                        self.disconnected(owner, &"it is silent, and leads its partitions no more", links, now);
+                    } else if self.routes.asks_for_leaders(now) {
+                        self.background.ask(Question::Cluster);
+                    }
                 }
             }
         }

@@ -64,7 +64,7 @@ pub enum PerfCommand {
 
 /// Runs a measurement and prints its results to `out`. Returns false if records were lost, or an acceptance run has
 /// failed. The first SIGINT ends the measurement early, and its results are still printed. The second one ends the
-/// process.
+/// process. So does a wrong command line of `acceptance` or `compare`, with exit code 2.
 pub fn run_perf(command: &PerfCommand, out: &mut dyn Write) -> Result<bool, PerfError> {
     let stop = Arc::new(AtomicBool::new(false));
     stop_at(SIGINT, &stop)?;
@@ -72,12 +72,20 @@ pub fn run_perf(command: &PerfCommand, out: &mut dyn Write) -> Result<bool, Perf
         PerfCommand::Acceptance(args) => {
             // The run has to delete its topics also when `timeout` or a service manager ends it.
             stop_at(SIGTERM, &stop)?;
-            acceptance::run(args, &stop, out)
+            acceptance::run(args, &stop, out).map_err(exit_if_usage)
         }
-        PerfCommand::Compare(args) => acceptance::compare(args, out).map(|()| true),
+        PerfCommand::Compare(args) => acceptance::compare(args, out).map(|()| true).map_err(exit_if_usage),
         PerfCommand::Produce(args) => produce::run(args, &stop, out),
         PerfCommand::Consume(args) => consume::run(args, &stop, out),
         PerfCommand::EndToEnd(args) => end_to_end::run(args, &stop, out),
+    }
+}
+
+/// Options that do not fit together end the process in the same way as those that the parser refuses.
+fn exit_if_usage(error: PerfError) -> PerfError {
+    match error {
+        PerfError::Usage(text) => clap::Error::raw(clap::error::ErrorKind::ValueValidation, text + "\n").exit(),
+        other => other,
     }
 }
 

@@ -4,7 +4,7 @@ use crate::brokers::admin::Admin;
 use crate::brokers::background::{Answer, Background, Question};
 use crate::brokers::cluster::Cluster;
 use crate::brokers::links::{LinkEvent, Links};
-use crate::brokers::routes::{Owner, Routes};
+use crate::brokers::routes::{Owner, Routes, SILENCE};
 use crate::error::{PerfError, refused};
 use crate::producer::{
     DeliverySink, NewRecord, ProduceFormat, Producer, ProducerCounts, ProducerSettings, RequestOptions,
@@ -139,6 +139,14 @@ impl Producers {
         self.producers.iter().fold(ProducerCounts::default(), sum)
     }
 
+    /// The ids of the brokers whose answers are late.
+    pub fn silent_brokers(&self, now: Monotonic) -> impl Iterator<Item = i32> {
+        self.producers.iter().flat_map(move |producer| {
+            let lanes = (0..producer.lanes()).filter(move |lane| producer.has_waited(*lane, SILENCE, now));
+            lanes.map(move |lane| producer.broker(lane))
+        })
+    }
+
     /// Sends what can be sent. Returns when this function has to be called again, if nothing happens before.
     pub fn advance(
         &mut self,
@@ -198,6 +206,12 @@ impl Producers {
                 } else if self.producers[producer].is_overdue(lane, now) {
                     let reason = "no answer within request.timeout.ms";
                     self.disconnected(owner, &reason, links, now, sink);
+                } else if self.producers[producer].has_waited(lane, SILENCE, now) {
+                    if self.producers[producer].is_superseded(lane) {
+                        self.disconnected(owner, &"it is silent, and leads its partitions no more", links, now, sink);
+                    } else if self.routes.asks_for_leaders(now) {
+                        self.background.ask(Question::Cluster);
+                    }
                 }
             }
         }

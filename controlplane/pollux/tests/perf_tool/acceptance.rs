@@ -60,6 +60,9 @@ impl Nodes {
     /// Calls `act` with the run's process id when its first step begins. Returns the exit code and the report.
     fn accept(&self, options: &str, act: impl FnOnce(u32)) -> (Option<i32>, Value) {
         let json = self.folder.path().join("run.json");
+        for earlier in [json.clone(), json.with_extension("html")].iter().filter(|path| path.exists()) {
+            std::fs::remove_file(earlier).unwrap();
+        }
         let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
         command.args(["perf", "acceptance", "--bootstrap-server", &self.bootstrap, "--warm-up", "0.1", "--json"]);
         let mut child = command.arg(&json).args(options.split(' ')).stdout(Stdio::piped()).spawn().unwrap();
@@ -125,6 +128,30 @@ fn compares_only_reports(folder: &Path) {
     }
 }
 
+/// Neither a run that fails at once nor a full disk may harm the files of an earlier run.
+fn keeps_earlier_results(nodes: &Nodes) {
+    let folder = nodes.folder.path();
+    let files = || {
+        let paths = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+        paths.map(|path| (path.clone(), std::fs::read(path).unwrap())).collect::<std::collections::BTreeMap<_, _>>()
+    };
+    let before = files();
+    let run = format!("acceptance --bootstrap-server {} --p99 30000 --json run.json", nodes.bootstrap);
+    for (blocks, words, expected) in [
+        ("unlimited", format!("{run} --topic-config foo=1"), "has not replaced run.json"),
+        ("1", format!("{run} --warm-up 0 --rates 100,100 --step-duration 0.1"), "has read all 20 acknowledged"),
+        ("1", "compare run.json run.json --html both.html".to_owned(), ""),
+    ] {
+        // A limit on the size of files stands in for the full disk.
+        let script = format!("trap '' XFSZ; ulimit -f {blocks}; exec \"$0\" perf {words}");
+        let mut shell = Command::new("sh");
+        let output = shell.args(["-c", &script, env!("CARGO_BIN_EXE_pollux")]).current_dir(folder).output().unwrap();
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stdout).contains(expected), "{output:?}");
+        assert!(files() == before, "{words}");
+    }
+}
+
 #[test]
 fn a_run_verifies_its_records_tells_of_faults_and_leaves_no_topic() {
     let folder = tempfile::tempdir().unwrap();
@@ -132,6 +159,7 @@ fn a_run_verifies_its_records_tells_of_faults_and_leaves_no_topic() {
     let nodes = Nodes::at(bootstrap);
     finds_the_rate_and_shows_a_stall(&nodes, &launcher);
     compares_only_reports(nodes.folder.path());
+    keeps_earlier_results(&nodes);
 
     let (code, report) = nodes.accept("--p99 0.001 --rates 100 --step-duration 0.1", |_| {});
     assert_eq!((code, &report["highest_rate"], &report["problem"]), (Some(1), &Value::Null, &Value::Null));
@@ -157,6 +185,63 @@ fn a_broker_that_dies_in_a_step_fails_the_run() {
     let (code, report) = nodes.accept("--p99 30000 --rates 200,200 --step-duration 0.5 --timeout 2", kill);
     assert!(code == Some(1) && report["problem"].as_str().unwrap().contains("for 2 s (--timeout)"), "{report}");
     assert_eq!((&report["highest_rate"], &report["verification"]["first_fault"]), (&Value::Null, &Value::Null));
+}
+
+#[test]
+fn the_successors_of_a_silent_leader_take_its_records() {
+    let folder = tempfile::tempdir().unwrap();
+    let (launcher, bootstrap) = start_three_nodes(folder.path());
+    let node = one_node(&launcher);
+    let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
+    command.args(["perf", "acceptance", "--bootstrap-server", &bootstrap]).current_dir(folder.path());
+    let load = "--p99 1 --warm-up 0 --rates 400 --step-duration 1 --command-property request.timeout.ms=100000";
+    let mut child = command.args(load.split(' ')).stdout(Stdio::piped()).spawn().unwrap();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert!(lines.any(|line| line.starts_with("Step 1:")));
+    let paused = PausedProcesses::begin(node).unwrap();
+    let step = lines.next().unwrap();
+    drop(paused);
+    let rest = lines.collect::<Vec<_>>().join("\n");
+    child.wait().unwrap();
+    assert!(step.contains("replicas missing") && rest.contains("read all 400 acknowledged"), "{step}\n{rest}");
+}
+
+#[test]
+fn records_that_still_wait_count_in_an_aborted_step() {
+    let folder = tempfile::tempdir().unwrap();
+    let (launcher, bootstrap) = start_three_nodes(folder.path());
+    let nodes = Nodes::at(bootstrap);
+    let pids = launcher.process.pids().unwrap();
+    let mut stall = None;
+    let (code, report) = nodes.accept("--p99 1500 --rates 100 --step-duration 1 --timeout 2", |_| {
+        let paused = PausedProcesses::begin(pids).unwrap();
+        stall = Some(std::thread::spawn(move || {
+            let _paused = paused;
+            // The step and its timeout take 3 s.
+            std::thread::sleep(Duration::from_secs(5));
+        }));
+    });
+    stall.unwrap().join().unwrap();
+    let step = &report["steps"][0];
+    assert!(code == Some(1) && report["problem"].as_str().unwrap().contains("does not answer"), "{report}");
+    assert_eq!(step["misses"][0], "aborted");
+    assert_eq!(step["produce_ms"]["count"], 100);
+    assert!(step["unanswered"].as_u64() > Some(0) && step["produce_ms"]["p99"].as_f64() > Some(1500.0), "{step}");
+    let page = std::fs::read_to_string(nodes.folder.path().join("run.html")).unwrap();
+    assert!(page.contains("The limit is unknown") && !page.contains("at the best rate"));
+}
+
+#[test]
+fn a_wrong_command_line_exits_with_2() {
+    for (option, value, expected) in [
+        ("--json", "s.html", "would both be s.html"),
+        ("--command-property", "acks=0", "needs acks=all"),
+        ("--record-size", "2000000", "lower --record-size"),
+    ] {
+        let refused = perf(&["acceptance", "--bootstrap-server", "127.0.0.1:1", "--p99", "1", option, value]);
+        assert_eq!(refused.code, Some(2), "{}", refused.err);
+        assert!(refused.err.starts_with("error: ") && refused.err.contains(expected), "{}", refused.err);
+    }
 }
 
 #[test]

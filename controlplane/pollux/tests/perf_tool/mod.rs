@@ -11,6 +11,7 @@ use std::time::Duration;
 
 struct Output {
     success: bool,
+    code: Option<i32>,
     out: String,
     err: String,
 }
@@ -18,7 +19,12 @@ struct Output {
 fn perf(words: &[&str]) -> Output {
     let output = Command::new(env!("CARGO_BIN_EXE_pollux")).arg("perf").args(words).output().expect("it runs");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    Output { success: output.status.success(), out: text(&output.stdout), err: text(&output.stderr) }
+    Output {
+        success: output.status.success(),
+        code: output.status.code(),
+        out: text(&output.stdout),
+        err: text(&output.stderr),
+    }
 }
 
 fn value_of<'a>(words: &[&'a str], option: &str) -> &'a str {

@@ -18,7 +18,8 @@ mod worker;
 pub(crate) use options::AcceptanceArgs;
 
 use crate::error::PerfError;
-use crate::results::report::{print_line, write_file};
+use crate::results::files::{check_writable, write_file};
+use crate::results::report::print_line;
 use base::FileError;
 use clap::Args;
 use report::{FORMAT, Report, VERSION};
@@ -37,6 +38,8 @@ const DELETION_PATIENCE: Duration = Duration::from_secs(30);
 pub(crate) fn run(args: &AcceptanceArgs, stop: &AtomicBool, out: &mut dyn Write) -> Result<bool, PerfError> {
     let started = jiff::Timestamp::now();
     let setup = args.setup(&started.strftime("%Y%m%d-%H%M%S").to_string())?;
+    check_writable(&setup.json)?;
+    check_writable(&setup.html)?;
     let mut admin = setup.clients.admin()?;
     let brokers = admin.metadata(&[])?.brokers.len();
     if brokers < usize::from(REPLICAS) {
@@ -59,20 +62,23 @@ pub(crate) fn run(args: &AcceptanceArgs, stop: &AtomicBool, out: &mut dyn Write)
         problem: Some("the run has not come to its end".to_owned()),
         ..Report::default()
     };
-    save(&report, &setup)?;
     let mut topics = OwnTopics::new(admin);
     let measured = Steps::new(&setup, &mut topics, &mut report, stop).run(out);
     let deleted = topics.delete_all(DELETION_PATIENCE);
     let problems: Vec<String> = [measured, deleted].into_iter().filter_map(|it| Some(it.err()?.to_string())).collect();
     report.problem = (!problems.is_empty()).then(|| problems.join("; "));
     problems.iter().for_each(|problem| tracing::error!("{problem}"));
-    save(&report, &setup)?;
+    let may_write = report.has_measured_step() || !(setup.json.is_file() || setup.html.is_file());
+    let saved = if may_write { save(&report, &setup) } else { Ok(()) };
     if !report.steps.is_empty() {
         print_line(out, &rate_sentence(&report))?;
         print_line(out, &limit_sentence(&report))?;
     }
     print_line(out, &verification_sentence(&report.verification))?;
-    print_line(out, &format!("Wrote {} and {}", setup.json.display(), setup.html.display()))?;
+    saved?;
+    let files = format!("{} and {}", setup.json.display(), setup.html.display());
+    let deed = if may_write { "Wrote" } else { "No step was measured, so the run has not replaced" };
+    print_line(out, &format!("{deed} {files}"))?;
     Ok(report.is_accepted())
 }
 

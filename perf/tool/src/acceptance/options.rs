@@ -158,7 +158,9 @@ impl AcceptanceArgs {
         let json = self.json.clone().unwrap_or_else(|| format!("acceptance-{time}.json").into());
         let html = self.html.clone().unwrap_or_else(|| json.with_extension("html"));
         if json == html {
-            return Err(PerfError::Usage("--json and --html are the same file: give them two names".to_owned()));
+            let name = json.display();
+            let text = format!("the JSON and the page would both be {name}: give --json or --html another name");
+            return Err(PerfError::Usage(text));
         }
         let plan = if self.rates.is_empty() {
             Plan::Search {

@@ -108,6 +108,9 @@ pub(super) struct Step {
     pub failed: u64,
     /// Records that were due, and were still not sent when the step ended.
     pub unsent: u64,
+    /// Records that were sent, and still waited for an acknowledgement when the run ended.
+    #[serde(default)]
+    pub unanswered: u64,
     pub under_replicated_partitions: usize,
     /// From the scheduled send to the acknowledgement.
     pub produce_ms: Distribution,
@@ -126,6 +129,10 @@ pub(super) struct Step {
 impl Step {
     pub fn has_kept_goal(&self) -> bool {
         self.misses.is_empty()
+    }
+
+    pub fn has_acknowledgements(&self) -> bool {
+        self.acknowledged_per_second > 0.0
     }
 }
 
@@ -237,6 +244,11 @@ impl Report {
         let best = self.best_step().map_or(0, |step| step.rate);
         let above = self.steps.iter().filter(|step| step.rate > best && !step.misses.contains(&Miss::Aborted));
         above.min_by_key(|step| step.rate)
+    }
+
+    /// Only such a report is worth the files of an earlier run.
+    pub fn has_measured_step(&self) -> bool {
+        self.steps.iter().any(Step::has_acknowledgements)
     }
 
     pub fn is_accepted(&self) -> bool {

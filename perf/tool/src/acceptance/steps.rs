@@ -12,7 +12,8 @@ use super::verdict::{conclude, grouped, judge, millis, step_result};
 use super::worker::Worker;
 use crate::clock::Clock;
 use crate::error::{PerfError, refused};
-use crate::results::report::{print_line, write_file};
+use crate::results::files::write_file;
+use crate::results::report::print_line;
 use std::io::Write;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -21,10 +22,10 @@ use std::time::{Duration, Instant};
 const HEAD_START: Duration = Duration::from_millis(50);
 const BETWEEN_LOOKS: Duration = Duration::from_millis(100);
 
-/// Writes the JSON and the page.
+/// Writes the JSON and the page. It tries the page also if the JSON fails.
 pub(super) fn save(report: &Report, setup: &Setup) -> Result<(), PerfError> {
-    write_file(&setup.json, &(serde_json::to_string(report).expect("all keys are text") + "\n"))?;
-    write_file(&setup.html, &page(std::slice::from_ref(report)))
+    let json = write_file(&setup.json, &(serde_json::to_string(report).expect("all keys are text") + "\n"));
+    json.and(write_file(&setup.html, &page(std::slice::from_ref(report))))
 }
 
 pub(super) struct Steps<'a> {
@@ -57,7 +58,11 @@ impl<'a> Steps<'a> {
                 tracing::warn!("the records of earlier steps stay on the drives until the run ends: {error}");
             }
             search.note(self.measure(rate, out)?);
-            save(self.report, self.setup)?;
+            if self.report.has_measured_step()
+                && let Err(error) = save(self.report, self.setup)
+            {
+                tracing::warn!("the run goes on, and tries again to write its results later: {error}");
+            }
         }
         Ok(())
     }
@@ -155,11 +160,15 @@ impl<'a> Steps<'a> {
 }
 
 fn step_line(step: &Step) -> String {
-    if step.produce_ms.count == 0 {
+    if !step.has_acknowledgements() {
         return format!("  {}: no record was acknowledged", step_result(step));
     }
+    let waiting = match step.unanswered {
+        0 => String::new(),
+        count => format!("; {} records still waited for an acknowledgement", grouped(count)),
+    };
     format!(
-        "  {}: p50 {} ms, p99 {} ms, max {} ms, end-to-end p99 {} ms, client {:.0} % busy and {} ms late (p99)",
+        "  {}: p50 {} ms, p99 {} ms, max {} ms, end-to-end p99 {} ms, client {:.0} % busy and {} ms late (p99){waiting}",
         step_result(step),
         millis(step.produce_ms.p50),
         millis(step.produce_ms.p99),

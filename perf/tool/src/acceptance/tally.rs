@@ -72,6 +72,7 @@ pub(super) struct Tally {
     last_acknowledgement: Monotonic,
     failed: u64,
     unsent: u64,
+    unanswered: u64,
     busy: f64,
 }
 
@@ -86,6 +87,7 @@ impl Tally {
             last_acknowledgement: load.start,
             failed: 0,
             unsent: 0,
+            unanswered: 0,
             busy: 0.0,
         }
     }
@@ -101,8 +103,16 @@ impl Tally {
         self.last_acknowledgement = now;
     }
 
-    pub fn failed(&mut self) {
+    /// The record counts with the time until its failure.
+    pub fn failed(&mut self, due: Monotonic, now: Monotonic) {
+        self.produce.record(due, now, 1);
         self.failed += 1;
+    }
+
+    /// The run ends without the acknowledgement of a record. It counts with the time that it has waited until now.
+    pub fn unanswered(&mut self, due: Monotonic, now: Monotonic) {
+        self.produce.record(due, now, 1);
+        self.unanswered += 1;
     }
 
     pub fn read(&mut self, due: Monotonic, now: Monotonic) {
@@ -134,6 +144,7 @@ impl Tally {
         self.last_acknowledgement = self.last_acknowledgement.max(other.last_acknowledgement);
         self.failed += other.failed;
         self.unsent += other.unsent;
+        self.unanswered += other.unanswered;
         self.busy = self.busy.max(other.busy);
     }
 
@@ -145,6 +156,7 @@ impl Tally {
             acknowledged_per_second: self.acknowledged as f64 / taken.as_secs_f64(),
             failed: self.failed,
             unsent: self.unsent,
+            unanswered: self.unanswered,
             produce_ms: Distribution::of(&self.produce.all),
             end_to_end_ms: Distribution::of(&self.end_to_end.all),
             client_lag_ms: Distribution::of(&self.lag.all),

@@ -10,7 +10,7 @@ const HARMLESS_LAG: f64 = 0.1;
 /// Fills in why the step has missed the goal, and whether the client is to blame.
 pub(super) fn judge(step: &mut Step, settings: &Settings, is_aborted: bool) {
     let reasons = [
-        (Miss::Aborted, is_aborted),
+        (Miss::Aborted, is_aborted || step.unanswered > 0),
         (Miss::Failed, step.failed > 0),
         (Miss::UnderReplicated, step.under_replicated_partitions > 0),
         (Miss::P99, step.produce_ms.p99 > settings.p99_ms),
@@ -80,6 +80,9 @@ pub(super) fn rate_sentence(report: &Report) -> String {
 
 pub(super) fn limit_sentence(report: &Report) -> String {
     let Some(step) = report.limiting_step() else {
+        if report.problem.is_some() && report.steps.last().is_none_or(|step| !step.has_kept_goal()) {
+            return "The limit is unknown, because the run has ended early.".to_owned();
+        }
         return "The run has not reached a limit, because it has measured no higher rate.".to_owned();
     };
     let rate = grouped(step.rate);
@@ -142,6 +145,7 @@ mod tests {
     #[test]
     fn a_good_p99_is_not_enough() {
         assert_eq!(judged(1.0, 0.0, 0.1, |step| step.end_to_end_ms.p99 = 111.0).misses, [Miss::EndToEndP99]);
+        assert_eq!(judged(1.0, 0.0, 0.1, |step| step.unanswered = 1).misses, [Miss::Aborted]);
         assert_eq!(judged(1.0, 0.0, 0.1, |step| step.unsent = 1).misses, [Miss::Unsent]);
         assert_eq!(judged(1.0, 0.0, 0.1, |step| step.under_replicated_partitions = 1).misses, [Miss::UnderReplicated]);
         assert_eq!(step_result(&judged(1.0, 0.0, 1.0, |step| step.failed = 1)), "records failed");

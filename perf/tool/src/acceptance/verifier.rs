@@ -106,6 +106,21 @@ impl Verifier {
         self.awaited
     }
 
+    /// The numbers of the records that were neither acknowledged nor given up.
+    pub fn unanswered(&self) -> impl Iterator<Item = u64> {
+        self.pending(|fate| !fate.is_acknowledged)
+    }
+
+    /// The numbers of the records that were neither read nor given up.
+    pub fn unread(&self) -> impl Iterator<Item = u64> {
+        self.pending(|fate| !fate.is_read)
+    }
+
+    fn pending(&self, waits: fn(&Fate) -> bool) -> impl Iterator<Item = u64> {
+        let fates = (self.first_open..).zip(&self.open);
+        fates.filter(move |(_, fate)| !fate.has_failed && waits(fate)).map(|(number, _)| number)
+    }
+
     /// The consumer has read all partitions to their ends. So the records that it still awaits are lost.
     pub fn reached_end(&mut self) {
         self.found.lost = self.awaited;

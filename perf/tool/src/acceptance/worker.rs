@@ -17,6 +17,7 @@ use crate::producers::Producers;
 use base::Monotonic;
 use batch::RecordView;
 use rustix::time::{ClockId, clock_gettime};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -30,6 +31,7 @@ const BETWEEN_LOOKS: Duration = Duration::from_millis(100);
 
 /// What became of the records of one step, and of the run.
 struct Books {
+    clock: Clock,
     schedule: Schedule,
     tally: Tally,
     values: Values,
@@ -38,6 +40,19 @@ struct Books {
     first_failure: Option<String>,
     /// When a record was last acknowledged or read.
     last_progress: Monotonic,
+}
+
+impl Books {
+    /// Without the records that still wait, a step that ends early would look fast.
+    fn count_waiting_records(&mut self) {
+        let now = self.clock.now().monotonic;
+        for due in self.verifiers[0].unanswered().filter_map(|number| self.schedule.due(number)) {
+            self.tally.unanswered(due, now);
+        }
+        for due in self.verifiers.iter().flat_map(Verifier::unread).filter_map(|number| self.schedule.due(number)) {
+            self.tally.read(due, now);
+        }
+    }
 }
 
 impl DeliverySink for Books {
@@ -51,8 +66,9 @@ impl DeliverySink for Books {
 
     fn failed(&mut self, records: &[RecordMark], reason: &str) {
         self.first_failure.get_or_insert_with(|| reason.to_owned());
+        let now = self.clock.now().monotonic;
         for record in records {
-            self.tally.failed();
+            self.tally.failed(record.due, now);
             self.verifiers.iter_mut().for_each(|verifier| verifier.failed(record.number));
         }
     }
@@ -111,6 +127,7 @@ impl<'a> Worker<'a> {
         let mut producers = Producers::new(&clients.producer, topic, 1, thread, clients.admin()?, &links)?;
         let load = Load { start: Monotonic::ZERO, length: Duration::ZERO, rate: 1, threads: 1 };
         let mut books = Books {
+            clock,
             schedule: Schedule { load, thread, first: 0 },
             tally: Tally::new(load),
             values: Values::new(clients.record_size, thread),
@@ -141,8 +158,9 @@ impl<'a> Worker<'a> {
         self.books.schedule = Schedule { load, first: self.next, ..self.books.schedule };
         self.books.tally = Tally::new(load);
         self.is_held_back = false;
-        self.send()?;
-        self.settle()?;
+        let ended = self.send().and_then(|()| self.settle());
+        self.books.count_waiting_records();
+        ended?;
         match &self.books.first_failure {
             Some(reason) => Err(PerfError::Cluster(format!("records were not acknowledged: {reason}"))),
             None => Ok(()),
@@ -259,7 +277,9 @@ impl<'a> Worker<'a> {
         let is_answered = self.exchange_until(|worker| worker.producers.are_idle())?;
         if !is_answered && !self.is_stopped() {
             let advice = "check that its brokers run, and that their drives have room for the records of a step";
-            return Err(PerfError::Cluster(format!("the cluster has acknowledged no record {waited}: {advice}")));
+            let silence = self.silence();
+            let text = format!("the cluster has acknowledged no record {waited}{silence}: {advice}");
+            return Err(PerfError::Cluster(text));
         }
         self.exchange_until(|worker| worker.books.verifiers.iter().all(|verifier| verifier.awaited() == 0))?;
         if self.is_stopped() {
@@ -282,9 +302,19 @@ impl<'a> Worker<'a> {
             self.books.verifiers.iter_mut().for_each(Verifier::reached_end);
         } else if !self.is_stopped() {
             let reason = ends.err().map(|error| format!(": {error}")).unwrap_or_default();
-            return Err(PerfError::Cluster(format!("the consumers could not read to the end {waited}{reason}")));
+            let silence = self.silence();
+            let text = format!("the consumers could not read to the end {waited}{silence}{reason}");
+            return Err(PerfError::Cluster(text));
         }
         Ok(())
+    }
+
+    /// Names the brokers that owe an answer, as a part of a sentence. It is empty if there are none.
+    fn silence(&self) -> String {
+        let now = self.now();
+        let of_consumers = self.consumers.iter().flat_map(|consumer| consumer.silent_brokers(now));
+        let brokers: BTreeSet<i32> = self.producers.silent_brokers(now).chain(of_consumers).collect();
+        brokers.iter().map(|broker| format!(", and broker {broker} does not answer")).collect()
     }
 
     fn end_offsets(&mut self) -> Result<Vec<i64>, PerfError> {

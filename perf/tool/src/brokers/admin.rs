@@ -1,6 +1,7 @@
 //! Asks the cluster what a client has to know before it can send or read records. Its calls block.
 
 use crate::brokers::cluster::{Broker, Cluster};
+use crate::brokers::routes::SILENCE;
 use crate::error::PerfError;
 use base::{NodeId, ProducerEpoch, ProducerId};
 use client::Address;
@@ -25,6 +26,7 @@ const CALL_TIME_MAX: Duration = Duration::from_secs(10);
 const TOPIC_TIME_MAX: Duration = Duration::from_secs(30);
 const BETWEEN_LOOKS: Duration = Duration::from_millis(20);
 const API_VERSIONS_VERSION: i16 = 3;
+const METADATA_VERSION: i16 = 12;
 
 /// Stand for a time in `offsets`, as in Kafka's ListOffsets.
 pub(crate) const FIRST_OFFSET: i64 = -2;
@@ -53,14 +55,25 @@ pub(crate) struct Admin {
     session: Option<Session>,
     /// Brokers from the metadata. They are asked if no bootstrap server answers.
     brokers: Vec<Broker>,
+    /// The ids and addresses in the last metadata. These brokers stand in for one that is silent.
+    advertised: Vec<(i32, Address)>,
     cluster_id: Option<KafkaString>,
 }
 
 impl Session {
     /// Tries each address of the name.
     fn open(to: &Address, expected: Option<&ExpectedBroker>, security: &ClientSecurity) -> Result<Session, CallError> {
-        let greet = |stream| Session::greet(stream, &to.host, expected, security);
-        dial(Resolver::system(), &to.host, to.port, CALL_TIME_MAX, greet).map_err(|error| match error {
+        Session::open_within(CALL_TIME_MAX, to, expected, security)
+    }
+
+    fn open_within(
+        patience: Duration,
+        to: &Address,
+        expected: Option<&ExpectedBroker>,
+        security: &ClientSecurity,
+    ) -> Result<Session, CallError> {
+        let greet = |stream| Session::greet(stream, &to.host, patience, expected, security);
+        dial(Resolver::system(), &to.host, to.port, patience, greet).map_err(|error| match error {
             DialError::Connect(error) => error.into(),
             DialError::Greeting(error) => error,
         })
@@ -69,10 +82,11 @@ impl Session {
     fn greet(
         stream: TcpStream,
         host: &str,
+        patience: Duration,
         expected: Option<&ExpectedBroker>,
         security: &ClientSecurity,
     ) -> Result<Session, CallError> {
-        let mut connection = Connection::over_secured(stream, host, CALL_TIME_MAX, security)?;
+        let mut connection = Connection::over_secured(stream, host, patience, security)?;
         let response = connection.call(API_VERSIONS_VERSION, &api_versions_request())?;
         if let Some(expected) = expected.filter(|_| ExpectedBroker::can_ask(&response.api_keys))
             && ExpectedBroker::is_denied_by(connection.call(ExpectedBroker::VERSION, &expected.request())?.error_code)
@@ -114,6 +128,7 @@ impl Admin {
             security: security.clone(),
             session: None,
             brokers: Vec::new(),
+            advertised: Vec::new(),
             cluster_id: None,
         };
         admin.session()?;
@@ -187,7 +202,34 @@ impl Admin {
     pub fn metadata(&mut self, topics: &[&str]) -> Result<MetadataResponse, PerfError> {
         let wished = |name: &&str| MetadataRequestTopic { name: Some(KafkaString::from(*name)), ..Default::default() };
         let topics = Some(topics.iter().map(wished).collect());
-        self.call(12, &MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() })
+        let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
+        let response = match self.prompt_metadata(&request) {
+            Some(response) => response,
+            None => self.call(METADATA_VERSION, &request)?,
+        };
+        let brokers = response.brokers.iter();
+        self.advertised = brokers.map(|it| (it.node_id, Address::advertised(&it.host, it.port))).collect();
+        Ok(response)
+    }
+
+    /// The answer of the first broker that is not silent. The next calls go to that broker.
+    fn prompt_metadata(&mut self, request: &MetadataRequest) -> Option<MetadataResponse> {
+        if self.advertised.len() < 2 {
+            return None;
+        }
+        let others = self.advertised.iter().filter_map(|(id, address)| {
+            let expected = self.cluster_id.clone().map(|cluster_id| ExpectedBroker { cluster_id, node: NodeId(*id) });
+            Session::open_within(SILENCE, address, expected.as_ref(), &self.security).ok()
+        });
+        for mut session in self.session.take().into_iter().chain(others) {
+            session.connection.set_patience(SILENCE);
+            if let Ok(response) = session.call(METADATA_VERSION, request) {
+                session.connection.set_patience(CALL_TIME_MAX);
+                self.session = Some(session);
+                return Some(response);
+            }
+        }
+        None
     }
 
     /// The leaders of a topic.

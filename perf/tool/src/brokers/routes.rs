@@ -10,6 +10,8 @@ use std::time::Duration;
 
 /// After a connection has failed.
 const RECONNECT_AFTER: Duration = Duration::from_millis(50);
+/// A broker counts as silent if an answer is so late. A host that dies sends no reset.
+pub(crate) const SILENCE: Duration = Duration::from_secs(1);
 
 /// A client and one of its lanes. A lane has the requests to one broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,11 +38,13 @@ pub(crate) struct Routes {
     owners: Vec<Option<Owner>>,
     /// When to look whether the new connections have opened.
     check_at: Option<Monotonic>,
+    /// When a silent broker may next cause a request for metadata.
+    ask_at: Monotonic,
 }
 
 impl Routes {
     pub fn new(clients: usize) -> Routes {
-        Routes { routes: vec![Vec::new(); clients], owners: Vec::new(), check_at: None }
+        Routes { routes: vec![Vec::new(); clients], owners: Vec::new(), check_at: None, ask_at: Monotonic::ZERO }
     }
 
     /// The connection of a lane, or the time at which to try again. A new one opens while requests are already written
@@ -87,6 +91,15 @@ impl Routes {
         let is_waiting = numbers.any(|number| links.get(number).is_some_and(|link| !link.is_open()));
         self.check_at = is_waiting.then_some(now + attempt_time(Duration::ZERO));
         is_waiting
+    }
+
+    /// A broker is silent. True twice a second, because its partitions may have other leaders by now.
+    pub fn asks_for_leaders(&mut self, now: Monotonic) -> bool {
+        let is_due = now >= self.ask_at;
+        if is_due {
+            self.ask_at = now + SILENCE / 2;
+        }
+        is_due
     }
 
     /// Whether the connection of a lane leads to an address that its broker has left.

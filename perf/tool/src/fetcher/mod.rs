@@ -218,6 +218,10 @@ impl Fetcher {
         let Some(position) = self.positions.iter_mut().find(|position| position.partition == part.partition) else {
             return Err(CallError::Malformed(format!("partition {} was not asked for", part.partition)));
         };
+        // The new leader may have handed out these records already.
+        if position.lane.is_some_and(|leader| leader != lane) {
+            return Ok(None);
+        }
         let error = ErrorCode::from_code(part.code);
         match error {
             Some(ErrorCode::None) => {}
@@ -238,7 +242,7 @@ impl Fetcher {
         }
         let last = Batches::new(&frame[part.batches.clone()]).map_while(Result::ok).last();
         let (Some(last), Some(start)) = (last, position.offset) else { return Ok(None) };
-        position.offset = Some(last.next_offset().0);
+        position.offset = Some(last.next_offset().0.max(start));
         Ok(Some(start))
     }
 
@@ -284,6 +288,17 @@ impl Fetcher {
     /// The connection has ended. What was asked for is asked for again.
     pub fn disconnected(&mut self, lane: usize) {
         (self.lanes[lane].in_flight, self.wants_metadata) = (None, true);
+    }
+
+    /// Whether a response is late by `time`, after the wait for records that the request allows.
+    pub fn is_late(&self, lane: usize, time: Duration, now: Monotonic) -> bool {
+        let allowed = Duration::from_millis(self.options.wait_max_ms.try_into().unwrap_or(0));
+        self.is_overdue(lane, allowed + time, now)
+    }
+
+    /// Whether this broker leads none of the partitions that it was asked for.
+    pub fn is_superseded(&self, lane: usize) -> bool {
+        self.lanes[lane].members.iter().all(|index| self.positions[*index].lane != Some(lane))
     }
 
     /// Whether a response is overdue, so that the connection has to be closed.

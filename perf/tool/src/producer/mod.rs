@@ -511,10 +511,20 @@ impl Producer {
 
     /// Whether a response is overdue, so that the connection has to be closed.
     pub fn is_overdue(&self, lane: usize, now: Monotonic) -> bool {
+        self.has_waited(lane, self.settings.request_timeout, now)
+    }
+
+    /// Whether partitions in flight to this broker have another leader, and it leads none of those in flight.
+    pub fn is_superseded(&self, lane: usize) -> bool {
+        let batches = self.lanes[lane].in_flight.iter().flat_map(|request| &request.batches);
+        let mut leaders = batches.filter_map(|sent| self.leaders[sent.partition]).peekable();
+        leaders.peek().is_some() && leaders.all(|leader| leader != lane)
+    }
+
+    /// Whether a request to this broker has had no response for so long.
+    pub fn has_waited(&self, lane: usize, time: Duration, now: Monotonic) -> bool {
         let Lane { in_flight, throttled_until, .. } = &self.lanes[lane];
-        in_flight
-            .front()
-            .is_some_and(|oldest| oldest.sent_at.max(*throttled_until) + self.settings.request_timeout < now)
+        in_flight.front().is_some_and(|oldest| oldest.sent_at.max(*throttled_until) + time < now)
     }
 
     fn fail(&mut self, batch: PendingBatch, reason: &str, sink: &mut impl DeliverySink) {

@@ -4,6 +4,7 @@ mod arguments;
 pub(crate) mod arrivals;
 pub(crate) mod consume_stats;
 pub(crate) mod date_format;
+pub(crate) mod files;
 pub(crate) mod latencies;
 pub(crate) mod metrics;
 pub(crate) mod picture;

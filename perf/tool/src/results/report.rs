@@ -2,13 +2,13 @@
 
 use crate::error::{PerfError, refused};
 use crate::results::arguments::without_secrets;
+use crate::results::files::write_file;
 use crate::results::latencies::Latencies;
 use crate::results::picture::picture;
-use base::FileError;
 use clap::Args;
 use serde_json::{Value, json};
 use std::io::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 const PERCENTS: [f64; 9] = [50.0, 75.0, 90.0, 95.0, 99.0, 99.9, 99.99, 99.999, 99.9999];
 
@@ -65,8 +65,4 @@ impl ReportArgs {
         }
         Ok(())
     }
-}
-
-pub(crate) fn write_file(path: &Path, text: &str) -> Result<(), PerfError> {
-    Ok(std::fs::write(path, text).map_err(FileError::on("writing", path))?)
 }

@@ -94,10 +94,15 @@ pub(super) fn percentiles(reports: &[Report]) -> String {
         let point = |(percent, millis): &(f64, f64)| (decade_of(*percent), *millis);
         plot.line(&format!("curve run{run} dashed"), step.end_to_end_ms.curve.iter().map(point));
         plot.line(&format!("curve run{run}"), step.produce_ms.curve.iter().map(point));
-        entries.push((format!("run{run}"), format!("{} at {} records/s", report.label, grouped(step.rate))));
+        let miss = if step.has_kept_goal() { String::new() } else { format!(" ({})", step_result(step)) };
+        entries.push((format!("run{run}"), format!("{} at {} records/s{miss}", report.label, grouped(step.rate))));
         entries.push((format!("run{run} dashed"), "end to end".to_owned()));
     }
-    overview("Percentiles at the best rate", plot, reports, entries)
+    let title = match steps().all(|step| step.has_kept_goal()) {
+        true => "Percentiles at the best rate",
+        false => "Percentiles (a run that has kept no rate shows its lowest)",
+    };
+    overview(title, plot, reports, entries)
 }
 
 /// All timelines share one axis, so that their heights can be compared.

@@ -100,7 +100,7 @@ fn stages(reports: &[Report]) -> String {
                 then a bound for the p99. The rest of the client's mean is spent in the client, in the network, and behind \
                 earlier requests of the connection.</p>\n";
     }
-    out + &columns(reports, content)
+    out + "<div class=\"wide\">" + &columns(reports, content) + "</div>\n"
 }
 
 fn timelines(reports: &[Report]) -> String {
