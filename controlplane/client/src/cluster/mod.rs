@@ -31,6 +31,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// A call just before the deadline still gets this time, so that the last error is the real one.
 const LAST_CALL_TIME: Duration = Duration::from_secs(2);
+/// After so long without a response, a broker may be dead. A host that dies sends no reset.
+const SILENCE: Duration = Duration::from_secs(1);
 
 /// The broker that a request goes to.
 #[derive(Clone, Copy, Debug)]
@@ -102,6 +104,34 @@ impl Cluster {
         newest: i16,
         requests: &BTreeMap<i32, R>,
     ) -> BTreeMap<i32, Result<R::Response>> {
+        self.call_each_with(newest, requests, |_, _, _| Ok(()))
+    }
+
+    /// As `call_each`, but leaves a silent node as soon as `is_superseded` says that other nodes have its work.
+    pub(crate) fn call_leaders<R: Request>(
+        &mut self,
+        newest: i16,
+        requests: &BTreeMap<i32, R>,
+        is_superseded: impl Fn(&mut Cluster, i32) -> bool,
+    ) -> BTreeMap<i32, Result<R::Response>> {
+        self.call_each_with(newest, requests, |cluster, node, session| {
+            while cluster.time_left() > SILENCE + LAST_CALL_TIME && session.stays_silent(SILENCE) {
+                if cluster.within(LAST_CALL_TIME, |cluster| is_superseded(cluster, node)) {
+                    let text = format!("node {node} does not answer, and its partitions have other leaders");
+                    return Err(ClientError::new(ErrorKind::NoResponse, text));
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// `watch` runs before each response is read. Its error closes the session.
+    fn call_each_with<R: Request>(
+        &mut self,
+        newest: i16,
+        requests: &BTreeMap<i32, R>,
+        watch: impl Fn(&mut Cluster, i32, &Session) -> Result<()>,
+    ) -> BTreeMap<i32, Result<R::Response>> {
         let mut pending = Vec::new();
         for (node, request) in requests {
             let sent = self.take_session(Target::Node(*node));
@@ -109,7 +139,10 @@ impl Cluster {
         }
         let mut responses = BTreeMap::new();
         for (node, sent) in pending {
-            let response = sent.and_then(|(sent, session)| self.keep(session).receive::<R>(sent));
+            let response = sent.and_then(|(sent, session)| {
+                watch(self, node, &session)?;
+                self.keep(session).receive::<R>(sent)
+            });
             responses.insert(node, response);
         }
         responses

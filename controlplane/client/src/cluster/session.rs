@@ -208,6 +208,17 @@ impl Session {
         Ok(response)
     }
 
+    /// Waits at most for `time`. Returns whether no byte has arrived, and the connection is still open.
+    pub(crate) fn stays_silent(&self, time: Duration) -> bool {
+        let stream = self.connection.stream();
+        let Ok(usual) = stream.read_timeout() else { return false };
+        let peeked = stream.set_read_timeout(Some(time)).and_then(|()| stream.peek(&mut [0]));
+        let is_silent = peeked.is_err_and(|error| {
+            matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut | io::ErrorKind::Interrupted)
+        });
+        stream.set_read_timeout(usual).is_ok() && is_silent
+    }
+
     /// Whether no response is due, and the right broker is there and has not closed the connection.
     pub fn is_ready(&self) -> bool {
         let stream = self.connection.stream();

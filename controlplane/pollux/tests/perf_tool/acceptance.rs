@@ -7,10 +7,10 @@ use harness::cluster::{Cluster, ClusterOptions, Product};
 use harness::usage::{PausedProcesses, tree};
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const STALL: Duration = Duration::from_millis(200);
 /// Somebody else's topic, with a name like those of the run.
@@ -192,6 +192,19 @@ fn the_successors_of_a_silent_leader_take_its_records() {
     let folder = tempfile::tempdir().unwrap();
     let (launcher, bootstrap) = start_three_nodes(folder.path());
     let node = one_node(&launcher);
+    let nodes = Nodes { bootstrap: bootstrap.clone(), folder: tempfile::tempdir().unwrap() };
+    nodes.pollux(&["topic", "create", "lines", "--partitions", "3", "--replication-factor", "3"]);
+    let mut produce = Command::new(env!("CARGO_BIN_EXE_pollux"));
+    produce.args(["produce", "lines", "-b", &bootstrap, "--key-separator", ":", "--timeout", "200s"]);
+    let mut produce = produce.stdin(Stdio::piped()).spawn().unwrap();
+    let mut input = produce.stdin.take().unwrap();
+    let mut send = |keys: std::ops::Range<u32>| {
+        input.write_all(keys.map(|key| format!("{key}:value\n")).collect::<String>().as_bytes()).unwrap();
+    };
+    let stored = || nodes.pollux(&["consume", "lines", "--from", "start", "--until", "end"]).matches("value").count();
+    send(0..30);
+    until("a connection to each leader", || (stored() == 30).then_some(()));
+
     let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
     command.args(["perf", "acceptance", "--bootstrap-server", &bootstrap]).current_dir(folder.path());
     let load = "--p99 1 --warm-up 0 --rates 400 --step-duration 1 --command-property request.timeout.ms=100000";
@@ -199,11 +212,17 @@ fn the_successors_of_a_silent_leader_take_its_records() {
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert!(lines.any(|line| line.starts_with("Step 1:")));
     let paused = PausedProcesses::begin(node).unwrap();
+    let silent_since = Instant::now();
+    send(30..60);
+    drop(input);
+    assert!(produce.wait().unwrap().success());
     let step = lines.next().unwrap();
+    assert!(silent_since.elapsed() < Duration::from_secs(50), "both clients would wait 100 s for an answer");
     drop(paused);
     let rest = lines.collect::<Vec<_>>().join("\n");
     child.wait().unwrap();
     assert!(step.contains("replicas missing") && rest.contains("read all 400 acknowledged"), "{step}\n{rest}");
+    until("each line once", || (stored() == 60).then_some(()));
 }
 
 #[test]

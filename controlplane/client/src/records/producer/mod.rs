@@ -153,7 +153,8 @@ impl Producer {
         }
         let requests = self.requests(cluster.timeout_ms());
         let mut answers = BTreeMap::new();
-        for (node, response) in cluster.call_each(PRODUCE_VERSION, &requests) {
+        let is_superseded = |cluster: &mut Cluster, node| has_successors(cluster, node, &requests[&node]);
+        for (node, response) in cluster.call_leaders(PRODUCE_VERSION, &requests, is_superseded) {
             answers.insert(node, response.map(|response| base_offsets(&response)));
         }
         let mut result = Ok(());
@@ -180,6 +181,14 @@ impl Producer {
         }
         requests
     }
+}
+
+/// Whether other nodes now lead all partitions of the request that `node` has got.
+fn has_successors(cluster: &mut Cluster, node: i32, request: &ProduceRequest) -> bool {
+    let data = &request.topic_data[0];
+    let Ok(metadata) = cluster.metadata_from(Target::Any, Some(&[&data.name])) else { return false };
+    let Ok(topic) = metadata.topic(&data.name) else { return false };
+    data.partition_data.iter().all(|partition| topic.leader(partition.index).is_ok_and(|leader| leader != node))
 }
 
 fn with_partitions(topic: TopicMetadata) -> Result<TopicMetadata> {
