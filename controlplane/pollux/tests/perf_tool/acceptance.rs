@@ -8,6 +8,7 @@ use harness::usage::{PausedProcesses, tree};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -118,6 +119,8 @@ fn compares_only_reports(folder: &Path) {
     assert!(compare("run.json", "both.html").success);
     let figures = |page: &str| std::fs::read_to_string(path(page)).unwrap().matches("<figcaption>Step ").count();
     assert_eq!((figures("run.html"), figures("both.html")), (2, 4));
+    let mode = |name| std::fs::metadata(path(name)).unwrap().mode() & 0o777;
+    assert_eq!(["run.json", "run.html", "both.html"].map(mode), [0o644; 3]);
     for (second, page, expected) in [
         ("run.html", "both.html", "run.html is not the report of an acceptance run"),
         ("missing.json", "both.html", "missing.json"),

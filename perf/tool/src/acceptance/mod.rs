@@ -18,7 +18,7 @@ mod worker;
 pub(crate) use options::AcceptanceArgs;
 
 use crate::error::PerfError;
-use crate::results::files::{check_writable, write_file};
+use crate::results::files::{check_writable, share_new_files, write_file};
 use crate::results::report::print_line;
 use base::FileError;
 use clap::Args;
@@ -38,6 +38,7 @@ const DELETION_PATIENCE: Duration = Duration::from_secs(30);
 pub(crate) fn run(args: &AcceptanceArgs, stop: &AtomicBool, out: &mut dyn Write) -> Result<bool, PerfError> {
     let started = jiff::Timestamp::now();
     let setup = args.setup(&started.strftime("%Y%m%d-%H%M%S").to_string())?;
+    share_new_files();
     check_writable(&setup.json)?;
     check_writable(&setup.html)?;
     let mut admin = setup.clients.admin()?;
@@ -105,6 +106,7 @@ pub(crate) fn compare(args: &CompareArgs, out: &mut dyn Write) -> Result<(), Per
     if is_page(&args.first) || is_page(&args.second) {
         return Err(PerfError::Usage("the page would overwrite a report: give --html another name".to_owned()));
     }
+    share_new_files();
     write_file(&args.html, &page::page(&reports))?;
     print_line(out, &format!("Wrote {}", args.html.display()))
 }

@@ -2,6 +2,7 @@
 
 use crate::error::PerfError;
 use base::FileError;
+use rustix::fs::Mode;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -51,6 +52,12 @@ impl Drop for Draft {
     fn drop(&mut self) {
         let _renamed = fs::remove_file(&self.path);
     }
+}
+
+/// Lets all users read the files that this process creates from now on. The executable starts with the umask of a node,
+/// whose files are private.
+pub(crate) fn share_new_files() {
+    rustix::process::umask(Mode::WGRP | Mode::WOTH);
 }
 
 /// Fails if no file can be created there. It changes nothing.
