@@ -39,6 +39,10 @@ impl Lockstep {
         Ok(Lockstep { core, lanes: lanes.collect::<Result<_>>()? })
     }
 
+    pub fn connections(&self) -> usize {
+        self.lanes.len()
+    }
+
     /// Sends one request on each connection and waits for all answers.
     pub fn round(&mut self) -> Result<()> {
         self.core.wait_until_asleep()?;

@@ -24,6 +24,7 @@ mod system_calls;
 mod table;
 
 use budget::Budget;
+use busy_replicas::BusyReplicas;
 use cases::{CASES, Case};
 use clap::Parser;
 use costs::{Costs, Program};
@@ -85,6 +86,9 @@ struct Arguments {
     /// Count a busy leader and a busy follower instead, which has no budget. With `--over tap`, they use ports
     #[arg(long, conflicts_with_all = ["update", "acls", "only", "many_cores"])]
     busy_replicas: bool,
+    /// Count a leader and a follower that get one request at a time instead, which has no budget
+    #[arg(long, conflicts_with_all = ["over", "update", "acls", "only", "many_cores", "busy_replicas"])]
+    lone_replicas: bool,
     #[command(flatten)]
     wiring: WiringArguments,
 }
@@ -106,6 +110,9 @@ fn main() -> Result<ExitCode> {
     };
     if arguments.busy_replicas {
         return count_busy_replicas(&arguments, program);
+    }
+    if arguments.lone_replicas {
+        return count_lone_replicas(&arguments, program);
     }
     if arguments.wiring.is_set() {
         return count_on_port(&arguments, program);
@@ -224,13 +231,25 @@ fn count_busy_replicas(arguments: &Arguments, program: &mut Program<'_>) -> Resu
     if WiringOptions::of_program().is_some_and(|wiring| wiring.driver != LinkDriver::Tap) {
         return Err("--busy-replicas needs `--over tap`, or no --over for kernel sockets".into());
     }
-    let cases = busy_replicas::run(Cpus::divide()?, &arguments.settings)?;
+    let BusyReplicas { cases, empty_turns } = busy_replicas::run(Cpus::divide()?, &arguments.settings)?;
     let measured = cases.iter().map(|it| Costs::of_windows(&it.case, &it.windows, program));
-    let measured = measured.collect::<Result<Vec<_>>>()?;
+    let mut measured = measured.collect::<Result<Vec<_>>>()?;
+    if !empty_turns.is_empty() {
+        measured.push(Costs::of_windows("turn, empty", &empty_turns, program)?);
+    }
     println!("{}", table::table(&measured));
     for ([case, _], [leader, follower]) in cases.as_chunks().0.iter().zip(measured.as_chunks().0) {
         println!("{}", table::cluster_capacity(case.load.name, leader, follower, case.load.unit_bytes()));
     }
+    print_functions(arguments, &measured);
+    Ok(ExitCode::SUCCESS)
+}
+
+fn count_lone_replicas(arguments: &Arguments, program: &mut Program<'_>) -> Result<ExitCode> {
+    let cases = replicated::run(Cpus::divide()?, &arguments.settings, &[&replicated::LONE_LOAD])?;
+    let measured = cases.iter().map(|(case, windows)| Costs::of_windows(case, windows, program));
+    let measured = measured.collect::<Result<Vec<_>>>()?;
+    println!("{}", table::table(&measured));
     print_functions(arguments, &measured);
     Ok(ExitCode::SUCCESS)
 }

@@ -18,12 +18,20 @@ pub struct ReplicatedLoad {
     pub cases: [&'static str; 2],
     /// Partitions without traffic, in the same fetch sessions as the busy ones.
     idle_partitions: i32,
+    connections: usize,
 }
 
 pub const REPLICATED_LOADS: [ReplicatedLoad; 2] = [
-    ReplicatedLoad { cases: ["replicas, leader", "replicas, follower"], idle_partitions: 0 },
-    ReplicatedLoad { cases: ["idle replicas, leader", "idle replicas, follower"], idle_partitions: 5000 },
+    ReplicatedLoad { cases: ["replicas, leader", "replicas, follower"], idle_partitions: 0, connections: CONNECTIONS },
+    ReplicatedLoad {
+        cases: ["idle replicas, leader", "idle replicas, follower"],
+        idle_partitions: 5000,
+        connections: CONNECTIONS,
+    },
 ];
+/// Each request has its own Fetch of each follower, which shows the fixed cost of a round.
+pub const LONE_LOAD: ReplicatedLoad =
+    ReplicatedLoad { cases: ["lone, leader", "lone, follower"], idle_partitions: 0, connections: 1 };
 
 /// The most that a request may take on the leader and on a follower, whatever the budget file says.
 const INSTRUCTIONS_MAX: [f64; 2] = [16_000.0, 6_000.0];
@@ -49,7 +57,7 @@ pub const RECORD_BYTES: usize = 1024;
 /// So many rounds fill the tail cache.
 const FILLING_ROUNDS: usize = 72;
 /// The cheapest window counts, so each has a copy-out of every partition.
-const ROUNDS: usize = 16;
+const WINDOW_REQUESTS: usize = 1024;
 const WINDOWS: usize = 4;
 
 /// The counts of each window, with the number of its requests.
@@ -70,8 +78,10 @@ pub fn run(cpus: Cpus, settings: &[String], loads: &[&ReplicatedLoad]) -> Result
     let leader = nodes[0].address();
     create_acls(leader, settings)?;
     prepare_replicated_topic(leader, TOPIC, PARTITIONS, &NODES)?;
-    let mut lockstep =
-        Lockstep::open(&Endpoint::plain(leader), counted[0].core, (TOPIC, PARTITIONS), CONNECTIONS, RECORD_BYTES)?;
+    let core = counted[0].core;
+    let open =
+        |connections| Lockstep::open(&Endpoint::plain(leader), core, (TOPIC, PARTITIONS), connections, RECORD_BYTES);
+    let mut lockstep = open(CONNECTIONS)?;
     let mut measured = Vec::new();
     for load in loads {
         if load.idle_partitions > 0 {
@@ -84,10 +94,12 @@ pub fn run(cpus: Cpus, settings: &[String], loads: &[&ReplicatedLoad]) -> Result
             })?;
         }
         run_rounds(&mut lockstep, &counted, FILLING_ROUNDS)?;
+        let mut own = (load.connections != CONNECTIONS).then(|| open(load.connections)).transpose()?;
         let copied = || nodes[1].metric("pollux_follower_bytes_total");
         let before = copied()?;
-        measured.extend(load.cases.into_iter().zip(count_windows(&mut lockstep, &mut counted)?));
-        if copied()? - before < (WINDOWS * ROUNDS * CONNECTIONS * RECORD_BYTES) as f64 {
+        measured
+            .extend(load.cases.into_iter().zip(count_windows(own.as_mut().unwrap_or(&mut lockstep), &mut counted)?));
+        if copied()? - before < (WINDOWS * WINDOW_REQUESTS * RECORD_BYTES) as f64 {
             return Err(format!("the follower has not copied all records:\n{}", nodes[1].log_tail()).into());
         }
     }
@@ -127,9 +139,9 @@ fn count_windows(lockstep: &mut Lockstep, counted: &mut [CountedNode; 2]) -> Res
     counted.iter().try_for_each(|node| node.counter.switch_on())?;
     for _ in 0..WINDOWS {
         counted.iter().try_for_each(|node| node.counter.reset())?;
-        run_rounds(lockstep, counted, ROUNDS)?;
+        run_rounds(lockstep, counted, WINDOW_REQUESTS / lockstep.connections())?;
         for (node, windows) in counted.iter_mut().zip(&mut windows) {
-            windows.push((Profile::sum(node.counter.take_all_threads()?), (ROUNDS * CONNECTIONS) as f64));
+            windows.push((Profile::sum(node.counter.take_all_threads()?), WINDOW_REQUESTS as f64));
         }
     }
     counted.iter().try_for_each(|node| node.counter.switch_off())?;
