@@ -15,7 +15,14 @@ from collections import Counter
 from collections.abc import Callable
 from typing import NoReturn, TypeVar
 
-from confluent_kafka import Consumer, KafkaException, Message, Producer, TopicPartition
+from confluent_kafka import (
+    Consumer,
+    KafkaError,
+    KafkaException,
+    Message,
+    Producer,
+    TopicPartition,
+)
 
 PATIENCE_S = 180
 OFFSETS_PATIENCE_S = 1
@@ -32,6 +39,11 @@ ABORT_INTERVAL = 5
 T = TypeVar("T")
 
 
+def ends_producer(error: KafkaError) -> bool:
+    """After some failed commits, librdkafka itself refuses every abort as a conflict."""
+    return error.fatal() or error.name() == "_CONFLICT"
+
+
 def patiently(call: Callable[[float], T]) -> T:
     """Repeats a call that takes a timeout, unless its error ends the transaction or the producer."""
     deadline = time.monotonic() + PATIENCE_S
@@ -41,7 +53,7 @@ def patiently(call: Callable[[float], T]) -> T:
         except KafkaException as failure:
             error = failure.args[0]
             print(call, error, file=sys.stderr)
-            if error.fatal() or error.txn_requires_abort() or time.monotonic() > deadline:
+            if ends_producer(error) or error.txn_requires_abort() or time.monotonic() > deadline:
                 raise
             time.sleep(STEP_S)
 
@@ -117,7 +129,7 @@ class Copier:
             self._return_to_committed([self.copied])
         except KafkaException as failure:
             # As in Kafka, a deposed coordinator may refuse a valid request.
-            if not failure.args[0].fatal():
+            if not ends_producer(failure.args[0]):
                 raise
             self._restart(failure.args[0].name())
 
