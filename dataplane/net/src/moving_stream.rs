@@ -36,7 +36,7 @@ impl<S: Socket> MovingStream<S> {
     pub(crate) fn unpack(self, secure: &mut SecureStreams, memory: &mut ReceiveMemory) -> Stream<S> {
         let mut stream = Stream::new(self.socket);
         stream.paused = self.paused;
-        stream.essential = self.essential;
+        stream.set_essential(self.essential);
         stream.channel = self.channel;
         if let Some(channel) = &mut stream.channel {
             secure.on_attached(channel);

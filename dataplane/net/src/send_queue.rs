@@ -11,6 +11,8 @@ const BUFFERS_KEPT: usize = 16;
 /// Room for copied bytes that stays allocated in an empty queue. A Kafka producer has 5 requests in flight by default,
 /// and a produce response has about 35 bytes for each partition. 10,000 idle connections hold 40 MB at most.
 const COPIED_BYTES_KEPT: usize = 4 << 10;
+/// The queue of an essential stream keeps so many times as much. There are few, and their rounds must not allocate.
+const ESSENTIAL_FACTOR: usize = 32;
 
 #[derive(Debug, Default)]
 pub struct SendQueue {
@@ -20,9 +22,14 @@ pub struct SendQueue {
     /// The bytes after all buffers. Their memory is used again, so a short response allocates nothing.
     copied: Vec<u8>,
     len: usize,
+    is_essential: bool,
 }
 
 impl SendQueue {
+    pub(crate) fn set_essential(&mut self, is_essential: bool) {
+        self.is_essential = is_essential;
+    }
+
     /// Bytes that are not sent yet.
     pub(crate) fn len(&self) -> usize {
         self.len
@@ -49,7 +56,7 @@ impl SendQueue {
         let (before, kept) = (self.len, self.len.min(keep));
         let mut copy = vec![0; kept];
         self.copy_first(&mut copy);
-        *self = SendQueue { copied: copy, len: kept, ..SendQueue::default() };
+        *self = SendQueue { copied: copy, len: kept, is_essential: self.is_essential, ..SendQueue::default() };
         before - kept
     }
 
@@ -126,7 +133,7 @@ impl SendQueue {
             self.buffers.pop_front();
         }
         if self.buffers.capacity() > BUFFERS_KEPT {
-            self.buffers.shrink_to(BUFFERS_KEPT);
+            self.buffers.shrink_to(self.kept(BUFFERS_KEPT));
         }
         if sent < self.copied.len() {
             self.copied.drain(..sent);
@@ -134,8 +141,12 @@ impl SendQueue {
         }
         self.copied.clear();
         if self.copied.capacity() > COPIED_BYTES_KEPT {
-            self.copied.shrink_to(COPIED_BYTES_KEPT);
+            self.copied.shrink_to(self.kept(COPIED_BYTES_KEPT));
         }
+    }
+
+    fn kept(&self, usual: usize) -> usize {
+        if self.is_essential { ESSENTIAL_FACTOR * usual } else { usual }
     }
 
     /// The unsent bytes, for another core.

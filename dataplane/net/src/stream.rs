@@ -134,7 +134,14 @@ impl<S: Socket> Stream<S> {
     }
 
     pub(crate) fn outgoing(socket: S) -> Stream<S> {
-        Stream { outgoing: true, essential: true, writable: false, ..Stream::new(socket) }
+        let mut stream = Stream { outgoing: true, writable: false, ..Stream::new(socket) };
+        stream.set_essential(true);
+        stream
+    }
+
+    pub(crate) fn set_essential(&mut self, is_essential: bool) {
+        self.essential = is_essential;
+        self.queue.set_essential(is_essential);
     }
 
     /// Whether received bytes are wanted: for the owner, or to drop them until the peer has finished.

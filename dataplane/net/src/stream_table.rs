@@ -127,7 +127,7 @@ impl<S: Socket> StreamTable<S> {
 
     pub(crate) fn set_essential(&mut self, id: StreamId) {
         if let Some(stream) = self.streams.get_mut(id.0).filter(|stream| !stream.essential) {
-            stream.essential = true;
+            stream.set_essential(true);
             stream.socket.set_broker();
         }
     }
@@ -135,7 +135,7 @@ impl<S: Socket> StreamTable<S> {
     /// Makes an essential stream that of an ordinary client, which stays on this core.
     pub(crate) fn pin_as_client(&mut self, id: StreamId) {
         if let Some(stream) = self.streams.get_mut(id.0) {
-            stream.essential = false;
+            stream.set_essential(false);
             stream.is_pinned = true;
         }
     }

@@ -18,6 +18,8 @@ const SHARED_BYTES_MIN: usize = 256;
 /// Room that stays allocated in an empty buffer: bytes for short responses, and pieces.
 const SHORT_BYTES_KEPT: usize = 1 << 10;
 const PIECES_KEPT: usize = 4;
+/// A broker's buffer keeps so many times as much. There are few of them, and their rounds must not allocate.
+const BROKER_FACTOR: usize = 128;
 
 /// The payload of one frame.
 pub(crate) type Payload<'a> = ArrayVec<PayloadPiece<'a>, { OutgoingFrame::PIECES_MAX }>;
@@ -55,9 +57,14 @@ pub(crate) struct SendBuffer {
     short_acknowledged: usize,
     /// No shared piece is late before this time.
     copy_at: Option<Monotonic>,
+    is_to_broker: bool,
 }
 
 impl SendBuffer {
+    pub(crate) fn set_broker(&mut self) {
+        self.is_to_broker = true;
+    }
+
     /// The position after the last byte.
     pub(crate) fn end(&self) -> u64 {
         self.positions.end
@@ -134,8 +141,8 @@ impl SendBuffer {
         }
         if self.pieces.is_empty() {
             self.copy_at = None;
-            self.short.shrink_to(SHORT_BYTES_KEPT);
-            self.pieces.shrink_to(PIECES_KEPT);
+            self.short.shrink_to(self.kept(SHORT_BYTES_KEPT));
+            self.pieces.shrink_to(self.kept(PIECES_KEPT));
         } else if self.copy_at.is_none() {
             self.free_acknowledged();
         }
@@ -150,12 +157,16 @@ impl SendBuffer {
                 (positions.start, *copy) = (self.positions.start, copy[acknowledged..].into());
             }
         }
-        if self.short.capacity() > 4 * self.short.len().max(SHORT_BYTES_KEPT) {
+        if self.short.capacity() > 4 * self.short.len().max(self.kept(SHORT_BYTES_KEPT)) {
             self.short.shrink_to(2 * self.short.len());
         }
-        if self.pieces.capacity() > 4 * self.pieces.len().max(PIECES_KEPT) {
+        if self.pieces.capacity() > 4 * self.pieces.len().max(self.kept(PIECES_KEPT)) {
             self.pieces.shrink_to(2 * self.pieces.len());
         }
+    }
+
+    fn kept(&self, of_client: usize) -> usize {
+        if self.is_to_broker { BROKER_FACTOR * of_client } else { of_client }
     }
 
     /// When to call `copy_late`.

@@ -75,6 +75,7 @@ impl Sender {
     pub(crate) fn set_broker(&mut self, capacity: u64) {
         self.capacity = capacity.max(SEGMENTS_WITHOUT_BUDGET * self.recovery.mss());
         self.recovery.set_broker();
+        self.buffer.set_broker();
     }
 
     pub(crate) fn set_mss(&mut self, mss: u64) {
