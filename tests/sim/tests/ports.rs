@@ -34,8 +34,8 @@ fn the_model_of_acks_all_keeps_its_rate_and_its_latency() -> Checked<()> {
     let [light, heavy] = &figures.loads[..] else { panic!("there are two loads") };
     assert!(LEAST < light.p50 && light.p50 < heavy.p50 && light.busy < heavy.busy && heavy.busy < 1.0);
     // These bounds are about a quarter worse than the model's figures for this size.
-    assert!(figures.highest_rate > 300_000.0);
-    assert!(light.p99 < Duration::from_micros(520) && heavy.p99 < Duration::from_micros(900));
+    assert!(figures.highest_rate > 330_000.0);
+    assert!(light.p99 < Duration::from_micros(390) && heavy.p99 < Duration::from_micros(630));
     assert_eq!(figures.retransmissions, 0);
     Ok(())
 }

@@ -31,13 +31,13 @@ struct Cost {
 }
 
 const COSTS: [Cost; 10] = [
-    Cost { unit: Unit::Turn, name: "turns", instructions: 7_403, per: 1 },
+    Cost { unit: Unit::Turn, name: "turns", instructions: 4_375, per: 1 },
     Cost { unit: Unit::Frame, name: "frames received or sent", instructions: 1_334, per: 1 },
     Cost { unit: Unit::RequestByte, name: "KiB of requests", instructions: 4_793, per: KIB },
     Cost { unit: Unit::LeaderBatch, name: "batches of a leader", instructions: 3_652, per: 1 },
-    Cost { unit: Unit::FetchServed, name: "fetches served", instructions: 23_434, per: 1 },
-    Cost { unit: Unit::ByteServed, name: "KiB read for followers", instructions: 2_340, per: KIB },
-    Cost { unit: Unit::FetchSent, name: "fetches sent", instructions: 23_434, per: 1 },
+    Cost { unit: Unit::FetchServed, name: "fetches served", instructions: 14_711, per: 1 },
+    Cost { unit: Unit::ByteServed, name: "KiB read for followers", instructions: 1_408, per: KIB },
+    Cost { unit: Unit::FetchSent, name: "fetches sent", instructions: 6_072, per: 1 },
     Cost { unit: Unit::ByteCopied, name: "KiB that followers append", instructions: 3_378, per: KIB },
     Cost { unit: Unit::DeviceRequest, name: "requests to the device", instructions: 5_138, per: 1 },
     Cost { unit: Unit::Message, name: "messages between cores", instructions: 4_067, per: 1 },
