@@ -98,6 +98,12 @@ fn the_unset_replicas_of_a_lone_node_follow_the_number_of_brokers() {
 }
 
 #[test]
+fn a_member_may_replicate_over_a_port() {
+    let port = "port.p.device=tap:p port.p.addresses=['10.0.0.1/24'] listener_ports=PLAINTEXT:p listen=:1";
+    assert!(read(&format!("{VOTERS} {port}")).broker.cluster().has_peers);
+}
+
+#[test]
 fn mistakes_of_a_member_are_refused() {
     let assert_refused = |set: &str, expected: &str| {
         let reason = read_on(HostPaths::default(), set).unwrap_err().reason;
@@ -113,7 +119,6 @@ fn mistakes_of_a_member_are_refused() {
         ("process.roles=broker id=4 listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:TLS", "TLS is no"),
         ("inter.broker.listener.name=CONTROLLER", "one of: PLAINTEXT"),
         ("inter.broker.listener.name=PLAINTEXT security.inter.broker.protocol=PLAINTEXT", "only one of"),
-        ("port.p.device=tap:p port.p.addresses=['10.0.0.1/24'] listener_ports=PLAINTEXT:p listen=:1", "the kernel"),
     ] {
         assert_refused(&format!("{VOTERS} {set}"), expected);
     }
