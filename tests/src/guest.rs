@@ -85,7 +85,14 @@ impl Guest {
             wiring => wiring.map(|wiring| Wiring::new(wiring, TAP_QUEUES)).transpose()?,
         };
         let forwarded = SocketAddr::from((Ipv4Addr::LOCALHOST, free_ports(1)?[0]));
-        let mut guest = Guest { hardware, process: None, scratch: scratch_folder("guest")?, forwarded, wiring, has_new_drive: false };
+        let mut guest = Guest {
+            hardware,
+            process: None,
+            scratch: scratch_folder("guest")?,
+            forwarded,
+            wiring,
+            has_new_drive: false,
+        };
         let mut prepare = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/guest/prepare"));
         prepare.current_dir(guest.scratch.path()).arg(subject::program()?);
         if let Some(wiring) = &guest.wiring {

@@ -3,8 +3,8 @@
 
 use crate::cluster::{CLUSTER, DIRECTORY, NODE};
 use crate::dns::{NameServer, ResolvingOffload, SimResolver};
-use crate::polling::{CountedWork, LateQueue, Polling, PollingCores};
 use crate::node_card::NodeCard;
+use crate::polling::{CountedWork, LateQueue, Polling, PollingCores};
 use crate::turn_meter::TurnMeter;
 use arena::{Arena, ArenaSize};
 use base::{BLOCK_SIZE, CoreId, ListenerId, Monotonic, NodeId, Now, Random, Sleeper, Uuid};

@@ -86,7 +86,9 @@ pub fn run(broker: &mut dyn BrokerProcess, plan: &Plan) -> Result<()> {
     // The first success of a producer may be InitProducerId.
     driver.wait_for_progress(&[])?;
     if plan.tiered {
-        for (topic, (name, value)) in plan.records.topics.iter().flat_map(|topic| TIERED.map(|setting| (topic, setting))) {
+        for (topic, (name, value)) in
+            plan.records.topics.iter().flat_map(|topic| TIERED.map(|setting| (topic, setting)))
+        {
             harness::topics::change_setting(address, topic, name, value)?;
         }
     }
@@ -106,7 +108,10 @@ pub fn run(broker: &mut dyn BrokerProcess, plan: &Plan) -> Result<()> {
     bulk.map_or(Ok(()), BulkProducer::finish)?;
     compaction.map_or(Ok(()), CompactionLoad::finish)?;
     if plan.tiered {
-        plan.records.topics.iter().try_for_each(|topic| TopicClient::new(&[address], topic).wait_for(LOCAL_START, 1))?;
+        plan.records
+            .topics
+            .iter()
+            .try_for_each(|topic| TopicClient::new(&[address], topic).wait_for(LOCAL_START, 1))?;
         println!("the first records are only in tiered storage");
     }
     driver.end_clients()?;

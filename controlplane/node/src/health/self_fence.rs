@@ -65,7 +65,9 @@ impl SelfFence {
     fn decide(&mut self, illness: Option<Illness>, metadata: &MetadataPipeline) {
         let own = metadata.quorum().local().id;
         let is_other_fenced = || metadata.image().cluster.brokers.values().any(|other| other.id != own && other.fenced);
-        let illness = illness.filter(|illness| !self.is_needed(*illness, is_other_fenced) && metadata.controller().state().can_spare(own));
+        let illness = illness.filter(|illness| {
+            !self.is_needed(*illness, is_other_fenced) && metadata.controller().state().can_spare(own)
+        });
         self.count += u64::from(illness.is_some() && !self.is_wanted());
         self.cause = illness;
     }

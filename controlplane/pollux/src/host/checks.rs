@@ -277,7 +277,9 @@ impl<'a> HostChecks<'a> {
         let mut obstacles = Vec::new();
         match (device, device.interface()) {
             (_, Some(name)) if !self.host.has_interface(name) => {
-                obstacles.push(format!("this network namespace has no interface {name}; create it, or correct its name in the port"));
+                obstacles.push(format!(
+                    "this network namespace has no interface {name}; create it, or correct its name in the port"
+                ));
             }
             (PortDeviceName::AfPacket(name) | PortDeviceName::AfXdp(name), _) => {
                 if self.host.routes_through(name) {

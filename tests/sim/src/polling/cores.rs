@@ -3,17 +3,17 @@
 
 use super::costs::{CountedWork, HOP, Unit};
 use crate::port_network::segment_in;
-use nvme_plan::Namespace;
-use offload::Offload;
-use std::net::IpAddr;
 use base::{CoreId, Monotonic, Now, Sleeper};
 use counters::{CoreReadings, Counter};
 use data_core::{Core, Mesh, meshes};
 use net::Streams;
 use net::sim::SimStreams;
+use nvme_plan::Namespace;
+use offload::Offload;
 use port::{SimSegment, TurnFrames};
 use std::cell::Cell;
 use std::collections::VecDeque;
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -96,7 +96,11 @@ impl PollingCores {
         self.total
     }
 
-    pub fn next_deadline<N: Namespace, O: Offload>(&self, now: Now, cores: &[Core<SimStreams, N, O>]) -> Option<Monotonic> {
+    pub fn next_deadline<N: Namespace, O: Offload>(
+        &self,
+        now: Now,
+        cores: &[Core<SimStreams, N, O>],
+    ) -> Option<Monotonic> {
         let deadlines = self.cores.iter().zip(cores).flat_map(|(polling, core)| {
             let own = if polling.free_at > now.monotonic { Some(polling.free_at) } else { core.next_deadline(now) };
             [own, polling.hops.front().map(|hop| hop.arrives_at)]
@@ -105,7 +109,12 @@ impl PollingCores {
     }
 
     /// Ends and begins the turns that are due. Returns their work.
-    pub fn turn<N: Namespace, O: Offload>(&mut self, now: Now, cores: &mut [Core<SimStreams, N, O>], readings: &[CoreReadings]) -> usize {
+    pub fn turn<N: Namespace, O: Offload>(
+        &mut self,
+        now: Now,
+        cores: &mut [Core<SimStreams, N, O>],
+        readings: &[CoreReadings],
+    ) -> usize {
         self.deliver_messages(now.monotonic);
         let mut work = 0;
         for (index, core) in cores.iter_mut().enumerate() {

@@ -125,7 +125,9 @@ impl<'a> MixedRun<'a> {
         }
         match self.deck.swap_remove(self.mixture.random.below(self.deck.len() as u64) as usize) {
             FaultKind::KillProcess(_) if self.cluster().member(victim).product == Product::Kafka => FaultKind::KillNode,
-            kind if TARGET_KINDS.contains(&kind) && self.cluster().member(victim).target.is_none() => FaultKind::KillNode,
+            kind if TARGET_KINDS.contains(&kind) && self.cluster().member(victim).target.is_none() => {
+                FaultKind::KillNode
+            }
             TIER_KILL if !self.has(WorkloadKind::Tier) => FaultKind::KillNode,
             // Kafka 4.4 drops the transaction markers for a partition without a leader.
             FaultKind::KillAllNodes if self.has_kafka() => FaultKind::KillNode,

@@ -3,10 +3,10 @@
 use super::addresses::{NODES, PREFIX_BITS, PRODUCERS, client_address, mac};
 use super::scenario::RackScenario;
 use crate::dns::NameServer;
-use crate::polling::Polling;
 use crate::multi_node::clock::MachineClock;
 use crate::multi_node::fabric::BROKER_PORT;
 use crate::node_card::{CoreQueue, NodeCard};
+use crate::polling::Polling;
 use base::{Monotonic, NodeId, Random};
 use packet::{Burst, Flow, Mac, OutgoingFrame, ReceivedFrame, Transmit};
 use port::{Port, PortCounts, PortFacts, SimSegment};
@@ -39,7 +39,12 @@ impl MachineCard {
 
     /// For `NodeOptions::polls`.
     pub fn polling(&self) -> Option<Polling> {
-        Some(Polling { segment: self.segment.clone(), instructions_per_us: self.scenario.instructions_per_us?, producers: client_address(PRODUCERS), listener_port: BROKER_PORT })
+        Some(Polling {
+            segment: self.segment.clone(),
+            instructions_per_us: self.scenario.instructions_per_us?,
+            producers: client_address(PRODUCERS),
+            listener_port: BROKER_PORT,
+        })
     }
 
     pub fn set_link(&self, is_up: bool) {

@@ -1,9 +1,9 @@
 //! Looks at each frame between two brokers. It applies the cuts, and counts retransmissions.
 
 use super::addresses::node_with;
-use crate::port_network::segment_in;
 use crate::multi_node::cuts::{Cuts, Way, begins_request};
 use crate::multi_node::fabric::{BROKER_PORT, Host};
+use crate::port_network::segment_in;
 use base::Monotonic;
 use packet::{EthernetFrame, Seq, TcpFlags, TcpSegment};
 use std::collections::BTreeMap;

@@ -59,4 +59,3 @@ impl RackScenario {
         SegmentFaults { delay: self.delay, ..SegmentFaults::default() }
     }
 }
-
