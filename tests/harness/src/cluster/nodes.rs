@@ -273,6 +273,8 @@ impl Cluster {
         let id = plan.id;
         let listeners = self.listeners(id)?;
         if let Err(position) = self.members.binary_search_by_key(&id, |member| member.id) {
+            // For SASL, Java asks for the name of its peer. No DNS server answers in a namespace.
+            let no_dns = self.network.is_some().then(|| "-Djdk.net.hosts.file=/etc/hosts".to_owned());
             let member = Member {
                 id,
                 product: plan.product,
@@ -283,7 +285,7 @@ impl Cluster {
                 cluster_id: self.options.cluster_id.clone(),
                 folder: self.scratch.path().join(format!("node-{id}")),
                 prefix: self.network.as_ref().map(|network| network.prefix(id)).unwrap_or_default(),
-                jvm_options: self.options.jvm_options.clone(),
+                jvm_options: self.options.jvm_options.iter().cloned().chain(no_dns).collect(),
                 process: None,
                 target: None,
             };
