@@ -504,13 +504,22 @@ impl LifeCycle {
         let request = BrokerHeartbeatRequest {
             cordoned_log_dirs: self.identity.cordon(context.image, context.settings),
             want_shut_down: self.is_leaving,
-            want_fence: context.dataplane_is_silent || self.wants_fence,
+            want_fence: context.dataplane_is_silent || self.wants_fence || self.has_lost_all_directories(context),
             offline_log_dirs: self.failed_directories.clone(),
             ..self.identity.heartbeat(epoch, offset)
         };
         let interval = if self.is_leaving { LEAVING_HEARTBEAT_INTERVAL } else { heartbeat_interval(context.settings) };
         self.heartbeats.on_sent(offset, context.now, interval);
         ask(if self.is_leaving { BrokerStep::Leave } else { BrokerStep::Heartbeat }, request)
+    }
+
+    /// Such a broker must not leave the ISRs before its fence. A leader of Apache Kafka would go on waiting for it, and
+    /// would not look at its high watermark again until the next append.
+    fn has_lost_all_directories(&self, context: &BrokerContext<'_>) -> bool {
+        let has_failed = |directory: &Uuid| self.failed_directories.contains(directory);
+        context.has_other_nodes
+            && self.has_failed_directory()
+            && self.image_shows(context, |own| own.directories.iter().all(has_failed))
     }
 
     fn on_heartbeat(&mut self, response: &BrokerHeartbeatResponse, context: &BrokerContext<'_>) -> Vec<BrokerAction> {

@@ -117,3 +117,19 @@ fn a_broker_that_is_shut_down_for_an_earlier_run_registers_again() {
         assert_eq!(requested(&broker.advance(&context)), [BrokerStep::CatchUp]);
     });
 }
+
+#[test]
+fn a_member_asks_for_its_fence_when_its_last_directory_fails() {
+    with_broker(|broker, context| {
+        serve(broker, context);
+        let mut image = image(7, false);
+        let mut own = BrokerRegistration::clone(image.cluster.broker(NodeId(1)).unwrap());
+        own.directories = [Uuid(1), Uuid(2)].into();
+        image.cluster.brokers.insert(NodeId(1), Arc::new(own));
+        for (failed, has_other_nodes, expected) in [(1, true, false), (2, false, false), (2, true, true)] {
+            broker.on_directory_failed(Uuid(failed));
+            let actions = broker.heartbeat(&BrokerContext { image: &image, has_other_nodes, ..context });
+            assert!(format!("{actions:?}").contains(&format!("want_fence: {expected}")), "{actions:?}");
+        }
+    });
+}
