@@ -42,7 +42,7 @@ pub struct LongCheck {
 
 enum State {
     New,
-    Reading(Box<Reading>),
+    Reading(Reading),
     /// The batch has passed, but may have to be written anew.
     Checked(ValidationResult),
     Done(CheckOutcome),
@@ -116,7 +116,7 @@ impl LongCheck {
         let body = self.bytes.slice(BATCH_HEADER_SIZE..view.size());
         let stream =
             RecordStream::new(body, header.records_count, codec, self.rules.inflate_on_append(), Strictness::Strict)?;
-        Ok(State::Reading(Box::new(Reading { header, codec, stream, records: RecordsCheck::new(self.now) })))
+        Ok(State::Reading(Reading { header, codec, stream, records: RecordsCheck::new(self.now) }))
     }
 
     fn conclude(&mut self) -> Result<State, BatchRefusal> {

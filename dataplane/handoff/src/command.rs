@@ -209,6 +209,8 @@ pub struct ReadWindow {
     pub request_id: PendingRequestId,
     pub ranges: Vec<StoredRange>,
     pub bytes_max: u32,
+    /// An empty list for the outcome.
+    pub pieces: Vec<(Parcel, StoredRange)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

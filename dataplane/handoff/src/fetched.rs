@@ -81,12 +81,12 @@ pub struct FetchedRecords {
     pub diverging: Option<(LeaderEpoch, Offset)>,
     /// The first bytes of the answer, in memory and with verified checksums.
     pub ready: Vec<Parcel>,
-    /// Describes `ready`. If the client does not read now, the session drops the bytes and asks for them again later.
-    /// `None` if `ready` is empty.
+    /// Describes `ready`, and may name further bytes after it. If the client does not read now, the session drops the
+    /// bytes and asks for them again later.
     pub again: Option<StoredRange>,
-    /// The stored ranges after `ready`. The session reads them with `ReadWindow` while the client takes the bytes.
+    /// The stored ranges after `again`. The session reads them with `ReadWindow` while the client takes the bytes.
     pub rest: Vec<StoredRange>,
-    /// Bytes of `ready` and `rest` together. The last batches may end above the limits.
+    /// Bytes of `again` and `rest` together. The last batches may end above the limits.
     pub bytes: u32,
     /// Length of the first batch, which a response has whole or not at all. If none of it was read, this may also count
     /// the batches that share its checksum, up to the limits.

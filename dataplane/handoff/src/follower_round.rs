@@ -16,14 +16,14 @@ pub struct WatchedChange {
     pub records: Option<NewRecords>,
 }
 
-/// All records from an offset to the end of what followers may read. They are in memory.
+/// Records from an offset on, which are in memory. News has all that followers may read.
 #[derive(Debug)]
 pub struct NewRecords {
     pub from: Offset,
     pub epoch: LeaderEpoch,
     pub offsets: LeaderOffsets,
     pub pieces: Vec<Parcel>,
-    /// Describes all pieces.
+    /// Describes all records. In the answer to a command, the pieces may have only the first ones.
     pub stored: StoredRange,
     pub first_batch: u32,
 }

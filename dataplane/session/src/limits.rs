@@ -97,9 +97,6 @@ pub(crate) const SPARE_PRODUCES_MAX: usize = 1024;
 /// The same for requests with more than `BATCHES_AT_ONCE` batches.
 pub(crate) const SPARE_LONG_PRODUCES_MAX: usize = 32;
 
-/// The longest list of a response's parts that a core keeps. Each part has about 130 bytes.
-pub(crate) const SPARE_PARTS_MAX: usize = 4096;
-
 /// Lists of answered Produce commands that a core keeps. Each has about 200 bytes for each of its batches.
 pub(crate) const SPARE_COMMANDS_MAX: usize = 256;
 

@@ -2,12 +2,11 @@
 
 use crate::connection::end_reason::EndReason;
 use crate::connection::response_part::ResponsePart;
+use crate::connection::window_read::WindowLists;
 use crate::fetch::follower_memory::FollowerMemory;
 use crate::fetch::watches::Watches;
 use crate::guard::meters::Meters;
-use crate::limits::{
-    BATCHES_AT_ONCE, ITEMS_ON_THE_LOOP_MAX, SPARE_LONG_PRODUCES_MAX, SPARE_PARTS_MAX, SPARE_PRODUCES_MAX,
-};
+use crate::limits::{BATCHES_AT_ONCE, ITEMS_ON_THE_LOOP_MAX, SPARE_LONG_PRODUCES_MAX, SPARE_PRODUCES_MAX};
 use crate::produce::arriving_batch::ArrivingBatch;
 use crate::produce::ordinary_produce::OrdinaryProduce;
 use crate::produce::sampling::SampledProduce;
@@ -16,7 +15,7 @@ use crate::share::notes::ShareSessionNote;
 use access::{Quota, QuotaUse};
 use arena::BufferRef;
 use base::{Call, CoreId, Monotonic, PartitionId, SlotToken, TimerToken, TimerWheel, TopicId, Work};
-use handoff::{BatchTimes, Command, DirectAppend, DirectRequestId, PendingRequestId};
+use handoff::{BatchTimes, Command, DirectAppend, DirectRequestId, PendingRequestId, SpareLists};
 use link::ToControlPlane;
 use net::StreamId;
 use std::any::Any;
@@ -177,8 +176,9 @@ pub(crate) struct Effects {
     pub spare_produces: Vec<Box<OrdinaryProduce>>,
     pub command_lists: CommandLists,
     pub follower_memory: FollowerMemory,
-    /// The emptied list of a response that was sent. It serves the next response to a follower.
-    pub spare_parts: VecDeque<ResponsePart>,
+    /// The emptied lists of responses that were sent. They serve the next responses with records.
+    pub spare_parts: SpareLists<ResponsePart>,
+    pub window_lists: WindowLists,
     pub meters: Meters,
     pub watches: Watches,
     /// A partition is leaving this core, so all batches go in commands.
@@ -195,7 +195,8 @@ impl Effects {
             spare_produces: Vec::new(),
             command_lists: CommandLists::default(),
             follower_memory: FollowerMemory::default(),
-            spare_parts: VecDeque::new(),
+            spare_parts: SpareLists::default(),
+            window_lists: WindowLists::default(),
             meters: Meters::default(),
             watches: Watches::new(core),
             avoids_direct_path: false,
@@ -228,11 +229,11 @@ impl Effects {
         self.outputs.quota_reports.extend(std::iter::from_fn(|| self.meters.take_report()));
     }
 
-    /// Keeps the larger one of two lists for the parts of a response.
+    /// Keeps the list of a response that was sent. A response of one part has not taken its list from the spare ones.
     pub fn keep_parts(&mut self, parts: VecDeque<ResponsePart>) {
         debug_assert!(parts.is_empty());
-        if (self.spare_parts.capacity()..=SPARE_PARTS_MAX).contains(&parts.capacity()) {
-            self.spare_parts = parts;
+        if parts.capacity() > 1 {
+            self.spare_parts.keep(parts.into());
         }
     }
 

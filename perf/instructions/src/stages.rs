@@ -51,6 +51,7 @@ pub const STAGES: &[Stage] = &[
             "dataplane/partition/src/read/log_read.rs",
             "dataplane/partition/src/fetch/read_window.rs",
             "nvme/log/src/read/locate.rs",
+            "nvme/log/src/read/relocate.rs",
             "nvme/log/src/read/read_cache.rs",
             "nvme/log/src/read/read_ahead.rs",
             "nvme/log/src/read/read_scheduler.rs",

@@ -2,6 +2,7 @@
 //! that the session reads them while the client takes the response.
 
 use nvme_log::{Part, Store, Stretch};
+use std::ops::Range;
 
 #[derive(Debug, Default)]
 pub(crate) struct AnswerParts {
@@ -49,6 +50,23 @@ pub(crate) fn split_answer(store: &mut Store, parts: Vec<Part>, window: usize, r
     answer
 }
 
+/// The number of the first parts that `split_answer` would read at once, and their bytes.
+pub(crate) fn ready_parts(parts: &[Part], window: usize) -> (usize, usize) {
+    let mut bytes = 0;
+    for (count, part) in parts.iter().enumerate() {
+        if !is_ready(bytes..bytes + part.len(), window) {
+            return (count, bytes);
+        }
+        bytes += part.len();
+    }
+    (parts.len(), bytes)
+}
+
+/// The first part may exceed the window, so that a large batch in memory needs no second command.
+fn is_ready(part: Range<usize>, window: usize) -> bool {
+    part.end <= window || (part.start == 0 && window > 0)
+}
+
 /// Also returns the stretches that the answer names only by their position.
 fn split(parts: Vec<Part>, window: usize, ranges_max: usize) -> (AnswerParts, Vec<Stretch>) {
     let mut answer = AnswerParts::default();
@@ -58,8 +76,7 @@ fn split(parts: Vec<Part>, window: usize, ranges_max: usize) -> (AnswerParts, Ve
         let at = end;
         let length = part.len();
         end += length;
-        // The first part may exceed the window, so that a large batch in memory needs no second command.
-        if end <= window || (at == 0 && window > 0) {
+        if is_ready(at..end, window) {
             answer.ready.push(part);
             continue;
         }

@@ -1,11 +1,12 @@
 //! ReadWindow: reads more bytes of an answer, while the client takes what it was sent.
 
 use crate::effects::Context;
-use crate::fetch::stored_ranges::{RangeSource, remote_source_of, source_of};
+use crate::fetch::stored_ranges::{RangeSource, log_place_of, remote_source_of, source_of};
 use crate::partition_table::PartitionTable;
 use crate::read::log_read::{LogRead, Progress};
 use crate::refusals::{of_call, of_read};
 use crate::remote::read_ahead::RemoteRange;
+use arena::BufferRef;
 use handoff::{FetchError, Outcome, PartitionError, ReadWindow, StoredRange, WindowRead};
 use nvme_log::{LogSlot, Part, Relocated, Store};
 use std::ops::Range;
@@ -39,6 +40,10 @@ impl WindowRequest {
             return self.read_remote(context, read, first);
         }
         if read.is_to_locate() {
+            if let Some(window) = read_from_memory(context, table, &mut self.command) {
+                return Ok(Some(window));
+            }
+            self.command.pieces.clear();
             let located = read.count_locate().and_then(|()| self.locate(context, table, read));
             located.map_err(FetchError::Partition)?;
         }
@@ -48,10 +53,12 @@ impl WindowRequest {
         }
         // The client asks again for what could not be read, and gets its error then.
         let unread = self.cuts.split_off(bytes.len()).into_iter().map(|(_, range)| range);
-        let rest = unread.chain(self.rest.drain(..)).collect();
-        let pieces = bytes.into_iter().zip(self.cuts.drain(..));
-        let pieces = pieces.map(|(piece, (bytes, range))| (piece.slice(bytes).into_parcel(), range)).collect();
-        Ok(Some(WindowRead { pieces, rest }))
+        let ReadWindow { ranges, pieces, .. } = &mut self.command;
+        ranges.clear();
+        ranges.extend(unread.chain(self.rest.drain(..)));
+        let found = bytes.into_iter().zip(self.cuts.drain(..));
+        pieces.extend(found.map(|(piece, (bytes, range))| (piece.slice(bytes).into_parcel(), range)));
+        Ok(Some(take_lists(&mut self.command)))
     }
 
     /// Reads one piece of the first range, and asks for the pieces of the next windows.
@@ -82,7 +89,8 @@ impl WindowRequest {
         let piece = ranges[0].first(bytes.len() as u32);
         ranges[0] = ranges[0].after(piece.length);
         ranges.retain(|range| range.length > 0);
-        Ok(Some(WindowRead { pieces: vec![(bytes.into_parcel(), piece)], rest: std::mem::take(ranges) }))
+        self.command.pieces.push((bytes.into_parcel(), piece));
+        Ok(Some(take_lists(&mut self.command)))
     }
 
     /// Locates the first `bytes_max` bytes of the ranges, and begins to read them.
@@ -141,6 +149,45 @@ impl WindowRequest {
         read.read_parts(context, parts);
         Ok(())
     }
+}
+
+/// Reads the window without an allocation. `None` if one of its bytes is not in memory. The ranges of the command are
+/// then unchanged.
+fn read_from_memory(context: &mut Context<'_>, table: &PartitionTable, command: &mut ReadWindow) -> Option<WindowRead> {
+    let ReadWindow { ranges, pieces, bytes_max, .. } = command;
+    let mut left = *bytes_max;
+    for range in ranges.iter() {
+        if left == 0 {
+            break;
+        }
+        let mut wanted = range.first(range.length.min(left));
+        left -= wanted.length;
+        let place = log_place_of(&wanted)?;
+        let log = log_of(context.store, table, range).ok()?;
+        let length = wanted.length as usize;
+        let take = |bytes: BufferRef| {
+            let piece = wanted.first(bytes.len() as u32);
+            wanted = wanted.after(piece.length);
+            pieces.push((bytes.into_parcel(), piece));
+        };
+        let is_uncut = place.cuts == context.store.partition(log).cuts();
+        if !is_uncut || !context.store.relocate_in_memory(context.now, log, place.position, length, take) {
+            return None;
+        }
+    }
+    let mut read = *bytes_max - left;
+    ranges.retain_mut(|range| {
+        let taken = range.length.min(read);
+        read -= taken;
+        *range = range.after(taken);
+        range.length > 0
+    });
+    Some(take_lists(command))
+}
+
+/// The outcome has the lists of the command, so their memory returns to the core that has sent them.
+fn take_lists(command: &mut ReadWindow) -> WindowRead {
+    WindowRead { pieces: std::mem::take(&mut command.pieces), rest: std::mem::take(&mut command.ranges) }
 }
 
 fn log_of(store: &Store, table: &PartitionTable, range: &StoredRange) -> Result<LogSlot, PartitionError> {

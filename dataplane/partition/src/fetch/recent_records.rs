@@ -1,8 +1,9 @@
-//! The usual read of a follower that is in sync: it gets all records after its end, and they are in memory. Such a read
+//! The usual read of a follower that is in sync: it gets the records after its end, and they are in memory. Such a read
 //! never waits and allocates nothing (dataplane/REPLICATION.md#the-short-way). `mod.rs` has all other reads.
 
 use crate::effects::{Context, Effects};
 use crate::fetch::check_offset;
+use crate::fetch::fetch_answer::ready_parts;
 use crate::fetch::stored_ranges::{LogPlace, range_of_log};
 use crate::partition_table::PartitionTable;
 use crate::read::pieces::header_at;
@@ -26,13 +27,15 @@ pub(crate) struct RecentRecords {
     offsets: LeaderOffsets,
     /// All are in memory.
     parts: Vec<Part>,
+    /// The offset after the last record.
+    next: Offset,
     stored: StoredRange,
     first_batch: u32,
 }
 
 impl RecentRecords {
-    /// Locates all records that followers may read, from an offset on. `None` if there are none, if they exceed
-    /// `bytes_max` or are not in memory, or if a throttle has to count them. `core` is this core.
+    /// Locates at most `bytes_max` bytes that followers may read, from an offset on. `None` if there are none, if they
+    /// are not in memory, or if a throttle has to count them. `core` is this core.
     fn locate(
         context: &mut Context<'_>,
         core: CoreId,
@@ -56,9 +59,9 @@ impl RecentRecords {
         let bytes_max = bytes_max.min(replica.rules().segment_bytes) as usize;
         let Located::Found(parts, span) = store.locate(*now, replica.log(), from, end, bytes_max) else { return None };
         let bytes: usize = parts.iter().map(Part::len).sum();
-        let is_whole = span.next == end && bytes <= bytes_max && parts.iter().all(|it| matches!(it, Part::Memory(_)));
+        let is_usual = bytes <= bytes_max && parts.iter().all(|it| matches!(it, Part::Memory(_)));
         let header = match parts.first() {
-            Some(Part::Memory(first)) if is_whole => header_at(std::slice::from_ref(first), 0),
+            Some(Part::Memory(first)) if is_usual => header_at(std::slice::from_ref(first), 0),
             _ => None,
         };
         let Some(header) = header else {
@@ -67,7 +70,7 @@ impl RecentRecords {
         };
         let stored = range_of_log(core, replica.id(), LogPlace { position: span.position, cuts }, bytes as u32);
         let epoch = replica.leadership().epoch();
-        Some(RecentRecords { from, epoch, offsets, parts, stored, first_batch: header.size })
+        Some(RecentRecords { from, epoch, offsets, parts, next: span.next, stored, first_batch: header.size })
     }
 
     pub(crate) fn begins_at(&self, offset: Option<Offset>) -> bool {
@@ -80,9 +83,14 @@ impl RecentRecords {
 
     /// The records for one follower.
     pub(crate) fn share(&self, effects: &mut Effects) -> NewRecords {
+        self.share_first(effects, self.parts.len())
+    }
+
+    /// The same with only the first `count` parts. The session reads the others while the follower takes the response.
+    fn share_first(&self, effects: &mut Effects, count: usize) -> NewRecords {
         let RecentRecords { from, epoch, offsets, stored, first_batch, .. } = *self;
         let mut pieces = effects.news_lists().pieces.take();
-        pieces.extend(self.parts.iter().map(|part| match part {
+        pieces.extend(self.parts[..count].iter().map(|part| match part {
             Part::Memory(bytes) => bytes.clone().into_parcel(),
             Part::Device(_) => unreachable!("recent records are in memory"),
         }));
@@ -110,11 +118,16 @@ impl NewsAllowance {
     pub(crate) fn locate(&mut self, context: &mut Context<'_>, replica: &Replica) -> Option<RecentRecords> {
         let watchers = replica.leadership().followers()?.all().iter().filter(|follower| follower.watcher().is_some());
         let from = watchers.filter_map(FollowerProgress::watermark_limit).min()?;
-        if from >= context.store.partition(replica.log()).readable_end() {
+        let end = context.store.partition(replica.log()).readable_end();
+        if from >= end {
             return None;
         }
         self.partitions = self.partitions.checked_sub(1)?;
         let recent = RecentRecords::locate(context, self.core, replica, from, self.bytes)?;
+        if recent.next != end {
+            recent.release(context.store);
+            return None;
+        }
         self.bytes -= recent.bytes();
         Some(recent)
     }
@@ -132,8 +145,8 @@ pub(crate) fn answer_at_once(
     let Some(follower) = &mut command.follower else { return false };
     context.effects.news_lists().append(&mut follower.returned);
     let Some(round) = follower.fetch.round.filter(|_| !command.wait) else { return false };
-    let room = command.bytes_max.min(command.ready_max).min(RESPONSE_WINDOW as u32);
-    let mut reader = Reader { core, node, session: round.session, room };
+    let window = RESPONSE_WINDOW.min(command.ready_max as usize);
+    let mut reader = Reader { core, node, session: round.session, room: command.bytes_max, window };
     let mut entries = std::mem::take(&mut follower.answers);
     for entry in &command.entries {
         let Some(records) = reader.read(context, table, entry) else { return false };
@@ -152,6 +165,8 @@ struct Reader {
     session: FollowerSessionId,
     /// The bytes that further entries may have.
     room: u32,
+    /// How many of them may go out with the answer.
+    window: usize,
 }
 
 impl Reader {
@@ -176,7 +191,9 @@ impl Reader {
             let bytes_max = entry.bytes_max?.min(self.room);
             let recent = RecentRecords::locate(context, self.core, replica, entry.offset, bytes_max)?;
             self.room -= recent.bytes();
-            let records = recent.share(context.effects);
+            let (count, ready) = ready_parts(&recent.parts, self.window);
+            self.window = self.window.saturating_sub(ready);
+            let records = recent.share_first(context.effects, count);
             recent.release(context.store);
             records.into()
         };

@@ -57,11 +57,17 @@ pub(crate) fn remote_source_of(range: &StoredRange) -> Option<RemoteRange> {
     Some(RemoteRange { partition: range.partition, segment, position: (position + skip) as u32, length: range.length })
 }
 
+/// None if the range is not named by its position in the log.
+pub(crate) fn log_place_of(range: &StoredRange) -> Option<LogPlace> {
+    let [position, BY_POSITION, cuts, _, _, skip] = range.location else { return None };
+    Some(LogPlace { position: LogPosition(position.checked_add(skip)?), cuts })
+}
+
 /// For a local range. None if the words of the range contradict each other.
 pub(crate) fn source_of(range: &StoredRange) -> Option<RangeSource> {
     let [a, b, c, d, e, skip] = range.location;
     if b == BY_POSITION {
-        return Some(RangeSource::Log(LogPlace { position: LogPosition(a.checked_add(skip)?), cuts: c }));
+        return log_place_of(range).map(RangeSource::Log);
     }
     let stretch = Stretch::from_words([a, b, c, d, e])?;
     let skip = usize::try_from(skip).ok()?;

@@ -16,7 +16,7 @@ use crate::sharing::start_lookup::StartLookup;
 use crate::tokens::{ReadOwner, RequestToken};
 use arena::BufferRef;
 use base::{IdMap, Slots, Work};
-use handoff::PendingRequestId;
+use handoff::{PendingRequestId, SpareLists};
 use nvme_log::ReadError;
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -46,10 +46,10 @@ pub(crate) struct ReadRequests {
     fetches: IdMap<PendingRequestId, RequestToken>,
     /// Entries that read a large batch in steps. Only the first one reads, because each needs memory for all its batch.
     in_steps: VecDeque<ReadOwner>,
+    spare_reads: SpareLists<LogRead>,
 }
 
 impl ReadRequests {
-    /// Requests without an answer.
     /// The requests that are being read now.
     pub(crate) fn tokens(&self) -> Vec<base::SlotToken> {
         self.requests.iter().map(|(token, _)| token).collect()
@@ -59,6 +59,7 @@ impl ReadRequests {
         self.requests.get(token).is_some()
     }
 
+    /// Requests without an answer.
     pub(crate) fn len(&self) -> usize {
         self.requests.len()
     }
@@ -73,9 +74,9 @@ impl ReadRequests {
             | ReadRequest::ShareAcquire(_)
             | ReadRequest::ShareStart(_) => (None, 1),
         };
-        let token = self.requests.insert(Reading { request, reads: Vec::new(), unfinished: count });
+        let token = self.requests.insert(Reading { request, reads: self.spare_reads.take(), unfinished: count });
         let reads = (0..count).map(|entry| LogRead::new(ReadOwner { request: token, entry }));
-        self.requests.get_mut(token).expect("it was just added").reads = reads.collect();
+        self.requests.get_mut(token).expect("it was just added").reads.extend(reads);
         self.fetches.extend(fetch.map(|request_id| (request_id, token)));
         (token, 0..count)
     }
@@ -175,7 +176,9 @@ impl ReadRequests {
         if *unfinished > 0 {
             return None;
         }
-        match self.requests.remove(token)?.request {
+        let Reading { request, reads, .. } = self.requests.remove(token)?;
+        self.spare_reads.keep(reads);
+        match request {
             ReadRequest::Fetch(fetch) => {
                 self.fetches.remove(&fetch.request_id());
                 fetch.answer(context.effects)

@@ -166,7 +166,7 @@ impl Node {
     /// Reads more bytes of an answer.
     pub fn window(&mut self, stretches: Vec<StoredRange>, bytes_max: u32) -> Result<WindowRead, FetchError> {
         let request_id = self.request_id();
-        self.send(Command::ReadWindow(ReadWindow { request_id, ranges: stretches, bytes_max }));
+        self.send(Command::ReadWindow(ReadWindow { request_id, ranges: stretches, bytes_max, pieces: Vec::new() }));
         self.wait(
             "a window",
             |outcome| matches!(outcome, Outcome::Window { request_id: its, .. } if *its == request_id),

@@ -54,6 +54,38 @@ fn the_news_has_no_records_that_exceed_a_window() {
 }
 
 #[test]
+fn a_round_above_a_window_has_what_the_general_read_finds_and_brings_its_lists_back() {
+    const WINDOW: u32 = base::limits::RESPONSE_WINDOW as u32;
+    let mut node = leader(&[1, 2, 3]);
+    node.copy(2, 0);
+    (0..12).for_each(|_| _ = node.produce(Acks::Leader, P, batch(1, 60_000)).unwrap());
+    for limit in [1 << 20, 2 * WINDOW] {
+        let without_session = Fetch { follower: None, ..node.follower_command(3, entry(P, 0, limit)) };
+        let general = node.run_fetch(without_session).unwrap();
+        let expected = node.whole(general, WINDOW);
+
+        let command = node.follower_command(2, entry(P, 0, limit));
+        node.outcomes.clear();
+        node.send(Command::Fetch(command));
+        let Some(Outcome::Fetched { mut entries, spent: Some(_), .. }) = node.outcomes.pop() else {
+            panic!("the core answers at once")
+        };
+        let records = entries.remove(0).result.unwrap();
+        let mut bytes = bytes_of(&records);
+        assert!(bytes.len() <= WINDOW as usize && records.bytes > WINDOW && records.rest.is_empty());
+        let mut ranges = vec![records.again.unwrap().after(bytes.len() as u32)];
+        let list = ranges.as_ptr();
+        while !ranges.is_empty() {
+            let window = node.window(ranges, 100_000).unwrap();
+            bytes.extend(window.pieces.iter().flat_map(|(piece, _)| piece.iter()));
+            ranges = window.rest;
+            assert_eq!(ranges.as_ptr(), list);
+        }
+        assert!(bytes == expected, "{} of {} bytes", bytes.len(), expected.len());
+    }
+}
+
+#[test]
 fn a_follower_without_a_session_is_woken_too() {
     let mut node = leader(&[1, 2]);
     let command = Fetch { follower: None, wait: true, ..node.follower_command(2, entry(P, 0, 1000)) };

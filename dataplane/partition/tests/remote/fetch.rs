@@ -28,7 +28,7 @@ fn a_window_waits_for_a_tier_process_that_restarts() {
     let (id, request) = node.tier_request().unwrap();
     tier.answer(&mut node, id, request);
     let ranges = node.fetched(request_id).remove(0).result.unwrap().rest;
-    node.send(Command::ReadWindow(ReadWindow { request_id, ranges, bytes_max: 1000 }));
+    node.send(Command::ReadWindow(ReadWindow { request_id, ranges, bytes_max: 1000, pieces: Vec::new() }));
     for is_connected in [false, true] {
         node.partitions.on_tier_connection(node.now, is_connected);
         node.pass(Duration::from_secs(1));

@@ -149,7 +149,7 @@ impl Node {
         while !ranges.is_empty() {
             let request_id = self.request_id();
             self.outcomes.clear();
-            self.send(Command::ReadWindow(ReadWindow { request_id, ranges, bytes_max }));
+            self.send(Command::ReadWindow(ReadWindow { request_id, ranges, bytes_max, pieces: Vec::new() }));
             waits += usize::from(self.outcomes.is_empty());
             tier.serve(self);
             let Outcome::Window { result, .. } = self.wait_for(|node| node.outcomes.pop()) else { panic!("no window") };

@@ -344,7 +344,8 @@ impl Connections {
     fn read_records<S>(&mut self, context: &mut Context<'_, S>, stream: StreamId, records: Option<RecordsToRead>) {
         let Some(RecordsToRead { ranges, bytes_max }) = records else { return };
         let (owner, request_id) = (ranges[0].owner, to_id(self.core, self.reads.insert(stream)));
-        let command = Command::ReadWindow(ReadWindow { request_id, ranges, bytes_max });
+        let pieces = context.effects.window_lists.pieces.take();
+        let command = Command::ReadWindow(ReadWindow { request_id, ranges, bytes_max, pieces });
         context.effects.outputs.commands.push((owner, command));
     }
 
@@ -359,8 +360,7 @@ impl Connections {
         let connection = self.get_mut(stream)?;
         match result {
             Ok(window) => {
-                let records = window.pieces.into_iter().map(|(parcel, range)| (context.arena.open(parcel), range));
-                connection.responses().on_read(records.collect(), window.rest);
+                connection.responses().on_read(context.arena, window, &mut context.effects.window_lists);
                 self.send(context, stream);
             }
             Err(_) => connection.abort(context, EndReason::UnreadableRecords),

@@ -451,7 +451,7 @@ impl Connection {
     /// Gives the network what may be sent now. Returns which records have to be read to go on.
     pub fn send<S: Streams>(&mut self, context: &mut Context<'_, S>) -> Option<RecordsToRead> {
         loop {
-            match self.responses.next_step(context.net.queued(self.stream)) {
+            match self.responses.next_step(context.net.queued(self.stream), &mut context.effects.window_lists) {
                 SendStep::Send(bytes) => {
                     context.net.send(self.stream, bytes);
                     self.await_flush(context.effects);

@@ -5,12 +5,12 @@
 //! log.
 
 use crate::connection::response_part::ResponsePart;
-use crate::connection::window_read::{PartsBetween, RecordsToRead, take_ranges};
+use crate::connection::window_read::{PartsBetween, RecordsToRead, WindowLists, take_ranges};
 use crate::limits::{SEND_AHEAD_BYTES, WINDOW_BYTES, WINDOW_BYTES_SLOW};
 use crate::produce::ordinary_produce::{Expiry, OrdinaryProduce};
-use arena::BufferRef;
+use arena::{Arena, BufferRef};
 use base::{Monotonic, PartitionId};
-use handoff::{Produced, StoredRange};
+use handoff::{Produced, WindowRead};
 use net::StreamId;
 use std::collections::VecDeque;
 
@@ -222,7 +222,7 @@ impl ResponseQueue {
     }
 
     /// What to do next. `queued` is the number of bytes that the network has not sent yet.
-    pub fn next_step(&mut self, queued: usize) -> SendStep {
+    pub fn next_step(&mut self, queued: usize, lists: &mut WindowLists) -> SendStep {
         loop {
             // The records that are being read go first.
             if self.reading.is_some() {
@@ -257,7 +257,7 @@ impl ResponseQueue {
                     if queued > 0 {
                         return SendStep::AwaitNetwork;
                     }
-                    let (read, between) = take_ranges(parts, self.read_bytes_max);
+                    let (read, between) = take_ranges(parts, self.read_bytes_max, lists);
                     self.reading = Some((read_for, between));
                     return SendStep::Read(read);
                 }
@@ -293,7 +293,7 @@ impl ResponseQueue {
     }
 
     /// The records that `SendStep::Read` asked for, and the ranges that are still to be read after them.
-    pub fn on_read(&mut self, records: Vec<(BufferRef, StoredRange)>, rest: Vec<StoredRange>) {
+    pub fn on_read(&mut self, arena: &Arena, window: WindowRead, lists: &mut WindowLists) {
         let (read_for, between) = self.reading.take().expect("records were asked for");
         let parts = match read_for {
             ReadFor::Returned => &mut self.returned,
@@ -302,7 +302,7 @@ impl ResponseQueue {
                 _ => panic!("a response stays first until it has been sent"),
             },
         };
-        between.put_back(parts, records, rest);
+        between.put_back(parts, arena, window, lists);
     }
 
     /// The network has sent everything that it had.
@@ -351,12 +351,12 @@ fn drop_cached(parts: &mut VecDeque<ResponsePart>) {
     if !parts.iter().any(ResponsePart::is_cached) {
         return;
     }
-    for part in std::mem::take(parts) {
-        let part = match part {
+    for number in 0..parts.len() {
+        let part = match parts.pop_front().expect("each part moves to the back once") {
             ResponsePart::Cached(_, stored) => ResponsePart::Stored(stored),
             other => other,
         };
-        let joined = match (parts.back_mut(), &part) {
+        let joined = match (parts.back_mut().filter(|_| number > 0), &part) {
             (Some(ResponsePart::Stored(before)), ResponsePart::Stored(next)) => before.join(next),
             _ => false,
         };
@@ -370,6 +370,7 @@ fn drop_cached(parts: &mut VecDeque<ResponsePart>) {
 mod tests {
     use super::*;
     use base::{CoreId, PartitionId};
+    use handoff::StoredRange;
 
     fn bytes(text: &'static str) -> ResponsePart {
         ResponsePart::Bytes(BufferRef::from_vec(text.as_bytes().to_vec()))
@@ -390,9 +391,18 @@ mod tests {
         vec![(BufferRef::from_vec(text.as_bytes().to_vec()), again)]
     }
 
+    fn step(queue: &mut ResponseQueue, queued: usize) -> SendStep {
+        queue.next_step(queued, &mut WindowLists::default())
+    }
+
+    fn on_read(queue: &mut ResponseQueue, records: Vec<(BufferRef, StoredRange)>, rest: Vec<StoredRange>) {
+        let pieces = records.into_iter().map(|(bytes, range)| (bytes.into_parcel(), range)).collect();
+        queue.on_read(&Arena::heap(CoreId(0), 1 << 20), WindowRead { pieces, rest }, &mut WindowLists::default());
+    }
+
     /// The next step that is more than the end of a response.
     fn next_step(queue: &mut ResponseQueue, queued: usize) -> SendStep {
-        std::iter::repeat_with(|| queue.next_step(queued)).find(|step| !matches!(step, SendStep::Sent(_))).unwrap()
+        std::iter::repeat_with(|| step(queue, queued)).find(|step| !matches!(step, SendStep::Sent(_))).unwrap()
     }
 
     fn sent(queue: &mut ResponseQueue) -> String {
@@ -415,7 +425,7 @@ mod tests {
         assert_eq!(sent(&mut queue), "c");
         assert_eq!((queue.pending(), queue.produces()), (1, 0));
         queue.complete(numbers[3], Reply::Close);
-        assert!(matches!(queue.next_step(0), SendStep::Close));
+        assert!(matches!(step(&mut queue, 0), SendStep::Close));
     }
 
     #[test]
@@ -424,16 +434,16 @@ mod tests {
         let number = queue.push(false);
         let parts = VecDeque::from([bytes("h"), stored(WINDOW_BYTES, 0), stored(10, 0), stored(10, 1), bytes("t")]);
         queue.complete(number, Reply::Response(parts));
-        assert!(matches!(queue.next_step(0), SendStep::Send(_)));
-        assert!(matches!(queue.next_step(1), SendStep::AwaitNetwork), "the network has unsent bytes");
-        let SendStep::Read(RecordsToRead { ranges, .. }) = queue.next_step(0) else { panic!("records are read") };
+        assert!(matches!(step(&mut queue, 0), SendStep::Send(_)));
+        assert!(matches!(step(&mut queue, 1), SendStep::AwaitNetwork), "the network has unsent bytes");
+        let SendStep::Read(RecordsToRead { ranges, .. }) = step(&mut queue, 0) else { panic!("records are read") };
         assert_eq!(ranges.len(), 1);
-        assert!(matches!(queue.next_step(0), SendStep::Nothing), "one read at a time");
-        queue.on_read(records("w"), vec![]);
+        assert!(matches!(step(&mut queue, 0), SendStep::Nothing), "one read at a time");
+        on_read(&mut queue, records("w"), vec![]);
         assert_eq!(sent_until_read(&mut queue), ("w".into(), 1), "a read stops at the records of another core");
-        queue.on_read(records("x"), vec![]);
+        on_read(&mut queue, records("x"), vec![]);
         assert_eq!(sent_until_read(&mut queue), ("x".into(), 1));
-        queue.on_read(records("y"), vec![]);
+        on_read(&mut queue, records("y"), vec![]);
         assert_eq!(sent(&mut queue), "yt");
         assert_eq!(queue.pending(), 0);
     }
@@ -449,8 +459,8 @@ mod tests {
         queue.complete(numbers[1], Reply::Response(VecDeque::from([bytes("next")])));
         for (before, read) in [("h", "w"), ("wi", "x")] {
             assert_eq!(sent_until_read(&mut queue), (before.into(), 1));
-            assert!(matches!(queue.next_step(0), SendStep::Nothing), "the socket has drained in the meantime");
-            queue.on_read(records(read), vec![]);
+            assert!(matches!(step(&mut queue, 0), SendStep::Nothing), "the socket has drained in the meantime");
+            on_read(&mut queue, records(read), vec![]);
         }
         assert_eq!(sent(&mut queue), "xnext");
     }
@@ -505,7 +515,7 @@ mod tests {
                         let left = ranges[0].after(first.length);
                         let rest = Some(left).filter(|left| left.length > 0).into_iter();
                         let window = vec![(BufferRef::from_vec(letters(&first)), first)];
-                        queue.on_read(window, rest.chain(ranges[1..].iter().copied()).collect());
+                        on_read(&mut queue, window, rest.chain(ranges[1..].iter().copied()).collect());
                         continue;
                     }
                     SendStep::AwaitNetwork | SendStep::Nothing | SendStep::Sent(_) => {}
@@ -530,7 +540,7 @@ mod tests {
                 );
             }
             assert!(arrived == expected, "seed {seed}");
-            queue.next_step(0);
+            step(&mut queue, 0);
             assert_eq!(queue.pending(), 0);
         }
     }

@@ -22,7 +22,7 @@ use arena::{Arena, BufferRef};
 use base::limits::RESPONSE_WINDOW;
 use base::{Monotonic, TopicId, Uuid};
 use bytes::BytesMut;
-use handoff::{FetchedPartition, Isolation, ReaderKind};
+use handoff::{FetchedPartition, Isolation, ReaderKind, SpareLists};
 use std::collections::VecDeque;
 use wire::messages::fetch_response::NodeEndpoint;
 use wire::{ApiKey, ErrorCode, ErrorSet, FetchResponseHead, FetchResponseWriter};
@@ -216,9 +216,9 @@ impl FetchResponse {
     }
 
     /// Opens the records on this core.
-    pub fn into_reply(self, arena: &Arena) -> Reply {
+    pub fn into_reply(self, arena: &Arena, spare: &mut SpareLists<ResponsePart>) -> Reply {
         let bytes = BufferRef::from_vec(self.bytes);
-        let mut parts = VecDeque::new();
+        let mut parts = VecDeque::from(spare.take());
         let mut from = 0;
         for (position, records) in self.records {
             parts.push_back(ResponsePart::Bytes(bytes.slice(from..position)));

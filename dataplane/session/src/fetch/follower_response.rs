@@ -11,6 +11,7 @@ use arena::Arena;
 use base::PartitionId;
 use bytes::BytesMut;
 use handoff::{FetchedRecords, LeaderOffsets};
+use std::collections::VecDeque;
 use wire::{EncodeError, FetchResponseHead, FetchResponseWriter};
 
 /// What the response to a follower says.
@@ -65,7 +66,7 @@ impl UsualResponses {
         self.encode(info, &response).expect("a response has only fields that its version has");
         let memory = &mut effects.follower_memory;
         let bytes = memory.copy(&self.bytes);
-        let mut parts = std::mem::take(&mut effects.spare_parts);
+        let mut parts = VecDeque::from(effects.spare_parts.take());
         let mut from = 0;
         for (mut records, row) in response.answers.drain(..).flat_map(|(_, answer)| answer).zip(&self.rows) {
             parts.push_back(ResponsePart::Bytes(bytes.slice(from..row.position)));

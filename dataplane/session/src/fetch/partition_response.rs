@@ -154,7 +154,7 @@ pub fn drain_records(records: &mut FetchedRecords, mut take: impl FnMut(Records)
         left -= count;
         take(Records::Cached(parcel, range.first(count as u32)));
     }
-    for mut range in records.rest.drain(..) {
+    for mut range in stored.filter(|it| it.length > 0).into_iter().chain(records.rest.drain(..)) {
         if left == 0 {
             break;
         }

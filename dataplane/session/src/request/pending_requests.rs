@@ -549,7 +549,8 @@ impl PendingRequests {
         response.count(ApiKey::Fetch, &mut context.effects.outputs);
         fetch_quota::on_response(context, &response);
         let failed = response.failed;
-        self.answer(context, id, response.into_reply(context.arena), failed)
+        let reply = response.into_reply(context.arena, &mut context.effects.spare_parts);
+        self.answer(context, id, reply, failed)
     }
 
     /// `bytes` is `None` if the client wants no response.

@@ -308,7 +308,8 @@ impl Exchange {
         let outputs = &mut context.effects.outputs;
         response.count(api, outputs);
         outputs.answered.push(AnsweredRequest { api, took: context.now.since(self.began), failed: response.failed });
-        Answer { slot: self.slot, reply: Ok(response.into_reply(context.arena)), mute_ms: self.mute_ms }
+        let reply = response.into_reply(context.arena, &mut context.effects.spare_parts);
+        Answer { slot: self.slot, reply: Ok(reply), mute_ms: self.mute_ms }
     }
 
     /// The connection has ended.

@@ -1,7 +1,6 @@
-//! Finds batches by offset, by position and by timestamp: in memory, on the device, or behind a read that has to come
-//! first.
+//! Finds batches by offset and by timestamp: in memory, on the device, or behind a read that has to come first.
 
-use crate::api::{FoundSpan, Located, LogPart, LogPosition, LogSlot, Part, ReadPlan, Relocated, Stretch};
+use crate::api::{FoundSpan, Located, LogPosition, LogSlot, Part, ReadPlan, Stretch};
 use crate::partition::Partition;
 use crate::partition::extent::Extent;
 use crate::partition::layout::entry_list::EntryList;
@@ -11,7 +10,6 @@ use crate::partition::layout::segments::largest_of;
 use crate::partition::layout::tail::TailPiece;
 use crate::read::read_cache::ReadCache;
 use crate::resources::Resources;
-use crate::space::replaced_extents::ReplacedExtents;
 use arena::BufferRef;
 use base::{Monotonic, Offset, WallMillis};
 use batch::{BatchHeader, BatchView, Batches};
@@ -54,7 +52,12 @@ pub fn locate(
 }
 
 /// A reader may ask for these bytes by their position until then, also after a pass of the cleaner has replaced them.
-fn note_located(slot: LogSlot, (from, len): (LogPosition, usize), until: Monotonic, resources: &mut Resources) {
+pub(super) fn note_located(
+    slot: LogSlot,
+    (from, len): (LogPosition, usize),
+    until: Monotonic,
+    resources: &mut Resources,
+) {
     let (part, from) = from.split();
     if let Some(log) =
         resources.partitions.get_mut(slot).and_then(|partition| partition.parts_mut().bytes_at_mut(part, from))
@@ -63,7 +66,7 @@ fn note_located(slot: LogSlot, (from, len): (LogPosition, usize), until: Monoton
     }
 }
 
-fn give_leases<'a>(parts: impl Iterator<Item = &'a Part>, expire: Monotonic, resources: &mut Resources) {
+pub(super) fn give_leases<'a>(parts: impl Iterator<Item = &'a Part>, expire: Monotonic, resources: &mut Resources) {
     for part in parts {
         let Part::Device(stretch) = part else { continue };
         let partition = resources.partitions.get_mut(stretch.slot);
@@ -80,25 +83,6 @@ pub fn give_back_lease(stretch: &Stretch, resources: &mut Resources) {
         Some(extent) => extent.leases_mut().give_back(),
         None => resources.space.quarantine_mut().give_back_lease(stretch.tenancy),
     }
-}
-
-/// Finds `len` bytes again, after a reader has let them go. If something has to be read to find the
-/// last of them, returns the first ones. `expire`: when the new leases end.
-pub fn relocate(
-    slot: LogSlot,
-    from: LogPosition,
-    len: usize,
-    expire: Monotonic,
-    resources: &mut Resources,
-) -> Relocated {
-    note_located(slot, (from, len), expire, resources);
-    let (part, from) = from.split();
-    let Some(log) = SearchedLog::new(slot, resources) else { return Relocated::Gone };
-    let found = log.find_bytes(part, from..from + len as u64, &resources.replaced);
-    if let Relocated::Found(parts) = &found {
-        give_leases(parts.iter().map(|(part, _)| part), expire, resources);
-    }
-    found
 }
 
 /// A part of a partition's log, and the cache with the indexes of its extents.
@@ -195,41 +179,6 @@ impl<'a> SearchedLog<'a> {
             Some(extent.stretch(self.slot, entries.get(entries.partition_point(|entry| entry.offset < offset))?))
         });
         ReadPlan::Stretch(first.expect("`find_batches` has found the stretch in this index"))
-    }
-
-    fn find_bytes(self, kind: LogPart, positions: Range<u64>, replaced: &'a ReplacedExtents) -> Relocated {
-        let (mut at, end) = (positions.start, positions.end);
-        let log = self.partition.parts().bytes_at(kind, at);
-        if kind == LogPart::Appended && end > self.partition.bytes().end() {
-            return Relocated::Gone;
-        }
-        let mut found = Vec::new();
-        while at < end {
-            let in_memory =
-                log.and_then(|log| log.tail().at_position(at)).and_then(|piece| Some((piece, piece.ready()?)));
-            if let Some((piece, bytes)) = in_memory {
-                let (from, to) = ((at - piece.position) as usize, (end.min(piece.end()) - piece.position) as usize);
-                found.push((Part::Memory(bytes.clone()), from..to));
-                at = piece.position + to as u64;
-                continue;
-            }
-            let extent = log.and_then(|log| log.extent_at(at)).or_else(|| replaced.extent_at(self.slot, kind, at));
-            let Some(extent) = extent else { return Relocated::Gone };
-            let entries = match self.entries(extent) {
-                Ok(entries) => entries,
-                Err(read) if found.is_empty() => return Relocated::NeedsRead(read),
-                Err(_) => break,
-            };
-            let within = at - extent.position();
-            let entry = entries.last_with(|entry| u64::from(entry.position) <= within);
-            let entry = entry.filter(|entry| within < entry.end() && entry.end() <= extent.written());
-            let Some(entry) = entry.filter(|_| !extent.is_given_up(within)) else { return Relocated::Gone };
-            let from = (within - u64::from(entry.position)) as usize;
-            let to = (entry.end().min(end - extent.position()) - u64::from(entry.position)) as usize;
-            found.push((Part::Device(extent.stretch(self.slot, entry)), from..to));
-            at += (to - from) as u64;
-        }
-        Relocated::Found(found)
     }
 
     /// Returns the offset from which a search has to look for the first batch whose largest timestamp is `at` or later.

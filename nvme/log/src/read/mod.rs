@@ -8,6 +8,7 @@ pub(crate) mod page_cache;
 pub(crate) mod read_ahead;
 pub(crate) mod read_cache;
 pub(crate) mod read_scheduler;
+pub(crate) mod relocate;
 mod span_map;
 pub(crate) mod tail_cache;
 pub(crate) mod wanted_read;

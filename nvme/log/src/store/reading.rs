@@ -7,8 +7,9 @@ use crate::cleaning::{PassPhase, PassStep};
 use crate::damage::unknown_loss::is_loss_guard;
 use crate::partition::Partition;
 use crate::read::block_cache::BlockCacheUse;
-use crate::read::locate::{SearchedLog, give_back_lease, locate, relocate};
+use crate::read::locate::{SearchedLog, give_back_lease, locate};
 use crate::read::read_ahead::ResponseBytes;
+use crate::read::relocate::{relocate, relocate_in_memory};
 use crate::read::wanted_read::cached_stretch;
 use crate::resources::Resources;
 use arena::BufferRef;
@@ -95,6 +96,18 @@ impl Store {
     /// Finds bytes again that were located before. May return only the first of them, if an index has to be read.
     pub fn relocate(&mut self, now: Now, slot: LogSlot, position: LogPosition, bytes: usize) -> Relocated {
         relocate(slot, position, bytes, now.monotonic + self.lease_time, &mut self.resources)
+    }
+
+    /// As `relocate`, for bytes in memory. Passes them to `take` piece by piece. Returns whether all were there.
+    pub fn relocate_in_memory(
+        &mut self,
+        now: Now,
+        slot: LogSlot,
+        position: LogPosition,
+        bytes: usize,
+        take: impl FnMut(BufferRef),
+    ) -> bool {
+        relocate_in_memory(slot, position, bytes, now.monotonic + self.lease_time, &mut self.resources, take)
     }
 
     /// Returns the offset from which a search has to look for the first batch whose largest timestamp is `at` or later.
