@@ -23,9 +23,7 @@ struct Device<'a> {
 impl Device<'_> {
     fn of(member: &Member) -> Result<Device<'_>> {
         let exported = match member.product {
-            Product::Pollux => {
-                nvme_tools::export_all(DeviceSource::open(&DeviceName::Path(member.data().join("namespace")))?)?
-            }
+            Product::Pollux => nvme_tools::export_all(DeviceSource::open(&DeviceName::Path(member.namespace_file()))?)?,
             Product::Kafka => BTreeMap::new(),
         };
         Ok(Device { member, exported })

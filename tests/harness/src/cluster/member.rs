@@ -47,6 +47,11 @@ impl Member {
         self.folder.join("data")
     }
 
+    /// The file with the records of a node of Pollux, which may lie behind an NVMe target.
+    pub fn namespace_file(&self) -> PathBuf {
+        self.target.as_ref().map_or_else(|| self.data().join("namespace"), |target| target.file().to_owned())
+    }
+
     pub fn pollux(&self, subcommand: &str) -> Result<Command> {
         let program = self.program.clone().map_or_else(subject::program, Ok)?;
         let mut command = prefixed(&self.prefix, program.as_os_str());

@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const PROGRAM: &str = "nvmf_tgt";
@@ -83,6 +83,10 @@ impl NvmeTarget {
     /// The value for `data.device`.
     pub fn transport_id(&self) -> String {
         format!("trtype:TCP adrfam:IPv4 traddr:127.0.0.1 trsvcid:{} subnqn:{SUBSYSTEM} ns:1", self.port)
+    }
+
+    pub(crate) fn file(&self) -> &Path {
+        self.file.path()
     }
 
     /// Starts the target again at the same address, with an empty namespace.

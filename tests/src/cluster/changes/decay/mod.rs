@@ -95,7 +95,7 @@ impl Campaign<'_> {
         if round == Round::Killed {
             member.kill()?;
         }
-        let file = NamespaceFile::open(&member.data().join("namespace"))?;
+        let file = NamespaceFile::open(&member.namespace_file())?;
         // A start that finds no checkpoint drops all records, and would hide the other damage.
         let checkpoint_part = if round == Round::Running { 1 } else { 8 };
         let chosen = match round {

@@ -123,7 +123,7 @@ impl Operator<'_> {
         let command = self.pollux("replace-device --config");
         let member = self.cluster.member(id);
         member.kill()?;
-        std::fs::remove_file(member.data().join("namespace"))?;
+        std::fs::remove_file(member.namespace_file())?;
         command.arg(&member.settings_path().to_string_lossy()).text()?;
         expect_equal(self.own_directory(id)?, voter)?;
         self.end_step(&format!("node {id} has filled a new device, and leads again"))
