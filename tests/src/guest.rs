@@ -18,8 +18,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::unix::net::UnixStream;
 use std::process::Command;
 
-/// The files are those of `../guest/prepare`.
-const MACHINE: &str = "-machine q35,accel=tcg,kernel-irqchip=split -cpu max -smp 2 -m 3072 -nodefaults -no-reboot \
+/// The files are those of `../guest/prepare`. Two CPUs poll, and the third one is for the other processes.
+const MACHINE: &str = "-machine q35,accel=tcg,kernel-irqchip=split -cpu max -smp 3 -m 3072 -nodefaults -no-reboot \
     -display none -serial stdio -monitor unix:monitor,server,nowait -kernel kernel -initrd initrd \
     -drive file=metadata,format=raw,if=virtio \
     -drive file=namespace,format=raw,if=none,id=namespace,discard=unmap -device pcie-root-port,id=bay \
