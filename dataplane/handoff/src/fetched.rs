@@ -81,8 +81,8 @@ pub struct FetchedRecords {
     pub diverging: Option<(LeaderEpoch, Offset)>,
     /// The first bytes of the answer, in memory and with verified checksums.
     pub ready: Vec<Parcel>,
-    /// Describes `ready`, and may name further bytes after it. If the client does not read now, the session drops the
-    /// bytes and asks for them again later.
+    /// Describes `ready`, and may name further bytes, also if `ready` is empty. If the client does not read now, the
+    /// session drops the bytes and asks for them again later.
     pub again: Option<StoredRange>,
     /// The stored ranges after `again`. The session reads them with `ReadWindow` while the client takes the bytes.
     pub rest: Vec<StoredRange>,

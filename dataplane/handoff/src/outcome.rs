@@ -146,7 +146,7 @@ pub struct FetchProgress {
 
 #[derive(Debug)]
 pub struct WindowRead {
-    /// The bytes, each piece with its description as in `FetchedRecords::again`.
+    /// The bytes, each piece with the range that names exactly it.
     pub pieces: Vec<(Parcel, StoredRange)>,
     /// The ranges that are still to be read after this window.
     pub rest: Vec<StoredRange>,

@@ -1,22 +1,22 @@
 //! Emptied lists whose memory serves later messages.
 
-/// The memory that one `SpareLists` keeps. It frees further lists.
-const BYTES_MAX: usize = 256 << 10;
+const USUAL_BYTES_MAX: usize = 256 << 10;
 
+/// It keeps `BYTES_MAX` of memory, and frees further lists.
 #[derive(Debug)]
-pub struct SpareLists<T> {
+pub struct SpareLists<T, const BYTES_MAX: usize = USUAL_BYTES_MAX> {
     lists: Vec<Vec<T>>,
     /// The sum of their capacities.
     items: usize,
 }
 
-impl<T> Default for SpareLists<T> {
-    fn default() -> SpareLists<T> {
+impl<T, const BYTES_MAX: usize> Default for SpareLists<T, BYTES_MAX> {
+    fn default() -> Self {
         SpareLists { lists: Vec::new(), items: 0 }
     }
 }
 
-impl<T> SpareLists<T> {
+impl<T, const BYTES_MAX: usize> SpareLists<T, BYTES_MAX> {
     /// An empty list. It has no memory if none is spare.
     #[inline]
     pub fn take(&mut self) -> Vec<T> {
@@ -37,7 +37,7 @@ impl<T> SpareLists<T> {
 
     /// Moves all lists of `other` here.
     #[inline]
-    pub fn append(&mut self, other: &mut SpareLists<T>) {
+    pub fn append(&mut self, other: &mut Self) {
         while !other.lists.is_empty() {
             self.keep(other.take());
         }
@@ -50,7 +50,8 @@ mod tests {
 
     #[test]
     fn lists_come_back_empty_and_their_memory_is_limited() {
-        let mut used = SpareLists::default();
+        const BYTES_MAX: usize = 1000;
+        let mut used = SpareLists::<u8, BYTES_MAX>::default();
         (0..3).for_each(|_| used.keep(vec![7u8; BYTES_MAX / 2]));
         let mut spare = SpareLists::default();
         spare.append(&mut used);

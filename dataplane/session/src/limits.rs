@@ -44,6 +44,10 @@ pub(crate) const WINDOW_BYTES: u32 = base::limits::RESPONSE_WINDOW as u32 / PACK
 /// one range for each partition, so a client that asks for much and takes little holds little.
 pub(crate) const STORED_RANGES_MAX: usize = 512;
 
+/// The memory of the spare lists for the parts of responses, and of those for the pieces of windows. Each has room for
+/// two lists of 4,096 small batches.
+pub(crate) const SPARE_PARTS_BYTES: usize = 1536 << 10;
+
 /// Ranges that a core reads for one window. It takes about 2 us for each.
 pub(crate) const WINDOW_RANGES_MAX: usize = 64;
 

@@ -1,7 +1,7 @@
 //! What the sessions leave to be done: messages that their core carries away, and timers.
 
 use crate::connection::end_reason::EndReason;
-use crate::connection::response_part::ResponsePart;
+use crate::connection::response_part::{ResponsePart, SpareParts};
 use crate::connection::window_read::WindowLists;
 use crate::fetch::follower_memory::FollowerMemory;
 use crate::fetch::watches::Watches;
@@ -15,7 +15,7 @@ use crate::share::notes::ShareSessionNote;
 use access::{Quota, QuotaUse};
 use arena::BufferRef;
 use base::{Call, CoreId, Monotonic, PartitionId, SlotToken, TimerToken, TimerWheel, TopicId, Work};
-use handoff::{BatchTimes, Command, DirectAppend, DirectRequestId, PendingRequestId, SpareLists};
+use handoff::{BatchTimes, Command, DirectAppend, DirectRequestId, PendingRequestId};
 use link::ToControlPlane;
 use net::StreamId;
 use std::any::Any;
@@ -177,7 +177,7 @@ pub(crate) struct Effects {
     pub command_lists: CommandLists,
     pub follower_memory: FollowerMemory,
     /// The emptied lists of responses that were sent. They serve the next responses with records.
-    pub spare_parts: SpareLists<ResponsePart>,
+    pub spare_parts: SpareParts,
     pub window_lists: WindowLists,
     pub meters: Meters,
     pub watches: Watches,
@@ -195,7 +195,7 @@ impl Effects {
             spare_produces: Vec::new(),
             command_lists: CommandLists::default(),
             follower_memory: FollowerMemory::default(),
-            spare_parts: SpareLists::default(),
+            spare_parts: SpareParts::default(),
             window_lists: WindowLists::default(),
             meters: Meters::default(),
             watches: Watches::new(core),
@@ -229,7 +229,7 @@ impl Effects {
         self.outputs.quota_reports.extend(std::iter::from_fn(|| self.meters.take_report()));
     }
 
-    /// Keeps the list of a response that was sent. A response of one part has not taken its list from the spare ones.
+    /// Keeps the list of a response that was sent. A list for one part is too short for records.
     pub fn keep_parts(&mut self, parts: VecDeque<ResponsePart>) {
         debug_assert!(parts.is_empty());
         if parts.capacity() > 1 {

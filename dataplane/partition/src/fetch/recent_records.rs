@@ -146,7 +146,8 @@ pub(crate) fn answer_at_once(
     context.effects.news_lists().append(&mut follower.returned);
     let Some(round) = follower.fetch.round.filter(|_| !command.wait) else { return false };
     let window = RESPONSE_WINDOW.min(command.ready_max as usize);
-    let mut reader = Reader { core, node, session: round.session, room: command.bytes_max, window };
+    let mut reader =
+        Reader { core, node, session: round.session, room: command.bytes_max, window, has_bytes: command.has_bytes };
     let mut entries = std::mem::take(&mut follower.answers);
     for entry in &command.entries {
         let Some(records) = reader.read(context, table, entry) else { return false };
@@ -167,6 +168,8 @@ struct Reader {
     room: u32,
     /// How many of them may go out with the answer.
     window: usize,
+    /// Earlier entries have records.
+    has_bytes: bool,
 }
 
 impl Reader {
@@ -188,8 +191,14 @@ impl Reader {
         } else {
             // Any other follower may have to give way to clients.
             follower.watermark_limit()?;
-            let bytes_max = entry.bytes_max?.min(self.room);
-            let recent = RecentRecords::locate(context, self.core, replica, entry.offset, bytes_max)?;
+            let limit = entry.bytes_max?;
+            let located = RecentRecords::locate(context, self.core, replica, entry.offset, limit.min(self.room));
+            let Some(recent) = located else {
+                // The response is nearly full. The next one begins with the partitions that this one leaves out.
+                let is_left_out = self.has_bytes && self.room < limit;
+                return is_left_out.then(|| FetchedRecords::of_offsets(replica.offsets(context.store)));
+            };
+            self.has_bytes = true;
             self.room -= recent.bytes();
             let (count, ready) = ready_parts(&recent.parts, self.window);
             self.window = self.window.saturating_sub(ready);

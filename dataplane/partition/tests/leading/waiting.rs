@@ -86,6 +86,21 @@ fn a_round_above_a_window_has_what_the_general_read_finds_and_brings_its_lists_b
 }
 
 #[test]
+fn a_full_response_leaves_records_out_but_an_empty_one_takes_a_batch_above_its_limit() {
+    let mut node = leader(&[1, 2]);
+    node.copy(2, 0);
+    node.produce(Acks::Leader, P, batch(1, 1000)).unwrap();
+    for has_bytes in [true, false] {
+        let command = Fetch { bytes_max: 500, has_bytes, ..node.follower_command(2, entry(P, 0, 1 << 20)) };
+        node.outcomes.clear();
+        node.send(Command::Fetch(command));
+        let Some(Outcome::Fetched { mut entries, spent, .. }) = node.outcomes.pop() else { panic!("no answer") };
+        let records = entries.remove(0).result.unwrap();
+        assert_eq!((records.bytes == 0, spent.is_some(), records.is_watched), (has_bytes, has_bytes, false));
+    }
+}
+
+#[test]
 fn a_follower_without_a_session_is_woken_too() {
     let mut node = leader(&[1, 2]);
     let command = Fetch { follower: None, wait: true, ..node.follower_command(2, entry(P, 0, 1000)) };

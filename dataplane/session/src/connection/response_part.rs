@@ -1,7 +1,10 @@
 //! A piece of a response: bytes of its own, or records that are in memory or still to be read.
 
+use crate::limits::SPARE_PARTS_BYTES;
 use arena::BufferRef;
-use handoff::StoredRange;
+use handoff::{SpareLists, StoredRange};
+
+pub type SpareParts = SpareLists<ResponsePart, SPARE_PARTS_BYTES>;
 
 #[derive(Clone, Debug)]
 pub enum ResponsePart {

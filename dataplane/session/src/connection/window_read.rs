@@ -4,7 +4,7 @@
 //! read covers the records of one core in a whole window, so that a partition costs no round trip of its own.
 
 use crate::connection::response_part::ResponsePart;
-use crate::limits::{ITEMS_ON_THE_LOOP_MAX, WINDOW_RANGES_MAX};
+use crate::limits::{ITEMS_ON_THE_LOOP_MAX, SPARE_PARTS_BYTES, WINDOW_RANGES_MAX};
 use arena::{Arena, Parcel};
 use handoff::{SpareLists, StoredRange, WindowRead};
 use std::collections::VecDeque;
@@ -21,7 +21,7 @@ pub struct RecordsToRead {
 pub struct WindowLists {
     ranges: SpareLists<StoredRange>,
     between: SpareLists<(usize, ResponsePart)>,
-    pub pieces: SpareLists<(Parcel, StoredRange)>,
+    pub pieces: SpareLists<(Parcel, StoredRange), SPARE_PARTS_BYTES>,
 }
 
 /// The parts of a response that lie between the ranges of a read, each with the bytes of the ranges before it.

@@ -4,7 +4,7 @@
 //! Nothing here belongs to a core, so that a helper thread can make a long response.
 
 use crate::cluster::client_view::{BrokerEndpoint, ClientView};
-use crate::connection::response_part::ResponsePart;
+use crate::connection::response_part::{ResponsePart, SpareParts};
 use crate::connection::response_queue::Reply;
 use crate::context::Context;
 use crate::fetch::fetch_request::TOPIC_IDS_SINCE;
@@ -22,7 +22,7 @@ use arena::{Arena, BufferRef};
 use base::limits::RESPONSE_WINDOW;
 use base::{Monotonic, TopicId, Uuid};
 use bytes::BytesMut;
-use handoff::{FetchedPartition, Isolation, ReaderKind, SpareLists};
+use handoff::{FetchedPartition, Isolation, ReaderKind};
 use std::collections::VecDeque;
 use wire::messages::fetch_response::NodeEndpoint;
 use wire::{ApiKey, ErrorCode, ErrorSet, FetchResponseHead, FetchResponseWriter};
@@ -216,7 +216,7 @@ impl FetchResponse {
     }
 
     /// Opens the records on this core.
-    pub fn into_reply(self, arena: &Arena, spare: &mut SpareLists<ResponsePart>) -> Reply {
+    pub fn into_reply(self, arena: &Arena, spare: &mut SpareParts) -> Reply {
         let bytes = BufferRef::from_vec(self.bytes);
         let mut parts = VecDeque::from(spare.take());
         let mut from = 0;

@@ -190,3 +190,32 @@ fn unusual_data(index: i32, records: &FetchedRecords, lists_aborted: bool) -> Pa
     }
     data
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use arena::BufferRef;
+    use base::{CoreId, PartitionId};
+
+    /// What a response of `bytes` takes of 100 bytes: for each part, whether it is in memory, its start and its length.
+    fn drained(ready: &[usize], bytes: u32) -> Vec<(bool, u64, u32)> {
+        let again = StoredRange { owner: CoreId(0), partition: PartitionId::default(), length: 100, location: [0; 6] };
+        let ready = ready.iter().map(|length| BufferRef::from_vec(vec![0; *length]).into_parcel()).collect();
+        let mut records = FetchedRecords { ready, again: Some(again), bytes, ..FetchedRecords::default() };
+        let mut parts = Vec::new();
+        drain_records(&mut records, |part| {
+            let (Records::Cached(_, range) | Records::Stored(range)) = &part;
+            parts.push((matches!(part, Records::Cached(..)), range.location[5], range.length));
+        });
+        parts
+    }
+
+    #[test]
+    fn the_bytes_that_are_named_beyond_the_ready_ones_are_read_later() {
+        assert_eq!(drained(&[40, 60], 100), [(true, 0, 40), (true, 40, 60)]);
+        assert_eq!(drained(&[10, 20], 100), [(true, 0, 10), (true, 10, 20), (false, 30, 70)]);
+        assert_eq!(drained(&[], 100), [(false, 0, 100)]);
+        assert_eq!(drained(&[10], 45), [(true, 0, 10), (false, 10, 35)]);
+        assert_eq!(drained(&[10, 20], 15), [(true, 0, 10), (true, 10, 5)]);
+    }
+}

@@ -27,6 +27,7 @@ pub fn relocate(
 }
 
 /// As `relocate`, for bytes in memory. Passes them to `take` piece by piece. Returns whether all were there.
+/// If not, `take` may have got the first ones.
 pub fn relocate_in_memory(
     slot: LogSlot,
     from: LogPosition,
