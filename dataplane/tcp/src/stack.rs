@@ -307,8 +307,14 @@ impl Stack {
         let [peer_initial, initial] = [header.seq, header.ack].map(|seq| Seq(seq.0.wrapping_sub(1)));
         let may_be_cookie = self.listeners[index].expects_cookies(self.now) && !header.flags.has(TcpFlags::SYN);
         let mss = may_be_cookie.then(|| self.secret.check_cookie(self.now, &flow, peer_initial, initial)).flatten();
-        let Some(mss) = mss else { return self.reset(flow, from, arrival.segment) };
+        let Some(mss) = mss else {
+            if self.listeners[index].may_reset(self.now) {
+                self.reset(flow, from, arrival.segment);
+            }
+            return;
+        };
         if self.listeners[index].is_full() {
+            self.listeners[index].on_dropped_cookie(self.now);
             return self.counts.backlog_drops += 1;
         }
         let peer = Offer::of_cookie(header, mss);
