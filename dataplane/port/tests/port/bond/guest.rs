@@ -29,7 +29,8 @@ impl Guest {
         let folder = std::env::temp_dir().join(format!("pollux-switch-{}", std::process::id()));
         std::fs::create_dir(&folder).unwrap();
         let mut qemu = Command::new("qemu-system-x86_64");
-        qemu.args("-nodefaults -display none -no-reboot -m 256 -kernel kernel -initrd initrd".split(' '));
+        // With one CPU, a card of QEMU 7.2 may stop sending for good under load.
+        qemu.args("-nodefaults -display none -no-reboot -smp 2 -m 256 -kernel kernel -initrd initrd".split(' '));
         qemu.args(["-append", "console=ttyS0 quiet panic=-1", "-serial", "file:console", "-monitor", "stdio"]);
         for wire in ["wire0", "wire1", "kernel"] {
             shell(&format!("ip tuntap add {wire} mode tap; echo 1 >/proc/sys/net/ipv6/conf/{wire}/disable_ipv6"));
