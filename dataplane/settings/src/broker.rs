@@ -1,13 +1,14 @@
 //! The settings of one broker. They come from three layers: its file, the dynamic defaults of the cluster, and its own
 //! dynamic settings. Later layers win.
 
-use crate::broker_values::BrokerValues;
+use crate::broker_values::{BrokerValues, MOVE_RATE};
 use crate::catalog::{Catalog, DefaultValue, Setting, listener_suffix};
 use crate::consistency::{connections_per_ip, ensure_consistent};
 use crate::kind::{Mutability, Scope};
 use crate::node::cluster::ClusterSettings;
 use crate::node::internal_replicas::UnsetReplicas;
 use crate::node::options::NodeOptions;
+use crate::node::refill::Refill;
 use crate::security::authorizer::AuthorizerSettings;
 use crate::security::dynamic::{ensure_permitted, provided_passwords};
 use crate::security::java_options::JavaOptions;
@@ -20,7 +21,9 @@ use crate::value::{IgnoredSetting, InvalidSetting, SettingTexts, Value};
 use crate::values_by_name::ValuesByName;
 use base::NodeId;
 use std::fmt;
+use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// An immutable snapshot. Clones share it.
 #[derive(Clone)]
@@ -39,6 +42,7 @@ struct Static {
     client_telemetry: bool,
     /// `None` means `auto`.
     fast_failover: Option<bool>,
+    refill: Refill,
     unset_replicas: UnsetReplicas,
 }
 
@@ -84,6 +88,7 @@ impl BrokerSettings {
         providers: ConfigProviders,
         java: JavaOptions,
         node: &NodeOptions,
+        refill: Refill,
         unset_replicas: UnsetReplicas,
     ) -> BrokerSettings {
         let NodeOptions { client_telemetry, fast_failover, .. } = *node;
@@ -93,6 +98,7 @@ impl BrokerSettings {
             java,
             client_telemetry,
             fast_failover,
+            refill,
             unset_replicas,
         });
         BrokerSettings::build(file, SettingTexts::new(), SettingTexts::new(), Capped::No).expect("the file was checked")
@@ -209,7 +215,11 @@ impl BrokerSettings {
             catalog.settings(Scope::Broker).iter().map(parse).collect::<Result<Vec<Value>, InvalidSetting>>()?;
         let find = |name: &str| catalog.position(Scope::Broker, name).map_or(&Value::Null, |at| &values[at]);
         ensure_consistent(&find, &merged)?;
-        let typed = BrokerValues::from_values(&find);
+        // As in Kafka, the rate is only a dynamic setting.
+        let move_rate = own.get(MOVE_RATE).or(cluster.get(MOVE_RATE));
+        let move_rate = move_rate.and_then(|text| catalog.find_unlisted(MOVE_RATE)?.parse(text).ok());
+        let move_rate = move_rate.unwrap_or(Value::Long(i64::MAX));
+        let typed = BrokerValues::from_values(&|name| if name == MOVE_RATE { &move_rate } else { find(name) });
         let topic_defaults = topic_defaults(&find);
         let inner = Inner { file, cluster, own, merged, provided: SettingTexts::new(), values, typed, topic_defaults };
         Ok(BrokerSettings { inner: Arc::new(inner), invalid_topic_defaults: Arc::default() })
@@ -233,6 +243,24 @@ impl BrokerSettings {
     /// A node has one log directory, so any entry of `cordoned.log.dirs` cordons the whole node.
     pub fn is_cordoned(&self) -> bool {
         !self.list("cordoned.log.dirs").is_empty()
+    }
+
+    /// Whether `cordoned.log.dirs` keeps new replicas off the drive with this name. Each entry is one of `log.dirs`,
+    /// so any entry cordons a node that has one drive.
+    pub fn is_drive_cordoned(&self, name: &str) -> bool {
+        let has_one_drive = self.list("log.dirs").len() <= 1;
+        let names_it = |entry: &String| has_one_drive || entry == "*" || Path::new(entry) == Path::new(name);
+        self.list("cordoned.log.dirs").iter().any(names_it)
+    }
+
+    /// So long after a drive has failed, its replicas are filled again on the other drives. None means never.
+    pub fn refill_after(&self) -> Option<Duration> {
+        self.inner.file.refill.after
+    }
+
+    /// The most bytes in a second with which the node fills the replicas of failed drives again.
+    pub fn refill_rate(&self) -> u64 {
+        self.inner.file.refill.rate
     }
 
     /// Pollux's setting `client_telemetry`. It stands in for a receiver plugin in Kafka's `metric.reporters`.
@@ -542,6 +570,28 @@ mod tests {
             BrokerSettings::from_file(&minimal(&[("max.connections.per.ip.overrides", "a:5 , [::1]:6")])).unwrap();
         assert_eq!(broker.connections_per_ip(), [("a".to_owned(), 5), ("[::1]".to_owned(), 6)]);
         assert!(BrokerSettings::from_file(&minimal(&[("max.connections.per.ip.overrides", "a:x")])).is_err());
+    }
+
+    #[test]
+    fn a_cordon_names_single_drives() {
+        let cordoned = |log_dirs, cordon| {
+            let file = minimal(&[("log.dirs", log_dirs), ("cordoned.log.dirs", cordon)]);
+            let broker = BrokerSettings::from_file(&file).unwrap();
+            ["/a", "/b"].map(|name| broker.is_drive_cordoned(name))
+        };
+        assert_eq!(cordoned("/a,/b", ""), [false, false]);
+        assert_eq!(cordoned("/a,/b/", "/b/"), [false, true]);
+        assert_eq!(cordoned("/a,/b", "*"), [true, true]);
+        assert_eq!(cordoned("relative", "relative"), [true, true]);
+    }
+
+    #[test]
+    fn the_rate_of_moves_is_only_dynamic() {
+        let rate = |broker: &BrokerSettings| broker.typed().replica_alter_log_dirs_io_max_bytes_per_second;
+        let broker = BrokerSettings::from_file(&minimal(&[(MOVE_RATE, "1")])).unwrap();
+        assert_eq!(rate(&broker), i64::MAX);
+        assert_eq!(rate(&broker.with_dynamic(&texts(&[(MOVE_RATE, "5")]), &texts(&[])).0), 5);
+        assert_eq!(rate(&broker.with_dynamic(&texts(&[(MOVE_RATE, "5")]), &texts(&[(MOVE_RATE, "7")])).0), 7);
     }
 
     #[test]

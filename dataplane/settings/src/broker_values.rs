@@ -4,6 +4,9 @@
 use crate::kind::ConfigType;
 use crate::value::Value;
 
+/// The limit on moves between the drives of a node. `i64::MAX` means none.
+pub(crate) const MOVE_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+
 /// The types of the fields of `BrokerValues`.
 trait FromValue: Sized {
     #[cfg(test)]
@@ -77,6 +80,7 @@ broker_values! {
     group_max_session_timeout_ms: i32 = "group.max.session.timeout.ms",
     group_max_size: i32 = "group.max.size",
     group_min_session_timeout_ms: i32 = "group.min.session.timeout.ms",
+    log_dir_failure_timeout_ms: i64 = "log.dir.failure.timeout.ms",
     log_initial_task_delay_ms: i64 = "log.initial.task.delay.ms",
     log_retention_check_interval_ms: i64 = "log.retention.check.interval.ms",
     max_connection_creation_rate: i32 = "max.connection.creation.rate",
@@ -108,6 +112,7 @@ broker_values! {
     remote_list_offsets_request_timeout_ms: i64 = "remote.list.offsets.request.timeout.ms",
     remote_log_manager_follower_thread_pool_size: i32 = "remote.log.manager.follower.thread.pool.size",
     remote_log_storage_system_enable: bool = "remote.log.storage.system.enable",
+    replica_alter_log_dirs_io_max_bytes_per_second: i64 = "replica.alter.log.dirs.io.max.bytes.per.second",
     replica_fetch_backoff_ms: i32 = "replica.fetch.backoff.ms",
     replica_fetch_max_bytes: i32 = "replica.fetch.max.bytes",
     replica_fetch_min_bytes: i32 = "replica.fetch.min.bytes",
@@ -144,7 +149,8 @@ mod tests {
     #[test]
     fn typed_fields_name_settings_of_their_type() {
         for (name, kind) in BrokerValues::FIELDS {
-            let setting = Catalog::get().find(Scope::Broker, name).unwrap_or_else(|| panic!("{name} is no setting"));
+            let setting = Catalog::get().find(Scope::Broker, name).or(Catalog::get().find_unlisted(name));
+            let setting = setting.unwrap_or_else(|| panic!("{name} is no setting"));
             // Fields of type i32 also hold settings of type SHORT.
             let same = setting.kind == *kind || (setting.kind == ConfigType::Short && *kind == ConfigType::Int);
             assert!(same, "{name} is {}", setting.kind.name());

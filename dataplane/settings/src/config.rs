@@ -212,7 +212,8 @@ impl NodeConfig {
         let mut config = NodeConfig { warnings, ..config.expect("each step that gives up has noted an error") };
         config.secret_files = secret_files;
         let java = JavaOptions::new(&sources.variables, config.node.jaas_file.clone());
-        config.broker = config.broker.for_node(providers, java, &config.node, UnsetReplicas::of(&items));
+        config.broker =
+            config.broker.for_node(providers, java, &config.node, config.data.refill, UnsetReplicas::of(&items));
         config.network.caches_grow = !["tail_cache", "read_cache"].iter().any(|key| sources.is_given(&items, key));
         config.network.unset = UnsetBudgets::new(|key| sources.is_given(&items, key));
         if !sources.is_given(&items, "lane_ring") {

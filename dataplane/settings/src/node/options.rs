@@ -8,6 +8,7 @@ use crate::input::written::Written;
 use crate::node::budgets::{NetworkOptions, UnsetBudgets};
 use crate::node::cluster_id::GivenClusterId;
 use crate::node::data_directory::HostPaths;
+use crate::node::refill::Refill;
 use crate::pollux_settings::{POLLUX_SETTINGS, PolluxSetting};
 use crate::value::SettingTexts;
 use base::{CORES_MAX, DeviceName, DmaAddresses, Durability};
@@ -97,12 +98,13 @@ pub struct DataOptions {
     pub scrub_interval: std::time::Duration,
     /// Bytes in a second, for each core.
     pub scrub_rate: u64,
+    pub(crate) refill: Refill,
     pub io: IoEngine,
     pub sync: SyncMethod,
 }
 
-/// Largest `scrub_interval_s`: one year.
-const SCRUB_SECONDS_MAX: i64 = 365 * 24 * 3600;
+/// Largest `scrub_interval_s` and `refill_after_s`: one year.
+const SECONDS_MAX: i64 = 365 * 24 * 3600;
 /// Largest `coalesce_us`. Timers have a resolution of 1 ms, and must not be much later than that.
 const COALESCE_MICROS_MAX: i64 = 1000;
 
@@ -303,8 +305,17 @@ impl OwnSettings {
     fn scrub_interval(&self) -> Result<std::time::Duration, Finding> {
         let item = self.item("scrub_interval_s");
         match item.value.integer() {
-            Some(seconds @ 1..=SCRUB_SECONDS_MAX) => Ok(std::time::Duration::from_secs(seconds.unsigned_abs())),
-            _ => item.refuse(format!("scrub_interval_s has to be a number from 1 to {SCRUB_SECONDS_MAX}")),
+            Some(seconds @ 1..=SECONDS_MAX) => Ok(std::time::Duration::from_secs(seconds.unsigned_abs())),
+            _ => item.refuse(format!("scrub_interval_s has to be a number from 1 to {SECONDS_MAX}")),
+        }
+    }
+
+    fn refill_after(&self) -> Result<Option<std::time::Duration>, Finding> {
+        let item = self.item("refill_after_s");
+        match item.value.integer() {
+            Some(-1) => Ok(None),
+            Some(seconds @ 0..=SECONDS_MAX) => Ok(Some(std::time::Duration::from_secs(seconds.unsigned_abs()))),
+            _ => item.refuse(format!("refill_after_s has to be a number from 0 to {SECONDS_MAX}, or -1 for never")),
         }
     }
 
@@ -347,6 +358,8 @@ impl OwnSettings {
         let slab = findings.keep(self.slab());
         let scrub_interval = findings.keep(self.scrub_interval());
         let scrub_rate = findings.keep(self.size("scrub_rate", 1 << 20));
+        let refill_after = findings.keep(self.refill_after());
+        let refill_rate = findings.keep(self.size("refill_rate", 1 << 20));
         let io = findings.keep(self.choice("io", &io));
         let sync = findings.keep(self.choice("sync", &sync));
         Some(DataOptions {
@@ -361,6 +374,7 @@ impl OwnSettings {
             slab: slab?,
             scrub_interval: scrub_interval?,
             scrub_rate: scrub_rate?,
+            refill: Refill { after: refill_after?, rate: refill_rate? },
             io: io?,
             sync: sync?,
         })
