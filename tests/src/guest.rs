@@ -16,6 +16,7 @@ use harness::{
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
 use std::process::Command;
 
 /// The files are those of `../guest/prepare`. Two CPUs poll, and the third one is for the other processes.
@@ -30,6 +31,8 @@ const IOMMU: [&str; 2] = ["-device", "intel-iommu,intremap=on,aw-bits=39"];
 const CARD_SLOT: [&str; 2] = ["-device", "pcie-root-port,id=card-bay,chassis=1"];
 const CARD_ADDRESS: &str = "0000:02:00.0";
 const TAP_QUEUES: usize = 2;
+/// The data directory in the guest.
+const DATA: &str = "/data/node";
 /// The port of the guest's listener. With a card, the guest's kernel serves the metrics there.
 const GUEST_PORT: u16 = 9092;
 
@@ -210,6 +213,10 @@ impl BrokerProcess for Guest {
 
     fn clients_address(&self) -> IpAddr {
         self.wiring.as_ref().map_or(Ipv4Addr::LOCALHOST, |wiring| wiring.clients().address).into()
+    }
+
+    fn log_dirs(&self) -> Vec<PathBuf> {
+        vec![DATA.into()]
     }
 
     fn launch(&mut self) -> Result<()> {

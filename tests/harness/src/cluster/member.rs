@@ -1,6 +1,7 @@
 //! One node of a cluster. Pollux and Apache Kafka read the same `server.properties`.
 
 use super::plan::{Product, Release};
+use crate::node::log_dirs;
 use crate::nvme_target::NvmeTarget;
 use crate::process::{self, need, prefixed};
 use crate::usage::PausedProcesses;
@@ -30,6 +31,8 @@ pub struct Member {
     pub cluster_id: String,
     /// Holds the settings, the log and the data.
     pub folder: PathBuf,
+    /// The entries of `log.dirs`. A single one is `data`.
+    pub log_dirs: Vec<PathBuf>,
     /// Words before the command.
     pub prefix: Vec<String>,
     pub jvm_options: Vec<String>,
@@ -43,6 +46,7 @@ impl Member {
         self.folder.join("server.properties")
     }
 
+    /// The directory of the metadata.
     pub fn data(&self) -> PathBuf {
         self.folder.join("data")
     }
@@ -70,8 +74,12 @@ impl Member {
     /// `settings` are lines of `server.properties`.
     pub fn write_settings(&self, settings: &[String]) -> Result<()> {
         fs::create_dir_all(&self.folder)?;
-        let text = format!("node.id={}\nlog.dirs={}\n{}\n", self.id, self.data().display(), settings.join("\n"));
-        Ok(fs::write(self.settings_path(), text)?)
+        let mut lines = vec![format!("node.id={}", self.id)];
+        lines.extend(
+            log_dirs::settings(&self.data(), &self.log_dirs).iter().map(|(name, value)| format!("{name}={value}")),
+        );
+        lines.extend_from_slice(settings);
+        Ok(fs::write(self.settings_path(), lines.join("\n") + "\n")?)
     }
 
     /// Formats with the default features. `flags` say who the voters are.
@@ -244,7 +252,10 @@ impl Member {
     /// The batches of a replica, such as `orders-0`. The node must not run.
     pub fn stored_batches(&self, partition: &str) -> Result<Vec<u8>> {
         if self.product == Product::Kafka {
-            let files = fs::read_dir(self.data().join(partition))?.flatten().map(|entry| entry.path());
+            let folder = self.log_dirs.iter().map(|path| path.join(partition)).find(|folder| folder.exists());
+            let files = fs::read_dir(folder.ok_or_else(|| format!("no log directory has {partition}"))?)?
+                .flatten()
+                .map(|entry| entry.path());
             let mut segments: Vec<_> = files.filter(|path| path.extension().is_some_and(|end| end == "log")).collect();
             segments.sort();
             return Ok(segments.iter().map(fs::read).collect::<std::io::Result<Vec<_>>>()?.concat());

@@ -3,6 +3,7 @@
 use super::member::Member;
 use super::network::{Addressing, Network};
 use super::plan::{Listeners, NodePlan, Product, Quorum, Roles};
+use crate::node::log_dirs;
 use crate::nvme_target::{NvmeTarget, TargetOptions};
 use crate::{
     BrokerOptions, BrokerProcess, Fault, NODE_PATIENCE, ProcessesToKill, Result, Skip, common_settings, free_ports,
@@ -55,6 +56,8 @@ pub struct ClusterOptions {
     pub namespaces: Option<Addressing>,
     /// Each voter serves clients and brokers through a card. That needs namespaces, and Pollux with the feature dpdk.
     pub has_cards: bool,
+    /// The number of log directories of each broker.
+    pub drives: usize,
     /// Each member of Pollux has an NVMe target. That needs the feature spdk.
     pub nvme_tcp: bool,
     /// The share of all packets that the router drops, once the cluster has started.
@@ -78,6 +81,7 @@ impl ClusterOptions {
             has_racks: false,
             namespaces: None,
             has_cards: false,
+            drives: 1,
             nvme_tcp: false,
             loss_percent: 0,
             settings: Vec::new(),
@@ -284,6 +288,7 @@ impl Cluster {
                 controller: None,
                 cluster_id: self.options.cluster_id.clone(),
                 folder: self.scratch.path().join(format!("node-{id}")),
+                log_dirs: Vec::new(),
                 prefix: self.network.as_ref().map(|network| network.prefix(id)).unwrap_or_default(),
                 jvm_options: self.options.jvm_options.iter().cloned().chain(no_dns).collect(),
                 process: None,
@@ -292,7 +297,9 @@ impl Cluster {
             self.members.insert(position, member);
         }
         let needs_target = self.options.nvme_tcp && plan.product == Product::Pollux && plan.roles != Roles::Controller;
+        let drives = if plan.roles == Roles::Controller { 1 } else { plan.drives.unwrap_or(self.options.drives) };
         let member = self.member(id);
+        member.log_dirs = log_dirs::paths(&member.data(), drives);
         if needs_target && member.target.is_none() {
             let options = TargetOptions { bytes: TARGET_BYTES, ..TargetOptions::default() };
             member.target = Some(NvmeTarget::start_behind(member.prefix.clone(), options)?);
@@ -310,7 +317,8 @@ impl Cluster {
         let member = self.member(id);
         member.kill()?;
         member.target = None;
-        Ok(std::fs::remove_dir_all(member.data())?)
+        std::fs::remove_dir_all(member.data())?;
+        Ok(member.log_dirs.iter().filter(|path| path.exists()).try_for_each(std::fs::remove_dir_all)?)
     }
 
     /// Wipes a member, and forgets it.
@@ -397,6 +405,10 @@ impl BrokerProcess for Cluster {
 
     fn address(&self) -> SocketAddr {
         self.members[0].address
+    }
+
+    fn log_dirs(&self) -> Vec<PathBuf> {
+        self.members[0].log_dirs.clone()
     }
 
     fn launch(&mut self) -> Result<()> {

@@ -67,13 +67,15 @@ pub struct NodePlan {
     pub program: Option<PathBuf>,
     pub roles: Roles,
     pub quorum: Quorum,
+    /// The number of log directories, if it is not that of `ClusterOptions::drives`.
+    pub drives: Option<usize>,
     /// Lines of `server.properties`, such as `broker.rack=a`. They win over those of the cluster.
     pub settings: Vec<String>,
 }
 
 impl NodePlan {
     pub fn new(id: i32, product: Product, roles: Roles, quorum: Quorum) -> NodePlan {
-        NodePlan { id, product, program: None, roles, quorum, settings: Vec::new() }
+        NodePlan { id, product, program: None, roles, quorum, drives: None, settings: Vec::new() }
     }
 
     /// Fails if the release is not installed.

@@ -89,6 +89,8 @@ pub struct BrokerOptions {
     pub controller_listener: Option<u16>,
     /// The data directory of Pollux. By default it is in a temporary folder.
     pub data: Option<PathBuf>,
+    /// The number of log directories. By default, the data directory is the only one.
+    pub drives: Option<usize>,
     /// Pollux stores its records on an NVMe target of its own.
     pub nvme_tcp: bool,
     /// The link between Pollux and its clients. By default it is what `--over` says, or else the loopback interface.
@@ -103,6 +105,8 @@ pub trait BrokerProcess {
     /// `kafka` or `pollux`.
     fn name(&self) -> &'static str;
     fn address(&self) -> SocketAddr;
+    /// The entries of `log.dirs`.
+    fn log_dirs(&self) -> Vec<PathBuf>;
     /// The address that the node sees its clients come from.
     fn clients_address(&self) -> IpAddr {
         Ipv4Addr::LOCALHOST.into()

@@ -1,6 +1,7 @@
 //! A single node of Pollux or Apache Kafka.
 
 pub mod broker;
+pub(crate) mod log_dirs;
 pub mod metric;
 pub mod node_process;
 mod overrides;

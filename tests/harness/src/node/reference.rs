@@ -1,6 +1,7 @@
 //! Starts Apache Kafka from its published jars: one process that is broker and controller.
 
 use super::broker::PROTOCOLS;
+use super::log_dirs;
 use crate::cluster::Product;
 use crate::error::Result;
 use crate::java;
@@ -9,7 +10,7 @@ use crate::{BrokerOptions, BrokerProcess, NodeProcess, ProcessesToKill, common_s
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const FORMATTING: Duration = Duration::from_secs(60);
@@ -31,6 +32,7 @@ pub struct Kafka {
     /// Words before `java`, for example `taskset -c 0`.
     prefix: Vec<String>,
     jvm_options: Vec<String>,
+    log_dirs: Vec<PathBuf>,
 }
 
 impl Kafka {
@@ -48,11 +50,14 @@ impl Kafka {
         let port = ports[0];
         let controller = options.controller_listener.unwrap_or(ports[1]);
         let mut settings = common_settings();
+        let data = scratch.path().join("data");
+        let log_dirs = log_dirs::paths(&data, options.drives.unwrap_or(1));
+        settings.extend(log_dirs::settings(&data, &log_dirs));
         settings.extend(options.settings.clone());
         write_settings(scratch.path(), (port, controller, options.second_listener), &settings)?;
         let jvm_options = options.jvm_options.clone().unwrap_or_else(java::quick_options);
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        let kafka = Kafka { scratch, address, process: None, prefix: options.prefix.clone(), jvm_options };
+        let kafka = Kafka { scratch, address, process: None, prefix: options.prefix.clone(), jvm_options, log_dirs };
         kafka.format()?;
         Ok(kafka)
     }
@@ -67,16 +72,16 @@ impl Kafka {
         need(process::run(command, "kafka-storage", b"", FORMATTING)?, "kafka-storage").map(drop)
     }
 
-    /// The log directory.
-    pub fn data(&self) -> std::path::PathBuf {
+    /// The directory of the metadata. With one drive, it is also the log directory.
+    pub fn data(&self) -> PathBuf {
         self.scratch.path().join("data")
     }
 
-    fn settings_path(&self) -> std::path::PathBuf {
+    fn settings_path(&self) -> PathBuf {
         self.scratch.path().join("server.properties")
     }
 
-    fn log(&self) -> std::path::PathBuf {
+    fn log(&self) -> PathBuf {
         self.scratch.path().join("log")
     }
 }
@@ -96,7 +101,6 @@ fn write_settings(
         None => writeln!(text),
     };
     let _ = writeln!(text, "controller.listener.names=CONTROLLER");
-    let _ = writeln!(text, "log.dirs={}", folder.join("data").display());
     for (name, value) in common {
         let _ = writeln!(text, "{name}={value}");
     }
@@ -110,6 +114,10 @@ impl BrokerProcess for Kafka {
 
     fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    fn log_dirs(&self) -> Vec<PathBuf> {
+        self.log_dirs.clone()
     }
 
     fn launch(&mut self) -> Result<()> {

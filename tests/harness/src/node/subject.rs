@@ -1,6 +1,7 @@
 //! Starts Pollux: `pollux start` and its two child processes.
 
 use super::broker::PROTOCOLS;
+use super::log_dirs;
 use super::overrides::last_of_each;
 use crate::cluster::Product;
 use crate::error::Result;
@@ -35,6 +36,7 @@ pub struct Pollux {
     /// The settings of Pollux, which `another` uses again.
     wished: Vec<String>,
     data: PathBuf,
+    log_dirs: Vec<PathBuf>,
     target: Option<NvmeTarget>,
     wiring: Option<Wiring>,
     metrics_port: u16,
@@ -82,6 +84,11 @@ impl Pollux {
             own.extend(wiring.settings(options.second_listener.map_or(&["PLAINTEXT"], |_| &["PLAINTEXT", "OTHER"])));
         }
         let mut settings = common_settings();
+        let data = options.data.clone().unwrap_or_else(|| scratch.path().join("data"));
+        let log_dirs = log_dirs::paths(&data, options.drives.unwrap_or(1));
+        if log_dirs.len() > 1 {
+            settings.extend(log_dirs::settings(&data, &log_dirs));
+        }
         settings.extend(options.settings.clone());
         if let Some(second) = options.second_listener {
             let mut listeners = format!("PLAINTEXT://{host}:{port},OTHER://{host}:{second}");
@@ -92,7 +99,6 @@ impl Pollux {
             settings.entry(PROTOCOLS.0.to_owned()).or_insert_with(|| PROTOCOLS.1.to_owned());
         }
         write_settings(scratch.path(), options.base_settings, &settings, options.second_listener.is_none())?;
-        let data = options.data.clone().unwrap_or_else(|| scratch.path().join("data"));
         let mut pollux = Pollux {
             scratch,
             address: SocketAddr::from((host, port)),
@@ -104,6 +110,7 @@ impl Pollux {
             listens: options.second_listener.is_none(),
             wished,
             data,
+            log_dirs,
             target: None,
             wiring,
             metrics_port: metrics,
@@ -151,7 +158,10 @@ impl Pollux {
 
     fn command(&self, subcommand: &str) -> Command {
         let mut command = prefixed(&self.prefix, self.program.as_os_str());
-        command.arg(subcommand).arg("--data").arg(&self.data);
+        command.arg(subcommand);
+        if self.log_dirs.len() == 1 {
+            command.arg("--data").arg(&self.data);
+        }
         if self.base_settings != BaseSettings::BuiltIn {
             command.arg("--config").arg(self.scratch.path().join("pollux.toml"));
         }
@@ -236,6 +246,10 @@ impl BrokerProcess for Pollux {
 
     fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    fn log_dirs(&self) -> Vec<PathBuf> {
+        self.log_dirs.clone()
     }
 
     fn clients_address(&self) -> IpAddr {
