@@ -1,6 +1,6 @@
 //! What Linux tells about the NVMe devices of this host in /sys. Other systems seem to have none.
 
-use base::DmaAddresses;
+use base::{DeviceName, DmaAddresses};
 use rustix::fs::Access;
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
@@ -90,10 +90,38 @@ impl PciController {
 
 /// Returns the serial number of a block device, or of the disk that a partition is on.
 pub(crate) fn serial_of(path: &Path) -> Option<String> {
-    let number = fs::metadata(path).ok().filter(|found| found.file_type().is_block_device())?.rdev() as rustix::fs::Dev;
-    let own = PathBuf::from(format!("/sys/dev/block/{}:{}", rustix::fs::major(number), rustix::fs::minor(number)));
+    let number = fs::metadata(path).ok().filter(|found| found.file_type().is_block_device())?.rdev();
+    let own = block_folder(Path::new("/sys"), number);
     let disk = if own.join("partition").exists() { own.join("..") } else { own };
     ["device/serial", "serial", "device/wwid", "dm/uuid"].iter().find_map(|name| attribute(&disk, name))
+}
+
+/// Returns the NUMA node of a drive on PCIe, of a block device, or of the device that a file is on. There is none over
+/// TCP, for a virtual device such as a RAID, and on a host without NUMA.
+pub fn numa_node(device: &DeviceName) -> Option<usize> {
+    numa_node_in(Path::new("/sys"), device)
+}
+
+fn numa_node_in(sys: &Path, device: &DeviceName) -> Option<usize> {
+    let folder = match device {
+        DeviceName::Nvme(transport) => sys.join("bus/pci/devices").join(transport.pci_address()?),
+        DeviceName::Path(path) => {
+            // The file of a new drive does not exist yet.
+            let found = path.ancestors().find_map(|path| fs::metadata(path).ok())?;
+            block_folder(sys, if found.file_type().is_block_device() { found.rdev() } else { found.dev() })
+        }
+    };
+    let folder = folder.canonicalize().ok()?;
+    // With multipath, a namespace lies in its subsystem, which has a link to each controller.
+    let subsystem = folder.ancestors().find(|folder| last_part(folder).starts_with("nvme-subsys"));
+    let mut candidates = subsystem.into_iter().flat_map(entries).chain(folder.ancestors().map(Path::to_owned));
+    // Linux writes -1 if it knows no node.
+    candidates.find_map(|folder| attribute(&folder, "numa_node"))?.parse().ok()
+}
+
+fn block_folder(sys: &Path, number: u64) -> PathBuf {
+    let number = number as rustix::fs::Dev;
+    sys.join(format!("dev/block/{}:{}", rustix::fs::major(number), rustix::fs::minor(number)))
 }
 
 fn may_lock_any_memory() -> bool {
@@ -122,6 +150,35 @@ fn last_part(path: &Path) -> String {
 mod tests {
     use super::*;
     use DmaAddresses::{Physical, Virtual};
+
+    #[test]
+    fn a_drive_has_the_numa_node_of_its_controller() {
+        let folder = tempfile::tempdir().unwrap();
+        let sys = folder.path();
+        let link = |from: PathBuf, to: &str| {
+            fs::create_dir_all(sys.join(to)).unwrap();
+            fs::create_dir_all(from.parent().unwrap()).unwrap();
+            let _ = fs::remove_file(&from);
+            std::os::unix::fs::symlink(sys.join(to), from).unwrap();
+        };
+        let node_of = |name: &str| numa_node_in(sys, &name.parse().unwrap());
+        for (address, node) in [("0000:01:00.0", 1), ("0000:02:00.0", -1)] {
+            link(sys.join("bus/pci/devices").join(address), &format!("devices/{address}"));
+            fs::write(sys.join("devices").join(address).join("numa_node"), format!("{node}\n")).unwrap();
+        }
+        assert_eq!(node_of("trtype:PCIe traddr:01:00.0 ns:1"), Some(1));
+        assert_eq!(node_of("trtype:PCIe traddr:02:00.0 ns:1"), None);
+        assert_eq!(node_of("trtype:TCP traddr:192.0.2.1 subnqn:nqn.a ns:1"), None);
+        link(sys.join("devices/virtual/nvme-subsys0/nvme0"), "devices/0000:01:00.0");
+        for (device, node) in [
+            ("devices/0000:01:00.0/nvme/nvme0/nvme0n1/nvme0n1p2", Some(1)),
+            ("devices/virtual/nvme-subsys0/nvme0n1", Some(1)),
+            ("devices/virtual/block/md0", None),
+        ] {
+            link(block_folder(sys, sys.metadata().unwrap().dev()), device);
+            assert_eq!(node_of(&format!("{}/new/namespace", sys.display())), node, "{device}");
+        }
+    }
 
     #[test]
     fn controllers_are_listed_with_their_drivers_and_block_devices() {

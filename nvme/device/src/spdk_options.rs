@@ -20,11 +20,20 @@ pub struct SpdkOptions {
     pub keep_alive: Duration,
     /// For the host id of this run.
     pub seed: u64,
+    /// All namespaces that this process will open. SPDK starts once, and finds no other PCI device later.
+    pub all_drives: Vec<TransportId>,
 }
 
 impl SpdkOptions {
     pub fn new(transport: TransportId, seed: u64) -> SpdkOptions {
-        SpdkOptions { transport, access: Access::ReadWrite, queues: 1, keep_alive: Duration::from_secs(10), seed }
+        SpdkOptions {
+            transport,
+            access: Access::ReadWrite,
+            queues: 1,
+            keep_alive: Duration::from_secs(10),
+            seed,
+            all_drives: Vec::new(),
+        }
     }
 }
 

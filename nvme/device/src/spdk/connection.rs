@@ -48,7 +48,7 @@ impl Connection {
             return Err(NvmeOpenError::Away(obstacle));
         }
         let (by_address, mut by_identity) = (lock_address(&options.transport)?, None);
-        let spdk = Spdk::start(address.as_slice(), addresses).map_err(NvmeOpenError::Start)?;
+        let spdk = start_spdk(options).map_err(NvmeOpenError::Start)?;
         let mut random = Random::from_seed(options.seed);
         let mut connect = |run| {
             let controller = connect(spdk, options, run)?;
@@ -151,6 +151,14 @@ impl fmt::Display for Connection {
 /// Decodes a padded text of Identify Controller.
 fn text(field: &[u8]) -> String {
     String::from_utf8_lossy(field).replace(char::is_control, " ").trim().to_owned()
+}
+
+/// The first drive that is opened starts SPDK for all, also if it is not on PCIe itself.
+fn start_spdk(options: &SpdkOptions) -> Result<Spdk, SpdkError> {
+    let drives = std::iter::once(&options.transport).chain(&options.all_drives);
+    let on_pcie = drives.filter(|drive| drive.pci_address().is_some());
+    let devices: Vec<&str> = on_pcie.clone().filter_map(TransportId::pci_address).collect();
+    Spdk::start(&devices, on_pcie.map(TransportId::addresses).next().unwrap_or(DmaAddresses::Virtual))
 }
 
 fn pci_obstacle(address: &str, addresses: DmaAddresses) -> Option<String> {
