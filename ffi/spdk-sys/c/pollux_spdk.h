@@ -20,7 +20,7 @@
 /* The controller stopped answering while it was initialised. This process must not connect to it again. */
 #define PX_ERROR_TIMED_OUT (-4)
 
-/* The controller or the namespace was removed or changed. This may be reported more than once. */
+/* The controller or an opened namespace was removed or changed. This may be reported more than once. */
 #define PX_EVENT_REMOVED 1
 /* The controller has announced a change of its health. */
 #define PX_EVENT_HEALTH 2
@@ -80,10 +80,14 @@ size_t px_take_message(uint8_t *text, size_t capacity);
 int px_register_memory(size_t address, size_t bytes);
 void px_unregister_memory(size_t address, size_t bytes);
 
-/* Initialises a controller, and waits for that. host_id has 16 bytes. Namespace 0 is the first active one. */
-int px_connect(const char *transport, uint32_t namespace_id, const char *host_nqn, const uint8_t *host_id,
-	       uint32_t keep_alive_ms, uint32_t timeout_ms, struct px_controller **controller);
-void px_identify(struct px_controller *controller, struct px_identity *identity);
+/*
+ * Initialises a controller, and waits for that. host_id has 16 bytes. Several threads may connect at once, but no two
+ * controllers of a process may have the same transport id and host NQN.
+ */
+int px_connect(const char *transport, const char *host_nqn, const uint8_t *host_id, uint32_t keep_alive_ms,
+	       uint32_t timeout_ms, struct px_controller **controller);
+/* Describes a namespace, and watches it from now on. Namespace 0 is the first active one. One thread at a time. */
+int px_open_namespace(struct px_controller *controller, uint32_t namespace_id, struct px_identity *identity);
 /* Shuts the controller down, after its queues were destroyed. Waits for a dead controller for 30 s per command. */
 void px_disconnect(struct px_controller *controller);
 /* Polls the admin queue, and sends a keep-alive if one is due. Returns a sum of PX_EVENT_*. */
@@ -94,10 +98,11 @@ void px_request_health(struct px_controller *controller);
 bool px_take_health(struct px_controller *controller, struct px_health *health);
 
 /*
- * Creates a queue pair for commands with tags below `tags`. A command takes one of the `requests`. If SPDK splits it,
- * each part takes another one.
+ * Creates a queue pair for commands to an opened namespace, with tags below `tags`. A command takes one of the
+ * `requests`. If SPDK splits it, each part takes another one.
  */
-int px_create_queue(struct px_controller *controller, uint32_t tags, uint32_t requests, struct px_queue **queue);
+int px_create_queue(struct px_controller *controller, uint32_t namespace_id, uint32_t tags, uint32_t requests,
+		    struct px_queue **queue);
 /* Afterwards, the device uses no buffer of this queue. May wait like px_disconnect. */
 void px_destroy_queue(struct px_queue *queue);
 /* Sends the queued commands, and returns the number of completions. The array has room for all tags. */

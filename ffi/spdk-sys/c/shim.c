@@ -12,13 +12,19 @@
 /* Time for the TCP handshake. A host that is switched off sends no answer, and the kernel waits longer before each retry. */
 #define HANDSHAKE_TIMEOUT_MS 500
 
+/* A controller that takes longer to start is polled with pauses, so that a silent one leaves the CPU to the others. */
+#define EAGER_START_MS 100
+#define START_PAUSE_US 200
+/* Most namespaces that are opened on one controller. A node has no more drives. */
+#define NAMESPACES_MAX 32
+
 enum health_state { HEALTH_IDLE, HEALTH_BUSY, HEALTH_ANSWERED };
 
 /* Callbacks of the admin queue run on any thread that polls it, also on one that creates a queue pair. */
 struct px_controller {
 	struct spdk_nvme_ctrlr *ctrlr;
-	struct spdk_nvme_ns *ns;
-	uint32_t namespace_id;
+	/* The ids of the opened namespaces, and then zeroes. */
+	atomic_uint namespaces[NAMESPACES_MAX];
 	void *zeroes;
 	atomic_int events;
 	atomic_int health_state;
@@ -27,6 +33,7 @@ struct px_controller {
 
 struct px_queue {
 	struct px_controller *controller;
+	struct spdk_nvme_ns *ns;
 	struct spdk_nvme_qpair *qpair;
 	struct px_completion *completions;
 	uint32_t completed;
@@ -51,6 +58,8 @@ static int result_of(int error)
 int px_start(bool hugepages)
 {
 	struct spdk_nvme_transport_opts options;
+	struct spdk_nvme_ctrlr_opts defaults;
+	int error;
 
 	spdk_log_open(on_log);
 	spdk_nvme_transport_get_opts(&options, sizeof(options));
@@ -58,7 +67,13 @@ int px_start(bool hugepages)
 	if (spdk_nvme_transport_set_opts(&options, sizeof(options)) != 0) {
 		return PX_ERROR_FAILED;
 	}
-	return result_of(spdk_env_dpdk_post_init(!hugepages));
+	if ((error = spdk_env_dpdk_post_init(!hugepages)) != 0) {
+		return result_of(error);
+	}
+	/* This starts the driver, which two threads must not do at once. It logs a harmless error without privileges. */
+	spdk_nvme_ctrlr_get_default_ctrlr_opts(&defaults, sizeof(defaults));
+	message[0] = '\0';
+	return 0;
 }
 
 size_t px_take_message(uint8_t *text, size_t capacity)
@@ -90,6 +105,18 @@ static void on_event(void *context, const struct spdk_nvme_cpl *completion)
 	}
 }
 
+/* Returns the place of a namespace among the opened ones, or else the first free place, or else NAMESPACES_MAX. */
+static uint32_t place_of(struct px_controller *controller, uint32_t namespace_id)
+{
+	uint32_t place = 0;
+
+	while (place < NAMESPACES_MAX && controller->namespaces[place] != 0 &&
+	       controller->namespaces[place] != namespace_id) {
+		place++;
+	}
+	return place;
+}
+
 /* A namespace that was removed and added again looks like any other change. Without a list, all may have changed. */
 static void on_namespaces_changed(void *context, const uint32_t *changed, uint32_t count)
 {
@@ -97,7 +124,9 @@ static void on_namespaces_changed(void *context, const uint32_t *changed, uint32
 	bool is_ours = changed == NULL;
 
 	for (uint32_t i = 0; !is_ours && i < count; i++) {
-		is_ours = changed[i] == controller->namespace_id;
+		uint32_t place = place_of(controller, changed[i]);
+
+		is_ours = place < NAMESPACES_MAX && controller->namespaces[place] == changed[i];
 	}
 	if (is_ours) {
 		controller->events |= PX_EVENT_REMOVED;
@@ -124,7 +153,7 @@ static void on_attached(void *context, const struct spdk_nvme_transport_id *id, 
 /* spdk_nvme_connect would wait for some answers for ever. SPDK uses an attempt only while its probe is polled. */
 static int attach(const char *transport, struct attempt *attempt, uint32_t timeout_ms)
 {
-	uint64_t deadline = spdk_get_ticks() + spdk_get_ticks_hz() / 1000 * timeout_ms;
+	uint64_t began = spdk_get_ticks();
 	struct spdk_nvme_transport_id id = { 0 };
 	struct spdk_nvme_probe_ctx *probe;
 
@@ -133,16 +162,21 @@ static int attach(const char *transport, struct attempt *attempt, uint32_t timeo
 		return PX_ERROR_FAILED;
 	}
 	while (spdk_nvme_probe_poll_async(probe) == -EAGAIN) {
-		if (spdk_get_ticks() > deadline) {
+		uint64_t elapsed_ms = (spdk_get_ticks() - began) / (spdk_get_ticks_hz() / 1000);
+
+		if (elapsed_ms > timeout_ms) {
 			return PX_ERROR_TIMED_OUT;
+		} else if (elapsed_ms > EAGER_START_MS) {
+			usleep(START_PAUSE_US);
+		} else {
+			sched_yield();
 		}
-		sched_yield();
 	}
 	return attempt->ctrlr == NULL ? PX_ERROR_FAILED : 0;
 }
 
-int px_connect(const char *transport, uint32_t namespace_id, const char *host_nqn, const uint8_t *host_id,
-	       uint32_t keep_alive_ms, uint32_t timeout_ms, struct px_controller **result)
+int px_connect(const char *transport, const char *host_nqn, const uint8_t *host_id, uint32_t keep_alive_ms,
+	       uint32_t timeout_ms, struct px_controller **result)
 {
 	struct attempt attempt = { 0 };
 	struct spdk_nvme_ctrlr_opts *options = &attempt.options;
@@ -151,7 +185,6 @@ int px_connect(const char *transport, uint32_t namespace_id, const char *host_nq
 	int error;
 
 	spdk_nvme_ctrlr_get_default_ctrlr_opts(options, sizeof(*options));
-	/* That call starts the driver, which logs a harmless error for a user without privileges. */
 	message[0] = '\0';
 	snprintf(options->hostnqn, sizeof(options->hostnqn), "%s", host_nqn);
 	memcpy(options->extended_host_id, host_id, sizeof(options->extended_host_id));
@@ -163,13 +196,6 @@ int px_connect(const char *transport, uint32_t namespace_id, const char *host_nq
 		return error;
 	}
 	ctrlr = attempt.ctrlr;
-	if (namespace_id == 0) {
-		namespace_id = spdk_nvme_ctrlr_get_first_active_ns(ctrlr);
-	}
-	if (!spdk_nvme_ctrlr_is_active_ns(ctrlr, namespace_id)) {
-		spdk_nvme_detach(ctrlr);
-		return PX_ERROR_NO_NAMESPACE;
-	}
 	controller = calloc(1, sizeof(*controller));
 	if (controller == NULL || (controller->zeroes = spdk_dma_zmalloc(PX_ZEROES_MAX, 4096, NULL)) == NULL) {
 		snprintf(message, sizeof(message), "SPDK has no memory left; raise vm.nr_hugepages");
@@ -178,8 +204,6 @@ int px_connect(const char *transport, uint32_t namespace_id, const char *host_nq
 		return PX_ERROR_FAILED;
 	}
 	controller->ctrlr = ctrlr;
-	controller->ns = spdk_nvme_ctrlr_get_ns(ctrlr, namespace_id);
-	controller->namespace_id = namespace_id;
 	spdk_nvme_ctrlr_register_aer_callback(ctrlr, on_event, controller);
 	spdk_nvme_ctrlr_register_ns_attr_changed_callback(ctrlr, on_namespaces_changed, controller);
 	spdk_nvme_ctrlr_set_remove_cb(ctrlr, on_removal, controller);
@@ -187,10 +211,10 @@ int px_connect(const char *transport, uint32_t namespace_id, const char *host_nq
 	return 0;
 }
 
-void px_identify(struct px_controller *controller, struct px_identity *identity)
+static void identify(struct px_controller *controller, uint32_t namespace_id, struct px_identity *identity)
 {
 	const struct spdk_nvme_ctrlr_data *data = spdk_nvme_ctrlr_get_data(controller->ctrlr);
-	struct spdk_nvme_ns *ns = controller->ns;
+	struct spdk_nvme_ns *ns = spdk_nvme_ctrlr_get_ns(controller->ctrlr, namespace_id);
 	const struct spdk_nvme_ns_data *facts = spdk_nvme_ns_get_data(ns);
 	const void *uuid = spdk_nvme_ns_get_uuid(ns);
 	uint32_t flags = spdk_nvme_ns_get_flags(ns);
@@ -203,8 +227,8 @@ void px_identify(struct px_controller *controller, struct px_identity *identity)
 		.boundary_bytes = spdk_nvme_ns_get_optimal_io_boundary(ns) * spdk_nvme_ns_get_sector_size(ns),
 		.write_unit_bytes = facts->nsfeat.optperf ? (facts->npwg + 1U) * spdk_nvme_ns_get_sector_size(ns) : 0,
 		.queue_pairs = spdk_nvme_ctrlr_get_opts(controller->ctrlr)->num_io_queues,
-		.namespace_id = controller->namespace_id,
-		.next_namespace_id = spdk_nvme_ctrlr_get_next_active_ns(controller->ctrlr, controller->namespace_id),
+		.namespace_id = namespace_id,
+		.next_namespace_id = spdk_nvme_ctrlr_get_next_active_ns(controller->ctrlr, namespace_id),
 		.is_conventional = spdk_nvme_ns_get_csi(ns) == SPDK_NVME_CSI_NVM,
 		.volatile_write_cache = data->vwc.present,
 		.deallocates = flags & SPDK_NVME_NS_DEALLOCATE_SUPPORTED,
@@ -215,6 +239,24 @@ void px_identify(struct px_controller *controller, struct px_identity *identity)
 	}
 	memcpy(identity->serial, data->sn, sizeof(identity->serial));
 	memcpy(identity->model, data->mn, sizeof(identity->model));
+}
+
+int px_open_namespace(struct px_controller *controller, uint32_t namespace_id, struct px_identity *identity)
+{
+	uint32_t place;
+
+	if (namespace_id == 0) {
+		namespace_id = spdk_nvme_ctrlr_get_first_active_ns(controller->ctrlr);
+	}
+	if (!spdk_nvme_ctrlr_is_active_ns(controller->ctrlr, namespace_id)) {
+		return PX_ERROR_NO_NAMESPACE;
+	}
+	if ((place = place_of(controller, namespace_id)) == NAMESPACES_MAX) {
+		return PX_ERROR_FULL;
+	}
+	controller->namespaces[place] = namespace_id;
+	identify(controller, namespace_id, identity);
+	return 0;
 }
 
 void px_disconnect(struct px_controller *controller)
@@ -236,6 +278,19 @@ static bool is_ready(struct spdk_nvme_ctrlr *ctrlr)
 	return false;
 }
 
+/* One scan finds the removals of all controllers. It takes SPDK's global lock, so no thread waits for that of another. */
+static void scan_for_removals(struct spdk_nvme_ctrlr *ctrlr)
+{
+	static atomic_flag is_scanning = ATOMIC_FLAG_INIT;
+
+	if (!atomic_flag_test_and_set(&is_scanning)) {
+		spdk_nvme_scan_attached(spdk_nvme_ctrlr_get_transport_id(ctrlr));
+		atomic_flag_clear(&is_scanning);
+		/* What SPDK has logged may be about another controller. */
+		message[0] = '\0';
+	}
+}
+
 int px_poll_admin(struct px_controller *controller)
 {
 	struct spdk_nvme_ctrlr *ctrlr = controller->ctrlr;
@@ -244,7 +299,7 @@ int px_poll_admin(struct px_controller *controller)
 		if (!is_ready(ctrlr)) {
 			return PX_ERROR_FAILED;
 		}
-		spdk_nvme_scan_attached(spdk_nvme_ctrlr_get_transport_id(ctrlr));
+		scan_for_removals(ctrlr);
 	}
 	if (spdk_nvme_ctrlr_process_admin_completions(ctrlr) < 0 && !(controller->events & PX_EVENT_REMOVED)) {
 		return PX_ERROR_FAILED;
@@ -307,7 +362,8 @@ static bool wait_for_queue(struct spdk_nvme_ctrlr *ctrlr, struct spdk_nvme_qpair
 	return true;
 }
 
-int px_create_queue(struct px_controller *controller, uint32_t tags, uint32_t requests, struct px_queue **result)
+int px_create_queue(struct px_controller *controller, uint32_t namespace_id, uint32_t tags, uint32_t requests,
+		    struct px_queue **result)
 {
 	struct px_queue *queue = calloc(1, sizeof(*queue) + tags * sizeof(queue->tags[0]));
 	struct spdk_nvme_io_qpair_opts options;
@@ -328,6 +384,7 @@ int px_create_queue(struct px_controller *controller, uint32_t tags, uint32_t re
 		return PX_ERROR_FAILED;
 	}
 	queue->controller = controller;
+	queue->ns = spdk_nvme_ctrlr_get_ns(controller->ctrlr, namespace_id);
 	for (uint32_t tag = 0; tag < tags; tag++) {
 		queue->tags[tag] = queue;
 	}
@@ -368,7 +425,7 @@ int px_poll_queue(struct px_queue *queue, struct px_completion *completions)
 }
 
 /* The arguments with which every command of SPDK begins, and those that name its callback. */
-#define TO(queue) (queue)->controller->ns, (queue)->qpair
+#define TO(queue) (queue)->ns, (queue)->qpair
 #define THEN(queue, tag) on_completion, &(queue)->tags[tag]
 
 int px_read(struct px_queue *queue, uint32_t tag, uint8_t *buffer, uint64_t sector, uint32_t sectors)

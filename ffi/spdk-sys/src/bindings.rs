@@ -67,7 +67,6 @@ unsafe extern "C" {
 unsafe extern "C" {
     pub fn px_connect(
         transport: *const ::std::os::raw::c_char,
-        namespace_id: u32,
         host_nqn: *const ::std::os::raw::c_char,
         host_id: *const u8,
         keep_alive_ms: u32,
@@ -76,7 +75,11 @@ unsafe extern "C" {
     ) -> ::std::os::raw::c_int;
 }
 unsafe extern "C" {
-    pub fn px_identify(controller: *mut px_controller, identity: *mut px_identity);
+    pub fn px_open_namespace(
+        controller: *mut px_controller,
+        namespace_id: u32,
+        identity: *mut px_identity,
+    ) -> ::std::os::raw::c_int;
 }
 unsafe extern "C" {
     pub fn px_disconnect(controller: *mut px_controller);
@@ -96,6 +99,7 @@ unsafe extern "C" {
 unsafe extern "C" {
     pub fn px_create_queue(
         controller: *mut px_controller,
+        namespace_id: u32,
         tags: u32,
         requests: u32,
         queue: *mut *mut px_queue,

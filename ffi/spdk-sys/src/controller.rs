@@ -2,8 +2,10 @@
 
 use crate::bindings::{PX_EVENT_HEALTH, PX_EVENT_REMOVED, px_controller, px_health, px_identity};
 use crate::environment::{Spdk, SpdkError};
+use crate::spelling::Spelling;
 use std::ffi::CString;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 #[derive(Clone, Copy, Debug)]
@@ -22,41 +24,63 @@ pub struct ConnectOptions<'a> {
 
 #[derive(Clone, Copy, Debug)]
 pub struct AdminEvents {
-    /// The controller or the namespace was removed or changed. This may be reported more than once.
+    /// The controller or an opened namespace was removed or changed. This may be reported more than once.
     pub removed: bool,
     pub health_changed: bool,
 }
 
+/// The controller is shut down with the last of its namespaces.
 #[derive(Debug)]
 pub struct NvmeController {
+    attached: Arc<Attached>,
+    identity: px_identity,
+}
+
+#[derive(Debug)]
+struct Attached {
     spdk: Spdk,
     raw: *mut px_controller,
-    identity: px_identity,
     is_abandoned: AtomicBool,
+    /// Held while a namespace is opened.
+    opening: Mutex<()>,
+    spelling: Spelling,
 }
 
 // SAFETY: the header lets any thread use a controller. The fake asserts that only its own thread does.
-unsafe impl Send for NvmeController {}
+unsafe impl Send for Attached {}
 // SAFETY: SPDK locks the admin queue, and the shim's own state is atomic.
-unsafe impl Sync for NvmeController {}
+unsafe impl Sync for Attached {}
 
 impl NvmeController {
-    /// Connects to a controller and initialises it. On PCIe that is a reset, which ends all earlier commands.
-    /// A process must not connect to one controller twice at a time.
+    /// Connects to a controller and initialises it. On PCIe that is a reset, which ends all earlier commands, and a
+    /// process must not connect twice at a time. Over TCP, each call gets a controller of its own.
     pub fn connect(spdk: Spdk, options: ConnectOptions<'_>) -> Result<NvmeController, SpdkError> {
+        let spelling = Spelling::claim(options.transport);
         let text = |text| CString::new(text).map_err(|error| SpdkError::Failed(error.to_string()));
-        let (transport, nqn, id) = (text(options.transport)?, text(options.host_nqn)?, options.host_id.as_ptr());
-        let (transport, nqn, namespace) = (transport.as_ptr(), nqn.as_ptr(), options.namespace.unwrap_or(0));
+        let (transport, nqn) = (text(spelling.text())?, text(options.host_nqn)?);
+        let (transport, nqn, id) = (transport.as_ptr(), nqn.as_ptr(), options.host_id.as_ptr());
         let [keep_alive, timeout] = [options.keep_alive, options.timeout].map(|time| time.as_millis() as u32);
-        let (mut raw, mut identity) = (std::ptr::null_mut(), px_identity::default());
-        // SAFETY: all pointers are valid during the calls, and SPDK copies what it keeps. Success sets `raw`.
-        unsafe {
-            spdk.check(call!(spdk, px_connect(transport, namespace, nqn, id, keep_alive, timeout, &mut raw)))?;
-            call!(spdk, px_identify(raw, &mut identity));
-        }
+        let mut raw = std::ptr::null_mut();
+        // SAFETY: all pointers are valid during the call, and SPDK copies what it keeps. Success sets `raw`.
+        spdk.check(unsafe { call!(spdk, px_connect(transport, nqn, id, keep_alive, timeout, &mut raw)) })?;
+        let attached = Attached { spdk, raw, is_abandoned: AtomicBool::new(false), opening: Mutex::new(()), spelling };
+        NvmeController::open(Arc::new(attached), options.namespace)
+    }
+
+    /// Opens another namespace of the same controller. Both have one admin queue, and are abandoned together.
+    pub fn with_namespace(&self, namespace: Option<u32>) -> Result<NvmeController, SpdkError> {
+        NvmeController::open(Arc::clone(&self.attached), namespace)
+    }
+
+    fn open(attached: Arc<Attached>, namespace: Option<u32>) -> Result<NvmeController, SpdkError> {
+        let (spdk, mut identity) = (attached.spdk, px_identity::default());
+        let opening = attached.opening.lock().expect("nothing panics under this lock");
+        // SAFETY: `raw` is valid until the drop, and `identity` during the call. No other thread opens a namespace.
+        spdk.check(unsafe { call!(spdk, px_open_namespace(attached.raw, namespace.unwrap_or(0), &mut identity)) })?;
+        drop(opening);
         // What SPDK has logged so far does not explain a later failure.
         spdk.take_message();
-        Ok(NvmeController { spdk, raw, identity, is_abandoned: AtomicBool::new(false) })
+        Ok(NvmeController { attached, identity })
     }
 
     pub fn identity(&self) -> &px_identity {
@@ -65,44 +89,48 @@ impl NvmeController {
 
     /// Polls the admin queue, and sends a keep-alive if one is due.
     pub fn poll_admin(&self) -> Result<AdminEvents, SpdkError> {
+        let (spdk, raw) = self.parts();
         // SAFETY: `raw` is valid until `drop`.
-        let events = self.spdk.check(unsafe { call!(self.spdk, px_poll_admin(self.raw)) })? as i32;
+        let events = spdk.check(unsafe { call!(spdk, px_poll_admin(raw)) })? as i32;
         Ok(AdminEvents { removed: events & PX_EVENT_REMOVED != 0, health_changed: events & PX_EVENT_HEALTH != 0 })
     }
 
     /// Asks for the health, unless an earlier answer is outstanding.
     pub fn request_health(&self) {
+        let (spdk, raw) = self.parts();
         // SAFETY: `raw` is valid until `drop`.
-        unsafe { call!(self.spdk, px_request_health(self.raw)) }
+        unsafe { call!(spdk, px_request_health(raw)) }
     }
 
     /// Returns the answer to `request_health` once, after `poll_admin` has received it.
     pub fn take_health(&self) -> Option<px_health> {
         let mut health = px_health::default();
+        let (spdk, raw) = self.parts();
         // SAFETY: `raw` is valid until `drop`, and `health` during the call.
-        unsafe { call!(self.spdk, px_take_health(self.raw, &mut health)) }.then_some(health)
+        unsafe { call!(spdk, px_take_health(raw, &mut health)) }.then_some(health)
     }
 
     /// Leaves the controller and its queue pairs to the end of the process. SPDK's teardown would wait for a dead
     /// controller for 30 s per command.
     pub fn abandon(&self) {
-        self.is_abandoned.store(true, Ordering::Release);
+        self.attached.is_abandoned.store(true, Ordering::Release);
     }
 
     pub fn is_abandoned(&self) -> bool {
-        self.is_abandoned.load(Ordering::Acquire)
+        self.attached.is_abandoned.load(Ordering::Acquire)
     }
 
     pub(crate) fn parts(&self) -> (Spdk, *mut px_controller) {
-        (self.spdk, self.raw)
+        (self.attached.spdk, self.attached.raw)
     }
 }
 
-impl Drop for NvmeController {
+impl Drop for Attached {
     fn drop(&mut self) {
-        if !self.is_abandoned() {
-            // SAFETY: each queue pair keeps the controller alive, so all are destroyed. Nobody uses `raw` again.
-            unsafe { call!(self.spdk, px_disconnect(self.raw)) }
+        if *self.is_abandoned.get_mut() {
+            return self.spelling.keep();
         }
+        // SAFETY: each queue pair keeps the controller alive, so all are destroyed. Nobody uses `raw` again.
+        unsafe { call!(self.spdk, px_disconnect(self.raw)) }
     }
 }

@@ -27,6 +27,7 @@ mod environment;
 #[cfg(feature = "spdk-fake")]
 pub mod fake;
 mod queue_pair;
+mod spelling;
 
 pub use bindings::{px_completion as NvmeCompletion, px_health as NvmeHealth, px_identity as NvmeIdentity};
 pub use controller::{AdminEvents, ConnectOptions, NvmeController};

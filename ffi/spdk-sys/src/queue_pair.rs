@@ -57,8 +57,9 @@ impl QueuePair {
     /// it, each part takes another one.
     pub fn create(controller: &Arc<NvmeController>, tags: u32, requests: u32) -> Result<QueuePair, SpdkError> {
         let ((spdk, parent), mut raw) = (controller.parts(), std::ptr::null_mut());
+        let namespace = controller.identity().namespace_id;
         // SAFETY: the controller is alive, and the queue pair keeps it so.
-        spdk.check(unsafe { call!(spdk, px_create_queue(parent, tags, requests, &mut raw)) })?;
+        spdk.check(unsafe { call!(spdk, px_create_queue(parent, namespace, tags, requests, &mut raw)) })?;
         let (in_use, completions) = (vec![false; tags as usize], vec![px_completion::default(); tags as usize]);
         let controller = Arc::clone(controller);
         Ok(QueuePair { controller, spdk, raw, in_use: in_use.into(), completions: completions.into() })

@@ -1,4 +1,4 @@
-//! A node's namespace. It is opened once, and each core attaches a queue.
+//! The namespace of a drive. It is opened once, and each of its cores attaches a queue.
 
 use crate::counts::Counts;
 use crate::file::NamespaceFile;
@@ -45,7 +45,7 @@ pub enum DeviceOpenOptions {
 /// Options for the queue of one core.
 #[derive(Clone, Debug, Default)]
 pub struct QueueOptions {
-    /// With SPDK, the queue of core 0 also polls the admin queue.
+    /// Counted within the drive. With SPDK, the queue of core 0 also polls the admin queue.
     pub core: CoreId,
     /// Wakes the core's loop if a request completes while it sleeps. Only I/O threads use it. With io_uring, the
     /// loop watches `wake_descriptor`.

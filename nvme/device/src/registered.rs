@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-/// The addresses of all regions of one device. They change only while the node starts or stops.
+/// The addresses of all regions that a device may use. They change only while the node starts or stops.
 #[derive(Debug, Default)]
 pub(crate) struct RegisteredRegions {
     regions: Mutex<Vec<Range<usize>>>,

@@ -16,7 +16,7 @@ pub struct SpdkOptions {
     pub access: Access,
     /// The number of queues that will be attached.
     pub queues: u16,
-    /// A target disconnects when the queue of core 0 was not polled for this long.
+    /// A target disconnects when the process has sent no keep-alive for this long.
     pub keep_alive: Duration,
     /// For the host id of this run.
     pub seed: u64,
@@ -49,6 +49,8 @@ pub enum NvmeOpenError {
     Lost(String),
     #[error("another process of this host uses it (`ss -xap | grep pollux-nvme` shows which); stop that process")]
     InUse,
+    #[error("it is named twice; give each drive a namespace of its own")]
+    OpenedTwice,
     #[error(
         "the controller has {offered} I/O queue pairs, and each of {wanted} cores needs one; set cores to {offered} or fewer"
     )]

@@ -4,6 +4,7 @@ mod full_systems;
 mod loops;
 mod lost_writes;
 mod opening;
+mod spdk_drives;
 mod spdk_fake;
 mod spdk_target;
 mod store_suite;

@@ -11,30 +11,30 @@ use spdk_sys::{NvmeHealth, NvmeIdentity};
 use std::sync::Arc;
 use std::time::Duration;
 
-const PCIE: bool = false;
-const FABRICS: bool = true;
+pub(crate) const PCIE: bool = false;
+pub(crate) const FABRICS: bool = true;
 const SECOND: Duration = Duration::from_secs(1);
 const WRITE_FAULT: u16 = 0x280;
 
 /// A disk with the limit of SPDK's target: 128 KiB for a transfer.
-fn disk(blocks: u64, volatile_write_cache: bool) -> SimDisk {
+pub(crate) fn disk(blocks: u64, volatile_write_cache: bool) -> SimDisk {
     let options = SimOptions { transfer_max: 32, volatile_write_cache, ..SimOptions::new(blocks) };
     SimDisk::new(options, Random::from_seed(blocks))
 }
 
-fn drive() -> SimDrive {
+pub(crate) fn drive() -> SimDrive {
     SimDrive::new(&disk(256, true), |_| {})
 }
 
-fn connect(options: SpdkOptions) -> Result<Device, String> {
+pub(crate) fn connect(options: SpdkOptions) -> Result<Device, String> {
     open(&DeviceOpenOptions::Spdk(options)).map_err(|error| error.to_string())
 }
 
-fn attach(drive: &SimDrive, device: &Device, core: u16) -> Rig {
+pub(crate) fn attach(drive: &SimDrive, device: &Device, core: u16) -> Rig {
     Rig::simulated(drive.timed(device.attach(&QueueOptions { core: CoreId(core), ..Default::default() }).unwrap()))
 }
 
-fn rig(drive: &SimDrive, is_fabrics: bool) -> Rig {
+pub(crate) fn rig(drive: &SimDrive, is_fabrics: bool) -> Rig {
     attach(drive, &connect(drive.options(is_fabrics)).unwrap(), 0)
 }
 
@@ -43,7 +43,7 @@ fn at(time: Duration) -> Now {
 }
 
 /// Submits the plan, and polls every 100 ms for so many seconds.
-fn run_for(queue: &mut dyn Namespace, mut plan: Plan, seconds: std::ops::Range<u32>) -> Vec<Completion> {
+pub(crate) fn run_for(queue: &mut dyn Namespace, mut plan: Plan, seconds: std::ops::Range<u32>) -> Vec<Completion> {
     let mut completions = Vec::new();
     for now in (10 * seconds.start..10 * seconds.end).map(|step| at(SECOND * step / 10)) {
         queue.submit_plan(now, &mut plan);
@@ -84,7 +84,7 @@ fn a_durable_write_takes_the_commands_that_its_transport_and_cache_need() {
     }
 }
 
-fn operation(rig: &Rig, kind: &str) -> Operation {
+pub(crate) fn operation(rig: &Rig, kind: &str) -> Operation {
     let range = range(8, if kind.starts_with("split") { 70 } else { 1 });
     let write = |promise| Operation::Write { range, bytes: rig.pattern(range, 1), promise };
     match kind.trim_start_matches("split ") {
@@ -249,7 +249,10 @@ fn an_unfit_namespace_is_refused_with_the_reason() {
     assert!(refusal(|identity| identity.metadata_bytes = 8).contains("8 bytes of metadata"));
     assert!(refusal(|identity| identity.is_conventional = false).contains("zoned"));
     assert!(refusal(|identity| identity.reservations = false).contains("no reservations"));
-    assert!(refusal(|identity| identity.namespace_id = 2).contains("no such namespace"));
+    let drive = drive();
+    let options = drive.options(FABRICS);
+    let transport = options.transport.to_string().replace("ns:1", "ns:2").parse().unwrap();
+    assert!(connect(SpdkOptions { transport, ..options }).unwrap_err().contains("no such namespace"));
 }
 
 #[test]

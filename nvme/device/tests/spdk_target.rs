@@ -6,7 +6,7 @@ use harness::nvme_target::{NvmeTarget, TargetOptions};
 use harness::{NODE_PATIENCE, TargetFault, wait};
 use nvme_plan::{Class, DeviceError, DeviceRequest, Namespace, Operation, Promise, Token};
 use pollux_nvme_device::spdk::{NvmeOpenError, SpdkOptions};
-use pollux_nvme_device::{DeviceOpenError, DeviceOpenOptions, DeviceQueue, QueueOptions, open};
+use pollux_nvme_device::{Device, DeviceOpenError, DeviceOpenOptions, DeviceQueue, QueueOptions, open};
 use std::cell::RefCell;
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
@@ -107,4 +107,58 @@ fn a_target_that_drops_packets_is_away_and_not_lost() {
         let error = open(&DeviceOpenOptions::Spdk(SpdkOptions::new(transport.parse().unwrap(), seed))).unwrap_err();
         assert!(matches!(error, DeviceOpenError::Nvme { error: NvmeOpenError::Away(_), .. }), "{error}");
     }
+}
+
+/// SPDK would give all of them one controller, and so one host id.
+#[test]
+fn many_namespaces_of_one_target_open_at_once() {
+    if !has_spdk() {
+        return;
+    }
+    let target = NvmeTarget::start_new(TargetOptions::default()).unwrap();
+    let transports: Vec<String> = (2..=6).map(|id| target.add_small_namespace(id).unwrap()).collect();
+    let connect = |(transport, seed): (&String, u64)| {
+        open(&DeviceOpenOptions::Spdk(SpdkOptions::new(transport.parse().unwrap(), seed))).unwrap()
+    };
+    let mut devices: Vec<Device> = std::thread::scope(|scope| {
+        let threads: Vec<_> = transports.iter().zip(0..).map(|named| scope.spawn(move || connect(named))).collect();
+        threads.into_iter().map(|thread| thread.join().unwrap()).collect()
+    });
+    devices.push(connect((&target.transport_id(), 9)));
+    let mut rigs: Vec<Rig> = devices.iter().map(rig_of).collect();
+    rigs.iter_mut().zip(0..).for_each(|(rig, version)| rig.write(range(0, 1), version, Promise::Flushed));
+    target.remove_namespace(2).unwrap();
+    wait::until("the failure", NODE_PATIENCE, || {
+        rigs.iter_mut().for_each(|rig| _ = rig.namespace.poll(rig.now(), 1, &mut Vec::new()));
+        Ok(devices[0].failure())
+    })
+    .unwrap();
+    for (rig, version) in rigs.iter_mut().zip(0..).skip(1) {
+        assert!(*rig.read(range(0, 1)) == *rig.pattern(range(0, 1), version));
+    }
+}
+
+fn rig_of(device: &Device) -> Rig {
+    Rig::real(Box::new(device.attach(&QueueOptions::default()).unwrap()))
+}
+
+#[test]
+fn a_drive_opens_and_stays_connected_while_another_target_is_silent() {
+    if !has_spdk() {
+        return;
+    }
+    let [mut silent, target] = [(); 2].map(|()| NvmeTarget::start_new(TargetOptions::default()).unwrap());
+    silent.begin(TargetFault::Stall).unwrap();
+    let connect = |transport: String| {
+        let options = SpdkOptions::new(transport.parse().unwrap(), 1);
+        open(&DeviceOpenOptions::Spdk(SpdkOptions { keep_alive: Duration::from_secs(2), ..options }))
+    };
+    let transport = silent.transport_id();
+    let waiting = std::thread::spawn(move || connect(transport).map(drop));
+    let device = connect(target.transport_id()).unwrap();
+    assert!(!waiting.is_finished());
+    assert!(waiting.join().unwrap().is_err());
+    // SPDK's target rounds the timeout of the keep-alive up to 10 s, and looks at it as often.
+    std::thread::sleep(Duration::from_secs(15));
+    rig_of(&device).write(range(0, 1), 1, Promise::Flushed);
 }

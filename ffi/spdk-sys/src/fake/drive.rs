@@ -3,7 +3,6 @@
 use super::reservations::Reservations;
 use crate::bindings::{px_health, px_identity};
 use std::cell::{Cell, RefCell, RefMut};
-use std::ops::Range;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
@@ -61,6 +60,8 @@ pub struct FakeConnection {
 
 thread_local! {
     static CURRENT: RefCell<Weak<FakeDrive>> = const { RefCell::new(Weak::new()) };
+    /// The drives that have an address, in the order of `FakeDrive::answer_at`.
+    static ADDRESSED: RefCell<Vec<(String, Weak<FakeDrive>)>> = const { RefCell::new(Vec::new()) };
 }
 
 pub struct FakeDrive {
@@ -72,14 +73,19 @@ pub struct FakeDrive {
     /// The fault that has struck, and when.
     fault: Cell<Option<(FakeFault, Duration)>>,
     health: Cell<px_health>,
-    mapped: RefCell<Vec<Range<usize>>>,
     reservations: RefCell<Reservations>,
     calls: RefCell<Vec<&'static str>>,
     connections: RefCell<Vec<FakeConnection>>,
 }
 
+/// A target may have several addresses.
+fn subsystem_of(transport: &str) -> &str {
+    transport.split_once("subnqn:").map_or(transport, |(_, nqn)| nqn)
+}
+
 impl FakeDrive {
-    /// While the drive exists, this thread reaches it under every transport id. Each queue pair opens a medium.
+    /// This thread reaches its newest drive under every transport id that no drive answers at. Each queue pair opens a
+    /// medium.
     pub fn new(
         identity: px_identity,
         open_medium: impl Fn() -> Box<dyn FakeMedium> + 'static,
@@ -92,13 +98,18 @@ impl FakeDrive {
             planned: Cell::default(),
             fault: Cell::default(),
             health: Cell::default(),
-            mapped: RefCell::default(),
             reservations: RefCell::default(),
             calls: RefCell::default(),
             connections: RefCell::default(),
         });
         CURRENT.set(Rc::downgrade(&drive));
         drive
+    }
+
+    /// Makes the drive a namespace of the controller with this transport id. The faults and the health of a controller's
+    /// first drive are also those of its admin queue.
+    pub fn answer_at(self: &Rc<FakeDrive>, transport: &str) {
+        ADDRESSED.with_borrow_mut(|all| all.push((subsystem_of(transport).to_owned(), Rc::downgrade(self))));
     }
 
     /// Lets a fault strike now, or ends it.
@@ -142,6 +153,14 @@ impl FakeDrive {
 
     pub(super) fn current() -> Option<Rc<FakeDrive>> {
         CURRENT.with_borrow(Weak::upgrade)
+    }
+
+    pub(super) fn namespaces_at(transport: &str) -> Vec<Rc<FakeDrive>> {
+        let found: Vec<Rc<FakeDrive>> = ADDRESSED.with_borrow(|all| {
+            let named = all.iter().filter(|(name, _)| name == subsystem_of(transport));
+            named.filter_map(|(_, drive)| drive.upgrade()).collect()
+        });
+        if found.is_empty() { FakeDrive::current().into_iter().collect() } else { found }
     }
 
     pub(super) fn note_call(&self, name: &'static str) {
@@ -192,11 +211,6 @@ impl FakeDrive {
 
     pub(super) fn open_medium(&self) -> Box<dyn FakeMedium> {
         (self.open_medium)()
-    }
-
-    /// The memory that the IOMMU has mapped.
-    pub(super) fn mapped(&self) -> RefMut<'_, Vec<Range<usize>>> {
-        self.mapped.borrow_mut()
     }
 
     pub(super) fn reservations(&self) -> RefMut<'_, Reservations> {

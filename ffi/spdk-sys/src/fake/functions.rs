@@ -8,12 +8,17 @@ use crate::bindings::{px_completion, px_controller, px_health, px_identity, px_q
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ffi::{CStr, c_char, c_int};
+use std::ops::Range;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 struct Controller {
+    /// The first of `namespaces`.
     drive: Rc<FakeDrive>,
+    namespaces: Vec<Rc<FakeDrive>>,
+    /// The transport id and the host NQN.
+    name: (String, String),
     host: HostId,
     is_fabrics: bool,
     removals_reported: u32,
@@ -21,10 +26,21 @@ struct Controller {
     announced_warning: u8,
 }
 
+impl Controller {
+    fn namespace(&self, id: u32) -> Option<Rc<FakeDrive>> {
+        self.namespaces.iter().find(|drive| id == 0 || drive.identity().namespace_id == id).cloned()
+    }
+}
+
 // A handle is a key of these maps. So a stale handle, or one of another thread, fails an assertion.
 thread_local! {
     static CONTROLLERS: RefCell<BTreeMap<usize, Controller>> = RefCell::default();
     static QUEUES: RefCell<BTreeMap<usize, Queue>> = RefCell::default();
+}
+
+thread_local! {
+    /// The memory that the IOMMU has mapped.
+    static MAPPED: RefCell<Vec<Range<usize>>> = RefCell::default();
 }
 
 const VALID: &str = "the handle is alive, and belongs to this thread";
@@ -42,6 +58,10 @@ fn submit(queue: *mut px_queue, tag: u32, action: Action, sector: u64, sectors: 
     QUEUES.with_borrow_mut(|all| all.get_mut(&queue.addr()).expect(VALID).submit(tag, action, sector, sectors))
 }
 
+pub(super) fn is_mapped(address: usize) -> bool {
+    MAPPED.with_borrow(|all| all.iter().any(|mapped| mapped.contains(&address)))
+}
+
 pub(crate) fn has_drive() -> bool {
     FakeDrive::current().is_some()
 }
@@ -55,48 +75,58 @@ pub(crate) fn px_take_message(_: *mut u8, _: usize) -> usize {
 }
 
 pub(crate) fn px_register_memory(address: usize, bytes: usize) -> c_int {
-    if let Some(drive) = FakeDrive::current().filter(|drive| drive.fault() != Some(FakeFault::NoMappings)) {
-        drive.mapped().push(address..address + bytes);
+    if FakeDrive::current().is_some_and(|drive| drive.fault() != Some(FakeFault::NoMappings)) {
+        MAPPED.with_borrow_mut(|all| all.push(address..address + bytes));
     }
     0
 }
 
 pub(crate) fn px_unregister_memory(address: usize, bytes: usize) {
-    if let Some(drive) = FakeDrive::current() {
-        drive.mapped().retain(|mapped| *mapped != (address..address + bytes));
-    }
+    // A thread that ends may have dropped the list before its last controller.
+    let _ = MAPPED.try_with(|all| all.borrow_mut().retain(|mapped| *mapped != (address..address + bytes)));
 }
 
 pub(crate) unsafe fn px_connect(
     transport: *const c_char,
-    namespace: u32,
     host_nqn: *const c_char,
     host_id: *const u8,
     keep_alive_ms: u32,
     _timeout_ms: u32,
     handle: &mut *mut px_controller,
 ) -> c_int {
-    let Some(drive) = FakeDrive::current() else { return PX_ERROR_FAILED };
     // SAFETY: the caller passes two C strings and 16 bytes.
     let (transport, nqn, host) =
         unsafe { (CStr::from_ptr(transport), CStr::from_ptr(host_nqn), host_id.cast::<HostId>().read()) };
     let (host_nqn, keep_alive) = (nqn.to_string_lossy().into_owned(), Duration::from_millis(keep_alive_ms.into()));
+    let name = (transport.to_string_lossy().into_owned(), host_nqn.clone());
+    let namespaces = FakeDrive::namespaces_at(&name.0);
+    let Some(drive) = namespaces.first().cloned() else { return PX_ERROR_FAILED };
     if let Some(fault) = drive.note_connection(FakeConnection { host_nqn, host_id: host, keep_alive }) {
         return if fault == FakeFault::Silence { PX_ERROR_TIMED_OUT } else { PX_ERROR_FAILED };
     }
-    if ![0, drive.identity().namespace_id].contains(&namespace) {
-        return PX_ERROR_NO_NAMESPACE;
-    }
-    let is_fabrics = !transport.to_string_lossy().contains("trtype:PCIe");
-    let controller =
-        Controller { drive, host, is_fabrics, removals_reported: 0, is_health_requested: false, announced_warning: 0 };
+    let is_fabrics = !name.0.contains("trtype:PCIe");
+    // A test may act as the next process, and reset a controller on PCIe that it has abandoned.
+    let is_known = CONTROLLERS.with_borrow(|all| all.values().any(|other| other.name == name));
+    assert!(!(is_known && is_fabrics), "SPDK would return the existing controller of {name:?}");
+    let controller = Controller {
+        drive,
+        namespaces,
+        name,
+        host,
+        is_fabrics,
+        removals_reported: 0,
+        is_health_requested: false,
+        announced_warning: 0,
+    };
     *handle = new_handle();
     CONTROLLERS.with_borrow_mut(|all| all.insert(handle.addr(), controller));
     0
 }
 
-pub(crate) fn px_identify(controller: *mut px_controller, identity: &mut px_identity) {
-    *identity = with(controller, |controller| controller.drive.identity());
+pub(crate) fn px_open_namespace(controller: *mut px_controller, id: u32, identity: &mut px_identity) -> c_int {
+    let Some(drive) = with(controller, |controller| controller.namespace(id)) else { return PX_ERROR_NO_NAMESPACE };
+    *identity = drive.identity();
+    0
 }
 
 pub(crate) fn px_disconnect(controller: *mut px_controller) {
@@ -128,8 +158,14 @@ pub(crate) fn px_take_health(controller: *mut px_controller, health: &mut px_hea
     })
 }
 
-pub(crate) fn px_create_queue(parent: *mut px_controller, _: u32, requests: u32, handle: &mut *mut px_queue) -> c_int {
-    let drive = with(parent, |parent| Rc::clone(&parent.drive));
+pub(crate) fn px_create_queue(
+    parent: *mut px_controller,
+    namespace: u32,
+    _: u32,
+    requests: u32,
+    handle: &mut *mut px_queue,
+) -> c_int {
+    let drive = with(parent, |parent| parent.namespace(namespace)).expect("the namespace is open");
     if drive.fault() == Some(FakeFault::QueueIdInUse) {
         drive.set_fault(None);
         return PX_ERROR_FAILED;

@@ -2,7 +2,7 @@
 //!
 //! The fake sends commands only when it is polled, splits long ones, refuses them when its pool is empty, and completes
 //! them out of order. A `FakeFault` strikes at a chosen step. The caller provides the medium and the clock. Only the
-//! thread that has made a `FakeDrive` can use it.
+//! thread that has made a `FakeDrive` can use it. All drives of a thread share its registered memory.
 
 mod drive;
 pub(crate) mod functions;

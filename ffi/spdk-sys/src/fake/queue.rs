@@ -1,6 +1,7 @@
 //! A queue pair of the fake.
 
 use super::drive::{FakeDrive, FakeFault, FakeMedium, MediumCommand};
+use super::functions::is_mapped;
 use super::reservations::HostId;
 use crate::bindings::{PX_ERROR_FAILED, PX_ERROR_FULL, px_completion};
 use std::collections::{BTreeMap, VecDeque};
@@ -169,7 +170,7 @@ impl Queue {
     /// Like an IOMMU, drops the data of a read without an error if the buffer is not mapped.
     fn transfer(&self, part: Part, bytes: &[u8]) {
         if let Action::Read(buffer) = part.action
-            && self.drive.mapped().iter().any(|mapped| mapped.contains(&buffer.addr()))
+            && is_mapped(buffer.addr())
         {
             // SAFETY: the part lies in the buffer, which belongs to the device until the command is complete.
             let into = unsafe { std::slice::from_raw_parts_mut(buffer.add(part.offset), part.bytes as usize) };

@@ -2,6 +2,7 @@
 
 use super::connection::Connection;
 use crate::spdk_options::COMMAND_TIMEOUT;
+use base::TransportId;
 use nvme_plan::DeviceError;
 use spdk_sys::NvmeHealth;
 use std::time::Duration;
@@ -25,25 +26,27 @@ const WARNINGS: [&str; 6] = [
 pub(super) struct Admin {
     next_request: Duration,
     unanswered_since: Option<Duration>,
+    /// The answers of the controller that this drive has seen.
+    answers: u64,
     health: Option<NvmeHealth>,
 }
 
 impl Admin {
     pub(super) fn poll(&mut self, now: Duration, connection: &Connection) {
-        let controller = connection.controller();
-        match controller.poll_admin() {
-            Err(error) => return connection.fail(DeviceError::Gone, error),
-            Ok(events) if events.removed => return connection.fail(DeviceError::Gone, "it was removed or changed"),
-            Ok(events) if events.health_changed => self.next_request = now,
-            Ok(_) => {}
+        if connection.poll_admin() {
+            self.next_request = now;
         }
-        if let Some(health) = controller.take_health() {
-            self.on_health(health);
+        if connection.failure().is_some() {
+            return;
+        }
+        let answers = connection.shared().health();
+        if std::mem::replace(&mut self.answers, answers.count) != answers.count {
+            self.on_health(answers.newest, connection.transport());
         }
         if now >= self.next_request {
             self.next_request = now + HEALTH_INTERVAL;
             self.unanswered_since.get_or_insert(now);
-            controller.request_health();
+            connection.controller().request_health();
         }
         if self.unanswered_since.is_some_and(|since| now - since >= COMMAND_TIMEOUT) {
             connection
@@ -55,7 +58,7 @@ impl Admin {
         self.health
     }
 
-    fn on_health(&mut self, health: NvmeHealth) {
+    fn on_health(&mut self, health: NvmeHealth, device: &TransportId) {
         self.unanswered_since = None;
         // A controller that refuses the log page has not taken back its warning.
         if health == NvmeHealth::default() {
@@ -64,11 +67,12 @@ impl Admin {
         let before = self.health.replace(health).unwrap_or_default();
         match health.critical_warning {
             bits if bits == before.critical_warning => {}
-            0 => tracing::info!("the drive no longer reports a critical warning"),
+            0 => tracing::info!(%device, "the drive no longer reports a critical warning"),
             bits => {
                 let set = (0..).zip(WARNINGS).filter(|(bit, _)| bits >> bit & 1 == 1);
                 let meaning = set.map(|(_, text)| text).collect::<Vec<_>>().join(", ");
                 tracing::error!(
+                    %device,
                     bits,
                     meaning,
                     "the drive reports a critical SMART warning; check its cooling, or replace it"

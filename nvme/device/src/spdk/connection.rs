@@ -1,6 +1,8 @@
-//! The connection to a controller and its namespace. The queues of all cores share it.
+//! The connection to a controller and its namespace. The queues of all cores of the drive share it.
 #![allow(unsafe_code)]
 
+use super::controller::SharedController;
+use super::keeper::Keeper;
 use super::reservation::{Run, take_over};
 use crate::file::TRANSFER_MAX;
 use crate::file_options::{Access, LOCK_RETRY, LOCK_WAIT};
@@ -15,7 +17,7 @@ use spdk_sys::{ConnectOptions, NvmeController, NvmeIdentity, QueuePair, Spdk, Sp
 use std::ops::Range;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
 
@@ -33,37 +35,35 @@ const QUEUE_ID_RETRY: Duration = Duration::from_millis(10);
 #[derive(Debug)]
 pub(crate) struct Connection {
     options: SpdkOptions,
+    keeper: Option<Keeper>,
+    /// With this namespace.
     controller: Arc<NvmeController>,
+    shared: Arc<SharedController>,
     memory: Arc<Memory>,
-    /// Why the use of the namespace has ended (nvme/SPDK.md rule 1).
-    failure: OnceLock<DeviceError>,
-    _locks: (UnixDatagram, Option<UnixDatagram>),
 }
 
 impl Connection {
+    /// Several threads may open different namespaces at once.
     pub(crate) fn open(options: &SpdkOptions) -> Result<Connection, NvmeOpenError> {
         let address = options.transport.pci_address();
         let addresses = options.transport.addresses();
         if let Some(obstacle) = address.filter(|_| Spdk::is_real()).and_then(|at| pci_obstacle(at, addresses)) {
             return Err(NvmeOpenError::Away(obstacle));
         }
-        let (by_address, mut by_identity) = (lock_address(&options.transport)?, None);
-        let spdk = start_spdk(options).map_err(NvmeOpenError::Start)?;
-        let mut random = Random::from_seed(options.seed);
-        let mut connect = |run| {
-            let controller = connect(spdk, options, run)?;
-            if by_identity.is_none() {
-                by_identity = lock_identity(&options.transport, controller.identity())?;
-            }
-            Ok(controller)
+        let shared = match address {
+            Some(address) => SharedController::at(address, || open_controller(options))?,
+            None => open_controller(options)?,
         };
-        let controller = match needs_reservation(options) {
-            true => take_over(&mut random, connect)?,
-            false => connect(Run::new(&mut random))?,
-        };
-        let memory = Arc::new(Memory { spdk, regions: Arc::default() });
-        let _locks = (by_address, by_identity);
-        Ok(Connection { options: options.clone(), controller, memory, failure: OnceLock::new(), _locks })
+        let controller = shared.nvme().with_namespace(options.transport.namespace());
+        let controller = Arc::new(controller.map_err(|error| NvmeOpenError::Away(error.to_string()))?);
+        ensure_usable(controller.identity(), options)?;
+        let memory = Arc::new(Memory { spdk: start_spdk(options)? });
+        // The fake works only on the thread of its test.
+        let is_kept = address.is_none() && Spdk::is_real();
+        let keeper = is_kept.then(|| Keeper::start(Arc::clone(&shared), options.keep_alive)).transpose();
+        let keeper = keeper.map_err(|error| NvmeOpenError::Away(format!("the system refuses a thread: {error}")))?;
+        shared.claim(controller.identity().namespace_id, options.queues)?;
+        Ok(Connection { options: options.clone(), keeper, controller, shared, memory })
     }
 
     pub(crate) fn geometry(&self) -> Geometry {
@@ -91,6 +91,20 @@ impl Connection {
         &self.controller
     }
 
+    pub(super) fn shared(&self) -> &SharedController {
+        &self.shared
+    }
+
+    pub(super) fn transport(&self) -> &TransportId {
+        &self.options.transport
+    }
+
+    /// As `SharedController::poll_admin`.
+    pub(super) fn poll_admin(&self) -> bool {
+        self.keeper.iter().for_each(Keeper::note_poll);
+        self.shared.poll_admin()
+    }
+
     pub(crate) fn serial(&self) -> String {
         text(&self.controller.identity().serial)
     }
@@ -104,7 +118,7 @@ impl Connection {
     }
 
     pub(super) fn buffer_check(&self) -> BufferCheck {
-        BufferCheck::new(Arc::clone(&self.memory.regions))
+        BufferCheck::new(Arc::clone(&REGISTERED))
     }
 
     /// SPDK's pool of request objects is large enough for `IN_FLIGHT_MAX` transfers of the largest size.
@@ -112,7 +126,10 @@ impl Connection {
         let requests = IN_FLIGHT_MAX * requests_per_transfer(self.controller.identity());
         let (began, is_fabrics) = (Instant::now(), self.options.transport.pci_address().is_none());
         // The poll of the admin queue also keeps the connection alive during the wait.
-        let is_there = || self.controller.poll_admin().is_ok_and(|events| !events.removed);
+        let is_there = || {
+            self.poll_admin();
+            self.failure().is_none()
+        };
         loop {
             match QueuePair::create(&self.controller, IN_FLIGHT_MAX, requests) {
                 Err(_) if is_fabrics && began.elapsed() < QUEUE_ID_WAIT && is_there() => {
@@ -123,16 +140,19 @@ impl Connection {
         }
     }
 
-    /// Ends the use of the namespace on all cores. Only the first reason counts.
+    /// Ends the use of the controller's namespaces on all cores. Only the first reason counts.
     pub(super) fn fail(&self, error: DeviceError, reason: impl fmt::Display) {
-        self.controller.abandon();
-        if self.failure.set(error).is_ok() {
-            tracing::error!(device = %self.options.transport, %reason, "this process no longer uses the NVMe namespace");
-        }
+        self.shared.fail(error, reason);
     }
 
     pub(crate) fn failure(&self) -> Option<DeviceError> {
-        self.failure.get().copied()
+        self.shared.failure()
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.shared.release(self.controller.identity().namespace_id);
     }
 }
 
@@ -153,12 +173,31 @@ fn text(field: &[u8]) -> String {
     String::from_utf8_lossy(field).replace(char::is_control, " ").trim().to_owned()
 }
 
+fn open_controller(options: &SpdkOptions) -> Result<Arc<SharedController>, NvmeOpenError> {
+    let (by_address, mut by_identity) = (lock_address(&options.transport)?, None);
+    let spdk = start_spdk(options)?;
+    let mut random = Random::from_seed(options.seed);
+    let mut connect = |run| {
+        let controller = connect(spdk, options, run)?;
+        if by_identity.is_none() {
+            by_identity = lock_identity(&options.transport, controller.identity())?;
+        }
+        Ok(controller)
+    };
+    let controller = match needs_reservation(options) {
+        true => take_over(&mut random, connect)?,
+        false => connect(Run::new(&mut random))?,
+    };
+    Ok(SharedController::new(controller, &options.transport, by_identity.into_iter().chain([by_address]).collect()))
+}
+
 /// The first drive that is opened starts SPDK for all, also if it is not on PCIe itself.
-fn start_spdk(options: &SpdkOptions) -> Result<Spdk, SpdkError> {
+fn start_spdk(options: &SpdkOptions) -> Result<Spdk, NvmeOpenError> {
     let drives = std::iter::once(&options.transport).chain(&options.all_drives);
     let on_pcie = drives.filter(|drive| drive.pci_address().is_some());
     let devices: Vec<&str> = on_pcie.clone().filter_map(TransportId::pci_address).collect();
-    Spdk::start(&devices, on_pcie.map(TransportId::addresses).next().unwrap_or(DmaAddresses::Virtual))
+    let addresses = on_pcie.map(TransportId::addresses).next().unwrap_or(DmaAddresses::Virtual);
+    Spdk::start(&devices, addresses).map_err(NvmeOpenError::Start)
 }
 
 fn pci_obstacle(address: &str, addresses: DmaAddresses) -> Option<String> {
@@ -217,7 +256,11 @@ fn connect(spdk: Spdk, options: &SpdkOptions, run: Run) -> Result<Arc<NvmeContro
         )),
         _ => NvmeOpenError::Away(error.to_string()),
     })?;
-    let identity = *controller.identity();
+    ensure_usable(controller.identity(), options)?;
+    Ok(Arc::new(controller))
+}
+
+fn ensure_usable(identity: &NvmeIdentity, options: &SpdkOptions) -> Result<(), NvmeOpenError> {
     let unusable =
         |reason| NvmeOpenError::Unusable { reason, next: Some(identity.next_namespace_id).filter(|id| *id > 0) };
     if !identity.is_conventional {
@@ -233,7 +276,7 @@ fn connect(spdk: Spdk, options: &SpdkOptions, run: Run) -> Result<Arc<NvmeContro
     } else if needs_reservation(options) && !identity.reservations {
         Err(NvmeOpenError::NoReservations)
     } else {
-        Ok(Arc::new(controller))
+        Ok(())
     }
 }
 
@@ -245,11 +288,13 @@ fn requests_per_transfer(identity: &NvmeIdentity) -> u32 {
     1 + bytes.div_ceil(identity.transfer_bytes.max(identity.sector_bytes)) + 2 * pieces
 }
 
-/// The memory that is registered with SPDK. It may outlive the connection.
+/// SPDK registers memory for all controllers of the process, also for those that are opened later.
+static REGISTERED: LazyLock<Arc<RegisteredRegions>> = LazyLock::new(Arc::default);
+
+/// Registers memory for all drives. The memory stays registered when a drive fails or is closed.
 #[derive(Debug)]
 struct Memory {
     spdk: Spdk,
-    regions: Arc<RegisteredRegions>,
 }
 
 impl Dma for Memory {
@@ -260,11 +305,11 @@ impl Dma for Memory {
     fn register(&self, addresses: Range<usize>) -> io::Result<()> {
         // SAFETY: the caller is a region of an arena. It is mapped, and unregisters itself before it is unmapped.
         unsafe { self.spdk.register_memory(addresses.clone()) }.map_err(io::Error::other)?;
-        self.regions.register(addresses)
+        REGISTERED.register(addresses)
     }
 
     fn unregister(&self, addresses: Range<usize>) {
-        self.regions.unregister(addresses.clone());
+        REGISTERED.unregister(addresses.clone());
         self.spdk.unregister_memory(addresses);
     }
 }

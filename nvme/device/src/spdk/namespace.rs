@@ -44,7 +44,7 @@ pub struct SpdkNamespace {
     done: VecDeque<Completion>,
     /// Kept from poll to poll, so that a poll allocates nothing.
     answers: Vec<NvmeCompletion>,
-    /// On core 0 only.
+    /// On the first core of the drive only.
     admin: Option<Admin>,
     /// The time for which this queue has been polled.
     watched: Duration,
@@ -73,7 +73,7 @@ impl SpdkNamespace {
         })
     }
 
-    /// The newest answer of the drive. Only the queue of core 0 has one.
+    /// The newest answer of the drive. Only the queue of its first core has one.
     pub fn health(&self) -> Option<NvmeHealth> {
         self.admin.as_ref()?.health()
     }

@@ -3,7 +3,7 @@
 use crate::sim::{SimDisk, SimNamespace};
 use crate::spdk_options::SpdkOptions;
 use arena::{Arena, ArenaSize, Dma};
-use base::{BLOCK_SIZE, Block, BlockRange, CoreId, Monotonic, Now};
+use base::{BLOCK_SIZE, Block, BlockRange, CoreId, Monotonic, Now, TransportId};
 use nvme_plan::{Class, Completion, DeviceError, DeviceRequest, Geometry, Namespace, Operation, Plan, Promise, Token};
 use spdk_sys::NvmeIdentity;
 use spdk_sys::fake::{FakeDrive, FakeMedium, MediumCommand};
@@ -19,6 +19,7 @@ const INVALID_NAMESPACE: u16 = 0x00b;
 pub struct SimDrive {
     disk: SimDisk,
     fake: Rc<FakeDrive>,
+    namespace: u32,
     now: Rc<Cell<Now>>,
 }
 
@@ -44,7 +45,7 @@ impl SimDrive {
         let (medium, clock) = ((disk.clone(), now.clone()), now.clone());
         let open = move || Box::new(DiskMedium::new(medium.0.open(), medium.1.clone())) as Box<dyn FakeMedium>;
         let fake = FakeDrive::new(identity, open, move || clock.get().monotonic.since(Monotonic::ZERO));
-        SimDrive { disk: disk.clone(), fake, now }
+        SimDrive { disk: disk.clone(), fake, namespace: identity.namespace_id, now }
     }
 
     pub fn fake(&self) -> &FakeDrive {
@@ -56,10 +57,21 @@ impl SimDrive {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let (process, number) = (std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
         let text = match is_fabrics {
-            true => format!("trtype:TCP traddr:192.0.2.1 subnqn:nqn.{process}.{number} ns:1"),
-            false => format!("trtype:PCIe traddr:{process:x}:{:x}:{:x}.0 ns:1", number / 32 % 256, number % 32),
+            true => format!("trtype:TCP traddr:192.0.2.1 subnqn:nqn.{process}.{number}"),
+            false => format!("trtype:PCIe traddr:{process:x}:{:x}:{:x}.0", number / 32 % 256, number % 32),
         };
-        SpdkOptions::new(text.parse().expect("the id is valid"), number.into())
+        self.options_at(&text, number.into())
+    }
+
+    /// Makes the drive a further namespace of the controller that `other` reaches, and returns its options.
+    pub fn options_beside(&self, other: &SpdkOptions) -> SpdkOptions {
+        self.options_at(other.transport.controller(), other.seed + 1)
+    }
+
+    fn options_at(&self, controller: &str, seed: u64) -> SpdkOptions {
+        let transport: TransportId = format!("{controller} ns:{}", self.namespace).parse().expect("the id is valid");
+        self.fake.answer_at(transport.controller());
+        SpdkOptions::new(transport, seed)
     }
 
     /// Returns a queue that also tells the drive the time, and its caller when the disk completes something.

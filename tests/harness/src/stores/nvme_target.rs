@@ -82,7 +82,23 @@ impl NvmeTarget {
 
     /// The value for `data.device`.
     pub fn transport_id(&self) -> String {
-        format!("trtype:TCP adrfam:IPv4 traddr:127.0.0.1 trsvcid:{} subnqn:{SUBSYSTEM} ns:1", self.port)
+        self.transport_id_of(1)
+    }
+
+    fn transport_id_of(&self, namespace: u32) -> String {
+        format!("trtype:TCP adrfam:IPv4 traddr:127.0.0.1 trsvcid:{} subnqn:{SUBSYSTEM} ns:{namespace}", self.port)
+    }
+
+    /// Adds a namespace of 1 MiB in the target's memory, and returns its transport id.
+    pub fn add_small_namespace(&self, id: u32) -> Result<String> {
+        let name = format!("small{id}");
+        self.call("bdev_malloc_create", json!({"name": name, "num_blocks": 256, "block_size": 4096}))?;
+        self.call("nvmf_subsystem_add_ns", json!({"nqn": SUBSYSTEM, "namespace": {"nsid": id, "bdev_name": name}}))?;
+        Ok(self.transport_id_of(id))
+    }
+
+    pub fn remove_namespace(&self, id: u32) -> Result<()> {
+        self.call("nvmf_subsystem_remove_ns", json!({"nqn": SUBSYSTEM, "nsid": id}))
     }
 
     pub(crate) fn file(&self) -> &Path {
@@ -103,7 +119,7 @@ impl NvmeTarget {
     pub fn begin(&mut self, fault: TargetFault) -> Result<()> {
         match fault {
             TargetFault::Death => self.process.take().map_or(Ok(()), |mut process| process.kill().map(drop)),
-            TargetFault::Removal => self.call("nvmf_subsystem_remove_ns", json!({"nqn": SUBSYSTEM, "nsid": 1})),
+            TargetFault::Removal => self.remove_namespace(1),
             TargetFault::Stall => self.signal(Signal::STOP),
             TargetFault::SlowWrites(delay) => self.delay_writes(delay),
         }
