@@ -10,13 +10,14 @@ use pollux_tests::cluster::changes::nearest::Nearest;
 use pollux_tests::cluster::failover::{Failover, FailoverScale, SteadyCluster};
 use pollux_tests::cluster::faults::{self, SHORT_TIMEOUTS, Victims};
 use pollux_tests::cluster::groups::GroupRounds;
-use pollux_tests::cluster::mixed::{Mixed, Upgrade};
+use pollux_tests::cluster::mixed::{FailingDrives, Mixed, Upgrade};
 use pollux_tests::cluster::shapes::Shapes;
 use pollux_tests::cluster::share::ShareRounds;
 use pollux_tests::cluster::throughput::Throughput;
 use pollux_tests::cluster::with_kafka::{Migration, OlderKafka};
 use pollux_tests::cluster::{
-    Addressing, ClusterOptions, Prepared, Product, SharedCluster, SideBySide, admin_tools, commands, tier_replicas,
+    Addressing, ClusterOptions, DriveKind, Prepared, Product, SharedCluster, SideBySide, admin_tools, commands,
+    tier_replicas,
 };
 use pollux_tests::node::secured_run::{Protection, SecuredRun};
 use pollux_tests::{Result, jvm};
@@ -41,7 +42,7 @@ struct Arguments {
     /// Serve clients and brokers through our own TCP. The kernels of the nodes have no route there. Needs root
     #[arg(long, global = true, value_parser = ["af_packet"])]
     over: Option<String>,
-    /// Give each node of Pollux one of SPDK's targets for NVMe over TCP as its drive
+    /// Give each node of Pollux one of SPDK's targets for NVMe over TCP as each of its drives
     #[arg(long, global = true)]
     nvme_tcp: bool,
     /// Drop this percentage of all packets at random. Needs root and nft
@@ -78,6 +79,8 @@ enum Campaign {
     Mixed(Mixed),
     /// Replace an older release node by node, under all workloads and with faults
     Upgrade(Upgrade),
+    /// Let drives fail and return, and kill nodes while replicas move between their drives, under all workloads
+    Drives(FailingDrives),
     /// Kill random nodes under load, then all at once, and then restart one after the other
     Kills {
         #[arg(long, default_value_t = 100)]
@@ -151,7 +154,9 @@ impl Arguments {
             Campaign::Addresses { .. } if self.ipv6 => Some(Addressing::NamesOnIpv6),
             Campaign::Addresses { .. } => Some(Addressing::NamesOnIpv4),
             _ if self.ipv6 => Some(Addressing::Ipv6),
-            Campaign::Cuts { .. } | Campaign::Failover(_) => Some(Addressing::Ipv4),
+            Campaign::Drives(FailingDrives { guest: true, .. }) | Campaign::Cuts { .. } | Campaign::Failover(_) => {
+                Some(Addressing::Ipv4)
+            }
             _ => (self.over.is_some() || self.loss > 0).then_some(Addressing::Ipv4),
         }
     }
@@ -168,6 +173,7 @@ impl Campaign {
             Tools | Decay(_) => matches!(earlier, Commands | Kills { .. }),
             Nearest(_) => matches!(earlier, Commands | Kills { .. } | Tools | Decay(_)),
             Mixed(_) => matches!(earlier, Commands | Cuts { .. } | Kills { .. } | Tools | Nearest(_)),
+            Drives(_) => matches!(earlier, Nearest(_)),
             _ => false,
         }
     }
@@ -177,6 +183,7 @@ impl Campaign {
         let victims = Victims::new(seed);
         Ok(match self {
             Campaign::Mixed(mixed) => mixed.prepare(options, seed)?,
+            Campaign::Drives(drives) => drives.prepare(options, seed)?,
             Campaign::Upgrade(upgrade) => upgrade.prepare(options, seed)?,
             Campaign::Kills { kills, all_at_once } => Box::new(move |shared| {
                 let mut loaded = shared.under_load()?.with_all_roles()?;
@@ -225,7 +232,7 @@ fn options(arguments: &Arguments, product: Product) -> ClusterOptions {
     options.static_voters = arguments.static_voters;
     options.namespaces = arguments.namespaces();
     options.has_cards = arguments.over.is_some() && product == Product::Pollux;
-    options.nvme_tcp = arguments.nvme_tcp;
+    options.drive_kind = if arguments.nvme_tcp { DriveKind::NvmeTcp } else { DriveKind::Folder };
     options.loss_percent = arguments.loss;
     match arguments.campaign {
         Campaign::Failover(_) | Campaign::FailoverScale(_) | Campaign::Steady(_) => {
@@ -279,12 +286,24 @@ fn ensure_possible(arguments: &Arguments, campaigns: &[Campaign]) -> Result<()> 
         if arguments.secure && (is_measurement || has_fixed_security) {
             return Err("--secure does not work with this campaign: tests/CLUSTERS.md lists those that take it".into());
         }
-        let takes_equipment = matches!(campaign, Mixed(_) | Kills { .. } | Cuts { .. } | Groups(_) | Share(_));
+        if matches!(campaign, Drives(_)) && arguments.against == Product::Kafka {
+            return Err(
+                "drives needs voters of Pollux, because Kafka does not fill the replicas of a failed drive".into()
+            );
+        }
+        let is_plain = !(arguments.has_equipment() || arguments.secure || arguments.ipv6 || at > 0);
+        if matches!(campaign, Drives(FailingDrives { guest: true, .. })) && !is_plain {
+            return Err("--guest works with no earlier campaign, and no option for networks, drives or security".into());
+        }
+        let takes_equipment =
+            matches!(campaign, Mixed(_) | Drives(_) | Kills { .. } | Cuts { .. } | Groups(_) | Share(_));
         if arguments.has_equipment() && !takes_equipment {
-            return Err("--over, --nvme-tcp and --loss work only with mixed, kills, cuts, groups and share".into());
+            return Err(
+                "--over, --nvme-tcp and --loss work only with mixed, drives, kills, cuts, groups and share".into()
+            );
         }
         if arguments.ipv6 && !takes_equipment && !matches!(campaign, Addresses { .. }) {
-            return Err("--ipv6 works only with addresses, mixed, kills, cuts, groups and share".into());
+            return Err("--ipv6 works only with addresses, mixed, drives, kills, cuts, groups and share".into());
         }
     }
     Ok(())

@@ -48,7 +48,7 @@ impl Victims {
             _ => 1 + self.random.below(VOTERS as u64) as i32,
         };
         self.kills += 1;
-        if self.kills > 1 && cluster.member(id).target.is_some() && self.random.chance(1, 3) {
+        if self.kills > 1 && cluster.member(id).has_target() && self.random.chance(1, 3) {
             cluster.member(id).kill_target()?;
             self.target_kills += 1;
             println!("kill {}: the target of node {id}", self.kills);

@@ -24,6 +24,6 @@ pub mod tier_replicas;
 pub mod with_kafka;
 
 pub use as_broker::for_conformance;
-pub use harness::cluster::{Addressing, Cluster, ClusterOptions, NodePlan, Product, Quorum, Roles};
+pub use harness::cluster::{Addressing, Cluster, ClusterOptions, DriveKind, NodePlan, Product, Quorum, Roles};
 pub use shared::{Prepared, SharedCluster};
 pub use side_by_side::SideBySide;

@@ -22,10 +22,14 @@ struct Device<'a> {
 
 impl Device<'_> {
     fn of(member: &Member) -> Result<Device<'_>> {
-        let exported = match member.product {
-            Product::Pollux => nvme_tools::export_all(DeviceSource::open(&DeviceName::Path(member.namespace_file()))?)?,
-            Product::Kafka => BTreeMap::new(),
-        };
+        let mut exported = BTreeMap::new();
+        for file in member.namespace_files().into_iter().filter(|_| member.product == Product::Pollux) {
+            for (id, batches) in nvme_tools::export_all(DeviceSource::open(&DeviceName::Path(file))?)? {
+                if exported.insert(id, batches).is_some() {
+                    return Err(format!("node {} has kept {id} on two drives", member.id).into());
+                }
+            }
+        }
         Ok(Device { member, exported })
     }
 

@@ -1,8 +1,8 @@
 //! One node of a cluster. Pollux and Apache Kafka read the same `server.properties`.
 
+use super::drives::{DriveKind, Drives};
 use super::plan::{Product, Release};
 use crate::node::log_dirs;
-use crate::nvme_target::NvmeTarget;
 use crate::process::{self, need, prefixed};
 use crate::usage::PausedProcesses;
 use crate::{
@@ -37,8 +37,8 @@ pub struct Member {
     pub prefix: Vec<String>,
     pub jvm_options: Vec<String>,
     pub process: Option<NodeProcess>,
-    /// The drive of the node, if that is no file. It ends after the node.
-    pub target: Option<NvmeTarget>,
+    /// They end after the node.
+    pub drives: Drives,
 }
 
 impl Member {
@@ -51,14 +51,26 @@ impl Member {
         self.folder.join("data")
     }
 
-    /// The file with the records of a node of Pollux, which may lie behind an NVMe target.
+    /// For each drive of a node of Pollux, the file with its records, which may lie behind an NVMe controller.
+    pub fn namespace_files(&self) -> Vec<PathBuf> {
+        self.drives.images().unwrap_or_else(|| self.log_dirs.iter().map(|path| path.join("namespace")).collect())
+    }
+
+    /// That of the first drive.
     pub fn namespace_file(&self) -> PathBuf {
-        self.target.as_ref().map_or_else(|| self.data().join("namespace"), |target| target.file().to_owned())
+        self.namespace_files().remove(0)
+    }
+
+    pub fn has_target(&self) -> bool {
+        self.drives.kind() == DriveKind::NvmeTcp
+    }
+
+    fn executable(&self) -> Result<PathBuf> {
+        self.program.clone().map_or_else(subject::program, Ok)
     }
 
     pub fn pollux(&self, subcommand: &str) -> Result<Command> {
-        let program = self.program.clone().map_or_else(subject::program, Ok)?;
-        let mut command = prefixed(&self.prefix, program.as_os_str());
+        let mut command = prefixed(&self.prefix, self.executable()?.as_os_str());
         command.arg(subcommand);
         Ok(command)
     }
@@ -84,6 +96,10 @@ impl Member {
 
     /// Formats with the default features. `flags` say who the voters are.
     pub fn format(&self, flags: &[String]) -> Result<()> {
+        if let Some(guest) = self.drives.guest() {
+            return guest
+                .install(&self.executable()?, &[&[format!("--cluster-id={}", self.cluster_id)], flags].concat());
+        }
         let mut command = match self.product {
             Product::Pollux => self.pollux("format")?,
             Product::Kafka => {
@@ -120,25 +136,36 @@ impl Member {
         self.process.is_some()
     }
 
-    /// Starts the node and its target unless they run, and does not wait for the node.
+    /// Starts the node and its targets unless they run or are broken, and does not wait for the node.
     pub fn launch(&mut self) -> Result<()> {
-        if let Some(target) = self.target.as_mut().filter(|target| !target.is_running()) {
-            target.end(TargetFault::Death)?;
-        }
+        self.drives.start_targets()?;
         if self.process.is_some() {
             return Ok(());
+        }
+        let mut command = self.start_command()?;
+        self.process = Some(NodeProcess::launch(&mut command, self.product, &self.folder.join("log"))?);
+        Ok(())
+    }
+
+    fn start_command(&self) -> Result<Command> {
+        if let Some(guest) = self.drives.guest() {
+            let listeners = Vec::from_iter(self.controller.into_iter().chain([self.address]));
+            return guest.command(&self.prefix, &listeners, self.drives.broken());
         }
         let (mut command, before_settings) = match self.product {
             Product::Pollux => (self.pollux("start")?, "--config"),
             Product::Kafka => (self.java(&self.jvm_options)?, "kafka.Kafka"),
         };
         command.arg(before_settings).arg(self.settings_path());
-        self.process = Some(NodeProcess::launch(&mut command, self.product, &self.folder.join("log"))?);
-        Ok(())
+        Ok(command)
     }
 
     pub fn wait_until_ready(&mut self) -> Result<()> {
         let running = self.process.as_mut().ok_or("the node was not launched")?;
+        if self.drives.kind() == DriveKind::Guest {
+            // QEMU accepts connections before the guest does, and then lets them wait.
+            running.wait_for("the guest", 5 * NODE_PATIENCE, || running.logged().ok()?.find("listening"))?;
+        }
         let Some(controller) = self.controller.filter(|_| !self.is_broker) else {
             return running.wait_until_ready(self.address);
         };
@@ -189,7 +216,7 @@ impl Member {
         let dataplane = self.dataplane()?;
         // A target that is about to go may also answer with an ordinary error.
         self.running()?.allow_restarts("dataplane", &[EXIT_DEVICE_LOST, EXIT_FAILURE]);
-        self.target.as_mut().ok_or("the node has no NVMe target")?.begin(TargetFault::Death)?;
+        self.drives.only_target()?.begin(TargetFault::Death)?;
         wait::until("the data plane to give up its device", NODE_PATIENCE, || {
             Ok((!process::is_alive(dataplane)).then_some(()))
         })
@@ -198,7 +225,7 @@ impl Member {
     /// Kills the node, and gives it an empty drive with `pollux replace-device`. It must have an NVMe target.
     pub fn replace_target(&mut self) -> Result<()> {
         self.kill()?;
-        self.target.as_mut().ok_or("the node has no NVMe target")?.replace_drive()?;
+        self.drives.only_target()?.replace_drive()?;
         let mut command = self.pollux("replace-device")?;
         command.arg("--config").arg(self.settings_path());
         need(process::run(command, "replace-device", b"", NODE_PATIENCE)?, "pollux replace-device").map(drop)

@@ -1,10 +1,10 @@
 //! A cluster of real processes. It usually begins with three voters that are also brokers.
 
+use super::drives::{DriveKind, Drives};
 use super::member::Member;
 use super::network::{Addressing, Network};
 use super::plan::{Listeners, NodePlan, Product, Quorum, Roles};
 use crate::node::log_dirs;
-use crate::nvme_target::{NvmeTarget, TargetOptions};
 use crate::{
     BrokerOptions, BrokerProcess, Fault, NODE_PATIENCE, ProcessesToKill, Result, Skip, common_settings, free_ports,
     java, scratch_folder, secured_run, topics, wait,
@@ -37,8 +37,6 @@ const REPLICATED: [&str; 5] = [
 /// Three nodes of Pollux share a small machine.
 const SMALL: [&str; 6] =
     ["cores=1", "metrics=off", "size=2GiB", "lane_ring=32MiB", "tail_cache=32MiB", "read_cache=32MiB"];
-/// As `size` above.
-const TARGET_BYTES: u64 = 2 << 30;
 
 #[derive(Clone, Debug)]
 pub struct ClusterOptions {
@@ -58,8 +56,10 @@ pub struct ClusterOptions {
     pub has_cards: bool,
     /// The number of log directories of each broker.
     pub drives: usize,
-    /// Each member of Pollux has an NVMe target. That needs the feature spdk.
-    pub nvme_tcp: bool,
+    /// What the drives of the brokers of Pollux are.
+    pub drive_kind: DriveKind,
+    /// Another kind for node 1.
+    pub first_drive_kind: Option<DriveKind>,
     /// The share of all packets that the router drops, once the cluster has started.
     pub loss_percent: u8,
     /// Lines of `server.properties`. Later ones win, and Apache Kafka ignores those of Pollux.
@@ -82,7 +82,8 @@ impl ClusterOptions {
             namespaces: None,
             has_cards: false,
             drives: 1,
-            nvme_tcp: false,
+            drive_kind: DriveKind::Folder,
+            first_drive_kind: None,
             loss_percent: 0,
             settings: Vec::new(),
             pollux_settings: Vec::new(),
@@ -292,18 +293,18 @@ impl Cluster {
                 prefix: self.network.as_ref().map(|network| network.prefix(id)).unwrap_or_default(),
                 jvm_options: self.options.jvm_options.iter().cloned().chain(no_dns).collect(),
                 process: None,
-                target: None,
+                drives: Drives::default(),
             };
             self.members.insert(position, member);
         }
-        let needs_target = self.options.nvme_tcp && plan.product == Product::Pollux && plan.roles != Roles::Controller;
+        let kind = self.options.first_drive_kind.filter(|_| id == 1).unwrap_or(self.options.drive_kind);
+        let is_equipped = plan.product == Product::Pollux && plan.roles != Roles::Controller;
         let drives = if plan.roles == Roles::Controller { 1 } else { plan.drives.unwrap_or(self.options.drives) };
         let member = self.member(id);
-        member.log_dirs = log_dirs::paths(&member.data(), drives);
-        if needs_target && member.target.is_none() {
-            let options = TargetOptions { bytes: TARGET_BYTES, ..TargetOptions::default() };
-            member.target = Some(NvmeTarget::start_behind(member.prefix.clone(), options)?);
+        if is_equipped && member.drives.kind() != kind {
+            member.drives = Drives::new(kind, drives, &member.folder, &member.prefix)?;
         }
+        member.log_dirs = member.drives.mounted_folders().unwrap_or_else(|| log_dirs::paths(&member.data(), drives));
         member.product = plan.product;
         member.program.clone_from(&plan.program);
         member.is_broker = plan.roles != Roles::Controller;
@@ -316,7 +317,7 @@ impl Cluster {
     pub fn wipe(&mut self, id: i32) -> Result<()> {
         let member = self.member(id);
         member.kill()?;
-        member.target = None;
+        member.drives = Drives::default();
         std::fs::remove_dir_all(member.data())?;
         Ok(member.log_dirs.iter().filter(|path| path.exists()).try_for_each(std::fs::remove_dir_all)?)
     }
@@ -371,7 +372,7 @@ impl Cluster {
         if plan.product == Product::Pollux {
             lines.extend(SMALL.map(str::to_owned));
             lines.extend(self.network.iter().flat_map(|network| network.card_settings(plan.id, "PLAINTEXT")));
-            lines.extend(self.member(plan.id).target.iter().map(|target| format!("device={}", target.transport_id())));
+            lines.extend(self.member(plan.id).drives.setting());
         }
         let Listeners { broker, controller } = self.listeners(plan.id)?;
         let [broker, controller] = [broker, controller].map(|address| self.endpoint(plan.id, address));

@@ -1,4 +1,4 @@
-//! A file system of its own on a loop device, which a test can freeze or fill. It needs root.
+//! A file system of its own on a loop device, which a test can freeze, fill or abort. It needs root.
 
 use crate::process::{self, need};
 use crate::{NODE_PATIENCE, Result, scratch_folder};
@@ -13,6 +13,9 @@ use tempfile::TempDir;
 /// The loop device keeps the deleted image, and ends with the mount.
 const MOUNT: &str = "mkfs.ext4 -q -m0 -b4096 -E lazy_journal_init=1 image && mkdir mount \
                      && mount -o loop,noinit_itable image mount && rm image && mkdir mount/data";
+/// The open descriptor keeps the loop device between the two mounts.
+const MOUNT_AGAIN: &str = "mountpoint -q mount && device=$(findmnt -no SOURCE mount) && exec 9<$device \
+                           && umount mount && mount -o noinit_itable $device mount";
 const CLEAN_UP: &str = "read line; mountpoint -q mount && { fsfreeze --unfreeze mount; umount --lazy mount; }";
 const BLOCK_BYTES: u64 = 4096;
 
@@ -50,6 +53,16 @@ impl LoopDisk {
         // Without the mount, the command would freeze the file system of the host.
         run(&frozen.0, "mountpoint -q mount && fsfreeze --freeze mount")?;
         Ok(frozen)
+    }
+
+    /// Each write and flush fails until `mount_again`, as after an error of the drive.
+    pub fn abort(&self) -> Result<()> {
+        run(self.folder.path(), "mountpoint -q mount && mount -o remount,abort mount")
+    }
+
+    /// Recovers the file system from its journal. Nobody may use it.
+    pub fn mount_again(&self) -> Result<()> {
+        run(self.folder.path(), MOUNT_AGAIN)
     }
 
     /// Takes all free blocks until `make_room`.

@@ -121,13 +121,11 @@ impl<'a> MixedRun<'a> {
     fn draw_kind(&mut self, victim: i32) -> FaultKind {
         if self.deck.is_empty() {
             self.deck.extend(KINDS);
-            self.deck.extend(TARGET_KINDS.into_iter().filter(|_| self.loaded.cluster.members[0].target.is_some()));
+            self.deck.extend(TARGET_KINDS.into_iter().filter(|_| self.loaded.cluster.members[0].has_target()));
         }
         match self.deck.swap_remove(self.mixture.random.below(self.deck.len() as u64) as usize) {
             FaultKind::KillProcess(_) if self.cluster().member(victim).product == Product::Kafka => FaultKind::KillNode,
-            kind if TARGET_KINDS.contains(&kind) && self.cluster().member(victim).target.is_none() => {
-                FaultKind::KillNode
-            }
+            kind if TARGET_KINDS.contains(&kind) && !self.cluster().member(victim).has_target() => FaultKind::KillNode,
             TIER_KILL if !self.has(WorkloadKind::Tier) => FaultKind::KillNode,
             // Kafka 4.4 drops the transaction markers for a partition without a leader.
             FaultKind::KillAllNodes if self.has_kafka() => FaultKind::KillNode,
@@ -135,19 +133,29 @@ impl<'a> MixedRun<'a> {
         }
     }
 
+    /// Counts and announces a fault that the caller is about to cause.
+    pub fn begin_fault(&mut self, description: &str) -> Result<()> {
+        self.faults += 1;
+        println!("fault {}: {description}", self.faults);
+        self.driver.disturb()
+    }
+
+    /// As `Load::take_longest_wait`.
+    pub fn take_longest_wait(&mut self) -> Result<Duration> {
+        self.loaded.load.take_longest_wait()
+    }
+
     /// Causes a fault of one of these nodes or of the whole cluster, and recovers from it.
     pub fn cause_fault(&mut self, victims: &[i32]) -> Result<()> {
         let id = pick(&mut self.mixture.random, victims);
         let kind = self.draw_kind(id);
         let stays_down = self.mixture.random.chance(1, 2);
-        self.faults += 1;
         let victim = match kind {
             FaultKind::KillAllNodes | FaultKind::MoveLeaders => String::new(),
             _ if id == self.cluster().active_controller()? => format!(" of node {id}, the active controller"),
             _ => format!(" of node {id}"),
         };
-        println!("fault {}: {kind:?}{victim}", self.faults);
-        self.driver.disturb()?;
+        self.begin_fault(&format!("{kind:?}{victim}"))?;
         match kind {
             FaultKind::KillNode => self.cluster().member(id).kill()?,
             FaultKind::KillProcess(subcommand) => self.cluster().member(id).kill_child(subcommand)?,

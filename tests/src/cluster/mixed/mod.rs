@@ -1,10 +1,12 @@
 //! All workloads share one cluster with the Java load, while faults hit it or its nodes are upgraded (tests/CLUSTERS.md).
 
+mod drives;
 mod faults;
 mod mixture;
 mod old_release;
 mod upgrade;
 
+pub use drives::FailingDrives;
 pub use upgrade::Upgrade;
 
 use super::Prepared;
