@@ -4,11 +4,15 @@
 //! no setting that an operator has made is changed. controlplane/pollux/docs/balancing.md describes the rules.
 #![forbid(unsafe_code)]
 
+mod drives;
 mod model;
 mod moving;
 mod planning;
 mod rules;
 
+pub use drives::facts::{DriveFacts, DriveMove};
+pub use drives::mover::{DriveMover, DriveStep};
+pub use drives::plan::{DriveGoal, DrivePlan, DriveShare, plan_drive_moves};
 pub use model::{
     BalanceGoal, BrokerFacts, BrokerRole, DiskSpace, Inventory, Move, PartitionFacts, PartitionName, ReplicaState,
 };

@@ -101,6 +101,8 @@ pub struct BrokerFacts {
     pub is_barred: bool,
     /// `None` sets no limit.
     pub space: Option<DiskSpace>,
+    /// The part of `space` on the drive that has the most free bytes.
+    pub roomiest_drive: Option<DiskSpace>,
     /// It deletes segments that the object store has, when it needs room.
     pub evicts: bool,
     /// `None` if it has not told them.

@@ -18,6 +18,7 @@ mod transactions;
 
 pub use admin::acls::{Acl, AclAction, Pattern, Permission, ResourceType, add_acls, list_acls, remove_acls};
 pub use admin::auto_creation::auto_create_topic;
+pub use admin::drives::{Drive, DriveList, DriveState, IncomingReplica, list_drives};
 pub use admin::health::{Health, check_health};
 pub use admin::nodes::{Node, NodeState, is_allowed_on_cluster};
 pub use admin::quorum::{ControllerQuorum, ControllerVoter};
@@ -32,8 +33,10 @@ pub use admin::voters::{
     ControllerEndpoint, NewVoter, QuorumMember, QuorumMembers, add_voter, quorum_members, remove_voter,
     unregister_broker, unregister_controller, upgrade_quorum,
 };
+pub use balancing::cordons::{set_cordon, set_drive_cordons};
+pub use balancing::drives::{DriveExecution, ongoing_drive_moves};
 pub use balancing::execution::{Execution, OngoingMove, ongoing_moves, remove_spent_throttles};
-pub use balancing::survey::{PlacementSurvey, set_cordon, survey_placement};
+pub use balancing::survey::{PlacementSurvey, survey_placement};
 pub use cluster::fan_out::PerKey;
 pub use cluster::metadata::{Broker, Metadata, PartitionMetadata, TopicMetadata, TopicPartition};
 pub use cluster::offsets::{

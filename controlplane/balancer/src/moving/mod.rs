@@ -2,5 +2,5 @@
 
 pub(crate) mod mover;
 pub(crate) mod requests;
-mod standstill;
+pub(crate) mod standstill;
 pub(crate) mod throttles;

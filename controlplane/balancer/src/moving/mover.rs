@@ -58,6 +58,9 @@ pub enum MoveFailure {
     NotElected,
     StillRunning,
     NotStarted(String),
+    DriveFailed(String),
+    DriveStalled,
+    CopyDropped,
 }
 
 impl fmt::Display for MoveFailure {
@@ -80,6 +83,15 @@ impl fmt::Display for MoveFailure {
             MoveFailure::NotElected => out.write_str("the preferred replica has not become the leader"),
             MoveFailure::StillRunning => out.write_str("the move goes on, because it cannot be cancelled safely"),
             MoveFailure::NotStarted(reason) => write!(out, "the move could not start: {reason}"),
+            MoveFailure::DriveFailed(drive) => write!(out, "the drive {drive} has failed"),
+            MoveFailure::DriveStalled => write!(
+                out,
+                "nothing was copied for {} minutes; check both drives, and the throttle",
+                STANDSTILL_MAX.as_secs() / 60
+            ),
+            MoveFailure::CopyDropped => {
+                out.write_str("the node has dropped the copy; unless somebody has cancelled the move, see its log")
+            }
         }
     }
 }

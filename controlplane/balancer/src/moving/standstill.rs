@@ -7,7 +7,7 @@ use crate::planning::sizes::ReplicaSizes;
 use base::Monotonic;
 use std::time::Duration;
 
-pub(super) const STANDSTILL_MAX: Duration = Duration::from_secs(300);
+pub(crate) const STANDSTILL_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Default)]
 pub(super) struct Standstill {

@@ -90,6 +90,11 @@ impl Initiator {
         Some((index.parse().ok()?, node.parse().ok()?))
     }
 
+    /// A rate in bytes per second, as this initiator writes it.
+    pub fn marked_rate(self, rate: u64) -> String {
+        format!("{}{}", self.zeros(), rate.min(i64::MAX as u64))
+    }
+
     fn zeros(self) -> &'static str {
         &"00"[..self as usize]
     }
@@ -117,7 +122,7 @@ impl Throttler {
     }
 
     pub fn set_rate(&mut self, rate: u64) {
-        self.rate = format!("{}{}", self.initiator.zeros(), rate.min(i64::MAX as u64));
+        self.rate = self.initiator.marked_rate(rate);
         self.rated.clear();
     }
 

@@ -1,7 +1,7 @@
 //! The assignment while it is being planned. Brokers and partitions are positions in their lists.
 
 use super::risks::Risks;
-use crate::model::{BalanceGoal, BrokerFacts, BrokerRole, PartitionFacts};
+use crate::model::{BalanceGoal, BrokerFacts, BrokerRole, DiskSpace, PartitionFacts};
 use std::cmp::Reverse;
 
 /// Smaller partitions are spread by their number, because their size says nothing about their future.
@@ -13,9 +13,24 @@ const FILL_PERCENT: u64 = 90;
 
 /// What is evened out. Each partition counts in exactly one measure.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Measure {
+pub(crate) enum Measure {
     Bytes,
     SmallReplicas,
+}
+
+impl Measure {
+    pub fn of(bytes: u64) -> Measure {
+        if bytes < SMALL_BYTES { Measure::SmallReplicas } else { Measure::Bytes }
+    }
+}
+
+/// The bytes that a plan may add to a broker or a drive.
+pub(crate) fn room_of(space: Option<DiskSpace>, uses_reserve: bool) -> u64 {
+    match space {
+        None => u64::MAX,
+        Some(space) if uses_reserve => space.free / 100 * FILL_PERCENT,
+        Some(space) => space.free.saturating_sub(space.total / 100 * RESERVE_PERCENT),
+    }
 }
 
 #[derive(Clone)]
@@ -32,6 +47,8 @@ pub(super) struct Draft<'a> {
     loads: Vec<[i64; 2]>,
     /// The bytes that each broker may still gain. Replicas that leave add nothing, because they may leave last.
     room: Vec<u64>,
+    /// The same for one replica, because it has to fit on one drive.
+    drive_room: Vec<u64>,
 }
 
 impl<'a> Draft<'a> {
@@ -41,11 +58,8 @@ impl<'a> Draft<'a> {
         risks: &'a Risks<'a>,
         goal: BalanceGoal,
     ) -> Draft<'a> {
-        let room = |broker: &BrokerFacts| match broker.space {
-            None => u64::MAX,
-            Some(space) if goal.uses_reserve => space.free / 100 * FILL_PERCENT,
-            Some(space) => space.free.saturating_sub(space.total / 100 * RESERVE_PERCENT),
-        };
+        let room = |broker: &BrokerFacts| room_of(broker.space, goal.uses_reserve);
+        let drive_room = |broker: &BrokerFacts| room_of(broker.roomiest_drive, goal.uses_reserve);
         let rack = |broker: &BrokerFacts| brokers.iter().take_while(|other| other.rack != broker.rack).count();
         let mut draft = Draft {
             brokers,
@@ -57,6 +71,7 @@ impl<'a> Draft<'a> {
             racks: brokers.iter().map(rack).collect(),
             loads: vec![[0; 2]; brokers.len()],
             room: brokers.iter().map(room).collect(),
+            drive_room: brokers.iter().map(drive_room).collect(),
         };
         for (partition, facts) in partitions.iter().enumerate() {
             for id in facts.state.target() {
@@ -106,7 +121,7 @@ impl<'a> Draft<'a> {
     }
 
     pub fn measure(&self, partition: usize) -> Measure {
-        if self.partitions[partition].bytes < SMALL_BYTES { Measure::SmallReplicas } else { Measure::Bytes }
+        Measure::of(self.partitions[partition].bytes)
     }
 
     pub fn weight(&self, partition: usize) -> i64 {
@@ -179,9 +194,10 @@ impl<'a> Draft<'a> {
 
     /// As `accepts`, whatever the settings of the broker are.
     pub fn fits(&self, partition: usize, broker: usize) -> bool {
+        let room = self.room[broker].min(self.drive_room[broker]);
         self.is_open(broker)
             && !self.replicas[partition].contains(&broker)
-            && (self.needed_room(partition, broker) < self.room[broker] || !self.is_new(partition, broker))
+            && (self.needed_room(partition, broker) < room || !self.is_new(partition, broker))
     }
 
     /// Whether the replica can move without crowding a rack.

@@ -8,11 +8,11 @@ use super::draft::{Draft, Measure};
 use std::collections::BTreeSet;
 
 /// Brokers that differ by at most this much are balanced.
-pub(super) const TOLERANCE_PERCENT: i64 = 5;
+pub(crate) const TOLERANCE_PERCENT: i64 = 5;
 /// A plan aims lower, so that the cluster stays balanced for a while.
-const AIM_PERCENT: i64 = 2;
+pub(crate) const AIM_PERCENT: i64 = 2;
 /// An exchange copies at most so many bytes for each byte by which it narrows a gap.
-const COST_PER_GAIN_MAX: i64 = 4;
+pub(crate) const COST_PER_GAIN_MAX: i64 = 4;
 
 pub(super) fn even_out(draft: &mut Draft<'_>, measure: Measure) {
     let order = draft.heaviest_first(&|partition| draft.is_free(partition) && draft.measure(partition) == measure);

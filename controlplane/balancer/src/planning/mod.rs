@@ -1,9 +1,9 @@
 //! Makes a plan: first the required changes, then racks, bytes, small partitions and leaders. No step undoes what an
 //! earlier one has reached.
 
-mod draft;
+pub(crate) mod draft;
 mod leaders;
-mod levelling;
+pub(crate) mod levelling;
 mod required;
 pub(crate) mod risks;
 pub(crate) mod sizes;

@@ -1,5 +1,6 @@
 //! The sizes of replicas and the space of brokers, from DescribeLogDirs.
 
+use crate::drives::facts::space_of;
 use crate::model::{DiskSpace, PartitionFacts, PartitionName, ReplicaState};
 use std::collections::{BTreeMap, BTreeSet};
 use wire::messages::DescribeLogDirsRequest;
@@ -20,6 +21,7 @@ pub struct ReplicaSizes {
     /// By topic, and then by partition and broker.
     replicas: BTreeMap<KafkaString, BTreeMap<(i32, i32), Size>>,
     space: BTreeMap<i32, Option<DiskSpace>>,
+    roomiest_drives: BTreeMap<i32, DiskSpace>,
     evicting: BTreeSet<i32>,
 }
 
@@ -44,15 +46,14 @@ impl ReplicaSizes {
                 }
             }
             let space = self.space.entry(node).or_default();
-            if directory.total_bytes > 0
-                && directory.usable_bytes >= 0
-                && (is_broker_cordoned || !directory.is_cordoned)
-            {
+            if let Some(drive) = space_of(directory).filter(|_| is_broker_cordoned || !directory.is_cordoned) {
                 let space = space.get_or_insert(DiskSpace { free: 0, total: 0 });
-                space.free = space.free.saturating_add(directory.usable_bytes as u64);
-                space.total = space.total.saturating_add(directory.total_bytes as u64);
-                if let Some(EvictableBytes(bytes)) = EvictableBytes::from_tags(&directory.unknown_tags) {
-                    space.free = space.free.saturating_add(bytes);
+                space.free = space.free.saturating_add(drive.free);
+                space.total = space.total.saturating_add(drive.total);
+                if self.roomiest_drives.get(&node).is_none_or(|roomiest| roomiest.free < drive.free) {
+                    self.roomiest_drives.insert(node, drive);
+                }
+                if EvictableBytes::from_tags(&directory.unknown_tags).is_some() {
                     self.evicting.insert(node);
                 }
             }
@@ -66,6 +67,10 @@ impl ReplicaSizes {
 
     pub fn space(&self, node: i32) -> Option<DiskSpace> {
         *self.space.get(&node)?
+    }
+
+    pub fn roomiest_drive(&self, node: i32) -> Option<DiskSpace> {
+        self.roomiest_drives.get(&node).copied()
     }
 
     pub fn evicts(&self, node: i32) -> bool {

@@ -127,10 +127,14 @@ impl Health {
         for (id, directories) in &survey.storage {
             for directory in directories.iter().flatten() {
                 let place = format!("{} of node {id}", directory.log_dir);
-                let cure = "add space, or lower the retention of topics";
+                let cure = match directories.iter().flatten().count() {
+                    1 => "add space, or lower the retention of topics",
+                    _ => "run `pollux cluster balance`, add space, or lower the retention of topics",
+                };
                 let has_less = |percent| (0..directory.total_bytes / 100 * percent).contains(&directory.usable_bytes);
                 if directory.error_code != 0 {
-                    self.problems.push(format!("{place} is offline; check its device"));
+                    self.problems
+                        .push(format!("{place} is offline, because the drive has failed; see the log of the node"));
                 } else if has_less(FULL_PERCENT) {
                     self.problems.push(format!("{place} is full, with less than {FULL_PERCENT}% free; {cure}"));
                 } else if has_less(LOW_SPACE_PERCENT) {

@@ -1,6 +1,7 @@
 //! The brokers and controllers of a cluster, also those that are down.
 
 use super::acls::AclAction;
+use super::drives::{Drive, DriveState, drives_of};
 use super::quorum::{ControllerQuorum, describe_quorum};
 use super::settings::node_setting;
 use super::storage::{Storage, describe_storage};
@@ -11,7 +12,6 @@ use crate::error::{ErrorKind, Result, Subject, check};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use wire::ApiKey;
-use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use wire::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
 /// DescribeCluster lists fenced brokers from this version on.
@@ -46,6 +46,8 @@ pub struct Node {
     pub size_bytes: Option<u64>,
     pub free_bytes: Option<u64>,
     pub total_bytes: Option<u64>,
+    /// Empty unless it is a broker that tells its sizes.
+    pub drives: Vec<Drive>,
 }
 
 /// What the cluster says about itself.
@@ -63,20 +65,16 @@ impl Node {
         Some(Address { host: self.host.clone()?, port: self.port? })
     }
 
-    fn measure(&mut self, directories: &[DescribeLogDirsResult]) {
-        let online = || directories.iter().filter(|directory| directory.error_code == 0);
+    fn measure(&mut self, drives: Vec<Drive>) {
+        let online = || drives.iter().filter(|drive| drive.state == DriveState::Online);
+        let sum = |size: fn(&Drive) -> Option<u64>| online().try_fold(0u64, |total, it| total.checked_add(size(it)?));
         if online().next().is_some() {
-            let replicas = online().flat_map(|directory| &directory.topics).flat_map(|topic| &topic.partitions);
-            self.size_bytes = sum(&mut replicas.map(|replica| replica.partition_size));
-            self.free_bytes = sum(&mut online().map(|directory| directory.usable_bytes));
-            self.total_bytes = sum(&mut online().map(|directory| directory.total_bytes));
+            self.size_bytes = sum(|drive| drive.size_bytes);
+            self.free_bytes = sum(|drive| drive.free_bytes);
+            self.total_bytes = sum(|drive| drive.total_bytes);
         }
+        self.drives = drives;
     }
-}
-
-/// `None` if one size is unknown, which a broker writes as -1.
-fn sum(sizes: &mut impl Iterator<Item = i64>) -> Option<u64> {
-    sizes.try_fold(0u64, |total, size| total.checked_add(size.try_into().ok()?))
 }
 
 impl Survey {
@@ -94,7 +92,7 @@ impl Survey {
             let node = nodes.entry(*id).or_default();
             node.state = NodeState::Up;
             match answer {
-                Ok(directories) => node.measure(directories),
+                Ok(directories) => node.measure(drives_of(*id, directories)),
                 Err(error) if error.code().is_some() || error.kind() == ErrorKind::Unsupported => {}
                 Err(_) => node.state = NodeState::Unreachable,
             }

@@ -32,7 +32,7 @@ pub(super) fn describe_storage(cluster: &mut Cluster, brokers: &[Broker], topic:
     let request = DescribeLogDirsRequest { topics, ..Default::default() };
     let requests = brokers.iter().map(|broker| (broker.id, request.clone())).collect();
     let mut storage = Storage::new();
-    for (node, response) in cluster.within(cluster.detail_time(), |cluster| cluster.call_each(4, &requests)) {
+    for (node, response) in cluster.within(cluster.detail_time(), |cluster| cluster.call_each(5, &requests)) {
         let checked = response.and_then(|all| check(all.error_code, None, Subject::Node(node)).map(|()| all.results));
         storage.insert(node, checked);
     }

@@ -3,6 +3,7 @@
 //! A throttle is set before its move starts, and removed after the move has ended. So a process that is killed leaves
 //! only throttled moves, which end by themselves, and marked throttles, which the next run removes.
 
+use super::drives::remove_spent_drive_rate;
 use super::newest::take_newest;
 use super::observation::{measure, observe};
 use super::stored::{edit_throttles, read_throttles};
@@ -62,6 +63,7 @@ pub fn remove_spent_throttles(cluster: &mut Cluster) -> Result<()> {
         let (seen, metadata) = observe(cluster, None)?;
         let topics = metadata.topics.keys().map(|name| ThrottleHolder::Topic(name.as_str().into()));
         let holders: Vec<_> = seen.up.iter().copied().map(ThrottleHolder::Node).chain(topics).collect();
+        seen.up.iter().try_for_each(|node| remove_spent_drive_rate(cluster, *node))?;
         let stored = read_throttles(cluster, &holders)?;
         edit_throttles(cluster, &Throttler::new(Initiator::Command, 0).removals(&stored, &|name| seen.is_moving(name)))
     })

@@ -1,5 +1,7 @@
-//! Moves replicas between brokers. The crate `balancer` decides, and this module talks to the cluster.
+//! Moves replicas between brokers, and between their drives. The crate `balancer` decides, and this module talks to the cluster.
 
+pub(crate) mod cordons;
+pub(crate) mod drives;
 pub(crate) mod execution;
 mod newest;
 mod observation;

@@ -1,5 +1,6 @@
 //! Reads the settings of many topics and nodes with few requests, and edits their throttles.
 
+use super::drives::DRIVE_RATE;
 use crate::admin::settings::SettingEntry;
 use crate::cluster::{Cluster, Target};
 use crate::error::{ErrorKind, Result, Subject, check};
@@ -62,19 +63,27 @@ fn entry(result: &DescribeConfigsResult, name: &str) -> Option<SettingEntry> {
     result.configs.iter().find(|config| config.name == name).map(SettingEntry::read)
 }
 
+/// A value that the cluster stores. It is empty if the broker hides it.
+fn stored_value(result: &DescribeConfigsResult, name: &str) -> Option<String> {
+    let entry = entry(result, name)?;
+    matches!(entry.source, "topic" | "node" | "cluster").then(|| entry.value.unwrap_or_default())
+}
+
 pub(super) fn read_throttles(cluster: &mut Cluster, holders: &[ThrottleHolder]) -> Result<StoredThrottles> {
     let mut stored = StoredThrottles::new();
     for holders in holders.chunk_by(share_request).flat_map(|holders| holders.chunks(ITEMS_PER_REQUEST)) {
         let names = holders[0].settings();
         for (holder, result) in describe(cluster, holders, &names)? {
-            let own = |name: &str| {
-                let entry = entry(&result, name)?;
-                matches!(entry.source, "topic" | "node" | "cluster").then(|| entry.value.unwrap_or_default())
-            };
-            stored.insert(holder, names.map(own));
+            stored.insert(holder, names.map(|name| stored_value(&result, name)));
         }
     }
     Ok(stored)
+}
+
+/// The throttle of the moves between the drives of a broker.
+pub(super) fn read_drive_rate(cluster: &mut Cluster, node: i32) -> Result<Option<String>> {
+    let found = describe(cluster, &[ThrottleHolder::Node(node)], &[DRIVE_RATE])?;
+    Ok(found.iter().find_map(|(_, result)| stored_value(result, DRIVE_RATE)))
 }
 
 /// What these topics set themselves. Deleted topics are left out.

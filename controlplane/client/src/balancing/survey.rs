@@ -1,18 +1,17 @@
 //! All that a plan needs to know.
 
+use super::cordons::{ALL_DRIVES, CORDON};
 use super::newest::take_newest;
 use super::observation::observe;
-use super::stored::{read_throttles, read_topic_rules};
+use super::stored::{read_drive_rate, read_throttles, read_topic_rules};
 use crate::admin::nodes::describe_cluster;
-use crate::admin::settings::{SettingChange, SettingsOwner, change_settings, describe_settings};
+use crate::admin::settings::{SettingsOwner, describe_settings};
 use crate::cluster::metadata::Metadata;
 use crate::cluster::{Cluster, Target};
 use crate::error::{ErrorKind, Result, Subject, check};
-use balancer::{BrokerFacts, BrokerRole, Initiator, Inventory, RecordRules, ReplicaSizes, ThrottleHolder};
+use balancer::{BrokerFacts, BrokerRole, DriveFacts, Initiator, Inventory, RecordRules, ReplicaSizes, ThrottleHolder};
 use std::collections::{BTreeMap, BTreeSet};
 use wire::ApiKey;
-
-const CORDON: &str = "cordoned.log.dirs";
 
 pub struct PlacementSurvey {
     /// It has every broker. Those that are down, or have no directory that works, are `BrokerRole::Kept`.
@@ -22,6 +21,10 @@ pub struct PlacementSurvey {
     pub can_cordon: BTreeSet<i32>,
     /// The brokers for which an operator has set a rate of replication.
     pub own_rates: BTreeSet<i32>,
+    /// The same for the moves between their drives.
+    pub own_drive_rates: BTreeSet<i32>,
+    /// The drives of each running broker.
+    pub drives: BTreeMap<i32, Vec<DriveFacts>>,
     /// The brokers that have topics which this user may not describe.
     pub hiding: BTreeSet<i32>,
 }
@@ -37,6 +40,8 @@ pub fn survey_placement(cluster: &mut Cluster) -> Result<PlacementSurvey> {
             metadata,
             can_cordon: BTreeSet::new(),
             own_rates: BTreeSet::new(),
+            own_drive_rates: BTreeSet::new(),
+            drives: BTreeMap::new(),
             hiding: BTreeSet::new(),
         };
         let mut racks: BTreeMap<i32, Option<String>> = BTreeMap::new();
@@ -75,11 +80,16 @@ impl PlacementSurvey {
         self.hiding.extend(answers.any(|it| it.is_err_and(|error| error.kind() == ErrorKind::Denied)).then_some(id));
         let mut rates = read_throttles(cluster, &[ThrottleHolder::Node(id)])?.into_values().flatten().flatten();
         self.own_rates.extend(rates.any(|rate| Initiator::of_value(&rate).is_none()).then_some(id));
+        self.drives.insert(id, response.results.iter().map(DriveFacts::of).collect());
+        if response.results.len() > 1 {
+            let rate = read_drive_rate(cluster, id)?;
+            self.own_drive_rates.extend(rate.is_some_and(|rate| Initiator::of_value(&rate).is_none()).then_some(id));
+        }
         let settings = describe_settings(cluster, SettingsOwner::Node(id))?;
         let defaults = RecordRules::of_broker(&|name| settings.iter().find(|it| it.name == name)?.value.clone());
         let cordon = settings.into_iter().find(|setting| setting.name == CORDON && !setting.read_only);
         self.can_cordon.extend(cordon.is_some().then_some(id));
-        let is_cordoned = cordon.is_some_and(|setting| setting.value.as_deref() == Some("*"))
+        let is_cordoned = cordon.is_some_and(|setting| setting.value.as_deref() == Some(ALL_DRIVES))
             || response.results.iter().all(|directory| directory.is_cordoned || directory.error_code != 0);
         let role = match sizes.knows(id) {
             true if is_cordoned => BrokerRole::Cordoned,
@@ -90,15 +100,10 @@ impl PlacementSurvey {
             id,
             role,
             space: sizes.space(id),
+            roomiest_drive: sizes.roomiest_drive(id),
             evicts: sizes.evicts(id),
             defaults: Some(defaults),
             ..Default::default()
         })
     }
-}
-
-/// The controller places no new replica on a cordoned broker.
-pub fn set_cordon(cluster: &mut Cluster, node: i32, is_cordoned: bool) -> Result<()> {
-    let change = SettingChange { name: CORDON.to_owned(), value: is_cordoned.then(|| "*".to_owned()) };
-    change_settings(cluster, SettingsOwner::Node(node), &[change])
 }

@@ -58,6 +58,7 @@ impl PlanJob {
                 role,
                 is_barred,
                 space: sizes.space(id),
+                roomiest_drive: sizes.roomiest_drive(id),
                 evicts: sizes.evicts(id),
                 defaults: self.answers.defaults(NodeId(id)),
             });

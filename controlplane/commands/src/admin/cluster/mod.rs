@@ -1,6 +1,7 @@
 //! `pollux cluster`.
 
 mod balancing;
+mod drives;
 mod health;
 mod settings;
 mod unregister;
@@ -24,6 +25,8 @@ enum ClusterCommand {
     /// List the brokers and controllers with their partitions and space.
     #[command(after_help = "Examples:\n  pollux cluster nodes\n  pollux cluster nodes --json | jq '.[].free_bytes'")]
     Nodes,
+    /// List the drives of the brokers with their space, replicas and running moves.
+    Drives(drives::Drives),
     /// List the voters and observers of the metadata log, with their directory ids.
     #[command(after_help = "Examples:\n  pollux cluster quorum\n  pollux cluster quorum --json | jq -r .cluster_id")]
     Quorum,
@@ -35,10 +38,12 @@ enum ClusterCommand {
     UpgradeQuorum(voters::UpgradeQuorum),
     /// Make the cluster forget a node that has stopped for good.
     Unregister(unregister::Unregister),
-    /// Even out the bytes and leaders of the brokers, and spread replicas over racks.
+    /// Even out the bytes and leaders of the brokers and their drives, and spread replicas over racks.
     Balance(balancing::Balance),
-    /// Move all replicas away from brokers.
+    /// Move all replicas away from brokers, or from drives of one broker.
     Drain(balancing::Drain),
+    /// Let a broker or some of its drives take replicas again, as before `drain`.
+    Uncordon(drives::Uncordon),
     /// Change the number of replicas of topics.
     Replicate(balancing::Replicate),
     /// List the partitions that are moving, wait for them, or cancel their moves.
@@ -56,6 +61,8 @@ impl ClusterArgs {
             ClusterCommand::Replicate(replicate) => replicate.run(&mut self.context),
             ClusterCommand::Moves(moves) => moves.run(&mut self.context),
             ClusterCommand::Nodes => health::list_nodes(&mut self.context),
+            ClusterCommand::Drives(drives) => drives.run(&mut self.context),
+            ClusterCommand::Uncordon(uncordon) => uncordon.run(&mut self.context),
             ClusterCommand::Quorum => voters::show_quorum(&mut self.context),
             ClusterCommand::AddVoter(addition) => addition.run(&mut self.context),
             ClusterCommand::RemoveVoter(removal) => removal.run(&mut self.context),

@@ -1,12 +1,13 @@
 //! Stays with moves until they end: shows their progress, and cancels them after a signal.
 
+use super::followed::{Copied, Followed};
 use crate::admin::context::{Context, counted};
 use crate::error::{CommandError, CommandResult};
 use crate::records::stop_flag;
 use crate::terminal::{Progress, note};
 use crate::values::{format_size, parse_size};
-use balancer::{Initiator, Move, MoveTally};
-use client::{ClientResult, Cluster, Execution};
+use balancer::{DriveMove, Initiator, Move, MoveTally};
+use client::{ClientResult, Cluster, DriveExecution, Execution};
 use std::io::IsTerminal;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -68,6 +69,17 @@ impl Follower {
         self.follow(cluster, execution, bytes)
     }
 
+    pub fn carry_out_on_drives(&self, context: &mut Context, moves: Vec<DriveMove>) -> CommandResult<MoveTally> {
+        if moves.is_empty() {
+            return Ok(MoveTally::default());
+        }
+        self.ensure_not_stopped()?;
+        let cluster = context.cluster()?;
+        let bytes = moves.iter().map(DriveMove::copied_bytes).sum();
+        let execution = DriveExecution::of_plan(cluster, moves, self.throttle.or(Some(THROTTLE_DEFAULT)));
+        self.follow(cluster, execution, bytes)
+    }
+
     /// Waits for the moves of other commands, whether those still run or not. `None` if there were no such moves.
     pub fn finish_earlier_moves(&self, context: &mut Context) -> CommandResult<Option<MoveTally>> {
         let mut total: Option<MoveTally> = None;
@@ -75,37 +87,43 @@ impl Follower {
             let ongoing = context.work("Listing the moves", client::ongoing_moves)?.into_iter();
             let moves: Vec<Move> =
                 ongoing.filter(|it| it.initiator == Some(Initiator::Command)).map(|it| it.change).collect();
-            if moves.is_empty() {
+            let on_drives = context.work("Listing the moves", |cluster| client::ongoing_drive_moves(cluster, false))?;
+            if moves.is_empty() && on_drives.is_empty() {
                 break;
             }
-            note(&format!("Waiting for {} of an earlier command.", counted(moves.len(), "move")));
+            note(&format!("Waiting for {} of an earlier command.", counted(moves.len() + on_drives.len(), "move")));
             if !self.owns_moves {
                 note("They keep their rate, unless you run `pollux cluster moves --wait --throttle SIZE`.");
             }
             let cluster = context.cluster()?;
-            let bytes = moves.iter().map(Move::copied_bytes).sum();
-            let execution = Execution::of_ongoing(cluster, moves, self.throttle);
-            total.get_or_insert_default().add(self.follow(cluster, execution, bytes)?);
+            let tally = if moves.is_empty() {
+                let bytes = on_drives.iter().map(DriveMove::copied_bytes).sum();
+                self.follow(cluster, DriveExecution::of_ongoing(cluster, on_drives, self.throttle), bytes)?
+            } else {
+                let bytes = moves.iter().map(Move::copied_bytes).sum();
+                self.follow(cluster, Execution::of_ongoing(cluster, moves, self.throttle), bytes)?
+            };
+            total.get_or_insert_default().add(tally);
             std::thread::sleep(QUIET_TIME);
         }
         Ok(total)
     }
 
-    pub fn follow(&self, cluster: &mut Cluster, mut execution: Execution, bytes: u64) -> CommandResult<MoveTally> {
+    pub fn follow(&self, cluster: &mut Cluster, mut execution: impl Followed, bytes: u64) -> CommandResult<MoveTally> {
         let outcome = self.step_to_end(cluster, &mut execution, bytes);
         if !self.owns_moves {
             self.ensure_not_stopped()?;
         }
         let advice = "moves that have begun go on: run the command again, or `pollux cluster moves --cancel`";
         outcome.and(client::remove_spent_throttles(cluster)).map_err(|error| error.with_advice(advice))?;
-        Ok(execution.mover().tally().clone())
+        Ok(execution.tally())
     }
 
-    fn step_to_end(&self, cluster: &mut Cluster, execution: &mut Execution, bytes: u64) -> ClientResult<()> {
+    fn step_to_end(&self, cluster: &mut Cluster, execution: &mut impl Followed, bytes: u64) -> ClientResult<()> {
         let progress = Progress::bytes("Moving");
         let mut measure_at = Instant::now();
         let mut reviewed = None;
-        while execution.mover().moves_left() > 0 {
+        while execution.moves_left() > 0 {
             if self.stop.load(Ordering::Relaxed) {
                 if !self.owns_moves {
                     break;
@@ -114,15 +132,13 @@ impl Follower {
             }
             execution.step(cluster)?;
             if Instant::now() >= measure_at {
-                let missing_bytes = execution.measure_progress(cluster);
-                let mover = execution.mover();
-                let now = Measurement { at: Instant::now(), moves_left: mover.moves_left(), missing_bytes };
-                let running: u64 = mover.running().map(Move::copied_bytes).sum();
-                let done = mover.tally().copied_bytes + running.saturating_sub(missing_bytes);
+                let Copied { done, missing_bytes } = execution.measure(cluster, bytes);
+                let now = Measurement { at: Instant::now(), moves_left: execution.moves_left(), missing_bytes };
                 progress.set(done, bytes);
                 let before: Measurement = *reviewed.get_or_insert(now);
                 if now.at >= before.at + BETWEEN_REVIEWS {
-                    now.review(before, &progress, &format!("{} of {}", format_size(done), format_size(bytes)));
+                    let copied = format!("{} of {}", format_size(done), format_size(bytes));
+                    now.review(before, &progress, &copied, execution.causes_of_delay());
                     reviewed = Some(now);
                 }
                 measure_at = now.at + BETWEEN_MEASUREMENTS;
@@ -134,15 +150,15 @@ impl Follower {
 }
 
 impl Measurement {
-    fn review(self, before: Measurement, progress: &Progress, copied: &str) {
+    fn review(self, before: Measurement, progress: &Progress, copied: &str, causes: &str) {
         if !std::io::stderr().is_terminal() {
             note(&format!("Copied {copied}; {} left.", counted(self.moves_left, "partition")));
         }
         if self.moves_left == before.moves_left && self.missing_bytes >= before.missing_bytes.max(1) {
             progress.note(&format!(
-                "warning: the new replicas lack {}, and do not catch up; a broker may be down or full, or a leader \
-                 may have damaged records: see the logs of the brokers. If producers write more than the throttle \
-                 allows, raise it with `pollux cluster moves --wait --throttle SIZE`",
+                "warning: the new replicas lack {}, and do not catch up; {causes}: see the logs of the brokers. If \
+                 producers write more than the throttle allows, raise it with `pollux cluster moves --wait --throttle \
+                 SIZE`",
                 format_size(self.missing_bytes)
             ));
         }

@@ -1,10 +1,13 @@
 //! Turns what the user wants into a plan, and into the changes of settings that belong to it.
 
+use super::drives::{DriveDrain, DriveName, DriveProposal};
 use crate::admin::context::{Context, counted};
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::{joined, note};
-use balancer::{BalanceGoal, BalancePlan, BrokerFacts, BrokerRole, Inventory, Obstacle, PartitionName, plan_moves};
-use client::{ErrorKind, PlacementSurvey, SettingChange, SettingsOwner};
+use balancer::{
+    BalanceGoal, BalancePlan, BrokerFacts, BrokerRole, DriveFacts, Inventory, Obstacle, PartitionName, plan_moves,
+};
+use client::{ClientResult, Cluster, ErrorKind, PlacementSurvey, SettingChange, SettingsOwner};
 use std::collections::BTreeSet;
 
 const MIN_ISR: &str = "min.insync.replicas";
@@ -38,12 +41,14 @@ pub(super) struct Targets {
 pub(super) enum Intent {
     Balance,
     Drain(Vec<i32>),
+    DrainDrives(DriveDrain),
     Replicate(Replication),
 }
 
 #[derive(Default)]
 pub(super) struct Proposal {
     pub plan: BalancePlan,
+    pub drives: DriveProposal,
     pub takes_risks: bool,
     pub brokers: Vec<BrokerFacts>,
     pub cordon: Vec<i32>,
@@ -59,7 +64,9 @@ impl Intent {
         let mut survey = context.work("Measuring the partitions", client::survey_placement)?;
         let mut proposal = Proposal::default();
         let drained = if let Intent::Drain(nodes) = self { &nodes[..] } else { &[] };
-        proposal.assign_roles(&mut survey, drained, &targets.to)?;
+        if !matches!(self, Intent::DrainDrives(_)) {
+            proposal.assign_roles(&mut survey, drained, &targets.to)?;
+        }
         if let Intent::Replicate(replication) = self {
             replication.apply(context, &mut survey, &mut proposal)?;
         }
@@ -69,6 +76,11 @@ impl Intent {
         if let Some((name, _)) = proposal.plan.blocked.iter().find(|(_, why)| *why == Obstacle::TooFewBrokers) {
             return Err(CommandError::Failed(self.lack_of_brokers(name, &survey.inventory)));
         }
+        proposal.drives = match self {
+            Intent::Balance => DriveProposal::of_balance(&survey, &proposal),
+            Intent::DrainDrives(drain) => drain.propose(&survey)?,
+            Intent::Drain(_) | Intent::Replicate(_) => DriveProposal::default(),
+        };
         proposal.add_warnings(&survey);
         Ok(Proposal { brokers: survey.inventory.brokers, takes_risks, ..proposal })
     }
@@ -184,6 +196,14 @@ impl Proposal {
     }
 
     fn add_warnings(&mut self, survey: &PlacementSurvey) {
+        self.warnings.append(&mut self.drives.warnings);
+        for id in &self.cordon {
+            let drives = survey.drives.get(id).into_iter().flatten();
+            for DriveFacts { name, .. } in drives.filter(|drive| drive.is_cordoned) {
+                self.warnings
+                    .push(format!("the cordon of node {id} replaces that of its drive {name}, so both end together"));
+            }
+        }
         if !survey.hiding.is_empty() {
             self.warnings.push("the plan ignores the topics that you may not describe".to_owned());
         }
@@ -209,13 +229,15 @@ impl Proposal {
             context.work("Ending a cordon", |cluster| client::set_cordon(cluster, *node, false))?;
         }
         for node in &self.cordon {
-            match context.work("Cordoning a broker", |cluster| client::set_cordon(cluster, *node, true)) {
-                // Apache Kafka refuses it under an older metadata.version.
-                Err(error) if matches!(error.kind(), ErrorKind::Refused | ErrorKind::Unsupported) => {
-                    note(&format!("warning: new topics may still use a broker that takes no cordon: {error}"));
-                }
-                outcome => outcome?,
-            }
+            try_cordon(context, "a broker", |cluster| client::set_cordon(cluster, *node, true))?;
+        }
+        for DriveName { node, name } in &self.drives.uncordon {
+            let drives = std::slice::from_ref(name);
+            context.work("Ending a cordon", |cluster| client::set_drive_cordons(cluster, *node, drives, false))?;
+        }
+        for DriveName { node, name } in &self.drives.cordon {
+            let drives = std::slice::from_ref(name);
+            try_cordon(context, "a drive", |cluster| client::set_drive_cordons(cluster, *node, drives, true))?;
         }
         Ok(())
     }
@@ -229,5 +251,16 @@ impl Proposal {
             })?;
         }
         Ok(())
+    }
+}
+
+fn try_cordon(context: &mut Context, what: &str, set: impl FnOnce(&mut Cluster) -> ClientResult<()>) -> CommandResult {
+    match context.work(&format!("Cordoning {what}"), set) {
+        // Apache Kafka refuses it under an older metadata.version.
+        Err(error) if matches!(error.kind(), ErrorKind::Refused | ErrorKind::Unsupported) => {
+            note(&format!("warning: new topics may still use {what} that takes no cordon: {error}"));
+            Ok(())
+        }
+        outcome => Ok(outcome?),
     }
 }

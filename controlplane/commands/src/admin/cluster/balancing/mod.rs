@@ -1,5 +1,8 @@
 //! `pollux cluster balance`, `drain`, `replicate` and `moves`.
 
+mod drives;
+mod drives_report;
+mod followed;
 mod following;
 mod intent;
 mod moves;
@@ -8,6 +11,7 @@ mod report;
 use crate::admin::context::Context;
 use crate::error::{CommandError, CommandResult};
 use balancer::MoveFailure;
+use drives::DriveDrain;
 use following::{Follower, THROTTLE_DEFAULT, parse_throttle};
 use intent::{Intent, Proposal, Replication, Targets};
 pub(super) use moves::Moves;
@@ -36,11 +40,20 @@ pub(super) struct Balance {
 }
 
 #[derive(clap::Args, Debug)]
-#[command(after_help = "Examples:\n  pollux cluster drain 4\n  pollux cluster drain 1 2 3 --to 4,5,6 --execute")]
+#[command(after_help = "Examples:
+  pollux cluster drain 4
+  pollux cluster drain 1 2 3 --to 4,5,6 --execute
+  pollux cluster drain 4 --drive /mnt/nvme2 --execute")]
 pub(super) struct Drain {
     /// The ids of the brokers. They may be down.
     #[arg(required = true, value_name = "NODE", value_delimiter = ',')]
     nodes: Vec<i32>,
+    /// Empty only these drives of one running broker, onto its other drives. Separate them by commas.
+    #[arg(long, value_name = "PATH", value_delimiter = ',', conflicts_with_all = ["to", "accept_stricter_settings"])]
+    drive: Vec<String>,
+    /// Only these drives take the replicas. This ends their cordon [default: all without one].
+    #[arg(long, value_name = "PATH", value_delimiter = ',', requires = "drive")]
+    to_drive: Vec<String>,
     #[command(flatten)]
     conduct: Conduct,
 }
@@ -67,7 +80,12 @@ impl Drain {
         if let Some(node) = self.nodes.iter().find(|node| self.conduct.targets.to.contains(node)) {
             return Err(CommandError::Usage(format!("node {node} is to be drained; take it out of --to")));
         }
-        self.conduct.run(context, &Intent::Drain(self.nodes))
+        let intent = match self.nodes[..] {
+            _ if self.drive.is_empty() => Intent::Drain(self.nodes),
+            [node] => Intent::DrainDrives(DriveDrain { node, drives: self.drive, targets: self.to_drive }),
+            _ => return Err(CommandError::Usage("--drive empties the drives of one node; name only one".to_owned())),
+        };
+        self.conduct.run(context, &intent)
     }
 }
 
@@ -114,16 +132,25 @@ impl Conduct {
         for _ in 0..DRAIN_ROUNDS_MAX {
             follower.ensure_not_stopped()?;
             proposal.change_cordons(context)?;
+            let changes_brokers = !proposal.plan.moves.is_empty();
             report.add_tally(&follower.carry_out(context, std::mem::take(&mut proposal.plan.moves))?);
+            if changes_brokers && !proposal.drives.plans.is_empty() && report.is_complete() {
+                // The brokers have chosen the drives of their new replicas.
+                proposal.drives = intent.propose(context, &self.targets)?.drives;
+                report.note_drives(&proposal.drives);
+            }
+            if !report.has_failures() {
+                report.add_tally(&follower.carry_out_on_drives(context, proposal.drives.moves().cloned().collect())?);
+            }
             if !report.is_complete() {
                 return Ok(());
             }
-            if !matches!(intent, Intent::Drain(_)) {
+            if !matches!(intent, Intent::Drain(_) | Intent::DrainDrives(_)) {
                 return proposal.raise_min_isr(context);
             }
             proposal = intent.propose(context, &self.targets)?;
-            report.note_problems(&proposal.plan);
-            if proposal.plan.moves.is_empty() {
+            report.note_problems(&proposal);
+            if proposal.plan.moves.is_empty() && proposal.drives.moves().next().is_none() {
                 return Ok(());
             }
         }

@@ -7,7 +7,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::terminal::{Table, joined, note};
 use crate::values::format_size;
 use balancer::Initiator;
-use client::{Execution, OngoingMove};
+use client::{DriveExecution, Execution, OngoingMove};
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = "Examples:
@@ -24,7 +24,7 @@ pub struct Moves {
     /// Cancel the moves that Pollux has started. Their partitions keep the old replicas.
     #[arg(long)]
     cancel: bool,
-    /// Also cancel the reassignments of other tools.
+    /// Also cancel the reassignments of other tools, and their moves between drives.
     #[arg(long, requires = "cancel", conflicts_with = "wait")]
     all: bool,
 }
@@ -61,6 +61,12 @@ impl Moves {
             let mut execution = Execution::of_ongoing(cluster, chosen.into_iter().map(|it| it.change).collect(), None);
             execution.cancel();
             outcome.add(&follower.follow(cluster, execution, 0)?);
+            let on_drives = client::ongoing_drive_moves(cluster, self.all)?;
+            if !on_drives.is_empty() {
+                let mut execution = DriveExecution::of_ongoing(cluster, on_drives, None);
+                execution.cancel();
+                outcome.add(&follower.follow(cluster, execution, 0)?);
+            }
         }
         context.output.show(&outcome, |page| outcome.describe(page))?;
         if outcome.failed.is_empty() && (self.cancel || outcome.cancelled == 0) {

@@ -1,18 +1,20 @@
 //! A plan and its result, as text and as JSON.
 
+use super::drives::DriveProposal;
+use super::drives_report::DriveReport;
 use super::following::UNTHROTTLED;
 use super::intent::Proposal;
 use crate::admin::context::counted;
 use crate::terminal::{Page, Table, joined, optional};
 use crate::values::format_size;
-use balancer::{BalancePlan, BrokerFacts, BrokerShare, Move, MoveFailure, MoveTally, PartitionName, TopicRisk};
+use balancer::{BrokerFacts, BrokerShare, Move, MoveFailure, MoveTally, PartitionName, TopicRisk};
 use indicatif::HumanDuration;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The text shows so many moves. JSON has all.
-const MOVES_SHOWN: usize = 20;
+pub(super) const MOVES_SHOWN: usize = 20;
 /// The same for the topics that share a risk.
 const TOPICS_SHOWN: usize = 50;
 
@@ -22,6 +24,8 @@ pub(super) struct Report {
     /// The largest comes first.
     moves: Vec<MoveRow>,
     copy_bytes: u64,
+    #[serde(flatten)]
+    drives: DriveReport,
     throttle: Option<u64>,
     /// The time that the throttle imposes on the busiest broker.
     estimated_seconds: Option<u64>,
@@ -32,6 +36,9 @@ pub(super) struct Report {
     at_risk: BTreeSet<RiskRow>,
     #[serde(skip)]
     takes_risks: bool,
+    /// The text then leaves out the brokers.
+    #[serde(skip)]
+    is_about_drives: bool,
     warnings: Vec<String>,
     result: Option<Outcome>,
 }
@@ -146,6 +153,7 @@ impl Report {
             nodes: proposal.brokers.iter().map(node).collect(),
             moves: plan.moves.iter().map(MoveRow::of).collect(),
             copy_bytes: plan.moves.iter().map(Move::copied_bytes).sum(),
+            drives: DriveReport::of(&proposal.drives, throttle),
             throttle,
             estimated_seconds: throttle.map(|rate| bottleneck_bytes(&plan.moves) / rate),
             cordon: proposal.cordon.clone(),
@@ -154,17 +162,27 @@ impl Report {
             blocked: Vec::new(),
             at_risk: BTreeSet::new(),
             takes_risks: proposal.takes_risks,
+            is_about_drives: proposal.drives.is_drain,
             warnings: proposal.warnings.clone(),
             result: None,
         };
         report.moves.sort_by_key(|row| std::cmp::Reverse(row.copy_bytes));
-        report.note_problems(plan);
+        report.note_problems(proposal);
         report
     }
 
-    pub fn note_problems(&mut self, plan: &BalancePlan) {
+    pub fn note_problems(&mut self, Proposal { plan, drives, .. }: &Proposal) {
         self.blocked = plan.blocked.iter().map(|(name, why)| Problem::of(name, why.to_string())).collect();
+        for planned in &drives.plans {
+            let reason = format!("no other drive of node {} has room; add one, or drain the node", planned.node);
+            self.blocked.extend(planned.plan.blocked.iter().map(|name| Problem::of(name, reason.clone())));
+        }
         self.at_risk.extend(plan.risks.iter().map(RiskRow::of));
+    }
+
+    /// Takes a newer plan for the drives.
+    pub fn note_drives(&mut self, drives: &DriveProposal) {
+        self.drives = DriveReport::of(drives, self.throttle);
     }
 
     pub fn add_tally(&mut self, tally: &MoveTally) {
@@ -172,7 +190,11 @@ impl Report {
     }
 
     pub fn is_complete(&self) -> bool {
-        self.blocked.is_empty() && self.result.as_ref().is_none_or(|it| it.cancelled == 0 && it.failed.is_empty())
+        self.blocked.is_empty() && !self.has_failures()
+    }
+
+    pub fn has_failures(&self) -> bool {
+        self.result.as_ref().is_some_and(|it| it.cancelled > 0 || !it.failed.is_empty())
     }
 
     pub fn describe_plan(&self, page: &mut Page, executes: bool) {
@@ -190,9 +212,12 @@ impl Report {
                 &after.leader_count,
             ]);
         }
-        page.table(table);
-        self.describe_moves(page);
-        let mut settings = Vec::new();
+        if !self.is_about_drives {
+            page.table(table);
+            self.describe_moves(page);
+        }
+        self.drives.describe(page, !self.moves.is_empty());
+        let mut settings = self.drives.changes_of_cordons();
         settings
             .extend(self.cordon.iter().map(|id| format!("Node {id} gets a cordon, so that it takes no new replicas.")));
         settings.extend(self.uncordon.iter().map(|id| format!("The cordon of node {id} ends.")));
@@ -201,7 +226,7 @@ impl Report {
         self.warnings.iter().for_each(|warning| page.line(&format!("warning: {warning}")));
         self.describe_risks(page);
         describe_problems(&self.blocked, page);
-        if !executes && self.moves.len() + settings.len() > 0 {
+        if !executes && self.moves.len() + self.drives.move_count() + settings.len() > 0 {
             page.line("Nothing was changed. --execute carries out the plan.");
         }
     }
@@ -225,7 +250,10 @@ impl Report {
 
     fn describe_moves(&self, page: &mut Page) {
         if self.moves.is_empty() {
-            return page.line("The plan has no moves.");
+            return page.line(match self.drives.move_count() {
+                0 => "The plan has no moves.",
+                _ => "The plan has no moves between nodes.",
+            });
         }
         let mut table = Table::new(&["TOPIC", "PARTITION", "FROM", "TO", "COPY"]);
         for row in self.moves.iter().take(MOVES_SHOWN) {

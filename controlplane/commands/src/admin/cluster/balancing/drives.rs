@@ -1,0 +1,143 @@
+//! The part of a plan that moves replicas between the drives of a broker.
+
+use super::intent::Proposal;
+use crate::admin::cluster::drives::{find_drives, not_running};
+use crate::error::{CommandError, CommandResult};
+use balancer::{
+    BrokerRole, DriveFacts, DriveGoal, DriveMove, DrivePlan, PartitionName, ReplicaState, plan_drive_moves,
+};
+use client::PlacementSurvey;
+use std::collections::BTreeSet;
+
+/// The drives are named as the user has written them.
+pub(super) struct DriveDrain {
+    pub node: i32,
+    pub drives: Vec<String>,
+    pub targets: Vec<String>,
+}
+
+#[derive(Clone, serde::Serialize)]
+pub(super) struct DriveName {
+    pub node: i32,
+    pub name: String,
+}
+
+pub(super) struct NodeDrivePlan {
+    pub node: i32,
+    pub drives: Vec<DriveFacts>,
+    pub plan: DrivePlan,
+}
+
+#[derive(Default)]
+pub(super) struct DriveProposal {
+    pub plans: Vec<NodeDrivePlan>,
+    pub is_drain: bool,
+    pub cordon: Vec<DriveName>,
+    pub uncordon: Vec<DriveName>,
+    pub warnings: Vec<String>,
+}
+
+/// `None` for a topic that is deleted, or that the user may not describe.
+fn state_of<'a>(survey: &'a PlacementSurvey, name: &PartitionName) -> Option<&'a ReplicaState> {
+    let partitions = &survey.inventory.partitions;
+    Some(&partitions[partitions.binary_search_by(|it| it.name.cmp(name)).ok()?].state)
+}
+
+/// The drives of a running broker, without the replicas that it is about to delete.
+fn drives_of(survey: &PlacementSurvey, node: i32) -> Option<Vec<DriveFacts>> {
+    let mut drives = survey.drives.get(&node)?.clone();
+    for drive in &mut drives {
+        drive.replicas.retain(|name, _| state_of(survey, name).is_none_or(|state| state.replicas.contains(&node)));
+    }
+    Some(drives)
+}
+
+impl DriveProposal {
+    /// Plans for each broker that takes part in balancing and has several drives.
+    pub fn of_balance(survey: &PlacementSurvey, between_brokers: &Proposal) -> DriveProposal {
+        let mut proposal = DriveProposal::default();
+        for node in survey.inventory.brokers.iter().filter(|it| it.role == BrokerRole::Open).map(|it| it.id) {
+            if survey.drives.get(&node).is_none_or(|drives| drives.len() < 2) {
+                continue;
+            }
+            let mut drives = drives_of(survey, node).unwrap_or_default();
+            let moves = between_brokers.plan.moves.iter();
+            let leaving: BTreeSet<_> = moves.filter(|it| !it.to.contains(&node)).map(|it| &it.name).collect();
+            for drive in &mut drives {
+                drive.replicas.retain(|name, _| !leaving.contains(name));
+                drive.is_cordoned &= !between_brokers.uncordon.contains(&node);
+                let place = format!("{} of node {node}", drive.name);
+                if drive.has_failed {
+                    proposal.warnings.push(format!("{place} has failed, and takes no replicas"));
+                } else if drive.is_cordoned {
+                    proposal
+                        .warnings
+                        .push(format!("{place} is cordoned, and stays as it is; see `pollux cluster uncordon`"));
+                }
+            }
+            let is_settled = |name: &PartitionName| {
+                state_of(survey, name).is_some_and(|state| !state.is_moving() && state.in_sync.contains(&node))
+            };
+            let plan = plan_drive_moves(node, &drives, DriveGoal::Even(&is_settled));
+            proposal.add(survey, NodeDrivePlan { node, drives, plan });
+        }
+        proposal
+    }
+
+    fn add(&mut self, survey: &PlacementSurvey, planned: NodeDrivePlan) {
+        let node = planned.node;
+        if survey.own_drive_rates.contains(&node) && !planned.plan.moves.is_empty() {
+            self.warnings.push(format!(
+                "node {node} has its own replica.alter.log.dirs.io.max.bytes.per.second, which holds instead of \
+                 --throttle; see `pollux cluster settings --node {node}`"
+            ));
+        }
+        self.plans.push(planned);
+    }
+
+    pub fn moves(&self) -> impl Iterator<Item = &DriveMove> {
+        self.plans.iter().flat_map(|planned| &planned.plan.moves)
+    }
+}
+
+impl DriveDrain {
+    pub fn propose(&self, survey: &PlacementSurvey) -> CommandResult<DriveProposal> {
+        let node = self.node;
+        let mut drives = drives_of(survey, node).ok_or_else(|| not_running(node))?;
+        let names: Vec<&str> = drives.iter().map(|drive| drive.name.as_str()).collect();
+        let emptied = find_drives(node, &names, &self.drives)?;
+        let targets = find_drives(node, &names, &self.targets)?;
+        if let Some(name) = emptied.iter().find(|name| targets.contains(name)) {
+            return Err(CommandError::Usage(format!("{name} is to be drained; take it out of --to-drive")));
+        }
+        let mut proposal = DriveProposal { is_drain: true, ..DriveProposal::default() };
+        for drive in &mut drives {
+            let named = DriveName { node, name: drive.name.clone() };
+            let place = format!("{} of node {node}", drive.name);
+            let fail = |text: &str| Err(CommandError::Failed(format!("{place} has failed{text}")));
+            match (emptied.contains(&drive.name), targets.contains(&drive.name)) {
+                (true, _) if drive.has_failed => {
+                    return fail(", so nothing can be copied from it; replace the drive, or drain the whole node");
+                }
+                (true, _) if drive.is_cordoned => {}
+                (true, _) if survey.can_cordon.contains(&node) => proposal.cordon.push(named),
+                (true, _) => proposal.warnings.push(format!("{place} takes no cordon, so new topics may still use it")),
+                (_, true) if drive.has_failed => return fail("; take it out of --to-drive"),
+                (_, true) if drive.is_cordoned => proposal.uncordon.push(named),
+                _ => {}
+            }
+            if !targets.is_empty() {
+                drive.is_cordoned = !targets.contains(&drive.name);
+            }
+        }
+        if !drives.iter().any(|drive| drive.takes_replicas() && !emptied.contains(&drive.name)) {
+            return Err(CommandError::Failed(format!(
+                "node {node} has no other drive that takes replicas; name a cordoned one with --to-drive, or move the \
+                 replicas to other nodes with `pollux cluster drain {node}`"
+            )));
+        }
+        let plan = plan_drive_moves(node, &drives, DriveGoal::Empty(&emptied));
+        proposal.add(survey, NodeDrivePlan { node, drives, plan });
+        Ok(proposal)
+    }
+}
