@@ -209,6 +209,12 @@ scenario("the overview has live charts, in both colours and in a narrow window",
   await page.setViewportSize({ width: 1280, height: 800 });
 });
 
+scenario("the page of a node shows its drives", async () => {
+  await user.open(cluster, "nodes/1");
+  await shows(user.find("group", "Drives"), /Online.* free of [\d.,]+ [MG]iB/s);
+  await user.assertAccessible();
+});
+
 scenario("the keyboard is enough", async () => {
   const { keyboard } = page;
   await user.open(cluster, "groups");

@@ -22,6 +22,18 @@ export interface Node {
   size_bytes: number | null;
   total_bytes: number | null;
   free_bytes: number | null;
+  drives: Drive[];
+}
+
+export interface Drive {
+  name: string;
+  state: string;
+  cordoned: boolean | null;
+  replica_count: number | null;
+  size_bytes: number | null;
+  total_bytes: number | null;
+  free_bytes: number | null;
+  incoming: unknown[];
 }
 
 export interface PartitionHealth {

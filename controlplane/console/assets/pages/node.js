@@ -1,11 +1,30 @@
-// One node, with its settings.
+// One node, with its drives and its settings.
 
+/** @import { Drive } from "../core/types.js" */
+/** @import { Layout } from "../parts/table.js" */
 import { bytes, count } from "../core/format.js";
+import { html } from "../core/lit.js";
 import { live } from "../core/poll.js";
-import { stateBadge } from "../parts/badges.js";
+import { badge, stateBadge } from "../parts/badges.js";
 import { figures, heading } from "../parts/heading.js";
+import { space } from "../parts/space.js";
+import { table } from "../parts/table.js";
 import { muted, text } from "../parts/text.js";
 import { settingsView } from "./settings.js";
+
+/** @type {Layout<Drive>} */
+const DRIVES = {
+  label: "Drives",
+  key: (drive) => drive.name,
+  columns: [
+    { title: "Drive", kind: "name", cell: (drive) => text(drive.name) },
+    { title: "State", cell: (drive) => html`${stateBadge(drive.state)} ${drive.cordoned ? badge("Cordoned") : ""}` },
+    { title: "Space", cell: space },
+    { title: "Data", kind: "number", cell: (drive) => bytes(drive.size_bytes) },
+    { title: "Replicas", kind: "number", cell: (drive) => count(drive.replica_count) },
+    { title: "Incoming", kind: "number", cell: (drive) => count(drive.incoming.length) },
+  ],
+};
 
 /** @param {string} name */
 export function nodePage(name) {
@@ -23,6 +42,7 @@ export function nodePage(name) {
       "Free space": bytes(node?.free_bytes),
       "Total space": bytes(node?.total_bytes),
     }),
+    node?.drives.length ? table(DRIVES, node.drives) : "",
     settingsView({ kind: "node", name }),
   ];
 }

@@ -10,6 +10,7 @@ import { address } from "../core/route.js";
 import { badge, stateBadge } from "../parts/badges.js";
 import { chart } from "../parts/chart.js";
 import { figures, heading } from "../parts/heading.js";
+import { space } from "../parts/space.js";
 import { loaded, notice } from "../parts/states.js";
 import { table } from "../parts/table.js";
 import { muted, text } from "../parts/text.js";
@@ -44,13 +45,6 @@ const CHARTS = [
   latency("produce"),
   latency("fetch", ", with the wait for records"),
 ];
-
-/** @param {Node} node */
-function space({ total_bytes: total, free_bytes: free }) {
-  if (!total || free === null) return UNKNOWN;
-  return html`<meter aria-label="Used space" value=${1 - free / total} low="0.8" high="0.9" optimum="0"></meter>
-    ${bytes(free)} ${muted(`free of ${bytes(total)}`)}`;
-}
 
 /** @param {Node} node */
 function nodeName({ id, is_controller }) {

@@ -6,14 +6,16 @@ import { html } from "../core/lit.js";
 
 /** @typedef {"good" | "warn" | "bad" | "neutral"} Tone */
 
-/** @type {Partial<Record<string, Tone>>} The states of nodes, groups and transactions. All others are transitions. */
+/** @type {Partial<Record<string, Tone>>} The states of nodes, drives, groups and transactions. All others are transitions. */
 const TONES = {
   Up: "good",
+  Online: "good",
   Stable: "good",
   Ongoing: "good",
   Empty: "neutral",
   Dead: "bad",
   Down: "bad",
+  Failed: "bad",
   Unreachable: "bad",
 };
 
