@@ -29,7 +29,7 @@ fn hello(run: u128) -> ToControlPlane {
         software_version: "test".into(),
         cluster_id: CLUSTER.into(),
         node_id: NodeId(1),
-        directories: vec![Uuid(0x7000)],
+        drives: vec![link::Drive { id: Uuid(0x7000), cores: vec![base::CoreId(0)], ..Default::default() }],
         run_id: Uuid(run),
         boot_id: "boot".into(),
         clean_stop: true,

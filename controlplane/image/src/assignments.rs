@@ -49,6 +49,13 @@ pub fn changed_assignments<'a>(
     parts.filter(|part| !part.assignments.is_empty() || !part.removals.is_empty())
 }
 
+/// The assignment of one partition, if the node has a replica of it.
+pub fn assignment_of(image: &MetadataImage, node: NodeId, id: PartitionId) -> Option<PartitionAssignment> {
+    let topic = image.topics.get(id.topic)?;
+    let partition = topic.partition(id.index).filter(|partition| partition.replicas.contains(&node))?;
+    Some(assignment(&ReplicaSettings::of(image, topic, node), topic, id.index, partition))
+}
+
 /// The replicas that a node has to delete because their topic was removed.
 pub fn removed_replicas(removed: &RemovedTopic, node: NodeId) -> impl Iterator<Item = PartitionRemoval> + '_ {
     replicas_on(&removed.topic, node).map(|partition| PartitionRemoval { partition, removed_at: removed.removed_at })
@@ -100,6 +107,7 @@ fn assignment(
         partition: PartitionId { topic: topic.id, index },
         topic_name: topic.name.to_string(),
         created_at: partition.created_at.0,
+        directory: None,
         leader: partition.leader,
         leader_epoch: partition.leader_epoch,
         partition_epoch: partition.partition_epoch,

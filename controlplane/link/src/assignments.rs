@@ -1,7 +1,7 @@
 //! The partitions that the control plane assigns to a node. The data plane deletes a partition only when a removal
 //! names it, never because an image lacks it (controlplane/README.md rule 2).
 
-use base::{LeaderEpoch, NodeId, PartitionEpoch, PartitionId};
+use base::{LeaderEpoch, NodeId, PartitionEpoch, PartitionId, Uuid};
 use serde::{Deserialize, Serialize};
 
 /// The state of the metadata log that a message is made from. The data plane refuses messages of another cluster, and
@@ -32,8 +32,12 @@ pub struct AssignmentsPart {
 pub struct PartitionAssignment {
     pub partition: PartitionId,
     pub topic_name: String,
-    /// Metadata offset of the record that created the partition. A removal must not be older.
+    /// Metadata offset of the record that created the partition. A removal must not be older. With several drives, it
+    /// is the offset of the assignment, so that it tells the newer of two copies.
     pub created_at: i64,
+    /// The drive of the replica, on a node with several. A replica that the data plane serves on a working drive stays
+    /// there, because its move may have ended meanwhile. On a failed drive, the assignment has no effect.
+    pub directory: Option<Uuid>,
     pub leader: Option<NodeId>,
     pub leader_epoch: LeaderEpoch,
     pub partition_epoch: PartitionEpoch,

@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 mod assignments;
+mod drives;
 pub mod frame;
 mod isr;
 mod repair;
@@ -21,6 +22,7 @@ mod view;
 mod vitals;
 
 pub use assignments::*;
+pub use drives::*;
 pub use frame::{Framer, LinkFrameError};
 pub use isr::*;
 pub use repair::*;
@@ -35,7 +37,7 @@ pub use view::*;
 pub use vitals::Vitals;
 
 /// Both ends must have the same version. Raise it with every change of a message.
-pub const PROTOCOL_VERSION: u16 = 12;
+pub const PROTOCOL_VERSION: u16 = 13;
 
 /// Largest message in bytes.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 20;

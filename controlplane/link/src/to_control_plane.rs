@@ -1,6 +1,7 @@
 //! Messages from the data plane to the control plane.
 
 use crate::Vitals;
+use crate::drives::{Drive, DriveState, MoveReport};
 use crate::isr::IsrProposal;
 use crate::repair::ReplicaReport;
 use crate::share::ShareToControlPlane;
@@ -73,7 +74,7 @@ pub enum ToControlPlane {
     RequestProducerIds,
     /// Leaders ask the controller to change their in-sync replicas. Answered by `ToDataplane::IsrAnswers`.
     ProposeIsr(Vec<IsrProposal>),
-    /// The namespace has failed, and its partitions are offline.
+    /// A drive has failed, and its partitions are offline.
     DirectoryFailed {
         directory: Uuid,
         reason: String,
@@ -97,8 +98,12 @@ pub enum ToControlPlane {
     /// Answer to `ToDataplane::ReadUsage`.
     Usage(Box<UsagePage>),
     Tier(TierToControlPlane),
-    /// At most `IMAGE_ITEMS_MAX` in one message.
-    ReplicaReports(Vec<ReplicaReport>),
+    /// At most `IMAGE_ITEMS_MAX` in one message. They concern the copies on one drive.
+    ReplicaReports {
+        directory: Uuid,
+        reports: Vec<ReplicaReport>,
+    },
+    MoveEnded(Box<MoveReport>),
     /// Sent when they change. A connection begins with the default.
     Vitals(Box<Vitals>),
 }
@@ -110,7 +115,8 @@ pub struct DataplaneHello {
     pub software_version: String,
     pub cluster_id: String,
     pub node_id: NodeId,
-    pub directories: Vec<Uuid>,
+    /// In the order of their `DriveIndex`.
+    pub drives: Vec<Drive>,
     /// A random id of this run of the data plane. Each run leads its partitions under new leader epochs.
     pub run_id: Uuid,
     /// The kernel's boot id of the host.
@@ -132,6 +138,16 @@ pub struct DataplaneHello {
     pub cores: u16,
 }
 
+impl DataplaneHello {
+    pub fn has_drive(&self, id: Uuid) -> bool {
+        self.drives.iter().any(|drive| drive.id == id)
+    }
+
+    pub fn working_drives(&self) -> impl Iterator<Item = Uuid> {
+        self.drives.iter().filter(|drive| drive.state == DriveState::Working).map(|drive| drive.id)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BoundListener {
     pub id: ListenerId,
@@ -147,6 +163,9 @@ pub struct BoundListener {
 pub struct StoredPartition {
     pub partition: PartitionId,
     pub directory: Uuid,
+    /// This run has had an assignment for this copy. A node with several drives may store further copies.
+    pub is_served: bool,
+    pub created_at: i64,
     pub leader_epoch: Option<LeaderEpoch>,
     pub log_start: Offset,
     pub end: Offset,

@@ -1,6 +1,7 @@
 //! Messages from the control plane to the data plane.
 
 use crate::assignments::AssignmentsPart;
+use crate::drives::MoveOrder;
 use crate::isr::IsrAnswer;
 use crate::repair::RepairOrder;
 use crate::share::ShareToDataplane;
@@ -93,6 +94,8 @@ pub enum ToDataplane {
     Tier(TierCall),
     /// At most `IMAGE_ITEMS_MAX` in one message.
     RepairOrders(Vec<RepairOrder>),
+    /// At most `IMAGE_ITEMS_MAX` in one message.
+    MoveOrders(Vec<MoveOrder>),
     /// Sent when it changes. A connection begins with the default.
     Failover(FailoverState),
 }

@@ -1,6 +1,7 @@
 //! What a data plane finds when it examines itself. Each `ToDataplane::Ping` begins a *round* over all cores. Waits
 //! are counted in rounds, so a pause of the whole process does not add to them.
 
+use crate::DriveVitals;
 use base::NodeId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -24,6 +25,8 @@ pub struct Vitals {
     pub is_cut_from_brokers: bool,
     /// The brokers that fetch from this one.
     pub followers: BTreeSet<NodeId>,
+    /// One for each drive, if the node has several. The fields above then tell only what all working drives share.
+    pub drives: Vec<DriveVitals>,
 }
 
 impl Vitals {

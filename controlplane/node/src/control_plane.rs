@@ -35,6 +35,7 @@ use quorum::{DirectoryReader, LoadReport};
 use settings::BrokerSettings;
 use std::sync::Arc;
 use telemetry::TelemetrySnapshot;
+use wire::ApiKey;
 
 pub struct ControlPlane {
     node: NodeId,
@@ -296,11 +297,12 @@ impl ControlPlane {
     fn publish(&mut self, publication: &Publication) {
         self.telemetry.on_publication(publication);
         if self.shared.settings.on_publication(publication) {
+            self.shared.link.drives_mut().set_cordons(self.shared.settings.current());
             self.balancing.on_settings_changed();
             self.coordination.on_settings_changed(self.shared.settings.current().clone());
         }
         self.coordination.on_publication(publication, self.shared.settings.current());
-        self.broker.on_publication(publication);
+        self.broker.on_publication(publication, self.shared.link.drives());
         self.health.former_leaders(publication).for_each(|broker| self.shared.sockets.on_handover(broker));
         self.tiering.on_publication(publication, self.shared.settings.current());
         if !self.is_broker {
@@ -353,9 +355,15 @@ impl ControlPlane {
             },
             ToControlPlane::BodyCancelled { id } => self.shared.link.large_requests().cancel(id),
             ToControlPlane::ConnectionClosed(id) => self.telemetry.on_connection_closed(id),
-            ToControlPlane::ReplicaReports(reports) => self.broker.on_reports(&reports, now.monotonic),
+            ToControlPlane::ReplicaReports { directory, reports } => self.broker.on_reports(directory, reports),
+            // Before that, the report of the stored partitions tells where the replica is.
+            ToControlPlane::MoveEnded(_) if !self.shared.link.is_initialized() => {}
+            ToControlPlane::MoveEnded(report) => self.shared.link.drives_mut().on_move_ended(*report),
             ToControlPlane::Pong(_) => self.health.symptoms().on_pong(now.monotonic),
-            ToControlPlane::Vitals(vitals) => self.health.symptoms().on_vitals(*vitals, now.monotonic),
+            ToControlPlane::Vitals(vitals) => {
+                self.shared.link.drives_mut().on_vitals(&vitals.drives);
+                self.health.symptoms().on_vitals(*vitals, now.monotonic);
+            }
             ToControlPlane::Usage(_) | ToControlPlane::Tier(_) => {}
             ToControlPlane::AutoCreateTopics { topics, principal, token_authenticated, client_host, client_id } => {
                 match Sender::parse(&principal, token_authenticated, &client_host, client_id) {
@@ -377,9 +385,8 @@ impl ControlPlane {
             ToControlPlane::RequestProducerIds => self.broker.allocate_producer_ids(ProducerIdUser::Dataplane, 1),
             ToControlPlane::ProposeIsr(proposals) => self.broker.propose_isr(proposals),
             ToControlPlane::DirectoryFailed { directory, reason } => {
-                tracing::error!(%directory, reason, "a directory of the data plane has failed");
-                if self.shared.link.hello().is_some_and(|hello| hello.directories.contains(&directory)) {
-                    self.broker.life_cycle_mut().on_directory_failed(directory);
+                if self.shared.link.on_drive_failed(directory, &reason, now.monotonic) {
+                    self.broker.life_cycle_mut().on_directory_failed();
                 }
             }
             ToControlPlane::VerifyTransaction(verification) => self.coordination.verify(verification),
@@ -401,6 +408,7 @@ impl ControlPlane {
             return self.shared.link.refuse(reason);
         }
         self.shared.link.connect(hello, now.monotonic);
+        self.shared.link.drives_mut().set_cordons(self.shared.settings.current());
         self.broker.life_cycle_mut().on_connection_changed();
     }
 
@@ -442,6 +450,8 @@ impl ControlPlane {
         let caller = request.caller;
         if Coordinators::serves(caller.api) {
             self.coordination.request(&forwarded, request, self.shared.metadata.rules().authorizer());
+        } else if caller.api == ApiKey::AlterReplicaLogDirs {
+            self.broker.alter_log_dirs(&forwarded, request, &mut self.shared.lend(now));
         } else if AdminRequests::serves(caller.api) {
             self.admin.request(forwarded, request, &mut self.shared.lend(now));
         } else if self.telemetry.serves(caller.api) {

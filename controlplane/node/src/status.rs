@@ -5,6 +5,7 @@ use crate::broker::custody::RepairStatistics;
 use crate::broker::life_cycle::BrokerPhase;
 use crate::dataplane::link_end::{DataplaneLink, LinkOffsets};
 use crate::dead_letters::DeadLetterStatistics;
+use crate::drives::DriveStatus;
 use crate::health::readiness::Unready;
 use crate::health::{Health, HealthStatus};
 use crate::metadata::pipeline::MetadataPipeline;
@@ -35,6 +36,8 @@ pub struct ControlPlaneStatus {
     pub sent: LinkOffsets,
     pub applied: LinkOffsets,
     pub stray_partitions: usize,
+    /// Empty while no data plane is connected.
+    pub drives: Vec<DriveStatus>,
     pub repairs: RepairStatistics,
     pub dead_letters: DeadLetterStatistics,
     pub active_brokers: usize,
@@ -63,11 +66,13 @@ impl ControlPlaneStatus {
         let (image, quorum) = (metadata.image(), metadata.quorum());
         let fenced_brokers = image.cluster.brokers.values().filter(|broker| broker.fenced).count();
         let (mut partitions, mut offline, mut under_min_isr, mut non_preferred) = (0, 0, 0, 0);
+        let mut own_replicas = 0;
         let state = metadata.controller().state();
         for topic in image.topics.iter() {
             let min_isr = state.min_isr(topic.id);
             for partition in topic.partitions.values() {
                 partitions += 1;
+                own_replicas += usize::from(partition.replicas.contains(&quorum.local().id));
                 offline += usize::from(partition.leader.is_none());
                 under_min_isr += usize::from(partition.isr.len() < min_isr);
                 non_preferred += usize::from(!partition.has_preferred_leader());
@@ -91,6 +96,7 @@ impl ControlPlaneStatus {
             sent: link.sent(),
             applied: link.applied(),
             stray_partitions: link.strays(),
+            drives: link.drives().status(own_replicas),
             repairs: RepairStatistics::default(),
             dead_letters: DeadLetterStatistics::default(),
             active_brokers: image.cluster.brokers.len() - fenced_brokers,

@@ -257,7 +257,7 @@ fn a_second_node_with_the_same_id_waits_for_the_session_of_the_first() {
     cluster.start(4, member_options(4, &[STATIC_VOTERS]), member_disk(4, &[])).connect(plane_of(4));
     cluster.until_ready();
     let mut twin = plane_of(4);
-    twin.hello.directories = vec![Uuid(0x8000)];
+    twin.hello.drives[0].id = Uuid(0x8000);
     cluster.start(5, member_options(4, &[STATIC_VOTERS]), member_disk(4, &[])).connect(twin);
     cluster.pass(20 * SECOND);
     assert!(cluster.node(4).node.is_ready_and_current() && !cluster.node(5).node.is_ready_and_current());

@@ -125,7 +125,7 @@ fn pollux_starts_with_the_metadata_of_kafka() {
     let mut world = World::start(options(&[]), disk, now()).expect("a directory of one voter");
     // Partitions are assigned to a directory id. The data directory has the same id as the metadata directory.
     let mut plane = Plane::new(1);
-    plane.hello.directories = vec![meta.directory_id];
+    plane.hello.drives[0].id = meta.directory_id;
     world.connect(plane);
     world.settle();
     world.pass(Duration::from_secs(12));

@@ -48,9 +48,9 @@ pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
     let plan = args.cpus.as_ref().or(claimed.as_ref().map(|claimed| &claimed.plan)).expect("one of the two is set");
     options.config.network = budgets_on(&host, &config, plan.data.len());
     let _flush_on_exit = audit_log::start(&environment.config, "dataplane")?;
-    let used = Some(options.namespace.clone()).filter(|_| !args.node.ephemeral);
-    let result = data_core::run_dataplane(options, plan.clone(), |bootstrap| {
-        if let Some(Err(error)) = used.map(|used| device::remember(&environment.data, &used)) {
+    let result = data_core::run_dataplane(options, plan.clone(), |bootstrap, opened| {
+        let used = opened.first().filter(|_| !args.node.ephemeral);
+        if let Some(Err(error)) = used.map(|used| device::remember(&environment.data, &used.device)) {
             tracing::warn!(%error, "cannot note the device in the data directory; give tools the device itself");
         }
         print_event(serde_json::json!({ "event": "listening", "bootstrap": bootstrap }));
@@ -134,8 +134,8 @@ pub fn format(args: &FormatArgs) -> Result<ExitCode, StartError> {
     };
     if config.broker.cluster().is_broker {
         let options = environment.dataplane_options(args.node.ephemeral)?;
-        data_core::format_namespace(options.clone(), args.erase.is_some())?;
-        device::remember(&environment.data, &options.namespace)?;
+        data_core::format_namespace(&options, 0, args.erase.is_some())?;
+        device::remember(&environment.data, &options.drives[0].device)?;
     }
     match member {
         Some(member) => format_member_metadata(&config, member, &args.node.add_scram)?,
@@ -263,14 +263,21 @@ impl Environment {
     }
 
     fn dataplane_options(&self, ephemeral: bool) -> Result<data_core::DataplaneOptions, StartError> {
+        let has_run = !ephemeral && daemon::has_run(&controlplane_path(&self.data));
+        let drive = data_core::DriveOptions {
+            name: self.data.display().to_string(),
+            device: device::configured(&self.config)?,
+            id: NamespaceId::of(&self.data).current()?.unwrap_or(self.ids.directory_id),
+            is_new: !has_run,
+            sharers: 1,
+        };
         Ok(data_core::DataplaneOptions {
             config: self.config.clone(),
-            namespace: device::configured(&self.config)?,
+            drives: vec![drive],
             ephemeral,
             is_member: is_member(&self.config),
-            has_run: !ephemeral && daemon::has_run(&controlplane_path(&self.data)),
+            has_run,
             cluster_id: self.ids.cluster_id.clone(),
-            directory_id: NamespaceId::of(&self.data).current()?.unwrap_or(self.ids.directory_id),
             link: link_path(self.run_dir.path()),
             counters: counters_path(self.run_dir.path()),
             ledgers: self.run_dir.path().to_owned(),

@@ -66,7 +66,7 @@ pub fn start_obstacles(config: &NodeConfig) -> Vec<String> {
         Ok(options) => options,
         Err(error) => return [obstacles, vec![error.to_string()]].concat(),
     };
-    obstacles.extend(unwritable_parts(&config.data.directory, &options.namespace));
+    obstacles.extend(unwritable_parts(&config.data.directory, &options.drives[0].device));
     obstacles.extend(data_core::rehearse_start(&options).iter().map(ToString::to_string));
     if obstacles.is_empty() {
         obstacles.extend(match recovered(&options) {
@@ -87,7 +87,7 @@ fn unusable_address(listener: &Listener) -> Option<String> {
 
 /// Recovers the namespace in memory.
 fn recovered(options: &DataplaneOptions) -> Result<StoredTopics, ToolError> {
-    match nvme_tools::stored_topics(&options.namespace) {
+    match nvme_tools::stored_topics(&options.drives[0].device) {
         // A start creates and formats a new namespace.
         Err(ToolError::Open(_) | ToolError::NotFormatted) => Ok(StoredTopics::default()),
         Err(ToolError::Refused(OpenError::NoRoom)) if may_grow(options) => Ok(StoredTopics::default()),
@@ -97,7 +97,7 @@ fn recovered(options: &DataplaneOptions) -> Result<StoredTopics, ToolError> {
 
 /// Whether the namespace is a file that is smaller than the configuration demands.
 fn may_grow(options: &DataplaneOptions) -> bool {
-    let DeviceName::Path(path) = &options.namespace else { return false };
+    let DeviceName::Path(path) = &options.drives[0].device else { return false };
     let size = options.config.data.size;
     path.metadata().is_ok_and(|found| found.is_file() && size.is_some_and(|size| found.len() < size))
 }

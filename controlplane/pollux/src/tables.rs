@@ -26,7 +26,7 @@ fn apis() -> String {
             None => "no".to_owned(),
         };
         let left_out = left_out(*api).unwrap_or_default();
-        let rights = route::route(*api).and_then(|_| access::rights_text(*api)).unwrap_or_default();
+        let rights = route::route(*api).map(|_| access::rights_text(*api)).unwrap_or_default();
         writeln!(
             out,
             "| {} | {} | {ours} | {}-{} | {rights} | {left_out} |",

@@ -121,7 +121,7 @@ impl Rights {
     }
 
     fn is_in_table(&self, operation: AclOperation, kind: AclResourceType) -> bool {
-        let mut checks = checks_of(self.api).into_iter().flatten();
+        let mut checks = checks_of(self.api).iter();
         let is_named = checks.any(|check| check.operation == operation && check.resource_type == kind);
         debug_assert!(is_named, "checks.rs does not name {operation:?} on {kind:?} for {}", self.api);
         is_named || !self.authorizer.is_enabled()

@@ -14,15 +14,14 @@ pub struct RightCheck {
 
 macro_rules! table {
     ($($($api:ident)|+ => [$($operation:ident $kind:ident $($condition:literal)?),*])*) => {
-        /// Empty if everybody may use the API. `None` if no node serves it.
-        pub fn checks_of(api: ApiKey) -> Option<&'static [RightCheck]> {
+        /// Empty if everybody may use the API.
+        pub fn checks_of(api: ApiKey) -> &'static [RightCheck] {
             match api {
-                $($(ApiKey::$api)|+ => Some(&[$(RightCheck {
+                $($(ApiKey::$api)|+ => &[$(RightCheck {
                     operation: AclOperation::$operation,
                     resource_type: AclResourceType::$kind,
                     condition: concat!("" $(, $condition)?),
-                }),*]),)*
-                _ => None,
+                }),*],)*
             }
         }
     };
@@ -119,7 +118,7 @@ table! {
     DescribeAcls | DescribeLogDirs | DescribeQuorum | DescribeUserScramCredentials | ListPartitionReassignments
         => [Describe Cluster]
     CreateAcls | DeleteAcls | AlterUserScramCredentials | AlterPartitionReassignments | ElectLeaders | UpdateFeatures
-        | UnregisterBroker | UnregisterController | AddRaftVoter | RemoveRaftVoter
+        | AlterReplicaLogDirs | UnregisterBroker | UnregisterController | AddRaftVoter | RemoveRaftVoter
         => [Alter Cluster]
 
     // Between nodes
@@ -129,10 +128,10 @@ table! {
 }
 
 /// The rights of an API for the manual, in the words of `kafka-acls.sh`.
-pub fn rights_text(api: ApiKey) -> Option<String> {
+pub fn rights_text(api: ApiKey) -> String {
     let text = |RightCheck { operation, resource_type, condition }: &RightCheck| {
         format!("{operation:?} on {resource_type:?} {condition}").trim_end().to_owned()
     };
-    let texts: Vec<String> = checks_of(api)?.iter().map(text).collect();
-    Some(if texts.is_empty() { "none".to_owned() } else { texts.join("; ") })
+    let texts: Vec<String> = checks_of(api).iter().map(text).collect();
+    if texts.is_empty() { "none".to_owned() } else { texts.join("; ") }
 }

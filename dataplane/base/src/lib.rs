@@ -19,7 +19,7 @@ mod time;
 pub mod units;
 
 pub use collections::core_set::{CORES_MAX, CoreSet, SharedCoreSet, serving_cores};
-pub use collections::maps::{IdHasher, IdMap};
+pub use collections::maps::{IdHasher, IdMap, IdSet};
 pub use collections::slots::{SlotToken, Slots};
 pub use files::device_name::{DeviceName, DmaAddresses, TransportId};
 pub use files::directory_lock::{DirectoryLock, LockError};

@@ -1,10 +1,11 @@
 //! What a core is made of. The start of the data plane and the simulator each make these parts in their own way.
 
 use crate::driver::watchdog::WatchdogClocks;
+use crate::drives::CoreDrive;
 use crate::mesh::Mesh;
 use crate::node::node_services::NodeServices;
 use arena::Arena;
-use base::{CoreId, Random, Uuid};
+use base::{CoreId, Random};
 use counters::CoreCounters;
 use net::Streams;
 use nvme_log::Store;
@@ -21,8 +22,7 @@ pub struct CoreParts<S: Streams, N, O> {
     pub arena: Arena,
     /// The memory of the log.
     pub store_arena: Arena,
-    /// The id of the namespace as Kafka's log directory.
-    pub directory: Uuid,
+    pub drive: CoreDrive,
     pub random: Random,
     pub store: Store,
     pub partitions: Partitions,

@@ -21,7 +21,7 @@ use base::{CoreId, Monotonic, Now, WallMillis};
 use counters::Counter;
 use handoff::Command;
 use net::{StreamEvent, Streams};
-use nvme_log::{LogEvent, PressureLevel, StopReason, Store};
+use nvme_log::{LogEvent, StopReason, Store};
 use nvme_plan::Namespace;
 use offload::Offload;
 use session::Gate;
@@ -111,7 +111,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         if let Some(clocks) = parts.clocks {
             parts.partitions.set_sample_clock(clocks.now);
         }
-        let mut storage = Storage::new(parts.directory, parts.store, &parts.store_arena, parts.partitions);
+        let mut storage = Storage::new(parts.drive, parts.store, &parts.store_arena, parts.partitions);
         storage.following().log_in_with(parts.sessions.facts().sasl.clone());
         storage.connect_to_tier(parts.id, parts.tier_socket);
         let mut core = Core {
@@ -152,14 +152,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         {
             count += 1;
             self.device.count(now, &completion);
-            match &mut self.services {
-                Some(services) if NodeServices::owns(completion.token) => {
-                    if let Err(reason) = services.on_completion(now, &completion) {
-                        self.storage.stop_namespace(reason);
-                    }
-                }
-                _ => self.storage.on_completion(now, completion),
-            }
+            self.storage.on_completion(&mut self.context, completion);
         }
         if let Some(error) = self.device.take_failure() {
             self.storage.stop_namespace(StopReason::Device(error));
@@ -196,11 +189,8 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
 
     /// Which client requests may begin.
     fn gate(&self) -> Gate {
-        match self.storage.pressure() {
-            PressureLevel::None => Gate::Open,
-            // nvme/README.md rule 9: producers wait until the journal has caught up.
-            _ => Gate::NoProduce,
-        }
+        // nvme/README.md rule 9: producers wait until the journal has caught up.
+        if self.storage.holds_producers() { Gate::NoProduce } else { Gate::Open }
     }
 
     fn receive(&mut self) -> usize {
@@ -260,8 +250,8 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
                     }
                 }
                 (JobOwner::View, Some(services)) => services.on_view_job(core, work),
-                (JobOwner::Calibration, Some(services)) => services.on_calibration_job(core, work),
-                (JobOwner::View | JobOwner::Calibration, None) => unreachable!("only core 0 submits these jobs"),
+                (JobOwner::Calibration, _) => self.storage.on_calibration_job(core, work),
+                (JobOwner::View, None) => unreachable!("only core 0 submits these jobs"),
             }
         }
         if count > 0 {
@@ -320,8 +310,8 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
                 assert!(self.clients.outputs().appends.is_empty(), "no command overtakes a batch on the direct path");
                 let command = if self.moves.is_idle() { Some(command) } else { self.moves.screen(core, command) };
                 let Some(command) = command else { return };
-                if let (Command::DescribeLogs(_), Some(services)) = (&command, &self.services) {
-                    self.storage.set_space(services.space());
+                if let Command::DescribeLogs(_) = command {
+                    self.storage.describe_drive();
                 }
                 self.storage.on_command(core.now, command);
             }
@@ -359,13 +349,17 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
     #[inline(never)]
     fn advance_move(&mut self) -> usize {
         let was_draining = self.moves.is_draining();
+        let was_in_transit = self.moves.in_transit().is_some();
         // The batches of the direct path have to be in the log before their partition counts as drained.
         if self.has_direct_work() {
             return 0;
         }
-        let Some(parked) = self.moves.advance(&mut self.context, self.storage.stored()) else { return 0 };
+        let parked = self.moves.advance(&mut self.context, self.storage.stored());
+        // A step that waits may have answered a future replica.
+        self.storage.send_outputs(&mut self.context);
+        let Some(parked) = parked else { return 0 };
         self.take_parked(parked);
-        if was_draining && !self.moves.is_moving() {
+        if !self.moves.is_moving() && (was_draining || was_in_transit) {
             self.clients.set_partition_leaving(false);
         }
         self.storage.send_outputs(&mut self.context);
@@ -407,7 +401,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         let core = &mut self.context;
         self.storage.poll(core, self.device.plan());
         if let Some(services) = &mut self.services {
-            services.poll(core, self.device.plan());
+            services.poll(core);
         }
         let mut count = 0;
         if !self.device.plan().is_empty() {
@@ -478,7 +472,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         nvme_log::report_wear(self.storage.stored().store, self.device.measure_wear(core.now.monotonic));
         self.storage.set_gauges(&core.counters);
         self.clients.set_gauges(&core.counters, core.net.tls_counts());
-        if let Some(services) = &mut self.services {
+        if let Some(services) = self.storage.services() {
             services.look_for_space(self.device.look_for_room(core.now.monotonic));
         }
     }
@@ -502,7 +496,6 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
             self.context.mesh.next_deadline(self.context.now.monotonic),
             self.device.next_deadline(),
             services.and_then(|services| services.next_deadline()),
-            self.storage.failed().map(|(ends_at, _)| ends_at),
             self.memory.next_deadline(),
         ];
         Monotonic::earliest(deadlines)
@@ -540,14 +533,14 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
     /// Why the data plane must end, once waiting requests have been answered. The next process opens the namespace and
     /// finds out what the device has stored (nvme/README.md rule 6).
     pub fn failure(&self, now: Now) -> Option<StopReason> {
-        let (ends_at, reason) = self.storage.failed()?;
+        let (ends_at, reason) = self.storage.ending().failed()?;
         (now.monotonic >= ends_at).then_some(reason)
     }
 
     /// Whether this core has stopped and may end. `worked` says whether the last turn did anything: its answers leave
     /// with the next turn.
     pub fn is_done(&mut self, worked: bool) -> bool {
-        let Some(since) = self.storage.stopped_at() else { return false };
+        let Some(since) = self.storage.ending().stopped_at() else { return false };
         let now = self.context.now.monotonic;
         let is_quiet = !worked && self.has_no_messages();
         (is_quiet || now.since(since) >= STOPPED_ANSWERS_FOR)

@@ -100,7 +100,7 @@ impl World {
             node: NODE,
             cluster_id: "c".into(),
             listeners: vec!["PLAINTEXT".into()],
-            log_dir: "/data".into(),
+            drives: vec!["/data".into()],
             sasl: Default::default(),
         };
         let settings = NodeConfig::laptop(&[]).unwrap().broker;

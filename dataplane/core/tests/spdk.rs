@@ -5,7 +5,7 @@ use base::{DeviceName, Random};
 use counters::Counter;
 use nvme_device::spdk::SimDrive;
 use nvme_device::{Latency, SimDisk, SimOptions};
-use pollux_data_core::{DataplaneError, DataplaneOptions, claim_cpus, format_namespace, run_dataplane};
+use pollux_data_core::{DataplaneError, DataplaneOptions, DriveOptions, claim_cpus, format_namespace, run_dataplane};
 use spdk_sys::NvmeHealth;
 use spdk_sys::fake::FakeFault;
 use std::sync::{Arc, mpsc};
@@ -30,17 +30,23 @@ fn wait_for_health(directory: &TempDir) {
 fn run_three_times(options: DataplaneOptions, listening: &mpsc::Sender<String>) {
     let disk = SimDisk::new(SimOptions { latency: Latency::NONE, ..SimOptions::new(64 << 10) }, Random::from_seed(1));
     let drive = SimDrive::new(&disk, |_| {});
-    let options = DataplaneOptions { namespace: DeviceName::Nvme(drive.options(false).transport), ..options };
+    let with_drive = |over_tcp, id, is_new| {
+        let device = DeviceName::Nvme(drive.options(over_tcp).transport);
+        let drives = vec![DriveOptions { device, id: base::Uuid(id), is_new, ..options.drives[0].clone() }];
+        DataplaneOptions { drives, has_run: !is_new, ..options.clone() }
+    };
     let cpus = claim_cpus(&options.config.node.cores).unwrap();
     let run = |seed, on_listening: &dyn Fn(String)| {
         drive.fake().set_fault((seed == 3).then_some(FakeFault::Away(3)));
-        run_dataplane(DataplaneOptions { seed, has_run: seed > 1, ..options.clone() }, cpus.plan.clone(), on_listening)
+        run_dataplane(DataplaneOptions { seed, ..with_drive(false, 99, seed <= 1) }, cpus.plan.clone(), |address, _| {
+            on_listening(address)
+        })
     };
     assert!(matches!(run(0, &drop), Err(DataplaneError::NotFormatted(_))) && disk.seen().used() == 0);
-    format_namespace(options.clone(), false).unwrap();
-    let (formatted, namespace) = (disk.seen(), DeviceName::Nvme(drive.options(true).transport));
-    let intruder = DataplaneOptions { namespace, directory_id: base::Uuid(1), ..options.clone() };
-    assert!(matches!(run_dataplane(intruder, cpus.plan.clone(), drop), Err(DataplaneError::Identity { .. })));
+    format_namespace(&with_drive(false, 99, true), 0, false).unwrap();
+    let formatted = disk.seen();
+    let intruder = with_drive(true, 1, true);
+    assert!(matches!(run_dataplane(intruder, cpus.plan.clone(), |_, _| ()), Err(DataplaneError::Identity { .. })));
     assert!(disk.seen() == formatted && drive.fake().registrations().0 == 0, "another node leaves no trace");
     let under_load = run(1, &|address| {
         drive.fake().plan_fault(FakeFault::Removal, 600);

@@ -308,6 +308,8 @@ pub struct DescribeProducersEntry {
 /// Asks for the sizes of those partitions that this core owns.
 #[derive(Debug)]
 pub struct DescribeLogs {
+    /// Also describe all future replicas of the core.
+    pub lists_futures: bool,
     pub request_id: PendingRequestId,
     pub partitions: Vec<PartitionId>,
 }

@@ -71,7 +71,11 @@ mod tests {
         let id = |index| PartitionId { index: PartitionIndex(index), ..PartitionId::default() };
         let request_id = PendingRequestId { core: CoreId(1), slot: 2, generation: 3 };
         let command = |indexes: &[i32]| {
-            Command::DescribeLogs(DescribeLogs { request_id, partitions: indexes.iter().copied().map(id).collect() })
+            Command::DescribeLogs(DescribeLogs {
+                request_id,
+                lists_futures: false,
+                partitions: indexes.iter().copied().map(id).collect(),
+            })
         };
         assert!(matches!(divide(command(&[1, 2]), id(3)), Division::Stays(_)));
         assert!(matches!(divide(command(&[3, 3]), id(3)), Division::Goes(_)));

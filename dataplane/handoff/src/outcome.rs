@@ -74,12 +74,11 @@ pub enum Outcome {
         request_id: PendingRequestId,
         entries: Vec<(EntryIndex, Result<DescribedProducers, PartitionError>)>,
     },
-    /// Sizes of partitions, the size of the namespace, and the bytes in it that are free for records.
+    /// Sizes of partitions, and of the drive of the answering core.
     LogsDescribed {
         request_id: PendingRequestId,
         logs: Vec<LogFacts>,
-        total: u64,
-        usable: u64,
+        drive: DriveFacts,
     },
     /// The offset of the first appended record, once all records are below the high watermark.
     InternalAppended {
@@ -189,6 +188,16 @@ pub struct ProducerFacts {
     pub transaction_start: Option<Offset>,
 }
 
+/// Only the first core of a drive knows its bytes. The others say 0.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DriveFacts {
+    pub index: base::DriveIndex,
+    pub has_failed: bool,
+    pub total: u64,
+    /// The bytes that are free for records.
+    pub usable: u64,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogFacts {
     pub partition: PartitionId,
@@ -196,7 +205,8 @@ pub struct LogFacts {
     pub size: u64,
     /// The part of `size` that the object store has too, in whole segments.
     pub evictable: u64,
-    /// How many records the log end is behind the high watermark. 0 for leaders.
+    /// How many records the log end is behind the high watermark. 0 for leaders. A future replica lags behind the
+    /// end of the current one.
     pub lag: u64,
     pub future: bool,
 }

@@ -14,10 +14,6 @@ pub enum PartitionNotice {
     },
     /// For all cores: this core has begun or ceased to lead partitions that are cut off from the cluster.
     CutOff(bool),
-    /// The namespace has stopped, so its partitions are offline.
-    DirectoryFailed {
-        reason: String,
-    },
     VerifyTransaction(Verification),
     /// For all cores: this core has refused a batch, because its partition was not ready.
     Refused(RefusedBatch),

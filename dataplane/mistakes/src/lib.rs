@@ -56,6 +56,12 @@ pub enum Mistake {
     OverlappingVoterChanges,
     /// A handover counts all replicas on healthy brokers as successors, also those outside the ISR.
     HandoverToLaggingReplica,
+    /// A broker reports a failed drive only in its heartbeat, also for replicas that the metadata does not assign to it.
+    FailedDriveKeepsUnassigned,
+    /// A replica that an absent drive may hold is created anew on another drive.
+    EmptyReplicaForAbsentDrive,
+    /// Of two copies of a replica, the older one counts, whichever drive the metadata names.
+    ReturnedCopyWins,
 }
 
 #[cfg(feature = "possible")]

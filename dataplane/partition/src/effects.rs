@@ -2,6 +2,7 @@
 //! `Effects` remembers which request a job, a read or a timer belongs to.
 
 use crate::changes::retries::RetryQueue;
+use crate::copying::CopyOutput;
 use crate::leader::catch_ups::CatchUps;
 use crate::leader::redirects::Redirects;
 use crate::leader::unannounced::Unannounced;
@@ -32,6 +33,7 @@ pub struct PartitionOutputs {
     pub surveys: VecDeque<TierToControlPlane>,
     /// Changes of defects and repairs, for the control plane.
     pub reports: Vec<ReplicaReport>,
+    pub copies: Vec<CopyOutput>,
     pub counts: PartitionCounts,
 }
 
@@ -43,6 +45,7 @@ impl PartitionOutputs {
             && self.notices.is_empty()
             && self.surveys.is_empty()
             && self.reports.is_empty()
+            && self.copies.is_empty()
     }
 }
 
@@ -156,6 +159,9 @@ pub(crate) enum Timer {
     /// A throttled follower may get its portion.
     ServeHeld,
     UpdateThrottles,
+    /// A copy to another drive may go on, at its current or at its future replica.
+    FeedCopies,
+    FillFutures,
     Shares,
     /// Requests to the tier process may be due.
     TierCalls,

@@ -13,6 +13,7 @@
 #![forbid(unsafe_code)]
 
 mod changes;
+mod copying;
 mod effects;
 mod fetch;
 mod follower;
@@ -34,6 +35,7 @@ mod transactions;
 
 pub use changes::assignments::{AssignmentError, ReplicaAssignment, ReplicaRemoval};
 pub use changes::stray_search::{DROPPED_PER_TURN, SEARCHED_PER_TURN, StraySearch};
+pub use copying::{CopyId, CopyMessage, CopyNews, CopyOutput};
 pub use effects::{
     JobId, LeaderMetrics, PartitionCounts, PartitionOutputs, ReplicaCounts, TransactionCounts, TransactionGauges,
 };

@@ -311,7 +311,7 @@ fn records_are_deleted_into_the_cleaned_part() {
 fn the_size_of_a_log_counts_what_remains() {
     let mut node = with_gaps(&[]);
     let request_id = node.request_id();
-    node.send(Command::DescribeLogs(DescribeLogs { request_id, partitions: vec![P] }));
+    node.send(Command::DescribeLogs(DescribeLogs { request_id, lists_futures: false, partitions: vec![P] }));
     let Some(Outcome::LogsDescribed { logs, .. }) = node.outcomes.pop() else { panic!("no answer") };
     assert_eq!(logs[0].size as usize, 4 * record(0, "a", Some(b"value")).build().len() + batch::BATCH_HEADER_SIZE);
 }

@@ -209,7 +209,7 @@ fn nothing_is_acknowledged_when_the_namespace_stops() {
     }
     assert_eq!(internal_result(&mut node), Err(InternalAppendError::Unknown { from: Offset(3) }));
     node.wait("news", |outcome| matches!(outcome, Outcome::FetchProgress { entries, .. } if entries[0].urgent), drop);
-    assert!(node.notices.iter().any(|call| matches!(call, PartitionNotice::DirectoryFailed { .. })));
+    assert_eq!(node.partitions.leader_count(), 0);
     assert_eq!(node.produce(Acks::None, P(2), batch(1, 10)), Err(storage));
     assert_eq!(node.fetch(P(1), 0, 10).map(|_| ()), Err(FetchError::Partition(PartitionError::Storage)));
     assert_eq!(node.partitions.pending(), 0);
@@ -452,7 +452,7 @@ fn producers_and_sizes_are_described() {
         described,
         [Ok(DescribedProducers { producers: vec![facts], next: None }), Err(PartitionError::Unknown)]
     );
-    node.send(Command::DescribeLogs(DescribeLogs { request_id, partitions: vec![P(7), P(1)] }));
+    node.send(Command::DescribeLogs(DescribeLogs { request_id, lists_futures: false, partitions: vec![P(7), P(1)] }));
     let Some(Outcome::LogsDescribed { logs, .. }) = node.outcomes.pop() else { panic!("no answer") };
     let size = producer_batch(3, 9, 2, 0).len() as u64;
     assert_eq!(logs, [LogFacts { partition: P(1), size, evictable: 0, lag: 0, future: false }]);

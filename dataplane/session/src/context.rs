@@ -43,8 +43,8 @@ pub struct NodeFacts {
     pub cluster_id: String,
     /// Listener names by `ListenerId`.
     pub listeners: Vec<String>,
-    /// The name of the namespace in DescribeLogDirs.
-    pub log_dir: String,
+    /// The names of the drives in DescribeLogDirs, by `DriveIndex`.
+    pub drives: Vec<String>,
     pub sasl: NodeSasl,
 }
 

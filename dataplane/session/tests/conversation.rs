@@ -442,7 +442,11 @@ fn responses_of_partitions_can_be_encoded_in_every_version() {
         let Some(Command::DescribeLogs(describe)) = world.commands.pop() else { panic!("a description") };
         let partition = PartitionId { topic: common::TOPIC, index: PartitionIndex(0) };
         let logs = vec![handoff::LogFacts { partition, size: 9, evictable: 0, lag: 0, future: false }];
-        let outcome = Outcome::LogsDescribed { request_id: describe.request_id, logs, total: 100, usable: 50 };
+        let outcome = Outcome::LogsDescribed {
+            request_id: describe.request_id,
+            logs,
+            drive: handoff::DriveFacts { total: 100, usable: 50, ..Default::default() },
+        };
         world.with(|sessions, turn| sessions.on_outcome(turn, outcome));
         world.settle();
         assert_eq!(answers(&peer.read(), &[(ApiKey::DescribeLogDirs, version)])[0].0, 1);

@@ -163,11 +163,15 @@ impl World {
                 };
                 Outcome::OffsetsListed { request_id, entries: entries.into_iter().map(listed).collect() }
             }
-            Command::DescribeLogs(DescribeLogs { request_id, partitions }) => {
+            Command::DescribeLogs(DescribeLogs { request_id, partitions, .. }) => {
                 few(partitions.len());
                 let logs = |partition| LogFacts { partition, size: 5, evictable: 0, lag: 0, future: false };
                 let logs = partitions.into_iter().map(logs).collect();
-                Outcome::LogsDescribed { request_id, logs, total: 10, usable: 5 }
+                Outcome::LogsDescribed {
+                    request_id,
+                    logs,
+                    drive: handoff::DriveFacts { total: 10, usable: 5, ..Default::default() },
+                }
             }
             Command::DescribeProducers(DescribeProducers { request_id, entries }) => {
                 few(entries.len());

@@ -210,6 +210,10 @@ impl Device {
         Some((identity.namespace_id, Some(identity.next_namespace_id).filter(|next| *next > 0)))
     }
 
+    pub fn is_on_spdk(&self) -> bool {
+        matches!(self.0, Kind::Spdk(_))
+    }
+
     /// Why the device has ended the use of the namespace, as `Namespace::failure` of each queue.
     pub fn failure(&self) -> Option<DeviceError> {
         let Kind::Spdk(connection) = &self.0 else { return None };

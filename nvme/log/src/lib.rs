@@ -67,6 +67,7 @@ pub use scrub::split::{DamagedStretch, SplitStretch, split_stretch};
 pub use seed::StoreSeed;
 pub use space::slab_pool::SlabPool;
 pub use store::Store;
+pub use store::copying::{AwaitedFlush, LogCopies};
 pub use store::moving::{AwaitedCheckpoint, LogMoves, MovingLog};
 pub use store::reindexing::reindex_extent;
 pub use store::repairing::LogRepairs;

@@ -58,6 +58,7 @@ impl Cluster {
     pub fn assignments(&self, id: TopicId) -> Vec<PartitionAssignment> {
         let topic = &self.topics[&id];
         let assignment = |(index, epoch): (usize, &i32)| PartitionAssignment {
+            directory: None,
             partition: PartitionId { topic: id, index: PartitionIndex(index as i32) },
             topic_name: topic.name.clone(),
             created_at: topic.created_at,

@@ -10,15 +10,13 @@ use arena::{Arena, ArenaSize};
 use base::{BLOCK_SIZE, CoreId, ListenerId, Monotonic, NodeId, Now, Random, Sleeper, Uuid};
 use counters::{CoreCounters, CoreReadings, Counter, HistogramSnapshot, heap_words, readings};
 use data_core::{
-    Core, CoreParts, LINK_LISTENER, MovePolicy, NodeServices, NodeServicesOptions, WatchdogClocks, meshes,
+    Core, CoreParts, DriveLayout, LINK_LISTENER, MovePolicy, NodeServices, NodeServicesOptions, OpenedDrive, Recovered,
+    WatchdogClocks, meshes, share_out_drives,
 };
 use net::Streams;
 use net::sim::{SimNetwork, SimStreams};
 use nvme_device::sim::SimDisk;
-use nvme_log::{
-    Durability, FormatOptions, Formatting, OpenOptions, Opened, Opening, RecoveryReport, SlabPool, Store,
-    SuperblockWriter,
-};
+use nvme_log::{Durability, FormatOptions, Formatting, OpenOptions, Opened, Opening, RecoveryReport, Store};
 use nvme_plan::{Namespace, Plan};
 use offload::InlineOffload;
 use session::{NodeFacts, Sessions};
@@ -54,15 +52,6 @@ pub fn address() -> SocketAddr {
 fn log_arena(queue: &impl Namespace, core: CoreId, bytes: usize) -> Arena {
     let size = ArenaSize { bytes, oversized_max: nvme_log::OVERSIZED_MAX };
     Arena::for_device(core, size, queue.dma()).expect("the system has memory")
-}
-
-/// What core 0 gets from an opened namespace.
-struct Recovered {
-    superblock: SuperblockWriter,
-    slab_pool: SlabPool,
-    saved: Option<nvme_log::SavedView>,
-    partitions: Vec<(CoreId, Vec<base::PartitionId>)>,
-    newest_creation: Option<i64>,
 }
 
 type NodeCore<D> = Core<SimStreams, <D as Disk>::Queue, ResolvingOffload>;
@@ -415,17 +404,13 @@ impl<D: Disk> Node<D> {
             node: self.options.identity.id,
             cluster_id: CLUSTER.into(),
             listeners: vec![LISTENER.into()],
-            log_dir: "/data".into(),
+            drives: vec!["/data".into()],
             sasl: sasl::NodeSasl::new(&self.options.broker, &[LISTENER.into()]).expect("the settings are valid"),
         });
-        let report = opened.report.clone();
-        let mut recovered = Some(Recovered {
-            superblock: SuperblockWriter::new(opened.superblock),
-            slab_pool: opened.slab_pool,
-            saved: opened.view,
-            partitions: opened.seeds.iter().map(|seed| (seed.core, seed.partition_ids())).collect(),
-            newest_creation: opened.seeds.iter().filter_map(|seed| seed.newest_creation()).max(),
-        });
+        let (id, name) = (self.options.identity.directory, "/data".to_owned());
+        let drive = OpenedDrive { id, name, opened, is_absent: false, calibration: None };
+        let (stores, recovered) = share_out_drives(&DriveLayout::even(count, 1), vec![drive], &self.options.open);
+        let mut recovered = Some(recovered);
         let resolver = SimResolver::new(self.options.name_server.clone());
         let mut cores = Vec::new();
         let mut queues =
@@ -433,8 +418,7 @@ impl<D: Disk> Node<D> {
         let mut meshes = meshes(&sleepers);
         self.polling = self.options.polls.clone().map(|polling| PollingCores::new(now, polling, &mut meshes));
         let throttles = partition::ReplicationThrottles::new(&self.options.broker);
-        for (seed, mesh) in opened.seeds.into_iter().zip(meshes) {
-            let id = seed.core;
+        for (id, ((seed, drive), mesh)) in (0..).map(CoreId).zip(stores.into_iter().zip(meshes)) {
             let mut random = Random::from_seed(random.next_u64());
             let arena = Arena::heap(id, self.options.receive_bytes);
             let mut net = SimStreams::new(self.network.clone(), arena.clone(), now);
@@ -454,9 +438,7 @@ impl<D: Disk> Node<D> {
             };
             let share = self.options.receive_bytes / 2;
             let sessions = Sessions::new(now, id, count, Arc::clone(&facts), broker.clone(), share);
-            let services = recovered
-                .take()
-                .map(|recovered| self.start_services(&mut net, &mut random, &report, recovered, store_arena.clone()));
+            let services = recovered.take().map(|recovered| self.start_services(&mut net, &mut random, recovered));
             if let Some(queue) = queues.next() {
                 queue.join(now, id, &mut net, self.options.receive_bytes / 4);
             } else if services.is_some() {
@@ -472,7 +454,7 @@ impl<D: Disk> Node<D> {
                 offload: ResolvingOffload { helpers, resolver: resolver.clone() },
                 arena,
                 store_arena,
-                directory: self.options.identity.directory,
+                drive,
                 partitions: partition::Partitions::new(now, partition_options, broker),
                 random,
                 store,
@@ -487,29 +469,23 @@ impl<D: Disk> Node<D> {
         State::Running { cores, readings: readings(&words), counters }
     }
 
-    fn start_services(
-        &self,
-        net: &mut SimStreams,
-        random: &mut Random,
-        report: &RecoveryReport,
-        Recovered { superblock, slab_pool, saved, partitions, newest_creation }: Recovered,
-        memory: Arena,
-    ) -> NodeServices {
+    fn start_services(&self, net: &mut SimStreams, random: &mut Random, recovered: Recovered) -> NodeServices {
         net.listen_local(LINK_LISTENER, Path::new(LINK)).expect("the path is free");
-        let saved = saved.map(|saved| view::decode_view(&saved.bytes).expect("a view that was saved reads back"));
+        let saved =
+            recovered.view.map(|saved| view::decode_view(&saved.bytes).expect("a view that was saved reads back"));
         let hello = link::DataplaneHello {
             protocol_version: link::PROTOCOL_VERSION,
             software_version: env!("CARGO_PKG_VERSION").into(),
             cluster_id: CLUSTER.into(),
             node_id: self.options.identity.id,
-            directories: vec![self.options.identity.directory],
+            drives: recovered.drives,
             run_id: Uuid::random(random),
             boot_id: self.options.open.boot.to_string(),
-            clean_stop: report.clean,
-            damaged: data_core::may_have_lost(report),
+            clean_stop: recovered.clean_stop,
+            damaged: recovered.damaged,
             durability_cache: self.options.open.store.durability == Durability::Cache,
             assignments_offset: None,
-            view_offset: newest_creation,
+            view_offset: recovered.newest_creation,
             producer_ids_in_hand: 0,
             listeners: vec![link::BoundListener {
                 id: ListenerId(0),
@@ -524,12 +500,8 @@ impl<D: Disk> Node<D> {
             hello,
             settings: self.options.broker.clone(),
             view: saved.unwrap_or_default(),
-            partitions,
-            superblock,
-            slab_pool,
+            partitions: recovered.partitions,
             moves: workloads::pick(random, self.options.moves),
-            calibration: None,
-            memory,
         })
     }
 }

@@ -36,7 +36,7 @@ impl Requester {
 
     /// Checks the rights on the cluster that every request of this API needs.
     pub fn check_cluster(&self, api: ApiKey) -> Result<(), ApiError> {
-        let checks = checks_of(api).ok_or(ApiError::code_only(ErrorCode::ClusterAuthorizationFailed))?;
+        let checks = checks_of(api);
         let on_cluster = checks.iter().filter(|check| check.resource_type == AclResourceType::Cluster);
         on_cluster.filter(|check| check.condition.is_empty()).try_for_each(|check| self.require(check.operation))
     }

@@ -12,16 +12,20 @@ pub(crate) mod requests;
 pub(crate) mod run_record;
 pub(crate) mod unserved_tail;
 
+use crate::admin::client_request::ClientRequest;
 use crate::balancing::relay::messages::{Order, orders_from_tags};
+use crate::dataplane::link_end::Caller;
+use crate::drives::{Drives, alter_request};
 use crate::network::controller_client::{ControllerCall, ControllerClient};
 use crate::surroundings::Surroundings;
+use access::{AclOperation, AclResource};
 use base::{Monotonic, Uuid};
 use bytes::Bytes;
 use custody::{Custody, RepairStatistics};
 use image::Publication;
 use isr_proposals::IsrProposals;
 use life_cycle::{BrokerAction, BrokerContext, BrokerStep, LifeCycle};
-use link::{IMAGE_ITEMS_MAX, IsrProposal, ReplicaReport, ToDataplane};
+use link::{ForwardedRequest, IMAGE_ITEMS_MAX, IsrProposal, ReplicaReport, ToDataplane};
 use mistakes::Mistake;
 use requests::producer_id_block;
 use settings::BrokerSettings;
@@ -86,6 +90,8 @@ pub(crate) struct Broker {
     controller: ControllerClient<BrokerCall>,
     proposals: IsrProposals,
     custody: Custody,
+    /// These responses follow the orders that they cause, so that the next DescribeLogDirs shows the future replicas.
+    unanswered: Vec<(Caller, ResponseKind)>,
     /// One entry for each block of producer ids that has not been asked for yet.
     wanted_blocks: Vec<ProducerIdUser>,
     blocks_paused_until: Option<Monotonic>,
@@ -101,6 +107,7 @@ impl Broker {
             // A heartbeat that is lost leaves time for another within the session.
             controller: ControllerClient::new(client_id, session_timeout(settings) / 2),
             proposals: IsrProposals::default(),
+            unanswered: Vec::new(),
             wanted_blocks: Vec::new(),
             blocks_paused_until: None,
             outputs: Vec::new(),
@@ -119,12 +126,27 @@ impl Broker {
         self.proposals.add(proposals);
     }
 
-    pub fn on_reports(&mut self, reports: &[ReplicaReport], now: Monotonic) {
-        self.custody.on_reports(reports, now);
+    /// The reports concern the copies on this drive.
+    pub fn on_reports(&mut self, directory: Uuid, reports: Vec<ReplicaReport>) {
+        self.custody.on_reports(directory, reports);
     }
 
-    pub fn on_publication(&mut self, publication: &Publication) {
-        self.custody.on_publication(self.life_cycle.identity().node(), publication);
+    pub fn on_publication(&mut self, publication: &Publication, drives: &Drives) {
+        self.custody.on_publication(self.life_cycle.identity().node(), publication, drives);
+    }
+
+    /// Takes an AlterReplicaLogDirs.
+    pub fn alter_log_dirs(&mut self, from: &ForwardedRequest, request: ClientRequest, node: &mut Surroundings<'_>) {
+        let ClientRequest { caller, sender, body } = request;
+        let RequestKind::AlterReplicaLogDirs(body) = body else { unreachable!("the caller has looked at the API") };
+        let protocol = node.settings.security_protocol(&from.listener_name);
+        let requester = node.metadata.rules().requester(caller.api, &sender, protocol);
+        let response = if requester.rights.allows(AclOperation::Alter, AclResource::Cluster) {
+            node.link.drives_mut().alter(&body, node.metadata.image())
+        } else {
+            alter_request::denial(&body)
+        };
+        self.unanswered.push((caller, response.into()));
     }
 
     pub fn repair_statistics(&self) -> RepairStatistics {
@@ -142,6 +164,7 @@ impl Broker {
         self.controller.cancel(node.sockets, |call| of_dataplane.contains(&call.purpose));
         self.proposals = IsrProposals::default();
         self.custody.on_link_lost();
+        self.unanswered.clear();
         self.wanted_blocks.retain(|user| *user != ProducerIdUser::Dataplane);
         let actions = self.life_cycle.on_link_lost(node.metadata.image());
         self.carry_out(actions, node);
@@ -154,6 +177,7 @@ impl Broker {
         let mut has_work = !actions.is_empty();
         self.carry_out(actions, node);
         has_work |= self.advance_custody(node);
+        self.unanswered.drain(..).for_each(|(caller, response)| node.link.respond(caller, &response));
         let (identity, epoch) = (self.life_cycle.identity(), self.life_cycle.epoch());
         if let Some(request) =
             self.proposals.next_request(identity.node(), epoch.filter(|_| node.link.is_initialized()), now)
@@ -175,7 +199,8 @@ impl Broker {
 
     /// Returns true if the life cycle has a next step.
     fn advance_custody(&mut self, node: &mut Surroundings<'_>) -> bool {
-        let epoch = self.life_cycle.epoch().filter(|_| !self.life_cycle.has_failed_directory());
+        let has_drive = node.link.hello().is_some_and(|hello| hello.working_drives().next().is_some());
+        let epoch = self.life_cycle.epoch().filter(|_| has_drive);
         if let Some(request) = self.custody.advance(epoch, node) {
             let call = BrokerCall { purpose: Purpose::Directories, request: request.into() };
             self.controller.call(call, node.now.monotonic);
@@ -205,7 +230,7 @@ impl Broker {
             self.life_cycle.next_deadline().filter(|_| has_dataplane),
             self.controller.next_deadline(),
             self.proposals.next_deadline(),
-            self.custody.next_deadline(),
+            self.custody.next_deadline().filter(|_| has_dataplane),
             self.blocks_paused_until,
         ])
     }
@@ -282,6 +307,7 @@ fn context<'a>(node: &'a Surroundings<'_>) -> Option<BrokerContext<'a>> {
         has_other_nodes: node.metadata.has_other_nodes(),
         has_caught_up: node.metadata.has_caught_up(),
         dataplane_is_silent: node.link.is_silent(),
+        drives: node.link.drives(),
     })
 }
 

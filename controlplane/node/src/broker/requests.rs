@@ -5,7 +5,7 @@ use crate::broker::run_record::RunRecord;
 use crate::metadata::features::supported_features;
 use base::{NodeId, Uuid};
 use image::{BrokerRegistration, FeatureRange, MetadataImage};
-use link::{BoundListener, DataplaneHello};
+use link::{BoundListener, DataplaneHello, Drive, DriveState};
 use settings::BrokerSettings;
 use wire::messages::broker_registration_request::{Feature, Listener};
 use wire::messages::{AllocateProducerIdsRequest, BrokerHeartbeatRequest, BrokerRegistrationRequest};
@@ -33,7 +33,12 @@ impl BrokerIdentity {
         self.node
     }
 
-    pub fn registration(&self, hello: &DataplaneHello, run: &RunRecord) -> BrokerRegistrationRequest {
+    pub fn registration(
+        &self,
+        hello: &DataplaneHello,
+        known: Option<&BrokerRegistration>,
+        run: &RunRecord,
+    ) -> BrokerRegistrationRequest {
         let listener = |bound: &BoundListener| Listener {
             name: bound.name.as_str().into(),
             host: bound.advertised_host.as_str().into(),
@@ -47,6 +52,13 @@ impl BrokerIdentity {
             max_supported_version: range.max,
             ..Default::default()
         };
+        // Only a heartbeat can tell the controller of a drive that has failed in this run.
+        let is_registered = |drive: &&Drive| match drive.state {
+            DriveState::Working => true,
+            DriveState::Failed if hello.working_drives().next().is_none() => true,
+            DriveState::Failed => known.is_some_and(|known| known.directories.contains(&drive.id)),
+            DriveState::Absent => false,
+        };
         BrokerRegistrationRequest {
             broker_id: self.node.0,
             cluster_id: self.cluster_id.clone(),
@@ -54,7 +66,7 @@ impl BrokerIdentity {
             listeners: hello.listeners.iter().map(listener).collect(),
             features: supported_features().iter().map(feature).collect(),
             rack: self.rack.clone(),
-            log_dirs: hello.directories.clone(),
+            log_dirs: hello.drives.iter().filter(is_registered).map(|drive| drive.id).collect(),
             previous_broker_epoch: run.previous_epoch.unwrap_or(-1),
             ..Default::default()
         }
@@ -71,11 +83,20 @@ impl BrokerIdentity {
     }
 
     /// The directories that take no new replicas. `None` if the controller knows them, or cannot store them.
-    pub fn cordon(&self, image: &MetadataImage, settings: &BrokerSettings) -> Option<Vec<Uuid>> {
+    pub fn cordon(
+        &self,
+        hello: &DataplaneHello,
+        image: &MetadataImage,
+        settings: &BrokerSettings,
+    ) -> Option<Vec<Uuid>> {
         let own = image.cluster.broker(self.node)?;
         let is_supported = image.features.metadata_version?.has_cordoned_directories();
-        let cordoned = if settings.is_cordoned() { &own.directories[..] } else { &[] };
-        (is_supported && own.cordoned_directories.as_deref().unwrap_or_default() != cordoned).then(|| cordoned.to_vec())
+        let is_cordoned =
+            |id: &Uuid| hello.drives.iter().any(|it| it.id == *id && settings.is_drive_cordoned(&it.name));
+        let cordoned = Vec::from_iter(own.directories.iter().copied().filter(is_cordoned));
+        let known = own.cordoned_directories.as_deref().unwrap_or_default();
+        let is_known = known.len() == cordoned.len() && known.iter().all(|id| cordoned.contains(id));
+        (is_supported && !is_known).then_some(cordoned)
     }
 
     pub fn producer_ids(&self, epoch: i64) -> AllocateProducerIdsRequest {
@@ -105,7 +126,7 @@ pub(crate) fn is_registered_as(known: &BrokerRegistration, request: &BrokerRegis
 
 /// The registration has directories, and none of them is this data plane's.
 pub(crate) fn is_of_other_node(known: &BrokerRegistration, hello: &DataplaneHello) -> bool {
-    !known.directories.is_empty() && !known.directories.iter().any(|directory| hello.directories.contains(directory))
+    !known.directories.is_empty() && !known.directories.iter().any(|directory| hello.has_drive(*directory))
 }
 
 /// The blocks to allocate for a data plane that has this many producer ids left.

@@ -2,15 +2,16 @@
 
 use crate::dataplane::large_requests::LargeRequests;
 use crate::dataplane::stored_partitions::StoredPartitions;
+use crate::drives::Drives;
 use base::health::FailoverState;
-use base::{Monotonic, NodeId, PartitionId};
+use base::{Monotonic, NodeId, PartitionId, Uuid};
 use bytes::{Bytes, BytesMut};
-use image::assignments::{all_assignments, changed_assignments, removed_replicas};
+use image::assignments::{all_assignments, assignment_of, changed_assignments, removed_replicas};
 use image::client_view::{changed_view, whole_view};
 use image::{ImageOrigin, MetadataImage, Publication, RemovedTopic};
 use link::{
-    AssignmentsPart, DataplaneHello, ForwardedRequest, IMAGE_ITEMS_MAX, InternalAppendMessage, PART_BYTES,
-    PROTOCOL_VERSION, PartitionRemoval, StoredPartition, ToDataplane,
+    AssignmentsPart, DataplaneHello, DriveState, ForwardedRequest, IMAGE_ITEMS_MAX, InternalAppendMessage, PART_BYTES,
+    PROTOCOL_VERSION, PartitionRemoval, Provenance, StoredPartition, ToDataplane,
 };
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -74,6 +75,9 @@ struct Connection {
     early_requests: Vec<ForwardedRequest>,
     large_requests: LargeRequests,
     stored: StoredPartitions,
+    drives: Drives,
+    /// That of the last image or publication that the data plane was told about.
+    provenance: Option<Provenance>,
     /// The stray partitions that the data plane keeps.
     strays: usize,
 }
@@ -99,7 +103,8 @@ impl DataplaneLink {
         } else {
             tracing::debug!(%run, version, cores, "the data plane has connected");
         }
-        self.connection = Connection { hello: Some(hello), last_heard: now, ..Default::default() };
+        let drives = Drives::new(&hello, now);
+        self.connection = Connection { hello: Some(hello), drives, last_heard: now, ..Default::default() };
     }
 
     /// Why a data plane that sends this hello cannot be served, if so.
@@ -115,7 +120,7 @@ impl DataplaneLink {
             Some(format!("the superblock says cluster {cluster}, but meta.properties says {cluster_id}"))
         } else if its_node != node {
             Some(format!("the superblock says node {its_node}, but meta.properties says {node}"))
-        } else if hello.directories.is_empty() {
+        } else if hello.drives.is_empty() {
             Some("the data plane has no directory".to_owned())
         } else {
             None
@@ -165,7 +170,51 @@ impl DataplaneLink {
     }
 
     pub fn on_stored(&mut self, partitions: Vec<StoredPartition>, is_last: bool) {
+        self.connection.drives.on_stored(&partitions);
         self.connection.stored.add(partitions, is_last);
+    }
+
+    pub fn drives(&self) -> &Drives {
+        &self.connection.drives
+    }
+
+    pub fn drives_mut(&mut self) -> &mut Drives {
+        &mut self.connection.drives
+    }
+
+    /// Returns false if the data plane has no such drive, or if its failure is known.
+    pub fn on_drive_failed(&mut self, directory: Uuid, reason: &str, now: Monotonic) -> bool {
+        let Some(drive) = self.connection.drives.on_failed(directory, now) else { return false };
+        tracing::error!(%directory, drive, reason, "a directory of the data plane has failed");
+        let drives = self.connection.hello.iter_mut().flat_map(|hello| &mut hello.drives);
+        drives.filter(|drive| drive.id == directory).for_each(|drive| drive.state = DriveState::Failed);
+        true
+    }
+
+    fn send_assignments(&mut self, mut part: AssignmentsPart, image: &MetadataImage) {
+        self.connection.drives.fill(&mut part, image);
+        self.send(ToDataplane::Assignments(Box::new(part)));
+    }
+
+    /// A message about single replicas, although the metadata has not changed.
+    fn extra_part(&self) -> AssignmentsPart {
+        let provenance = self.connection.provenance.clone().expect("the data plane has its images");
+        AssignmentsPart { provenance, is_whole: false, last: true, assignments: Vec::new(), removals: Vec::new() }
+    }
+
+    /// The drive or the throttle of the replica has changed.
+    pub fn assign_again(&mut self, id: PartitionId, image: &MetadataImage) {
+        let Some(node) = self.hello().map(|hello| hello.node_id).filter(|_| self.is_initialized()) else { return };
+        let assignments = assignment_of(image, node, id).into_iter().collect();
+        self.send_assignments(AssignmentsPart { assignments, ..self.extra_part() }, image);
+    }
+
+    /// Deletes what a replica has got in its refill.
+    pub fn give_up_refill(&mut self, partition: PartitionId) {
+        self.connection.drives.give_up_refill(partition);
+        let mut part = self.extra_part();
+        part.removals.push(PartitionRemoval { partition, removed_at: i64::MAX });
+        self.send(ToDataplane::Assignments(Box::new(part)));
     }
 
     /// `Some` from the end of the data plane's report until it gets its images.
@@ -203,11 +252,13 @@ impl DataplaneLink {
                 assignments: Vec::new(),
                 removals: removals.to_vec(),
             };
-            self.send(ToDataplane::Assignments(Box::new(part)));
+            self.send_assignments(part, image);
         }
         for part in all_assignments(image, node, origin) {
-            self.send(ToDataplane::Assignments(Box::new(part)));
+            self.send_assignments(part, image);
         }
+        self.connection.drives.on_first_image(image.provenance.offset);
+        self.connection.provenance = Some(origin.provenance(image));
         for part in whole_view(image, origin) {
             self.send(ToDataplane::View(Box::new(part)));
         }
@@ -223,8 +274,11 @@ impl DataplaneLink {
             view = true;
         }
         for part in changed_assignments(publication, node, origin) {
-            self.send(ToDataplane::Assignments(Box::new(part)));
+            self.send_assignments(part, &publication.image);
             assignments = true;
+        }
+        if self.connection.drives.has_several() {
+            self.connection.provenance = Some(origin.provenance(&publication.image));
         }
         self.note_sent(publication.image.provenance.offset, assignments, view);
     }
@@ -384,7 +438,6 @@ impl DataplaneLink {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use base::Uuid;
 
     pub(crate) fn hello() -> DataplaneHello {
         DataplaneHello {
@@ -392,7 +445,7 @@ pub(crate) mod tests {
             software_version: String::new(),
             cluster_id: String::new(),
             node_id: NodeId(1),
-            directories: Vec::new(),
+            drives: Vec::new(),
             run_id: Uuid(1),
             boot_id: String::new(),
             clean_stop: false,

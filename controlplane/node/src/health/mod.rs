@@ -5,6 +5,7 @@
 
 pub(crate) mod diagnosis;
 pub(crate) mod doubt;
+mod drive_signs;
 mod findings;
 pub(crate) mod messages;
 mod pace;
@@ -146,6 +147,9 @@ impl Health {
         if self.is_active {
             has_work |= self.exchange(is_tick, node);
             self.follow_bulletin(node);
+            for (drive, illness) in self.symptoms.judge_drives(now).into_iter().enumerate() {
+                node.link.drives_mut().set_illness(drive, illness);
+            }
             self.plan_rest(node);
         }
         has_work

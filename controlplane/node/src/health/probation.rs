@@ -47,6 +47,10 @@ impl Probation {
         self.illness.map(|illness| IllNode { node, illness, is_recovering: self.ends.is_some() })
     }
 
+    pub fn illness(&self) -> Option<Illness> {
+        self.illness
+    }
+
     pub fn is_out(&self) -> bool {
         self.illness.is_some()
     }

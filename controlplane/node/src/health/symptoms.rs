@@ -1,5 +1,6 @@
 //! What a node finds wrong with its own data plane and with the disk of its metadata.
 
+use super::drive_signs::DriveSigns;
 use super::messages::Condition;
 use super::patience::{PATIENCE_MIN, Patience, TICK};
 use crate::dataplane::link_end::DataplaneLink;
@@ -12,10 +13,10 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 /// A drive may be slow if all its commits take so long, for `SLOW_FOR`.
-const SLOW_COMMIT: Duration = Duration::from_millis(100);
-const SLOW_FOR: Duration = Duration::from_secs(2);
+pub(super) const SLOW_COMMIT: Duration = Duration::from_millis(100);
+pub(super) const SLOW_FOR: Duration = Duration::from_secs(2);
 /// The time of a commit says something about the drive for so long.
-const COMMIT_MEMORY: Duration = Duration::from_secs(10);
+pub(super) const COMMIT_MEMORY: Duration = Duration::from_secs(10);
 /// A wait of this length is a stall. Other nodes may have it too, and then it is nobody's illness.
 const STALL_MIN: Duration = PATIENCE_MIN.checked_div(2).unwrap();
 /// Stalls with a common cause end up to this far apart. The last of them is no illness.
@@ -36,6 +37,7 @@ struct DataplaneSigns {
     /// For how long a message is overdue: the answer to a ping, or the first ones of a connection.
     silence: Duration,
     vitals: Vitals,
+    drives: DriveSigns,
     /// The brokers that fetch from this one.
     followers: BTreeSet<NodeId>,
     /// The node rested for so long during the first round of the waits in `vitals`.
@@ -98,6 +100,7 @@ impl Symptoms {
 
     pub fn on_vitals(&mut self, vitals: Vitals, now: Monotonic) {
         let signs = &mut self.dataplane;
+        signs.drives.on_vitals(&vitals.drives, self.period, now);
         // A wait has ended if its count has fallen. On average, it began half a round before the count did.
         let ended = |rounds: fn(&Vitals) -> u32| match rounds(&signs.vitals) {
             before if rounds(&vitals) < before => signs.rest + self.period * before + TICK / 2,
@@ -217,6 +220,12 @@ impl Symptoms {
         self.period * self.dataplane.vitals.drive_rounds
     }
 
+    /// The illness of each drive, if the node has several. If all of them hang, the whole node is ill.
+    pub(super) fn judge_drives(&mut self, now: Monotonic) -> Vec<Option<Illness>> {
+        let (patience, is_lenient) = (self.host_patience(), self.is_lenient || self.has_hung_drive());
+        self.dataplane.drives.judge(self.period, patience, is_lenient, now)
+    }
+
     pub(super) fn strain(&self) -> Duration {
         self.core_wait().max(self.drive_wait()).max(self.disk.wait)
     }
@@ -232,7 +241,7 @@ impl Symptoms {
     /// No count of ticks or rounds is running.
     pub(super) fn is_calm(&self) -> bool {
         let signs = &self.dataplane;
-        signs.pinged_at.is_none() && !signs.has_waits() && !signs.vitals.is_link_down
+        signs.pinged_at.is_none() && !signs.has_waits() && !signs.drives.has_waits() && !signs.vitals.is_link_down
     }
 
     /// Nobody writes to this node, and its disk does no work.

@@ -80,7 +80,7 @@ pub fn disk_with(records: &[image::MetadataRecord]) -> MemoryDisk {
 pub fn plane_of(id: i32) -> Plane {
     let mut plane = Plane::new(1);
     plane.hello.node_id = NodeId(id);
-    plane.hello.directories = vec![Uuid(0x7000 + id as u128)];
+    plane.hello.drives[0].id = Uuid(0x7000 + id as u128);
     plane
 }
 

@@ -357,6 +357,7 @@ pub fn count_downs(downs: &[ToDataplane]) -> BTreeMap<&'static str, usize> {
             ToDataplane::Share(_) => "share",
             ToDataplane::Tier(_) => "tier",
             ToDataplane::RepairOrders(_) => "repair",
+            ToDataplane::MoveOrders(_) => "moves",
             ToDataplane::ReleaseCredit { .. } => "in hand",
             ToDataplane::InternalAppendPart { .. } => "part of an append",
             ToDataplane::InternalAppend(_) => "append",

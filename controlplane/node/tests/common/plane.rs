@@ -69,7 +69,7 @@ impl Plane {
             software_version: "test".into(),
             cluster_id: CLUSTER.into(),
             node_id: NODE,
-            directories: vec![Uuid(0x7000)],
+            drives: vec![link::Drive { id: Uuid(0x7000), cores: vec![base::CoreId(0)], ..Default::default() }],
             run_id: Uuid(0x9000 + run),
             boot_id: "boot".into(),
             clean_stop: false,
@@ -132,13 +132,15 @@ impl Plane {
         });
         let stored = self.stored.iter().map(|(id, epoch)| link::StoredPartition {
             partition: *id,
-            directory: self.hello.directories[0],
+            directory: self.hello.drives[0].id,
+            is_served: false,
+            created_at: 0,
             leader_epoch: Some(*epoch),
             log_start: Offset::ZERO,
             end: Offset::ZERO,
         });
         [
-            ToControlPlane::ReplicaReports(reports.collect()),
+            ToControlPlane::ReplicaReports { directory: self.hello.drives[0].id, reports: reports.collect() },
             ToControlPlane::StoredPartitions { partitions: stored.collect(), last: true },
         ]
     }
@@ -247,6 +249,7 @@ impl Plane {
             | ToDataplane::ReadUsage { .. }
             | ToDataplane::CountErrors { .. }
             | ToDataplane::RepairOrders(_)
+            | ToDataplane::MoveOrders(_)
             | ToDataplane::RequestTime { .. } => {}
             ToDataplane::InternalAppendPart { id, bytes } => {
                 self.appends.entry(id).or_default().extend_from_slice(&bytes)

@@ -9,7 +9,7 @@ const NEW_DEVICE: Uuid = Uuid(0x8888);
 impl Scene {
     fn start_on_new_device(&mut self, node: i32, disk: MemoryDisk) {
         let mut plane = plane_of(node).restarted(77);
-        plane.hello.directories = vec![NEW_DEVICE];
+        plane.hello.drives[0].id = NEW_DEVICE;
         self.start(node, disk, plane);
     }
 }

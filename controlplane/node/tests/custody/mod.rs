@@ -123,7 +123,7 @@ impl Scene {
     }
 
     fn is_online(&self, node: i32) -> bool {
-        self.plane(node).hello.directories == [self.directory(node)]
+        self.plane(node).hello.drives[0].id == self.directory(node)
     }
 
     fn orders(&self, node: i32) -> Vec<RepairOrder> {
@@ -144,7 +144,10 @@ impl Scene {
     fn tell(&mut self, node: i32, defect: Option<Defect>, progress: RepairProgress) {
         let round = self.orders(node).last().map_or(0, |order| order.round);
         let reports = vec![ReplicaReport { partition: self.id, defect, round, progress }];
-        self.cluster.node(node).event(ControlPlaneEvent::Message(ToControlPlane::ReplicaReports(reports)));
+        let directory = self.plane(node).hello.drives[0].id;
+        self.cluster
+            .node(node)
+            .event(ControlPlaneEvent::Message(ToControlPlane::ReplicaReports { directory, reports }));
     }
 
     fn report(&mut self, node: i32, defect: Option<Defect>, progress: RepairProgress) {

@@ -15,7 +15,6 @@ use crate::start_error::StartError;
 use base::{DeviceName, DirectoryLock, NodeId, Uuid};
 use commands::counted;
 use daemon::DaemonError;
-use data_core::DataplaneOptions;
 use nvme_format::contents::DeviceContents;
 use settings::NodeConfig;
 use std::process::ExitCode;
@@ -32,13 +31,15 @@ pub fn replace_device(args: &ReplaceDeviceArgs) -> Result<ExitCode, StartError> 
     let stored_id = NamespaceId::of(data);
     let interrupted = stored_id.pending()?;
     let directory_id = interrupted.unwrap_or(Uuid::random(&mut random()?));
-    let options = DataplaneOptions { directory_id, has_run: false, ..planned_options(&config)? };
-    let device = options.namespace.clone();
+    let mut options = planned_options(&config)?;
+    options.drives[0].id = directory_id;
+    options.drives[0].is_new = true;
+    let device = options.drives[0].device.clone();
     let erases = must_erase(&device, directory_id, args.erase.as_deref())?;
     report_losses(&config, args.accept_loss)?;
 
     stored_id.begin(directory_id)?;
-    if let Err(error) = data_core::format_namespace(options, erases) {
+    if let Err(error) = data_core::format_namespace(&options, 0, erases) {
         // After a mistake in the name of the new device, the node can still start with its old one.
         if interrupted.is_none() {
             stored_id.abandon()?;

@@ -5,5 +5,8 @@
 /// this one, a client could choose keys that all collide.
 pub type IdMap<K, V> = rustc_hash::FxHashMap<K, V>;
 
+/// A set of such keys.
+pub type IdSet<K> = rustc_hash::FxHashSet<K>;
+
 /// The hash function of `IdMap`.
 pub type IdHasher = rustc_hash::FxBuildHasher;

@@ -19,6 +19,7 @@ macro_rules! id {
 }
 
 id!(/** The number of a data core, from 0. It is not the number of its CPU. */ CoreId(u16));
+id!(/** The place of a drive among those of its node, from 0. It holds for one run of the data plane. */ DriveIndex(u16));
 id!(/** A group of partitions that one core owns. Formatting a namespace sets their number. */ ShardId(u16));
 id!(/** A journal ring of a namespace. Each core writes one. */ LaneId(u16));
 id!(/** Kafka's `node.id`, also called broker id. */ NodeId(i32));

@@ -2,15 +2,16 @@
 
 use access::QuotaUse;
 use arena::Parcel;
-use base::{CoreId, ListenerId, PartitionId};
+use base::{CoreId, ListenerId, PartitionId, Uuid};
 use handoff::{ClusterNews, Command, Internal, Outcome, ProposedIsr, RefusedBatch, ShareCommand};
 use link::{
-    PartitionAssignment, PartitionRemoval, RepairOrder, ReplicaReport, ShareAnswer, ShareCall, StoredPartition,
-    TierCall, TierToControlPlane, ToControlPlane, USAGE_PAGE_ITEMS, UsageCursor, VerificationMessage, Vitals,
+    DriveSpace, PartitionAssignment, PartitionRemoval, RepairOrder, ReplicaReport, ShareAnswer, ShareCall,
+    StoredPartition, TierCall, TierToControlPlane, ToControlPlane, USAGE_PAGE_ITEMS, UsageCursor, VerificationMessage,
+    Vitals,
 };
 use net::StreamId;
 use nvme_log::{MovingLog, PassError, PassOptions, PassReport, SlabPoolReply, SlabPoolRequest, StopReason};
-use partition::MovingPartition;
+use partition::{CopyId, CopyMessage, CopyNews, MovingPartition};
 use session::{MovingConnection, ShareSessionNote};
 use settings::BrokerSettings;
 use std::net::SocketAddr;
@@ -46,8 +47,12 @@ pub enum MoveMessage {
     Survey { slot: usize, load: CoreLoad },
     /// From core 0 to the old core. Answered by `MoveNews::Stays` or by the steps below.
     Leave { partition: PartitionId, to: CoreId },
+    /// The same for a new core on another drive, which has the future replica.
+    Switch { copy: CopyId, to: CoreId },
     /// From the old core to the new one.
     Arrive { from: CoreId, partition: Box<(MovingPartition, MovingLog)> },
+    /// The same after a `Switch`. The old log is deleted for good.
+    Promote { from: CoreId, id: PartitionId, partition: Box<MovingPartition> },
     /// From the new core to the old one, together with `MoveNews::Served`. Answered by `MoveNews::Forgotten`.
     Served,
     /// From core 0 to the new core.
@@ -164,7 +169,8 @@ pub enum ClientsMessage {
     },
 }
 
-/// To the storage of one core: from core 0, from a core whose device failed, or from one that has refused batches.
+/// To the storage of one core: from core 0, from another core of its drive, or from one that has refused batches or
+/// takes part in a copy.
 pub enum StorageMessage {
     /// Answered by `NodeMessage::AssignmentsApplied` when the assignments are applied. Their records are then in the
     /// journal before those of any later append.
@@ -175,7 +181,10 @@ pub enum StorageMessage {
         number: u64,
     },
     RepairOrder(Box<RepairOrder>),
+    /// To the first core of the drive.
+    SlabRequest(SlabPoolRequest),
     Slabs(SlabPoolReply),
+    Copy(Box<CopyMessage>),
     /// The sender has made room in the budget of the drive, and this core is next.
     DriveTurn,
     /// Store the view, so that this node can answer clients after a restart without a control plane.
@@ -189,6 +198,10 @@ pub enum StorageMessage {
     },
     /// A write or a flush failed on some core, so no journal of the namespace may continue.
     NamespaceStopped {
+        reason: StopReason,
+    },
+    /// The last of several drives has failed, so the process has to end.
+    NoDriveLeft {
         reason: StopReason,
     },
     Cleaner(CleanerOrder),
@@ -288,6 +301,7 @@ pub enum NodeMessage {
     /// `number` is that of the last `StorageMessage::ReportPartitions`.
     ReplicaReports {
         number: u64,
+        directory: Uuid,
         reports: Vec<ReplicaReport>,
     },
     SocketsDrained {
@@ -295,9 +309,18 @@ pub enum NodeMessage {
     },
     Examined {
         core: CoreId,
-        vitals: Box<Vitals>,
+        vitals: Box<CoreVitals>,
     },
-    Slabs(SlabPoolRequest),
+    /// The drive of this core has become short of space, or has plenty again.
+    DriveShort {
+        core: CoreId,
+        is_short: bool,
+    },
+    DriveFailed {
+        core: CoreId,
+        reason: StopReason,
+    },
+    Copy(CopyNews),
     Move(MoveNews),
     /// A coordinator's command names a partition that is on the core `to` now.
     Rerouted {
@@ -313,6 +336,14 @@ pub enum NodeMessage {
     Stopped,
 }
 
+/// One core's answer to `CoreMessage::Examine`.
+#[derive(Clone, Debug, Default)]
+pub struct CoreVitals {
+    pub vitals: Vitals,
+    /// From the first core of a drive: its space, and whether that is exhausted.
+    pub space: Option<(DriveSpace, bool)>,
+}
+
 /// To describe the producers of one outcome takes about as long as to serve so many partitions.
 const PRODUCERS_WEIGHT: usize = handoff::PRODUCERS_AN_OUTCOME / 64;
 
@@ -325,6 +356,8 @@ const USAGES_A_PARTITION: usize = 4;
 /// To make or encode the survey of a log takes as long as to serve so many partitions.
 const SURVEY_WEIGHT: usize = 4;
 
+/// The same for a step of a copy to another drive.
+const COPY_WEIGHT: usize = 32;
 /// The same for a slice of the survey of loads.
 const SURVEY_SLICE_WEIGHT: usize = 64;
 
@@ -335,6 +368,7 @@ impl<D> CoreMessage<D> {
             CoreMessage::Command(command) => partitions_asked(command),
             CoreMessage::Outcome(outcome) => partitions_answered(outcome),
             CoreMessage::Move(MoveMessage::Survey { .. }) => SURVEY_SLICE_WEIGHT,
+            CoreMessage::Storage(StorageMessage::Copy(_)) => COPY_WEIGHT,
             CoreMessage::ReadUsage(_) => USAGE_PAGE_ITEMS / USAGES_A_PARTITION,
             CoreMessage::Node(NodeMessage::ToControlPlane(message)) => match &**message {
                 ToControlPlane::Usage(page) => page.topics.len() / USAGES_A_PARTITION,
@@ -406,6 +440,8 @@ pub struct CoreAssignments {
     pub number: u64,
     /// The assignments are complete: partitions that they do not name are strays, which are kept and not served.
     pub image: bool,
+    /// So many logs of the core are no strays, but copies of partitions that are on another drive.
+    pub spare_copies: usize,
     pub assignments: Vec<PartitionAssignment>,
     pub removals: Vec<PartitionRemoval>,
 }

@@ -54,7 +54,7 @@ impl CoreBalance {
         }
     }
 
-    /// Returns a partition and its new core. `loads` has the work of each core in the time `over`.
+    /// Returns a partition and its new core, which is on the same drive. `loads` has the work of each core in the time `over`.
     pub(crate) fn choose(
         &mut self,
         now: Monotonic,
@@ -65,7 +65,9 @@ impl CoreBalance {
         if let MovePolicy::Restless(_) = self.policy {
             let busy: Vec<PartitionId> = loads.iter().flat_map(|load| &load.hottest).map(|(id, _)| *id).collect();
             let partition = *busy.get(random.below(busy.len().max(1) as u64) as usize)?;
-            return Some((partition, CoreId(random.below(loads.len() as u64) as u16)));
+            let layout = placements.layout();
+            let cores = layout.cores_of(layout.drive_of(placements.core_of(partition)?));
+            return Some((partition, cores[random.below(cores.len() as u64) as usize]));
         }
         self.resting.retain(|_, until| now < *until);
         let by_load = self.by_load(placements, loads, BUSY_UNITS * over.as_millis() as u64 / 1000);
@@ -73,7 +75,8 @@ impl CoreBalance {
             self.relieved.insert(from);
         }
         let may_move = |partition| !self.resting.contains_key(&partition);
-        let (partition, to) = by_load.or_else(|| placements.misplaced(may_move, &self.relieved))?;
+        let misplaced = |drive| placements.misplaced(drive, may_move, &self.relieved);
+        let (partition, to) = by_load.or_else(|| placements.layout().drives().find_map(misplaced))?;
         self.resting.insert(partition, now + REST);
         Some((partition, to))
     }
@@ -81,36 +84,38 @@ impl CoreBalance {
     /// A move has to lower the higher load of its two cores by an eighth. So the way back is never a gain.
     fn by_load(&mut self, placements: &Placements, loads: &[CoreLoad], busy: u64) -> Option<(PartitionId, CoreId)> {
         let total = |core: &CoreId| loads[usize::from(core.0)].total;
-        let to = placements.owners().min_by_key(total)?;
         let mut best = None;
-        for (load, in_a_row) in loads.iter().zip(&mut self.overloaded) {
+        for (from, (load, in_a_row)) in (0..).map(CoreId).zip(loads.iter().zip(&mut self.overloaded)) {
+            let to = placements.owners(placements.layout().drive_of(from)).min_by_key(total)?;
             let after = |units: u64| (load.total - units).max(total(&to) + units);
             let movable = load.hottest.iter().filter(|(partition, _)| !self.resting.contains_key(partition));
             let choice = movable.map(|(partition, units)| (after(*units), *partition)).min();
             let choice = choice.filter(|(after, _)| load.total >= busy && *after <= load.total / 8 * 7);
             *in_a_row = if choice.is_some() { *in_a_row + 1 } else { 0 };
-            best = best.max(choice.filter(|_| *in_a_row >= SURVEYS_IN_A_ROW).map(|(_, id)| (load.total, id)));
+            best = best.max(choice.filter(|_| *in_a_row >= SURVEYS_IN_A_ROW).map(|(_, id)| (load.total, id, to)));
         }
-        best.map(|(_, partition)| (partition, to))
+        best.map(|(_, partition, to)| (partition, to))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::drives::layout::DriveLayout;
     use crate::node::assignment_distributor::tests::id;
+    use base::DriveIndex;
     use std::collections::BTreeSet;
 
     /// Runs surveys of three cores. `units` has the work of each partition in each survey, in a second. All begin on
     /// core 0. Returns the surveys after which one has moved, and the cores at the end.
     fn run(surveys: u32, units: impl Fn(u32) -> Vec<u64>) -> (Vec<u32>, Vec<u16>) {
-        let mut placements = Placements::new(3);
+        let mut placements = Placements::new(DriveLayout::even(3, 1));
         (0..units(0).len() as i32).for_each(|index| placements.set(id(index), CoreId(0), false));
         run_from(placements, surveys, units)
     }
 
     fn run_from(mut placements: Placements, surveys: u32, units: impl Fn(u32) -> Vec<u64>) -> (Vec<u32>, Vec<u16>) {
-        let cores = placements.owners().count();
+        let cores = placements.owners(DriveIndex(0)).count();
         let mut balance = CoreBalance::new(MovePolicy::ByLoad, cores as u16);
         let count = units(0).len() as i32;
         let mut moves = Vec::new();
@@ -140,7 +145,7 @@ mod tests {
 
     #[test]
     fn cores_get_their_first_leader_also_after_a_move_for_load() {
-        let mut placements = Placements::new(7);
+        let mut placements = Placements::new(DriveLayout::even(7, 1));
         // Core 0 has all 6 leaders, which are idle. Core 1 has two busy followers.
         (0..8).for_each(|index| placements.set(id(index), CoreId(u16::from(index >= 6)), index < 6));
         let (moves, cores) = run_from(placements, 5000, |_| vec![0, 0, 0, 0, 0, 0, 40_000, 40_000]);
@@ -149,7 +154,7 @@ mod tests {
 
     #[test]
     fn a_core_that_gives_its_leader_away_for_its_load_gets_none_back() {
-        let mut placements = Placements::new(2);
+        let mut placements = Placements::new(DriveLayout::even(2, 1));
         // Core 0 has two leaders. Core 1 has a very busy follower.
         (0..3).for_each(|index| placements.set(id(index), CoreId(u16::from(index == 2)), index < 2));
         let (moves, cores) = run_from(placements, 5000, |_| vec![40_000, 40_000, 160_000]);

@@ -1,17 +1,18 @@
 //! Core 0 collects the vitals of all cores for the control plane, and passes on what that says about early steps.
 
 use crate::context::CoreContext;
-use crate::mesh::message::{ClientsMessage, CoreMessage};
+use crate::mesh::message::{ClientsMessage, CoreMessage, CoreVitals};
 use crate::node::control_plane_link::ControlPlaneLink;
+use crate::node::drive_states::DriveStates;
 use crate::node::leader_link::tell_all;
 use base::CoreId;
 use base::health::{FailoverState, Succession};
 use handoff::ClusterNews;
-use link::{ToControlPlane, Vitals};
+use link::{DriveState, DriveVitals, ToControlPlane, Vitals};
 use net::Streams;
-use nvme_log::SpaceLevel;
 use offload::Offload;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A core that has missed so many rounds is named in the log, and clients stop waiting for it after a handover.
 const HUNG_ROUNDS: u32 = 4;
@@ -22,20 +23,28 @@ struct CoreRound {
     vitals: Vitals,
 }
 
+#[derive(Clone, Debug, Default)]
+struct DriveRound {
+    is_full: bool,
+    is_exhausted: bool,
+    /// The time of its last commit, however old.
+    commit_time: Option<Duration>,
+}
+
 #[derive(Debug)]
 pub(crate) struct HealthLink {
     cores: Vec<CoreRound>,
-    is_full: bool,
+    drives: Vec<DriveRound>,
     /// What the connected control plane knows.
     reported: Vitals,
     state: Arc<FailoverState>,
 }
 
 impl HealthLink {
-    pub(crate) fn new(cores: u16) -> HealthLink {
+    pub(crate) fn new(cores: u16, drives: usize) -> HealthLink {
         HealthLink {
             cores: vec![CoreRound::default(); cores.into()],
-            is_full: false,
+            drives: vec![DriveRound::default(); drives],
             reported: Vitals::default(),
             state: Arc::default(),
         }
@@ -46,6 +55,7 @@ impl HealthLink {
         &mut self,
         core: &mut CoreContext<impl Streams, impl Offload>,
         link: &mut ControlPlaneLink,
+        drives: &DriveStates,
         number: u64,
     ) {
         link.stage(&ToControlPlane::Pong(number));
@@ -65,20 +75,54 @@ impl HealthLink {
                 core.mesh.send(id, CoreMessage::Clients(ClientsMessage::DismissWaiting { has_hung_core }));
             }
         }
-        self.report(link);
+        self.report(link, drives);
     }
 
-    pub(crate) fn on_examined(&mut self, link: &mut ControlPlaneLink, from: CoreId, vitals: Vitals, space: SpaceLevel) {
-        self.is_full = vitals.is_full || (self.is_full && space == SpaceLevel::Exhausted);
+    pub(crate) fn on_examined(
+        &mut self,
+        link: &mut ControlPlaneLink,
+        drives: &mut DriveStates,
+        from: CoreId,
+        CoreVitals { vitals, space }: CoreVitals,
+    ) {
+        let drive = &mut self.drives[usize::from(drives.layout().drive_of(from).0)];
+        if let Some((space, is_exhausted)) = space {
+            drive.is_exhausted = is_exhausted;
+            drives.set_space(from, space);
+        }
+        drive.is_full = vitals.is_full || (drive.is_full && drive.is_exhausted);
+        drive.commit_time = vitals.commit_time.or(drive.commit_time);
         self.cores[usize::from(from.0)] = CoreRound { is_asked: false, vitals };
         if self.cores.iter().all(|round| !round.is_asked) {
-            self.report(link);
+            self.report(link, drives);
         }
     }
 
-    fn report(&mut self, link: &mut ControlPlaneLink) {
-        let mut vitals = Vitals { is_full: self.is_full, ..Vitals::default() };
+    /// A node is ill only if all its working drives are.
+    fn tell_drives_apart(&self, vitals: &mut Vitals, drives: &DriveStates) {
+        let mut working = Vec::new();
+        for (drive, round) in drives.all().iter().zip(&self.drives) {
+            let mut own = Vitals::default();
+            drive.cores.iter().for_each(|core| own.merge(&self.cores[usize::from(core.0)].vitals));
+            let DriveRound { is_full, .. } = *round;
+            let found =
+                DriveVitals { rounds: own.drive_rounds, commit_time: own.commit_time, is_full, space: drive.space };
+            let works = drive.state == DriveState::Working;
+            vitals.drives.push(if works { found } else { DriveVitals::default() });
+            working.extend(works.then_some((own, round)));
+        }
+        vitals.drive_rounds = working.iter().map(|(own, _)| own.drive_rounds).min().unwrap_or(0);
+        vitals.flush_rounds = working.iter().map(|(own, _)| own.flush_rounds).min().unwrap_or(0);
+        vitals.commit_time = vitals.commit_time.and(working.iter().filter_map(|(_, round)| round.commit_time).min());
+        vitals.is_full = working.iter().all(|(_, round)| round.is_full);
+    }
+
+    fn report(&mut self, link: &mut ControlPlaneLink, drives: &DriveStates) {
+        let mut vitals = Vitals { is_full: self.drives[0].is_full, ..Vitals::default() };
         self.cores.iter().for_each(|round| vitals.merge(&round.vitals));
+        if drives.layout().has_several() {
+            self.tell_drives_apart(&mut vitals, drives);
+        }
         if vitals != self.reported && link.takes_questions() {
             self.reported = vitals.clone();
             link.stage(&ToControlPlane::Vitals(Box::new(vitals)));

@@ -49,6 +49,7 @@ pub(crate) fn items(message: &ToDataplane) -> usize {
     match message {
         ToDataplane::Assignments(part) => part.assignments.len() + part.removals.len(),
         ToDataplane::RepairOrders(orders) => orders.len(),
+        ToDataplane::MoveOrders(orders) => orders.len(),
         ToDataplane::IsrAnswers(answers) => answers.len(),
         ToDataplane::Share(ShareToDataplane::Answers(answers)) => answers.len(),
         ToDataplane::View(part) => part.changes.len(),

@@ -21,7 +21,6 @@ use crate::node::producer_id_supply::ProducerIdSupply;
 use crate::node::services_options::NodeServicesOptions;
 use crate::node::share_link::{on_share_message, send_share_calls};
 use crate::node::tier_calls::{send_tier_answer, send_tier_call};
-use crate::startup::calibration::FlushCalibration;
 use crate::storage::partition_report::PartitionReportCollector;
 use arena::Arena;
 use base::health::FailoverState;
@@ -30,8 +29,7 @@ use counters::Counter;
 use handoff::{ClusterNews, Outcome};
 use link::{DataplaneHello, ToControlPlane, ToDataplane};
 use net::{Close, StreamEvent, StreamId, Streams};
-use nvme_log::{NamespaceSpace, SlabPool, SpaceLevel, StopReason, SuperblockWriter};
-use nvme_plan::{Completion, Plan, Token};
+use nvme_log::StopReason;
 use offload::Offload;
 use settings::{CleanerSettings, HostAndPort};
 use std::sync::Arc;
@@ -56,17 +54,13 @@ pub struct NodeServices {
     producer_ids: ProducerIdSupply,
     reports: PartitionReportCollector,
     drains: SocketDrainCollector,
-    superblock: SuperblockWriter,
-    slab_pool: SlabPool,
-    calibration: FlushCalibration,
     cleaner: CleanerSchedule,
     cleaner_reports: CleanerReports,
     mover: Mover,
-    /// Something has happened since the last `poll` that may lead to requests to the device or to the cores.
+    /// Something has happened since the last `poll` that may lead to orders to the cores.
     may_have_requests: bool,
-    /// The earliest deadline of the slab pool, the cleaner and the view. Every turn asks for it, and few change it.
+    /// The earliest deadline of the cleaner, the mover and the view. Every turn asks for it, and few change it.
     next_poll: Option<Monotonic>,
-    memory: Arena,
     /// The number of cores that have not stopped. `None` until a stop is asked for.
     stopping: Option<usize>,
     /// The cores get the order to stop when the view is encoded, because a store that stops saves no view.
@@ -76,7 +70,7 @@ pub struct NodeServices {
 impl NodeServices {
     pub fn new(options: NodeServicesOptions) -> NodeServices {
         let hello = options.hello;
-        let mut assignments = AssignmentDistributor::new(hello.cluster_id.clone(), hello.node_id, hello.cores);
+        let mut assignments = AssignmentDistributor::new(hello.cluster_id.clone(), hello.node_id, hello.drives.clone());
         for (core, partitions) in options.partitions {
             assignments.on_recovered(core, partitions);
         }
@@ -84,7 +78,7 @@ impl NodeServices {
             link: ControlPlaneLink::default(),
             coordinator_requests: CoordinatorRequests::default(),
             leaders: LeaderLink::default(),
-            health: HealthLink::new(hello.cores),
+            health: HealthLink::new(hello.cores, hello.drives.len()),
             view: ViewUpdater::new(ViewBuilder::new(hello.cluster_id.clone(), options.view)),
             cleaner: CleanerSchedule::new(hello.cores, CleanerSettings::of(&options.settings)),
             settings: EffectiveSettings::new(hello.node_id, options.settings),
@@ -93,14 +87,10 @@ impl NodeServices {
             producer_ids: ProducerIdSupply::new(hello.cores),
             reports: PartitionReportCollector::default(),
             drains: SocketDrainCollector::default(),
-            superblock: options.superblock,
-            slab_pool: options.slab_pool,
-            calibration: FlushCalibration::new(options.calibration),
             cleaner_reports: CleanerReports::default(),
             mover: Mover::new(options.moves, hello.cores),
             may_have_requests: true,
             next_poll: None,
-            memory: options.memory,
             stopping: None,
             stop_awaits_view: false,
             hello,
@@ -147,16 +137,6 @@ impl NodeServices {
         &mut self.acceptor
     }
 
-    /// A helper has measured a piece of the calibration.
-    pub(crate) fn on_calibration_job(
-        &mut self,
-        core: &mut CoreContext<impl Streams, impl Offload>,
-        work: Box<dyn Work>,
-    ) {
-        self.may_have_requests = true;
-        self.calibration.on_job(core, work);
-    }
-
     fn on_link_opened(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, stream: StreamId) {
         if self.link.is_up() {
             self.drop_link_state(core);
@@ -166,6 +146,7 @@ impl NodeServices {
             assignments_offset: self.assignments.applied(),
             view_offset: self.view().metadata_offset().max(self.hello.view_offset),
             producer_ids_in_hand: self.producer_ids.count(),
+            drives: self.assignments.drives().all().to_vec(),
             ..self.hello.clone()
         })));
         self.reports.begin(self.hello.cores);
@@ -206,6 +187,7 @@ impl NodeServices {
         self.assignments.on_link_down();
         self.producer_ids.on_link_down();
         self.reports.on_link_down();
+        self.mover.on_link_down();
         self.health.on_link_down(core);
     }
 
@@ -250,7 +232,9 @@ impl NodeServices {
                 core.mesh.send_all(|| CoreMessage::Clients(ClientsMessage::LinkUp));
             }
             ToDataplane::Assignments(part) => {
+                let removed = Vec::from_iter(part.removals.iter().map(|removal| removal.partition));
                 self.assignments.on_part(*part, self.view.published())?;
+                removed.into_iter().for_each(|partition| self.mover.on_removed(partition));
                 self.send_assignments(core);
             }
             ToDataplane::View(part) => {
@@ -288,9 +272,13 @@ impl NodeServices {
             ToDataplane::Tier(call) => send_tier_call(core, &self.assignments, &mut self.coordinator_requests, call),
             ToDataplane::ReadUsage { core: to, from } => read_usage(core, to, from),
             ToDataplane::RepairOrders(orders) => send_orders(core, &self.assignments, orders),
+            ToDataplane::MoveOrders(orders) => {
+                orders.into_iter().for_each(|order| self.mover.on_order(core, &mut self.assignments, order));
+                self.may_have_requests = true;
+            }
             ToDataplane::CountErrors { api_key, error_codes } => core.counters.record_errors(api_key, error_codes),
             ToDataplane::Stop => self.stop(core),
-            ToDataplane::Ping(number) => self.health.on_ping(core, &mut self.link, number),
+            ToDataplane::Ping(number) => self.health.on_ping(core, &mut self.link, self.assignments.drives(), number),
             ToDataplane::Failover(state) => self.health.set_state(core, state),
             ToDataplane::DrainSockets(number) => {
                 let drain = self.drains.begin(number, core.mesh.cores());
@@ -337,28 +325,29 @@ impl NodeServices {
                 }
             }
             NodeMessage::ReplicaReports { number, .. } if !self.reports.is_current(number) => {}
-            NodeMessage::ReplicaReports { reports, .. } => self.link.stage(&ToControlPlane::ReplicaReports(reports)),
+            NodeMessage::ReplicaReports { directory, reports, .. } => {
+                self.link.stage(&ToControlPlane::ReplicaReports { directory, reports });
+            }
             NodeMessage::SocketsDrained { drain } => {
                 if let Some(number) = self.drains.on_done(drain) {
                     self.link.stage(&ToControlPlane::SocketsDrained(number));
                 }
             }
             NodeMessage::Examined { core, vitals } => {
-                self.health.on_examined(&mut self.link, core, *vitals, self.slab_pool.level())
+                self.health.on_examined(&mut self.link, self.assignments.drives_mut(), core, *vitals)
             }
-            NodeMessage::Slabs(request) => {
-                self.slab_pool.on_request(core.now, request);
-                self.send_slabs(core);
-            }
+            NodeMessage::DriveShort { core, is_short } => self.assignments.drives_mut().set_short(core, is_short),
+            NodeMessage::DriveFailed { core: from, reason } => self.on_drive_failed(core, from, reason),
+            NodeMessage::Copy(news) => self.mover.on_copy_news(core, &mut self.assignments, news),
             NodeMessage::Cleaner { core: from, news } => {
                 self.cleaner_reports.on_news(core, &mut self.cleaner, self.view.published(), (from, news))
             }
             NodeMessage::Move(news) => {
-                let may_begin = self.stopping.is_none() && !self.reports.is_collecting();
-                self.mover
-                    .on_news(core, &mut self.assignments, may_begin, news)
-                    .into_iter()
-                    .for_each(|it| self.view.push(it));
+                let may_begin = self.may_move();
+                let update = self.mover.on_news(core, &mut self.assignments, may_begin, news);
+                update.into_iter().for_each(|update| self.view.push(update));
+                // The report of partitions must not overtake the end of a move.
+                self.send_move_reports();
                 self.go_on_with_view(core);
             }
             NodeMessage::Rerouted { partition, to, from, command } => {
@@ -369,6 +358,37 @@ impl NodeServices {
                 self.stopping = self.stopping.map(|cores| cores.saturating_sub(1));
                 self.report_stop(core.now);
             }
+        }
+    }
+
+    fn on_drive_failed(
+        &mut self,
+        core: &mut CoreContext<impl Streams, impl Offload>,
+        from: CoreId,
+        reason: StopReason,
+    ) {
+        if !self.assignments.drives_mut().on_failed(from) {
+            return;
+        }
+        let drives = self.assignments.drives();
+        let drive = drives.of_core(from);
+        self.link.stage(&ToControlPlane::DirectoryFailed { directory: drive.id, reason: reason.to_string() });
+        if drives.layout().has_several() {
+            tracing::error!(drive = drive.name, %reason, "a drive has failed; its replicas are offline");
+            if drives.first_working_core().is_none() {
+                core.mesh.send_all(|| CoreMessage::Storage(StorageMessage::NoDriveLeft { reason }));
+            }
+            self.mover.on_drive_failed(core, &mut self.assignments);
+        }
+    }
+
+    fn may_move(&self) -> bool {
+        self.stopping.is_none() && !self.reports.is_collecting() && self.assignments.is_idle()
+    }
+
+    fn send_move_reports(&mut self) {
+        for report in self.mover.take_reports() {
+            self.link.stage(&ToControlPlane::MoveEnded(Box::new(report)));
         }
     }
 
@@ -384,10 +404,12 @@ impl NodeServices {
     /// Sends each core its share of the next assignments, if the cores have applied the ones before. Like the request for
     /// a report of their partitions, these wait while a partition moves.
     fn send_assignments(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
-        if let Some(number) = (!self.mover.is_in_transit()).then(|| self.reports.take_unsent()).flatten() {
+        if let Some(number) = self.mover.in_transit().is_none().then(|| self.reports.take_unsent()).flatten() {
             core.mesh.send_all(|| CoreMessage::Storage(StorageMessage::ReportPartitions { number }));
         }
-        if self.mover.is_in_transit() || self.mover.unsettled().is_some_and(|id| self.assignments.next_removes(id)) {
+        if self.mover.unsettled().is_some_and(|id| self.assignments.next_removes(id))
+            || self.mover.in_transit().is_some_and(|(id, from)| !self.assignments.hold_back(id, from))
+        {
             return;
         }
         // The view goes first, so that a former leader can name the new one when it refuses its waiting requests (KIP-951).
@@ -419,11 +441,13 @@ impl NodeServices {
                 // The order to stop has gone out already.
                 ViewUpdateResult::Encoded { .. } if self.stopping.is_some() && !self.stop_awaits_view => {}
                 ViewUpdateResult::Encoded { bytes, metadata_offset } => {
-                    core.mesh.send(core.id, CoreMessage::Storage(StorageMessage::SaveView { bytes, metadata_offset }));
+                    let to = self.assignments.drives().first_working_core().unwrap_or(core.id);
+                    core.mesh.send(to, CoreMessage::Storage(StorageMessage::SaveView { bytes, metadata_offset }));
                 }
                 ViewUpdateResult::Placed(MOVE_SET, view) => {
                     core.mesh.send_all(|| CoreMessage::Clients(ClientsMessage::MovedView(Arc::clone(&view))));
                     self.mover.on_placed();
+                    self.may_have_requests = true;
                 }
                 ViewUpdateResult::Placed(set, view) => {
                     core.mesh.send_all(|| CoreMessage::Clients(ClientsMessage::View(Arc::clone(&view))));
@@ -471,24 +495,17 @@ impl NodeServices {
         send_outcome(&mut self.link, arena, id, outcome);
     }
 
-    /// The namespace's space, of which the storage of each core knows only its own part.
-    pub(crate) fn space(&self) -> NamespaceSpace {
-        self.slab_pool.space()
-    }
-
-    /// Puts requests of the superblock and of the slab pool into the plan, and sends the orders of the cleaner.
-    pub(crate) fn poll(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, plan: &mut Plan) {
+    /// Sends the orders of the mover and of the cleaner.
+    pub(crate) fn poll(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
         let is_due = self.next_poll.is_some_and(|at| at <= core.now.monotonic);
         if !std::mem::take(&mut self.may_have_requests) && !is_due {
             return;
         }
         if self.assignments.applied().is_some() {
-            self.calibration.poll(core, &mut self.superblock, &self.memory);
-            self.mover.poll(core);
+            self.mover.poll(core, self.may_move());
         }
-        self.superblock.poll(core.now, plan);
-        self.slab_pool.poll(core.now, plan);
-        self.send_slabs(core);
+        self.send_move_reports();
+        self.cleaner.set_urgent(self.assignments.drives().any_is_short());
         self.cleaner.on_time(core.now.monotonic);
         // A core that stops gets no orders, so the cleaner waits for its answer until the process ends.
         for (to, order) in self.cleaner.take_orders().filter(|_| self.stopping.is_none()) {
@@ -498,45 +515,8 @@ impl NodeServices {
     }
 
     fn plan_next_poll(&mut self) {
-        let deadlines = [self.slab_pool.next_deadline(), self.cleaner.next_deadline(), self.view.next_deadline()];
-        self.next_poll = Monotonic::earliest([Monotonic::earliest(deadlines), self.mover.next_deadline()]);
-    }
-
-    /// The file system may have space for a growth that it refused. Called from time to time, and sometimes with the
-    /// blocks for which it has `room`.
-    pub(crate) fn look_for_space(&mut self, room: Option<u64>) {
-        room.into_iter().for_each(|blocks| self.slab_pool.set_room_to_grow(blocks));
-        self.may_have_requests = true;
-    }
-
-    /// Sends the cores the slabs that they have asked for, and tells the cleaner and the gauges what is left.
-    fn send_slabs(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
-        while let Some((to, reply)) = self.slab_pool.take_reply() {
-            core.mesh.send(to, CoreMessage::Storage(StorageMessage::Slabs(reply)));
-        }
-        self.cleaner.set_urgent(self.slab_pool.level() != SpaceLevel::Plenty);
-        let NamespaceSpace { capacity, free, .. } = self.slab_pool.space();
-        core.counters.set(Counter::NamespaceCapacity, capacity);
-        core.counters.set(Counter::NamespaceTaken, capacity.saturating_sub(free));
-    }
-
-    /// Returns whether the superblock writer or the slab pool sent the request with this token.
-    pub(crate) fn owns(token: Token) -> bool {
-        SuperblockWriter::owns(token) || SlabPool::owns(token)
-    }
-
-    /// Such a request has completed. An error is the reason for which the namespace must stop.
-    pub(crate) fn on_completion(&mut self, now: Now, completion: &Completion) -> Result<(), StopReason> {
-        self.may_have_requests = true;
-        if SlabPool::owns(completion.token) {
-            self.slab_pool.on_completion(now, completion);
-            self.plan_next_poll();
-            return Ok(());
-        }
-        let result = self.superblock.on_completion(completion).map_err(StopReason::Superblock);
-        // The cores may have stopped before the update of the superblock was complete.
-        self.report_stop(now);
-        result
+        let deadlines = [self.cleaner.next_deadline(), self.view.next_deadline(), self.mover.next_deadline()];
+        self.next_poll = Monotonic::earliest(deadlines);
     }
 
     pub(crate) fn flush_link(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
@@ -549,7 +529,7 @@ impl NodeServices {
 
     /// Whether the next turn has work though nothing arrives.
     pub(crate) fn has_work(&self) -> bool {
-        self.link.is_copying()
+        self.link.is_copying() || self.may_have_requests
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
@@ -578,9 +558,8 @@ impl NodeServices {
         }
     }
 
-    /// Every core has stopped, and the copies of the superblock agree.
     fn has_stopped(&self) -> bool {
-        self.stopping == Some(0) && !self.superblock.is_updating()
+        self.stopping == Some(0)
     }
 
     fn report_stop(&mut self, now: Now) {

@@ -1,16 +1,14 @@
 //! What the services of core 0 start with.
 
 use crate::node::core_balance::MovePolicy;
-use crate::startup::calibration::Measurement;
-use arena::Arena;
 use base::{CoreId, PartitionId};
 use link::DataplaneHello;
-use nvme_log::{SlabPool, SuperblockWriter};
 use settings::BrokerSettings;
 use view::View;
 
 pub struct NodeServicesOptions {
-    /// The first message of each link. `NodeServices` sets its number of producer ids, and raises its offsets.
+    /// The first message of each link. `NodeServices` sets its number of producer ids and the state of its drives, and
+    /// raises its offsets.
     pub hello: DataplaneHello,
     /// The settings of the configuration file.
     pub settings: BrokerSettings,
@@ -19,10 +17,4 @@ pub struct NodeServicesOptions {
     /// The partitions that each core has recovered.
     pub partitions: Vec<(CoreId, Vec<PartitionId>)>,
     pub moves: MovePolicy,
-    pub superblock: SuperblockWriter,
-    pub slab_pool: SlabPool,
-    /// The measurement of the device, if one is needed.
-    pub calibration: Option<Box<Measurement>>,
-    /// Memory for writes to the device.
-    pub memory: Arena,
 }

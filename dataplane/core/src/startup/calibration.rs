@@ -1,10 +1,9 @@
-//! Once in a namespace's life, core 0 measures which way of making commits durable is faster on this device: one
+//! Once in a namespace's life, the first core of its drive measures which way of making commits durable is faster on this device: one
 //! durable write, or a write and a flush. Helpers measure in pieces after the node is ready, and the superblock keeps
 //! the result (nvme/README.md#commit-policy).
 
 use crate::context::CoreContext;
 use crate::mesh::jobs::JobOwner;
-use crate::mesh::message::{CoreMessage, StorageMessage};
 use arena::Arena;
 use base::Work;
 use net::Streams;
@@ -89,8 +88,8 @@ impl FlushCalibration {
         }
     }
 
-    /// A helper has measured a piece.
-    pub(crate) fn on_job(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, work: Box<dyn Work>) {
+    /// A helper has measured a piece. After the last one, returns whether commits should use durable writes.
+    pub(crate) fn on_job(&mut self, work: Box<dyn Work>) -> Option<bool> {
         let calibration = (work as Box<dyn Any>).downcast::<Measurement>();
         let mut calibration = calibration.unwrap_or_else(|_| unreachable!("a calibration has its own job token"));
         *self = match calibration.take_outcome() {
@@ -109,9 +108,9 @@ impl FlushCalibration {
                     samples = measured.samples,
                     "measured the device: commits use the faster way to become durable"
                 );
-                core.mesh.send_all(|| CoreMessage::Storage(StorageMessage::FlushMethod { durable_writes }));
                 FlushCalibration::Saving(method)
             }
         };
+        if let FlushCalibration::Saving(method) = self { Some(*method == FlushMethod::DurableWrite) } else { None }
     }
 }

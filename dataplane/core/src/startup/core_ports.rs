@@ -2,8 +2,8 @@
 
 use crate::clients::port_monitor::PortMonitor;
 use crate::driver::clock;
-use crate::startup::open::Shared;
 use crate::startup::options::{DataplaneError, DataplaneOptions, system};
+use crate::startup::shared::Shared;
 use arena::Arena;
 use base::{CoreId, FileError};
 use inspect::{CaptureHook, ConnectionLister, InspectionServer, InspectionSocket};

@@ -21,6 +21,16 @@ pub struct CpuPlan {
     pub crowded: bool,
 }
 
+impl CpuPlan {
+    /// Each drive needs a core of its own. If there are too few, further cores share the CPUs of the others.
+    pub fn for_drives(mut self, drives: usize) -> CpuPlan {
+        let missing = drives.saturating_sub(self.data.len());
+        self.crowded |= missing > 0;
+        self.data.extend(self.data.clone().into_iter().cycle().take(missing));
+        self
+    }
+}
+
 /// A plan, and the claims that keep the data cores of other nodes away from its CPUs.
 #[derive(Debug)]
 pub struct ClaimedCpus {

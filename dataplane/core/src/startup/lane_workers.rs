@@ -1,8 +1,8 @@
-//! Runs the jobs of a recovery on the CPUs of all data cores, and logs how far they are.
+//! Runs the jobs of a recovery on the CPUs of the drive's cores, and logs how far they are.
 
 use crate::driver::clock;
 use crate::startup::cpus::pin;
-use crate::startup::drive::{drive, map_memory};
+use crate::startup::drive::{Progress, drive, map_memory};
 use crate::startup::options::{DataplaneError, system};
 use arena::{Arena, ArenaSize};
 use base::{CoreId, Monotonic};
@@ -26,11 +26,19 @@ struct Work {
     next_line: AtomicU64,
 }
 
-/// The calling thread works as core 0, with its `queue` and `arena`. `cpus` are those of the data cores, and `others`
-/// those of all other threads. After a job has failed, no further one begins.
+#[derive(Clone, Copy)]
+pub(crate) struct LaneWorkers<'a> {
+    pub(crate) device: &'a Device,
+    /// The CPUs of the drive's cores, and those of all other threads.
+    pub(crate) cpus: &'a [usize],
+    pub(crate) others: &'a [usize],
+    pub(crate) progress: &'a Progress,
+}
+
+/// The calling thread works as the first core, with its `queue` and `arena`. After a job has failed, no further one
+/// begins.
 pub(crate) fn run_jobs(
-    device: &Device,
-    (cpus, others): (&[usize], &[usize]),
+    LaneWorkers { device, cpus, others, progress }: LaneWorkers<'_>,
     (queue, arena): (&mut DeviceQueue, &Arena),
     jobs: Vec<LaneJob>,
 ) -> Result<Vec<LaneResult>, DataplaneError> {
@@ -46,13 +54,14 @@ pub(crate) fn run_jobs(
                 let options = QueueOptions { core, wake: None, worker_cpus: others.to_vec() };
                 let mut queue = device.attach(&options).map_err(system("create a queue of the device"))?;
                 let arena = map_memory(&mut queue, core, ArenaSize { bytes: LANE_JOB_BYTES, oversized_max: 0 })?;
-                work.run(&mut queue, &arena);
+                work.run(&mut queue, &arena, progress);
                 Ok::<(), DataplaneError>(())
             });
             threads.push(thread.map_err(system("start a thread for the recovery"))?);
         }
-        work.run(queue, arena);
+        work.run(queue, arena, progress);
         while !threads.iter().all(|thread| thread.is_finished()) {
+            progress.rest_if_abandoned();
             // With SPDK, only the polls of core 0 keep the connection to the drive alive.
             queue.poll(clock::now(), usize::MAX, &mut Vec::new());
             std::thread::sleep(JOIN_PAUSE);
@@ -63,11 +72,11 @@ pub(crate) fn run_jobs(
 }
 
 impl Work {
-    fn run(&self, queue: &mut DeviceQueue, arena: &Arena) {
+    fn run(&self, queue: &mut DeviceQueue, arena: &Arena, progress: &Progress) {
         let next = || lock(&self.jobs).pop();
         while let Some(job) = next() {
             let (mut run, mut counted) = (job.begin(queue.geometry(), arena.clone()), 0);
-            let result = drive(queue, |now, plan, completion| {
+            let result = drive(queue, progress, |now, plan, completion| {
                 if let Some(completion) = completion {
                     run.on_completion(completion);
                     self.count(now.monotonic, run.read_bytes() - std::mem::replace(&mut counted, run.read_bytes()));

@@ -1,8 +1,8 @@
 //! The listeners for clients at the start of the data plane. Core 0 binds their sockets, and all cores accept from
 //! them.
 
-use crate::startup::open::Shared;
 use crate::startup::options::{DataplaneError, system};
+use crate::startup::shared::Shared;
 use base::ListenerId;
 use link::BoundListener;
 use net::Streams;

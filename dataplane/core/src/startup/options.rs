@@ -8,17 +8,30 @@ use settings::{IoEngine, Listener, NodeConfig};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DriveOptions {
+    /// The path by which clients and settings name the drive.
+    pub name: String,
+    pub device: DeviceName,
+    /// The directory id in its superblock.
+    pub id: Uuid,
+    /// No run has used the drive. Any other drive that is empty has lost its records, and must not be formatted.
+    pub is_new: bool,
+    /// So many new files share the free space of this one's file system. At least 1.
+    pub sharers: u16,
+}
+
 #[derive(Clone, Debug)]
 pub struct DataplaneOptions {
     pub config: NodeConfig,
-    pub namespace: DeviceName,
+    /// At least one.
+    pub drives: Vec<DriveOptions>,
     pub ephemeral: bool,
-    /// The node has run before. Then an empty namespace has lost its records, and must not be formatted.
+    /// The node has run before, so it has metadata about its partitions.
     pub has_run: bool,
     /// The cluster has other nodes, which may have replicas of what this one has lost.
     pub is_member: bool,
     pub cluster_id: String,
-    pub directory_id: Uuid,
     /// The Unix socket to which the control plane connects.
     pub link: PathBuf,
     /// The file with the counters, which the control plane maps.
@@ -40,16 +53,22 @@ impl DataplaneOptions {
         &self.cluster_id[..self.cluster_id.floor_char_boundary(nvme_format::superblock::CLUSTER_ID_MAX)]
     }
 
-    /// Refuses the namespace of another cluster or node.
-    pub(crate) fn check_identity(&self, found: &nvme_format::Superblock) -> Result<(), DataplaneError> {
-        let namespace = format!("cluster {}, node {}, directory {}", found.cluster, found.node, found.directory);
-        let expected = format!(
-            "cluster {}, node {}, directory {}",
-            self.cluster_in_superblock(),
-            self.config.node.id,
-            self.directory_id
-        );
-        if namespace == expected { Ok(()) } else { Err(DataplaneError::Identity { namespace, expected }) }
+    /// Returns the drive that has this superblock. Refuses the namespace of another cluster or node, and one that this
+    /// node does not know. `expected` is the drive that should be on the device.
+    pub(crate) fn identify(
+        &self,
+        expected: &DriveOptions,
+        found: &nvme_format::Superblock,
+    ) -> Result<&DriveOptions, DataplaneError> {
+        let is_own = found.cluster == self.cluster_in_superblock() && found.node.0 == self.config.node.id;
+        self.drives.iter().find(|drive| is_own && drive.id == found.directory).ok_or_else(|| {
+            let (cluster, node) = (self.cluster_in_superblock(), self.config.node.id);
+            let on = if self.drives.len() > 1 { format!(" for {}", expected.device) } else { String::new() };
+            DataplaneError::Identity {
+                namespace: format!("cluster {}, node {}, directory {}", found.cluster, found.node, found.directory),
+                expected: format!("cluster {cluster}, node {node}, directory {}{on}", expected.id),
+            }
+        })
     }
 
     pub(crate) fn engine(&self) -> Engine {
@@ -110,6 +129,12 @@ pub enum DataplaneError {
     )]
     Lost(DeviceName),
     #[error(
+        "{0} and {1} hold the same drive, so one is a copy of the other; name only the one that the node used last"
+    )]
+    SameDrive(DeviceName, DeviceName),
+    #[error("{0} does not answer; check the drive")]
+    Silent(DeviceName),
+    #[error(
         "{0} has no superblock, and a start never formats a raw device; correct data.device, or run `pollux format` with a new data directory"
     )]
     NotFormatted(DeviceName),
@@ -147,11 +172,29 @@ impl DataplaneError {
         }
     }
 
+    /// Whether the error is a failure of one drive, without which a node with several can start. The others are
+    /// mistakes of the operator, or concern the whole node.
+    pub fn is_of_drive(&self) -> bool {
+        use nvme_device::DeviceOpenError::{InUse, Locked, Nvme, UringRefused};
+        use nvme_device::spdk::NvmeOpenError;
+        match self {
+            DataplaneError::Device(Locked { .. } | InUse { .. } | UringRefused { .. }) => false,
+            DataplaneError::Device(Nvme { error, .. }) => {
+                !matches!(error, NvmeOpenError::InUse | NvmeOpenError::Start(_))
+            }
+            DataplaneError::Open(nvme_log::OpenError::Newer(_) | nvme_log::OpenError::TooManyCores { .. }) => false,
+            DataplaneError::Device(_) | DataplaneError::Open(_) | DataplaneError::DeviceLost(_) => true,
+            DataplaneError::Lost(_) | DataplaneError::Silent(_) => true,
+            _ => false,
+        }
+    }
+
     /// Whether another start would fail in the same way, so that an operator has to act first.
     pub fn is_final(&self) -> bool {
         matches!(
             self,
             DataplaneError::Lost(_)
+                | DataplaneError::SameDrive(..)
                 | DataplaneError::NotFormatted(_)
                 | DataplaneError::MetadataLost { .. }
                 | DataplaneError::Open(

@@ -22,9 +22,9 @@ pub(crate) fn open_ports(options: &DataplaneOptions, cores: usize) -> Result<Ope
         }),
     };
     let ports: Vec<PortOptions> = options.config.ports.iter().map(of_settings).collect();
-    let drive = match &options.namespace {
+    let drive = options.drives.iter().find_map(|drive| match &drive.device {
         DeviceName::Nvme(transport) if !options.ephemeral => transport.pci_address(),
         _ => None,
-    };
+    });
     Ok(OpenPorts::open(&ports, cores, drive, options.config.node.dma_addresses)?)
 }

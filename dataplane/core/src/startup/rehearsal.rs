@@ -2,12 +2,13 @@
 //! listeners of the kernel for a moment, and opens no network device.
 
 use crate::startup::cpus::{count_data_cores, lanes_to_format};
+use crate::startup::drive::Progress;
 use crate::startup::listeners::bind_with;
 use crate::startup::namespace_file::{
     ensure_room, ensure_within_limit, first_size, is_lost, journal_plan, present_size, size_max,
 };
-use crate::startup::open::probe;
-use crate::startup::options::{DataplaneError, DataplaneOptions, system};
+use crate::startup::open::{probe, spdk_options};
+use crate::startup::options::{DataplaneError, DataplaneOptions, DriveOptions, system};
 use arena::Region;
 use base::{BLOCK_SIZE, DeviceName};
 use nvme_device::spdk::SpdkOptions;
@@ -23,10 +24,14 @@ use std::path::Path;
 pub fn rehearse_start(options: &DataplaneOptions) -> Vec<DataplaneError> {
     let mut errors = Vec::new();
     match lanes_to_format(&options.config.node.cores) {
-        Ok(lanes) => errors.extend(check_namespace(options, lanes).err()),
+        Ok(lanes) => {
+            errors.extend(options.drives.iter().filter_map(|drive| check_namespace(options, drive, lanes).err()))
+        }
         Err(error) => errors.push(error),
     }
-    if matches!(options.namespace, DeviceName::Path(_)) && options.engine() == Engine::Uring {
+    if options.drives.iter().any(|drive| matches!(drive.device, DeviceName::Path(_)))
+        && options.engine() == Engine::Uring
+    {
         errors.extend(nvme_device::check_engine(Engine::Uring).err().map(DataplaneError::from));
     }
     errors.extend(check_memory(options).err());
@@ -48,45 +53,48 @@ fn check_memory(options: &DataplaneOptions) -> Result<(), DataplaneError> {
     Ok(())
 }
 
-fn check_namespace(options: &DataplaneOptions, lanes: u16) -> Result<(), DataplaneError> {
-    let read_only = match &options.namespace {
-        DeviceName::Path(path) if is_lost(path) => return check_new_file(options, path, lanes),
+fn check_namespace(options: &DataplaneOptions, drive: &DriveOptions, lanes: u16) -> Result<(), DataplaneError> {
+    let read_only = match &drive.device {
+        DeviceName::Path(path) if is_lost(path) => return check_new_file(options, drive, path, lanes),
         DeviceName::Path(path) => {
             present_size(path).map_or(Ok(()), ensure_within_limit)?;
             let file = FileOptions { access: Access::ReadOnly, ..FileOptions::new(path) };
             DeviceOpenOptions::File { file, engine: Engine::Threaded }
         }
         DeviceName::Nvme(transport) => {
-            let spdk = SpdkOptions::new(transport.clone(), options.seed);
+            let spdk = spdk_options(options, transport);
             DeviceOpenOptions::Spdk(SpdkOptions { access: Access::ReadOnly, ..spdk })
         }
     };
     let device = nvme_device::open(&read_only)?;
-    match probe(&device)? {
+    match probe(&device, &Progress::default())? {
         SuperblockReading::Present { superblock, .. } => {
-            check_formatted(options, &superblock, device.geometry().blocks)
+            check_formatted(options, drive, &superblock, device.geometry().blocks)
         }
         SuperblockReading::Unreadable => Err(OpenError::Unreadable.into()),
         SuperblockReading::Newer(newer) => Err(OpenError::Newer(newer).into()),
-        SuperblockReading::Empty if options.has_run => Err(DataplaneError::Lost(options.namespace.clone())),
-        SuperblockReading::Empty if options.namespace.is_raw() => {
-            Err(DataplaneError::NotFormatted(options.namespace.clone()))
-        }
+        SuperblockReading::Empty if !drive.is_new => Err(DataplaneError::Lost(drive.device.clone())),
+        SuperblockReading::Empty if drive.device.is_raw() => Err(DataplaneError::NotFormatted(drive.device.clone())),
         // A start that could not format its file has left it behind.
-        SuperblockReading::Empty => device.path().map_or(Ok(()), |path| check_new_file(options, path, lanes)),
+        SuperblockReading::Empty => device.path().map_or(Ok(()), |path| check_new_file(options, drive, path, lanes)),
     }
 }
 
-fn check_new_file(options: &DataplaneOptions, path: &Path, lanes: u16) -> Result<(), DataplaneError> {
-    if options.has_run {
-        return Err(DataplaneError::Lost(options.namespace.clone()));
+fn check_new_file(
+    options: &DataplaneOptions,
+    drive: &DriveOptions,
+    path: &Path,
+    lanes: u16,
+) -> Result<(), DataplaneError> {
+    if !drive.is_new {
+        return Err(DataplaneError::Lost(drive.device.clone()));
     }
-    let bytes_max = size_max(options, path, 0)?;
+    let bytes_max = size_max(options, drive, path, 0)?;
     let blocks = bytes_max / BLOCK_SIZE as u64;
     let (lanes, ring_bytes) = journal_plan(&options.config.data, lanes);
     let plan = FormatPlan { blocks, blocks_max: blocks, cpus: lanes, ring_bytes, slab_bytes: options.config.data.slab };
     let most = RegionMap::compute(plan).map_err(FormatError::from)?.cores_max();
-    let cores = count_data_cores(&options.config.node.cores)? as u16;
+    let cores = cores_of_a_drive(options)?;
     if cores > most {
         return Err(OpenError::TooManyCores { cores, most }.into());
     }
@@ -98,8 +106,18 @@ fn check_new_file(options: &DataplaneOptions, path: &Path, lanes: u16) -> Result
     Ok(())
 }
 
-fn check_formatted(options: &DataplaneOptions, superblock: &Superblock, blocks: u64) -> Result<(), DataplaneError> {
-    options.check_identity(superblock)?;
-    let cores = count_data_cores(&options.config.node.cores)? as u16;
+fn check_formatted(
+    options: &DataplaneOptions,
+    drive: &DriveOptions,
+    superblock: &Superblock,
+    blocks: u64,
+) -> Result<(), DataplaneError> {
+    options.identify(drive, superblock)?;
+    let cores = cores_of_a_drive(options)?;
     Ok(nvme_log::ensure_fits(superblock, blocks, cores)?)
+}
+
+/// The most cores that one drive gets.
+fn cores_of_a_drive(options: &DataplaneOptions) -> Result<u16, DataplaneError> {
+    Ok(count_data_cores(&options.config.node.cores)?.div_ceil(options.drives.len()) as u16)
 }

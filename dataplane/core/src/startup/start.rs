@@ -1,63 +1,105 @@
-//! Starts the data plane of a node: opens the ports and the device, recovers the namespace, binds the listeners, and
+//! Starts the data plane of a node: opens the ports and the drives, recovers the namespaces, binds the listeners, and
 //! runs one pinned thread per core.
 
+use crate::drives::CoreDrive;
+use crate::drives::layout::DriveLayout;
+use crate::drives::recovered::{OpenedDrive, Recovered, share_out_drives};
 use crate::mesh::meshes;
-use crate::startup::build::{CoreSeed, build, build_services};
+use crate::startup::build::{CoreSeed, build, build_services, calibration};
 use crate::startup::core_ports::{share_out, start_lookout};
 use crate::startup::cpus::{CpuPlan, lanes_to_format, pin};
 use crate::startup::listeners::ListeningSockets;
-use crate::startup::open::{Shared, open_namespace};
-use crate::startup::options::{DataplaneError, DataplaneOptions, system};
+use crate::startup::open::{boot_id, boot_uuid};
+use crate::startup::open_drives::{StartedDrive, open_drives};
+use crate::startup::options::{DataplaneError, DataplaneOptions, DriveOptions, system};
 use crate::startup::ports::open_ports;
+use crate::startup::shared::{OpenDevice, Shared};
 use crate::startup::summary::log_summary;
-use base::{CoreId, Sleeper};
+use crate::startup::topology::Topology;
+use base::{CoreId, DriveIndex, Sleeper};
 use net::kernel_socket::{Poller, Waker};
-use nvme_device::DeviceQueue;
-use nvme_log::{FlushMethod, Opened};
+use nvme_device::Device;
+use nvme_log::{FlushMethod, OpenOptions, Opened, StoreSeed};
 use nvme_plan::Namespace;
 use offload::{HelperThreads, HelperThreadsOptions};
 use port::OpenPorts;
 use settings::SyncMethod;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
+use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::thread;
 
 /// Runs the data plane on these CPUs until it is told to stop. Calls `listening` once, with the address of the first
-/// client listener.
+/// client listener and the drives that have opened.
 pub fn run_dataplane(
     options: DataplaneOptions,
     plan: CpuPlan,
-    listening: impl FnOnce(String),
+    listening: impl FnOnce(String, &[DriveOptions]),
 ) -> Result<(), DataplaneError> {
     abort_on_panic();
+    let plan = plan.for_drives(options.drives.len());
     // After the next steps, this thread no longer sees all CPUs of the process.
     let lanes = lanes_to_format(&options.config.node.cores)?;
     let ports = open_ports(&options, plan.data.len())?;
     // The thread that writes the log is already running, and so are those of DPDK and of the ports.
     plan.keep_others_off().map_err(system("move threads off the data cores' CPUs"))?;
     pin(plan.data[0]);
-    let shared = Shared::new(options, plan, lanes)?;
+    let layout = lay_out(&options, &plan);
+    let mut shared = Shared::new(options, plan, layout)?;
+    let drives = open_drives(&shared, lanes)?;
     // DPDK starts a thread for interrupts when a device is opened.
     shared.plan.keep_others_off().map_err(system("move threads off the data cores' CPUs"))?;
-    let device = shared.device.clone();
-    recover_and_run(shared, ports, listening).map_err(|error| error.on(&device))
+    drives.iter().for_each(|drive| report(&drive.opened));
+    check_metadata(&shared, &drives)?;
+    log_summary(&shared, &drives);
+    let present = Vec::from_iter(drives.iter().filter(|drive| !drive.is_absent).map(|drive| drive.options.clone()));
+    let only_device = (drives.len() == 1).then(|| drives[0].device.clone());
+    let drives = Vec::from_iter(drives.into_iter().map(|drive| adopt(&mut shared, drive)));
+    let result = run_drives(shared, drives, ports, |bootstrap| listening(bootstrap, &present));
+    result.map_err(|error| only_device.iter().fold(error, DataplaneError::on))
 }
 
-fn recover_and_run(mut shared: Shared, ports: OpenPorts, listening: impl FnOnce(String)) -> Result<(), DataplaneError> {
+fn lay_out(options: &DataplaneOptions, plan: &CpuPlan) -> DriveLayout {
+    if options.drives.len() == 1 {
+        return DriveLayout::even(plan.data.len() as u16, 1);
+    }
+    let topology = Topology::read(Path::new("/"), &plan.data);
+    let of_cores = Vec::from_iter(plan.data.iter().map(|cpu| topology.numa_node(*cpu)));
+    DriveLayout::new(
+        &of_cores,
+        &Vec::from_iter(options.drives.iter().map(|drive| nvme_device::numa_node(&drive.device))),
+    )
+}
+
+/// Makes the drive's device and name known to all cores.
+fn adopt(shared: &mut Shared, StartedDrive { options, device, opened, is_absent }: StartedDrive) -> OpenedDrive {
+    let has_fast_durable_writes = follow_measurement(shared, &device, opened.superblock.flush);
+    let calibration = calibration(&shared.options, &device, &opened.superblock).filter(|_| !is_absent);
+    shared.devices.push(OpenDevice { device, has_fast_durable_writes });
+    Arc::make_mut(&mut shared.facts).drives.push(options.name.clone());
+    OpenedDrive { id: options.id, name: options.name, opened, is_absent, calibration }
+}
+
+fn run_drives(
+    mut shared: Shared,
+    drives: Vec<OpenedDrive>,
+    ports: OpenPorts,
+    listening: impl FnOnce(String),
+) -> Result<(), DataplaneError> {
     let pollers: Result<Vec<Poller>, _> = shared.plan.data.iter().map(|_| Poller::new()).collect();
     let pollers = pollers.map_err(system("create an epoll instance"))?;
-    let mut queue = shared.attach(CoreId(0), pollers[0].waker())?;
-    let opened = open_namespace(&shared, &mut queue)?;
-    report(&opened);
-    check_metadata(&shared, &opened)?;
-    log_summary(&shared, &opened.superblock);
-    shared.prefers_durable_writes |= follow_measurement(&shared, opened.superblock.flush);
     if !shared.options.config.ports.is_empty() {
-        shared.log_dma = ports.dma(queue.dma());
+        // One registration with SPDK serves all its drives.
+        let on_spdk = shared.devices.iter().position(|open| open.device.is_on_spdk()).unwrap_or(0);
+        let core = shared.layout.cores_of(DriveIndex(on_spdk as u16))[0];
+        shared.log_dma = ports.dma(shared.attach(core, pollers[0].waker())?.dma());
     }
-    run_cores(&Arc::new(shared), opened, pollers, ports, queue, listening)
+    let store = shared.store_options(DriveIndex(0));
+    let open = OpenOptions { cores: shared.cores(), store, boot: boot_uuid(&boot_id()), accept_loss: false };
+    let (stores, recovered) = share_out_drives(&shared.layout, drives, &open);
+    run_cores(&Arc::new(shared), stores, recovered, pollers, ports, listening)
 }
 
 /// Jobs of one core that the helper threads have at a time.
@@ -80,13 +122,13 @@ fn helper_options(plan: &CpuPlan, has_tls: bool) -> HelperThreadsOptions {
     }
 }
 
-/// Runs core 0 on this thread, and each other core on a thread of its own. `queue` is the device's queue for core 0.
+/// Runs core 0 on this thread, and each other core on a thread of its own.
 fn run_cores(
     shared: &Arc<Shared>,
-    mut opened: Opened,
+    stores: Vec<(StoreSeed, CoreDrive)>,
+    recovered: Recovered,
     mut pollers: Vec<Poller>,
     ports: OpenPorts,
-    queue: DeviceQueue,
     listening: impl FnOnce(String),
 ) -> Result<(), DataplaneError> {
     let sleeper = |waker: Waker| Arc::new(Sleeper::new(move || waker.wake()));
@@ -94,14 +136,14 @@ fn run_cores(
     let helpers = helper_options(&shared.plan, shared.tls.is_used());
     let (_helpers, offloads) =
         HelperThreads::start(&helpers, sleepers.clone()).map_err(system("start helper threads"))?;
-    let partitions = opened.seeds.iter().map(|seed| (seed.core, seed.partition_ids())).collect();
+    let queue = shared.attach(CoreId(0), pollers[0].waker())?;
     watch_signals(shared, pollers[0].waker())?;
-    let stores = std::mem::take(&mut opened.seeds);
     let (ports, _inspection) = share_out(shared, ports)?;
     let _lookout = start_lookout(shared, &mut pollers)?;
     let parts = stores.into_iter().zip(meshes(&sleepers)).zip(offloads.into_iter().zip(pollers)).zip(ports);
-    let mut seeds =
-        parts.map(|(((store, mesh), (offload, poller)), ports)| CoreSeed { store, mesh, offload, poller, ports });
+    let mut seeds = (0..).map(CoreId).zip(parts).map(|(id, ((((store, drive), mesh), (offload, poller)), ports))| {
+        CoreSeed { id, store, drive, mesh, offload, poller, ports }
+    });
     let first = seeds.next().expect("there is a core 0");
     let (mut threads, mut joiners) = (Vec::new(), Vec::new());
     let (report, reports) = mpsc::channel();
@@ -110,7 +152,7 @@ fn run_cores(
         let (gate, gate_opened) = mpsc::channel();
         gates.push(gate);
         let (shared, report, (joiner, sockets)) = (Arc::clone(shared), report.clone(), mpsc::channel());
-        let thread = thread::Builder::new().name(format!("core-{}", seed.store.core));
+        let thread = thread::Builder::new().name(format!("core-{}", seed.id));
         let thread = thread.spawn(move || run_other_core(&shared, seed, &report, &gate_opened, &sockets));
         threads.push(thread.map_err(system("start a data core's thread"))?);
         joiners.push(joiner);
@@ -118,9 +160,9 @@ fn run_cores(
     drop(report);
     let await_others = || reports.iter().take(joiners.len()).collect::<Result<(), _>>();
     let await_cores = || await_others().map(|()| drop(gates));
-    let core = build(shared, first, queue, await_cores, |net, random, memory| {
+    let core = build(shared, first, queue, await_cores, |net, random| {
         await_others()?;
-        let services = build_services(shared, opened, partitions, net, random, memory)?;
+        let services = build_services(shared, recovered, net, random)?;
         let sockets = ListeningSockets::of(shared, net);
         joiners.iter().for_each(|joiner| joiner.send(sockets.clone()).expect("a core that is built waits for this"));
         await_others()?;
@@ -145,7 +187,7 @@ fn run_other_core(
     gate: &mpsc::Receiver<()>,
     sockets: &mpsc::Receiver<ListeningSockets>,
 ) -> Result<(), DataplaneError> {
-    let id = seed.store.core;
+    let id = seed.id;
     pin(shared.plan.data[usize::from(id.0)]);
     let queue = shared.attach(id, seed.poller.waker());
     let await_cores = || {
@@ -156,7 +198,7 @@ fn run_other_core(
         Ok(())
     };
     let started =
-        queue.and_then(|queue| build(shared, seed, queue, await_cores, |_, _, _| Ok(None))).and_then(|mut core| {
+        queue.and_then(|queue| build(shared, seed, queue, await_cores, |_, _| Ok(None))).and_then(|mut core| {
             // Core 0 neither listens nor sends if it has failed.
             let Some(sockets) = report.send(Ok(())).ok().and_then(|()| sockets.recv().ok()) else { return Ok(None) };
             sockets.join(core.net())?;
@@ -180,11 +222,11 @@ fn abort_on_panic() {
 /// Whether commits use one durable write, because no setting decides and a measurement of an earlier run found that
 /// faster. The measurement is ignored if the device needs two commands for a durable write: it was made on another
 /// device, or went wrong.
-fn follow_measurement(shared: &Shared, measured: FlushMethod) -> bool {
+fn follow_measurement(shared: &Shared, device: &Device, measured: FlushMethod) -> bool {
     if shared.options.config.data.sync != SyncMethod::Auto || measured == FlushMethod::Unknown {
         return false;
     }
-    let durable = measured == FlushMethod::DurableWrite && shared.device.geometry().durable_write_is_one_command;
+    let durable = measured == FlushMethod::DurableWrite && device.geometry().durable_write_is_one_command;
     let method = if durable { "durable write" } else { "write and flush" };
     tracing::debug!(method, ?measured, "chose how commits become durable, after a measurement of an earlier run");
     durable
@@ -230,8 +272,8 @@ fn report(opened: &Opened) {
 }
 
 /// Refuses a namespace with partitions after the control plane has lost its metadata.
-fn check_metadata(shared: &Shared, opened: &Opened) -> Result<(), DataplaneError> {
-    let partitions = opened.report.partitions;
+fn check_metadata(shared: &Shared, drives: &[StartedDrive]) -> Result<(), DataplaneError> {
+    let partitions = drives.iter().map(|drive| drive.opened.report.partitions).sum();
     if partitions > 0 && !shared.options.has_run && !shared.options.ephemeral {
         return Err(DataplaneError::MetadataLost { partitions });
     }

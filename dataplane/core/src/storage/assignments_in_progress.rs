@@ -16,6 +16,7 @@ pub(crate) struct AssignmentsInProgress {
     removals: std::vec::IntoIter<PartitionRemoval>,
     /// The search for stored partitions that an image does not name.
     strays: StraySearch,
+    spare_copies: usize,
     is_applied: bool,
 }
 
@@ -39,6 +40,7 @@ impl AssignmentsInProgress {
             assignments: set.assignments.into_iter(),
             removals: set.removals.into_iter(),
             strays: StraySearch::default(),
+            spare_copies: set.spare_copies,
             is_applied: false,
         }
     }
@@ -74,7 +76,7 @@ impl AssignmentsInProgress {
             self.is_applied = !self.image || self.strays.is_done();
             if self.is_applied {
                 count += 1;
-                log_strays(&self.strays);
+                log_strays(&self.strays, self.spare_copies);
             }
         }
         count
@@ -112,11 +114,11 @@ impl AssignmentTarget for LocalPartitions<'_> {
     }
 }
 
-fn log_strays(search: &StraySearch) {
-    if search.strays > 0 {
+fn log_strays(search: &StraySearch, spare_copies: usize) {
+    if search.strays > spare_copies {
         tracing::warn!(
             unnamed = search.unnamed,
-            strays = search.strays,
+            strays = search.strays - spare_copies,
             first = search.first_stray.map(|partition| partition.to_string()),
             "this node stores partitions that the cluster's metadata does not have; they are kept but not served"
         );
@@ -203,7 +205,13 @@ mod tests {
     fn set(image: bool, assignments: i32, removals: i32) -> CoreAssignments {
         let removal = |index| PartitionRemoval { partition: id(index), removed_at: 5 };
         let removals = (0..removals).map(removal).collect();
-        CoreAssignments { number: 7, image, assignments: (0..assignments).map(assignment).collect(), removals }
+        CoreAssignments {
+            number: 7,
+            image,
+            spare_copies: 0,
+            assignments: (0..assignments).map(assignment).collect(),
+            removals,
+        }
     }
 
     #[test]

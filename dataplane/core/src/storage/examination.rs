@@ -1,7 +1,8 @@
 //! One core's part of the vitals of its data plane.
 
 use crate::context::CoreContext;
-use crate::mesh::message::NodeMessage;
+use crate::drives::services::DriveServices;
+use crate::mesh::message::{CoreVitals, NodeMessage};
 use counters::Counter;
 use link::Vitals;
 use net::Streams;
@@ -29,6 +30,7 @@ impl DriveWatch {
         store: &mut Store,
         partitions: &Partitions,
         pressure: PressureLevel,
+        services: Option<&DriveServices>,
     ) {
         let awaited = if pressure == PressureLevel::None { WatchedWrites::Commits } else { WatchedWrites::Journal };
         let vitals = Vitals {
@@ -40,7 +42,9 @@ impl DriveWatch {
             is_link_down: core.counters.get(Counter::PortLinksDown) > 0,
             is_cut_from_brokers: core.net.ports().is_cut_from_brokers(),
             followers: partitions.followers(core.now.monotonic).collect(),
+            drives: Vec::new(),
         };
-        core.send_to_node(NodeMessage::Examined { core: core.id, vitals: Box::new(vitals) });
+        let space = services.map(|services| (services.space(), services.is_exhausted()));
+        core.send_to_node(NodeMessage::Examined { core: core.id, vitals: Box::new(CoreVitals { vitals, space }) });
     }
 }

@@ -2,8 +2,10 @@
 
 pub(crate) mod assignments_in_progress;
 pub(crate) mod cache_growth;
+mod cleaner_orders;
 pub(crate) mod cleaner_report;
 pub(crate) mod device_requests;
+mod ending;
 mod examination;
 pub(crate) mod following;
 pub(crate) mod host_memory;
@@ -19,11 +21,15 @@ pub(crate) mod unreadable;
 mod wear_meter;
 
 use crate::context::CoreContext;
+use crate::drives::CoreDrive;
+use crate::drives::services::DriveServices;
 use crate::mesh::jobs::JobOwner;
-use crate::mesh::message::{CleanerNews, CleanerOrder, ClientsMessage, CoreMessage, NodeMessage, StorageMessage};
+use crate::mesh::message::{CleanerNews, ClientsMessage, CoreMessage, NodeMessage, StorageMessage};
 use crate::storage::assignments_in_progress::{AssignmentsInProgress, LocalPartitions};
 use crate::storage::cache_growth::CacheGrowth;
+use crate::storage::cleaner_orders::{on_cleaner_order, tell_cleaner};
 use crate::storage::cleaner_report::{count_pass, count_survey};
+use crate::storage::ending::Ending;
 use crate::storage::following::{FollowStep, Following};
 use crate::storage::leader_report::{count_leaders, count_replicas, log_cut_off};
 use crate::storage::log_event_queue::LogEventQueue;
@@ -32,15 +38,15 @@ use crate::storage::share_report::count_shares;
 use crate::storage::transaction_report::{count_transactions, verification_message};
 use crate::tier::TierConnection;
 use arena::{Arena, Buffer};
-use base::{CoreId, Monotonic, Now, PartitionId, RepeatedEvents, TopicId, Uuid, Work};
+use base::{CoreId, Monotonic, Now, PartitionId, RepeatedEvents, TopicId, Work};
 use counters::{CoreCounters, Counter, Histogram};
-use handoff::{Command, DirectAnswer, DirectAppend, DirectRequestId, PartitionNotice};
-use link::{ShareAnswer, ToControlPlane, TopicUsage};
+use handoff::{Command, DirectAnswer, DirectAppend, DirectRequestId, DriveFacts, PartitionNotice};
+use link::{ShareAnswer, TopicUsage};
 use net::{StreamEvent, Streams};
-use nvme_log::{LogEvent, NamespaceSpace, PressureLevel, ReadError, SlabPoolReply, StopReason, Store};
+use nvme_log::{LogEvent, PressureLevel, ReadError, SlabPoolReply, StopReason, Store};
 use nvme_plan::{Completion, DeviceError, Plan};
 use offload::Offload;
-use partition::{JobId, Partitions};
+use partition::{CopyOutput, JobId, Partitions};
 use scrub_report::{ScrubReport, report_repaired, report_unrepaired};
 use session::{ArrivingBatch, first_id_of};
 use settings::BrokerSettings;
@@ -49,14 +55,15 @@ use std::sync::Arc;
 use std::time::Duration;
 use view::View;
 
-/// How long a core still runs after its namespace has failed. In this time it answers waiting requests, tells the
-/// control plane, and withdraws commits that were not flushed.
-const FAILED_ANSWERS_FOR: Duration = Duration::from_millis(500);
-/// The time is shorter if the device is gone: no commit can be withdrawn, and the next process should connect soon.
-const GONE_ANSWERS_FOR: Duration = Duration::from_millis(100);
+/// On a node with several drives, the assignments of the others wait so long for a drive that does not take its own.
+const ASSIGNMENTS_WAIT_MAX: Duration = Duration::from_millis(100);
 
 pub(crate) struct Storage {
-    directory: Uuid,
+    drive: CoreDrive,
+    /// Only the first core of a drive has these.
+    services: Option<Box<DriveServices>>,
+    /// The memory of the store.
+    arena: Arena,
     store: Store,
     partitions: Partitions,
     following: Following,
@@ -68,42 +75,44 @@ pub(crate) struct Storage {
     events: LogEventQueue,
     /// Assignments that are not applied and durable yet.
     assignments: Option<AssignmentsInProgress>,
+    /// They are confirmed then, even if the store has not taken them.
+    assignments_due: Option<Monotonic>,
     report: Option<PartitionReport>,
     /// The number of the last request for a report.
     report_number: u64,
     scrub_report: ScrubReport,
     pressure: PressureLevel,
-    drive: examination::DriveWatch,
+    watch: examination::DriveWatch,
     /// Keeps a full namespace from filling the log with warnings.
     refused_slabs: RepeatedEvents,
-    is_stopping: bool,
-    /// When everything was durable after a stop.
-    stopped_at: Option<Monotonic>,
-    /// The namespace has failed, here or on another core: when this core ends, and the first reason.
-    failed: Option<(Monotonic, StopReason)>,
+    ending: Ending,
 }
 
 impl Storage {
     /// `arena` is the memory of the store.
-    pub(crate) fn new(directory: Uuid, store: Store, arena: &Arena, partitions: Partitions) -> Storage {
+    pub(crate) fn new(mut drive: CoreDrive, mut store: Store, arena: &Arena, partitions: Partitions) -> Storage {
+        if drive.is_absent {
+            store.stop_namespace(StopReason::Device(DeviceError::Gone));
+        }
         Storage {
             cache_growth: CacheGrowth::new(arena),
-            directory,
+            services: drive.services.take().map(|seed| Box::new(DriveServices::new(Arc::clone(&drive.cores), *seed))),
+            drive,
+            arena: arena.clone(),
             store,
             partitions,
             following: Following::default(),
             tier: None,
             events: LogEventQueue::default(),
             assignments: None,
+            assignments_due: None,
             report: None,
             report_number: 0,
             scrub_report: ScrubReport::default(),
             pressure: PressureLevel::None,
-            drive: Default::default(),
+            watch: Default::default(),
             refused_slabs: RepeatedEvents::default(),
-            is_stopping: false,
-            stopped_at: None,
-            failed: None,
+            ending: Ending::default(),
         }
     }
 
@@ -191,9 +200,11 @@ impl Storage {
         self.partitions.direct_answers()
     }
 
-    /// Core 0 knows the space of the whole namespace. DescribeLogDirs asks for that.
-    pub(crate) fn set_space(&mut self, space: NamespaceSpace) {
-        self.partitions.set_space(space);
+    /// Prepares the answer to DescribeLogDirs.
+    pub(crate) fn describe_drive(&mut self) {
+        let space = self.services.as_ref().map(|services| services.space()).unwrap_or_default();
+        let index = self.drive.index;
+        self.partitions.set_drive(DriveFacts { index, has_failed: false, total: space.capacity, usable: space.usable });
     }
 
     pub(crate) fn set_settings(&mut self, settings: BrokerSettings) {
@@ -205,6 +216,7 @@ impl Storage {
         match message {
             StorageMessage::Assign(assignments) => {
                 let mut target = LocalPartitions { now, partitions: &mut self.partitions, store: &mut self.store };
+                self.assignments_due = self.drive.has_others.then_some(now.monotonic + ASSIGNMENTS_WAIT_MAX);
                 let set = self.assignments.insert(AssignmentsInProgress::begin(assignments, &mut target));
                 // The last image may have waited for space. The partitions that this delta creates are new.
                 if !set.is_image() {
@@ -217,8 +229,12 @@ impl Storage {
                 self.partitions.repairs().report_defects(&mut self.store);
                 self.send_outputs(core);
             }
-            StorageMessage::RepairOrder(order) => {
-                self.partitions.repairs().on_repair_order(now, &mut self.store, *order)
+            StorageMessage::RepairOrder(order) => self.partitions.on_repair_order(now, &mut self.store, *order),
+            StorageMessage::Copy(message) => self.partitions.on_copy_message(now, &mut self.store, *message),
+            StorageMessage::SlabRequest(request) => {
+                if let Some(services) = &mut self.services {
+                    services.on_request(core, request);
+                }
             }
             StorageMessage::Slabs(reply) => {
                 if matches!(reply, SlabPoolReply::Blocks { is_refused: true, .. })
@@ -239,7 +255,8 @@ impl Storage {
             }
             StorageMessage::FlushMethod { durable_writes } => self.store.set_durable_writes(durable_writes),
             StorageMessage::NamespaceStopped { reason } => self.store.stop_namespace(reason),
-            StorageMessage::Cleaner(order) => self.on_cleaner_order(core, order),
+            StorageMessage::NoDriveLeft { reason } => self.ending.on_no_drive_left(now.monotonic, reason),
+            StorageMessage::Cleaner(order) => on_cleaner_order(core, &mut self.store, order),
             StorageMessage::TransactionVerified { id, error_codes } => {
                 self.partitions.on_verified(now, &mut self.store, id - first_id_of(core.id), &error_codes);
             }
@@ -255,26 +272,23 @@ impl Storage {
             StorageMessage::LinkDown => self.partitions.on_link_down(now, &mut self.store),
             StorageMessage::Refused(batch) => self.partitions.on_refused(now, *batch),
             StorageMessage::RefusalsSettled(batches) => self.partitions.on_refusals_settled(&batches),
-            StorageMessage::Stop if !self.is_stopping => {
-                self.is_stopping = true;
+            StorageMessage::Stop => {
+                self.ending.begin_stop();
                 self.following.stop(&mut core.net);
                 self.store.stop();
+                self.report_stop(core);
             }
-            StorageMessage::Stop => {}
         }
     }
 
-    fn on_cleaner_order(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, order: CleanerOrder) {
-        match order {
-            CleanerOrder::Survey => self.store.survey_logs(),
-            CleanerOrder::Clean { partition, options } => {
-                if self.store.find(partition).is_some_and(|log| self.store.clean(core.now, log, options)) {
-                    core.counters.set(Counter::CleanerRunningPasses, 1);
-                } else {
-                    tell_cleaner(core, CleanerNews::PassRefused);
-                }
-            }
-            CleanerOrder::Limit { bytes_per_second } => self.store.limit_cleaning(bytes_per_second),
+    /// A helper has measured a piece of the calibration.
+    pub(crate) fn on_calibration_job(
+        &mut self,
+        core: &mut CoreContext<impl Streams, impl Offload>,
+        work: Box<dyn Work>,
+    ) {
+        if let Some(services) = &mut self.services {
+            services.on_job(core, work);
         }
     }
 
@@ -292,8 +306,25 @@ impl Storage {
         self.partitions.on_work(now, &mut self.store, id, work);
     }
 
-    pub(crate) fn on_completion(&mut self, now: Now, completion: Completion) {
-        self.store.on_completion(now, completion, self.events.newest());
+    #[inline]
+    pub(crate) fn on_completion(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, completion: Completion) {
+        if !DriveServices::owns(completion.token) {
+            return self.store.on_completion(core.now, completion, self.events.newest());
+        }
+        if let Some(Err(reason)) = self.services.as_mut().map(|it| it.on_completion(core.now, &completion)) {
+            self.store.stop_namespace(reason);
+        }
+        // The store may have stopped before the update of the superblock was complete.
+        self.report_stop(core);
+    }
+
+    fn report_stop(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
+        let is_updating = self.services.as_ref().is_some_and(|services| services.is_updating());
+        self.ending.report(core, is_updating, self.has_lost_drive());
+    }
+
+    pub(crate) fn services(&mut self) -> Option<&mut DriveServices> {
+        self.services.as_deref_mut()
     }
 
     /// Puts the next journal commit and reads into the plan. Followers may read that commit while it is written.
@@ -306,6 +337,11 @@ impl Storage {
         }
         if self.partitions.has_share_calls() {
             self.send_share_calls(core);
+        }
+        if let Some(services) = &mut self.services
+            && services.next_deadline().is_some_and(|at| at <= core.now.monotonic)
+        {
+            services.poll(core, &self.arena, plan);
         }
     }
 
@@ -345,7 +381,7 @@ impl Storage {
     pub(crate) fn on_event(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, event: LogEvent) {
         match &event {
             LogEvent::Committed { bytes, took, .. } => {
-                self.drive.on_committed(*took);
+                self.watch.on_committed(*took);
                 let page = core.counters.page();
                 page.add(Counter::Commits, 1);
                 page.add(Counter::ProduceInPlace, self.store.take_appends_in_place());
@@ -360,14 +396,11 @@ impl Storage {
         }
         match event {
             LogEvent::NamespaceStopped { reason } => {
-                tracing::error!(core = core.id.0, %reason, "the namespace stopped; its partitions are offline");
-                core.counters.set(Counter::NamespaceStopped, 1);
                 self.following.stop(&mut core.net);
-                let answers_for =
-                    if reason.error() == DeviceError::Gone { GONE_ANSWERS_FOR } else { FAILED_ANSWERS_FOR };
-                self.failed.get_or_insert((core.now.monotonic + answers_for, reason));
-                // nvme/README.md rule 6: all lanes stop, since one flush covers the writes of all of them.
-                core.mesh.send_all(|| CoreMessage::Storage(StorageMessage::NamespaceStopped { reason }));
+                self.ending.on_namespace_stopped(core, &self.drive, reason);
+                // A failed drive gets no further request.
+                self.services.take_if(|_| self.drive.has_others);
+                self.report_stop(core);
                 self.partitions.on_log_event(core.now, &mut self.store, event);
             }
             LogEvent::Pressure { level } => self.pressure = level,
@@ -387,8 +420,8 @@ impl Storage {
             LogEvent::Unrepaired { class } => report_unrepaired(&core.counters, class),
             LogEvent::ViewSaved { .. } => {}
             LogEvent::Stopped => {
-                self.stopped_at = Some(core.now.monotonic);
-                core.send_to_node(NodeMessage::Stopped);
+                self.ending.on_store_stopped();
+                self.report_stop(core);
             }
             other => self.partitions.on_log_event(core.now, &mut self.store, other),
         }
@@ -433,7 +466,10 @@ impl Storage {
             core.send_to_node(NodeMessage::TierAnswer(answer));
         }
         if !outputs.reports.is_empty() {
-            send_replica_reports(core, self.report_number, &mut outputs.reports);
+            send_replica_reports(core, self.report_number, self.drive.id, &mut outputs.reports);
+        }
+        if !outputs.copies.is_empty() {
+            send_copy_outputs(core, &mut outputs.copies);
         }
         for notice in outputs.notices.drain(..) {
             match notice {
@@ -443,9 +479,6 @@ impl Storage {
                 PartitionNotice::CutOff(is_cut_off) => {
                     log_cut_off(core.id, is_cut_off);
                     core.mesh.send_all(|| CoreMessage::Clients(ClientsMessage::CutOff(is_cut_off)));
-                }
-                PartitionNotice::DirectoryFailed { reason } => {
-                    core.send_to_control_plane(ToControlPlane::DirectoryFailed { directory: self.directory, reason });
                 }
                 PartitionNotice::VerifyTransaction(verification) => {
                     let message = verification_message(core.id, verification);
@@ -462,13 +495,13 @@ impl Storage {
         debug_assert!(outputs.is_empty(), "every kind of output is sent");
     }
 
-    /// Asks core 0 for free slabs, gives slabs back, and tells the core that is next on the drive.
+    /// Asks the first core of the drive for free slabs, gives slabs back, and tells the core that is next on the drive.
     pub(crate) fn send_store_requests(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
         if let Some(next) = self.store.take_drive_turn() {
-            core.mesh.send(next, CoreMessage::Storage(StorageMessage::DriveTurn));
+            core.mesh.send(self.drive.core(next), CoreMessage::Storage(StorageMessage::DriveTurn));
         }
         while let Some(request) = self.store.take_slab_request() {
-            core.send_to_node(NodeMessage::Slabs(request));
+            core.mesh.send(self.drive.cores[0], CoreMessage::Storage(StorageMessage::SlabRequest(request)));
         }
     }
 
@@ -486,12 +519,18 @@ impl Storage {
     /// Tells core 0 when all assignments are applied and the store had room for their records. The journal has these
     /// records before those of any later append, so nobody can act on an assignment that a power cut then undoes.
     /// It also waits until removals are durable, because the control plane forgets a removal that is confirmed.
+    /// One of several drives may miss a removal: the next start deletes its stray partition.
     pub(crate) fn confirm_assignments(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
         let Storage { partitions, store, .. } = self;
+        let is_overdue =
+            self.assignments_due.is_some_and(|due| due <= core.now.monotonic || store.stop_reason().is_some());
         let is_done = |set: &mut AssignmentsInProgress| {
-            set.is_applied() && partitions.waiting_assignments() == 0 && partitions.repairs().end_unknown_loss(store)
+            let is_stored = set.is_applied() && partitions.waiting_assignments() == 0;
+            (is_stored && partitions.repairs().end_unknown_loss(store)) || (set.is_applied() && is_overdue)
         };
         if let Some(done) = self.assignments.take_if(is_done) {
+            self.assignments_due = None;
+            self.services.iter_mut().for_each(|services| services.allow_calibration());
             core.send_to_node(NodeMessage::AssignmentsApplied { core: core.id, number: done.number() });
         }
     }
@@ -499,7 +538,7 @@ impl Storage {
     /// Sends the next part of a report that core 0 has asked for. Returns the work done.
     pub(crate) fn report_partitions(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) -> usize {
         let Some(report) = self.report.take() else { return 0 };
-        let (part, rest) = report.next_part(core.id, self.directory, &self.store);
+        let (part, rest) = report.next_part(core.id, self.drive.id, &self.store, &self.partitions);
         self.report = rest;
         core.send_to_node(part);
         1
@@ -507,7 +546,8 @@ impl Storage {
 
     /// See `Partitions::measure`.
     pub(crate) fn measure(&mut self, slot: usize) -> (Vec<(TopicId, TopicUsage)>, Option<usize>) {
-        self.partitions.measure(&self.store, slot)
+        // The replicas of a failed drive may be on other drives now.
+        if self.has_lost_drive() { (Vec::new(), None) } else { self.partitions.measure(&self.store, slot) }
     }
 
     pub(crate) fn take_produced(&mut self) -> Vec<(TopicId, TopicUsage)> {
@@ -524,17 +564,19 @@ impl Storage {
         self.store.stop_namespace(reason);
     }
 
-    /// How much the journal has to catch up with appends.
-    pub(crate) fn pressure(&self) -> PressureLevel {
-        self.pressure
+    /// Whether the producers of this core have to wait for the journal. They never wait for one of several drives,
+    /// because they may write to the others.
+    #[inline]
+    pub(crate) fn holds_producers(&self) -> bool {
+        self.pressure != PressureLevel::None && !self.drive.has_others
     }
 
-    pub(crate) fn stopped_at(&self) -> Option<Monotonic> {
-        self.stopped_at
+    fn has_lost_drive(&self) -> bool {
+        self.drive.has_others && self.store.stop_reason().is_some()
     }
 
-    pub(crate) fn failed(&self) -> Option<(Monotonic, StopReason)> {
-        self.failed
+    pub(crate) fn ending(&self) -> &Ending {
+        &self.ending
     }
 
     /// Whether there are assignments or a report to go on with.
@@ -548,7 +590,7 @@ impl Storage {
             !assignments.is_applied() || self.partitions.waiting_assignments() == 0
         };
         !self.events.is_empty()
-            || self.store.needs_another_turn()
+            || (self.store.needs_another_turn() && !self.has_lost_drive())
             || self.report.is_some()
             || self.assignments.as_ref().is_some_and(goes_on)
     }
@@ -556,7 +598,7 @@ impl Storage {
     /// Whether the log has nothing to do until a request completes or somebody calls it. If not, a turn that did
     /// something is followed by another one.
     pub(crate) fn is_at_rest(&self) -> bool {
-        self.store.is_at_rest()
+        self.store.is_at_rest() || self.has_lost_drive()
     }
 
     /// When `on_time` has something to do.
@@ -572,6 +614,9 @@ impl Storage {
             self.following.next_deadline(),
             self.tier.as_ref().and_then(|tier| tier.next_deadline()),
             look,
+            self.services.as_ref().and_then(|services| services.next_deadline()),
+            self.assignments_due,
+            self.ending.failed().map(|(ends_at, _)| ends_at),
         ])
     }
 
@@ -584,10 +629,18 @@ impl Storage {
 
     /// Answers `CoreMessage::Examine`.
     pub(crate) fn examine(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
-        self.drive.report(core, &mut self.store, &self.partitions, self.pressure);
+        self.watch.report(core, &mut self.store, &self.partitions, self.pressure, self.services.as_deref());
     }
 }
 
-fn tell_cleaner(core: &mut CoreContext<impl Streams, impl Offload>, news: CleanerNews) {
-    core.send_to_node(NodeMessage::Cleaner { core: core.id, news });
+#[cold]
+fn send_copy_outputs(core: &mut CoreContext<impl Streams, impl Offload>, outputs: &mut Vec<CopyOutput>) {
+    for output in outputs.drain(..) {
+        match output {
+            CopyOutput::Message(to, message) => {
+                core.mesh.send(to, CoreMessage::Storage(StorageMessage::Copy(Box::new(message))));
+            }
+            CopyOutput::News(news) => core.send_to_node(NodeMessage::Copy(news)),
+        }
+    }
 }

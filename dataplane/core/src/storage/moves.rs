@@ -1,5 +1,6 @@
 //! This core's part in the move of a partition between two cores (dataplane/MOVES.md): it drains a partition that leaves,
-//! keeps its commands meanwhile, and returns them to their senders with the new core.
+//! keeps its commands meanwhile, and returns them to their senders with the new core. On another drive, the new core has
+//! a future replica (dataplane/DRIVES.md#moves).
 
 use crate::context::CoreContext;
 use crate::mesh::message::{CoreLoad, CoreMessage, MoveMessage, MoveNews, NodeMessage, StorageMessage};
@@ -7,13 +8,17 @@ use base::{CoreId, IdMap, Monotonic, PartitionId};
 use counters::Counter;
 use handoff::{Command, Division, Outcome, ShareCommand, divide};
 use net::Streams;
-use nvme_log::{AwaitedCheckpoint, LogMoves, LogSlot, Store};
+use nvme_log::{AwaitedCheckpoint, AwaitedFlush, LogCopies, LogMoves, LogSlot, Store};
 use offload::Offload;
-use partition::{EarlierReads, MovingPartition, PartitionMoves, Partitions};
+use partition::{CopyId, EarlierReads, MovingPartition, PartitionMoves, Partitions};
 use std::time::Duration;
 
 /// A partition that is not drained within this time stays.
 const DRAIN_TIME_MAX: Duration = Duration::from_millis(100);
+/// The same for a move to another drive. It includes the last records of the copy, and their flush.
+const SWITCH_TIME_MAX: Duration = Duration::from_millis(500);
+/// A core looks so often whether the deletion of an old log is flushed.
+const FLUSH_LOOK: Duration = Duration::from_millis(1);
 /// A core passes on commands for so long after their partition has left. A response may take as long to be read.
 const FORWARDS_FOR: Duration = Duration::from_secs(600);
 /// Partitions that a survey names.
@@ -24,8 +29,17 @@ pub(crate) struct Moves {
     step: Option<Step>,
     /// What has come for the leaving partition, in order.
     parked: Vec<Parked>,
-    /// The next core of each partition that has left, and until when this one remembers it.
-    left: IdMap<PartitionId, (CoreId, Monotonic)>,
+    left: IdMap<PartitionId, Departure>,
+}
+
+/// A partition that has left.
+#[derive(Clone, Copy)]
+struct Departure {
+    to: CoreId,
+    /// The new core has a copy, in which the stored ranges of responses mean nothing.
+    is_to_other_drive: bool,
+    /// This core remembers it until then.
+    until: Monotonic,
 }
 
 enum Step {
@@ -35,11 +49,22 @@ enum Step {
         to: CoreId,
         until: Monotonic,
         reads: Option<EarlierReads>,
+        /// The copy that is to take the place of the log.
+        copy: Option<CopyId>,
     },
-    /// The new core writes its checkpoints.
+    /// The copy is complete. Nobody serves it before the old log is deleted for good.
+    Deleting {
+        id: PartitionId,
+        to: CoreId,
+        partition: Box<MovingPartition>,
+        flush: Option<AwaitedFlush>,
+        next_look: Monotonic,
+    },
+    /// The new core writes its checkpoints, or takes its future replica into service.
     Left {
         partition: PartitionId,
         to: CoreId,
+        is_to_other_drive: bool,
     },
     Forgetting(AwaitedCheckpoint),
     Arriving {
@@ -81,19 +106,24 @@ impl Moves {
 
     /// The partition that has left this core, until its new core serves it.
     pub(crate) fn in_transit(&self) -> Option<PartitionId> {
-        if let Some(Step::Left { partition, .. }) = self.step { Some(partition) } else { None }
+        match self.step {
+            Some(Step::Left { partition, .. } | Step::Deleting { id: partition, .. }) => Some(partition),
+            _ => None,
+        }
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
-        if let Some(Step::Draining { until, .. }) = self.step { Some(until) } else { None }
+        match self.step {
+            Some(Step::Draining { until, .. } | Step::Deleting { next_look: until, .. }) => Some(until),
+            _ => None,
+        }
     }
 
     /// The partition for which this has to wait.
     fn awaited(&self, changes_logs: bool) -> Option<PartitionId> {
         match &self.step {
             Some(Step::Draining { partition, reads, .. }) if changes_logs || reads.is_some() => Some(*partition),
-            Some(Step::Left { partition, .. }) => Some(*partition),
-            _ => None,
+            _ => self.in_transit(),
         }
     }
 
@@ -128,6 +158,11 @@ impl Moves {
         loop {
             let moving = command.find_partition(|id| Some(*id) == awaited || self.left.contains_key(id));
             let Some(partition) = moving else { return Some(command) };
+            if matches!(command, Command::ReadWindow(_))
+                && self.left.get(&partition).is_some_and(|it| it.is_to_other_drive)
+            {
+                return Some(command);
+            }
             let (stays, goes) = match divide(command, partition) {
                 Division::Stays(command) => return Some(command),
                 Division::Goes(goes) => (None, goes),
@@ -138,7 +173,7 @@ impl Moves {
                 }
             };
             match self.left.get(&partition) {
-                Some((to, _)) => reroute(core, partition, *to, goes),
+                Some(left) => reroute(core, partition, left.to, goes),
                 None => self.parked.push(Parked::Command(goes)),
             }
             command = stays?;
@@ -162,7 +197,7 @@ impl Moves {
             _ => return Some(message),
         };
         match self.left.get(&partition) {
-            Some((to, _)) => core.mesh.send(*to, CoreMessage::Storage(message)),
+            Some(left) => core.mesh.send(left.to, CoreMessage::Storage(message)),
             None if self.awaited(true) == Some(partition) => self.parked.push(Parked::Message(message)),
             None => return Some(message),
         }
@@ -179,7 +214,7 @@ impl Moves {
         let now = core.now.monotonic;
         match message {
             MoveMessage::Survey { slot, load } => {
-                self.left.retain(|_, (_, until)| now < *until);
+                self.left.retain(|_, left| now < left.until);
                 survey(core, partitions, slot, load);
             }
             MoveMessage::Leave { partition, to } => {
@@ -190,10 +225,23 @@ impl Moves {
                 {
                     PartitionMoves::of(partitions).pause(partition);
                     LogMoves::of(store).hold_off_checkpoints(true);
-                    self.step = Some(Step::Draining { partition, to, until: now + DRAIN_TIME_MAX, reads: None });
+                    let until = now + DRAIN_TIME_MAX;
+                    self.step = Some(Step::Draining { partition, to, until, reads: None, copy: None });
                 } else {
                     core.send_to_node(NodeMessage::Move(MoveNews::Stays));
                 }
+            }
+            MoveMessage::Switch { copy, to } => {
+                assert!(self.step.is_none(), "one partition of a node moves at a time");
+                let CopyId { partition, .. } = copy;
+                PartitionMoves::of(partitions).pause(partition);
+                let until = now + SWITCH_TIME_MAX;
+                self.step = Some(Step::Draining { partition, to, until, reads: None, copy: Some(copy) });
+            }
+            MoveMessage::Promote { from, id, partition } => {
+                self.left.remove(&id);
+                PartitionMoves::of(partitions).promote(core.now, store, id, *partition);
+                tell_served(core, from);
             }
             MoveMessage::Arrive { from, partition } => {
                 let (partition, log) = *partition;
@@ -201,9 +249,15 @@ impl Moves {
                 self.step = Some(Step::Arriving { from, partition: Box::new(partition), log, checkpoint });
             }
             MoveMessage::Served => {
-                let Some(Step::Left { partition, to }) = self.step.take() else { panic!("a partition has left") };
-                self.left.insert(partition, (to, now + FORWARDS_FOR));
-                self.step = Some(Step::Forgetting(LogMoves::of(store).forget_left()));
+                let Some(Step::Left { partition, to, is_to_other_drive }) = self.step.take() else {
+                    panic!("a partition has left")
+                };
+                self.left.insert(partition, Departure { to, is_to_other_drive, until: now + FORWARDS_FOR });
+                if is_to_other_drive {
+                    core.send_to_node(NodeMessage::Move(MoveNews::Forgotten));
+                } else {
+                    self.step = Some(Step::Forgetting(LogMoves::of(store).forget_left()));
+                }
                 return std::mem::take(&mut self.parked);
             }
             MoveMessage::Forgotten => LogMoves::of(store).release_arrived(),
@@ -219,30 +273,53 @@ impl Moves {
         Stored { partitions, store }: Stored<'_>,
     ) -> Option<Vec<Parked>> {
         match self.step.take()? {
-            Step::Draining { partition, to, until, mut reads } => {
-                let mut moves = PartitionMoves::of(partitions);
-                let Some(log) = moves.movable_log(partition).filter(|_| core.now.monotonic < until) else {
-                    moves.resume(store, partition);
-                    LogMoves::of(store).hold_off_checkpoints(false);
-                    core.send_to_node(NodeMessage::Move(MoveNews::Stays));
-                    return Some(std::mem::take(&mut self.parked));
+            Step::Draining { partition, to, until, mut reads, copy } => {
+                let moves = PartitionMoves::of(partitions);
+                let log = if copy.is_some() { moves.replaceable_log(partition) } else { moves.movable_log(partition) };
+                let Some(log) = log.filter(|_| core.now.monotonic < until) else {
+                    PartitionMoves::of(partitions).resume(store, partition);
+                    copy.into_iter().for_each(|copy| partitions.continue_copy(core.now, store, copy));
+                    return Some(self.stay(core, store));
                 };
+                let is_prepared = match copy {
+                    Some(copy) => partitions.finish_copy(core.now, store, copy) && store.partition(log).is_durable(),
+                    None => LogMoves::of(store).prepare(log),
+                };
+                let mut moves = PartitionMoves::of(partitions);
                 // Followers have to fetch until the last batch is acknowledged.
-                let is_ready = LogMoves::of(store).prepare(log) && moves.is_drained(partition);
+                let is_ready = is_prepared && moves.is_drained(partition);
                 if !is_ready || !moves.have_ended(reads.get_or_insert_with(|| moves.present_reads())) {
-                    self.step = Some(Step::Draining { partition, to, until, reads });
+                    self.step = Some(Step::Draining { partition, to, until, reads, copy });
                     return None;
                 }
-                let moving = Box::new((moves.leave(core.now, store, partition), LogMoves::of(store).leave(log)));
-                core.mesh.send(to, CoreMessage::Move(MoveMessage::Arrive { from: core.id, partition: moving }));
-                self.step = Some(Step::Left { partition, to });
+                let moving = moves.leave(core.now, store, partition);
+                if copy.is_some() {
+                    partitions.discard(core.now, store, partition);
+                    let (moving, next_look) = (Box::new(moving), core.now.monotonic);
+                    self.step = Some(Step::Deleting { id: partition, to, partition: moving, flush: None, next_look });
+                } else {
+                    let moving = Box::new((moving, LogMoves::of(store).leave(log)));
+                    core.mesh.send(to, CoreMessage::Move(MoveMessage::Arrive { from: core.id, partition: moving }));
+                    self.step = Some(Step::Left { partition, to, is_to_other_drive: false });
+                }
+            }
+            // The failed drive may still have the old log, so the copy must not get records that the log lacks.
+            Step::Deleting { .. } if store.stop_reason().is_some() => return Some(self.stay(core, store)),
+            Step::Deleting { id, to, partition, flush, .. } => {
+                let flush = flush.or_else(|| store.find(id).is_none().then(|| LogCopies::of(store).next_flush()));
+                if !flush.is_some_and(|flush| LogCopies::of(store).poll_flush(flush)) {
+                    let next_look = core.now.monotonic + FLUSH_LOOK;
+                    self.step = Some(Step::Deleting { id, to, partition, flush, next_look });
+                    return None;
+                }
+                core.mesh.send(to, CoreMessage::Move(MoveMessage::Promote { from: core.id, id, partition }));
+                self.step = Some(Step::Left { partition: id, to, is_to_other_drive: true });
             }
             Step::Arriving { from, partition, log, checkpoint } if LogMoves::of(store).is_complete(checkpoint) => {
                 self.left.remove(&store.partition(log).id());
                 PartitionMoves::of(partitions).arrive(core.now, store, log, *partition);
                 core.counters.add(Counter::PartitionsMoved, 1);
-                core.mesh.send(from, CoreMessage::Move(MoveMessage::Served));
-                core.send_to_node(NodeMessage::Move(MoveNews::Served));
+                tell_served(core, from);
             }
             Step::Forgetting(checkpoint) if LogMoves::of(store).is_complete(checkpoint) => {
                 core.send_to_node(NodeMessage::Move(MoveNews::Forgotten));
@@ -254,6 +331,18 @@ impl Moves {
         }
         Some(Vec::new())
     }
+
+    /// Ends a move that has not succeeded. Returns what has waited.
+    fn stay(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, store: &mut Store) -> Vec<Parked> {
+        LogMoves::of(store).hold_off_checkpoints(false);
+        core.send_to_node(NodeMessage::Move(MoveNews::Stays));
+        std::mem::take(&mut self.parked)
+    }
+}
+
+fn tell_served(core: &mut CoreContext<impl Streams, impl Offload>, old_core: CoreId) {
+    core.mesh.send(old_core, CoreMessage::Move(MoveMessage::Served));
+    core.send_to_node(NodeMessage::Move(MoveNews::Served));
 }
 
 /// The command goes through its sender, which has to learn of the new core before that one answers.
@@ -348,9 +437,10 @@ mod tests {
 
     #[test]
     fn a_share_fetch_skips_the_partitions_that_have_left() {
-        let step = Some(Step::Left { partition: partition(0), to: CoreId(2) });
+        let step = Some(Step::Left { partition: partition(0), to: CoreId(2), is_to_other_drive: false });
         let mut moves = Moves { step, ..Moves::default() };
-        moves.left.insert(partition(2), (CoreId(2), Monotonic::ZERO + FORWARDS_FOR));
+        let until = Monotonic::ZERO + FORWARDS_FOR;
+        moves.left.insert(partition(2), Departure { to: CoreId(2), is_to_other_drive: false, until });
         let entries = Vec::from_iter((0..3).map(|index| (EntryIndex(index as u32), partition(index))));
         let mut command = Command::Share(ShareCommand::Watch { consumer: share_consumer(), bytes_min: 1, entries });
         moves.amend(&mut command);

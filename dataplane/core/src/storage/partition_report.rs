@@ -8,6 +8,7 @@ use link::{IMAGE_ITEMS_MAX, ReplicaReport, StoredPartition};
 use net::Streams;
 use nvme_log::{LogSlot, Store};
 use offload::Offload;
+use partition::Partitions;
 use std::collections::BTreeSet;
 
 /// The part of a core's report that is still to be sent.
@@ -29,12 +30,15 @@ impl PartitionReport {
         core: CoreId,
         directory: Uuid,
         store: &Store,
+        partitions: &Partitions,
     ) -> (NodeMessage, Option<PartitionReport>) {
         let number = self.number;
         let mut slots = store.slots_from(self.from);
         let part = slots.by_ref().take(IMAGE_ITEMS_MAX).map(|(slot, partition)| StoredPartition {
             partition,
             directory,
+            is_served: partitions.has_replica(partition),
+            created_at: store.partition(slot).created_at(),
             leader_epoch: store.partition(slot).epochs().latest().map(|entry| entry.epoch),
             log_start: store.partition(slot).log_start(),
             end: store.partition(slot).end(),
@@ -50,10 +54,11 @@ impl PartitionReport {
 pub(crate) fn send_replica_reports(
     core: &mut CoreContext<impl Streams, impl Offload>,
     number: u64,
+    directory: Uuid,
     reports: &mut Vec<ReplicaReport>,
 ) {
     for part in std::mem::take(reports).chunks(IMAGE_ITEMS_MAX) {
-        core.send_to_node(NodeMessage::ReplicaReports { number, reports: part.to_vec() });
+        core.send_to_node(NodeMessage::ReplicaReports { number, directory, reports: part.to_vec() });
     }
 }
 

@@ -4,7 +4,7 @@ use base::*;
 use batch::BatchBuilder;
 use bytes::{Bytes, BytesMut};
 use link::*;
-use pollux_data_core::{DataplaneOptions, claim_cpus, run_dataplane};
+use pollux_data_core::{DataplaneOptions, DriveOptions, claim_cpus, run_dataplane};
 use settings::NodeConfig;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -41,12 +41,17 @@ pub fn options(directory: &Path, ephemeral: bool, set: &[&str]) -> DataplaneOpti
     overrides.extend(set.iter().map(|set| (*set).to_owned()));
     DataplaneOptions {
         config: NodeConfig::laptop(&overrides).unwrap(),
-        namespace: base::DeviceName::Path(directory.join("namespace")),
+        drives: vec![DriveOptions {
+            name: directory.display().to_string(),
+            device: base::DeviceName::Path(directory.join("namespace")),
+            id: Uuid(99),
+            is_new: !directory.join("namespace").exists(),
+            sharers: 1,
+        }],
         ephemeral,
         is_member: false,
         has_run: directory.join("namespace").exists(),
         cluster_id: CLUSTER.into(),
-        directory_id: Uuid(99),
         link: directory.join("link.sock"),
         counters: directory.join("counters"),
         inspection: directory.join("ports.sock"),
@@ -65,7 +70,7 @@ pub fn run(options: DataplaneOptions) -> Dataplane {
     let (sender, receiver) = mpsc::channel();
     let thread = std::thread::spawn(move || {
         let cpus = claim_cpus(&options.config.node.cores).unwrap();
-        run_dataplane(options, cpus.plan.clone(), move |address| sender.send(address).unwrap()).unwrap();
+        run_dataplane(options, cpus.plan.clone(), move |address, _| sender.send(address).unwrap()).unwrap();
     });
     let address = receiver.recv_timeout(DEADLINE).expect("it listens");
     Dataplane { thread, address }
@@ -81,6 +86,7 @@ pub fn assignment(topic: TopicId, index: i32, epoch: i32) -> PartitionAssignment
         partition: PartitionId { topic, index: PartitionIndex(index) },
         topic_name: "t".into(),
         created_at: 1,
+        directory: None,
         leader: Some(NodeId(1)),
         leader_epoch: LeaderEpoch(epoch),
         partition_epoch: PartitionEpoch(epoch),
@@ -136,7 +142,7 @@ impl ControlPlane {
     pub fn next(&mut self) -> ToControlPlane {
         loop {
             if let Some(message) = self.framer.poll_message().unwrap() {
-                if let ToControlPlane::ReplicaReports(reports) = &message {
+                if let ToControlPlane::ReplicaReports { reports, .. } = &message {
                     self.report = reports.last().copied();
                 }
                 return message;

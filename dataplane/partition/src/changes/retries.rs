@@ -95,6 +95,11 @@ impl RetryQueue {
         self.unplaced.clear();
     }
 
+    /// The log of this partition is needed again, so its removal must not follow later.
+    pub(crate) fn forget_removal(&mut self, partition: PartitionId) {
+        self.refused.retain(|retry| !matches!(retry, Retry::Remove(removal) if removal.partition == partition));
+    }
+
     /// Forgets the assignments of a partition that was created before the removal.
     pub(crate) fn forget_removed(&mut self, partition: PartitionId, removed_at: i64) {
         let is_removed = |old: &ReplicaAssignment| old.partition == partition && old.created_at <= removed_at;

@@ -7,8 +7,8 @@
 use base::Monotonic;
 use settings::{BrokerSettings, ReplicationSettings};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 const UNLIMITED: u64 = u64::MAX;
@@ -25,6 +25,10 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 pub struct ReplicationThrottles {
     leader: Arc<Throttle>,
     follower: Arc<Throttle>,
+    /// For the copies between the drives of the node.
+    moves: Arc<Throttle>,
+    /// Replicas of a failed drive may fill again. They are throttled followers, so that throttle needs a rate.
+    has_failed_drive: Arc<AtomicBool>,
 }
 
 impl ReplicationThrottles {
@@ -39,7 +43,18 @@ impl ReplicationThrottles {
         ReplicationThrottles {
             leader: Arc::new(throttle(settings.leader_rate)),
             follower: Arc::new(throttle(settings.follower_rate)),
+            moves: Arc::new(throttle(move_rate(broker))),
+            has_failed_drive: Arc::default(),
         }
+    }
+
+    pub(crate) fn moves(&self) -> &Throttle {
+        &self.moves
+    }
+
+    pub(crate) fn on_drive_failed(&self, now: Monotonic, broker: &BrokerSettings) {
+        self.has_failed_drive.store(true, Relaxed);
+        self.set_rates(now, broker);
     }
 
     pub(crate) fn leader(&self) -> Arc<Throttle> {
@@ -53,8 +68,15 @@ impl ReplicationThrottles {
     pub(crate) fn set_rates(&self, now: Monotonic, broker: &BrokerSettings) {
         let settings = ReplicationSettings::of(broker);
         self.leader.set_rate(now, settings.leader_rate);
-        self.follower.set_rate(now, settings.follower_rate);
+        let refill_rate = self.has_failed_drive.load(Relaxed).then(|| broker.refill_rate());
+        self.follower.set_rate(now, settings.follower_rate.or(refill_rate));
+        self.moves.set_rate(now, move_rate(broker));
     }
+}
+
+fn move_rate(broker: &BrokerSettings) -> Option<u64> {
+    let rate = broker.typed().replica_alter_log_dirs_io_max_bytes_per_second;
+    (rate < i64::MAX).then(|| rate.max(1).unsigned_abs())
 }
 
 /// A place among the waiting partitions of the node.

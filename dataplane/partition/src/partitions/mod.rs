@@ -1,6 +1,8 @@
 //! All partitions of one core. `Partitions` hands each input (a command, an assignment, an event of the store, a
 //! finished job, a timer) to the component that it concerns, and collects the outputs.
 
+mod copies;
+mod endings;
 pub(crate) mod moving;
 mod roles;
 mod usage;
@@ -9,15 +11,17 @@ use crate::changes::delete_records::Deletions;
 use crate::changes::retention_report::RetentionReport;
 use crate::changes::retries::Retry;
 use crate::changes::settings_updates::SettingsUpdates;
+use crate::copying::futures::FutureReplicas;
+use crate::copying::sources::CopySources;
 use crate::effects::{Context, Effects, JobId, JobOwner, PartitionOutputs, Timer};
 use crate::fetch::FetchRequest;
-use crate::fetch::publishing::{abandon, check_published, publish, publish_records};
+use crate::fetch::publishing::{check_published, publish, publish_records};
 use crate::fetch::read_window::WindowRequest;
 use crate::fetch::recent_records::answer_at_once;
 use crate::fetch::waiting_fetches::{Change, WaitingFetches};
 use crate::follower::{FollowChange, FollowedLeaders};
 use crate::leader::catch_ups::CatchUps;
-use crate::leader::throttling::{end_catch_ups, serve_held};
+use crate::leader::throttling::serve_held;
 use crate::leader::{Leader, tell_offsets};
 use crate::pace::throttle::ReplicationThrottles;
 use crate::partition_table::PartitionTable;
@@ -41,11 +45,10 @@ use crate::transactions::markers::{on_markers_deadline, on_write_markers};
 use base::{CoreId, Monotonic, NodeId, Now, PartitionId, TopicId, Work};
 use batch::long_check::LongCheck;
 use handoff::{
-    Command, DirectAnswer, DirectAppend, DirectRequestId, Fetch, Internal, PartitionError, PartitionNotice, ReaderKind,
-    RefusedBatch,
+    Command, DirectAnswer, DirectAppend, DirectRequestId, DriveFacts, Fetch, Internal, ReaderKind, RefusedBatch,
 };
-use link::{ShareAnswer, ShareCall, TopicUsage};
-use nvme_log::{LogEvent, LogSlot, NamespaceSpace, Store};
+use link::{RepairOrder, ShareAnswer, ShareCall, TopicUsage};
+use nvme_log::{LogEvent, LogSlot, Store};
 use settings::BrokerSettings;
 use share::{ShareCounts, SharePartitions};
 use std::any::Any;
@@ -92,7 +95,11 @@ pub struct Partitions {
     settings: SettingsUpdates,
     producer_expiry: ProducerExpiry,
     effects: Effects,
-    space: Option<NamespaceSpace>,
+    futures: FutureReplicas,
+    sources: CopySources,
+    drive: DriveFacts,
+    /// Orders for replicas that have no log yet.
+    early_orders: BTreeMap<PartitionId, RepairOrder>,
     /// The number of the last image of assignments.
     image: u64,
     /// Removals that are not durable. If the namespace stops, they never will be.
@@ -132,7 +139,10 @@ impl Partitions {
             producer_expiry: ProducerExpiry::new(now, &broker, &mut effects),
             settings: SettingsUpdates::new(broker, options.inflate_max),
             effects,
-            space: None,
+            futures: FutureReplicas::default(),
+            sources: CopySources::default(),
+            drive: DriveFacts::default(),
+            early_orders: BTreeMap::new(),
             image: 0,
             unrecorded_removals: 0,
             leaders: 0,
@@ -172,7 +182,7 @@ impl Partitions {
             Command::EpochEnds(ends) => on_epoch_ends(context, table, ends),
             Command::DeleteRecords(delete) => self.deletions.on_delete_records(context, table, delete),
             Command::DescribeProducers(describe) => on_describe_producers(context, table, describe),
-            Command::DescribeLogs(describe) => on_describe_logs(context, table, self.space, describe),
+            Command::DescribeLogs(describe) => on_describe_logs(context, table, &self.futures, self.drive, describe),
             Command::Share(command) => {
                 self.shares.tell(context, table, |shares, now, logs| shares.on_command(now, logs, command))
             }
@@ -210,6 +220,7 @@ impl Partitions {
     /// The control plane is gone, and answers no `Verification` and no `ShareCall` that it got.
     pub fn on_link_down(&mut self, now: Now, store: &mut Store) {
         self.repairs().forget_orders(store);
+        self.early_orders.clear();
         let context = &mut Context { now, store, effects: &mut self.effects };
         self.shares.tell(context, &self.table, SharePartitions::on_link_down);
         for number in self.appender.parked.open_questions() {
@@ -297,9 +308,11 @@ impl Partitions {
             }
             LogEvent::SegmentRead { ticket, result } => {
                 let context = &mut Context { now, store, effects: &mut self.effects };
-                self.copy_reads.on_read(context, &self.table, ticket, result);
+                if let Some(result) = self.sources.on_producers(context, ticket, result) {
+                    self.copy_reads.on_read(context, &self.table, ticket, result);
+                }
             }
-            LogEvent::NamespaceStopped { reason } => self.on_namespace_stopped(now, store, reason.to_string()),
+            LogEvent::NamespaceStopped { .. } => self.on_namespace_stopped(now, store),
             LogEvent::Deleted { .. } => self.unrecorded_removals -= 1,
             LogEvent::Room => {
                 if self.effects.retries.on_room() {
@@ -389,6 +402,14 @@ impl Partitions {
                 Timer::Review => self.review_some(now, store),
                 Timer::Announce => _ = self.wake_followers(now, store),
                 Timer::RetryRefused => self.retry_some(now, store),
+                Timer::FeedCopies => {
+                    self.sources.on_timer();
+                    self.feed_copies(now, store);
+                }
+                Timer::FillFutures => {
+                    self.futures.on_timer();
+                    self.fill_futures(now, store);
+                }
             }
         }
         self.expired = expired;
@@ -427,14 +448,14 @@ impl Partitions {
         self.followed.take_changes()
     }
 
-    /// Tells the space of the namespace, for DescribeLogDirs.
-    pub fn set_space(&mut self, space: NamespaceSpace) {
-        self.space = Some(space);
+    /// Tells what DescribeLogDirs says about the drive of this core.
+    pub fn set_drive(&mut self, drive: DriveFacts) {
+        self.drive = drive;
     }
 
     /// The number of partitions that this core leads.
     pub fn leader_count(&self) -> usize {
-        self.leaders
+        if self.stopped { 0 } else { self.leaders }
     }
 
     /// Commands without an outcome.
@@ -531,58 +552,6 @@ impl Partitions {
     /// What producers have appended to the partitions that were measured or dropped. Each batch is returned once.
     pub fn take_produced(&mut self) -> Vec<(TopicId, TopicUsage)> {
         self.usage.take()
-    }
-
-    /// Stops serving a partition. Its requests learn that this node does not have it.
-    fn drop_partition(&mut self, now: Now, store: &mut Store, token: PartitionToken) {
-        self.refuse_all(now, store, token, PartitionError::Unknown);
-        if let Some(mut partition) = self.table.remove(token) {
-            abandon(&mut self.effects, &mut partition);
-            self.usage.collect(&mut partition);
-            self.leader.forget(token);
-            self.leaders -= usize::from(partition.replica.leadership().is_leader());
-            self.followed.stop(partition.replica.id());
-            self.waiting_fetches.on_partition_removed(&mut partition.fetch_waiters);
-        }
-    }
-
-    /// The storage of a partition has failed. Nothing that waits for it is acknowledged.
-    fn fail(&mut self, now: Now, store: &mut Store, token: PartitionToken) {
-        let Some(partition) = self.table.get_mut(token) else { return };
-        if partition.replica.fail() {
-            self.leader.forget(token);
-            self.refuse_all(now, store, token, PartitionError::Storage);
-        }
-    }
-
-    /// Reads that are under way still come back, with an error of their own.
-    fn on_namespace_stopped(&mut self, now: Now, store: &mut Store, reason: String) {
-        if std::mem::replace(&mut self.stopped, true) {
-            return;
-        }
-        for token in self.table.tokens() {
-            self.fail(now, store, token);
-        }
-        self.effects.notify(PartitionNotice::DirectoryFailed { reason });
-    }
-
-    /// Ends all requests that wait for a partition.
-    fn refuse_all(&mut self, now: Now, store: &mut Store, token: PartitionToken, error: PartitionError) {
-        let Some(partition) = self.table.get_mut(token) else { return };
-        self.appender.refuse_acks(&mut Context { now, store, effects: &mut self.effects }, partition, error);
-        self.deletions.refuse_waiting(&mut self.effects, partition, error);
-        self.refuse_new_requests(now, store, token, error);
-    }
-
-    /// Ends the requests that wait for a partition, apart from those whose changes are in the log already.
-    fn refuse_new_requests(&mut self, now: Now, store: &mut Store, token: PartitionToken, error: PartitionError) {
-        let Some(partition) = self.table.get_mut(token) else { return };
-        self.leader.wake_all(&mut self.effects, &mut partition.replica);
-        end_catch_ups(&mut self.effects, partition.replica.id(), &|_| false);
-        self.appender.refuse_queue(&mut Context { now, store, effects: &mut self.effects }, partition, error);
-        self.shares.on_epoch_ended(&mut self.effects, partition.replica.id(), error);
-        self.tier_steps.refuse_waiting(&mut self.effects, partition.replica.id());
-        self.notify_fetches(store, token, Change::Role);
     }
 
     fn notify_fetches(&mut self, store: &Store, token: PartitionToken, change: Change) {

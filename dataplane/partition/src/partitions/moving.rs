@@ -3,6 +3,7 @@
 
 use super::Partitions;
 use crate::changes::settings_updates::SettingsUpdates;
+use crate::copying::futures::FutureReplicas;
 use crate::effects::{Context, Effects};
 use crate::fetch::publishing::abandon;
 use crate::fetch::waiting_fetches::{Change, WaitingFetches};
@@ -13,12 +14,14 @@ use crate::leader::throttling::end_catch_ups;
 use crate::partition_table::{Partition, PartitionTable, ProducedCount};
 use crate::produce::append::Appender;
 use crate::read::read_requests::ReadRequests;
+use crate::repair::replica_repair::ReplicaRepair;
 use crate::replica::{MovingReplica, Replica};
 use crate::sharing::shares::Shares;
 use crate::tiering::steps::TierSteps;
-use base::{Now, PartitionId, SlotToken, is_internal_topic};
+use base::{Now, Offset, PartitionId, SlotToken, is_internal_topic};
 use handoff::PartitionError;
-use nvme_log::{LogSlot, Store};
+use nvme_log::{LogCopies, LogSlot, Store};
+use std::collections::BTreeMap;
 
 /// Partitions whose load one turn takes.
 const SURVEYED_A_TURN: usize = 1024;
@@ -29,6 +32,9 @@ pub struct MovingPartition {
     replica: MovingReplica,
     following: FollowingState,
     produced: ProducedCount,
+    /// What a copy of the log does not learn from its batches.
+    cuts: u64,
+    tiered_end: Option<Offset>,
 }
 
 /// The reads that had begun at some moment.
@@ -42,19 +48,21 @@ pub struct PartitionMoves<'a> {
     waiting_fetches: &'a mut WaitingFetches,
     followed: &'a mut FollowedLeaders,
     leader: &'a mut Leader,
-    shares: &'a Shares,
+    shares: &'a mut Shares,
+    futures: &'a mut FutureReplicas,
+    repairs: &'a BTreeMap<PartitionId, ReplicaRepair>,
     tier_steps: &'a mut TierSteps,
     settings: &'a SettingsUpdates,
     effects: &'a mut Effects,
     leaders: &'a mut usize,
     image: u64,
-    /// The core repairs a replica or deletes records, or its namespace has stopped.
-    is_occupied: bool,
+    is_deleting: bool,
+    has_stopped: bool,
 }
 
 impl PartitionMoves<'_> {
     pub fn of(all: &mut Partitions) -> PartitionMoves<'_> {
-        let is_occupied = !all.repairs.is_empty() || all.deletions.len() > 0 || all.stopped;
+        let is_deleting = all.deletions.len() > 0;
         let Partitions { table, appender, reads, waiting_fetches, followed, leader, shares, effects, .. } = all;
         let (tier_steps, settings, leaders, image) = (&mut all.tier_steps, &all.settings, &mut all.leaders, all.image);
         PartitionMoves {
@@ -70,7 +78,10 @@ impl PartitionMoves<'_> {
             effects,
             leaders,
             image,
-            is_occupied,
+            futures: &mut all.futures,
+            repairs: &all.repairs,
+            is_deleting,
+            has_stopped: all.stopped,
         }
     }
 
@@ -87,21 +98,33 @@ impl PartitionMoves<'_> {
         partitions.next().map(|(token, _)| token.0.index())
     }
 
-    /// Coordinators and share groups keep state that names the core.
-    fn may_move(&self, partition: &Partition) -> bool {
-        let replica = &partition.replica;
-        !self.is_occupied
+    fn may_leave(&self, replica: &Replica) -> bool {
+        !self.is_deleting
+            && !self.has_stopped
+            && !self.repairs.contains_key(&replica.id())
             && replica.is_whole()
             && !replica.has_failed()
             && !replica.leadership().is_cut_off()
+    }
+
+    /// The load of a core is no reason to disturb a coordinator, a share group or a repair.
+    fn may_move(&self, partition: &Partition) -> bool {
+        let replica = &partition.replica;
+        self.may_leave(replica)
+            && self.repairs.is_empty()
             && !is_internal_topic(replica.topic_name())
             && !self.shares.partitions().has_log(replica.id())
     }
 
-    /// The log of a partition that may move.
+    /// The log of a partition that may move to another core of its drive.
     pub fn movable_log(&self, id: PartitionId) -> Option<LogSlot> {
         let partition = self.table.get(self.table.token(id)?)?;
         self.may_move(partition).then(|| partition.replica.log())
+    }
+
+    /// The log of a partition whose future replica may take its place.
+    pub fn replaceable_log(&self, id: PartitionId) -> Option<LogSlot> {
+        self.table.replica(id).filter(|replica| self.may_leave(replica)).map(Replica::log)
     }
 
     /// Fetches no further records for the partition, if it is a follower.
@@ -138,6 +161,8 @@ impl PartitionMoves<'_> {
         self.appender.refuse_queue(context, partition, PartitionError::NotLeader);
         end_catch_ups(self.effects, id, &|_| false);
         self.tier_steps.refuse_waiting(self.effects, id);
+        // Its members go on as after a change of the leader.
+        self.shares.on_epoch_ended(self.effects, id, PartitionError::NotLeader);
         self.waiting_fetches.notify(store, token, partition, Change::Role);
         abandon(self.effects, partition);
         self.waiting_fetches.on_partition_removed(&mut partition.fetch_waiters);
@@ -146,7 +171,20 @@ impl PartitionMoves<'_> {
         let Partition { mut replica, following, produced, .. } = *self.table.remove(token).expect("it was just found");
         *self.leaders -= usize::from(replica.leadership().is_leader());
         replica.leadership_mut().followers_mut().into_iter().for_each(|followers| _ = followers.set_unannounced(false));
-        MovingPartition { replica: replica.into_moving(), following, produced }
+        let log = store.partition(replica.log());
+        let (cuts, tiered_end) = (log.cuts(), log.tiered_end());
+        MovingPartition { replica: replica.into_moving(), following, produced, cuts, tiered_end }
+    }
+
+    /// Serves a partition from its future replica.
+    pub fn promote(&mut self, now: Now, store: &mut Store, id: PartitionId, moving: MovingPartition) {
+        self.futures.end(self.effects, id);
+        let log = store.find(id).expect("a future replica stays while the current one leaves");
+        let tiered_end = moving.tiered_end;
+        LogCopies::of(store).succeed(log, moving.cuts);
+        store.mark_replicated(log, false);
+        self.arrive(now, store, log, moving);
+        tiered_end.into_iter().for_each(|end| store.set_tiered_end(log, end));
     }
 
     /// Serves a partition whose log is in this core's store.
@@ -157,6 +195,11 @@ impl PartitionMoves<'_> {
         (*following, *produced) = (moving.following, moving.produced);
         *self.leaders += usize::from(replica.leadership().is_leader());
         store.configure(log, replica.config().log_config()).expect("the log has arrived");
+        if self.has_stopped {
+            replica.fail();
+            return;
+        }
+        replica.allow_reserve_to_producers(store);
         if replica.source().is_some() || replica.leadership().has_followers() {
             store.mark_replicated(log, replica.source().is_some() && !following.is_in_sync());
         }

@@ -21,7 +21,7 @@ use crate::tokens::PartitionToken;
 use arena::BufferRef;
 use base::{Monotonic, NodeId, Now, Offset, PartitionId};
 use handoff::{ClusterNews, Fetch, PartitionError};
-use link::TierCall;
+use link::{RepairOrder, TierCall};
 use nvme_log::{ChangeError, LogSlot, Store};
 use tier_link::{RemoteAnswer, RemoteError, RemoteRequest, TierToCore};
 
@@ -76,7 +76,11 @@ impl Partitions {
             _ => {
                 let id = assignment.partition;
                 let log = match store.find(id) {
-                    Some(log) => Ok(log),
+                    Some(log) => {
+                        self.effects.retries.forget_removal(id);
+                        self.futures.end(&mut self.effects, id);
+                        Ok(log)
+                    }
                     None => store.create(now, id, assignment.created_at, config.log_config()),
                 };
                 match log {
@@ -105,7 +109,20 @@ impl Partitions {
             }
         };
         self.effects.retries.forget_unplaced(&assignment);
+        if let Some(order) = self.early_orders.remove(&assignment.partition) {
+            self.repairs().on_repair_order(now, store, order);
+        }
         self.take_role(now, store, token, assignment)
+    }
+
+    /// An order may overtake the assignment that creates its replica.
+    pub fn on_repair_order(&mut self, now: Now, store: &mut Store, order: RepairOrder) {
+        if store.find(order.partition).is_some() {
+            self.early_orders.remove(&order.partition);
+            self.repairs().on_repair_order(now, store, order);
+        } else {
+            self.early_orders.insert(order.partition, order);
+        }
     }
 
     /// Tries one of the partitions for which the namespace was full. Returns true if it has its log now.
@@ -178,6 +195,8 @@ impl Partitions {
     pub fn remove(&mut self, now: Now, store: &mut Store, removal: ReplicaRemoval) -> Result<(), AssignmentError> {
         let ReplicaRemoval { partition, removed_at } = removal;
         self.effects.retries.forget_removed(partition, removed_at);
+        self.early_orders.remove(&partition);
+        self.futures.on_removed(&mut self.effects, partition);
         let Some(log) = store.find(partition) else { return Ok(()) };
         if removed_at < store.partition(log).created_at() {
             return Err(AssignmentError::CreatedLater);

@@ -1,14 +1,15 @@
 //! Questions that are answered at once: the ends of leader epochs, the states of producers, and the sizes of logs.
 
+use crate::copying::futures::FutureReplicas;
 use crate::effects::Context;
 use crate::partition_table::PartitionTable;
 use crate::replica::epochs::end_of;
 use base::{LeaderEpoch, PartitionId};
 use handoff::{
-    DescribeLogs, DescribeProducers, DescribeProducersEntry, DescribedProducers, EpochEnd, EpochEnds, EpochEndsEntry,
-    LogFacts, Outcome, PRODUCERS_AN_OUTCOME, PartitionError, ProducerFacts,
+    DescribeLogs, DescribeProducers, DescribeProducersEntry, DescribedProducers, DriveFacts, EpochEnd, EpochEnds,
+    EpochEndsEntry, LogFacts, Outcome, PRODUCERS_AN_OUTCOME, PartitionError, ProducerFacts,
 };
-use nvme_log::{LogSlot, NamespaceSpace, ProducerState, Store};
+use nvme_log::{LogSlot, ProducerState, Store};
 
 /// Stands for the coordinator epoch of a producer that no coordinator has written a marker for.
 const NO_COORDINATOR: i32 = -1;
@@ -51,16 +52,20 @@ pub(crate) fn on_describe_producers(context: &mut Context<'_>, table: &Partition
 pub(crate) fn on_describe_logs(
     context: &mut Context<'_>,
     table: &PartitionTable,
-    space: Option<NamespaceSpace>,
+    futures: &FutureReplicas,
+    drive: DriveFacts,
     command: DescribeLogs,
 ) {
     let Context { store, effects, .. } = context;
-    let DescribeLogs { request_id, partitions } = command;
-    let found = partitions.into_iter().filter_map(|partition| Some((partition, store.find(partition)?)));
-    let logs = found.map(|(partition, log)| log_facts(store, table, partition, log)).collect();
-    // Only core 0 knows the space of the namespace.
-    let NamespaceSpace { capacity: total, usable, .. } = space.unwrap_or_default();
-    effects.answer(request_id.core, Outcome::LogsDescribed { request_id, logs, total, usable });
+    let DescribeLogs { request_id, lists_futures, partitions } = command;
+    let current = partitions.into_iter().filter(|partition| !futures.contains(*partition));
+    let found = current.filter_map(|partition| Some((partition, store.find(partition)?)));
+    let mut logs = Vec::from_iter(found.map(|(partition, log)| log_facts(store, table, partition, log)));
+    if lists_futures {
+        logs.extend(futures.describe(store));
+    }
+    let drive = DriveFacts { has_failed: store.stop_reason().is_some(), ..drive };
+    effects.answer(request_id.core, Outcome::LogsDescribed { request_id, logs, drive });
 }
 
 fn log_facts(store: &Store, table: &PartitionTable, partition: PartitionId, log: LogSlot) -> LogFacts {

@@ -1,6 +1,7 @@
 //! Requests that read records. All have the same life: each entry locates its records, waits until the device has read
 //! them, and does so again if the store has moved them meanwhile. With the last entry, the request is answered.
 
+use crate::copying::read::CopyRead;
 use crate::effects::{Context, Effects};
 use crate::fetch::FetchRequest;
 use crate::fetch::read_window::WindowRequest;
@@ -29,6 +30,7 @@ pub(crate) enum ReadRequest {
     Coordinator(CoordinatorRead),
     ShareAcquire(Box<AcquireRequest>),
     ShareStart(StartLookup),
+    Copy(Box<CopyRead>),
 }
 
 #[derive(Debug)]
@@ -72,6 +74,7 @@ impl ReadRequests {
             ReadRequest::Window(_)
             | ReadRequest::Coordinator(_)
             | ReadRequest::ShareAcquire(_)
+            | ReadRequest::Copy(_)
             | ReadRequest::ShareStart(_) => (None, 1),
         };
         let token = self.requests.insert(Reading { request, reads: self.spare_reads.take(), unfinished: count });
@@ -166,6 +169,7 @@ impl ReadRequests {
                 ReadRequest::ShareAcquire(acquire) => acquire.advance(context, table, shares, read),
                 ReadRequest::ShareStart(start) => start.lookup().advance(context, table, read),
                 ReadRequest::Coordinator(slice) => slice.advance(context, table, read),
+                ReadRequest::Copy(copy) => copy.advance(context, read),
             };
             *unfinished -= usize::from(is_done);
             if read.has_steps() {
@@ -191,7 +195,10 @@ impl ReadRequests {
                 start.answer(context, table, shares);
                 None
             }
-            ReadRequest::Window(_) | ReadRequest::Coordinator(_) | ReadRequest::ShareAcquire(_) => None,
+            ReadRequest::Window(_)
+            | ReadRequest::Coordinator(_)
+            | ReadRequest::ShareAcquire(_)
+            | ReadRequest::Copy(_) => None,
         }
     }
 }

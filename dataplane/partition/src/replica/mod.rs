@@ -238,6 +238,13 @@ impl Replica {
         }
     }
 
+    /// Only a recorded copy frees the space of a tiered log. Other brokers write these records as producers.
+    pub(crate) fn allow_reserve_to_producers(&self, store: &mut Store) {
+        if *self.topic_name == *tier_link::TIER_TOPIC {
+            store.allow_reserve(self.log, ReserveUse::Whole);
+        }
+    }
+
     pub(crate) fn has_min_isr(&self) -> bool {
         self.leadership.has_min_isr(self.config.min_insync_replicas())
     }
@@ -299,10 +306,7 @@ impl Replica {
     ) -> isize {
         self.image = image;
         self.throttled = self.config.throttled(self.id.index, node);
-        if *self.topic_name == *tier_link::TIER_TOPIC {
-            // Only a recorded copy frees the space of a tiered log. Other brokers write these records as producers.
-            store.allow_reserve(self.log, ReserveUse::Whole);
-        }
+        self.allow_reserve_to_producers(store);
         store.configure(self.log, self.config.log_config()).expect("the log of a replica is open");
         self.leadership.set_replicas(node, assignment)
     }

@@ -3,6 +3,7 @@
 pub(crate) mod entry_queue;
 pub(crate) mod errors;
 pub(crate) mod helper_tasks;
+mod log_dirs_query;
 pub(crate) mod partition_request;
 mod pending_request;
 pub(crate) mod pending_requests;

@@ -4,25 +4,22 @@ use crate::cluster::client_view::ClientView;
 use crate::context::NodeContext;
 use crate::produce::PendingProduce;
 use crate::request::RequestInfo;
-use crate::request::entry_queue::{EntryQueue, send_batch};
 use crate::request::errors;
+use crate::request::log_dirs_query::LogDirsQuery;
 use crate::request::producers_query::ProducersQuery;
 use crate::request::questions::Questions;
 use crate::request::response::response_bytes;
 use access::{AclOperation, AclResource, Rights};
 use arena::BufferRef;
-use base::{CoreId, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, PartitionIndex};
+use base::{CoreId, LeaderEpoch, Monotonic, NodeId, Offset};
 use handoff::*;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 use wire::messages::delete_records_response::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
-use wire::messages::describe_log_dirs_response::{
-    DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
-};
 use wire::messages::list_offsets_response::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
 use wire::messages::offset_for_leader_epoch_response::{EpochEndOffset, OffsetForLeaderTopicResult};
 use wire::messages::*;
-use wire::{ApiKey, DecodeError, Decoder, ErrorCode, ErrorSet, EvictableBytes, KafkaString, Message, UnknownTags};
+use wire::{ApiKey, DecodeError, Decoder, ErrorCode, ErrorSet, Message};
 
 /// From this version on, a ListOffsets response has the leader epoch of the record.
 const LIST_OFFSETS_EPOCH_SINCE: i16 = 4;
@@ -47,20 +44,6 @@ pub enum PartitionRequest {
     DeniedLogDirs,
 }
 
-#[derive(Debug)]
-pub struct LogDirsQuery {
-    /// `None` asks for all partitions.
-    partitions: Option<HashSet<PartitionId>>,
-    unsent: EntryQueue<PartitionId>,
-    /// The number of cores, until the first commands are sent. Those go to every core, since each knows the sizes of
-    /// the namespace.
-    unasked_cores: u16,
-    logs: Vec<LogFacts>,
-    total_bytes: u64,
-    usable_bytes: u64,
-    asks_for_evictable: bool,
-}
-
 impl PartitionRequest {
     /// Reads a request from its frame. The decoder is at the body. `began` is when the request began: its deadline
     /// counts from then.
@@ -83,7 +66,8 @@ impl PartitionRequest {
             ApiKey::DescribeProducers => {
                 PartitionRequest::Producers(ProducersQuery::new(cluster, rights, &Message::decode(d, version)?))
             }
-            ApiKey::DescribeLogDirs => describe_log_dirs(cluster, rights, node.cores, &Message::decode(d, version)?),
+            ApiKey::DescribeLogDirs => LogDirsQuery::new(node, rights, &Message::decode(d, version)?)
+                .map_or(PartitionRequest::DeniedLogDirs, PartitionRequest::LogDirs),
             other => unreachable!("{other:?} is not answered by partitions"),
         })
     }
@@ -97,7 +81,7 @@ impl PartitionRequest {
             PartitionRequest::DeleteRecords { questions, .. } => questions.partition_count(),
             PartitionRequest::Producers(query) => query.item_count(),
             PartitionRequest::DeniedLogDirs => 0,
-            PartitionRequest::LogDirs(query) => query.logs.len().max(query.partitions.as_ref().map_or(0, HashSet::len)),
+            PartitionRequest::LogDirs(query) => query.partition_count(),
         }
     }
 
@@ -134,16 +118,7 @@ impl PartitionRequest {
             }
             PartitionRequest::Producers(query) => query.send_commands(request_id, commands),
             PartitionRequest::DeniedLogDirs => 0,
-            PartitionRequest::LogDirs(query) => {
-                let mut batch = query.unsent.next_batch(|partition| partition);
-                for core in (0..std::mem::take(&mut query.unasked_cores)).map(CoreId) {
-                    if !batch.iter().any(|(known, _)| *known == core) {
-                        batch.push((core, Vec::new()));
-                    }
-                }
-                let command = |partitions| Command::DescribeLogs(DescribeLogs { request_id, partitions });
-                send_batch(batch, commands, command)
-            }
+            PartitionRequest::LogDirs(query) => query.send_commands(request_id, commands),
         }
     }
 
@@ -175,10 +150,8 @@ impl PartitionRequest {
             (PartitionRequest::Producers(query), Outcome::ProducersDescribed { entries, .. }) => {
                 entries.into_iter().for_each(|(index, result)| query.on_described(index, result));
             }
-            (PartitionRequest::LogDirs(query), Outcome::LogsDescribed { logs, total, usable, .. }) => {
-                query.logs.extend(logs);
-                query.total_bytes = query.total_bytes.max(total);
-                query.usable_bytes = query.usable_bytes.max(usable);
+            (PartitionRequest::LogDirs(query), Outcome::LogsDescribed { logs, drive, .. }) => {
+                query.on_described(drive, logs)
             }
             (request, outcome) => panic!("{outcome:?} does not answer {request:?}"),
         }
@@ -372,84 +345,4 @@ fn delete_records(
     }
     let deadline = began + Duration::from_millis(request.timeout_ms.max(0) as u64);
     PartitionRequest::DeleteRecords { deadline, questions }
-}
-
-fn describe_log_dirs(
-    cluster: ClientView<'_>,
-    rights: &Rights,
-    cores: u16,
-    request: &DescribeLogDirsRequest,
-) -> PartitionRequest {
-    if !rights.allows(AclOperation::Describe, AclResource::Cluster) {
-        return PartitionRequest::DeniedLogDirs;
-    }
-    let (view, node) = (cluster.view, cluster.node);
-    let partitions = request.topics.as_ref().map(|topics| {
-        let mut partitions = HashSet::new();
-        for topic in topics {
-            let Some(known) = view.topic(&topic.topic) else { continue };
-            let id = |index: &i32| PartitionId { topic: known.id, index: PartitionIndex(*index) };
-            partitions.extend(topic.partitions.iter().map(id));
-        }
-        partitions
-    });
-    let mut unsent = EntryQueue::default();
-    // A partition whose topic the view does not have would be left out of the response, since its name is not known.
-    for topic in view.topics() {
-        for partition in topic.partitions.iter().filter(|partition| partition.replicas.contains(&node)) {
-            let id = PartitionId { topic: topic.id, index: partition.index };
-            if partitions.as_ref().is_some_and(|partitions| !partitions.contains(&id)) {
-                continue;
-            }
-            match view.core_of(id) {
-                Some(core) => unsent.push(core, id),
-                // The view does not name the core yet. One of them may have the partition already.
-                None => (0..cores).for_each(|core| unsent.push(CoreId(core), id)),
-            }
-        }
-    }
-    PartitionRequest::LogDirs(LogDirsQuery {
-        partitions,
-        unsent,
-        unasked_cores: cores,
-        logs: Vec::new(),
-        total_bytes: 0,
-        usable_bytes: 0,
-        asks_for_evictable: EvictableBytes::from_tags(&request.unknown_tags).is_some(),
-    })
-}
-
-impl LogDirsQuery {
-    fn response(&self, node: &NodeContext) -> DescribeLogDirsResponse {
-        let tells_evictable = self.asks_for_evictable && node.settings.typed().remote_log_storage_system_enable;
-        let evictable = |bytes: u64| if tells_evictable { EvictableBytes(bytes).to_tags() } else { UnknownTags::NONE };
-        let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
-        for log in &self.logs {
-            if self.partitions.as_ref().is_some_and(|partitions| !partitions.contains(&log.partition)) {
-                continue;
-            }
-            let Some(topic) = node.view.topic_by_id(log.partition.topic) else { continue };
-            topics.entry(&*topic.name).or_default().push(DescribeLogDirsPartition {
-                partition_index: log.partition.index.0,
-                partition_size: log.size as i64,
-                offset_lag: log.lag as i64,
-                is_future_key: log.future,
-                unknown_tags: evictable(log.evictable),
-            });
-        }
-        let topics = topics.into_iter().map(|(name, mut partitions)| {
-            partitions.sort_by_key(|partition| partition.partition_index);
-            DescribeLogDirsTopic { name: KafkaString::from(name), partitions, ..Default::default() }
-        });
-        let result = DescribeLogDirsResult {
-            log_dir: KafkaString::from(&*node.facts.log_dir),
-            is_cordoned: node.settings.is_cordoned(),
-            topics: topics.collect(),
-            total_bytes: self.total_bytes as i64,
-            usable_bytes: self.usable_bytes as i64,
-            unknown_tags: evictable(self.logs.iter().map(|log| log.evictable).sum()),
-            ..Default::default()
-        };
-        DescribeLogDirsResponse { results: vec![result], ..Default::default() }
-    }
 }

@@ -81,7 +81,7 @@ pub fn sessions_on(core: CoreId, now: Now, view: Arc<::view::View>, receive_shar
     let settings = NodeConfig::laptop(&set).unwrap().broker;
     let listeners = vec!["PLAINTEXT".into()];
     let sasl = sasl::NodeSasl::new(&settings, &listeners).unwrap();
-    let facts = NodeFacts { node: NodeId(1), cluster_id: "c".into(), listeners, log_dir: "/data".into(), sasl };
+    let facts = NodeFacts { node: NodeId(1), cluster_id: "c".into(), listeners, drives: vec!["/data".into()], sasl };
     let mut sessions = Sessions::new(now, core, 1, Arc::new(facts), settings, receive_share);
     sessions.on_view(view);
     sessions

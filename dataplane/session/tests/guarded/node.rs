@@ -87,7 +87,7 @@ impl Node {
             node: NodeId(1),
             cluster_id: "c".into(),
             listeners: vec!["PLAINTEXT".into()],
-            log_dir: "/data".into(),
+            drives: vec!["/data".into()],
             sasl: Default::default(),
         });
         let core = |id| {
@@ -247,9 +247,11 @@ impl Partitions {
             Command::EpochEnds(command) => refuse!(EpochEnds, command, error),
             Command::DeleteRecords(command) => refuse!(RecordsDeleted, command, DeleteRecordsError::Partition(error)),
             Command::DescribeProducers(command) => refuse!(ProducersDescribed, command, error),
-            Command::DescribeLogs(DescribeLogs { request_id, .. }) => {
-                Outcome::LogsDescribed { request_id, logs: Vec::new(), total: 1, usable: 1 }
-            }
+            Command::DescribeLogs(DescribeLogs { request_id, .. }) => Outcome::LogsDescribed {
+                request_id,
+                logs: Vec::new(),
+                drive: handoff::DriveFacts { total: 1, usable: 1, ..Default::default() },
+            },
             _ => return None,
         })
     }

@@ -89,6 +89,8 @@ pub struct Partition {
     cuts: u64,
     /// Records that were appended since the last flush for `flush.messages`.
     unflushed_records: u64,
+    /// The log is being copied to another drive. The copy would miss the tombstones that a pass removes.
+    is_copied: bool,
 }
 
 impl Partition {
@@ -217,6 +219,15 @@ impl Partition {
         self.cuts
     }
 
+    pub(crate) fn set_copied(&mut self, is_copied: bool) {
+        self.is_copied = is_copied;
+    }
+
+    /// This copy replaces a log that had so many cuts. Positions in that log mean nothing here.
+    pub(crate) fn succeed(&mut self, cuts: u64) {
+        self.cuts = self.cuts.max(cuts) + 1;
+    }
+
     /// The size of the log as Kafka counts it.
     pub fn size(&self) -> u64 {
         self.parts.size()
@@ -264,7 +275,7 @@ impl Partition {
 
     /// What a pass of the cleaner may clean now. `None` if the log is not compacted.
     pub fn cleanable(&self, now: WallMillis) -> Option<CleanableRange> {
-        let config = self.config.compaction.filter(|_| self.suspect.is_none())?;
+        let config = self.config.compaction.filter(|_| self.suspect.is_none() && !self.is_copied)?;
         let stable = self.first_unstable(self.high_watermark).unwrap_or(self.high_watermark).min(self.high_watermark);
         Some(CleanableRange::new(&self.parts, self.dirty_offset()..stable, &config, now))
     }

@@ -1,6 +1,7 @@
 //! The log of one core. `Store` composes the components that do the work: it gives each its turn, and hands every
 //! completion to the right one.
 
+pub mod copying;
 pub mod moving;
 mod reading;
 pub mod reindexing;

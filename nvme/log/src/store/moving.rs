@@ -142,7 +142,8 @@ impl LogMoves<'_> {
         self.checkpointer.storage_mut().unpin();
     }
 
+    /// A namespace that has stopped writes no checkpoint and takes no change, so there is nothing to wait for.
     pub fn is_complete(&self, checkpoint: AwaitedCheckpoint) -> bool {
-        self.checkpointer.newest().checkpoint >= checkpoint.0
+        self.checkpointer.newest().checkpoint >= checkpoint.0 || self.resources.journal.has_failed()
     }
 }

@@ -221,7 +221,8 @@ impl Store {
     }
 
     /// Reads from the rolled segment with exactly these offsets. One `LogEvent::SegmentRead` follows. It has
-    /// `ReadError::Gone` if there is no such segment, or if the segment has fewer bytes.
+    /// `ReadError::Gone` if there is no such segment, or if the segment has fewer bytes. The empty range at the local
+    /// start has the producers that were there.
     pub fn read_segment(&mut self, slot: LogSlot, offsets: Range<Offset>, request: SegmentRequest) -> ReadTicket {
         let ticket = self.reads.new_ticket();
         self.tier.reads_mut().add(ticket, slot, offsets, request);

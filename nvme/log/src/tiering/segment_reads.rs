@@ -183,7 +183,10 @@ impl SegmentReads {
         let failure = job.input.as_ref().ok_or(Halt::Device)?.as_ref().err().copied();
         let log = resources.partitions.get(job.slot).ok_or(GONE)?;
         let (_, cuts) = log.parts().revision();
-        if *job.cuts.get_or_insert(cuts) != cuts || log.placed_segment(job.offsets.clone()).is_none() {
+        let is_local_start = job.offsets == (log.local_start()..log.local_start())
+            && matches!(job.request, SegmentRequest::Producers { .. });
+        if *job.cuts.get_or_insert(cuts) != cuts || !is_local_start && log.placed_segment(job.offsets.clone()).is_none()
+        {
             return Err(GONE);
         }
         if let Some(error) = failure.or(resources.journal.has_failed().then_some(ReadError::Stopped)) {

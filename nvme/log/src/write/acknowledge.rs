@@ -120,6 +120,11 @@ impl Acknowledgements {
         self.held.pop_front_if(|(sequence, _)| *sequence <= flushed).map(|(_, effect)| effect)
     }
 
+    /// The next flush does not wait for its interval.
+    pub fn want_flush(&mut self) {
+        self.is_flush_wanted = self.flushes;
+    }
+
     /// Returns whether an effect waits for a flush.
     pub fn any_waits(&self) -> bool {
         !self.held.is_empty()

@@ -130,7 +130,7 @@ pub fn link_up_seeds() -> Vec<Vec<u8>> {
         software_version: "0.1.0".into(),
         cluster_id: "c".into(),
         node_id: NodeId(1),
-        directories: vec![Uuid(5)],
+        drives: vec![link::Drive { id: Uuid(5), cores: vec![base::CoreId(0)], ..Default::default() }],
         run_id: Uuid(6),
         boot_id: "boot".into(),
         clean_stop: true,
@@ -151,6 +151,8 @@ pub fn link_up_seeds() -> Vec<Vec<u8>> {
     let held = StoredPartition {
         partition: partition_id(),
         directory: Uuid(5),
+        is_served: true,
+        created_at: 1,
         leader_epoch: Some(LeaderEpoch(3)),
         log_start: Offset(0),
         end: Offset(9),
@@ -315,6 +317,7 @@ pub fn link_down_seeds() -> Vec<Vec<u8>> {
         incarnation: Uuid(5),
     };
     let assignment = PartitionAssignment {
+        directory: Some(Uuid(5)),
         partition: partition_id(),
         topic_name: "t".into(),
         created_at: 4,

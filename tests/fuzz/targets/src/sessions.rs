@@ -89,7 +89,8 @@ impl SessionFixture {
         net.listen(ListenerId(1), other).expect("nobody listens yet");
         let listeners = vec!["PLAINTEXT".into(), listener.into()];
         let sasl = sasl::NodeSasl::new(&settings, &listeners).expect("valid settings");
-        let facts = NodeFacts { node: NodeId(1), cluster_id: "c".into(), listeners, log_dir: "/data".into(), sasl };
+        let facts =
+            NodeFacts { node: NodeId(1), cluster_id: "c".into(), listeners, drives: vec!["/data".into()], sasl };
         let mut sessions = Sessions::new(now, CoreId(0), 1, Arc::new(facts), settings, RECEIVE_SHARE);
         sessions.on_view(metadata::view());
         sessions.on_producer_ids(1000, 100_000_000);

@@ -26,6 +26,8 @@ pub(super) struct Case {
     due_at: Monotonic,
     pause: Duration,
     stuck_since: Option<Monotonic>,
+    /// It was withdrawn only because its drive was ill.
+    has_rested: bool,
 }
 
 impl Case {
@@ -56,6 +58,14 @@ impl Case {
 
     pub fn is_whole(&self) -> bool {
         self.defect.is_none() && !self.may_be_emptied
+    }
+
+    pub fn has_rested(&self) -> bool {
+        self.has_rested
+    }
+
+    pub fn note_rest(&mut self, is_resting: bool) {
+        self.has_rested = is_resting || (self.has_rested && self.is_whole());
     }
 
     pub fn is_blocked(&self) -> bool {

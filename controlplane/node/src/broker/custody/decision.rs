@@ -25,6 +25,12 @@ pub(super) enum Verdict {
     LeaveElr,
     /// The partition has no leader, and this replica must not become it.
     Hold,
+    /// Its drive has failed, and the metadata says all that there is to say.
+    Offline,
+    /// Create it on a working drive. The metadata says already that it may lack records.
+    Refill,
+    /// Delete what the refill has stored, because the drive needs the room.
+    GiveUp,
 }
 
 pub(super) struct Situation<'a> {
@@ -35,7 +41,19 @@ pub(super) struct Situation<'a> {
     pub allows_unclean_election: bool,
     /// Whether no other partition would lose its leader through `Verdict::LeaveElr`. It visits all partitions.
     pub is_broker_dispensable: &'a dyn Fn() -> bool,
+    pub drive: DriveTrouble,
     pub now: Monotonic,
+}
+
+/// What the drives of the node ask of the replica.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct DriveTrouble {
+    /// Its drive is ill, and enough other replicas are in sync.
+    pub should_rest: bool,
+    /// Its drive has failed long enough ago, and another one has room.
+    pub may_refill: bool,
+    /// Its refill leaves the new drive too little room.
+    pub is_cramped: bool,
 }
 
 impl Situation<'_> {
@@ -45,14 +63,45 @@ impl Situation<'_> {
             return Verdict::Drop;
         }
         match standing.place() {
+            _ if standing.has_failed_drive() => self.on_failed_drive(),
+            Place::Refilling if self.drive.is_cramped && self.is_spare() && !case.is_whole() => Verdict::GiveUp,
             _ if standing.is_only_replica() => self.stay_online(),
             _ if standing.partition.leader.is_none() => self.without_leader(),
             Place::Unsupported => self.without_directories(),
+            // A replica that rests fetches as one under repair, so that its leader does not take it back.
+            Place::Withdrawn if self.is_resting() && self.is_spare() => Verdict::Repair,
+            _ if self.is_resting() => Verdict::Withdraw,
             Place::Withdrawn | Place::Refilling if standing.follows() => self.while_offline(),
             // The record that moves the leadership follows the one with the directory. A new controller may lack it.
             Place::Withdrawn | Place::Refilling if !case.is_whole() && standing.successors() > 0 => self.go_offline(),
             _ if self.may_begin() => Verdict::Withdraw,
             _ => self.stay_online(),
+        }
+    }
+
+    pub fn is_resting(&self) -> bool {
+        self.drive.should_rest && self.case.is_whole()
+    }
+
+    /// Another replica leads, and does not wait for this one.
+    fn is_spare(&self) -> bool {
+        self.standing.follows() && !self.standing.is_in_isr()
+    }
+
+    /// The heartbeat takes only those replicas offline that the metadata assigns to the failed drive.
+    fn on_failed_drive(&self) -> Verdict {
+        let Situation { case, standing, .. } = self;
+        let may_refill = self.drive.may_refill && self.is_spare();
+        match standing.place() {
+            Place::Unsupported => Verdict::Offline,
+            Place::Refilling if may_refill => Verdict::Refill,
+            // The drive may return with a part of the replica.
+            Place::Refilling if standing.is_overlooked() && standing.successors() > 0 => Verdict::MarkRefilling,
+            Place::Refilling => Verdict::Offline,
+            _ if may_refill || (case.may_be_emptied() && standing.follows()) => Verdict::MarkRefilling,
+            Place::Unassigned if Mistake::FailedDriveKeepsUnassigned.is_made() => Verdict::Offline,
+            _ if standing.is_misplaced() || standing.is_overlooked() => Verdict::Restore,
+            _ => Verdict::Offline,
         }
     }
 

@@ -1,23 +1,28 @@
 //! Keeps the directories of this node's replicas true in the metadata, and leads their repairs. `link::RepairOrder`
 //! has the protocol with the data plane.
 //!
-//! Only a replica with a defect or with another directory has a `Case`. A case is decided again when its report, its
-//! partition, a broker or a setting changes. All partitions are visited once for each registration.
+//! Only a replica with a defect, another directory or a troubled drive has a `Case`. A case is decided again when its
+//! report, its partition, its drive, a broker or a setting changes. All partitions are visited once for each registration.
 
 mod case;
 mod decision;
 mod placements;
+mod refills;
 mod repair_log;
 mod standing;
+mod survey;
 
+use crate::drives::Drives;
 use crate::surroundings::Surroundings;
-use base::{BrokerEpoch, Monotonic, NodeId, PartitionId};
+use base::health::{Illness, in_sync_to_keep};
+use base::{BrokerEpoch, Monotonic, NodeId, PartitionId, Uuid};
 use case::Case;
-use decision::{Situation, Verdict};
+use decision::{DriveTrouble, Situation, Verdict};
 use image::cluster::{DIRECTORY_REFILLING, DIRECTORY_WITHDRAWN};
 use image::{BrokerRegistration, MetadataImage, Publication};
-use link::{IMAGE_ITEMS_MAX, RepairOrder, RepairStep, ReplicaReport, ToDataplane};
+use link::{IMAGE_ITEMS_MAX, MoveOrder, RepairOrder, RepairStep, ReplicaReport, ToDataplane};
 use placements::{Placement, Placements};
+use refills::Refills;
 use repair_log::RepairLog;
 use standing::{Place, Standing};
 use std::cell::LazyCell;
@@ -45,10 +50,16 @@ pub(super) struct Custody {
     placements: Placements,
     /// They wait until the data plane has its assignments.
     orders: BTreeMap<PartitionId, RepairOrder>,
+    moves: Vec<MoveOrder>,
+    /// Each with its drive. They wait until the current copies are known.
+    reports: Vec<(Uuid, ReplicaReport)>,
+    refills: Refills,
     last_round: u64,
     /// The registration under which all partitions were visited.
     surveyed: Option<BrokerEpoch>,
     wants_unclean_registration: bool,
+    /// The broker has registered as unclean for the drives of this connection.
+    has_confessed: bool,
     /// The node has never served from this data directory. It may have been wiped, and have its old directory id.
     is_first_start: bool,
     log: RepairLog,
@@ -65,13 +76,22 @@ impl Custody {
         *self = Custody { completed: self.completed, postponed: self.postponed, ..Custody::new(self.is_first_start) };
     }
 
-    pub fn on_reports(&mut self, reports: &[ReplicaReport], now: Monotonic) {
-        for report in reports {
-            self.open(report.partition).on_report(report, now);
+    pub fn on_reports(&mut self, directory: Uuid, reports: Vec<ReplicaReport>) {
+        self.reports.extend(reports.into_iter().map(|report| (directory, report)));
+    }
+
+    /// A report about a spare copy says nothing about the replica.
+    fn take_reports(&mut self, node: &mut Surroundings<'_>) {
+        let (image, drives) = (node.metadata.image(), node.link.drives_mut());
+        for (directory, report) in std::mem::take(&mut self.reports) {
+            drives.settle(report.partition, image, false);
+            if drives.home(report.partition, image).is_none_or(|home| home.id == directory) {
+                self.open(report.partition).on_report(&report, node.now.monotonic);
+            }
         }
     }
 
-    pub fn on_publication(&mut self, node: NodeId, publication: &Publication) {
+    pub fn on_publication(&mut self, node: NodeId, publication: &Publication, drives: &Drives) {
         let Publication { before, image, delta } = publication;
         let Some(own) = image.cluster.broker(node).filter(|_| self.surveyed.is_some()) else { return };
         if before.cluster.broker(node).is_none_or(|old| old.directories != own.directories) {
@@ -83,7 +103,8 @@ impl Custody {
         }
         for (topic, indexes) in &delta.partitions {
             for id in indexes.keys().map(|index| PartitionId { topic: *topic, index: *index }) {
-                if self.cases.contains_key(&id) || standing(own, image, id).is_some_and(|it| it.is_misplaced()) {
+                let needs_case = |it: Standing<'_>| it.is_misplaced() || drives.needs_attention(id);
+                if self.cases.contains_key(&id) || standing(own, image, drives, id).is_some_and(needs_case) {
                     self.open(id);
                 }
             }
@@ -106,25 +127,50 @@ impl Custody {
         while self.timers.first().is_some_and(|(at, _)| *at <= now) {
             self.undecided.extend(self.timers.pop_first().map(|(_, id)| id));
         }
-        let image = node.metadata.image();
-        let own = image.cluster.broker(node.link.hello()?.node_id).filter(|own| Some(own.epoch.0) == epoch)?;
-        if self.surveyed.replace(own.epoch) != Some(own.epoch) {
-            self.survey(own, node);
+        self.undecided.extend(self.refills.take_due(now));
+        // A lagging image may name an earlier drive.
+        if !node.link.drives().has_several() {
+            self.take_reports(node);
         }
-        let is_dispensable = LazyCell::new(|| {
-            replicas(own, image).all(|(_, it)| it.is_only_replica() || !it.is_trusted() || it.successors() > 0)
-        });
-        while let Some(id) = self.undecided.pop_first() {
-            // The response to the open request brings its partitions up again.
-            if self.placements.take_back(id) {
-                self.review(id, own, &|| *is_dispensable, node);
-            }
+        let own = own_registration(node.metadata.image(), node, epoch)?.epoch;
+        self.take_reports(node);
+        if self.surveyed.replace(own) != Some(own) {
+            self.survey(node);
+        }
+        // No replica may get its directory back while it is eligible without its records.
+        if self.wants_unclean_registration {
+            self.surveyed = None;
+            return None;
+        }
+        node.link.drives_mut().take_changed().into_iter().for_each(|id| _ = self.open(id));
+        if !self.undecided.is_empty() {
+            self.review_undecided(node);
         }
         while !self.orders.is_empty() && node.link.applied().assignments >= 0 {
             let orders = std::iter::from_fn(|| self.orders.pop_first()).take(IMAGE_ITEMS_MAX);
             node.link.send(ToDataplane::RepairOrders(orders.map(|(_, order)| order).collect()));
         }
-        self.placements.next_request(own)
+        if node.link.applied().assignments >= 0 {
+            let moves = std::mem::take(&mut self.moves);
+            moves.chunks(IMAGE_ITEMS_MAX).for_each(|orders| node.link.send(ToDataplane::MoveOrders(orders.to_vec())));
+        }
+        self.placements.next_request(own_registration(node.metadata.image(), node, epoch)?)
+    }
+
+    fn review_undecided(&mut self, node: &mut Surroundings<'_>) {
+        let image = node.metadata.image().clone();
+        let Some(own) = own_registration(&image, node, self.surveyed.map(|epoch| epoch.0)) else { return };
+        let is_dispensable = LazyCell::new(|| {
+            let single = Drives::default();
+            replicas(own, &image, &single)
+                .all(|(_, it)| it.is_only_replica() || !it.is_trusted() || it.successors() > 0)
+        });
+        while let Some(id) = self.undecided.pop_first() {
+            // The response to the open request brings its partitions up again.
+            if self.placements.take_back(id) {
+                self.review(id, own, &image, &|| *is_dispensable, node);
+            }
+        }
     }
 
     /// The broker may be unfenced: the controller would elect no replica that lacks records.
@@ -139,13 +185,21 @@ impl Custody {
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        Monotonic::earliest([self.timers.first().map(|(at, _)| *at), self.placements.next_deadline()])
+        Monotonic::earliest([
+            self.timers.first().map(|(at, _)| *at),
+            self.placements.next_deadline(),
+            self.refills.next_deadline(),
+        ])
     }
 
     pub fn statistics(&self) -> RepairStatistics {
         RepairStatistics {
             defective: self.cases.values().filter(|case| case.defect().is_some()).count(),
-            repairing: self.cases.values().filter(|case| case.step() != RepairStep::Serve).count(),
+            repairing: self
+                .cases
+                .values()
+                .filter(|case| case.step() != RepairStep::Serve && !case.has_rested())
+                .count(),
             withheld: self.withheld.len(),
             completed: self.completed,
             postponed: self.postponed,
@@ -159,56 +213,29 @@ impl Custody {
 
     fn close(&mut self, id: PartitionId) {
         self.cases.remove(&id);
+        self.refills.end(id);
         self.log.forget(id);
-    }
-
-    /// Finds the replicas that an earlier run, device or broker has left in need of attention.
-    fn survey(&mut self, own: &BrokerRegistration, node: &Surroundings<'_>) {
-        self.undecided.extend(self.cases.keys());
-        let is_new_device = node.link.hello().is_some_and(|hello| hello.view_offset.is_none());
-        // Otherwise, a missing log was created just before a crash, and has never had a record. Once the data plane
-        // serves, its list of stored logs is out of date.
-        let has_lost_logs =
-            self.is_first_start || (!node.link.is_initialized() && node.link.hello().is_some_and(|it| it.damaged));
-        let mut foreign = 0;
-        for (id, standing) in replicas(own, node.metadata.image()) {
-            let is_missing = || standing.is_trusted() && node.link.stored().is_some_and(|all| !all.contains(id));
-            let may_be_emptied = match standing.place() {
-                Place::Foreign | Place::Refilling => true,
-                Place::Unassigned => is_missing(),
-                Place::Unsupported => is_new_device && is_missing(),
-                Place::Own | Place::Withdrawn => has_lost_logs && is_missing(),
-            };
-            foreign += usize::from(standing.place() == Place::Foreign);
-            if may_be_emptied {
-                self.open(id).set_emptied(true);
-            } else if standing.is_misplaced() || standing.awaits_election() {
-                self.open(id);
-            }
-        }
-        if foreign > 0 {
-            tracing::info!(
-                count = foreign,
-                "replicas of this node were on another device; they fill again on this one"
-            );
-        }
     }
 
     fn review(
         &mut self,
         id: PartitionId,
         own: &BrokerRegistration,
+        image: &MetadataImage,
         is_dispensable: &dyn Fn() -> bool,
-        node: &Surroundings<'_>,
+        node: &mut Surroundings<'_>,
     ) {
-        let image = node.metadata.image();
         let now = node.now.monotonic;
         self.withheld.remove(&id);
-        let (Some(case), Some(standing)) = (self.cases.get_mut(&id), standing(own, image, id)) else {
+        node.link.drives_mut().settle(id, image, false);
+        let Some(standing) = standing(own, image, node.link.drives(), id).filter(|_| self.cases.contains_key(&id))
+        else {
             self.orders.remove(&id);
             return self.close(id);
         };
-        if standing.is_judged_by_isr() {
+        let drive = self.drive_trouble(id, standing, image, node);
+        let case = self.cases.get_mut(&id).expect("it was just found");
+        if standing.is_judged_by_isr() && !standing.has_failed_drive() {
             case.set_emptied(false);
         }
         let has_permit = matches!(case.step(), RepairStep::Drop { .. });
@@ -220,18 +247,70 @@ impl Custody {
             min_isr: if has_elr { controller::min_isr(image, node.settings, id.topic) } else { 0 },
             allows_unclean_election: controller::allows_unclean_election(image, node.settings, id.topic),
             is_broker_dispensable: is_dispensable,
+            drive,
             now,
         };
         let verdict = situation.decide();
         let topic = image.topics.get(id.topic).expect("it has the partition");
         self.log.note(&topic.name, id, &situation, verdict);
+        let is_settled = verdict == Verdict::Serve && situation.case.is_whole() && standing.place() == Place::Own;
+        let is_resting = situation.is_resting();
+        case.note_rest(is_resting);
         self.carry_out(id, standing, verdict, now);
+        match verdict {
+            Verdict::Refill => {
+                node.link.drives_mut().begin_refill(id);
+                node.link.assign_again(id, image);
+                self.begin_anew(id);
+            }
+            Verdict::GiveUp => {
+                node.link.give_up_refill(id);
+                self.refills.give_up(id, now);
+                self.begin_anew(id);
+            }
+            _ if is_settled && node.link.drives_mut().end_refill(id) => node.link.assign_again(id, image),
+            _ => {}
+        }
+        self.moves.extend(node.link.drives_mut().next_order(id, is_settled, image.provenance.offset));
+    }
+
+    /// The replica has another log now, so nothing that was said about the old one holds.
+    fn begin_anew(&mut self, id: PartitionId) {
+        self.orders.remove(&id);
+        self.cases.remove(&id);
+        self.open(id).set_emptied(true);
+    }
+
+    fn drive_trouble(
+        &mut self,
+        id: PartitionId,
+        standing: Standing<'_>,
+        image: &MetadataImage,
+        node: &Surroundings<'_>,
+    ) -> DriveTrouble {
+        let (now, drives) = (node.now.monotonic, node.link.drives());
+        let Some(home) = standing.home else { return DriveTrouble::default() };
+        // A move takes the replica off a drive that is only slow or full.
+        let is_ill = home.illness.is_some_and(|illness| illness == Illness::HungDrive || !drives.is_moving(id));
+        let to_keep = in_sync_to_keep(controller::min_isr(image, node.settings, id.topic));
+        let due = drives.failed_at(id).zip(node.settings.refill_after()).map(|(failed, grace)| failed + grace);
+        self.timers.extend(due.filter(|due| *due > now).map(|due| (due, id)));
+        let is_due = due.is_some_and(|due| due <= now) && standing.follows() && !standing.is_in_isr();
+        if home.has_failed && !is_due {
+            self.refills.end(id);
+        }
+        let has_room = node.link.is_initialized() && drives.has_room_for_refill();
+        DriveTrouble {
+            should_rest: is_ill && standing.successors() >= to_keep,
+            may_refill: is_due && self.refills.ask(id, has_room, now),
+            is_cramped: drives.is_refill_cramped(id),
+        }
     }
 
     fn carry_out(&mut self, id: PartitionId, standing: Standing<'_>, verdict: Verdict, now: Monotonic) {
         let case = self.cases.get_mut(&id).expect("the case was just decided");
         let directory = match verdict {
-            Verdict::Restore | Verdict::StepBack => standing.own.directories.first().copied(),
+            Verdict::Restore | Verdict::StepBack => standing.directory(),
             Verdict::Withdraw => Some(DIRECTORY_WITHDRAWN),
             Verdict::MarkRefilling => Some(DIRECTORY_REFILLING),
             _ => None,
@@ -249,7 +328,8 @@ impl Custody {
             _ => RepairStep::Serve,
         };
         if step != case.step() {
-            self.completed += u64::from(step == RepairStep::Serve && case.is_whole() && !case.is_blocked());
+            self.completed +=
+                u64::from(step == RepairStep::Serve && case.is_whole() && !case.is_blocked() && !case.has_rested());
             self.last_round += 1;
             self.orders.insert(id, case.order(id, step, self.last_round));
         }
@@ -267,17 +347,33 @@ impl Custody {
     }
 }
 
-fn standing<'a>(own: &'a BrokerRegistration, image: &'a MetadataImage, id: PartitionId) -> Option<Standing<'a>> {
-    Standing::of(own, &image.cluster, image.topics.partition(id)?)
+/// `None` unless the image has the registration with this epoch.
+fn own_registration<'a>(
+    image: &'a MetadataImage,
+    node: &Surroundings<'_>,
+    epoch: Option<i64>,
+) -> Option<&'a BrokerRegistration> {
+    image.cluster.broker(node.link.hello()?.node_id).filter(|own| Some(own.epoch.0) == epoch)
+}
+
+fn standing<'a>(
+    own: &'a BrokerRegistration,
+    image: &'a MetadataImage,
+    drives: &Drives,
+    id: PartitionId,
+) -> Option<Standing<'a>> {
+    Standing::of(own, &image.cluster, image.topics.partition(id)?, drives.home(id, image))
 }
 
 fn replicas<'a>(
     own: &'a BrokerRegistration,
     image: &'a MetadataImage,
+    drives: &'a Drives,
 ) -> impl Iterator<Item = (PartitionId, Standing<'a>)> {
     image.topics.iter().flat_map(move |topic| {
         topic.partitions.iter().filter_map(move |(index, partition)| {
-            Some((PartitionId { topic: topic.id, index: *index }, Standing::of(own, &image.cluster, partition)?))
+            let id = PartitionId { topic: topic.id, index: *index };
+            Some((id, Standing::of(own, &image.cluster, partition, drives.home(id, image))?))
         })
     })
 }

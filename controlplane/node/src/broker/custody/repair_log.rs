@@ -57,6 +57,15 @@ fn line(situation: &Situation<'_>, verdict: Verdict) -> Option<Line> {
     let Situation { case, standing, .. } = situation;
     let place = standing.place();
     Some(match verdict {
+        Verdict::Refill => Line::Info("a replica of a failed drive fills again on another drive"),
+        Verdict::GiveUp => {
+            Line::Warning("a replica of a failed drive stays offline, because its new drive has too little room")
+        }
+        Verdict::Offline if standing.partition.leader.is_none() => Line::Warning(
+            "a partition has no leader, and its replica here is on a failed drive; start the other replicas, or bring the \
+             drive back and restart this node",
+        ),
+        _ if standing.has_failed_drive() || situation.is_resting() => return None,
         Verdict::Serve if case.defect().is_some() && standing.successors() == 0 => Line::Warning(
             "a replica has a defect, and no other replica is in sync; it drops nothing, and is repaired when one is",
         ),

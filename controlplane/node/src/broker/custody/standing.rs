@@ -1,5 +1,6 @@
 //! What the metadata says about this node's replica of a partition, and about the other replicas.
 
+use crate::drives::Home;
 use base::{NodeId, Uuid};
 use image::cluster::{DIRECTORY_MIGRATING, DIRECTORY_REFILLING, DIRECTORY_UNASSIGNED, DIRECTORY_WITHDRAWN};
 use image::{BrokerRegistration, ClusterImage, PartitionRegistration};
@@ -8,7 +9,8 @@ use image::{BrokerRegistration, ClusterImage, PartitionRegistration};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Place {
     Own,
-    /// The controller takes the replica for online, whatever device the broker has.
+    /// The controller takes the replica for online, whatever device the broker has. Or the metadata names another drive
+    /// of this node, from which the replica has moved.
     Unassigned,
     /// That of a replaced device, or of an earlier broker with this node id. It is offline.
     Foreign,
@@ -23,6 +25,8 @@ pub(super) struct Standing<'a> {
     pub own: &'a BrokerRegistration,
     pub cluster: &'a ClusterImage,
     pub partition: &'a PartitionRegistration,
+    /// `None` on a node with one drive.
+    pub home: Option<Home>,
 }
 
 impl<'a> Standing<'a> {
@@ -31,8 +35,9 @@ impl<'a> Standing<'a> {
         own: &'a BrokerRegistration,
         cluster: &'a ClusterImage,
         partition: &'a PartitionRegistration,
+        home: Option<Home>,
     ) -> Option<Standing<'a>> {
-        partition.replicas.contains(&own.id).then_some(Standing { own, cluster, partition })
+        partition.replicas.contains(&own.id).then_some(Standing { own, cluster, partition, home })
     }
 
     pub fn place(&self) -> Place {
@@ -41,9 +46,24 @@ impl<'a> Standing<'a> {
             Some(DIRECTORY_UNASSIGNED | DIRECTORY_MIGRATING) => Place::Unassigned,
             Some(DIRECTORY_WITHDRAWN) => Place::Withdrawn,
             Some(DIRECTORY_REFILLING) => Place::Refilling,
-            Some(directory) if self.own.directories.contains(&directory) => Place::Own,
+            named if named == self.directory() => Place::Own,
+            _ if self.home.is_some_and(|home| home.is_named_here) => Place::Unassigned,
             _ => Place::Foreign,
         }
+    }
+
+    /// The drive that has the replica.
+    pub fn directory(&self) -> Option<Uuid> {
+        self.home.map(|home| home.id).or(self.own.directories.first().copied())
+    }
+
+    pub fn has_failed_drive(&self) -> bool {
+        self.home.is_some_and(|home| home.has_failed)
+    }
+
+    /// The controller would take the leadership or the place in the ISR away, if it looked at the partition.
+    pub fn is_overlooked(&self) -> bool {
+        !self.is_online(self.own.id) && (self.leads() || (self.is_in_isr() && self.partition.isr.len() > 1))
     }
 
     pub fn is_misplaced(&self) -> bool {

@@ -3,10 +3,12 @@
 use crate::broker::lineage::{Evidence, Lineage};
 use crate::broker::run_record::RunRecord;
 use crate::dataplane::stored_partitions::StoredPartitions;
-use base::Monotonic;
+use crate::drives::Drives;
+use base::{Monotonic, Uuid};
 use image::MetadataImage;
-use link::DataplaneHello;
+use link::{DataplaneHello, DriveState};
 use settings::BrokerSettings;
+use std::time::Duration;
 
 /// The state of other components that the broker's decisions depend on.
 #[derive(Clone, Copy)]
@@ -24,6 +26,7 @@ pub(crate) struct BrokerContext<'a> {
     pub has_caught_up: bool,
     /// The data plane has not answered for a whole session timeout.
     pub dataplane_is_silent: bool,
+    pub drives: &'a Drives,
 }
 
 impl BrokerContext<'_> {
@@ -31,6 +34,28 @@ impl BrokerContext<'_> {
     pub(super) fn lacks_directories(&self) -> bool {
         self.image.features.metadata_version.is_some_and(|level| level.has_directories())
             && self.image.cluster.broker(self.hello.node_id).is_some_and(|own| own.directories.is_empty())
+    }
+
+    /// Those that have failed in this run of the data plane. The others are in no registration.
+    pub(super) fn failed_directories(&self) -> Vec<Uuid> {
+        self.hello.drives.iter().filter(|drive| drive.state == DriveState::Failed).map(|drive| drive.id).collect()
+    }
+
+    /// Whether only a fence takes the partitions off the failed drives.
+    ///
+    /// A broker without any drive must not leave the ISRs before its fence. A leader of Apache Kafka would go on waiting
+    /// for it, and would not look at its high watermark again until the next append.
+    pub(super) fn needs_fence_for_drives(&self) -> bool {
+        let Some(own) = self.image.cluster.broker(self.hello.node_id).filter(|_| self.has_other_nodes) else {
+            return false;
+        };
+        // Without directories in the metadata, all replicas are on the first drive.
+        let usable = if own.directories.is_empty() { 1 } else { self.hello.drives.len() };
+        let has_none = self.hello.drives.iter().take(usable).all(|drive| drive.state != DriveState::Working);
+        let timeout = Duration::from_millis(self.settings.typed().log_dir_failure_timeout_ms.max(0).unsigned_abs());
+        let is_unheard =
+            self.drives.first_failure_among(&own.directories).is_some_and(|at| self.now.since(at) >= timeout);
+        has_none || is_unheard
     }
 
     /// The lineage for the next run file. That of a data plane which is served already needs no second check.

@@ -105,7 +105,6 @@ pub(crate) struct LifeCycle {
     epoch: Option<i64>,
     retry_at: Option<Monotonic>,
     heartbeats: Heartbeats,
-    failed_directories: Vec<Uuid>,
     /// Heartbeats ask the controller to release the broker.
     is_leaving: bool,
     has_left: bool,
@@ -132,7 +131,6 @@ impl LifeCycle {
             epoch: None,
             retry_at: None,
             heartbeats: Heartbeats::default(),
-            failed_directories: Vec::new(),
             is_leaving: false,
             has_left: false,
             wants_fence: false,
@@ -232,7 +230,6 @@ impl LifeCycle {
 
     /// A data plane has connected or disconnected.
     pub fn on_connection_changed(&mut self) {
-        self.failed_directories.clear();
         self.start_over();
     }
 
@@ -281,15 +278,8 @@ impl LifeCycle {
         }
     }
 
-    pub fn has_failed_directory(&self) -> bool {
-        !self.failed_directories.is_empty()
-    }
-
-    pub fn on_directory_failed(&mut self, directory: Uuid) {
-        if !self.failed_directories.contains(&directory) {
-            self.failed_directories.push(directory);
-            self.heartbeats.hasten();
-        }
+    pub fn on_directory_failed(&mut self) {
+        self.heartbeats.hasten();
     }
 
     /// Asks the controller to move this broker's leaderships, so that it can stop. Without a controlled
@@ -438,8 +428,9 @@ impl LifeCycle {
     /// Registers the broker, unless the metadata already has the same registration.
     fn register(&mut self, context: &BrokerContext<'_>) -> Vec<BrokerAction> {
         let chosen = self.registration.as_ref().expect("a registration was chosen");
-        let request = self.identity.registration(context.hello, chosen);
-        match context.image.cluster.broker(self.identity.node()) {
+        let known = context.image.cluster.broker(self.identity.node());
+        let request = self.identity.registration(context.hello, known, chosen);
+        match known {
             Some(known) if is_registered_as(known, &request) => {
                 self.epoch = Some(known.epoch.0);
                 self.state = State::Placing;
@@ -502,24 +493,15 @@ impl LifeCycle {
         let Some(epoch) = self.epoch else { return Vec::new() };
         let offset = context.image.provenance.offset;
         let request = BrokerHeartbeatRequest {
-            cordoned_log_dirs: self.identity.cordon(context.image, context.settings),
+            cordoned_log_dirs: self.identity.cordon(context.hello, context.image, context.settings),
             want_shut_down: self.is_leaving,
-            want_fence: context.dataplane_is_silent || self.wants_fence || self.has_lost_all_directories(context),
-            offline_log_dirs: self.failed_directories.clone(),
+            want_fence: context.dataplane_is_silent || self.wants_fence || context.needs_fence_for_drives(),
+            offline_log_dirs: context.failed_directories(),
             ..self.identity.heartbeat(epoch, offset)
         };
         let interval = if self.is_leaving { LEAVING_HEARTBEAT_INTERVAL } else { heartbeat_interval(context.settings) };
         self.heartbeats.on_sent(offset, context.now, interval);
         ask(if self.is_leaving { BrokerStep::Leave } else { BrokerStep::Heartbeat }, request)
-    }
-
-    /// Such a broker must not leave the ISRs before its fence. A leader of Apache Kafka would go on waiting for it, and
-    /// would not look at its high watermark again until the next append.
-    fn has_lost_all_directories(&self, context: &BrokerContext<'_>) -> bool {
-        let has_failed = |directory: &Uuid| self.failed_directories.contains(directory);
-        context.has_other_nodes
-            && self.has_failed_directory()
-            && self.image_shows(context, |own| own.directories.iter().all(has_failed))
     }
 
     fn on_heartbeat(&mut self, response: &BrokerHeartbeatResponse, context: &BrokerContext<'_>) -> Vec<BrokerAction> {

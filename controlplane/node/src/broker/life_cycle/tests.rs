@@ -20,6 +20,7 @@ fn with_broker(test: impl FnOnce(&mut LifeCycle, BrokerContext<'_>)) {
         has_other_nodes: false,
         has_caught_up: true,
         dataplane_is_silent: false,
+        drives: &Default::default(),
     };
     let mut broker = LifeCycle::new(identity, None, None, Random::from_seed(1));
     assert_eq!(requested(&broker.advance(&context)), [BrokerStep::CatchUp]);
@@ -127,8 +128,10 @@ fn a_member_asks_for_its_fence_when_its_last_directory_fails() {
         own.directories = [Uuid(1), Uuid(2)].into();
         image.cluster.brokers.insert(NodeId(1), Arc::new(own));
         for (failed, has_other_nodes, expected) in [(1, true, false), (2, false, false), (2, true, true)] {
-            broker.on_directory_failed(Uuid(failed));
-            let actions = broker.heartbeat(&BrokerContext { image: &image, has_other_nodes, ..context });
+            let state = |id| if id <= failed { link::DriveState::Failed } else { link::DriveState::Working };
+            let drives = [1, 2].map(|id| link::Drive { id: Uuid(id), state: state(id), ..Default::default() });
+            let hello = link::DataplaneHello { drives: drives.into(), ..hello() };
+            let actions = broker.heartbeat(&BrokerContext { image: &image, hello: &hello, has_other_nodes, ..context });
             assert!(format!("{actions:?}").contains(&format!("want_fence: {expected}")), "{actions:?}");
         }
     });

@@ -326,8 +326,7 @@ fn logs(describe: DescribeLogs, random: &mut Random) -> Outcome {
     Outcome::LogsDescribed {
         request_id: describe.request_id,
         logs: describe.partitions.into_iter().map(facts).collect(),
-        total: 1 << 40,
-        usable: 1 << 39,
+        drive: handoff::DriveFacts { total: 1 << 40, usable: 1 << 39, ..Default::default() },
     }
 }
 

@@ -444,7 +444,7 @@ impl LinkWatcher for WatchedLink<'_> {
             ToControlPlane::ProposeIsr(proposals) => {
                 proposals.iter().for_each(|proposal| self.observer.on_isr_proposal(self.node, proposal));
             }
-            ToControlPlane::ReplicaReports(reports) => {
+            ToControlPlane::ReplicaReports { reports, .. } => {
                 reports.iter().for_each(|report| self.observer.on_report(self.node, report));
             }
             ToControlPlane::InternalAppended { result: Ok(_), .. } => {
