@@ -86,12 +86,13 @@ impl Drives {
 
     /// The line of `server.properties` that names the raw devices.
     pub(super) fn setting(&self) -> Option<String> {
-        let devices = match &self.backing {
+        let devices: Vec<String> = match &self.backing {
             Backing::Folders | Backing::LoopDisks(_) => return None,
             Backing::Targets(targets) => targets.iter().map(NvmeTarget::transport_id).collect(),
             Backing::Guest(machine) => machine.transport_ids(),
         };
-        Some(format!("device={}", devices.join(",")))
+        // Older releases take no list.
+        Some(if let [one] = &devices[..] { format!("device={one}") } else { format!("device={devices:?}") })
     }
 
     /// The files behind the raw devices.
