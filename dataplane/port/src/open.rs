@@ -45,21 +45,21 @@ pub struct OpenPorts {
 
 impl OpenPorts {
     /// Opens each port with one queue pair for each core. Call this before threads are pinned or SPDK starts.
-    /// `drive` is the PCI address of the NVMe controller that SPDK will use: DPDK learns of all devices at once.
+    /// `drives` are the PCI addresses of the NVMe controllers that SPDK will use: DPDK learns of all devices at once.
     /// Each device on DPDK and each bond with LACP gets a thread, which the caller moves off the data cores.
     pub fn open(
         ports: &[PortOptions],
         cores: usize,
-        drive: Option<&str>,
+        drives: &[&str],
         addresses: DmaAddresses,
     ) -> Result<OpenPorts, PortError> {
         let is_card = |device: &&str| matches!(Kind::of(device), Kind::Dpdk(Driver::Pci(_)));
-        let pci: Vec<&str> = ports.iter().flat_map(PortOptions::devices).filter(is_card).chain(drive).collect();
+        let pci: Vec<&str> = ports.iter().flat_map(PortOptions::devices).filter(is_card).chain(drives.iter().copied()).collect();
         let open = |options| open_devices(options, cores, || Eal::start(&pci, addresses));
         let opened = ports.iter().map(open).collect::<Result<Vec<_>, _>>()?;
         let on_dpdk = || opened.iter().flatten().filter_map(Opened::dpdk);
         let cards: Vec<&DpdkDevice> = on_dpdk().filter(|dpdk| dpdk.is_card).collect();
-        let memory = CardMemory::new(memory_plan(&cards, drive.is_some(), addresses));
+        let memory = CardMemory::new(memory_plan(&cards, !drives.is_empty(), addresses));
         let is_used = on_dpdk().any(can_send_in_place);
         let mut seeds: Vec<Vec<PortSeed>> = (0..cores).map(|_| Vec::new()).collect();
         for (options, devices) in ports.iter().zip(opened) {
@@ -74,8 +74,8 @@ impl OpenPorts {
         Ok(OpenPorts { seeds, memory: is_used.then_some(memory) })
     }
 
-    /// Returns the `Dma` that registers the log's memory with the drive and the cards. `drive` is the `Dma` of the
-    /// log's device.
+    /// Returns the `Dma` that registers the log's memory with the drives and the cards. `drive` is the `Dma` of any
+    /// drive with SPDK.
     pub fn dma(&self, drive: Option<Arc<dyn Dma>>) -> Option<Arc<dyn Dma>> {
         match &self.memory {
             Some(memory) => Some(memory.dma(drive)),

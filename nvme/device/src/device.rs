@@ -214,6 +214,12 @@ impl Device {
         matches!(self.0, Kind::Spdk(_))
     }
 
+    /// As `Namespace::dma` of each queue. With SPDK, it registers memory for all drives of the process.
+    pub fn dma(&self) -> Option<Arc<dyn Dma>> {
+        let Kind::Spdk(connection) = &self.0 else { return None };
+        Some(connection.dma())
+    }
+
     /// Why the device has ended the use of the namespace, as `Namespace::failure` of each queue.
     pub fn failure(&self) -> Option<DeviceError> {
         let Kind::Spdk(connection) = &self.0 else { return None };

@@ -12,7 +12,6 @@ use crate::node::node_services::{LINK_LISTENER, NodeServices};
 use crate::node::services_options::NodeServicesOptions;
 use crate::startup::calibration::Measurement;
 use crate::startup::core_ports::CorePorts;
-use crate::startup::drive::map_memory;
 use crate::startup::listeners::bind_listeners;
 use crate::startup::open::boot_id;
 use crate::startup::options::{DataplaneError, DataplaneOptions, system};
@@ -76,7 +75,8 @@ pub(crate) fn build(
     let (id, now) = (seed.id, clock::now());
     let receive = shared.share(shared.options.config.network.receive_budget).max(RECEIVE_BYTES_MIN);
     let request_max = shared.options.config.broker.typed().socket_request_max_bytes.max(0) as usize;
-    let arena = map_memory(&mut queue, id, ArenaSize { bytes: receive, oversized_max: request_max })?;
+    let size = ArenaSize { bytes: receive, oversized_max: request_max };
+    let arena = nvme_device::arena_registered_with(shared.drives_dma(), &mut queue, &mut clock::now, id, size)?;
     let mut net = KernelStreams::new(seed.poller, arena.clone(), shared.socket_options(), now);
     *net.node_tls() = shared.tls.clone();
     // A loop with ports never sleeps, and each completion would wake its lookout.

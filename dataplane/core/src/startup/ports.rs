@@ -5,7 +5,7 @@ use base::DeviceName;
 use port::{BondMode, BondOptions, OpenPorts, PortOptions};
 use settings::{Bonding, PortSettings};
 
-/// Opens the devices of all ports. DPDK starts only once in a process, so it has to learn of SPDK's drive here, too.
+/// Opens the devices of all ports. DPDK starts only once in a process, so it has to learn of SPDK's drives here, too.
 pub(crate) fn open_ports(options: &DataplaneOptions, cores: usize) -> Result<OpenPorts, DataplaneError> {
     let of_settings = |port: &PortSettings| PortOptions {
         device: port.device.to_string(),
@@ -22,9 +22,9 @@ pub(crate) fn open_ports(options: &DataplaneOptions, cores: usize) -> Result<Ope
         }),
     };
     let ports: Vec<PortOptions> = options.config.ports.iter().map(of_settings).collect();
-    let drive = options.drives.iter().find_map(|drive| match &drive.device {
+    let drives = options.drives.iter().filter_map(|drive| match &drive.device {
         DeviceName::Nvme(transport) if !options.ephemeral => transport.pci_address(),
         _ => None,
     });
-    Ok(OpenPorts::open(&ports, cores, drive, options.config.node.dma_addresses)?)
+    Ok(OpenPorts::open(&ports, cores, &Vec::from_iter(drives), options.config.node.dma_addresses)?)
 }

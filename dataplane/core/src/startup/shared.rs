@@ -12,7 +12,6 @@ use counters::Words;
 use net::kernel_socket::{SocketOptions, Waker};
 use nvme_device::{Device, DeviceQueue, QueueOptions, Wake};
 use nvme_log::{OVERSIZED_MAX, StoreOptions};
-use nvme_plan::Namespace;
 use session::NodeFacts;
 use settings::SyncMethod;
 use std::os::unix::fs::MetadataExt;
@@ -31,7 +30,7 @@ pub(crate) struct Shared {
     pub(crate) words: Words,
     pub(crate) facts: Arc<NodeFacts>,
     pub(crate) tls: tls::NodeTls,
-    /// Registers the memory of the log with the cards and with the device. `None` if the device alone decides.
+    /// Registers the memory of the log with the cards and with the drives. `None` if none of them needs that.
     pub(crate) log_dma: Option<Arc<dyn Dma>>,
     /// The memory that the node may use. `None` if its caches have fixed sizes.
     pub(crate) memory: Option<HostMemory>,
@@ -105,10 +104,15 @@ impl Shared {
         options
     }
 
+    /// Registers memory for all drives. A core without SPDK needs that too, because it hands its buffers to other cores.
+    pub(crate) fn drives_dma(&self) -> Option<Arc<dyn Dma>> {
+        self.devices.iter().find_map(|open| open.device.dma())
+    }
+
     pub(crate) fn store_arena(&self, queue: &mut DeviceQueue, core: CoreId) -> Result<Arena, DataplaneError> {
         let options = self.store_options(self.layout.drive_of(core));
         let bytes = options.copy_out_window + options.tail_cache + options.read_cache + STAGING_BYTES;
-        let dma = self.log_dma.clone().or_else(|| queue.dma());
+        let dma = self.log_dma.clone();
         let size = ArenaSize { bytes, oversized_max: oversized_max(&self.options) };
         // Memory that is registered with a device cannot grow.
         let growth = self.memory.filter(|_| dma.is_none()).map(|memory| self.cache_growth_max(memory, &options));

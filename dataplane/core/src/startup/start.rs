@@ -20,7 +20,6 @@ use base::{CoreId, DriveIndex, Sleeper};
 use net::kernel_socket::{Poller, Waker};
 use nvme_device::Device;
 use nvme_log::{FlushMethod, OpenOptions, Opened, StoreSeed};
-use nvme_plan::Namespace;
 use offload::{HelperThreads, HelperThreadsOptions};
 use port::OpenPorts;
 use settings::SyncMethod;
@@ -90,12 +89,7 @@ fn run_drives(
 ) -> Result<(), DataplaneError> {
     let pollers: Result<Vec<Poller>, _> = shared.plan.data.iter().map(|_| Poller::new()).collect();
     let pollers = pollers.map_err(system("create an epoll instance"))?;
-    if !shared.options.config.ports.is_empty() {
-        // One registration with SPDK serves all its drives.
-        let on_spdk = shared.devices.iter().position(|open| open.device.is_on_spdk()).unwrap_or(0);
-        let core = shared.layout.cores_of(DriveIndex(on_spdk as u16))[0];
-        shared.log_dma = ports.dma(shared.attach(core, pollers[0].waker())?.dma());
-    }
+    shared.log_dma = ports.dma(shared.drives_dma());
     let store = shared.store_options(DriveIndex(0));
     let open = OpenOptions { cores: shared.cores(), store, boot: boot_uuid(&boot_id()), accept_loss: false };
     let (stores, recovered) = share_out_drives(&shared.layout, drives, &open);

@@ -20,7 +20,7 @@ fn add_veth(mtu: u16, queues: usize) {
 
 /// The queues of all ports, core by core, and an arena from which they can send.
 pub(crate) fn open(ports: &[PortOptions], cores: usize) -> (Vec<Box<dyn Port>>, Arena) {
-    let ports = OpenPorts::open(ports, cores, None, DmaAddresses::Virtual).unwrap();
+    let ports = OpenPorts::open(ports, cores, &[], DmaAddresses::Virtual).unwrap();
     let arena =
         Arena::for_device(CoreId(0), ArenaSize { bytes: 1 << 20, oversized_max: 8192 }, ports.dma(None)).unwrap();
     let seeds = ports.into_seeds();
@@ -70,7 +70,7 @@ fn a_deleted_tap_device_is_a_loss() {
 fn a_refusal_says_what_to_do() {
     if is_in_namespace(false) {
         let refusal = |device, cores| {
-            OpenPorts::open(&[options(device, 9000)], cores, None, DmaAddresses::Virtual).unwrap_err().to_string()
+            OpenPorts::open(&[options(device, 9000)], cores, &[], DmaAddresses::Virtual).unwrap_err().to_string()
         };
         assert!(refusal("tap:absent", 1).contains("ip tuntap add absent"));
         shell("ip tuntap add single mode tap");

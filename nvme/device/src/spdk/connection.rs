@@ -113,7 +113,7 @@ impl Connection {
         self.options.access == Access::ReadOnly
     }
 
-    pub(super) fn dma(&self) -> Arc<dyn Dma> {
+    pub(crate) fn dma(&self) -> Arc<dyn Dma> {
         self.memory.clone()
     }
 

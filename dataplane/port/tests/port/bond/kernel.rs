@@ -142,7 +142,7 @@ fn lacp_is_negotiated_before_the_cores_start() {
         add_veths();
         let ends = [["af_packet:ours0", "af_packet:ours1"], ["af_packet:wire0", "af_packet:wire1"]];
         let options = ends.map(|devices| bond_options(BondMode::Lacp, &devices, 1500));
-        let seeds = OpenPorts::open(&options, 2, None, DmaAddresses::Virtual).unwrap().into_seeds();
+        let seeds = OpenPorts::open(&options, 2, &[], DmaAddresses::Virtual).unwrap().into_seeds();
         let (mut early, late): (Vec<Box<dyn Port>>, Vec<_>) =
             seeds.into_iter().map(|mut seeds| (seeds.remove(0).start().unwrap(), seeds.remove(0))).unzip();
         let began = Instant::now();

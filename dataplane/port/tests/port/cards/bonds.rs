@@ -151,7 +151,7 @@ fn the_fillers_of_the_backup_come_from_another_address() {
 fn a_second_card_with_a_fixed_address_is_refused() {
     on_each_pair(&[["bnxt", "ena"]], |_, [first, second]| {
         let options = bond_options(BondMode::ActiveBackup, &[&first.address, &second.address], 1500);
-        let refusal = OpenPorts::open(&[options], 1, None, DmaAddresses::Virtual).unwrap_err().to_string();
+        let refusal = OpenPorts::open(&[options], 1, &[], DmaAddresses::Virtual).unwrap_err().to_string();
         assert!(refusal.contains(&second.address) && refusal.contains("change its MAC address"), "{refusal}");
     });
 }
