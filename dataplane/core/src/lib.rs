@@ -42,4 +42,5 @@ pub use startup::rehearsal::rehearse_start;
 pub use startup::start::run_dataplane;
 pub use startup::topology::Topology;
 pub use storage::host_memory::usable_memory;
+pub use storage::moves::SwitchStep;
 pub use turn::Core;

@@ -559,6 +559,16 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         self.storage.store()
     }
 
+    /// Whether the core has had an assignment for its log of this partition. Any other log is a spare copy.
+    pub fn serves(&self, partition: base::PartitionId) -> bool {
+        self.storage.serves(partition)
+    }
+
+    /// The partition that this core is handing over to its copy on another drive.
+    pub fn switch(&self) -> Option<(base::PartitionId, crate::SwitchStep)> {
+        self.moves.switch()
+    }
+
     /// A partition that has left this core, and may be in no store yet.
     pub fn partition_in_transit(&self) -> Option<base::PartitionId> {
         self.moves.in_transit()

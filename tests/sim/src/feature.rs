@@ -28,6 +28,7 @@ pub enum Feature {
     ChangingAddresses,
     LateRequests,
     Ports,
+    Drives,
     Librdkafka,
     FranzGo,
 }
@@ -54,7 +55,7 @@ impl Feature {
     /// A seed with this feature has that one, too.
     pub fn needs(self) -> Option<Feature> {
         match self {
-            Feature::Damage | Feature::LostDevices => Some(Feature::Records),
+            Feature::Damage | Feature::LostDevices | Feature::Drives => Some(Feature::Records),
             Feature::Acls => Some(Feature::Logins),
             _ => None,
         }
@@ -94,6 +95,7 @@ impl Feature {
                 "requests that arrived after their node had given up",
             ],
             Feature::Ports => &["frames between the ports of brokers"],
+            Feature::Drives => &["replicas moved to another drive"],
             Feature::Librdkafka => &["requests in the older version of librdkafka"],
             Feature::FranzGo => &[
                 "connections of FranzGo: Produce",

@@ -55,4 +55,6 @@ pub mod cluster_parts {
     pub use crate::multi_node::true_wall;
     pub use crate::multi_node::{Fault, Faults};
     pub use crate::multi_node::{World, index_of};
+    pub use crate::node::{LogRole, drive_name};
+    pub use crate::processes::NEVER;
 }

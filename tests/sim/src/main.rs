@@ -88,6 +88,9 @@ struct PresetFlags {
     /// A cluster whose voters change, and whose devices decay or are lost
     #[arg(long)]
     upkeep: bool,
+    /// A cluster whose nodes have several drives, which fail while replicas move between them
+    #[arg(long)]
+    drives: bool,
 }
 
 impl PresetFlags {
@@ -101,6 +104,7 @@ impl PresetFlags {
             self.share.then_some(Preset::Share),
             self.tier.then_some(Preset::Tier),
             self.upkeep.then_some(Preset::Upkeep),
+            self.drives.then_some(Preset::Drives),
         ];
         presets.into_iter().flatten().next()
     }

@@ -120,6 +120,10 @@ impl Storage {
         &self.store
     }
 
+    pub(crate) fn serves(&self, partition: base::PartitionId) -> bool {
+        self.partitions.has_replica(partition)
+    }
+
     pub(crate) fn stored(&mut self) -> moves::Stored<'_> {
         moves::Stored { partitions: &mut self.partitions, store: &mut self.store }
     }

@@ -75,6 +75,13 @@ enum Step {
     },
 }
 
+/// How far the old core is with the end of a move to another drive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SwitchStep {
+    Held,
+    Deleting,
+}
+
 /// Something for the partitions of a core.
 pub(crate) enum Parked {
     Command(Command),
@@ -108,6 +115,14 @@ impl Moves {
     pub(crate) fn in_transit(&self) -> Option<PartitionId> {
         match self.step {
             Some(Step::Left { partition, .. } | Step::Deleting { id: partition, .. }) => Some(partition),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn switch(&self) -> Option<(PartitionId, SwitchStep)> {
+        match self.step {
+            Some(Step::Draining { partition, copy: Some(_), .. }) => Some((partition, SwitchStep::Held)),
+            Some(Step::Deleting { id, .. }) => Some((id, SwitchStep::Deleting)),
             _ => None,
         }
     }

@@ -1,11 +1,13 @@
 //! Requests that several probes send.
 
+use crate::node::drive_name;
 use base::{NodeId, WallMillis};
 use batch::BatchBuilder;
+use wire::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use wire::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::metadata_request::MetadataRequestTopic;
-use wire::messages::{CreateTopicsRequest, FetchRequest, MetadataRequest};
+use wire::messages::{AlterReplicaLogDirsRequest, CreateTopicsRequest, FetchRequest, MetadataRequest};
 use workloads::VersionedRequest;
 use workloads::requests::{ACKS_ALL, produce_to};
 
@@ -31,6 +33,14 @@ pub fn fetch(topic: &str, offset: i64) -> VersionedRequest {
 pub fn metadata(topics: &[&str]) -> VersionedRequest {
     let topics = topics.iter().map(|name| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() });
     VersionedRequest::new(12, MetadataRequest { topics: Some(topics.collect()), ..Default::default() })
+}
+
+/// Moves the replica of the broker that gets the request.
+pub fn move_to_drive(topic: &str, partition: i32, drive: usize) -> VersionedRequest {
+    let topics =
+        vec![AlterReplicaLogDirTopic { name: topic.into(), partitions: vec![partition], ..Default::default() }];
+    let dirs = vec![AlterReplicaLogDir { path: drive_name(drive).as_str().into(), topics, ..Default::default() }];
+    VersionedRequest::new(2, AlterReplicaLogDirsRequest { dirs, ..Default::default() })
 }
 
 /// With `only_on`, each partition has one replica. Otherwise it has the default number.

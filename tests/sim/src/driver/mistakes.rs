@@ -35,6 +35,9 @@ pub const MISTAKES: &[MistakeSearch] = &[
     search(Mistake::DeleteBeforeCopyFinished, &["which no finished copy has"]),
     search(Mistake::LastCopyEmptied, &["lacks committed records"]),
     search(Mistake::HandoverToLaggingReplica, &["lacks committed records"]),
+    search(Mistake::FailedDriveKeepsUnassigned, &["leaders for the replicas of a failed drive"]),
+    search(Mistake::EmptyReplicaForAbsentDrive, &["lacks committed records"]),
+    search(Mistake::ReturnedCopyWins, &["lacks committed records"]),
 ];
 
 /// Stands in for the method that `Mistake` has only with the feature `possible`.

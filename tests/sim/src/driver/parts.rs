@@ -47,5 +47,6 @@ pub const PARTS: &[PartKind] = &[
     part!(features::share: ShareGroups),
     part!(features::voters: VoterChanges),
     part!(features::damage: Damage, LostDevices),
+    part!(features::drives: Drives),
     part!(features::tier: Tiering),
 ];

@@ -18,6 +18,8 @@ const GROUPS: [Feature; 3] = [Feature::ClassicGroups, Feature::ConsumerGroups, F
 const UPKEEP: [Feature; 4] = [Feature::Compaction, Feature::VoterChanges, Feature::Damage, Feature::LostDevices];
 /// In the preset of transactions, a seed that is a multiple of this number fills the namespace.
 const FILLING_INTERVAL: u64 = 8;
+/// The same for the seeds that replace drives, in the preset of drives.
+const REPLACING_INTERVAL: u64 = 5;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Preset {
@@ -30,6 +32,7 @@ pub enum Preset {
     Share,
     Tier,
     Upkeep,
+    Drives,
 }
 
 /// From so many seeds on, a campaign must reach the situations of each kind.
@@ -49,6 +52,7 @@ impl Preset {
             "share" => Preset::Share,
             "tier" => Preset::Tier,
             "upkeep" => Preset::Upkeep,
+            "drives" => Preset::Drives,
             _ => return None,
         })
     }
@@ -65,6 +69,7 @@ impl Preset {
             Preset::Transactions => Thresholds { usual: 32, rare: 1000 },
             Preset::Groups | Preset::Share => Thresholds { usual: 8, rare: 200 },
             Preset::Tier => Thresholds { usual: 4, rare: 200 },
+            Preset::Drives => Thresholds { usual: 3, rare: 200 },
             Preset::Upkeep => Thresholds { usual: 6, rare: 200 },
         }
     }
@@ -74,7 +79,7 @@ impl Preset {
             Preset::Cluster => 60,
             Preset::Groups => 30,
             Preset::Upkeep => 20,
-            Preset::Mixed | Preset::Chosen(_) | Preset::Share | Preset::Tier => 15,
+            Preset::Mixed | Preset::Chosen(_) | Preset::Share | Preset::Tier | Preset::Drives => 15,
             // It counts its faults instead.
             Preset::Transactions => 0,
         })
@@ -91,6 +96,7 @@ impl Preset {
             Preset::Share => [Feature::ShareGroups].into(),
             Preset::Tier => [Feature::Tiering].into(),
             Preset::Upkeep => UPKEEP.into(),
+            Preset::Drives => [Feature::Drives].into(),
         }
     }
 
@@ -98,7 +104,9 @@ impl Preset {
     fn bystanders(&self) -> FeatureSet {
         match self {
             Preset::Cluster => TRANSACTIONS.into(),
-            Preset::Tier | Preset::Upkeep => TRANSACTIONS.into_iter().chain([Feature::Records]).collect(),
+            Preset::Tier | Preset::Upkeep | Preset::Drives => {
+                TRANSACTIONS.into_iter().chain([Feature::Records]).collect()
+            }
             _ => FeatureSet::new(),
         }
     }
@@ -114,6 +122,7 @@ impl Preset {
         match self {
             Preset::Mixed => features.retain(|feature| feature.drawn_as().is_some_and(is_drawn)),
             Preset::Transactions if seed.is_multiple_of(FILLING_INTERVAL) => features.extend([Feature::FullNamespaces]),
+            Preset::Drives if seed.is_multiple_of(REPLACING_INTERVAL) => features.extend([Feature::LostDevices]),
             _ => {}
         }
         // The seeds with many cores or many nodes take long enough without frames.
@@ -134,6 +143,9 @@ impl Preset {
             Preset::Mixed | Preset::Chosen(_) => mixed_cluster(seed, &features, random),
             Preset::Cluster => ClusterScenario { has_late_verifications: true, ..ClusterScenario::of(seed, random) },
             Preset::Tier => ClusterScenario::of(seed, random),
+            Preset::Drives => {
+                ClusterScenario { last_restart: Some(Restart::PowerCut), ..ClusterScenario::of(seed, random) }
+            }
             Preset::Transactions => transactions::lone_node(seed, random),
             Preset::Groups | Preset::Share => ClusterScenario::small(seed, random),
             Preset::Upkeep => voters::changing_cluster(seed, false, random),

@@ -3,6 +3,7 @@
 
 pub mod compaction;
 pub mod damage;
+pub mod drives;
 pub mod groups;
 pub mod records;
 pub mod share;

@@ -5,6 +5,7 @@ use super::cuts::{Cut, Scope};
 use super::fabric::{BROKER_PORT, CONTROLLER_PORT, Host};
 use super::scenario::ClusterScenario;
 use super::world::{World, index_of};
+use crate::node::drive_name;
 use crate::scenario::{pick, stream};
 use base::{Monotonic, NodeId, Random};
 use nvme_device::sim::{FaultPlan, PerMillion};
@@ -159,6 +160,26 @@ impl Faults {
         self.cause(world, fault, node, lasts)
     }
 
+    /// Causes one of the four faults of a device.
+    pub fn hit_drive(&mut self, world: &mut World, fault: Fault, node: NodeId, drive: usize, lasts: Duration) {
+        tracing::info!(node = node.0, drive = drive_name(drive), "FAULT {fault:?} hits this drive");
+        let (faults, disturbed_for) = match fault {
+            Fault::DeviceFails => (self.some_device_failure(), lasts / 4),
+            Fault::DeviceStalls => {
+                let stall_for = DEVICE_STALL_MAX.min(lasts / 2);
+                (FaultPlan { stall: PerMillion(500_000), stall_for, ..FaultPlan::none() }, lasts / 2)
+            }
+            Fault::DriveHangs => (all_stall(lasts / 2), lasts / 2),
+            Fault::DriveSlows => (all_stall(SLOW_REQUEST), lasts),
+            _ => unreachable!("{fault:?} is no fault of a device"),
+        };
+        let time = world.time();
+        self.ends_at = self.ends_at.max(time + lasts);
+        let machine = &mut world.machines[index_of(node)];
+        machine.disturb_drive(drive, faults, time + disturbed_for);
+        machine.wake();
+    }
+
     /// Chooses the end of a fault that the caller causes.
     pub fn some_end(&mut self, world: &World, most: Duration) -> Monotonic {
         let end = world.time() + some_time(&mut self.random, most);
@@ -217,7 +238,7 @@ impl Faults {
         Ok(world.observer.sighting())
     }
 
-    fn some_duration(&mut self) -> Duration {
+    pub fn some_duration(&mut self) -> Duration {
         let session = self.scenario.session_timeout;
         let most = pick(&mut self.random, &[session / 50, session / 3, session, session * 2, session * 3]);
         some_time(&mut self.random, most)
@@ -259,15 +280,11 @@ impl Faults {
                 self.cut(world, fault, node, until);
             }
             Fault::ConnectionsReset => world.fabric.abort_all_of(Host::Node(node)),
-            Fault::DeviceFails => machine.disturb_device(self.some_device_failure(), time + lasts / 4),
-            Fault::DeviceStalls => {
-                let stall_for = DEVICE_STALL_MAX.min(lasts / 2);
-                let faults = FaultPlan { stall: PerMillion(500_000), stall_for, ..FaultPlan::none() };
-                machine.disturb_device(faults, time + lasts / 2);
+            Fault::DeviceFails | Fault::DeviceStalls | Fault::DriveHangs | Fault::DriveSlows => {
+                let drive = self.scenario.some_drive(node, &mut self.random);
+                self.hit_drive(world, fault, node, drive, lasts);
             }
             Fault::CoreHangs => machine.hang_last_core(until),
-            Fault::DriveHangs => machine.disturb_device(all_stall(lasts / 2), time + lasts / 2),
-            Fault::DriveSlows => machine.disturb_device(all_stall(SLOW_REQUEST), until),
             Fault::MetadataDiskHangs => machine.hang_metadata_disk(until),
             Fault::AllDisksHang => {
                 machine.hang_metadata_disk(until);

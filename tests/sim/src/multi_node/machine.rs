@@ -11,7 +11,9 @@ use super::sockets::{ControlSockets, DataSockets};
 use crate::cluster::CLUSTER;
 use crate::dns::NameServer;
 use crate::node::{Node, NodeOptions};
-use crate::processes::{ControlProcess, DataProcess, MetadataDisk, Objects, StoreClient, StoreTrouble, TierProcess};
+use crate::processes::{
+    ControlProcess, DataProcess, MetadataDisk, NEVER, Objects, StoreClient, StoreTrouble, TierProcess,
+};
 use base::{Monotonic, NodeId, Now, Random, Uuid};
 use net::sim::{SimFaults, SimNetwork};
 use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, InitialUser, TierEvent};
@@ -81,7 +83,7 @@ impl Machine {
             let card = card.clone().map(|card| Box::new(card) as _);
             let options =
                 NodeOptions { name_server: name_server.clone(), polls, ..scenario.node_options(id, settings.clone()) };
-            DataProcess::new(scenario.disk.clone(), options, network.clone(), card, seed(), &mut now)
+            DataProcess::new(scenario.disks_of(id), options, network.clone(), card, seed(), &mut now)
         });
         let tier = scenario
             .tier
@@ -139,6 +141,11 @@ impl Machine {
     pub fn is_ready(&self) -> bool {
         self.control.plane().is_some_and(ControlPlane::is_ready_and_current)
             && self.data_plane().is_none_or(Node::is_running)
+            && self.data.as_ref().is_none_or(|data| data.restarts_at().is_none())
+    }
+
+    pub fn control_plane(&self) -> Option<&ControlPlane> {
+        self.control.plane()
     }
 
     pub fn status(&self, time: Monotonic) -> Option<node::ControlPlaneStatus> {
@@ -233,7 +240,7 @@ impl Machine {
             return Ok(Some(self.data_paused_until));
         }
         if self.device_heals_at.take_if(|at| *at <= time).is_some() {
-            data.set_device_faults(self.usual_device_faults.clone());
+            data.set_device_faults(&self.usual_device_faults);
         }
         let now = self.clock.read(time);
         data.node().report_link(time < self.link_down_until);
@@ -410,18 +417,24 @@ impl Machine {
 
     pub fn set_usual_faults(&mut self, device: FaultPlan, sockets: SimFaults) {
         if let Some(data) = &mut self.data {
-            data.set_device_faults(device.clone());
+            data.set_device_faults(&device);
             data.node().network.set_faults(sockets);
             self.usual_device_faults = device;
             self.socket_faults = sockets;
         }
     }
 
-    pub fn disturb_device(&mut self, faults: FaultPlan, until: Monotonic) {
+    pub fn disturb_drive(&mut self, drive: usize, faults: FaultPlan, until: Monotonic) {
         if let Some(data) = &mut self.data {
-            data.set_device_faults(faults);
+            data.set_drive_faults(drive, faults);
             self.device_heals_at = Some(until);
         }
+    }
+
+    /// The data plane starts again at `until`, unless that is `NEVER`.
+    pub fn remove_drive(&mut self, drive: usize, until: Monotonic) {
+        let until = if until == NEVER { NEVER } else { self.clock.read(until).monotonic };
+        self.data.iter_mut().for_each(|data| data.remove_drive(drive, until));
     }
 
     /// From now on, a start may find damage.
@@ -430,9 +443,11 @@ impl Machine {
     }
 
     /// The machine must be down.
-    pub fn replace_device(&mut self, scenario: &ClusterScenario, directory: Uuid, time: Monotonic) {
+    pub fn replace_drive(&mut self, scenario: &ClusterScenario, drive: usize, directory: Uuid, time: Monotonic) {
         let now = self.clock.read(time);
-        self.data.iter_mut().for_each(|data| data.replace_device(scenario.disk.clone(), directory, now));
+        if let Some(data) = &mut self.data {
+            data.replace_drive(drive, scenario.disks_of(self.id).swap_remove(drive).1, directory, now);
+        }
     }
 
     /// Formats the metadata directory anew, without voters. The machine must be down.

@@ -82,6 +82,8 @@ pub struct ClusterScenario {
     /// Otherwise partitions move between cores only for their load.
     pub has_restless_partitions: bool,
     pub disk: SimOptions,
+    /// The size of each drive, in percent of `disk`. A broker without an entry has one drive.
+    pub drives: BTreeMap<NodeId, Vec<u64>>,
     pub store: StoreOptions,
     pub sockets: SimFaults,
     /// These two last as long as the other faults.
@@ -130,6 +132,7 @@ impl ClusterScenario {
             only_large: None,
             has_restless_partitions: true,
             disk: SimOptions { latency: Latency::SSD, ..SimOptions::new(DISK_BYTES / BLOCK_SIZE as u64) },
+            drives: BTreeMap::new(),
             store: StoreOptions { zero_ahead: false, ..small_store() },
             sockets: SimFaults::none(),
             weather: Weather { delay: Duration::from_micros(100), jitter: Duration::ZERO, loss: None },
@@ -329,13 +332,32 @@ impl ClusterScenario {
         format!("controller.quorum.{name}={}", self.controllers().map(entry).collect::<Vec<_>>().join(","))
     }
 
+    pub fn drive_count(&self, node: NodeId) -> usize {
+        self.drives.get(&node).map_or(1, Vec::len)
+    }
+
+    /// Draws no number for a node with one drive.
+    pub fn some_drive(&self, node: NodeId, random: &mut Random) -> usize {
+        self.drives.get(&node).map_or(0, |drives| random.below(drives.len() as u64) as usize)
+    }
+
+    /// Each with the id with which it is formatted at first.
+    pub fn disks_of(&self, node: NodeId) -> Vec<(Uuid, SimOptions)> {
+        let disk = |(index, percent): (u128, &u64)| {
+            let disk = SimOptions { blocks: self.disk.blocks * percent / 100, ..self.disk.clone() };
+            (Uuid(directory_of(node).0 + (index << u32::BITS)), disk)
+        };
+        (0..).zip(self.drives.get(&node).map_or(&[100][..], Vec::as_slice)).map(disk).collect()
+    }
+
     pub fn node_options(&self, id: NodeId, broker: BrokerSettings) -> NodeOptions {
         let cores = if self.only_large.is_none_or(|large| large == id) { self.cores_max } else { 1 };
+        let drives = self.drive_count(id) as u16;
+        let (cores, cores_min) = (cores.max(drives), self.cores_min.max(drives));
         let open = OpenOptions { cores, store: self.store.clone(), boot: Uuid(1), accept_loss: false };
         let advertised_host = self.host_of(id);
-        let identity =
-            NodeIdentity { id, directory: directory_of(id), advertised_host, has_peers: self.nodes().len() > 1 };
-        let ClusterScenario { has_timed_turns, cores_min, .. } = *self;
+        let identity = NodeIdentity { id, advertised_host, has_peers: self.nodes().len() > 1 };
+        let has_timed_turns = self.has_timed_turns;
         let moves = if self.has_restless_partitions { &MOVE_POLICIES[..] } else { &[data_core::MovePolicy::ByLoad] };
         NodeOptions { identity, broker, has_timed_turns, cores_min, moves, ..NodeOptions::new(open) }
     }

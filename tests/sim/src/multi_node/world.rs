@@ -10,6 +10,7 @@ use super::scenario::{ClusterScenario, directory_of};
 use super::transport::FabricTransport;
 use crate::dns::{NameServer, host_name};
 use crate::feature::Feature;
+use crate::node::{Node, drive_name};
 use crate::processes::{LinkWatcher, Objects};
 use crate::scenario::stream;
 use crate::trace::Trace;
@@ -189,11 +190,13 @@ impl World {
         self.observer.metadata().newest_state(id).map_or(&[], |state| &state.replicas)
     }
 
-    /// Reads all logs from the device of a broker.
+    pub fn broker(&self, node: NodeId) -> &Node {
+        self.machines[index_of(node)].data_plane().expect("the node is a broker")
+    }
+
+    /// Reads all logs from the devices of a broker.
     pub fn export(&self, node: NodeId) -> Checked<BTreeMap<PartitionId, Vec<u8>>> {
-        let disk = &self.machines[index_of(node)].data_plane().expect("the node is a broker").disk;
-        nvme_tools::export_all(disk.seen())
-            .map_err(|error| Violation(format!("the device of node {node} cannot be read: {error}")))
+        self.broker(node).export()
     }
 
     pub fn add_probe<P: Probe + 'static>(&mut self, probe: P) -> Steered<P> {
@@ -242,6 +245,15 @@ impl World {
     pub fn kill_data_plane(&mut self, node: NodeId, absence: Duration) {
         let machine = &mut self.machines[index_of(node)];
         machine.kill_data_plane(self.time + absence, &mut self.fabric);
+        machine.wake();
+    }
+
+    /// The drive fails at once. The data plane starts again with it at `until`, unless that is `NEVER`.
+    pub fn remove_drive(&mut self, node: NodeId, drive: usize, until: Monotonic) {
+        let (time, lasts) = (self.time.since(Monotonic::ZERO), until.since(self.time));
+        tracing::info!(?time, node = node.0, drive = drive_name(drive), ?lasts, "FAULT removes a drive");
+        let machine = &mut self.machines[index_of(node)];
+        machine.remove_drive(drive, until);
         machine.wake();
     }
 

@@ -63,7 +63,7 @@ impl Simulator {
         let Some(pending) = self.pending else { return };
         if self.fault_counts.of(pending.fault) > pending.before {
             self.pending = None;
-            self.node.disk.set_faults(self.scenario.device_faults.clone());
+            self.node.disk().set_faults(self.scenario.device_faults.clone());
             if pending.fault == SimFault::CleanStop {
                 // A clean stop is no fault, so another fault follows.
                 self.force(SimFault::Kill);
@@ -85,11 +85,11 @@ impl Simulator {
             SimFault::CleanStop => self.stop_cleanly(),
             SimFault::DeviceFails => {
                 let write_error = if running { PerMillion::ALWAYS } else { faults.write_error };
-                self.node.disk.set_faults(FaultPlan { write_error, ..faults });
+                self.node.disk().set_faults(FaultPlan { write_error, ..faults });
             }
             SimFault::OpeningFails if running => self.kill("to open again"),
             SimFault::OpeningFails => {
-                self.node.disk.set_faults(FaultPlan { read_error: PerMillion::ALWAYS, ..faults });
+                self.node.disk().set_faults(FaultPlan { read_error: PerMillion::ALWAYS, ..faults });
             }
             _ => {}
         }
@@ -149,7 +149,7 @@ impl Simulator {
 
     fn lose_power(&mut self) {
         self.fault_counts.power_losses += 1;
-        self.node.disk.power_loss(&mut self.random);
+        self.node.disk().power_loss(&mut self.random);
         if self.scenario.store.durability == Durability::Cache {
             self.model.lose_young(self.ran_at);
             self.control_plane.forget_in_force();

@@ -3,7 +3,8 @@
 //! Everything that a client had seen before the cut must be there.
 
 use crate::cluster::Cluster;
-use crate::node::{Disk, NodeIdentity, format};
+use crate::cluster::{DIRECTORY, NODE};
+use crate::node::{Disk, format};
 use crate::scenario::START;
 use crate::single_node::clients::admin::Admin;
 use crate::single_node::clients::consumer::{Consumer, ConsumerOptions};
@@ -90,7 +91,7 @@ pub fn record(path: &Path, seed: u64, time: Duration) -> RecordedSimulation {
     let recorder = Recorder::new(device.geometry().blocks);
     let disk = RecordedDisk { device, recorder: recorder.clone() };
     let (mut random, mut now) = (Random::from_seed(seed), START);
-    format(&disk, &NodeIdentity::lone(), 4, 0, &mut random, &mut now);
+    format(&disk, NODE, DIRECTORY, 4, 0, &mut random, &mut now);
     let clients = Clients { producers: producers(), consumers: consumers(&mut random), ..Clients::default() };
     let mut simulator = Simulator::on(disk, Scenario::recorded(BYTES), clients, random, now);
     simulator.clients.admins = (0..2).map(|n| Admin::new(format!("admin {n}"), 60, true)).collect();
@@ -151,8 +152,8 @@ impl Load {
         let mut next_act = Duration::ZERO;
         while began.elapsed() < time {
             if self.simulator.node.is_down() && self.simulator.now.monotonic >= self.simulator.restart_at {
-                let Simulator { node, now, random, .. } = &mut self.simulator;
-                node.start(*now, random, CORES);
+                let Simulator { node, random, .. } = &mut self.simulator;
+                node.start(random, CORES);
             }
             let work = self.simulator.step_servers();
             // If the machine was busy, the clients catch up, but only so many steps at once.

@@ -1,7 +1,8 @@
 //! Everything that takes part in a run: the node, its control plane, its clients, and time. The seed decides
 //! everything that happens.
 
-use crate::node::{Disk, Node, NodeIdentity, NodeOptions, TurnResult, format};
+use crate::cluster::{DIRECTORY, NODE};
+use crate::node::{Disk, Node, NodeDrive, NodeOptions, TurnResult, format};
 use crate::port_network::{PortEvents, PortNetwork};
 use crate::scenario::START;
 use crate::single_node::clients::abusive_client::AbusiveClient;
@@ -106,7 +107,7 @@ impl Simulator {
         let scenario = scenario(&mut random);
         let disk = SimDisk::new(scenario.disk.clone(), Random::from_seed(random.next_u64()));
         let mut now = START;
-        format(&disk, &NodeIdentity::lone(), 4, scenario.blocks_max, &mut random, &mut now);
+        format(&disk, NODE, DIRECTORY, 4, scenario.blocks_max, &mut random, &mut now);
         let clients = Clients::some(&mut random, &scenario);
         Simulator::on(disk, scenario, clients, random, now)
     }
@@ -118,7 +119,7 @@ impl Simulator {
         self.quiet = false;
         self.network.set_faults(self.scenario.network);
         self.port.iter().for_each(|port| port.change_faults(&mut self.random));
-        self.node.disk.set_faults(self.scenario.device_faults.clone());
+        self.node.disk().set_faults(self.scenario.device_faults.clone());
         let at = self.random.below(steps);
         for step in 0..steps {
             if let Some(fault) = forced.filter(|_| step == at) {
@@ -142,8 +143,8 @@ impl Simulator {
             self.audit();
         }
         let refused = |fault: &&InjectedFault| matches!(fault, InjectedFault::GrowthRefused);
-        self.fault_counts.growths_refused = self.node.disk.injected().iter().filter(refused).count() as u32;
-        self.fault_counts.blocks_grown = self.node.disk.seen().blocks() - self.scenario.disk.blocks;
+        self.fault_counts.growths_refused = self.node.disk().injected().iter().filter(refused).count() as u32;
+        self.fault_counts.blocks_grown = self.node.disk().seen().blocks() - self.scenario.disk.blocks;
     }
 
     /// Lets every client act once, and then waits.
@@ -160,7 +161,7 @@ impl Simulator {
     /// Ends all faults and waits until every client is done and every record is there.
     pub(crate) fn heal(&mut self) {
         self.quiet = true;
-        self.node.disk.set_faults(FaultPlan::none());
+        self.node.disk().set_faults(FaultPlan::none());
         self.network.set_faults(SimFaults { window: 64 << 10, ..SimFaults::none() });
         self.port.iter().for_each(PortNetwork::end_faults);
         self.control_plane.retry_at = Monotonic::ZERO;
@@ -224,7 +225,12 @@ impl<D: Disk> Simulator<D> {
             now,
             model,
             trace: Trace::default(),
-            node: Node::new(disk, network.clone(), port.clone().map(|port| Box::new(port) as _), options),
+            node: Node::new(
+                NodeDrive::lone(disk),
+                network.clone(),
+                port.clone().map(|port| Box::new(port) as _),
+                options,
+            ),
             network,
             port,
             control_plane: SimulatedControlPlane::new(),
@@ -295,7 +301,7 @@ impl<D: Disk> Simulator<D> {
             if self.now.monotonic >= self.restart_at {
                 let cores = 1 + self.random.below(u64::from(self.scenario.cores_max)) as u16;
                 tracing::info!(at = self.now.monotonic.millis(), cores, "the node starts");
-                self.node.start(self.now, &mut self.random, cores);
+                self.node.start(&mut self.random, cores);
             }
             return 1;
         }

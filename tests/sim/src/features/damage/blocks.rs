@@ -13,16 +13,16 @@ const JOURNAL_TRIES: usize = 4;
 /// Many blocks are nearly empty. So many flipped bits are likely to hit what is there.
 const FLIPS_MAX: u64 = 400;
 
-pub fn disk_of(world: &World, node: NodeId) -> &SimDisk {
-    &world.machines[index_of(node)].data_plane().expect("the node is a broker").disk
+pub fn disk_of(world: &World, node: NodeId, drive: usize) -> &SimDisk {
+    &world.broker(node).drives[drive].disk
 }
 
 fn unreadable(node: NodeId, error: &nvme_tools::ToolError) -> Violation {
     Violation(format!("the device of node {node} cannot be read: {error}"))
 }
 
-fn check(world: &World, node: NodeId, options: CheckOptions) -> Checked<CheckReport> {
-    nvme_tools::check_source(disk_of(world, node).seen(), options, &mut |_| {})
+fn check(world: &World, node: NodeId, drive: usize, options: CheckOptions) -> Checked<CheckReport> {
+    nvme_tools::check_source(disk_of(world, node, drive).seen(), options, &mut |_| {})
         .map_err(|error| unreadable(node, &error))
 }
 
@@ -49,16 +49,20 @@ pub fn damage_blocks(
     random: &mut Random,
     is_wanted: impl Fn(&StoredBlock) -> bool,
 ) -> Checked<bool> {
-    let mut blocks =
-        nvme_tools::stored_blocks(disk_of(world, node).seen()).map_err(|error| unreadable(node, &error))?;
-    blocks.retain(|block| is_wanted(block) && block.partition.is_none_or(|id| has_other_copies(world, id, node)));
+    let mut blocks = Vec::new();
+    for drive in 0..world.scenario.drive_count(node) {
+        let stored = nvme_tools::stored_blocks(disk_of(world, node, drive).seen());
+        blocks.extend(stored.map_err(|error| unreadable(node, &error))?.into_iter().map(|block| (drive, block)));
+    }
+    blocks.retain(|(_, it)| is_wanted(it) && it.partition.is_none_or(|id| has_other_copies(world, id, node)));
     world.machines[index_of(node)].expect_damage();
     let count = count.min(blocks.len());
     for _ in 0..count {
-        let StoredBlock { block, kind, partition } = blocks.swap_remove(random.below(blocks.len() as u64) as usize);
+        let (drive, StoredBlock { block, kind, partition }) =
+            blocks.swap_remove(random.below(blocks.len() as u64) as usize);
         let partition = partition.map(|id| world.observer.metadata().name(id));
-        tracing::info!(node = node.0, partition, "FAULT damages {block:?} of {kind:?}");
-        garble(disk_of(world, node), block, random.next_u64());
+        tracing::info!(node = node.0, drive, partition, "FAULT damages {block:?} of {kind:?}");
+        garble(disk_of(world, node, drive), block, random.next_u64());
         world.observer.situations().count(&format!("damaged blocks of {kind:?}"));
     }
     Ok(count > 0)
@@ -69,13 +73,19 @@ pub fn is_in_log(block: &StoredBlock, id: PartitionId) -> bool {
 }
 
 /// Damages a block that a dead node has written since `before`, so that its next start finds suspect replicas.
-pub fn damage_journal(world: &mut World, node: NodeId, before: &Medium, random: &mut Random) -> Checked<()> {
-    let mut blocks = disk_of(world, node).seen().changed_since(before);
+pub fn damage_journal(
+    world: &mut World,
+    node: NodeId,
+    drive: usize,
+    before: &Medium,
+    random: &mut Random,
+) -> Checked<()> {
+    let mut blocks = disk_of(world, node, drive).seen().changed_since(before);
     for _ in 0..JOURNAL_TRIES.min(blocks.len()) {
         let block = blocks.swap_remove(random.below(blocks.len() as u64) as usize);
         let pattern = random.next_u64();
-        garble(disk_of(world, node), block, pattern);
-        let suspects = check(world, node, CheckOptions { quick: true })?.suspects;
+        garble(disk_of(world, node, drive), block, pattern);
+        let suspects = check(world, node, drive, CheckOptions { quick: true })?.suspects;
         if !suspects.is_empty() {
             tracing::info!(node = node.0, ?suspects, "FAULT damages {block:?} of the journal");
             world.machines[index_of(node)].expect_damage();
@@ -83,14 +93,17 @@ pub fn damage_journal(world: &mut World, node: NodeId, before: &Medium, random: 
             world.observer.situations().raise("suspect replicas", suspects.len() as u64);
             break;
         }
-        garble(disk_of(world, node), block, pattern);
+        garble(disk_of(world, node, drive), block, pattern);
     }
     Ok(())
 }
 
 /// What `pollux check` would report as lost or in doubt.
 pub fn remaining_damage(world: &World, node: NodeId) -> Checked<Option<String>> {
-    let findings = check(world, node, CheckOptions { quick: false })?.findings;
+    let mut findings = Vec::new();
+    for drive in 0..world.scenario.drive_count(node) {
+        findings.extend(check(world, node, drive, CheckOptions { quick: false })?.findings);
+    }
     let serious = findings.into_iter().find(|finding| finding.severity > Severity::Recoverable);
     Ok(serious.map(|finding| format!("node {node} has damage in {}: {}", finding.place, finding.text)))
 }

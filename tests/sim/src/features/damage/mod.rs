@@ -113,10 +113,11 @@ impl Damage {
                 damage_blocks(world, node, count, &mut self.random, |block| block.kind == kind)?;
             }
             Loss::Journal => {
-                let before = disk_of(world, node).seen();
+                let drive = world.scenario.some_drive(node, &mut self.random);
+                let before = disk_of(world, node, drive).seen();
                 world.run_for(SHORT_TIME)?;
                 world.kill_data_plane(node, absence);
-                damage_journal(world, node, &before, &mut self.random)?;
+                damage_journal(world, node, drive, &before, &mut self.random)?;
             }
             Loss::Device | Loss::Everything => self.replace(world, node, loss, absence),
         }
@@ -129,7 +130,12 @@ impl Damage {
         world.cut_power(node, time + absence);
         world.observer.on_data_lost(node);
         let machine = &mut world.machines[index_of(node)];
-        machine.replace_device(&world.scenario, directory, time);
+        let first = world.scenario.some_drive(node, &mut self.random);
+        machine.replace_drive(&world.scenario, first, directory, time);
+        for other in (0..world.scenario.drive_count(node)).filter(|it| *it != first && loss == Loss::Everything) {
+            machine.replace_drive(&world.scenario, other, Uuid::random(&mut self.random), time);
+        }
+        world.observer.situations().count_if(world.scenario.drive_count(node) > 1, "drives replaced beside others");
         world.observer.situations().count("devices replaced");
         if loss == Loss::Everything {
             machine.wipe_metadata(directory, time);

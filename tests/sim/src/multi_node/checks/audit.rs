@@ -11,9 +11,7 @@ use workloads::{Checked, Situations, Violation, compare_replicas};
 pub fn audit_replicas(brokers: &[&Node], observer: &mut Observer, ledger: &mut Ledger) -> Checked<()> {
     let mut devices = BTreeMap::new();
     for node in brokers {
-        let id = node.options.identity.id;
-        let unreadable = |error| Violation(format!("the device of node {} cannot be read: {error}", id.0));
-        devices.insert(id, nvme_tools::export_all(node.disk.seen()).map_err(unreadable)?);
+        devices.insert(node.options.identity.id, node.export()?);
     }
     let mut situations = Situations::default();
     for (id, state) in observer.metadata().newest_states() {

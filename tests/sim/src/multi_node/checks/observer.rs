@@ -5,7 +5,7 @@ use super::copies::Copies;
 use super::early_steps::EarlySteps;
 use super::metadata::{CommittedMetadata, describe_state};
 use super::replicas::{LogMarks, Replicas};
-use crate::node::Node;
+use crate::node::{LogRole, Node};
 use crate::processes::LinkWatcher;
 use base::{
     GROUP_TOPIC, LeaderEpoch, NodeId, Offset, PartitionEpoch, PartitionId, SHARE_TOPIC, TRANSACTION_TOPIC, TopicId,
@@ -46,11 +46,15 @@ impl Moment {
     ];
 }
 
+type SeenLog = (PartitionId, LogRole, LogMarks);
+
 #[derive(Debug, Default)]
 struct WatchedNode {
     run: Uuid,
     /// The logs in the order of the stores. Most turns change none, and this finds that out quickly.
-    logs: Vec<(PartitionId, LogMarks)>,
+    logs: Vec<SeenLog>,
+    /// The logs that are in no store, but on their way to another core, or perhaps on an absent drive.
+    unseen: BTreeSet<PartitionId>,
     open_proposals: BTreeMap<PartitionId, IsrProposal>,
     /// The coordinators' reads without an answer, by their ids.
     reads: BTreeMap<u64, (PartitionId, LeaderEpoch)>,
@@ -240,34 +244,34 @@ impl Observer {
         if !data_plane.is_running() {
             return Ok(());
         }
-        let known = &mut self.nodes.entry(node).or_default().logs;
-        if has_same_logs(data_plane, known) {
+        let watched = self.nodes.entry(node).or_default();
+        let present = || data_plane.logs().map(|it| (it.log.id(), it.role, LogMarks::of(it.log)));
+        if (watched.unseen.is_empty() || data_plane.lacks_a_drive()) && present().eq(watched.logs.iter().copied()) {
             return Ok(());
         }
-        let before = std::mem::take(known);
-        let mut logs = Vec::with_capacity(before.len());
-        for store in data_plane.stores() {
-            for (slot, id) in store.slots() {
-                let log = store.partition(slot);
-                let entry = (id, LogMarks::of(log));
-                if before.get(logs.len()) != Some(&entry) {
-                    self.on_log(node, log)?;
-                }
-                logs.push(entry);
-            }
-        }
-        for (index, (id, marks)) in before.iter().enumerate() {
-            if logs.get(index).into_iter().chain(&logs).any(|(present, _)| present == id) {
+        let (before, unseen) = (std::mem::take(&mut watched.logs), std::mem::take(&mut watched.unseen));
+        let logs = Vec::from_iter(present());
+        for (index, (it, entry)) in data_plane.logs().zip(&logs).enumerate() {
+            if before.get(index) == Some(entry) || it.role == LogRole::Spare {
                 continue;
             }
-            if data_plane.partition_in_transit() == Some(*id) {
-                logs.push((*id, *marks));
-            } else {
-                self.partitions.entry(*id).or_default().remove(node);
-                self.check_electable(*id)?;
+            let is_current = |(id, role, _): &&SeenLog| *id == entry.0 && *role == LogRole::Current;
+            match (it.role, if data_plane.drives.len() > 1 { logs.iter().filter(is_current).count() } else { 1 }) {
+                (LogRole::Current, 1) | (LogRole::Offline, 0) => self.on_log(node, it.log)?,
+                (LogRole::Current, _) => return Err(self.violation(entry.0, "the node serves two copies")),
+                _ => {}
             }
         }
-        self.nodes.entry(node).or_default().logs = logs;
+        let mut gone = unseen;
+        gone.extend(before.iter().enumerate().filter(|(at, it)| logs.get(*at) != Some(it)).map(|(_, it)| it.0));
+        gone.retain(|id| logs.iter().all(|it| it.0 != *id));
+        let may_exist = |id: &PartitionId| data_plane.partition_in_transit() == Some(*id) || data_plane.lacks_a_drive();
+        for id in Vec::from_iter(gone.extract_if(.., |id| !may_exist(id))) {
+            self.partitions.entry(id).or_default().remove(node);
+            self.check_electable(id)?;
+        }
+        let watched = self.nodes.entry(node).or_default();
+        (watched.logs, watched.unseen) = (logs, gone);
         Ok(())
     }
 
@@ -306,18 +310,6 @@ impl Observer {
             None => Ok(()),
         }
     }
-}
-
-fn has_same_logs(data_plane: &Node, known: &[(PartitionId, LogMarks)]) -> bool {
-    let mut known = known.iter();
-    for store in data_plane.stores() {
-        for (slot, id) in store.slots() {
-            if known.next() != Some(&(id, LogMarks::of(store.partition(slot)))) {
-                return false;
-            }
-        }
-    }
-    known.next().is_none()
 }
 
 /// The links.
@@ -449,6 +441,11 @@ impl LinkWatcher for WatchedLink<'_> {
             }
             ToControlPlane::InternalAppended { result: Ok(_), .. } => {
                 self.observer.note(Moment::CoordinatorCommitted, self.node);
+            }
+            ToControlPlane::MoveEnded(report) => {
+                let ending =
+                    report.failure.as_ref().map(|reason| format!("moves between drives that failed: {reason}"));
+                self.observer.situations.count(ending.as_deref().unwrap_or("replicas moved to another drive"));
             }
             ToControlPlane::InternalRead { id, result: Ok(slice) } => self.observer.on_slice(self.node, *id, slice)?,
             _ => {}

@@ -1,38 +1,42 @@
-//! A node on a simulated device. It is down, opens its namespace, or runs its cores, like the process `pollux
-//! dataplane`.
+//! A node on simulated drives. It is down, opens its namespaces, or runs its cores, like the process `pollux dataplane`.
 
-use crate::cluster::{CLUSTER, DIRECTORY, NODE};
+mod drives;
+mod logs;
+mod openings;
+
+pub use drives::{Disk, NodeDrive, drive_name, format};
+pub use logs::LogRole;
+
+use crate::cluster::{CLUSTER, NODE};
 use crate::dns::{NameServer, ResolvingOffload, SimResolver};
 use crate::node_card::NodeCard;
-use crate::polling::{CountedWork, LateQueue, Polling, PollingCores};
+use crate::polling::{CountedWork, Polling, PollingCores};
 use crate::turn_meter::TurnMeter;
-use arena::{Arena, ArenaSize};
-use base::{BLOCK_SIZE, CoreId, ListenerId, Monotonic, NodeId, Now, Random, Sleeper, Uuid};
+use arena::Arena;
+use base::{CoreId, ListenerId, Monotonic, NodeId, Now, Random, Sleeper, Uuid};
 use counters::{CoreCounters, CoreReadings, Counter, HistogramSnapshot, heap_words, readings};
 use data_core::{
-    Core, CoreParts, DriveLayout, LINK_LISTENER, MovePolicy, NodeServices, NodeServicesOptions, OpenedDrive, Recovered,
-    WatchdogClocks, meshes, share_out_drives,
+    Core, CoreParts, LINK_LISTENER, MovePolicy, NodeServices, NodeServicesOptions, Recovered, WatchdogClocks, meshes,
+    share_out_drives,
 };
+use drives::log_arena;
 use net::Streams;
 use net::sim::{SimNetwork, SimStreams};
 use nvme_device::sim::SimDisk;
-use nvme_log::{Durability, FormatOptions, Formatting, OpenOptions, Opened, Opening, RecoveryReport, Store};
-use nvme_plan::{Namespace, Plan};
+use nvme_log::{Durability, OpenOptions, RecoveryReport, Store};
 use offload::InlineOffload;
+use openings::Openings;
 use session::{NodeFacts, Sessions};
 use settings::{BrokerSettings, NodeConfig};
 use std::cell::Cell;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 pub const LINK: &str = "/run/link";
 pub const TIER_SOCKET: &str = "/run/remote";
 const MIB: usize = 1 << 20;
-/// A real device needs more turns than the simulated one, because a turn does not wait.
-const OPENING_TURNS_MAX: u64 = 1 << 32;
 /// A real opening never sleeps. It may need another turn although it waits for no request.
 const OPENING_TURN_TIME: Duration = Duration::from_micros(100);
 const LISTENER: &str = "PLAINTEXT";
@@ -48,45 +52,7 @@ pub fn address() -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], 9092))
 }
 
-/// Memory for the buffers that go to the device.
-fn log_arena(queue: &impl Namespace, core: CoreId, bytes: usize) -> Arena {
-    let size = ArenaSize { bytes, oversized_max: nvme_log::OVERSIZED_MAX };
-    Arena::for_device(core, size, queue.dma()).expect("the system has memory")
-}
-
 type NodeCore<D> = Core<SimStreams, <D as Disk>::Queue, ResolvingOffload>;
-
-/// The device of a node.
-pub trait Disk {
-    type Queue: Namespace;
-
-    /// Opens a queue for one core.
-    fn queue(&self) -> Self::Queue;
-
-    /// The queue of a core whose turns take time. It adds the requests that it takes to `submitted`.
-    fn late_queue(&self, _submitted: Rc<Cell<u64>>) -> Self::Queue {
-        unreachable!("only the turns on a simulated device take time")
-    }
-
-    /// When the next request completes, in simulated time.
-    fn next_event(&self) -> Option<Monotonic>;
-}
-
-impl Disk for SimDisk {
-    type Queue = LateQueue;
-
-    fn queue(&self) -> LateQueue {
-        LateQueue::new(self.open(), None)
-    }
-
-    fn late_queue(&self, submitted: Rc<Cell<u64>>) -> LateQueue {
-        LateQueue::new(self.open(), Some(submitted))
-    }
-
-    fn next_event(&self) -> Option<Monotonic> {
-        SimDisk::next_event(self)
-    }
-}
 
 pub const MOVE_POLICIES: [MovePolicy; 4] = [
     MovePolicy::ByLoad,
@@ -99,14 +65,13 @@ pub const MOVE_POLICIES: [MovePolicy; 4] = [
 #[derive(Clone, Debug)]
 pub struct NodeIdentity {
     pub id: NodeId,
-    pub directory: Uuid,
     pub advertised_host: String,
     pub has_peers: bool,
 }
 
 impl NodeIdentity {
     pub fn lone() -> NodeIdentity {
-        NodeIdentity { id: NODE, directory: DIRECTORY, advertised_host: "localhost".into(), has_peers: false }
+        NodeIdentity { id: NODE, advertised_host: "localhost".into(), has_peers: false }
     }
 }
 
@@ -149,12 +114,14 @@ impl NodeOptions {
 
 enum State<D: Disk> {
     Down,
-    Opening { opening: Box<Opening>, queue: D::Queue, plan: Plan, turns: u64 },
+    Opening(Openings<D>),
     Running { cores: Vec<NodeCore<D>>, readings: Vec<CoreReadings>, counters: Vec<CoreCounters> },
 }
 
 pub struct Node<D: Disk = SimDisk> {
-    pub disk: D,
+    pub drives: Vec<NodeDrive<D>>,
+    /// By core, as indexes into `drives`.
+    drives_of_cores: Vec<usize>,
     pub network: SimNetwork,
     /// If clients reach the node over a port. The link to the control plane never does.
     port: Option<Box<dyn NodeCard>>,
@@ -174,17 +141,24 @@ pub struct Node<D: Disk = SimDisk> {
 pub enum TurnResult {
     /// The amount of work that was done.
     Went(usize),
+    /// One of the drives has opened.
     Opened(Box<RecoveryReport>),
-    /// The namespace could not be opened, and the process has ended.
+    /// No namespace could be opened, and the process has ended.
     Refused(nvme_log::OpenError),
     /// The node was stopped, and the process has ended.
     Ended,
 }
 
 impl<D: Disk> Node<D> {
-    pub fn new(disk: D, network: SimNetwork, port: Option<Box<dyn NodeCard>>, options: NodeOptions) -> Node<D> {
+    pub fn new(
+        drives: Vec<NodeDrive<D>>,
+        network: SimNetwork,
+        port: Option<Box<dyn NodeCard>>,
+        options: NodeOptions,
+    ) -> Node<D> {
         Node {
-            disk,
+            drives,
+            drives_of_cores: Vec::new(),
             network,
             port,
             polling: None,
@@ -196,6 +170,12 @@ impl<D: Disk> Node<D> {
         }
     }
 
+    /// That of a node with one drive.
+    pub fn disk(&self) -> &D {
+        let [only] = &self.drives[..] else { panic!("the node has several drives") };
+        &only.disk
+    }
+
     pub fn is_down(&self) -> bool {
         matches!(self.state, State::Down)
     }
@@ -205,7 +185,7 @@ impl<D: Disk> Node<D> {
     }
 
     pub fn is_opening(&self) -> bool {
-        matches!(self.state, State::Opening { .. })
+        matches!(self.state, State::Opening(_))
     }
 
     /// The counters of the node. They are printed if a run gets stuck.
@@ -219,17 +199,11 @@ impl<D: Disk> Node<D> {
         readings.iter().map(of).collect::<Vec<_>>().join("\n")
     }
 
-    /// Starts the process.
-    pub fn start(&mut self, now: Now, random: &mut Random, cores: u16) {
+    /// Starts the process. It has at least one core for each drive, and meets the drives in any order.
+    pub fn start(&mut self, random: &mut Random, cores: u16) {
         assert!(self.is_down());
-        let queue = self.disk.queue();
         self.options.open.cores = cores;
-        let arena = log_arena(&queue, CoreId(0), 128 * MIB);
-        let random = Random::from_seed(random.next_u64());
-        let opening = Opening::new(self.options.open.clone(), queue.geometry(), arena, random);
-        let opening = if self.options.identity.has_peers { opening.for_member() } else { opening };
-        let _ = now;
-        self.state = State::Opening { opening: Box::new(opening), queue, plan: Plan::new(), turns: 0 };
+        self.state = State::Opening(Openings::begin(random, &self.drives, &self.options));
     }
 
     /// Kills the process.
@@ -283,18 +257,6 @@ impl<D: Disk> Node<D> {
         self.polling.as_ref().map(PollingCores::total).unwrap_or_default()
     }
 
-    /// The store of each core, while the node runs.
-    pub fn stores(&self) -> impl Iterator<Item = &Store> {
-        let cores = if let State::Running { cores, .. } = &self.state { &cores[..] } else { &[] };
-        cores.iter().map(Core::store)
-    }
-
-    /// The partition that is on its way between two cores.
-    pub fn partition_in_transit(&self) -> Option<base::PartitionId> {
-        let State::Running { cores, .. } = &self.state else { return None };
-        cores.iter().find_map(Core::partition_in_transit)
-    }
-
     /// Returns whether some core has work now.
     pub fn has_arrivals(&mut self, now: Now) -> bool {
         let live = self.live_cores(now);
@@ -325,7 +287,7 @@ impl<D: Disk> Node<D> {
     pub fn next_deadline(&self, now: Now) -> Option<Monotonic> {
         match &self.state {
             State::Down => None,
-            State::Opening { .. } => self.disk.next_event().or(Some(now.monotonic + OPENING_TURN_TIME)),
+            State::Opening(openings) => openings.next_event(&self.drives).or(Some(now.monotonic + OPENING_TURN_TIME)),
             State::Running { cores, .. } if let Some(polling) = &self.polling => polling.next_deadline(now, cores),
             State::Running { cores, .. } => {
                 let deadlines = cores.iter().take(self.live_cores(now)).filter_map(|core| core.next_deadline(now));
@@ -339,7 +301,7 @@ impl<D: Disk> Node<D> {
         let count = self.live_cores(now);
         match &mut self.state {
             State::Down => TurnResult::Went(0),
-            State::Opening { .. } => self.turn_opening(now, random),
+            State::Opening(_) => self.turn_opening(now, random),
             State::Running { cores, readings, .. } if let Some(polling) = &mut self.polling => {
                 TurnResult::Went(polling.turn(now, cores, readings))
             }
@@ -371,31 +333,19 @@ impl<D: Disk> Node<D> {
     }
 
     fn turn_opening(&mut self, now: Now, random: &mut Random) -> TurnResult {
-        let State::Opening { opening, queue, plan, turns } = &mut self.state else { unreachable!("it opens") };
-        *turns += 1;
-        assert!(*turns < OPENING_TURNS_MAX, "the opening does not end");
-        match opening.poll(now, plan) {
-            Some(Ok(opened)) => {
-                let report = opened.report.clone();
-                self.state = self.build(now, random, opened);
-                return TurnResult::Opened(Box::new(report));
-            }
-            Some(Err(error)) => {
-                self.state = State::Down;
-                return TurnResult::Refused(error);
-            }
-            None => {}
+        let State::Opening(openings) = &mut self.state else { unreachable!("it opens") };
+        let result = openings.turn(now, random, &self.options);
+        if matches!(result, TurnResult::Refused(_)) {
+            self.state = State::Down;
+        } else if openings.have_ended() {
+            let State::Opening(openings) = std::mem::replace(&mut self.state, State::Down) else { unreachable!() };
+            self.state = self.build(now, random, openings);
         }
-        let mut work = queue.submit_plan(now, plan);
-        let mut completions = Vec::new();
-        work += queue.poll(now, usize::MAX, &mut completions);
-        for completion in completions {
-            opening.on_completion(now, completion);
-        }
-        TurnResult::Went(work)
+        result
     }
 
-    fn build(&mut self, now: Now, random: &mut Random, opened: Opened) -> State<D> {
+    fn build(&mut self, now: Now, random: &mut Random, openings: Openings<D>) -> State<D> {
+        let (layout, opened, started) = openings.finish();
         let count = self.options.open.cores;
         let sleepers: Vec<Arc<Sleeper>> = (0..count).map(|_| Arc::new(Sleeper::new(|| {}))).collect();
         let words = heap_words(usize::from(count));
@@ -404,12 +354,12 @@ impl<D: Disk> Node<D> {
             node: self.options.identity.id,
             cluster_id: CLUSTER.into(),
             listeners: vec![LISTENER.into()],
-            drives: vec!["/data".into()],
+            drives: opened.iter().map(|drive| drive.name.as_str().into()).collect(),
             sasl: sasl::NodeSasl::new(&self.options.broker, &[LISTENER.into()]).expect("the settings are valid"),
         });
-        let (id, name) = (self.options.identity.directory, "/data".to_owned());
-        let drive = OpenedDrive { id, name, opened, is_absent: false, calibration: None };
-        let (stores, recovered) = share_out_drives(&DriveLayout::even(count, 1), vec![drive], &self.options.open);
+        let (stores, recovered) = share_out_drives(&layout, opened, &self.options.open);
+        let drive_of = |core| &started[usize::from(layout.drive_of(core).0)];
+        self.drives_of_cores = (0..count).map(|core| drive_of(CoreId(core)).index).collect();
         let mut recovered = Some(recovered);
         let resolver = SimResolver::new(self.options.name_server.clone());
         let mut cores = Vec::new();
@@ -423,7 +373,8 @@ impl<D: Disk> Node<D> {
             let arena = Arena::heap(id, self.options.receive_bytes);
             let mut net = SimStreams::new(self.network.clone(), arena.clone(), now);
             let submitted = self.polling.as_ref().map(|polling| polling.submitted(id));
-            let namespace = submitted.map_or_else(|| self.disk.queue(), |submitted| self.disk.late_queue(submitted));
+            let disk = drive_of(id).stand_in.as_ref().unwrap_or(&self.drives[drive_of(id).index].disk);
+            let namespace = submitted.map_or_else(|| disk.queue(), |submitted| disk.late_queue(submitted));
             let store_arena = log_arena(&namespace, id, self.options.store_bytes);
             let store_random = Random::from_seed(random.next_u64());
             let store = Store::from_seed(seed, self.options.open.store.clone(), store_arena.clone(), store_random);
@@ -503,26 +454,5 @@ impl<D: Disk> Node<D> {
             partitions: recovered.partitions,
             moves: workloads::pick(random, self.options.moves),
         })
-    }
-}
-
-/// Formats an empty disk. Nothing fails at this time.
-pub fn format<D: Disk>(disk: &D, node: &NodeIdentity, cpus: u16, blocks_max: u64, random: &mut Random, now: &mut Now) {
-    let mut queue = disk.queue();
-    let mut options = FormatOptions::new(CLUSTER, node.id, node.directory, cpus);
-    options.bytes_max = blocks_max * BLOCK_SIZE as u64;
-    let arena = log_arena(&queue, CoreId(0), 16 * MIB);
-    let mut formatting = Formatting::new(options, queue.geometry(), arena, random).expect("the disk is large enough");
-    let mut plan = Plan::new();
-    let mut completions = Vec::new();
-    loop {
-        if let Some(result) = formatting.poll(&mut plan) {
-            result.expect("an empty disk is formatted");
-            return;
-        }
-        queue.submit_plan(*now, &mut plan);
-        now.monotonic = disk.next_event().unwrap_or(now.monotonic).max(now.monotonic + Duration::from_micros(1));
-        queue.poll(*now, usize::MAX, &mut completions);
-        completions.drain(..).for_each(|completion| formatting.on_completion(completion));
     }
 }
