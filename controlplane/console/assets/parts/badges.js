@@ -6,7 +6,7 @@ import { html } from "../core/lit.js";
 
 /** @typedef {"good" | "warn" | "bad" | "neutral"} Tone */
 
-/** @type {Partial<Record<string, Tone>>} The states of nodes, drives, groups and transactions. All others are transitions. */
+/** @type {Partial<Record<string, Tone>>} States of nodes, drives, groups and transactions. Others are transitions. */
 const TONES = {
   Up: "good",
   Online: "good",
