@@ -288,6 +288,78 @@ tests:
         exp_samples:
           - {labels: '{job="pollux", instance="a", severity="critical"}', value: 1}
 
+  - name: PolluxDriveSpaceLow
+    interval: 1m
+    input_series:
+      - series: pollux_drive_failed{job="pollux", instance="a", drive="/1"}
+        values: 0x60
+      - series: pollux_drive_failed{job="pollux", instance="a", drive="/2"}
+        values: 0x60
+      - series: pollux_drive_taken_bytes{job="pollux", instance="a", drive="/1"}
+        values: 80x29 81x30
+      - series: pollux_drive_capacity_bytes{job="pollux", instance="a", drive="/1"}
+        values: 100x60
+    promql_expr_test:
+      - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxDriveSpaceLow"}', exp_samples: []}
+      - eval_time: 60m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxDriveSpaceLow", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", instance="a", drive="/1", severity="warning"}', value: 1}
+
+  - name: PolluxDriveAlmostFull
+    interval: 1m
+    input_series:
+      - series: pollux_drive_failed{job="pollux", instance="a", drive="/1"}
+        values: 0x60
+      - series: pollux_drive_failed{job="pollux", instance="a", drive="/2"}
+        values: 0x60
+      - series: pollux_drive_taken_bytes{job="pollux", instance="a", drive="/1"}
+        values: 95x29 96x30
+      - series: pollux_drive_capacity_bytes{job="pollux", instance="a", drive="/1"}
+        values: 100x60
+      - series: pollux_drive_failed{job="pollux", instance="lone", drive="/1"}
+        values: 0x60
+      - series: pollux_drive_taken_bytes{job="pollux", instance="lone", drive="/1"}
+        values: 99x60
+      - series: pollux_drive_capacity_bytes{job="pollux", instance="lone", drive="/1"}
+        values: 100x60
+    promql_expr_test:
+      - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxDriveAlmostFull"}', exp_samples: []}
+      - eval_time: 60m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxDriveAlmostFull", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", instance="a", drive="/1", severity="critical"}', value: 1}
+
+  - name: PolluxDriveFailed
+    interval: 1m
+    input_series:
+      - series: pollux_drive_failed{job="pollux", instance="a", drive="/1"}
+        values: 0x29 1x30
+      - series: pollux_drive_failed{job="pollux", instance="a", drive="/2"}
+        values: 0x60
+    promql_expr_test:
+      - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxDriveFailed"}', exp_samples: []}
+      - eval_time: 60m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxDriveFailed", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", instance="a", drive="/1", severity="critical"}', value: 1}
+
+  - name: PolluxDriveIll
+    interval: 1m
+    input_series:
+      - series: pollux_drive_failed{job="pollux", instance="a", drive="/1"}
+        values: 0x60
+      - series: pollux_drive_failed{job="pollux", instance="a", drive="/2"}
+        values: 0x60
+      - series: pollux_drive_ill{job="pollux", instance="a", drive="/1"}
+        values: 0x29 1x30
+    promql_expr_test:
+      - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxDriveIll"}', exp_samples: []}
+      - eval_time: 60m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxDriveIll", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", instance="a", drive="/1", severity="warning"}', value: 1}
+
   - name: PolluxDeviceErrors
     interval: 1m
     input_series:

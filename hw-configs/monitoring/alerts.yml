@@ -188,6 +188,46 @@ groups:
           summary: "The namespace of {{ $labels.instance }} is {{ $value | humanizePercentage }} full."
           description: "A full namespace refuses producers. Delete or trim topics now, or lower their retention."
 
+      # With one drive, the two alerts above say the same as the next two.
+      - alert: PolluxDriveSpaceLow
+        expr: |-
+          pollux_drive_taken_bytes / pollux_drive_capacity_bytes > 0.8
+          and on (job, instance) count by (job, instance) (pollux_drive_failed) > 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The drive {{ $labels.drive }} of {{ $labels.instance }} is {{ $value | humanizePercentage }} full."
+          description: "Even out the drives with `pollux cluster balance`, or lower the retention of topics."
+
+      - alert: PolluxDriveAlmostFull
+        expr: |-
+          pollux_drive_taken_bytes / pollux_drive_capacity_bytes > 0.95
+          and on (job, instance) count by (job, instance) (pollux_drive_failed) > 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The drive {{ $labels.drive }} of {{ $labels.instance }} is {{ $value | humanizePercentage }} full."
+          description: >-
+            A full drive refuses the producers of its partitions. Run `pollux cluster balance`, or delete or trim
+            topics now.
+
+      - alert: PolluxDriveFailed
+        expr: pollux_drive_failed > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The drive {{ $labels.drive }} of {{ $labels.instance }} has failed."
+          description: >-
+            The node goes on with its other drives. Read the reason in its log. Then mount or replace the drive, and
+            restart the node: see drives.md.
+
+      - alert: PolluxDriveIll
+        expr: pollux_drive_ill > 0 and on (job, instance) count by (job, instance) (pollux_drive_failed) > 1
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "The drive {{ $labels.drive }} of {{ $labels.instance }} hangs, is slow or is full."
+          description: "Its replicas are out of sync while that lasts. Read the logs of the node and of the kernel."
+
       - alert: PolluxDriveWear
         expr: max by (job, instance) (pollux_drive_writes_per_day) > 3
         for: 6h

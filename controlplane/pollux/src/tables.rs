@@ -45,7 +45,6 @@ fn left_out(api: ApiKey) -> Option<&'static str> {
     use ApiKey::*;
     Some(match api {
         InitProducerId => "version 6: two-phase commit (KIP-939) is unstable in Kafka 4.4",
-        AlterReplicaLogDirs => "a node has one namespace, so a replica has nowhere to move",
         GetTelemetrySubscriptions | PushTelemetry => "served only with [`client_telemetry`](telemetry.md)",
         StreamsGroupTopologyDescriptionUpdate => {
             "always refused, as by a Kafka without a plugin for topology descriptions"

@@ -14,7 +14,7 @@ macro_rules! metrics {
                 match self { $($type::$name => $text,)* }
             }
 
-            pub fn help(self) -> &'static str {
+            pub const fn help(self) -> &'static str {
                 match self { $($type::$name => $help,)* }
             }
         }
@@ -181,9 +181,9 @@ metrics! {
     BlockCacheCapacity "block_cache_capacity_bytes" "The present limit of that memory. It grows with its use unless tail_cache or read_cache is set.",
     NamespaceUsed "namespace_used_bytes" "Bytes of this core's extents and checkpoints.",
     NamespaceFree "namespace_free_bytes" "Free bytes that this core has taken for its partitions, with its reserves.",
-    NamespaceCapacity "namespace_capacity_bytes" "Bytes of the whole namespace; for a file, the size to which it can grow. Only core 0 has a value.",
-    NamespaceTaken "namespace_taken_bytes" "Bytes of the whole namespace that are in use or kept in reserve. Producers are refused when this reaches the capacity. Only core 0 has a value.",
-    NamespaceStopped "namespace_stopped" "1 after an error has stopped the namespace.",
+    NamespaceCapacity "namespace_capacity_bytes" "Bytes of a whole namespace; for a file, the size to which it can grow. Only the first core of each drive has a value.",
+    NamespaceTaken "namespace_taken_bytes" "Bytes of a whole namespace that are in use or kept in reserve. Producers are refused when this reaches the capacity. Only the first core of each drive has a value.",
+    NamespaceStopped "namespace_stopped" "1 after an error has stopped the namespace of this core.",
     CleanerPasses "cleaner_passes_total" "Passes of the log cleaner whose result is durable.",
     CleanerInterruptedPasses "cleaner_interrupted_passes_total" "Passes that ended early because their log changed, for example by DeleteRecords.",
     CleanerFailedPasses "cleaner_failed_passes_total" "Passes that failed. The log file says why.",

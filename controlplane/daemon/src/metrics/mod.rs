@@ -4,6 +4,7 @@
 mod apis;
 mod base_units;
 mod dead_letters;
+mod drives;
 pub(crate) mod event_timer;
 mod groups;
 mod health;
@@ -96,12 +97,15 @@ pub(crate) fn open_pages(path: &Path) -> Option<Words> {
 /// The data plane's metrics. The supervisor serves these alone while the control plane is down.
 pub(crate) fn dataplane_metrics(counters: &Path) -> String {
     let mut page = Page::default();
-    put_dataplane(&mut page, counters, false);
+    put_dataplane(&mut page, &read_cores(counters), false);
     page.into_text()
 }
 
-fn put_dataplane(page: &mut Page, counters: &Path, controlplane_up: bool) {
-    let cores = open_pages(counters).map(|words| counters::readings(&words)).unwrap_or_default();
+fn read_cores(counters: &Path) -> Vec<CoreReadings> {
+    open_pages(counters).map(|words| counters::readings(&words)).unwrap_or_default()
+}
+
+fn put_dataplane(page: &mut Page, cores: &[CoreReadings], controlplane_up: bool) {
     page.gauge("controlplane_up", "1 while the control plane runs.", flag(controlplane_up));
     let times = |counter| cores.iter().map(move |core| core.get(counter)).filter(|time| *time > 0);
     let help = "Time since the data plane last got a message from the control plane. No sample before the first.";
@@ -113,13 +117,10 @@ fn put_dataplane(page: &mut Page, counters: &Path, controlplane_up: bool) {
     for counter in Counter::ALL {
         let kind = if counter.is_total() { "counter" } else { "gauge" };
         page.begin(counter.name(), kind, counter.help());
-        // A core that does not know the drive's health exports no health metrics. Otherwise its zeroes would look like
-        // a drive without spare capacity.
-        let knows_health = |core: &CoreReadings| Counter::HEALTH.iter().any(|part| core.get(*part) > 0);
-        for core in cores.iter().filter(|core| !Counter::HEALTH.contains(counter) || knows_health(core)) {
+        for core in cores.iter().filter(|core| !Counter::HEALTH.contains(counter) || drives::knows_health(core)) {
             page.sample(counter.name(), &format!("core=\"{}\"", core.core()), core.get(*counter));
         }
-        base_units::put_in_seconds(page, *counter, kind, &cores);
+        base_units::put_in_seconds(page, *counter, kind, cores);
     }
     for stage in PRODUCE_STAGES {
         let mut sum = HistogramSnapshot::empty();
@@ -128,20 +129,19 @@ fn put_dataplane(page: &mut Page, counters: &Path, controlplane_up: bool) {
     }
     for histogram in Histogram::ALL.iter().filter(|histogram| !PRODUCE_STAGES.contains(histogram)) {
         page.begin(histogram.name(), "histogram", histogram.help());
-        for core in &cores {
+        for core in cores {
             let labels = format!("core=\"{}\"", core.core());
             page.distribution(histogram.name(), &labels, &core.histogram(*histogram));
         }
     }
-    put_wear(page, &cores);
-    put_requests(page, &cores);
-    apis::put_broker_errors(page, &cores);
+    put_wear(page, cores);
+    put_requests(page, cores);
+    apis::put_broker_errors(page, cores);
 }
 
 fn put_wear(page: &mut Page, cores: &[CoreReadings]) {
     let sum = |counter| cores.iter().map(|core| core.get(counter)).sum::<u64>() as f64;
-    let help =
-        "How often a day the node overwrites its namespace: device_daily_write_bytes by namespace_capacity_bytes.";
+    let help = "How often a day the node overwrites its drives: device_daily_write_bytes by namespace_capacity_bytes.";
     page.begin("drive_writes_per_day", "gauge", help);
     let capacity = sum(Counter::NamespaceCapacity);
     if capacity > 0.0 {
@@ -198,7 +198,9 @@ pub(crate) fn metrics(
     counters: &Path,
 ) -> String {
     let mut page = Page::default();
-    put_dataplane(&mut page, counters, true);
+    let cores = read_cores(counters);
+    put_dataplane(&mut page, &cores, true);
+    drives::put_drives(&mut page, &status.drives, &cores);
     put_quorum(&mut page, status);
     put_cluster(&mut page, status);
     put_repairs(&mut page, status);

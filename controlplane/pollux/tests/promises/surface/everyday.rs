@@ -30,6 +30,8 @@ const SUCCESSES: &[(&str, &str)] = &[
     ("group delete", "g"),
     ("topic trim", "t --before end"),
     ("cluster nodes", ""),
+    ("cluster drives", ""),
+    ("cluster uncordon", "1"),
     ("cluster quorum", ""),
     ("cluster add-voter", "1 localhost:9093"),
     ("cluster remove-voter", "2"),

@@ -6,7 +6,7 @@ use crate::promises::executable::Executable;
 use perf::client::api_versions_request;
 
 /// The values of these labels depend on the machine, or on the requests so far.
-const OPEN_LABELS: [&str; 5] = ["core", "api", "error", "topic", "group"];
+const OPEN_LABELS: [&str; 6] = ["core", "drive", "api", "error", "topic", "group"];
 
 pub fn api_versions(node: &Running, facts: &mut Facts) {
     for api in node.client().call(3, &api_versions_request()).expect("a response").api_keys {
