@@ -356,14 +356,9 @@ impl ControlPlane {
             ToControlPlane::BodyCancelled { id } => self.shared.link.large_requests().cancel(id),
             ToControlPlane::ConnectionClosed(id) => self.telemetry.on_connection_closed(id),
             ToControlPlane::ReplicaReports { directory, reports } => self.broker.on_reports(directory, reports),
-            // Before that, the report of the stored partitions tells where the replica is.
-            ToControlPlane::MoveEnded(_) if !self.shared.link.is_initialized() => {}
-            ToControlPlane::MoveEnded(report) => self.shared.link.drives_mut().on_move_ended(*report),
+            ToControlPlane::MoveEnded(report) => self.shared.link.on_move_ended(*report),
             ToControlPlane::Pong(_) => self.health.symptoms().on_pong(now.monotonic),
-            ToControlPlane::Vitals(vitals) => {
-                self.shared.link.drives_mut().on_vitals(&vitals.drives);
-                self.health.symptoms().on_vitals(*vitals, now.monotonic);
-            }
+            ToControlPlane::Vitals(vitals) => self.health.on_vitals(*vitals, &mut self.shared.lend(now)),
             ToControlPlane::Usage(_) | ToControlPlane::Tier(_) => {}
             ToControlPlane::AutoCreateTopics { topics, principal, token_authenticated, client_host, client_id } => {
                 match Sender::parse(&principal, token_authenticated, &client_host, client_id) {

@@ -435,7 +435,7 @@ pub struct NamespaceSpace {
     pub usable: u64,
 }
 
-/// A message from a store to the slab pool on core 0. All numbers count blocks.
+/// A message from a store to the slab pool. Cores count within the drive, and all other numbers count blocks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SlabPoolRequest {
     /// The core gets up to `wanted` blocks, and at least `needed`. If the pool has fewer, the core gets only what it

@@ -2,7 +2,7 @@
 //! and recovers them after a crash.
 //!
 //! `Formatting` prepares a namespace and `Opening` recovers it. An opening returns one seed for each core, from which
-//! the core makes its `Store`, and the `SlabPool` of core 0. `dataplane/core` carries their requests to the device and
+//! the core makes its `Store`, and the `SlabPool` of the drive. `dataplane/core` carries their requests to the device and
 //! brings back the completions. `dataplane/partition` decides what is appended, and whether this node leads a
 //! partition. This crate knows no clients, and it does no I/O itself.
 //!

@@ -191,6 +191,13 @@ impl DataplaneLink {
         true
     }
 
+    /// Until the data plane has its images, the report of its stored partitions tells where a replica is.
+    pub fn on_move_ended(&mut self, report: link::MoveReport) {
+        if self.is_initialized() {
+            self.connection.drives.on_move_ended(report);
+        }
+    }
+
     fn send_assignments(&mut self, mut part: AssignmentsPart, image: &MetadataImage) {
         self.connection.drives.fill(&mut part, image);
         self.send(ToDataplane::Assignments(Box::new(part)));

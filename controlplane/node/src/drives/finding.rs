@@ -47,6 +47,8 @@ impl Evidence<'_> {
         let on = |drive| Finding { drive, ..Finding::default() };
         match (self.named(), named, best) {
             (_, Some(_), None) if self.is_new => on(None),
+            // An empty replica is harmless if no controller would elect it.
+            (_, Some(named), None) if self.drives[named].works() && !self.is_trusted() => on(Some(named)),
             // A move may have ended on the absent drive, and a copy elsewhere may be a part of an earlier move.
             (_, Some(named), _) if absent.is_some() => {
                 on(Some(named).filter(|it| !self.drives[*it].works()).or(absent))
@@ -57,7 +59,6 @@ impl Evidence<'_> {
             (_, Some(named), None) => on(Some(named)),
             (_, Some(named), Some(moved)) => self.with_copy(moved, self.drives[named].drive.is_damaged),
             (_, None, Some(best)) => self.with_copy(best, absent.is_some() || self.copies.len() > 1),
-            // An empty replica is harmless if no controller would elect it.
             (Some(DIRECTORY_UNASSIGNED | DIRECTORY_MIGRATING) | None, None, None) if self.is_trusted() => on(absent),
             (Some(DIRECTORY_WITHDRAWN | DIRECTORY_REFILLING), None, None) => on(absent),
             (_, None, None) => on(None),

@@ -120,6 +120,11 @@ impl Health {
         &mut self.symptoms
     }
 
+    pub fn on_vitals(&mut self, vitals: link::Vitals, node: &mut Surroundings<'_>) {
+        node.link.drives_mut().on_vitals(&vitals.drives);
+        self.symptoms.on_vitals(vitals, node.now.monotonic);
+    }
+
     pub fn on_session_renewed(&mut self) {
         self.session_age = Duration::ZERO;
         self.had_followers = self.symptoms.has_followers();

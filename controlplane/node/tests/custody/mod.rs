@@ -1,6 +1,7 @@
 //! Repairs, lost devices and stray partitions. Node 1 is the only controller, and nodes 4 to 6 are the brokers.
 
 mod devices;
+mod drives;
 mod repairs;
 mod strays;
 

@@ -12,6 +12,7 @@ pub(crate) mod host_memory;
 mod leader_report;
 pub(crate) mod log_event_queue;
 pub(crate) mod moves;
+mod outputs;
 pub(crate) mod partition_report;
 pub(crate) mod scrub_report;
 mod share_report;
@@ -24,29 +25,28 @@ use crate::context::CoreContext;
 use crate::drives::CoreDrive;
 use crate::drives::services::DriveServices;
 use crate::mesh::jobs::JobOwner;
-use crate::mesh::message::{CleanerNews, ClientsMessage, CoreMessage, NodeMessage, StorageMessage};
+use crate::mesh::message::{CleanerNews, CoreMessage, NodeMessage, StorageMessage};
 use crate::storage::assignments_in_progress::{AssignmentsInProgress, LocalPartitions};
 use crate::storage::cache_growth::CacheGrowth;
 use crate::storage::cleaner_orders::{on_cleaner_order, tell_cleaner};
 use crate::storage::cleaner_report::{count_pass, count_survey};
 use crate::storage::ending::Ending;
 use crate::storage::following::{FollowStep, Following};
-use crate::storage::leader_report::{count_leaders, count_replicas, log_cut_off};
+use crate::storage::leader_report::count_leaders;
 use crate::storage::log_event_queue::LogEventQueue;
-use crate::storage::partition_report::{PartitionReport, send_replica_reports};
+use crate::storage::partition_report::PartitionReport;
 use crate::storage::share_report::count_shares;
-use crate::storage::transaction_report::{count_transactions, verification_message};
 use crate::tier::TierConnection;
 use arena::{Arena, Buffer};
 use base::{CoreId, Monotonic, Now, PartitionId, RepeatedEvents, TopicId, Work};
 use counters::{CoreCounters, Counter, Histogram};
-use handoff::{Command, DirectAnswer, DirectAppend, DirectRequestId, DriveFacts, PartitionNotice};
+use handoff::{Command, DirectAnswer, DirectAppend, DirectRequestId, DriveFacts};
 use link::{ShareAnswer, TopicUsage};
 use net::{StreamEvent, Streams};
 use nvme_log::{LogEvent, PressureLevel, ReadError, SlabPoolReply, StopReason, Store};
 use nvme_plan::{Completion, DeviceError, Plan};
 use offload::Offload;
-use partition::{CopyOutput, JobId, Partitions};
+use partition::{JobId, Partitions};
 use scrub_report::{ScrubReport, report_repaired, report_unrepaired};
 use session::{ArrivingBatch, first_id_of};
 use settings::BrokerSettings;
@@ -431,72 +431,8 @@ impl Storage {
         }
     }
 
-    /// Sends what the partitions have produced: outcomes to other cores, jobs to helpers, and news to the control
-    /// plane.
     pub(crate) fn send_outputs(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
-        let outputs = self.partitions.outputs();
-        let counts = &mut outputs.counts;
-        for (counter, count) in [
-            (Counter::ProduceBatches, &mut counts.batches),
-            (Counter::ProduceBytes, &mut counts.bytes),
-            (Counter::ProduceRefused, &mut counts.refused),
-            (Counter::Recompressed, &mut counts.recompressed),
-            (Counter::FetchWaits, &mut counts.fetch_waits),
-        ] {
-            if *count > 0 {
-                core.counters.add(counter, std::mem::take(count));
-            }
-        }
-        if let Some(counts) = counts.transactions.take() {
-            count_transactions(&core.counters, &counts);
-        }
-        if let Some(counts) = counts.replicas.take() {
-            count_replicas(&core.counters, &counts);
-        }
-        for (appended_at, batches) in counts.append_times.drain(..) {
-            let took = core.now.monotonic.since(appended_at) + core.watchdog.elapsed();
-            core.counters.page().record_many(Histogram::Append, took, batches);
-        }
-        if outputs.is_empty() {
-            return;
-        }
-        for (to, outcome) in outputs.outcomes.drain(..) {
-            core.mesh.send(to, CoreMessage::Outcome(outcome));
-        }
-        for (id, work) in outputs.work.drain(..) {
-            core.jobs.submit(core.now.monotonic, JobOwner::Partitions(id), work);
-        }
-        while let Some(answer) = outputs.surveys.pop_front() {
-            core.send_to_node(NodeMessage::TierAnswer(answer));
-        }
-        if !outputs.reports.is_empty() {
-            send_replica_reports(core, self.report_number, self.drive.id, &mut outputs.reports);
-        }
-        if !outputs.copies.is_empty() {
-            send_copy_outputs(core, &mut outputs.copies);
-        }
-        for notice in outputs.notices.drain(..) {
-            match notice {
-                PartitionNotice::ProposeIsr { link, proposals } => {
-                    core.send_to_node(NodeMessage::ProposeIsr { link, proposals });
-                }
-                PartitionNotice::CutOff(is_cut_off) => {
-                    log_cut_off(core.id, is_cut_off);
-                    core.mesh.send_all(|| CoreMessage::Clients(ClientsMessage::CutOff(is_cut_off)));
-                }
-                PartitionNotice::VerifyTransaction(verification) => {
-                    let message = verification_message(core.id, verification);
-                    core.send_to_node(NodeMessage::VerifyTransaction(Box::new(message)));
-                }
-                PartitionNotice::Refused(batch) => {
-                    core.mesh.send(core.id, CoreMessage::Clients(ClientsMessage::NameRefusedTopic(Box::new(batch))));
-                }
-                PartitionNotice::RefusalsSettled(batches) => {
-                    core.mesh.send_all(|| CoreMessage::Storage(StorageMessage::RefusalsSettled(Arc::clone(&batches))));
-                }
-            }
-        }
-        debug_assert!(outputs.is_empty(), "every kind of output is sent");
+        outputs::send(core, self.partitions.outputs(), self.report_number, self.drive.id);
     }
 
     /// Asks the first core of the drive for free slabs, gives slabs back, and tells the core that is next on the drive.
@@ -634,17 +570,5 @@ impl Storage {
     /// Answers `CoreMessage::Examine`.
     pub(crate) fn examine(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
         self.watch.report(core, &mut self.store, &self.partitions, self.pressure, self.services.as_deref());
-    }
-}
-
-#[cold]
-fn send_copy_outputs(core: &mut CoreContext<impl Streams, impl Offload>, outputs: &mut Vec<CopyOutput>) {
-    for output in outputs.drain(..) {
-        match output {
-            CopyOutput::Message(to, message) => {
-                core.mesh.send(to, CoreMessage::Storage(StorageMessage::Copy(Box::new(message))));
-            }
-            CopyOutput::News(news) => core.send_to_node(NodeMessage::Copy(news)),
-        }
     }
 }

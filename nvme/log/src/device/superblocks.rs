@@ -116,7 +116,7 @@ pub fn write_superblock(superblock: &Superblock, io: &mut IoBatch) {
     }
 }
 
-/// Updates the superblock while the node runs. Core 0 has the only writer.
+/// Updates the superblock while the node runs. The first core of the drive has the only writer.
 pub struct SuperblockWriter {
     superblock: Superblock,
     /// What is left of the update under way.

@@ -1,4 +1,4 @@
-//! The free blocks that no core has. Core 0 has the only pool, and the stores of all cores send it requests. The pool is
+//! The free blocks that no core has. A drive has one pool, and the stores of its cores send it requests. The pool is
 //! not stored: an opening takes for free what nothing refers to (nvme/SPACE.md).
 
 use crate::api::{NamespaceSpace, SlabPoolReply, SlabPoolRequest, SpaceLevel};
