@@ -444,6 +444,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         let has_looked = self.memory.poll(now, RETURNS_A_TURN);
         if now.monotonic >= self.next_gauges {
             self.set_gauges();
+            fires |= self.storage.look_for_hang(&mut self.context);
         }
         self.runs_again |= fires;
         if fires || has_looked {

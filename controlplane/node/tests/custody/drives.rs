@@ -47,7 +47,8 @@ impl Scene {
     }
 
     fn move_orders(&self) -> Vec<Option<Uuid>> {
-        let orders = |message: &ToDataplane| if let ToDataplane::MoveOrders(it) = message { it.clone() } else { Vec::new() };
+        let orders =
+            |message: &ToDataplane| if let ToDataplane::MoveOrders(it) = message { it.clone() } else { Vec::new() };
         self.plane(4).heard.iter().flat_map(orders).map(|order: MoveOrder| order.to).collect()
     }
 }
@@ -75,7 +76,9 @@ fn a_replica_fills_again_after_the_grace_period_and_is_not_elected_before_its_en
     scene.cluster.pass(11 * SECOND);
     assert_eq!((scene.directory(4), scene.step(4)), (image::cluster::DIRECTORY_REFILLING, RepairStep::Repair));
     let new_drive = scene.assigned_drive().filter(|drive| *drive != DRIVES[0]).unwrap();
-    assert!(scene.plane(4).assignments[&scene.id].config.iter().any(|(name, _)| name.starts_with("follower.replication")));
+    assert!(
+        scene.plane(4).assignments[&scene.id].config.iter().any(|(name, _)| name.starts_with("follower.replication"))
+    );
     let round = scene.orders(4).last().unwrap().round;
     let reports = vec![ReplicaReport { partition: scene.id, defect: None, round, progress: RepairProgress::CaughtUp }];
     scene.say(ToControlPlane::ReplicaReports { directory: DRIVES[0], reports: reports.clone() });
@@ -84,7 +87,11 @@ fn a_replica_fills_again_after_the_grace_period_and_is_not_elected_before_its_en
     assert_eq!((scene.directory(4), scene.step(4)), (new_drive, RepairStep::Serve));
     let single = scene.cluster.node(1).node.topics().get(single).unwrap().clone();
     let offline = Vec::from_iter(single.partitions.values().filter(|it| it.leader.is_none()));
-    assert_eq!(Vec::from_iter(offline.iter().map(|it| it.directory(NodeId(4)))), [Some(DRIVES[0])], "the last copy stays");
+    assert_eq!(
+        Vec::from_iter(offline.iter().map(|it| it.directory(NodeId(4)))),
+        [Some(DRIVES[0])],
+        "the last copy stays"
+    );
 }
 
 #[test]

@@ -11,16 +11,26 @@ use offload::Offload;
 use partition::Partitions;
 use std::time::Duration;
 
+/// Two intervals of the gauges make half a second.
+const HANG_LOOKS: u32 = 2;
+
 #[derive(Debug, Default)]
 pub(super) struct DriveWatch {
     awaited: WriteWatch,
     flushes: WriteWatch,
+    /// Counts the looks of `hangs`.
+    stall: WriteWatch,
     commit_time: Option<Duration>,
 }
 
 impl DriveWatch {
     pub(super) fn on_committed(&mut self, took: Duration) {
         self.commit_time = Some(took);
+    }
+
+    /// Whether a write has stayed open for several calls. They come as often as gauges are set.
+    pub(super) fn hangs(&mut self, store: &Store) -> bool {
+        self.stall.look(store, WatchedWrites::Journal) >= HANG_LOOKS
     }
 
     #[cold]

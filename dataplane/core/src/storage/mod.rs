@@ -567,6 +567,16 @@ impl Storage {
         store_report::set_gauges(counters, &self.store, &self.partitions);
     }
 
+    /// One of several drives must not keep the requests of its producers in memory while it hangs. Returns whether it does.
+    pub(crate) fn look_for_hang(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) -> bool {
+        let hangs = self.drive.has_others && !self.has_lost_drive() && self.watch.hangs(&self.store);
+        if hangs {
+            self.partitions.refuse_blocked(core.now, &mut self.store);
+            self.send_outputs(core);
+        }
+        hangs
+    }
+
     /// Answers `CoreMessage::Examine`.
     pub(crate) fn examine(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
         self.watch.report(core, &mut self.store, &self.partitions, self.pressure, self.services.as_deref());

@@ -95,6 +95,17 @@ impl RetryQueue {
         self.unplaced.clear();
     }
 
+    /// Forgets the partitions whose batches wait for room, and returns them.
+    pub(crate) fn take_appends(&mut self) -> Vec<PartitionToken> {
+        let mut tokens = Vec::new();
+        self.refused.retain(|retry| {
+            let Retry::Append(token) = retry else { return true };
+            tokens.push(*token);
+            false
+        });
+        tokens
+    }
+
     /// The log of this partition is needed again, so its removal must not follow later.
     pub(crate) fn forget_removal(&mut self, partition: PartitionId) {
         self.refused.retain(|retry| !matches!(retry, Retry::Remove(removal) if removal.partition == partition));

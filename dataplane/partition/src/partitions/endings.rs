@@ -44,6 +44,17 @@ impl Partitions {
         self.throttles.on_drive_failed(now.monotonic, self.settings.broker());
     }
 
+    /// Refuses the batches that wait for room in a store whose drive hangs. They hold the memory for requests, which the
+    /// clients of other drives need too.
+    pub fn refuse_blocked(&mut self, now: Now, store: &mut Store) {
+        for token in self.effects.retries.take_appends() {
+            let Some(partition) = self.table.get_mut(token) else { continue };
+            partition.append_queue.unblock();
+            let context = &mut Context { now, store, effects: &mut self.effects };
+            self.appender.refuse_queue(context, partition, PartitionError::Storage);
+        }
+    }
+
     /// Ends all requests that wait for a partition.
     pub(super) fn refuse_all(&mut self, now: Now, store: &mut Store, token: PartitionToken, error: PartitionError) {
         let Some(partition) = self.table.get_mut(token) else { return };
