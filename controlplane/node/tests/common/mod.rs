@@ -308,6 +308,7 @@ macro_rules! from_kind {
 
 from_kind! {
     AlterPartitionReassignments AlterPartitionReassignmentsResponse;
+    AlterReplicaLogDirs AlterReplicaLogDirsResponse;
     CreateTopics CreateTopicsResponse;
     DeleteTopics DeleteTopicsResponse;
     CreatePartitions CreatePartitionsResponse;
