@@ -1,7 +1,7 @@
 //! Opens the directory with the metadata files, and reads its ids and its topics.
 
 use crate::error::DaemonError;
-use base::{FileError, LockError, NodeId, TopicId, Uuid};
+use base::{FileError, LockError, NodeId, PartitionId, PartitionIndex, TopicId, Uuid};
 use quorum::{MetaProperties, MetadataDirectory};
 use std::io::ErrorKind;
 use std::path::Path;
@@ -53,21 +53,40 @@ pub fn logged_topics(directory: &Path) -> Result<Option<LoggedTopics>, DaemonErr
     Ok(Some(LoggedTopics { cluster_id, metadata_offset: image.provenance.offset, topics }))
 }
 
-/// The partitions, as TOPIC-INDEX, for which the metadata log of a stopped node names no other replica with every
-/// acknowledged record.
-pub fn sole_copies(directory: &Path, node: NodeId) -> Result<Vec<String>, DaemonError> {
+/// A replica that the metadata log of a stopped node assigns to that node.
+pub struct AssignedReplica {
+    /// As TOPIC-INDEX.
+    pub name: String,
+    pub partition: PartitionId,
+    pub directory: Uuid,
+    /// The log names no other replica with every acknowledged record.
+    pub is_sole_copy: bool,
+}
+
+pub fn assigned_replicas(directory: &Path, node: NodeId) -> Result<Vec<AssignedReplica>, DaemonError> {
     let image = node::stored_image(&MetadataDirectory::reader(directory));
     let image = image.map_err(|error| DaemonError::Load { path: directory.to_owned(), error })?;
-    let mut names = Vec::new();
-    for topic in image.topics.names().filter_map(|(_, id)| image.topics.get(id)) {
+    let mut replicas = Vec::new();
+    for (id, topic) in image.topics.names().filter_map(|(_, id)| Some((id, image.topics.get(id)?))) {
         for (index, partition) in topic.partitions.iter() {
+            let Some(at) = partition.replicas.iter().position(|replica| *replica == node) else { continue };
             let mut complete = partition.isr.iter().chain(&partition.eligible_leader_replicas);
-            if partition.replicas.contains(&node) && complete.all(|replica| *replica == node) {
-                names.push(format!("{}-{}", topic.name, index.0));
-            }
+            replicas.push(AssignedReplica {
+                name: format!("{}-{}", topic.name, index.0),
+                partition: PartitionId { topic: id, index: PartitionIndex(index.0) },
+                directory: partition.directories.get(at).copied().unwrap_or(Uuid::ZERO),
+                is_sole_copy: complete.all(|replica| *replica == node),
+            });
         }
     }
-    Ok(names)
+    Ok(replicas)
+}
+
+/// False if the metadata version in the log of a stopped node is too old to tell the directories of a broker apart.
+pub fn may_have_several_drives(directory: &Path) -> Result<bool, DaemonError> {
+    let image = node::stored_image(&MetadataDirectory::reader(directory));
+    let image = image.map_err(|error| DaemonError::Load { path: directory.to_owned(), error })?;
+    Ok(image.features.metadata_version.is_none_or(|version| version.has_directories()))
 }
 
 /// Whether the metadata log names this node as the only voter.

@@ -24,7 +24,8 @@ mod reading_mark;
 mod tier_client;
 
 pub use directory::{
-    LoggedTopics, formatted_ids, formatted_node, is_sole_voter, logged_topics, reserved_bytes, sole_copies,
+    AssignedReplica, LoggedTopics, assigned_replicas, formatted_ids, formatted_node, is_sole_voter, logged_topics,
+    may_have_several_drives, reserved_bytes,
 };
 pub use disk_thread::{forget_run, has_run};
 pub use error::DaemonError;

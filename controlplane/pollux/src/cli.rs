@@ -4,6 +4,8 @@ use crate::cluster::initial_controller::InitialController;
 use crate::cluster::marks::{ensure_knows_peers, expects_peers, unbound_server};
 use crate::console::args::{ConsoleArgs, NodeConsoleArgs};
 use crate::directories::host_paths;
+use crate::drives::commands::DriveArgs;
+use crate::drives::commands::replace::ReplacementArgs;
 use crate::host::configure::args::ConfigureArgs;
 use crate::host::container::{is_container, mounted_config};
 use crate::log_output::LogFormat;
@@ -18,7 +20,7 @@ use commands::{Deferred, EverydayCommand};
 use perf_tool::PerfCommand;
 use settings::{
     ConfigFile, ConfigSources, DEFAULT_DATA_DIRECTORY, GivenClusterId, HostPaths, NodeConfig, PathContents,
-    read_settings_file,
+    StoredDrives, read_settings_file,
 };
 use std::path::{Path, PathBuf};
 
@@ -56,7 +58,7 @@ pub enum Command {
     Tier(Deferred<tier_tools::TierArgs>),
     /// Serve the web console for a cluster of Pollux or Apache Kafka.
     Console(Deferred<ConsoleArgs>),
-    /// Format a data directory and its device without starting the node. `start` does this too, but only for a file,
+    /// Format a data directory and its drives without starting the node. `start` does this too, but only for a file,
     /// and never for one of several voters.
     Format(Deferred<FormatArgs>),
     /// Give a stopped node an empty device in place of a lost one. Its replicas then fill from the other nodes.
@@ -64,6 +66,12 @@ pub enum Command {
   pollux replace-device --config pollux.toml
   pollux replace-device --config pollux.toml --set data.device=/dev/nvme1n1")]
     ReplaceDevice(Deferred<ReplaceDeviceArgs>),
+    /// List, add, replace or remove the drives of a stopped node.
+    #[command(after_help = "Give the options of `pollux start`. Examples:
+  pollux drive list --config server.properties
+  pollux drive add /mnt/nvme2 --data /var/lib/pollux
+  pollux drive remove /mnt/nvme1 --config server.properties")]
+    Drive(Deferred<DriveArgs>),
     /// Print a random id, for a new cluster or for the directory of one of its initial controllers.
     RandomUuid,
     /// Run only the data plane, which serves clients. Use this to run each process as its own service.
@@ -85,7 +93,7 @@ pub enum Command {
     Export(Deferred<ExportArgs>),
     /// Fill an empty partition with the records of a segment file. The node must be stopped.
     Import(Deferred<PartitionArgs>),
-    /// Write a configuration for network cards and an NVMe drive of this host, and list what the host still needs.
+    /// Write a configuration for network cards and NVMe drives of this host, and list what the host still needs.
     #[command(
         after_help = "The command changes nothing on the host. `pollux doctor` lists the cards and drives. Examples:
   pollux configure --card ens1f0 --address 10.20.0.11/24 --drive nvme1n1 --output pollux.toml
@@ -131,7 +139,7 @@ pub struct PerfArgs {
 
 #[derive(Args, Debug, Clone, Default)]
 pub struct NodeArgs {
-    /// The data directory [default: `directory` or `log.dirs` of the configuration, or ./pollux-data].
+    /// The data directory [default: `directory`, `metadata.log.dir` or `log.dirs` of the configuration, or ./pollux-data].
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
     /// The address for clients [default: 127.0.0.1:9092]. Port 0 chooses a free port.
@@ -215,20 +223,18 @@ pub struct FormatArgs {
     #[arg(long, short = 'N', conflicts_with = "initial_controllers")]
     pub no_initial_controllers: bool,
     /// Format a device that holds data. Give its serial number (see `pollux doctor`), or its name if it has none.
+    /// Repeat the option for each such device.
     #[arg(long, value_name = "SERIAL")]
-    pub erase: Option<String>,
+    pub erase: Vec<String>,
 }
 
 #[derive(Args, Debug, Clone)]
 pub struct ReplaceDeviceArgs {
     #[command(flatten)]
-    pub node: NodeArgs,
-    /// Use a device that holds data. Give its serial number (see `pollux doctor`), or its name if it has none.
-    #[arg(long, value_name = "SERIAL")]
-    pub erase: Option<String>,
-    /// Go on although some partitions have no other complete replica. The command otherwise only lists them.
-    #[arg(long)]
-    pub accept_loss: bool,
+    pub replacement: ReplacementArgs,
+    /// For a node with several drives: the name or the directory id of the one to replace.
+    #[arg(long, value_name = "DRIVE")]
+    pub drive: Option<PathBuf>,
 }
 
 #[derive(Args, Debug, Clone, Default)]
@@ -251,7 +257,7 @@ pub struct ProcessArgs {
 
 #[derive(Args, Debug, Clone)]
 pub struct DoctorArgs {
-    /// Look only at this file, block device or NVMe transport id, or at the device of this data directory.
+    /// Look only at this file, block device or NVMe transport id, or at the devices of this data directory.
     #[arg(value_name = "DEVICE", conflicts_with_all = ["config", "env", "set"])]
     pub device: Option<DeviceName>,
     /// Check whether a node can start with this configuration file. Without it, only the hardware is checked, for the
@@ -334,6 +340,8 @@ impl NodeArgs {
             // The node will use none of the configured directories.
             host.contents = |_| PathContents::Missing;
             host.stored_node = |_| None;
+            host.stored_drives = |_| StoredDrives::None;
+            host.is_ephemeral = true;
         }
         let mut config = NodeConfig::from_sources(&ConfigSources {
             file: name.as_deref().zip(text.as_deref()).map(|(name, text)| ConfigFile { name, text }),

@@ -1,80 +1,125 @@
-//! Which device a node uses, and whether it may be formatted.
+//! Which devices the settings and the folders of a node name, and whether a device may be formatted.
 
 use crate::cluster::marks::ensure_no_local_cluster;
-use crate::cluster::namespace_id::NamespaceId;
-use crate::directories::{controlplane_path, member_path, namespace_path};
+use crate::directories::{controlplane_path, namespace_path};
+use crate::drives::configured::ConfiguredDrives;
+use crate::drives::creation::blanks;
+use crate::drives::list::Drive;
+use crate::drives::namespace_id::NamespaceId;
 use crate::start_error::StartError;
-use base::{DeviceName, FileError, NodeId};
+use base::{DeviceName, FileError, NodeId, Uuid};
 use nvme_format::contents::DeviceContents;
 use nvme_tools::Inspection;
-use settings::NodeConfig;
+use settings::{NodeConfig, absolute};
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
 
-/// In the data directory. It names the device that the node used last, so the tools need only the directory.
-/// For a device outside the directory, a second line names the directory. That shows when the directory is a copy.
+/// In the folder of a drive. Its first line names the device. An operator may write it for a new drive.
+///
+/// A node whose only drive is its data directory notes its last device there, so the tools need only the directory. For a
+/// device outside the directory, it names the directory in a second line. That shows when the directory is a copy.
 const DEVICE_FILE: &str = "device";
 
-/// The device of the setting `data.device`, or else that of the data directory.
-pub fn configured(config: &NodeConfig) -> Result<DeviceName, StartError> {
-    let device = match &config.data.device {
-        None => of_directory(&config.data.directory)?,
-        Some(DeviceName::Nvme(id)) => DeviceName::Nvme(id.clone().for_node(NodeId(config.node.id))),
-        Some(DeviceName::Path(path)) => {
-            DeviceName::Path(std::path::absolute(path).map_err(FileError::on("finding", path))?)
+/// The devices of the setting `data.device`.
+pub fn of_settings(config: &NodeConfig) -> Result<Vec<DeviceName>, StartError> {
+    let complete = |device: &DeviceName| match device {
+        DeviceName::Path(path) => {
+            Ok(DeviceName::Path(std::path::absolute(path).map_err(FileError::on("finding", path))?))
         }
+        nvme => Ok(for_node(nvme.clone(), config)),
     };
-    // Only the setting decides on physical addresses, whatever the directory remembers.
-    Ok(match device {
-        DeviceName::Nvme(id) => DeviceName::Nvme(id.with_addresses(config.node.dma_addresses)),
+    config.data.devices.iter().map(complete).collect()
+}
+
+/// The device as this node opens it. Only the setting decides on physical addresses, whatever a file remembers.
+pub fn for_node(device: DeviceName, config: &NodeConfig) -> DeviceName {
+    match device {
+        DeviceName::Nvme(id) => {
+            DeviceName::Nvme(id.for_node(NodeId(config.node.id)).with_addresses(config.node.dma_addresses))
+        }
         path => path,
-    })
-}
-
-/// The configuration with the device that the node would use, for the checks of the host.
-pub fn with_remembered(config: &NodeConfig) -> NodeConfig {
-    let mut complete = config.clone();
-    complete.data.device = configured(config).ok();
-    complete
-}
-
-/// The device that the argument of a tool means. A directory stands for the device of its node.
-pub fn named(name: &DeviceName) -> Result<DeviceName, StartError> {
-    match name {
-        DeviceName::Path(data) if data.is_dir() => match of_directory(data)? {
-            device if !exists(&device) && member_path(data).exists() => Err(StartError::Invalid(format!(
-                "{device} does not exist. A node that is only a controller stores no records; `pollux doctor` with its \
-                 configuration checks its metadata"
-            ))),
-            device => Ok(device),
-        },
-        _ => Ok(name.clone()),
     }
 }
 
-fn of_directory(data: &Path) -> Result<DeviceName, StartError> {
+/// What the file `device` has.
+struct DeviceFile {
+    device: DeviceName,
+    is_inside: bool,
+    /// The data directory, if a node has written the file for a device outside of it.
+    owner: Option<String>,
+}
+
+impl DeviceFile {
+    fn read(folder: &Path) -> Result<Option<DeviceFile>, StartError> {
+        let path = folder.join(DEVICE_FILE);
+        let text = match fs::read_to_string(&path) {
+            Ok(text) => text,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(FileError::new("reading", &path, error).into()),
+        };
+        let (name, owner) = text.trim_end_matches('\n').split_once('\n').unwrap_or((text.trim_end(), ""));
+        let owner = (!owner.is_empty()).then(|| owner.to_owned());
+        Ok(Some(
+            match name.trim().parse().map_err(|reason| StartError::Invalid(format!("{}: {reason}", path.display())))? {
+                DeviceName::Path(inside) if inside.is_relative() => {
+                    DeviceFile { device: DeviceName::Path(folder.join(inside)), is_inside: true, owner }
+                }
+                device => DeviceFile { device, is_inside: false, owner },
+            },
+        ))
+    }
+
+    fn is_operators(&self) -> bool {
+        !self.is_inside && self.owner.is_none()
+    }
+}
+
+/// Whether a node may have noted its device in this folder.
+pub fn is_remembered(folder: &Path) -> bool {
+    folder.join(DEVICE_FILE).exists()
+        && !DeviceFile::read(folder).is_ok_and(|file| file.is_some_and(|it| it.is_operators()))
+}
+
+/// The device that the folder of a listed drive names. A folder that cannot be read names none, because it may have failed.
+pub fn named_in(folder: &Path) -> Result<Option<DeviceName>, StartError> {
+    match DeviceFile::read(folder) {
+        Err(StartError::File(_)) => Ok(None),
+        file => Ok(file?.map(|file| file.device)),
+    }
+}
+
+/// The device of a directory without a list of drives.
+pub fn of_directory(data: &Path) -> Result<DeviceName, StartError> {
+    match DeviceFile::read(data)? {
+        None => Ok(DeviceName::Path(namespace_path(data))),
+        Some(DeviceFile { device, is_inside: false, owner: Some(owner) })
+            if !data.canonicalize().is_ok_and(|data| data == Path::new(&owner)) =>
+        {
+            Err(StartError::Invalid(format!(
+                "{}: {device} belongs to the directory {owner}, and a copy of that directory must not use it. If the \
+                 directory was moved, start the node once with data.device set",
+                data.join(DEVICE_FILE).display()
+            )))
+        }
+        Some(file) => Ok(file.device),
+    }
+}
+
+/// Removes the note of `remember`, when the list of drives has taken its place.
+pub fn forget(data: &Path) -> Result<(), FileError> {
     let path = data.join(DEVICE_FILE);
-    let text = match fs::read_to_string(&path) {
-        Ok(text) => text,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(DeviceName::Path(namespace_path(data))),
-        Err(error) => return Err(FileError::new("reading", &path, error).into()),
-    };
-    let (name, owner) = text.trim_end_matches('\n').split_once('\n').unwrap_or((text.trim_end(), ""));
-    let invalid = |reason| StartError::Invalid(format!("{}: {reason}", path.display()));
-    match name.parse().map_err(invalid)? {
-        DeviceName::Path(inside) if inside.is_relative() => Ok(DeviceName::Path(data.join(inside))),
-        device if data.canonicalize().is_ok_and(|data| data == Path::new(owner)) => Ok(device),
-        device => Err(invalid(format!(
-            "{device} belongs to the directory {owner}, and a copy of that directory must not use it. If the directory \
-             was moved, start the node once with data.device set"
-        ))),
-    }
+    if is_remembered(data) { fs::remove_file(&path).map_err(FileError::on("removing", &path)) } else { Ok(()) }
 }
 
 /// Notes in the data directory that the node's namespace is on this device.
 pub fn remember(data: &Path, device: &DeviceName) -> Result<(), FileError> {
-    if of_directory(data).is_ok_and(|known| known == *device) {
+    let is_operators = data.join(DEVICE_FILE).exists() && !is_remembered(data);
+    let is_same = |known: DeviceName| match (&known, device) {
+        (DeviceName::Path(known), DeviceName::Path(path)) => absolute(known) == absolute(path),
+        _ => known == *device,
+    };
+    if !is_operators && of_directory(data).is_ok_and(is_same) {
         return Ok(());
     }
     let (path, new) = (data.join(DEVICE_FILE), data.join(DEVICE_FILE).with_extension("new"));
@@ -107,8 +152,11 @@ pub fn exists(device: &DeviceName) -> bool {
 pub fn ensure_startable(config: &NodeConfig) -> Result<(), StartError> {
     ensure_no_local_cluster(&config.data.directory)?;
     NamespaceId::of(&config.data.directory).ensure_settled()?;
-    let device = configured(config)?;
-    if device.is_raw() && config.broker.cluster().is_broker && !is_formatted(config)? {
+    let devices = ConfiguredDrives::complete(config)?.devices();
+    if config.broker.cluster().is_broker
+        && !is_formatted(config)?
+        && let Some(device) = devices.iter().find(|device| device.is_raw())
+    {
         return Err(StartError::Invalid(format!(
             "{} has no metadata, and a start never formats a raw device such as {device}: for a new node, run `pollux \
              format` with the same options; otherwise put the node's controlplane directory back",
@@ -118,9 +166,9 @@ pub fn ensure_startable(config: &NodeConfig) -> Result<(), StartError> {
     Ok(())
 }
 
-/// Refuses a format that would destroy anything, unless `serial` is the device's serial number.
-pub fn ensure_formattable(config: &NodeConfig, serial: Option<&str>) -> Result<(), StartError> {
-    let (device, data) = (configured(config)?, config.data.directory.display());
+/// Refuses a format that would destroy anything, unless `serials` has the serial number of that device.
+pub fn ensure_formattable(config: &NodeConfig, serials: &[String]) -> Result<(), StartError> {
+    let data = config.data.directory.display();
     if let Some(NodeId(owner)) = daemon::formatted_node(&controlplane_path(&config.data.directory))? {
         // Even with the same id, the directory may belong to another node than the user means.
         return refuse(format!(
@@ -129,18 +177,33 @@ pub fn ensure_formattable(config: &NodeConfig, serial: Option<&str>) -> Result<(
         ));
     }
     ensure_no_local_cluster(&config.data.directory)?;
-    if !exists(&device) || !config.broker.cluster().is_broker {
+    if !config.broker.cluster().is_broker {
         return Ok(());
     }
-    ensure_erasable(&device, nvme_tools::inspect(&device)?, serial)
+    let configured = ConfiguredDrives::of(config)?;
+    // Only an interrupted format has left ids that may be overwritten.
+    let is_unused = |drive: &Drive| drive.is_new || configured.list.is_none();
+    if !configured.drives.iter().all(is_unused) {
+        return refuse(format!("{data} has the drives of a node, but no meta.properties; put that file back"));
+    }
+    let mut drives = configured.drives;
+    if configured.list.is_none() {
+        drives[0].id = Uuid::ZERO;
+    }
+    blanks(config, &drives, &drives, serials).map(drop)
 }
 
-pub fn refuse(reason: String) -> Result<(), StartError> {
+pub fn refuse<T>(reason: String) -> Result<T, StartError> {
     Err(StartError::Invalid(format!("nothing was changed: {reason}")))
 }
 
+/// What `--erase` has to give for a device.
+pub fn serial_of(device: &DeviceName, found: &Inspection) -> String {
+    found.serial.clone().unwrap_or_else(|| device.to_string())
+}
+
 /// Refuses a device that holds anything, unless `serial` is its serial number.
-pub fn ensure_erasable(device: &DeviceName, found: Inspection, serial: Option<&str>) -> Result<(), StartError> {
+pub fn ensure_erasable(device: &DeviceName, found: &Inspection, serial: Option<&str>) -> Result<(), StartError> {
     let advice = match &found.serial {
         Some(_) => format!("give its serial number with --erase; `pollux doctor '{device}'` shows it"),
         None => format!("give its name, because it has no serial number: --erase '{device}'"),
@@ -151,7 +214,7 @@ pub fn ensure_erasable(device: &DeviceName, found: Inspection, serial: Option<&s
             "{device} holds {}. Name another device in data.device. Only if nobody needs that data, {advice}",
             found.contents
         )),
-        Some(given) if given == found.serial.unwrap_or_else(|| device.to_string()) => Ok(()),
+        Some(given) if given == serial_of(device, found) => Ok(()),
         Some(given) => refuse(format!("{device} is not the device {given}. If you do mean it, {advice}")),
     }
 }

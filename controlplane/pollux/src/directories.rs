@@ -1,11 +1,14 @@
 //! The directories of a node: the data directory, and the run directory for the sockets between its processes.
 
+use crate::device;
+use crate::drives::list::DriveList;
 use crate::start_error::{StartError, system};
 use base::{DirectoryLock, FileError, LockError, Random};
-use settings::{HostPaths, PathContents, StoredNode};
-use std::io::Write;
+use settings::{DRIVE_MARK, HostPaths, PathContents, StoredDrives, StoredNode, absolute};
+use std::fs::File;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use tempfile::TempDir;
+use tempfile::{NamedTempFile, TempDir};
 
 /// Longest path of a Unix socket: the length of `sun_path` without the final zero.
 const SOCKET_PATH_MAX: usize = if cfg!(target_os = "linux") { 107 } else { 103 };
@@ -67,13 +70,15 @@ pub fn contents(path: &Path) -> PathContents {
     let has = |name: &str| path.join(name).exists();
     if !path.exists() {
         PathContents::Missing
+    } else if has(DRIVE_MARK) {
+        PathContents::Drive
     } else if has("controlplane/meta.properties") && matches!(member_path(path).try_exists(), Ok(false)) {
         if daemon::was_joined(&controlplane_path(path)) {
             PathContents::JoinedNodeData
         } else {
             PathContents::LoneNodeData
         }
-    } else if controlplane_path(path).is_dir() || namespace_path(path).exists() || has("device") {
+    } else if controlplane_path(path).is_dir() || namespace_path(path).exists() || device::is_remembered(path) {
         PathContents::PolluxData
     } else if KAFKAS_FILES.into_iter().any(has) || has_partition_folder(path) {
         PathContents::KafkaLogs
@@ -84,7 +89,27 @@ pub fn contents(path: &Path) -> PathContents {
 
 /// Lets a configuration look at the files of this host.
 pub fn host_paths() -> HostPaths<'static> {
-    HostPaths { contents, stored_node, ..HostPaths::default() }
+    HostPaths { contents, stored_node, stored_drives, real_path, ..HostPaths::default() }
+}
+
+fn stored_drives(data: &Path) -> StoredDrives {
+    match DriveList::read(data) {
+        Ok(Some(list)) => list.for_settings(),
+        Ok(None) if stored_node(data).is_some() || namespace_path(data).exists() || device::is_remembered(data) => {
+            StoredDrives::One
+        }
+        Ok(None) => StoredDrives::None,
+        // The start reports why the list cannot be read.
+        Err(StartError::Invalid(_)) => StoredDrives::Listed(Vec::new()),
+        Err(_) => StoredDrives::One,
+    }
+}
+
+/// The absolute path without links, as far as it exists.
+pub fn real_path(path: &Path) -> PathBuf {
+    let path = absolute(path);
+    let resolved = |start: &Path| Some(absolute(&start.canonicalize().ok()?.join(path.strip_prefix(start).ok()?)));
+    path.ancestors().find_map(resolved).unwrap_or_else(|| path.clone())
 }
 
 /// The node in a data directory. For the directory of `start --nodes`, that is the first node.
@@ -179,15 +204,42 @@ pub fn create(path: &Path) -> Result<(), StartError> {
     Ok(base::private_files::create_dir_all(path).map_err(FileError::on("making the directory", path))?)
 }
 
+/// As `create`. The new folders outlast a power cut.
+pub fn create_durably(directory: &Path) -> Result<(), FileError> {
+    let create = || {
+        let directory = std::path::absolute(directory)?;
+        let missing = directory.ancestors().take_while(|folder| !folder.exists()).count();
+        base::private_files::create_dir_all(&directory)?;
+        directory.ancestors().skip(1).take(missing).try_for_each(|parent| File::open(parent)?.sync_all())
+    };
+    create().map_err(FileError::on("making the directory", directory))
+}
+
 /// Creates or replaces a small file. A crash leaves the old content or the new one.
 pub fn write_durably(path: &Path, content: &str) -> Result<(), FileError> {
+    write_and_name(path, content, |file| Ok(file.persist(path).map(drop)?))
+}
+
+/// As `write_durably`, but a file that exists stays as it is.
+pub fn write_first_durably(path: &Path, content: &str) -> Result<(), FileError> {
+    write_and_name(path, content, |file| match file.persist_noclobber(path) {
+        Err(refusal) if refusal.error.kind() != io::ErrorKind::AlreadyExists => Err(refusal.error),
+        _ => Ok(()),
+    })
+}
+
+fn write_and_name(
+    path: &Path,
+    content: &str,
+    name: impl FnOnce(NamedTempFile) -> io::Result<()>,
+) -> Result<(), FileError> {
     let folder = path.parent().expect("the file lies in a directory of the node");
     let write = || {
-        let mut file = tempfile::NamedTempFile::new_in(folder)?;
+        let mut file = NamedTempFile::new_in(folder)?;
         file.write_all(content.as_bytes())?;
         file.as_file().sync_all()?;
-        file.persist(path)?;
-        std::fs::File::open(folder)?.sync_all()
+        name(file)?;
+        File::open(folder)?.sync_all()
     };
     write().map_err(FileError::on("writing", path))
 }

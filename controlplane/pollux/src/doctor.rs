@@ -2,6 +2,9 @@
 //! configuration. It writes nothing.
 
 use crate::cli::DoctorArgs;
+use crate::drives::configured::with_devices;
+use crate::drives::for_tools::{ToolDrive, drives_named};
+use crate::drives::survey::failed_drives;
 use crate::host::{HostFiles, HostFinding, check_host};
 use crate::security::checks::security_warnings;
 use crate::start_checks::start_obstacles;
@@ -19,8 +22,20 @@ pub fn doctor(args: &DoctorArgs) -> Result<ExitCode, StartError> {
     let out = &mut io::stdout().lock();
     let printed = match &args.device {
         Some(name) => {
-            let device = crate::device::named(name)?;
-            writeln!(out, "{}", describe(&device, &nvme_tools::inspect(&device)?)).map(|()| ExitCode::SUCCESS)
+            let drives = drives_named(name, None)?;
+            let mut code = ExitCode::SUCCESS;
+            let mut lines = Vec::new();
+            for ToolDrive { name, device } in &drives {
+                lines.push(match (name, nvme_tools::inspect(device)) {
+                    (None, found) => describe(device, &found?),
+                    (Some(name), Ok(found)) => format!("drive {}: {}", name.display(), describe(device, &found)),
+                    (Some(name), Err(error)) => {
+                        code = ExitCode::from(EXIT_FAILURE);
+                        format!("drive {}: {error}", name.display())
+                    }
+                });
+            }
+            writeln!(out, "{}", lines.join("\n")).map(|()| code)
         }
         None => {
             let host = HostFiles::new(Path::new("/"));
@@ -28,12 +43,13 @@ pub fn doctor(args: &DoctorArgs) -> Result<ExitCode, StartError> {
             let dpdk = DpdkContents::of_executable();
             // Only a data plane has demands on the hardware.
             let mut findings = if config.broker.cluster().is_broker {
-                check_host(&host, &crate::device::with_remembered(&config), dpdk.as_ref())
+                check_host(&host, &with_devices(&config), dpdk.as_ref())
             } else {
                 Vec::new()
             };
             if args.names_configuration() {
                 findings.extend(security_warnings(&config).into_iter().map(HostFinding::of_exposure));
+                findings.extend(failed_drives(&config).into_iter().map(HostFinding::of_failed_drive));
                 findings.extend(HostFinding::of_start(start_obstacles(&config)));
             }
             let code = if findings.iter().any(HostFinding::is_obstacle) { EXIT_FAILURE } else { 0 };

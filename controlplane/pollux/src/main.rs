@@ -14,6 +14,7 @@ mod console;
 mod device;
 mod directories;
 mod doctor;
+mod drives;
 mod hangs;
 mod host;
 mod log_output;
@@ -101,7 +102,8 @@ fn run(mut command: Command) -> Result<ExitCode, StartError> {
             Ok(commands::exit_code(args.0.run(local)))
         }
         Command::Format(args) => format(*args.0),
-        Command::ReplaceDevice(args) => cluster::replace_device::replace_device(&args),
+        Command::ReplaceDevice(args) => drives::commands::replace_device(&args),
+        Command::Drive(args) => args.run(),
         Command::Dataplane(args) => run_prepared(args, processes::dataplane),
         Command::Controlplane(args) => run_prepared(args, processes::controlplane),
         Command::TierProcess(args) => processes::tier_process(&args),
@@ -134,7 +136,8 @@ fn start_log(command: &Command) -> WorkerGuard {
         Command::Start(args) if args.nodes > 1 => (args.node.log_format, "launcher"),
         Command::Start(args) => (args.node.log_format, "supervisor"),
         Command::Format(args) => (args.node.log_format, "format"),
-        Command::ReplaceDevice(args) => (args.node.log_format, "format"),
+        Command::ReplaceDevice(args) => (args.replacement.node.log_format, "format"),
+        Command::Drive(args) => (args.node().log_format, "format"),
         Command::Dataplane(args) => (args.node.log_format, "dataplane"),
         Command::Controlplane(args) => (args.node.log_format, "controlplane"),
         Command::TierProcess(args) => (args.node.log_format, "tier-process"),
@@ -152,7 +155,7 @@ fn format(mut args: FormatArgs) -> Result<ExitCode, StartError> {
     let written = args.node.written_config()?;
     // This refusal says more than that of another cluster id.
     if !args.node.ephemeral && device::is_formatted(&written)? {
-        device::ensure_formattable(&written, args.erase.as_deref())?;
+        device::ensure_formattable(&written, &args.erase)?;
     }
     if args.no_initial_controllers {
         args.node = args.node.as_joining(&args.node.config()?).unwrap_or(args.node);
@@ -183,6 +186,9 @@ fn run_prepared(
         Join::Ready => {}
     }
     cluster::marks::mark_if_last_voter(&config)?;
+    if !args.node.ephemeral {
+        drives::creation::plan_drives(&config)?;
+    }
     let data = config.data.directory;
     if let Some(cluster_id) = config.node.cluster_id {
         let run_dir = processes::run_directory(&args, &data)?;
@@ -200,6 +206,7 @@ fn start(StartArgs { node: mut args, cluster_id, launcher, console, .. }: StartA
         Some(directory) => {
             args.data = Some(directory.path().to_owned());
             config.data.directory = directory.path().to_owned();
+            config.data.drives.used = vec![directory.path().to_owned()];
             if launcher.is_none() {
                 starter::end_with_starter()?;
             }
@@ -229,6 +236,9 @@ fn start(StartArgs { node: mut args, cluster_id, launcher, console, .. }: StartA
         },
     }
     cluster::marks::mark_if_last_voter(&config)?;
+    if !args.ephemeral {
+        drives::creation::plan_drives(&config)?;
+    }
     if launcher.is_none() {
         security::initial_users::warn_if_unused(&args.add_scram, &config)?;
     }

@@ -1,6 +1,6 @@
 //! The tools for a stopped node: `check`, `repair`, `dump`, `export` and `import`. `nvme_tools` does the work.
 
-use crate::device::named;
+use crate::drives::for_tools::{ToolDrive, drives_named};
 use crate::standard_output::{ignore_closed_output, print_result};
 use crate::start_error::StartError;
 use crate::topic_names::{PartitionName, TopicNames};
@@ -28,6 +28,9 @@ pub struct CheckArgs {
     /// The node's data directory, or a namespace itself (a file, a block device or an NVMe transport id).
     #[arg(value_name = "DIR")]
     pub data: DeviceName,
+    /// Use only this drive of the data directory. Give its name or its directory id.
+    #[arg(long, value_name = "DRIVE")]
+    pub drive: Option<PathBuf>,
     /// Read only what a start reads, and not all records.
     #[arg(long)]
     pub quick: bool,
@@ -41,6 +44,9 @@ pub struct RepairArgs {
     /// The node's data directory, or a namespace itself (a file, a block device or an NVMe transport id).
     #[arg(value_name = "DIR")]
     pub data: DeviceName,
+    /// Use only this drive of the data directory. Give its name or its directory id.
+    #[arg(long, value_name = "DRIVE")]
+    pub drive: Option<PathBuf>,
     /// Delete the damaged records that the command otherwise only lists. DIR/repair.log names what was deleted.
     #[arg(long)]
     pub accept_loss: bool,
@@ -58,6 +64,9 @@ pub struct DumpArgs {
     /// The node's data directory, or a namespace itself (a file, a block device or an NVMe transport id).
     #[arg(value_name = "DIR")]
     pub data: DeviceName,
+    /// Use only this drive of the data directory. Give its name or its directory id.
+    #[arg(long, value_name = "DRIVE")]
+    pub drive: Option<PathBuf>,
     /// What to print: superblock, regions, roots, lanes, lane=N, partitions, or TOPIC-PARTITION for its batches. TOPIC is a
     /// name or an id.
     #[arg(value_name = "WHAT")]
@@ -72,6 +81,9 @@ pub struct PartitionArgs {
     /// The node's data directory, or a namespace itself (a file, a block device or an NVMe transport id).
     #[arg(value_name = "DIR")]
     pub data: DeviceName,
+    /// Use only this drive of the data directory. Give its name or its directory id.
+    #[arg(long, value_name = "DRIVE")]
+    pub drive: Option<PathBuf>,
     /// The partition as TOPIC-PARTITION, such as orders-0. TOPIC is a name or an id. `dump DIR partitions` lists both.
     #[arg(value_name = "PARTITION")]
     pub partition: PartitionName,
@@ -154,58 +166,110 @@ fn show_progress(activity: &str) -> impl FnMut(nvme_tools::BytesRead) + use<> {
     move |read| progress.set(read.done_bytes, read.all_bytes)
 }
 
+/// Runs a tool on each drive, and returns the highest of their exit codes. With several drives, one that fails does not
+/// keep the tool from the others, and the JSON object has the reports in `drives`.
+fn report_on_each<R: Display + Serialize>(
+    drives: &[ToolDrive],
+    json: bool,
+    mut tool: impl FnMut(&ToolDrive) -> Result<(R, u8), StartError>,
+) -> Result<ExitCode, StartError> {
+    if let [only] = drives {
+        let (report, code) = tool(only)?;
+        print(&report, json)?;
+        return Ok(ExitCode::from(code));
+    }
+    let mut highest = 0;
+    let mut objects = Vec::new();
+    for drive in drives {
+        let (mut object, text, code) = match tool(drive) {
+            Ok((report, code)) => (serde_json::json!(report), report.to_string(), code),
+            Err(error) => (serde_json::json!({ "error": error.to_string() }), format!("failed: {error}"), EXIT_FAILED),
+        };
+        highest = highest.max(code);
+        object["drive"] = drive.title().into();
+        objects.push(object);
+        if !json {
+            print_result(format!("drive {}\n{}\n", drive.title(), text.trim_end()))?;
+        }
+    }
+    if json {
+        print_result(serde_json::json!({ "drives": objects }))?;
+    }
+    Ok(ExitCode::from(highest))
+}
+
 pub fn check(args: &CheckArgs) -> Result<ExitCode, StartError> {
-    let device = named(&args.data)?;
     let options = CheckOptions { quick: args.quick };
-    let report = nvme_tools::check_namespace(&device, options, &mut show_progress("Checking"))?;
-    print(&report, args.json)?;
-    Ok(ExitCode::from(report.status.exit_code()))
+    report_on_each(&drives_named(&args.data, args.drive.as_deref())?, args.json, |drive| {
+        let report = nvme_tools::check_namespace(&drive.device, options, &mut show_progress("Checking"))?;
+        let code = report.status.exit_code();
+        Ok((report, code))
+    })
 }
 
 pub fn repair(args: &RepairArgs) -> Result<ExitCode, StartError> {
     let options = RepairOptions { extents: args.extents };
-    let report = nvme_tools::repair(&named(&args.data)?, options, args.accept_loss)?;
-    if report.accepted
-        && let DeviceName::Path(data) = &args.data
-        && data.is_dir()
-    {
-        log_repair(data, &report.audit)?;
-    }
-    print(&report, args.json)?;
-    Ok(match report.losses.is_empty() || report.accepted {
-        true if report.left.is_empty() => ExitCode::SUCCESS,
-        true => ExitCode::from(CheckStatus::Damaged.exit_code()),
-        false => ExitCode::from(CheckStatus::Suspect.exit_code()),
+    report_on_each(&drives_named(&args.data, args.drive.as_deref())?, args.json, |drive| {
+        let report = nvme_tools::repair(&drive.device, options, args.accept_loss)?;
+        if report.accepted
+            && let DeviceName::Path(data) = &args.data
+            && data.is_dir()
+        {
+            log_repair(data, &report.audit)?;
+        }
+        let status = match report.losses.is_empty() || report.accepted {
+            true if report.left.is_empty() => CheckStatus::Clean,
+            true => CheckStatus::Damaged,
+            false => CheckStatus::Suspect,
+        };
+        Ok((report, status.exit_code()))
     })
 }
 
 pub fn dump(args: &DumpArgs) -> Result<ExitCode, StartError> {
-    let device = named(&args.data)?;
+    let mut drives = drives_named(&args.data, args.drive.as_deref())?;
     let (target, names) = match &args.what {
         DumpSubject::Structure(target @ (DumpTarget::Superblock | DumpTarget::Regions | DumpTarget::Roots)) => {
             (*target, TopicNames::default())
         }
-        DumpSubject::Structure(target) => (*target, TopicNames::read(&args.data)?),
+        DumpSubject::Structure(target) => (*target, TopicNames::read(&args.data, &drives)?),
         DumpSubject::Batches(partition) => {
-            let names = TopicNames::read(&args.data)?;
-            (DumpTarget::Batches(names.resolve(partition)?), names)
+            let names = TopicNames::read(&args.data, &drives)?;
+            let id = names.resolve(partition)?;
+            let device = names.device_of(id, &drives)?;
+            drives.retain(|drive| drive.device == device);
+            (DumpTarget::Batches(id), names)
         }
     };
+    let mut code = ExitCode::SUCCESS;
+    for drive in &drives {
+        match dump_drive(drive, target, &names, args.json) {
+            Err(error) if drives.len() > 1 => {
+                tracing::error!("the drive {} cannot be dumped: {error}", drive.title());
+                code = ExitCode::from(EXIT_FAILED);
+            }
+            dumped => dumped?,
+        }
+    }
+    Ok(code)
+}
+
+fn dump_drive(drive: &ToolDrive, target: DumpTarget, names: &TopicNames, json: bool) -> Result<(), StartError> {
     let mut out = BufWriter::new(io::stdout().lock());
-    let dumped = nvme_tools::dump(&device, target, &mut |mut line| {
+    let dumped = nvme_tools::dump(&drive.device, target, &mut |mut line| {
         let partition = match target {
             DumpTarget::Batches(id) => Some(id),
             _ => partition_of(&line),
         };
         line.values.extend(partition.map(|id| ("topic", names.topic_of(id).into())));
-        if args.json { writeln!(out, "{}", line.to_json()) } else { writeln!(out, "{line}") }
+        line.values.extend(drive.name.is_some().then(|| ("drive", drive.title().into())));
+        if json { writeln!(out, "{}", line.to_json()) } else { writeln!(out, "{line}") }
     });
     match dumped {
         Err(ToolError::Stream(error)) => ignore_closed_output(error)?,
         dumped => dumped?,
     }
-    out.flush().or_else(ignore_closed_output)?;
-    Ok(ExitCode::SUCCESS)
+    out.flush().or_else(ignore_closed_output)
 }
 
 /// The partition that a line of a dump is about.
@@ -215,10 +279,11 @@ fn partition_of(line: &DumpLine) -> Option<PartitionId> {
 }
 
 pub fn export(args: &ExportArgs) -> Result<ExitCode, StartError> {
-    let PartitionArgs { data, partition, file } = &args.partition;
-    let device = named(data)?;
-    let names = TopicNames::read(data)?;
+    let PartitionArgs { data, drive, partition, file } = &args.partition;
+    let drives = drives_named(data, drive.as_deref())?;
+    let names = TopicNames::read(data, &drives)?;
     let id = names.resolve(partition)?;
+    let device = names.device_of(id, &drives)?;
     let mut out = BufWriter::new(unfinished_file(file).map_err(FileError::on("creating", file))?);
     let mut progress = show_progress(&format!("Exporting {partition}"));
     let exported = nvme_tools::export(&device, id, Offset(args.from)..Offset(args.to), &mut out, &mut progress);
@@ -244,9 +309,10 @@ fn unfinished_file(file: &Path) -> io::Result<NamedTempFile> {
 
 pub fn import(args: &PartitionArgs) -> Result<ExitCode, StartError> {
     let segment = File::open(&args.file).map_err(FileError::on("opening", &args.file))?;
-    let device = named(&args.data)?;
-    let names = TopicNames::read(&args.data)?;
+    let drives = drives_named(&args.data, args.drive.as_deref())?;
+    let names = TopicNames::read(&args.data, &drives)?;
     let id = names.resolve(&args.partition)?;
+    let device = names.device_of(id, &drives)?;
     let progress = Progress::bytes(&format!("Importing {}", args.partition));
     let imported = nvme_tools::import(&device, id, &mut progress.reading(segment));
     drop(progress);

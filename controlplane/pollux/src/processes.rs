@@ -5,10 +5,13 @@ use crate::cli::{FormatArgs, NodeArgs, ProcessArgs};
 use crate::cluster::ignored_id;
 use crate::cluster::marks::{is_member, mark_as_member};
 use crate::cluster::membership::NewMember;
-use crate::cluster::namespace_id::NamespaceId;
 use crate::directories::{
-    RunDirectory, controlplane_path, counters_path, create, inspection_path, link_path, metrics_path, random, run_path,
+    RunDirectory, controlplane_path, counters_path, create, inspection_path, link_path, metrics_path, namespace_path,
+    random, run_path,
 };
+use crate::drives::configured::{ConfiguredDrives, with_devices};
+use crate::drives::creation::{blanks, finish_first_start, mark_as_formatted, plan_drives};
+use crate::drives::list::{Drive, DriveList};
 use crate::host::{HostFiles, budgets_on, device_obstacles, start_refusal};
 use crate::node_ids::{NodeIds, random_cluster_id};
 use crate::security::audit_log;
@@ -18,8 +21,9 @@ use crate::start_error::{StartError, system};
 use crate::starter::end_with_parent_thread;
 use crate::tier_store::prepare_store;
 use crate::{device, hangs};
-use base::{NodeId, Uuid};
+use base::{DeviceName, NodeId, Uuid};
 use daemon::LoopReport;
+use data_core::{DataplaneOptions, DriveOptions};
 use settings::{GivenClusterId, NodeConfig};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -34,23 +38,27 @@ pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
         let reason = "this node is only a controller, so it has no data plane; run only `pollux controlplane`";
         return Err(StartError::Invalid(reason.to_owned()));
     }
-    let mut options = environment.dataplane_options(args.node.ephemeral)?;
     let host = HostFiles::new(Path::new("/"));
-    let config = device::with_remembered(&environment.config);
+    let config = with_devices(&environment.config);
     if let Some(reason) = start_refusal(&host, &config) {
         return Err(StartError::Invalid(reason));
     }
+    if !args.node.ephemeral {
+        finish_first_start(&environment.options_without_drives(false)?)?;
+    }
+    let mut options = environment.dataplane_options(args.node.ephemeral)?;
     // A supervisor claims the CPUs itself, so that its node keeps them over a restart of this process.
     let claimed = match args.cpus {
         Some(_) => None,
         None => Some(data_core::claim_cpus(&environment.config.node.cores)?),
     };
     let plan = args.cpus.as_ref().or(claimed.as_ref().map(|claimed| &claimed.plan)).expect("one of the two is set");
-    options.config.network = budgets_on(&host, &config, plan.data.len());
+    options.config.network = budgets_on(&host, &config, plan.data.len().max(options.drives.len()));
     let _flush_on_exit = audit_log::start(&environment.config, "dataplane")?;
     let result = data_core::run_dataplane(options, plan.clone(), |bootstrap, opened| {
-        let used = opened.first().filter(|_| !args.node.ephemeral);
-        if let Some(Err(error)) = used.map(|used| device::remember(&environment.data, &used.device)) {
+        if !args.node.ephemeral
+            && let Err(error) = remember_devices(&environment.data, opened)
+        {
             tracing::warn!(%error, "cannot note the device in the data directory; give tools the device itself");
         }
         print_event(serde_json::json!({ "event": "listening", "bootstrap": bootstrap }));
@@ -63,6 +71,15 @@ pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
     }
     result?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Notes in the data directory where the drives are, for the tools and for the next start.
+fn remember_devices(data: &Path, opened: &[DriveOptions]) -> Result<(), StartError> {
+    let found: Vec<(Uuid, DeviceName)> = opened.iter().map(|drive| (drive.id, drive.device.clone())).collect();
+    match DriveList::read(data)? {
+        Some(list) => list.remember(&found),
+        None => Ok(found.iter().try_for_each(|(_, device)| device::remember(data, device))?),
+    }
 }
 
 pub fn controlplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
@@ -119,11 +136,11 @@ pub fn run_directory(args: &ProcessArgs, data: &Path) -> Result<RunDirectory, St
     args.run_dir.clone().map_or_else(|| RunDirectory::of(data), |path| Ok(RunDirectory::existing(path)))
 }
 
-/// Formats namespace and metadata of a data directory. Fails if the directory is in use or already formatted.
+/// Formats the drives and the metadata of a data directory. Fails if the directory is in use or already formatted.
 pub fn format(args: &FormatArgs) -> Result<ExitCode, StartError> {
     let config = args.node.config()?;
     if !args.node.ephemeral {
-        device::ensure_formattable(&config, args.erase.as_deref())?;
+        device::ensure_formattable(&config, &args.erase)?;
     }
     initial_users(&args.node.add_scram, &config)?;
     let member = NewMember::of_format(args, &config)?;
@@ -133,9 +150,8 @@ pub fn format(args: &FormatArgs) -> Result<ExitCode, StartError> {
         None => Environment::prepare(&process, config.node.cluster_id.as_ref().map(GivenClusterId::text))?,
     };
     if config.broker.cluster().is_broker {
-        let options = environment.dataplane_options(args.node.ephemeral)?;
-        data_core::format_namespace(&options, 0, args.erase.is_some())?;
-        device::remember(&environment.data, &options.drives[0].device)?;
+        plan_drives(&config)?;
+        format_drives(&environment, args)?;
     }
     match member {
         Some(member) => format_member_metadata(&config, member, &args.node.add_scram)?,
@@ -144,7 +160,19 @@ pub fn format(args: &FormatArgs) -> Result<ExitCode, StartError> {
             ignored_id::note(&config, &environment.ids.cluster_id, false)?;
         }
     }
+    mark_as_formatted(&environment.data)?;
     print_result(format!("formatted {} for cluster {}", environment.data.display(), environment.ids.cluster_id))
+}
+
+fn format_drives(environment: &Environment, args: &FormatArgs) -> Result<(), StartError> {
+    let options = environment.dataplane_options(args.node.ephemeral)?;
+    let Some(DriveList { drives, .. }) = DriveList::read(&environment.data)? else {
+        data_core::format_namespace(&options, 0, !args.erase.is_empty())?;
+        return Ok(device::remember(&environment.data, &options.drives[0].device)?);
+    };
+    blanks(&environment.config, &drives, &drives, &args.erase)?
+        .iter()
+        .try_for_each(|blank| blank.format(&options, &drives))
 }
 
 /// Formats the metadata of a member. Its first start creates a namespace that is missing.
@@ -152,6 +180,7 @@ pub fn format_member_metadata(config: &NodeConfig, member: NewMember, add_scram:
     let environment = Environment::of_new_member(config, member.ids)?;
     let node = NodeArgs { add_scram: add_scram.to_vec(), ..NodeArgs::default() };
     let options = environment.controlplane_options(&ProcessArgs { node, ..ProcessArgs::default() })?;
+    plan_drives(config)?;
     let cluster = config.broker.cluster();
     if cluster.has_peers {
         mark_as_member(&environment.data)?;
@@ -162,14 +191,17 @@ pub fn format_member_metadata(config: &NodeConfig, member: NewMember, add_scram:
 }
 
 /// The options that a start would give the data plane. Creates no file.
-pub fn planned_options(config: &NodeConfig) -> Result<data_core::DataplaneOptions, StartError> {
-    let data = config.data.directory.clone();
-    let run_dir = RunDirectory::existing(run_path(&data));
-    let ids = match NodeIds::stored(&data, run_dir.path())? {
-        Some(ids) => ids,
-        None => NodeIds { cluster_id: random_cluster_id()?, directory_id: Uuid::ZERO },
-    };
-    Environment { config: config.clone(), data, run_dir, ids }.dataplane_options(false)
+pub fn planned_options(config: &NodeConfig) -> Result<DataplaneOptions, StartError> {
+    Environment::planned(config)?.dataplane_options(false)
+}
+
+/// The same for a command that chooses the drives itself.
+pub fn options_without_drives(config: &NodeConfig) -> Result<DataplaneOptions, StartError> {
+    Environment::planned(config)?.options_without_drives(false)
+}
+
+pub fn drive_options(drive: &Drive, is_new: bool) -> DriveOptions {
+    DriveOptions { name: drive.name.display().to_string(), device: drive.device.clone(), id: drive.id, is_new }
 }
 
 /// Lets this process end with its parent, which has this process id.
@@ -241,6 +273,16 @@ impl Environment {
         Ok(Environment { config: config.clone(), data, run_dir, ids })
     }
 
+    fn planned(config: &NodeConfig) -> Result<Environment, StartError> {
+        let data = config.data.directory.clone();
+        let run_dir = RunDirectory::existing(run_path(&data));
+        let ids = match NodeIds::stored(&data, run_dir.path())? {
+            Some(ids) => ids,
+            None => NodeIds { cluster_id: random_cluster_id()?, directory_id: Uuid::ZERO },
+        };
+        Ok(Environment { config: config.clone(), data, run_dir, ids })
+    }
+
     fn prepare(args: &ProcessArgs, cluster_id: Option<&str>) -> Result<Environment, StartError> {
         survive_file_size_limit()?;
         let config = args.node.config()?;
@@ -262,21 +304,33 @@ impl Environment {
         Ok(Environment { config, data, run_dir, ids })
     }
 
-    fn dataplane_options(&self, ephemeral: bool) -> Result<data_core::DataplaneOptions, StartError> {
-        let has_run = !ephemeral && daemon::has_run(&controlplane_path(&self.data));
-        let drive = data_core::DriveOptions {
-            name: self.data.display().to_string(),
-            device: device::configured(&self.config)?,
-            id: NamespaceId::of(&self.data).current()?.unwrap_or(self.ids.directory_id),
-            is_new: !has_run,
-            sharers: 1,
+    fn dataplane_options(&self, ephemeral: bool) -> Result<DataplaneOptions, StartError> {
+        let mut drives = match ephemeral {
+            true => {
+                let device = DeviceName::Path(namespace_path(&self.data));
+                vec![Drive { name: self.data.clone(), id: Uuid::ZERO, device, is_new: true }]
+            }
+            false => ConfiguredDrives::complete(&self.config)?.drives,
         };
-        Ok(data_core::DataplaneOptions {
+        // The first namespace of a node without a list shares the id of its metadata, which may not be formatted yet.
+        if drives[0].id == Uuid::ZERO {
+            drives[0].id = self.ids.directory_id;
+        }
+        // Clients see the names that `log.dirs` reports. That of a data directory which is the only drive may be relative.
+        if let ([drive], [name]) = (&mut drives[..], &self.config.data.drives.used[..]) {
+            drive.name.clone_from(name);
+        }
+        let drives = drives.iter().map(|drive| drive_options(drive, drive.is_new)).collect();
+        Ok(DataplaneOptions { drives, ..self.options_without_drives(ephemeral)? })
+    }
+
+    fn options_without_drives(&self, ephemeral: bool) -> Result<DataplaneOptions, StartError> {
+        Ok(DataplaneOptions {
             config: self.config.clone(),
-            drives: vec![drive],
+            drives: Vec::new(),
             ephemeral,
             is_member: is_member(&self.config),
-            has_run,
+            has_run: !ephemeral && daemon::has_run(&controlplane_path(&self.data)),
             cluster_id: self.ids.cluster_id.clone(),
             link: link_path(self.run_dir.path()),
             counters: counters_path(self.run_dir.path()),

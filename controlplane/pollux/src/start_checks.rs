@@ -4,17 +4,19 @@ use crate::cluster::marks::is_member;
 use crate::cluster::membership::cluster_to_join;
 use crate::device;
 use crate::directories::{controlplane_path, run_path};
+use crate::drives::configured::ConfiguredDrives;
+use crate::drives::list::Drive;
 use crate::processes::planned_options;
 use crate::security::audit_log::audit_directory;
 use crate::security::checks::security_obstacles;
 use crate::start_error::StartError;
 use crate::tier_store::store_obstacle;
 use base::DeviceName;
-use data_core::{DataplaneError, DataplaneOptions};
+use data_core::{DataplaneError, DataplaneOptions, DriveOptions};
 use nvme_tools::{OpenError, StoredTopics, ToolError};
 use rustix::fs::Access;
 use rustix::process::{Resource, getrlimit};
-use settings::{BindAddresses, HostAndPort, Listener, NodeConfig, PortDeviceName};
+use settings::{BindAddresses, HostAndPort, Listener, NodeConfig, PortDeviceName, absolute};
 use std::net::TcpListener;
 use std::path::Path;
 
@@ -37,15 +39,7 @@ pub fn start_obstacles(config: &NodeConfig) -> Vec<String> {
     obstacles.extend(too_few_descriptors());
     obstacles.extend(unusable_folder(&config.data.directory));
     obstacles.extend(full_file_system(&config.data.directory));
-    if let Some(DeviceName::Path(file)) = &config.data.device
-        && !file.exists()
-        && let Some(folder) =
-            file.parent().filter(|folder| *folder != Path::new("") && *folder != config.data.directory)
-    {
-        let missing =
-            || format!("data.device lies in {folder:?}, which does not exist; create it, or correct the path");
-        obstacles.extend(if folder.exists() { unusable_folder(folder) } else { Some(missing()) });
-    }
+    obstacles.extend(unusable_places(config));
     obstacles.extend(device::ensure_startable(config).err().map(|error| error.to_string()));
     // This socket stays bound while the listeners are tried, because one of them may want its address.
     let metrics = config.node.metrics.filter(|_| config.node.metrics_required).map(|at| (at, TcpListener::bind(at)));
@@ -66,7 +60,7 @@ pub fn start_obstacles(config: &NodeConfig) -> Vec<String> {
         Ok(options) => options,
         Err(error) => return [obstacles, vec![error.to_string()]].concat(),
     };
-    obstacles.extend(unwritable_parts(&config.data.directory, &options.drives[0].device));
+    obstacles.extend(unwritable_parts(&config.data.directory, &options.drives));
     obstacles.extend(data_core::rehearse_start(&options).iter().map(ToString::to_string));
     if obstacles.is_empty() {
         obstacles.extend(match recovered(&options) {
@@ -85,21 +79,47 @@ fn unusable_address(listener: &Listener) -> Option<String> {
     Some(format!("the listener {name} cannot use {bind}: {error}; give it another address in listeners"))
 }
 
-/// Recovers the namespace in memory.
+/// Why the node cannot create the files of its new drives.
+fn unusable_places(config: &NodeConfig) -> Vec<String> {
+    let Ok(configured) = ConfiguredDrives::of(config) else { return Vec::new() };
+    let may_be_created = |drive: &&Drive| drive.is_new || configured.drives.len() == 1;
+    let obstacle = |drive: &Drive| {
+        let DeviceName::Path(file) = &drive.device else { return None };
+        let folder =
+            file.parent().filter(|folder| !file.exists() && absolute(folder) != absolute(&config.data.directory))?;
+        if folder.exists() || drive.lies_in_its_folder() {
+            return unusable_folder(folder);
+        }
+        Some(format!("data.device lies in {folder:?}, which does not exist; create it, or correct the path"))
+    };
+    configured.drives.iter().filter(may_be_created).filter_map(obstacle).collect()
+}
+
+/// Recovers the drives in memory. A node with several drives starts without those that fail.
 fn recovered(options: &DataplaneOptions) -> Result<StoredTopics, ToolError> {
-    match nvme_tools::stored_topics(&options.drives[0].device) {
-        // A start creates and formats a new namespace.
-        Err(ToolError::Open(_) | ToolError::NotFormatted) => Ok(StoredTopics::default()),
-        Err(ToolError::Refused(OpenError::NoRoom)) if may_grow(options) => Ok(StoredTopics::default()),
-        result => result,
+    let mut all = StoredTopics::default();
+    let mut views = Vec::new();
+    for DriveOptions { device, .. } in &options.drives {
+        match nvme_tools::stored_topics(device) {
+            Ok(stored) => {
+                all.partitions.extend(stored.partitions);
+                views.extend(stored.view);
+            }
+            // A start creates and formats a new namespace.
+            Err(ToolError::Open(_) | ToolError::NotFormatted) => {}
+            Err(ToolError::Refused(OpenError::NoRoom)) if may_grow(device, &options.config) => {}
+            Err(error) if options.drives.len() > 1 => tracing::warn!("the node starts without {device}: {error}"),
+            Err(error) => return Err(error),
+        }
     }
+    all.view = views.into_iter().max_by_key(|view| view.metadata_offset);
+    Ok(all)
 }
 
 /// Whether the namespace is a file that is smaller than the configuration demands.
-fn may_grow(options: &DataplaneOptions) -> bool {
-    let DeviceName::Path(path) = &options.drives[0].device else { return false };
-    let size = options.config.data.size;
-    path.metadata().is_ok_and(|found| found.is_file() && size.is_some_and(|size| found.len() < size))
+fn may_grow(device: &DeviceName, config: &NodeConfig) -> bool {
+    let DeviceName::Path(path) = device else { return false };
+    path.metadata().is_ok_and(|found| found.is_file() && config.data.size.is_some_and(|size| found.len() < size))
 }
 
 /// The metadata must be readable, and must have all that the namespace has applied.
@@ -158,14 +178,16 @@ fn too_few_descriptors() -> Option<String> {
 }
 
 /// The parts of a used node that this user may not write, for example after a start as root.
-fn unwritable_parts(data: &Path, namespace: &DeviceName) -> Vec<String> {
+fn unwritable_parts(data: &Path, drives: &[DriveOptions]) -> Vec<String> {
     let folders = [controlplane_path(data), run_path(data)];
     let mut obstacles: Vec<String> =
         folders.iter().filter(|folder| folder.exists()).filter_map(|folder| unusable_folder(folder)).collect();
-    if let DeviceName::Path(path) = namespace
-        && path.exists()
-    {
-        obstacles.extend(unwritable(path));
+    for drive in drives {
+        if let DeviceName::Path(path) = &drive.device
+            && path.exists()
+        {
+            obstacles.extend(unwritable(path));
+        }
     }
     obstacles
 }

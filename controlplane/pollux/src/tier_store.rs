@@ -1,8 +1,8 @@
 //! What a start does about the store of tiered storage before it is used.
 
+use crate::directories::create_durably;
 use base::FileError;
 use settings::{NodeConfig, StoreRoot, StoreSettings};
-use std::fs::File;
 use std::path::Path;
 use tier_process::{StoreAccess, TierStore};
 
@@ -34,14 +34,7 @@ pub fn prepare_store(store: &StoreSettings, data: &Path, has_peers: bool) -> Res
 /// Does nothing for a bucket.
 pub fn create_store_directory(store: &StoreSettings) -> Result<(), FileError> {
     let StoreRoot::Directory(root) = &store.location.root else { return Ok(()) };
-    create_durably(root).map_err(FileError::on("making the directory", root))
-}
-
-fn create_durably(directory: &Path) -> std::io::Result<()> {
-    let directory = std::path::absolute(directory)?;
-    let missing = directory.ancestors().take_while(|folder| !folder.exists()).count();
-    base::private_files::create_dir_all(&directory)?;
-    directory.ancestors().skip(1).take(missing).try_for_each(|parent| File::open(parent)?.sync_all())
+    create_durably(root)
 }
 
 #[cfg(test)]

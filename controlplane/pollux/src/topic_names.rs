@@ -2,13 +2,13 @@
 //! metadata log in the data directory. Without that, they come from the namespace's saved view, which may lack the changes
 //! of the last seconds before a crash.
 
-use crate::device::named;
 use crate::directories::controlplane_path;
+use crate::drives::for_tools::ToolDrive;
 use crate::start_error::StartError;
 use base::{DeviceName, PartitionId, PartitionIndex, TopicId};
 use daemon::LoggedTopics;
 use nvme_tools::{StoredTopics, ToolError};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 use view::View;
@@ -49,7 +49,10 @@ impl fmt::Display for PartitionName {
 #[derive(Default)]
 pub struct TopicNames {
     names: BTreeMap<TopicId, String>,
-    stored: BTreeSet<PartitionId>,
+    /// The devices that have each partition. During a move, these are two.
+    stored: BTreeMap<PartitionId, Vec<DeviceName>>,
+    /// The drives that cannot be read, of a node that has several.
+    unreadable: Vec<String>,
     source: NameSource,
 }
 
@@ -65,14 +68,27 @@ enum NameSource {
 impl TopicNames {
     /// `data` is a data directory, or a namespace itself. A namespace that cannot be recovered has no names. The tools still
     /// work on it with ids.
-    pub fn read(data: &DeviceName) -> Result<TopicNames, StartError> {
-        let StoredTopics { partitions: stored, view } = match nvme_tools::stored_topics(&named(data)?) {
-            Ok(stored) => stored,
-            Err(error @ (ToolError::Refused(_) | ToolError::Bug(_))) => {
-                return Ok(TopicNames { source: NameSource::None(error.to_string()), ..TopicNames::default() });
+    pub fn read(data: &DeviceName, drives: &[ToolDrive]) -> Result<TopicNames, StartError> {
+        let mut stored: BTreeMap<PartitionId, Vec<DeviceName>> = BTreeMap::new();
+        let mut unreadable = Vec::new();
+        let mut views = Vec::new();
+        for drive in drives {
+            match nvme_tools::stored_topics(&drive.device) {
+                Ok(StoredTopics { partitions, view }) => {
+                    partitions.into_iter().for_each(|id| stored.entry(id).or_default().push(drive.device.clone()));
+                    views.extend(view);
+                }
+                Err(error) if drives.len() > 1 => {
+                    tracing::warn!("the drive {} cannot be read, and may have newer records: {error}", drive.title());
+                    unreadable.push(drive.title());
+                }
+                Err(error @ (ToolError::Refused(_) | ToolError::Bug(_))) => {
+                    return Ok(TopicNames { source: NameSource::None(error.to_string()), ..TopicNames::default() });
+                }
+                Err(error) => return Err(error.into()),
             }
-            Err(error) => return Err(error.into()),
-        };
+        }
+        let view = views.into_iter().max_by_key(|view| view.metadata_offset);
         let view = match view {
             Some(saved) => view::decode_view(&saved.bytes).map_err(|error| error.to_string()),
             None => Err("the namespace holds no metadata".to_owned()),
@@ -86,7 +102,30 @@ impl TopicNames {
             }
             (None, Err(reason)) => (BTreeMap::new(), NameSource::None(reason)),
         };
-        Ok(TopicNames { names, stored, source })
+        Ok(TopicNames { names, stored, unreadable, source })
+    }
+
+    /// The device with all records of a partition. If no drive has the partition, that is the first one.
+    pub fn device_of(&self, partition: PartitionId, drives: &[ToolDrive]) -> Result<DeviceName, StartError> {
+        match self.stored.get(&partition).map(Vec::as_slice) {
+            Some([only]) => Ok(only.clone()),
+            Some(copies) => {
+                let ends = copies.iter().map(|device| Ok((nvme_tools::log_end(device, partition)?, device)));
+                let ends = ends.collect::<Result<Vec<_>, ToolError>>()?;
+                Ok(ends.into_iter().max_by_key(|(end, _)| *end).expect("a stored partition has a copy").1.clone())
+            }
+            None if self.unreadable.is_empty() => Ok(drives[0].device.clone()),
+            None => {
+                Err(StartError::Invalid(format!("no drive has the partition {partition}{}", self.unless_unreadable())))
+            }
+        }
+    }
+
+    fn unless_unreadable(&self) -> String {
+        match &self.unreadable[..] {
+            [] => String::new(),
+            drives => format!(", unless it lies on {}", drives.join(" or ")),
+        }
     }
 
     /// `None` for a deleted topic, or for a partition that was imported without a topic.
@@ -102,9 +141,13 @@ impl TopicNames {
         let unknown = format!("the node knows no topic {topic}; before an import, create it and stop the node");
         let reason = match (given.as_id(), by_name, &self.source) {
             (Some(id), None, _) => return Ok(id),
-            (Some(id), ..) if self.stored.contains(&id) => return Ok(id),
-            (_, Some(id), _) if self.stored.contains(&id) => return Ok(id),
-            (_, Some(_), _) => format!("the node stores no partition {} of the topic {topic}", given.index.0),
+            (Some(id), ..) if self.stored.contains_key(&id) => return Ok(id),
+            (_, Some(id), _) if self.stored.contains_key(&id) => return Ok(id),
+            (_, Some(_), _) => format!(
+                "the node stores no partition {} of the topic {topic}{}",
+                given.index.0,
+                self.unless_unreadable()
+            ),
             (None, None, NameSource::MetadataLog) => unknown,
             (None, None, NameSource::SavedView) => format!(
                 "{unknown}. After a crash, only the metadata log knows the newest topics: give the data directory, or the \

@@ -184,14 +184,15 @@ fn a_server_properties_of_kafka_gives_a_working_node() {
     let mut command = pollux(folder.path(), &["start", "--config", "server.properties"]);
     let node = start(command.env("KAFKA_NUM_PARTITIONS", "6"), port);
     node.assert_serves_a_producer_a_group_and_a_transaction();
-    assert_eq!(node.setting(5, "log.dirs"), "first");
+    let [first, second] = ["first", "second"].map(|name| folder.path().canonicalize().unwrap().join(name));
+    assert_eq!(node.setting(5, "log.dirs"), format!("{},{}", first.display(), second.display()));
     assert_eq!(node.setting(5, "num.partitions"), "1");
     let log = node.log_after_stop();
-    for warning in ["server.properties:11: unknown setting zookeeper", "only the first", "KAFKA_NUM_PARTITIONS"] {
+    for warning in ["server.properties:11: unknown setting zookeeper", "KAFKA_NUM_PARTITIONS"] {
         assert_eq!(log.matches(warning).count(), 1, "{warning} in {log}");
     }
-    assert!(folder.path().join("first/namespace").is_file());
-    assert!(!folder.path().join("second").exists() && !folder.path().join("pollux-data").exists());
+    assert!(first.join("namespace").is_file() && second.join("namespace").is_file());
+    assert!(!folder.path().join("pollux-data").exists());
 }
 
 #[test]

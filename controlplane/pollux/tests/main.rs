@@ -11,6 +11,7 @@ mod coordinator_load;
 mod descriptors;
 mod devices;
 mod doctor;
+mod drives;
 mod file_size_limit;
 mod first_start;
 mod full_output;

@@ -240,11 +240,6 @@ impl BrokerSettings {
         self.by_name().text(name)
     }
 
-    /// A node has one log directory, so any entry of `cordoned.log.dirs` cordons the whole node.
-    pub fn is_cordoned(&self) -> bool {
-        !self.list("cordoned.log.dirs").is_empty()
-    }
-
     /// Whether `cordoned.log.dirs` keeps new replicas off the drive with this name. Each entry is one of `log.dirs`,
     /// so any entry cordons a node that has one drive.
     pub fn is_drive_cordoned(&self, name: &str) -> bool {

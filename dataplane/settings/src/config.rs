@@ -15,7 +15,8 @@ use crate::node::binding::choose_families;
 use crate::node::budgets::{NetworkOptions, UnsetBudgets};
 use crate::node::cluster_id::GivenClusterId;
 use crate::node::cluster_rules::{Member, ignore_peers, listen_as_voter};
-use crate::node::data_directory::{HostPaths, PathContents, data_directory, report_only};
+use crate::node::data_directory::{HostPaths, PathContents, data_directory};
+use crate::node::drives::{DriveSettings, report_used};
 use crate::node::group_rules::warn_of_group_settings;
 use crate::node::internal_replicas::UnsetReplicas;
 use crate::node::kafka_settings::{
@@ -235,12 +236,16 @@ impl NodeConfig {
         let mut kafka = kafka_texts(items, findings);
         let node = own.node(&kafka, cluster_id, reading, host, findings);
         let directory = data_directory(items, &kafka, own.id(&kafka).ok(), host, findings);
-        if let Some(directory) = &directory {
-            report_only(directory, &mut kafka);
+        let devices = own.devices(host, findings);
+        let drives = directory.as_deref().zip(devices.as_deref()).and_then(|(directory, devices)| {
+            DriveSettings { items, kafka: &kafka, directory, devices, host }.names(findings)
+        });
+        if let (Some(directory), Some(drives)) = (&directory, &drives) {
+            report_used(directory, &drives.used, host, &mut kafka);
         }
         let contents = directory.as_deref().map(host.contents);
         let lone_directory = directory.clone().filter(|_| contents == Some(PathContents::LoneNodeData));
-        let data = own.data(directory, host, findings);
+        let data = own.data(directory, drives, devices, findings);
         let network = own.network(findings);
         let ports = read_ports(items, findings);
         let listen = findings.keep(own.listen());

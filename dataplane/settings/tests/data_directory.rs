@@ -45,8 +45,8 @@ fn log_dirs_names_the_directory_unless_another_setting_does() {
     assert_uses(host, &["log.dirs=/a"], "/a", None);
     assert_uses(host, &["log.dir=/a"], "/a", None);
     assert_uses(host, &["log.dirs=/a", "log.dir=/b"], "/a", None);
-    assert_uses(host, &["log.dirs=/a, /b", "cordoned.log.dirs=/b"], "/a", Some("uses only the first, /a"));
-    assert_uses(host, &["log.dirs=/a", "metadata.log.dir=/m"], "/a", Some("metadata.log.dir is not used"));
+    assert_uses(host, &["metadata.log.dir=/m"], "/m", None);
+    assert_uses(host, &["log.dirs=/pollux", "metadata.log.dir=/m"], "/pollux", Some("metadata.log.dir is not used"));
     assert_uses(host, &["log.dirs=/kafka", "directory=/b"], "/b", Some("log.dirs is not used"));
     assert_uses(host, &["log.dirs=./b/", "directory=b"], "b", None);
 }
@@ -101,7 +101,7 @@ fn a_tilde_is_the_home_directory_unless_a_node_has_its_data_there() {
     assert_uses(host, &["directory=~/data"], "/home/u/data", None);
     assert_uses(host, &["log.dirs=~/data"], "/home/u/data", None);
     assert_uses(host, &["directory=~/old"], "~/old", Some("because that exists"));
-    assert_eq!(read(host, &["device=~/file"]).unwrap().data.device.unwrap().to_string(), "/home/u/file");
+    assert_eq!(read(host, &["device=~/file"]).unwrap().data.devices[0].to_string(), "/home/u/file");
     let homeless = HostPaths { home: None, ..host };
     assert!(read(homeless, &["directory=~/data"]).unwrap_err().reason.contains("needs the variable HOME"));
 }

@@ -3,6 +3,7 @@
 mod cluster;
 mod compare;
 mod data_directory;
+mod drives;
 mod golden;
 mod groups;
 mod readings;

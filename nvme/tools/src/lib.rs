@@ -16,7 +16,7 @@ mod repairing;
 mod report;
 
 pub use access::inspect::{Inspection, inspect};
-pub use access::source::{BlockSource, DeviceSource};
+pub use access::source::{BlockSource, DeviceSource, expect_devices};
 pub use checking::check::{BytesRead, CheckOptions, check_namespace, check_source};
 pub use checking::ownership::{BlockKind, StoredBlock, stored_blocks};
 pub use contents::dump::{DumpTarget, DumpTargetError, dump};
@@ -24,7 +24,7 @@ pub use contents::dump_line::DumpLine;
 pub use contents::export::{TransferSummary, export, export_all};
 pub use contents::import::{import, import_device};
 pub use error::{BlockReadError, ToolError};
-pub use layout::stored_topics::{StoredTopics, stored_topics};
+pub use layout::stored_topics::{StoredTopics, log_end, stored_topics};
 pub use nvme_log::OpenError;
 pub use repairing::repair::{RepairOptions, RepairPlan, plan_repair, repair, repair_device};
 pub use report::{

@@ -134,7 +134,7 @@ fn ensure_shareable(config: &NodeConfig) -> Result<(), StartError> {
         (cluster.has_peers, "quorum settings that name other nodes"),
         (!cluster.is_broker || config.broker.list("process.roles").len() == 1, "a single role in process.roles"),
         (config.node.id != 1, "a node id, because it numbers the nodes from 1"),
-        (config.data.device.is_some(), "data.device"),
+        (!config.data.devices.is_empty(), "data.device"),
         (!config.ports.is_empty(), "a [[port]]"),
         (config.advertised.len() > 1, "several listeners for clients"),
         (!config.broker.list("advertised.listeners").is_empty(), "advertised.listeners"),

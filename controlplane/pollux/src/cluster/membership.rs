@@ -9,6 +9,7 @@ use super::marks::unbound_server;
 use crate::cli::FormatArgs;
 use crate::device;
 use crate::directories::{controlplane_path, random};
+use crate::drives::configured::ConfiguredDrives;
 use crate::node_ids::{NodeIds, random_cluster_id};
 use crate::start_error::StartError;
 use base::{NodeId, Uuid};
@@ -140,7 +141,8 @@ pub fn cluster_to_join(config: &NodeConfig) -> Result<Option<&GivenClusterId>, S
     if !cluster.has_peers || device::is_formatted(config)? {
         return Ok(None);
     }
-    let reason = if daemon::has_run(&controlplane_path(data)) || device::exists(&device::configured(config)?) {
+    let devices = ConfiguredDrives::of(config)?.devices();
+    let reason = if daemon::has_run(&controlplane_path(data)) || devices.iter().any(device::exists) {
         "but it has other data of a node. Put its controlplane directory back, or replace the node"
     } else if cluster.voter(NodeId(config.node.id)).is_some() {
         "and a start never formats a voter. For a new cluster, run `pollux format --cluster-id ID` with the same \

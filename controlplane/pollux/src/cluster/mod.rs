@@ -1,4 +1,4 @@
-//! Formats and starts the nodes of a cluster, and replaces their devices.
+//! Formats and starts the nodes of a cluster.
 
 pub mod id_inquiry;
 pub mod ignored_id;
@@ -8,6 +8,4 @@ pub mod launcher;
 mod local_nodes;
 pub mod marks;
 pub mod membership;
-pub mod namespace_id;
-pub mod replace_device;
 pub mod unformatted;

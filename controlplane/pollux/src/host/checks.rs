@@ -30,6 +30,7 @@ pub fn check_host(host: &HostFiles, config: &NodeConfig, dpdk: Option<&DpdkConte
     let finding = HostFinding::new;
     let mut findings = Vec::from_iter(checks.layout.as_ref().map(|layout| finding("layout", layout.describe_cpus())));
     findings.push(finding("memory", describe_budgets(&checks.budgets(checks.cores()))));
+    findings.extend(checks.few_cpus().map(|verdict| finding("layout", verdict)));
     findings.extend(checks.file_on_server().map(|verdict| finding("drive", verdict)));
     findings.push(finding("hugepages", checks.hugepages()));
     findings.extend(checks.of_devices(dpdk));
@@ -86,11 +87,17 @@ impl<'a> HostChecks<'a> {
     fn without_layout(host: &'a HostFiles, config: &'a NodeConfig) -> HostChecks<'a> {
         let of_ports = config.ports.iter().flat_map(PortSettings::devices);
         let cards = of_ports.filter_map(|device| Some((device.pci_address()?, PciKind::NetworkCard)));
-        let drive = match &config.data.device {
-            Some(DeviceName::Nvme(id)) => id.pci_address().map(|address| (address, PciKind::Drive)),
-            _ => None,
-        };
-        HostChecks { host, config, devices: cards.chain(drive).collect(), layout: None }
+        let mut devices: Vec<(&str, PciKind)> = cards.collect();
+        for device in &config.data.devices {
+            // Two namespaces may share a controller.
+            if let DeviceName::Nvme(id) = device
+                && let Some(address) = id.pci_address()
+                && !devices.contains(&(address, PciKind::Drive))
+            {
+                devices.push((address, PciKind::Drive));
+            }
+        }
+        HostChecks { host, config, devices, layout: None }
     }
 
     fn dma(&self) -> DmaChecks<'a> {
@@ -135,7 +142,18 @@ impl<'a> HostChecks<'a> {
         self.host.hugepages(folder, "free_hugepages")
     }
 
+    /// Each drive has a data core, even if these then share CPUs.
     fn cores(&self) -> usize {
+        self.cpus().max(self.config.data.drives.used.len())
+    }
+
+    fn few_cpus(&self) -> Option<Verdict> {
+        let (cpus, drives) = (self.cpus(), self.config.data.drives.used.len());
+        let text = format!("{drives} drives need a data core each, and these share {cpus} CPUs; give cores more CPUs");
+        (cpus < drives).then_some((Severity::Slow, text))
+    }
+
+    fn cpus(&self) -> usize {
         match self.config.node.cores {
             Cores::Auto => self.layout.as_ref().map_or(1, |layout| layout.plan.data.len()),
             Cores::Count(count) => count.into(),
@@ -144,11 +162,12 @@ impl<'a> HostChecks<'a> {
     }
 
     fn file_on_server(&self) -> Option<Verdict> {
-        let is_file = match &self.config.data.device {
-            Some(DeviceName::Path(path)) => !fs::metadata(path).is_ok_and(|it| it.file_type().is_block_device()),
-            Some(DeviceName::Nvme(_)) => false,
-            None => true,
+        let devices = &self.config.data.devices;
+        let is_file = |device: &DeviceName| match device {
+            DeviceName::Path(path) => !fs::metadata(path).is_ok_and(|it| it.file_type().is_block_device()),
+            DeviceName::Nvme(_) => false,
         };
+        let is_file = devices.is_empty() || devices.iter().any(is_file);
         let advice = "the records lie in a file, so each commit needs a flush, even with power-loss protection; name a raw drive in data.device";
         (is_file && self.cores() >= SERVER_CORES).then(|| (Severity::Slow, advice.to_owned()))
     }
@@ -218,8 +237,16 @@ impl<'a> HostChecks<'a> {
         let folder = format!("sys/devices/system/node/node{node}");
         let near = self.host.cpus(&format!("{folder}/cpulist"));
         let far: Vec<u16> = self.data_cpus().into_iter().filter(|cpu| !near.contains(cpu)).collect();
-        let (free, needed) = (self.free_hugepages(&folder), self.needed_hugepages());
-        let advice = if !far.is_empty() {
+        let (free, mut needed) = (self.free_hugepages(&folder), self.needed_hugepages());
+        // Each of several drives has its own cores, so it needs only some of them and their pages nearby.
+        let has_own_cores = self.config.data.drives.used.len() > 1 && self.devices.contains(&(address, PciKind::Drive));
+        let cpus = self.data_cpus().len();
+        if has_own_cores {
+            needed = needed * (cpus - far.len()) as u64 / cpus.max(1) as u64;
+        }
+        let advice = if has_own_cores && far.len() == cpus {
+            format!("no data core is there; add some of {near:?} to cores")
+        } else if !has_own_cores && !far.is_empty() {
             format!("the CPUs {far:?} are on another one; set cores to some of {near:?}")
         } else if free < needed {
             format!("only {free} of {needed} hugepages are free there; raise /{folder}/{HUGEPAGE_COUNTS}/nr_hugepages")

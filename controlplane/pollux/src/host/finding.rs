@@ -11,6 +11,8 @@ pub(super) enum Severity {
     Slow,
     /// The node works, but strangers can use it or read its files.
     Exposed,
+    /// The node works, but without some of its replicas.
+    Degraded,
     /// The node does not start, or cannot serve its clients.
     Obstacle,
 }
@@ -40,6 +42,10 @@ impl HostFinding {
         HostFinding::new("security", (Severity::Exposed, warning))
     }
 
+    pub fn of_failed_drive(warning: String) -> HostFinding {
+        HostFinding::new("drive", (Severity::Degraded, warning))
+    }
+
     pub fn is_obstacle(&self) -> bool {
         self.severity == Severity::Obstacle
     }
@@ -49,7 +55,7 @@ impl fmt::Display for HostFinding {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let word = match self.severity {
             Severity::Fine => "ok",
-            Severity::Slow | Severity::Exposed => "advice",
+            Severity::Slow | Severity::Exposed | Severity::Degraded => "advice",
             Severity::Obstacle => "PROBLEM",
         };
         write!(out, "{word:8}{}: {}", self.subject, self.text)

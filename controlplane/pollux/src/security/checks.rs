@@ -1,8 +1,8 @@
 //! What a start and `pollux doctor` check about the security of a configuration. Nothing is changed.
 
 use crate::cluster::marks::is_member;
-use crate::device;
 use crate::directories::{controlplane_path, run_path};
+use crate::drives::configured::with_devices;
 use crate::security::audit_log::audit_directory;
 use crate::security::initial_users::initial_users;
 use crate::security::listeners::{
@@ -99,8 +99,10 @@ fn private_paths(config: &NodeConfig) -> BTreeSet<PathBuf> {
     paths.extend(audit_directory(config));
     paths.extend(config.secret_files.iter().cloned());
     paths.extend(config.tier.iter().filter_map(|store| store.credentials.file.clone()));
-    if let Ok(DeviceName::Path(namespace)) = device::configured(config) {
-        paths.insert(namespace);
+    for device in with_devices(config).data.devices {
+        if let DeviceName::Path(namespace) = device {
+            paths.insert(namespace);
+        }
     }
     let of_controllers = config.broker.cluster().controller_listener_name;
     for name in config.listeners.iter().map(|listener| &listener.name).chain([&of_controllers]) {

@@ -73,6 +73,24 @@ impl StoredDirectory {
     }
 }
 
+/// The entries of `log.dirs` that follow a stored directory. The release that wrote it has ignored them.
+pub struct FurtherEntries(TempDir);
+
+impl FurtherEntries {
+    pub fn new() -> FurtherEntries {
+        FurtherEntries(tempfile::tempdir().expect("a folder"))
+    }
+
+    /// The option that lists them after `data`.
+    pub fn option(&self, data: &Path) -> String {
+        format!("--set=log.dirs={},{1}/b,{1}/c", data.display(), self.0.path().display())
+    }
+
+    pub fn are_untouched(&self) -> bool {
+        fs::read_dir(self.0.path()).expect("a folder").next().is_none()
+    }
+}
+
 fn run(command: &mut Command) {
     assert!(command.status().expect("it runs").success(), "{command:?}");
 }

@@ -1,6 +1,6 @@
 //! The sizes of a namespace that is a file, and whether the host allows them.
 
-use crate::startup::options::{DataplaneError, DataplaneOptions, DriveOptions};
+use crate::startup::options::{DataplaneError, DataplaneOptions};
 use base::{BLOCK_SIZE, FileError};
 use nvme_device::DeviceOpenError;
 use nvme_format::region::{FormatPlan, LANES_MIN, initial_blocks};
@@ -11,20 +11,15 @@ use std::path::Path;
 /// What the control plane takes of the file system at a first start: its reserve of 4 MiB, and its small files.
 const CONTROL_PLANE_BYTES: u64 = 5 << 20;
 
-/// The largest size of the file: that of the settings, or its share of nine tenths of the free space. The file has
+/// The largest size of the file: that of the settings, or nine tenths of the free space. The file has
 /// taken `taken` bytes of the free space already.
-pub(crate) fn size_max(
-    options: &DataplaneOptions,
-    drive: &DriveOptions,
-    file: &Path,
-    taken: u64,
-) -> Result<u64, FileError> {
+pub(crate) fn size_max(options: &DataplaneOptions, file: &Path, taken: u64) -> Result<u64, FileError> {
     if let Some(size) = options.config.data.size {
         return Ok(size);
     }
     let directory = existing_directory(file);
     let free = nvme_device::free_bytes(directory).map_err(FileError::on("measuring the free space of", directory))?;
-    Ok((free + taken) / 10 * 9 / u64::from(drive.sharers.max(1)))
+    Ok((free + taken) / 10 * 9)
 }
 
 /// The number and the size of the rings of a new journal, for so many CPUs and within `journal_max`. Each start

@@ -213,7 +213,7 @@ fn open_device(
     if !drive.is_new && is_lost(&file.path) {
         return Err(DataplaneError::Lost(drive.device.clone()));
     }
-    let bytes_max = size_max(options, drive, &file.path, 0)?;
+    let bytes_max = size_max(options, &file.path, 0)?;
     let (lanes, ring_bytes) = journal_plan(data, lanes);
     let new_size = first_size(bytes_max, lanes, ring_bytes, data.slab);
     ensure_within_limit(present_size(&file.path).unwrap_or(new_size))?;
@@ -243,7 +243,7 @@ fn format_device(
         format.ring_bytes = format.ring_bytes.min(WRITTEN_RING_MAX);
     }
     if let Some(file) = device.path().filter(|_| device.geometry().grows) {
-        format.bytes_max = size_max(options, drive, file, device.geometry().blocks * base::BLOCK_SIZE as u64)?;
+        format.bytes_max = size_max(options, file, device.geometry().blocks * base::BLOCK_SIZE as u64)?;
     }
     write_format(format, queue)
 }

@@ -227,7 +227,6 @@ mod tests {
             device: DeviceName::Path(device.into()),
             id: Uuid(id),
             is_new: false,
-            sharers: 1,
         };
         let listed = Vec::from_iter((1..).zip(["/a", "/b", "/c"].into_iter().zip(devices)).map(drive));
         Ok(identities(&listed, &found.map(|id| id.map(Uuid)))?.into_iter().map(|it| (it.name, it.id.0)).collect())

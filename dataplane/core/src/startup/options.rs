@@ -17,8 +17,6 @@ pub struct DriveOptions {
     pub id: Uuid,
     /// No run has used the drive. Any other drive that is empty has lost its records, and must not be formatted.
     pub is_new: bool,
-    /// So many new files share the free space of this one's file system. At least 1.
-    pub sharers: u16,
 }
 
 #[derive(Clone, Debug)]

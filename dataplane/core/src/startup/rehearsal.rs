@@ -89,7 +89,7 @@ fn check_new_file(
     if !drive.is_new {
         return Err(DataplaneError::Lost(drive.device.clone()));
     }
-    let bytes_max = size_max(options, drive, path, 0)?;
+    let bytes_max = size_max(options, path, 0)?;
     let blocks = bytes_max / BLOCK_SIZE as u64;
     let (lanes, ring_bytes) = journal_plan(&options.config.data, lanes);
     let plan = FormatPlan { blocks, blocks_max: blocks, cpus: lanes, ring_bytes, slab_bytes: options.config.data.slab };

@@ -46,7 +46,6 @@ pub fn options(directory: &Path, ephemeral: bool, set: &[&str]) -> DataplaneOpti
             device: base::DeviceName::Path(directory.join("namespace")),
             id: Uuid(99),
             is_new: !directory.join("namespace").exists(),
-            sharers: 1,
         }],
         ephemeral,
         is_member: false,

@@ -5,11 +5,15 @@ use crate::input::item::{Item, kafka_item};
 use crate::input::reading::ConfigReading;
 use crate::input::written::Written;
 use crate::java;
+use crate::node::drives::StoredDrives;
 use crate::value::SettingTexts;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
 /// The data directory if no setting names one.
 pub const DEFAULT_DATA_DIRECTORY: &str = "./pollux-data";
+
+/// A file in the folder of a drive that is not the data directory. It names that directory.
+pub const DRIVE_MARK: &str = "drive-of";
 
 /// What is at a path.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -21,6 +25,8 @@ pub enum PathContents {
     JoinedNodeData,
     /// Any other data directory of Pollux, whatever else it holds.
     PolluxData,
+    /// The folder of a drive whose node has its data directory elsewhere.
+    Drive,
     /// A log directory of Apache Kafka.
     KafkaLogs,
     Other,
@@ -41,6 +47,11 @@ pub struct HostPaths<'a> {
     pub home: Option<&'a Path>,
     pub contents: fn(&Path) -> PathContents,
     pub stored_node: fn(&Path) -> Option<StoredNode>,
+    pub stored_drives: fn(&Path) -> StoredDrives,
+    /// The absolute path without links, as far as it exists.
+    pub real_path: fn(&Path) -> PathBuf,
+    /// The node keeps its records in memory, on one drive.
+    pub is_ephemeral: bool,
     /// The data directory, if another process of the node has chosen it.
     pub chosen: Option<&'a Path>,
     /// The user asks for a new node. A start with another node id may be a mistake in the settings of an existing one.
@@ -54,6 +65,9 @@ impl Default for HostPaths<'_> {
             home: None,
             contents: |_| PathContents::Missing,
             stored_node: |_| None,
+            stored_drives: |_| StoredDrives::None,
+            real_path: absolute,
+            is_ephemeral: false,
             chosen: None,
             formats: false,
         }
@@ -73,8 +87,8 @@ impl HostPaths<'_> {
     /// As `expanded`, for the path in a setting.
     pub(crate) fn resolve(&self, path: &Path, place: &Place, findings: &mut Findings) -> Option<PathBuf> {
         let shown = path.display();
-        let unknown = || place.says(format!("{shown} needs the variable HOME; set it, or write the whole path"));
-        let expanded = findings.keep(self.expanded(path).ok_or_else(unknown))?;
+        findings.keep(self.ensure_expands(path, place))?;
+        let expanded = self.expanded(path)?;
         if expanded.starts_with("~") {
             let text = format!("the node uses ./{shown}, because that exists; move it to use the home directory");
             findings.warn(place.says(text));
@@ -82,50 +96,86 @@ impl HostPaths<'_> {
         Some(expanded)
     }
 
+    pub(crate) fn ensure_expands(&self, path: &Path, place: &Place) -> Result<(), Finding> {
+        let reason = || format!("{} needs the variable HOME; set it, or write the whole path", path.display());
+        self.expanded(path).map(drop).ok_or_else(|| place.says(reason()))
+    }
+
     pub(crate) fn is_missing(&self, path: &Path) -> bool {
         (self.contents)(path) == PathContents::Missing
     }
 
-    fn holds_data(&self, directory: &Path) -> bool {
+    pub(crate) fn holds_data(&self, directory: &Path) -> bool {
         matches!(
             (self.contents)(directory),
             PathContents::PolluxData | PathContents::LoneNodeData | PathContents::JoinedNodeData
         )
     }
 
-    fn ensure_not_kafkas(&self, directory: &Path, place: &Place) -> Result<(), Finding> {
-        if (self.contents)(directory) != PathContents::KafkaLogs {
-            return Ok(());
+    /// Refuses a folder in which a new node would hide the records of another.
+    pub(crate) fn ensure_usable(&self, directory: &Path, place: &Place) -> Result<(), Finding> {
+        let shown = directory.display();
+        match (self.contents)(directory) {
+            PathContents::KafkaLogs => Err(place.says(format!(
+                "{shown} holds the logs of Apache Kafka, which Pollux cannot open. Name another directory, or give one \
+                 with --data. controlplane/pollux/docs/migration.md says how to move from Kafka"
+            ))),
+            PathContents::Drive => Err(place.says(format!(
+                "{shown} is a drive of a node whose data directory is not there; {shown}/{DRIVE_MARK} names it. Mount \
+                 that directory, or name it in metadata.log.dir. For a new node, empty the folders of all drives"
+            ))),
+            _ => Ok(()),
         }
-        Err(place.says(format!(
-            "{} holds the logs of Apache Kafka, which Pollux cannot open. Name another directory, or give one with \
-             --data. controlplane/pollux/docs/migration.md says how to move from Kafka",
-            directory.display()
-        )))
     }
 }
 
 /// Kafka's `log.dirs`, or its `log.dir` if that alone is set.
-struct LogDirs<'a> {
+pub(crate) struct LogDirs<'a> {
     name: &'static str,
-    place: &'a Place,
+    pub place: &'a Place,
     /// At least one.
-    paths: Vec<PathBuf>,
+    pub paths: Vec<PathBuf>,
+    /// Kafka's `metadata.log.dir`.
+    metadata: Option<PathBuf>,
 }
 
 impl<'a> LogDirs<'a> {
-    fn of(items: &'a [Item], kafka: &SettingTexts) -> Option<LogDirs<'a>> {
+    pub(crate) fn of(items: &'a [Item], kafka: &SettingTexts) -> Option<LogDirs<'a>> {
         let name = ["log.dirs", "log.dir"].into_iter().find(|name| kafka.contains_key(*name))?;
         let paths: Vec<PathBuf> = java::split_list(&kafka[name]).into_iter().map(PathBuf::from).collect();
         debug_assert!(!paths.is_empty(), "the check of the setting refuses an empty list");
-        Some(LogDirs { name, place: &kafka_item(items, name)?.place, paths })
+        Some(LogDirs { name, place: &kafka_item(items, name)?.place, paths, metadata: metadata_log_dir(kafka) })
+    }
+
+    pub(crate) fn absolute(&self, host: &HostPaths<'_>) -> Vec<PathBuf> {
+        self.paths.iter().filter_map(|path| host.expanded(path)).map(|path| absolute(&path)).collect()
+    }
+
+    /// The places at which these settings may mean the data directory.
+    fn candidates(&self, host: &HostPaths<'_>) -> impl Iterator<Item = PathBuf> {
+        self.metadata.iter().chain(&self.paths).filter_map(|path| host.expanded(path))
+    }
+
+    /// Whether the setting is about the node in this data directory.
+    pub(crate) fn belongs_to(&self, directory: &Path, host: &HostPaths<'_>) -> bool {
+        self.candidates(host).any(|path| is_same(&path, directory))
     }
 
     fn choose(&self, node_id: Option<i32>, host: &HostPaths<'_>, findings: &mut Findings) -> Option<PathBuf> {
         let (name, default) = (self.name, Path::new(DEFAULT_DATA_DIRECTORY));
-        let holds_data = host.expanded(&self.paths[0]).is_some_and(|first| host.holds_data(&first));
+        let first = host.expanded(&self.paths[0]);
+        if first.as_ref().is_some_and(|first| host.holds_data(first)) {
+            return host.resolve(&self.paths[0], self.place, findings);
+        }
+        // A node that lists its drives finds its metadata in any order of the entries.
+        let lists_drives =
+            |path: &PathBuf| matches!((host.stored_drives)(path), StoredDrives::Planned | StoredDrives::Listed(_));
+        if let Some(found) = self.candidates(host).find(lists_drives) {
+            return Some(found);
+        }
         let is_other_node = |stored: StoredNode| stored.id.is_some() && stored.id != node_id;
-        let has_only_default = !holds_data && host.holds_data(default);
+        let metadata = self.metadata.as_ref().and_then(|path| host.expanded(path));
+        let has_only_default = host.holds_data(default) && !metadata.is_some_and(|path| host.holds_data(&path));
         if has_only_default && host.formats && (host.stored_node)(default).is_some_and(is_other_node) {
             let text = format!("{DEFAULT_DATA_DIRECTORY} holds a node with another id, so the new node uses {name}");
             findings.warn(self.place.says(text));
@@ -137,32 +187,21 @@ impl<'a> LogDirs<'a> {
             )));
             return Some(default.to_owned());
         }
-        let first = host.resolve(&self.paths[0], self.place, findings)?;
-        if !holds_data {
-            // A new node would hide that the records in any of these directories are missing.
-            let mut all = self.paths.iter().filter_map(|path| host.expanded(path));
-            findings.keep(all.try_for_each(|path| self.ensure_unused(host, &path)))?;
-        }
-        if self.paths.len() > 1 {
-            let text = format!("{name} lists several directories; the node uses only the first, {}", first.display());
-            findings.warn(self.place.says(text));
-        }
-        Some(first)
-    }
-
-    fn ensure_unused(&self, host: &HostPaths<'_>, directory: &Path) -> Result<(), Finding> {
-        if host.holds_data(directory) {
-            return Err(self.place.says(format!(
-                "{} holds the data of Pollux, but the node uses only the first directory of {}; put it first",
-                directory.display(),
-                self.name
-            )));
-        }
-        host.ensure_not_kafkas(directory, self.place)
+        // The nodes of `start --nodes` stay where they are too.
+        let has_nodes = first.is_some_and(|first| (host.stored_node)(&first).is_some());
+        let written = self.metadata.as_ref().filter(|_| !has_nodes).unwrap_or(&self.paths[0]);
+        let directory = host.resolve(written, self.place, findings)?;
+        findings.keep(host.ensure_usable(&directory, self.place))?;
+        Some(directory)
     }
 }
 
-/// The directory of the setting `directory`, else the first of `log.dirs`, else the default.
+fn metadata_log_dir(kafka: &SettingTexts) -> Option<PathBuf> {
+    kafka.get("metadata.log.dir").map(|path| java::trim(path)).filter(|path| !path.is_empty()).map(PathBuf::from)
+}
+
+/// The directory of the setting `directory`, else that in which `log.dirs` or `metadata.log.dir` finds a node. A new node
+/// takes `metadata.log.dir`, else the first of `log.dirs`, else the default.
 pub(crate) fn data_directory(
     items: &[Item],
     kafka: &SettingTexts,
@@ -174,27 +213,34 @@ pub(crate) fn data_directory(
         return Some(chosen.to_owned());
     }
     let log_dirs = LogDirs::of(items, kafka);
-    let directory = match (items.iter().find(|item| item.key.is_own("directory")), &log_dirs) {
-        (Some(item), _) => {
+    let metadata = kafka_item(items, "metadata.log.dir").zip(metadata_log_dir(kafka));
+    let default = Path::new(DEFAULT_DATA_DIRECTORY);
+    let directory = match (items.iter().find(|item| item.key.is_own("directory")), &log_dirs, &metadata) {
+        (Some(item), ..) => {
             let directory = named(item, host, findings)?;
-            let is_used = |path: &PathBuf| host.expanded(path).is_some_and(|path| is_same(&path, &directory));
-            if let Some(unused) = log_dirs.filter(|log_dirs| !log_dirs.paths.iter().all(is_used)) {
+            if let Some(unused) = log_dirs.filter(|log_dirs| !log_dirs.belongs_to(&directory, host)) {
                 let text =
                     format!("{} is not used, because the data directory is {}", unused.name, directory.display());
                 findings.warn(unused.place.says(text));
             }
             directory
         }
-        (None, Some(log_dirs)) => log_dirs.choose(node_id, host, findings)?,
-        (None, None) => {
-            findings.keep(host.ensure_not_kafkas(Path::new(DEFAULT_DATA_DIRECTORY), &Place::Whole))?;
-            DEFAULT_DATA_DIRECTORY.into()
+        (None, Some(log_dirs), _) => log_dirs.choose(node_id, host, findings)?,
+        (None, None, Some((item, path))) if !host.holds_data(default) && (host.stored_node)(default).is_none() => {
+            let directory = host.resolve(path, &item.place, findings)?;
+            findings.keep(host.ensure_usable(&directory, &item.place))?;
+            directory
+        }
+        (None, None, _) => {
+            findings.keep(host.ensure_usable(default, &Place::Whole))?;
+            default.to_owned()
         }
     };
-    if let (Some(item), Some(path)) = (kafka_item(items, "metadata.log.dir"), kafka.get("metadata.log.dir"))
-        && !is_same(Path::new(path), &directory)
+    if let Some((item, path)) = metadata
+        && !host.expanded(&path).is_some_and(|path| is_same(&path, &directory))
     {
-        findings.warn(item.place.says("metadata.log.dir is not used; the metadata is in the data directory"));
+        let text = format!("metadata.log.dir is not used; the node keeps its metadata in {}", directory.display());
+        findings.warn(item.place.says(text));
     }
     Some(directory)
 }
@@ -205,28 +251,15 @@ fn named(item: &Item, host: &HostPaths<'_>, findings: &mut Findings) -> Option<P
         _ => item.refuse("directory has to be a path in quotes, such as \"/var/lib/pollux\""),
     };
     let directory = host.resolve(Path::new(findings.keep(text)?), &item.place, findings)?;
-    findings.keep(host.ensure_not_kafkas(&directory, &item.place))?;
+    findings.keep(host.ensure_usable(&directory, &item.place))?;
     Some(directory)
 }
 
-fn is_same(one: &Path, other: &Path) -> bool {
-    let counts = |part: &Component<'_>| *part != Component::CurDir;
-    one.components().filter(counts).eq(other.components().filter(counts))
+/// The path from the root, without `.` and without a slash at its end. Links stay as they are.
+pub fn absolute(path: &Path) -> PathBuf {
+    std::path::absolute(path).as_deref().unwrap_or(path).components().collect()
 }
 
-/// Lets Kafka's settings name only the directory that the node uses, because DescribeConfigs reports them.
-pub(crate) fn report_only(directory: &Path, kafka: &mut SettingTexts) {
-    let used = directory.display().to_string();
-    let written = kafka.get("log.dirs").or(kafka.get("log.dir")).map(|text| java::split_list(text));
-    if let (Some(written), Some(cordoned)) = (written, kafka.get_mut("cordoned.log.dirs")) {
-        let mut entries = java::split_list(cordoned);
-        entries.retain(|entry| *entry == used || !written.contains(entry));
-        *cordoned = entries.join(",");
-    }
-    for name in ["log.dir", "metadata.log.dir"] {
-        if let Some(value) = kafka.get_mut(name) {
-            value.clone_from(&used);
-        }
-    }
-    kafka.insert("log.dirs".to_owned(), used);
+pub(crate) fn is_same(one: &Path, other: &Path) -> bool {
+    absolute(one) == absolute(other)
 }

@@ -7,6 +7,7 @@ pub(crate) mod cluster;
 pub(crate) mod cluster_id;
 pub(crate) mod cluster_rules;
 pub(crate) mod data_directory;
+pub(crate) mod drives;
 pub(crate) mod group_rules;
 pub(crate) mod internal_replicas;
 pub(crate) mod kafka_settings;

@@ -8,6 +8,7 @@ use crate::input::written::Written;
 use crate::node::budgets::{NetworkOptions, UnsetBudgets};
 use crate::node::cluster_id::GivenClusterId;
 use crate::node::data_directory::HostPaths;
+use crate::node::drives::{DRIVES_MAX, DriveNames, ensure_distinct_devices};
 use crate::node::refill::Refill;
 use crate::pollux_settings::{POLLUX_SETTINGS, PolluxSetting};
 use crate::value::SettingTexts;
@@ -81,10 +82,12 @@ pub struct NodeOptions {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DataOptions {
+    /// It has the control plane's files.
     pub directory: PathBuf,
-    /// None if the directory says which device the node has.
-    pub device: Option<DeviceName>,
-    /// None means 90 % of the free space when the namespace is formatted.
+    pub drives: DriveNames,
+    /// Empty if the folders of the drives say which devices the node has.
+    pub devices: Vec<DeviceName>,
+    /// Of each drive. None means 90 % of the free space when the namespace is formatted.
     pub size: Option<u64>,
     pub durability: Durability,
     pub lane_ring: u64,
@@ -319,36 +322,52 @@ impl OwnSettings {
         }
     }
 
-    /// The inner None means `auto`.
-    fn device(&self, host: &HostPaths<'_>, findings: &mut Findings) -> Option<Option<DeviceName>> {
+    /// Empty for `auto`.
+    pub(crate) fn devices(&self, host: &HostPaths<'_>, findings: &mut Findings) -> Option<Vec<DeviceName>> {
         let item = self.item("device");
-        let text = findings.keep(self.text("device"))?;
-        // `AUTO` may be the name of a file.
-        if text == "auto" || (item.value.is_word("auto") && host.is_missing(text.as_ref())) {
-            return Some(None);
-        }
+        let values = match &item.value {
+            // `AUTO` may be the name of a file.
+            Written::Text(text) if text == "auto" || (item.value.is_word("auto") && host.is_missing(text.as_ref())) => {
+                return Some(Vec::new());
+            }
+            Written::List(values) if values.is_empty() || values.len() > DRIVES_MAX => {
+                return findings.keep(item.refuse(format!("device lists from 1 to {DRIVES_MAX} devices")));
+            }
+            Written::List(values) => values.as_slice(),
+            value => std::slice::from_ref(value),
+        };
+        let devices: Vec<_> = values.iter().map(|value| self.device(value, host, findings)).collect::<Option<_>>()?;
+        findings.keep(ensure_distinct_devices(&devices, host).or_else(|reason| item.refuse(reason)))?;
+        Some(devices)
+    }
+
+    fn device(&self, value: &Written, host: &HostPaths<'_>, findings: &mut Findings) -> Option<DeviceName> {
+        let item = self.item("device");
+        let Written::Text(text) = value else {
+            return findings.keep(item.refuse("device has to be a text, or a list of texts"));
+        };
         match findings.keep(text.parse().or_else(|reason: String| item.refuse(reason)))? {
-            DeviceName::Path(path) => Some(Some(DeviceName::Path(host.resolve(&path, &item.place, findings)?))),
+            DeviceName::Path(path) => Some(DeviceName::Path(host.resolve(&path, &item.place, findings)?)),
             DeviceName::Nvme(id)
                 if id.addresses() == DmaAddresses::Physical
                     && self.dma_addresses().ok() == Some(DmaAddresses::Virtual) =>
             {
                 findings.keep(item.refuse("device has iova:pa; remove that, or set physical_addresses to true"))
             }
-            other => Some(Some(other)),
+            other => Some(other),
         }
     }
 
     pub(crate) fn data(
         &self,
         directory: Option<PathBuf>,
-        host: &HostPaths<'_>,
+        drives: Option<DriveNames>,
+        devices: Option<Vec<DeviceName>>,
         findings: &mut Findings,
     ) -> Option<DataOptions> {
         let durability = [("flush", Durability::Flush), ("cache", Durability::Cache)];
         let io = [("auto", IoEngine::Auto), ("uring", IoEngine::Uring), ("threads", IoEngine::Threads)];
         let sync = [("auto", SyncMethod::Auto), ("dsync", SyncMethod::Dsync), ("fdatasync", SyncMethod::Fdatasync)];
-        let device = self.device(host, findings);
         let size = findings.keep(self.size_or_auto("size", 64 << 20));
         let durability = findings.keep(self.choice("durability", &durability));
         let lane_ring = findings.keep(self.size("lane_ring", 4 << 20));
@@ -364,7 +383,8 @@ impl OwnSettings {
         let sync = findings.keep(self.choice("sync", &sync));
         Some(DataOptions {
             directory: directory?,
-            device: device?,
+            drives: drives?,
+            devices: devices?,
             size: size?,
             durability: durability?,
             lane_ring: lane_ring?,

@@ -2,11 +2,12 @@
 
 use crate::error::{ToolError, system};
 use arena::{Arena, ArenaSize};
-use base::{BLOCK_SIZE, BlockRange, CoreId, DeviceName, Monotonic, Now, WallMillis};
+use base::{BLOCK_SIZE, BlockRange, CoreId, DeviceName, Monotonic, Now, TransportId, WallMillis};
 use nvme_device::spdk::SpdkOptions;
 use nvme_device::{Access, Device, DeviceOpenOptions, DeviceQueue, Engine, FileOptions, Medium, QueueOptions};
 use nvme_plan::{DeviceError, Geometry, Namespace};
 use std::hash::{BuildHasher, RandomState};
+use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Blocks of one read.
@@ -59,6 +60,21 @@ impl SystemClock {
     }
 }
 
+/// The NVMe namespaces that this process may open.
+static EXPECTED: Mutex<Vec<TransportId>> = Mutex::new(Vec::new());
+
+/// Names the devices of a node before the first is opened. SPDK starts once in a process, and finds no other PCI device later.
+pub fn expect_devices<'a>(devices: impl IntoIterator<Item = &'a DeviceName>) {
+    let mut expected = EXPECTED.lock().unwrap_or_else(PoisonError::into_inner);
+    for device in devices {
+        if let DeviceName::Nvme(id) = device
+            && !expected.contains(id)
+        {
+            expected.push(id.clone());
+        }
+    }
+}
+
 /// Opens and locks a namespace, so that no node of this host can use it meanwhile.
 pub(crate) fn open_device(name: &DeviceName, access: Access) -> Result<Device, ToolError> {
     let options = match name {
@@ -67,7 +83,8 @@ pub(crate) fn open_device(name: &DeviceName, access: Access) -> Result<Device, T
         }
         DeviceName::Nvme(transport) => {
             let options = SpdkOptions::new(transport.clone(), RandomState::new().hash_one(()));
-            DeviceOpenOptions::Spdk(SpdkOptions { access, keep_alive: KEEP_ALIVE, ..options })
+            let all_drives = EXPECTED.lock().unwrap_or_else(PoisonError::into_inner).clone();
+            DeviceOpenOptions::Spdk(SpdkOptions { access, keep_alive: KEEP_ALIVE, all_drives, ..options })
         }
     };
     nvme_device::open(&options).map_err(ToolError::Open)

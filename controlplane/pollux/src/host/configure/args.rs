@@ -35,10 +35,10 @@ pub struct ConfigureArgs {
     /// Let only these networks connect to the card. A member of a cluster also admits the card's own networks.
     #[arg(long, value_name = "ADDRESS/PREFIX", value_delimiter = ',', requires = "cards")]
     pub(super) allow: Vec<IpNetwork>,
-    /// The NVMe drive for the records, by PCI address or block device. Without it, the records lie in a file.
+    /// The NVMe drives for the records, by PCI address or block device. Without one, the records lie in a file.
     #[arg(long = "drive", value_name = "DRIVE", value_delimiter = ',')]
     pub(super) drives: Vec<String>,
-    /// The id of the drive's namespace [default: that of the block device, or the only one, or 1].
+    /// The id of each drive's namespace [default: that of the block device, or the only one, or 1].
     #[arg(long, value_name = "ID", requires = "drives", value_parser = clap::value_parser!(u32).range(1..i64::from(u32::MAX)))]
     pub(super) namespace: Option<u32>,
     /// The address for clients [default: port 9092 on each address of the card].

@@ -4,7 +4,8 @@ use crate::host::configure::args::ConfigureArgs;
 use crate::host::configure::drives::block_devices;
 use crate::host::dma::needs_vfio;
 use crate::host::files::{HostFiles, PciKind};
-use settings::PortDeviceName;
+use settings::{DRIVES_MAX, PortDeviceName};
+use std::collections::BTreeSet;
 use std::path::Path;
 
 /// A port has a `device` and a `second_device`.
@@ -14,9 +15,10 @@ const LISTING: &str = "`pollux doctor` lists the cards and drives";
 pub(super) struct Devices {
     /// The PCI addresses of the port's cards.
     pub(super) cards: Vec<String>,
-    pub(super) drive: Option<Drive>,
+    pub(super) drives: Vec<Drive>,
 }
 
+#[derive(PartialEq, Eq)]
 pub(super) struct Drive {
     pub(super) address: String,
     pub(super) namespace: u32,
@@ -36,18 +38,29 @@ impl Devices {
             }
             _ => {}
         }
-        let drive = match &args.drives[..] {
-            [] => None,
-            [name] => Some(find_drive(host, name, args.namespace)?),
-            _ => return Err("a node uses one drive; name only one".to_owned()),
-        };
-        Ok(Devices { cards, drive })
+        if args.drives.len() > DRIVES_MAX {
+            return Err(format!("a node has at most {DRIVES_MAX} drives; name fewer"));
+        }
+        let mut drives = Vec::new();
+        for name in &args.drives {
+            let drive = find_drive(host, name, args.namespace)?;
+            if drives.contains(&drive) {
+                return Err(format!(
+                    "--drive names namespace {} of {} twice; name it once",
+                    drive.namespace, drive.address
+                ));
+            }
+            drives.push(drive);
+        }
+        Ok(Devices { cards, drives })
     }
 
     /// The PCI address and the kind of each device, the cards first.
     pub(super) fn all(&self) -> impl Iterator<Item = (&str, PciKind)> {
         let cards = self.cards.iter().map(|address| (address.as_str(), PciKind::NetworkCard));
-        cards.chain(self.drive.iter().map(|drive| (drive.address.as_str(), PciKind::Drive)))
+        // Two namespaces may share a controller.
+        let controllers: BTreeSet<&str> = self.drives.iter().map(|drive| drive.address.as_str()).collect();
+        cards.chain(controllers.into_iter().map(|address| (address, PciKind::Drive)))
     }
 
     /// The addresses of the devices that need vfio-pci.

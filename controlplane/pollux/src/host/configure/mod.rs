@@ -1,4 +1,4 @@
-//! `pollux configure` writes a configuration for the cards and the drive that the operator names, and lists what the host
+//! `pollux configure` writes a configuration for the cards and the drives that the operator names, and lists what the host
 //! still needs (controlplane/pollux/docs/bare-metal.md).
 //!
 //! Invariants: the command opens no device, and writes nothing but that one file. The parser of the settings has accepted

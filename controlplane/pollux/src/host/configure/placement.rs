@@ -39,14 +39,19 @@ impl Placement {
         let is_near = |cpu: &usize| near.contains(&placer.topology.numa_node(*cpu));
         let mut candidates = placer.candidates()?;
         candidates.sort_by_key(|cpu| !is_near(cpu));
+        placer.put_first_for_drives(&mut candidates, devices);
         candidates.truncate(CORES_MAX);
+        let least = devices.drives.len().min(candidates.len());
         let count = match (wanted.map(usize::from), candidates.iter().filter(|cpu| is_near(cpu)).count()) {
             (Some(count), _) if count > candidates.len() => {
                 return Err(format!("this host has physical cores for {} data cores; lower --cores", candidates.len()));
             }
+            (Some(count), _) if count < least => {
+                return Err(format!("each of the {} drives needs a data core; raise --cores", devices.drives.len()));
+            }
             (Some(count), _) => count,
             (None, 0) => candidates.len(),
-            (None, near) => near,
+            (None, near) => near.max(least),
         };
         let mut placements = (1..=count).rev().map(|count| placer.on(&candidates[..count]));
         let limit = "hugepages may take half of a NUMA node's memory";
@@ -79,6 +84,18 @@ impl Placer<'_> {
         Ok(cpus)
     }
 
+    /// Moves one CPU on the NUMA node of each drive to the front, so that even the fewest cores give each drive one.
+    fn put_first_for_drives(&self, candidates: &mut [usize], devices: &Devices) {
+        if devices.drives.len() <= 1 {
+            return;
+        }
+        for (first, drive) in devices.drives.iter().enumerate().take(candidates.len()) {
+            let node = self.host.pci_numa_node(&drive.address);
+            let near = candidates[first..].iter().position(|cpu| Some(self.topology.numa_node(*cpu)) == node);
+            candidates[first..=first + near.unwrap_or(0)].rotate_right(1);
+        }
+    }
+
     /// The bytes of a NUMA node. A kernel without NUMA tells only those of the host.
     fn memory(&self, node: usize) -> u64 {
         let text = self.host.text(&format!("sys/devices/system/node/node{node}/meminfo"));
@@ -97,7 +114,7 @@ impl Placer<'_> {
         let room = cores_by_node.keys().map(|node| self.memory(*node) / MEMORY_PART).sum();
         let mut config = self.draft.clone();
         config.network = config.network.for_cores(cores.len(), room);
-        let pages = hugepages_to_reserve(self.host, &config, cores.len());
+        let pages = hugepages_to_reserve(self.host, &config, cores.len().max(config.data.drives.used.len()));
         let share = |(node, count): (usize, u64)| (node, (pages * count).div_ceil(cores.len() as u64));
         let hugepages = cores_by_node.into_iter().map(share).collect();
 

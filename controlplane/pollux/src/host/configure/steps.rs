@@ -54,7 +54,7 @@ impl HostSteps<'_> {
 
     fn software(&self, libraries: &Libraries) -> Vec<Step> {
         let mut steps = Vec::new();
-        if self.devices.drive.is_some() && !libraries.has_spdk {
+        if !self.devices.drives.is_empty() && !libraries.has_spdk {
             let advice = "Install the package pollux-spdk, or build Pollux with `--features spdk`.";
             steps.push(Step::plain(format!("The drive needs SPDK, which this executable lacks. {advice}")));
         } else if libraries.dpdk.is_none() {

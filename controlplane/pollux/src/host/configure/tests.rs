@@ -84,12 +84,25 @@ fn two_sockets_give_the_node_the_physical_cores_beside_its_devices() {
     assert_eq!(cores(&proposal), Vec::from_iter(18..32));
     assert_eq!(proposal.warnings, [""; 0]);
     let config = parsed(&proposal);
-    assert_eq!(config.data.device.unwrap().to_string(), "trtype:PCIe traddr:0000:d8:00.0 ns:1");
+    assert_eq!(config.data.devices[0].to_string(), "trtype:PCIe traddr:0000:d8:00.0 ns:1");
     assert_eq!(config.network.tail_cache >> 20, 96 + 6 * 48, "each core above 8 adds half of the default");
     let instructions = proposal.instructions();
     assert_has(&instructions, &["isolcpus=18-31,50-63 nohz_full=18-31,50-63", "node1/hugepages", "taskset -c 0-49`"]);
     assert!(!instructions.contains("iommu") && !instructions.contains("node0"), "{instructions}");
     assert_steps_suffice(&host, &proposal, BY_ADDRESS);
+}
+
+#[test]
+fn each_of_several_drives_gets_a_core_on_its_numa_node() {
+    let host = server();
+    host.add_drive("0000:5f:00.0", "nvme2", 0);
+    host.add_drive("0000:d9:00.0", "nvme3", 1);
+    let line = "--listen 10.1.0.11:9092 --drive d8:00.0,d9:00.0,5f:00.0 --cores 3";
+    let proposal = propose(&host, line);
+    assert_eq!(cores(&proposal).iter().map(|cpu| cpu / 16).collect::<Vec<_>>(), [0, 1, 1]);
+    assert_eq!(proposal.warnings, [""; 0]);
+    assert_eq!(parsed(&proposal).broker.list("log.dirs")[2], "/var/lib/pollux/drive-3");
+    assert_steps_suffice(&host, &proposal, line);
 }
 
 #[test]
@@ -325,7 +338,8 @@ fn bad_input_is_refused_with_its_remedy() {
         ("CARD --card ens1f1", "two cards need a bond"),
         ("CARD --card ens1f1,eno1 --bond lacp", "at most 2 cards"),
         ("CARD --bond active-backup", "needs a backup"),
-        ("CARD --drive nvme1n1,nvme0n1", "a node uses one drive"),
+        ("CARD --drive nvme1n1,d8:00.0", "names namespace 1 of 0000:d8:00.0 twice"),
+        ("CARD --drive nvme1n1,nvme0n1 --cores 1", "each of the 2 drives needs a data core"),
         ("CARD --drive af:00.1", "is no NVMe drive;"),
         ("CARD --drive /dev/sda", "is no NVMe drive on PCIe"),
         ("CARD --drive nvme0n1p2", "is a partition"),

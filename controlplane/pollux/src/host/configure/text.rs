@@ -2,7 +2,7 @@
 
 use crate::cli::quoted;
 use crate::host::configure::args::ConfigureArgs;
-use crate::host::configure::devices::Devices;
+use crate::host::configure::devices::{Devices, Drive};
 use crate::host::configure::placement::Placement;
 use crate::host::dma::VFIO;
 use crate::host::files::HostFiles;
@@ -70,12 +70,21 @@ fn write_node(file: &mut Toml, args: &ConfigureArgs, placement: Option<&Placemen
 
 fn write_data(file: &mut Toml, args: &ConfigureArgs, devices: &Devices) {
     file.table("[data]");
-    let Some(drive) = &devices.drive else {
+    if devices.drives.is_empty() {
         return file.set("directory", quoted(&args.data), "the metadata, and a file with the records");
-    };
+    }
     file.set("directory", quoted(&args.data), "the metadata");
-    let id = TransportId::of_pci(&drive.address, Some(drive.namespace));
-    file.set("device", quoted(&id.to_string()), "the records, through SPDK");
+    let id = |drive: &Drive| quoted(&TransportId::of_pci(&drive.address, Some(drive.namespace)).to_string());
+    match &devices.drives[..] {
+        [only] => file.set("device", id(only), "the records, through SPDK"),
+        several => {
+            file.comment(
+                "The records, through SPDK. Each replica lies on one of these drives. drives.md explains them.",
+            );
+            let ids: Vec<String> = several.iter().map(id).collect();
+            file.set("device", format!("[{}]", ids.join(",\n          ")), "");
+        }
+    }
 }
 
 fn write_network(file: &mut Toml, args: &ConfigureArgs, placement: Option<&Placement>) {

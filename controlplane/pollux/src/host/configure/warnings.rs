@@ -49,9 +49,12 @@ fn different_numa_nodes(host: &HostFiles, devices: &Devices) -> Option<String> {
     let nodes: Vec<(&str, usize)> =
         devices.all().filter_map(|(address, _)| Some((address, host.pci_numa_node(address)?))).collect();
     let places: Vec<String> = nodes.iter().map(|(address, node)| format!("{address} on {node}")).collect();
-    nodes.iter().any(|(_, node)| *node != nodes[0].1).then(|| {
+    // Each of several drives has its own cores, which may lie on its own node.
+    let is_shared = devices.drives.len() <= 1 || !devices.cards.is_empty();
+    let users = if devices.drives.len() <= 1 { "all of them" } else { "the cards" };
+    (is_shared && nodes.iter().any(|(_, node)| *node != nodes[0].1)).then(|| {
         format!(
-            "the devices are on different NUMA nodes: {}. Each data core uses all of them, so records cross between the \
+            "the devices are on different NUMA nodes: {}. Each data core uses {users}, so records cross between the \
              nodes; for the lowest latency, use slots of one node",
             places.join(", ")
         )

@@ -3,7 +3,7 @@
 use super::{Facts, source};
 use crate::common::{Running, until};
 use crate::promises::executable::Executable;
-use crate::promises::stored::{Ending, StoredDirectory};
+use crate::promises::stored::{Ending, FurtherEntries, StoredDirectory};
 use nvme_format::journal::CommitKind;
 use nvme_format::superblock::{FlushMethod, MEDIA_FORMAT};
 use nvme_tools::{
@@ -71,6 +71,25 @@ pub fn of_tools(pollux: &Executable, facts: &mut Facts) {
         add("export ", &parse(&pollux.run(&["export", path, "plain-0", &segment]).out), facts);
         add("import ", &parse(&pollux.run(&["import", path, "late-1", &segment]).out), facts);
     }
+}
+
+/// The commands for a stopped node with several drives, one of which is missing.
+pub fn of_drives(pollux: &Executable, facts: &mut Facts) {
+    let data = StoredDirectory { format: MEDIA_FORMAT, ending: Ending::Stopped }.unpack();
+    let (path, further) = (data.path().to_str().expect("text"), FurtherEntries::new());
+    let log_dirs = further.option(data.path());
+    let list = || parse(&pollux.run(&["drive", "list", "--json", &log_dirs]).out);
+    add("drive list ", &list(), facts);
+    let code = pollux.run(&["drive", "add", &log_dirs, "--set=size=64MiB", "--set=lane_ring=4MiB"]).code;
+    facts.insert(format!("exit {code}: pollux drive add"));
+    std::fs::remove_file(list()[2]["device"].as_str().expect("a device")).expect("removed");
+    add("drive list ", &list(), facts);
+    for tool in ["check", "repair"] {
+        let outcome = pollux.run(&[tool, path, "--json"]);
+        add(&format!("{tool} "), &parse(&outcome.out), facts);
+        facts.insert(format!("exit {}: pollux {tool} WITHOUT-A-DRIVE", outcome.code));
+    }
+    add_dump(pollux, path, "superblock", facts);
 }
 
 /// The line with which a process says that it is ready.

@@ -31,6 +31,7 @@ fn surface(pollux: &Executable) -> Facts {
     exit_codes::declared(&mut facts);
     exit_codes::of_tools(pollux, &mut facts);
     json::of_tools(pollux, &mut facts);
+    json::of_drives(pollux, &mut facts);
     json::of_processes(pollux, &mut facts);
     json::of_rare_reports(&mut facts);
     json::of_all_dump_lines(&mut facts);

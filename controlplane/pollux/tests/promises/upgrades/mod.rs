@@ -11,7 +11,7 @@ mod requests;
 mod workload;
 
 use super::executable::{Executable, LAYOUTS, store_folder};
-use super::stored::{Ending, StoredDirectory, copy_of};
+use super::stored::{Ending, FurtherEntries, StoredDirectory, copy_of};
 use crate::common::records::one_record;
 use crate::common::{Running, until};
 use batch::Batches;
@@ -52,7 +52,7 @@ fn assert_work_goes_on(node: &Running) {
     assert!(init_producer(&mut client, None).producer_id > last.producer().expect("a producer").id.0);
 }
 
-/// Two cores have written each stored directory.
+/// Two cores have written each stored directory. A list in `log.dirs` changes nothing but a warning.
 fn assert_opens_whole(stored: StoredDirectory, cores: usize) {
     let (pollux, data) = (Executable::current(), stored.unpack());
     let path = data.path().to_str().expect("text");
@@ -61,10 +61,14 @@ fn assert_opens_whole(stored: StoredDirectory, cores: usize) {
     let checked = pollux.run(&["check", path]);
     assert_eq!(checked.code, i32::from(stored.ending == Ending::Killed), "{stored:?}: {}", checked.out);
 
-    let mut node = pollux.start(data.path(), cores);
+    let further = FurtherEntries::new();
+    let identity = || std::fs::read(data.path().join("controlplane/meta.properties")).expect("read");
+    let before = identity();
+    let mut node = pollux.spawn(&["start", &further.option(data.path())], data.path(), cores).ready();
     assert_same(&settled_contents(&node, stored.format), &stored.expected());
     assert_work_goes_on(&node);
     node.stop();
+    assert!(further.are_untouched() && identity() == before && node.log().contains("`pollux drive add`"));
     let (log, is_older) = (node.log(), stored.format < MEDIA_FORMAT);
     let warning = format!("{RAISED} of the namespace from {} to {MEDIA_FORMAT}; there is no way back", stored.format);
     assert_eq!(log.contains(&warning), is_older, "{log}");
@@ -86,6 +90,20 @@ fn every_format_opens_whole_after_a_kill() {
 #[test]
 fn every_format_opens_whole_with_more_cores() {
     (1..=MEDIA_FORMAT).for_each(|format| assert_opens_whole(StoredDirectory { format, ending: Ending::Killed }, 3));
+}
+
+#[test]
+fn the_oldest_and_the_newest_format_open_whole_beside_added_drives() {
+    for stored in [1, MEDIA_FORMAT].map(|format| StoredDirectory { format, ending: Ending::Killed }) {
+        let (pollux, data, further) = (Executable::current(), stored.unpack(), FurtherEntries::new());
+        let log_dirs = further.option(data.path());
+        let added = pollux.run(&["drive", "add", &log_dirs, "--set=size=64MiB", "--set=lane_ring=4MiB"]);
+        assert!(added.out.contains("has 3 drives"), "{}", added.log);
+        let mut node = pollux.spawn(&["start", &log_dirs], data.path(), 1).ready();
+        assert_same(&settled_contents(&node, stored.format), &stored.expected());
+        assert_work_goes_on(&node);
+        node.stop();
+    }
 }
 
 #[test]

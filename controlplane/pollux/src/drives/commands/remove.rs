@@ -1,0 +1,50 @@
+//! `pollux drive remove` takes a drive off the list, in one step. It leaves the device as it is.
+
+use super::RemoveArgs;
+use super::stopped_node::{StoppedNode, report_losses};
+use crate::device::refuse;
+use crate::drives::list::{DriveList, find_drive};
+use crate::drives::namespace_id::NamespaceId;
+use crate::drives::survey::Survey;
+use crate::standard_output::print_result;
+use crate::start_error::StartError;
+use commands::counted;
+use settings::absolute;
+use std::process::ExitCode;
+
+pub(super) fn remove(args: &RemoveArgs) -> Result<ExitCode, StartError> {
+    let StoppedNode { config, configured, .. } = &StoppedNode::lock(&args.node)?;
+    let data = &config.data.directory;
+    let stored = NamespaceId::of(data);
+    stored.ensure_settled()?;
+    let at = find_drive(&configured.drives, &args.drive)?;
+    let name = configured.drives[at].name.display();
+    if configured.drives.len() == 1 {
+        return refuse(format!(
+            "{name} is the only drive of the node; add another first, or use `pollux drive replace`"
+        ));
+    }
+    let survey = Survey::of(config, configured)?;
+    let replicas = survey.replicas_on(at);
+    if survey.drives[at].failure.is_none() && !replicas.is_empty() && !args.accept_loss {
+        print_result(replicas.iter().map(|replica| replica.name.as_str()).collect::<Vec<_>>().join("\n"))?;
+        return refuse(format!(
+            "{name} holds {}. Start the node, and empty the drive with `pollux cluster drain {} --drive {name}`. To give \
+             them up, add --accept-loss",
+            counted(replicas.len(), "replica"),
+            config.node.id
+        ));
+    }
+    report_losses(&survey.sole_copies_on(at), args.accept_loss)?;
+
+    // A later addition must not give the drive an id that it has had.
+    stored.addition().end()?;
+    let mut drives = configured.drives.clone();
+    let removed = drives.remove(at);
+    DriveList::new(data, drives).write()?;
+    let mut advice = "take it out of log.dirs, data.device and cordoned.log.dirs".to_owned();
+    if removed.name == absolute(data) {
+        advice += &format!(". The metadata stays in {name}, so name that folder in metadata.log.dir");
+    }
+    print_result(format!("node {} no longer uses {name} on {}; {advice}", config.node.id, removed.device))
+}
