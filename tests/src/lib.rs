@@ -17,6 +17,7 @@ mod compacted;
 pub mod crash;
 pub mod differential;
 mod driver;
+mod drives;
 pub mod guest;
 pub mod jvm;
 pub mod outage;

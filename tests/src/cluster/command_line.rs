@@ -12,7 +12,7 @@ use std::time::Duration;
 const COMMAND_PATIENCE: Duration = Duration::from_secs(600);
 
 /// The command logs in if the cluster is secured.
-pub(super) fn invocation_at(bootstrap: SocketAddr, line: &str) -> Invocation {
+pub(crate) fn invocation_at(bootstrap: SocketAddr, line: &str) -> Invocation {
     let invocation = Invocation::at(bootstrap, line);
     match tool_arguments().last() {
         Some(file) => invocation.env("POLLUX_COMMAND_CONFIG", file),
@@ -39,7 +39,7 @@ pub(super) fn expect_no_throttle<'a>(
     let of_brokers = brokers.map(|broker| format!("cluster settings --node {}", broker.id));
     for line in of_brokers.chain([format!("topic describe {topic}")]) {
         let shown = run(&line)?;
-        if shown.contains(".throttled.") {
+        if shown.contains(".throttled.") || shown.contains("replica.alter.log.dirs.io") {
             return Err(format!("{line} shows a throttle:\n{shown}").into());
         }
     }

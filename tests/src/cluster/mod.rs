@@ -4,7 +4,7 @@
 pub mod admin_tools;
 mod as_broker;
 pub mod changes;
-mod command_line;
+pub(crate) mod command_line;
 pub mod commands;
 pub mod failover;
 pub mod faults;

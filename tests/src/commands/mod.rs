@@ -2,6 +2,7 @@
 //!
 //! A command that is wrong would be wrong for both brokers. So these cases also state what they expect.
 
+mod drives;
 mod groups;
 pub mod invocation;
 mod records;
@@ -25,6 +26,7 @@ const CASES: &[(&str, Run)] = &[
     ("commands/consume/sharing", records::members::sharing),
     ("commands/consume/blocked-output", records::members::blocked_output),
     ("commands/consume/changing-topic", records::members::changing_topic),
+    ("commands/drives", drives::run),
     ("commands/group/terminal", groups::on_a_terminal),
     ("commands/group/many", groups::many),
     ("commands/open-transactions", groups::open_transactions),

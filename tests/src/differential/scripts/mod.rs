@@ -48,6 +48,7 @@ const SCRIPTS: &[(ApiKey, Run)] = &[
     (ApiKey::TxnOffsetCommit, transactional_offsets::txn_offset_commit),
     (ApiKey::DescribeConfigs, cluster::describe_configs),
     (ApiKey::AlterConfigs, cluster::alter_configs),
+    (ApiKey::AlterReplicaLogDirs, topics::alter_replica_log_dirs),
     (ApiKey::DescribeLogDirs, topics::describe_log_dirs),
     (ApiKey::CreatePartitions, topics::create_partitions),
     (ApiKey::DeleteGroups, groups::delete_groups),

@@ -3,6 +3,7 @@
 use super::fixtures::{NO_SUCH_ID, NOWHERE, filled, text, topic};
 use crate::Result;
 use crate::differential::script::Script;
+use crate::drives::move_request;
 use base::Uuid;
 use wire::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use wire::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
@@ -310,4 +311,27 @@ pub fn describe_log_dirs(s: &mut Script<'_>) -> Result<()> {
     s.send("missing topic", of(NOWHERE, vec![0]))?;
     s.send("no topics", DescribeLogDirsRequest { topics: Some(vec![]), ..Default::default() })?;
     Ok(())
+}
+
+/// The node has one directory, so nothing moves.
+pub fn alter_replica_log_dirs(s: &mut Script<'_>) -> Result<()> {
+    let name = s.name("staying");
+    filled(s, &name, &["a"])?;
+    let described = s.prepare(1, DescribeLogDirsRequest { topics: Some(vec![]), ..Default::default() })?;
+    let own = described["answer"]["Results"][0]["LogDir"].as_str().ok_or("the broker has a directory")?;
+    s.send("success", move_request(&[(own, &name, 0)]))?;
+    for (label, path) in [("unknown", "/no/such"), ("relative", "data"), ("empty", ""), ("slashed", &format!("{own}/"))]
+    {
+        s.send(&format!("{label} directory"), move_request(&[(path, &name, 0)]))?;
+    }
+    s.send("missing partition", move_request(&[(own, &name, 5)]))?;
+    s.send("negative partition", move_request(&[(own, &name, -1)]))?;
+    s.send("missing topic", move_request(&[(own, NOWHERE, 0)]))?;
+    s.send("missing topic and directory", move_request(&[("/no/such", NOWHERE, 0)]))?;
+    s.send("right at last", move_request(&[("/no/such", &name, 0), (own, &name, 0)]))?;
+    s.send("wrong at last", move_request(&[(own, &name, 0), ("/no/such", &name, 0)]))?;
+    s.send("two topics", move_request(&[(own, &name, 0), ("/no/such", NOWHERE, 0)]))?;
+    s.send("nothing", move_request(&[]))?;
+    // The brokers' own paths differ in their lengths.
+    s.malform(move_request(&[("/no/such", &name, 0)]))
 }
