@@ -70,8 +70,9 @@ impl DeviceFile {
         ))
     }
 
+    /// A node notes only a device that it has opened.
     fn is_operators(&self) -> bool {
-        !self.is_inside && self.owner.is_none()
+        if self.is_inside { !exists(&self.device) } else { self.owner.is_none() }
     }
 }
 

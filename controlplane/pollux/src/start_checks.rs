@@ -61,7 +61,12 @@ pub fn start_obstacles(config: &NodeConfig) -> Vec<String> {
         Err(error) => return [obstacles, vec![error.to_string()]].concat(),
     };
     obstacles.extend(unwritable_parts(&config.data.directory, &options.drives));
-    obstacles.extend(data_core::rehearse_start(&options).iter().map(ToString::to_string));
+    let mut errors = data_core::rehearse_start(&options);
+    // A node starts while one of its drives works.
+    if options.drives.len() > 1 && errors.iter().filter(|error| error.is_of_drive()).count() < options.drives.len() {
+        errors.retain(|error| !error.is_of_drive());
+    }
+    obstacles.extend(errors.iter().map(ToString::to_string));
     if obstacles.is_empty() {
         obstacles.extend(match recovered(&options) {
             Ok(stored) => check_metadata(&options, &stored).err().map(|error| error.to_string()),

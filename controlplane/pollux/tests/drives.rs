@@ -156,15 +156,17 @@ fn devices_are_known_by_their_ids() {
     site.rename("y", "own");
     site.expect("format", "directory=other id=2 device=y", 0, "formatted");
     let foreign = fs::read(site.path("y")).unwrap();
-    site.refuses_start(set, 65, "node 2");
+    site.refuses_start(set, 1, "node 2");
     site.expect("drive replace data/drive-1 --accept-loss", set, 78, "the log of Pollux node 2");
     assert!(fs::read(site.path("y")).unwrap() == foreign);
 
     fs::copy(site.path("x"), site.path("y")).unwrap();
-    site.refuses_start(set, 65, "");
+    site.refuses_start(set, 65, "hold the same drive");
     site.expect("drive replace data/drive-1 --accept-loss --erase=any", set, 78, "Name each device once");
     site.rename("own", "y");
-    site.expect("check data", "", 0, "");
+    let mut node = site.start(set);
+    assert_has_records(&node, 0..PARTITIONS);
+    node.stop();
 
     site.rename("data", "copy");
     site.refuses_start("directory=copy", 78, "a copy of that directory must not use it");
