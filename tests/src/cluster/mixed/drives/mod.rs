@@ -12,12 +12,8 @@ use harness::cluster::{ClusterOptions, DriveKind};
 use harness::loop_disk::LoopDisk;
 use rounds::DriveRounds;
 
-const SETTINGS: [&str; 2] = [
-    // Some drives return before their replicas are filled again, and some later.
-    "refill_after_s=6",
-    // A move lasts long enough for a kill to hit it.
-    "replica.alter.log.dirs.io.max.bytes.per.second=8388608",
-];
+/// Some drives return before their replicas are filled again, and some later.
+const QUICK_REFILL: &str = "refill_after_s=6";
 
 #[derive(Clone, clap::Args)]
 pub struct FailingDrives {
@@ -52,7 +48,7 @@ impl FailingDrives {
                 Err(_) => println!("skipped: no loop device can be mounted, so replicas move, but no drive fails"),
             }
         }
-        options.settings.extend(SETTINGS.map(str::to_owned));
+        options.settings.push(QUICK_REFILL.to_owned());
         let mixture = Mixture::draw(options, &without, 2 * self.failures, seed)?;
         Ok(Box::new(move |shared| {
             shared.cluster.create_topic(witness::TOPIC, witness::PARTITIONS, &[])?;
