@@ -10,7 +10,7 @@ mod moving;
 mod planning;
 mod rules;
 
-pub use drives::facts::{DriveFacts, DriveMove};
+pub use drives::facts::{DriveContents, DriveMove};
 pub use drives::mover::{DriveMover, DriveStep};
 pub use drives::plan::{DriveGoal, DrivePlan, DriveShare, plan_drive_moves};
 pub use model::{

@@ -2,7 +2,7 @@
 
 use crate::planning::{REQUIRED, grown, seeds};
 use balancer::{
-    BrokerRole, DiskSpace, DriveFacts, DriveGoal, DriveMove, DriveMover, DrivePlan, MoveFailure, PartitionName,
+    BrokerRole, DiskSpace, DriveContents, DriveGoal, DriveMove, DriveMover, DrivePlan, MoveFailure, PartitionName,
     ReplicaSizes, plan_drive_moves, plan_moves,
 };
 use base::{Monotonic, Random};
@@ -18,18 +18,18 @@ fn name(index: usize) -> PartitionName {
 }
 
 /// Drives of these sizes in MiB. The first has all replicas.
-fn broker(totals: &[u64], replicas: &[u64]) -> Vec<DriveFacts> {
-    let drive = |(index, total): (usize, &u64)| DriveFacts {
+fn broker(totals: &[u64], replicas: &[u64]) -> Vec<DriveContents> {
+    let drive = |(index, total): (usize, &u64)| DriveContents {
         name: format!("/{index}"),
         space: Some(DiskSpace { free: total * MIB, total: total * MIB }),
         ..Default::default()
     };
-    let mut drives: Vec<DriveFacts> = totals.iter().enumerate().map(drive).collect();
+    let mut drives: Vec<DriveContents> = totals.iter().enumerate().map(drive).collect();
     replicas.iter().enumerate().for_each(|(index, bytes)| put(&mut drives[0], name(index), *bytes));
     drives
 }
 
-fn put(drive: &mut DriveFacts, name: PartitionName, bytes: u64) {
+fn put(drive: &mut DriveContents, name: PartitionName, bytes: u64) {
     let space = drive.space.as_mut().unwrap();
     space.free = space.free.checked_sub(bytes).expect("room on the drive");
     drive.replicas.insert(name, bytes);
@@ -40,7 +40,7 @@ fn position(path: &str) -> usize {
 }
 
 /// All copies are made before any old replica is deleted.
-fn apply(drives: &mut [DriveFacts], moves: &[DriveMove]) {
+fn apply(drives: &mut [DriveContents], moves: &[DriveMove]) {
     moves.iter().for_each(|it| put(&mut drives[position(&it.to)], it.name.clone(), it.bytes));
     for change in moves {
         let source = &mut drives[position(&change.from)];
@@ -48,11 +48,11 @@ fn apply(drives: &mut [DriveFacts], moves: &[DriveMove]) {
     }
 }
 
-fn even(drives: &[DriveFacts]) -> DrivePlan {
+fn even(drives: &[DriveContents]) -> DrivePlan {
     plan_drive_moves(NODE, drives, DriveGoal::Even(&|_| true))
 }
 
-fn drain_first(drives: &[DriveFacts]) -> DrivePlan {
+fn drain_first(drives: &[DriveContents]) -> DrivePlan {
     plan_drive_moves(NODE, drives, DriveGoal::Empty(&["/0".to_owned()]))
 }
 
@@ -60,7 +60,7 @@ fn counts(plan: &DrivePlan) -> Vec<usize> {
     plan.after.iter().map(|share| share.replicas).collect()
 }
 
-fn random_broker(random: &mut Random) -> Vec<DriveFacts> {
+fn random_broker(random: &mut Random) -> Vec<DriveContents> {
     let totals: Vec<u64> = (0..2 + random.below(6)).map(|_| 2_000 + random.below(8_000)).collect();
     let mut drives = broker(&totals, &[]);
     for index in 0..random.below(400) {
@@ -73,7 +73,7 @@ fn random_broker(random: &mut Random) -> Vec<DriveFacts> {
     for drive in &mut drives {
         drive.is_cordoned = random.below(6) == 0;
         if random.below(8) == 0 {
-            *drive = DriveFacts { name: drive.name.clone(), has_failed: true, ..Default::default() };
+            *drive = DriveContents { name: drive.name.clone(), has_failed: true, ..Default::default() };
         }
     }
     drives
@@ -155,7 +155,7 @@ fn a_replica_has_to_fit_on_one_drive_of_its_new_broker() {
 
 /// A broker that carries out the drain of its first drive, one second for each step.
 struct Model {
-    drives: Vec<DriveFacts>,
+    drives: Vec<DriveContents>,
     mover: DriveMover,
     now: Monotonic,
 }
@@ -232,7 +232,7 @@ fn each_mishap_ends_all_moves_with_its_reason() {
     let dropped = after(|model| model.drives[1].future_replicas.clear());
     assert_eq!(dropped, [MoveFailure::Cancelled, MoveFailure::CopyDropped]);
     let failed =
-        after(|model| model.drives[1] = DriveFacts { name: "/1".into(), has_failed: true, ..Default::default() });
+        after(|model| model.drives[1] = DriveContents { name: "/1".into(), has_failed: true, ..Default::default() });
     assert_eq!(failed, [MoveFailure::DriveFailed("/1".to_owned())]);
     let silent = after(|model| {
         model.drives[1].future_replicas.clear();

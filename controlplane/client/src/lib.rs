@@ -18,7 +18,7 @@ mod transactions;
 
 pub use admin::acls::{Acl, AclAction, Pattern, Permission, ResourceType, add_acls, list_acls, remove_acls};
 pub use admin::auto_creation::auto_create_topic;
-pub use admin::drives::{Drive, DriveList, DriveState, IncomingReplica, list_drives};
+pub use admin::drives::{DriveList, IncomingReplica, NodeDrive, NodeDriveState, list_drives};
 pub use admin::health::{Health, check_health};
 pub use admin::nodes::{Node, NodeState, is_allowed_on_cluster};
 pub use admin::quorum::{ControllerQuorum, ControllerVoter};

@@ -6,7 +6,7 @@ use wire::EvictableBytes;
 use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
 #[derive(Clone, Debug, Default)]
-pub struct DriveFacts {
+pub struct DriveContents {
     /// Its absolute path.
     pub name: String,
     /// A failed drive tells nothing else, not even its cordon.
@@ -38,14 +38,14 @@ pub(crate) fn space_of(directory: &DescribeLogDirsResult) -> Option<DiskSpace> {
     Some(DiskSpace { free, total })
 }
 
-impl DriveFacts {
-    pub fn of(directory: &DescribeLogDirsResult) -> DriveFacts {
-        let mut drive = DriveFacts {
+impl DriveContents {
+    pub fn of(directory: &DescribeLogDirsResult) -> DriveContents {
+        let mut drive = DriveContents {
             name: directory.log_dir.to_string(),
             has_failed: directory.error_code != 0,
             is_cordoned: directory.is_cordoned,
             space: space_of(directory),
-            ..DriveFacts::default()
+            ..DriveContents::default()
         };
         for topic in &directory.topics {
             let name = topic.name.detached();
@@ -65,7 +65,7 @@ impl DriveFacts {
 
 impl DriveMove {
     /// The moves that a broker with these drives is carrying out.
-    pub fn running(node: i32, drives: &[DriveFacts]) -> Vec<DriveMove> {
+    pub fn running(node: i32, drives: &[DriveContents]) -> Vec<DriveMove> {
         let mut moves = Vec::new();
         for target in drives {
             for name in target.future_replicas.keys() {

@@ -1,6 +1,6 @@
 //! Steers the moves between the drives of one broker, by what its DescribeLogDirs shows.
 
-use super::facts::{DriveFacts, DriveMove};
+use super::facts::{DriveContents, DriveMove};
 use crate::model::PartitionName;
 use crate::moving::mover::{MoveFailure, MoveTally};
 use crate::moving::standstill::STANDSTILL_MAX;
@@ -129,7 +129,7 @@ impl DriveMover {
         }
     }
 
-    pub fn advance(&mut self, drives: &[DriveFacts], now: Monotonic) -> DriveStep {
+    pub fn advance(&mut self, drives: &[DriveContents], now: Monotonic) -> DriveStep {
         self.answered_at = now;
         if now.since(self.progressed_at) >= STANDSTILL_MAX {
             self.give_up(MoveFailure::DriveStalled);
@@ -183,7 +183,7 @@ impl DriveMover {
 }
 
 impl RunningMove {
-    fn judge(&mut self, drives: &[DriveFacts], now: Monotonic, step: &mut DriveStep) -> Verdict {
+    fn judge(&mut self, drives: &[DriveContents], now: Monotonic, step: &mut DriveStep) -> Verdict {
         let DriveMove { name, from, to, .. } = &self.change;
         let current = drives.iter().find(|drive| drive.replicas.contains_key(name));
         let future = drives.iter().find(|drive| drive.future_replicas.contains_key(name));

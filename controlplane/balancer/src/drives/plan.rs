@@ -3,7 +3,7 @@
 //! A drive's load is the weight of its replicas by its size. Its free space only limits what it takes, because
 //! directories on one file system all report the same free space.
 
-use super::facts::{DriveFacts, DriveMove};
+use super::facts::{DriveContents, DriveMove};
 use crate::model::PartitionName;
 use crate::planning::draft::{Measure, room_of};
 use crate::planning::levelling::{AIM_PERCENT, COST_PER_GAIN_MAX, TOLERANCE_PERCENT};
@@ -72,7 +72,7 @@ struct Layout<'a> {
     room: Vec<u64>,
 }
 
-pub fn plan_drive_moves(node: i32, drives: &[DriveFacts], goal: DriveGoal<'_>) -> DrivePlan {
+pub fn plan_drive_moves(node: i32, drives: &[DriveContents], goal: DriveGoal<'_>) -> DrivePlan {
     let is_emptied = |drive: usize| matches!(goal, DriveGoal::Empty(names) if names.contains(&drives[drive].name));
     let open = (0..drives.len()).filter(|drive| drives[*drive].takes_replicas() && !is_emptied(*drive)).collect();
     let mut layout = Layout::new(drives, open, matches!(goal, DriveGoal::Empty(_)));
@@ -104,9 +104,9 @@ pub fn plan_drive_moves(node: i32, drives: &[DriveFacts], goal: DriveGoal<'_>) -
 }
 
 impl<'a> Layout<'a> {
-    fn new(drives: &'a [DriveFacts], open: Vec<usize>, uses_reserve: bool) -> Layout<'a> {
+    fn new(drives: &'a [DriveContents], open: Vec<usize>, uses_reserve: bool) -> Layout<'a> {
         let knows_sizes = open.iter().all(|drive| drives[*drive].space.is_some());
-        let size = |drive: &DriveFacts| drive.space.filter(|_| knows_sizes).map_or(1.0, |space| space.total as f64);
+        let size = |drive: &DriveContents| drive.space.filter(|_| knows_sizes).map_or(1.0, |space| space.total as f64);
         let mut layout = Layout {
             replicas: Vec::new(),
             open,

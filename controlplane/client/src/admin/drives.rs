@@ -3,24 +3,24 @@
 use super::storage::describe_storage;
 use crate::cluster::Cluster;
 use crate::error::{ClientError, Result};
-use balancer::{DriveFacts, DriveMove};
+use balancer::{DriveContents, DriveMove};
 use serde::Serialize;
 use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum DriveState {
+pub enum NodeDriveState {
     Online,
     Failed,
 }
 
 /// A failed drive tells only its name.
 #[derive(Clone, Debug, Serialize)]
-pub struct Drive {
+pub struct NodeDrive {
     pub node: i32,
     /// Its absolute path.
     pub name: String,
-    pub state: DriveState,
+    pub state: NodeDriveState,
     pub cordoned: Option<bool>,
     pub replica_count: Option<usize>,
     /// The bytes of its replicas, without those that are on their way to it.
@@ -42,7 +42,7 @@ pub struct IncomingReplica {
 
 #[derive(Default)]
 pub struct DriveList {
-    pub drives: Vec<Drive>,
+    pub drives: Vec<NodeDrive>,
     /// The running brokers that have not told their drives.
     pub silent: Vec<(i32, ClientError)>,
 }
@@ -61,10 +61,10 @@ pub fn list_drives(cluster: &mut Cluster, node: Option<i32>) -> Result<DriveList
     Ok(list)
 }
 
-pub(super) fn drives_of(node: i32, directories: &[DescribeLogDirsResult]) -> Vec<Drive> {
-    let facts: Vec<DriveFacts> = directories.iter().map(DriveFacts::of).collect();
+pub(super) fn drives_of(node: i32, directories: &[DescribeLogDirsResult]) -> Vec<NodeDrive> {
+    let facts: Vec<DriveContents> = directories.iter().map(DriveContents::of).collect();
     let moves = DriveMove::running(node, &facts);
-    let describe = |(drive, directory): (&DriveFacts, &DescribeLogDirsResult)| {
+    let describe = |(drive, directory): (&DriveContents, &DescribeLogDirsResult)| {
         let works = !drive.has_failed;
         let incoming = moves.iter().filter(|change| change.to == drive.name).map(|change| IncomingReplica {
             topic: change.name.topic.to_string(),
@@ -73,10 +73,10 @@ pub(super) fn drives_of(node: i32, directories: &[DescribeLogDirsResult]) -> Vec
             size_bytes: change.bytes,
             missing_bytes: change.bytes.saturating_sub(drive.future_replicas.get(&change.name).copied().unwrap_or(0)),
         });
-        Drive {
+        NodeDrive {
             node,
             name: drive.name.clone(),
-            state: if works { DriveState::Online } else { DriveState::Failed },
+            state: if works { NodeDriveState::Online } else { NodeDriveState::Failed },
             cordoned: works.then_some(drive.is_cordoned),
             replica_count: works.then_some(drive.replicas.len()),
             size_bytes: works.then(|| drive.replicas.values().sum()),

@@ -1,7 +1,7 @@
 //! The brokers and controllers of a cluster, also those that are down.
 
 use super::acls::AclAction;
-use super::drives::{Drive, DriveState, drives_of};
+use super::drives::{NodeDrive, NodeDriveState, drives_of};
 use super::quorum::{ControllerQuorum, describe_quorum};
 use super::settings::node_setting;
 use super::storage::{Storage, describe_storage};
@@ -47,7 +47,7 @@ pub struct Node {
     pub free_bytes: Option<u64>,
     pub total_bytes: Option<u64>,
     /// Empty unless it is a broker that tells its sizes.
-    pub drives: Vec<Drive>,
+    pub drives: Vec<NodeDrive>,
 }
 
 /// What the cluster says about itself.
@@ -65,9 +65,10 @@ impl Node {
         Some(Address { host: self.host.clone()?, port: self.port? })
     }
 
-    fn measure(&mut self, drives: Vec<Drive>) {
-        let online = || drives.iter().filter(|drive| drive.state == DriveState::Online);
-        let sum = |size: fn(&Drive) -> Option<u64>| online().try_fold(0u64, |total, it| total.checked_add(size(it)?));
+    fn measure(&mut self, drives: Vec<NodeDrive>) {
+        let online = || drives.iter().filter(|drive| drive.state == NodeDriveState::Online);
+        let sum =
+            |size: fn(&NodeDrive) -> Option<u64>| online().try_fold(0u64, |total, it| total.checked_add(size(it)?));
         if online().next().is_some() {
             self.size_bytes = sum(|drive| drive.size_bytes);
             self.free_bytes = sum(|drive| drive.free_bytes);

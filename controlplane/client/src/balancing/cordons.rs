@@ -1,6 +1,6 @@
 //! Changes `cordoned.log.dirs`. No new replica goes to a cordoned drive, or to a broker that has only such drives.
 
-use super::drives::describe_drives;
+use super::log_dirs::describe_drives;
 use crate::admin::settings::{SettingChange, SettingEntry, SettingsOwner, change_settings, describe_settings};
 use crate::cluster::Cluster;
 use crate::error::{ClientError, ErrorKind, Result};

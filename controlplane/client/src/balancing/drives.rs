@@ -3,20 +3,16 @@
 //! As for reassignments, a marked throttle is set before a move starts, and removed after the broker's last move.
 
 use super::cordons::without_cordons;
-use super::stored::read_drive_rate;
+use super::log_dirs::{alter_drives, describe_drives};
+use super::stored::{DRIVE_RATE, read_drive_rate};
 use crate::admin::settings::{SettingChange, SettingsOwner, change_settings};
-use crate::cluster::{Cluster, Target};
+use crate::cluster::Cluster;
 use crate::error::{Result, Subject, check};
-use balancer::{DriveFacts, DriveMove, DriveMover, Initiator, MoveTally, PartitionName};
+use balancer::{DriveContents, DriveMove, DriveMover, Initiator, MoveTally, PartitionName};
 use base::Monotonic;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
-use wire::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
-use wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
-use wire::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
-use wire::{ErrorCode, KafkaString};
-
-pub(super) const DRIVE_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+use wire::ErrorCode;
 
 pub struct DriveExecution {
     movers: BTreeMap<i32, DriveMover>,
@@ -24,52 +20,6 @@ pub struct DriveExecution {
     rate: Option<String>,
     rated: BTreeSet<i32>,
     began: Instant,
-}
-
-fn by_topic<'a>(names: impl Iterator<Item = &'a PartitionName>) -> BTreeMap<KafkaString, Vec<i32>> {
-    let mut topics: BTreeMap<KafkaString, Vec<i32>> = BTreeMap::new();
-    names.for_each(|name| topics.entry(name.topic.clone()).or_default().push(name.index));
-    topics
-}
-
-/// The drives of a broker, with these partitions or with all.
-pub(super) fn describe_drives(
-    cluster: &mut Cluster,
-    node: i32,
-    partitions: Option<&[PartitionName]>,
-) -> Result<Vec<DriveFacts>> {
-    let topic = |(topic, partitions)| DescribableLogDirTopic { topic, partitions, ..Default::default() };
-    let topics = partitions.map(|names| by_topic(names.iter()).into_iter().map(topic).collect());
-    let response = cluster.call(Target::Node(node), 5, &DescribeLogDirsRequest { topics, ..Default::default() })?;
-    check(response.error_code, None, Subject::Node(node))?;
-    Ok(response.results.iter().map(DriveFacts::of).collect())
-}
-
-/// Returns the error code of each replica.
-fn alter_drives(
-    cluster: &mut Cluster,
-    node: i32,
-    targets: &[(PartitionName, String)],
-) -> Result<Vec<(PartitionName, i16)>> {
-    let paths: BTreeSet<&str> = targets.iter().map(|(_, path)| path.as_str()).collect();
-    let dirs = paths.into_iter().map(|path| {
-        let topics = by_topic(targets.iter().filter(|(_, target)| target == path).map(|(name, _)| name)).into_iter();
-        let topics =
-            topics.map(|(name, partitions)| AlterReplicaLogDirTopic { name, partitions, ..Default::default() });
-        AlterReplicaLogDir { path: path.into(), topics: topics.collect(), ..Default::default() }
-    });
-    let request = AlterReplicaLogDirsRequest { dirs: dirs.collect(), ..Default::default() };
-    let mut codes = Vec::new();
-    for topic in cluster.call(Target::Node(node), 2, &request)?.results {
-        for result in topic.partitions {
-            if result.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
-                check(result.error_code, None, Subject::Node(node))?;
-            }
-            let name = PartitionName { topic: topic.topic_name.clone(), index: result.partition_index };
-            codes.push((name, result.error_code));
-        }
-    }
-    Ok(codes)
 }
 
 fn has_rate_of_command(cluster: &mut Cluster, node: i32) -> Result<bool> {
@@ -178,7 +128,7 @@ impl DriveExecution {
             }
         }
         if !step.cancel.is_empty() {
-            let is_source = |drive: &DriveFacts| step.cancel.iter().any(|(_, source)| *source == drive.name);
+            let is_source = |drive: &DriveContents| step.cancel.iter().any(|(_, source)| *source == drive.name);
             let cordoned = drives.iter().filter(|drive| drive.is_cordoned && is_source(drive));
             let cordoned: Vec<String> = cordoned.map(|drive| drive.name.clone()).collect();
             without_cordons(cluster, node, &cordoned, |cluster| cancel(cluster, node, &step.cancel))?;

@@ -3,6 +3,7 @@
 pub(crate) mod cordons;
 pub(crate) mod drives;
 pub(crate) mod execution;
+mod log_dirs;
 mod newest;
 mod observation;
 mod stored;

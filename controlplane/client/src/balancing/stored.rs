@@ -1,6 +1,5 @@
 //! Reads the settings of many topics and nodes with few requests, and edits their throttles.
 
-use super::drives::DRIVE_RATE;
 use crate::admin::settings::SettingEntry;
 use crate::cluster::{Cluster, Target};
 use crate::error::{ErrorKind, Result, Subject, check};
@@ -11,6 +10,7 @@ use wire::messages::DescribeConfigsRequest;
 use wire::messages::describe_configs_request::DescribeConfigsResource;
 use wire::messages::describe_configs_response::DescribeConfigsResult;
 
+pub(super) const DRIVE_RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 const ITEMS_PER_REQUEST: usize = 1_000;
 
 /// Only a node itself serves its settings.

@@ -9,7 +9,9 @@ use crate::admin::settings::{SettingsOwner, describe_settings};
 use crate::cluster::metadata::Metadata;
 use crate::cluster::{Cluster, Target};
 use crate::error::{ErrorKind, Result, Subject, check};
-use balancer::{BrokerFacts, BrokerRole, DriveFacts, Initiator, Inventory, RecordRules, ReplicaSizes, ThrottleHolder};
+use balancer::{
+    BrokerFacts, BrokerRole, DriveContents, Initiator, Inventory, RecordRules, ReplicaSizes, ThrottleHolder,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use wire::ApiKey;
 
@@ -24,7 +26,7 @@ pub struct PlacementSurvey {
     /// The same for the moves between their drives.
     pub own_drive_rates: BTreeSet<i32>,
     /// The drives of each running broker.
-    pub drives: BTreeMap<i32, Vec<DriveFacts>>,
+    pub drives: BTreeMap<i32, Vec<DriveContents>>,
     /// The brokers that have topics which this user may not describe.
     pub hiding: BTreeSet<i32>,
 }
@@ -80,7 +82,7 @@ impl PlacementSurvey {
         self.hiding.extend(answers.any(|it| it.is_err_and(|error| error.kind() == ErrorKind::Denied)).then_some(id));
         let mut rates = read_throttles(cluster, &[ThrottleHolder::Node(id)])?.into_values().flatten().flatten();
         self.own_rates.extend(rates.any(|rate| Initiator::of_value(&rate).is_none()).then_some(id));
-        self.drives.insert(id, response.results.iter().map(DriveFacts::of).collect());
+        self.drives.insert(id, response.results.iter().map(DriveContents::of).collect());
         if response.results.len() > 1 {
             let rate = read_drive_rate(cluster, id)?;
             self.own_drive_rates.extend(rate.is_some_and(|rate| Initiator::of_value(&rate).is_none()).then_some(id));

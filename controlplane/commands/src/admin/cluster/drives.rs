@@ -4,7 +4,7 @@ use crate::admin::context::Context;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::{Page, Table, note, optional};
 use crate::values::format_size;
-use client::{Drive, DriveList, DriveState};
+use client::{DriveList, NodeDrive, NodeDriveState};
 use std::path::Path;
 
 #[derive(clap::Args, Debug)]
@@ -48,7 +48,7 @@ pub(super) fn find_drives(node: i32, names: &[&str], paths: &[String]) -> Comman
 }
 
 /// Fails if no broker tells its drives, and warns if some do not.
-fn ask(context: &mut Context, node: Option<i32>) -> CommandResult<Vec<Drive>> {
+fn ask(context: &mut Context, node: Option<i32>) -> CommandResult<Vec<NodeDrive>> {
     let DriveList { drives, mut silent } = context.work("Asking the nodes", |it| client::list_drives(it, node))?;
     if drives.is_empty() {
         match (silent.pop(), node) {
@@ -68,13 +68,13 @@ impl Drives {
     }
 }
 
-fn describe(drives: &[Drive], page: &mut Page) {
+fn describe(drives: &[NodeDrive], page: &mut Page) {
     let mut table = Table::new(&["NODE", "DRIVE", "STATE", "CORDON", "REPLICAS", "INCOMING", "SIZE", "FREE", "TOTAL"]);
     let mut moves = Table::new(&["NODE", "TOPIC", "PARTITION", "FROM", "TO", "SIZE", "MISSING"]);
     for drive in drives {
         let state = match drive.state {
-            DriveState::Online => "online",
-            DriveState::Failed => "failed",
+            NodeDriveState::Online => "online",
+            NodeDriveState::Failed => "failed",
         };
         table.row(&[
             &drive.node,

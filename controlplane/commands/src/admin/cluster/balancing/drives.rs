@@ -1,10 +1,9 @@
 //! The part of a plan that moves replicas between the drives of a broker.
 
-use super::intent::Proposal;
 use crate::admin::cluster::drives::{find_drives, not_running};
 use crate::error::{CommandError, CommandResult};
 use balancer::{
-    BrokerRole, DriveFacts, DriveGoal, DriveMove, DrivePlan, PartitionName, ReplicaState, plan_drive_moves,
+    BrokerRole, DriveContents, DriveGoal, DriveMove, DrivePlan, Move, PartitionName, ReplicaState, plan_drive_moves,
 };
 use client::PlacementSurvey;
 use std::collections::BTreeSet;
@@ -24,7 +23,7 @@ pub(super) struct DriveName {
 
 pub(super) struct NodeDrivePlan {
     pub node: i32,
-    pub drives: Vec<DriveFacts>,
+    pub drives: Vec<DriveContents>,
     pub plan: DrivePlan,
 }
 
@@ -44,7 +43,7 @@ fn state_of<'a>(survey: &'a PlacementSurvey, name: &PartitionName) -> Option<&'a
 }
 
 /// The drives of a running broker, without the replicas that it is about to delete.
-fn drives_of(survey: &PlacementSurvey, node: i32) -> Option<Vec<DriveFacts>> {
+fn drives_of(survey: &PlacementSurvey, node: i32) -> Option<Vec<DriveContents>> {
     let mut drives = survey.drives.get(&node)?.clone();
     for drive in &mut drives {
         drive.replicas.retain(|name, _| state_of(survey, name).is_none_or(|state| state.replicas.contains(&node)));
@@ -54,18 +53,18 @@ fn drives_of(survey: &PlacementSurvey, node: i32) -> Option<Vec<DriveFacts>> {
 
 impl DriveProposal {
     /// Plans for each broker that takes part in balancing and has several drives.
-    pub fn of_balance(survey: &PlacementSurvey, between_brokers: &Proposal) -> DriveProposal {
+    pub fn of_balance(survey: &PlacementSurvey, between_brokers: &[Move], uncordoned: &[i32]) -> DriveProposal {
         let mut proposal = DriveProposal::default();
         for node in survey.inventory.brokers.iter().filter(|it| it.role == BrokerRole::Open).map(|it| it.id) {
             if survey.drives.get(&node).is_none_or(|drives| drives.len() < 2) {
                 continue;
             }
             let mut drives = drives_of(survey, node).unwrap_or_default();
-            let moves = between_brokers.plan.moves.iter();
+            let moves = between_brokers.iter();
             let leaving: BTreeSet<_> = moves.filter(|it| !it.to.contains(&node)).map(|it| &it.name).collect();
             for drive in &mut drives {
                 drive.replicas.retain(|name, _| !leaving.contains(name));
-                drive.is_cordoned &= !between_brokers.uncordon.contains(&node);
+                drive.is_cordoned &= !uncordoned.contains(&node);
                 let place = format!("{} of node {node}", drive.name);
                 if drive.has_failed {
                     proposal.warnings.push(format!("{place} has failed, and takes no replicas"));

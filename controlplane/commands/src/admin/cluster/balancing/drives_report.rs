@@ -1,7 +1,6 @@
 //! The moves between drives in a plan, as text and as JSON.
 
 use super::drives::{DriveName, DriveProposal, NodeDrivePlan};
-use super::report::MOVES_SHOWN;
 use crate::admin::context::counted;
 use crate::terminal::{Page, Table, optional};
 use crate::values::format_size;
@@ -9,6 +8,9 @@ use balancer::{DriveMove, DriveShare};
 use indicatif::HumanDuration;
 use serde::Serialize;
 use std::time::Duration;
+
+/// The text shows so many moves. JSON has all.
+pub(super) const MOVES_SHOWN: usize = 20;
 
 #[derive(Serialize)]
 pub(super) struct DriveReport {

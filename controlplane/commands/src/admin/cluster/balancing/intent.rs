@@ -5,7 +5,7 @@ use crate::admin::context::{Context, counted};
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::{joined, note};
 use balancer::{
-    BalanceGoal, BalancePlan, BrokerFacts, BrokerRole, DriveFacts, Inventory, Obstacle, PartitionName, plan_moves,
+    BalanceGoal, BalancePlan, BrokerFacts, BrokerRole, DriveContents, Inventory, Obstacle, PartitionName, plan_moves,
 };
 use client::{ClientResult, Cluster, ErrorKind, PlacementSurvey, SettingChange, SettingsOwner};
 use std::collections::BTreeSet;
@@ -77,7 +77,7 @@ impl Intent {
             return Err(CommandError::Failed(self.lack_of_brokers(name, &survey.inventory)));
         }
         proposal.drives = match self {
-            Intent::Balance => DriveProposal::of_balance(&survey, &proposal),
+            Intent::Balance => DriveProposal::of_balance(&survey, &proposal.plan.moves, &proposal.uncordon),
             Intent::DrainDrives(drain) => drain.propose(&survey)?,
             Intent::Drain(_) | Intent::Replicate(_) => DriveProposal::default(),
         };
@@ -199,7 +199,7 @@ impl Proposal {
         self.warnings.append(&mut self.drives.warnings);
         for id in &self.cordon {
             let drives = survey.drives.get(id).into_iter().flatten();
-            for DriveFacts { name, .. } in drives.filter(|drive| drive.is_cordoned) {
+            for DriveContents { name, .. } in drives.filter(|drive| drive.is_cordoned) {
                 self.warnings
                     .push(format!("the cordon of node {id} replaces that of its drive {name}, so both end together"));
             }

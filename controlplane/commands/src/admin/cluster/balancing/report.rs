@@ -1,7 +1,7 @@
 //! A plan and its result, as text and as JSON.
 
 use super::drives::DriveProposal;
-use super::drives_report::DriveReport;
+use super::drives_report::{DriveReport, MOVES_SHOWN};
 use super::following::UNTHROTTLED;
 use super::intent::Proposal;
 use crate::admin::context::counted;
@@ -13,9 +13,7 @@ use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// The text shows so many moves. JSON has all.
-pub(super) const MOVES_SHOWN: usize = 20;
-/// The same for the topics that share a risk.
+/// The text shows so many of the topics that share a risk. JSON has all.
 const TOPICS_SHOWN: usize = 50;
 
 #[derive(Serialize)]
