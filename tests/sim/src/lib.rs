@@ -45,9 +45,9 @@ pub use trace::Trace;
 
 /// For tests that script a cluster. As unit tests, they would have the whole node compiled a second time.
 pub mod cluster_parts {
-    pub use crate::conditions::ballast::{Ballast, BallastPlan};
+    pub use crate::conditions::ballast::{BALLAST_PARTITIONS, Ballast, BallastPlan};
     pub use crate::conditions::operator::administer;
-    pub use crate::conditions::requests::{append, creation};
+    pub use crate::conditions::requests::{append, creation, move_to_drive};
     pub use crate::multi_node::ClusterScenario;
     pub use crate::multi_node::Cut;
     pub use crate::multi_node::fabric::{BROKER_PORT, Host};

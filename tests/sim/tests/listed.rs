@@ -23,7 +23,7 @@ fn candidates(preset: &Preset, first: u64) -> Vec<u64> {
     const PLOTS: usize = 3;
     let last = match preset {
         Preset::Cluster => return (first..).step_by(PLOTS).take(40).collect(),
-        Preset::Transactions => 48,
+        Preset::Transactions | Preset::Drives => 48,
         _ => preset.fixed_seeds(),
     };
     (first..=last).chain(1..first).collect()

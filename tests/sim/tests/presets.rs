@@ -57,6 +57,11 @@ fn upkeep_survives_faults() {
 }
 
 #[test]
+fn several_drives_survive_faults() {
+    expect_passed("drives", 1);
+}
+
+#[test]
 fn features_meet_only_if_both_are_active_in_one_seed() {
     let outcome = |names: &[&str]| {
         let mut situations = Situations::default();

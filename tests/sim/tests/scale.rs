@@ -1,7 +1,9 @@
-//! Counts that must not grow with the partitions of a consumer, or faster than the cores of a node.
+//! Counts that must not grow with the partitions of a consumer, or faster than the cores of a node. And the
+//! bytes that a node takes, which must grow with its drives.
 
 use base::{NodeId, Random};
 use counters::Counter;
+use nvme_device::sim::OneQueue;
 use pollux_sim::cluster_parts::*;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -197,5 +199,52 @@ fn the_messages_of_an_idle_node_grow_only_with_its_cores() -> Checked<()> {
     let [few, many] = [rate(4)?, rate(32)?];
     println!("messages a second: {few} with 4 cores, {many} with 32");
     assert!(few > 0.0 && many <= few * 31.0 / 3.0 * 1.1, "each core but core 0 adds the same");
+    Ok(())
+}
+
+/// Sends one large record after the other.
+struct BulkWriter {
+    partition: i32,
+    acknowledged_bytes: usize,
+}
+
+const BULK_BYTES: usize = 64 << 10;
+
+impl Probe for BulkWriter {
+    fn pause(&self) -> Duration {
+        Duration::ZERO
+    }
+
+    fn next_call(&mut self, sight: &mut Sight<'_>) -> Option<Call> {
+        Some(Call::new(NODE, None, append(TOPIC, self.partition, &vec![7; BULK_BYTES], true_wall(sight.time))))
+    }
+
+    fn on_outcome(&mut self, _: &Call, outcome: Outcome, _: &mut Sight<'_>) -> Checked<()> {
+        assert!(matches!(outcome, Outcome::Served(_)), "{outcome:?}");
+        self.acknowledged_bytes += BULK_BYTES;
+        Ok(())
+    }
+}
+
+/// The bytes that 8 cores take in a second, with two writers for each partition and one partition for each drive.
+fn bytes_a_second(drives: usize) -> Checked<usize> {
+    let mut scenario = lone();
+    scenario.drives.insert(NODE, vec![100; drives]);
+    scenario.disk.one_queue = Some(OneQueue { bytes_per_second: 8_000_000, trim: Duration::ZERO });
+    let mut world = start(scenario, 8, drives as i32, Some(NODE))?;
+    let writer = |number| BulkWriter { partition: number as i32 / 2, acknowledged_bytes: 0 };
+    let writers = Vec::from_iter((0..2 * drives).map(|number| world.add_probe(writer(number))));
+    let total = || writers.iter().map(|writer| writer.borrow().acknowledged_bytes).sum::<usize>();
+    world.run_for(Duration::from_millis(500))?;
+    let before = total();
+    world.run_for(Duration::from_secs(1))?;
+    Ok(total() - before)
+}
+
+#[test]
+fn eight_drives_take_seven_times_the_bytes_of_one() -> Checked<()> {
+    let (one, eight) = (bytes_a_second(1)?, bytes_a_second(8)?);
+    println!("bytes a second on drives of 8 MB/s: {one} with one, {eight} with eight");
+    assert!(one > 2_000_000 && eight >= 7 * one);
     Ok(())
 }

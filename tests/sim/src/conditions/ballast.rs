@@ -13,7 +13,7 @@ use workloads::{Checked, VersionedRequest};
 
 pub const FULL_NAMESPACES: &str = "full namespaces";
 /// The first partition takes most of the space with large batches. The others take the small extents that are left.
-const PARTITIONS: i32 = 12;
+pub const BALLAST_PARTITIONS: i32 = 12;
 const LARGE_BATCH_BYTES: usize = 900_000;
 const SMALL_BATCH_BYTES: usize = 30_000;
 /// Faults may keep the ballast from filling the namespace. It gives up after this time.
@@ -51,7 +51,7 @@ pub struct Ballast {
 impl Ballast {
     pub fn start(world: &mut World, plan: BallastPlan) -> Steered<Ballast> {
         let operator = SuperUser::start(world);
-        operator.borrow_mut().order(creation(&plan.topic, PARTITIONS, Some(plan.node)));
+        operator.borrow_mut().order(creation(&plan.topic, BALLAST_PARTITIONS, Some(plan.node)));
         world.add_probe(Ballast {
             plan,
             operator,
@@ -114,7 +114,7 @@ impl Probe for Ballast {
             return Ok(());
         }
         self.pause = Duration::ZERO;
-        if *partition == PARTITIONS {
+        if *partition == BALLAST_PARTITIONS {
             tracing::info!(time = ?sight.time.since(Monotonic::ZERO), node = call.node.0, "FAULT the namespace is full");
             sight.observer.situations().count(FULL_NAMESPACES);
             self.phase = Phase::Full;

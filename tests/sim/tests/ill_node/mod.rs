@@ -1,6 +1,7 @@
 //! What one ill node costs its clients, and that harmless trouble costs no failover.
 
 mod clients;
+mod drives;
 mod false_alarms;
 mod goals;
 

@@ -12,6 +12,8 @@ use base::{
     Uuid,
 };
 use counters::Counter;
+use image::TopicsImage;
+use image::cluster::DIRECTORY_REFILLING;
 use link::{
     InternalSliceMessage, IsrAnswer, IsrOutcome, IsrProposal, PartitionAssignment, RepairOrder, RepairStep,
     ReplicaReport, ToControlPlane, ToDataplane, ViewChange, ViewPartition,
@@ -70,6 +72,8 @@ pub struct Observer {
     nodes: BTreeMap<NodeId, WatchedNode>,
     /// Nodes that have lost data, until they have told the controller.
     lossy: BTreeSet<NodeId>,
+    /// The replicas on nodes with several drives that the metadata keeps offline, because they fill again.
+    refilling: BTreeSet<(PartitionId, NodeId)>,
     /// What was committed when each coordinator was elected.
     inherited: BTreeMap<(PartitionId, LeaderEpoch), Offset>,
     /// Proposals that got an error, or whose link ended.
@@ -239,8 +243,8 @@ impl Observer {
         Ok(())
     }
 
-    /// Looks at the logs of a node after its turn.
-    pub fn inspect(&mut self, node: NodeId, data_plane: &Node) -> Checked<()> {
+    /// Looks at the logs of a node after its turn. `topics` are those of its own control plane.
+    pub fn inspect(&mut self, node: NodeId, data_plane: &Node, topics: Option<&TopicsImage>) -> Checked<()> {
         if !data_plane.is_running() {
             return Ok(());
         }
@@ -254,6 +258,12 @@ impl Observer {
         for (index, (it, entry)) in data_plane.logs().zip(&logs).enumerate() {
             if before.get(index) == Some(entry) || it.role == LogRole::Spare {
                 continue;
+            }
+            let directory = topics.and_then(|topics| topics.partition(entry.0)?.directory(node));
+            match directory.filter(|_| data_plane.drives.len() > 1) {
+                Some(DIRECTORY_REFILLING) => _ = self.refilling.insert((entry.0, node)),
+                Some(_) => _ = self.refilling.remove(&(entry.0, node)),
+                None => {}
             }
             let is_current = |(id, role, _): &&SeenLog| *id == entry.0 && *role == LogRole::Current;
             match (it.role, if data_plane.drives.len() > 1 { logs.iter().filter(is_current).count() } else { 1 }) {
@@ -298,11 +308,15 @@ impl Observer {
         self.check_electable(id)
     }
 
-    /// Every replica that can become the leader has every committed record. A suspect one may stay in the metadata, but
-    /// `on_assignment` does not let it lead.
+    /// Every replica that can become the leader has every committed record. A suspect or refilling one may stay in the
+    /// metadata, but `on_assignment` does not let it lead.
     fn check_electable(&self, id: PartitionId) -> Checked<()> {
         let Some(replicas) = self.partitions.get(&id) else { return Ok(()) };
-        let is_excused = |node| self.lossy.contains(&node) || replicas.marks_of(node).is_some_and(|it| it.is_suspect);
+        let is_excused = |node| {
+            self.lossy.contains(&node)
+                || self.refilling.contains(&(id, node))
+                || replicas.marks_of(node).is_some_and(|it| it.is_suspect)
+        };
         match self.metadata.electable(id).iter().find(|node| !replicas.is_complete(**node) && !is_excused(**node)) {
             Some(node) => {
                 Err(self.violation(id, &format!("node {} can be elected, but lacks committed records", node.0)))
