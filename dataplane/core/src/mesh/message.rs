@@ -57,6 +57,8 @@ pub enum MoveMessage {
     Served,
     /// From core 0 to the new core.
     Forgotten,
+    /// The partition belongs to this core, even if it has left before. An assignment that says so may still be on its way.
+    Owns(PartitionId),
 }
 
 /// To core 0.

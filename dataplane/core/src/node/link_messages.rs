@@ -1,7 +1,7 @@
 //! Messages of the control plane on core 0: what each takes of a turn, and how an answer reaches the core that waits.
 
 use crate::context::CoreContext;
-use crate::mesh::message::{ClientsMessage, CoreMessage, StorageMessage};
+use crate::mesh::message::{ClientsMessage, CoreMessage, MoveMessage, StorageMessage};
 use crate::node::assignment_distributor::AssignmentDistributor;
 use base::CoreId;
 use link::{RepairOrder, ShareToDataplane, ToDataplane, UsageCursor};
@@ -28,10 +28,15 @@ pub(crate) fn send_verified(core: &mut CoreContext<impl Streams, impl Offload>, 
 pub(crate) fn send_orders(
     core: &mut CoreContext<impl Streams, impl Offload>,
     assignments: &AssignmentDistributor,
+    moving: Option<base::PartitionId>,
     orders: Vec<RepairOrder>,
 ) {
     for order in orders {
         if let Some(owner) = assignments.core_of(order.partition) {
+            // Otherwise a core that has had the partition before would pass the order on.
+            if moving != Some(order.partition) {
+                core.mesh.send(owner, CoreMessage::Move(MoveMessage::Owns(order.partition)));
+            }
             core.mesh.send(owner, CoreMessage::Storage(StorageMessage::RepairOrder(Box::new(order))));
         }
     }

@@ -271,7 +271,7 @@ impl NodeServices {
             }
             ToDataplane::Tier(call) => send_tier_call(core, &self.assignments, &mut self.coordinator_requests, call),
             ToDataplane::ReadUsage { core: to, from } => read_usage(core, to, from),
-            ToDataplane::RepairOrders(orders) => send_orders(core, &self.assignments, orders),
+            ToDataplane::RepairOrders(orders) => send_orders(core, &self.assignments, self.mover.unsettled(), orders),
             ToDataplane::MoveOrders(orders) => {
                 orders.into_iter().for_each(|order| self.mover.on_order(core, &mut self.assignments, order));
                 self.may_have_requests = true;

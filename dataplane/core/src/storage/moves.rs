@@ -276,6 +276,7 @@ impl Moves {
                 return std::mem::take(&mut self.parked);
             }
             MoveMessage::Forgotten => LogMoves::of(store).release_arrived(),
+            MoveMessage::Owns(partition) => _ = self.left.remove(&partition),
         }
         Vec::new()
     }

@@ -53,12 +53,18 @@ impl Probe for Mover {
 
     fn next_call(&mut self, sight: &mut Sight<'_>) -> Option<Call> {
         self.pause = some_time(&mut self.random, self.pause_max);
+        let is_wished = self.wish.is_some();
         let (node, id, to) =
             self.wish.take().or_else(|| (!self.pause_max.is_zero()).then(|| self.some_wish(sight))?)?;
         let metadata = sight.observer.metadata();
         tracing::info!(node = node.0, to, "MOVE {}", metadata.name(id));
         let request = move_to_drive(metadata.topic_name(id), id.index.0, to);
-        Some(Call { timeout: Duration::from_millis(500), ..Call::new(node, self.login.clone(), request) })
+        // The connection of the last call may have ended long ago.
+        Some(Call {
+            timeout: Duration::from_millis(500),
+            connects_anew: is_wished,
+            ..Call::new(node, self.login.clone(), request)
+        })
     }
 
     fn on_outcome(&mut self, call: &Call, outcome: Outcome, _: &mut Sight<'_>) -> Checked<()> {
