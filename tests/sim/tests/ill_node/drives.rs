@@ -32,10 +32,10 @@ impl Probe for Bystander {
         Some(Call { timeout: TIMEOUT, ..Call::new(self.node, None, request) })
     }
 
-    fn on_outcome(&mut self, _: &Call, outcome: Outcome, _: &mut Sight<'_>) -> Checked<()> {
+    fn on_outcome(&mut self, _: &Call, outcome: Outcome, sight: &mut Sight<'_>) -> Checked<()> {
         self.writes += 1;
         let Outcome::Served(_) = outcome else {
-            return Err(Violation(format!("a write to a healthy drive ends with {outcome:?}")));
+            return Err(Violation(format!("a write to a healthy drive ends with {outcome:?} at {:?}", sight.time)));
         };
         Ok(())
     }
@@ -109,8 +109,8 @@ fn a_failed_drive_costs_a_second_and_spares_the_others() -> Checked<()> {
 #[test]
 fn a_hung_drive_costs_a_second_and_spares_the_others() -> Checked<()> {
     let mut trial = Trial::start()?;
-    // It hangs for half of this time, which is less than the deadline of a write.
-    trial.hit(Fault::DriveHangs, 4 * SECOND);
+    // A write and its flush hang for half of this time each. After 3 s, the drive would fail.
+    trial.hit(Fault::DriveHangs, 5 * SECOND / 2);
     trial.expect_goal("a hung", SECOND)?;
     trial.expect_others_spared(Some(Illness::HungDrive));
     trial.ward.world.run_until("the return of the replicas", World::is_healthy)

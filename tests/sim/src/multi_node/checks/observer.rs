@@ -267,7 +267,8 @@ impl Observer {
             }
             let is_current = |(id, role, _): &&SeenLog| *id == entry.0 && *role == LogRole::Current;
             match (it.role, if data_plane.drives.len() > 1 { logs.iter().filter(is_current).count() } else { 1 }) {
-                (LogRole::Current, 1) | (LogRole::Offline, 0) => self.on_log(node, it.log)?,
+                (LogRole::Current, 1) => self.on_log(node, it.log)?,
+                (LogRole::Offline, 0) if !before.contains(entry) => self.on_log(node, it.log)?,
                 (LogRole::Current, _) => return Err(self.violation(entry.0, "the node serves two copies")),
                 _ => {}
             }
