@@ -5,9 +5,9 @@ mod operator;
 mod steps;
 
 use crate::conditions::operator::administer;
-use crate::conditions::requests::creation;
+use crate::conditions::requests::{append, creation};
 use crate::multi_node::probe::Steered;
-use crate::multi_node::{ClusterScenario, Fault, Faults, World};
+use crate::multi_node::{ClusterScenario, Fault, Faults, World, index_of, true_wall};
 use crate::node::LogRole;
 use crate::part::{Part, Required, WORKLOAD_WEIGHT};
 use crate::processes::NEVER;
@@ -57,6 +57,10 @@ const THROTTLE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 /// Its creation meets the last failure of a drive, so the metadata does not name the drives of its replicas yet.
 const LATE_TOPIC: &str = "late-topic";
 const LATE_PARTITIONS: i32 = 6;
+/// In a seed that is a multiple of this number, a replica has just moved to that drive, and no controller knows of it.
+const UNREPORTED_INTERVAL: u64 = 3;
+/// Too short for an early election.
+const CONTROLLER_PAUSE: Duration = Duration::from_millis(250);
 
 struct Drives {
     /// Those with several drives.
@@ -106,17 +110,40 @@ impl Drives {
         })
     }
 
-    /// One drive fails, and nothing else happens. It returns with its old copies, or never.
+    /// Two replicas move while the controller pauses, so the request about the second one has to wait. A write to that
+    /// replica follows.
+    fn move_unreported(&mut self, world: &mut World, node: NodeId, to: usize) -> Checked<()> {
+        let led = led_beside(world, node, to).into_iter().map(|(id, ..)| id);
+        let moved = Vec::from_iter(led.filter(|id| world.observer.metadata().topic_name(*id) == LATE_TOPIC).take(2));
+        let Some((last, controller)) = moved.last().zip(world.observer.active_controller()) else { return Ok(()) };
+        let time = world.time();
+        world.machines[index_of(controller)].pause_control_plane(time, time + CONTROLLER_PAUSE);
+        for id in &moved {
+            self.mover.borrow_mut().wish = Some((node, *id, to));
+            world.step_until(ABSENCE_MAX, |world| world.broker(node).drive_of(*id, LogRole::Current) == Some(to))?;
+        }
+        self.mover.borrow_mut().errand = Some((node, append(LATE_TOPIC, last.index.0, b"value", true_wall(time))));
+        Ok(())
+    }
+
+    /// One drive fails in a cluster at rest. It returns with its old copies, or never.
     fn fail_one_drive(&mut self, world: &mut World) -> Checked<()> {
         let (node, drive) = self.some_drive(world);
-        let before = led_beside(world, node, drive);
+        let partitions = LATE_PARTITIONS * world.scenario.brokers.len() as i32;
+        let creation = creation(LATE_TOPIC, partitions, None);
+        let before = if world.scenario.seed.is_multiple_of(UNREPORTED_INTERVAL) {
+            administer(world, "a topic to move", vec![creation.clone()])?;
+            self.move_unreported(world, node, drive)?;
+            Vec::new()
+        } else {
+            led_beside(world, node, drive)
+        };
         let is_final = self.refills && self.random.chance(1, 2);
         let absence = Duration::from_secs(8);
         let returns_at = if is_final { NEVER } else { world.time() + absence };
         world.remove_drive(node, drive, returns_at);
         // An idle drive fails with the first request, which creates one of these replicas.
-        let partitions = LATE_PARTITIONS * world.scenario.brokers.len() as i32;
-        administer(world, "a topic beside a failed drive", vec![creation(LATE_TOPIC, partitions, None)])?;
+        administer(world, "a topic beside a failed drive", vec![creation])?;
         if !world.step_until(absence / 4, |world| have_working_leaders(world, node))? {
             return Err(Violation(format!("node {node} finds no leaders for the replicas of a failed drive")));
         }

@@ -9,7 +9,7 @@ use base::{NodeId, PartitionId, Random};
 use sasl::SaslClient;
 use std::time::Duration;
 use wire::ErrorCode;
-use workloads::{Checked, pick, some_time};
+use workloads::{Checked, VersionedRequest, pick, some_time};
 
 pub const CANCELLED: &str = "requests that cancel a move between drives";
 pub const REDIRECTED: &str = "requests that give a move another drive";
@@ -23,12 +23,14 @@ pub struct Mover {
     pause: Duration,
     /// It asks for this next.
     pub wish: Option<(NodeId, PartitionId, usize)>,
+    /// Any other request that it has to send once.
+    pub errand: Option<(NodeId, VersionedRequest)>,
     random: Random,
 }
 
 impl Mover {
     pub fn new(brokers: Vec<NodeId>, login: Option<SaslClient>, random: Random) -> Mover {
-        Mover { brokers, login, pause_max: Duration::ZERO, pause: Duration::ZERO, wish: None, random }
+        Mover { brokers, login, pause_max: Duration::ZERO, pause: Duration::ZERO, wish: None, errand: None, random }
     }
 
     fn some_wish(&mut self, sight: &mut Sight<'_>) -> Option<(NodeId, PartitionId, usize)> {
@@ -53,6 +55,9 @@ impl Probe for Mover {
 
     fn next_call(&mut self, sight: &mut Sight<'_>) -> Option<Call> {
         self.pause = some_time(&mut self.random, self.pause_max);
+        if let Some((node, request)) = self.errand.take() {
+            return Some(Call::new(node, self.login.clone(), request));
+        }
         let is_wished = self.wish.is_some();
         let (node, id, to) =
             self.wish.take().or_else(|| (!self.pause_max.is_zero()).then(|| self.some_wish(sight))?)?;
