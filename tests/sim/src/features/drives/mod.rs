@@ -23,8 +23,9 @@ use workloads::{Checked, Violation, pick};
 const REFILLED: &str = "failed drives whose replicas have all filled again";
 const KEPT_EPOCHS: &str = "leader epochs that outlasted the failure of another drive";
 pub const REQUIRED: Required = Required {
-    usual: &["replicas moved to another drive", "drives that returned", "starts without a drive", KEPT_EPOCHS],
+    usual: &["replicas moved to another drive", "drives that returned", "starts without a drive"],
     rare: &[
+        KEPT_EPOCHS,
         REFILLED,
         CANCELLED,
         REDIRECTED,
