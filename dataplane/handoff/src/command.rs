@@ -308,7 +308,7 @@ pub struct DescribeProducersEntry {
 /// Asks for the sizes of those partitions that this core owns.
 #[derive(Debug)]
 pub struct DescribeLogs {
-    /// Also describe all future replicas of the core.
+    /// This is the first command of the request to the core. It also asks for all future replicas.
     pub lists_futures: bool,
     pub request_id: PendingRequestId,
     pub partitions: Vec<PartitionId>,

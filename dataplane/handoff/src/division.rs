@@ -54,6 +54,12 @@ pub fn divide(command: Command, partition: PartitionId) -> Division {
         Command::DescribeProducers(mut it) => {
             divide!(DescribeProducers, it.entries, |entry: &DescribeProducersEntry| entry.partition == partition, {})
         }
+        // The old core still has to describe its drive.
+        Command::DescribeLogs(mut it) if it.lists_futures && it.partitions.contains(&partition) => {
+            it.partitions.retain(|id| *id != partition);
+            let part = DescribeLogs { lists_futures: false, partitions: vec![partition], ..it };
+            Division::Both(Command::DescribeLogs(it), Command::DescribeLogs(part))
+        }
         Command::DescribeLogs(mut it) => divide!(DescribeLogs, it.partitions, |id: &PartitionId| *id == partition, {}),
         _ if command.find_partition(|id| *id == partition).is_some() => Division::Goes(command),
         _ => Division::Stays(command),

@@ -205,9 +205,9 @@ pub struct LogFacts {
     pub size: u64,
     /// The part of `size` that the object store has too, in whole segments.
     pub evictable: u64,
-    /// How many records the log end is behind the high watermark. 0 for leaders. A future replica lags behind the
-    /// end of the current one.
+    /// How many records the log end is behind the high watermark. 0 for leaders and future replicas.
     pub lag: u64,
+    pub end: Offset,
     pub future: bool,
 }
 

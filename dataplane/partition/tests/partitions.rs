@@ -455,7 +455,7 @@ fn producers_and_sizes_are_described() {
     node.send(Command::DescribeLogs(DescribeLogs { request_id, lists_futures: false, partitions: vec![P(7), P(1)] }));
     let Some(Outcome::LogsDescribed { logs, .. }) = node.outcomes.pop() else { panic!("no answer") };
     let size = producer_batch(3, 9, 2, 0).len() as u64;
-    assert_eq!(logs, [LogFacts { partition: P(1), size, evictable: 0, lag: 0, future: false }]);
+    assert_eq!(logs, [LogFacts { partition: P(1), size, evictable: 0, lag: 0, end: Offset(3), future: false }]);
 }
 
 #[test]

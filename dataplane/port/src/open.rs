@@ -54,7 +54,8 @@ impl OpenPorts {
         addresses: DmaAddresses,
     ) -> Result<OpenPorts, PortError> {
         let is_card = |device: &&str| matches!(Kind::of(device), Kind::Dpdk(Driver::Pci(_)));
-        let pci: Vec<&str> = ports.iter().flat_map(PortOptions::devices).filter(is_card).chain(drives.iter().copied()).collect();
+        let pci: Vec<&str> =
+            ports.iter().flat_map(PortOptions::devices).filter(is_card).chain(drives.iter().copied()).collect();
         let open = |options| open_devices(options, cores, || Eal::start(&pci, addresses));
         let opened = ports.iter().map(open).collect::<Result<Vec<_>, _>>()?;
         let on_dpdk = || opened.iter().flatten().filter_map(Opened::dpdk);

@@ -441,7 +441,14 @@ fn responses_of_partitions_can_be_encoded_in_every_version() {
         world.settle();
         let Some(Command::DescribeLogs(describe)) = world.commands.pop() else { panic!("a description") };
         let partition = PartitionId { topic: common::TOPIC, index: PartitionIndex(0) };
-        let logs = vec![handoff::LogFacts { partition, size: 9, evictable: 0, lag: 0, future: false }];
+        let logs = vec![handoff::LogFacts {
+            partition,
+            size: 9,
+            evictable: 0,
+            lag: 0,
+            end: base::Offset::ZERO,
+            future: false,
+        }];
         let outcome = Outcome::LogsDescribed {
             request_id: describe.request_id,
             logs,

@@ -165,7 +165,14 @@ impl World {
             }
             Command::DescribeLogs(DescribeLogs { request_id, partitions, .. }) => {
                 few(partitions.len());
-                let logs = |partition| LogFacts { partition, size: 5, evictable: 0, lag: 0, future: false };
+                let logs = |partition| LogFacts {
+                    partition,
+                    size: 5,
+                    evictable: 0,
+                    lag: 0,
+                    end: base::Offset::ZERO,
+                    future: false,
+                };
                 let logs = partitions.into_iter().map(logs).collect();
                 Outcome::LogsDescribed {
                     request_id,

@@ -35,8 +35,6 @@ struct Future {
     copy: CopyId,
     source: CoreId,
     created_at: i64,
-    /// As of the last answer.
-    source_end: Offset,
     /// The pages that have come of a start.
     start: Option<RestartState>,
     task: Task,
@@ -91,7 +89,7 @@ impl FutureReplicas {
     /// Call `advance` afterwards.
     pub(crate) fn begin(&mut self, effects: &mut Effects, copy: CopyId, source: CoreId, created_at: i64) {
         self.end(effects, copy.partition);
-        let future = Future { copy, source, created_at, source_end: Offset::ZERO, start: None, task: Task::Create };
+        let future = Future { copy, source, created_at, start: None, task: Task::Create };
         self.all.insert(copy.partition, future);
         self.busy.push_front((copy.partition, Monotonic::ZERO));
     }
@@ -115,11 +113,11 @@ impl FutureReplicas {
     }
 
     pub(crate) fn describe(&self, store: &Store) -> impl Iterator<Item = LogFacts> {
-        self.all.iter().map(|(id, future)| {
+        self.all.keys().map(|id| {
             let log = store.find(*id).map(|log| store.partition(log));
-            let lag = future.source_end.0 - log.map_or(0, |log| log.end().0);
+            let end = log.map_or(Offset::ZERO, |log| log.end());
             let size = log.map_or(0, |log| log.size());
-            LogFacts { partition: *id, size, evictable: 0, lag: lag.max(0).unsigned_abs(), future: true }
+            LogFacts { partition: *id, size, evictable: 0, lag: 0, end, future: true }
         })
     }
 
@@ -128,7 +126,6 @@ impl FutureReplicas {
         let Some(future) = self.all.get_mut(&copy.partition).filter(|future| future.copy == copy) else { return };
         debug_assert!(matches!(future.task, Task::Await), "each question has one answer");
         let CopyAnswer { source, content } = answer;
-        future.source_end = source.end;
         if let Some(log) = context.store.find(copy.partition) {
             context.store.configure(log, source.config.clone()).expect("the log was just found");
         }

@@ -72,7 +72,15 @@ fn log_facts(store: &Store, table: &PartitionTable, partition: PartitionId, log:
     let follower = table.replica(partition).filter(|replica| !replica.leadership().is_leader());
     let lag = follower.map_or(0, |_| store.partition(log).high_watermark().0 - store.partition(log).end().0);
     let evictable = store.partition(log).evictable_bytes();
-    LogFacts { partition, size: store.partition(log).size(), evictable, lag: lag.max(0).unsigned_abs(), future: false }
+    let stored = store.partition(log);
+    LogFacts {
+        partition,
+        size: stored.size(),
+        evictable,
+        lag: lag.max(0).unsigned_abs(),
+        end: stored.end(),
+        future: false,
+    }
 }
 
 fn producer_facts(state: &ProducerState) -> ProducerFacts {

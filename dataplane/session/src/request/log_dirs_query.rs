@@ -3,9 +3,9 @@
 use crate::context::NodeContext;
 use crate::request::entry_queue::{EntryQueue, send_batch};
 use access::{AclOperation, AclResource, Rights};
-use base::{CoreId, PartitionId, PartitionIndex};
+use base::{CoreId, Offset, PartitionId, PartitionIndex};
 use handoff::{Command, DescribeLogs, DriveFacts, LogFacts, PendingRequestId};
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use wire::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
@@ -102,11 +102,29 @@ impl LogDirsQuery {
     }
 
     pub(crate) fn response(&self, node: &NodeContext) -> DescribeLogDirsResponse {
-        let results = node.facts.drives.iter().zip(&self.drives).map(|(name, drive)| self.result(node, name, drive));
+        let ends = self.current_ends();
+        let results =
+            node.facts.drives.iter().zip(&self.drives).map(|(name, drive)| self.result(node, name, drive, &ends));
         DescribeLogDirsResponse { results: results.collect(), ..Default::default() }
     }
 
-    fn result(&self, node: &NodeContext, name: &str, drive: &DescribedDrive) -> DescribeLogDirsResult {
+    /// The log ends of the replicas that have a future one.
+    fn current_ends(&self) -> HashMap<PartitionId, Offset> {
+        let logs = || self.drives.iter().flat_map(|drive| &drive.logs);
+        let mut ends: HashMap<_, _> = logs().filter(|log| log.future).map(|log| (log.partition, log.end)).collect();
+        for log in logs().filter(|log| !log.future) {
+            ends.entry(log.partition).and_modify(|end| *end = log.end.max(*end));
+        }
+        ends
+    }
+
+    fn result(
+        &self,
+        node: &NodeContext,
+        name: &str,
+        drive: &DescribedDrive,
+        ends: &HashMap<PartitionId, Offset>,
+    ) -> DescribeLogDirsResult {
         let log_dir = KafkaString::from(name);
         if drive.facts.has_failed {
             let error_code = ErrorCode::KafkaStorageError.code();
@@ -129,7 +147,7 @@ impl LogDirsQuery {
             topics.entry(&*topic.name).or_default().push(DescribeLogDirsPartition {
                 partition_index: log.partition.index.0,
                 partition_size: log.size as i64,
-                offset_lag: log.lag as i64,
+                offset_lag: if log.future { ends[&log.partition].0 - log.end.0 } else { log.lag as i64 },
                 is_future_key: log.future,
                 unknown_tags: evictable(log.evictable),
             });

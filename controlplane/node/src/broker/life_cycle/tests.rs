@@ -136,3 +136,25 @@ fn a_member_asks_for_its_fence_when_its_last_directory_fails() {
         }
     });
 }
+
+#[test]
+fn a_member_asks_for_its_fence_if_the_controller_ignores_a_failed_directory() {
+    with_broker(|broker, context| {
+        serve(broker, context);
+        let mut image = image(7, false);
+        let mut own = BrokerRegistration::clone(image.cluster.broker(NodeId(1)).unwrap());
+        own.directories = [Uuid(1), Uuid(2)].into();
+        image.cluster.brokers.insert(NodeId(1), Arc::new(own));
+        let drives = [(1, link::DriveState::Working), (2, link::DriveState::Failed)];
+        let drives = drives.map(|(id, state)| link::Drive { id: Uuid(id), state, ..Default::default() });
+        let hello = &link::DataplaneHello { drives: drives.into(), ..hello() };
+        let drives = &crate::drives::Drives::new(hello, context.now);
+        let settings = &settings::NodeConfig::laptop(&["log.dir.failure.timeout.ms=5000".into()]).unwrap().broker;
+        for (seconds, expected) in [(4, false), (5, true)] {
+            let now = context.now + Duration::from_secs(seconds);
+            let context =
+                BrokerContext { image: &image, hello, drives, settings, now, has_other_nodes: true, ..context };
+            assert!(format!("{:?}", broker.heartbeat(&context)).contains(&format!("want_fence: {expected}")));
+        }
+    });
+}

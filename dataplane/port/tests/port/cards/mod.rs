@@ -67,7 +67,8 @@ impl Bench {
         let another = |number| std::net::IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 1, number]);
         options.addresses.extend((0..setup.more_addresses).map(another));
         options.large_receive_offload = setup.joins;
-        let open = OpenPorts::open(&[options], setup.queues, setup.has_drive.then_some(DRIVE).as_slice(), setup.dma).unwrap();
+        let open =
+            OpenPorts::open(&[options], setup.queues, setup.has_drive.then_some(DRIVE).as_slice(), setup.dma).unwrap();
         let size = ArenaSize { bytes: 8 << 20, oversized_max: 1 };
         let arena = Arena::for_device(CoreId(0), size, open.dma(None)).unwrap();
         let mut ports: Vec<_> = open.into_seeds().into_iter().flatten().map(|seed| seed.start().unwrap()).collect();

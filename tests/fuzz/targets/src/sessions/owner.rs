@@ -322,7 +322,14 @@ fn producers(random: &mut Random) -> Result<DescribedProducers, PartitionError> 
 }
 
 fn logs(describe: DescribeLogs, random: &mut Random) -> Outcome {
-    let facts = |partition| LogFacts { partition, size: random.below(1 << 30), evictable: 0, lag: 0, future: false };
+    let facts = |partition| LogFacts {
+        partition,
+        size: random.below(1 << 30),
+        evictable: 0,
+        lag: 0,
+        end: base::Offset::ZERO,
+        future: false,
+    };
     Outcome::LogsDescribed {
         request_id: describe.request_id,
         logs: describe.partitions.into_iter().map(facts).collect(),
