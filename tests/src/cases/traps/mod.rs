@@ -3,6 +3,7 @@
 mod compaction;
 mod connections;
 mod coordinator_logs;
+mod drives;
 mod first_batches;
 pub(crate) mod groups;
 mod large;
@@ -20,6 +21,7 @@ pub(super) fn cases() -> impl Iterator<Item = Case> {
         (records::CASES, "src/cases/traps/records.rs"),
         (compaction::CASES, "src/cases/traps/compaction.rs"),
         (connections::CASES, "src/cases/traps/connections.rs"),
+        (drives::CASES, "src/cases/traps/drives.rs"),
         (first_batches::CASES, "src/cases/traps/first_batches.rs"),
         (groups::CASES, "src/cases/traps/groups.rs"),
         (large::CASES, "src/cases/traps/large.rs"),
