@@ -5,7 +5,7 @@ use crate::{Result, topics, wait};
 use harness::produce::{self, check_produced, one_record};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use wire::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
@@ -33,6 +33,11 @@ pub(crate) fn take_away(drive: &str) -> Result<PathBuf> {
     std::fs::rename(drive, &away)?;
     std::fs::write(drive, "")?;
     Ok(away)
+}
+
+pub(crate) fn bring_back(drive: &str, away: &Path) -> Result<()> {
+    std::fs::remove_file(drive)?;
+    Ok(std::fs::rename(away, drive)?)
 }
 
 /// Each method is about partition 0 of a topic, and opens a new connection, because the broker may have restarted.

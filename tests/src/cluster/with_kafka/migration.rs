@@ -1,6 +1,7 @@
 //! Three secured nodes of Apache Kafka become three nodes of Pollux, and then nodes of Kafka again. The steps are those
-//! of `controlplane/pollux/docs/migration.md`.
+//! of `controlplane/pollux/docs/migration.md`. Each broker has three drives.
 
+use super::drives::{DRIVES, empty_last_drive, start_without_last_drive};
 use super::operator::{expect_refusal, move_replicas, pollux};
 use super::rights;
 use crate::Result;
@@ -67,6 +68,7 @@ impl Migration {
         options
             .settings
             .splice(0..0, SETTINGS.into_iter().chain(rights::SETTINGS).map(str::to_owned).chain(heartbeats));
+        options.drives = DRIVES;
         let [old, new] =
             [KAFKA, POLLUX].map(|side| if self.single { Side { ids: &side.ids[..1], ..side } } else { side });
         let mut cluster = self.format_kafka(options.clone(), old, new)?;
@@ -75,6 +77,7 @@ impl Migration {
             let mut run = Migrating { cluster: &mut cluster, load, kills: self.kills, voters: old.ids.len(), began };
             run.check("Kafka serves")?;
             run.refuse_wrong_settings()?;
+            empty_last_drive(run.cluster, old.ids[0])?;
             if self.upgrade_quorum {
                 eventually(|| pollux(run.cluster, "cluster upgrade-quorum"))?;
             }
@@ -219,7 +222,14 @@ impl Migrating<'_> {
     fn drain(&mut self, from: Side, to: Side) -> Result<()> {
         let list = |side: Side, separator| Vec::from_iter(side.ids.iter().map(i32::to_string)).join(separator);
         move_replicas(self.cluster, &format!("drain {} --to {}", list(from, " "), list(to, ",")), TOPIC)?;
-        self.check(&format!("{:?} has all replicas", to.product))
+        self.check(&format!("{:?} has all replicas", to.product))?;
+        if to.product == Product::Pollux {
+            empty_last_drive(self.cluster, to.ids[0])?;
+            self.check("a drive of Pollux is drained")?;
+            start_without_last_drive(self.cluster, &mut self.load, to.ids[0])?;
+            self.check("that drive was missing, and is back")?;
+        }
+        Ok(())
     }
 
     fn stop_and_remove(&mut self, id: i32) -> Result<()> {

@@ -1,5 +1,6 @@
 //! Campaigns in which Pollux joins a cluster of Apache Kafka.
 
+mod drives;
 mod migration;
 mod older_kafka;
 mod operator;
