@@ -3,11 +3,9 @@
 use crate::cluster::initial_controller::InitialController;
 use crate::cluster::marks::{ensure_knows_peers, expects_peers, unbound_server};
 use crate::console::args::{ConsoleArgs, NodeConsoleArgs};
-use crate::directories::host_paths;
-use crate::drives::commands::DriveArgs;
-use crate::drives::commands::replace::ReplacementArgs;
 use crate::host::configure::args::ConfigureArgs;
 use crate::host::container::{is_container, mounted_config};
+use crate::host_paths::host_paths;
 use crate::log_output::LogFormat;
 use crate::manuals::COMPLETIONS_HELP;
 use crate::namespace_tools::{CheckArgs, DumpArgs, ExportArgs, PartitionArgs, RepairArgs};
@@ -421,6 +419,89 @@ fn parse_cluster_id(text: &str) -> Result<GivenClusterId, String> {
 /// Formats a string as TOML.
 pub fn quoted(text: &str) -> String {
     format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\""))
+}
+
+#[derive(Args, Debug)]
+pub struct DriveArgs {
+    #[command(subcommand)]
+    pub command: DriveCommand,
+}
+
+#[derive(Subcommand, Debug)]
+pub enum DriveCommand {
+    /// Show each drive with its state, its replicas and its device. For a running node, use `pollux cluster drives`.
+    List(DriveListArgs),
+    /// Format further drives and give them to the node. Also finds a drive of the node that is mounted elsewhere now.
+    Add(DriveAddArgs),
+    /// Put an empty drive in place of a lost one. Its replicas then fill from the other nodes.
+    Replace(DriveReplaceArgs),
+    /// Make the node forget a drive. Empty it first with `pollux cluster drain NODE --drive DRIVE`, while the node runs.
+    Remove(DriveRemoveArgs),
+}
+
+#[derive(Args, Debug)]
+pub struct DriveListArgs {
+    #[command(flatten)]
+    pub node: NodeArgs,
+    /// Print the drives as one JSON array.
+    #[arg(long)]
+    pub json: bool,
+}
+
+#[derive(Args, Debug)]
+pub struct DriveAddArgs {
+    /// The folders of the new drives [default: all that log.dirs or data.device names and the node does not use].
+    #[arg(value_name = "DIR")]
+    pub folders: Vec<PathBuf>,
+    #[command(flatten)]
+    pub node: NodeArgs,
+    /// Use a device that holds data. Give its serial number (see `pollux doctor`), or its name if it has none.
+    #[arg(long, value_name = "SERIAL")]
+    pub erase: Vec<String>,
+}
+
+#[derive(Args, Debug)]
+pub struct DriveReplaceArgs {
+    /// The name or the directory id of the drive, as `pollux drive list` shows them.
+    #[arg(value_name = "DRIVE")]
+    pub drive: PathBuf,
+    #[command(flatten)]
+    pub replacement: ReplacementArgs,
+}
+
+#[derive(Args, Debug)]
+pub struct DriveRemoveArgs {
+    /// The name or the directory id of the drive, as `pollux drive list` shows them.
+    #[arg(value_name = "DRIVE")]
+    pub drive: PathBuf,
+    #[command(flatten)]
+    pub node: NodeArgs,
+    /// Go on although the drive has replicas that would be lost. The command otherwise only lists them.
+    #[arg(long)]
+    pub accept_loss: bool,
+}
+
+#[derive(Args, Debug, Clone)]
+pub struct ReplacementArgs {
+    #[command(flatten)]
+    pub node: NodeArgs,
+    /// Use a device that holds data. Give its serial number (see `pollux doctor`), or its name if it has none.
+    #[arg(long, value_name = "SERIAL")]
+    pub erase: Option<String>,
+    /// Go on although some partitions have no other complete replica. The command otherwise only lists them.
+    #[arg(long)]
+    pub accept_loss: bool,
+}
+
+impl DriveArgs {
+    pub fn node(&self) -> &NodeArgs {
+        match &self.command {
+            DriveCommand::List(args) => &args.node,
+            DriveCommand::Add(args) => &args.node,
+            DriveCommand::Replace(args) => &args.replacement.node,
+            DriveCommand::Remove(args) => &args.node,
+        }
+    }
 }
 
 #[cfg(test)]

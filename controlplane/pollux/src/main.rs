@@ -17,6 +17,7 @@ mod doctor;
 mod drives;
 mod hangs;
 mod host;
+mod host_paths;
 mod log_output;
 mod manuals;
 mod metrics_port;
@@ -95,15 +96,13 @@ fn run(mut command: Command) -> Result<ExitCode, StartError> {
         Command::Console(args) => console::process::run(&args.0),
         Command::Everyday(command) => Ok(commands::exit_code(command.run())),
         Command::Tier(args) => {
-            let local = tier_tools::LocalNode {
-                host: directories::host_paths(),
-                is_container: host::container::is_container(),
-            };
+            let local =
+                tier_tools::LocalNode { host: host_paths::host_paths(), is_container: host::container::is_container() };
             Ok(commands::exit_code(args.0.run(local)))
         }
         Command::Format(args) => format(*args.0),
         Command::ReplaceDevice(args) => drives::commands::replace_device(&args),
-        Command::Drive(args) => args.run(),
+        Command::Drive(args) => drives::commands::run(&args),
         Command::Dataplane(args) => run_prepared(args, processes::dataplane),
         Command::Controlplane(args) => run_prepared(args, processes::controlplane),
         Command::TierProcess(args) => processes::tier_process(&args),
@@ -155,7 +154,7 @@ fn format(mut args: FormatArgs) -> Result<ExitCode, StartError> {
     let written = args.node.written_config()?;
     // This refusal says more than that of another cluster id.
     if !args.node.ephemeral && device::is_formatted(&written)? {
-        device::ensure_formattable(&written, &args.erase)?;
+        crate::drives::preconditions::ensure_formattable(&written, &args.erase)?;
     }
     if args.no_initial_controllers {
         args.node = args.node.as_joining(&args.node.config()?).unwrap_or(args.node);
@@ -177,7 +176,7 @@ fn run_prepared(
     let config = args.node.config_with_warnings()?;
     security::checks::ensure_usable(&config, &args.node.add_scram)?;
     if !args.node.ephemeral {
-        device::ensure_startable(&config)?;
+        crate::drives::preconditions::ensure_startable(&config)?;
     }
     // The port for metrics stays free, because the other process of the node may get its answer first.
     match join_if_new(&config, None)? {
@@ -214,7 +213,7 @@ fn start(StartArgs { node: mut args, cluster_id, launcher, console, .. }: StartA
         }
         None => {
             let lock = directories::lock_data(&config.data.directory)?;
-            device::ensure_startable(&config)?;
+            crate::drives::preconditions::ensure_startable(&config)?;
             lock
         }
     };

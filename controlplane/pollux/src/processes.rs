@@ -11,6 +11,7 @@ use crate::directories::{
 };
 use crate::drives::configured::{ConfiguredDrives, with_devices};
 use crate::drives::creation::{blanks, finish_first_start, mark_as_formatted, plan_drives};
+use crate::drives::list::drive_options;
 use crate::drives::list::{Drive, DriveList};
 use crate::host::{HostFiles, budgets_on, device_obstacles, start_refusal};
 use crate::node_ids::{NodeIds, random_cluster_id};
@@ -140,7 +141,7 @@ pub fn run_directory(args: &ProcessArgs, data: &Path) -> Result<RunDirectory, St
 pub fn format(args: &FormatArgs) -> Result<ExitCode, StartError> {
     let config = args.node.config()?;
     if !args.node.ephemeral {
-        device::ensure_formattable(&config, &args.erase)?;
+        crate::drives::preconditions::ensure_formattable(&config, &args.erase)?;
     }
     initial_users(&args.node.add_scram, &config)?;
     let member = NewMember::of_format(args, &config)?;
@@ -198,10 +199,6 @@ pub fn planned_options(config: &NodeConfig) -> Result<DataplaneOptions, StartErr
 /// The same for a command that chooses the drives itself.
 pub fn options_without_drives(config: &NodeConfig) -> Result<DataplaneOptions, StartError> {
     Environment::planned(config)?.options_without_drives(false)
-}
-
-pub fn drive_options(drive: &Drive, is_new: bool) -> DriveOptions {
-    DriveOptions { name: drive.name.display().to_string(), device: drive.device.clone(), id: drive.id, is_new }
 }
 
 /// Lets this process end with its parent, which has this process id.

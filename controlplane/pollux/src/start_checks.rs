@@ -40,7 +40,7 @@ pub fn start_obstacles(config: &NodeConfig) -> Vec<String> {
     obstacles.extend(unusable_folder(&config.data.directory));
     obstacles.extend(full_file_system(&config.data.directory));
     obstacles.extend(unusable_places(config));
-    obstacles.extend(device::ensure_startable(config).err().map(|error| error.to_string()));
+    obstacles.extend(crate::drives::preconditions::ensure_startable(config).err().map(|error| error.to_string()));
     // This socket stays bound while the listeners are tried, because one of them may want its address.
     let metrics = config.node.metrics.filter(|_| config.node.metrics_required).map(|at| (at, TcpListener::bind(at)));
     if let Some((address, Err(error))) = &metrics {

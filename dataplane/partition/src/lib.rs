@@ -42,6 +42,7 @@ pub use effects::{
 pub use follower::{Cut, FetchPosition, FollowChange, FollowError, FollowedLog, FollowerStanding, RemoteState};
 pub use pace::give_way::{GIVE_WAY_BYTES, LogEnds};
 pub use pace::throttle::{ReplicationThrottles, Throttle, ThrottlePortion, ThrottleTicket};
+pub use partitions::copies::PartitionCopies;
 pub use partitions::moving::{EarlierReads, MovingPartition, PartitionMoves};
 pub use partitions::{PartitionOptions, Partitions};
 pub use remote::calls::TierFrame;

@@ -57,10 +57,10 @@ pub use node::binding::BindAddresses;
 pub use node::budgets::NetworkOptions;
 pub use node::cluster::{ClusterSettings, ControllerListener, HostAndPort, is_loopback};
 pub use node::cluster_id::GivenClusterId;
-pub use node::data_directory::{DEFAULT_DATA_DIRECTORY, DRIVE_MARK, HostPaths, PathContents, StoredNode, absolute};
-pub use node::drives::{
-    DRIVES_MAX, DriveNames, StoredDrives, ensure_distinct_devices, ensure_distinct_drives, numbered_drive,
+pub use node::data_directory::{
+    DEFAULT_DATA_DIRECTORY, DRIVE_MARK, HostPaths, PathContents, StoredDrives, StoredNode, absolute,
 };
+pub use node::drives::{DRIVES_MAX, DriveNames, ensure_distinct_devices, ensure_distinct_drives, numbered_drive};
 pub use node::listener_list::{Listener, ListenerOnPort};
 pub use node::options::{AuditLog, Cores, DataOptions, IoEngine, NodeOptions, SyncMethod};
 pub use node::port_device::PortDeviceName;

@@ -142,7 +142,7 @@ impl Broker {
         let protocol = node.settings.security_protocol(&from.listener_name);
         let requester = node.metadata.rules().requester(caller.api, &sender, protocol);
         let response = if requester.rights.allows(AclOperation::Alter, AclResource::Cluster) {
-            node.link.drives_mut().alter(&body, node.metadata.image())
+            alter_request::alter(node.link.drives_mut(), &body, node.metadata.image())
         } else {
             alter_request::denial(&body)
         };

@@ -13,69 +13,66 @@ use wire::{ErrorCode, KafkaString};
 /// No topic has a longer name, so the node remembers no drive for one.
 const TOPIC_NAME_MAX: usize = 249;
 
-impl Drives {
-    /// The moves begin with the next decisions about the replicas.
-    pub fn alter(
-        &mut self,
-        request: &AlterReplicaLogDirsRequest,
-        image: &MetadataImage,
-    ) -> AlterReplicaLogDirsResponse {
-        // The last mention of a partition counts.
-        let mut asked: BTreeMap<&KafkaString, BTreeMap<i32, &str>> = BTreeMap::new();
-        for directory in &request.dirs {
-            for topic in directory.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
-                asked
-                    .entry(&topic.name)
-                    .or_default()
-                    .extend(topic.partitions.iter().map(|index| (*index, &*directory.path)));
-            }
+/// The moves begin with the next decisions about the replicas.
+pub(crate) fn alter(
+    drives: &mut Drives,
+    request: &AlterReplicaLogDirsRequest,
+    image: &MetadataImage,
+) -> AlterReplicaLogDirsResponse {
+    // The last mention of a partition counts.
+    let mut asked: BTreeMap<&KafkaString, BTreeMap<i32, &str>> = BTreeMap::new();
+    for directory in &request.dirs {
+        for topic in directory.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
+            asked
+                .entry(&topic.name)
+                .or_default()
+                .extend(topic.partitions.iter().map(|index| (*index, &*directory.path)));
         }
-        let results = asked.into_iter().map(|(topic, partitions)| {
-            let mut alter = |index, path| self.alter_one(topic, PartitionIndex(index), path, image).err();
-            let codes =
-                partitions.into_iter().map(|(index, path)| (index, alter(index, path).unwrap_or(ErrorCode::None)));
-            topic_result(topic, codes)
-        });
-        AlterReplicaLogDirsResponse { results: results.collect(), ..Default::default() }
     }
+    let results = asked.into_iter().map(|(topic, partitions)| {
+        let mut alter = |index, path| alter_one(drives, topic, PartitionIndex(index), path, image).err();
+        let codes = partitions.into_iter().map(|(index, path)| (index, alter(index, path).unwrap_or(ErrorCode::None)));
+        topic_result(topic, codes)
+    });
+    AlterReplicaLogDirsResponse { results: results.collect(), ..Default::default() }
+}
 
-    fn alter_one(
-        &mut self,
-        topic: &str,
-        index: PartitionIndex,
-        path: &str,
-        image: &MetadataImage,
-    ) -> Result<(), ErrorCode> {
-        let drive = self.all.iter().position(|known| known.drive.name == path).ok_or(ErrorCode::LogDirNotFound)?;
-        if !self.all[drive].works() {
-            return Err(ErrorCode::KafkaStorageError);
-        }
-        if self.all[drive].is_cordoned {
-            return Err(ErrorCode::InvalidReplicaAssignment);
-        }
-        let id = image.topics.id(topic).map(|topic| PartitionId { topic, index });
-        let partition = id.and_then(|id| image.topics.partition(id));
-        let Some(id) = id.filter(|_| partition.is_some_and(|it| it.replicas.contains(&self.node))) else {
-            if self.has_several() && topic.len() <= TOPIC_NAME_MAX {
-                self.moves.add_wish(topic, index, drive);
-            }
-            return Err(if partition.is_some() {
-                ErrorCode::ReplicaNotAvailable
-            } else {
-                ErrorCode::UnknownTopicOrPartition
-            });
-        };
-        let Some(current) = self.replicas.get(&id).map(|replica| replica.drive) else { return Ok(()) };
-        if !self.all[current].works() {
-            return Err(ErrorCode::KafkaStorageError);
-        }
-        if current != drive && !image.features.metadata_version.is_some_and(|level| level.has_directories()) {
-            return Err(ErrorCode::UnsupportedVersion);
-        }
-        self.moves.want(id, Some(drive).filter(|drive| *drive != current));
-        self.changed.insert(id);
-        Ok(())
+fn alter_one(
+    drives: &mut Drives,
+    topic: &str,
+    index: PartitionIndex,
+    path: &str,
+    image: &MetadataImage,
+) -> Result<(), ErrorCode> {
+    let drive = drives.all.iter().position(|known| known.drive.name == path).ok_or(ErrorCode::LogDirNotFound)?;
+    if !drives.all[drive].works() {
+        return Err(ErrorCode::KafkaStorageError);
     }
+    if drives.all[drive].is_cordoned {
+        return Err(ErrorCode::InvalidReplicaAssignment);
+    }
+    let id = image.topics.id(topic).map(|topic| PartitionId { topic, index });
+    let partition = id.and_then(|id| image.topics.partition(id));
+    let Some(id) = id.filter(|_| partition.is_some_and(|it| it.replicas.contains(&drives.node))) else {
+        if drives.has_several() && topic.len() <= TOPIC_NAME_MAX {
+            drives.moves.add_wish(topic, index, drive);
+        }
+        return Err(if partition.is_some() {
+            ErrorCode::ReplicaNotAvailable
+        } else {
+            ErrorCode::UnknownTopicOrPartition
+        });
+    };
+    let Some(current) = drives.replicas.get(&id).map(|replica| replica.drive) else { return Ok(()) };
+    if !drives.all[current].works() {
+        return Err(ErrorCode::KafkaStorageError);
+    }
+    if current != drive && !image.features.metadata_version.is_some_and(|level| level.has_directories()) {
+        return Err(ErrorCode::UnsupportedVersion);
+    }
+    drives.moves.want(id, Some(drive).filter(|drive| *drive != current));
+    drives.changed.insert(id);
+    Ok(())
 }
 
 /// The response to a client that may not alter the cluster. It repeats the partitions as they were asked for.

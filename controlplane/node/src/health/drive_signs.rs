@@ -1,8 +1,7 @@
 //! Finds the ill ones among the drives of a node that has several. The limits are those for a whole node.
 
-use super::patience::{Patience, TICK};
+use super::patience::{COMMIT_MEMORY, Patience, SLOW_COMMIT, SLOW_FOR, TICK};
 use super::probation::Probation;
-use super::symptoms::{COMMIT_MEMORY, SLOW_COMMIT, SLOW_FOR};
 use base::Monotonic;
 use base::health::Illness;
 use link::DriveVitals;

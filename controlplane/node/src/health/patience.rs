@@ -8,6 +8,11 @@ use std::time::Duration;
 pub(super) const TICK: Duration = Duration::from_millis(100);
 /// The limit on a quiet host. Linux repeats a lost segment after half of it.
 pub(super) const PATIENCE_MIN: Duration = Duration::from_millis(400);
+/// A drive may be slow if all its commits take so long, for `SLOW_FOR`.
+pub(super) const SLOW_COMMIT: Duration = Duration::from_millis(100);
+pub(super) const SLOW_FOR: Duration = Duration::from_secs(2);
+/// The time of a commit says something about the drive for so long.
+pub(super) const COMMIT_MEMORY: Duration = Duration::from_secs(10);
 /// The limit is so many times the delay to expect.
 const FACTOR: u32 = 4;
 /// A longer delay is an outage, and says nothing about the usual ones.

@@ -2,7 +2,7 @@
 
 use super::drive_signs::DriveSigns;
 use super::messages::Condition;
-use super::patience::{PATIENCE_MIN, Patience, TICK};
+use super::patience::{COMMIT_MEMORY, PATIENCE_MIN, Patience, SLOW_COMMIT, SLOW_FOR, TICK};
 use crate::dataplane::link_end::DataplaneLink;
 use crate::events::DiskWork;
 use base::health::Illness;
@@ -12,11 +12,6 @@ use quorum::DiskLane;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-/// A drive may be slow if all its commits take so long, for `SLOW_FOR`.
-pub(super) const SLOW_COMMIT: Duration = Duration::from_millis(100);
-pub(super) const SLOW_FOR: Duration = Duration::from_secs(2);
-/// The time of a commit says something about the drive for so long.
-pub(super) const COMMIT_MEMORY: Duration = Duration::from_secs(10);
 /// A wait of this length is a stall. Other nodes may have it too, and then it is nobody's illness.
 const STALL_MIN: Duration = PATIENCE_MIN.checked_div(2).unwrap();
 /// Stalls with a common cause end up to this far apart. The last of them is no illness.

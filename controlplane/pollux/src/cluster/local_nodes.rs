@@ -3,7 +3,8 @@
 use super::marks::{other_count, store_count, stored_count};
 use super::membership::NewMember;
 use crate::cli::NodeArgs;
-use crate::directories::{contents, controlplane_path, local_cluster_path, local_node_path, write_durably};
+use crate::directories::{controlplane_path, local_cluster_path, local_node_path, write_durably};
+use crate::host_paths::contents;
 use crate::processes::format_member_metadata;
 use crate::security::listeners::has_secured_listener;
 use crate::start_error::{StartError, system};

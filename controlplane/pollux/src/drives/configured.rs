@@ -3,7 +3,8 @@
 use super::list::{Drive, DriveList};
 use super::namespace_id::NamespaceId;
 use crate::device;
-use crate::directories::{controlplane_path, host_paths, namespace_path, random};
+use crate::directories::{controlplane_path, namespace_path, random};
+use crate::host_paths::host_paths;
 use crate::start_error::StartError;
 use base::{DeviceName, Uuid};
 use settings::{NodeConfig, StoredDrives, absolute, ensure_distinct_devices};

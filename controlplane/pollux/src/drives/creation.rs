@@ -1,10 +1,10 @@
 //! Makes the drives of a node that has a `DriveList`: first the list, then the folders, then the namespaces.
 
 use super::configured::ConfiguredDrives;
+use super::list::drive_options;
 use super::list::{Drive, DriveList};
 use crate::device::{self, refuse};
 use crate::directories::{controlplane_path, create_durably, real_path, write_durably};
-use crate::processes::drive_options;
 use crate::start_error::StartError;
 use base::{BLOCK_SIZE, DeviceName, FileError, Uuid};
 use data_core::DataplaneOptions;

@@ -10,4 +10,5 @@ pub mod creation;
 pub mod for_tools;
 pub mod list;
 pub mod namespace_id;
+pub mod preconditions;
 pub mod survey;

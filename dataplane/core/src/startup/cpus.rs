@@ -23,11 +23,9 @@ pub struct CpuPlan {
 
 impl CpuPlan {
     /// Each drive needs a core of its own. If there are too few, further cores share the CPUs of the others.
-    pub fn for_drives(mut self, drives: usize) -> CpuPlan {
-        let missing = drives.saturating_sub(self.data.len());
-        self.crowded |= missing > 0;
-        self.data.extend(self.data.clone().into_iter().cycle().take(missing));
-        self
+    pub fn for_drives(self, drives: usize) -> CpuPlan {
+        let data = self.data.iter().copied().cycle().take(drives.max(self.data.len())).collect();
+        CpuPlan { data, crowded: self.crowded || drives > self.data.len(), ..self }
     }
 }
 

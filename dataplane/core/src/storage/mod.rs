@@ -46,7 +46,7 @@ use net::{StreamEvent, Streams};
 use nvme_log::{LogEvent, PressureLevel, ReadError, SlabPoolReply, StopReason, Store};
 use nvme_plan::{Completion, DeviceError, Plan};
 use offload::Offload;
-use partition::{JobId, Partitions};
+use partition::{JobId, PartitionCopies, Partitions};
 use scrub_report::{ScrubReport, report_repaired, report_unrepaired};
 use session::{ArrivingBatch, first_id_of};
 use settings::BrokerSettings;
@@ -234,7 +234,9 @@ impl Storage {
                 self.send_outputs(core);
             }
             StorageMessage::RepairOrder(order) => self.partitions.on_repair_order(now, &mut self.store, *order),
-            StorageMessage::Copy(message) => self.partitions.on_copy_message(now, &mut self.store, *message),
+            StorageMessage::Copy(message) => {
+                PartitionCopies::of(&mut self.partitions).on_message(now, &mut self.store, *message)
+            }
             StorageMessage::SlabRequest(request) => {
                 if let Some(services) = &mut self.services {
                     services.on_request(core, request);

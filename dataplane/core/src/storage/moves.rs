@@ -10,7 +10,7 @@ use handoff::{Command, Division, Outcome, ShareCommand, divide};
 use net::Streams;
 use nvme_log::{AwaitedCheckpoint, AwaitedFlush, LogCopies, LogMoves, LogSlot, Store};
 use offload::Offload;
-use partition::{CopyId, EarlierReads, MovingPartition, PartitionMoves, Partitions};
+use partition::{CopyId, EarlierReads, MovingPartition, PartitionCopies, PartitionMoves, Partitions};
 use std::time::Duration;
 
 /// A partition that is not drained within this time stays.
@@ -294,11 +294,15 @@ impl Moves {
                 let log = if copy.is_some() { moves.replaceable_log(partition) } else { moves.movable_log(partition) };
                 let Some(log) = log.filter(|_| core.now.monotonic < until) else {
                     PartitionMoves::of(partitions).resume(store, partition);
-                    copy.into_iter().for_each(|copy| partitions.continue_copy(core.now, store, copy));
+                    copy.into_iter()
+                        .for_each(|copy| PartitionCopies::of(partitions).continue_copy(core.now, store, copy));
                     return Some(self.stay(core, store));
                 };
                 let is_prepared = match copy {
-                    Some(copy) => partitions.finish_copy(core.now, store, copy) && store.partition(log).is_durable(),
+                    Some(copy) => {
+                        PartitionCopies::of(partitions).finish_copy(core.now, store, copy)
+                            && store.partition(log).is_durable()
+                    }
                     None => LogMoves::of(store).prepare(log),
                 };
                 let mut moves = PartitionMoves::of(partitions);
@@ -310,7 +314,7 @@ impl Moves {
                 }
                 let moving = moves.leave(core.now, store, partition);
                 if copy.is_some() {
-                    partitions.discard(core.now, store, partition);
+                    PartitionCopies::of(partitions).discard(core.now, store, partition);
                     let (moving, next_look) = (Box::new(moving), core.now.monotonic);
                     self.step = Some(Step::Deleting { id: partition, to, partition: moving, flush: None, next_look });
                 } else {

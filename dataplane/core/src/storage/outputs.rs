@@ -91,7 +91,7 @@ fn send_copy_outputs(core: &mut CoreContext<impl Streams, impl Offload>, outputs
     for output in outputs.drain(..) {
         match output {
             CopyOutput::Message(to, message) => {
-                core.mesh.send(to, CoreMessage::Storage(StorageMessage::Copy(Box::new(message))));
+                core.mesh.send(to, CoreMessage::Storage(StorageMessage::Copy(message)));
             }
             CopyOutput::News(news) => core.send_to_node(NodeMessage::Copy(news)),
         }

@@ -1,7 +1,8 @@
 //! The future replicas of this core. They take batches as a follower does, so the store derives their producers,
 //! transactions and leader epochs. Nobody reads them.
 
-use super::{Alarm, Content, CopyAnswer, CopyId, CopyMessage, CopyNews, FutureState, SourceState, send, tell};
+use super::outputs::{Alarm, send, tell};
+use super::{Content, CopyAnswer, CopyId, CopyMessage, CopyNews, FutureState, SourceState};
 use crate::effects::{Context, Effects, Timer};
 use base::{CoreId, Monotonic, Offset, PartitionId};
 use batch::CheckedBatch;

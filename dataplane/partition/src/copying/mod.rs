@@ -2,11 +2,11 @@
 //! and the core of the current one answers. One question of a copy is open at a time.
 
 pub(crate) mod futures;
+mod outputs;
 pub(crate) mod read;
 pub(crate) mod sources;
 
-use crate::effects::{Effects, Timer};
-use base::{CoreId, Monotonic, Offset, PartitionId, TimerToken};
+use base::{CoreId, Offset, PartitionId};
 use nvme_log::{EpochStart, LogConfig, Partition, ProducerState, Tiering};
 
 /// Core 0 never uses a number twice, so a late message does not meet a later copy.
@@ -33,7 +33,7 @@ pub enum CopyMessage {
         from: CoreId,
         future: FutureState,
     },
-    Answer(CopyId, CopyAnswer),
+    Answer(CopyId, Box<CopyAnswer>),
     /// No further question will come.
     Forget(CopyId),
 }
@@ -48,7 +48,7 @@ pub enum CopyNews {
 
 #[derive(Debug)]
 pub enum CopyOutput {
-    Message(CoreId, CopyMessage),
+    Message(CoreId, Box<CopyMessage>),
     News(CopyNews),
 }
 
@@ -107,30 +107,5 @@ impl SourceState {
             end: log.end(),
             last_epoch: log.epochs().latest(),
         }
-    }
-}
-
-fn send(effects: &mut Effects, to: CoreId, message: CopyMessage) {
-    effects.outputs().copies.push(CopyOutput::Message(to, message));
-}
-
-fn tell(effects: &mut Effects, news: CopyNews) {
-    effects.outputs().copies.push(CopyOutput::News(news));
-}
-
-/// One timer that fires at the earliest of the times that were asked for.
-#[derive(Debug, Default)]
-struct Alarm(Option<(Monotonic, TimerToken)>);
-
-impl Alarm {
-    fn set(&mut self, effects: &mut Effects, at: Monotonic, timer: Timer) {
-        if self.0.is_none_or(|(earlier, _)| at < earlier) {
-            effects.cancel_timer(self.0.map(|(_, token)| token));
-            self.0 = Some((at, effects.set_timer(at, timer)));
-        }
-    }
-
-    fn on_fired(&mut self) {
-        self.0 = None;
     }
 }

@@ -1,6 +1,7 @@
 //! Reads the next batches for a future replica, and sends them to its core.
 
-use super::{Content, CopyAnswer, CopyId, CopyMessage, SourceState, send};
+use super::outputs::send;
+use super::{Content, CopyAnswer, CopyId, CopyMessage, SourceState};
 use crate::effects::Context;
 use crate::read::log_read::LogRead;
 use crate::read::pieces::whole_batches;
@@ -21,13 +22,13 @@ pub(crate) struct CopyRead {
 
 impl CopyRead {
     /// Returns true when the read is done, and answers it then. A log that is deleted needs no answer.
-    pub(crate) fn advance(&mut self, context: &mut Context<'_>, read: &mut LogRead) -> bool {
+    pub(crate) fn advance(&self, context: &mut Context<'_>, read: &mut LogRead) -> bool {
         if !context.store.is_open(self.log) {
             return true;
         }
         let Some(content) = self.read(context, read) else { return false };
         let answer = CopyAnswer { source: SourceState::of(context.store.partition(self.log)), content };
-        send(context.effects, self.target, CopyMessage::Answer(self.copy, answer));
+        send(context.effects, self.target, CopyMessage::Answer(self.copy, Box::new(answer)));
         true
     }
 

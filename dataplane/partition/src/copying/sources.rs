@@ -3,8 +3,9 @@
 //! A copy gets only committed records, until the appends are *held* for its end. So a change of the leader rarely
 //! concerns it. If the two logs do differ, the copy begins anew.
 
+use super::outputs::{Alarm, send, tell};
 use super::read::CopyRead;
-use super::{Alarm, Content, CopyAnswer, CopyId, CopyMessage, CopyNews, FutureState, SourceState, send, tell};
+use super::{Content, CopyAnswer, CopyId, CopyMessage, CopyNews, FutureState, SourceState};
 use crate::effects::{Context, Timer};
 use crate::pace::throttle::{Throttle, ThrottlePortion, ThrottleTicket};
 use crate::partition_table::PartitionTable;
@@ -271,6 +272,6 @@ impl Source {
     fn answer(&mut self, context: &mut Context<'_>, log: LogSlot, content: Content) {
         self.future = None;
         let answer = CopyAnswer { source: SourceState::of(context.store.partition(log)), content };
-        send(context.effects, self.target, CopyMessage::Answer(self.copy, answer));
+        send(context.effects, self.target, CopyMessage::Answer(self.copy, Box::new(answer)));
     }
 }

@@ -1,8 +1,7 @@
 //! All partitions of one core. `Partitions` hands each input (a command, an assignment, an event of the store, a
 //! finished job, a timer) to the component that it concerns, and collects the outputs.
 
-mod copies;
-mod endings;
+pub(crate) mod copies;
 pub(crate) mod moving;
 mod roles;
 mod usage;
@@ -558,6 +557,24 @@ impl Partitions {
         if let Some(partition) = self.table.get(token) {
             self.waiting_fetches.notify(store, token, partition, change);
             publish(store, &mut self.effects, partition);
+        }
+    }
+}
+
+/// Copies on other drives of the node. `PartitionCopies` has their inputs.
+impl Partitions {
+    pub fn has_replica(&self, partition: PartitionId) -> bool {
+        self.table.token(partition).is_some()
+    }
+
+    fn fill_futures(&mut self, now: Now, store: &mut Store) {
+        self.futures.advance(&mut Context { now, store, effects: &mut self.effects }, self.core);
+    }
+
+    fn feed_copies(&mut self, now: Now, store: &mut Store) {
+        let context = &mut Context { now, store, effects: &mut self.effects };
+        for read in self.sources.advance(context, &self.table, self.throttles.moves()) {
+            self.read(now, store, ReadRequest::Copy(Box::new(read)));
         }
     }
 }

@@ -5,7 +5,6 @@ use crate::input::item::{Item, kafka_item};
 use crate::input::reading::ConfigReading;
 use crate::input::written::Written;
 use crate::java;
-use crate::node::drives::StoredDrives;
 use crate::value::SettingTexts;
 use std::path::{Path, PathBuf};
 
@@ -262,4 +261,16 @@ pub fn absolute(path: &Path) -> PathBuf {
 
 pub(crate) fn is_same(one: &Path, other: &Path) -> bool {
     absolute(one) == absolute(other)
+}
+
+/// What a data directory says about the drives of its node.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum StoredDrives {
+    /// The directory has no node.
+    None,
+    /// A first start or a format has begun, and has not ended. The settings still decide.
+    Planned,
+    /// The node's only drive has the name of the data directory.
+    One,
+    Listed(Vec<PathBuf>),
 }

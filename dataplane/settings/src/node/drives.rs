@@ -3,25 +3,13 @@
 use crate::input::findings::{Finding, Findings, Place};
 use crate::input::item::Item;
 use crate::java;
-use crate::node::data_directory::{HostPaths, LogDirs, PathContents, absolute, is_same};
+use crate::node::data_directory::{HostPaths, LogDirs, PathContents, StoredDrives, absolute, is_same};
 use crate::value::SettingTexts;
 use base::DeviceName;
 use std::path::{Path, PathBuf};
 
 /// The most drives of one node.
 pub const DRIVES_MAX: usize = 32;
-
-/// What a data directory says about the drives of its node.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum StoredDrives {
-    /// The directory has no node.
-    None,
-    /// A first start or a format has begun, and has not ended. The settings still decide.
-    Planned,
-    /// The node's only drive has the name of the data directory.
-    One,
-    Listed(Vec<PathBuf>),
-}
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct DriveNames {

@@ -143,10 +143,20 @@ pub fn check_broker_change(
     for (name, value) in &layer {
         check_dynamic_value(name, value).map_err(|error| ConfigRefusal::request(error.0))?;
     }
+    changes.iter().try_for_each(ensure_distinct_cordons)?;
     let (cluster, mine) = if own { (broker.cluster_defaults().clone(), layer) } else { (layer, broker.own().clone()) };
     let tried = broker.tried_with(cluster, mine).map_err(|error| ConfigRefusal::request(error.0))?;
     ensure_reconfigurable(broker, &tried)?;
     ensure_within_pollux(broker, &tried)
+}
+
+fn ensure_distinct_cordons(change: &ConfigChange<'_>) -> Result<(), ConfigRefusal> {
+    let entries =
+        crate::java::split_list(change.value.filter(|_| change.name == "cordoned.log.dirs").unwrap_or_default());
+    if entries.iter().collect::<std::collections::BTreeSet<_>>().len() < entries.len() {
+        return Err(ConfigRefusal::request("Configuration 'cordoned.log.dirs' values must not be duplicated."));
+    }
+    Ok(())
 }
 
 fn apply_to_layer(layer: &mut SettingTexts, change: &ConfigChange<'_>) -> Result<(), ConfigRefusal> {

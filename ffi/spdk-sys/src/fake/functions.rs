@@ -1,6 +1,7 @@
 //! The functions of `c/pollux_spdk.h`. Their callers make the promises that the header asks for.
 
 use super::drive::{FakeConnection, FakeDrive, FakeFault};
+use super::iommu;
 use super::queue::{Action, Queue};
 use super::reservations::HostId;
 use crate::bindings::{PX_ERROR_FAILED, PX_ERROR_NO_NAMESPACE, PX_ERROR_TIMED_OUT, PX_EVENT_HEALTH, PX_EVENT_REMOVED};
@@ -8,7 +9,6 @@ use crate::bindings::{px_completion, px_controller, px_health, px_identity, px_q
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ffi::{CStr, c_char, c_int};
-use std::ops::Range;
 use std::rc::Rc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -38,11 +38,6 @@ thread_local! {
     static QUEUES: RefCell<BTreeMap<usize, Queue>> = RefCell::default();
 }
 
-thread_local! {
-    /// The memory that the IOMMU has mapped.
-    static MAPPED: RefCell<Vec<Range<usize>>> = RefCell::default();
-}
-
 const VALID: &str = "the handle is alive, and belongs to this thread";
 
 fn new_handle<T>() -> *mut T {
@@ -56,10 +51,6 @@ fn with<R>(controller: *mut px_controller, action: impl FnOnce(&mut Controller) 
 
 fn submit(queue: *mut px_queue, tag: u32, action: Action, sector: u64, sectors: u32) -> c_int {
     QUEUES.with_borrow_mut(|all| all.get_mut(&queue.addr()).expect(VALID).submit(tag, action, sector, sectors))
-}
-
-pub(super) fn is_mapped(address: usize) -> bool {
-    MAPPED.with_borrow(|all| all.iter().any(|mapped| mapped.contains(&address)))
 }
 
 pub(crate) fn has_drive() -> bool {
@@ -76,14 +67,13 @@ pub(crate) fn px_take_message(_: *mut u8, _: usize) -> usize {
 
 pub(crate) fn px_register_memory(address: usize, bytes: usize) -> c_int {
     if FakeDrive::current().is_some_and(|drive| drive.fault() != Some(FakeFault::NoMappings)) {
-        MAPPED.with_borrow_mut(|all| all.push(address..address + bytes));
+        iommu::map(address..address + bytes);
     }
     0
 }
 
 pub(crate) fn px_unregister_memory(address: usize, bytes: usize) {
-    // A thread that ends may have dropped the list before its last controller.
-    let _ = MAPPED.try_with(|all| all.borrow_mut().retain(|mapped| *mapped != (address..address + bytes)));
+    iommu::unmap(&(address..address + bytes));
 }
 
 pub(crate) unsafe fn px_connect(

@@ -6,6 +6,7 @@
 
 mod drive;
 pub(crate) mod functions;
+mod iommu;
 mod queue;
 mod reservations;
 

@@ -1,7 +1,7 @@
 //! A queue pair of the fake.
 
 use super::drive::{FakeDrive, FakeFault, FakeMedium, MediumCommand};
-use super::functions::is_mapped;
+use super::iommu::is_mapped;
 use super::reservations::HostId;
 use crate::bindings::{PX_ERROR_FAILED, PX_ERROR_FULL, px_completion};
 use std::collections::{BTreeMap, VecDeque};

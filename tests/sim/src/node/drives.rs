@@ -1,6 +1,6 @@
 //! The drives of a node.
 
-use super::MIB;
+use super::options::MIB;
 use crate::cluster::{CLUSTER, DIRECTORY};
 use crate::polling::LateQueue;
 use arena::{Arena, ArenaSize};

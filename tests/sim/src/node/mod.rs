@@ -3,40 +3,45 @@
 mod drives;
 mod logs;
 mod openings;
+mod options;
 
 pub use drives::{Disk, NodeDrive, drive_name, format};
 pub use logs::LogRole;
+pub use openings::TurnResult;
+pub use options::{MOVE_POLICIES, NodeIdentity, NodeOptions};
 
-use crate::cluster::{CLUSTER, NODE};
-use crate::dns::{NameServer, ResolvingOffload, SimResolver};
+use crate::cluster::CLUSTER;
+use crate::dns::{ResolvingOffload, SimResolver};
 use crate::node_card::NodeCard;
-use crate::polling::{CountedWork, Polling, PollingCores};
+use crate::polling::{CountedWork, PollingCores};
 use crate::turn_meter::TurnMeter;
 use arena::Arena;
-use base::{CoreId, ListenerId, Monotonic, NodeId, Now, Random, Sleeper, Uuid};
+use base::{CoreId, ListenerId, Monotonic, Now, PartitionId, Random, Sleeper, Uuid};
 use counters::{CoreCounters, CoreReadings, Counter, HistogramSnapshot, heap_words, readings};
 use data_core::{
-    Core, CoreParts, LINK_LISTENER, MovePolicy, NodeServices, NodeServicesOptions, Recovered, WatchdogClocks, meshes,
+    Core, CoreParts, LINK_LISTENER, NodeServices, NodeServicesOptions, Recovered, SwitchStep, WatchdogClocks, meshes,
     share_out_drives,
 };
 use drives::log_arena;
+use logs::NodeLog;
 use net::Streams;
 use net::sim::{SimNetwork, SimStreams};
 use nvme_device::sim::SimDisk;
-use nvme_log::{Durability, OpenOptions, RecoveryReport, Store};
+use nvme_log::{Durability, Store};
 use offload::InlineOffload;
 use openings::Openings;
+use options::MIB;
 use session::{NodeFacts, Sessions};
-use settings::{BrokerSettings, NodeConfig};
 use std::cell::Cell;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
+use workloads::{Checked, Violation};
 
 pub const LINK: &str = "/run/link";
 pub const TIER_SOCKET: &str = "/run/remote";
-const MIB: usize = 1 << 20;
 /// A real opening never sleeps. It may need another turn although it waits for no request.
 const OPENING_TURN_TIME: Duration = Duration::from_micros(100);
 const LISTENER: &str = "PLAINTEXT";
@@ -53,64 +58,6 @@ pub fn address() -> SocketAddr {
 }
 
 type NodeCore<D> = Core<SimStreams, <D as Disk>::Queue, ResolvingOffload>;
-
-pub const MOVE_POLICIES: [MovePolicy; 4] = [
-    MovePolicy::ByLoad,
-    MovePolicy::Restless(Duration::from_millis(30)),
-    MovePolicy::Restless(Duration::from_millis(300)),
-    MovePolicy::Restless(Duration::from_secs(2)),
-];
-
-/// What tells a node from the others of its cluster.
-#[derive(Clone, Debug)]
-pub struct NodeIdentity {
-    pub id: NodeId,
-    pub advertised_host: String,
-    pub has_peers: bool,
-}
-
-impl NodeIdentity {
-    pub fn lone() -> NodeIdentity {
-        NodeIdentity { id: NODE, advertised_host: "localhost".into(), has_peers: false }
-    }
-}
-
-/// Options that are the same in every run of the node.
-#[derive(Clone)]
-pub struct NodeOptions {
-    pub identity: NodeIdentity,
-    pub open: OpenOptions,
-    pub receive_bytes: usize,
-    pub store_bytes: usize,
-    pub broker: BrokerSettings,
-    pub name_server: NameServer,
-    /// Without this, a turn costs nothing.
-    pub has_timed_turns: bool,
-    /// With this, the cores poll their card, and each turn takes the time of its counted work.
-    pub polls: Option<Polling>,
-    /// A supervised start has from so many cores to `open.cores`.
-    pub cores_min: u16,
-    /// Each start takes one of these.
-    pub moves: &'static [MovePolicy],
-}
-
-impl NodeOptions {
-    pub fn new(open: OpenOptions) -> NodeOptions {
-        let broker = NodeConfig::laptop(&[]).expect("the built-in configuration is valid").broker;
-        NodeOptions {
-            identity: NodeIdentity::lone(),
-            open,
-            receive_bytes: 8 * MIB,
-            store_bytes: 64 * MIB,
-            broker,
-            name_server: NameServer::default(),
-            has_timed_turns: false,
-            polls: None,
-            cores_min: 1,
-            moves: &MOVE_POLICIES,
-        }
-    }
-}
 
 enum State<D: Disk> {
     Down,
@@ -134,19 +81,6 @@ pub struct Node<D: Disk = SimDisk> {
     /// The last core gets no turn before this time.
     core_hangs_until: Option<Monotonic>,
     pub meter: TurnMeter,
-}
-
-/// The result of a turn.
-#[derive(Debug, PartialEq, Eq)]
-pub enum TurnResult {
-    /// The amount of work that was done.
-    Went(usize),
-    /// One of the drives has opened.
-    Opened(Box<RecoveryReport>),
-    /// No namespace could be opened, and the process has ended.
-    Refused(nvme_log::OpenError),
-    /// The node was stopped, and the process has ended.
-    Ended,
 }
 
 impl<D: Disk> Node<D> {
@@ -454,5 +388,69 @@ impl<D: Disk> Node<D> {
             partitions: recovered.partitions,
             moves: workloads::pick(random, self.options.moves),
         })
+    }
+}
+
+/// The logs of the node, on all its drives.
+impl<D: Disk> Node<D> {
+    /// Each with its drive, while the node runs.
+    fn cores(&self) -> impl Iterator<Item = (&NodeCore<D>, usize)> {
+        let cores = if let State::Running { cores, .. } = &self.state { &cores[..] } else { &[] };
+        cores.iter().zip(self.drives_of_cores.iter().copied())
+    }
+
+    pub fn stores(&self) -> impl Iterator<Item = &Store> {
+        self.cores().map(|(core, _)| core.store())
+    }
+
+    pub fn logs(&self) -> impl Iterator<Item = NodeLog<'_>> {
+        let is_sole = self.drives.len() == 1;
+        self.cores().flat_map(move |(core, drive)| {
+            let store = core.store();
+            let served = if is_sole || store.stop_reason().is_none() { LogRole::Current } else { LogRole::Offline };
+            store.slots().map(move |(slot, id)| {
+                let role = if is_sole || core.serves(id) { served } else { LogRole::Spare };
+                NodeLog { log: store.partition(slot), role, drive }
+            })
+        })
+    }
+
+    /// The drive of the log that has this role.
+    pub fn drive_of(&self, id: PartitionId, role: LogRole) -> Option<usize> {
+        self.logs().find(|it| it.log.id() == id && it.role == role).map(|it| it.drive)
+    }
+
+    /// Whether this is one of several drives, and the node runs without it.
+    pub fn lacks(&self, drive: usize) -> bool {
+        self.drives.len() > 1 && self.cores().any(|(core, own)| own == drive && core.store().stop_reason().is_some())
+    }
+
+    pub fn lacks_a_drive(&self) -> bool {
+        (0..self.drives.len()).any(|drive| self.lacks(drive))
+    }
+
+    /// The partition that is on its way between two cores.
+    pub fn partition_in_transit(&self) -> Option<PartitionId> {
+        self.cores().map(|(core, _)| core).find_map(Core::partition_in_transit)
+    }
+
+    /// The partition whose move to another drive is ending, and the drive that it leaves.
+    pub fn switch(&self) -> Option<(PartitionId, SwitchStep, usize)> {
+        self.cores().find_map(|(core, drive)| core.switch().map(|(id, step)| (id, step, drive)))
+    }
+}
+
+impl Node {
+    /// Reads the current logs from the devices.
+    pub fn export(&self) -> Checked<BTreeMap<PartitionId, Vec<u8>>> {
+        let node = self.options.identity.id;
+        let unreadable = |error| Violation(format!("a device of node {node} cannot be read: {error}"));
+        let mut all = BTreeMap::new();
+        for (index, drive) in self.drives.iter().enumerate().filter(|(index, _)| !self.lacks(*index)) {
+            let mut logs = nvme_tools::export_all(drive.disk.seen()).map_err(unreadable)?;
+            logs.retain(|id, _| self.drive_of(*id, LogRole::Current).is_none_or(|current| current == index));
+            all.extend(logs);
+        }
+        Ok(all)
     }
 }

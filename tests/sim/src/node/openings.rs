@@ -2,7 +2,7 @@
 //! open, unless none does.
 
 use super::drives::{Disk, NodeDrive, drive_name, format, log_arena};
-use super::{MIB, NodeOptions, TurnResult};
+use super::options::{MIB, NodeOptions};
 use crate::scenario::fork;
 use base::{CoreId, DriveIndex, Monotonic, Now, Random, Uuid};
 use data_core::{DriveLayout, OpenedDrive};
@@ -112,4 +112,17 @@ impl<D: Disk> Openings<D> {
         let (opened, started) = self.all.into_iter().map(finish).unzip();
         (self.layout, opened, started)
     }
+}
+
+/// The result of a turn.
+#[derive(Debug, PartialEq, Eq)]
+pub enum TurnResult {
+    /// The amount of work that was done.
+    Went(usize),
+    /// One of the drives has opened.
+    Opened(Box<nvme_log::RecoveryReport>),
+    /// No namespace could be opened, and the process has ended.
+    Refused(nvme_log::OpenError),
+    /// The node was stopped, and the process has ended.
+    Ended,
 }

@@ -24,7 +24,7 @@ use link::{IMAGE_ITEMS_MAX, MoveOrder, RepairOrder, RepairStep, ReplicaReport, T
 use placements::{Placement, Placements};
 use refills::Refills;
 use repair_log::RepairLog;
-use standing::{Place, Standing};
+use standing::{Place, Standing, replicas, standing};
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use wire::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
@@ -155,6 +155,15 @@ impl Custody {
             moves.chunks(IMAGE_ITEMS_MAX).for_each(|orders| node.link.send(ToDataplane::MoveOrders(orders.to_vec())));
         }
         self.placements.next_request(own_registration(node.metadata.image(), node, epoch)?)
+    }
+
+    fn survey(&mut self, node: &mut Surroundings<'_>) {
+        self.undecided.extend(self.cases.keys());
+        let found = survey::survey(self.is_first_start, node);
+        found.emptied.into_iter().for_each(|id| self.open(id).set_emptied(true));
+        found.others.into_iter().for_each(|id| _ = self.open(id));
+        self.wants_unclean_registration |= found.is_wrongly_trusted && !self.has_confessed;
+        self.has_confessed |= found.is_wrongly_trusted;
     }
 
     fn review_undecided(&mut self, node: &mut Surroundings<'_>) {
@@ -354,26 +363,4 @@ fn own_registration<'a>(
     epoch: Option<i64>,
 ) -> Option<&'a BrokerRegistration> {
     image.cluster.broker(node.link.hello()?.node_id).filter(|own| Some(own.epoch.0) == epoch)
-}
-
-fn standing<'a>(
-    own: &'a BrokerRegistration,
-    image: &'a MetadataImage,
-    drives: &Drives,
-    id: PartitionId,
-) -> Option<Standing<'a>> {
-    Standing::of(own, &image.cluster, image.topics.partition(id)?, drives.home(id, image))
-}
-
-fn replicas<'a>(
-    own: &'a BrokerRegistration,
-    image: &'a MetadataImage,
-    drives: &'a Drives,
-) -> impl Iterator<Item = (PartitionId, Standing<'a>)> {
-    image.topics.iter().flat_map(move |topic| {
-        topic.partitions.iter().filter_map(move |(index, partition)| {
-            let id = PartitionId { topic: topic.id, index: *index };
-            Some((id, Standing::of(own, &image.cluster, partition, drives.home(id, image))?))
-        })
-    })
 }

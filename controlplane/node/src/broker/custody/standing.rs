@@ -1,9 +1,9 @@
 //! What the metadata says about this node's replica of a partition, and about the other replicas.
 
-use crate::drives::Home;
-use base::{NodeId, Uuid};
+use crate::drives::{Drives, Home};
+use base::{NodeId, PartitionId, Uuid};
 use image::cluster::{DIRECTORY_MIGRATING, DIRECTORY_REFILLING, DIRECTORY_UNASSIGNED, DIRECTORY_WITHDRAWN};
-use image::{BrokerRegistration, ClusterImage, PartitionRegistration};
+use image::{BrokerRegistration, ClusterImage, MetadataImage, PartitionRegistration};
 
 /// The directory that the metadata names for the replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -159,4 +159,26 @@ impl<'a> Standing<'a> {
     fn can_lead(&self, node: NodeId) -> bool {
         self.cluster.is_active(node) && self.is_online(node)
     }
+}
+
+pub(super) fn standing<'a>(
+    own: &'a BrokerRegistration,
+    image: &'a MetadataImage,
+    drives: &Drives,
+    id: PartitionId,
+) -> Option<Standing<'a>> {
+    Standing::of(own, &image.cluster, image.topics.partition(id)?, drives.home(id, image))
+}
+
+pub(super) fn replicas<'a>(
+    own: &'a BrokerRegistration,
+    image: &'a MetadataImage,
+    drives: &'a Drives,
+) -> impl Iterator<Item = (PartitionId, Standing<'a>)> {
+    image.topics.iter().flat_map(move |topic| {
+        topic.partitions.iter().filter_map(move |(index, partition)| {
+            let id = PartitionId { topic: topic.id, index: *index };
+            Some((id, Standing::of(own, &image.cluster, partition, drives.home(id, image))?))
+        })
+    })
 }

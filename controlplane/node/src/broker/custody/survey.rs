@@ -1,58 +1,60 @@
 //! Finds the replicas that an earlier run, device or broker has left in need of attention.
 
-use super::standing::{Place, Standing};
-use super::{Custody, own_registration, replicas};
+use super::standing::{Place, Standing, replicas};
 use crate::drives::Drives;
 use crate::surroundings::Surroundings;
+use base::PartitionId;
 
-impl Custody {
-    pub(super) fn survey(&mut self, node: &mut Surroundings<'_>) {
-        self.undecided.extend(self.cases.keys());
-        let image = node.metadata.image();
-        let Some(own) = own_registration(image, node, self.surveyed.map(|epoch| epoch.0)) else { return };
-        if node.link.drives().has_several() {
-            replicas(own, image, &Drives::default())
-                .for_each(|(id, _)| node.link.drives_mut().settle(id, image, false));
+#[derive(Debug, Default)]
+pub(super) struct Survey {
+    /// The replicas that may have fewer records than the cluster last knew them to have.
+    pub emptied: Vec<PartitionId>,
+    pub others: Vec<PartitionId>,
+    /// A controller could elect a replica that may lack records.
+    pub is_wrongly_trusted: bool,
+}
+
+pub(super) fn survey(is_first_start: bool, node: &mut Surroundings<'_>) -> Survey {
+    let image = node.metadata.image();
+    let mut survey = Survey::default();
+    let Some(own) = node.link.hello().and_then(|hello| image.cluster.broker(hello.node_id)) else { return survey };
+    if node.link.drives().has_several() {
+        replicas(own, image, &Drives::default()).for_each(|(id, _)| node.link.drives_mut().settle(id, image, false));
+    }
+    let (link, drives) = (&*node.link, node.link.drives());
+    let is_new_device = link.hello().is_some_and(|hello| hello.view_offset.is_none());
+    // Once the data plane serves, its list of stored logs is out of date.
+    let is_starting = !link.is_initialized();
+    // Otherwise, a missing log was created just before a crash, and has never had a record.
+    let has_lost_logs = is_first_start || (is_starting && link.hello().is_some_and(|it| it.damaged));
+    let foreign = replicas(own, image, drives).filter(|(_, it)| it.place() == Place::Foreign).count();
+    // With several drives, each new replica is unassigned for a moment.
+    let may_lack_unassigned = !drives.has_several() || has_lost_logs || foreign > 0 || drives.any_is_new_or_damaged();
+    for (id, standing) in replicas(own, image, drives) {
+        let is_missing = || standing.is_trusted() && link.stored().is_some_and(|all| !all.contains(id));
+        let is_damaged = is_starting && standing.home.is_some_and(|home| home.is_damaged);
+        let is_doubtful = is_starting && standing.home.is_some_and(|home| home.is_doubtful);
+        let may_be_emptied = match standing.place() {
+            Place::Foreign | Place::Refilling => true,
+            _ if standing.has_failed_drive() => false,
+            _ if is_doubtful => true,
+            Place::Unassigned => may_lack_unassigned && is_missing(),
+            Place::Unsupported => is_new_device && is_missing(),
+            Place::Own | Place::Withdrawn => (has_lost_logs || is_damaged) && is_missing(),
+        };
+        if is_starting && is_wrongly_trusted(standing, is_damaged, may_be_emptied) {
+            survey.is_wrongly_trusted = true;
         }
-        let (link, drives) = (&*node.link, node.link.drives());
-        let is_new_device = link.hello().is_some_and(|hello| hello.view_offset.is_none());
-        // Once the data plane serves, its list of stored logs is out of date.
-        let is_starting = !link.is_initialized();
-        // Otherwise, a missing log was created just before a crash, and has never had a record.
-        let has_lost_logs = self.is_first_start || (is_starting && link.hello().is_some_and(|it| it.damaged));
-        let foreign = replicas(own, image, drives).filter(|(_, it)| it.place() == Place::Foreign).count();
-        // With several drives, each new replica is unassigned for a moment.
-        let may_lack_unassigned =
-            !drives.has_several() || has_lost_logs || foreign > 0 || drives.any_is_new_or_damaged();
-        for (id, standing) in replicas(own, image, drives) {
-            let is_missing = || standing.is_trusted() && link.stored().is_some_and(|all| !all.contains(id));
-            let is_damaged = is_starting && standing.home.is_some_and(|home| home.is_damaged);
-            let is_doubtful = is_starting && standing.home.is_some_and(|home| home.is_doubtful);
-            let may_be_emptied = match standing.place() {
-                Place::Foreign | Place::Refilling => true,
-                _ if standing.has_failed_drive() => false,
-                _ if is_doubtful => true,
-                Place::Unassigned => may_lack_unassigned && is_missing(),
-                Place::Unsupported => is_new_device && is_missing(),
-                Place::Own | Place::Withdrawn => (has_lost_logs || is_damaged) && is_missing(),
-            };
-            if is_starting && !self.has_confessed && is_wrongly_trusted(standing, is_damaged, may_be_emptied) {
-                self.wants_unclean_registration = true;
-            }
-            if may_be_emptied {
-                self.open(id).set_emptied(true);
-            } else if standing.is_misplaced() || standing.awaits_election() || drives.needs_attention(id) {
-                self.open(id);
-            }
-        }
-        self.has_confessed |= self.wants_unclean_registration;
-        if foreign > 0 {
-            tracing::info!(
-                count = foreign,
-                "replicas of this node were on another device; they fill again on this one"
-            );
+        if may_be_emptied {
+            survey.emptied.push(id);
+        } else if standing.is_misplaced() || standing.awaits_election() || drives.needs_attention(id) {
+            survey.others.push(id);
         }
     }
+    if foreign > 0 {
+        tracing::info!(count = foreign, "replicas of this node were on another device; they fill again on this one");
+    }
+    survey
 }
 
 /// Whether a controller could elect the replica although one of several drives may have lost its records. Only then

@@ -1,15 +1,16 @@
 //! `pollux drive add` formats further drives, and then lists them. After a crash, the node starts with the drives that are
 //! listed, and the command can be repeated for the others.
 
-use super::AddArgs;
 use super::stopped_node::StoppedNode;
+use crate::cli::DriveAddArgs;
 use crate::device::{self, refuse};
-use crate::directories::{contents, controlplane_path, host_paths, random, real_path};
+use crate::directories::{controlplane_path, random, real_path};
 use crate::drives::configured::{ConfiguredDrives, device_in};
 use crate::drives::creation::{blanks, prepare_folder, stored_id};
 use crate::drives::list::{Drive, DriveList};
 use crate::drives::namespace_id::{ChosenId, NamespaceId};
 use crate::drives::survey::locate;
+use crate::host_paths::{contents, host_paths};
 use crate::processes::options_without_drives;
 use crate::standard_output::print_result;
 use crate::start_error::StartError;
@@ -18,7 +19,7 @@ use settings::{NodeConfig, PathContents, absolute, ensure_distinct_devices, ensu
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-pub(super) fn add(args: &AddArgs) -> Result<ExitCode, StartError> {
+pub(super) fn add(args: &DriveAddArgs) -> Result<ExitCode, StartError> {
     let node = StoppedNode::lock(&args.node)?;
     let StoppedNode { config, configured, .. } = &node;
     let data = &config.data.directory;
@@ -91,7 +92,7 @@ fn known_drives(configured: &ConfiguredDrives) -> Result<Vec<Drive>, StartError>
 
 /// The name and the device of each drive to add.
 fn places(
-    args: &AddArgs,
+    args: &DriveAddArgs,
     config: &NodeConfig,
     configured: &ConfiguredDrives,
 ) -> Result<Vec<(PathBuf, DeviceName)>, StartError> {

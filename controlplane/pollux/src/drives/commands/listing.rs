@@ -1,7 +1,7 @@
 //! `pollux drive list`.
 
-use super::ListArgs;
 use super::stopped_node::StoppedNode;
+use crate::cli::DriveListArgs;
 use crate::drives::survey::Survey;
 use crate::standard_output::print_result;
 use crate::start_error::StartError;
@@ -19,7 +19,7 @@ struct DriveRow {
     failure: Option<String>,
 }
 
-pub(super) fn list(args: &ListArgs) -> Result<ExitCode, StartError> {
+pub(super) fn list(args: &DriveListArgs) -> Result<ExitCode, StartError> {
     let StoppedNode { config, configured, .. } = &StoppedNode::lock(&args.node)?;
     let survey = Survey::of(config, configured)?;
     let mut rows = Vec::new();

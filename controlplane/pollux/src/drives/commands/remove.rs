@@ -1,7 +1,7 @@
 //! `pollux drive remove` takes a drive off the list, in one step. It leaves the device as it is.
 
-use super::RemoveArgs;
 use super::stopped_node::{StoppedNode, report_losses};
+use crate::cli::DriveRemoveArgs;
 use crate::device::refuse;
 use crate::drives::list::{DriveList, find_drive};
 use crate::drives::namespace_id::NamespaceId;
@@ -12,7 +12,7 @@ use commands::counted;
 use settings::absolute;
 use std::process::ExitCode;
 
-pub(super) fn remove(args: &RemoveArgs) -> Result<ExitCode, StartError> {
+pub(super) fn remove(args: &DriveRemoveArgs) -> Result<ExitCode, StartError> {
     let StoppedNode { config, configured, .. } = &StoppedNode::lock(&args.node)?;
     let data = &config.data.directory;
     let stored = NamespaceId::of(data);

@@ -6,7 +6,7 @@
 //! step and the last, the node refuses to start, and the command can be repeated.
 
 use super::stopped_node::{StoppedNode, report_losses};
-use crate::cli::NodeArgs;
+use crate::cli::ReplacementArgs;
 use crate::device::{self, refuse};
 use crate::directories::{controlplane_path, random};
 use crate::drives::creation::{blanks, stored_id};
@@ -17,21 +17,8 @@ use crate::processes::options_without_drives;
 use crate::standard_output::print_result;
 use crate::start_error::StartError;
 use base::{NodeId, Uuid};
-use clap::Args;
 use std::path::Path;
 use std::process::ExitCode;
-
-#[derive(Args, Debug, Clone)]
-pub struct ReplacementArgs {
-    #[command(flatten)]
-    pub node: NodeArgs,
-    /// Use a device that holds data. Give its serial number (see `pollux doctor`), or its name if it has none.
-    #[arg(long, value_name = "SERIAL")]
-    erase: Option<String>,
-    /// Go on although some partitions have no other complete replica. The command otherwise only lists them.
-    #[arg(long)]
-    accept_loss: bool,
-}
 
 pub(super) fn replace(given: Option<&Path>, args: &ReplacementArgs) -> Result<ExitCode, StartError> {
     let node = StoppedNode::lock(&args.node)?;

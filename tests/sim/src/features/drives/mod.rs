@@ -16,6 +16,7 @@ use base::{NodeId, Random};
 use checks::{count_illnesses, has_refilled, have_working_leaders, led_beside, wait_for_order};
 use operator::{CANCELLED, Mover, REDIRECTED};
 use std::time::Duration;
+use steps::ABSENCE_MAX;
 use steps::{BLOWS, Move, STEPS, Step};
 use workloads::requests::configure_brokers;
 use workloads::{Checked, Violation, pick};
@@ -52,8 +53,6 @@ pub const REQUIRED: Required = Required {
     ],
 };
 
-/// A drive that is removed during the faults stays away for up to this time.
-const ABSENCE_MAX: Duration = Duration::from_secs(6);
 const THROTTLE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
 /// Its creation meets the last failure of a drive, so the metadata does not name the drives of its replicas yet.
 const LATE_TOPIC: &str = "late-topic";

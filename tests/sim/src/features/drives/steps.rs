@@ -9,6 +9,9 @@ use data_core::SwitchStep;
 use std::time::Duration;
 use workloads::{Checked, pick, some_time};
 
+/// A drive that is removed during the faults stays away for up to this time.
+pub(super) const ABSENCE_MAX: Duration = Duration::from_secs(6);
+
 const AIMING_TIME_MAX: Duration = Duration::from_millis(700);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,7 +98,7 @@ impl Move {
             Blow::NewDriveFails => Some(self.to),
         };
         if let Some(drive) = failing {
-            let until = faults.some_end(world, lasts + super::ABSENCE_MAX);
+            let until = faults.some_end(world, lasts + ABSENCE_MAX);
             world.remove_drive(self.node, drive, until);
         }
         Ok(())
