@@ -91,4 +91,7 @@ pub enum RepairStep {
     /// As `Repair`, and the replica may drop records once: while its assignment has this leader epoch and another
     /// leader, and does not have it in the ISR.
     Drop { leader_epoch: LeaderEpoch },
+    /// As `Repair`, but `CaughtUp` also needs the end of the leader's log. The replica is an eligible leader, and a new
+    /// leader with too few followers keeps a high watermark below what is committed.
+    FillToEnd,
 }

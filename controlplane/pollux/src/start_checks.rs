@@ -2,7 +2,6 @@
 
 use crate::cluster::marks::is_member;
 use crate::cluster::membership::cluster_to_join;
-use crate::device;
 use crate::directories::{controlplane_path, run_path};
 use crate::drives::configured::ConfiguredDrives;
 use crate::drives::list::Drive;

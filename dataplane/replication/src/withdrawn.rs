@@ -23,9 +23,8 @@ pub(crate) fn offer_answer<S>(
         Some(ErrorCode::None) if answer.diverging_epoch.epoch < 0 => {
             SourceAnswer::Records { records, high_watermark: Offset(answer.high_watermark) }
         }
-        Some(ErrorCode::None | ErrorCode::OffsetOutOfRange | ErrorCode::OffsetMovedToTieredStorage) => {
-            SourceAnswer::Outside
-        }
+        Some(ErrorCode::None) => SourceAnswer::Diverged { epoch_end: Offset(answer.diverging_epoch.end_offset) },
+        Some(ErrorCode::OffsetOutOfRange | ErrorCode::OffsetMovedToTieredStorage) => SourceAnswer::Outside,
         Some(ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage) => SourceAnswer::Unreadable,
         _ => SourceAnswer::Refused,
     };

@@ -95,6 +95,14 @@ fn a_replica_fills_again_after_the_grace_period_and_is_not_elected_before_its_en
 }
 
 #[test]
+fn the_refill_of_an_eligible_replica_needs_the_whole_log_of_the_leader() {
+    let mut scene = Scene::with_drives(&[5, 4], "2");
+    scene.fail(DRIVES[0]);
+    scene.cluster.pass(601 * SECOND);
+    assert_eq!((scene.elr(), scene.step(4)), (vec![4], RepairStep::FillToEnd));
+}
+
+#[test]
 fn a_last_copy_that_an_absent_drive_may_have_is_not_created_anew() {
     let mut scene = Scene::with_drives(&[4], "1");
     assert_eq!((scene.leader(), scene.assigned_drive()), (Some(4), Some(DRIVES[0])));

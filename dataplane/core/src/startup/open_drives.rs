@@ -187,7 +187,8 @@ fn run_side_by_side(attempts: &[Attempt]) -> Result<Vec<Outcome>, DataplaneError
 fn identities(listed: &[DriveOptions], found: &[Option<Uuid>]) -> Result<Vec<DriveOptions>, DataplaneError> {
     for (at, id) in found.iter().enumerate().filter(|(_, id)| id.is_some()) {
         if let Some(other) = found[..at].iter().position(|other| other == id) {
-            return Err(DataplaneError::SameDrive(listed[other].device.clone(), listed[at].device.clone()));
+            let [first, second] = [other, at].map(|at| Box::new(listed[at].device.clone()));
+            return Err(DataplaneError::SameDrive(first, second));
         }
     }
     let ids = complete(found.to_vec(), listed.iter().map(|drive| drive.id).collect());

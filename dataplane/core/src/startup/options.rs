@@ -129,7 +129,7 @@ pub enum DataplaneError {
     #[error(
         "{0} and {1} hold the same drive, so one is a copy of the other; name only the one that the node used last"
     )]
-    SameDrive(DeviceName, DeviceName),
+    SameDrive(Box<DeviceName>, Box<DeviceName>),
     #[error("{0} does not answer; check the drive")]
     Silent(DeviceName),
     #[error(

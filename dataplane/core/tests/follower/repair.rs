@@ -195,6 +195,26 @@ fn a_patch_waits_for_a_leader_that_can_read_the_batch_and_drops_nothing() {
 }
 
 #[test]
+fn an_eligible_replica_fills_to_the_end_of_the_leader() {
+    let log = log_of(100);
+    let mut script = Script::filled(&log[..2], &[]);
+    let partition = PartitionId { topic: TOPIC, index: PartitionIndex(0) };
+    script.plane.say(ToDataplane::RepairOrders(vec![RepairOrder { partition, round: 1, step: RepairStep::FillToEnd }]));
+    script.report_when(|report| report.round == 1);
+    script.assign(0..1, 2, LATER);
+    let mut diverged = committed(0, &[]);
+    (diverged.diverging_epoch.epoch, diverged.diverging_epoch.end_offset) = (LATER, 8);
+    script.supply(i64::MAX, diverged);
+    // The leader has restarted, and has too few followers to raise its high watermark.
+    script.supply(2, committed(0, &log[2..5]));
+    script.position(0);
+    assert_eq!(script.progress(), RepairProgress::Working);
+    script.answer(vec![committed(0, &log[5..])]);
+    script.await_progress(CaughtUp);
+    script.stop();
+}
+
+#[test]
 fn the_last_copy_drops_nothing_serves_the_rest_and_tells_each_control_plane() {
     let log = log_of(100_000);
     let mut script = Script::damaged(&log, COMPACT);

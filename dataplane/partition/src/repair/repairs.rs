@@ -53,6 +53,9 @@ impl<'a> Repairs<'a> {
         let id = order.partition;
         let Some(repair) = self.repair_of(store, id) else { return };
         repair.on_order(order);
+        if order.step == RepairStep::FillToEnd && repair.has_to_turn_back(store) {
+            self.followed.stop(id);
+        }
         if matches!(order.step, RepairStep::Drop { .. }) {
             // The replica follows anew, which ends its pause.
             self.followed.stop(id);

@@ -19,8 +19,12 @@ pub enum SourceAnswer<'a> {
         records: &'a [u8],
         high_watermark: Offset,
     },
-    /// The offset is not in the leader's local log, or the logs diverge before it.
+    /// The offset is not in the leader's local log.
     Outside,
+    /// The logs diverge before the offset. The leader has no record of the named epoch from `epoch_end` on.
+    Diverged {
+        epoch_end: Offset,
+    },
     /// The leader cannot read its own copy.
     Unreadable,
     /// Any other error.
@@ -31,8 +35,14 @@ pub enum SourceAnswer<'a> {
 #[derive(Clone, Copy, Debug)]
 enum Purpose {
     Follow,
-    Patch { from: Offset },
-    Check { from: Offset },
+    Patch {
+        from: Offset,
+    },
+    Check {
+        from: Offset,
+    },
+    /// A Fetch beyond every log diverges at the end of the leader's log.
+    FindEnd,
 }
 
 /// How far a replica has come with the leader of one epoch.
@@ -43,6 +53,8 @@ struct Attempt {
     missing: Missing,
     /// The leader's last high watermark, if that came after the last drop.
     goal: Option<Offset>,
+    /// Where the leader's log ended when it was asked.
+    leader_end: Option<Offset>,
     fruitless_since: Option<Monotonic>,
     progress: RepairProgress,
 }
@@ -92,9 +104,14 @@ impl ReplicaRepair {
         self.step != RepairStep::Serve
     }
 
-    /// Whether the replica has found damage while it waits for new records, which may never come.
+    /// Whether the replica has found damage or got a new order while it waits for new records, which may never come.
     pub(crate) fn has_to_turn_back(&self, store: &Store) -> bool {
-        self.is_withdrawn() && matches!(self.purpose, Purpose::Follow) && self.remedy(store) != Remedy::Nothing
+        let has_other_work = || self.lacks_leader_end() || self.remedy(store) != Remedy::Nothing;
+        self.is_withdrawn() && matches!(self.purpose, Purpose::Follow) && has_other_work()
+    }
+
+    fn lacks_leader_end(&self) -> bool {
+        self.step == RepairStep::FillToEnd && self.attempt.leader_end.is_none()
     }
 
     pub(crate) fn is_stale(&self) -> bool {
@@ -113,6 +130,9 @@ impl ReplicaRepair {
     pub(crate) fn on_order(&mut self, order: RepairOrder) {
         self.round = order.round;
         self.step = order.step;
+        if self.lacks_leader_end() && self.attempt.progress == RepairProgress::CaughtUp {
+            self.attempt.progress = RepairProgress::Working;
+        }
         if !self.is_withdrawn() {
             self.attempt = Attempt::default();
             self.dropping = None;
@@ -199,8 +219,9 @@ impl ReplicaRepair {
         let Some(at_end) = log.settle(now, store)? else { return Ok(None) };
         self.dropping = None;
         self.purpose = match self.remedy(store) {
+            Remedy::Nothing if self.lacks_leader_end() => Purpose::FindEnd,
             Remedy::Nothing => {
-                if self.attempt.goal.is_some_and(|goal| at_end.offset >= goal) {
+                if self.attempt.is_reached(at_end.offset) {
                     self.attempt.progress = RepairProgress::CaughtUp;
                 }
                 Purpose::Follow
@@ -222,6 +243,7 @@ impl ReplicaRepair {
         Ok(Some(match self.purpose {
             Purpose::Follow => at_end,
             Purpose::Patch { from } | Purpose::Check { from } => self.position_at(store, at_end, from),
+            Purpose::FindEnd => FetchPosition { offset: Offset(i64::MAX), last_epoch: Some(leader_epoch), ..at_end },
         }))
     }
 
@@ -281,6 +303,15 @@ impl ReplicaRepair {
                 attempt.progress = RepairProgress::Blocked;
                 return Ok(false);
             }
+            (Purpose::FindEnd, SourceAnswer::Diverged { epoch_end }) => {
+                attempt.leader_end = Some(epoch_end);
+                attempt.fruitless_since = None;
+                return Ok(true);
+            }
+            (Purpose::FindEnd, _) => {
+                attempt.on_fruitless(now.monotonic);
+                return Err(FollowError::Repairing);
+            }
             (Purpose::Patch { from } | Purpose::Check { from }, _) => from,
         };
         let records = match answer {
@@ -317,6 +348,10 @@ impl ReplicaRepair {
 }
 
 impl Attempt {
+    fn is_reached(&self, end: Offset) -> bool {
+        self.goal.is_some_and(|goal| end >= goal) && self.leader_end.is_none_or(|leader_end| end >= leader_end)
+    }
+
     fn on_fruitless(&mut self, now: Monotonic) {
         if now.since(*self.fruitless_since.get_or_insert(now)) >= FRUITLESS_MAX {
             self.progress = RepairProgress::Blocked;
@@ -327,7 +362,7 @@ impl Attempt {
         let progress = match answer {
             SourceAnswer::Refused => return,
             SourceAnswer::Unreadable => RepairProgress::Blocked,
-            SourceAnswer::Outside => RepairProgress::Working,
+            SourceAnswer::Outside | SourceAnswer::Diverged { .. } => RepairProgress::Working,
             SourceAnswer::Records { high_watermark, .. } => {
                 self.goal = Some(high_watermark).filter(|known| *known >= Offset::ZERO);
                 RepairProgress::Working

@@ -329,11 +329,13 @@ impl Custody {
             self.placements.add(id, Placement { directory, partition_epoch, paused_round: case.paused_round() });
         }
         let is_pending = directory.is_some() || verdict == Verdict::LeaveElr;
+        let is_owed_all = case.may_be_emptied() && !case.needs_drop() && standing.is_trusted();
+        let repair = if is_owed_all { RepairStep::FillToEnd } else { RepairStep::Repair };
         let step = match verdict {
-            Verdict::Repair => RepairStep::Repair,
+            Verdict::Repair => repair,
             Verdict::Drop => RepairStep::Drop { leader_epoch: standing.partition.leader_epoch },
             // A repair goes on until the metadata has changed, but a permit to drop records ends at once.
-            _ if is_pending && case.step() != RepairStep::Serve => RepairStep::Repair,
+            _ if is_pending && case.step() != RepairStep::Serve => repair,
             _ => RepairStep::Serve,
         };
         if step != case.step() {

@@ -416,7 +416,7 @@ impl Observer {
         tracing::debug!("REPAIR {}: {:?}", self.metadata.name(order.partition), order.step);
         match order.step {
             RepairStep::Serve => {}
-            RepairStep::Repair => self.note(Moment::RepairOrdered, node),
+            RepairStep::Repair | RepairStep::FillToEnd => self.note(Moment::RepairOrdered, node),
             RepairStep::Drop { .. } => self.note(Moment::DropOrdered, node),
         }
     }
