@@ -218,6 +218,20 @@ fn a_few_copies_run_at_a_time_and_begin_again_after_a_restart() {
 }
 
 #[test]
+fn a_replica_whose_copy_does_not_begin_stops_no_other_move() {
+    let mut model = Model::draining(6);
+    model.complete_copies();
+    let mut stuck = None;
+    for _ in 0..10 {
+        model.step();
+        model.drives[1].future_replicas.retain(|name, _| stuck.get_or_insert(name.clone()) != name);
+        model.complete_copies();
+    }
+    assert_eq!(model.mover.tally().moved, 5);
+    assert!(matches!(model.failures_at_the_end()[..], [MoveFailure::NotStarted(_)]));
+}
+
+#[test]
 fn each_mishap_ends_all_moves_with_its_reason() {
     let after = |mishap: fn(&mut Model)| {
         let mut model = Model::draining(5);

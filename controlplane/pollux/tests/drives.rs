@@ -144,7 +144,9 @@ fn devices_are_known_by_their_ids() {
     let site = Site::new();
     let set = r#"directory=data device=["x","y"]"#;
     site.start_and_fill(set).stop();
+    let of_first = site.partitions_on("data", "data/drive-1");
     site.swap("x", "y");
+    assert_eq!(site.partitions_on("data", "data/drive-1"), of_first);
     let mut node = site.start(set);
     assert_has_records(&node, 0..PARTITIONS);
     node.stop();
@@ -157,6 +159,7 @@ fn devices_are_known_by_their_ids() {
     site.expect("format", "directory=other id=2 device=y", 0, "formatted");
     let foreign = fs::read(site.path("y")).unwrap();
     site.refuses_start(set, 1, "node 2");
+    site.expect("repair data --accept-loss", "", 78, "no longer holds the drive");
     site.expect("drive replace data/drive-1 --accept-loss", set, 78, "the log of Pollux node 2");
     assert!(fs::read(site.path("y")).unwrap() == foreign);
 
@@ -170,6 +173,24 @@ fn devices_are_known_by_their_ids() {
 
     site.rename("data", "copy");
     site.refuses_start("directory=copy", 78, "a copy of that directory must not use it");
+}
+
+#[test]
+fn a_swap_outdates_no_file_and_costs_no_healthy_drive() {
+    let site = Site::new();
+    let set = "log.dirs=a,b metadata.log.dir=meta";
+    fs::create_dir(site.path("b")).unwrap();
+    fs::write(site.path("b/device"), format!("{}\n", site.path("y").display())).unwrap();
+    site.start_and_fill(set).stop();
+    site.swap("a/namespace", "y");
+    for _ in 0..2 {
+        let mut node = site.start(set);
+        assert_has_records(&node, 0..PARTITIONS);
+        node.stop();
+    }
+    // The drive of b is back on y, and the other one is lost.
+    site.rename("a/namespace", "y");
+    site.expect("drive replace b --accept-loss", set, 78, "are intact on");
 }
 
 #[test]

@@ -556,3 +556,23 @@ fn a_removal_waits_for_its_confirmation_until_it_is_durable() {
     node.turns(100);
     assert_eq!(node.partitions.waiting_assignments(), 0);
 }
+
+#[test]
+fn an_assignment_withdraws_a_removal_that_waits_for_room() {
+    let mut node = Node::new(4096, 1);
+    node.lead(P(1), 0, &[]);
+    node.turns(100);
+    let log = node.store.find(P(1)).expect("it was created");
+    // Without a turn, the journal takes only so many changes.
+    let mut epoch = 0;
+    while node.store.start_epoch(log, LeaderEpoch(epoch + 1), Offset::ZERO).is_ok() {
+        epoch += 1;
+    }
+    let removal = ReplicaRemoval { partition: P(1), removed_at: 11 };
+    node.partitions.remove(node.now, &mut node.store, removal).expect("it waits");
+    assert!(node.store.find(P(1)).is_some());
+    let again = ReplicaAssignment { created_at: 12, ..assignment(P(1), epoch + 1, &[]) };
+    node.partitions.apply(node.now, &mut node.store, again).expect("it is assigned again");
+    node.turns(1000);
+    assert_eq!((node.store.find(P(1)), node.partitions.has_replica(P(1))), (Some(log), true));
+}

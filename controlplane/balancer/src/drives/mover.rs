@@ -208,6 +208,12 @@ impl RunningMove {
             (None, None) => step.start.push((name.clone(), to.clone())),
             (None, Some(at)) if now.since(at) < GAP_MAX => {}
             (None, Some(_)) if current.is_none() => return Verdict::Vanished,
+            // A broker keeps the request for a replica that is not whole, and would begin without a throttle later.
+            (None, Some(_)) if self.copied.is_none() => {
+                step.cancel.push((name.clone(), from.clone()));
+                let reason = "no copy has begun; the replica may be under repair, or the drive may be full";
+                return Verdict::Failed(MoveFailure::NotStarted(reason.to_owned()));
+            }
             (None, Some(_)) => return Verdict::Failed(MoveFailure::CopyDropped),
         }
         Verdict::GoesOn

@@ -52,7 +52,7 @@ struct Replica {
     drive: usize,
     is_doubtful: bool,
     is_throttled: bool,
-    /// This control plane has begun to fill it again, after that drive had failed.
+    /// It fills again. If that is given up, it counts as a replica of this failed drive.
     refilled_from: Option<usize>,
 }
 
@@ -216,8 +216,9 @@ impl Drives {
             None if !has_directories => 0,
             None => wish.unwrap_or_else(|| self.choose(id.topic)),
         };
-        let is_throttled = evidence.is_refilling() && !self.all.iter().all(KnownDrive::works);
-        self.insert(id, Replica { drive, is_doubtful, is_throttled, refilled_from: None });
+        let failed = self.all.iter().position(|known| !known.works()).filter(|_| evidence.is_refilling());
+        let refilled_from = failed.filter(|_| self.all[drive].works());
+        self.insert(id, Replica { drive, is_doubtful, is_throttled: failed.is_some(), refilled_from });
         if copies.iter().any(|copy| copy.directory != self.all[drive].drive.id) {
             self.moves.on_spare_copies(id, future);
         }

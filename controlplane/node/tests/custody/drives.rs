@@ -131,6 +131,17 @@ fn a_move_is_ordered_and_cancelled_and_its_end_reaches_the_metadata() {
 }
 
 #[test]
+fn an_eligible_replica_that_had_moved_to_a_replaced_drive_is_not_trusted() {
+    let mut scene = Scene::with_drives(&[5, 4], "2");
+    scene.restart_with(|plane| {
+        plane.stored.clear();
+        plane.hello.drives[2].id = Uuid(0x8003);
+        plane.hello.drives[2].is_new = true;
+    });
+    assert_eq!((scene.elr(), scene.cluster.node(4).status().ready), (vec![], true));
+}
+
+#[test]
 fn a_damaged_drive_leaves_the_eligible_replicas_of_the_others_alone() {
     for (damaged, elr) in [(1, vec![4]), (0, vec![])] {
         let mut scene = Scene::with_drives(&[5, 4], "2");

@@ -68,12 +68,12 @@ impl ConfiguredDrives {
     pub fn matching(config: &NodeConfig, mut drives: Vec<Drive>) -> Result<ConfiguredDrives, StartError> {
         let mut devices = device::of_settings(config)?;
         let names_devices = !devices.is_empty();
-        for drive in &mut drives {
-            drive.device = device::for_node(drive.device.clone(), config);
-            if !names_devices {
-                let in_folder = device::named_in(&drive.name)?.map(|device| device::for_node(device, config));
-                devices.push(in_folder.unwrap_or_else(|| drive.device.clone()));
-            }
+        drives.iter_mut().for_each(|drive| drive.device = device::for_node(drive.device.clone(), config));
+        for drive in drives.iter().filter(|_| !names_devices) {
+            let in_folder = device::named_in(&drive.name)?.map(|device| device::for_node(device, config));
+            // After the kernel has swapped two names, the file still has the old one.
+            let changed = in_folder.filter(|device| drives.iter().all(|other| other.device != *device));
+            devices.push(changed.unwrap_or_else(|| drive.device.clone()));
         }
         let mut changed = Vec::new();
         for drive in &mut drives {

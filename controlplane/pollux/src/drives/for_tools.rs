@@ -1,10 +1,11 @@
 //! The devices that the argument of a tool for stopped nodes means.
 
-use super::list::{DriveList, find_drive};
+use super::list::{Drive, DriveList, find_drive};
+use super::survey::id_on;
 use crate::device;
 use crate::directories::member_path;
 use crate::start_error::StartError;
-use base::DeviceName;
+use base::{DeviceName, Uuid};
 use std::path::{Path, PathBuf};
 
 #[derive(Clone, Debug)]
@@ -22,7 +23,7 @@ pub fn drives_named(name: &DeviceName, only: Option<&Path>) -> Result<Vec<ToolDr
         _ if only.is_some() => return Err(StartError::Invalid(format!("--drive needs a data directory, not {name}"))),
         _ => return alone(name.clone()),
     };
-    let Some(mut list) = DriveList::read(data)? else {
+    let Some(list) = DriveList::read(data)? else {
         if let Some(other) = only.filter(|only| settings::absolute(only) != settings::absolute(data)) {
             return Err(StartError::Invalid(format!("{name} has no drive {}; leave --drive out", other.display())));
         }
@@ -36,10 +37,30 @@ pub fn drives_named(name: &DeviceName, only: Option<&Path>) -> Result<Vec<ToolDr
     };
     list.ensure_no_copy(|_| false)?;
     nvme_tools::expect_devices(list.drives.iter().map(|drive| &drive.device));
-    match only {
-        Some(given) => alone(list.drives.remove(find_drive(&list.drives, given)?).device),
-        None if list.drives.len() == 1 => alone(list.drives.remove(0).device),
-        None => Ok(list.drives.into_iter().map(|it| ToolDrive { name: Some(it.name), device: it.device }).collect()),
+    let mut drives = identified(list, only)?;
+    match drives.len() {
+        1 => alone(drives.remove(0).device),
+        _ => Ok(drives.into_iter().map(|it| ToolDrive { name: Some(it.name), device: it.device }).collect()),
+    }
+}
+
+/// The kernel may have numbered the devices anew since the last start. A device without a readable id stays with its drive.
+fn identified(mut list: DriveList, only: Option<&Path>) -> Result<Vec<Drive>, StartError> {
+    let found = |drive: &Drive| Some((id_on(&drive.device).ok()?, drive.device.clone()));
+    let found: Vec<(Uuid, DeviceName)> = list.drives.iter().filter_map(found).collect();
+    found.iter().for_each(|(id, device)| list.place(*id, device));
+    let mut drives = list.drives;
+    if let Some(given) = only {
+        drives = vec![drives.remove(find_drive(&drives, given)?)];
+    }
+    let is_foreign = |drive: &&Drive| found.iter().any(|(id, device)| *device == drive.device && *id != drive.id);
+    match drives.iter().find(is_foreign) {
+        Some(Drive { name, device, .. }) => Err(StartError::Invalid(format!(
+            "{device} no longer holds the drive {}, but another one; name the right device instead of the data directory, \
+             or another drive with --drive",
+            name.display()
+        ))),
+        None => Ok(drives),
     }
 }
 

@@ -171,7 +171,7 @@ impl DriveList {
 
     /// A file in the folder of a drive gives the drive its name, as in Kafka. A raw device keeps the name of its drive,
     /// because the kernel may number the devices anew at each boot.
-    fn place(&mut self, id: Uuid, device: &DeviceName) {
+    pub fn place(&mut self, id: Uuid, device: &DeviceName) {
         let Some(at) = self.drives.iter().position(|drive| drive.id == id) else { return };
         let Some(other) = self.drives.iter().position(|drive| drive.device == *device) else {
             self.drives[at].device = device.clone();

@@ -43,9 +43,11 @@ impl Survey {
         let own = &self.drives[at];
         let is_on_it = |replica: &&AssignedReplica| {
             let stores = |found: &SurveyedDrive| found.stored.contains(&replica.partition);
+            let may_store = own.failure.is_some() && !self.drives.iter().any(stores);
             match self.drives.iter().find(|found| found.drive.id == replica.directory) {
-                Some(named) => named.drive.id == own.drive.id || (stores(own) && !stores(named)),
-                None => stores(own) || (own.failure.is_some() && !self.drives.iter().any(stores)),
+                Some(named) if named.drive.id == own.drive.id => true,
+                Some(named) => (stores(own) && !stores(named)) || (may_store && named.failure.is_none()),
+                None => stores(own) || may_store,
             }
         };
         self.replicas.iter().filter(|replica| self.drives.len() == 1 || is_on_it(replica)).collect()
@@ -92,7 +94,7 @@ pub fn locate(configured: &ConfiguredDrives) -> Vec<SurveyedDrive> {
     configured.drives.iter().zip(&ids).map(locate).collect()
 }
 
-fn id_on(device: &DeviceName) -> Result<Uuid, String> {
+pub(super) fn id_on(device: &DeviceName) -> Result<Uuid, String> {
     if !device::exists(device) {
         return Err(format!("{device} is missing or empty"));
     }

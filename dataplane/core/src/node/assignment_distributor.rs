@@ -215,7 +215,8 @@ impl AssignmentDistributor {
     /// The move is over, and the partition is on this core. Its assignment goes before all later ones.
     pub(crate) fn release_held(&mut self, core: CoreId) {
         let Some((id, assignment)) = self.held.take() else { return };
-        let mut set = self.empty_set(id, false);
+        // The set may still wait itself, and must not be confirmed before it is applied.
+        let mut set = self.complete.pop_front_if(|set| set.id == id).unwrap_or_else(|| self.empty_set(id, false));
         set.by_core[usize::from(core.0)].assignments.push(assignment);
         self.complete.push_front(set);
     }

@@ -183,6 +183,7 @@ impl DataplaneError {
             DataplaneError::Open(nvme_log::OpenError::Newer(_) | nvme_log::OpenError::TooManyCores { .. }) => false,
             DataplaneError::Device(_) | DataplaneError::Open(_) | DataplaneError::DeviceLost(_) => true,
             DataplaneError::Lost(_) | DataplaneError::Silent(_) => true,
+            DataplaneError::Memory(nvme_device::ArenaError::Device(_) | nvme_device::ArenaError::Gone) => true,
             _ => false,
         }
     }

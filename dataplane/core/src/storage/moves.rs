@@ -17,6 +17,8 @@ use std::time::Duration;
 const DRAIN_TIME_MAX: Duration = Duration::from_millis(100);
 /// The same for a move to another drive. It includes the last records of the copy, and their flush.
 const SWITCH_TIME_MAX: Duration = Duration::from_millis(500);
+/// Requests wait so long for the deletion of an old log. Then they are refused, because they may name other partitions too.
+const DELETION_WAIT_MAX: Duration = Duration::from_millis(500);
 /// A core looks so often whether the deletion of an old log is flushed.
 const FLUSH_LOOK: Duration = Duration::from_millis(1);
 /// A core passes on commands for so long after their partition has left. A response may take as long to be read.
@@ -59,6 +61,8 @@ enum Step {
         partition: Box<MovingPartition>,
         flush: Option<AwaitedFlush>,
         next_look: Monotonic,
+        /// `None` once commands no longer wait.
+        waits_until: Option<Monotonic>,
     },
     /// The new core writes its checkpoints, or takes its future replica into service.
     Left {
@@ -169,7 +173,8 @@ impl Moves {
         mut command: Command,
     ) -> Option<Command> {
         self.amend(&mut command);
-        let awaited = self.awaited(command.changes_logs());
+        let is_overdue = matches!(self.step, Some(Step::Deleting { waits_until: None, .. }));
+        let awaited = self.awaited(command.changes_logs()).filter(|_| !is_overdue);
         loop {
             let moving = command.find_partition(|id| Some(*id) == awaited || self.left.contains_key(id));
             let Some(partition) = moving else { return Some(command) };
@@ -281,8 +286,8 @@ impl Moves {
         Vec::new()
     }
 
-    /// Takes the next step if it is due. Returns `None` if none was, and otherwise what has waited for a partition that
-    /// stays.
+    /// Takes the next step if it is due. Returns `None` if none was, and otherwise the commands that
+    /// need another look.
     pub(crate) fn advance(
         &mut self,
         core: &mut CoreContext<impl Streams, impl Offload>,
@@ -316,7 +321,9 @@ impl Moves {
                 if copy.is_some() {
                     PartitionCopies::of(partitions).discard(core.now, store, partition);
                     let (moving, next_look) = (Box::new(moving), core.now.monotonic);
-                    self.step = Some(Step::Deleting { id: partition, to, partition: moving, flush: None, next_look });
+                    let (flush, waits_until) = (None, Some(next_look + DELETION_WAIT_MAX));
+                    self.step =
+                        Some(Step::Deleting { id: partition, to, partition: moving, flush, next_look, waits_until });
                 } else {
                     let moving = Box::new((moving, LogMoves::of(store).leave(log)));
                     core.mesh.send(to, CoreMessage::Move(MoveMessage::Arrive { from: core.id, partition: moving }));
@@ -325,12 +332,13 @@ impl Moves {
             }
             // The failed drive may still have the old log, so the copy must not get records that the log lacks.
             Step::Deleting { .. } if store.stop_reason().is_some() => return Some(self.stay(core, store)),
-            Step::Deleting { id, to, partition, flush, .. } => {
+            Step::Deleting { id, to, partition, flush, mut waits_until, .. } => {
                 let flush = flush.or_else(|| store.find(id).is_none().then(|| LogCopies::of(store).next_flush()));
                 if !flush.is_some_and(|flush| LogCopies::of(store).poll_flush(flush)) {
                     let next_look = core.now.monotonic + FLUSH_LOOK;
-                    self.step = Some(Step::Deleting { id, to, partition, flush, next_look });
-                    return None;
+                    let passed = waits_until.take_if(|until| *until <= core.now.monotonic);
+                    self.step = Some(Step::Deleting { id, to, partition, flush, next_look, waits_until });
+                    return passed.map(|_| std::mem::take(&mut self.parked));
                 }
                 core.mesh.send(to, CoreMessage::Move(MoveMessage::Promote { from: core.id, id, partition }));
                 self.step = Some(Step::Left { partition: id, to, is_to_other_drive: true });

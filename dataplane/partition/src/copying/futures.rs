@@ -8,7 +8,8 @@ use base::{CoreId, Monotonic, Offset, PartitionId};
 use batch::CheckedBatch;
 use handoff::LogFacts;
 use nvme_log::{
-    AppendError, AppendMode, AwaitedFlush, ChangeError, LogConfig, LogCopies, LogSlot, RestartState, Store,
+    AppendError, AppendMode, AwaitedFlush, ChangeError, LogConfig, LogCopies, LogSlot, ProducerState, RestartState,
+    Store,
 };
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -22,6 +23,8 @@ const BYTES_A_STEP: usize = 128 << 10;
 const STORE_PAUSE: Duration = Duration::from_millis(1);
 /// The pause after the current replica could not be read.
 const READ_PAUSE: Duration = Duration::from_millis(250);
+/// A copy fails after so many of these pauses in a row, which take 30 s.
+const READ_PAUSES_MAX: u32 = 120;
 
 #[derive(Debug, Default)]
 pub(crate) struct FutureReplicas {
@@ -38,6 +41,9 @@ struct Future {
     created_at: i64,
     /// The pages that have come of a start.
     start: Option<RestartState>,
+    /// Those of the start, until the first batch shows where the log really begins.
+    producers: Vec<ProducerState>,
+    read_pauses: u32,
     task: Task,
 }
 
@@ -90,7 +96,8 @@ impl FutureReplicas {
     /// Call `advance` afterwards.
     pub(crate) fn begin(&mut self, effects: &mut Effects, copy: CopyId, source: CoreId, created_at: i64) {
         self.end(effects, copy.partition);
-        let future = Future { copy, source, created_at, start: None, task: Task::Create };
+        let future =
+            Future { copy, source, created_at, start: None, producers: Vec::new(), read_pauses: 0, task: Task::Create };
         self.all.insert(copy.partition, future);
         self.busy.push_front((copy.partition, Monotonic::ZERO));
     }
@@ -131,12 +138,18 @@ impl FutureReplicas {
             context.store.configure(log, source.config.clone()).expect("the log was just found");
         }
         let ask = Task::Ask { copied: 0, is_flushed: false };
-        let pause = if matches!(content, Content::Unreadable) { READ_PAUSE } else { Duration::ZERO };
+        future.read_pauses = if matches!(content, Content::Unreadable) { future.read_pauses + 1 } else { 0 };
+        if future.read_pauses > READ_PAUSES_MAX {
+            return tell(context.effects, CopyNews::Failed(copy, "the current replica cannot be read"));
+        }
+        let pause = if future.read_pauses > 0 { READ_PAUSE } else { Duration::ZERO };
         future.task = match content {
             Content::Start { at, epochs, producers, is_first, is_last } => {
                 if is_first {
                     future.start = Some(RestartState::new(source.log_start, at, epochs));
+                    future.producers.clear();
                 }
+                future.producers.extend_from_slice(&producers);
                 let start = future.start.as_mut().expect("the first page comes first");
                 producers.into_iter().for_each(|producer| start.add_producer(producer));
                 if is_last { Task::Restart } else { ask }
@@ -203,8 +216,16 @@ impl Future {
                 }
                 Task::Append { bytes, done, source } => {
                     // One answer is on its way to the device at a time, so that the commits of clients stay short.
-                    if *done == 0 {
+                    if *done == 0 && !bytes.is_empty() {
                         settle(*now, store, log, source)?;
+                        let producers = std::mem::take(&mut self.producers);
+                        if let Some(base) = base_before_start(store, log, bytes) {
+                            let start = self.start.get_or_insert_with(|| RestartState::new(base, base, []));
+                            producers.into_iter().for_each(|producer| start.add_producer(producer));
+                            store.restart_with(*now, log, start)?;
+                            self.start = None;
+                            return Err(Halt::Store);
+                        }
                     }
                     append_some(*now, store, log, bytes, done)?;
                     Task::Ask { copied: u32::try_from(bytes.len()).unwrap_or(u32::MAX), is_flushed: false }
@@ -262,6 +283,13 @@ fn start_last_epoch(store: &mut Store, log: LogSlot, source: &SourceState) -> Re
     }
 }
 
+/// The base offset of the first batch, if DeleteRecords has moved the start of the empty log into that batch.
+fn base_before_start(store: &Store, log: LogSlot, bytes: &[u8]) -> Option<Offset> {
+    let stored = store.partition(log);
+    let (batch, _) = (stored.end() == stored.log_start()).then(|| CheckedBatch::check(bytes).ok())??;
+    Some(batch.header().base_offset).filter(|base| *base < stored.end())
+}
+
 fn append_some(now: base::Now, store: &mut Store, log: LogSlot, bytes: &[u8], done: &mut usize) -> Result<(), Halt> {
     let until = *done + BYTES_A_STEP;
     for _ in 0..BATCHES_A_STEP {
@@ -269,13 +297,8 @@ fn append_some(now: base::Now, store: &mut Store, log: LogSlot, bytes: &[u8], do
             break;
         }
         let (batch, _) = CheckedBatch::check(&bytes[*done..]).map_err(|_| Halt::Failed("a batch is damaged"))?;
-        let stored = store.partition(log);
-        if batch.header().base_offset < stored.end() {
-            // DeleteRecords has moved the log start into this batch.
-            if stored.end() > stored.log_start() {
-                return Err(Halt::Failed("the copy does not fit the current replica"));
-            }
-            store.restart_at(log, batch.header().base_offset)?;
+        if batch.header().base_offset < store.partition(log).end() {
+            return Err(Halt::Failed("the copy does not fit the current replica"));
         }
         store.append_batch(now, log, &batch, AppendMode::Follower)?;
         *done += batch.bytes().len();

@@ -38,7 +38,7 @@ struct Source {
     /// The question that has no answer yet.
     future: Option<FutureState>,
     start: Option<Start>,
-    /// The cleaner has left the log alone since the future replica got its first record.
+    /// The cleaner has left the log alone since the future replica was empty, or was found to be a beginning of the log.
     is_unbroken: bool,
     divergences: u32,
     is_held: bool,
@@ -91,6 +91,10 @@ impl CopySources {
     /// While the appends are held, the copy gets all records, and no throttle applies.
     pub(crate) fn set_held(&mut self, copy: CopyId, is_held: bool) {
         for source in self.all.iter_mut().take(ACTIVE_MAX).filter(|source| source.copy == copy) {
+            // The other drive may have hung since it flushed for an earlier attempt.
+            if let Some(future) = source.future.as_mut().filter(|_| is_held && !source.is_held) {
+                future.is_flushed = false;
+            }
             source.is_held = is_held;
             source.has_told_caught_up = is_held;
         }
@@ -185,7 +189,8 @@ impl Source {
     }
 
     /// Whether the future replica is a beginning of the log. Two logs with the same epoch at one offset have the same
-    /// records up to there.
+    /// records up to there, unless one was cleaned: then the copy may have a key whose tombstone is gone. So a copy of an
+    /// earlier run counts only if the log was never compacted, and if it has a record whose epoch can be compared.
     fn continues(&self, log: &Partition, future: FutureState) -> bool {
         let may_lack_tombstones = log.config().compaction.is_some() || log.dirty_offset() > log.local_start();
         let is_proven = self.is_unbroken || (!may_lack_tombstones && future.end > log.log_start());

@@ -206,12 +206,13 @@ impl Partitions {
         }
         let deleted = store.delete(log);
         if deleted == Err(ChangeError::Pressure) {
+            // An assignment may come before the retry. It then finds only the log, and withdraws the removal.
             self.effects.retries.push(Retry::Remove(removal));
-            return Ok(());
+        } else {
+            self.unrecorded_removals += 1;
+            deleted.map_err(|_| AssignmentError::Stopped)?;
+            self.repairs().forget_repair(partition);
         }
-        self.unrecorded_removals += 1;
-        deleted.map_err(|_| AssignmentError::Stopped)?;
-        self.repairs().forget_repair(partition);
         if let Some(token) = self.table.token(partition) {
             self.drop_partition(now, store, token);
         }

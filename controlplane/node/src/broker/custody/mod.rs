@@ -305,7 +305,7 @@ impl Custody {
         let due = drives.failed_at(id).zip(node.settings.refill_after()).map(|(failed, grace)| failed + grace);
         self.timers.extend(due.filter(|due| *due > now).map(|due| (due, id)));
         let is_due = due.is_some_and(|due| due <= now) && standing.follows() && !standing.is_in_isr();
-        if home.has_failed && !is_due {
+        if !standing.follows() || (home.has_failed && !is_due) {
             self.refills.end(id);
         }
         let has_room = node.link.is_initialized() && drives.has_room_for_refill();

@@ -28,7 +28,8 @@ pub(super) fn survey(is_first_start: bool, node: &mut Surroundings<'_>) -> Surve
     // Otherwise, a missing log was created just before a crash, and has never had a record.
     let has_lost_logs = is_first_start || (is_starting && link.hello().is_some_and(|it| it.damaged));
     let foreign = replicas(own, image, drives).filter(|(_, it)| it.place() == Place::Foreign).count();
-    // With several drives, each new replica is unassigned for a moment.
+    // The metadata does not name the drive of a replica that is new or withdrawn, or whose move has just ended.
+    let has_lost_drive = drives.has_several() && is_starting && (foreign > 0 || drives.any_is_new_or_damaged());
     let may_lack_unassigned = !drives.has_several() || has_lost_logs || foreign > 0 || drives.any_is_new_or_damaged();
     for (id, standing) in replicas(own, image, drives) {
         let is_missing = || standing.is_trusted() && link.stored().is_some_and(|all| !all.contains(id));
@@ -40,7 +41,7 @@ pub(super) fn survey(is_first_start: bool, node: &mut Surroundings<'_>) -> Surve
             _ if is_doubtful => true,
             Place::Unassigned => may_lack_unassigned && is_missing(),
             Place::Unsupported => is_new_device && is_missing(),
-            Place::Own | Place::Withdrawn => (has_lost_logs || is_damaged) && is_missing(),
+            Place::Own | Place::Withdrawn => (has_lost_logs || has_lost_drive) && is_missing(),
         };
         if is_starting && is_wrongly_trusted(standing, is_damaged, may_be_emptied) {
             survey.is_wrongly_trusted = true;

@@ -3,6 +3,7 @@
 use super::stopped_node::{StoppedNode, report_losses};
 use crate::cli::DriveRemoveArgs;
 use crate::device::refuse;
+use crate::directories::controlplane_path;
 use crate::drives::list::{DriveList, find_drive};
 use crate::drives::namespace_id::NamespaceId;
 use crate::drives::survey::Survey;
@@ -39,10 +40,17 @@ pub(super) fn remove(args: &DriveRemoveArgs) -> Result<ExitCode, StartError> {
 
     // A later addition must not give the drive an id that it has had.
     stored.addition().end()?;
+    // The metadata may not name this drive for all its replicas. The next start then trusts none that is missing.
+    if !replicas.is_empty() {
+        daemon::forget_run(&controlplane_path(data))?;
+    }
     let mut drives = configured.drives.clone();
     let removed = drives.remove(at);
     DriveList::new(data, drives).write()?;
-    let mut advice = "take it out of log.dirs, data.device and cordoned.log.dirs".to_owned();
+    let mut advice = format!(
+        "take it out of log.dirs, data.device and cordoned.log.dirs, and run `pollux cluster uncordon {}` after the start",
+        config.node.id
+    );
     if removed.name == absolute(data) {
         advice += &format!(". The metadata stays in {name}, so name that folder in metadata.log.dir");
     }

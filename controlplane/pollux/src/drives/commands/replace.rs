@@ -9,10 +9,11 @@ use super::stopped_node::{StoppedNode, report_losses};
 use crate::cli::ReplacementArgs;
 use crate::device::{self, refuse};
 use crate::directories::{controlplane_path, random};
+use crate::drives::configured::ConfiguredDrives;
 use crate::drives::creation::{blanks, stored_id};
 use crate::drives::list::{Drive, DriveList, find_drive, names_of};
 use crate::drives::namespace_id::{ChosenId, NamespaceId};
-use crate::drives::survey::Survey;
+use crate::drives::survey::{Survey, locate};
 use crate::processes::options_without_drives;
 use crate::standard_output::print_result;
 use crate::start_error::StartError;
@@ -32,6 +33,7 @@ pub(super) fn replace(given: Option<&Path>, args: &ReplacementArgs) -> Result<Ex
         None => return refuse(format!("the node has several drives; name one of {} with --drive", names_of(&drives))),
     };
 
+    ensure_not_swapped(configured, at)?;
     let stored = NamespaceId::of(data);
     let name = configured.list.as_ref().map(|_| drives[at].name.clone());
     let interrupted = stored.replacement().read()?;
@@ -67,6 +69,22 @@ pub(super) fn replace(given: Option<&Path>, args: &ReplacementArgs) -> Result<Ex
         "node {} has an empty namespace on {device}, with the directory id {id}; start the node now",
         config.node.id
     ))
+}
+
+/// After a swap, the empty device has the name of a healthy drive.
+fn ensure_not_swapped(configured: &ConfiguredDrives, at: usize) -> Result<(), StartError> {
+    let drives = &configured.drives;
+    let Some(found) = (drives.len() > 1).then(|| locate(configured).remove(at).drive) else { return Ok(()) };
+    match drives.iter().find(|other| other.device == found.device && other.id != found.id) {
+        Some(other) => refuse(format!(
+            "the records of {} are intact on {}, where the node expects {}. Correct the mounts or the names of the devices, \
+             or start the node once. Then `pollux drive list` shows which drive has failed",
+            found.name.display(),
+            found.device,
+            other.name.display()
+        )),
+        None => Ok(()),
+    }
 }
 
 /// The partitions whose only complete replica lies on this drive.
