@@ -30,6 +30,10 @@ impl Scene {
         self.settle();
     }
 
+    fn pass_seconds(&mut self, seconds: u32) {
+        (0..seconds / 10).for_each(|_| self.cluster.pass(10 * SECOND));
+    }
+
     fn fail(&mut self, directory: Uuid) {
         self.say(ToControlPlane::DirectoryFailed { directory, reason: "a test".into() });
     }
@@ -71,7 +75,7 @@ fn a_replica_fills_again_after_the_grace_period_and_is_not_elected_before_its_en
     let mut scene = Scene::with_drives(&[5, 4], "1");
     let single = scene.create("single", 3, &[4]).topic;
     scene.fail(DRIVES[0]);
-    scene.cluster.pass(590 * SECOND);
+    scene.pass_seconds(590);
     assert_eq!(scene.directory(4), DRIVES[0]);
     scene.cluster.pass(11 * SECOND);
     assert_eq!((scene.directory(4), scene.step(4)), (image::cluster::DIRECTORY_REFILLING, RepairStep::Repair));
@@ -98,7 +102,7 @@ fn a_replica_fills_again_after_the_grace_period_and_is_not_elected_before_its_en
 fn the_refill_of_an_eligible_replica_needs_the_whole_log_of_the_leader() {
     let mut scene = Scene::with_drives(&[5, 4], "2");
     scene.fail(DRIVES[0]);
-    scene.cluster.pass(601 * SECOND);
+    scene.pass_seconds(610);
     assert_eq!((scene.elr(), scene.step(4)), (vec![4], RepairStep::FillToEnd));
 }
 

@@ -198,6 +198,7 @@ fn a_patch_waits_for_a_leader_that_can_read_the_batch_and_drops_nothing() {
 fn an_eligible_replica_fills_to_the_end_of_the_leader() {
     let log = log_of(100);
     let mut script = Script::filled(&log[..2], &[]);
+    script.lead(EPOCH + 1);
     let partition = PartitionId { topic: TOPIC, index: PartitionIndex(0) };
     script.plane.say(ToDataplane::RepairOrders(vec![RepairOrder { partition, round: 1, step: RepairStep::FillToEnd }]));
     script.report_when(|report| report.round == 1);
