@@ -159,7 +159,7 @@ fn devices_are_known_by_their_ids() {
     site.expect("format", "directory=other id=2 device=y", 0, "formatted");
     let foreign = fs::read(site.path("y")).unwrap();
     site.refuses_start(set, 1, "node 2");
-    site.expect("repair data --accept-loss", "", 78, "no longer holds the drive");
+    site.expect("repair data --accept-loss", "", 4, "no longer holds the drive");
     site.expect("drive replace data/drive-1 --accept-loss", set, 78, "the log of Pollux node 2");
     assert!(fs::read(site.path("y")).unwrap() == foreign);
 

@@ -13,9 +13,10 @@ use tempfile::TempDir;
 /// The loop device keeps the deleted image, and ends with the mount.
 const MOUNT: &str = "mkfs.ext4 -q -m0 -b4096 -E lazy_journal_init=1 image && mkdir mount \
                      && mount -o loop,noinit_itable image mount && rm image && mkdir mount/data";
-/// The open descriptor keeps the loop device between the two mounts.
+/// The open descriptor keeps the loop device between the two mounts. The kernel closes the files of a killed process's
+/// io_uring a little later.
 const MOUNT_AGAIN: &str = "mountpoint -q mount && device=$(findmnt -no SOURCE mount) && exec 9<$device \
-                           && umount mount && mount -o noinit_itable $device mount";
+                           && until umount mount; do sleep 0.05; done && mount -o noinit_itable $device mount";
 const CLEAN_UP: &str = "read line; mountpoint -q mount && { fsfreeze --unfreeze mount; umount --lazy mount; }";
 const BLOCK_BYTES: u64 = 4096;
 
