@@ -59,6 +59,8 @@ pub struct AssignedReplica {
     pub name: String,
     pub partition: PartitionId,
     pub directory: Uuid,
+    /// The cluster knows that the replica may lack records.
+    pub is_refilling: bool,
     /// The log names no other replica with every acknowledged record.
     pub is_sole_copy: bool,
 }
@@ -75,6 +77,7 @@ pub fn assigned_replicas(directory: &Path, node: NodeId) -> Result<Vec<AssignedR
                 name: format!("{}-{}", topic.name, index.0),
                 partition: PartitionId { topic: id, index: PartitionIndex(index.0) },
                 directory: partition.directories.get(at).copied().unwrap_or(Uuid::ZERO),
+                is_refilling: partition.directory(node) == Some(node::DIRECTORY_REFILLING),
                 is_sole_copy: complete.all(|replica| *replica == node),
             });
         }

@@ -356,7 +356,7 @@ impl ControlPlane {
             ToControlPlane::BodyCancelled { id } => self.shared.link.large_requests().cancel(id),
             ToControlPlane::ConnectionClosed(id) => self.telemetry.on_connection_closed(id),
             ToControlPlane::ReplicaReports { directory, reports } => self.broker.on_reports(directory, reports),
-            ToControlPlane::MoveEnded(report) => self.shared.link.on_move_ended(*report),
+            ToControlPlane::MoveEnded(report) => self.shared.link.on_move_ended(*report, self.shared.metadata.image()),
             ToControlPlane::Pong(_) => self.health.symptoms().on_pong(now.monotonic),
             ToControlPlane::Vitals(vitals) => self.health.on_vitals(*vitals, &mut self.shared.lend(now)),
             ToControlPlane::Usage(_) | ToControlPlane::Tier(_) => {}

@@ -44,6 +44,7 @@ pub use drives::DriveStatus;
 pub use events::{ControlPlaneEvent, ControlPlaneOptions, ControlPlaneOutputs, DiskWork, ExitReason, RUN_FILE};
 pub use health::readiness::Unready;
 pub use health::{DATAPLANE_HANG_MAX, HealthStatus};
+pub use image::cluster::DIRECTORY_REFILLING;
 pub use image::{Credentials, TopicsImage};
 pub use jobs::{ControlPlaneJob, ControlPlaneJobResult, JobPool};
 pub use metadata::start_error::ControlPlaneStartError;

@@ -161,7 +161,7 @@ pub fn ensure_erasable(device: &DeviceName, found: &Inspection, serial: Option<&
     match serial {
         None if found.contents == DeviceContents::Zeroes => Ok(()),
         None => refuse(format!(
-            "{device} holds {}. Name another device in data.device. Only if nobody needs that data, {advice}",
+            "{device} holds {}. Name another device in data.device, or mount another drive. Only if nobody needs that data, {advice}",
             found.contents
         )),
         Some(given) if given == serial_of(device, found) => Ok(()),

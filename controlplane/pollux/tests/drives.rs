@@ -323,5 +323,9 @@ fn the_tools_find_the_drive_of_a_partition() {
     site.rename("b", "unmounted");
     site.expect(&format!("export meta {partition} other"), "", 4, "unless it lies on");
     let losses = site.expect("drive replace b", set, 78, "would lose records");
+    site.expect("drive remove b --accept-loss", set, 0, "no longer uses");
+    let mut node = site.start("log.dirs=a metadata.log.dir=meta");
+    assert_has_records(&node, (0..PARTITIONS).filter(|index| !on_b.contains(index)));
+    node.stop();
     assert!((0..PARTITIONS).all(|index| losses.contains(&format!("{TOPIC}-{index}")) == on_b.contains(&index)));
 }

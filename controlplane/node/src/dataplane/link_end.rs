@@ -192,9 +192,9 @@ impl DataplaneLink {
     }
 
     /// Until the data plane has its images, the report of its stored partitions tells where a replica is.
-    pub fn on_move_ended(&mut self, report: link::MoveReport) {
+    pub fn on_move_ended(&mut self, report: link::MoveReport, image: &MetadataImage) {
         if self.is_initialized() {
-            self.connection.drives.on_move_ended(report);
+            self.connection.drives.on_move_ended(report, image);
         }
     }
 

@@ -328,11 +328,17 @@ impl Drives {
         Some(MoveOrder { partition, to: to.map(|drive| self.all[drive].drive.id), metadata_offset })
     }
 
-    pub fn on_move_ended(&mut self, MoveReport { partition, to, failure }: MoveReport) {
+    pub fn on_move_ended(&mut self, MoveReport { partition, to, failure }: MoveReport, image: &MetadataImage) {
         let Some(drive) = self.index_of(to) else { return };
         if let Some(reason) = failure {
             let drive_name = &self.all[drive].drive.name;
-            tracing::warn!(%partition, drive = drive_name, reason, "a replica stays on its drive, because its move has failed");
+            tracing::warn!(
+                topic = image.topics.get(partition.topic).map(|topic| topic.name.as_str()),
+                partition = partition.index.0,
+                drive = drive_name,
+                reason,
+                "a replica stays on its drive, because its move has failed"
+            );
             self.moves.on_failed(partition, drive);
         } else if let Some(replica) = self.replicas.get(&partition).copied() {
             self.insert(partition, Replica { drive, ..replica });

@@ -60,7 +60,7 @@ impl EffectiveSettings {
                 tracing::error!(
                     invalid = describe(&unreported),
                     "stored settings of this broker are invalid and ignored; the node deletes nothing from topics that \
-                     inherit them until they are corrected (kafka-configs --alter)"
+                     inherit them until they are corrected (kafka-configs --alter, or `pollux cluster uncordon` for a cordon)"
                 );
             }
         }

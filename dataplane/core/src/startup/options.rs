@@ -123,7 +123,7 @@ pub enum DataplaneError {
     Identity { namespace: String, expected: String },
     #[error(
         "{0} is missing or empty, but this node has stored records in it; restore the file or device, or a copy of it. To go on \
-         with an empty one, run `pollux replace-device` with the options of this start"
+         with an empty one, run `pollux replace-device` with the options of this start, and with --drive if the node has several"
     )]
     Lost(DeviceName),
     #[error(

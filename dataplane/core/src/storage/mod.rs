@@ -247,6 +247,7 @@ impl Storage {
                     && self.refused_slabs.begins(now.monotonic, ())
                 {
                     tracing::warn!(
+                        directory_id = %self.drive.id,
                         "the namespace has no free blocks, so producers get KAFKA_STORAGE_ERROR when their partitions \
                          need more space; delete topics, lower retention, or enlarge data.size or the file system"
                     );

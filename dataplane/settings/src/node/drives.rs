@@ -128,7 +128,9 @@ pub fn ensure_distinct_drives(names: &[PathBuf], host: &HostPaths<'_>) -> Result
     let real: Vec<PathBuf> = names.iter().map(|name| (host.real_path)(name)).collect();
     for (at, name) in names.iter().enumerate() {
         if name.to_str().is_none_or(|name| name.contains([',', '\n'])) {
-            return Err(format!("{name:?} cannot be an entry of log.dirs; name a folder without a comma in its path"));
+            return Err(format!(
+                "{name:?} cannot be an entry of log.dirs; name a folder without a comma or a line break in its path"
+            ));
         }
         if let Some(earlier) = real[..at].iter().position(|other| *other == real[at]) {
             return Err(format!(

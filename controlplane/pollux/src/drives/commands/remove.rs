@@ -3,7 +3,6 @@
 use super::stopped_node::{StoppedNode, report_losses};
 use crate::cli::DriveRemoveArgs;
 use crate::device::refuse;
-use crate::directories::controlplane_path;
 use crate::drives::list::{DriveList, find_drive};
 use crate::drives::namespace_id::NamespaceId;
 use crate::drives::survey::Survey;
@@ -37,13 +36,18 @@ pub(super) fn remove(args: &DriveRemoveArgs) -> Result<ExitCode, StartError> {
         ));
     }
     report_losses(&survey.sole_copies_on(at), args.accept_loss)?;
+    // Without the drive, the node would create such a replica anew, and the cluster would take it for complete.
+    let id = configured.drives[at].id;
+    if let Some(unrecorded) = replicas.iter().find(|it| it.directory != id && !it.is_refilling && !args.accept_loss) {
+        return refuse(format!(
+            "{} may lie on {name}, and the cluster does not know that yet. Start the node until it is ready, and stop it. \
+             Then run this command again",
+            unrecorded.name
+        ));
+    }
 
     // A later addition must not give the drive an id that it has had.
     stored.addition().end()?;
-    // The metadata may not name this drive for all its replicas. The next start then trusts none that is missing.
-    if !replicas.is_empty() {
-        daemon::forget_run(&controlplane_path(data))?;
-    }
     let mut drives = configured.drives.clone();
     let removed = drives.remove(at);
     DriveList::new(data, drives).write()?;

@@ -47,6 +47,12 @@ pub(super) fn replace(given: Option<&Path>, args: &ReplacementArgs) -> Result<Ex
     report_losses(&lost_with(&node, at)?, args.accept_loss)?;
 
     let device = &drives[at].device;
+    if drives[at].lies_in_its_folder() && !drives[at].name.exists() {
+        let folder = drives[at].name.display();
+        tracing::warn!(
+            "{folder} is created on the file system of its parent; if a mount is missing, replace the drive again"
+        );
+    }
     stored.replacement().begin(&ChosenId { id, drive: name })?;
     if let Err(error) = blank.format(&options, &drives) {
         // After a mistake in the name of the new device, the node can still start with its old one.
