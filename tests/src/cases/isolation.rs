@@ -21,6 +21,8 @@ const WHOLE_BROKER: &[&str] = &[
     "raw/DescribeConfigs/",
     "java/admin/brokerSettings",
     "tools/configs",
+    // These delete the group with the empty name, which other cases create.
+    "raw/DeleteGroups/",
     // These change settings or features of the whole cluster.
     "raw/IncrementalAlterConfigs/",
     "raw/UpdateFeatures/",

@@ -214,6 +214,7 @@ pub fn others(member: &str) -> Vec<TestedRequest> {
         close(asked(CreatePartitionsRequest { timeout_ms: 1000, ..Default::default() }, 3)),
         close(asked(configs(), 4)),
         close(asked(AlterConfigsRequest::default(), 2)),
+        close(asked(AlterReplicaLogDirsRequest::default(), 2)),
         close(asked(IncrementalAlterConfigsRequest::default(), 1)),
         close(asked(ElectLeadersRequest { timeout_ms: 1000, ..Default::default() }, 2)),
         close(asked(AlterPartitionReassignmentsRequest { timeout_ms: 1000, ..Default::default() }, 0)),

@@ -286,7 +286,12 @@ pub fn delete_groups(s: &mut Script<'_>) -> Result<()> {
     s.prepare(2, LeaveGroupRequest { group_id: text(&group), member_id: text(&member), ..Default::default() })?;
     s.send("success", of(&[&group]))?;
     s.send("again", of(&[&group]))?;
+    coordinated(s, "")?;
+    let name = s.name("of-the-nameless");
+    let id = topic(s, &name, 1, &[])?;
+    s.prepare(8, commit("", NO_GENERATION, "", &[(&name, id, 0, 1)]))?;
     s.send("no name", of(&[""]))?;
+    s.send("no name again", of(&[""]))?;
     s.send("no groups", of(&[]))?;
     Ok(())
 }
