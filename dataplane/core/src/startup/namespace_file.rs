@@ -11,8 +11,8 @@ use std::path::Path;
 /// What the control plane takes of the file system at a first start: its reserve of 4 MiB, and its small files.
 const CONTROL_PLANE_BYTES: u64 = 5 << 20;
 
-/// The largest size of the file: that of the settings, or nine tenths of the free space. The file has
-/// taken `taken` bytes of the free space already.
+/// The largest size of the file: that of the settings, or nine tenths of the free space. The file has taken `taken`
+/// bytes of the free space already.
 pub(crate) fn size_max(options: &DataplaneOptions, file: &Path, taken: u64) -> Result<u64, FileError> {
     if let Some(size) = options.config.data.size {
         return Ok(size);
