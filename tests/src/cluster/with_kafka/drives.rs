@@ -15,6 +15,8 @@ use serde_json::{Value, json};
 pub(super) const DRIVES: usize = 3;
 /// Its only replica is on the drive that goes missing.
 const SOLE: &str = "on-the-last-drive";
+/// It has a replica on each drive.
+const SPREAD: &str = "on-each-drive";
 
 fn drives_of(cluster: &mut Cluster, id: i32) -> BrokerDrives {
     let member = cluster.member(id);
@@ -35,6 +37,16 @@ pub(super) fn empty_last_drive(cluster: &mut Cluster, id: i32) -> Result<()> {
     expect_text(&output_of(cluster, &format!("cluster drain {id} --drive {last} --execute"))?, "between drives")?;
     expect_equal(&shown(cluster, id, "replica_count")?[DRIVES - 1], &json!(0))?;
     expect_equal(shown(cluster, id, "cordoned")?, json!([false, false, true]))
+}
+
+/// Comes before the load. When Apache Kafka 4.4 moves a replica, open transactions may end with INVALID_TXN_STATE.
+pub(super) fn empty_drive_of_kafka(cluster: &mut Cluster, id: i32) -> Result<()> {
+    let topic = creation(SPREAD, DRIVES as i32, &[("min.insync.replicas", "1")]);
+    create(&mut cluster.connect()?, &assigned(topic, vec![vec![id]; DRIVES]))?;
+    wait_until_usable(&mut drives_of(cluster, id).raw(), SPREAD, DRIVES as i32)?;
+    empty_last_drive(cluster, id)?;
+    pollux(cluster, &format!("cluster uncordon {id}"))?;
+    pollux(cluster, &format!("topic delete {SPREAD} --yes"))
 }
 
 /// Follows `empty_last_drive`. The controller has to know the drive of a replica, to take away only its leader.

@@ -1,7 +1,7 @@
 //! Three secured nodes of Apache Kafka become three nodes of Pollux, and then nodes of Kafka again. The steps are those
 //! of `controlplane/pollux/docs/migration.md`. Each broker has three drives.
 
-use super::drives::{DRIVES, empty_last_drive, start_without_last_drive};
+use super::drives::{DRIVES, empty_drive_of_kafka, empty_last_drive, start_without_last_drive};
 use super::operator::{expect_refusal, move_replicas, pollux};
 use super::rights;
 use crate::Result;
@@ -73,11 +73,11 @@ impl Migration {
             [KAFKA, POLLUX].map(|side| if self.single { Side { ids: &side.ids[..1], ..side } } else { side });
         let mut cluster = self.format_kafka(options.clone(), old, new)?;
         let result = cluster.recover().and_then(|()| rights::create(&cluster)).and_then(|()| {
+            empty_drive_of_kafka(&mut cluster, old.ids[0])?;
             let load = Load::start_with_groups(&mut cluster, rate, &GROUP_KINDS)?;
             let mut run = Migrating { cluster: &mut cluster, load, kills: self.kills, voters: old.ids.len(), began };
             run.check("Kafka serves")?;
             run.refuse_wrong_settings()?;
-            empty_last_drive(run.cluster, old.ids[0])?;
             if self.upgrade_quorum {
                 eventually(|| pollux(run.cluster, "cluster upgrade-quorum"))?;
             }
