@@ -211,6 +211,10 @@ impl<T: PeerRequest> Peer<T> {
         while let Some((request, _)) = self.waiting.pop_front_if(|(_, deadline)| *deadline <= turn.now) {
             turn.results.push((request, None));
         }
+        let is_stale = |one: &mut Connection<T>| one.request.is_none() && turn.sockets.is_doubtful(one.socket);
+        for stale in Vec::from_iter(self.connections.extract_if(.., is_stale)) {
+            turn.sockets.close(stale.socket);
+        }
         loop {
             let at = self.connections.iter().position(|one| one.request.is_none()).unwrap_or(self.connections.len());
             let Some((request, deadline)) = self.waiting.pop_front_if(|_| at < CONNECTIONS_MAX) else { return };
@@ -477,6 +481,26 @@ mod tests {
         client.send(peer(Some(2)), 1, Monotonic::ZERO);
         assert_eq!(client.advance(&mut sockets, Monotonic::ZERO), [(0, Some(response))]);
         assert!(matches!(sockets.take_work()[0], NetworkWork::Connect { .. }));
+    }
+
+    #[test]
+    fn an_unused_connection_ends_when_another_client_fails_at_its_broker() {
+        let (mut client, mut sockets) = sending_to_broker();
+        sockets.on_arrival(FIRST, refusal(0, ErrorCode::UnsupportedVersion));
+        sockets.on_arrival(FIRST, Ok(versions(0, 1)));
+        client.advance(&mut sockets, Monotonic::ZERO);
+        let frame = last_sent(&mut sockets).head.encode_response(&BrokerHeartbeatResponse::default().into());
+        sockets.on_arrival(FIRST, frame);
+        assert_eq!(client.advance(&mut sockets, Monotonic::ZERO).len(), 1);
+        let other = sockets.connect(&peer(Some(1)), PeerKind::Broker);
+        sockets.avoid_address(other);
+        sockets.take_work();
+        client.send(peer(Some(1)), 1, Monotonic::ZERO);
+        client.advance(&mut sockets, Monotonic::ZERO);
+        assert!(matches!(
+            sockets.take_work()[..2],
+            [NetworkWork::Close { socket: FIRST }, NetworkWork::Connect { .. }]
+        ));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use base::{BrokerEpoch, NodeId};
 use bytes::Bytes;
 use image::BrokerRegistration;
 use names::ExpectedBroker;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use wire::KafkaString;
 use wire::messages::api_versions_response::ApiVersion;
@@ -60,6 +60,9 @@ pub(crate) struct Sockets {
     arrivals: BTreeMap<SocketId, VecDeque<Arrival>>,
     /// The sockets that carry requests for the partitions of a broker.
     to_leaders: BTreeMap<SocketId, NodeId>,
+    /// The sockets to brokers. They leave it when a request to their broker fails, on any socket.
+    trusted: BTreeMap<SocketId, BrokerRun>,
+    doubtful: BTreeSet<SocketId>,
     work: Vec<NetworkWork>,
     controller_software: ControllerSoftware,
 }
@@ -77,6 +80,7 @@ impl Sockets {
         self.dialed += 1;
         let socket = SocketId::Dialed(self.dialed);
         self.arrivals.insert(socket, VecDeque::new());
+        self.trusted.extend(to.broker.map(|broker| (socket, broker)));
         self.work.push(NetworkWork::Connect { socket, host: to.host.to_string(), port: to.port, peer });
         socket
     }
@@ -86,12 +90,22 @@ impl Sockets {
     }
 
     pub fn avoid_address(&mut self, socket: SocketId) {
+        if let Some(broker) = self.trusted.get(&socket).copied() {
+            self.doubtful.extend(self.trusted.extract_if(.., |_, to| *to == broker).map(|(other, _)| other));
+        }
         self.work.push(NetworkWork::AvoidAddress { socket });
+    }
+
+    /// Whether a request to the broker of this socket has failed since it was dialed. The broker may have a new address.
+    pub fn is_doubtful(&self, socket: SocketId) -> bool {
+        self.doubtful.contains(&socket)
     }
 
     pub fn close(&mut self, socket: SocketId) {
         self.arrivals.remove(&socket);
         self.to_leaders.remove(&socket);
+        self.trusted.remove(&socket);
+        self.doubtful.remove(&socket);
         self.work.push(NetworkWork::Close { socket });
     }
 
