@@ -46,6 +46,10 @@ pub(crate) fn decide(
                 // After a controlled shutdown, a broker needs a new registration (KIP-631).
                 true => Decision::Register { chosen: None, previous_epoch: Some(registered.epoch.0) },
                 false if is_same_run => Decision::Keep,
+                // Under the old broker epoch, a leader would trust the last Fetch of a replica that is lost now.
+                false if have_drives_changed(registered, hello) => {
+                    Decision::Register { chosen: None, previous_epoch: Some(registered.epoch.0) }
+                }
                 false => Decision::Fence,
             }
         }
@@ -69,6 +73,13 @@ pub(crate) fn decide(
 fn may_have_lost(last: &RunRecord, hello: &DataplaneHello) -> bool {
     let was_unflushed = last.is_unflushed || (hello.durability_cache && !hello.clean_stop);
     hello.damaged || (was_unflushed && hello.boot_id != last.boot_id)
+}
+
+/// One of several drives has come, has gone, or has lost records.
+fn have_drives_changed(registered: &BrokerRegistration, hello: &DataplaneHello) -> bool {
+    let known = &registered.directories;
+    let is_same = hello.working_drives().count() == known.len() && hello.working_drives().all(|id| known.contains(&id));
+    hello.drives.iter().any(|drive| drive.is_damaged) || !(is_same || known.is_empty())
 }
 
 #[cfg(test)]
@@ -142,6 +153,19 @@ mod tests {
         ];
         for (registered, last, expected) in cases {
             assert_eq!(decide(registered, last, &run(1)), expected, "{registered:?} {last:?}");
+        }
+    }
+
+    #[test]
+    fn other_drives_or_a_damaged_one_get_a_new_epoch_and_keep_the_stop_clean() {
+        let known = BrokerRegistration { directories: vec![Uuid(11), Uuid(12)], ..registered(1000, false) };
+        let decision = |ids: &[u128], is_damaged| {
+            let drives = ids.iter().map(|id| link::Drive { id: Uuid(*id), is_damaged, ..Default::default() }).collect();
+            decide(Some(&known), Some(&last(2, 1000)), &DataplaneHello { drives, ..run(1) })
+        };
+        assert_eq!(decision(&[12, 11], false), Decision::Fence);
+        for (ids, is_damaged) in [(&[11, 12][..], true), (&[11, 13], false), (&[11], false), (&[11, 12, 13], false)] {
+            assert_eq!(decision(ids, is_damaged), new_incarnation(Some(EPOCH)), "{ids:?}");
         }
     }
 
