@@ -65,8 +65,12 @@ impl Evidence<'_> {
         }
     }
 
+    /// The end of a move from a drive that has failed since looks the same, and counts as a refill too.
     pub fn is_refilling(&self) -> bool {
+        let named = self.named().and_then(|id| self.index_of(id));
+        let is_served_elsewhere = self.copies.iter().any(|it| it.is_served && Some(it.directory) != self.named());
         self.named() == Some(DIRECTORY_REFILLING)
+            || (is_served_elsewhere && named.is_some_and(|named| !self.drives[named].works()))
     }
 
     /// A future replica is newer than the current one. An older copy is left from before a failure.

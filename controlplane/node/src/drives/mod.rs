@@ -45,6 +45,8 @@ pub(crate) struct Home {
     pub is_doubtful: bool,
     /// The metadata names one of the node's drives for the replica.
     pub is_named_here: bool,
+    /// The replica fills again here, and the metadata still names the failed drive with its old copy.
+    pub is_beside_old_copy: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -179,14 +181,16 @@ impl Drives {
     pub fn home(&self, id: PartitionId, image: &MetadataImage) -> Option<Home> {
         let replica = self.replicas.get(&id)?;
         let known = &self.all[replica.drive];
-        let named = image.topics.partition(id).and_then(|partition| partition.directory(self.node));
+        let named = image.topics.partition(id).and_then(|partition| self.index_of(partition.directory(self.node)?));
+        let names_failed_drive = named.is_some_and(|named| named != replica.drive && !self.all[named].works());
         Some(Home {
             id: known.drive.id,
             has_failed: !known.works(),
             illness: known.illness,
             is_damaged: known.drive.is_damaged,
             is_doubtful: replica.is_doubtful,
-            is_named_here: named.is_some_and(|named| self.index_of(named).is_some()),
+            is_named_here: named.is_some(),
+            is_beside_old_copy: names_failed_drive && replica.refilled_from.is_some(),
         })
     }
 
@@ -216,9 +220,8 @@ impl Drives {
             None if !has_directories => 0,
             None => wish.unwrap_or_else(|| self.choose(id.topic)),
         };
-        let failed = self.all.iter().position(|known| !known.works()).filter(|_| evidence.is_refilling());
-        let refilled_from = failed.filter(|_| self.all[drive].works());
-        self.insert(id, Replica { drive, is_doubtful, is_throttled: failed.is_some(), refilled_from });
+        let refilled_from = self.all.iter().position(|known| !known.works()).filter(|_| evidence.is_refilling());
+        self.insert(id, Replica { drive, is_doubtful, is_throttled: refilled_from.is_some(), refilled_from });
         if copies.iter().any(|copy| copy.directory != self.all[drive].drive.id) {
             self.moves.on_spare_copies(id, future);
         }

@@ -107,6 +107,35 @@ fn the_refill_of_an_eligible_replica_needs_the_whole_log_of_the_leader() {
 }
 
 #[test]
+fn the_old_copy_of_an_eligible_replica_leads_if_its_drive_returns_before_the_end_of_the_refill() {
+    let mut scene = Scene::with_drives(&[5, 4], "2");
+    scene.fail(DRIVES[0]);
+    scene.pass_seconds(610);
+    assert_ne!(scene.assigned_drive(), Some(DRIVES[0]));
+    scene.stop(5);
+    scene.pass_seconds(120);
+    assert_eq!((scene.leader(), scene.directory(4)), (None, DRIVES[0]));
+    scene.restart_with(|_| ());
+    assert_eq!((scene.leader(), scene.assigned_drive()), (Some(4), Some(DRIVES[0])));
+}
+
+#[test]
+fn an_emptied_replica_without_a_leader_stays_offline_when_its_new_drive_fails_and_returns() {
+    let mut scene = Scene::with_drives(&[4, 5], "2");
+    scene.stop(5);
+    scene.pass_seconds(120);
+    let replace = |plane: &mut Plane| plane.hello.drives[0].id = Uuid(0x8003);
+    scene.restart_with(|plane| {
+        plane.stored.clear();
+        replace(plane);
+    });
+    scene.fail(scene.assigned_drive().unwrap());
+    assert_eq!((scene.leader(), scene.directory(4)), (None, image::cluster::DIRECTORY_REFILLING));
+    scene.restart_with(replace);
+    assert_eq!((scene.leader(), scene.directory(4)), (None, image::cluster::DIRECTORY_REFILLING));
+}
+
+#[test]
 fn a_last_copy_that_an_absent_drive_may_have_is_not_created_anew() {
     let mut scene = Scene::with_drives(&[4], "1");
     assert_eq!((scene.leader(), scene.assigned_drive()), (Some(4), Some(DRIVES[0])));

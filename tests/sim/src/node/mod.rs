@@ -425,6 +425,10 @@ impl<D: Disk> Node<D> {
         self.drives.len() > 1 && self.cores().any(|(core, own)| own == drive && core.store().stop_reason().is_some())
     }
 
+    pub fn lacks_directory(&self, id: Uuid) -> bool {
+        self.drives.iter().position(|drive| drive.id == id).is_some_and(|drive| self.lacks(drive))
+    }
+
     pub fn lacks_a_drive(&self) -> bool {
         (0..self.drives.len()).any(|drive| self.lacks(drive))
     }

@@ -27,7 +27,7 @@ pub(super) enum Verdict {
     Hold,
     /// Its drive has failed, and the metadata says all that there is to say.
     Offline,
-    /// Create it on a working drive. The metadata says already that it may lack records.
+    /// Create it on a working drive. The metadata keeps it offline already.
     Refill,
     /// Delete what the refill has stored, because the drive needs the room.
     GiveUp,
@@ -64,7 +64,7 @@ impl Situation<'_> {
         }
         match standing.place() {
             _ if standing.has_failed_drive() => self.on_failed_drive(),
-            Place::Refilling if self.drive.is_cramped && self.is_spare() && !case.is_whole() => Verdict::GiveUp,
+            Place::Refilling if self.drive.is_cramped && self.is_spare() && !case.is_whole() => self.give_up(),
             _ if standing.is_only_replica() => self.stay_online(),
             _ if standing.partition.leader.is_none() => self.without_leader(),
             Place::Unsupported => self.without_directories(),
@@ -88,17 +88,25 @@ impl Situation<'_> {
         self.standing.follows() && !self.standing.is_in_isr()
     }
 
+    /// That deletes all copies on the working drives, and the failed one may have none.
+    fn give_up(&self) -> Verdict {
+        if self.standing.is_beside_old_copy() { Verdict::MarkRefilling } else { Verdict::GiveUp }
+    }
+
     /// The heartbeat takes only those replicas offline that the metadata assigns to the failed drive.
     fn on_failed_drive(&self) -> Verdict {
         let Situation { case, standing, .. } = self;
         let may_refill = self.drive.may_refill && self.is_spare();
+        // The old copy may become the last one. So the metadata goes on naming it, and its drive can bring it back.
+        let is_eligible = standing.is_in_elr() && !case.may_lack_records();
         match standing.place() {
             Place::Unsupported => Verdict::Offline,
+            Place::Own if may_refill && is_eligible && standing.is_offline() => Verdict::Refill,
             Place::Refilling if may_refill => Verdict::Refill,
             // The drive may return with a part of the replica.
             Place::Refilling if standing.is_overlooked() && standing.successors() > 0 => Verdict::MarkRefilling,
             Place::Refilling => Verdict::Offline,
-            _ if may_refill || (case.may_be_emptied() && standing.follows()) => Verdict::MarkRefilling,
+            _ if (may_refill && !is_eligible) || case.may_be_emptied() => Verdict::MarkRefilling,
             Place::Unassigned if Mistake::FailedDriveKeepsUnassigned.is_made() => Verdict::Offline,
             _ if standing.is_misplaced() || standing.is_overlooked() => Verdict::Restore,
             _ => Verdict::Offline,
@@ -146,6 +154,7 @@ impl Situation<'_> {
                 self.stay_online()
             }
             Place::Own | Place::Unassigned => self.go_offline(),
+            _ if standing.is_beside_old_copy() => Verdict::Offline,
             _ if standing.blocks_last_leader() && case.is_stuck(*now) => Verdict::LeaveElr,
             _ => Verdict::Hold,
         }

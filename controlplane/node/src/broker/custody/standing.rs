@@ -46,6 +46,7 @@ impl<'a> Standing<'a> {
             Some(DIRECTORY_UNASSIGNED | DIRECTORY_MIGRATING) => Place::Unassigned,
             Some(DIRECTORY_WITHDRAWN) => Place::Withdrawn,
             Some(DIRECTORY_REFILLING) => Place::Refilling,
+            _ if self.is_beside_old_copy() => Place::Refilling,
             named if named == self.directory() => Place::Own,
             _ if self.home.is_some_and(|home| home.is_named_here) => Place::Unassigned,
             _ => Place::Foreign,
@@ -61,9 +62,18 @@ impl<'a> Standing<'a> {
         self.home.is_some_and(|home| home.has_failed)
     }
 
+    /// It fills again, and is offline because the metadata names the failed drive with its old copy.
+    pub fn is_beside_old_copy(&self) -> bool {
+        self.home.is_some_and(|home| home.is_beside_old_copy)
+    }
+
+    pub fn is_offline(&self) -> bool {
+        !self.is_online(self.own.id)
+    }
+
     /// The controller would take the leadership or the place in the ISR away, if it looked at the partition.
     pub fn is_overlooked(&self) -> bool {
-        !self.is_online(self.own.id) && (self.leads() || (self.is_in_isr() && self.partition.isr.len() > 1))
+        self.is_offline() && (self.leads() || (self.is_in_isr() && self.partition.isr.len() > 1))
     }
 
     pub fn is_misplaced(&self) -> bool {

@@ -72,8 +72,9 @@ pub struct Observer {
     nodes: BTreeMap<NodeId, WatchedNode>,
     /// Nodes that have lost data, until they have told the controller.
     lossy: BTreeSet<NodeId>,
-    /// The replicas on nodes with several drives that the metadata keeps offline, because they fill again.
-    refilling: BTreeSet<(PartitionId, NodeId)>,
+    /// The replicas on nodes with several drives that the metadata keeps offline, because they fill again. Each has
+    /// the directory that the metadata names.
+    refilling: BTreeMap<(PartitionId, NodeId), Uuid>,
     /// What was committed when each coordinator was elected.
     inherited: BTreeMap<(PartitionId, LeaderEpoch), Offset>,
     /// Proposals that got an error, or whose link ended.
@@ -256,14 +257,26 @@ impl Observer {
         let (before, unseen) = (std::mem::take(&mut watched.logs), std::mem::take(&mut watched.unseen));
         let logs = Vec::from_iter(present());
         for (index, (it, entry)) in data_plane.logs().zip(&logs).enumerate() {
-            if before.get(index) == Some(entry) || it.role == LogRole::Spare {
+            if before.get(index) == Some(entry) {
                 continue;
             }
             let directory = topics.and_then(|topics| topics.partition(entry.0)?.directory(node));
+            if it.role == LogRole::Spare {
+                // The old copy has returned during the refill, and counts from now on.
+                let own = data_plane.drives[it.drive].id;
+                if self.refilling.get(&(entry.0, node)) == Some(&own) && directory.is_none_or(|named| named == own) {
+                    self.refilling.remove(&(entry.0, node));
+                    self.on_log(node, it.log)?;
+                }
+                continue;
+            }
+            let is_served = it.role == LogRole::Current;
             match directory.filter(|_| data_plane.drives.len() > 1) {
-                Some(DIRECTORY_REFILLING) => _ = self.refilling.insert((entry.0, node)),
-                Some(_) => _ = self.refilling.remove(&(entry.0, node)),
-                None => {}
+                Some(named) if named == DIRECTORY_REFILLING || (is_served && data_plane.lacks_directory(named)) => {
+                    self.refilling.insert((entry.0, node), named);
+                }
+                Some(_) if is_served => _ = self.refilling.remove(&(entry.0, node)),
+                _ => {}
             }
             let is_current = |(id, role, _): &&SeenLog| *id == entry.0 && *role == LogRole::Current;
             match (it.role, if data_plane.drives.len() > 1 { logs.iter().filter(is_current).count() } else { 1 }) {
@@ -315,7 +328,7 @@ impl Observer {
         let Some(replicas) = self.partitions.get(&id) else { return Ok(()) };
         let is_excused = |node| {
             self.lossy.contains(&node)
-                || self.refilling.contains(&(id, node))
+                || self.refilling.contains_key(&(id, node))
                 || replicas.marks_of(node).is_some_and(|it| it.is_suspect)
         };
         match self.metadata.electable(id).iter().find(|node| !replicas.is_complete(**node) && !is_excused(**node)) {
