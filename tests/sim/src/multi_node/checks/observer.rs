@@ -289,6 +289,10 @@ impl Observer {
         let mut gone = unseen;
         gone.extend(before.iter().enumerate().filter(|(at, it)| logs.get(*at) != Some(it)).map(|(_, it)| it.0));
         gone.retain(|id| logs.iter().all(|it| it.0 != *id));
+        let is_unserved = |id: &PartitionId| logs.iter().all(|it| it.0 != *id || it.1 != LogRole::Current);
+        if let Some(id) = data_plane.partition_in_transit().filter(is_unserved) {
+            self.partitions.entry(id).or_default().on_left_core(node);
+        }
         let may_exist = |id: &PartitionId| data_plane.partition_in_transit() == Some(*id) || data_plane.lacks_a_drive();
         for id in Vec::from_iter(gone.extract_if(.., |id| !may_exist(id))) {
             self.partitions.entry(id).or_default().remove(node);

@@ -117,6 +117,12 @@ impl Replicas {
         })
     }
 
+    /// A log leaves its core only when it is durable, which may be in the turn of its last commit. Its arrival shows
+    /// whether that was true.
+    pub fn on_left_core(&mut self, node: NodeId) {
+        self.replicas.entry(node).and_modify(|replica| replica.marks.durable_end = replica.marks.end);
+    }
+
     /// Returns whether these replicas have the same end, and know that all their records are committed.
     pub fn are_level(&self, nodes: &[NodeId]) -> bool {
         let end = nodes.iter().filter_map(|node| self.marks_of(*node)).map(|marks| marks.end).max();
