@@ -52,6 +52,9 @@ pub struct Classic {
     /// start a rebalance.
     rounds: u32,
     sent_at: Monotonic,
+    /// When the member sent the first JoinGroup of this round that got no answer. As in Kafka, a stable group renews no
+    /// session for a repeated JoinGroup, or for the SyncGroup after it.
+    unanswered_join: Option<Monotonic>,
 }
 
 impl Classic {
@@ -102,13 +105,14 @@ impl Classic {
     fn on_synced(&mut self, assignment: &[u8], member: &mut Member, turn: &mut Turn<'_>) -> Checked<Next> {
         let Phase::Syncing { generation, .. } = self.phase else { unreachable!("SyncGroup was sent") };
         self.rounds += 1;
+        let renewed_at = self.unanswered_join.take().unwrap_or(self.sent_at);
         member.set_epoch(generation);
         member.assign(embedded::read_assignment(assignment)?, turn);
         if member.claim().is_revoking {
             self.phase = Phase::Revoking;
         } else {
             self.phase = Phase::Stable;
-            member.renew_lease(self.sent_at, turn.habits);
+            member.renew_lease(renewed_at, turn.habits);
         }
         Ok(Next::AfterInterval)
     }
@@ -211,7 +215,12 @@ impl Protocol for Classic {
             Some(ResponseKind::SyncGroup(response)) => response.error_code,
             Some(ResponseKind::Heartbeat(response)) => response.error_code,
             Some(other) => unreachable!("the classic protocol has no {}", other.api()),
-            None => ErrorCode::NetworkException.code(),
+            None => {
+                if matches!(self.phase, Phase::Joining) {
+                    self.unanswered_join.get_or_insert(self.sent_at);
+                }
+                ErrorCode::NetworkException.code()
+            }
         };
         self.on_error(code, member, turn)
     }

@@ -177,10 +177,12 @@ impl Queue {
     }
 
     /// The write of an unconfirmed reject may be stored after the accept that has replaced it. That accept stands.
+    /// So does a gap that a consumer names for a further delivery, which is stored as `ARCHIVED`.
     pub fn was_archiving(&self, offset: i64) -> bool {
         let is_replaced =
             |fate: &Fate| fate.confirmation.is_some() && fate.verdicts.ends_with(&[Verdict::Reject, Verdict::Accept]);
-        self.fates.get(&offset).is_some_and(|fate| fate.was_archiving && !is_replaced(fate))
+        let is_gap = |fate: &Fate| fate.verdicts.len() > 1 && fate.verdicts.ends_with(&[Verdict::Gap]);
+        self.fates.get(&offset).is_some_and(|fate| fate.was_archiving && !is_replaced(fate) && !is_gap(fate))
     }
 
     /// Returns whether a consumer has seen the last delivery that the limit allows.
