@@ -39,17 +39,13 @@ pub(crate) fn decide(
             Decision::Register { chosen: None, previous_epoch: None }
         }
         (Some(registered), Some(last)) if registered.incarnation == last.incarnation => {
-            match registered.in_controlled_shutdown {
-                _ if !is_same_run && may_have_lost(last, hello) => {
-                    Decision::Register { chosen: None, previous_epoch: None }
-                }
-                // After a controlled shutdown, a broker needs a new registration (KIP-631).
-                true => Decision::Register { chosen: None, previous_epoch: Some(registered.epoch.0) },
-                false if is_same_run => Decision::Keep,
-                // Under the old broker epoch, a leader would trust the last Fetch of a replica that is lost now.
-                false if have_drives_changed(registered, hello) => {
-                    Decision::Register { chosen: None, previous_epoch: Some(registered.epoch.0) }
-                }
+            // After a controlled shutdown, a broker needs a new registration (KIP-631).
+            let needs_new_epoch =
+                registered.in_controlled_shutdown || (!is_same_run && have_drives_changed(registered, hello));
+            match is_same_run {
+                false if may_have_lost(last, hello) => Decision::Register { chosen: None, previous_epoch: None },
+                _ if needs_new_epoch => Decision::Register { chosen: None, previous_epoch: Some(registered.epoch.0) },
+                true => Decision::Keep,
                 false => Decision::Fence,
             }
         }
@@ -75,7 +71,8 @@ fn may_have_lost(last: &RunRecord, hello: &DataplaneHello) -> bool {
     hello.damaged || (was_unflushed && hello.boot_id != last.boot_id)
 }
 
-/// One of several drives has come, has gone, or has lost records.
+/// Whether the node has gained or lost a drive since its registration, or has a damaged one. Its replicas may then be
+/// shorter than in the last run. A leader forgets what they have fetched only if the broker gets a new epoch.
 fn have_drives_changed(registered: &BrokerRegistration, hello: &DataplaneHello) -> bool {
     let known = &registered.directories;
     let is_same = hello.working_drives().count() == known.len() && hello.working_drives().all(|id| known.contains(&id));

@@ -65,7 +65,9 @@ impl Evidence<'_> {
         }
     }
 
-    /// The end of a move from a drive that has failed since looks the same, and counts as a refill too.
+    /// Whether the previous connection of the link has left a refill unfinished. Either the metadata says so, or it
+    /// names a failed drive while another drive serves the replica. A move whose source fails right after the switch
+    /// leaves the same picture. Such a replica is offline too, so it returns as after a refill.
     pub fn is_refilling(&self) -> bool {
         let named = self.named().and_then(|id| self.index_of(id));
         let is_served_elsewhere = self.copies.iter().any(|it| it.is_served && Some(it.directory) != self.named());

@@ -45,7 +45,7 @@ pub(crate) struct Home {
     pub is_doubtful: bool,
     /// The metadata names one of the node's drives for the replica.
     pub is_named_here: bool,
-    /// The replica fills again here, and the metadata still names the failed drive with its old copy.
+    /// A refill writes a new copy to this drive. The metadata still names the failed drive, which has the old copy.
     pub is_beside_old_copy: bool,
 }
 
@@ -53,8 +53,8 @@ pub(crate) struct Home {
 struct Replica {
     drive: usize,
     is_doubtful: bool,
-    is_throttled: bool,
-    /// It fills again. If that is given up, it counts as a replica of this failed drive.
+    /// Set during a refill, which is throttled. If the node gives the refill up, the replica counts as one of this
+    /// failed drive again.
     refilled_from: Option<usize>,
 }
 
@@ -221,7 +221,7 @@ impl Drives {
             None => wish.unwrap_or_else(|| self.choose(id.topic)),
         };
         let refilled_from = self.all.iter().position(|known| !known.works()).filter(|_| evidence.is_refilling());
-        self.insert(id, Replica { drive, is_doubtful, is_throttled: refilled_from.is_some(), refilled_from });
+        self.insert(id, Replica { drive, is_doubtful, refilled_from });
         if copies.iter().any(|copy| copy.directory != self.all[drive].drive.id) {
             self.moves.on_spare_copies(id, future);
         }
@@ -268,7 +268,7 @@ impl Drives {
             let replica = self.replicas[&assignment.partition];
             assignment.directory = Some(self.all[replica.drive].drive.id);
             assignment.created_at = part.provenance.metadata_offset;
-            if replica.is_throttled {
+            if replica.refilled_from.is_some() {
                 assignment.config.retain(|(name, _)| name != THROTTLED.0);
                 assignment.config.push((THROTTLED.0.to_owned(), THROTTLED.1.to_owned()));
             }
@@ -293,7 +293,7 @@ impl Drives {
         let rank = |(drive, known): &(usize, &KnownDrive)| (self.spread.get(&(id.topic, *drive)), known.crowding());
         let (drive, _) = roomy.min_by_key(rank).expect("the caller has asked for room");
         let refilled_from = self.replicas.get(&id).map(|replica| replica.drive);
-        self.insert(id, Replica { drive, is_doubtful: false, is_throttled: true, refilled_from });
+        self.insert(id, Replica { drive, is_doubtful: false, refilled_from });
         // The replica may have had a future one.
         self.moves.on_spare_copies(id, None);
     }
@@ -306,16 +306,13 @@ impl Drives {
     /// The replica counts as one of its failed drive again. The caller has to remove its new log.
     pub fn give_up_refill(&mut self, id: PartitionId) {
         if let Some(drive) = self.replicas.get(&id).and_then(|replica| replica.refilled_from) {
-            self.insert(id, Replica { drive, is_doubtful: false, is_throttled: false, refilled_from: None });
+            self.insert(id, Replica { drive, is_doubtful: false, refilled_from: None });
         }
     }
 
     /// Returns true if the caller has to send the assignment again, which ends the throttle.
     pub fn end_refill(&mut self, id: PartitionId) -> bool {
-        self.replicas.get_mut(&id).is_some_and(|replica| {
-            replica.refilled_from = None;
-            std::mem::take(&mut replica.is_throttled)
-        })
+        self.replicas.get_mut(&id).is_some_and(|replica| replica.refilled_from.take().is_some())
     }
 }
 

@@ -132,7 +132,7 @@ impl<T: PeerRequest> PeerClient<T> {
     }
 
     pub fn close_unused(&mut self, sockets: &mut Sockets) {
-        self.peers.values_mut().for_each(|peer| peer.close_unused(sockets));
+        self.peers.values_mut().for_each(|peer| peer.close_unused(sockets, |_, _| true));
     }
 
     /// Closes the unused connections, because they have reached the wrong node. The next one looks for another address.
@@ -175,16 +175,18 @@ impl<T: PeerRequest> Peer<T> {
                 }
             }
         }
-        // If the peer has lost its power, each unused connection would cost another timeout.
-        if has_failed {
-            self.close_unused(turn.sockets);
-        }
+        // If the peer has lost its power or its address, each unused connection would cost another timeout.
+        self.close_unused(turn.sockets, |sockets, socket| has_failed || sockets.is_doubtful(socket));
     }
 
-    fn close_unused(&mut self, sockets: &mut Sockets) {
-        for unused in self.connections.extract_if(.., |one| one.request.is_none()) {
-            sockets.close(unused.socket);
-        }
+    fn close_unused(&mut self, sockets: &mut Sockets, is_meant: impl Fn(&Sockets, SocketId) -> bool) {
+        self.connections.retain(|one| {
+            let stays = one.request.is_some() || !is_meant(sockets, one.socket);
+            if !stays {
+                sockets.close(one.socket);
+            }
+            stays
+        });
     }
 
     /// Whether nothing is left to remember. That happens to each earlier registration of a broker.
@@ -210,10 +212,6 @@ impl<T: PeerRequest> Peer<T> {
     fn send_waiting(&mut self, turn: &mut PeerTurn<'_, T>) {
         while let Some((request, _)) = self.waiting.pop_front_if(|(_, deadline)| *deadline <= turn.now) {
             turn.results.push((request, None));
-        }
-        let is_stale = |one: &mut Connection<T>| one.request.is_none() && turn.sockets.is_doubtful(one.socket);
-        for stale in Vec::from_iter(self.connections.extract_if(.., is_stale)) {
-            turn.sockets.close(stale.socket);
         }
         loop {
             let at = self.connections.iter().position(|one| one.request.is_none()).unwrap_or(self.connections.len());

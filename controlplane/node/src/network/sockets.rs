@@ -7,7 +7,7 @@ use base::{BrokerEpoch, NodeId};
 use bytes::Bytes;
 use image::BrokerRegistration;
 use names::ExpectedBroker;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use wire::KafkaString;
 use wire::messages::api_versions_response::ApiVersion;
@@ -52,6 +52,13 @@ impl fmt::Display for PeerAddress {
 /// A frame, or why the connection has ended.
 pub(crate) type Arrival = Result<Bytes, String>;
 
+#[derive(Clone, Copy, Debug)]
+struct BrokerSocket {
+    broker: BrokerRun,
+    /// A request to the broker has failed on some socket since this one was dialed.
+    is_doubtful: bool,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Sockets {
     cluster_id: KafkaString,
@@ -60,9 +67,7 @@ pub(crate) struct Sockets {
     arrivals: BTreeMap<SocketId, VecDeque<Arrival>>,
     /// The sockets that carry requests for the partitions of a broker.
     to_leaders: BTreeMap<SocketId, NodeId>,
-    /// The sockets to brokers. They leave it when a request to their broker fails, on any socket.
-    trusted: BTreeMap<SocketId, BrokerRun>,
-    doubtful: BTreeSet<SocketId>,
+    to_brokers: BTreeMap<SocketId, BrokerSocket>,
     work: Vec<NetworkWork>,
     controller_software: ControllerSoftware,
 }
@@ -80,7 +85,7 @@ impl Sockets {
         self.dialed += 1;
         let socket = SocketId::Dialed(self.dialed);
         self.arrivals.insert(socket, VecDeque::new());
-        self.trusted.extend(to.broker.map(|broker| (socket, broker)));
+        self.to_brokers.extend(to.broker.map(|broker| (socket, BrokerSocket { broker, is_doubtful: false })));
         self.work.push(NetworkWork::Connect { socket, host: to.host.to_string(), port: to.port, peer });
         socket
     }
@@ -90,22 +95,22 @@ impl Sockets {
     }
 
     pub fn avoid_address(&mut self, socket: SocketId) {
-        if let Some(broker) = self.trusted.get(&socket).copied() {
-            self.doubtful.extend(self.trusted.extract_if(.., |_, to| *to == broker).map(|(other, _)| other));
+        // The failure of a doubtful socket says nothing about those that were dialed later.
+        if let Some(BrokerSocket { broker, is_doubtful: false }) = self.to_brokers.get(&socket).copied() {
+            self.to_brokers.values_mut().for_each(|other| other.is_doubtful |= other.broker == broker);
         }
         self.work.push(NetworkWork::AvoidAddress { socket });
     }
 
-    /// Whether a request to the broker of this socket has failed since it was dialed. The broker may have a new address.
+    /// Whether the socket may lead to an address that its broker has left.
     pub fn is_doubtful(&self, socket: SocketId) -> bool {
-        self.doubtful.contains(&socket)
+        self.to_brokers.get(&socket).is_some_and(|it| it.is_doubtful)
     }
 
     pub fn close(&mut self, socket: SocketId) {
         self.arrivals.remove(&socket);
         self.to_leaders.remove(&socket);
-        self.trusted.remove(&socket);
-        self.doubtful.remove(&socket);
+        self.to_brokers.remove(&socket);
         self.work.push(NetworkWork::Close { socket });
     }
 

@@ -2,9 +2,9 @@
 //! and sends the cores one set of assignments after the other.
 
 use crate::mesh::message::CoreAssignments;
-use crate::node::drive_states::DriveStates;
+use crate::node::drives::spare_copies::SpareCopies;
+use crate::node::drives::states::DriveStates;
 use crate::node::placements::Placements;
-use crate::node::spare_copies::SpareCopies;
 use base::{CoreId, DriveIndex, IdSet, NodeId, PartitionId};
 use link::{AssignmentsPart, Drive, PartitionAssignment};
 use std::collections::{BTreeSet, VecDeque};

@@ -3,7 +3,7 @@
 use crate::context::CoreContext;
 use crate::mesh::message::{ClientsMessage, CoreMessage, CoreVitals};
 use crate::node::control_plane_link::ControlPlaneLink;
-use crate::node::drive_states::DriveStates;
+use crate::node::drives::states::DriveStates;
 use crate::node::leader_link::tell_all;
 use base::CoreId;
 use base::health::{FailoverState, Succession};

@@ -5,7 +5,7 @@ use crate::context::CoreContext;
 use crate::mesh::message::{CoreLoad, CoreMessage, MoveMessage, MoveNews};
 use crate::node::assignment_distributor::AssignmentDistributor;
 use crate::node::core_balance::{CoreBalance, MovePolicy};
-use crate::node::drive_moves::DriveMoves;
+use crate::node::drives::moves::DriveMoves;
 use base::{CoreId, Monotonic, PartitionId};
 use link::{MoveOrder, MoveReport};
 use net::Streams;

@@ -88,7 +88,8 @@ impl Situation<'_> {
         self.standing.follows() && !self.standing.is_in_isr()
     }
 
-    /// That deletes all copies on the working drives, and the failed one may have none.
+    /// Giving up deletes the new copy. If a move has made that copy, the failed drive has no old one. So the metadata
+    /// must stop naming that drive first, or the drive could return as the home of an empty replica.
     fn give_up(&self) -> Verdict {
         if self.standing.is_beside_old_copy() { Verdict::MarkRefilling } else { Verdict::GiveUp }
     }
@@ -97,7 +98,8 @@ impl Situation<'_> {
     fn on_failed_drive(&self) -> Verdict {
         let Situation { case, standing, .. } = self;
         let may_refill = self.drive.may_refill && self.is_spare();
-        // The old copy may become the last one. So the metadata goes on naming it, and its drive can bring it back.
+        // The copy of an eligible leader replica may become the last one with all records. So the metadata keeps
+        // naming the failed drive during the refill, and that copy can lead if the drive returns.
         let is_eligible = standing.is_in_elr() && !case.may_lack_records();
         match standing.place() {
             Place::Unsupported => Verdict::Offline,

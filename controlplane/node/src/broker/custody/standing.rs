@@ -62,7 +62,7 @@ impl<'a> Standing<'a> {
         self.home.is_some_and(|home| home.has_failed)
     }
 
-    /// It fills again, and is offline because the metadata names the failed drive with its old copy.
+    /// Whether a refill runs while the metadata still names the failed drive. That name keeps the replica offline.
     pub fn is_beside_old_copy(&self) -> bool {
         self.home.is_some_and(|home| home.is_beside_old_copy)
     }
