@@ -339,7 +339,7 @@ impl Process {
                 if let Some(cores) = self.node.data_cores() {
                     self.messages.extend(self.topics.begin(cores));
                 }
-                let topics = self.topics.scrape(self.node.topics().clone());
+                let topics = self.topics.scrape(self.node.image().topics.clone());
                 drop(reply.send((topics, lag())));
             }
         }

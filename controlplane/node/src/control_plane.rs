@@ -29,7 +29,7 @@ use crate::surroundings::SharedParts;
 use crate::tier::{Tiering, missing_tiering};
 use base::{Monotonic, NodeId, Now, Random, SHARE_TOPIC, Uuid};
 use coordinators::{Coordinators, GroupStatistics, LagReport};
-use image::{Credentials, Publication, TopicsImage};
+use image::{Credentials, MetadataImage, Publication};
 use link::{DataplaneHello, ForwardedRequest, ToControlPlane, ToDataplane};
 use quorum::{DirectoryReader, LoadReport};
 use settings::BrokerSettings;
@@ -569,8 +569,8 @@ impl ControlPlane {
         self.tiering.status(now)
     }
 
-    pub fn topics(&self) -> &TopicsImage {
-        &self.shared.metadata.image().topics
+    pub fn image(&self) -> &MetadataImage {
+        self.shared.metadata.image()
     }
 
     /// `None` until a data plane is connected and may get messages.

@@ -23,7 +23,7 @@ fn replicas_move_to_a_new_device_and_can_lead_there() {
     assert_eq!(scene.elr(), [4]);
     scene.start_on_new_device(4, disk);
     assert_eq!((scene.isr(), scene.elr()), (vec![5], vec![]));
-    for topic in scene.cluster.node(1).node.topics().iter() {
+    for topic in scene.cluster.node(1).node.image().topics.iter() {
         assert!(topic.partitions.values().all(|it| it.directory(NodeId(4)) == Some(NEW_DEVICE)));
     }
     assert_eq!(scene.plane(4).assignments[&single].leader, Some(NodeId(4)));

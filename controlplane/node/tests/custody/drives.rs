@@ -62,7 +62,7 @@ fn a_topic_spreads_over_the_drives_and_a_failure_costs_only_the_replicas_of_one(
     let mut scene = Scene::with_drives(&[5, 4], "1");
     let topic = scene.create("many", 9, &[4, 5]).topic;
     scene.fail(DRIVES[1]);
-    let many = scene.cluster.node(1).node.topics().get(topic).unwrap().clone();
+    let many = scene.cluster.node(1).node.image().topics.get(topic).unwrap().clone();
     for drive in DRIVES {
         let its = many.partitions.values().filter(|it| it.directory(NodeId(4)) == Some(drive));
         let expected = if drive == DRIVES[1] { (Some(NodeId(5)), 1) } else { (Some(NodeId(4)), 0) };
@@ -89,7 +89,7 @@ fn a_replica_fills_again_after_the_grace_period_and_is_not_elected_before_its_en
     assert_ne!(scene.directory(4), new_drive, "that report is about another copy");
     scene.say(ToControlPlane::ReplicaReports { directory: new_drive, reports });
     assert_eq!((scene.directory(4), scene.step(4)), (new_drive, RepairStep::Serve));
-    let single = scene.cluster.node(1).node.topics().get(single).unwrap().clone();
+    let single = scene.cluster.node(1).node.image().topics.get(single).unwrap().clone();
     let offline = Vec::from_iter(single.partitions.values().filter(|it| it.leader.is_none()));
     assert_eq!(
         Vec::from_iter(offline.iter().map(|it| it.directory(NodeId(4)))),

@@ -88,7 +88,7 @@ impl Scene {
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 30_000, ..Default::default() };
         assert_eq!(self.cluster.ask(6, 7, &request).topics[0].error_code, 0);
         self.settle();
-        PartitionId { topic: self.cluster.node(1).node.topics().id(name).unwrap(), index: PartitionIndex(0) }
+        PartitionId { topic: self.cluster.node(1).node.image().topics.id(name).unwrap(), index: PartitionIndex(0) }
     }
 
     fn set(&mut self, name: &str, value: &str) {
@@ -100,7 +100,7 @@ impl Scene {
     }
 
     fn partition(&self) -> &PartitionRegistration {
-        self.cluster.nodes[&1].node.topics().partition(self.id).unwrap()
+        self.cluster.nodes[&1].node.image().topics.partition(self.id).unwrap()
     }
 
     fn leader(&self) -> Option<i32> {

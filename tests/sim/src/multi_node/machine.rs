@@ -251,7 +251,7 @@ impl Machine {
             observer.on_data_lost(self.id);
         }
         if has_worked {
-            observer.inspect(self.id, data.node(), self.control.plane().map(ControlPlane::topics))?;
+            observer.inspect(self.id, data.node(), self.control.image())?;
         }
         // A poll may miss a socket that is ready, but the kernel lets nobody sleep on one.
         data.node().network.set_faults(SimFaults { late: None, ..self.socket_faults });

@@ -6,7 +6,7 @@ mod openings;
 mod options;
 
 pub use drives::{Disk, NodeDrive, drive_name, format};
-pub use logs::LogRole;
+pub use logs::{LogRole, NodeLog};
 pub use openings::TurnResult;
 pub use options::{MOVE_POLICIES, NodeIdentity, NodeOptions};
 
@@ -23,7 +23,6 @@ use data_core::{
     share_out_drives,
 };
 use drives::log_arena;
-use logs::NodeLog;
 use net::Streams;
 use net::sim::{SimNetwork, SimStreams};
 use nvme_device::sim::SimDisk;

@@ -4,6 +4,7 @@ use super::delayed::Delayed;
 use super::metadata_disk::MetadataDisk;
 use crate::node::LINK;
 use base::{Monotonic, Now, Random};
+use image::MetadataImage;
 use link::{Framer, InternalAppendRefusal, ToControlPlane, ToDataplane, frame};
 use net::sim::{PeerState, SimNetwork, SimPeer};
 use node::{ControlPlane, ControlPlaneEvent, ControlPlaneJob, ControlPlaneOptions, ExitReason, NetworkWork};
@@ -53,6 +54,8 @@ pub struct ControlProcess {
     random: Random,
     disk: MetadataDisk,
     plane: Option<ControlPlane>,
+    /// The metadata of the last process that was killed.
+    last_image: Option<MetadataImage>,
     /// The next deadline of `plane`, which changes only when it handles an event. It is costly to compute.
     deadline: OnceCell<Option<Monotonic>>,
     link: Option<Link>,
@@ -81,6 +84,7 @@ impl ControlProcess {
             random,
             disk,
             plane: None,
+            last_image: None,
             deadline: OnceCell::new(),
             link: None,
             wants_link: true,
@@ -97,6 +101,11 @@ impl ControlProcess {
     /// `None` while the process is dead.
     pub fn plane(&self) -> Option<&ControlPlane> {
         self.plane.as_ref()
+    }
+
+    /// The metadata behind the last orders to the data plane, which may carry them out after this process has died.
+    pub fn image(&self) -> Option<&MetadataImage> {
+        self.plane.as_ref().map(ControlPlane::image).or(self.last_image.as_ref())
     }
 
     /// What the control plane wants from its connections with other nodes.
@@ -119,7 +128,9 @@ impl ControlProcess {
 
     /// Kills the process. The next one starts at `until`.
     pub fn kill(&mut self, until: Monotonic) {
-        self.plane = None;
+        if let Some(plane) = self.plane.take() {
+            self.last_image = Some(plane.image().clone());
+        }
         self.deadline.take();
         self.link = None;
         self.jobs.clear();

@@ -23,7 +23,7 @@ pub fn wait_for_order(world: &mut World) -> Checked<()> {
 fn first_disorder(world: &World) -> Option<Violation> {
     world.scenario.drives.keys().find_map(|node| {
         let broker = world.broker(*node);
-        let topics = world.machines[index_of(*node)].control_plane()?.topics();
+        let topics = &world.machines[index_of(*node)].control_plane()?.image().topics;
         broker.logs().filter(|it| !broker.lacks(it.drive)).find_map(|it| {
             let named = topics.partition(it.log.id()).and_then(|partition| partition.directory(*node));
             let what = match it.role {

@@ -6,6 +6,7 @@ mod copies;
 pub mod early_steps;
 mod metadata;
 mod observer;
+mod refills;
 mod replicas;
 
 pub use audit::audit_replicas;

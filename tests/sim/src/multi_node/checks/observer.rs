@@ -4,16 +4,16 @@
 use super::copies::Copies;
 use super::early_steps::EarlySteps;
 use super::metadata::{CommittedMetadata, describe_state};
+use super::refills::{NamedDirectory, Refills};
 use super::replicas::{LogMarks, Replicas};
-use crate::node::{LogRole, Node};
+use crate::node::{LogRole, Node, NodeLog};
 use crate::processes::LinkWatcher;
 use base::{
     GROUP_TOPIC, LeaderEpoch, NodeId, Offset, PartitionEpoch, PartitionId, SHARE_TOPIC, TRANSACTION_TOPIC, TopicId,
     Uuid,
 };
 use counters::Counter;
-use image::TopicsImage;
-use image::cluster::DIRECTORY_REFILLING;
+use image::MetadataImage;
 use link::{
     InternalSliceMessage, IsrAnswer, IsrOutcome, IsrProposal, PartitionAssignment, RepairOrder, RepairStep,
     ReplicaReport, ToControlPlane, ToDataplane, ViewChange, ViewPartition,
@@ -50,6 +50,21 @@ impl Moment {
 
 type SeenLog = (PartitionId, LogRole, LogMarks);
 
+/// The logs of a node before and after one of its turns.
+struct Turn<'a> {
+    node: NodeId,
+    data_plane: &'a Node,
+    image: Option<&'a MetadataImage>,
+    before: Vec<SeenLog>,
+    after: Vec<SeenLog>,
+}
+
+impl Turn<'_> {
+    fn served_copies(&self, partition: PartitionId) -> usize {
+        self.after.iter().filter(|(id, role, _)| *id == partition && *role == LogRole::Current).count()
+    }
+}
+
 #[derive(Debug, Default)]
 struct WatchedNode {
     run: Uuid,
@@ -72,9 +87,7 @@ pub struct Observer {
     nodes: BTreeMap<NodeId, WatchedNode>,
     /// Nodes that have lost data, until they have told the controller.
     lossy: BTreeSet<NodeId>,
-    /// The replicas on nodes with several drives that the metadata keeps offline, because they fill again. Each has
-    /// the directory that the metadata names.
-    refilling: BTreeMap<(PartitionId, NodeId), Uuid>,
+    refills: Refills,
     /// What was committed when each coordinator was elected.
     inherited: BTreeMap<(PartitionId, LeaderEpoch), Offset>,
     /// Proposals that got an error, or whose link ended.
@@ -244,8 +257,8 @@ impl Observer {
         Ok(())
     }
 
-    /// Looks at the logs of a node after its turn. `topics` are those of its own control plane.
-    pub fn inspect(&mut self, node: NodeId, data_plane: &Node, topics: Option<&TopicsImage>) -> Checked<()> {
+    /// Looks at the logs of a node after its turn. `image` is that of its own control plane.
+    pub fn inspect(&mut self, node: NodeId, data_plane: &Node, image: Option<&MetadataImage>) -> Checked<()> {
         if !data_plane.is_running() {
             return Ok(());
         }
@@ -255,52 +268,59 @@ impl Observer {
             return Ok(());
         }
         let (before, unseen) = (std::mem::take(&mut watched.logs), std::mem::take(&mut watched.unseen));
-        let logs = Vec::from_iter(present());
-        for (index, (it, entry)) in data_plane.logs().zip(&logs).enumerate() {
-            if before.get(index) == Some(entry) {
-                continue;
-            }
-            let directory = topics.and_then(|topics| topics.partition(entry.0)?.directory(node));
-            if it.role == LogRole::Spare {
-                // The old copy has returned during the refill, and counts from now on.
-                let own = data_plane.drives[it.drive].id;
-                if self.refilling.get(&(entry.0, node)) == Some(&own) && directory.is_none_or(|named| named == own) {
-                    self.refilling.remove(&(entry.0, node));
-                    self.on_log(node, it.log)?;
-                }
-                continue;
-            }
-            let is_served = it.role == LogRole::Current;
-            match directory.filter(|_| data_plane.drives.len() > 1) {
-                Some(named) if named == DIRECTORY_REFILLING || (is_served && data_plane.lacks_directory(named)) => {
-                    self.refilling.insert((entry.0, node), named);
-                }
-                Some(_) if is_served => _ = self.refilling.remove(&(entry.0, node)),
-                _ => {}
-            }
-            let is_current = |(id, role, _): &&SeenLog| *id == entry.0 && *role == LogRole::Current;
-            match (it.role, if data_plane.drives.len() > 1 { logs.iter().filter(is_current).count() } else { 1 }) {
-                (LogRole::Current, 1) => self.on_log(node, it.log)?,
-                (LogRole::Offline, 0) if !before.contains(entry) => self.on_log(node, it.log)?,
-                (LogRole::Current, _) => return Err(self.violation(entry.0, "the node serves two copies")),
-                _ => {}
+        let turn = Turn { node, data_plane, image, before, after: Vec::from_iter(present()) };
+        for (index, (log, entry)) in data_plane.logs().zip(&turn.after).enumerate() {
+            if turn.before.get(index) != Some(entry) {
+                self.on_changed_log(&turn, &log, entry)?;
             }
         }
-        let mut gone = unseen;
-        gone.extend(before.iter().enumerate().filter(|(at, it)| logs.get(*at) != Some(it)).map(|(_, it)| it.0));
-        gone.retain(|id| logs.iter().all(|it| it.0 != *id));
-        let is_unserved = |id: &PartitionId| logs.iter().all(|it| it.0 != *id || it.1 != LogRole::Current);
-        if let Some(id) = data_plane.partition_in_transit().filter(is_unserved) {
+        let unseen = self.on_missing_logs(&turn, unseen)?;
+        let watched = self.nodes.entry(node).or_default();
+        (watched.logs, watched.unseen) = (turn.after, unseen);
+        Ok(())
+    }
+
+    /// A node with several drives may have several logs of a partition. Only one of them counts as the replica.
+    fn on_changed_log(&mut self, turn: &Turn<'_>, log: &NodeLog<'_>, entry: &SeenLog) -> Checked<()> {
+        let Turn { node, data_plane, .. } = *turn;
+        if data_plane.drives.len() == 1 {
+            return self.on_log(node, log.log);
+        }
+        let id = log.log.id();
+        let named = turn.image.and_then(|image| NamedDirectory::of(image, id, node));
+        if let Some(named) = named.filter(|_| log.role != LogRole::Spare) {
+            self.refills.on_replica(node, data_plane, log, named);
+        }
+        let is_replica = match log.role {
+            LogRole::Current if turn.served_copies(id) > 1 => {
+                return Err(self.violation(id, "the node serves two copies"));
+            }
+            LogRole::Current => true,
+            LogRole::Offline => turn.served_copies(id) == 0 && !turn.before.contains(entry),
+            LogRole::Spare => self.refills.on_spare(node, id, data_plane.drives[log.drive].id, named),
+        };
+        if is_replica { self.on_log(node, log.log) } else { Ok(()) }
+    }
+
+    /// Forgets the deleted logs. Returns the partitions that may still have a log, although no store shows one.
+    fn on_missing_logs(
+        &mut self,
+        turn: &Turn<'_>,
+        mut unseen: BTreeSet<PartitionId>,
+    ) -> Checked<BTreeSet<PartitionId>> {
+        let Turn { node, data_plane, ref before, ref after, .. } = *turn;
+        unseen.extend(before.iter().enumerate().filter(|(at, it)| after.get(*at) != Some(it)).map(|(_, it)| it.0));
+        unseen.retain(|id| after.iter().all(|it| it.0 != *id));
+        let in_transit = data_plane.partition_in_transit();
+        if let Some(id) = in_transit.filter(|id| turn.served_copies(*id) == 0) {
             self.partitions.entry(id).or_default().on_left_core(node);
         }
-        let may_exist = |id: &PartitionId| data_plane.partition_in_transit() == Some(*id) || data_plane.lacks_a_drive();
-        for id in Vec::from_iter(gone.extract_if(.., |id| !may_exist(id))) {
+        let may_exist = |id: &PartitionId| in_transit == Some(*id) || data_plane.lacks_a_drive();
+        for id in Vec::from_iter(unseen.extract_if(.., |id| !may_exist(id))) {
             self.partitions.entry(id).or_default().remove(node);
             self.check_electable(id)?;
         }
-        let watched = self.nodes.entry(node).or_default();
-        (watched.logs, watched.unseen) = (logs, gone);
-        Ok(())
+        Ok(unseen)
     }
 
     fn on_log(&mut self, node: NodeId, log: &nvme_log::Partition) -> Checked<()> {
@@ -332,7 +352,7 @@ impl Observer {
         let Some(replicas) = self.partitions.get(&id) else { return Ok(()) };
         let is_excused = |node| {
             self.lossy.contains(&node)
-                || self.refilling.contains_key(&(id, node))
+                || self.refills.contains(id, node)
                 || replicas.marks_of(node).is_some_and(|it| it.is_suspect)
         };
         match self.metadata.electable(id).iter().find(|node| !replicas.is_complete(**node) && !is_excused(**node)) {

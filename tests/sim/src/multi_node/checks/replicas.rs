@@ -117,8 +117,8 @@ impl Replicas {
         })
     }
 
-    /// A log leaves its core only when it is durable, which may be in the turn of its last commit. Its arrival shows
-    /// whether that was true.
+    /// A log may become durable and leave its core in one turn, so that nobody sees its last marks. The store asserts
+    /// that a leaving log is durable, and `update` sees the real marks when it arrives.
     pub fn on_left_core(&mut self, node: NodeId) {
         self.replicas.entry(node).and_modify(|replica| replica.marks.durable_end = replica.marks.end);
     }
