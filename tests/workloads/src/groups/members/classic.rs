@@ -52,8 +52,7 @@ pub struct Classic {
     /// start a rebalance.
     rounds: u32,
     sent_at: Monotonic,
-    /// When the member sent the first JoinGroup of this round that got no answer. As in Kafka, a stable group renews no
-    /// session for a repeated JoinGroup, or for the SyncGroup after it.
+    /// When the member sent a JoinGroup that got no answer, while that may be the last request to renew its session.
     unanswered_join: Option<Monotonic>,
 }
 
@@ -105,14 +104,17 @@ impl Classic {
     fn on_synced(&mut self, assignment: &[u8], member: &mut Member, turn: &mut Turn<'_>) -> Checked<Next> {
         let Phase::Syncing { generation, .. } = self.phase else { unreachable!("SyncGroup was sent") };
         self.rounds += 1;
-        let renewed_at = self.unanswered_join.take().unwrap_or(self.sent_at);
+        let unanswered_join = self.unanswered_join.take();
         member.set_epoch(generation);
         member.assign(embedded::read_assignment(assignment)?, turn);
         if member.claim().is_revoking {
             self.phase = Phase::Revoking;
         } else {
             self.phase = Phase::Stable;
-            member.renew_lease(renewed_at, turn.habits);
+            if unanswered_join.is_some() {
+                turn.ledger.situations.excuse(Excuse::REPEATED_JOIN);
+            }
+            member.renew_lease(unanswered_join.unwrap_or(self.sent_at), turn.habits);
         }
         Ok(Next::AfterInterval)
     }
@@ -122,7 +124,8 @@ impl Classic {
             self.phase = Phase::Joining;
         }
         match ErrorCode::from_code(code) {
-            Some(ErrorCode::RebalanceInProgress) if matches!(self.phase, Phase::Joining) => {}
+            // The next JoinGroup takes part in a rebalance, which renews the session.
+            Some(ErrorCode::RebalanceInProgress) if matches!(self.phase, Phase::Joining) => self.unanswered_join = None,
             Some(ErrorCode::RebalanceInProgress) => {
                 self.begin_rebalance(member, turn);
                 return Ok(if member.claim().is_revoking { Next::AfterInterval } else { Next::AtOnce });
@@ -198,6 +201,10 @@ impl Protocol for Classic {
             }
             Some(ResponseKind::JoinGroup(response)) if response.error_code == 0 => {
                 member.set_id(response.member_id.clone());
+                // The leader's SyncGroup renews its session, and so does each one in a consumer group, which has no leader.
+                if response.leader.is_empty() || response.leader == response.member_id {
+                    self.unanswered_join = None;
+                }
                 let assignments = assign(response, &turn.ledger.catalog)?;
                 self.phase = Phase::Syncing { generation: response.generation_id, assignments };
                 return Ok(Next::AtOnce);
