@@ -21,7 +21,7 @@ const WHOLE_BROKER: &[&str] = &[
     "raw/DescribeConfigs/",
     "java/admin/brokerSettings",
     "tools/configs",
-    // These delete the group with the empty name, which other cases create.
+    // This deletes the group with the empty name. That name can have no prefix, so all cases share the group.
     "raw/DeleteGroups/",
     // These change settings or features of the whole cluster.
     "raw/IncrementalAlterConfigs/",
