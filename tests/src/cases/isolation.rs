@@ -21,7 +21,7 @@ const WHOLE_BROKER: &[&str] = &[
     "raw/DescribeConfigs/",
     "java/admin/brokerSettings",
     "tools/configs",
-    // This deletes the group with the empty name. That name can have no prefix, so all cases share the group.
+    // This deletes the group with the empty name. Cases stay apart by a prefix in their names, which this one lacks.
     "raw/DeleteGroups/",
     // These change settings or features of the whole cluster.
     "raw/IncrementalAlterConfigs/",

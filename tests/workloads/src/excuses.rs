@@ -55,7 +55,7 @@ excuses! {
         "The coordinator may remove a member after a timeout. The member's partitions no longer count as owned.";
     BLIND_HEARTBEAT: "classic heartbeats that have not renewed an ended lease",
         "As in Kafka, a loading coordinator accepts the Heartbeat of a removed member. Only SyncGroup begins a lease.";
-    REPEATED_JOIN: "leases that began with an unanswered JoinGroup",
+    REPEATED_JOIN: "leases counted from an unanswered JoinGroup",
         "As in Kafka, a stable classic group renews no session when a follower repeats its JoinGroup, or sends SyncGroup.";
     ILLEGAL_GENERATION: "illegal generations after a possible downgrade or load",
         "A downgrade gives all members one generation, and a load forgets a generation without an assignment.";

@@ -66,8 +66,8 @@ impl Evidence<'_> {
     }
 
     /// Whether the previous connection of the link has left a refill unfinished. Either the metadata says so, or it
-    /// names a failed drive while another drive serves the replica. A move whose source fails right after the switch
-    /// leaves the same picture. Such a replica is offline too, so it returns as after a refill.
+    /// names a failed drive while another drive serves the replica. The second also holds if a replica has moved, and
+    /// its old drive has failed before the metadata named the new one. The node treats that as a refill too.
     pub fn is_refilling(&self) -> bool {
         let named = self.named().and_then(|id| self.index_of(id));
         let is_served_elsewhere = self.copies.iter().any(|it| it.is_served && Some(it.directory) != self.named());

@@ -45,7 +45,7 @@ pub(crate) struct Home {
     pub is_doubtful: bool,
     /// The metadata names one of the node's drives for the replica.
     pub is_named_here: bool,
-    /// A refill writes a new copy to this drive. The metadata still names the failed drive, which has the old copy.
+    /// A refill writes a new copy to this drive. The metadata still names the failed drive.
     pub is_beside_old_copy: bool,
 }
 
@@ -53,8 +53,8 @@ pub(crate) struct Home {
 struct Replica {
     drive: usize,
     is_doubtful: bool,
-    /// Set during a refill, which is throttled. If the node gives the refill up, the replica counts as one of this
-    /// failed drive again.
+    /// Set during a refill, which is throttled. It is a failed drive, to which the replica counts again if the node
+    /// gives the refill up. After a new connection of the link, it may not be the drive with the old copy.
     refilled_from: Option<usize>,
 }
 

@@ -90,7 +90,7 @@ impl LogMoves<'_> {
         assert!(self.checkpointer.is_between_rounds(), "no checkpoint misses the log while no other core has it");
         let Resources { partitions, space, read_cache, .. } = self.resources;
         let partition = partitions.remove(slot).expect("the log is prepared");
-        assert!(partition.is_durable(), "no core would commit the rest of the log");
+        assert!(partition.is_durable(), "a log leaves only when all its records are durable");
         let pages = self.checkpointer.storage_mut().take_pages(slot);
         let of_pages = pages.iter().flat_map(|page| &page.copies).map(|copy| copy.blocks.count());
         let blocks = partition.extents().map(|it| it.state().blocks.count()).chain(of_pages).map(u64::from).sum();

@@ -103,7 +103,7 @@ impl ControlProcess {
         self.plane.as_ref()
     }
 
-    /// The metadata behind the last orders to the data plane, which may carry them out after this process has died.
+    /// While the process is dead, this is its last metadata. The data plane may still carry out orders that rest on it.
     pub fn image(&self) -> Option<&MetadataImage> {
         self.plane.as_ref().map(ControlPlane::image).or(self.last_image.as_ref())
     }

@@ -88,8 +88,9 @@ impl Situation<'_> {
         self.standing.follows() && !self.standing.is_in_isr()
     }
 
-    /// Giving up deletes the new copy. If a move has made that copy, the failed drive has no old one. So the metadata
-    /// must stop naming that drive first, or the drive could return as the home of an empty replica.
+    /// Giving up deletes the new copy. The failed drive may have no old one, because the end of a move can count as a
+    /// refill (`Evidence::is_refilling`). So the metadata must first stop naming that drive, which could otherwise
+    /// return with an empty replica that a controller elects.
     fn give_up(&self) -> Verdict {
         if self.standing.is_beside_old_copy() { Verdict::MarkRefilling } else { Verdict::GiveUp }
     }

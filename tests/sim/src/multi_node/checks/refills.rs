@@ -24,7 +24,7 @@ impl NamedDirectory {
 
 #[derive(Debug, Default)]
 pub struct Refills {
-    /// The offline directory of each replica: that for refills, or the failed drive with the old copy.
+    /// The offline directory of each replica: `DIRECTORY_REFILLING`, or the failed drive with the old copy.
     directories: BTreeMap<(PartitionId, NodeId), Uuid>,
 }
 

@@ -117,8 +117,8 @@ impl Replicas {
         })
     }
 
-    /// A log may become durable and leave its core in one turn, so that nobody sees its last marks. The store asserts
-    /// that a leaving log is durable, and `update` sees the real marks when it arrives.
+    /// A log may become durable and leave its core in one turn, so that nobody sees its last marks. Only a durable log
+    /// may leave, and `update` sees whether that was true when the log arrives.
     pub fn on_left_core(&mut self, node: NodeId) {
         self.replicas.entry(node).and_modify(|replica| replica.marks.durable_end = replica.marks.end);
     }

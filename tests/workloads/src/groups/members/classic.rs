@@ -201,7 +201,7 @@ impl Protocol for Classic {
             }
             Some(ResponseKind::JoinGroup(response)) if response.error_code == 0 => {
                 member.set_id(response.member_id.clone());
-                // The leader's SyncGroup renews its session, and so does each one in a consumer group, which has no leader.
+                // The excuse is only for followers. A consumer group names no leader, and renews each session.
                 if response.leader.is_empty() || response.leader == response.member_id {
                     self.unanswered_join = None;
                 }

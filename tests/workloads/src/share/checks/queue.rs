@@ -178,7 +178,7 @@ impl Queue {
     }
 
     /// Returns whether the stored states promise a dead letter. A leader that misses the answer to its write of
-    /// `ARCHIVING` takes that state back. The stored states do not show that in two cases, but the verdicts do.
+    /// `ARCHIVING` takes that state back. In the two cases below, only the verdicts show that it has done so.
     pub fn was_archiving(&self, offset: i64) -> bool {
         let Some(fate) = self.fates.get(&offset) else { return false };
         let Some(since) = fate.archiving_since else { return false };
