@@ -1,5 +1,6 @@
 //! Requests about the drives of one broker, which Kafka calls log directories.
 
+use crate::node::BrokerProcess;
 use crate::raw::RawConnection;
 use crate::{Result, topics, wait};
 use harness::produce::{self, check_produced, one_record};
@@ -33,6 +34,19 @@ pub(crate) fn take_away(drive: &str) -> Result<PathBuf> {
     std::fs::rename(drive, &away)?;
     std::fs::write(drive, "")?;
     Ok(away)
+}
+
+/// Makes the drive with this index fail for good.
+pub(crate) fn fail_drive(node: &mut dyn BrokerProcess, drive: usize) -> Result<()> {
+    // Kafka notices it at its next checkpoint. Pollux keeps its file open, and misses it only at a start.
+    let restarts = node.name() != "kafka";
+    if restarts {
+        node.stop()?;
+    }
+    take_away(&node.log_dirs()[drive].display().to_string())?;
+    // Pollux would find a raw device without its directory.
+    node.kill_target_of(drive)?;
+    if restarts { node.start() } else { Ok(()) }
 }
 
 pub(crate) fn bring_back(drive: &str, away: &Path) -> Result<()> {

@@ -4,7 +4,7 @@ use super::invocation::{Invocation, PATIENCE, expect_equal, expect_text};
 use super::topics::column;
 use crate::cases::case::{CaseContext, KafkaCannotRun};
 use crate::cluster::command_line::invocation_at;
-use crate::drives::{BrokerDrives, HELD_RECORDS, take_away};
+use crate::drives::{BrokerDrives, HELD_RECORDS, fail_drive};
 use crate::node::{BrokerOptions, ProcessesToKill};
 use crate::{Result, topics, wait};
 use harness::process::Process;
@@ -32,17 +32,9 @@ pub(super) fn run(context: &mut CaseContext<'_>) -> Result<Value> {
     operator.drives.create_on(0, LARGE, HELD_RECORDS)?;
     operator.interrupted_drains()?;
     operator.cordons()?;
-    // Pollux keeps its file open, and misses it only at a start.
-    let is_pollux = node.name() != "kafka";
-    if is_pollux {
-        node.stop()?;
-    }
-    take_away(&operator.drives.paths[2])?;
-    if is_pollux {
-        node.start()?;
-    }
+    fail_drive(&mut *node, 2)?;
     operator.failure()?;
-    if is_pollux {
+    if node.name() != "kafka" {
         operator.balance_beside_failed_drive()?;
         operator.metrics(&node.metrics_page()?)?;
     }

@@ -140,6 +140,10 @@ pub trait BrokerProcess {
     fn stop(&mut self) -> Result<()>;
     /// Kills processes with SIGKILL. Other processes continue, and a supervisor may restart the killed one.
     fn kill(&mut self, victim: ProcessesToKill) -> Result<()>;
+    /// Kills the NVMe target of the drive with this index, if the drive has one.
+    fn kill_target_of(&mut self, _drive: usize) -> Result<()> {
+        Ok(())
+    }
     /// The verdict so far. A long test calls this to fail early.
     fn ensure_no_crash(&self) -> Result<()>;
     /// The ids of all processes of the node.

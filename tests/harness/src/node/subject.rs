@@ -37,7 +37,8 @@ pub struct Pollux {
     wished: Vec<String>,
     data: PathBuf,
     log_dirs: Vec<PathBuf>,
-    target: Option<NvmeTarget>,
+    /// One for each drive, or none.
+    targets: Vec<NvmeTarget>,
     wiring: Option<Wiring>,
     metrics_port: u16,
 }
@@ -111,7 +112,7 @@ impl Pollux {
             wished,
             data,
             log_dirs,
-            target: None,
+            targets: Vec::new(),
             wiring,
             metrics_port: metrics,
         };
@@ -119,7 +120,11 @@ impl Pollux {
             // `data.size` limits only a file, so the target must have that size.
             let size = NodeConfig::laptop(&pollux.wished)?.data.size;
             let usual = TargetOptions::default();
-            pollux.format_on(NvmeTarget::start_new(TargetOptions { bytes: size.unwrap_or(usual.bytes), ..usual })?)?;
+            let options = TargetOptions { bytes: size.unwrap_or(usual.bytes), ..usual };
+            match pollux.log_dirs.len() {
+                1 => pollux.format_on(NvmeTarget::start_new(options)?)?,
+                _ => pollux.format_on_several(options)?,
+            }
         }
         Ok(pollux)
     }
@@ -127,7 +132,18 @@ impl Pollux {
     /// Gives a new node its NVMe target.
     pub fn format_on(&mut self, target: NvmeTarget) -> Result<()> {
         self.own.push(format!("device=\"{}\"", target.transport_id()));
-        self.target = Some(target);
+        self.targets.push(target);
+        self.format(&[])
+    }
+
+    /// Each log directory names its own target in its file `device`.
+    fn format_on_several(&mut self, options: TargetOptions) -> Result<()> {
+        for folder in &self.log_dirs {
+            let target = NvmeTarget::start_new(options)?;
+            std::fs::create_dir_all(folder)?;
+            std::fs::write(folder.join("device"), target.transport_id())?;
+            self.targets.push(target);
+        }
         self.format(&[])
     }
 
@@ -143,7 +159,7 @@ impl Pollux {
     }
 
     pub fn target(&mut self) -> Result<&mut NvmeTarget> {
-        Ok(self.target.as_mut().ok_or("the node has no NVMe target")?)
+        Ok(self.targets.first_mut().ok_or("the node has no NVMe target")?)
     }
 
     fn disturb_target(&mut self, fault: TargetFault, time: Option<Duration>) -> Result<()> {
@@ -305,6 +321,10 @@ impl BrokerProcess for Pollux {
         self.process.iter().try_for_each(NodeProcess::ensure_no_crash)
     }
 
+    fn kill_target_of(&mut self, drive: usize) -> Result<()> {
+        self.targets.get_mut(drive).map_or(Ok(()), |target| target.begin(TargetFault::Death))
+    }
+
     fn pids(&self) -> Result<Vec<u32>> {
         self.process.as_ref().map_or(Ok(Vec::new()), NodeProcess::pids)
     }
@@ -315,6 +335,6 @@ impl BrokerProcess for Pollux {
 
     fn another(&self, options: &BrokerOptions) -> Result<Box<dyn BrokerProcess>> {
         let own = [self.wished.clone(), options.own.clone()].concat();
-        Ok(Box::new(Pollux::start_new(&BrokerOptions { own, nvme_tcp: self.target.is_some(), ..options.clone() })?))
+        Ok(Box::new(Pollux::start_new(&BrokerOptions { own, nvme_tcp: !self.targets.is_empty(), ..options.clone() })?))
     }
 }

@@ -1,7 +1,7 @@
 //! A node with three log directories: moves between them, cordons, Kafka's tools, and a directory that has failed.
 
 use crate::cases::case::CaseContext;
-use crate::drives::{BrokerDrives, HELD_RECORDS, move_request, take_away};
+use crate::drives::{BrokerDrives, HELD_RECORDS, fail_drive, move_request};
 use crate::node::BrokerOptions;
 use crate::{Result, topics, wait};
 use harness::scratch_folder;
@@ -40,15 +40,7 @@ fn three_drives(context: &mut CaseContext<'_>) -> Result<Value> {
     trial.tools()?;
     trial.drives.create_on(2, "lost", 1)?;
     trial.cordon("the drive that will fail", &[2])?;
-    // Kafka notices it at its next checkpoint. Pollux keeps its file open, and misses it only at a start.
-    let restarts = node.name() != "kafka";
-    if restarts {
-        node.stop()?;
-    }
-    take_away(&trial.drives.paths[2])?;
-    if restarts {
-        node.start()?;
-    }
+    fail_drive(&mut *node, 2)?;
     trial.failure()?;
     node.kill(crate::node::ProcessesToKill::Everything)?;
     Ok(trial.noted.into())
