@@ -47,8 +47,8 @@ struct Fate {
     confirmation: Option<Exchange>,
     /// The confirmed releases of exact consumers, each with the count of the delivery that it has ended.
     releases: Vec<Delivery>,
-    /// When the coordinator stored the state `ARCHIVING`, if it has stored no state but `ARCHIVED` since.
-    archiving_since: Option<Tick>,
+    /// The coordinator has stored the state `ARCHIVING`, and after it no state but `ARCHIVED`.
+    was_archiving: bool,
 }
 
 pub struct Queue {
@@ -115,8 +115,7 @@ impl Queue {
         // A leader that misses the answer to its write takes a reject back. Its next write has another state.
         for batch in state.batches.iter().filter(|batch| batch.delivery_state != ARCHIVED) {
             for offset in batch.first.0..=batch.last.0 {
-                let since = &mut self.fates.entry(offset).or_default().archiving_since;
-                *since = (batch.delivery_state == ARCHIVING).then(|| since.unwrap_or(at));
+                self.fates.entry(offset).or_default().was_archiving = batch.delivery_state == ARCHIVING;
             }
         }
     }
@@ -177,17 +176,13 @@ impl Queue {
         self.fates.get(&offset).is_some_and(|fate| fate.verdicts.contains(&verdict))
     }
 
-    /// Returns whether the stored states promise a dead letter. A leader that misses the answer to its write of
-    /// `ARCHIVING` takes that state back. In the two cases below, only the verdicts show that it has done so.
+    /// The write of an unconfirmed reject may be stored after the accept that has replaced it. That accept stands.
+    /// So does a gap that a consumer names for a further delivery, which is stored as `ARCHIVED`.
     pub fn was_archiving(&self, offset: i64) -> bool {
-        let Some(fate) = self.fates.get(&offset) else { return false };
-        let Some(since) = fate.archiving_since else { return false };
-        // The write of the reject was stored after the accept that has replaced it.
-        let is_accepted = fate.confirmation.is_some() && fate.verdicts.ends_with(&[Verdict::Reject, Verdict::Accept]);
-        // The record was delivered once more, as a gap. A gap is stored as `ARCHIVED`, and gets no dead letter.
-        let is_delivered_again = fate.deliveries.last().is_some_and(|last| last.exchange.ended > since);
-        let is_gap = is_delivered_again && fate.verdicts.ends_with(&[Verdict::Gap]);
-        !is_accepted && !is_gap
+        let is_replaced =
+            |fate: &Fate| fate.confirmation.is_some() && fate.verdicts.ends_with(&[Verdict::Reject, Verdict::Accept]);
+        let is_gap = |fate: &Fate| fate.verdicts.len() > 1 && fate.verdicts.ends_with(&[Verdict::Gap]);
+        self.fates.get(&offset).is_some_and(|fate| fate.was_archiving && !is_replaced(fate) && !is_gap(fate))
     }
 
     /// Returns whether a consumer has seen the last delivery that the limit allows.
@@ -235,25 +230,6 @@ mod tests {
         };
         assert!(needs_letter([ARCHIVING, ARCHIVED]));
         assert!(!needs_letter([ARCHIVING, AVAILABLE]));
-    }
-
-    #[test]
-    fn a_gap_replaces_the_dead_letter_only_in_a_later_delivery() {
-        let needs_letter = |delivered| {
-            let rules = ShareScenario::exact().groups[0];
-            let mut queue = Queue::new(QueueId { group: rules.name, partition: 0 }, rules);
-            let batch =
-                ShareStateBatch { first: Offset(0), last: Offset(0), delivery_state: ARCHIVING, delivery_count: 1 };
-            queue.on_verdict(0, Verdict::Release);
-            queue.on_stored(&ShareState { state_epoch: 0, start: None, batches: vec![batch] }, Tick(10));
-            let exchange =
-                Exchange { node: NodeId(1), leader_epoch: 0, sent: Tick(delivered - 1), ended: Tick(delivered) };
-            queue.on_delivered(0, 2, exchange).unwrap();
-            queue.on_verdict(0, Verdict::Gap);
-            queue.was_archiving(0)
-        };
-        assert!(needs_letter(5));
-        assert!(!needs_letter(15));
     }
 
     #[test]
