@@ -71,9 +71,9 @@ fn may_have_lost(last: &RunRecord, hello: &DataplaneHello) -> bool {
     hello.damaged || (was_unflushed && hello.boot_id != last.boot_id)
 }
 
-/// Whether the node has gained or lost a drive since its registration, or has a damaged one. A new drive may have
-/// replaced an old one. So the node may lack records that it has fetched in its last run, and the leaders forget those
-/// fetches only if the broker gets a new epoch.
+/// Whether the node has gained or lost a drive since its registration, or has a damaged one. The node may then lack
+/// records that it had in its last run, for example because an empty drive has replaced a full one. The leaders still
+/// believe that it has them. They forget that only when the broker gets a new epoch.
 fn have_drives_changed(registered: &BrokerRegistration, hello: &DataplaneHello) -> bool {
     let known = &registered.directories;
     let is_same = hello.working_drives().count() == known.len() && hello.working_drives().all(|id| known.contains(&id));

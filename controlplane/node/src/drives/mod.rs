@@ -53,8 +53,8 @@ pub(crate) struct Home {
 struct Replica {
     drive: usize,
     is_doubtful: bool,
-    /// Set during a refill, which is throttled. It is a failed drive, to which the replica counts again if the node
-    /// gives the refill up. After a new connection of the link, it may not be the drive with the old copy.
+    /// Names a failed drive during a refill, and turns the throttle on. If the node gives the refill up, the replica
+    /// belongs to that drive again. After the link has reconnected, this is simply the first failed drive.
     refilled_from: Option<usize>,
 }
 

@@ -95,7 +95,7 @@ impl Sockets {
     }
 
     pub fn avoid_address(&mut self, socket: SocketId) {
-        // The failure of a doubtful socket says nothing about those that were dialed later.
+        // A doubtful socket may lead to an old address. So its failure casts no doubt on the newer sockets.
         if let Some(BrokerSocket { broker, is_doubtful: false }) = self.to_brokers.get(&socket).copied() {
             self.to_brokers.values_mut().for_each(|other| other.is_doubtful |= other.broker == broker);
         }

@@ -62,7 +62,7 @@ impl<'a> Standing<'a> {
         self.home.is_some_and(|home| home.has_failed)
     }
 
-    /// Whether a refill runs while the metadata still names the failed drive.
+    /// Whether the replica fills again on a working drive, while the metadata still assigns it to the failed one.
     pub fn is_beside_old_copy(&self) -> bool {
         self.home.is_some_and(|home| home.is_beside_old_copy)
     }

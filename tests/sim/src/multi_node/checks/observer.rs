@@ -302,7 +302,7 @@ impl Observer {
         if is_replica { self.on_log(node, log.log) } else { Ok(()) }
     }
 
-    /// Forgets the deleted logs. Returns the partitions that may still have a log, although no store shows one.
+    /// Forgets the deleted logs. Returns the partitions whose log may be between two cores, or on an absent drive.
     fn on_missing_logs(
         &mut self,
         turn: &Turn<'_>,

@@ -117,8 +117,8 @@ impl Replicas {
         })
     }
 
-    /// A log may become durable and leave its core in one turn, so that nobody sees its last marks. Only a durable log
-    /// may leave, and `update` sees whether that was true when the log arrives.
+    /// Counts a log as durable while it is between two cores, because only a durable log may leave its core. The
+    /// observer misses the last commit if the log leaves in the same turn. `update` reads the real marks on arrival.
     pub fn on_left_core(&mut self, node: NodeId) {
         self.replicas.entry(node).and_modify(|replica| replica.marks.durable_end = replica.marks.end);
     }
