@@ -130,7 +130,9 @@ impl ReadContext<'_> {
                 if self.image.topics.id(name).is_none() {
                     return Err(ApiError::new(ErrorCode::UnknownTopicOrPartition, ""));
                 }
-                Ok(settings::describe_topic(&stored(), self.settings))
+                let is_named =
+                    |name: &str| resource.configuration_keys.iter().flatten().any(|key| key.as_str() == name);
+                Ok(settings::describe_topic_with(&stored(), self.settings, is_named))
             }
             resource_type::BROKER if name.is_empty() => Ok(settings::describe_cluster_default(self.settings)),
             resource_type::BROKER => match name.parse::<i32>() {

@@ -31,7 +31,7 @@ table! {
     ApiVersions | SaslHandshake | SaslAuthenticate | GetTelemetrySubscriptions | PushTelemetry => []
 
     // Records
-    Produce => [Write Topic, Write TransactionalId "in a transaction"]
+    Produce => [Write Topic, Write TransactionalId "in a transaction", Alter Cluster "to restore"]
     Fetch => [Read Topic "as a consumer", ClusterAction Cluster "as a follower"]
     ListOffsets | DescribeTopicPartitions => [Describe Topic]
     OffsetForLeaderEpoch => [Describe Topic, ClusterAction Cluster "instead"]

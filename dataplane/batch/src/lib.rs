@@ -20,6 +20,7 @@ mod key_hash;
 pub mod long_check;
 pub mod record;
 mod record_summary;
+pub mod restore;
 pub mod stream;
 pub mod time;
 mod varint;

@@ -137,6 +137,8 @@ pub struct ProduceEntry {
     pub partition: PartitionId,
     /// The records as they were received. `None` if the request had null.
     pub records: Option<Parcel>,
+    /// Set for a restoring append: the log end offset that its sender expects.
+    pub restore_at: Option<Offset>,
 }
 
 /// The session has refused these batches of a Produce request, because their partitions were not ready.

@@ -72,6 +72,23 @@ pub enum ProduceError {
     UnknownProducer(String),
     /// The namespace is full.
     Full,
+    Restore(RestoreError),
+}
+
+/// The refusals that a restore causes (dataplane/PRODUCE.md#restoring-appends).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RestoreError {
+    /// The topic is being restored, and takes no ordinary append.
+    Running,
+    /// The topic is not being restored, and takes no restoring append.
+    NotRunning,
+    OtherEnd {
+        expected: Offset,
+        end: Offset,
+    },
+    /// A batch is cut, or its CRC is wrong.
+    Corrupt(String),
+    Invalid(String),
 }
 
 /// Why a partition may not begin a transaction.

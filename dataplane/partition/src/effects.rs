@@ -134,6 +134,7 @@ pub(crate) struct Context<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum JobOwner {
     CheckBatch(QueuedBatchId),
+    CheckRestore(QueuedBatchId),
     /// Find a record by its time, for an entry of a ListOffsets request.
     FindTime(ReadOwner),
 }
@@ -143,6 +144,7 @@ pub(crate) enum Timer {
     ProduceDeadline(RequestToken),
     CoordinatorAppendDeadline(RequestToken),
     MarkersDeadline(RequestToken),
+    ContinueRestores,
     /// The transaction coordinator has not answered the question with this number.
     VerificationDeadline(u64),
     DeleteRecordsDeadline(RequestToken),

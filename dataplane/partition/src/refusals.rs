@@ -4,8 +4,9 @@ use crate::producers::sequence::Verdict;
 use crate::remote::calls::CallError;
 use base::{PartitionId, ProducerId};
 use batch::header::ProducerStamp;
+use batch::restore::{Flaw, RestoreRefusal};
 use batch::{BatchError, BatchRefusal, InvalidBatch};
-use handoff::{InvalidRecord, MalformedRecords, PartitionError, ProduceError};
+use handoff::{InvalidRecord, MalformedRecords, PartitionError, ProduceError, RestoreError};
 use nvme_log::{AppendError, ReadError};
 use tier_link::RemoteError;
 
@@ -44,6 +45,14 @@ pub(crate) fn of_validation(refusal: BatchRefusal) -> ProduceError {
         BatchRefusal::UnknownCodec(_) => ProduceError::Malformed(MalformedRecords::UnknownCodec(message)),
         BatchRefusal::Undecodable(_) => ProduceError::Undecodable(message),
     }
+}
+
+pub(crate) fn of_restore(refusal: RestoreRefusal) -> ProduceError {
+    let message = refusal.to_string();
+    ProduceError::Restore(match refusal.flaw {
+        Flaw::Corrupt(_) => RestoreError::Corrupt(message),
+        _ => RestoreError::Invalid(message),
+    })
 }
 
 /// None if the store has no room now. The append waits for room, and is no error.

@@ -1,4 +1,4 @@
-//! The catalog of all settings of Kafka 4.4, which is read once from the files in `table/`.
+//! The catalog of all settings of Kafka 4.4 and a few of Pollux, which is read once from the files in `table/`.
 
 use crate::check::Check;
 use crate::kind::{ConfigType, Importance, Mutability, Scope};
@@ -31,6 +31,9 @@ pub struct Setting {
     pub mutability: Mutability,
     /// DescribeConfigs lists the setting only if it is set.
     pub internal: bool,
+    /// Kafka does not know the setting, so no tool may copy it. A response has it only if the request names it, and
+    /// AlterConfigs keeps it unless the request names it.
+    pub only_by_name: bool,
     /// The setting can be changed dynamically only with the prefix `listener.name.NAME.`.
     pub listener_only: bool,
     /// The setting may be set for one listener in the defaults of the cluster.
@@ -164,11 +167,13 @@ impl Catalog {
             settings.sort_by_key(|setting| setting.name);
             settings
         };
+        let mut topic = decode(Scope::Topic, include_str!("../table/topic.txt"));
+        topic.extend(decode(Scope::Topic, include_str!("../table/pollux_topic.txt")));
         Catalog {
             broker: plain(broker),
             broker_quotas,
             plugins: plain(decode(Scope::Broker, include_str!("../table/plugins.txt"))),
-            topic: plain(decode(Scope::Topic, include_str!("../table/topic.txt"))),
+            topic: plain(topic),
             group: plain(decode(Scope::Group, include_str!("../table/group.txt"))),
             client_metrics: plain(decode(Scope::ClientMetrics, include_str!("../table/client_metrics.txt"))),
         }
@@ -213,6 +218,7 @@ fn decode_line(scope: Scope, line: &'static str) -> Option<(&'static str, Settin
         importance: Importance::named(importance)?,
         mutability,
         internal: flags.contains('i'),
+        only_by_name: flags.contains('n'),
         listener_only: flags.contains('s'),
         listener_cluster_wide: flags.contains('k'),
         mechanism: flags.contains('m'),
@@ -237,7 +243,7 @@ mod tests {
     fn counts_are_kafkas() {
         let catalog = Catalog::get();
         assert_eq!(catalog.settings(Scope::Broker).len(), 379);
-        assert_eq!(catalog.settings(Scope::Topic).len(), 38);
+        assert_eq!(catalog.settings(Scope::Topic).iter().filter(|setting| !setting.only_by_name).count(), 38);
         assert_eq!(catalog.settings(Scope::Group).len(), 27);
         assert_eq!(catalog.settings(Scope::ClientMetrics).len(), 3);
         assert_eq!(catalog.broker_quotas().len(), 3);

@@ -75,7 +75,7 @@ pub use requests::alter::{
 pub use requests::client_metrics::{ClientSelector, MetricsSubscription, validate_client_metrics};
 pub use requests::describe::{
     ConfigEntry, ConfigSynonym, describe_broker, describe_client_metrics, describe_cluster_default,
-    describe_created_topic, describe_group, describe_topic,
+    describe_created_topic, describe_group, describe_topic, describe_topic_with,
 };
 pub use requests::resource::validate_group_overrides;
 pub use requests::validate::validate_topic_overrides;
@@ -90,6 +90,6 @@ pub use security::providers::ConfigProviders;
 pub use tier::budgets::{TierMetadataTopic, TierQuota, TierSettings};
 pub use tier::location::{Cloud, StoreLayout, StoreLocation, StoreRoot};
 pub use tier::store::{StoreCredentials, StoreSettings};
-pub use topic::{CleanupPolicy, CompressionType, RetentionLimit, ThrottledReplicas, TopicSettings};
+pub use topic::{CleanupPolicy, CompressionType, RestoreState, RetentionLimit, ThrottledReplicas, TopicSettings};
 pub use topic::{invalid_topic_overrides, topic_override};
 pub use value::{ConfigRefusal, IgnoredSetting, InvalidSetting, RefusalKind, SettingTexts, Value};

@@ -4,7 +4,7 @@ use crate::broker::BrokerSettings;
 use crate::catalog::Catalog;
 use crate::kind::Scope;
 use crate::value::{IgnoredSetting, InvalidSetting, SettingTexts, Value};
-use base::TimestampType;
+use base::{TimestampType, WallMillis};
 use std::sync::Arc;
 
 /// A limit that may be missing (-1 in Kafka).
@@ -51,7 +51,25 @@ impl ThrottledReplicas {
     }
 }
 
-/// All 38 settings of a topic. Cloning is cheap: it copies numbers and at most two reference counts.
+/// What `restore.source` and `restore.finished.ms` say (dataplane/PRODUCE.md#restoring-appends).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RestoreState {
+    None,
+    Running,
+    Finished(WallMillis),
+}
+
+impl RestoreState {
+    /// Retention by time treats no record as older than this.
+    pub fn finished_at(self) -> Option<WallMillis> {
+        match self {
+            RestoreState::Finished(at) => Some(at),
+            RestoreState::None | RestoreState::Running => None,
+        }
+    }
+}
+
+/// All settings of a topic. Cloning is cheap: it copies numbers and at most two reference counts.
 #[derive(Clone, PartialEq, Debug)]
 pub struct TopicSettings {
     /// False while a stored setting that applies to the topic is invalid. Then retention and compaction delete nothing,
@@ -92,6 +110,7 @@ pub struct TopicSettings {
     pub remote_log_copy_disable: bool,
     pub remote_log_delete_on_disable: bool,
     pub remote_storage_enable: bool,
+    pub restore: RestoreState,
     pub retention_bytes: RetentionLimit,
     pub retention_ms: RetentionLimit,
     /// `internal.segment.bytes` if that is set. It may be smaller than `segment.bytes` allows.
@@ -171,6 +190,11 @@ impl TopicSettings {
             remote_log_copy_disable: from.boolean("remote.log.copy.disable"),
             remote_log_delete_on_disable: from.boolean("remote.log.delete.on.disable"),
             remote_storage_enable: from.boolean("remote.storage.enable"),
+            restore: match from.integer("restore.finished.ms") {
+                -1 if from.get("restore.source").as_text().is_none_or(str::is_empty) => RestoreState::None,
+                -1 => RestoreState::Running,
+                at => RestoreState::Finished(WallMillis(at)),
+            },
             retention_bytes: limit(from.integer("retention.bytes")),
             retention_ms: limit(from.integer("retention.ms")),
             segment_bytes: match from.get("internal.segment.bytes").as_integer() {

@@ -25,6 +25,8 @@ pub enum AppendMode {
     Leader { epoch: LeaderEpoch },
     /// The bytes stay as they are. Their first offset is the end of the log, or lies behind it.
     Follower,
+    /// As for a follower, but the store writes the leader epoch into the batch.
+    Restore { epoch: LeaderEpoch },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

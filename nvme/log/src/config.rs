@@ -20,6 +20,8 @@ pub struct LogConfig {
     pub retention_bytes: Option<u64>,
     /// `retention.ms`.
     pub retention_age: Option<Duration>,
+    /// `restore.finished.ms`: no record counts as older for `retention_age`.
+    pub restored_at: Option<base::WallMillis>,
     /// `flush.messages`. It has an effect under `Durability::Cache` only.
     pub flush_messages: Option<u64>,
     /// `flush.ms`. It has an effect under `Durability::Cache` only.
@@ -71,6 +73,7 @@ impl Default for LogConfig {
             deletes: false,
             retention_bytes: None,
             retention_age: None,
+            restored_at: None,
             flush_messages: None,
             flush_age: None,
             compaction: None,

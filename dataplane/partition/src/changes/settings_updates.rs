@@ -58,7 +58,7 @@ impl SettingsUpdates {
         }
     }
 
-    /// Most topics set nothing. Copying the defaults is cheaper than resolving all 38 settings.
+    /// Most topics set nothing. Copying the defaults is cheaper than resolving all settings.
     fn resolve(&self, overrides: &SettingTexts) -> TopicSettings {
         if overrides.is_empty() { self.defaults.clone() } else { TopicSettings::resolve(overrides, &self.broker) }
     }

@@ -27,7 +27,7 @@ use crate::partition_table::PartitionTable;
 use crate::produce::append::Appender;
 use crate::produce::append_queue::ProduceId;
 use crate::produce::coordinator_append::on_coordinator_append;
-use crate::produce::{on_direct_append, on_note_refusals, on_produce, on_verified};
+use crate::produce::{on_direct_append, on_note_refusals, on_produce, on_verified, restore};
 use crate::producers::producer_expiry::ProducerExpiry;
 use crate::read::describe::{on_describe_logs, on_describe_producers, on_epoch_ends};
 use crate::read::list_offsets::OffsetLookup;
@@ -354,6 +354,10 @@ impl Partitions {
                 self.appender.checks_mut().on_job_finished();
                 self.appender.on_checked(context, &mut self.table, batch, check.into_outcome());
             }
+            Some(JobOwner::CheckRestore(append)) => {
+                let context = &mut Context { now, store, effects: &mut self.effects };
+                restore::on_checked(context, &mut self.table, &mut self.appender, append, work);
+            }
             Some(JobOwner::FindTime(owner)) => {
                 self.reads.on_job(owner, work);
                 self.continue_entry(now, store, owner);
@@ -379,6 +383,7 @@ impl Partitions {
                 Timer::ProduceDeadline(request) => appender.on_produce_deadline(context, table, request),
                 Timer::CoordinatorAppendDeadline(request) => appender.on_coordinator_deadline(effects, table, request),
                 Timer::MarkersDeadline(request) => on_markers_deadline(context, table, appender, request),
+                Timer::ContinueRestores => restore::on_next_turn(context, table, appender),
                 Timer::VerificationDeadline(number) => on_verified(context, table, appender, number, &[]),
                 Timer::DeleteRecordsDeadline(request) => deletions.on_deadline(effects, table, leader.peers(), request),
                 Timer::ContinueSearch(owner) => self.continue_entry(now, store, owner),

@@ -8,6 +8,7 @@ use crate::produce::acknowledgements::PendingAck;
 use crate::produce::append_queue::{AppendOwner, BatchBytes, BatchState, ProduceId};
 use crate::produce::append_requests::AppendRequests;
 use crate::produce::check_queue::CheckQueue;
+use crate::produce::restore::{RestoreStep, Restores};
 use crate::producers::producer_checks::KnownProducer;
 use crate::producers::refused_batches::{RefusedBatches, refused_batch};
 use crate::refusals::{of_append, of_validation};
@@ -35,6 +36,7 @@ pub(crate) struct Appender {
     /// Batches that a full namespace has refused. Only this core needs to know them.
     without_room: RefusedBatches,
     checks: CheckQueue,
+    pub(crate) restores: Restores,
     /// `transaction.partition.verification.enable`.
     verifies: bool,
     /// A copy of a received batch in which the leader changes the timestamps. The memory is reused.
@@ -48,6 +50,7 @@ impl Appender {
         Appender {
             requests: AppendRequests::default(),
             checks: CheckQueue::default(),
+            restores: Restores::default(),
             markers: MarkerRequests::default(),
             parked: ParkedBatches::default(),
             guards: Guards::default(),
@@ -99,8 +102,16 @@ impl Appender {
                 partition.append_queue.remove_first();
                 continue;
             }
-            let BatchState::Ready(bytes, checked) = &mut first.state else { return };
-            let Some(result) = self.append(context, &partition.replica, owner, (bytes, checked)) else {
+            let result = match &mut first.state {
+                BatchState::Checking { .. } => return,
+                BatchState::Ready(bytes, checked) => self.append(context, &partition.replica, owner, (bytes, checked)),
+                BatchState::Restoring(_) => match self.restores.append_some(context, token, partition) {
+                    RestoreStep::Waits => return,
+                    RestoreStep::NoRoom => None,
+                    RestoreStep::Done(result) => Some(result.map(|pending| (pending, 0))),
+                },
+            };
+            let Some(result) = result else {
                 if partition.append_queue.block() {
                     context.effects.retries.push(Retry::Append(token));
                 }

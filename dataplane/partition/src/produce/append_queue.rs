@@ -3,9 +3,10 @@
 
 use crate::tokens::RequestToken;
 use arena::{BufferRef, Parcel};
-use base::{ProducerEpoch, ProducerId, WallMillis};
+use base::{Offset, ProducerEpoch, ProducerId, WallMillis};
 use batch::header::ProducerStamp;
 use batch::long_check::{CheckOutcome, LongCheck};
+use batch::restore::RestoredBatches;
 use batch::{AppendOrigin, AppendRules, BatchRefusal, BatchView, ValidationResult};
 use bytes::Bytes;
 use handoff::{Acks, DirectRequestId, EntryIndex};
@@ -80,7 +81,7 @@ impl BatchBytes {
     }
 
     /// The bytes for a helper thread. They are not copied.
-    fn into_shared(self) -> Bytes {
+    pub(crate) fn into_shared(self) -> Bytes {
         match self {
             BatchBytes::Received(parcel) => Bytes::from_owner(SharedParcel(parcel)),
             BatchBytes::InFrame(frame, range) => Bytes::from_owner(SharedParcel(frame.slice(range).into_parcel())),
@@ -106,6 +107,18 @@ pub(crate) enum BatchState {
         producer: Option<ProducerStamp>,
     },
     Ready(BatchBytes, ValidationResult),
+    /// All batches of a restoring append.
+    Restoring(Box<RestoringAppend>),
+}
+
+#[derive(Debug)]
+pub(crate) struct RestoringAppend {
+    /// `None` while a helper thread checks them.
+    pub batches: Option<RestoredBatches>,
+    /// Where the log has to end before the next batch.
+    pub log_end: Offset,
+    /// The base offset of the first batch, once that is in the log.
+    pub first: Option<Offset>,
 }
 
 #[derive(Debug)]
@@ -123,6 +136,7 @@ impl QueuedBatch {
         match &self.state {
             BatchState::Checking { producer, .. } => *producer,
             BatchState::Ready(_, checked) => checked.header.producer(),
+            BatchState::Restoring(_) => None,
         }
     }
 }
@@ -183,6 +197,34 @@ impl AppendQueue {
         }
     }
 
+    /// Adds a restoring append whose batches are not checked yet. Returns its number.
+    pub(crate) fn push_restoring(&mut self, owner: AppendOwner, log_end: Offset) -> u64 {
+        let number = self.next_number;
+        self.next_number += 1;
+        let state = BatchState::Restoring(Box::new(RestoringAppend { batches: None, log_end, first: None }));
+        self.batches.push_back(QueuedBatch { number, owner, state, is_overdue: false });
+        number
+    }
+
+    /// As `finish_check`, for a restoring append.
+    pub(crate) fn finish_restore_check<E>(
+        &mut self,
+        number: u64,
+        outcome: Result<RestoredBatches, E>,
+    ) -> Option<(AppendOwner, E)> {
+        let place = self.batches.iter().position(|batch| batch.number == number)?;
+        let BatchState::Restoring(append) = &mut self.batches[place].state else {
+            unreachable!("the number is that of a restoring append")
+        };
+        match outcome {
+            Ok(batches) => {
+                append.batches = Some(batches);
+                None
+            }
+            Err(refusal) => self.batches.remove(place).map(|batch| (batch.owner, refusal)),
+        }
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.batches.is_empty()
     }
@@ -216,7 +258,7 @@ impl AppendQueue {
         self.batches.retain_mut(|QueuedBatch { owner, state, is_overdue, .. }| {
             let is_of_request = owner.produce_id() == Some(request);
             *is_overdue |= is_of_request;
-            let is_blocked = self.blocked && is_of_request && matches!(state, BatchState::Ready(..));
+            let is_blocked = self.blocked && is_of_request && !matches!(state, BatchState::Checking { .. });
             taken.extend(is_blocked.then_some(*owner));
             !is_blocked
         });

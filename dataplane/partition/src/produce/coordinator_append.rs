@@ -13,7 +13,7 @@ use base::{LeaderEpoch, PartitionId, WallMillis, is_internal_topic};
 use batch::check::check_inline;
 use batch::{AppendOrigin, AppendRules, Batches, ValidationResult};
 use bytes::Bytes;
-use handoff::{InternalAppend, InternalAppendError, Outcome, PartitionError, ProduceError};
+use handoff::{InternalAppend, InternalAppendError, Outcome, PartitionError, ProduceError, RestoreError};
 use std::ops::Range;
 
 pub(crate) fn on_coordinator_append(
@@ -61,6 +61,9 @@ fn check_partition(
                 return Ok((token, AppendRules { origin: AppendOrigin::Coordinator, ..*replica.rules() }));
             }
             replica.check_producer().map_err(|error| InternalAppendError::Refused(ProduceError::Partition(error)))?;
+            if replica.config().is_being_restored() {
+                return Err(InternalAppendError::Refused(ProduceError::Restore(RestoreError::Running)));
+            }
             Ok((token, *replica.rules()))
         }
         Ok((_, replica)) => Err(InternalAppendError::OtherEpoch { current: Some(replica.leadership().epoch()) }),

@@ -8,6 +8,7 @@ pub(crate) mod append_queue;
 pub(crate) mod append_requests;
 pub(crate) mod check_queue;
 pub(crate) mod coordinator_append;
+pub(crate) mod restore;
 
 use crate::effects::Context;
 use crate::partition_table::{Partition, PartitionTable};
@@ -22,7 +23,7 @@ use batch::check::check_inline;
 use batch::{AppendRules, BatchView};
 use handoff::{
     Acks, BatchTimes, DirectAnswer, DirectAppend, EntryIndex, MalformedRecords, NoteRefusals, Outcome, PartitionError,
-    Produce, ProduceError, Produced, VerificationError,
+    Produce, ProduceError, Produced, RestoreError, VerificationError,
 };
 use std::ops::Range;
 
@@ -51,7 +52,9 @@ pub(crate) fn on_produce(
             appender.requests.answer_entry(context.effects, request, unknown_partition(entry.index));
             continue;
         };
-        if transactional_id.is_none() && appender.parked.is_empty() {
+        if let Some(log_end) = entry.restore_at {
+            restore::begin(context, appender, (token, partition), batch, log_end);
+        } else if transactional_id.is_none() && appender.parked.is_empty() {
             append_batch(context, appender, (token, partition), batch);
         } else {
             park_or_append(context, appender, (token, partition), batch, transactional_id.as_deref());
@@ -87,7 +90,7 @@ pub(crate) fn on_direct_append(
     park_or_append(context, appender, place, batch(frame), transactional_id.as_deref());
 }
 
-/// Remembers a batch that is refused because this core does not lead its partition.
+/// Remembers a batch that is refused because its partition is not ready on this core.
 #[cold]
 fn note_unready(context: &mut Context<'_>, appender: &mut Appender, partition: PartitionId, batch: &ClientBatch) {
     if let Some(producer) = batch.producer() {
@@ -121,7 +124,8 @@ fn park_or_append(
     let replica = &partition.replica;
     let view = batch.bytes.as_ref().and_then(|bytes| BatchView::parse(bytes.as_slice()).ok());
     // A leader that is cut off reaches no coordinator. Only its own refusal makes the client look for the new leader.
-    let header = view.map(|(view, _)| view.header()).filter(|_| replica.check_producer().is_ok());
+    let takes_batches = replica.check_producer().is_ok() && !replica.config().is_being_restored();
+    let header = view.map(|(view, _)| view.header()).filter(|_| takes_batches);
     let Some((header, producer)) = header.and_then(|header| Some((header, header.producer()?))) else {
         return append_batch(context, appender, (token, partition), batch);
     };
@@ -210,6 +214,11 @@ fn append_batch(
     if let Err(error) = partition.replica.check_producer() {
         note_unready(context, appender, partition.replica.id(), &batch);
         return appender.finish(context, &partition.replica, batch.owner, Err(ProduceError::Partition(error)));
+    }
+    if partition.replica.config().is_being_restored() {
+        note_unready(context, appender, partition.replica.id(), &batch);
+        let error = ProduceError::Restore(RestoreError::Running);
+        return appender.finish(context, &partition.replica, batch.owner, Err(error));
     }
     let ClientBatch { owner, version, bytes } = batch;
     let rules = AppendRules { zstd_allowed: version >= ZSTD_SINCE, ..*partition.replica.rules() };

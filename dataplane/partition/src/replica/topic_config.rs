@@ -3,7 +3,7 @@
 use base::{NodeId, PartitionIndex, is_internal_topic};
 use batch::{AppendOrigin, AppendRules, Codec, Compression, InflateLimits};
 use nvme_log::{CompactionConfig, LogConfig, Tiering};
-use settings::{CompressionType, RetentionLimit, SettingTexts, TopicSettings};
+use settings::{CompressionType, RestoreState, RetentionLimit, SettingTexts, TopicSettings};
 use std::time::Duration;
 use tier_link::TIER_TOPIC;
 
@@ -15,7 +15,8 @@ pub(crate) struct TopicConfig {
     rules: AppendRules,
     /// The most bytes that one compressed batch may inflate to.
     inflate_max: usize,
-    may_be_tiered: bool,
+    /// False for the cluster's own topics, which are neither tiered nor restored.
+    is_of_users: bool,
     /// Its records let other logs delete their segments, so no power cut may take one back.
     is_tier_metadata: bool,
 }
@@ -39,13 +40,13 @@ impl TopicConfig {
         inflate_max: usize,
     ) -> TopicConfig {
         let is_tier_metadata = topic == TIER_TOPIC;
-        let may_be_tiered = !is_internal_topic(topic) && !is_tier_metadata;
+        let is_of_users = !is_internal_topic(topic) && !is_tier_metadata;
         TopicConfig {
             overrides,
             rules: produce_rules(&settings, inflate_max),
             settings,
             inflate_max,
-            may_be_tiered,
+            is_of_users,
             is_tier_metadata,
         }
     }
@@ -91,9 +92,15 @@ impl TopicConfig {
         limit(self.settings.retention_bytes).map_or(-1, u64::cast_signed)
     }
 
-    /// True if `cleanup.policy` contains `delete`.
+    /// Whether the topic takes only restoring appends. The cluster's own topics never do.
+    #[inline]
+    pub(crate) fn is_being_restored(&self) -> bool {
+        self.settings.restore == RestoreState::Running && self.is_of_users
+    }
+
+    /// Whether DeleteRecords is allowed. A restore sets the log start with it, whatever the `cleanup.policy`.
     pub(crate) fn deletes_records(&self) -> bool {
-        self.settings.cleanup_policy.delete
+        self.settings.cleanup_policy.delete || self.is_being_restored()
     }
 
     /// False while a setting of the topic is invalid.
@@ -104,7 +111,7 @@ impl TopicConfig {
     /// The node's `remote.log.storage.system.enable` does not count. Without it the log learns of no copy, so it keeps
     /// its log start and all local segments.
     pub(crate) fn is_tiered(&self) -> bool {
-        self.may_be_tiered && self.settings.remote_storage_enable && !self.settings.cleanup_policy.compact
+        self.is_of_users && self.settings.remote_storage_enable && !self.settings.cleanup_policy.compact
     }
 
     /// `Tiering::Off` gives up the remote records, so it needs valid settings that say so. They are never outdated,
@@ -131,16 +138,18 @@ impl TopicConfig {
         let retention_ms = if is_copied { topic.effective_local_retention_ms() } else { topic.retention_ms };
         let flush_messages = if self.is_tier_metadata { 1 } else { topic.flush_messages };
         // A tiered topic can inherit compaction from a later default. Its remote values would outlive their tombstones.
-        let has_remote_part = self.may_be_tiered && topic.remote_storage_enable;
-        let is_compacted = topic.cleanup_policy.compact && topic.cleanup_allowed && !has_remote_part;
+        let has_remote_part = self.is_of_users && topic.remote_storage_enable;
+        let may_lose_records = topic.cleanup_allowed && !self.is_being_restored();
+        let is_compacted = topic.cleanup_policy.compact && may_lose_records && !has_remote_part;
         LogConfig {
             tiering,
             segment_bytes: u64::from(topic.segment_bytes),
             segment_age: age(topic.segment_ms.min(max_lag_ms)),
             segment_jitter: Duration::from_millis(jitter_ms),
-            deletes: (topic.cleanup_policy.delete || is_copied) && topic.cleanup_allowed,
+            deletes: (topic.cleanup_policy.delete && may_lose_records) || (is_copied && topic.cleanup_allowed),
             retention_bytes: limit(retention_bytes),
             retention_age: limit(retention_ms).and_then(age),
+            restored_at: topic.restore.finished_at(),
             flush_messages: (flush_messages < i64::MAX as u64).then_some(flush_messages),
             flush_age: age(topic.flush_ms),
             compaction: is_compacted.then(|| CompactionConfig {

@@ -5,8 +5,11 @@ use crate::effects::Context;
 use crate::partition_table::{Partition, PartitionTable};
 use crate::produce::append::Appender;
 use crate::produce::append_queue::{AppendOwner, BatchBytes};
+use crate::producers::producer_checks::KnownProducer;
 use crate::refusals::of_validation;
+use crate::replica::Replica;
 use crate::tokens::{PartitionToken, RequestToken};
+use base::ProducerId;
 use batch::check::check_batch;
 use batch::{AppendOrigin, AppendRules, EndTransaction};
 use handoff::{PartitionError, ProduceError, WriteMarkers};
@@ -23,12 +26,24 @@ pub(crate) fn on_write_markers(
     let request = appender.markers.begin(id, &command.partitions);
     for partition in command.partitions {
         let place = table.find_mut(partition).ok_or(ProduceError::Partition(PartitionError::Unknown));
+        if place.as_ref().is_ok_and(|(_, place)| needs_no_marker(context, &place.replica, producer_id)) {
+            appender.markers.answer(context.effects, request, partition, Ok(()));
+            continue;
+        }
         let owner = AppendOwner::Marker { request, raises_epoch };
         if let Err(error) = place.and_then(|place| append_marker(context, appender, place, owner, &batch)) {
             appender.markers.answer(context.effects, request, partition, Err(error));
         }
     }
     appender.markers.await_markers(context.effects, request, command.deadline);
+}
+
+/// A producer can add a partition to its transaction while a restore refuses its batches. The marker would end nothing
+/// there, and would take the offset of a restored record.
+fn needs_no_marker(context: &Context<'_>, replica: &Replica, producer: ProducerId) -> bool {
+    replica.config().is_being_restored()
+        && replica.check_leader(None).is_ok()
+        && KnownProducer::find(replica.id(), context.store.partition(replica.log()).producers(), producer).is_unknown()
 }
 
 fn append_marker(

@@ -75,6 +75,7 @@ impl Node {
             index: EntryIndex(index as u32),
             partition,
             records: records.map(|bytes| BufferRef::from_vec(bytes).into_parcel()),
+            restore_at: None,
         };
         Produce {
             request_id: self.request_id(),

@@ -20,8 +20,9 @@ use crate::request::response::{ResponseBytes, response_bytes};
 use crate::request::{PRODUCE_TOPIC_IDS_SINCE, RequestInfo, open_frame};
 use access::{AclOperation, AclResource, Rights};
 use arena::BufferRef;
-use base::{CoreId, Monotonic, PartitionId, PartitionIndex, TopicId};
+use base::{CoreId, Monotonic, Offset, PartitionId, PartitionIndex, TopicId};
 use handoff::{Acks, Command, EntryIndex, PendingRequestId, Produce, ProduceEntry, Produced};
+use std::cell::LazyCell;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,6 +41,18 @@ const RECORD_ERRORS_SINCE: i16 = 8;
 /// Kafka lets only this client write to the topics of the coordinators.
 const INTERNAL_CLIENT: TextView<'_> = TextView::Valid("__admin_client");
 
+/// The value of `RestoreAt` in an ordinary append.
+const NOT_RESTORING: i64 = -1;
+
+#[derive(Debug)]
+struct UnsentEntry {
+    index: EntryIndex,
+    partition: PartitionId,
+    /// The position of the records in the frame, or `None` for null.
+    records: Option<Range<usize>>,
+    restore_at: Option<Offset>,
+}
+
 #[derive(Debug)]
 pub struct PendingProduce {
     acks: Acks,
@@ -52,8 +65,7 @@ pub struct PendingProduce {
     /// For each entry, the positions of its topic and its partition in the response.
     positions: Vec<(u32, u32)>,
     partition_count: usize,
-    /// The entries to send. Each has the position of its batch in the frame, or `None` for null.
-    entries: EntryQueue<(EntryIndex, PartitionId, Option<Range<usize>>)>,
+    entries: EntryQueue<UnsentEntry>,
     unready: UnreadyBatches,
     /// The number of data cores.
     cores: u16,
@@ -92,6 +104,7 @@ impl PendingProduce {
         let deadline = began + Duration::from_millis(request.timeout_ms.max(0) as u64);
         let mut pending = PendingProduce::new(acks.unwrap_or(Acks::All), info, deadline, cores);
         let mut transactional = TransactionalBatches::default();
+        let may_restore = LazyCell::new(|| rights.allows(AclOperation::Alter, AclResource::Cluster));
         for (t, topic) in request.topic_data.iter().enumerate() {
             let (by_id, name) = (version >= PRODUCE_TOPIC_IDS_SINCE, topic.name.lossy());
             let view = cluster.view;
@@ -112,8 +125,14 @@ impl PendingProduce {
                     log_append_time_ms: -1,
                     ..Default::default()
                 };
+                let restore_at = (partition.restore_at != NOT_RESTORING).then_some(Offset(partition.restore_at));
+                let acks = match acks {
+                    Ok(_) if restore_at.is_some() && !*may_restore => Err(ErrorCode::ClusterAuthorizationFailed),
+                    Ok(Acks::None | Acks::Leader) if restore_at.is_some() => Err(ErrorCode::InvalidRequiredAcks),
+                    acks => acks,
+                };
                 let located = acks.and_then(|_| cluster.locate(found.map(|topic| &**topic), partition.index, by_id));
-                if let Some(records) = partition.records {
+                if let Some(records) = partition.records.filter(|_| restore_at.is_none()) {
                     transactional.note(records.bytes(), located.is_ok());
                 }
                 match located {
@@ -128,7 +147,8 @@ impl PendingProduce {
                     Ok((id, core)) => {
                         let index = EntryIndex(pending.positions.len() as u32);
                         pending.positions.push((t as u32, p as u32));
-                        pending.entries.push(core, (index, id, partition.records.map(|records| records.range())));
+                        let records = partition.records.map(|records| records.range());
+                        pending.entries.push(core, UnsentEntry { index, partition: id, records, restore_at });
                     }
                 }
                 answers.push(answer);
@@ -192,9 +212,9 @@ impl PendingProduce {
         let sends_refusals = !self.unready.is_empty() && outstanding < commands_max;
         let PendingProduce { acks, is_sampled, version, deadline, ref transactional_id, ref mut entries, .. } = *self;
         while outstanding < commands_max && !entries.is_empty() {
-            let batch = entries.next_batch(|(index, partition, records)| {
+            let batch = entries.next_batch(|UnsentEntry { index, partition, records, restore_at }| {
                 let records = records.map(|range| frame.slice(range).into_parcel());
-                ProduceEntry { index, partition, records }
+                ProduceEntry { index, partition, records, restore_at }
             });
             outstanding += send_batch(batch, commands, |entries| {
                 let transactional_id = transactional_id.clone();

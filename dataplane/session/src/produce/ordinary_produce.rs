@@ -95,7 +95,8 @@ impl OrdinaryProduce {
                 let records = d.position() - records.len()..d.position();
                 self.batches.push(PlacedBatch { partition, core: owner, records });
                 self.response.partition(index);
-                d.end_struct(flexible).ok()?;
+                // A tagged field may make it a restoring append.
+                d.end_untagged_struct(flexible)?;
             }
             self.response.end_topic();
             d.end_struct(flexible).ok()?;

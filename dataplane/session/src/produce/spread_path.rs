@@ -61,7 +61,7 @@ pub fn send_commands(
             unreachable!("the command was made for this request")
         };
         let records = Some(frame.slice(batch.records.clone()).into_parcel());
-        entries.push(ProduceEntry { index, partition: batch.partition, records });
+        entries.push(ProduceEntry { index, partition: batch.partition, records, restore_at: None });
         if entries.len() == BATCHES_AT_ONCE {
             *place = None;
         }

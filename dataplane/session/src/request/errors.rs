@@ -2,7 +2,7 @@
 
 use handoff::{
     DeleteRecordsError, FetchError, InvalidRecord, ListOffsetsError, MalformedRecords, PartitionError, ProduceError,
-    VerificationError,
+    RestoreError, VerificationError,
 };
 use wire::ErrorCode;
 
@@ -54,6 +54,12 @@ pub fn produce_error_code(error: &ProduceError) -> ErrorCode {
         ProduceError::CoordinatorFenced(_) => ErrorCode::TransactionCoordinatorFenced,
         ProduceError::UnknownProducer(_) => ErrorCode::UnknownProducerId,
         ProduceError::Full => ErrorCode::KafkaStorageError,
+        // All clients retry after this one.
+        ProduceError::Restore(RestoreError::Running) => ErrorCode::NotEnoughReplicas,
+        ProduceError::Restore(RestoreError::NotRunning) => ErrorCode::InvalidRequest,
+        ProduceError::Restore(RestoreError::OtherEnd { .. }) => ErrorCode::OffsetOutOfRange,
+        ProduceError::Restore(RestoreError::Corrupt(_)) => ErrorCode::CorruptMessage,
+        ProduceError::Restore(RestoreError::Invalid(_)) => ErrorCode::InvalidRecord,
     }
 }
 
@@ -116,7 +122,19 @@ pub fn produce_error_message(error: ProduceError, version: i16) -> Option<(Strin
             let message = "The namespace is full: delete topics, lower retention or enlarge data.size.";
             Some((message.into(), Vec::new()))
         }
+        ProduceError::Restore(error) => Some((restore_message(error), Vec::new())),
         _ => None,
+    }
+}
+
+fn restore_message(error: RestoreError) -> String {
+    match error {
+        RestoreError::Running => "The topic is being restored. It takes records when the restore has finished.".into(),
+        RestoreError::NotRunning => {
+            "The topic is not being restored: restore.source is empty, or restore.finished.ms is set.".into()
+        }
+        RestoreError::OtherEnd { expected, end } => format!("The log ends at offset {end}, and not at {expected}."),
+        RestoreError::Corrupt(message) | RestoreError::Invalid(message) => message,
     }
 }
 

@@ -91,9 +91,11 @@ pub fn apply_changes(
 }
 
 /// The changes after which a resource has exactly the settings `given`. AlterConfigs, the older request, demands this.
+/// Settings that its sender has not seen in DescribeConfigs stay.
 pub fn replacement<'a>(stored: &'a SettingTexts, given: &[(&'a str, Option<&'a str>)]) -> Vec<ConfigChange<'a>> {
     let set = given.iter().map(|(name, value)| ConfigChange { name, operation: AlterOperation::Set, value: *value });
-    let kept = |name: &str| given.iter().any(|(given, _)| *given == name);
+    let is_hidden = |name: &str| Catalog::get().find(Scope::Topic, name).is_some_and(|setting| setting.only_by_name);
+    let kept = |name: &str| is_hidden(name) || given.iter().any(|(given, _)| *given == name);
     let gone = stored.keys().filter(|name| !kept(name));
     set.chain(gone.map(|name| ConfigChange { name, operation: AlterOperation::Delete, value: None })).collect()
 }

@@ -62,13 +62,22 @@ fn stored_value(setting: &Setting, text: &str) -> Value {
     setting.parse(text).unwrap_or_else(|_| Value::Text(text.into()))
 }
 
-/// Describes a topic that sets `overrides`.
+/// Describes a topic that sets `overrides`, for a request that names no setting.
 pub fn describe_topic(overrides: &SettingTexts, broker: &BrokerSettings) -> Vec<ConfigEntry> {
+    describe_topic_with(overrides, broker, |_| false)
+}
+
+/// As `describe_topic`, with those settings that a request has to name, if `is_named` says that it does.
+pub fn describe_topic_with(
+    overrides: &SettingTexts,
+    broker: &BrokerSettings,
+    is_named: impl Fn(&str) -> bool,
+) -> Vec<ConfigEntry> {
     let defaults = broker.topic_defaults();
     let mut entries = Vec::with_capacity(defaults.len());
     for (setting, default) in Catalog::get().settings(Scope::Topic).iter().zip(defaults) {
         let own = overrides.get(setting.name).map(|text| stored_value(setting, text));
-        if setting.internal && own.is_none() {
+        if (setting.internal && own.is_none()) || (setting.only_by_name && !is_named(setting.name)) {
             continue;
         }
         // As in Kafka, only the first broker setting counts here. The list of synonyms begins with it.
@@ -84,7 +93,9 @@ pub fn describe_topic(overrides: &SettingTexts, broker: &BrokerSettings) -> Vec<
 
 /// The settings in the response to CreateTopics: without synonyms, with the texts as they were written.
 pub fn describe_created_topic(overrides: &SettingTexts, broker: &BrokerSettings) -> Vec<ConfigEntry> {
-    let listed = |setting: &&'static Setting| !setting.internal || overrides.contains_key(setting.name);
+    let listed = |setting: &&'static Setting| {
+        !setting.only_by_name && (!setting.internal || overrides.contains_key(setting.name))
+    };
     let settings = Catalog::get().settings(Scope::Topic).iter().filter(listed);
     let entry = |setting: &'static Setting| {
         let set = || Some((overrides.get(setting.name)?.clone(), ConfigSource::DynamicTopic));

@@ -320,6 +320,17 @@ impl<'a> Decoder<'a> {
         }
         Ok(())
     }
+
+    /// As `end_struct`, for a struct without tagged fields. `None` if it has some, or if the bytes end.
+    #[inline]
+    pub fn end_untagged_struct(&mut self, flexible: bool) -> Option<()> {
+        match self.data.get(self.position) {
+            _ if !flexible => {}
+            Some(0) => self.position += 1,
+            _ => return None,
+        }
+        Some(())
+    }
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Checks a schema for mistakes that the parser cannot see, so that the emitted code compiles and is what Kafka
 //! expects.
 
+use crate::POLLUX_TAGS_FROM;
 use crate::notation::{Field, FieldType, MessageSchema, Primitive, Schema, SchemaError, SchemaKind, Versions};
 use std::collections::{HashMap, HashSet};
 
@@ -102,9 +103,11 @@ fn check_fields(message: &MessageSchema, fields: &[Field]) -> Result<(), SchemaE
         }
         check_null_and_default(field)?;
     }
-    // Tags are numbered from 0 without gaps, so a forgotten one is noticed.
+    // Kafka's tags and those of Pollux are each numbered without gaps, so a forgotten one is noticed.
     tags.sort_unstable();
-    if let Some(i) = (0..tags.len()).find(|i| tags[*i] as usize != *i) {
+    let (of_kafka, of_pollux) = tags.split_at(tags.partition_point(|tag| *tag < POLLUX_TAGS_FROM));
+    let mut numbered = (0..).zip(of_kafka).chain((POLLUX_TAGS_FROM..).zip(of_pollux));
+    if let Some((i, _)) = numbered.find(|(i, tag)| i != *tag) {
         return Err(fields[0].place.error(format!("the tags of these fields leave out or repeat {i}")));
     }
     Ok(())

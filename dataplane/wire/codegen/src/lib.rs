@@ -15,6 +15,9 @@ pub use notation::{Field, FieldType, MessageSchema, Primitive, Schema, SchemaErr
 
 use std::path::Path;
 
+/// Only Pollux has the fields with such tags. Kafka numbers its own from 0, and skips those that it does not know.
+pub const POLLUX_TAGS_FROM: u32 = 10_000;
+
 impl Schema {
     /// Reads and checks all `*.schema` files of a folder.
     pub fn load(folder: &Path) -> Result<Schema, SchemaError> {

@@ -6,7 +6,7 @@
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use wire_codegen::{Field, MessageSchema, Schema, Struct, Versions};
+use wire_codegen::{Field, MessageSchema, POLLUX_TAGS_FROM, Schema, Struct, Versions};
 
 /// One of Kafka's schemas and the jar it lies in.
 struct Theirs {
@@ -230,13 +230,14 @@ fn compare_struct(
 }
 
 fn compare_fields(message: &MessageSchema, owner: &str, ours: &[Field], theirs: &Value, differences: &mut Vec<String>) {
+    let ours: Vec<&Field> = ours.iter().filter(|field| field.tag.is_none_or(|tag| tag < POLLUX_TAGS_FROM)).collect();
     let empty = Vec::new();
     let theirs = theirs.as_array().unwrap_or(&empty);
     let names: Vec<String> = theirs.iter().map(|f| word(&f["name"])).collect();
     let place = format!("{} {owner}", message.place.file);
     let mut report = Report { place, differences };
     report.same("fields", ours.iter().map(|f| f.name.clone()).collect(), names);
-    for (ours, theirs) in ours.iter().zip(theirs) {
+    for (ours, theirs) in ours.into_iter().zip(theirs) {
         let place = format!("{}:{} {owner}.{}", ours.place.file, ours.place.line, ours.name);
         let mut report = Report { place, differences: report.differences };
         let versions_here = field_versions(theirs);

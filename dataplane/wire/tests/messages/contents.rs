@@ -66,7 +66,10 @@ impl Contents<'_> {
             return;
         }
         let mut tags: Vec<(u32, Vec<u8>)> = Vec::new();
-        for field in here.iter().filter(|f| f.tag.is_some() && fill == Fill::Random) {
+        for field in here
+            .iter()
+            .filter(|f| f.tag.is_some_and(|tag| tag < wire_codegen::POLLUX_TAGS_FROM) && fill == Fill::Random)
+        {
             let (mut value, mut default) = (Vec::new(), Vec::new());
             self.field(field, fill, &mut value);
             self.field(field, Fill::Default, &mut default);

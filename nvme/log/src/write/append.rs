@@ -215,8 +215,12 @@ impl<'a> Incoming<'a> {
                 (header.base_offset, header.partition_leader_epoch) = (partition.end(), epoch);
                 Some(epoch)
             }
-            AppendMode::Follower if header.base_offset < partition.end() => return Err(AppendError::Malformed),
+            _ if header.base_offset < partition.end() => return Err(AppendError::Malformed),
             AppendMode::Follower => None,
+            AppendMode::Restore { epoch } => {
+                header.partition_leader_epoch = epoch;
+                Some(epoch)
+            }
         };
         if partition.suspect_from().is_some() {
             return Err(AppendError::Suspect);

@@ -7,7 +7,9 @@ use base::{LeaderEpoch, Offset, WallMillis};
 
 /// The log start after total retention. The replica must have the right tiered end, or its bytes would count twice.
 pub(crate) fn retained_start(log: RemoteLog<'_>, policy: &TopicPolicy, now: WallMillis) -> Offset {
-    let by_time = policy.retention_ms.map(|age| start_by_time(log, now.0.saturating_sub_unsigned(age)));
+    let oldest_kept = policy.retention_ms.map(|age| now.0.saturating_sub_unsigned(age));
+    let is_after_restore = |oldest_kept: &i64| policy.restored_at.is_none_or(|at| at.0 < *oldest_kept);
+    let by_time = oldest_kept.filter(is_after_restore).map(|oldest_kept| start_by_time(log, oldest_kept));
     let by_size = policy.retention_bytes.and_then(|limit| start_by_size(log, limit));
     by_time.max(by_size).unwrap_or(log.survey.log_start)
 }

@@ -1,7 +1,7 @@
 //! What the cluster's metadata says about a replica of this node.
 
-use base::LeaderEpoch;
-use settings::{RetentionLimit, TopicSettings};
+use base::{LeaderEpoch, WallMillis};
+use settings::{RestoreState, RetentionLimit, TopicSettings};
 use std::sync::Arc;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +35,8 @@ pub struct TopicPolicy {
     /// As in Kafka, these two also apply with an empty `cleanup.policy`.
     pub(crate) retention_ms: Option<u64>,
     pub(crate) retention_bytes: Option<u64>,
+    /// No record counts as older than the end of a restore.
+    pub(crate) restored_at: Option<WallMillis>,
     pub(crate) local_retention_bytes: Option<u64>,
     pub(crate) copy_lag_ms: Option<u64>,
     pub(crate) copy_lag_bytes: Option<u64>,
@@ -47,14 +49,16 @@ impl TopicPolicy {
             RetentionLimit::Unlimited => None,
             RetentionLimit::At(value) => Some(value),
         };
+        let may_expire = topic.restore != RestoreState::Running;
         TopicPolicy {
             is_tiered: topic.remote_storage_enable,
             // A topic can inherit compaction from a later default of the brokers.
             is_read_only: topic.remote_log_copy_disable || topic.cleanup_policy.compact,
             discards: !topic.remote_storage_enable && topic.remote_log_delete_on_disable,
             is_valid: topic.cleanup_allowed && !(topic.remote_storage_enable && topic.cleanup_policy.compact),
-            retention_ms: limit(topic.retention_ms),
-            retention_bytes: limit(topic.retention_bytes),
+            retention_ms: limit(topic.retention_ms).filter(|_| may_expire),
+            retention_bytes: limit(topic.retention_bytes).filter(|_| may_expire),
+            restored_at: topic.restore.finished_at(),
             local_retention_bytes: limit(topic.effective_local_retention_bytes()),
             copy_lag_ms: limit(topic.effective_copy_lag_ms()),
             copy_lag_bytes: limit(topic.effective_copy_lag_bytes()),

@@ -280,7 +280,8 @@ pub fn retained_from<'a>(
 /// A local retention loses no record, so a timestamp in the future does not prolong it.
 fn aged_from(segment: &Segment, config: &LogConfig) -> WallMillis {
     let newest = newest_time(segment);
-    if config.tiering == Tiering::Copying { newest.min(segment.modified) } else { newest }
+    let own = if config.tiering == Tiering::Copying { newest.min(segment.modified) } else { newest };
+    config.restored_at.map_or(own, |restored_at| own.max(restored_at))
 }
 
 /// The time from which the age of a segment counts: its largest timestamp, or else the time of its last append.
