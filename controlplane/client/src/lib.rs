@@ -22,10 +22,14 @@ pub use admin::drives::{DriveList, IncomingReplica, NodeDrive, NodeDriveState, l
 pub use admin::health::{Health, check_health};
 pub use admin::nodes::{Node, NodeState, is_allowed_on_cluster};
 pub use admin::quorum::{ControllerQuorum, ControllerVoter};
-pub use admin::settings::{SettingChange, SettingEntry, SettingsOwner, change_settings, describe_settings};
+pub use admin::quotas::{Quota, list_quotas, set_quotas};
+pub use admin::settings::{
+    SettingChange, SettingEntry, SettingsOwner, change_settings, describe_many_settings, describe_settings,
+    groups_with_settings, list_subscriptions,
+};
 pub use admin::tier::{RemoteSizes, TierHistory, read_tier_metadata};
 pub use admin::topic_changes::{
-    CreatedTopic, Effect, NewTopic, create_topic, raise_partition_count, remove_topic, trim_partitions,
+    CreatedTopic, Effect, NewTopic, create_topic, raise_partition_count, remove_topic, trim_partitions, validate_topic,
 };
 pub use admin::topics::{PartitionDescription, TopicDescription, TopicSummary, list_topics, topic_details};
 pub use admin::users::{User, UserCredential, delete_user, describe_user, list_users, set_password};
@@ -40,7 +44,8 @@ pub use balancing::survey::{PlacementSurvey, survey_placement};
 pub use cluster::fan_out::PerKey;
 pub use cluster::metadata::{Broker, Metadata, PartitionMetadata, TopicMetadata, TopicPartition};
 pub use cluster::offsets::{
-    Location, OffsetSpec, PerPartition, available_offsets, locate_position, offsets_at, partition_offsets,
+    EpochEnd, Location, OffsetSpec, PerPartition, available_offsets, epoch_ends, locate_position, offsets_at,
+    partition_offsets,
 };
 pub use cluster::session::{Sent, Session};
 pub use cluster::{Cluster, CoordinatorType, Target};
@@ -51,10 +56,11 @@ pub use config::properties::Properties;
 pub use config::visitors::{AnonymousConfig, VisitorLogin};
 pub use error::{ClientError, ErrorKind, Result as ClientResult, Subject, check};
 pub use groups::{
-    Group, GroupKind, GroupOffset, GroupSummary, Member, OffsetMove, PartitionsByName, Seek, SeekPlan, SeekTarget,
-    Tasks, add_lags, apply_seek, delete_group, delete_group_offsets, describe_groups, describe_memberships,
-    group_details, list_groups, plan_seek, total_lag,
+    Group, GroupKind, GroupOffset, GroupSummary, Member, NewOffset, OffsetMove, PartitionsByName, Seek, SeekPlan,
+    SeekTarget, StoredOffset, StoredOffsets, Tasks, add_lags, apply_seek, delete_group, delete_group_offsets,
+    describe_groups, describe_memberships, group_details, list_groups, plan_seek, store_offsets, stored_offsets,
+    total_lag,
 };
 pub use position::SeekPosition;
 pub use sasl::ScramMechanism;
-pub use transactions::{Transaction, open_transactions};
+pub use transactions::{Transaction, open_transactions, transactional_producers};

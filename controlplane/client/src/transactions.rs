@@ -45,6 +45,14 @@ pub fn open_transactions(cluster: &mut Cluster) -> Result<Vec<Transaction>> {
     Ok(open)
 }
 
+/// The producer ids of the transactional ids that the user may see and that are in one of these states, or in any.
+pub fn transactional_producers(cluster: &mut Cluster, states: &[&str]) -> Result<BTreeSet<i64>> {
+    let state_filters = states.iter().map(|state| (*state).into()).collect();
+    let request = ListTransactionsRequest { state_filters, ..Default::default() };
+    let responses = ask_all_brokers(cluster, 1, &request, |response| response.error_code)?;
+    Ok(responses.iter().flat_map(|response| &response.transaction_states).map(|found| found.producer_id).collect())
+}
+
 fn describe(session: &mut Session, ids: &[&str]) -> Result<PerKey<Transaction>> {
     let transactional_ids = ids.iter().map(|id| (*id).into()).collect();
     let response = session.call(0, &DescribeTransactionsRequest { transactional_ids, ..Default::default() })?;

@@ -16,8 +16,8 @@ pub use admin::context::{Context, counted};
 pub use deferred::Deferred;
 pub use error::{CommandError, CommandResult};
 pub use exit::exit_code;
-pub use terminal::{Confirmation, Page, Progress, Table, escape_json, note};
-pub use values::{format_size, format_time};
+pub use terminal::{Confirmation, Output, Page, Progress, Table, escape_json, note};
+pub use values::{format_size, format_time, parse_size, parse_time};
 
 // `pollux --help` lists the commands in this order.
 #[derive(clap::Subcommand, Debug)]

@@ -3,7 +3,7 @@
 use crate::admin::spreading::await_spreading;
 use crate::cluster::{Cluster, Target};
 use crate::error::{ClientError, ErrorKind, Result, Subject, check};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use wire::messages::create_acls_request::AclCreation;
 use wire::messages::delete_acls_request::DeleteAclsFilter;
@@ -20,7 +20,7 @@ const FILTERS_PER_REQUEST_MAX: usize = 50;
 /// Defines an enum with Kafka's codes, and with one name for the command line, tables and JSON.
 macro_rules! term {
     ($term:ident { $($variant:ident = $code:literal $name:literal,)* }) => {
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, clap::ValueEnum)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
         pub enum $term {
             $(#[serde(rename = $name)] #[value(name = $name)] $variant = $code,)*
         }
@@ -85,7 +85,7 @@ fn unknown_term(term: &str, code: i8) -> ClientError {
     )
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Acl {
     /// Such as `User:alice`.
     pub principal: String,

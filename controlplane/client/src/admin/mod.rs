@@ -6,6 +6,7 @@ pub(crate) mod drives;
 pub(crate) mod health;
 pub(crate) mod nodes;
 pub(crate) mod quorum;
+pub(crate) mod quotas;
 pub(crate) mod settings;
 mod spreading;
 mod storage;

@@ -2,17 +2,21 @@
 
 use crate::admin::spreading::await_spreading;
 use crate::cluster::{Cluster, Target};
-use crate::error::{Result, Subject, check, only_entry};
+use crate::error::{ClientError, Result, Subject, check, only_entry};
 use serde::Serialize;
+use std::collections::BTreeMap;
 use wire::KafkaString;
 use wire::messages::describe_configs_request::DescribeConfigsResource;
 use wire::messages::describe_configs_response::DescribeConfigsResourceResult;
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use wire::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use wire::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest};
 
 const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
+const SUBSCRIPTION_RESOURCE: i8 = 16;
 const GROUP_RESOURCE: i8 = 32;
+/// A response has about 2 KiB for each owner.
+const OWNERS_PER_REQUEST_MAX: usize = 200;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
@@ -20,6 +24,8 @@ const DELETE: i8 = 1;
 pub enum SettingsOwner<'a> {
     Topic(&'a str),
     Group(&'a str),
+    /// A subscription to the metrics of clients.
+    Subscription(&'a str),
     Node(i32),
     /// The defaults of all brokers. It has only the settings that were set for it.
     Cluster,
@@ -30,7 +36,8 @@ pub struct SettingEntry {
     pub name: String,
     /// `None` if it is sensitive or has no value.
     pub value: Option<String>,
-    /// Where the value was set: `topic`, `group`, `node`, `cluster`, `static` (at the start), `default` or `unknown`.
+    /// Where the value was set: `topic`, `group`, `subscription`, `node`, `cluster`, `static` (at the start), `default`
+    /// or `unknown`.
     pub source: &'static str,
     /// The value that would hold without the one from `source`, if the broker tells it.
     pub fallback: Option<String>,
@@ -52,6 +59,7 @@ impl<'a> SettingsOwner<'a> {
         match self {
             SettingsOwner::Topic(_) => "topic",
             SettingsOwner::Group(_) => "group",
+            SettingsOwner::Subscription(_) => "subscription",
             SettingsOwner::Node(_) => "node",
             SettingsOwner::Cluster => "cluster",
         }
@@ -62,7 +70,7 @@ impl<'a> SettingsOwner<'a> {
             SettingsOwner::Topic(name) => Subject::Topic(name),
             SettingsOwner::Group(name) => Subject::Group(name),
             SettingsOwner::Node(id) => Subject::Node(id),
-            SettingsOwner::Cluster => Subject::Cluster,
+            SettingsOwner::Subscription(_) | SettingsOwner::Cluster => Subject::Cluster,
         }
     }
 
@@ -70,6 +78,7 @@ impl<'a> SettingsOwner<'a> {
         match self {
             SettingsOwner::Topic(name) => (TOPIC_RESOURCE, name.into()),
             SettingsOwner::Group(name) => (GROUP_RESOURCE, name.into()),
+            SettingsOwner::Subscription(name) => (SUBSCRIPTION_RESOURCE, name.into()),
             SettingsOwner::Node(id) => (BROKER_RESOURCE, id.to_string().into()),
             SettingsOwner::Cluster => (BROKER_RESOURCE, KafkaString::default()),
         }
@@ -96,6 +105,7 @@ impl SettingEntry {
                 3 => "cluster",
                 4 => "static",
                 5 => "default",
+                7 => "subscription",
                 8 => "group",
                 _ => "unknown",
             },
@@ -126,7 +136,48 @@ fn normalized(value: &str) -> String {
 
 /// Sorted by name.
 pub fn describe_settings(cluster: &mut Cluster, owner: SettingsOwner<'_>) -> Result<Vec<SettingEntry>> {
-    cluster.retry(|cluster| settings_from(cluster, Target::Any, owner))
+    cluster.retry(|cluster| settings_from(cluster, Target::Any, owner, None))
+}
+
+/// The settings of many owners that are no nodes, in their order, and without fallbacks. `names` chooses settings.
+pub fn describe_many_settings(
+    cluster: &mut Cluster,
+    broker: Target<'_>,
+    owners: &[SettingsOwner<'_>],
+    names: Option<&[&str]>,
+    mut each: impl FnMut(usize, Result<Vec<SettingEntry>>),
+) -> Result<()> {
+    for (first, part) in (0..).step_by(OWNERS_PER_REQUEST_MAX).zip(owners.chunks(OWNERS_PER_REQUEST_MAX)) {
+        let resources = part.iter().map(|owner| described_resource(*owner, names)).collect();
+        let request = DescribeConfigsRequest { resources, ..Default::default() };
+        let results = cluster.retry(|cluster| cluster.call(broker, 4, &request))?.results;
+        let results: BTreeMap<_, _> = results.iter().map(|it| ((it.resource_type, &*it.resource_name), it)).collect();
+        for (index, owner) in (first..).zip(part) {
+            let (kind, name) = owner.resource();
+            let result = results.get(&(kind, &*name)).ok_or_else(|| ClientError::unanswered(owner.subject()))?;
+            let checked = check(result.error_code, result.error_message.as_deref(), owner.subject());
+            each(index, checked.map(|()| result.configs.iter().map(SettingEntry::read).collect()));
+        }
+    }
+    Ok(())
+}
+
+/// The names of the groups that have settings.
+pub fn groups_with_settings(cluster: &mut Cluster) -> Result<Vec<String>> {
+    owners_of_kind(cluster, GROUP_RESOURCE)
+}
+
+pub fn list_subscriptions(cluster: &mut Cluster) -> Result<Vec<String>> {
+    owners_of_kind(cluster, SUBSCRIPTION_RESOURCE)
+}
+
+fn owners_of_kind(cluster: &mut Cluster, kind: i8) -> Result<Vec<String>> {
+    let request = ListConfigResourcesRequest { resource_types: vec![kind], ..Default::default() };
+    cluster.retry(|cluster| {
+        let response = cluster.call(Target::Any, 1, &request)?;
+        check(response.error_code, None, Subject::Cluster)?;
+        Ok(response.config_resources.iter().map(|owner| owner.resource_name.to_string()).collect())
+    })
 }
 
 /// For a caller that can do without the value. `None` if the node does not tell it soon.
@@ -151,17 +202,29 @@ pub fn change_settings(cluster: &mut Cluster, owner: SettingsOwner<'_>, changes:
         let result = only_entry(cluster.call(owner.target(Target::Any), 1, &request)?.responses, owner.subject())?;
         check(result.error_code, result.error_message.as_deref(), owner.subject())
     })?;
+    // A broker shows some settings only to a request that names them.
+    let names: Vec<&str> = changes.iter().map(|change| change.name.as_str()).collect();
     await_spreading(cluster, &|cluster, broker| {
-        let settings = settings_from(cluster, broker, owner)?;
+        let settings = settings_from(cluster, broker, owner, Some(&names))?;
         Ok(changes.iter().all(|change| change.shows_in(&settings, owner)))
     });
     Ok(())
 }
 
-fn settings_from(cluster: &mut Cluster, broker: Target<'_>, owner: SettingsOwner<'_>) -> Result<Vec<SettingEntry>> {
+fn described_resource(owner: SettingsOwner<'_>, names: Option<&[&str]>) -> DescribeConfigsResource {
     let (resource_type, resource_name) = owner.resource();
-    let all = DescribeConfigsResource { resource_type, resource_name, configuration_keys: None, ..Default::default() };
-    let request = DescribeConfigsRequest { resources: vec![all], include_synonyms: true, ..Default::default() };
+    let configuration_keys = names.map(|names| names.iter().map(|name| (*name).into()).collect());
+    DescribeConfigsResource { resource_type, resource_name, configuration_keys, ..Default::default() }
+}
+
+fn settings_from(
+    cluster: &mut Cluster,
+    broker: Target<'_>,
+    owner: SettingsOwner<'_>,
+    names: Option<&[&str]>,
+) -> Result<Vec<SettingEntry>> {
+    let resources = vec![described_resource(owner, names)];
+    let request = DescribeConfigsRequest { resources, include_synonyms: true, ..Default::default() };
     let result = only_entry(cluster.call(owner.target(broker), 4, &request)?.results, owner.subject())?;
     check(result.error_code, result.error_message.as_deref(), owner.subject())?;
     let mut settings: Vec<SettingEntry> = result.configs.iter().map(SettingEntry::read).collect();

@@ -40,6 +40,17 @@ pub enum Effect {
 }
 
 pub fn create_topic(cluster: &mut Cluster, topic: &NewTopic) -> Result<CreatedTopic> {
+    let created = request_topic(cluster, topic, Effect::Apply)?;
+    await_partitions(cluster, &topic.name, &|count| count > 0);
+    Ok(created)
+}
+
+/// Fails as `create_topic` would, and changes nothing.
+pub fn validate_topic(cluster: &mut Cluster, topic: &NewTopic) -> Result<()> {
+    request_topic(cluster, topic, Effect::Validate).map(drop)
+}
+
+fn request_topic(cluster: &mut Cluster, topic: &NewTopic, effect: Effect) -> Result<CreatedTopic> {
     let subject = Subject::Topic(&topic.name);
     let configs = topic.settings.iter().map(|(name, value)| CreatableTopicConfig {
         name: name.as_str().into(),
@@ -53,12 +64,12 @@ pub fn create_topic(cluster: &mut Cluster, topic: &NewTopic) -> Result<CreatedTo
         configs: configs.collect(),
         ..Default::default()
     }];
-    let request = CreateTopicsRequest { topics, timeout_ms: cluster.timeout_ms(), ..Default::default() };
+    let validate_only = effect == Effect::Validate;
+    let request = CreateTopicsRequest { topics, timeout_ms: cluster.timeout_ms(), validate_only, ..Default::default() };
     let created = cluster.retry_change(|cluster| {
         let result = only_entry(cluster.call(Target::Controller, 7, &request)?.topics, subject)?;
         check(result.error_code, result.error_message.as_deref(), subject).map_err(advise_on_size).map(|()| result)
     })?;
-    await_partitions(cluster, &topic.name, &|count| count > 0);
     Ok(CreatedTopic {
         partition_count: Some(created.num_partitions).filter(|count| *count > 0).or(topic.partitions),
         replication_factor: Some(created.replication_factor).filter(|count| *count > 0).or(topic.replication_factor),

@@ -7,7 +7,10 @@ use crate::position::SeekPosition;
 use std::collections::BTreeMap;
 use wire::Request;
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use wire::messages::{ListOffsetsRequest, ListOffsetsResponse};
+use wire::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
+use wire::messages::{
+    ListOffsetsRequest, ListOffsetsResponse, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
+};
 
 /// Has an entry for each partition that was asked for.
 pub type PerPartition<T> = BTreeMap<TopicPartition, Result<T>>;
@@ -33,6 +36,13 @@ pub struct Location {
     pub start: i64,
     pub end: i64,
     /// It may lie before the start or after the end.
+    pub offset: i64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EpochEnd {
+    /// The epoch that was asked for, or the latest one before it.
+    pub epoch: i32,
     pub offset: i64,
 }
 
@@ -98,6 +108,37 @@ pub fn available_offsets(
     Ok(offsets.into_iter().filter_map(|(partition, offset)| Some((partition, offset.ok()?))).collect())
 }
 
+/// Where the given leader epoch of each partition ends in its leader's log. `None` if the log has no such epoch and no
+/// earlier one.
+pub fn epoch_ends(cluster: &mut Cluster, epochs: &BTreeMap<TopicPartition, i32>) -> PerPartition<Option<EpochEnd>> {
+    let request = |led: &LedPartitions<'_>| {
+        let topics = led.iter().map(|(name, indexes)| {
+            let partitions = indexes.iter().map(|index| OffsetForLeaderPartition {
+                partition: *index,
+                leader_epoch: epochs[&TopicPartition::new(name, *index)],
+                ..Default::default()
+            });
+            OffsetForLeaderTopic { topic: (*name).into(), partitions: partitions.collect(), ..Default::default() }
+        });
+        OffsetForLeaderEpochRequest { replica_id: -1, topics: topics.collect(), ..Default::default() }
+    };
+    ask_leaders(cluster, &epochs.keys().cloned().collect::<Vec<_>>(), 4, &request, read_epoch_ends)
+}
+
+fn read_epoch_ends(response: OffsetForLeaderEpochResponse) -> PerPartition<Option<EpochEnd>> {
+    let mut ends = PerPartition::new();
+    for topic in response.topics {
+        for found in topic.partitions {
+            let partition = TopicPartition::new(&topic.topic, found.partition);
+            let end =
+                (found.end_offset >= 0).then_some(EpochEnd { epoch: found.leader_epoch, offset: found.end_offset });
+            let end = check(found.error_code, None, partition.subject()).map(|()| end);
+            ends.insert(partition, end);
+        }
+    }
+    ends
+}
+
 fn list_offsets(cluster: &mut Cluster, partitions: &[TopicPartition], query: OffsetSpec) -> PerPartition<i64> {
     // The ends come first. Otherwise a record that arrives between the two requests would count as an old one.
     let is_time = matches!(query, OffsetSpec::Time(_));
@@ -125,6 +166,9 @@ pub(crate) fn ask_leaders<R: Request, T>(
     open.sort_unstable();
     open.dedup();
     let outcome = cluster.retry(|cluster| {
+        if open.is_empty() {
+            return Ok(());
+        }
         let metadata = cluster.metadata(Some(&topic_names(open.iter().copied())))?;
         let leader = |asked: &TopicPartition| metadata.topic(&asked.topic)?.leader(asked.partition);
         let mut by_leader: BTreeMap<i32, LedPartitions<'_>> = BTreeMap::new();

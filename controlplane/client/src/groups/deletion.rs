@@ -1,7 +1,7 @@
 //! Deletes a group, or its offsets in one topic.
 
 use super::model::{GroupKind, active_group};
-use super::seek::check_in_group;
+use super::storing::check_in_group;
 use crate::cluster::session::Session;
 use crate::cluster::{Cluster, CoordinatorType, Target};
 use crate::error::{ClientError, Result, Subject, check};

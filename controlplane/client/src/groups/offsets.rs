@@ -18,15 +18,17 @@ const SINGLE_GROUP_VERSION: i16 = 7;
 /// The last version of OffsetFetch that has the names of topics.
 const NEWEST_VERSION: i16 = 9;
 
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct StoredOffset {
+#[derive(Clone, Debug, Default)]
+pub struct StoredOffset {
     /// None in a partition of a share group from which nobody has fetched yet.
     pub offset: Option<i64>,
     /// Only the broker knows the lag of a share group.
     pub share_lag: Option<i64>,
+    /// The text that a consumer has committed with the offset.
+    pub metadata: String,
 }
 
-pub(super) type StoredOffsets = BTreeMap<TopicPartition, StoredOffset>;
+pub type StoredOffsets = BTreeMap<TopicPartition, StoredOffset>;
 
 /// What a response says about one partition.
 struct Entry {
@@ -35,7 +37,7 @@ struct Entry {
     stored: StoredOffset,
 }
 
-pub(super) fn stored_offsets(cluster: &mut Cluster, groups: &[(&str, GroupKind)]) -> PerKey<StoredOffsets> {
+pub fn stored_offsets(cluster: &mut Cluster, groups: &[(&str, GroupKind)]) -> PerKey<StoredOffsets> {
     let names = |is_share: bool| -> Vec<&str> {
         groups.iter().filter(|(_, kind)| (*kind == GroupKind::Share) == is_share).map(|(name, _)| *name).collect()
     };
@@ -52,7 +54,9 @@ fn committed_offsets(session: &mut Session, names: &[&str]) -> Result<PerKey<Sto
     let request = OffsetFetchRequest { groups: names.iter().map(asked).collect(), ..Default::default() };
     let groups = session.call(NEWEST_VERSION, &request)?.groups.into_iter().map(|group| {
         let entries = group.topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|it| entry(&topic.name, it.partition_index, it.error_code, it.committed_offset))
+            topic.partitions.iter().map(|it| {
+                entry(&topic.name, it.partition_index, it.error_code, it.committed_offset, it.metadata.as_deref())
+            })
         });
         collected(&group.group_id, group.error_code, entries.collect())
     });
@@ -63,7 +67,9 @@ fn committed_offsets_of_one(session: &mut Session, name: &str) -> Result<(String
     let request = OffsetFetchRequest { group_id: name.into(), topics: None, ..Default::default() };
     let response = session.call(SINGLE_GROUP_VERSION, &request)?;
     let entries = response.topics.iter().flat_map(|topic| {
-        topic.partitions.iter().map(|it| entry(&topic.name, it.partition_index, it.error_code, it.committed_offset))
+        topic.partitions.iter().map(|it| {
+            entry(&topic.name, it.partition_index, it.error_code, it.committed_offset, it.metadata.as_deref())
+        })
     });
     Ok(collected(name, response.error_code, entries.collect()))
 }
@@ -79,7 +85,8 @@ fn share_offsets(session: &mut Session, names: &[&str]) -> Result<PerKey<StoredO
         let mut entries = Vec::new();
         for topic in &group.topics {
             for found in &topic.partitions {
-                let mut entry = entry(&topic.topic_name, found.partition_index, found.error_code, found.start_offset);
+                let mut entry =
+                    entry(&topic.topic_name, found.partition_index, found.error_code, found.start_offset, None);
                 entry.stored.share_lag = Some(found.lag).filter(|lag| *lag >= 0);
                 entries.push(entry);
             }
@@ -89,8 +96,9 @@ fn share_offsets(session: &mut Session, names: &[&str]) -> Result<PerKey<StoredO
     Ok(groups.collect())
 }
 
-fn entry(topic: &str, partition: i32, error_code: i16, offset: i64) -> Entry {
-    let stored = StoredOffset { offset: (offset >= 0).then_some(offset), share_lag: None };
+fn entry(topic: &str, partition: i32, error_code: i16, offset: i64, metadata: Option<&str>) -> Entry {
+    let metadata = metadata.unwrap_or_default().to_owned();
+    let stored = StoredOffset { offset: (offset >= 0).then_some(offset), share_lag: None, metadata };
     Entry { partition: TopicPartition::new(topic, partition), error_code, stored }
 }
 

@@ -1,22 +1,15 @@
 //! Moves the offsets of a group. A plan has absolute offsets, so it is harmless to apply it twice.
 
 use super::model::{Group, GroupKind, PartitionsByName, active_group};
+use super::storing::{NewOffset, store_offsets};
+use crate::cluster::Cluster;
 use crate::cluster::metadata::TopicPartition;
-use crate::cluster::offsets::locate_position;
-use crate::cluster::offsets::{OffsetSpec, PerPartition};
-use crate::cluster::session::Session;
-use crate::cluster::{Cluster, CoordinatorType, Target};
-use crate::error::{ClientError, ErrorKind, Result, Subject, check};
+use crate::cluster::offsets::{OffsetSpec, locate_position};
+use crate::error::{ClientError, ErrorKind, Result, Subject};
 use crate::groups::views::group_details;
 use crate::position::SeekPosition;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
-use wire::ErrorCode;
-use wire::messages::alter_share_group_offsets_request::{
-    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
-};
-use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use wire::messages::{AlterShareGroupOffsetsRequest, OffsetCommitRequest};
 
 #[derive(Clone, Copy, Debug)]
 pub enum SeekTarget {
@@ -114,88 +107,17 @@ fn partitions_to_seek(cluster: &mut Cluster, seek: &Seek, group: &Group) -> Resu
 /// A broker may refuse some topics and accept others. The error then names those that have moved.
 pub fn apply_seek(cluster: &mut Cluster, plan: &SeekPlan) -> Result<()> {
     plan.ensure_inactive()?;
-    let store = if plan.kind == GroupKind::Share { alter_share_offsets } else { commit_offsets };
-    let mut moved = BTreeSet::new();
-    let outcome = cluster.retry(|cluster| {
-        let mut results = store(cluster.session(Target::Coordinator(CoordinatorType::Group, &plan.group))?, plan)?;
-        moved.extend(results.iter().filter(|(_, result)| result.is_ok()).map(|(key, _)| key.topic.clone()));
-        let mut asked = plan.offsets.iter().map(|it| TopicPartition::new(&it.topic, it.partition));
-        asked.try_for_each(|key| results.remove(&key).ok_or_else(|| ClientError::unanswered(key.subject()))?)
+    let offsets = plan.offsets.iter().map(|it| NewOffset {
+        topic: &it.topic,
+        partition: it.partition,
+        offset: it.new_offset,
+        metadata: "",
     });
-    outcome.map_err(|error| match error.code() {
-        _ if !moved.is_empty() => {
-            error.with_advice(&format!("offsets have moved nevertheless in {}", Vec::from_iter(moved).join(", ")))
-        }
-        // A member has joined since the plan was made.
-        Some(ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup) => active_group(&plan.group),
-        _ if error.is_outcome_unknown() => error.with_advice("the offsets may have moved, so look at them first"),
-        _ => error,
-    })
+    store_offsets(cluster, &plan.group, plan.kind, &offsets.collect::<Vec<_>>())
 }
 
 impl SeekPlan {
     pub fn ensure_inactive(&self) -> Result<()> {
         if self.member_count == 0 { Ok(()) } else { Err(active_group(&self.group)) }
     }
-
-    fn by_topic(&self) -> impl Iterator<Item = &[OffsetMove]> {
-        self.offsets.chunk_by(|a, b| a.topic == b.topic)
-    }
-}
-
-fn commit_offsets(session: &mut Session, plan: &SeekPlan) -> Result<PerPartition<()>> {
-    let partition = |it: &OffsetMove| OffsetCommitRequestPartition {
-        partition_index: it.partition,
-        committed_offset: it.new_offset,
-        ..Default::default()
-    };
-    let topics = plan.by_topic().map(|moves| OffsetCommitRequestTopic {
-        name: moves[0].topic.as_str().into(),
-        partitions: moves.iter().map(partition).collect(),
-        ..Default::default()
-    });
-    let group_id = plan.group.as_str().into();
-    let request = OffsetCommitRequest { group_id, topics: topics.collect(), ..Default::default() };
-    let mut results = PerPartition::new();
-    for topic in session.call(9, &request)?.topics {
-        for found in topic.partitions {
-            let result = check_in_group(found.error_code, None, &plan.group, &topic.name);
-            results.insert(TopicPartition::new(&topic.name, found.partition_index), result);
-        }
-    }
-    Ok(results)
-}
-
-fn alter_share_offsets(session: &mut Session, plan: &SeekPlan) -> Result<PerPartition<()>> {
-    let partition = |it: &OffsetMove| AlterShareGroupOffsetsRequestPartition {
-        partition_index: it.partition,
-        start_offset: it.new_offset,
-        ..Default::default()
-    };
-    let topics = plan.by_topic().map(|moves| AlterShareGroupOffsetsRequestTopic {
-        topic_name: moves[0].topic.as_str().into(),
-        partitions: moves.iter().map(partition).collect(),
-        ..Default::default()
-    });
-    let group_id = plan.group.as_str().into();
-    let request = AlterShareGroupOffsetsRequest { group_id, topics: topics.collect(), ..Default::default() };
-    let response = session.call(0, &request)?;
-    check(response.error_code, response.error_message.as_deref(), Subject::Group(&plan.group))?;
-    let mut results = PerPartition::new();
-    for topic in response.responses {
-        for it in topic.partitions {
-            let result = check_in_group(it.error_code, it.error_message.as_deref(), &plan.group, &topic.topic_name);
-            results.insert(TopicPartition::new(&topic.topic_name, it.partition_index), result);
-        }
-    }
-    Ok(results)
-}
-
-/// The error code of an offset is about its topic or about its group.
-pub(crate) fn check_in_group(code: i16, message: Option<&str>, group: &str, topic: &str) -> Result<()> {
-    let subject = match ErrorCode::from_code(code) {
-        Some(ErrorCode::TopicAuthorizationFailed | ErrorCode::UnknownTopicOrPartition) => Subject::Topic(topic),
-        _ => Subject::Group(group),
-    };
-    check(code, message, subject)
 }

@@ -138,7 +138,7 @@ mod tests {
     #[test]
     fn a_partition_without_a_leader_makes_the_total_unknown_and_not_smaller() {
         let partitions = || (0..).map(|index| TopicPartition::new("t", index));
-        let stored = [Some(4), Some(9), None].map(|offset| StoredOffset { offset, share_lag: None });
+        let stored = [Some(4), Some(9), None].map(|offset| StoredOffset { offset, ..StoredOffset::default() });
         let stored = partitions().zip(stored).collect();
         let total_with_leaders = |count| {
             let ends = partitions().take(count).map(|partition| (partition, 10)).collect();
