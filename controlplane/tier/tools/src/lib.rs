@@ -11,7 +11,7 @@ mod metadata;
 mod restore;
 mod store;
 
-pub use store::LocalNode;
+pub use store::{LocalNode, StoreOptions};
 
 use commands::{CommandResult, Context};
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use commands::{CommandError, CommandResult};
-use settings::{ConfigFile, ConfigSources, HostPaths, read_settings_file};
+use settings::{ConfigFile, ConfigSources, HostPaths, StoreSettings, read_settings_file};
 use std::fmt::{self, Display};
 use std::ops::Range;
 use std::path::PathBuf;
@@ -26,7 +26,7 @@ pub struct LocalNode {
 }
 
 #[derive(clap::Args, Clone)]
-pub(crate) struct StoreOptions {
+pub struct StoreOptions {
     /// A configuration file that names the cluster's store, such as that of a broker.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
@@ -52,7 +52,13 @@ impl StoreOptions {
         self.set.push(setting.to_owned());
     }
 
-    pub fn open(&self, access: StoreAccess, local: LocalNode) -> CommandResult<OpenStore> {
+    pub(crate) fn open(&self, access: StoreAccess, local: LocalNode) -> CommandResult<OpenStore> {
+        let settings = self.settings(local)?;
+        let bucket = Rc::new(TierStore::open(&settings, access).map_err(failed)?);
+        Ok(OpenStore { bucket, layout: layout_of(&settings), location: settings.to_string() })
+    }
+
+    pub fn settings(&self, local: LocalNode) -> CommandResult<StoreSettings> {
         if self.config.is_none() && !self.env && self.set.is_empty() {
             let advice = "name the cluster's store with --config FILE, --env or --set tier.store=STORE";
             return Err(CommandError::Usage(advice.into()));
@@ -70,9 +76,7 @@ impl StoreOptions {
             host: HostPaths { home: home.as_deref(), ..local.host },
             is_container: local.is_container,
         };
-        let settings = sources.store().map_err(|error| CommandError::Usage(error.to_string().replace('\n', " ")))?;
-        let bucket = Rc::new(TierStore::open(&settings, access).map_err(failed)?);
-        Ok(OpenStore { bucket, layout: layout_of(&settings), location: settings.to_string() })
+        sources.store().map_err(|error| CommandError::Usage(error.to_string().replace('\n', " ")))
     }
 }
 

@@ -1,5 +1,6 @@
 //! What a directory and a cloud's store have in common.
 
+use bytes::Bytes;
 use object_store::path::Path;
 use std::ops::Range;
 use tier_service::bucket::{Bucket, BucketError, BucketReply};
@@ -11,6 +12,9 @@ const READ_BYTES_MAX: u64 = i32::MAX as u64;
 pub(super) trait Backend: Bucket {
     /// At least the objects whose keys begin with `start`, in any order.
     fn list(&self, start: &str) -> BucketReply<Vec<ListedObject>>;
+
+    /// As `put`, but leaves an object that exists. The reply is false then.
+    fn put_new(&self, key: &str, pieces: Vec<Bytes>) -> BucketReply<bool>;
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

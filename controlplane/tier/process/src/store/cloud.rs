@@ -3,14 +3,16 @@
 use crate::buffers::BufferPool;
 use crate::store::backend::{Backend, ListedObject, folder_of, object_path, read_length};
 use crate::store::client::Client;
-use crate::store::errors::{failure, object_error};
+use crate::store::errors::{failure, object_error, was_created};
 use crate::store::lane::Lane;
 use crate::store::listing::read_page;
 use crate::store::multipart::PartsUpload;
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use object_store::path::Path;
-use object_store::{Attribute, Attributes, GetOptions, GetResult, ObjectStore, ObjectStoreExt, PutPayload};
+use object_store::{
+    Attribute, Attributes, GetOptions, GetResult, ObjectStore, ObjectStoreExt, PutMode, PutOptions, PutPayload,
+};
 use std::io::Write;
 use std::ops::Range;
 use std::rc::Rc;
@@ -75,6 +77,13 @@ impl Bucket for CloudBucket {
 }
 
 impl Backend for CloudBucket {
+    fn put_new(&self, key: &str, pieces: Vec<Bytes>) -> BucketReply<bool> {
+        let options = PutOptions { mode: PutMode::Create, ..self.attributes.clone().into() };
+        self.with_key(key, |store, key| async move {
+            was_created(store.put_opts(&key, PutPayload::from_iter(pieces), options).await)
+        })
+    }
+
     fn list(&self, start: &str) -> BucketReply<Vec<ListedObject>> {
         let client = Arc::clone(&self.client);
         let lane = Rc::clone(&self.lane);

@@ -1,16 +1,17 @@
-//! A directory as the store. `object_store` writes whole objects, and syncs them and their folders. The other requests go
+//! A directory as the store. `object_store` writes small objects, and syncs them and their folders. The other requests go
 //! around it, because it cannot fill a given buffer, has no direct writes, and hides its staging files.
 //!
 //! A missing root is a failure of the store, such as a file system that is not mounted. No request creates it.
 
 use crate::buffers::BufferPool;
 use crate::store::backend::{Backend, ListedObject, folder_of, object_path, read_length};
-use crate::store::errors::failure;
+use crate::store::errors::{failure, was_created};
 use crate::store::lane::Lane;
 use crate::store::staged_file::{FileUpload, StagedFile};
 use bytes::Bytes;
+use futures_util::TryFutureExt;
 use object_store::local::LocalFileSystem;
-use object_store::{ObjectStoreExt, PutPayload};
+use object_store::{ObjectStore, PutMode, PutPayload};
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
@@ -19,6 +20,9 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 use tier_service::bucket::{Bucket, BucketError, BucketReply, Upload};
+
+/// From this size on, an object is written past the page cache.
+const DIRECT_BYTES_MIN: usize = 2 << 20;
 
 pub(super) struct Directory {
     root: Root,
@@ -51,6 +55,17 @@ impl Directory {
         let key = object_path(key);
         self.lane.run_blocking(move || work(root, key?))
     }
+
+    /// The request goes on while nobody waits for its reply.
+    fn write(&self, key: &str, pieces: Vec<Bytes>, mode: PutMode) -> BucketReply<bool> {
+        let root = self.root.clone();
+        let key = object_path(key);
+        self.lane.run(async move {
+            let opened = tokio::task::spawn_blocking(move || root.writer()).await;
+            let writer = opened.map_err(|error| BucketError::Failed(error.to_string()))??;
+            was_created(writer.put_opts(&key?, PutPayload::from_iter(pieces), mode.into()).await)
+        })
+    }
 }
 
 impl Bucket for Directory {
@@ -60,12 +75,13 @@ impl Bucket for Directory {
     }
 
     fn put(&self, key: &str, pieces: Vec<Bytes>) -> BucketReply<()> {
-        let opened = self.with_key(key, |root, key| Ok((root.writer()?, key)));
-        let lane = Rc::clone(&self.lane);
-        Box::pin(async move {
-            let (writer, key) = opened.await?;
-            lane.run(async move { writer.put(&key, PutPayload::from_iter(pieces)).await.map(drop).map_err(failure) })
-                .await
+        if pieces.iter().map(Bytes::len).sum::<usize>() < DIRECT_BYTES_MIN {
+            return Box::pin(self.write(key, pieces, PutMode::Overwrite).map_ok(drop));
+        }
+        let buffers = self.buffers.clone();
+        self.with_key(key, move |root, key| {
+            let staged = StagedFile::create(&root.0, key.as_ref());
+            staged.and_then(|file| file.write_whole(pieces, &buffers)).map_err(|error| root.error(key.as_ref(), &error))
         })
     }
 
@@ -84,6 +100,10 @@ impl Bucket for Directory {
 }
 
 impl Backend for Directory {
+    fn put_new(&self, key: &str, pieces: Vec<Bytes>) -> BucketReply<bool> {
+        self.write(key, pieces, PutMode::Create)
+    }
+
     fn list(&self, start: &str) -> BucketReply<Vec<ListedObject>> {
         let root = self.root.clone();
         let lane = Rc::clone(&self.lane);

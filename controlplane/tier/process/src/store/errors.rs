@@ -29,6 +29,15 @@ pub(super) fn object_error(error: object_store::Error) -> BucketError {
     }
 }
 
+/// Whether a request that must not replace an object has written it.
+pub(super) fn was_created<T>(result: object_store::Result<T>) -> Result<bool, BucketError> {
+    match result {
+        Ok(_) => Ok(true),
+        Err(object_store::Error::AlreadyExists { .. }) => Ok(false),
+        Err(error) => Err(failure(error)),
+    }
+}
+
 pub(super) fn failure(error: object_store::Error) -> BucketError {
     BucketError::Failed(describe(&error))
 }

@@ -87,6 +87,11 @@ impl TierStore {
         })
     }
 
+    /// As `put`, but leaves an object that exists. The reply is false then.
+    pub fn put_new(&self, key: &str, pieces: Vec<Bytes>) -> BucketReply<bool> {
+        self.change(key, |key| self.backend.put_new(key, pieces))
+    }
+
     fn whole_key(&self, key: &str) -> String {
         format!("{}{key}", self.prefix)
     }

@@ -48,6 +48,12 @@ impl StagedFile {
         }
     }
 
+    pub fn write_whole(self, pieces: Vec<Bytes>, buffers: &BufferPool) -> io::Result<()> {
+        let length = pieces.iter().map(Bytes::len).sum::<usize>();
+        self.write(0, pieces, buffers)?;
+        self.publish(length as u64)
+    }
+
     /// Pads the last part with zeroes, which `publish` cuts off.
     fn write(&self, position: u64, pieces: Vec<Bytes>, buffers: &BufferPool) -> io::Result<()> {
         let padded = pieces.iter().map(Bytes::len).sum::<usize>().next_multiple_of(ALIGNMENT);
