@@ -31,6 +31,7 @@ pub use disk_thread::{forget_run, has_run};
 pub use error::DaemonError;
 pub use http::metrics_server::MetricsListener;
 pub use http::proxy::MetricsProxy;
+pub use http::tool_metrics::serve_tool_metrics;
 pub use joined_mark::{was_joined, write_joined_mark};
 pub use node::DATAPLANE_HANG_MAX;
 pub use node::{InitialUser, InitialVoter};

@@ -52,6 +52,8 @@ pub enum Command {
     Start(StartArgs),
     #[command(flatten)]
     Everyday(EverydayCommand),
+    /// Back up a cluster of Pollux or Apache Kafka, and restore it.
+    Backup(Deferred<backup::BackupArgs>),
     /// Check the object store of tiered storage, or restore a topic from one.
     Tier(Deferred<tier_tools::TierArgs>),
     /// Serve the web console for a cluster of Pollux or Apache Kafka.

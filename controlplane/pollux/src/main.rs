@@ -95,11 +95,8 @@ fn run(mut command: Command) -> Result<ExitCode, StartError> {
         }
         Command::Console(args) => console::process::run(&args.0),
         Command::Everyday(command) => Ok(commands::exit_code(command.run())),
-        Command::Tier(args) => {
-            let local =
-                tier_tools::LocalNode { host: host_paths::host_paths(), is_container: host::container::is_container() };
-            Ok(commands::exit_code(args.0.run(local)))
-        }
+        Command::Backup(args) => Ok(commands::exit_code(args.0.run(local_node(), daemon::serve_tool_metrics))),
+        Command::Tier(args) => Ok(commands::exit_code(args.0.run(local_node()))),
         Command::Format(args) => format(*args.0),
         Command::ReplaceDevice(args) => drives::commands::replace_device(&args),
         Command::Drive(args) => drives::commands::run(&args),
@@ -128,6 +125,10 @@ fn run(mut command: Command) -> Result<ExitCode, StartError> {
             None => Err(StartError::Invalid(format!("there is no table {name}"))),
         },
     }
+}
+
+fn local_node() -> tier_tools::LocalNode {
+    tier_tools::LocalNode { host: host_paths::host_paths(), is_container: host::container::is_container() }
 }
 
 fn start_log(command: &Command) -> WorkerGuard {

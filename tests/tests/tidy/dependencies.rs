@@ -134,6 +134,21 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "tier-service",
         ],
     ),
+    (
+        "backup",
+        &[
+            "base",
+            "batch",
+            "checksum",
+            "client",
+            "commands",
+            "settings",
+            "tier-process",
+            "tier-service",
+            "tier-tools",
+            "wire",
+        ],
+    ),
     ("quorum", &["base", "batch", "mistakes", "wire"]),
     // `image` builds assignments and views, which are messages of `link`.
     ("image", &["base", "access", "wire", "settings", "link"]),

@@ -6,3 +6,4 @@ mod connection;
 pub(crate) mod metrics_server;
 pub(crate) mod proxy;
 mod series;
+pub(crate) mod tool_metrics;

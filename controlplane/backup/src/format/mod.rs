@@ -1,0 +1,9 @@
+//! The objects of a backup (FORMAT.md). No code here does I/O.
+
+mod envelope;
+pub(crate) mod finding;
+pub(crate) mod keys;
+pub(crate) mod log;
+pub(crate) mod marks;
+pub(crate) mod pack;
+pub(crate) mod point;

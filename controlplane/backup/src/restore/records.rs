@@ -1,0 +1,137 @@
+//! Reads the batches of the restored topics from the backup, and hands them to their leaders.
+
+use super::appender::{Appender, PIECE_BYTES, Piece};
+use super::batches::{Dropped, append_anonymous, closing_batch};
+use super::topics::TopicPlan;
+use crate::error::{BackupError, Result};
+use crate::format::keys::point_key;
+use crate::format::pack::Chunk;
+use crate::format::point::{Partition, Point};
+use crate::pace::Pace;
+use crate::scan::{Cursor, scan};
+use crate::store::Store;
+use batch::Batches;
+use client::{ClientError, Cluster, ErrorKind, OffsetSpec, TopicPartition, partition_offsets, trim_partitions};
+use commands::Progress;
+use std::collections::BTreeMap;
+
+/// A partition that is being filled.
+struct Filling {
+    /// The end of its log when all pieces so far are appended.
+    end: i64,
+    dropped: Dropped,
+}
+
+pub(super) fn restore_records(
+    cluster: &mut Cluster,
+    store: &Store,
+    point: &Point,
+    topics: &[&TopicPlan<'_>],
+    pace: &mut Pace,
+) -> Result<()> {
+    let mut names = Vec::new();
+    let mut partitions: Vec<&Partition> = Vec::new();
+    for topic in topics {
+        names
+            .extend((0..topic.stored.partitions.len()).map(|index| TopicPartition::new(&topic.new.name, index as i32)));
+        partitions.extend(&topic.stored.partitions);
+    }
+    let ends = partition_offsets(cluster, &names, OffsetSpec::End)?;
+    let filling = |(name, partition): (_, &&Partition)| Filling { end: ends[name], dropped: Dropped::of(partition) };
+    let mut fillings: Vec<Filling> = names.iter().zip(&partitions).map(filling).collect();
+    let total =
+        partitions.iter().zip(&fillings).map(|(it, filling)| it.marks.bytes_from(filling.end.max(it.start))).sum();
+    let progress = Progress::bytes("Restoring records");
+    progress.set(0, total);
+    let mut appender = Appender::new(cluster, &names)?;
+    for indexes in passes(&partitions) {
+        let cursor = |index: &usize| Cursor {
+            partition: partitions[*index],
+            next: partitions[*index].start.max(fillings[*index].end),
+        };
+        let mut cursors: Vec<Cursor<'_>> = indexes.iter().map(cursor).collect();
+        scan(store, point, &mut cursors, &mut |read| {
+            let (cursor, chunk) = read?;
+            let index = indexes[cursor];
+            let pieces = fillings[index].cut(index, &chunk, partitions[index].start);
+            let pieces = pieces.ok_or_else(|| incomplete(point, &names[index], chunk.offsets.start))?;
+            pieces.into_iter().try_for_each(|piece| appender.push(piece))?;
+            progress.advance(chunk.batches.len() as u64);
+            pace.spend(chunk.batches.len());
+            Ok(())
+        })?;
+        if let Some((index, cursor)) = indexes.iter().zip(&cursors).find(|(_, cursor)| !cursor.is_done()) {
+            return Err(incomplete(point, &names[*index], cursor.next));
+        }
+    }
+    for (index, (partition, filling)) in partitions.iter().zip(&fillings).enumerate() {
+        if filling.end < partition.log.end {
+            let batches = closing_batch(partition.log.end).to_vec().into();
+            appender.push(Piece { partition: index, offsets: filling.end..partition.log.end, batches })?;
+        }
+    }
+    appender.finish()?;
+    set_starts_and_check_ends(cluster, &names, &partitions)
+}
+
+/// A scan reads each partition of the backup once. One that is restored under two names needs a second scan.
+fn passes(partitions: &[&Partition]) -> Vec<Vec<usize>> {
+    let mut seen: BTreeMap<u64, usize> = BTreeMap::new();
+    let mut passes: Vec<Vec<usize>> = Vec::new();
+    for (index, partition) in partitions.iter().enumerate() {
+        let pass = seen.entry(partition.copy).or_default();
+        passes.resize(passes.len().max(*pass + 1), Vec::new());
+        passes[*pass].push(index);
+        *pass += 1;
+    }
+    passes
+}
+
+impl Filling {
+    /// The pieces for what the log still lacks of a chunk. `None` if the chunk is no run of batches.
+    fn cut(&mut self, partition: usize, chunk: &Chunk, start: i64) -> Option<Vec<Piece>> {
+        let mut pieces = Vec::new();
+        let mut at = self.end;
+        let mut out = Vec::new();
+        let mut batches = Batches::new(&chunk.batches);
+        while let Some(batch) = batches.next() {
+            let batch = batch.ok()?;
+            if batch.next_offset().0 <= self.end.max(start) || self.dropped.has(&batch) {
+                continue;
+            }
+            if !out.is_empty() && out.len() + batch.size() > PIECE_BYTES {
+                pieces.push(Piece { partition, offsets: at..self.end, batches: std::mem::take(&mut out).into() });
+                at = self.end;
+            }
+            if out.is_empty() {
+                out.reserve(PIECE_BYTES.min(batch.size() + batches.rest().len()));
+            }
+            append_anonymous(&batch, &mut out);
+            self.end = batch.next_offset().0;
+        }
+        if !out.is_empty() {
+            pieces.push(Piece { partition, offsets: at..self.end, batches: out.into() });
+        }
+        batches.rest().is_empty().then_some(pieces)
+    }
+}
+
+fn incomplete(point: &Point, name: &TopicPartition, offset: i64) -> BackupError {
+    let reason = format!("its packs lack the records of {} from offset {offset} on", name.subject());
+    BackupError::damaged(&point_key(point.number), reason)
+}
+
+fn set_starts_and_check_ends(cluster: &mut Cluster, names: &[TopicPartition], partitions: &[&Partition]) -> Result<()> {
+    let starts = names.iter().zip(partitions).filter(|(_, it)| it.start > 0).map(|(name, it)| (name.clone(), it.start));
+    trim_partitions(cluster, &starts.collect()).into_values().try_for_each(|result| result.map(drop))?;
+    Ok(cluster.retry(|cluster| {
+        let ends = partition_offsets(cluster, names, OffsetSpec::End)?;
+        match names.iter().zip(partitions).find(|(name, partition)| ends[name] != partition.log.end) {
+            None => Ok(()),
+            Some((name, partition)) => {
+                let text = format!("{} ends at {} instead of {}", name.subject(), ends[name], partition.log.end);
+                Err(ClientError::new(ErrorKind::Refused, text).retriable(true))
+            }
+        }
+    })?)
+}

@@ -1,0 +1,126 @@
+//! Reads the settings, ACLs and quotas of a cluster, and says what it cannot read.
+
+use crate::format::finding::{FindingKind, Findings};
+use crate::format::point::{Administration, Point, SettingValues};
+use client::{
+    ClientResult, Cluster, ErrorKind, SettingEntry, SettingsOwner, Target, describe_many_settings, describe_settings,
+    groups_with_settings, list_acls, list_quotas, list_subscriptions, list_users,
+};
+use std::collections::BTreeMap;
+
+/// A new cluster may have other defaults. These decide which records a topic takes and keeps.
+const INHERITED: [&str; 8] = [
+    "cleanup.policy",
+    "compression.type",
+    "delete.retention.ms",
+    "max.message.bytes",
+    "message.timestamp.type",
+    "min.compaction.lag.ms",
+    "retention.bytes",
+    "retention.ms",
+];
+/// So many names of users stand in a finding.
+const USERS_NAMED_MAX: usize = 1000;
+
+pub(super) fn read_topic_settings(cluster: &mut Cluster, point: &mut Point) -> ClientResult<()> {
+    let names: Vec<String> = point.topics.keys().cloned().collect();
+    let owners: Vec<SettingsOwner<'_>> = names.iter().map(|name| SettingsOwner::Topic(name)).collect();
+    let mut outcome = Ok(());
+    describe_many_settings(cluster, Target::Any, &owners, None, |index, result| {
+        let topic = point.topics.get_mut(&names[index]).expect("the name is one of the point's");
+        match readable(result, &format!("the settings of the topic {}", names[index]), &mut point.findings) {
+            Ok(Some(entries)) => {
+                topic.settings = own_values(&entries, owners[index], &mut point.findings);
+                let inherited =
+                    entries.into_iter().filter(|it| it.source != "topic" && INHERITED.contains(&it.name.as_str()));
+                topic.inherited = inherited.filter_map(|entry| Some((entry.name, entry.value?))).collect();
+            }
+            Ok(None) => {}
+            Err(error) => outcome = Err(error),
+        }
+    })?;
+    outcome
+}
+
+pub(super) fn read_administration(cluster: &mut Cluster, findings: &mut Findings) -> ClientResult<Administration> {
+    let mut read = Administration::default();
+    let defaults =
+        readable(describe_settings(cluster, SettingsOwner::Cluster), "the settings of the brokers", findings)?;
+    if let Some(entries) = defaults {
+        read.cluster_settings = own_values(&entries, SettingsOwner::Cluster, findings);
+        for broker in cluster.metadata(Some(&[]))?.brokers {
+            let owner = SettingsOwner::Node(broker.id);
+            let values = own_values(&describe_settings(cluster, owner)?, owner, findings);
+            read.node_settings.extend((!values.is_empty()).then(|| (broker.id.to_string(), values)));
+        }
+    }
+    let groups = readable(groups_with_settings(cluster), "the settings of groups", findings)?.unwrap_or_default();
+    read.group_settings = settings_of(cluster, &groups, |name| SettingsOwner::Group(name), findings)?;
+    let subscriptions = readable(list_subscriptions(cluster), "the subscriptions to clients' metrics", findings)?;
+    read.subscriptions =
+        settings_of(cluster, &subscriptions.unwrap_or_default(), |name| SettingsOwner::Subscription(name), findings)?;
+    read.acls = match list_acls(cluster) {
+        Err(error) if error.code() == Some(wire::ErrorCode::SecurityDisabled) => Vec::new(),
+        acls => readable(acls, "the ACLs", findings)?.into_iter().flatten().collect(),
+    };
+    read.quotas = readable(list_quotas(cluster), "the quotas", findings)?.unwrap_or_default();
+    let users = readable(list_users(cluster), "the names of the users", findings)?.unwrap_or_default();
+    if !users.is_empty() {
+        let names: Vec<&str> = users.iter().take(USERS_NAMED_MAX).map(|user| user.name.as_str()).collect();
+        let more = if users.len() > names.len() { ", and more" } else { "" };
+        let text = format!(
+            "the passwords of these users are missing, because no broker tells them: {}{more}",
+            names.join(", ")
+        );
+        findings.add(FindingKind::Unreadable, text);
+    }
+    Ok(read)
+}
+
+fn settings_of(
+    cluster: &mut Cluster,
+    names: &[String],
+    owner: fn(&str) -> SettingsOwner<'_>,
+    findings: &mut Findings,
+) -> ClientResult<BTreeMap<String, SettingValues>> {
+    let owners: Vec<SettingsOwner<'_>> = names.iter().map(|name| owner(name)).collect();
+    let mut settings = BTreeMap::new();
+    let mut outcome = Ok(());
+    describe_many_settings(cluster, Target::Any, &owners, None, |index, result| {
+        match readable(result, &format!("the settings of {}", names[index]), findings) {
+            Ok(entries) => {
+                let values = own_values(&entries.unwrap_or_default(), owners[index], findings);
+                settings.extend((!values.is_empty()).then(|| (names[index].clone(), values)));
+            }
+            Err(error) => outcome = Err(error),
+        }
+    })?;
+    outcome.map(|()| settings)
+}
+
+/// The settings that were set for this owner.
+fn own_values(entries: &[SettingEntry], owner: SettingsOwner<'_>, findings: &mut Findings) -> SettingValues {
+    let mut values = SettingValues::new();
+    for entry in entries.iter().filter(|entry| entry.source == owner.source()) {
+        match &entry.value {
+            Some(value) => _ = values.insert(entry.name.clone(), value.clone()),
+            None => {
+                let text =
+                    format!("the setting {} of {} is missing, because it is secret", entry.name, owner.subject());
+                findings.add(FindingKind::Unreadable, text);
+            }
+        }
+    }
+    values
+}
+
+/// `None` if the user lacks the right or the cluster the request. That is a finding, and any other failure an error.
+fn readable<T>(result: ClientResult<T>, what: &str, findings: &mut Findings) -> ClientResult<Option<T>> {
+    match result {
+        Err(error) if matches!(error.kind(), ErrorKind::Denied | ErrorKind::Unsupported) => {
+            findings.add(FindingKind::Unreadable, format!("{what} are missing: {error}"));
+            Ok(None)
+        }
+        result => result.map(Some),
+    }
+}

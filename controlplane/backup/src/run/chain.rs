@@ -1,0 +1,187 @@
+//! Writes the packs and the points of a backup. Each point follows from the one before it, and a number can be written
+//! only once. So of two runs that begin with the same point, one fails.
+
+use crate::error::{BackupError, Result};
+use crate::format::finding::FindingKind;
+use crate::format::keys::{LABEL, PackName, RunId, point_key};
+use crate::format::pack::{Chunk, encode_pack};
+use crate::format::point::Point;
+use crate::points::Points;
+use crate::store::{Store, Writing};
+use bytes::Bytes;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
+
+/// The open packs are written when their responses take so much memory.
+const OPEN_BYTES_MAX: usize = 16 << 20;
+/// So many such sets of packs are on their way to the store.
+const FLUSHES_MAX: usize = 3;
+/// An interrupted run loses the work of at most about this time.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(20);
+const LABEL_TEXT: &str = "This is a backup of Pollux or Apache Kafka. `pollux backup list` shows what it holds.\n\
+                          Each restore point needs many of these objects, so delete none of them by hand.\n";
+
+pub(super) struct Chain<'a> {
+    store: &'a Store,
+    /// The next point, as far as it is known.
+    pub point: Point,
+    /// The chunks of the next pack of each series.
+    open: BTreeMap<String, Vec<Chunk>>,
+    open_bytes: usize,
+    flushes: VecDeque<Vec<Writing>>,
+    /// The packs that no point can name, because none was sent since they were written.
+    unnamed: Vec<String>,
+    saved_at: Instant,
+}
+
+impl<'a> Chain<'a> {
+    /// Goes on after the newest point.
+    pub fn open(store: &'a Store) -> Result<Chain<'a>> {
+        ensure_exclusive_writes(store)?;
+        let points = Points::list(store)?;
+        let mut point = points.last_readable(&points.numbers)?.map(|(_, point)| point).unwrap_or_default();
+        let newest = points.numbers.last().copied().unwrap_or(0);
+        let is_damaged = point.number != newest;
+        let run = getrandom::u64().map_err(|error| BackupError::Refused(format!("no random numbers: {error}")))?;
+        point.run = RunId(run);
+        begin_next(&mut point);
+        point.number = newest + 1;
+        if is_damaged {
+            let text = format!("the point {newest} is damaged, so the backup has copied again what only that one had");
+            point.findings.add(FindingKind::Damaged, text);
+        }
+        let saved_at = Instant::now();
+        Ok(Chain {
+            store,
+            point,
+            open: BTreeMap::new(),
+            open_bytes: 0,
+            flushes: VecDeque::new(),
+            unnamed: Vec::new(),
+            saved_at,
+        })
+    }
+
+    /// Returns the number of the pack that the chunk goes into.
+    pub fn add(&mut self, series: &str, chunk: Chunk) -> u64 {
+        self.point.new_bytes += chunk.batches.len() as u64;
+        self.open.entry(series.to_owned()).or_default().push(chunk);
+        self.point.series.get(series).map_or(0, |series| series.next_pack)
+    }
+
+    /// Counts the responses that the open chunks lie in. Call it only when the point knows of all those chunks.
+    pub fn hold(&mut self, bytes: usize) -> Result<()> {
+        self.open_bytes += bytes;
+        if self.saved_at.elapsed() >= PROGRESS_INTERVAL {
+            return self.save();
+        }
+        if self.open_bytes >= OPEN_BYTES_MAX { self.flush(FLUSHES_MAX) } else { Ok(()) }
+    }
+
+    /// The time in which nothing was to copy does not bring the next saving nearer.
+    pub fn begin_round(&mut self) {
+        self.saved_at = Instant::now();
+    }
+
+    /// Writes a restore point. `inspect` sees it as it is stored.
+    pub fn conclude<T>(&mut self, time_ms: i64, inspect: impl FnOnce(&Point) -> T) -> Result<T> {
+        self.point.whole = Some(self.point.number);
+        self.point.time_ms = time_ms;
+        self.write_point()?;
+        let inspected = inspect(&self.point);
+        begin_next(&mut self.point);
+        Ok(inspected)
+    }
+
+    /// After a failure of the cluster, it saves the progress. After any other, it deletes the packs that no point names.
+    pub fn give_up(mut self, cause: &BackupError) -> Result<()> {
+        let has_progress = !self.open.is_empty() || !self.unnamed.is_empty();
+        if has_progress && matches!(cause, BackupError::Cluster(_)) && self.save().is_ok() {
+            return Ok(());
+        }
+        for writing in self.flushes.drain(..).flatten() {
+            let _deleted_anyway = self.store.finish_writing(writing);
+        }
+        self.store.delete(&self.unnamed)
+    }
+
+    fn save(&mut self) -> Result<()> {
+        self.write_point()?;
+        begin_next(&mut self.point);
+        Ok(())
+    }
+
+    /// Starts to write the open packs, and waits until only so many sets of them are under way.
+    fn flush(&mut self, under_way: usize) -> Result<()> {
+        let mut writings = Vec::new();
+        for (name, chunks) in std::mem::take(&mut self.open) {
+            let bytes = chunks.iter().map(|chunk| chunk.batches.len() as u64).sum();
+            let run = self.point.run;
+            let number = self.point.series.entry(name.clone()).or_default().add_pack(run, bytes);
+            let key = PackName { series: &name, number, run }.key();
+            self.unnamed.push(key.clone());
+            writings.push(self.store.start_writing(key.clone(), encode_pack(&key, chunks)));
+        }
+        self.open_bytes = 0;
+        self.flushes.push_back(writings);
+        while self.flushes.len() > under_way {
+            match self.flushes[0].pop() {
+                Some(writing) => self.store.finish_writing(writing)?,
+                None => _ = self.flushes.pop_front(),
+            }
+        }
+        Ok(())
+    }
+
+    fn write_point(&mut self) -> Result<()> {
+        self.flush(0)?;
+        for (name, first) in self.point.first_packs() {
+            self.point.series.get_mut(&name).expect("it is one of the series").trim(first);
+        }
+        // The retention deletes points in their order. While the last one exists, it has not freed the next number.
+        let is_next = match self.point.number - 1 {
+            0 => Points::list(self.store)?.numbers.is_empty(),
+            last => self.store.exists(&point_key(last))?,
+        };
+        let key = point_key(self.point.number);
+        let bytes = Bytes::from(self.point.encode());
+        let packs = std::mem::take(&mut self.unnamed);
+        if !is_next || !(self.store.write_new(&key, &bytes)? || self.store.read(&key, None)? == bytes) {
+            self.unnamed = packs;
+            return Err(BackupError::Refused(format!(
+                "another run has changed {} meanwhile, and this one has left it intact; let only one run write there",
+                self.store.location
+            )));
+        }
+        self.saved_at = Instant::now();
+        Ok(())
+    }
+}
+
+/// Turns a stored point into the beginning of the next.
+fn begin_next(point: &mut Point) {
+    if point.is_whole() {
+        point.new_bytes = 0;
+        point.findings = Default::default();
+    }
+    point.number += 1;
+}
+
+/// Some stores ignore the condition of a write. Two runs could then replace each other's points.
+fn ensure_exclusive_writes(store: &Store) -> Result<()> {
+    let label = Bytes::from_static(LABEL_TEXT.as_bytes());
+    let is_new = !store.exists(LABEL)?;
+    if is_new {
+        store.write_new(LABEL, &label)?;
+    }
+    // A full store may fail the test, and must still get to its retention.
+    match store.write_new(LABEL, &label) {
+        Ok(true) => Err(BackupError::Refused(format!(
+            "{} overwrites an object although the request forbids it; use a store with conditional writes \
+             (If-None-Match), or a directory",
+            store.location
+        ))),
+        Err(error) if is_new => Err(error),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,239 @@
+//! Copies the logs up to given ends.
+
+use super::chain::Chain;
+use super::fetching::{Backlog, Fetched};
+use super::group_offsets::{forget_offsets, take_commits};
+use super::metrics::Metrics;
+use super::renewal::series_of;
+use super::sources::Source;
+use super::topics::{partition_of, replace_copy};
+use crate::error::{BackupError, Result};
+use crate::format::finding::FindingKind;
+use crate::format::log::{Ended, Log};
+use crate::format::pack::Chunk;
+use crate::format::point::Point;
+use crate::now_ms;
+use crate::pace::Pace;
+use batch::{BatchView, Batches, EndTransaction};
+use bytes::Bytes;
+use client::{ClientError, ClientResult, Cluster, ErrorKind};
+use commands::Progress;
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::time::Instant;
+use wire::ErrorCode;
+
+/// Before Kafka 4.0, compaction may leave no batch at the end of a log. So many empty responses in a row show that.
+const EMPTY_RESPONSES_MAX: u32 = 4;
+
+pub(super) struct Copying<'a, 's> {
+    pub chain: &'a mut Chain<'s>,
+    pub sources: &'a [Source],
+    /// For each source: the commits before this offset are settled, and it is read up to that one.
+    pub horizons: &'a [i64],
+    pub ends: &'a [i64],
+    pub outcome: &'a mut Outcome,
+}
+
+#[derive(Default)]
+pub(super) struct Outcome {
+    pub has_advanced: bool,
+    /// A topic in which compaction has removed something from what was read. It may have done so for a later record.
+    pub compacted_topic: Option<String>,
+    pub is_offsets_topic_denied: bool,
+}
+
+/// The batches of a response that were checked.
+struct Checked<'a> {
+    batches: Vec<(BatchView<'a>, Option<EndTransaction>)>,
+    /// Some offsets have no record.
+    has_holes: bool,
+}
+
+/// The round has to begin again. If that goes on for too long, this is its error.
+pub(super) fn again(reason: String) -> ClientError {
+    ClientError::new(ErrorKind::Refused, reason).retriable(true)
+}
+
+impl Copying<'_, '_> {
+    pub fn run(mut self, cluster: &mut Cluster, pace: &mut Pace, metrics: &Metrics) -> Result<()> {
+        let sources = self.sources;
+        let mut backlog = Backlog::default();
+        let mut total = 0;
+        for index in 0..sources.len() {
+            if self.left(index) > 0 {
+                total += self.left(index);
+                backlog.push_back(sources, index);
+            }
+        }
+        let progress = Progress::counting("Copying records");
+        progress.set(0, total);
+        let mut empty_responses: BTreeMap<usize, u32> = BTreeMap::new();
+        let mut advanced_at = Instant::now();
+        while !backlog.is_empty() {
+            let offset_of = |index: usize| sources[index].log(&mut self.chain.point).end;
+            let mut received = 0;
+            let mut unserved = Vec::new();
+            for Fetched { source, batches, had_room } in
+                backlog.fetch(cluster, sources, offset_of, pace.step_bytes())?
+            {
+                let batches = batches.map_err(|error| self.explain(source, error))?;
+                let before = self.left(source);
+                received += batches.len();
+                metrics.count_bytes(self.take(source, &batches)?);
+                progress.advance(before - self.left(source));
+                if self.left(source) < before {
+                    empty_responses.remove(&source);
+                    advanced_at = Instant::now();
+                    if self.left(source) > 0 {
+                        backlog.push_back(sources, source);
+                    }
+                    continue;
+                }
+                let empty = empty_responses.entry(source).or_default();
+                *empty += u32::from(had_room);
+                if *empty < EMPTY_RESPONSES_MAX || !self.is_compacted(source) {
+                    unserved.push(source);
+                }
+            }
+            if let Some(stalled) = unserved.first().filter(|_| advanced_at.elapsed() > cluster.config().timeout()) {
+                let text = format!("the leader of {} sends no records; see its log", sources[*stalled].name.subject());
+                return Err(ClientError::new(ErrorKind::Refused, text).into());
+            }
+            unserved.into_iter().rev().for_each(|source| backlog.push_front(sources, source));
+            let waiting_began = Instant::now();
+            self.chain.hold(received)?;
+            pace.spend(received);
+            advanced_at += waiting_began.elapsed();
+        }
+        Ok(())
+    }
+
+    fn left(&mut self, index: usize) -> u64 {
+        (self.ends[index] - self.sources[index].log(&mut self.chain.point).end).max(0) as u64
+    }
+
+    fn is_compacted(&self, index: usize) -> bool {
+        let source = &self.sources[index];
+        source.has_group_offsets() || self.chain.point.topics[&source.name.topic].is_compacted()
+    }
+
+    fn explain(&mut self, index: usize, error: ClientError) -> ClientError {
+        match error.kind() {
+            ErrorKind::Denied if self.sources[index].has_group_offsets() => {
+                self.outcome.is_offsets_topic_denied = true;
+                error.retriable(true)
+            }
+            ErrorKind::Denied => error.with_advice("or leave the topic out with --exclude"),
+            // The start of the log has moved, and the next attempt reports that.
+            _ if error.code() == Some(ErrorCode::OffsetOutOfRange) => error.retriable(true),
+            _ => error,
+        }
+    }
+
+    /// Takes what a response has before the end of a source. Returns the bytes that go into the backup.
+    fn take(&mut self, index: usize, bytes: &Bytes) -> Result<usize> {
+        let source = &self.sources[index];
+        let from = source.log(&mut self.chain.point).end;
+        let checked = check_batches(bytes, from, self.ends[index]).map_err(|error| unreadable(source, from, &error))?;
+        let Some(((first, _), (last, _))) = checked.batches.first().zip(checked.batches.last()) else { return Ok(0) };
+        if checked.has_holes && self.is_compacted(index) {
+            self.on_compaction(source)?;
+        }
+        self.outcome.has_advanced = true;
+        if source.has_group_offsets() {
+            return self.take_group_offsets(index, &checked).map(|()| 0).map_err(BackupError::from);
+        }
+        let Point { topics, settled, .. } = &mut self.chain.point;
+        let topic = topics.get_mut(&source.name.topic).expect("the point follows the topics");
+        if topic.partitions[source.name.partition as usize].marks.first_pack().is_none() {
+            topic.partitions[source.name.partition as usize].series = series_of(topic);
+        }
+        let partition = &mut topic.partitions[source.name.partition as usize];
+        for (batch, marker) in &checked.batches {
+            if let Some(Ended::Aborted(aborted)) = partition.log.pass(batch, *marker, self.horizons[index], settled) {
+                partition.aborted.push(aborted);
+            }
+        }
+        let skipped = first.bytes().as_ptr().addr() - bytes.as_ptr().addr();
+        let length = checked.batches.iter().map(|(batch, _)| batch.size()).sum();
+        let batches = bytes.slice(skipped..skipped + length);
+        let chunk = Chunk { copy: partition.copy, offsets: from..last.next_offset().0, batches };
+        let series = partition.series.clone();
+        let pack = self.chain.add(&series, chunk);
+        partition_of(&mut self.chain.point, &source.name).marks.add(from, pack, length as u64);
+        Ok(length)
+    }
+
+    fn take_group_offsets(&mut self, index: usize, checked: &Checked<'_>) -> ClientResult<()> {
+        let source = &self.sources[index];
+        let Point { offsets_topic, settled, groups, .. } = &mut self.chain.point;
+        let log: &mut Log =
+            &mut offsets_topic.as_mut().expect("the point follows it").logs[source.name.partition as usize];
+        for (batch, marker) in &checked.batches {
+            if let Some(Ended::Committed(part)) = log.pass(batch, *marker, self.horizons[index], settled) {
+                part.commits.into_iter().for_each(|commit| groups.commit(commit));
+            }
+            if let Err(error) = take_commits(batch, log, groups) {
+                forget_offsets(&mut self.chain.point);
+                return Err(unreadable(source, batch.base_offset().0, &error));
+            }
+        }
+        Ok(())
+    }
+
+    /// The cleaner also removes tombstones and markers, some time after they were written. A copy that has missed one
+    /// would bring a deleted key back, or misjudge a transaction.
+    fn on_compaction(&mut self, source: &Source) -> ClientResult<()> {
+        let point = &mut self.chain.point;
+        self.outcome.compacted_topic = Some(source.name.topic.clone());
+        if source.has_group_offsets() {
+            if !point.offsets_topic.as_ref().is_some_and(|topic| topic.was_read) {
+                return Ok(());
+            }
+            forget_offsets(point);
+        } else {
+            let grace = point.topics[&source.name.topic].setting("delete.retention.ms").and_then(|ms| ms.parse().ok());
+            let is_in_time = now_ms().saturating_sub(point.time_ms) < grace.unwrap_or(0);
+            if is_in_time || partition_of(point, &source.name).first_bytes.is_none() {
+                return Ok(());
+            }
+            let event = "was compacted while the backup lagged by more than its delete.retention.ms";
+            replace_copy(point, &source.name, FindingKind::Compacted, event);
+        }
+        self.outcome.has_advanced = true;
+        Err(again(format!("{} is compacted faster than it is copied", source.name.subject())))
+    }
+}
+
+/// Checks the batches that a log needs to get from `from` to `end`. A broker may begin with earlier ones.
+fn check_batches(bytes: &[u8], from: i64, end: i64) -> Result<Checked<'_>, Box<dyn std::error::Error>> {
+    let mut checked = Checked { batches: Vec::new(), has_holes: false };
+    let mut next = from;
+    for batch in Batches::new(bytes) {
+        if next >= end {
+            break;
+        }
+        let batch = batch?;
+        batch.check()?;
+        let base = batch.base_offset().0;
+        if base < 0 || base > i64::MAX - 1 - i64::from(batch.last_offset_delta()) {
+            return Err("the offsets of a batch are out of range".into());
+        }
+        match checked.batches.is_empty() {
+            true if batch.next_offset().0 <= from => continue,
+            false if base < next => return Err("the offsets of two batches overlap".into()),
+            _ => {}
+        }
+        checked.has_holes |= base > next || batch.records_count() <= batch.last_offset_delta();
+        next = batch.next_offset().0;
+        let is_marker = batch.is_control() && batch.records_count() > 0;
+        checked.batches.push((batch, if is_marker { EndTransaction::from_batch(&batch)? } else { None }));
+    }
+    Ok(checked)
+}
+
+fn unreadable(source: &Source, offset: i64, error: &dyn Display) -> ClientError {
+    let text = format!("{} cannot be read from offset {offset} on: {error}", source.name.subject());
+    ClientError::new(ErrorKind::Protocol, text).with_advice("repair the log, or leave its topic out with --exclude")
+}

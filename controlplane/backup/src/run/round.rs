@@ -1,0 +1,182 @@
+//! One round of a backup, from a look at the cluster to a restore point.
+
+use super::administration::{read_administration, read_topic_settings};
+use super::chain::Chain;
+use super::copying::{Copying, Outcome, again};
+use super::cut::{Cut, LogParts};
+use super::group_offsets::{OFFSETS_TOPIC, ask_coordinators, follow_offsets_topic};
+use super::metrics::Metrics;
+use super::renewal::renew_wasteful;
+use super::snapshots::{Snapshots, final_ends};
+use super::sources::{Source, follow_logs};
+use super::topics::{Selection, ensure_same_cluster, follow_topics};
+use crate::error::{BackupError, Result};
+use crate::format::finding::FindingKind;
+use crate::format::log::{Part, Settled};
+use crate::format::point::Point;
+use crate::list::PointSummary;
+use crate::now_ms;
+use crate::pace::Pace;
+use client::{Cluster, ErrorKind, TopicMetadata};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// A round that was disturbed is repeated so often. After that, its point reports the disturbance.
+const REPEATS_MAX: usize = 4;
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+pub(super) struct Rounds {
+    selection: Selection,
+    pace: Pace,
+    metrics: Arc<Metrics>,
+    is_offsets_topic_denied: bool,
+}
+
+/// An attempt that has read all logs to their ends.
+struct Copied {
+    time_ms: i64,
+    sources: Vec<Source>,
+    snapshots: Snapshots,
+    /// A topic or a partition was added before the last snapshot, and transactions may have written to it.
+    has_missed_partitions: bool,
+}
+
+impl Rounds {
+    pub fn new(selection: Selection, pace: Pace, metrics: Arc<Metrics>) -> Rounds {
+        Rounds { selection, pace, metrics, is_offsets_topic_denied: false }
+    }
+
+    /// Each attempt keeps what the earlier ones have copied, and takes new ends.
+    pub fn make_point(&mut self, cluster: &mut Cluster, chain: &mut Chain<'_>) -> Result<PointSummary> {
+        chain.begin_round();
+        renew_wasteful(&mut chain.point);
+        let mut repeats = 0;
+        let mut advanced_at = Instant::now();
+        loop {
+            let mut outcome = Outcome::default();
+            let attempt = self.attempt(cluster, chain, &mut outcome);
+            self.is_offsets_topic_denied |= outcome.is_offsets_topic_denied;
+            if outcome.has_advanced {
+                advanced_at = Instant::now();
+            }
+            match attempt {
+                Ok(copied)
+                    if repeats < REPEATS_MAX && (copied.has_missed_partitions || outcome.compacted_topic.is_some()) =>
+                {
+                    repeats += 1;
+                }
+                Ok(copied) => {
+                    report_disturbances(&mut chain.point, &copied, &outcome);
+                    settle_transactions(&mut chain.point, &copied);
+                    return chain.conclude(copied.time_ms, PointSummary::of);
+                }
+                Err(BackupError::Cluster(error)) if error.is_retriable() || error.kind() == ErrorKind::NotFound => {
+                    if advanced_at.elapsed() >= cluster.config().timeout() {
+                        return Err(error.into());
+                    }
+                    cluster.forget_routes();
+                    std::thread::sleep(RETRY_PAUSE);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// The order matters. The starts come before the offsets of groups, and those before the ends. So each offset lies
+    /// within its log, also if an application deletes the records that it has processed.
+    fn attempt(&mut self, cluster: &mut Cluster, chain: &mut Chain<'_>, outcome: &mut Outcome) -> Result<Copied> {
+        let point = &mut chain.point;
+        let time_ms = now_ms();
+        let metadata = cluster.metadata(None)?;
+        ensure_same_cluster(point, &metadata)?;
+        point.findings.forget(FindingKind::Unreadable);
+        let topics = self.selection.topics(&metadata)?;
+        follow_topics(point, &self.selection, &topics);
+        let offsets_topic = metadata.topics.get(OFFSETS_TOPIC).filter(|_| !self.is_offsets_topic_denied);
+        let offsets_topic = offsets_topic.map(|topic| topic.as_ref().map_err(Clone::clone)).transpose()?;
+        follow_offsets_topic(point, offsets_topic);
+        let sources = Source::all(&[offsets_topic.as_slice(), &topics].concat())?;
+        follow_logs(cluster, point, &sources)?;
+        ask_coordinators(cluster, point)?;
+        let snapshots = Snapshots::take(cluster, &sources)?;
+        let has_missed_partitions = !snapshots.visible.is_empty() && {
+            let now = cluster.metadata(None)?;
+            let shape =
+                |topics: &[&TopicMetadata]| topics.iter().map(|it| (it.id, it.partitions.len())).collect::<Vec<_>>();
+            shape(&self.selection.topics(&now)?) != shape(&topics)
+                || now.topics.contains_key(OFFSETS_TOPIC) != metadata.topics.contains_key(OFFSETS_TOPIC)
+        };
+        let ends = final_ends(cluster, &sources)?;
+        for (source, end) in sources.iter().zip(&ends) {
+            if *end < source.log(point).end {
+                source.on_truncation(point, *end);
+                return Err(again(format!("{} keeps getting shorter", source.name.subject())).into());
+            }
+        }
+        read_topic_settings(cluster, point)?;
+        point.administration = read_administration(cluster, &mut point.findings)?;
+        let copying = Copying { chain, sources: &sources, horizons: snapshots.horizon(), ends: &ends, outcome };
+        copying.run(cluster, &mut self.pace, &self.metrics)?;
+        Ok(Copied { time_ms, sources, snapshots, has_missed_partitions })
+    }
+}
+
+fn report_disturbances(point: &mut Point, copied: &Copied, outcome: &Outcome) {
+    if let Some(topic) = &outcome.compacted_topic {
+        let text = format!(
+            "the topic {topic} was compacted while it was copied, so this point may lack keys that were written just \
+             after it; raise the topic's min.compaction.lag.ms"
+        );
+        point.findings.add(FindingKind::Compacted, text);
+    }
+    if copied.has_missed_partitions {
+        let text = "topics were created all the time, so this point may lack what its last transactions wrote to them";
+        point.findings.add(FindingKind::PartialTransactions, text.to_owned());
+    }
+    let has_transactions = !copied.snapshots.visible.is_empty() || !point.settled.0.is_empty();
+    if point.offsets_topic.is_none() && !point.groups.0.is_empty() && has_transactions {
+        let text = format!(
+            "this user may not read {OFFSETS_TOPIC}, so the offsets of groups may be older than the last transactions, \
+             and an application then repeats those"
+        );
+        point.findings.add(FindingKind::PartialTransactions, text);
+    }
+}
+
+/// Decides on the listed parts. Those that are left out stay listed, and a later point includes them.
+fn settle_transactions(point: &mut Point, Copied { sources, snapshots, .. }: &Copied) {
+    let mut settled: Settled = std::mem::take(&mut point.settled);
+    let mut included: Vec<Part> = Vec::new();
+    let mut listed = Vec::new();
+    for (source, horizon) in sources.iter().zip(snapshots.horizon()) {
+        let log = source.log(point);
+        included.extend(log.settle(*horizon, &mut settled));
+        listed.push(std::mem::take(&mut log.parts));
+    }
+    let logs: Vec<_> =
+        sources.iter().zip(&listed).map(|(source, parts)| LogParts { name: &source.name, parts }).collect();
+    let cut = Cut::find(&logs, snapshots, &settled);
+    for (index, (source, parts)) in sources.iter().zip(listed).enumerate() {
+        for mut part in parts {
+            part.included = cut.includes(index, &part);
+            if part.included {
+                included.push(Part { commits: std::mem::take(&mut part.commits), ..part });
+            }
+            if !part.included || part.marker.is_none() {
+                source.log(point).parts.push(part);
+            }
+        }
+    }
+    included.into_iter().flat_map(|part| part.commits).for_each(|commit| point.groups.commit(commit));
+    for producer in &cut.doubtful {
+        let text = format!(
+            "the last transactions of the producer {producer} may be whole in some partitions and absent in others; \
+             see \"Transactions\" in the manual's page on backups"
+        );
+        point.findings.add(FindingKind::PartialTransactions, text);
+    }
+    for partition in point.topics.values_mut().flat_map(|topic| &mut topic.partitions) {
+        partition.first_bytes = partition.first_bytes.or(Some(partition.bytes()));
+    }
+    point.offsets_topic.iter_mut().for_each(|topic| topic.was_read = true);
+}

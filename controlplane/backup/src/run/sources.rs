@@ -1,0 +1,105 @@
+//! The logs that a round reads: those of the chosen topics, and those of `__consumer_offsets`.
+
+use super::group_offsets::{OFFSETS_TOPIC, forget_offsets};
+use super::topics::{follow_start, partition_of, replace_copy};
+use crate::format::finding::FindingKind;
+use crate::format::log::Log;
+use crate::format::point::Point;
+use base::Uuid;
+use client::{
+    ClientError, ClientResult, Cluster, OffsetSpec, TopicMetadata, TopicPartition, epoch_ends, partition_offsets,
+};
+use std::collections::BTreeMap;
+
+pub(super) struct Source {
+    pub name: TopicPartition,
+    pub topic_id: Uuid,
+    pub leader: i32,
+    /// A fetch fails if the leader has another. So no log changes unnoticed after `follow_logs`.
+    pub leader_epoch: i32,
+}
+
+impl Source {
+    pub fn all(topics: &[&TopicMetadata]) -> ClientResult<Vec<Source>> {
+        let mut sources = Vec::new();
+        for topic in topics {
+            for (index, partition) in (0..).zip(&topic.partitions) {
+                let name = TopicPartition::new(&topic.name, index);
+                if partition.partition != index {
+                    return Err(ClientError::unanswered(name.subject()));
+                }
+                let leader = topic.leader(index)?;
+                sources.push(Source { name, topic_id: topic.id, leader, leader_epoch: partition.leader_epoch });
+            }
+        }
+        Ok(sources)
+    }
+
+    pub fn has_group_offsets(&self) -> bool {
+        self.name.topic == OFFSETS_TOPIC
+    }
+
+    pub fn log<'a>(&self, point: &'a mut Point) -> &'a mut Log {
+        match self.has_group_offsets() {
+            true => &mut point.offsets_topic.as_mut().expect("the point follows it").logs[self.name.partition as usize],
+            false => &mut partition_of(point, &self.name).log,
+        }
+    }
+
+    /// The log no longer has all that was read from it.
+    pub fn on_truncation(&self, point: &mut Point, offset: i64) {
+        if self.has_group_offsets() {
+            return forget_offsets(point);
+        }
+        let event = format!("was truncated from offset {} to {offset}", self.log(point).end);
+        replace_copy(point, &self.name, FindingKind::Truncated, &event);
+    }
+}
+
+/// The offsets in the order of the sources.
+pub(super) fn offsets_of(cluster: &mut Cluster, sources: &[Source], which: OffsetSpec) -> ClientResult<Vec<i64>> {
+    let names: Vec<TopicPartition> = sources.iter().map(|source| source.name.clone()).collect();
+    let offsets = partition_offsets(cluster, &names, which)?;
+    let offset_of = |name| {
+        Some(offsets[name])
+            .filter(|offset| *offset >= 0)
+            .ok_or_else(|| ClientError::unanswered(TopicPartition::subject(name)))
+    };
+    names.iter().map(offset_of).collect()
+}
+
+/// Notices the logs that were truncated, and moves the others to their starts.
+pub(super) fn follow_logs(cluster: &mut Cluster, point: &mut Point, sources: &[Source]) -> ClientResult<()> {
+    let starts = offsets_of(cluster, sources, OffsetSpec::Start)?;
+    let mut earlier_epochs = BTreeMap::new();
+    for (source, start) in sources.iter().zip(&starts) {
+        let log = source.log(point);
+        if let Some(epoch) = log.epoch.filter(|epoch| *epoch != source.leader_epoch && log.end > *start) {
+            earlier_epochs.insert(source.name.clone(), epoch);
+        }
+    }
+    let mut ends = epoch_ends(cluster, &earlier_epochs);
+    for (source, start) in sources.iter().zip(&starts) {
+        let log = source.log(point);
+        let (epoch, read_to) = (log.epoch, log.end);
+        match ends.remove(&source.name).transpose()? {
+            None => {}
+            Some(Some(end)) if Some(end.epoch) == epoch && end.offset >= read_to => {}
+            Some(end) => source.on_truncation(point, end.map_or(*start, |end| end.offset.min(read_to))),
+        }
+    }
+    let has_gap =
+        |(source, start): (&Source, &i64)| source.has_group_offsets() && (1..*start).contains(&source.log(point).end);
+    if sources.iter().zip(&starts).any(has_gap) {
+        forget_offsets(point);
+    }
+    for (source, start) in sources.iter().zip(starts) {
+        if source.has_group_offsets() {
+            let log = source.log(point);
+            log.end = log.end.max(start);
+        } else {
+            follow_start(point, &source.name, start);
+        }
+    }
+    Ok(())
+}

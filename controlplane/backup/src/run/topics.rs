@@ -1,0 +1,107 @@
+//! Brings the topics of the next point in line with the cluster's, and reports what was deleted, cut or lost.
+
+use super::renewal::copy_again;
+use crate::error::{BackupError, Result};
+use crate::format::finding::FindingKind;
+use crate::format::point::{FormerTopic, Partition, Point};
+use crate::pattern::{Pattern, any_matches};
+use client::{ClientError, Metadata, TopicMetadata, TopicPartition};
+
+pub(super) struct Selection {
+    /// Empty for all topics.
+    pub chosen: Vec<Pattern>,
+    pub excluded: Vec<Pattern>,
+}
+
+impl Selection {
+    /// Brokers rebuild their internal topics from what a restore brings back.
+    pub fn topics<'a>(&self, metadata: &'a Metadata) -> Result<Vec<&'a TopicMetadata>> {
+        let listed = metadata.topics.iter().filter(|(name, _)| self.has(name));
+        let topics = listed.map(|(_, topic)| topic.as_ref().map_err(ClientError::clone));
+        Ok(topics.filter(|topic| !topic.as_ref().is_ok_and(|topic| topic.is_internal)).collect::<Result<_, _>>()?)
+    }
+
+    fn has(&self, name: &str) -> bool {
+        (self.chosen.is_empty() || any_matches(&self.chosen, name)) && !any_matches(&self.excluded, name)
+    }
+}
+
+/// The points of another cluster would push those of this one out of the backup.
+pub(super) fn ensure_same_cluster(point: &mut Point, metadata: &Metadata) -> Result<()> {
+    let id = metadata.cluster_id.as_deref().unwrap_or_default();
+    if point.cluster_id.is_empty() {
+        id.clone_into(&mut point.cluster_id);
+    }
+    if point.cluster_id == id {
+        return Ok(());
+    }
+    Err(BackupError::Refused(format!(
+        "the store holds the backup of the cluster {}, and this cluster has the id {id}; give each cluster a directory \
+         or a prefix of its own",
+        point.cluster_id
+    )))
+}
+
+pub(super) fn follow_topics(point: &mut Point, selection: &Selection, found: &[&TopicMetadata]) {
+    for pattern in selection.chosen.iter().filter(|pattern| !found.iter().any(|topic| pattern.matches(&topic.name))) {
+        point.findings.add(FindingKind::Unreadable, format!("--topic {} matches no topic that is copied", pattern.0));
+    }
+    for name in point.topics.keys().cloned().collect::<Vec<_>>() {
+        let stored = &point.topics[&name];
+        let now = found.binary_search_by(|topic| topic.name.cmp(&name)).ok().map(|index| found[index]);
+        let (kind, event) = match now {
+            Some(now) if now.id.to_string() == stored.id && now.partitions.len() >= stored.partitions.len() => continue,
+            Some(_) => (FindingKind::Recreated, "was deleted and created again"),
+            None if selection.has(&name) => (FindingKind::Deleted, "was deleted, or this user may no longer see it"),
+            None => (FindingKind::Deleted, "is no longer chosen"),
+        };
+        point.topics.remove(&name);
+        point.findings.add(kind, format!("the topic {name} {event}{}", earlier_records(point)));
+        let time_ms = point.time_ms;
+        point.former_topics.extend(point.whole.map(|point| FormerTopic { name, point, time_ms }));
+    }
+    for now in found {
+        if !point.topics.contains_key(&now.name) && point.former_topics.iter().any(|former| former.name == now.name) {
+            point.findings.add(FindingKind::Recreated, format!("the topic {} has the name of a former one", now.name));
+        }
+        let topic = point.topics.entry(now.name.clone()).or_default();
+        topic.id = now.id.to_string();
+        // A partition that moves has more replicas for a while.
+        topic.replication_factor = now.partitions.iter().map(|it| it.replicas.len() as i16).min().unwrap_or(1);
+        topic.partitions.resize_with(now.partitions.len(), || {
+            let mut partition = Partition::default();
+            copy_again(&mut partition, &mut point.next_copy);
+            partition
+        });
+    }
+}
+
+/// Follows the start of a log.
+pub(super) fn follow_start(point: &mut Point, name: &TopicPartition, start: i64) {
+    let partition = partition_of(point, name);
+    let end = partition.log.end;
+    let is_lost = start > end && (partition.first_bytes.is_some() || end > partition.start);
+    partition.trim(start);
+    if is_lost {
+        let text =
+            format!("{}: the offsets {end} to {} were deleted before they were copied", name.subject(), start - 1);
+        point.findings.add(FindingKind::Expired, text);
+    }
+}
+
+/// Reports why the copy of a partition no longer matches its log, and begins another.
+pub(super) fn replace_copy(point: &mut Point, name: &TopicPartition, kind: FindingKind, event: &str) {
+    let text = format!("{} {event}, so it was copied again{}", name.subject(), earlier_records(point));
+    point.findings.add(kind, text);
+    let mut next_copy = point.next_copy;
+    copy_again(partition_of(point, name), &mut next_copy);
+    point.next_copy = next_copy;
+}
+
+pub(super) fn partition_of<'a>(point: &'a mut Point, name: &TopicPartition) -> &'a mut Partition {
+    &mut point.topics.get_mut(&name.topic).expect("the point follows the topics").partitions[name.partition as usize]
+}
+
+fn earlier_records(point: &Point) -> String {
+    point.whole.map(|number| format!("; the restore point {number} has it as it was")).unwrap_or_default()
+}
