@@ -1,5 +1,6 @@
 //! The integration tests of `controlplane/pollux`: one executable, which links faster than several.
 
+mod backup;
 mod bond;
 mod caches;
 mod cards;

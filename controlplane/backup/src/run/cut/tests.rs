@@ -37,7 +37,14 @@ impl World {
         let mut random = Random::from_seed(seed);
         let raises_epochs = [(); PRODUCERS].map(|()| seed.is_multiple_of(2) || random.below(2) == 0);
         let logs = vec![Log::at(0); LOGS];
-        World { random, logs, transactions: Vec::new(), current: [None; PRODUCERS], epochs: [0; PRODUCERS], raises_epochs }
+        World {
+            random,
+            logs,
+            transactions: Vec::new(),
+            current: [None; PRODUCERS],
+            epochs: [0; PRODUCERS],
+            raises_epochs,
+        }
     }
 
     fn pass_time(&mut self, steps_max: u64) {
@@ -79,7 +86,8 @@ impl World {
     fn consume(&mut self, index: usize, input: usize, record: i64) -> Commit {
         let log = &self.logs[input];
         let offset = log.parts.iter().find(|part| part.marker.is_none()).map_or(log.end, |part| part.first);
-        let was_read = |it: &usize| self.transactions[*it].parts.iter().any(|(log, first)| *log == input && *first < offset);
+        let was_read =
+            |it: &usize| self.transactions[*it].parts.iter().any(|(log, first)| *log == input && *first < offset);
         let read: Vec<usize> = (0..self.transactions.len()).filter(was_read).collect();
         self.transactions[index].sources.extend(read);
         let key = CommitKey { group: "g".to_owned(), topic: "t".to_owned(), partition: input as i32 };
@@ -97,7 +105,8 @@ impl World {
     fn window(&mut self, steps_max: u64) -> Window {
         self.pass_time(20);
         let before = self.ends(steps_max);
-        let ending = self.current.iter().flatten().map(|index| &self.transactions[*index]).filter(|it| it.parts.len() == 3);
+        let ending =
+            self.current.iter().flatten().map(|index| &self.transactions[*index]).filter(|it| it.parts.len() == 3);
         let ending = ending.map(|it| it.producer as i64).collect();
         Window { before, ending, after: self.ends(steps_max) }
     }

@@ -1,5 +1,6 @@
 //! Compares what programs can depend on with `tests/golden/surface.txt`, which has one fact on a line.
 
+mod backup;
 mod command_line;
 mod everyday;
 mod exit_codes;
@@ -35,6 +36,7 @@ fn surface(pollux: &Executable) -> Facts {
     json::of_processes(pollux, &mut facts);
     json::of_rare_reports(&mut facts);
     json::of_all_dump_lines(&mut facts);
+    backup::results(&mut facts);
     everyday::results(&mut facts);
     tier_tools::results(&mut facts);
     let data = tempfile::tempdir().expect("a folder");

@@ -1,0 +1,9 @@
+//! `pollux backup`, from one node to another. tests/CLUSTERS.md has the campaigns with clusters, Kafka and an object store.
+
+mod bad_days;
+mod changes;
+mod disasters_page;
+mod producer;
+pub mod site;
+pub mod stored;
+mod whole_cluster;

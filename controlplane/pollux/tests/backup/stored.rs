@@ -1,0 +1,60 @@
+//! A backup that a release has written comes back whole (tests/golden/backup/README.md).
+
+use super::site::Site;
+use super::whole_cluster::{AUTHORIZER, TOPICS, check_restored, fill};
+use crate::promises::stored::golden_folder;
+use crate::tier_tools::node::{copy, files};
+use std::path::Path;
+
+/// The committed records of all topics.
+fn records(site: &Site) -> String {
+    let partitions =
+        TOPICS.iter().flat_map(|topic| site.content(topic).into_iter().map(move |content| (topic, content)));
+    let records =
+        partitions.flat_map(|(topic, content)| content.records.into_iter().map(move |record| (topic, record)));
+    let line = |(topic, it): (_, client::records::Record)| {
+        let value = it.value.as_deref().map(|value| String::from_utf8_lossy(value).trim_start_matches('0').to_owned());
+        format!("{topic} {} {} {} {:?} {value:?} {}\n", it.partition, it.offset, it.timestamp, it.key, it.headers.len())
+    };
+    records.map(line).collect()
+}
+
+fn copy_backup(from: &Path, to: &Path) {
+    files(from).iter().for_each(|file| copy(file, &to.join(file.strip_prefix(from).unwrap())));
+}
+
+/// Copies the stored backup into the folder `store` of a site.
+pub fn add_format_1(site: &Site) {
+    copy_backup(&golden_folder().join("backup/format-1"), &site.folder.join("store"));
+}
+
+#[test]
+fn a_backup_of_format_1_comes_back() {
+    let folder = tempfile::tempdir().unwrap();
+    let site = Site::start(folder.path(), &AUTHORIZER);
+    add_format_1(&site);
+    site.text("backup verify store");
+    site.text("backup restore store");
+    check_restored(&site);
+    assert_eq!(records(&site), std::fs::read_to_string(golden_folder().join("backup/format-1.txt")).unwrap());
+}
+
+#[test]
+#[ignore = "writes the backup of a new format"]
+fn write_a_backup_of_this_release() {
+    let name = std::env::var("POLLUX_BACKUP_NAME").expect("POLLUX_BACKUP_NAME, such as format-2");
+    let target = golden_folder().join("backup").join(name);
+    assert!(!target.exists(), "a stored backup is never written again");
+    let folder = tempfile::tempdir().unwrap();
+    let site = Site::start(folder.path(), &AUTHORIZER);
+    site.text("topic create former");
+    site.produce("former", 0..3);
+    site.text("backup run store");
+    site.text("topic delete former --yes");
+    let _open = fill(&site);
+    site.text("backup run store");
+    site.produce("plain --partition 1", 0..5);
+    site.text("backup run store");
+    copy_backup(&folder.path().join("store"), &target);
+    std::fs::write(target.with_extension("txt"), records(&site)).unwrap();
+}
