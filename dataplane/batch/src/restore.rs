@@ -2,16 +2,17 @@
 //! (dataplane/PRODUCE.md#restoring-appends). They may have been compacted, so offsets have gaps, and batches may be empty.
 //! The rules of a topic for new records do not apply.
 
+use crate::builder::empty_batch;
 use crate::checked_batch::CheckedBatch;
 use crate::compression::{Codec, Strictness};
-use crate::header::{BatchError, BatchView, Batches};
+use crate::header::{Attributes, BATCH_HEADER_SIZE, BatchError, BatchHeader, BatchView, Batches, NO_TIMESTAMP};
 use crate::record_summary::walk_record_summaries;
 use crate::stream::{InflateLimits, StreamError, Walk};
-use base::{Offset, Work};
+use base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence, Work};
 use bytes::Bytes;
 
 /// The highest end of a restored log. It leaves as many offsets for later appends, so that none of them overflows.
-pub const RESTORED_END_MAX: Offset = Offset(1 << 62);
+const RESTORED_END_MAX: Offset = Offset(1 << 62);
 /// The most uncompressed bytes that a loop checks itself. That takes up to 40 us.
 const INLINE_BYTES_MAX: usize = 16 * 1024;
 
@@ -106,6 +107,24 @@ impl Work for RestoreCheck {
     fn run(&mut self) {
         self.result = Some(self.check_all());
     }
+}
+
+/// A batch without records and timestamps, which takes this one offset.
+pub fn empty_batch_at(offset: Offset) -> [u8; BATCH_HEADER_SIZE] {
+    empty_batch(&BatchHeader {
+        base_offset: offset,
+        size: BATCH_HEADER_SIZE as u32,
+        partition_leader_epoch: LeaderEpoch(-1),
+        crc: 0,
+        attributes: Attributes::default(),
+        last_offset_delta: 0,
+        base_timestamp: NO_TIMESTAMP,
+        max_timestamp: NO_TIMESTAMP,
+        producer_id: ProducerId(-1),
+        producer_epoch: ProducerEpoch(-1),
+        base_sequence: Sequence(-1),
+        records_count: 0,
+    })
 }
 
 /// Checks the first batch of `bytes`, for a log that ends at `end`.

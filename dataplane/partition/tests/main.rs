@@ -13,6 +13,7 @@ mod model;
 mod partitions;
 mod produce;
 mod remote;
+mod restore;
 mod settings;
 mod tiering;
 mod transactions;

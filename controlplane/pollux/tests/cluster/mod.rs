@@ -10,6 +10,7 @@ mod lost_device;
 mod no_route;
 mod one_host;
 mod replication;
+mod restoring;
 mod secured;
 
 use crate::common::records::one_record;
@@ -68,7 +69,8 @@ fn create_topic(node: &mut Connection) -> MetadataResponsePartition {
 }
 
 fn partition(node: &mut Connection) -> MetadataResponsePartition {
-    metadata(node).topics.remove(0).partitions.remove(0)
+    let topic = metadata(node).topics.into_iter().find(|topic| topic.name.as_deref() == Some(TOPIC));
+    topic.expect("the topic exists").partitions.remove(0)
 }
 
 /// Writes a record with acks=all to whichever node leads, and returns the connection to it.

@@ -41,9 +41,9 @@ pub fn read(node: &mut Connection, topic: &str, index: i32, from: i64) -> Result
                 let offset = view.header().offset_at(record.offset_delta).0;
                 if offset >= next {
                     found.push((offset, record.value.expect("a value").to_vec()));
-                    next = offset + 1;
                 }
             }
+            next = next.max(view.next_offset().0);
         }
         if next >= partition.high_watermark {
             return Ok(found);

@@ -36,6 +36,20 @@ fn the_log_start_moves_before_objects_go_and_needs_no_store() {
 }
 
 #[test]
+fn a_restore_stops_retention_and_ages_count_from_its_end() {
+    let mut rig = copied_rig(30);
+    rig.lead(&["retention.ms=1000", "retention.bytes=0", "restore.source=point"]);
+    rig.pass(600);
+    assert_eq!(rig.log().log_start, 0);
+    let finished = format!("restore.finished.ms={}", rig.now.wall.0);
+    rig.lead(&["retention.ms=300000", "restore.source=point", &finished]);
+    rig.pass(290);
+    assert_eq!(rig.log().log_start, 0);
+    rig.pass(60);
+    assert_eq!(rig.log().log_start, 30);
+}
+
+#[test]
 fn retention_by_size_counts_each_record_once() {
     for local_start in [0, 20, 30] {
         for (limit, log_start) in [(2501, 0), (2500, 10), (1501, 10), (1500, 20), (0, 30)] {

@@ -11,9 +11,10 @@ use crate::replica::Replica;
 use crate::tokens::{PartitionToken, QueuedBatchId};
 use crate::transactions::parked_batches::ClientBatch;
 use base::{Monotonic, Offset, Work};
-use batch::restore::RestoreCheck;
+use batch::CheckedBatch;
+use batch::restore::{RestoreCheck, empty_batch_at};
 use handoff::{AppendedBatch, ProduceError, RestoreError};
-use nvme_log::AppendMode;
+use nvme_log::{AppendMode, Store};
 use std::any::Any;
 use std::collections::VecDeque;
 
@@ -116,6 +117,13 @@ pub(crate) fn on_next_turn(context: &mut Context<'_>, table: &mut PartitionTable
     appender.restores.paused = waiting;
 }
 
+/// Whether the log is tiered, and its leader epoch has no batch yet. A follower takes the start of an epoch from its
+/// first batch. After a gap it would get another start than the leader, and take remote segments for those of another log.
+fn needs_epoch_mark(store: &Store, replica: &Replica) -> bool {
+    let log = store.partition(replica.log());
+    replica.config().is_tiered() && log.epochs().latest().is_some_and(|start| start.offset == log.end())
+}
+
 impl Restores {
     /// Appends batches of the restoring append at the front of the partition's queue, as long as the turn has time.
     #[inline(never)]
@@ -145,12 +153,14 @@ impl Restores {
                 self.pause(context, token);
                 return RestoreStep::Waits;
             }
+            let marks_epoch = batch.header().base_offset > append.log_end && needs_epoch_mark(context.store, replica);
+            let mark = marks_epoch.then(|| empty_batch_at(append.log_end));
+            let batch = mark.as_ref().map_or(batch, |mark| CheckedBatch::check(mark).expect("it was just built").0);
             if let Err(error) = context.store.append_batch(context.now, log, &batch, mode) {
                 return of_append(error).map_or(RestoreStep::NoRoom, |error| RestoreStep::Done(Err(error)));
             }
             let header = batch.header();
             let size = batch.bytes().len();
-            append.first.get_or_insert(header.base_offset);
             append.log_end = header.next_offset();
             self.used_units += 1 + size / BYTES_PER_UNIT;
             byte_count.append(append.log_end, size);
@@ -159,7 +169,10 @@ impl Restores {
             context.effects.counts().batches += 1;
             context.effects.counts().bytes += size as u64;
             context.effects.unannounced().note(token, replica.leadership_mut());
-            batches.remove_first();
+            if !marks_epoch {
+                append.first.get_or_insert(header.base_offset);
+                batches.remove_first();
+            }
         }
         let answer = AppendedBatch {
             base_offset: append.first.expect("the check demands a batch"),

@@ -95,6 +95,24 @@ fn no_path_of_produce_appends_without_the_right() {
 }
 
 #[test]
+fn a_restoring_append_needs_alter_on_the_cluster_and_all_acks() {
+    let (mut node, mut alice) = node_and_alice();
+    let mut restore = |node: &mut Node, acks| {
+        let mut request = ProduceRequest { acks, ..produce(&["t"], &batch(false)) };
+        request.topic_data[0].partition_data[0].restore_at = 0;
+        produce_errors(node.ask(&mut alice, 9, &request))
+    };
+    grant(&mut node, Write, Topic("t"));
+    assert_eq!(restore(&mut node, -1), [ErrorCode::ClusterAuthorizationFailed.code()]);
+    grant(&mut node, Alter, Cluster);
+    assert_eq!(restore(&mut node, 1), [ErrorCode::InvalidRequiredAcks.code()]);
+    assert_eq!(restore(&mut node, -1), [0]);
+    revoke(&mut node, Write, Topic("t"));
+    assert_eq!(restore(&mut node, -1), [DENIED]);
+    assert_eq!((node.partitions.direct, node.partitions.commanded), (0, 1));
+}
+
+#[test]
 fn a_transactional_batch_needs_the_right_to_its_id() {
     let (mut node, mut alice) = node_and_alice();
     grant(&mut node, Write, Topic("t"));

@@ -281,6 +281,14 @@ mod tests {
     }
 
     #[test]
+    fn a_replacement_keeps_the_settings_of_a_restore_unless_it_names_them() {
+        let stored = texts(&[("restore.source", "a"), ("restore.finished.ms", "5"), ("retention.ms", "1")]);
+        let changes = replacement(&stored, &[("restore.source", Some("b"))]);
+        let gone = ConfigChange { name: "retention.ms", operation: AlterOperation::Delete, value: None };
+        assert_eq!(changes, [change("restore.source", AlterOperation::Set, "b"), gone]);
+    }
+
+    #[test]
     fn pollux_refuses_what_it_has_not() {
         let file = texts(&[("node.id", "1"), ("process.roles", "broker"), ("controller.listener.names", "C")]);
         let broker = BrokerSettings::from_file(&file).unwrap();

@@ -5,6 +5,7 @@ use crate::memory::bounded;
 use base::{LeaderEpoch, Offset, WallMillis};
 use batch::check::{check_batch, check_inline, rebuild};
 use batch::compression::Inflater;
+use batch::restore::RestoreCheck;
 use batch::{
     AppendOrigin, AppendRules, BATCH_HEADER_SIZE, BatchBuilder, BatchHeader, BatchView, Batches, Codec, Compression,
     EndTransaction, HeaderView, InflateLimits, RecordView, Records, TimeQuery, TimestampType, Walk, find_time, inflate,
@@ -61,7 +62,23 @@ pub fn mended(data: &[u8]) -> Vec<u8> {
     bytes
 }
 
+/// The batches of a restoring append that passes are all its bytes, and each can follow the one before in a log.
+fn restore(bytes: &[u8]) {
+    let Ok(mut batches) = RestoreCheck::new(bytes.to_vec().into(), Offset::ZERO, CAP).finish() else { return };
+    let mut end = Offset::ZERO;
+    let mut size = 0;
+    while let Some(batch) = batches.first() {
+        let view = BatchView::parse_whole(batch.bytes()).expect("what passed is whole");
+        assert!(view.base_offset() >= end && view.producer().is_none());
+        end = view.next_offset();
+        size += view.size();
+        batches.remove_first();
+    }
+    assert_eq!(size, bytes.len());
+}
+
 fn read_everything(bytes: &[u8]) {
+    restore(bytes);
     for origin in ORIGINS {
         let checked = check_batch(bytes, &rules(origin), NOW);
         if let Some(inline) = check_inline(bytes, &rules(origin), NOW) {

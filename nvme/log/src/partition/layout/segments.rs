@@ -295,7 +295,10 @@ pub fn note_in_segment(segment: &mut Segment, header: &BatchHeader) {
         segment.largest_timestamp = header.max_timestamp;
         segment.offset_of_largest = header.base_offset;
     }
-    segment.rolls_from.get_or_insert(header.max_timestamp);
+    // An empty batch without a timestamp would make the next batch roll the segment.
+    if segment.rolls_from.is_none() && (header.records_count > 0 || header.max_timestamp != NO_TIMESTAMP) {
+        segment.rolls_from = Some(header.max_timestamp);
+    }
 }
 
 #[cfg(test)]
