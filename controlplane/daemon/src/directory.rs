@@ -7,7 +7,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
 
-const META_FILE: &str = "meta.properties";
+pub(crate) const META_FILE: &str = "meta.properties";
 /// After a process was killed, its lock on the directory may remain for a moment.
 const LOCK_TRIES: u32 = 20;
 const LOCK_PAUSE: Duration = Duration::from_millis(100);
@@ -22,7 +22,7 @@ pub fn formatted_node(directory: &Path) -> Result<Option<NodeId>, DaemonError> {
     Ok(read_meta(directory)?.map(|meta| meta.node_id))
 }
 
-fn read_meta(directory: &Path) -> Result<Option<MetaProperties>, DaemonError> {
+pub(crate) fn read_meta(directory: &Path) -> Result<Option<MetaProperties>, DaemonError> {
     let path = directory.join(META_FILE);
     let bytes = match std::fs::read(&path) {
         Ok(bytes) => bytes,

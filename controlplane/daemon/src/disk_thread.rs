@@ -89,7 +89,7 @@ fn serve(
 }
 
 /// Replaces the run file atomically: after a crash it has either the old or the new content.
-fn store_run(directory: &Path, content: &Bytes) -> Result<(), FileError> {
+pub(crate) fn store_run(directory: &Path, content: &Bytes) -> Result<(), FileError> {
     let path = run_file(directory);
     let next = path.with_extension("tmp");
     let written = File::create(&next).and_then(|mut file| {

@@ -21,6 +21,7 @@ mod network;
 mod process;
 mod prometheus;
 mod reading_mark;
+mod recovery;
 mod tier_client;
 
 pub use directory::{
@@ -33,8 +34,13 @@ pub use http::metrics_server::MetricsListener;
 pub use http::proxy::MetricsProxy;
 pub use joined_mark::{was_joined, write_joined_mark};
 pub use node::DATAPLANE_HANG_MAX;
-pub use node::{InitialUser, InitialVoter};
+pub use node::{
+    InitialUser, InitialVoter, LogSummary, LoweredMinIsr, PartitionAtRisk, PartitionFate, RecoveryPlan,
+    RecoveryRequest, RecoveryTicket, SurvivingLog,
+};
 pub use process::{
     DaemonOptions, LoopReport, check_control_plane, format_cluster_member, format_control_plane, run_control_plane,
 };
 pub use reading_mark::formatted_reading;
+pub use recovery::exchange::has_unfinished_recovery;
+pub use recovery::{NewQuorumFiles, StoppedMetadata, former_cluster_ids, read_surviving_log};

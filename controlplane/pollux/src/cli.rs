@@ -11,6 +11,7 @@ use crate::manuals::COMPLETIONS_HELP;
 use crate::namespace_tools::{CheckArgs, DumpArgs, ExportArgs, PartitionArgs, RepairArgs};
 use crate::node_ids::ensure_same_cluster;
 use crate::port_tools::{CaptureArgs, ConnectionsArgs};
+use crate::quorum_recovery::args::RecoverQuorumArgs;
 use crate::start_error::StartError;
 use base::{DeviceName, Uuid};
 use clap::{Args, Parser, Subcommand};
@@ -70,6 +71,8 @@ pub enum Command {
   pollux drive add /mnt/nvme2 --data /var/lib/pollux
   pollux drive remove /mnt/nvme1 --config server.properties")]
     Drive(Deferred<DriveArgs>),
+    /// Make a new quorum from a surviving metadata log, after most voters are lost for good.
+    RecoverQuorum(Deferred<RecoverQuorumArgs>),
     /// Print a random id, for a new cluster or for the directory of one of its initial controllers.
     RandomUuid,
     /// Run only the data plane, which serves clients. Use this to run each process as its own service.
@@ -301,6 +304,7 @@ impl NodeArgs {
             config = joining.written_config()?;
         }
         if !self.ephemeral {
+            crate::cluster::marks::ensure_no_unfinished_recovery(&config.data.directory)?;
             let warning = ensure_same_cluster(&config)?;
             config.warnings.extend(warning);
             ensure_knows_peers(&config)?;

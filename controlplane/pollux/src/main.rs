@@ -26,6 +26,7 @@ mod node_ids;
 mod own_executable;
 mod port_tools;
 mod processes;
+mod quorum_recovery;
 mod security;
 mod standard_output;
 mod start_checks;
@@ -103,6 +104,7 @@ fn run(mut command: Command) -> Result<ExitCode, StartError> {
         Command::Format(args) => format(*args.0),
         Command::ReplaceDevice(args) => drives::commands::replace_device(&args),
         Command::Drive(args) => drives::commands::run(&args),
+        Command::RecoverQuorum(args) => Ok(commands::exit_code(quorum_recovery::run(&args))),
         Command::Dataplane(args) => run_prepared(args, processes::dataplane),
         Command::Controlplane(args) => run_prepared(args, processes::controlplane),
         Command::TierProcess(args) => processes::tier_process(&args),

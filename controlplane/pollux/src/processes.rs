@@ -329,6 +329,7 @@ impl Environment {
             is_member: is_member(&self.config),
             has_run: !ephemeral && daemon::has_run(&controlplane_path(&self.data)),
             cluster_id: self.ids.cluster_id.clone(),
+            former_cluster_ids: daemon::former_cluster_ids(&controlplane_path(&self.data))?,
             link: link_path(self.run_dir.path()),
             counters: counters_path(self.run_dir.path()),
             ledgers: self.run_dir.path().to_owned(),

@@ -44,12 +44,14 @@ pub use snapshot_writer::SnapshotError;
 pub use storage::disk::{
     DirectoryReader, DiskJob, DiskLane, DiskRead, FileName, Folder, PARTITION_FOLDER, StateFile, Step, Ticket,
 };
-pub use storage::format::{QuorumFormatOptions, format_directory};
+pub use storage::format::{QuorumFormatOptions, format_directory, format_with_state};
 pub use storage::load::{LoadReport, QuorumLoadError, read_meta};
 pub use storage::memory_directory::MemoryDirectory;
 pub use storage::metadata_directory::MetadataDirectory;
 pub use storage::snapshot_file::{SnapshotFile, snapshot_id};
 pub use storage::space_reserve::{RESERVE_BYTES, RESERVE_FILE};
 pub use storage::state_files::{MetaProperties, StoredFileError};
-pub use storage::stored_records::{StoredRecords, is_stored_as_sole_voter, read_stored_records};
+pub use storage::stored_records::{
+    StoredQuorum, StoredRecords, is_stored_as_sole_voter, read_stored_quorum, read_stored_records,
+};
 pub use voters::changes::{DYNAMIC_KRAFT_VERSION, VoterChange, VoterChangeError};

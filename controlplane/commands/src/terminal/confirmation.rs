@@ -23,6 +23,15 @@ impl Confirmation {
         if self.will_ask() { prompt(&format!("{}\n", table.render())).map_err(cannot_ask) } else { Ok(()) }
     }
 
+    /// As `ask`, for a change that a script must not make by accident. Without a terminal, it needs `--yes`.
+    pub fn insist(self, question: &str) -> CommandResult {
+        if !self.yes && !self.will_ask() {
+            let reason = "nothing was changed, because there is no terminal to ask on; confirm with --yes";
+            return Err(CommandError::Failed(reason.to_owned()));
+        }
+        self.ask(question)
+    }
+
     /// Asks a question such as "Delete the topic orders?", and fails unless the user agrees.
     pub fn ask(self, question: &str) -> CommandResult {
         if !self.will_ask() {

@@ -61,6 +61,11 @@ impl Lineage {
         &self.kept
     }
 
+    /// The next check may find these partitions obsolete.
+    pub fn release(&mut self, partitions: &BTreeSet<PartitionId>) {
+        self.kept.retain(|id| !partitions.contains(id));
+    }
+
     /// One line. It has the number of kept partitions, so that a shortened line is invalid.
     pub fn encode(&self) -> String {
         let kept: String = self.kept.iter().map(|id| format!(" {}:{}", id.index.0, id.topic.0)).collect();

@@ -4,8 +4,9 @@
 
 use crate::broker::lineage::Lineage;
 use crate::broker::unserved_tail::UnservedTail;
-use base::{Offset, Uuid, WallMillis};
+use base::{Offset, PartitionId, Uuid, WallMillis};
 use bytes::Bytes;
+use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RunRecord {
@@ -73,6 +74,24 @@ impl RunRecord {
             lineage: value("lineage").ok().and_then(Lineage::decode),
         })
     }
+}
+
+/// The run file of a broker that changes to a recovered quorum. Without a lineage, the broker keeps each partition that
+/// the new metadata does not assign to it.
+pub fn run_file_for_new_quorum(content: &[u8]) -> Bytes {
+    RunRecord { unserved: None, lineage: None, ..RunRecord::read(content) }.encode()
+}
+
+/// The stray partitions that the broker kept at its last start. `None` if no start has looked for them yet.
+pub fn kept_strays(run_file: &[u8]) -> Option<BTreeSet<PartitionId>> {
+    RunRecord::read(run_file).lineage.map(|lineage| lineage.kept().clone())
+}
+
+/// The run file with which the next start deletes these partitions, if they are still stray.
+pub fn run_file_without_strays(content: &[u8], partitions: &BTreeSet<PartitionId>) -> Bytes {
+    let mut record = RunRecord::read(content);
+    record.lineage.iter_mut().for_each(|lineage| lineage.release(partitions));
+    record.encode()
 }
 
 #[cfg(test)]

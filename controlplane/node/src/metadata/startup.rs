@@ -31,6 +31,15 @@ pub struct InitialVoter {
     pub port: u16,
 }
 
+impl InitialVoter {
+    pub(crate) fn as_voter(&self) -> Voter {
+        let endpoint =
+            VoterEndpoint { listener: self.listener.as_str().into(), host: self.host.as_str().into(), port: self.port };
+        let key = ReplicaKey { id: self.node, directory: Some(self.directory_id) };
+        Voter { key, endpoints: vec![endpoint], versions: KRaftVersionRange::OURS }
+    }
+}
+
 /// A SCRAM user that a new cluster starts with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InitialUser {
@@ -61,16 +70,7 @@ pub fn format_member_steps(
     users: &[InitialUser],
     now: Now,
 ) -> Vec<Step> {
-    let voter = |voter: &InitialVoter| Voter {
-        key: ReplicaKey { id: voter.node, directory: Some(voter.directory_id) },
-        endpoints: vec![VoterEndpoint {
-            listener: voter.listener.as_str().into(),
-            host: voter.host.as_str().into(),
-            port: voter.port,
-        }],
-        versions: KRaftVersionRange::OURS,
-    };
-    format_with(cluster_id, node_id, directory_id, VoterSet::new(voters.iter().map(voter)), users, now)
+    format_with(cluster_id, node_id, directory_id, VoterSet::new(voters.iter().map(InitialVoter::as_voter)), users, now)
 }
 
 fn format_with(

@@ -72,6 +72,17 @@ fn lacks_its_peers(config: &NodeConfig) -> bool {
     member_path(&config.data.directory).exists() && !config.broker.cluster().has_peers
 }
 
+/// Refuses a directory that has files of both the lost quorum and the new one.
+pub fn ensure_no_unfinished_recovery(data: &Path) -> Result<(), StartError> {
+    if daemon::has_unfinished_recovery(&controlplane_path(data)) {
+        return Err(StartError::Invalid(format!(
+            "`pollux recover-quorum` was interrupted on {}; run the same command again",
+            data.display()
+        )));
+    }
+    Ok(())
+}
+
 /// Refuses to run one node in the directory of several. It would look as if their topics were lost.
 pub fn ensure_no_local_cluster(data: &Path) -> Result<(), StartError> {
     stored_count(data)?.map_or(Ok(()), |stored| Err(other_count(data, &stored)))

@@ -1,9 +1,9 @@
 //! Formats a directory: writes the files of a replica that has not run yet, like Kafka's `kafka-storage.sh format`.
 
-use crate::ids::{SnapshotId, VoterSet};
+use crate::ids::{EPOCH_MAX, SnapshotId, Voter, VoterSet};
 use crate::storage::disk::{Folder, StateFile, Step, replace};
 use crate::storage::snapshot_file::SnapshotFile;
-use crate::storage::state_files::{MetaProperties, encode_partition_metadata};
+use crate::storage::state_files::{ElectionState, MetaProperties, encode_partition_metadata};
 use crate::voters::changes::DYNAMIC_KRAFT_VERSION;
 use crate::voters::history::Membership;
 use base::{NodeId, Now, Uuid};
@@ -37,4 +37,28 @@ pub fn format_directory(options: &QuorumFormatOptions, now: Now) -> Vec<Step> {
     };
     replace(StateFile::MetaProperties, meta.encode(), &mut steps);
     steps
+}
+
+/// The steps that format an empty directory for the only voter of a quorum whose log begins at `start`. `records` are
+/// the state up to there. `None` if the epoch of `start` leaves no room for elections.
+pub fn format_with_state(
+    meta: &MetaProperties,
+    voter: Voter,
+    start: SnapshotId,
+    records: &[Bytes],
+    now: Now,
+) -> Option<Vec<Step>> {
+    if start.epoch >= EPOCH_MAX {
+        return None;
+    }
+    let mut steps = vec![Step::CreateFolder, Step::SyncFolder(Folder::Root)];
+    let membership = Membership { kraft_version: DYNAMIC_KRAFT_VERSION, voters: VoterSet::new([voter]) };
+    let mut snapshot = SnapshotFile::new(start, now.wall, &membership, now.wall);
+    snapshot.append(records);
+    steps.extend(snapshot.finish().0);
+    let election = ElectionState { epoch: start.epoch, leader: None, voted: None };
+    replace(StateFile::QuorumState, election.encode(&membership), &mut steps);
+    replace(StateFile::PartitionMetadata, encode_partition_metadata(), &mut steps);
+    replace(StateFile::MetaProperties, meta.encode(), &mut steps);
+    Some(steps)
 }

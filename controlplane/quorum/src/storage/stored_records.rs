@@ -1,13 +1,14 @@
 //! Reads the metadata records of a stopped node without a quorum, for tools. It changes no file.
 
 use crate::config::Config;
-use crate::ids::{ReplicaKey, SnapshotId};
+use crate::ids::{OffsetAndEpoch, ReplicaKey, SnapshotId};
 use crate::records::{self, CommittedBatch};
 use crate::storage::batch_reader::{BatchReader, PIECE};
-use crate::storage::disk::{DirectoryReader, FileName};
+use crate::storage::disk::{DirectoryReader, FileName, StateFile};
 use crate::storage::load::{QuorumLoadError, load_directory, read_meta};
+use crate::storage::state_files::{MetaProperties, decode_static_voters};
 use crate::voters::changes::DYNAMIC_KRAFT_VERSION;
-use base::Offset;
+use base::{LeaderEpoch, NodeId, Offset};
 use bytes::Bytes;
 
 /// A part of the state that a directory holds.
@@ -62,6 +63,30 @@ pub fn is_stored_as_sole_voter(source: &dyn DirectoryReader) -> Result<bool, Quo
     let latest = history.latest();
     let is_sole = latest.voters.contains(&config.local) && latest.voters.iter().all(|it| it.key.id == config.local.id);
     Ok(latest.kraft_version >= DYNAMIC_KRAFT_VERSION && is_sole)
+}
+
+/// What the directory of a stopped node knows about its quorum.
+#[derive(Clone, Debug)]
+pub struct StoredQuorum {
+    pub meta: MetaProperties,
+    pub log_end: OffsetAndEpoch,
+    /// The highest epoch that the node has heard of.
+    pub epoch: LeaderEpoch,
+    /// Empty if neither the log nor `quorum-state` names them.
+    pub voters: Vec<NodeId>,
+}
+
+pub fn read_stored_quorum(source: &dyn DirectoryReader) -> Result<StoredQuorum, QuorumLoadError> {
+    let meta = read_meta(source)?.ok_or(QuorumLoadError::NotFormatted)?;
+    let loaded = load_directory(&stored_config(source)?, source)?;
+    let mut voters: Vec<NodeId> = loaded.voters.latest().voters.iter().map(|voter| voter.key.id).collect();
+    let state = source.list()?.into_iter().find(|(file, _)| *file == FileName::State(StateFile::QuorumState));
+    if let Some((file, size)) = state.filter(|_| voters.is_empty()) {
+        let named = decode_static_voters(&source.read(file, 0, size as usize)?);
+        voters = named.map_err(|error| QuorumLoadError::Format { file, error })?.unwrap_or_default();
+    }
+    let log_end = loaded.log.end();
+    Ok(StoredQuorum { meta, log_end, epoch: loaded.election.epoch.max(log_end.epoch), voters })
 }
 
 fn stored_config(source: &dyn DirectoryReader) -> Result<Config, QuorumLoadError> {

@@ -30,6 +30,8 @@ pub struct DataplaneOptions {
     /// The cluster has other nodes, which may have replicas of what this one has lost.
     pub is_member: bool,
     pub cluster_id: String,
+    /// The ids that the cluster had before recoveries of its quorum. A superblock keeps the id of its formatting.
+    pub former_cluster_ids: Vec<String>,
     /// The Unix socket to which the control plane connects.
     pub link: PathBuf,
     /// The file with the counters, which the control plane maps.
@@ -45,10 +47,14 @@ pub struct DataplaneOptions {
     pub fua_stand_in: Option<FuaStandIn>,
 }
 
+/// A superblock has room for only the beginning of a long cluster id. `meta.properties` has the whole id.
+fn as_in_superblock(cluster_id: &str) -> &str {
+    &cluster_id[..cluster_id.floor_char_boundary(nvme_format::superblock::CLUSTER_ID_MAX)]
+}
+
 impl DataplaneOptions {
-    /// A superblock has room for only the beginning of a long cluster id. `meta.properties` has the whole id.
     pub(crate) fn cluster_in_superblock(&self) -> &str {
-        &self.cluster_id[..self.cluster_id.floor_char_boundary(nvme_format::superblock::CLUSTER_ID_MAX)]
+        as_in_superblock(&self.cluster_id)
     }
 
     /// Returns the drive that has this superblock. Refuses the namespace of another cluster or node, and one that this
@@ -58,7 +64,8 @@ impl DataplaneOptions {
         expected: &DriveOptions,
         found: &nvme_format::Superblock,
     ) -> Result<&DriveOptions, DataplaneError> {
-        let is_own = found.cluster == self.cluster_in_superblock() && found.node.0 == self.config.node.id;
+        let mut clusters = self.former_cluster_ids.iter().chain([&self.cluster_id]);
+        let is_own = clusters.any(|id| found.cluster == as_in_superblock(id)) && found.node.0 == self.config.node.id;
         self.drives.iter().find(|drive| is_own && drive.id == found.directory).ok_or_else(|| {
             let (cluster, node) = (self.cluster_in_superblock(), self.config.node.id);
             let on = if self.drives.len() > 1 { format!(" for {}", expected.device) } else { String::new() };

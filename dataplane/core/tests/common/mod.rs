@@ -51,6 +51,7 @@ pub fn options(directory: &Path, ephemeral: bool, set: &[&str]) -> DataplaneOpti
         is_member: false,
         has_run: directory.join("namespace").exists(),
         cluster_id: CLUSTER.into(),
+        former_cluster_ids: Vec::new(),
         link: directory.join("link.sock"),
         counters: directory.join("counters"),
         inspection: directory.join("ports.sock"),

@@ -1,0 +1,57 @@
+//! The text that tells another survivor which quorum it joins, and from which log that quorum was made. It is no secret.
+
+use super::surviving_log::SurvivingLog;
+use base::{LeaderEpoch, Offset, Uuid};
+use quorum::OffsetAndEpoch;
+use std::fmt;
+use std::str::FromStr;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RecoveryTicket {
+    source_end: OffsetAndEpoch,
+    cluster_id: Uuid,
+    former_cluster_id: String,
+}
+
+impl RecoveryTicket {
+    pub(super) fn new(cluster_id: Uuid, source: &SurvivingLog) -> RecoveryTicket {
+        RecoveryTicket { source_end: source.end(), cluster_id, former_cluster_id: source.cluster_id().to_owned() }
+    }
+
+    pub fn cluster_id(&self) -> String {
+        self.cluster_id.to_string()
+    }
+
+    pub fn former_cluster_id(&self) -> &str {
+        &self.former_cluster_id
+    }
+
+    /// Whether the new quorum may lack records of this log.
+    pub fn is_older_than(&self, log: &SurvivingLog) -> bool {
+        self.source_end < log.end()
+    }
+}
+
+/// The former id comes last, because it may be any text.
+impl fmt::Display for RecoveryTicket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let OffsetAndEpoch { offset, epoch } = self.source_end;
+        write!(f, "{}:{}:{}:{}", epoch.0, offset.0, self.cluster_id, self.former_cluster_id)
+    }
+}
+
+impl FromStr for RecoveryTicket {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<RecoveryTicket, &'static str> {
+        let parse = || {
+            let mut parts = text.splitn(4, ':');
+            let epoch = LeaderEpoch(parts.next()?.parse().ok()?);
+            let offset = Offset(parts.next()?.parse().ok()?);
+            let cluster_id = parts.next()?.parse().ok()?;
+            let former_cluster_id = parts.next().filter(|id| !id.is_empty())?.to_owned();
+            Some(RecoveryTicket { source_end: OffsetAndEpoch { offset, epoch }, cluster_id, former_cluster_id })
+        };
+        parse().ok_or("give the whole ticket that `pollux recover-quorum create` has printed")
+    }
+}
