@@ -190,7 +190,7 @@ impl Plane {
         self.heard.push(down.clone());
         match down {
             ToDataplane::Hello(hello) => {
-                assert_eq!((hello.cluster_id.as_str(), hello.node_id), (CLUSTER, self.hello.node_id));
+                assert_eq!((&hello.cluster_id, hello.node_id), (&self.hello.cluster_id, self.hello.node_id));
                 assert!(self.incarnation.is_none() || self.heard.len() == 1, "hello comes first, once");
                 self.incarnation = Some(hello.incarnation);
             }
@@ -297,7 +297,7 @@ impl Plane {
     }
 
     fn check(&self, provenance: &Provenance, applied: Option<i64>) {
-        assert_eq!(provenance.cluster_id, CLUSTER);
+        assert_eq!(provenance.cluster_id, self.hello.cluster_id);
         assert!(provenance.caught_up);
         assert!(applied.is_none_or(|applied| provenance.metadata_offset >= applied), "images only get newer");
         assert!(matches!(self.heard.first(), Some(ToDataplane::Hello(_))), "hello comes first");

@@ -6,6 +6,7 @@ mod founding;
 mod growing;
 mod ill_node;
 mod lost_device;
+mod lost_majority;
 #[cfg(feature = "dpdk")]
 mod no_route;
 mod one_host;

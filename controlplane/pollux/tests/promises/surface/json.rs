@@ -12,7 +12,8 @@ use nvme_tools::{
 use serde_json::{Value, json};
 
 /// Programs compare the values of these keys with fixed words.
-const FIXED: [&str; 10] = ["status", "severity", "what", "event", "is", "end", "state", "part", "codec", "flush"];
+const FIXED: [&str; 11] =
+    ["status", "severity", "what", "event", "is", "end", "state", "part", "codec", "flush", "fate"];
 
 pub fn add(path: &str, value: &Value, facts: &mut Facts) {
     let kind = match value {

@@ -4,6 +4,7 @@ mod command_line;
 mod everyday;
 mod exit_codes;
 mod json;
+mod quorum_recovery;
 mod served;
 mod tier_tools;
 
@@ -37,6 +38,7 @@ fn surface(pollux: &Executable) -> Facts {
     json::of_all_dump_lines(&mut facts);
     everyday::results(&mut facts);
     tier_tools::results(&mut facts);
+    quorum_recovery::results(pollux, &mut facts);
     let data = tempfile::tempdir().expect("a folder");
     let mut node = pollux.start(data.path(), 1);
     json::of_perf(pollux, &node, &mut facts);

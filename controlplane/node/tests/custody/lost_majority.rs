@@ -1,0 +1,122 @@
+//! A quorum that is made from a surviving log, beside the lost one that returns.
+
+use super::*;
+use crate::common::cluster::{BOOTSTRAP_SERVERS, STATIC_VOTERS};
+use pollux_node::{
+    InitialVoter, RecoveryRequest, SurvivingLog, format_member_steps, recover_quorum, run_file_for_new_quorum,
+};
+use quorum::Step;
+
+const NEW_CLUSTER: Uuid = Uuid(0xC1_0000);
+
+fn with_files(old: &MemoryDisk, steps: &[Step]) -> MemoryDisk {
+    let run_file = old.run_file.as_deref().map(run_file_for_new_quorum);
+    let mut disk = MemoryDisk { run_file, ..MemoryDisk::default() };
+    disk.files.apply(steps);
+    disk
+}
+
+fn founder_disk(source: &MemoryDisk, id: i32, lost: &[i32], lowers_min_isr: bool) -> MemoryDisk {
+    let request = RecoveryRequest {
+        cluster_id: NEW_CLUSTER,
+        voter: InitialVoter {
+            node: NodeId(id),
+            directory_id: Uuid(0x5000 + id as u128),
+            listener: "CONTROLLER".to_owned(),
+            host: format!("node-{id}"),
+            port: 9093,
+        },
+        lost_brokers: lost.iter().copied().map(NodeId).collect(),
+        allows_unclean_elections: false,
+        lowers_min_isr,
+        settings: member_options(id, &[BOOTSTRAP_SERVERS]).settings,
+    };
+    let log = SurvivingLog::read(&source.files).unwrap();
+    with_files(source, &recover_quorum(&log, None, &request, Default::default()).unwrap().1)
+}
+
+fn joined_disk(old: &MemoryDisk, id: i32) -> MemoryDisk {
+    let directory = Uuid(0x5000 + id as u128);
+    with_files(old, &format_member_steps(&NEW_CLUSTER.to_string(), NodeId(id), directory, &[], &[], Default::default()))
+}
+
+fn in_new_cluster(mut plane: Plane) -> Plane {
+    plane.hello.cluster_id = NEW_CLUSTER.to_string();
+    plane
+}
+
+/// Kills a node, and returns what it starts with next.
+fn crash(cluster: &mut Cluster, id: i32) -> (MemoryDisk, Plane) {
+    let mut world = cluster.kill(id);
+    let plane = world.plane.take().unwrap().restarted(2);
+    (world.disk, plane)
+}
+
+#[test]
+fn any_voter_goes_on_alone_while_the_other_two_form_their_own_majority() {
+    for (setting, survivor) in
+        [STATIC_VOTERS, BOOTSTRAP_SERVERS].into_iter().flat_map(|it| [1, 2, 3].map(|id| (it, id)))
+    {
+        let mut cluster = Cluster::of_three(&[setting]);
+        cluster.pass(SECOND);
+        let lost: Vec<i32> = (1..=3).filter(|id| *id != survivor).collect();
+        let old: Vec<_> = lost.iter().map(|id| (*id, crash(&mut cluster, *id))).collect();
+        let (disk, plane) = crash(&mut cluster, survivor);
+        let disk = founder_disk(&disk, survivor, &lost, true);
+        cluster.start(survivor, member_options(survivor, &[setting]), disk).connect(in_new_cluster(plane));
+        cluster.until_ready();
+        assert_eq!(cluster.led_by(survivor, survivor), 3);
+        let before = cluster.node(survivor).node.image().clone();
+
+        for (id, (disk, plane)) in old {
+            cluster.start(id, member_options(id, &[setting]), disk).connect(plane);
+        }
+        cluster.pass(30 * SECOND);
+        assert_eq!(cluster.led_by(lost[0], lost[0]) + cluster.led_by(lost[1], lost[0]), 3, "the old quorum works");
+        let after = cluster.node(survivor).node.image();
+        assert!(after.has_same_content(&before) && after.provenance.epoch == before.provenance.epoch);
+        assert!(
+            cluster.node(lost[0]).node.image().provenance.offset < 1000,
+            "the old quorum has nothing of the new one"
+        );
+    }
+}
+
+#[test]
+fn brokers_join_a_voter_with_a_new_name_and_keep_what_its_log_lacks() {
+    let servers = "controller.quorum.bootstrap.servers=node-1:9093,node-2:9093";
+    for (level, has_lost_power) in [None, KAFKA_3_9, KAFKA_3_6].into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        let mut scene = Scene::new(&[6, 5, 4], "2", level);
+        scene.propose_isr(&[6, 4]);
+        let source = scene.cluster.node(5).disk.clone();
+        let late = scene.create("late", 1, &[4, 5]);
+        let survivors = [5, 4].map(|id| (id, crash(&mut scene.cluster, id)));
+        scene.cluster.kill(6);
+
+        // The old controller keeps running at an address that the brokers know.
+        let mut founder = founder_disk(&source, 2, &[6], false);
+        founder.run_file = None;
+        scene.cluster.start(2, member_options(2, &[servers, "process.roles=controller"]), founder);
+        for (id, (disk, mut plane)) in survivors {
+            if has_lost_power {
+                plane.hello.durability_cache = true;
+                plane.hello.boot_id = "another".to_owned();
+            }
+            scene
+                .cluster
+                .start(id, member_options(id, &[servers]), joined_disk(&disk, id))
+                .connect(in_new_cluster(plane));
+            scene.cluster.until(|cluster| cluster.node(id).node.is_ready_and_current());
+            scene.settle();
+            let leader = scene.cluster.node(2).node.image().topics.partition(scene.id).unwrap().leader;
+            assert_eq!(leader, (id == 4).then_some(NodeId(4)), "only node 4 was in sync: {level:?} {has_lost_power}");
+        }
+        for id in [4, 5] {
+            let (disk, plane) = crash(&mut scene.cluster, id);
+            scene.cluster.start(id, member_options(id, &[servers]), disk).connect(plane.restarted(3));
+            scene.cluster.until(|cluster| cluster.node(id).node.is_ready_and_current());
+            assert!(scene.plane(id).removed.is_empty() && scene.plane(id).stored.contains_key(&late));
+            assert_eq!(scene.cluster.node(id).status().stray_partitions, 1);
+        }
+    }
+}
