@@ -31,6 +31,7 @@ fn request(lost: &[i32]) -> RecoveryRequest {
 fn partition(replicas: &[i32], isr: &[i32], eligible: &[i32]) -> PartitionRecord {
     PartitionRecord {
         topic_id: TOPIC.0,
+        partition_id: 0,
         replicas: replicas.to_vec(),
         isr: isr.to_vec(),
         eligible_leader_replicas: Some(eligible.to_vec()),

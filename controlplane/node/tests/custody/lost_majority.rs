@@ -57,19 +57,20 @@ fn any_voter_goes_on_alone_while_the_other_two_form_their_own_majority() {
     for (setting, survivor) in
         [STATIC_VOTERS, BOOTSTRAP_SERVERS].into_iter().flat_map(|it| [1, 2, 3].map(|id| (it, id)))
     {
-        let mut cluster = Cluster::of_three(&[setting]);
+        let settings = [setting, "min.insync.replicas=2"];
+        let mut cluster = Cluster::of_three(&settings);
         cluster.pass(SECOND);
         let lost: Vec<i32> = (1..=3).filter(|id| *id != survivor).collect();
         let old: Vec<_> = lost.iter().map(|id| (*id, crash(&mut cluster, *id))).collect();
         let (disk, plane) = crash(&mut cluster, survivor);
         let disk = founder_disk(&disk, survivor, &lost, true);
-        cluster.start(survivor, member_options(survivor, &[setting]), disk).connect(in_new_cluster(plane));
+        cluster.start(survivor, member_options(survivor, &settings), disk).connect(in_new_cluster(plane));
         cluster.until_ready();
         assert_eq!(cluster.led_by(survivor, survivor), 3);
         let before = cluster.node(survivor).node.image().clone();
 
         for (id, (disk, plane)) in old {
-            cluster.start(id, member_options(id, &[setting]), disk).connect(plane);
+            cluster.start(id, member_options(id, &settings), disk).connect(plane);
         }
         cluster.pass(30 * SECOND);
         assert_eq!(cluster.led_by(lost[0], lost[0]) + cluster.led_by(lost[1], lost[0]), 3, "the old quorum works");
