@@ -5,6 +5,7 @@
 //! client then asks for the quorum's high watermark (controlplane/CLUSTER.md rule 1).
 
 use crate::metadata::pipeline::{ControllerPlace, Fate, MetadataPipeline, Uncommitted, requests};
+use crate::network::cluster_tag::with_cluster_id;
 use crate::network::envelope::{Origin, wrap};
 use crate::network::peer_client::{PeerClient, PeerRequest};
 use crate::network::sockets::{PeerAddress, Sockets};
@@ -15,7 +16,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 use wire::messages::DescribeQuorumRequest;
 use wire::messages::describe_quorum_request::{PartitionData, TopicData};
-use wire::{ApiKey, ErrorCode, RequestKind, ResponseKind};
+use wire::{ApiKey, ErrorCode, KafkaString, RequestKind, ResponseKind};
 
 /// How long a client's request waits for an active controller. Kafka's clients give up after 30 s, so they still get
 /// the error.
@@ -55,6 +56,8 @@ struct OpenCall<T> {
     response: Option<ResponseKind>,
     /// This node's controller needs further events for it.
     is_unfinished: bool,
+    /// It is set when the call goes to another node.
+    cluster_id: KafkaString,
 }
 
 impl<T: ControllerCall> PeerRequest for OpenCall<T> {
@@ -67,11 +70,12 @@ impl<T: ControllerCall> PeerRequest for OpenCall<T> {
     }
 
     fn in_version(&self, _: i16) -> Result<RequestKind, String> {
-        match (&self.response, self.call.client()) {
-            (Some(_), _) => Ok(describe_quorum()),
-            (None, Some(from)) => wrap(from, self.call.request()).map(RequestKind::from),
-            (None, None) => Ok(self.call.request().clone()),
-        }
+        let request = match (&self.response, self.call.client()) {
+            (Some(_), _) => describe_quorum(),
+            (None, Some(from)) => wrap(from, self.call.request())?.into(),
+            (None, None) => self.call.request().clone(),
+        };
+        Ok(with_cluster_id(request, &self.cluster_id))
     }
 }
 
@@ -110,7 +114,13 @@ impl<T: ControllerCall> ControllerClient<T> {
 
     /// The request leaves in `advance`.
     pub fn call(&mut self, call: T, now: Monotonic) {
-        self.unsent.push_back(OpenCall { call, deadline: now + self.timeout, response: None, is_unfinished: false });
+        self.unsent.push_back(OpenCall {
+            call,
+            deadline: now + self.timeout,
+            response: None,
+            is_unfinished: false,
+            cluster_id: KafkaString::default(),
+        });
     }
 
     /// These calls get no result. The controller may still carry them out.
@@ -197,7 +207,8 @@ impl<T: ControllerCall> ControllerClient<T> {
         }
         if let Some(address) = address {
             let may_send = self.paused_until.is_none();
-            while let Some(open) = self.unsent.pop_front_if(|_| may_send && self.remote.has_room(&address)) {
+            while let Some(mut open) = self.unsent.pop_front_if(|_| may_send && self.remote.has_room(&address)) {
+                open.cluster_id = sockets.cluster_id().clone();
                 // This would fail in every attempt, and each time it would cost the others their connection.
                 if open.api() == ApiKey::Envelope
                     && let Err(error) = open.in_version(0)

@@ -4,6 +4,7 @@ use crate::balancing::relay::messages::{Part, mark};
 use crate::balancing::relay::orders::RelayOrders;
 use crate::health::messages::{Pulse, PulseReply, from_tags, to_tags};
 use crate::metadata::pipeline::{Fate, Uncommitted, requests};
+use crate::network::cluster_tag::is_of_other_cluster;
 use crate::network::controller_descriptions::{
     QUORUM_APIS, api_versions, describe_cluster, is_served, unsupported_api_versions,
 };
@@ -245,7 +246,10 @@ impl ControllerListener {
         let Connection { listener, is_pollux, .. } = &self.connections[&id];
         let metadata = &mut *context.metadata;
         let version = head.version;
+        let is_foreign = is_of_other_cluster(&request, metadata.cluster_id());
         Ok(Some(match &request {
+            RequestKind::Envelope(_) if is_foreign => refused_envelope(ErrorCode::NotController),
+            _ if is_foreign => controller::refusal(version, &request, &ApiError::code_only(ErrorCode::NotController)),
             RequestKind::DescribeCluster(body) => match requester.require(AclOperation::Alter) {
                 Ok(()) => describe_cluster(metadata, version, body, &requester.rights, listener).into(),
                 Err(error) => controller::refusal(version, &request, &error),

@@ -77,6 +77,10 @@ impl Sockets {
         Sockets { cluster_id: cluster_id.into(), ..Sockets::default() }
     }
 
+    pub fn cluster_id(&self) -> &KafkaString {
+        &self.cluster_id
+    }
+
     pub fn expected_at(&self, address: &PeerAddress) -> Option<ExpectedBroker> {
         address.broker.map(|broker| ExpectedBroker { cluster_id: self.cluster_id.clone(), node: broker.node })
     }

@@ -121,3 +121,17 @@ fn brokers_join_a_voter_with_a_new_name_and_keep_what_its_log_lacks() {
         }
     }
 }
+
+#[test]
+fn a_broker_that_has_not_joined_changes_nothing_through_its_last_leader() {
+    let mut scene = Scene::new(&[4, 5], "1", None);
+    let disk = founder_disk(&scene.cluster.kill(1).disk, 1, &[], false);
+    scene.start_controller(disk);
+    scene.settle();
+    let before = scene.cluster.node(1).node.image().clone();
+    let request =
+        wire::messages::DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 30_000, ..Default::default() };
+    assert_ne!(scene.cluster.ask(4, 5, &request).responses[0].error_code, 0);
+    assert_eq!(scene.cluster.controller(), Some(1));
+    assert!(scene.cluster.node(1).node.image().has_same_content(&before));
+}

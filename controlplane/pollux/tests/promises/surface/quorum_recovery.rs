@@ -24,6 +24,7 @@ pub fn results(pollux: &Executable, facts: &mut Facts) {
     run(&["compare", first, &format!("{first}/missing")]);
     let plan = run(&["create", "--data", first, "--from", second, LISTENERS, "--yes"]);
     let ticket = plan["ticket"].as_str().expect("a ticket");
+    std::fs::write(format!("{second}/controlplane/joined"), "").expect("written");
     run(&["join", ticket, "--data", second, LISTENERS, PEERS, "--yes"]);
     let stray = format!(
         "version=1\nrun={0}\nboot=\nincarnation={0}\nprevious.epoch=-1\nlineage=0 -1 1 0:{0}\n",
