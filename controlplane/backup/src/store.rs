@@ -83,6 +83,12 @@ impl StoreArgs {
 }
 
 impl Store {
+    #[cfg(test)]
+    pub fn in_directory(path: &std::path::Path) -> Store {
+        let args = StoreArgs { store: path.display().to_string(), config: None, set: Vec::new() };
+        args.open(StoreAccess::ReadWrite, LocalNode::default()).unwrap()
+    }
+
     pub fn list(&self, prefix: &str) -> Result<Vec<ListedObject>> {
         let again = || self.bucket.list(prefix);
         self.wait(again(), &again).map_err(|error| self.failure("listing", prefix, &error))

@@ -67,6 +67,9 @@ pub(crate) struct Partition {
     pub first_bytes: Option<u64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub aborted: Vec<Aborted>,
+    /// Until a new copy has learnt the start of its log: the first offset that no earlier copy has.
+    #[serde(skip)]
+    pub due_from: Option<i64>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -198,6 +201,11 @@ impl Partition {
     /// It may count some records before the start.
     pub fn bytes(&self) -> u64 {
         self.marks.bytes_from(self.start)
+    }
+
+    /// `None` if this copy has not begun.
+    pub fn copied_to(&self) -> Option<i64> {
+        (self.first_bytes.is_some() || self.log.end > self.start).then_some(self.log.end)
     }
 
     /// Lets go of the records before `start`, which may lie beyond the end.

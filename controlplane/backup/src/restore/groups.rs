@@ -29,10 +29,10 @@ pub(super) fn plan_groups<'a>(
     skipped: &[Pattern],
     report: &mut Report,
 ) -> Result<Vec<GroupPlan<'a>>> {
-    // The groups of an open topic were restored, and may have gone on since.
+    // The offsets in an open topic were restored, and its groups may have gone on since.
     let mut by_source: BTreeMap<&str, Vec<&TopicPlan<'_>>> = BTreeMap::new();
-    if !topics.iter().any(TopicPlan::is_finished) {
-        topics.iter().for_each(|topic| by_source.entry(&topic.origin.topic).or_default().push(topic));
+    for topic in topics.iter().filter(|topic| !topic.is_finished()) {
+        by_source.entry(&topic.origin.topic).or_default().push(topic);
     }
     let plain = point.groups.0.iter().map(|group| (group, GroupKind::Classic));
     let all = plain.chain(point.share_groups.iter().map(|group| (group, GroupKind::Share)));

@@ -97,7 +97,7 @@ impl Restore {
     }
 }
 
-/// Each step may be repeated. The topics open last, so an open topic proves that all other steps were done.
+/// Each step may be repeated. The topics open last, so open topics prove that all other steps were done.
 fn carry_out(
     cluster: &mut Cluster,
     store: &Store,

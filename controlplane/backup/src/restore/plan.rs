@@ -2,7 +2,7 @@
 
 use super::administration::AdministrationPlan;
 use super::groups::{GroupPlan, plan_groups};
-use super::report::{Report, TopicReport, TopicState};
+use super::report::{Report, TopicReport};
 use super::topics::{Existing, Origin, TopicPlan};
 use crate::error::{BackupError, Result};
 use crate::format::finding::FindingKind;
@@ -160,7 +160,10 @@ impl<'a> Plan<'a> {
         }
         let groups = plan_groups(cluster, point, &topics, &wishes.skipped_groups, &mut report)?;
         // When all topics are open, the rest is done too. An ACL that is missing then was removed on purpose.
-        let is_done = topics.iter().any(|topic| topic.state == TopicState::Restored);
+        let is_done = !topics.is_empty() && topics.iter().all(TopicPlan::is_finished);
+        if is_done {
+            report.notes.push("all topics were already restored from this point, so nothing changes".to_owned());
+        }
         let administration = match wishes.topics.is_empty() && !is_done {
             true => AdministrationPlan::make(cluster, &point.administration, &mut report)?,
             false => AdministrationPlan::default(),

@@ -1,6 +1,6 @@
 //! The retention of a backup: deletes old points, and then the packs that no kept point needs.
 
-use crate::error::Result;
+use crate::error::{BackupError, Result};
 use crate::format::keys::{PACKS, POINTS, PackName, point_key, point_number};
 use crate::format::point::Point;
 use crate::now_ms;
@@ -19,7 +19,7 @@ pub(super) fn prune(store: &Store, next: &mut Point, keep: Duration) -> Result<(
     let limit = now_ms().saturating_sub(keep.as_millis().try_into().unwrap_or(i64::MAX));
     let mut first_packs = BTreeMap::new();
     // This restore point is the first that stays, so the newest one always does.
-    if let Some(oldest) = points.at(limit)? {
+    if let Some(oldest) = oldest_to_keep(&points, limit)? {
         for number in points.numbers.iter().take_while(|number| **number < oldest.number) {
             store.delete(&[point_key(*number)])?;
         }
@@ -39,4 +39,53 @@ pub(super) fn prune(store: &Store, next: &mut Point, keep: Duration) -> Result<(
     let is_left_over = |key: Option<&str>| key.and_then(point_number).is_some_and(|number| number < next.number);
     useless.extend(store.list(POINTS)?.into_iter().filter(|it| is_left_over(it.staged_key())).map(|it| it.key));
     store.delete(&useless)
+}
+
+/// The last restore point up to which no point is younger than the limit. A run with a wrong clock may have written a
+/// point that seems older than those before it.
+fn oldest_to_keep(points: &Points<'_>, limit: i64) -> Result<Option<Point>> {
+    let Some(candidate) = points.at(limit)? else { return Ok(None) };
+    let mut oldest = None;
+    for number in points.numbers.iter().take_while(|number| **number < candidate.number) {
+        match points.read(*number) {
+            Ok(point) if point.time_ms > limit => return Ok(oldest),
+            Ok(point) if point.is_whole() => oldest = Some(point),
+            Ok(_) | Err(BackupError::Damaged { .. }) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(Some(candidate))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR_MS: i64 = 3_600_000;
+
+    /// Each point has its age in hours, or only saves progress. Returns those that a retention of 10 hours leaves.
+    fn kept(ages: &[Option<i64>]) -> Vec<u64> {
+        let folder = tempfile::tempdir().unwrap();
+        let store = Store::in_directory(folder.path());
+        let mut point = Point::default();
+        for age in ages {
+            point.number += 1;
+            if let Some(hours) = age {
+                point.whole = Some(point.number);
+                point.time_ms = now_ms() - hours * HOUR_MS;
+            }
+            assert!(store.write_new(&point_key(point.number), &point.encode().into()).unwrap());
+        }
+        point.number += 1;
+        prune(&store, &mut point, Duration::from_secs(10 * 3600)).unwrap();
+        Points::list(&store).unwrap().numbers
+    }
+
+    #[test]
+    fn the_retention_keeps_the_newest_restore_point_and_all_young_ones() {
+        assert_eq!(kept(&[Some(30), None, Some(20), Some(5), Some(1)]), [3, 4, 5]);
+        assert_eq!(kept(&[Some(30), Some(20), None, None]), [2, 3, 4]);
+        assert_eq!(kept(&[None, None]), [1, 2]);
+        assert_eq!(kept(&[Some(30), Some(20), Some(5), Some(9000), Some(9000), Some(1)]), [2, 3, 4, 5, 6]);
+    }
 }

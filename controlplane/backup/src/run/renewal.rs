@@ -12,7 +12,8 @@ const DAY_MS: u64 = 24 * 3600 * 1000;
 
 /// Earlier points keep the earlier copy.
 pub(super) fn copy_again(partition: &mut Partition, next_copy: &mut u64) {
-    *partition = Partition { copy: *next_copy, log: Log::at(0), ..Partition::default() };
+    let due_from = partition.due_from.or(partition.copied_to());
+    *partition = Partition { copy: *next_copy, log: Log::at(0), due_from, ..Partition::default() };
     *next_copy += 1;
 }
 

@@ -46,7 +46,8 @@ pub(super) fn follow_topics(point: &mut Point, selection: &Selection, found: &[&
     for pattern in selection.chosen.iter().filter(|pattern| !found.iter().any(|topic| pattern.matches(&topic.name))) {
         point.findings.add(FindingKind::Unreadable, format!("--topic {} matches no topic that is copied", pattern.0));
     }
-    for name in point.topics.keys().cloned().collect::<Vec<_>>() {
+    let known: Vec<String> = point.topics.keys().cloned().collect();
+    for name in known.iter().cloned() {
         let stored = &point.topics[&name];
         let now = found.binary_search_by(|topic| topic.name.cmp(&name)).ok().map(|index| found[index]);
         let (kind, event) = match now {
@@ -61,7 +62,7 @@ pub(super) fn follow_topics(point: &mut Point, selection: &Selection, found: &[&
         point.former_topics.extend(point.whole.map(|point| FormerTopic { name, point, time_ms }));
     }
     for now in found {
-        if !point.topics.contains_key(&now.name) && point.former_topics.iter().any(|former| former.name == now.name) {
+        if known.binary_search(&now.name).is_err() && point.former_topics.iter().any(|former| former.name == now.name) {
             point.findings.add(FindingKind::Recreated, format!("the topic {} has the name of a former one", now.name));
         }
         let topic = point.topics.entry(now.name.clone()).or_default();
@@ -71,6 +72,8 @@ pub(super) fn follow_topics(point: &mut Point, selection: &Selection, found: &[&
         topic.partitions.resize_with(now.partitions.len(), || {
             let mut partition = Partition::default();
             copy_again(&mut partition, &mut point.next_copy);
+            // Records that were deleted before the first run are no finding.
+            partition.due_from = point.whole.map(|_| 0);
             partition
         });
     }
@@ -79,10 +82,9 @@ pub(super) fn follow_topics(point: &mut Point, selection: &Selection, found: &[&
 /// Follows the start of a log.
 pub(super) fn follow_start(point: &mut Point, name: &TopicPartition, start: i64) {
     let partition = partition_of(point, name);
-    let end = partition.log.end;
-    let is_lost = start > end && (partition.first_bytes.is_some() || end > partition.start);
+    let due_from = partition.due_from.take().or(partition.copied_to());
     partition.trim(start);
-    if is_lost {
+    if let Some(end) = due_from.filter(|end| *end < start) {
         let text =
             format!("{}: the offsets {end} to {} were deleted before they were copied", name.subject(), start - 1);
         point.findings.add(FindingKind::Expired, text);

@@ -19,8 +19,10 @@ fn deleted_recreated_and_expired_records_are_reported_and_stay_in_the_backup() {
     site.produce("replaced", 100..120);
     site.produce("expiring", 10..30);
     site.text("topic trim expiring --before 25 --yes");
+    site.produce("young", 0..5);
+    site.text("topic trim young --before 2 --yes");
     let point = site.json("backup run store");
-    assert_eq!(kinds(&point), ["deleted", "recreated", "expired"], "{point}");
+    assert_eq!(kinds(&point), ["deleted", "recreated", "expired", "expired"], "{point}");
     assert!(point.to_string().contains("the offsets 10 to 24 were deleted before they were copied"), "{point}");
     assert_eq!(site.json("backup list store")["former_topics"][0]["name"], "deleted");
 

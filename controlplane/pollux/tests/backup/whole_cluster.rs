@@ -115,6 +115,8 @@ fn a_whole_cluster_comes_back() {
         "{plan}"
     );
     assert!(target.cluster().metadata(None).unwrap().topics.is_empty(), "a dry run has changed something");
+    // An urgent topic comes first. That does not keep the groups and rules of the others from coming back.
+    target.text("backup restore store --topic payments");
     let result = target.json("backup restore store");
     assert!(result["notes"].to_string().contains("retention.ms=604800000 was the source's default"), "{result}");
     check_restored(&target);

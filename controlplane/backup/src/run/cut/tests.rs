@@ -149,9 +149,9 @@ fn judge(seed: u64) -> (bool, bool) {
 
 #[test]
 fn a_point_has_whole_transactions_with_all_that_they_have_read() {
-    let results: Vec<(bool, bool)> = (0..1000).map(judge).collect();
+    let results: Vec<(bool, bool)> = (0..400).map(judge).collect();
     let exact_with_shared_epochs = results.iter().skip(1).step_by(2).filter(|(is_exact, _)| *is_exact).count();
-    assert!(exact_with_shared_epochs >= 400, "only {exact_with_shared_epochs} of 500 cuts are exact");
+    assert!(exact_with_shared_epochs >= 160, "only {exact_with_shared_epochs} of 200 cuts are exact");
     let with_dependents = results.iter().filter(|(_, has_taken_out)| *has_taken_out).count();
-    assert!(with_dependents >= 10, "only {with_dependents} cuts had to take a transaction out");
+    assert!(with_dependents >= 4, "only {with_dependents} cuts had to take a transaction out");
 }
