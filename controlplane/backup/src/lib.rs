@@ -8,6 +8,7 @@
 mod error;
 mod format;
 mod list;
+mod origin;
 mod pace;
 mod pattern;
 mod points;

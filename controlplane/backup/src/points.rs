@@ -10,13 +10,17 @@ pub(crate) struct Points<'a> {
     store: &'a Store,
     /// Ascending.
     pub numbers: Vec<u64>,
+    /// When the last of them was written, by the clock of the store.
+    pub written_ms: i64,
 }
 
 impl Points<'_> {
     pub fn list(store: &Store) -> Result<Points<'_>> {
-        let mut numbers: Vec<u64> = store.list(POINTS)?.iter().filter_map(|object| point_number(&object.key)).collect();
-        numbers.sort_unstable();
-        Ok(Points { store, numbers })
+        let objects = store.list(POINTS)?;
+        let mut found: Vec<_> = objects.iter().filter_map(|it| Some((point_number(&it.key)?, it.modified))).collect();
+        found.sort_unstable();
+        let written_ms = found.last().map_or(0, |(_, modified)| *modified);
+        Ok(Points { store, numbers: found.into_iter().map(|(number, _)| number).collect(), written_ms })
     }
 
     pub fn read(&self, number: u64) -> Result<Point> {

@@ -63,6 +63,9 @@ pub(crate) struct Partition {
     pub start: i64,
     pub log: Log,
     pub marks: Marks,
+    /// When this copy began, until it has reached the end of the log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub began_ms: Option<i64>,
     /// Its bytes when this copy first reached the end of the log.
     pub first_bytes: Option<u64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -87,8 +90,8 @@ pub(crate) struct Groups(pub BTreeMap<String, GroupOffsets>);
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct OffsetsTopic {
     pub id: String,
-    /// All its logs were once read to their ends.
-    pub was_read: bool,
+    /// The run that has begun to read it from its start, until that is done.
+    pub first_reader: Option<RunId>,
     pub logs: Vec<Log>,
 }
 

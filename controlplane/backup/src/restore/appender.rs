@@ -147,6 +147,10 @@ impl<'a> Appender<'a> {
             let outcome = answer.ok_or_else(|| ClientError::unanswered(name.subject())).and_then(|answer| {
                 match ErrorCode::from_code(answer.error_code) {
                     Some(ErrorCode::OffsetOutOfRange) => Err(unexpected_end(name.subject(), piece.offsets.start)),
+                    Some(code @ ErrorCode::CorruptMessage) => {
+                        Err(ClientError::of_code(code, answer.error_message.as_deref(), name.subject())
+                            .retriable(false))
+                    }
                     _ => check(answer.error_code, answer.error_message.as_deref(), name.subject()),
                 }
             });

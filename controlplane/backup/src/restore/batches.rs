@@ -6,8 +6,8 @@
 
 use crate::format::log::Aborted;
 use crate::format::point::Partition;
-use base::{LeaderEpoch, Offset, ProducerEpoch, ProducerId, Sequence};
-use batch::{Attributes, BATCH_HEADER_SIZE, BatchHeader, BatchView, NO_TIMESTAMP, empty_batch, update_crc};
+use base::{ProducerEpoch, ProducerId, Sequence};
+use batch::{BATCH_HEADER_SIZE, BatchHeader, BatchView, update_crc};
 use std::collections::BTreeMap;
 
 /// The last offset of each dropped part, by its producer and its first offset.
@@ -46,22 +46,4 @@ pub(super) fn append_anonymous(batch: &BatchView<'_>, out: &mut Vec<u8>) {
         out[start..start + BATCH_HEADER_SIZE].copy_from_slice(&anonymous.to_bytes());
         update_crc(&mut out[start..]);
     }
-}
-
-/// A batch without records that makes a log end at this offset.
-pub(super) fn closing_batch(end: i64) -> [u8; BATCH_HEADER_SIZE] {
-    empty_batch(&BatchHeader {
-        base_offset: Offset(end - 1),
-        size: BATCH_HEADER_SIZE as u32,
-        partition_leader_epoch: LeaderEpoch(-1),
-        crc: 0,
-        attributes: Attributes::default(),
-        last_offset_delta: 0,
-        base_timestamp: NO_TIMESTAMP,
-        max_timestamp: NO_TIMESTAMP,
-        producer_id: ProducerId(-1),
-        producer_epoch: ProducerEpoch(-1),
-        base_sequence: Sequence(-1),
-        records_count: 0,
-    })
 }

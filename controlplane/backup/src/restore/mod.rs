@@ -10,6 +10,7 @@ mod report;
 mod topics;
 
 use crate::error::{BackupError, Result};
+use crate::origin::read_origins;
 use crate::pace::{Pace, RateOption};
 use crate::pattern::Pattern;
 use crate::points::Points;
@@ -74,7 +75,8 @@ impl Restore {
             skipped_groups: self.skip_group,
             replication_factor: self.replication_factor,
         };
-        let existing = topics::existing_topics(&mut cluster)?;
+        let names: Vec<String> = cluster.metadata(None)?.topics.into_keys().collect();
+        let existing = read_origins(&mut cluster, &names)?;
         let point = wishes.choose_point(&points, &existing)?;
         let (plan, mut report) = Plan::make(&mut cluster, &point, &wishes, &existing)?;
         if self.dry_run || !context.output.json {

@@ -2,11 +2,12 @@
 
 use super::administration::AdministrationPlan;
 use super::groups::{GroupPlan, plan_groups};
-use super::report::{Report, TopicReport};
-use super::topics::{Existing, Origin, TopicPlan};
+use super::report::{Report, TopicReport, TopicState};
+use super::topics::TopicPlan;
 use crate::error::{BackupError, Result};
 use crate::format::finding::FindingKind;
 use crate::format::point::Point;
+use crate::origin::{Existing, Origin};
 use crate::pattern::{Pattern, any_matches};
 use crate::points::Points;
 use client::Cluster;
@@ -125,7 +126,7 @@ impl<'a> Plan<'a> {
         let mut report = Report { point: point.number, time_ms: point.time_ms, ..Report::default() };
         let sources = wishes.sources(point)?;
         let states: Vec<_> =
-            sources.iter().map(|(name, source)| existing.state_of(name, &Origin::of(point, source))).collect();
+            sources.iter().map(|(name, source)| state_of(existing, name, &Origin::of(point, source))).collect();
         let taken: Vec<&str> =
             sources.keys().zip(&states).filter(|(_, state)| state.is_none()).map(|(name, _)| *name).collect();
         if !taken.is_empty() {
@@ -173,6 +174,12 @@ impl<'a> Plan<'a> {
     }
 }
 
+/// `None` if another topic has the name.
+fn state_of(existing: &Existing, name: &str, origin: &Origin) -> Option<TopicState> {
+    let Some(progress) = existing.progress_of(name, origin) else { return Some(TopicState::New) };
+    progress.map(|is_finished| if is_finished { TopicState::Restored } else { TopicState::Interrupted })
+}
+
 pub(super) fn some_names(names: &[&str]) -> String {
     let listed = names[..names.len().min(NAMES_MAX)].join(", ");
     if names.len() > NAMES_MAX { format!("{listed} and {} more", names.len() - NAMES_MAX) } else { listed }
@@ -201,6 +208,12 @@ fn add_notes(point: &Point, wishes: &Wishes, topics: &[TopicPlan<'_>], report: &
     let fewer: Vec<&str> = fewer.map(|topic| topic.new.name.as_str()).collect();
     if !fewer.is_empty() {
         report.notes.push(format!("these topics get fewer replicas than they had: {}", some_names(&fewer)));
+    }
+    let is_renamed = |topic: &TopicPlan<'_>| topic.new.name != topic.origin.topic;
+    if !is_whole_cluster && !point.administration.acls.is_empty() {
+        let renamed =
+            if topics.iter().any(is_renamed) { ", and an ACL that names a topic does not follow it" } else { "" };
+        report.notes.push(format!("--topic restores no ACL{renamed}; check who may read the restored topics"));
     }
     if is_whole_cluster {
         report.set_again.push("the nodes' own configuration files, certificates and delegation tokens".to_owned());

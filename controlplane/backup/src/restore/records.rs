@@ -1,7 +1,7 @@
 //! Reads the batches of the restored topics from the backup, and hands them to their leaders.
 
 use super::appender::{Appender, PIECE_BYTES, Piece};
-use super::batches::{Dropped, append_anonymous, closing_batch};
+use super::batches::{Dropped, append_anonymous};
 use super::topics::TopicPlan;
 use crate::error::{BackupError, Result};
 use crate::format::keys::point_key;
@@ -10,7 +10,9 @@ use crate::format::point::{Partition, Point};
 use crate::pace::Pace;
 use crate::scan::{Cursor, scan};
 use crate::store::Store;
+use base::Offset;
 use batch::Batches;
+use batch::restore::empty_batch_at;
 use client::{ClientError, Cluster, ErrorKind, OffsetSpec, TopicPartition, partition_offsets, trim_partitions};
 use commands::Progress;
 use std::collections::BTreeMap;
@@ -50,8 +52,12 @@ pub(super) fn restore_records(
             next: partitions[*index].start.max(fillings[*index].end),
         };
         let mut cursors: Vec<Cursor<'_>> = indexes.iter().map(cursor).collect();
+        // A damaged pack may hold only other topics. The cursors tell that at the end.
+        let mut first_damage = None;
         scan(store, point, &mut cursors, &mut |read| {
-            let (cursor, chunk) = read?;
+            let Ok((cursor, chunk)) = read.map_err(|damage| _ = first_damage.get_or_insert(damage)) else {
+                return Ok(());
+            };
             let index = indexes[cursor];
             let pieces = fillings[index].cut(index, &chunk, partitions[index].start);
             let pieces = pieces.ok_or_else(|| incomplete(point, &names[index], chunk.offsets.start))?;
@@ -61,12 +67,13 @@ pub(super) fn restore_records(
             Ok(())
         })?;
         if let Some((index, cursor)) = indexes.iter().zip(&cursors).find(|(_, cursor)| !cursor.is_done()) {
-            return Err(incomplete(point, &names[*index], cursor.next));
+            return Err(first_damage.unwrap_or_else(|| incomplete(point, &names[*index], cursor.next)));
         }
     }
     for (index, (partition, filling)) in partitions.iter().zip(&fillings).enumerate() {
+        // The last batches were dropped, or the log is empty and does not start at 0.
         if filling.end < partition.log.end {
-            let batches = closing_batch(partition.log.end).to_vec().into();
+            let batches = empty_batch_at(Offset(partition.log.end - 1)).to_vec().into();
             appender.push(Piece { partition: index, offsets: filling.end..partition.log.end, batches })?;
         }
     }

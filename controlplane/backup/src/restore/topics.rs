@@ -1,96 +1,29 @@
-//! Creates the restored topics closed to producers, and opens them at the end. Two settings of a topic tell which
-//! restore has made it, and whether that has ended. So the cluster itself holds all progress of a restore.
+//! Creates the restored topics closed to producers, and opens them at the end.
 
 use super::report::{Report, TopicState};
 use crate::error::{BackupError, Result};
-use crate::format::point::{Point, Topic};
+use crate::format::point::Topic;
 use crate::now_ms;
+use crate::origin::{FINISHED, Origin, SOURCE, value_of};
 use client::{
-    ClientResult, Cluster, Effect, ErrorKind, NewTopic, SettingChange, SettingEntry, SettingsOwner, Target,
-    change_settings, create_topic, describe_many_settings, describe_settings, raise_partition_count, validate_topic,
+    ClientResult, Cluster, Effect, ErrorKind, NewTopic, SettingChange, SettingsOwner, Target, change_settings,
+    create_topic, describe_many_settings, describe_settings, raise_partition_count, validate_topic,
 };
 use commands::Progress;
 use settings::{Catalog, Scope};
 use std::collections::BTreeMap;
-use std::fmt;
 use wire::ErrorCode;
 
-const SOURCE: &str = "restore.source";
-const FINISHED: &str = "restore.finished.ms";
 /// A controller writes at most 10,000 records for one request.
 const PARTITIONS_PER_REQUEST_MAX: usize = 9000;
 /// These name the brokers of the source.
 const THROTTLES: [&str; 2] = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
-
-/// The value of `restore.source`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Origin {
-    pub point: u64,
-    /// Tells the points of two backups apart.
-    run: String,
-    pub topic: String,
-}
-
-/// The topics of the cluster. A restored one has its origin, and whether it is finished.
-pub(super) struct Existing(BTreeMap<String, Option<(Origin, bool)>>);
 
 pub(super) struct TopicPlan<'a> {
     pub origin: Origin,
     pub stored: &'a Topic,
     pub new: NewTopic,
     pub state: TopicState,
-}
-
-impl fmt::Display for Origin {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{}/{}/{}", self.point, self.run, self.topic)
-    }
-}
-
-impl Origin {
-    pub fn of(point: &Point, topic: &str) -> Origin {
-        Origin { point: point.number, run: point.run.to_string(), topic: topic.to_owned() }
-    }
-
-    fn parse(text: &str) -> Option<Origin> {
-        let (point, rest) = text.split_once('/')?;
-        let (run, topic) = rest.split_once('/')?;
-        Some(Origin { point: point.parse().ok()?, run: run.to_owned(), topic: topic.to_owned() })
-    }
-}
-
-pub(super) fn existing_topics(cluster: &mut Cluster) -> ClientResult<Existing> {
-    let names: Vec<String> = cluster.metadata(None)?.topics.into_keys().collect();
-    let owners: Vec<SettingsOwner<'_>> = names.iter().map(|name| SettingsOwner::Topic(name)).collect();
-    let mut existing = BTreeMap::new();
-    describe_many_settings(cluster, Target::Any, &owners, Some(&[SOURCE, FINISHED]), |index, entries| {
-        let entries = entries.unwrap_or_default();
-        let is_finished = value_of(&entries, FINISHED).is_some_and(|time| time != "-1");
-        let origin = value_of(&entries, SOURCE).and_then(Origin::parse);
-        existing.insert(names[index].clone(), origin.map(|origin| (origin, is_finished)));
-    })?;
-    Ok(Existing(existing))
-}
-
-fn value_of<'a>(entries: &'a [SettingEntry], name: &str) -> Option<&'a str> {
-    entries.iter().find(|entry| entry.name == name)?.value.as_deref()
-}
-
-impl Existing {
-    pub fn unfinished(&self) -> impl Iterator<Item = (&str, &Origin)> {
-        let restored = self.0.iter().filter_map(|(name, restore)| Some((name.as_str(), restore.as_ref()?)));
-        restored.filter(|(_, (_, is_finished))| !is_finished).map(|(name, (origin, _))| (name, origin))
-    }
-
-    /// `None` if another topic has the name.
-    pub fn state_of(&self, name: &str, origin: &Origin) -> Option<TopicState> {
-        match self.0.get(name) {
-            None => Some(TopicState::New),
-            Some(Some((found, true))) if found == origin => Some(TopicState::Restored),
-            Some(Some((found, false))) if found == origin => Some(TopicState::Interrupted),
-            Some(_) => None,
-        }
-    }
 }
 
 impl<'a> TopicPlan<'a> {

@@ -6,6 +6,7 @@ use crate::format::finding::FindingKind;
 use crate::format::keys::{LABEL, PackName, RunId, point_key};
 use crate::format::pack::{Chunk, encode_pack};
 use crate::format::point::Point;
+use crate::now_ms;
 use crate::points::Points;
 use crate::store::{Store, Writing};
 use bytes::Bytes;
@@ -29,9 +30,11 @@ pub(super) struct Chain<'a> {
     open: BTreeMap<String, Vec<Chunk>>,
     open_bytes: usize,
     flushes: VecDeque<Vec<Writing>>,
-    /// The packs that no point can name, because none was sent since they were written.
+    /// The packs that were written after the last attempt to write a point. No point can name them.
     unnamed: Vec<String>,
     saved_at: Instant,
+    /// What is older than this time was copied by an earlier run.
+    pub opened_ms: i64,
 }
 
 impl<'a> Chain<'a> {
@@ -59,6 +62,7 @@ impl<'a> Chain<'a> {
             flushes: VecDeque::new(),
             unnamed: Vec::new(),
             saved_at,
+            opened_ms: now_ms(),
         })
     }
 
@@ -78,7 +82,7 @@ impl<'a> Chain<'a> {
         if self.open_bytes >= OPEN_BYTES_MAX { self.flush(FLUSHES_MAX) } else { Ok(()) }
     }
 
-    /// The time in which nothing was to copy does not bring the next saving nearer.
+    /// Restarts the time until the next saving, so that a short round writes only its restore point.
     pub fn begin_round(&mut self) {
         self.saved_at = Instant::now();
     }

@@ -16,7 +16,7 @@ use crate::now_ms;
 use crate::pace::Pace;
 use batch::{BatchView, Batches, EndTransaction};
 use bytes::Bytes;
-use client::{ClientError, ClientResult, Cluster, ErrorKind};
+use client::{ClientError, ClientResult, Cluster, ErrorKind, TopicPartition};
 use commands::Progress;
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -29,8 +29,9 @@ const EMPTY_RESPONSES_MAX: u32 = 4;
 pub(super) struct Copying<'a, 's> {
     pub chain: &'a mut Chain<'s>,
     pub sources: &'a [Source],
-    /// For each source: the commits before this offset are settled, and it is read up to that one.
+    /// For each source, the offset before which a commit is settled at once.
     pub horizons: &'a [i64],
+    /// For each source, the offset up to which it is read.
     pub ends: &'a [i64],
     pub outcome: &'a mut Outcome,
 }
@@ -38,6 +39,8 @@ pub(super) struct Copying<'a, 's> {
 #[derive(Default)]
 pub(super) struct Outcome {
     pub has_advanced: bool,
+    /// The partition that has ended the attempt, and the offset that was wanted from it.
+    pub obstacle: Option<(TopicPartition, i64)>,
     /// A topic in which compaction has removed something from what was read. It may have done so for a later record.
     pub compacted_topic: Option<String>,
     pub is_offsets_topic_denied: bool,
@@ -72,14 +75,12 @@ impl Copying<'_, '_> {
         let mut advanced_at = Instant::now();
         while !backlog.is_empty() {
             let offset_of = |index: usize| sources[index].log(&mut self.chain.point).end;
-            let mut received = 0;
+            let fetched = backlog.fetch(cluster, sources, offset_of, pace.step_bytes())?;
+            let received = fetched.iter().flat_map(|it| &it.batches).map(Bytes::len).sum();
             let mut unserved = Vec::new();
-            for Fetched { source, batches, had_room } in
-                backlog.fetch(cluster, sources, offset_of, pace.step_bytes())?
-            {
+            let taken: Result<()> = fetched.into_iter().try_for_each(|Fetched { source, batches, had_room }| {
                 let batches = batches.map_err(|error| self.explain(source, error))?;
                 let before = self.left(source);
-                received += batches.len();
                 metrics.count_bytes(self.take(source, &batches)?);
                 progress.advance(before - self.left(source));
                 if self.left(source) < before {
@@ -88,23 +89,25 @@ impl Copying<'_, '_> {
                     if self.left(source) > 0 {
                         backlog.push_back(sources, source);
                     }
-                    continue;
+                    return Ok(());
                 }
                 let empty = empty_responses.entry(source).or_default();
                 *empty += u32::from(had_room);
-                if *empty < EMPTY_RESPONSES_MAX || !self.is_compacted(source) {
+                if *empty < EMPTY_RESPONSES_MAX || !self.accepts_empty_end(source) {
                     unserved.push(source);
                 }
-            }
+                Ok(())
+            });
+            let waiting_began = Instant::now();
+            self.chain.hold(received)?;
+            pace.spend(received);
+            advanced_at += waiting_began.elapsed();
+            taken?;
             if let Some(stalled) = unserved.first().filter(|_| advanced_at.elapsed() > cluster.config().timeout()) {
                 let text = format!("the leader of {} sends no records; see its log", sources[*stalled].name.subject());
                 return Err(ClientError::new(ErrorKind::Refused, text).into());
             }
             unserved.into_iter().rev().for_each(|source| backlog.push_front(sources, source));
-            let waiting_began = Instant::now();
-            self.chain.hold(received)?;
-            pace.spend(received);
-            advanced_at += waiting_began.elapsed();
         }
         Ok(())
     }
@@ -118,7 +121,25 @@ impl Copying<'_, '_> {
         source.has_group_offsets() || self.chain.point.topics[&source.name.topic].is_compacted()
     }
 
+    /// Whether a log may end without a batch. A tiered one also sends none while its store is down.
+    fn accepts_empty_end(&mut self, index: usize) -> bool {
+        let source = &self.sources[index];
+        let topic = self.chain.point.topics.get(&source.name.topic);
+        if !self.is_compacted(index) || topic.and_then(|it| it.setting("remote.storage.enable")) == Some("true") {
+            return false;
+        }
+        let text = format!(
+            "{} has no batch at its last {} offsets, so its copy ends before them",
+            source.name.subject(),
+            self.left(index)
+        );
+        self.chain.point.findings.add(FindingKind::Compacted, text);
+        true
+    }
+
     fn explain(&mut self, index: usize, error: ClientError) -> ClientError {
+        let source = &self.sources[index];
+        self.outcome.obstacle = Some((source.name.clone(), source.log(&mut self.chain.point).end));
         match error.kind() {
             ErrorKind::Denied if self.sources[index].has_group_offsets() => {
                 self.outcome.is_offsets_topic_denied = true;
@@ -150,6 +171,9 @@ impl Copying<'_, '_> {
             topic.partitions[source.name.partition as usize].series = series_of(topic);
         }
         let partition = &mut topic.partitions[source.name.partition as usize];
+        if partition.first_bytes.is_none() {
+            partition.began_ms.get_or_insert_with(now_ms);
+        }
         for (batch, marker) in &checked.batches {
             if let Some(Ended::Aborted(aborted)) = partition.log.pass(batch, *marker, self.horizons[index], settled) {
                 partition.aborted.push(aborted);
@@ -185,17 +209,31 @@ impl Copying<'_, '_> {
     /// The cleaner also removes tombstones and markers, some time after they were written. A copy that has missed one
     /// would bring a deleted key back, or misjudge a transaction.
     fn on_compaction(&mut self, source: &Source) -> ClientResult<()> {
+        let opened_ms = self.chain.opened_ms;
         let point = &mut self.chain.point;
         self.outcome.compacted_topic = Some(source.name.topic.clone());
         if source.has_group_offsets() {
-            if !point.offsets_topic.as_ref().is_some_and(|topic| topic.was_read) {
+            if point.offsets_topic.as_ref().is_some_and(|topic| topic.first_reader == Some(point.run)) {
                 return Ok(());
             }
             forget_offsets(point);
         } else {
             let grace = point.topics[&source.name.topic].setting("delete.retention.ms").and_then(|ms| ms.parse().ok());
-            let is_in_time = now_ms().saturating_sub(point.time_ms) < grace.unwrap_or(0);
-            if is_in_time || partition_of(point, &source.name).first_bytes.is_none() {
+            let point_time_ms = point.time_ms;
+            let partition = partition_of(point, &source.name);
+            let is_complete = partition.first_bytes.is_some();
+            let Some(read_ms) = partition.began_ms.or(is_complete.then_some(point_time_ms)) else { return Ok(()) };
+            if now_ms().saturating_sub(read_ms) < grace.unwrap_or(0) {
+                return Ok(());
+            }
+            if !is_complete && read_ms >= opened_ms {
+                // Another copy would take as long.
+                let text = format!(
+                    "copying the topic {} has taken longer than its delete.retention.ms, so the copy may have deleted \
+                     keys or aborted records; raise that setting, and run the backup with --full",
+                    source.name.topic
+                );
+                point.findings.add(FindingKind::Compacted, text);
                 return Ok(());
             }
             let event = "was compacted while the backup lagged by more than its delete.retention.ms";

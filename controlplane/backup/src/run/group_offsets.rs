@@ -20,7 +20,7 @@ pub(super) fn follow_offsets_topic(point: &mut Point, topic: Option<&TopicMetada
     if wanted != point.offsets_topic.as_ref().map(|read| (read.id.clone(), read.logs.len())) {
         point.groups = Groups::default();
         point.offsets_topic =
-            wanted.map(|(id, count)| OffsetsTopic { id, was_read: false, logs: vec![Log::at(0); count] });
+            wanted.map(|(id, count)| OffsetsTopic { id, first_reader: Some(point.run), logs: vec![Log::at(0); count] });
     }
 }
 
@@ -28,7 +28,7 @@ pub(super) fn follow_offsets_topic(point: &mut Point, topic: Option<&TopicMetada
 pub(super) fn forget_offsets(point: &mut Point) {
     point.groups = Groups::default();
     if let Some(topic) = &mut point.offsets_topic {
-        topic.was_read = false;
+        topic.first_reader = Some(point.run);
         topic.logs.fill(Log::at(0));
     }
 }

@@ -150,7 +150,7 @@ impl Backup<'_> {
         let summary = match outcome {
             Ok(summary) => summary,
             Err(error) => {
-                // That may free the space that the next attempt needs. The first error says more than one of these.
+                // The retention may make room in a full store. If this fails too, the first error is the one to show.
                 let _also_failed = chain.give_up(&error).and_then(|()| match error {
                     BackupError::Store(_) => self.prune(&mut Chain::open(self.store)?),
                     _ => Ok(()),

@@ -9,6 +9,9 @@ use crate::store::Store;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+/// A store may list its times in whole seconds.
+const LISTED_TIME_ERROR_MS: i64 = 1000;
+
 /// `next` is the beginning of the point after the newest stored one.
 pub(super) fn prune(store: &Store, next: &mut Point, keep: Duration) -> Result<()> {
     let points = Points::list(store)?;
@@ -16,9 +19,10 @@ pub(super) fn prune(store: &Store, next: &mut Point, keep: Duration) -> Result<(
         // Another run has gone ahead, so `next` does not tell which packs count.
         return Ok(());
     }
-    let limit = now_ms().saturating_sub(keep.as_millis().try_into().unwrap_or(i64::MAX));
+    // One clock that runs ahead deletes nothing, and neither does a long time without new points.
+    let now = now_ms().min(points.written_ms.saturating_add(LISTED_TIME_ERROR_MS));
+    let limit = now.saturating_sub(keep.as_millis().try_into().unwrap_or(i64::MAX));
     let mut first_packs = BTreeMap::new();
-    // This restore point is the first that stays, so the newest one always does.
     if let Some(oldest) = oldest_to_keep(&points, limit)? {
         for number in points.numbers.iter().take_while(|number| **number < oldest.number) {
             store.delete(&[point_key(*number)])?;
@@ -41,13 +45,15 @@ pub(super) fn prune(store: &Store, next: &mut Point, keep: Duration) -> Result<(
     store.delete(&useless)
 }
 
-/// The last restore point up to which no point is younger than the limit. A run with a wrong clock may have written a
-/// point that seems older than those before it.
+/// The newest restore point from before the limit, so at least one always stays. A run with a wrong clock may have
+/// written a point that seems older than those before it, so this also checks the points that will be deleted.
 fn oldest_to_keep(points: &Points<'_>, limit: i64) -> Result<Option<Point>> {
     let Some(candidate) = points.at(limit)? else { return Ok(None) };
     let mut oldest = None;
     for number in points.numbers.iter().take_while(|number| **number < candidate.number) {
         match points.read(*number) {
+            // A time in the future would stop the retention until then.
+            Ok(point) if point.time_ms > now_ms() => {}
             Ok(point) if point.time_ms > limit => return Ok(oldest),
             Ok(point) if point.is_whole() => oldest = Some(point),
             Ok(_) | Err(BackupError::Damaged { .. }) => {}

@@ -42,7 +42,7 @@ pub(super) fn renew_wasteful(point: &mut Point) {
             continue;
         }
         let mut renewed = 0;
-        // A part that a point has included would be forgotten.
+        // A new copy would not know that a point has already included an open part.
         let is_free = |partition: &Partition| !partition.log.parts.iter().any(|part| part.included);
         for (_, _, partition) in members.into_iter().filter(|(.., it)| it.first_bytes.is_some() && is_free(it)) {
             if renewed < BYTES_PER_ROUND {

@@ -9,7 +9,7 @@ use super::metrics::Metrics;
 use super::renewal::renew_wasteful;
 use super::snapshots::{Snapshots, final_ends};
 use super::sources::{Source, follow_logs};
-use super::topics::{Selection, ensure_same_cluster, follow_topics};
+use super::topics::{Selection, ensure_same_cluster, follow_topics, without_unfinished_restores};
 use crate::error::{BackupError, Result};
 use crate::format::finding::FindingKind;
 use crate::format::log::{Part, Settled};
@@ -52,13 +52,16 @@ impl Rounds {
         renew_wasteful(&mut chain.point);
         let mut repeats = 0;
         let mut advanced_at = Instant::now();
+        let mut last_obstacle = None;
         loop {
             let mut outcome = Outcome::default();
             let attempt = self.attempt(cluster, chain, &mut outcome);
             self.is_offsets_topic_denied |= outcome.is_offsets_topic_denied;
-            if outcome.has_advanced {
+            // The other partitions advance in each attempt, also while one stays unreadable.
+            if outcome.has_advanced && (outcome.obstacle.is_none() || outcome.obstacle != last_obstacle) {
                 advanced_at = Instant::now();
             }
+            last_obstacle = outcome.obstacle.take();
             match attempt {
                 Ok(copied)
                     if repeats < REPEATS_MAX && (copied.has_missed_partitions || outcome.compacted_topic.is_some()) =>
@@ -90,7 +93,8 @@ impl Rounds {
         let metadata = cluster.metadata(None)?;
         ensure_same_cluster(point, &metadata)?;
         point.findings.forget(FindingKind::Unreadable);
-        let topics = self.selection.topics(&metadata)?;
+        let chosen = self.selection.topics(&metadata)?;
+        let topics = without_unfinished_restores(cluster, point, &chosen)?;
         follow_topics(point, &self.selection, &topics);
         let offsets_topic = metadata.topics.get(OFFSETS_TOPIC).filter(|_| !self.is_offsets_topic_denied);
         let offsets_topic = offsets_topic.map(|topic| topic.as_ref().map_err(Clone::clone)).transpose()?;
@@ -99,11 +103,11 @@ impl Rounds {
         follow_logs(cluster, point, &sources)?;
         ask_coordinators(cluster, point)?;
         let snapshots = Snapshots::take(cluster, &sources)?;
-        let has_missed_partitions = !snapshots.visible.is_empty() && {
+        let has_missed_partitions = {
             let now = cluster.metadata(None)?;
             let shape =
                 |topics: &[&TopicMetadata]| topics.iter().map(|it| (it.id, it.partitions.len())).collect::<Vec<_>>();
-            shape(&self.selection.topics(&now)?) != shape(&topics)
+            shape(&self.selection.topics(&now)?) != shape(&chosen)
                 || now.topics.contains_key(OFFSETS_TOPIC) != metadata.topics.contains_key(OFFSETS_TOPIC)
         };
         let ends = final_ends(cluster, &sources)?;
@@ -129,11 +133,12 @@ fn report_disturbances(point: &mut Point, copied: &Copied, outcome: &Outcome) {
         );
         point.findings.add(FindingKind::Compacted, text);
     }
-    if copied.has_missed_partitions {
+    let has_open_parts = point.partitions().any(|partition| !partition.log.parts.is_empty());
+    let has_transactions = has_open_parts || !copied.snapshots.visible.is_empty() || !point.settled.0.is_empty();
+    if copied.has_missed_partitions && has_transactions {
         let text = "topics were created all the time, so this point may lack what its last transactions wrote to them";
         point.findings.add(FindingKind::PartialTransactions, text.to_owned());
     }
-    let has_transactions = !copied.snapshots.visible.is_empty() || !point.settled.0.is_empty();
     if point.offsets_topic.is_none() && !point.groups.0.is_empty() && has_transactions {
         let text = format!(
             "this user may not read {OFFSETS_TOPIC}, so the offsets of groups may be older than the last transactions, \
@@ -169,6 +174,8 @@ fn settle_transactions(point: &mut Point, Copied { sources, snapshots, .. }: &Co
     }
     included.into_iter().flat_map(|part| part.commits).for_each(|commit| point.groups.commit(commit));
     for producer in &cut.doubtful {
+        // The next point has the same doubt for as long as a marker is missing.
+        point.settled.0.entry(*producer).or_default().shares_epochs = true;
         let text = format!(
             "the last transactions of the producer {producer} may be whole in some partitions and absent in others; \
              see \"Transactions\" in the manual's page on backups"
@@ -177,6 +184,7 @@ fn settle_transactions(point: &mut Point, Copied { sources, snapshots, .. }: &Co
     }
     for partition in point.topics.values_mut().flat_map(|topic| &mut topic.partitions) {
         partition.first_bytes = partition.first_bytes.or(Some(partition.bytes()));
+        partition.began_ms = None;
     }
-    point.offsets_topic.iter_mut().for_each(|topic| topic.was_read = true);
+    point.offsets_topic.iter_mut().for_each(|topic| topic.first_reader = None);
 }

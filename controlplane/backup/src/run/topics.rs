@@ -4,8 +4,9 @@ use super::renewal::copy_again;
 use crate::error::{BackupError, Result};
 use crate::format::finding::FindingKind;
 use crate::format::point::{FormerTopic, Partition, Point};
+use crate::origin::read_origins;
 use crate::pattern::{Pattern, any_matches};
-use client::{ClientError, Metadata, TopicMetadata, TopicPartition};
+use client::{ClientError, Cluster, Metadata, TopicMetadata, TopicPartition};
 
 pub(super) struct Selection {
     /// Empty for all topics.
@@ -40,6 +41,24 @@ pub(super) fn ensure_same_cluster(point: &mut Point, metadata: &Metadata) -> Res
          or a prefix of its own",
         point.cluster_id
     )))
+}
+
+/// A copy of a half-restored topic would hide the restore point that has the whole one.
+pub(super) fn without_unfinished_restores<'a>(
+    cluster: &mut Cluster,
+    point: &mut Point,
+    topics: &[&'a TopicMetadata],
+) -> Result<Vec<&'a TopicMetadata>> {
+    let is_new = |topic: &&&TopicMetadata| point.topics.get(&topic.name).is_none_or(|it| it.id != topic.id.to_string());
+    let new: Vec<String> = topics.iter().filter(is_new).map(|topic| topic.name.clone()).collect();
+    let mut topics = topics.to_vec();
+    for (name, _) in read_origins(cluster, &new)?.unfinished() {
+        point
+            .findings
+            .add(FindingKind::Unreadable, format!("the topic {name} is missing, because it is being restored"));
+        topics.retain(|topic| topic.name != name);
+    }
+    Ok(topics)
 }
 
 pub(super) fn follow_topics(point: &mut Point, selection: &Selection, found: &[&TopicMetadata]) {

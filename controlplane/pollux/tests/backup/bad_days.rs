@@ -2,8 +2,10 @@
 
 use super::site::{Site, kinds};
 use crate::common::{http_get, ports, until};
-use crate::tier_tools::node::{files, flip_last_byte};
+use crate::tier_tools::node::{TieredNode, files, flip_last_byte};
+use std::panic::AssertUnwindSafe;
 use std::process::{Child, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// Kills the command when it is dropped.
 struct Background(Child);
@@ -47,7 +49,9 @@ fn a_killed_restore_goes_on_from_its_own_point_and_old_records_stay() {
     assert!(!site.run("produce copy --timeout 500ms", "a record\n").success, "the topic is open to producers");
     site.running.kill();
     site.start_again();
-    site.text("backup run store --exclude copy");
+    assert!(
+        site.json("backup run store").to_string().contains("the topic copy is missing, because it is being restored")
+    );
     assert_eq!(site.json(restore)["point"], 1);
 
     assert!(site.run("produce witness --input json", &line).success);
@@ -87,6 +91,46 @@ fn damage_is_found_and_a_full_run_mends_it() {
     site.text("backup verify store");
     site.text("backup restore store --topic second=copy");
     assert_eq!(site.content("copy"), site.content("second"));
+}
+
+#[test]
+fn a_lost_pack_does_not_stop_the_topics_that_have_nothing_in_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let site = Site::start(folder.path(), &[]);
+    for topic in ["intact", "broken", "intact"] {
+        site.produce(topic, 0..10);
+        site.text("backup run store");
+    }
+    std::fs::remove_file(&files(&folder.path().join("store/packs"))[1]).unwrap();
+    site.refuses("backup restore store --topic broken=part", 1, "it is missing");
+    site.text("backup restore store --topic intact=copy");
+    assert_eq!(site.content("copy"), site.content("intact"));
+}
+
+#[test]
+fn a_partition_that_stays_unreadable_fails_the_run_while_others_grow() {
+    let folder = tempfile::tempdir().unwrap();
+    let node = TieredNode::start("local");
+    node.add_sample("sample");
+    node.text("tier restore txn --from ./sample");
+    node.text("topic create busy");
+    files(&node.path("store")).iter().filter(|file| file.extension().is_some_and(|it| it == "log")).for_each(|file| {
+        std::fs::write(file, b"damaged").unwrap();
+    });
+    let is_done = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_done.load(Relaxed) {
+                assert!(node.run("produce busy", "a record\n").success);
+            }
+        });
+        let run = std::panic::catch_unwind(AssertUnwindSafe(|| {
+            node.run(&format!("backup run {}/store --timeout 2s", folder.path().display()), "")
+        }));
+        is_done.store(true, Relaxed);
+        let run = run.unwrap();
+        assert!(run.code == Some(1) && run.err.contains("of the topic txn"), "{run:?}");
+    });
 }
 
 #[test]
