@@ -16,7 +16,7 @@ pub use admin::context::{Context, counted};
 pub use deferred::Deferred;
 pub use error::{CommandError, CommandResult};
 pub use exit::exit_code;
-pub use terminal::{Confirmation, Output, Page, Progress, Table, escape_json, joined, note};
+pub use terminal::{Confirmation, Output as OutputChoice, Page, Progress, Table, escape_json, joined, note};
 pub use values::{format_size, format_time};
 
 // `pollux --help` lists the commands in this order.

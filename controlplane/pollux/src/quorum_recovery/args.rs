@@ -1,7 +1,7 @@
 //! The arguments of `pollux recover-quorum`.
 
 use clap::{Args, Subcommand};
-use commands::{Confirmation, Output};
+use commands::{Confirmation, OutputChoice};
 use daemon::RecoveryTicket;
 use std::path::PathBuf;
 
@@ -10,7 +10,7 @@ pub struct RecoverQuorumArgs {
     #[command(subcommand)]
     pub(super) command: RecoveryCommand,
     #[command(flatten)]
-    pub(super) output: Output,
+    pub(super) output: OutputChoice,
 }
 
 #[derive(Subcommand, Debug)]

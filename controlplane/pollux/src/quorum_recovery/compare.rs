@@ -1,7 +1,7 @@
 //! `pollux recover-quorum compare` ranks the metadata logs of the survivors.
 
 use super::node::{failed, log_in};
-use commands::{CommandResult, Output, Table, format_time, joined, note};
+use commands::{CommandResult, OutputChoice, Table, format_time, joined, note};
 use daemon::LogSummary;
 use serde::Serialize;
 use std::cmp::Reverse;
@@ -27,7 +27,7 @@ struct UnreadableLog<'a> {
     error: String,
 }
 
-pub(super) fn run(directories: &[PathBuf], output: Output) -> CommandResult {
+pub(super) fn run(directories: &[PathBuf], output: OutputChoice) -> CommandResult {
     let mut found = Comparison { logs: Vec::new(), unreadable: Vec::new() };
     for path in directories.iter().map(PathBuf::as_path) {
         let directory = Path::to_string_lossy(path);

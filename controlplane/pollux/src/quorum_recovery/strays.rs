@@ -3,7 +3,7 @@
 use super::args::StraysArgs;
 use super::node::{Survivor, failed, refused};
 use base::PartitionId;
-use commands::{CommandResult, Output, Table, counted};
+use commands::{CommandResult, OutputChoice, Table, counted};
 use serde::Serialize;
 
 #[derive(Serialize)]
@@ -28,7 +28,7 @@ impl Stray {
     }
 }
 
-pub(super) fn run(args: &StraysArgs, output: Output) -> CommandResult {
+pub(super) fn run(args: &StraysArgs, output: OutputChoice) -> CommandResult {
     let node = Survivor::lock(&args.node, false)?;
     let kept = node.metadata().kept_strays().map_err(failed)?;
     let kept =
