@@ -5,7 +5,7 @@ use crate::points::Points;
 use crate::scan::{Cursor, scan};
 use crate::store::StoreArgs;
 use batch::Batches;
-use commands::{CommandError, CommandResult, Output, Page, Progress, Table, format_size, format_time};
+use commands::{CommandError, CommandResult, OutputChoice, Page, Progress, Table, format_size, format_time};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use tier_process::StoreAccess;
@@ -43,7 +43,7 @@ struct BrokenPartition<'a> {
 }
 
 impl Verify {
-    pub fn run(self, output: Output, local: LocalNode) -> CommandResult {
+    pub fn run(self, output: OutputChoice, local: LocalNode) -> CommandResult {
         let store = self.store.open(StoreAccess::ReadOnly, local)?;
         let point = Points::list(&store)?.chosen(self.point)?;
         let mut cursors: Vec<_> =

@@ -24,7 +24,7 @@ use crate::pattern::Pattern;
 use crate::store::{Store, StoreArgs};
 use chain::Chain;
 use client::{ClientConfig, Cluster, ErrorKind, parse_duration};
-use commands::{CommandResult, Context, Output, note};
+use commands::{CommandResult, Context, OutputChoice, note};
 use metrics::Metrics;
 use round::Rounds;
 use std::net::SocketAddr;
@@ -130,7 +130,7 @@ fn is_final(error: &BackupError) -> bool {
 
 impl Backup<'_> {
     /// Writes one restore point, and prints it.
-    fn advance(&mut self, output: Output) -> Result<()> {
+    fn advance(&mut self, output: OutputChoice) -> Result<()> {
         let mut chain = match self.chain.take() {
             Some(chain) => chain,
             None => Chain::open(self.store)?,
@@ -174,7 +174,7 @@ impl Backup<'_> {
         Ok(())
     }
 
-    fn print(&mut self, summary: PointSummary, output: Output) {
+    fn print(&mut self, summary: PointSummary, output: OutputChoice) {
         for finding in summary.findings.iter().filter(|finding| !self.printed.contains(finding)) {
             self.metrics.count_finding(finding.kind);
             if !output.json {
