@@ -27,4 +27,4 @@ pub use node::node_process::NodeProcess;
 pub use node::verdict::{EXIT_DEVICE_LOST, EXIT_FAILURE, EXIT_TEMPORARY};
 pub use node::{metric, reference, secured_run, subject};
 pub use requests::{produce, topics};
-pub use stores::{loop_disk, memory_file, nvme_target, seaweed, tier_directory};
+pub use stores::{loop_disk, memory_disk, memory_file, nvme_target, seaweed, throttle, tier_directory};

@@ -3,11 +3,11 @@
 use super::full::{FilledTopic, fill, goes_on};
 use super::{MIB, PATIENCE, delete_topic};
 use crate::{Result, wait};
+use harness::memory_disk::MemoryDisk;
 use harness::subject::Pollux;
-use harness::{BrokerOptions, BrokerProcess, EXIT_TEMPORARY, ProcessesToKill, scratch_folder};
+use harness::{BrokerOptions, BrokerProcess, EXIT_TEMPORARY, ProcessesToKill};
 use perf::client::Connection;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::PathBuf;
 use std::time::Duration;
 use wire::messages::CreateTopicsRequest;
 
@@ -17,62 +17,19 @@ const LEFT: u64 = 16 * MIB;
 /// More topics than fit into the reserve of the control plane, in case the node has made the reserve again.
 const TOPICS_MAX: usize = 20_000;
 
-/// A small file system in memory. It is unmounted when this value is dropped.
-struct Mounted {
-    folder: tempfile::TempDir,
+fn reserve(mounted: &MemoryDisk) -> PathBuf {
+    mounted.path().join("data/controlplane/reserve")
 }
 
-impl Mounted {
-    fn new() -> Result<Option<Mounted>> {
-        let folder = scratch_folder("mounted")?;
-        let size = format!("size={SYSTEM_MIB}m");
-        let status =
-            Command::new("mount").args(["-t", "tmpfs", "-o", &size, "pollux-abuse"]).arg(folder.path()).status();
-        match status {
-            Ok(status) if status.success() => Ok(Some(Mounted { folder })),
-            _ => Ok(None),
-        }
-    }
-
-    fn path(&self) -> &Path {
-        self.folder.path()
-    }
-
-    fn reserve(&self) -> PathBuf {
-        self.path().join("data/controlplane/reserve")
-    }
-
-    fn free(&self) -> Result<u64> {
-        let stat = rustix::fs::statvfs(self.path())?;
-        Ok(stat.f_bavail * stat.f_frsize)
-    }
-
-    /// Fills the file system with another file until only `left` bytes are free.
-    fn crowd(&self, name: &str, left: u64) -> Result<PathBuf> {
-        let path = self.path().join(name);
-        let file = std::fs::File::create(&path)?;
-        let take = self.free()?.saturating_sub(left);
-        rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, take)?;
-        Ok(path)
-    }
-
-    /// Leaves no space for the next start of a stopped node. A starting data plane replaces its file of counters, and
-    /// the control plane could take the space of the old file in between. A hard link keeps that space in use.
-    fn crowd_next_start(&self, name: &str) -> Result<PathBuf> {
-        std::fs::hard_link(self.path().join("data/run/counters"), self.path().join(format!("{name}-counters")))?;
-        self.crowd(name, 0)
-    }
-}
-
-impl Drop for Mounted {
-    fn drop(&mut self) {
-        // A lazy unmount, since a process that is ending may still have files open.
-        let _ = Command::new("umount").arg("-l").arg(self.path()).status();
-    }
+/// Leaves no space for the next start of a stopped node. A starting data plane replaces its file of counters, and
+/// the control plane could take the space of the old file in between. A hard link keeps that space in use.
+fn crowd_next_start(mounted: &MemoryDisk, name: &str) -> Result<PathBuf> {
+    std::fs::hard_link(mounted.path().join("data/run/counters"), mounted.path().join(format!("{name}-counters")))?;
+    mounted.crowd(name, 0)
 }
 
 pub fn run(own: &[String]) -> Result<()> {
-    let Some(mounted) = Mounted::new()? else {
+    let Some(mounted) = MemoryDisk::mount(SYSTEM_MIB)? else {
         println!("skipped: a file system of its own cannot be mounted here (needs root)");
         return Ok(());
     };
@@ -124,12 +81,12 @@ pub fn run(own: &[String]) -> Result<()> {
 }
 
 /// Other programs leave no space at all. The node is killed, starts again, and accepts records and topics.
-fn start_on_the_reserve(node: &mut Pollux, mounted: &Mounted, topic: &mut FilledTopic) -> Result<()> {
+fn start_on_the_reserve(node: &mut Pollux, mounted: &MemoryDisk, topic: &mut FilledTopic) -> Result<()> {
     goes_on(topic, 1)?;
-    let reserve = || Ok::<_, std::io::Error>(std::fs::metadata(mounted.reserve())?.len());
+    let reserve = || Ok::<_, std::io::Error>(std::fs::metadata(reserve(mounted))?.len());
     let whole = reserve()?;
     node.kill(ProcessesToKill::Everything)?;
-    let crowd = mounted.crowd_next_start("all-of-it")?;
+    let crowd = crowd_next_start(mounted, "all-of-it")?;
     node.start().map_err(|fault| format!("no start on a full file system: {fault}\n{}", node.log_tail()))?;
     goes_on(topic, 3)?;
     topic.verify()?;
@@ -144,9 +101,9 @@ fn start_on_the_reserve(node: &mut Pollux, mounted: &Mounted, topic: &mut Filled
 
 /// Without the reserve, the control plane cannot append to the metadata log. It stops with an error, is started again
 /// with a growing pause, and works when there is space. Clients can produce and fetch all the time.
-fn quorum(node: &Pollux, mounted: &Mounted) -> Result<()> {
+fn quorum(node: &Pollux, mounted: &MemoryDisk) -> Result<()> {
     node.running()?.allow_restarts("controlplane", &[EXIT_TEMPORARY]);
-    std::fs::remove_file(mounted.reserve())?;
+    std::fs::remove_file(reserve(mounted))?;
     let crowd = mounted.crowd("more-of-it", 0)?;
     let mut failed = 0;
     for number in 0..TOPICS_MAX {
@@ -178,13 +135,13 @@ fn quorum(node: &Pollux, mounted: &Mounted) -> Result<()> {
 
 /// A node that starts without space and without a reserve logs the reason and tries again. The operator does not have
 /// to start it again.
-fn start_without_reserve(node: &mut Pollux, mounted: &Mounted) -> Result<()> {
+fn start_without_reserve(node: &mut Pollux, mounted: &MemoryDisk) -> Result<()> {
     let told = |log: &str| log.matches("make room on its file system").count();
     let before = told(&node.logged()?);
     node.kill(ProcessesToKill::Everything)?;
     // The control plane may not have made the reserve again yet.
-    let _gone = std::fs::remove_file(mounted.reserve());
-    let crowd = mounted.crowd_next_start("the-rest")?;
+    let _gone = std::fs::remove_file(reserve(mounted));
+    let crowd = crowd_next_start(mounted, "the-rest")?;
     node.launch()?;
     node.running()?.allow_restarts("controlplane", &[EXIT_TEMPORARY]);
     wait::until("a start without room to say so", PATIENCE, || Ok((told(&node.logged()?) > before).then_some(())))

@@ -91,6 +91,26 @@ impl<A: Application> Campaign<A> {
         &self.application
     }
 
+    pub(super) fn output_topics(&self) -> impl Iterator<Item = &str> {
+        self.outputs.iter().map(Output::topic)
+    }
+
+    /// Kills all instances.
+    pub(super) fn stop(&mut self) {
+        self.instances.clear();
+    }
+
+    /// Starts the instances in a restored cluster. `adopt` leads the application there, and returns the steps of its
+    /// restored input.
+    pub(super) fn move_to(&mut self, broker: SocketAddr, adopt: impl FnOnce(&mut A) -> Result<u64>) -> Result<()> {
+        self.steps = adopt(&mut self.application)?;
+        self.broker = broker;
+        self.outputs.iter_mut().for_each(|output| output.move_to(broker));
+        self.reconnect()?;
+        self.instances = (0..A::INSTANCES).map(|number| self.launch(number)).collect::<Result<_>>()?;
+        Ok(())
+    }
+
     /// Runs until the output is complete and right. The instances go on afterwards.
     pub(super) fn run(&mut self) -> Result<Value> {
         self.kill_in_turns().and_then(|()| self.wait_for_output()).map_err(|fault| self.explain(&fault))

@@ -23,6 +23,7 @@ pub use groups::broker_settings;
 pub(crate) use groups::quick_rebalances;
 pub(crate) use instance::JavaProgram;
 pub(crate) use libraries::python_program;
+pub(crate) use streams::RestorableStreams;
 
 /// The applications that also run through the faults of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, clap::ValueEnum)]

@@ -22,6 +22,10 @@ pub(super) fn now() -> Result<WallMillis> {
     Ok(WallMillis(i64::try_from(SystemTime::UNIX_EPOCH.elapsed()?.as_millis())?))
 }
 
+fn text(bytes: Option<&[u8]>) -> String {
+    String::from_utf8_lossy(bytes.unwrap_or_default()).into_owned()
+}
+
 /// A topic that the test writes, without transactions.
 pub(super) struct Input {
     broker: SocketAddr,
@@ -59,6 +63,18 @@ impl Input {
             succeeded("Produce", result.map(|result| result.error_code))?;
         }
         Ok(())
+    }
+
+    pub(super) fn topic(&self) -> &str {
+        &self.topic
+    }
+
+    /// Goes on in a restored cluster. Only the records that it has count as written.
+    pub(super) fn move_to(&mut self, broker: SocketAddr) -> Result<()> {
+        self.broker = broker;
+        self.written.clear();
+        let mut reader = CommittedReader::new(broker, &self.topic, self.partitions)?;
+        reader.read(|record| self.written.entry(text(record.key)).or_default().push(text(record.value)))
     }
 
     pub(super) fn written(&self) -> &Values {
@@ -109,8 +125,12 @@ impl Output {
 
     /// Reads what was committed since the last call.
     pub(super) fn read(&mut self) -> Result<()> {
-        let text = |bytes: Option<&[u8]>| String::from_utf8_lossy(bytes.unwrap_or_default()).into_owned();
         self.reader.read(|record| self.found.entry(text(record.key)).or_default().push(text(record.value)))
+    }
+
+    /// `read_again` then reads from this broker.
+    pub(super) fn move_to(&mut self, broker: SocketAddr) {
+        self.broker = broker;
     }
 
     /// Reads everything again, on a new connection.

@@ -1,13 +1,14 @@
 //! Two instances of a Kafka Streams application count words, and join orders with payments.
 
-use super::campaign::{Application, Campaign};
+use super::campaign::{Application, Campaign, RunningApplication};
 use super::groups::ensure_type;
 use super::instance::JavaProgram;
-use super::records::{Input, Order, Output, Values};
+use super::records::{Input, Order, Output, Values, count};
 use crate::Result;
 use crate::cases::case::CaseContext;
 use base::Random;
 use harness::scratch_folder;
+use serde_json::Value;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::process::Command;
@@ -45,6 +46,48 @@ pub(super) fn start(context: &CaseContext<'_>, protocol: &'static str) -> Result
     let counts = Output::create(context, "counts", PARTITIONS, Order::Fixed)?;
     let pairs = Output::create(context, "pairs", PARTITIONS, Order::Any)?;
     Campaign::start(context, application, vec![counts, pairs])
+}
+
+/// The application in a cluster that is destroyed and restored. The first broker leads all of `topics`.
+pub(crate) struct RestorableStreams(Campaign<CountAndJoin>);
+
+impl RestorableStreams {
+    pub(crate) fn start(context: &CaseContext<'_>, protocol: &'static str) -> Result<RestorableStreams> {
+        start(context, protocol).map(RestorableStreams)
+    }
+
+    /// Those of the input and the output.
+    pub(crate) fn topics(&self) -> Vec<String> {
+        let CountAndJoin { lines, orders, payments, .. } = self.0.application();
+        let inputs = [lines, orders, payments].map(Input::topic);
+        inputs.into_iter().chain(self.0.output_topics()).map(str::to_owned).collect()
+    }
+
+    pub(crate) fn work(&mut self) -> Result<()> {
+        self.0.work()
+    }
+
+    pub(crate) fn stop(&mut self) {
+        self.0.stop();
+    }
+
+    /// Starts the instances without their local state. The expected output then follows from the restored input.
+    pub(crate) fn resume_at(&mut self, broker: SocketAddr) -> Result<()> {
+        self.0.move_to(broker, |application| {
+            application.broker = broker;
+            for instance in 0..CountAndJoin::INSTANCES {
+                std::fs::remove_dir_all(application.scratch.path().join(instance.to_string()))?;
+            }
+            let CountAndJoin { lines, orders, payments, .. } = application;
+            [&mut *lines, orders, payments].into_iter().try_for_each(|input| input.move_to(broker))?;
+            Ok(count(lines.written()) as u64)
+        })
+    }
+
+    /// Waits until the output is complete and right. Returns some counts.
+    pub(crate) fn finish(&mut self) -> Result<Value> {
+        self.0.finish()
+    }
 }
 
 impl Application for CountAndJoin {

@@ -3,6 +3,7 @@
 
 use clap::{Parser, Subcommand};
 use pollux_tests::applications::{self, ExactlyOnce};
+use pollux_tests::cluster::backup::{BackupFaults, Disaster};
 use pollux_tests::cluster::changes::balance::Balancing;
 use pollux_tests::cluster::changes::decay::Decay;
 use pollux_tests::cluster::changes::growth::Growth;
@@ -123,6 +124,10 @@ enum Campaign {
     /// Kill a broker of Pollux and its neighbours in a cluster of Kafka 3.9, under load
     #[command(name = "kafka-3.9")]
     Kafka39(OlderKafka),
+    /// Destroy all nodes under load, restore their backup into a new cluster of Pollux, and let the applications go on
+    Backup(Disaster),
+    /// Kill backups and restores under a load of transactions, and let their stores fail
+    BackupFaults(BackupFaults),
     /// Move tiered partitions between brokers that share a directory
     TierReplicas,
     /// Run Kafka's tools for the quorum, features, reassignments and elections, under load
@@ -281,8 +286,10 @@ fn ensure_possible(arguments: &Arguments, campaigns: &[Campaign]) -> Result<()> 
             return Err(format!("{pair} on one cluster: tests/CLUSTERS.md lists the orders that work").into());
         }
         let is_measurement = matches!(campaign, Failover(_) | FailoverScale(_) | Steady(_) | Throughput(_) | Shapes(_));
-        let has_fixed_security =
-            matches!(campaign, Application { .. } | Growth(_) | Migration(_) | Kafka39(_) | TierReplicas);
+        let has_fixed_security = matches!(
+            campaign,
+            Application { .. } | Growth(_) | Migration(_) | Kafka39(_) | TierReplicas | Backup(_) | BackupFaults(_)
+        );
         if arguments.secure && (is_measurement || has_fixed_security) {
             return Err("--secure does not work with this campaign: tests/CLUSTERS.md lists those that take it".into());
         }
@@ -320,6 +327,8 @@ fn run(arguments: &Arguments, campaigns: Vec<Campaign>) -> Result<()> {
         Campaign::Growth(growth) => growth.run(options(arguments, Product::Pollux), arguments.rate),
         Campaign::Migration(migration) => migration.run(options(arguments, Product::Kafka), arguments.rate),
         Campaign::Kafka39(older) => older.run(&options(arguments, Product::Kafka), arguments.rate),
+        Campaign::Backup(disaster) => disaster.run(options(arguments, arguments.against)),
+        Campaign::BackupFaults(faults) => faults.run(&options(arguments, arguments.against), arguments.seed),
         Campaign::TierReplicas => tier_replicas::run(options(arguments, arguments.against)),
         Campaign::Failover(ref failover) => failover.measure(|product| options(arguments, product)),
         Campaign::FailoverScale(ref scale) => scale.measure(options(arguments, Product::Pollux)),

@@ -34,9 +34,20 @@ pub(super) fn move_on(cluster: &mut Cluster, topic: &str) -> Result<()> {
 
 /// Starts the nodes that are down, and elects one. If that node fails, its successor takes over.
 pub(super) fn move_to(cluster: &mut Cluster, topic: &str, id: i32) -> Result<()> {
+    reassign(cluster, topic, |partition| id + partition)
+}
+
+/// The same, but this node leads all partitions.
+pub(super) fn move_all_to(cluster: &mut Cluster, topic: &str, id: i32) -> Result<()> {
+    reassign(cluster, topic, |_| id)
+}
+
+/// `leader_of` gives the node for each partition. After the last node, it counts on in a ring.
+fn reassign(cluster: &mut Cluster, topic: &str, leader_of: impl Fn(i32) -> i32) -> Result<()> {
     let nodes = cluster.members.len() as i32;
+    let in_ring = |id: i32| 1 + (id - 1) % nodes;
     let partition = |partition_index| {
-        let replicas = (0..nodes).map(|step| 1 + (id - 1 + partition_index + step) % nodes);
+        let replicas = (0..nodes).map(|step| in_ring(leader_of(partition_index) + step));
         ReassignablePartition { partition_index, replicas: Some(replicas.collect()), ..Default::default() }
     };
     let partitions = (0..eventually(|| cluster.partitions(topic))?.len() as i32).map(partition).collect();
@@ -49,9 +60,9 @@ pub(super) fn move_to(cluster: &mut Cluster, topic: &str, id: i32) -> Result<()>
     })?;
     eventually(|| {
         cluster.recover()?;
-        match current(cluster, topic)? {
-            leader if leader == id => Ok(()),
-            leader => Err(format!("node {leader} leads {topic} instead of node {id}").into()),
+        match cluster.partitions(topic)?.iter().find(|it| it.leader_id != in_ring(leader_of(it.partition_index))) {
+            None => Ok(()),
+            Some(partition) => Err(format!("another node should lead this partition of {topic}: {partition:?}").into()),
         }
     })
 }

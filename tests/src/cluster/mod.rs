@@ -3,6 +3,7 @@
 
 pub mod admin_tools;
 mod as_broker;
+pub mod backup;
 pub mod changes;
 pub(crate) mod command_line;
 pub mod commands;

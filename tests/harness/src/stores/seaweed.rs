@@ -105,10 +105,14 @@ impl Seaweed {
         self.relay = Some(relay);
     }
 
+    pub fn location(&self, prefix: &str) -> String {
+        format!("s3://{BUCKET}/{prefix}")
+    }
+
     /// The settings, as `KEY=VALUE`, of a node of Pollux that stores its objects under this prefix.
     pub fn node_settings(&self, prefix: &str) -> Vec<String> {
         vec![
-            format!("tier.store=s3://{BUCKET}/{prefix}"),
+            format!("tier.store={}", self.location(prefix)),
             format!("tier.endpoint=http://{}", self.address()),
             format!("tier.region={REGION}"),
             format!("tier.access_key_id={ACCESS_KEY}"),

@@ -8,6 +8,7 @@ pub(crate) mod place;
 mod program;
 pub(crate) mod queue;
 mod scenes;
+pub(crate) mod worker;
 
 use super::instance::JavaProgram;
 use super::libraries::{installed, python_program};

@@ -80,6 +80,15 @@ impl Queue {
         &self.place
     }
 
+    /// Goes on in a restored cluster, whose log ends at `end`, and knows no producer.
+    pub(super) fn move_to(&mut self, bootstrap: &[SocketAddr], end: i64) -> Result<()> {
+        self.place.bootstrap = bootstrap.to_vec();
+        self.place.topic_id = harness::topics::topic_id(bootstrap[0], &self.place.topic)?;
+        self.end = end;
+        self.sequence = 0;
+        Ok(())
+    }
+
     /// Changes settings of the group, and waits until each broker knows them.
     pub(crate) fn configure(&self, settings: &[(&str, &str)]) -> Result<()> {
         let configs = settings.iter().map(|&(name, value)| AlterableConfig {

@@ -1,0 +1,108 @@
+//! Damages one object of a backup at a time. A restore must then be right, or fail and go on after the repair.
+
+use super::logs::Restored;
+use super::store::{BackupStore, Point};
+use super::trials::{Trials, with_target};
+use crate::Result;
+use crate::cluster::tier::setup::ensure;
+use crate::commands::invocation::expect_text;
+use base::Random;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+const POINTS: usize = 3;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Damage {
+    Bit,
+    Removal,
+    Cut,
+    /// The object gets the content of another one of its kind, whose checksums are right.
+    Swap,
+}
+
+const DAMAGES: [Damage; 4] = [Damage::Bit, Damage::Removal, Damage::Cut, Damage::Swap];
+
+pub(super) fn run(trials: &mut Trials, folder: &Path, rounds: usize) -> Result<()> {
+    let store = BackupStore::directory(folder);
+    (0..POINTS).try_for_each(|_| trials.back_up(&store).map(drop))?;
+    let newest = Point::of(&store.newest(trials.source())?)?;
+    let packs = files_below(&folder.join("packs"))?;
+    let points = files_below(&folder.join("points"))?;
+    ensure(packs.len() >= POINTS && points.len() == POINTS, format!("the store has {packs:?} and {points:?}"))?;
+    // Each victim comes with another object of its kind.
+    let last_pack = packs.len() - 1;
+    let victims = [(&packs, last_pack), (&points, POINTS - 1), (&packs, 0), (&points, 0)];
+    let mut failed_restores = 0;
+    for round in 0..rounds {
+        let (objects, index) = victims[round % victims.len()];
+        let damage = DAMAGES[(round + round / victims.len()) % DAMAGES.len()];
+        let path = &objects[index];
+        let whole = fs::read(path)?;
+        apply(damage, path, &objects[1], trials.random())?;
+        // Nothing tells that a store has had a point at either end of its list.
+        let is_visible = damage != Damage::Removal || objects == &packs;
+        let has_failed = trial(trials, &store, newest, is_visible, || Ok(fs::write(path, &whole)?));
+        failed_restores +=
+            usize::from(has_failed.map_err(|fault| format!("{damage:?} of {}: {fault}", path.display()))?);
+    }
+    ensure(rounds == 0 || failed_restores > 0, "no damage has stopped a restore")?;
+    println!("of {rounds} damaged objects, {failed_restores} have stopped a restore until their repair");
+    Ok(())
+}
+
+/// Returns whether the damage has stopped the restore.
+fn trial(
+    trials: &mut Trials,
+    store: &BackupStore,
+    newest: Point,
+    is_visible: bool,
+    repair: impl Fn() -> Result<()>,
+) -> Result<bool> {
+    let verified = store.command(trials.source(), "verify").run()?;
+    ensure(verified.code == Some(1) || verified.success && !is_visible, format!("verify says {verified:?}"))?;
+    let has_failed = with_target(|target| {
+        let first = store.command(target, "restore --yes --json").run()?;
+        if first.success {
+            let point = Point::of(&serde_json::from_str(&first.out)?)?;
+            // An older point is no surprise only if the newest one has vanished without a trace.
+            ensure(point.number == newest.number || !is_visible, format!("the restore has taken {point:?}"))?;
+            return trials.audit(target, point).map(|_| false);
+        }
+        ensure(
+            first.code == Some(1) && !verified.success,
+            format!("verify says {verified:?}, and a restore {first:?}"),
+        )?;
+        expect_text(&first.err, "packs/").or_else(|_| expect_text(&first.err, "point"))?;
+        let partial = Restored::read(target)?;
+        trials.load().ledger().ensure_nothing_foreign(&partial)?;
+        ensure(partial.groups.values().all(|offsets| offsets.is_empty()), "a failed restore has left offsets")?;
+        repair()?;
+        trials.audit(target, Point::of(&store.restore(target, "")?)?).map(|_| true)
+    })?;
+    repair()?;
+    store.verify(trials.source()).map(|()| has_failed)
+}
+
+fn apply(damage: Damage, path: &Path, other: &Path, random: &mut Random) -> Result<()> {
+    let mut bytes = fs::read(path)?;
+    let position = random.below(bytes.len() as u64) as usize;
+    match damage {
+        Damage::Bit => bytes[position] ^= 1 << random.below(8),
+        Damage::Removal => return Ok(fs::remove_file(path)?),
+        Damage::Cut => bytes.truncate(position),
+        Damage::Swap => bytes = fs::read(other)?,
+    }
+    Ok(fs::write(path, bytes)?)
+}
+
+/// In the order of their names, which is that of their age.
+fn files_below(folder: &Path) -> Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(folder)? {
+        let path = entry?.path();
+        files.extend(if path.is_dir() { files_below(&path)? } else { vec![path] });
+    }
+    files.sort();
+    Ok(files)
+}
