@@ -4,7 +4,7 @@ groups:
   - name: pollux-nodes
     rules:
       - alert: PolluxNodeDown
-        expr: up{job=~".*pollux.*"} == 0
+        expr: up{job=~".*pollux.*", component!="backup"} == 0
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -443,3 +443,38 @@ groups:
           summary: "{{ $labels.instance }} cannot delete remote segments, so they outlive their retention."
           description: >-
             The log has the answer of the store. Check the right to delete, and whether the bucket locks its objects.
+
+  - name: pollux-backup
+    rules:
+      - alert: PolluxBackupDown
+        expr: up{job=~".*pollux.*", component="backup"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Prometheus cannot scrape the backup at {{ $labels.instance }}."
+          description: >-
+            Check that `pollux backup run --continuous` runs, and that Prometheus can reach the address of `--metrics`.
+            A run ends if another one writes to its store.
+
+      - alert: PolluxBackupOld
+        expr: pollux_backup_age_seconds > 15 * 60
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "The backup at {{ $labels.instance }} has made no restore point for {{ $value | humanizeDuration }}."
+          description: >-
+            A disaster would lose all newer records. The log of the backup names a failure of the cluster or the store.
+            If there is none, the backup is still copying: check `--rate` and `--interval`.
+
+      # A backup that has been down for long counts its findings before the first scrape, so no increase shows them.
+      - alert: PolluxBackupMissedRecords
+        expr: >-
+          increase(pollux_backup_findings_total{kind=~"expired|truncated"}[1h]) > 0
+          or (pollux_backup_findings_total{kind=~"expired|truncated"} > 0
+          unless last_over_time(pollux_backup_findings_total[30m] offset 30m))
+        labels: {severity: warning}
+        annotations:
+          summary: "The backup at {{ $labels.instance }} has found {{ $labels.kind }} records."
+          description: >-
+            The log of the backup names the partitions. Expired records were deleted before their copy, so raise the
+            retention or the rate. Truncated ones are now only in older restore points. backup.md has the details.

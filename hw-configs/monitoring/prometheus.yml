@@ -17,3 +17,9 @@ scrape_configs:
   - job_name: pollux
     static_configs:
       - targets: ["127.0.0.1:9644", "127.0.0.1:9645", "127.0.0.1:9646"]
+
+  # Name the address of `pollux backup run --continuous --metrics`, such as "127.0.0.1:9681". The alerts need the label.
+  - job_name: pollux-backup
+    static_configs:
+      - targets: []
+        labels: {component: backup}

@@ -45,10 +45,10 @@ deb-files() {
     strip --remove-section=.comment -o "$root/usr/bin/pollux" "$2"
     install-shared "$root/usr"
     mv "$root"/usr/share/zsh/{site-functions,vendor-completions}
-    mv "$root/usr/share/pollux/systemd/pollux.service" "$root$units"
+    mv "$root"/usr/share/pollux/systemd/*.service "$root$units"
     # systemd would prefer an executable in /usr/local.
-    sed -i 's|^ExecStart=|&/usr/bin/|' "$root$units/pollux.service"
-    install -D -m 644 -t "$root/etc/pollux" "$here/pollux.toml"
+    sed -i 's|^ExecStart=|&/usr/bin/|' "$root$units"/*.service
+    install -D -m 644 -t "$root/etc/pollux" "$here"/{pollux.toml,backup.env}
     rm "$root"/usr/share/doc/pollux/{LICENSE,THIRD-PARTY-LICENSES}
     install -m 644 -t "$doc" "$here/debian/copyright" "$work/THIRD-PARTY-LICENSES"
     cat >"$doc/changelog" <<END
@@ -67,7 +67,7 @@ deb-build() {
     cp "$here/debian/control" "$doc/changelog" "$work/debian"
     gzip -9 --no-name "$doc"/{changelog,THIRD-PARTY-LICENSES} "$root"/usr/share/man/man1/*
     install -D -m 755 -t "$root/DEBIAN" "$here"/debian/{postinst,prerm,postrm}
-    echo /etc/pollux/pollux.toml >"$root/DEBIAN/conffiles"
+    printf '%s\n' /etc/pollux/{pollux.toml,backup.env} >"$root/DEBIAN/conffiles"
     (cd "$root" && find . -type f ! -path './DEBIAN/*' ! -path './etc/*' -printf '%P\n' | sort | xargs -d '\n' md5sum) \
         >"$root/DEBIAN/md5sums"
     env -C "$work" dpkg-shlibdeps "-Tdebian/$1.substvars" "debian/$1/usr/bin/pollux"

@@ -12,7 +12,7 @@ install-manual() {
 
     local manual=(controlplane/pollux/docs/*)
     local reference=(README.md {controlplane{,/client,/console,/tier},dataplane,nvme,perf{,/pgo}}/*.md
-        tests/conformance/known-differences.txt hw-configs/packages/systemd/pollux.service)
+        tests/conformance/known-differences.txt hw-configs/packages/systemd/*.service)
     for file in "${manual[@]}"; do places[$file]=doc/pollux/manual/${file##*/}; done
     for file in "${reference[@]}"; do places[$file]=doc/pollux/reference/$file; done
     # The pages take seconds, and are the same in each kind.

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import yaml
 from clients import TOPIC, Clients
-from servers import NODES, PATIENCE_SECONDS, ROOT, SHIPPED, Cluster, Prometheus, until
+from servers import NODES, PATIENCE_SECONDS, ROOT, SHIPPED, Backup, Cluster, Prometheus, http_get, until
 
 # What Grafana puts in for the variables of the dashboard.
 VARIABLES = {"job": "pollux", "instance": ".*", "topic": ".*", "group": ".*", "__rate_interval": "1m"}
@@ -32,10 +32,11 @@ def promtool(*words: str, text: str = "") -> subprocess.CompletedProcess[str]:
 
 
 def check_rule_cases(prometheus: Prometheus) -> None:
-    for words in [("check", "config", "prometheus.yml"), ("test", "rules", "alerts.test.yml")]:
+    files = sorted(SHIPPED.glob("*.test.yml"))
+    for words in [("check", "config", "prometheus.yml"), ("test", "rules", *map(str, files))]:
         result = promtool(*words)
         assert result.returncode == 0, result.stdout + result.stderr
-    tests = yaml.safe_load((SHIPPED / "alerts.test.yml").read_text())["tests"]
+    tests = [test for file in files for test in yaml.safe_load(file.read_text())["tests"]]
     cases = [case for test in tests for case in test["promql_expr_test"]]
     manual = (ROOT / "controlplane/pollux/docs/monitoring.md").read_text()
     rules = prometheus.rules()
@@ -98,7 +99,7 @@ def check_healthy(prometheus: Prometheus, cluster: Cluster) -> None:
     until("the metrics of the alerts", lambda: {name for name in used if not prometheus.query(name)}, WITHOUT_SAMPLES)
     assert set(re.findall(r"# TYPE (\w+)", cluster.page(1))) >= WITHOUT_SAMPLES
     assert prometheus.query('pollux_api_errors_total{error="TOPIC_ALREADY_EXISTS"}'), "the alerts spell errors so"
-    print(f"no alert fires, and the nodes have all {len(used)} metrics of the alerts")
+    print(f"no alert fires, and the nodes and the backup have all {len(used)} metrics of the alerts")
 
 
 def check_names(cluster: Cluster) -> None:
@@ -110,6 +111,21 @@ def check_names(cluster: Cluster) -> None:
     for file in ["alerts.yml", "dashboard.json"]:
         assert older.isdisjoint(re.findall(r"\w+", (SHIPPED / file).read_text())), f"{file} uses an older name"
     print(f"promtool objects only to the {len(older)} older names")
+
+
+def check_backup(prometheus: Prometheus, backup: Backup) -> None:
+    until("a restore point", lambda: bool(prometheus.query("pollux_backup_point > 0")))
+    kinds = {labels["kind"] for labels, _ in prometheus.query("pollux_backup_findings_total")}
+    assert kinds >= {"expired", "truncated"}, "an alert needs these kinds before their first finding"
+    objections = promtool("check", "metrics", text=http_get(f"http://{backup.target}/metrics"))
+    assert objections.returncode == 0, objections.stderr
+
+    def alerts() -> list[str]:
+        return [labels["alertname"] for labels, _ in prometheus.query(f'ALERTS{{instance="{backup.target}"}}')]
+
+    backup.kill()
+    until("the alert for a dead backup", alerts, ["PolluxBackupDown"])
+    print("the backup reports its restore points, and only its own alert notices its death")
 
 
 def check_dead_leader(prometheus: Prometheus, cluster: Cluster, lags: dict[str, int]) -> None:
@@ -135,7 +151,8 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as folder:
         with ExitStack() as cleanup:
             cluster = Cluster(cleanup, Path(folder))
-            prometheus = Prometheus(cleanup, Path(folder), cluster.targets)
+            backup = Backup(cleanup, Path(folder), cluster)
+            prometheus = Prometheus(cleanup, Path(folder), cluster.targets, backup.target)
             check_rule_cases(prometheus)
             clients = Clients(cluster.client_settings())
             clients.make_load()
@@ -144,6 +161,7 @@ def main() -> None:
             check_dashboard(prometheus, clients)
             check_healthy(prometheus, cluster)
             check_names(cluster)
+            check_backup(prometheus, backup)
             check_dead_leader(prometheus, cluster, lags)
         check_log(cluster)
 

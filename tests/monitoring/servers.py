@@ -140,13 +140,31 @@ class Cluster:
             yield
 
 
+class Backup:
+    """A continuous backup of the cluster into a directory."""
+
+    def __init__(self, cleanup: ExitStack, folder: Path, cluster: Cluster) -> None:
+        [self.target] = free_addresses(1)
+        properties = folder / "backup.properties"
+        properties.write_text("".join(f"{name}={value}\n" for name, value in cluster.client_settings().items()))
+        command = [os.environ["POLLUX_BIN"], "backup", "run", str(folder / "backup"), "--continuous", "--interval=2s"]
+        command += [f"--metrics={self.target}", f"--command-config={properties}"]
+        self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
+        cleanup.callback(self.kill)
+
+    def kill(self) -> None:
+        self._process.kill()
+        self._process.wait(PATIENCE_SECONDS)
+
+
 class Prometheus:
-    def __init__(self, cleanup: ExitStack, folder: Path, targets: list[str]) -> None:
+    def __init__(self, cleanup: ExitStack, folder: Path, targets: list[str], backup: str) -> None:
         [self._address] = free_addresses(1)
         config = yaml.safe_load((SHIPPED / "prometheus.yml").read_text())
         config["global"] = {"scrape_interval": "2s", "evaluation_interval": "1s"}
         config["rule_files"] = [str(SHIPPED / name) for name in config["rule_files"]]
         config["scrape_configs"][0]["static_configs"][0]["targets"] = targets
+        config["scrape_configs"][1]["static_configs"][0]["targets"] = [backup]
         (folder / "prometheus.yml").write_text(yaml.safe_dump(config))
         command = ["prometheus", f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/series"]
         command.append(f"--web.listen-address={self._address}")

@@ -101,6 +101,12 @@ def wait_for_node(host: str = "127.0.0.1") -> None:
     wait_until(f"the node on {host} was ready", lambda: page(host, "/ready"))
 
 
+def wait_for_restore_point() -> None:
+    """Asks the address that the unit of the backup has by default."""
+    sample = re.compile("^pollux_backup_point [1-9]", re.MULTILINE)
+    wait_until("the backup had a restore point", lambda: sample.search(page("127.0.0.1", "/metrics", 9681) or ""))
+
+
 def serves_first_record(*pollux: Word) -> None:
     run(*pollux, "topic", "create", "greetings")
     run(*pollux, "produce", "greetings", stdin="hello\n")

@@ -1,5 +1,6 @@
 """The tar archive, the checksums, and the errors of the script that builds them."""
 
+import re
 from pathlib import Path
 
 from programs import HW_CONFIGS, attempt, package, run, running_node, serves_first_record
@@ -11,6 +12,11 @@ def test_the_archive_is_complete_and_runs(folder: Path) -> None:
     assert ".TH" in (share / "man/man1/pollux-start.1").read_text()
     assert "-F" in run("bash", "-c", '. "$0" && complete -p pollux', share / "bash-completion/completions/pollux")
     run("diff", "--recursive", HW_CONFIGS / "monitoring", share / "pollux/monitoring")
+    run("diff", "--recursive", HW_CONFIGS / "packages/systemd", share / "pollux/systemd")
+    run("diff", HW_CONFIGS / "packages/backup.env", share / "pollux/examples")
+    for unit in (share / "pollux/systemd").glob("*.service"):
+        (name,) = re.findall(r"^Documentation=man:(.*)\(1\)$", unit.read_text(), re.MULTILINE)
+        assert (share / f"man/man1/{name}.1").exists()
     works = (share / "doc/pollux/THIRD-PARTY-LICENSES").read_text().split("\n==== ")
     for name in ("aws-lc-sys ", "zstd-sys ", "tokio ", "The libraries of the web console"):
         assert any(work.startswith(name) and "Copyright" in work for work in works), name

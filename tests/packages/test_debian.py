@@ -4,9 +4,21 @@ import os
 import re
 from pathlib import Path
 
-from programs import Word, attempt, has_first_record, package, prepare_root, run, running_node, serves_first_record
+from programs import (
+    Word,
+    attempt,
+    has_first_record,
+    package,
+    prepare_root,
+    run,
+    running,
+    running_node,
+    serves_first_record,
+    wait_for_restore_point,
+)
 
 UNIT = "lib/systemd/system/pollux.service"
+BACKUP_UNIT = "lib/systemd/system/pollux-backup.service"
 # Of 100. `systemd-analyze security` prints a tenth of it.
 EXPOSURE_MAX = 15
 
@@ -22,16 +34,19 @@ def test_records_outlive_an_upgrade_a_removal_and_a_purge(root: Path) -> None:
         run("chroot", root, "apt-get", "install", "--yes", "--no-install-recommends", "/pollux.deb")
     else:
         run(*dpkg, "--install", "/pollux.deb")
-    verified = attempt("chroot", root, "systemd-analyze", "verify", "--man=no", f"/{UNIT}")
-    assert (verified.returncode, verified.stderr) == (0, "")
-    run("systemd-analyze", "security", "--offline=yes", f"--threshold={EXPOSURE_MAX}", root / UNIT)
+    for file in (UNIT, BACKUP_UNIT):
+        verified = attempt("chroot", root, "systemd-analyze", "verify", "--man=no", f"/{file}")
+        assert (verified.returncode, verified.stderr) == (0, "")
+        run("systemd-analyze", "security", "--offline=yes", f"--threshold={EXPOSURE_MAX}", root / file)
+    assert not list(root.glob("etc/systemd/system/*.wants/pollux*"))
 
-    unit = dict(re.findall(r"^(\w+)=(.*)$", (root / UNIT).read_text(), re.MULTILINE))
+    unit = assignments(root / UNIT)
     start = ["chroot", f"--userspec={unit['User']}:{unit['Group']}", root, *unit["ExecStart"].split()]
     nobody: list[Word] = ["chroot", "--userspec=nobody:nogroup", root]
     with running_node(*start):
         serves_first_record(*nobody, "pollux")
-    for private in ("/etc/pollux/pollux.toml", "/var/lib/pollux/namespace"):
+        store = back_up_as_the_unit_does(root)
+    for private in ("/etc/pollux/pollux.toml", "/etc/pollux/backup.env", "/var/lib/pollux/namespace"):
         assert "Permission denied" in attempt(*nobody, "head", "-c0", private).stderr
 
     config = root / "etc/pollux/pollux.toml"
@@ -50,6 +65,24 @@ def test_records_outlive_an_upgrade_a_removal_and_a_purge(root: Path) -> None:
     assert "pollux" in run("chroot", root, "id", "--name", "--groups", "pollux").split()
     with running_node(*start):
         has_first_record(*nobody, "pollux")
+        run("chroot", root, "pollux", "backup", "restore", store, "--topic", "greetings=restored", "--yes")
+        assert run(*nobody, "pollux", "consume", "restored", "--from", "start", "--count", "1") == "hello\n"
+
+
+def assignments(file: Path) -> dict[str, str]:
+    return dict(re.findall(r"^(\w+)=(.*)$", file.read_text(), re.MULTILINE))
+
+
+def back_up_as_the_unit_does(root: Path) -> str:
+    """Returns the store, which has a restore point."""
+    unit = assignments(root / BACKUP_UNIT)
+    variables = assignments(root / unit["EnvironmentFile"].lstrip("/"))
+    run("chroot", root, "install", "-d", "-o", unit["User"], "-m", "700", f"/var/lib/{unit['StateDirectory']}")
+    start: list[Word] = ["chroot", f"--userspec={unit['User']}:{unit['Group']}", root, "env"]
+    start += [f"{name}={value}" for name, value in variables.items()]
+    with running(*start, "sh", "-c", f"exec {unit['ExecStart']}"):
+        wait_for_restore_point()
+    return variables["STORE"]
 
 
 def build_newer_release(root: Path) -> None:
