@@ -25,12 +25,10 @@ const DAMAGES: [Damage; 4] = [Damage::Bit, Damage::Removal, Damage::Cut, Damage:
 
 pub(super) fn run(trials: &mut Trials, folder: &Path, rounds: usize) -> Result<()> {
     let store = BackupStore::directory(folder);
-    (0..POINTS).try_for_each(|_| trials.back_up(&store).map(drop))?;
-    let newest = Point::of(&store.newest(trials.source())?)?;
+    let numbers = (0..POINTS).map(|_| Ok(trials.back_up(&store)?.number)).collect::<Result<Vec<_>>>()?;
     let packs = files_below(&folder.join("packs"))?;
     let points = files_below(&folder.join("points"))?;
     ensure(packs.len() >= POINTS && points.len() == POINTS, format!("the store has {packs:?} and {points:?}"))?;
-    // Each victim comes with another object of its kind.
     let last_pack = packs.len() - 1;
     let victims = [(&packs, last_pack), (&points, POINTS - 1), (&packs, 0), (&points, 0)];
     let mut failed_restores = 0;
@@ -40,8 +38,13 @@ pub(super) fn run(trials: &mut Trials, folder: &Path, rounds: usize) -> Result<(
         let path = &objects[index];
         let whole = fs::read(path)?;
         apply(damage, path, &objects[1], trials.random())?;
-        // Nothing tells that a store has had a point at either end of its list.
-        let is_visible = damage != Damage::Removal || objects == &packs;
+        // The newest point needs no older one, and nothing tells that a store has had a newer one.
+        let is_visible = objects == &packs || (index > 0 && damage != Damage::Removal);
+        if objects == &points {
+            let verified = store.command(trials.source(), &format!("verify --point {}", numbers[index])).run()?;
+            ensure(verified.code == Some(1), format!("{damage:?} of {}: verify says {verified:?}", path.display()))?;
+        }
+        let newest = numbers[POINTS - 1 - usize::from(path == &points[POINTS - 1] && damage == Damage::Removal)];
         let has_failed = trial(trials, &store, newest, is_visible, || Ok(fs::write(path, &whole)?));
         failed_restores +=
             usize::from(has_failed.map_err(|fault| format!("{damage:?} of {}: {fault}", path.display()))?);
@@ -55,7 +58,7 @@ pub(super) fn run(trials: &mut Trials, folder: &Path, rounds: usize) -> Result<(
 fn trial(
     trials: &mut Trials,
     store: &BackupStore,
-    newest: Point,
+    newest: u64,
     is_visible: bool,
     repair: impl Fn() -> Result<()>,
 ) -> Result<bool> {
@@ -65,8 +68,7 @@ fn trial(
         let first = store.command(target, "restore --yes --json").run()?;
         if first.success {
             let point = Point::of(&serde_json::from_str(&first.out)?)?;
-            // An older point is no surprise only if the newest one has vanished without a trace.
-            ensure(point.number == newest.number || !is_visible, format!("the restore has taken {point:?}"))?;
+            ensure(point.number == newest, format!("the restore has taken {point:?}"))?;
             return trials.audit(target, point).map(|_| false);
         }
         ensure(
