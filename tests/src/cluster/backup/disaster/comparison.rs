@@ -20,6 +20,14 @@ pub(super) struct Source {
     pub destroyed_ms: i64,
 }
 
+/// What the restore point says about the cleaner of the compacted topic.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Cleaner {
+    Lagged,
+    /// So a record may be missing whose successor came after the restore point.
+    Overtook,
+}
+
 pub(super) fn settings(client: &mut Client) -> Result<Settings> {
     let mut settings = Settings::new();
     for topic in client.metadata(None)?.topics.into_keys().filter(|topic| !base::is_internal_topic(topic)) {
@@ -39,7 +47,7 @@ fn has_transactions(topic: &str) -> bool {
 
 impl Source {
     /// Returns a line with the figures.
-    pub(super) fn compare(&self, restored: &Restored, point: Point) -> Result<String> {
+    pub(super) fn compare(&self, restored: &Restored, point: Point, cleaner: Cleaner) -> Result<String> {
         let settled = self.history.iter().rfind(|it| it.time_ms + SETTLING_MS <= point.time_ms);
         let settled = settled.ok_or("the restore point is older than the first look at the source")?;
         ensure(restored.logs.keys().eq(self.records.keys()), format!("the partitions are {:?}", restored.ends))?;
@@ -49,7 +57,7 @@ impl Source {
             let log = &restored.logs[partition];
             let end = restored.ends[partition];
             let due = settled.stable_ends.get(partition).copied().unwrap_or(0);
-            let compared = compare_log(partition, source, log, end).and_then(|missing| {
+            let compared = compare_log(partition, source, log, end, cleaner).and_then(|missing| {
                 ensure(end >= due, format!("it ends at {end}, and had reached {due} before the restore point"))?;
                 let is_excused = |offset: &&i64| has_transactions(&partition.topic) && **offset >= due;
                 match missing.iter().find(|offset| !is_excused(offset)) {
@@ -92,11 +100,11 @@ impl Source {
     }
 
     /// The compacted topic must be as after the first restore.
-    pub(super) fn compare_profiles(&self, client: &mut Client, first: &Restored) -> Result<()> {
+    pub(super) fn compare_profiles(&self, client: &mut Client, first: &Restored, cleaner: Cleaner) -> Result<()> {
         let ends = profiles::ends(client)?;
         logs::read_committed(client, &ends)?.iter().try_for_each(|(partition, log)| {
             let end = ends[partition];
-            let missing = compare_log(partition, &self.records[partition], log, end)?;
+            let missing = compare_log(partition, &self.records[partition], log, end, cleaner)?;
             ensure(
                 missing.is_empty() && end == first.ends[partition],
                 format!("{partition:?} lacks {missing:?} of {end}"),
@@ -107,13 +115,20 @@ impl Source {
 
 /// Fails if a restored record differs from that of the source. Returns the offsets before `end` that the restored log
 /// lacks, apart from those whose key has a later record in a compacted log.
-fn compare_log(partition: &TopicPartition, source: &Records, restored: &Records, end: i64) -> Result<Vec<i64>> {
+fn compare_log(
+    partition: &TopicPartition,
+    source: &Records,
+    restored: &Records,
+    end: i64,
+    cleaner: Cleaner,
+) -> Result<Vec<i64>> {
     let is_purged = partition.topic.ends_with("-repartition");
     let known_from = if is_purged { source.keys().next().copied().unwrap_or(end) } else { 0 };
     if let Some((offset, record)) = restored.range(known_from..).find(|(offset, it)| source.get(offset) != Some(it)) {
         return Err(format!("it has {record:?} instead of {:?}", source.get(offset)).into());
     }
-    let newest = BTreeMap::from_iter(restored.values().map(|record| (&record.key, record.offset)));
+    let successors = if cleaner == Cleaner::Overtook { source } else { restored };
+    let newest = BTreeMap::from_iter(successors.values().map(|record| (&record.key, record.offset)));
     let is_compacted = partition.topic == profiles::TOPIC;
     let missing = source.range(..end).filter(|(offset, record)| {
         let is_replaced = is_compacted && newest.get(&record.key) > Some(offset);
@@ -141,7 +156,9 @@ mod tests {
 
     #[test]
     fn changed_foreign_and_lost_records_are_found() {
-        let missing = |topic, keys| compare_log(&TopicPartition::new(topic, 0), &log("ab.ab"), &log(keys), 4).ok();
+        let missing = |topic, keys| {
+            compare_log(&TopicPartition::new(topic, 0), &log("ab.ab"), &log(keys), 4, Cleaner::Lagged).ok()
+        };
         assert_eq!(missing("plain", "ab.a"), Some(vec![]));
         assert_eq!(missing("plain", ".b.a"), Some(vec![0]));
         assert_eq!(missing("plain", "ab.c"), None);

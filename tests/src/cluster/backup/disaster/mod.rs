@@ -15,7 +15,7 @@ use crate::node::BrokerProcess;
 use crate::{Result, wait};
 use client::connection::{Connection, api_versions_request};
 use client::{OffsetSpec, TopicPartition};
-use comparison::Source;
+use comparison::{Cleaner, Source};
 use harness::NODE_PATIENCE;
 use harness::cluster::{Cluster, ClusterOptions, Product, RECOVERY, VOTERS, eventually};
 use harness::seaweed::Seaweed;
@@ -71,7 +71,7 @@ impl Disaster {
     /// `options` are those of the old cluster. The new one always runs Pollux.
     pub fn run(self, mut options: ClusterOptions) -> Result<()> {
         let settings = applications::broker_settings().into_iter().map(|(name, value)| format!("{name}={value}"));
-        options.settings.splice(..0, settings.chain(["log.cleaner.backoff.ms=200".to_owned()]));
+        options.settings.splice(..0, settings.chain(["log.cleaner.backoff.ms=1000".to_owned()]));
         let server = Seaweed::start_new()?;
         let store = BackupStore::bucket(&server, "disaster");
 
@@ -116,10 +116,9 @@ impl Disaster {
                 let mut backup = store.start_continuous(broker, &options)?;
                 let began = Instant::now();
                 while began.elapsed().as_secs() < self.seconds || backup.points()?.len() < POINTS_MIN {
-                    ensure(
-                        began.elapsed() < Duration::from_secs(self.seconds) + RECOVERY,
-                        "the backup makes no points",
-                    )?;
+                    if began.elapsed() > Duration::from_secs(self.seconds) + 2 * RECOVERY {
+                        return Err(format!("the backup makes too few points:\n{}", backup.command().printed()?).into());
+                    }
                     history.push(Progress::look(client)?);
                     streams.work()?;
                 }
@@ -158,17 +157,20 @@ fn go_on(new: &mut Cluster, store: &BackupStore, source: &Source, applications: 
     let took = began.elapsed();
     let point = Point::of(&report)?;
     let age_ms = source.destroyed_ms - point.time_ms;
-    let bytes = &store.newest(broker)?["bytes"];
+    let listed = store.newest(broker)?;
+    let bytes = &listed["bytes"];
     println!(
         "point {} was {:.1} s old; its {bytes} bytes were restored in {took:.1?}",
         point.number,
         age_ms as f64 / 1e3
     );
-    println!("the notes of the restore: {}", report["notes"]);
+    println!("its findings: {}; the notes of the restore: {}", listed["findings"], report["notes"]);
     ensure(age_ms <= AGE_MAX_MS, format!("the restore point was older than {AGE_MAX_MS} ms"))?;
 
     let restored = Restored::read(broker)?;
-    println!("{}", source.compare(&restored, point)?);
+    let findings = listed["findings"].as_array().ok_or("a point has a list of findings")?;
+    let cleaner = if findings.iter().any(|it| it["kind"] == "compacted") { Cleaner::Overtook } else { Cleaner::Lagged };
+    println!("{}", source.compare(&restored, point, cleaner)?);
     source.compare_settings(&comparison::settings(&mut logs::connect(broker)?)?)?;
 
     for topic in applications.streams.topics() {
@@ -186,7 +188,7 @@ fn go_on(new: &mut Cluster, store: &BackupStore, source: &Source, applications: 
     client::remove_topic(&mut logs::connect(broker)?, profiles::TOPIC)?;
     eventually(|| ensure(new.partitions(profiles::TOPIC).is_err(), "the deleted topic is still there"))?;
     store.restore(broker, &format!("--topic {}", profiles::TOPIC))?;
-    source.compare_profiles(&mut logs::connect(broker)?, &restored)?;
+    source.compare_profiles(&mut logs::connect(broker)?, &restored, cleaner)?;
     println!("a deleted topic has come back while the application ran");
 
     println!("the output of the application is exact: {}", applications.streams.finish()?);

@@ -14,11 +14,16 @@ use std::time::Duration;
 
 pub(super) const TOPIC: &str = "profiles";
 const PARTITIONS: i32 = 3;
-const SETTINGS: [(&str, &str); 3] =
-    [("cleanup.policy", "compact"), ("segment.ms", "500"), ("min.cleanable.dirty.ratio", "0")];
+/// The lag outlasts a round of the backup. Otherwise the cleaner may remove a record that a restore point needs.
+const SETTINGS: [(&str, &str); 4] = [
+    ("cleanup.policy", "compact"),
+    ("segment.ms", "1000"),
+    ("min.cleanable.dirty.ratio", "0"),
+    ("min.compaction.lag.ms", "5000"),
+];
 const KEYS: u64 = 300;
-const RECORDS_A_WRITE: usize = 30;
-const BETWEEN_WRITES: Duration = Duration::from_millis(100);
+const RECORDS_A_WRITE: usize = 60;
+const BETWEEN_WRITES: Duration = Duration::from_millis(250);
 
 pub(super) struct Profiles {
     written: BTreeMap<TopicPartition, Records>,
