@@ -8,7 +8,7 @@ use crate::produce::acknowledgements::PendingAck;
 use crate::produce::append_queue::{AppendOwner, BatchBytes, BatchState, ProduceId};
 use crate::produce::append_requests::AppendRequests;
 use crate::produce::check_queue::CheckQueue;
-use crate::produce::restore::{RestoreStep, Restores};
+use crate::produce::restore_turns::{RestoreStep, Restores};
 use crate::producers::producer_checks::KnownProducer;
 use crate::producers::refused_batches::{RefusedBatches, refused_batch};
 use crate::refusals::{of_append, of_validation};

@@ -7,7 +7,7 @@ use base::{Offset, ProducerEpoch, ProducerId, WallMillis};
 use batch::header::ProducerStamp;
 use batch::long_check::{CheckOutcome, LongCheck};
 use batch::restore::RestoredBatches;
-use batch::{AppendOrigin, AppendRules, BatchRefusal, BatchView, ValidationResult};
+use batch::{AppendOrigin, AppendRules, BatchRefusal, BatchView, CheckedBatch, ValidationResult};
 use bytes::Bytes;
 use handoff::{Acks, DirectRequestId, EntryIndex};
 use std::collections::VecDeque;
@@ -114,11 +114,39 @@ pub(crate) enum BatchState {
 #[derive(Debug)]
 pub(crate) struct RestoringAppend {
     /// `None` while a helper thread checks them.
-    pub batches: Option<RestoredBatches>,
+    batches: Option<RestoredBatches>,
     /// Where the log has to end before the next batch.
-    pub log_end: Offset,
+    log_end: Offset,
     /// The base offset of the first batch, once that is in the log.
-    pub first: Option<Offset>,
+    first: Option<Offset>,
+}
+
+impl RestoringAppend {
+    pub(crate) fn is_checked(&self) -> bool {
+        self.batches.is_some()
+    }
+
+    pub(crate) fn next_batch(&self) -> Option<CheckedBatch<'_>> {
+        self.batches.as_ref()?.first()
+    }
+
+    /// The next batch, which has this base offset, is in the log.
+    pub(crate) fn on_appended(&mut self, base_offset: Offset) {
+        self.first.get_or_insert(base_offset);
+        self.batches.as_mut().expect("the batches were checked").remove_first();
+    }
+
+    pub(crate) fn first(&self) -> Option<Offset> {
+        self.first
+    }
+
+    pub(crate) fn log_end(&self) -> Offset {
+        self.log_end
+    }
+
+    pub(crate) fn set_log_end(&mut self, end: Offset) {
+        self.log_end = end;
+    }
 }
 
 #[derive(Debug)]

@@ -9,6 +9,7 @@ pub(crate) mod append_requests;
 pub(crate) mod check_queue;
 pub(crate) mod coordinator_append;
 pub(crate) mod restore;
+pub(crate) mod restore_turns;
 
 use crate::effects::Context;
 use crate::partition_table::{Partition, PartitionTable};
