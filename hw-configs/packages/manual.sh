@@ -11,7 +11,7 @@ install-manual() {
     for file in hw-configs/packages/{systemd/*.conf,udev/*}; do places[$file]=pollux/${file#*/*/}; done
 
     local manual=(controlplane/pollux/docs/*)
-    local reference=(README.md {controlplane{,/client,/console,/tier},dataplane,nvme,perf{,/pgo}}/*.md
+    local reference=(README.md {controlplane{,/backup,/client,/console,/tier},dataplane,nvme,perf{,/pgo}}/*.md
         tests/conformance/known-differences.txt hw-configs/packages/systemd/*.service)
     for file in "${manual[@]}"; do places[$file]=doc/pollux/manual/${file##*/}; done
     for file in "${reference[@]}"; do places[$file]=doc/pollux/reference/$file; done

@@ -15,6 +15,8 @@ pub(crate) enum FindingKind {
     Truncated,
     /// Records were gone before they were copied.
     Expired,
+    /// The same in a topic without retention, where only a client can have deleted them.
+    Trimmed,
     /// Compaction ran ahead of the copy.
     Compacted,
     PartialTransactions,
@@ -32,12 +34,13 @@ pub(crate) struct Finding {
 pub(crate) struct Findings(Vec<Finding>);
 
 impl FindingKind {
-    pub const NAMES: [(FindingKind, &str); 8] = [
+    pub const NAMES: [(FindingKind, &str); 9] = [
         (FindingKind::Unreadable, "unreadable"),
         (FindingKind::Deleted, "deleted"),
         (FindingKind::Recreated, "recreated"),
         (FindingKind::Truncated, "truncated"),
         (FindingKind::Expired, "expired"),
+        (FindingKind::Trimmed, "trimmed"),
         (FindingKind::Compacted, "compacted"),
         (FindingKind::PartialTransactions, "partial_transactions"),
         (FindingKind::Damaged, "damaged"),

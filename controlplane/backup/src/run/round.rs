@@ -96,6 +96,7 @@ impl Rounds {
         let chosen = self.selection.topics(&metadata)?;
         let topics = without_unfinished_restores(cluster, point, &chosen)?;
         follow_topics(point, &self.selection, &topics);
+        read_topic_settings(cluster, point)?;
         let offsets_topic = metadata.topics.get(OFFSETS_TOPIC).filter(|_| !self.is_offsets_topic_denied);
         let offsets_topic = offsets_topic.map(|topic| topic.as_ref().map_err(Clone::clone)).transpose()?;
         follow_offsets_topic(point, offsets_topic);
@@ -117,7 +118,6 @@ impl Rounds {
                 return Err(again(format!("{} keeps getting shorter", source.name.subject())).into());
             }
         }
-        read_topic_settings(cluster, point)?;
         point.administration = read_administration(cluster, &mut point.findings)?;
         let copying = Copying { chain, sources: &sources, horizons: snapshots.horizon(), ends: &ends, outcome };
         copying.run(cluster, &mut self.pace, &self.metrics)?;

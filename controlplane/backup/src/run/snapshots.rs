@@ -3,10 +3,12 @@
 use super::sources::{Source, offsets_of};
 use client::{ClientResult, Cluster, ErrorKind, OffsetSpec, transactional_producers};
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// A producer that commits ten times in a second is busy in about one window of four.
 const WINDOWS: usize = 10;
+/// In a slow cluster, no window begins after this time. The point would be old, and long windows are seldom calm.
+const WINDOWS_TIME_MAX: Duration = Duration::from_secs(3);
 /// No multiple of it is a usual interval between commits.
 const BETWEEN_WINDOWS: Duration = Duration::from_millis(13);
 /// In these states, some partitions of a transaction may have its marker and others not.
@@ -34,6 +36,7 @@ impl Snapshots {
             visible => visible?,
         };
         let mut windows = Vec::new();
+        let began = Instant::now();
         loop {
             let before = offsets_of(cluster, sources, OffsetSpec::End)?;
             let ending =
@@ -41,7 +44,7 @@ impl Snapshots {
             let after = offsets_of(cluster, sources, OffsetSpec::End)?;
             let is_quiet = ending.is_empty() && before == after;
             windows.push(Window { before, ending, after });
-            if is_quiet || visible.is_empty() || windows.len() == WINDOWS {
+            if is_quiet || visible.is_empty() || windows.len() == WINDOWS || began.elapsed() > WINDOWS_TIME_MAX {
                 return Ok(Snapshots { windows, visible });
             }
             std::thread::sleep(BETWEEN_WINDOWS);

@@ -106,7 +106,9 @@ pub(super) fn follow_start(point: &mut Point, name: &TopicPartition, start: i64)
     if let Some(end) = due_from.filter(|end| *end < start) {
         let text =
             format!("{}: the offsets {end} to {} were deleted before they were copied", name.subject(), start - 1);
-        point.findings.add(FindingKind::Expired, text);
+        let topic = &point.topics[&name.topic];
+        let keeps_all = ["retention.ms", "retention.bytes"].iter().all(|name| topic.setting(name) == Some("-1"));
+        point.findings.add(if keeps_all { FindingKind::Trimmed } else { FindingKind::Expired }, text);
     }
 }
 

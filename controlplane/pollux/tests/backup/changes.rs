@@ -19,10 +19,11 @@ fn deleted_recreated_and_expired_records_are_reported_and_stay_in_the_backup() {
     site.produce("replaced", 100..120);
     site.produce("expiring", 10..30);
     site.text("topic trim expiring --before 25 --yes");
+    site.text("topic create young --set retention.ms=-1");
     site.produce("young", 0..5);
     site.text("topic trim young --before 2 --yes");
     let point = site.json("backup run store");
-    assert_eq!(kinds(&point), ["deleted", "recreated", "expired", "expired"], "{point}");
+    assert_eq!(kinds(&point), ["deleted", "recreated", "expired", "trimmed"], "{point}");
     assert!(point.to_string().contains("the offsets 10 to 24 were deleted before they were copied"), "{point}");
     assert_eq!(site.json("backup list store")["former_topics"][0]["name"], "deleted");
 
@@ -34,7 +35,7 @@ fn deleted_recreated_and_expired_records_are_reported_and_stay_in_the_backup() {
     assert_eq!([site.content("new"), site.content("rest")], [site.content("replaced"), site.content("expiring")]);
 
     // The retention leaves the newest point, and exactly the packs that it needs.
-    site.text("topic delete deleted old new rest --yes");
+    site.text("topic delete deleted old new rest young --yes");
     let before = files(&folder.path().join("store/packs"));
     site.text("backup run store --full --keep 0");
     let after = files(&folder.path().join("store/packs"));
