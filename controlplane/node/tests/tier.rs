@@ -1,9 +1,11 @@
 //! Tiered storage in the whole control plane. The topic "logs" has one rolled segment.
 
-use crate::common::cluster::{Cluster, STATIC_VOTERS};
+use crate::common::cluster::{Cluster, STATIC_VOTERS, member_options};
+use crate::common::disk::MemoryDisk;
 use crate::common::peer::respond;
 use crate::common::plane::Plane;
 use crate::common::{World, formatted, options};
+use crate::custody::lost_majority::{founder_disk, in_new_cluster};
 use crate::dead_letters::change;
 use crate::log::logged;
 use crate::security::topic;
@@ -211,6 +213,70 @@ fn a_topic_that_the_image_lacks_loses_its_objects_only_when_the_controller_agree
     assert_eq!(finish_tasks(cluster.node(leader)), []);
     cluster.cut_off.clear();
     cluster.pass(40 * SECOND);
+    assert_eq!(finish_tasks(cluster.node(leader)), [("delete", segment)]);
+}
+
+/// Recovers the quorum from an earlier state of the disk of the node that leads the metadata topic.
+fn recover(cluster: &mut Cluster, survivor: i32, source: &MemoryDisk) {
+    let plane = cluster.kill(survivor).plane.take().unwrap().restarted(2);
+    let lost: Vec<i32> = (1..=3).filter(|id| *id != survivor).collect();
+    lost.iter().for_each(|id| _ = cluster.kill(*id));
+    let options = member_options(survivor, &[STATIC_VOTERS, TIERING[0], TIERING[1], ONE_PARTITION]);
+    cluster.start(survivor, options, founder_disk(source, survivor, &lost, true)).connect(in_new_cluster(plane));
+    cluster.until_ready();
+}
+
+/// Appends a record about the segment to the metadata topic, under the present leader epoch.
+fn store_record(world: &mut World, segment: &RemoteSegment) {
+    let mut batch = BatchBuilder::new();
+    batch.append(world.now.wall, None, Some(&TierRecord::Segment(segment.clone()).encode()), &[]);
+    let (home, epoch) = (world.plane().assignment(TIER_TOPIC, 0).partition, world.plane().epoch(TIER_TOPIC, 0));
+    let log = world.plane().logs.entry(home).or_default();
+    batch.base_offset(log.end).leader_epoch(epoch);
+    log.batches.push((log.end, batch.build().into()));
+    log.end.0 += 1;
+}
+
+#[test]
+fn a_recovered_quorum_keeps_the_objects_of_topics_that_it_has_never_known() {
+    let mut unknown = copy_segment(&mut tiering_node(&[ONE_PARTITION]));
+    let mut deleted = unknown.clone();
+    unknown.partition.topic = TopicId(Uuid(404));
+    deleted.partition.topic = TopicId(Uuid(405));
+    let (mut cluster, leader) = tiering_cluster();
+    store_record(cluster.node(leader), &unknown);
+    let source = cluster.node(leader).disk.clone();
+    let lines = logged(|| {
+        recover(&mut cluster, leader, &source);
+        connect_process(cluster.node(leader));
+        store_record(cluster.node(leader), &deleted);
+        cluster.pass(60 * SECOND);
+    });
+    assert_eq!(finish_tasks(cluster.node(leader)), [("delete", deleted)]);
+    assert!(lines.iter().any(|line| line.contains("tier restore")), "{lines:?}");
+}
+
+#[test]
+fn a_recovered_quorum_keeps_the_objects_of_a_topic_that_became_tiered_later_until_it_is_deleted() {
+    let mut segment = copy_segment(&mut tiering_node(&[ONE_PARTITION]));
+    let (mut cluster, leader) = tiering_cluster();
+    let mut untiered = logs_on(leader);
+    untiered.topics[0].configs.clear();
+    assert_eq!(cluster.ask(leader, 7, &untiered).topics[0].error_code, 0);
+    cluster.pass(SECOND);
+    segment.partition = cluster.node(leader).plane().assignment("logs", 0).partition;
+    store_record(cluster.node(leader), &segment);
+    let source = cluster.node(leader).disk.clone();
+    recover(&mut cluster, leader, &source);
+    connect_process(cluster.node(leader));
+    // Without tiering, the data plane gives up the offsets that only the store has.
+    let survey = cluster.node(leader).plane().survey.as_mut().unwrap();
+    (survey.log_start, survey.local_start, survey.untiered_base) = (segment.end, segment.end, segment.end);
+    survey.rolled.clear();
+    cluster.pass(60 * SECOND);
+    assert_eq!(finish_tasks(cluster.node(leader)), []);
+    cluster.ask(leader, 5, &deletion_of("logs"));
+    cluster.pass(SECOND);
     assert_eq!(finish_tasks(cluster.node(leader)), [("delete", segment)]);
 }
 

@@ -12,7 +12,9 @@ pub(crate) mod ticket;
 use crate::metadata::startup::InitialVoter;
 use base::{BrokerEpoch, LeaderEpoch, NodeId, Now, Offset, PartitionId, PartitionIndex, TopicId, Uuid};
 use bytes::Bytes;
-use image::{BrokerRegistration, CowMap, MetadataImage, MetadataRecord, MetadataVersion, PartitionRegistration};
+use image::{
+    BrokerRegistration, CowMap, MetadataImage, MetadataRecord, MetadataVersion, PartitionRegistration, Resource,
+};
 use partitions::Survivors;
 use plan::{PartitionAtRisk, RecoveryPlan};
 use quorum::{MetaProperties, SnapshotId, Step};
@@ -26,7 +28,7 @@ use wire::MetadataRecordKind;
 /// The most metadata records that the lost quorum is taken to have written after the surviving log ends.
 const OFFSET_GAP: i64 = 10_000_000_000;
 /// The most elections, and the most changes of one partition, among those records. An epoch has room for 200 such gaps.
-const EPOCH_GAP: i32 = 10_000_000;
+const EPOCH_GAP: i32 = tier_manager::RECOVERY_EPOCH_GAP;
 /// Each of those records may have given out a block of 1,000 producer ids.
 const PRODUCER_ID_GAP: i64 = 1_000 * OFFSET_GAP;
 
@@ -80,6 +82,7 @@ pub fn recover_quorum(
     image.next_producer_id = Some(next_producer_id);
     image.cluster.controllers = CowMap::default();
     fence_brokers(&mut image, start.offset);
+    keep_remote_objects(&mut image);
     let survivors = Survivors::of(&image, &request.lost_brokers);
     let lowered_min_isr =
         if request.lowers_min_isr { min_isr::lower(&mut image, &survivors, &request.settings) } else { Vec::new() };
@@ -123,6 +126,18 @@ fn fence_brokers(image: &mut MetadataImage, start: Offset) {
     for (before, broker) in (1..).zip(image.cluster.brokers.clone().values()) {
         let fenced = BrokerRegistration { epoch: BrokerEpoch(start.0 - before), fenced: true, ..(**broker).clone() };
         image.cluster.brokers.insert(fenced.id, Arc::new(fenced));
+    }
+}
+
+/// The lost quorum may have switched tiering on again, so an earlier order to delete a topic's objects no longer counts.
+fn keep_remote_objects(image: &mut MetadataImage) {
+    const DISCARDS: &str = "remote.log.delete.on.disable";
+    for (name, _) in image.topics.clone().names() {
+        let resource = Resource::topic(name.clone());
+        let Some(overrides) = image.overrides(&resource).filter(|it| it.contains_key(DISCARDS)) else { continue };
+        if settings::topic_override(overrides, "remote.storage.enable").and_then(|it| it.as_boolean()) != Some(true) {
+            Arc::make_mut(image.configs.get_or_default(resource)).remove(DISCARDS);
+        }
     }
 }
 

@@ -5,7 +5,9 @@ use super::*;
 use image::topics::ids;
 use image::{MetadataDelta, Resource};
 use quorum::MemoryDirectory;
-use wire::messages::{FeatureLevelRecord, PartitionRecord, ProducerIdsRecord, RegisterBrokerRecord, TopicRecord};
+use wire::messages::{
+    ConfigRecord, FeatureLevelRecord, PartitionRecord, ProducerIdsRecord, RegisterBrokerRecord, TopicRecord,
+};
 
 const TOPIC: TopicId = TopicId(Uuid(500));
 const END: SnapshotId = SnapshotId { offset: Offset(900), epoch: LeaderEpoch(4) };
@@ -50,6 +52,11 @@ fn read(steps: &[Step]) -> SurvivingLog {
 
 /// Brokers 1 to 4, and a topic with this partition.
 fn log_with(partition: PartitionRecord) -> SurvivingLog {
+    log_with_switches(partition, &[])
+}
+
+/// The topic has these settings set to true.
+fn log_with_switches(partition: PartitionRecord, switches: &[&str]) -> SurvivingLog {
     let level =
         |name: &str, feature_level| FeatureLevelRecord { name: name.into(), feature_level, ..Default::default() };
     let broker = |broker_id| RegisterBrokerRecord { broker_id, broker_epoch: 5, fenced: false, ..Default::default() };
@@ -58,6 +65,12 @@ fn log_with(partition: PartitionRecord) -> SurvivingLog {
     records.extend((1..=4).map(|id| broker(id).into()));
     records.push(TopicRecord { name: "t".into(), topic_id: TOPIC.0, ..Default::default() }.into());
     records.push(partition.into());
+    for name in switches {
+        let (name, value) = ((*name).into(), Some("true".into()));
+        records.push(
+            ConfigRecord { resource_type: 2, resource_name: "t".into(), name, value, ..Default::default() }.into(),
+        );
+    }
     records.push(ProducerIdsRecord { next_producer_id: 3000, ..Default::default() }.into());
     let mut image = MetadataImage::default();
     for record in &records {
@@ -159,5 +172,14 @@ fn a_ticket_names_both_clusters_and_knows_a_newer_log() {
     assert!(!ticket.is_older_than(&source) && ticket.is_older_than(&later));
     for bad in ["", "4:900", "4:900:short:old", &plan.ticket.replace("old:id", ""), &format!("x{}", plan.ticket)] {
         assert!(bad.parse::<RecoveryTicket>().is_err(), "{bad}");
+    }
+}
+
+#[test]
+fn an_order_to_delete_remote_objects_does_not_outlive_the_quorum() {
+    const DISCARDS: &str = "remote.log.delete.on.disable";
+    for (switches, stays) in [(&[DISCARDS][..], false), (&[DISCARDS, "remote.storage.enable"], true)] {
+        let (_, log) = recover(&log_with_switches(partition(&[3], &[3], &[]), switches), &request(&[]));
+        assert_eq!(log.image().overrides(&Resource::topic("t")).is_some_and(|it| it.contains_key(DISCARDS)), stays);
     }
 }

@@ -6,6 +6,7 @@ use crate::surroundings::Surroundings;
 use base::{Monotonic, NodeId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tier_link::TIER_TOPIC;
 use tier_manager::{RoleCheck, TierManager};
 use wire::RequestKind;
 
@@ -89,9 +90,14 @@ impl ImageChecks {
         self.is_checking = false;
         check.roles.into_iter().for_each(|role| manager.on_role_checked(role, node.now));
         let image = node.metadata.image();
+        // A recovery raises the epochs of all partitions alike. Without this topic, there is no record to act on.
+        let metadata_topic = image.topics.named(TIER_TOPIC);
+        let Some(epoch) = metadata_topic.and_then(|it| it.partitions.values().map(|it| it.leader_epoch).max()) else {
+            return;
+        };
         for (topic, missing) in check.topics.into_iter().filter(|(topic, _)| image.topics.get(*topic).is_none()) {
             if missing.is_last_check {
-                manager.on_topic_deleted(topic, node.now);
+                manager.on_topic_missing(topic, epoch, node.now);
             } else {
                 let check_at = node.now.monotonic + SECOND_CHECK_AFTER;
                 self.topics.insert(topic, MissingTopic { check_at, is_last_check: true });

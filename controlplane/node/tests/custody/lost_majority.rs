@@ -16,7 +16,7 @@ fn with_files(old: &MemoryDisk, steps: &[Step]) -> MemoryDisk {
     disk
 }
 
-fn founder_disk(source: &MemoryDisk, id: i32, lost: &[i32], lowers_min_isr: bool) -> MemoryDisk {
+pub(crate) fn founder_disk(source: &MemoryDisk, id: i32, lost: &[i32], lowers_min_isr: bool) -> MemoryDisk {
     let request = RecoveryRequest {
         cluster_id: NEW_CLUSTER,
         voter: InitialVoter {
@@ -40,7 +40,7 @@ fn joined_disk(old: &MemoryDisk, id: i32) -> MemoryDisk {
     with_files(old, &format_member_steps(&NEW_CLUSTER.to_string(), NodeId(id), directory, &[], &[], Default::default()))
 }
 
-fn in_new_cluster(mut plane: Plane) -> Plane {
+pub(crate) fn in_new_cluster(mut plane: Plane) -> Plane {
     plane.hello.cluster_id = NEW_CLUSTER.to_string();
     plane
 }

@@ -2,7 +2,7 @@
 
 mod devices;
 mod drives;
-mod lost_majority;
+pub(crate) mod lost_majority;
 mod repairs;
 mod strays;
 

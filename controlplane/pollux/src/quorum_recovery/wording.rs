@@ -63,6 +63,9 @@ pub(super) fn warnings(plan: &RecoveryPlan) -> Vec<String> {
         "rights that were revoked after that may return: ACLs, users, passwords and delegation tokens. Check them before \
          clients connect"
             .to_owned(),
+        "with tiered storage, the objects of newer topics stay in the store, as do those of topics that became tiered \
+         after that. Bring them back with `pollux tier restore` before you switch tiering on again"
+            .to_owned(),
         "old nodes that return with a majority form a cluster of their own. Keep clients away from them".to_owned(),
     ];
     if plan.lost_brokers.is_empty() && plan.surviving_brokers.iter().any(|id| *id != plan.voter) {

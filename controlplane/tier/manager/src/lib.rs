@@ -15,6 +15,7 @@ mod schedule;
 mod status;
 mod tasks;
 
+pub use decisions::recovery::RECOVERY_EPOCH_GAP;
 pub use decisions::role::{ReplicaRole, TopicPolicy};
 pub use manager::{TierEvent, TierManager};
 pub use metadata::catalog::{PartitionCatalog, TierCatalog};

@@ -1,5 +1,6 @@
 //! The manager as a whole. It gives each event to its part, and carries out the plans of the replicas.
 
+use crate::decisions::recovery::recoveries_before;
 use crate::decisions::role::ReplicaRole;
 use crate::deleted_topics::DeletedTopics;
 use crate::lists::SegmentLists;
@@ -12,7 +13,7 @@ use crate::status::{TaskCounts, TierStatus};
 use crate::tasks::context::TierContext;
 use crate::tasks::copies::Copies;
 use crate::tasks::deletions::{Deletions, first_to_delete};
-use base::{DeletionClock, Monotonic, NodeId, Now, PartitionId, PartitionIndex, Random, TopicId};
+use base::{DeletionClock, LeaderEpoch, Monotonic, NodeId, Now, PartitionId, PartitionIndex, Random, TopicId};
 use link::{LogSurvey, TierStep};
 use settings::TierSettings;
 use std::collections::BTreeMap;
@@ -203,6 +204,27 @@ impl TierManager {
         own.into_iter().for_each(|partition| self.remove_replica(partition));
         self.context.counts.topics.remove(&topic);
         self.deleted_topics.insert(topic, &led, &self.context.topic, now.monotonic);
+    }
+
+    /// A current image lacks the topic, and has this leader epoch for a partition of `__remote_log_metadata`. That proves
+    /// a deletion only if the topic has had a record since the last recovery of the quorum.
+    pub fn on_topic_missing(&mut self, topic: TopicId, metadata_epoch: LeaderEpoch, now: Now) {
+        let Some(last_epoch) = self.context.topic.last_epoch(topic) else { return };
+        let records = &self.context.topic;
+        let has_objects = |partition| records.catalog(partition).is_some_and(|catalog| catalog.has_objects());
+        if recoveries_before(last_epoch) >= recoveries_before(metadata_epoch) {
+            self.on_topic_deleted(topic, now);
+        } else if !self.deleted_topics.contains(topic)
+            && let Some(catalog) =
+                records.partitions_of(topic).find(|it| has_objects(*it)).and_then(|it| records.catalog(it))
+        {
+            tracing::warn!(
+                topic = catalog.topic_name(),
+                id = %topic.0,
+                "the store has objects of a topic that the recovered metadata does not know. They are kept: `pollux \
+                 tier restore` can make a new topic of them"
+            );
+        }
     }
 
     pub fn on_role_checked(&mut self, check: RoleCheck, now: Now) {

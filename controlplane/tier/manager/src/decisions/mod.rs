@@ -2,5 +2,6 @@
 
 pub(crate) mod copy;
 pub(crate) mod expiry;
+pub(crate) mod recovery;
 pub(crate) mod remote_log;
 pub(crate) mod role;

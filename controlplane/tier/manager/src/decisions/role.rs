@@ -1,5 +1,6 @@
 //! What the cluster's metadata says about a replica of this node.
 
+use super::recovery::recoveries_before;
 use base::{LeaderEpoch, WallMillis};
 use settings::{RestoreState, RetentionLimit, TopicSettings};
 use std::sync::Arc;
@@ -19,7 +20,9 @@ impl ReplicaRole {
     }
 
     pub(crate) fn deletes(&self) -> bool {
-        self.is_leader && self.policy.is_valid
+        // A lost quorum may have switched tiering on. The objects are then the only copy of their records.
+        let is_in_doubt = !self.policy.is_tiered && !self.policy.discards && recoveries_before(self.leader_epoch) > 0;
+        self.is_leader && self.policy.is_valid && !is_in_doubt
     }
 }
 

@@ -7,7 +7,7 @@ use super::topic_reader::TopicReader;
 use super::topic_writer::TopicWriter;
 use super::waiter::{TopicNews, TopicWaiter, WaitPurpose};
 use crate::outputs::{Outbox, TopicAppend, TopicRead, TopicReadResult};
-use base::{Monotonic, Now, PartitionId, PartitionIndex, RepeatedEvents, TopicId};
+use base::{LeaderEpoch, Monotonic, Now, PartitionId, PartitionIndex, RepeatedEvents, TopicId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -65,6 +65,11 @@ impl MetadataTopic {
     /// The partitions of a topic that loaded records name.
     pub fn partitions_of(&self, topic: TopicId) -> impl Iterator<Item = PartitionId> {
         self.partitions.values().filter_map(|it| it.reader.catalog()).flat_map(move |it| it.partitions_of(topic))
+    }
+
+    /// The highest leader epoch of `__remote_log_metadata` under which a record about this topic was written.
+    pub fn last_epoch(&self, topic: TopicId) -> Option<LeaderEpoch> {
+        self.partitions.values().filter_map(|it| it.reader.last_epoch(topic)).max()
     }
 
     /// This node leads the partition that has the records about `partition`.

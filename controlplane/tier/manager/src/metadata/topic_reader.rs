@@ -4,8 +4,9 @@ use super::catalog::{ListChange, TierCatalog};
 use super::records::TierRecord;
 use super::waiter::{TopicNews, TopicWaiter};
 use crate::outputs::TopicReadResult;
-use base::{Monotonic, Offset};
+use base::{LeaderEpoch, Monotonic, Offset, TopicId};
 use batch::{BatchView, Batches, InflateLimits, Walk, walk_records};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The pause after a read with records. It doubles with each read that brings none.
@@ -16,6 +17,8 @@ const INFLATE_LIMITS: InflateLimits = InflateLimits { batch_bytes_max: 16 << 20,
 #[derive(Debug, Default)]
 pub(super) struct TopicReader {
     catalog: TierCatalog,
+    /// For each topic, the leader epoch of the last batch that changed its catalog.
+    last_epochs: BTreeMap<TopicId, LeaderEpoch>,
     next: Offset,
     /// The catalog has once had every committed record.
     is_loaded: bool,
@@ -32,6 +35,10 @@ impl TopicReader {
     /// `None` while the partition loads.
     pub fn catalog(&self) -> Option<&TierCatalog> {
         self.is_loaded.then_some(&self.catalog)
+    }
+
+    pub fn last_epoch(&self, topic: TopicId) -> Option<LeaderEpoch> {
+        self.last_epochs.get(&topic).copied()
     }
 
     /// The waiter is settled when the catalog has every record that is acknowledged by now.
@@ -142,16 +149,19 @@ impl TopicReader {
         let header = batch.header();
         let walked = walk_records(batch, INFLATE_LIMITS, |_, record| {
             if header.offset_at(record.offset_delta) >= self.next {
-                news.extend(self.apply_value(record.value.unwrap_or_default()));
+                news.extend(self.apply_value(record.value.unwrap_or_default(), header.partition_leader_epoch));
             }
             Walk::Continue
         });
         news.extend(walked.err().map(|error| TopicNews::Ignored { reason: Some(error.to_string()) }));
     }
 
-    fn apply_value(&mut self, value: &[u8]) -> Option<TopicNews> {
+    fn apply_value(&mut self, value: &[u8], epoch: LeaderEpoch) -> Option<TopicNews> {
         match TierRecord::decode(value).map(|record| record.partition().zip(self.catalog.apply(record))) {
-            Ok(Some((partition, change))) => self.is_loaded.then_some(TopicNews::Changed(partition, change)),
+            Ok(Some((partition, change))) => {
+                self.last_epochs.insert(partition.topic, epoch);
+                self.is_loaded.then_some(TopicNews::Changed(partition, change))
+            }
             Ok(None) => Some(TopicNews::Ignored { reason: None }),
             Err(error) => Some(TopicNews::Ignored { reason: Some(error.to_string()) }),
         }
