@@ -43,6 +43,8 @@ pub struct RecoveryRequest {
     pub lost_brokers: BTreeSet<NodeId>,
     pub allows_unclean_elections: bool,
     pub lowers_min_isr: bool,
+    /// The ticket of the last recovery in which the new voter took part.
+    pub earlier: Option<RecoveryTicket>,
     /// The settings of the new voter.
     pub settings: BrokerSettings,
 }
@@ -74,9 +76,9 @@ pub fn recover_quorum(
         });
     }
     let logs = [source, replaced.unwrap_or(source)];
-    let start = first_position(logs).ok_or(RecoveryRefusal::Exhausted)?;
-    let issued = logs.iter().filter_map(|log| log.image().next_producer_id).max().unwrap_or(0);
-    let next_producer_id = issued.checked_add(PRODUCER_ID_GAP).ok_or(RecoveryRefusal::Exhausted)?;
+    let rise = Rise::of(logs, request.earlier.as_ref());
+    let start = first_position(logs, rise)?;
+    let next_producer_id = rise.above(logs.map(|log| log.image().next_producer_id.unwrap_or(0)), PRODUCER_ID_GAP)?;
 
     let mut image = source.image().clone();
     image.next_producer_id = Some(next_producer_id);
@@ -86,7 +88,7 @@ pub fn recover_quorum(
     let survivors = Survivors::of(&image, &request.lost_brokers);
     let lowered_min_isr =
         if request.lowers_min_isr { min_isr::lower(&mut image, &survivors, &request.settings) } else { Vec::new() };
-    let (partitions, partitions_at_risk) = recover_partitions(&image, logs[1].image(), &survivors, request)?;
+    let (partitions, partitions_at_risk) = recover_partitions(&image, logs[1].image(), &survivors, request, rise)?;
 
     let meta = MetaProperties {
         cluster_id: request.cluster_id.to_string(),
@@ -97,7 +99,7 @@ pub fn recover_quorum(
     let steps = quorum::format_with_state(&meta, request.voter.as_voter(), start, &records, now);
     let plan = RecoveryPlan {
         source: source.summary(),
-        ticket: RecoveryTicket::new(request.cluster_id, source).to_string(),
+        ticket: RecoveryTicket::new(request.cluster_id, source, start.epoch).to_string(),
         cluster_id: meta.cluster_id,
         voter: request.voter.node.0,
         epoch: start.epoch.0,
@@ -112,12 +114,36 @@ pub fn recover_quorum(
     Ok((plan, steps.ok_or(RecoveryRefusal::Exhausted)?))
 }
 
+/// By how many gaps the numbers of the source rise: one, and one more for each recovery that has followed the source.
+/// That also covers a partition which the replaced log lacks, and a replaced log that cannot be read.
+#[derive(Clone, Copy)]
+struct Rise(i64);
+
+impl Rise {
+    fn of([source, replaced]: [&SurvivingLog; 2], earlier: Option<&RecoveryTicket>) -> Rise {
+        let seen = earlier.map(RecoveryTicket::start_epoch).unwrap_or_default().max(replaced.highest_epoch());
+        let ahead = (i64::from(seen.0) - i64::from(source.highest_epoch().0)).max(0);
+        let gap = i64::from(EPOCH_GAP);
+        Rise(1 + (ahead + gap / 2) / gap)
+    }
+
+    /// The successor of a number that has these values in the source and in the replaced log.
+    fn above(self, [source, replaced]: [i64; 2], gap: i64) -> Result<i64, RecoveryRefusal> {
+        let raised = source.checked_add(self.0 * gap).zip(replaced.checked_add(gap));
+        raised.map(|(one, other)| one.max(other)).ok_or(RecoveryRefusal::Exhausted)
+    }
+
+    fn epoch_above(self, epochs: [i32; 2]) -> Result<i32, RecoveryRefusal> {
+        self.above(epochs.map(i64::from), EPOCH_GAP.into())?.try_into().map_err(|_| RecoveryRefusal::Exhausted)
+    }
+}
+
 /// Where the log of the new quorum begins. The gap has further room for the epochs of the registered brokers.
-fn first_position([source, replaced]: [&SurvivingLog; 2]) -> Option<SnapshotId> {
-    let end = source.end().offset.max(replaced.end().offset).0;
-    let offset = end.checked_add(OFFSET_GAP + source.image().cluster.brokers.len() as i64)?;
-    let epoch = source.highest_epoch().max(replaced.highest_epoch()).0.checked_add(EPOCH_GAP)?;
-    Some(SnapshotId { offset: Offset(offset), epoch: LeaderEpoch(epoch) })
+fn first_position(logs: [&SurvivingLog; 2], rise: Rise) -> Result<SnapshotId, RecoveryRefusal> {
+    let gap = OFFSET_GAP + logs[0].image().cluster.brokers.len() as i64;
+    let offset = rise.above(logs.map(|log| log.end().offset.0), gap)?;
+    let epoch = rise.epoch_above(logs.map(|log| log.highest_epoch().0))?;
+    Ok(SnapshotId { offset: Offset(offset), epoch: LeaderEpoch(epoch) })
 }
 
 /// Gives each broker an epoch just below `start`, so that no request of an earlier run counts. A lost broker stays
@@ -148,6 +174,7 @@ fn recover_partitions(
     replaced: &MetadataImage,
     survivors: &Survivors,
     request: &RecoveryRequest,
+    rise: Rise,
 ) -> Result<(Partitions, Vec<PartitionAtRisk>), RecoveryRefusal> {
     let settings = controller::effective_broker_settings(&request.settings, image, request.voter.node).0;
     let minimums = min_isr::Minimums::of(image, survivors, &request.settings);
@@ -165,9 +192,8 @@ fn recover_partitions(
             let id = PartitionId { topic: topic.id, index: *index };
             let (mut partition, fates) = rules.recover(before);
             let other = replaced.topics.partition(id).unwrap_or(before);
-            let raised = |one: i32, other: i32| one.max(other).checked_add(EPOCH_GAP).ok_or(RecoveryRefusal::Exhausted);
-            partition.leader_epoch.0 = raised(before.leader_epoch.0, other.leader_epoch.0)?;
-            partition.partition_epoch.0 = raised(before.partition_epoch.0, other.partition_epoch.0)?;
+            partition.leader_epoch.0 = rise.epoch_above([before.leader_epoch.0, other.leader_epoch.0])?;
+            partition.partition_epoch.0 = rise.epoch_above([before.partition_epoch.0, other.partition_epoch.0])?;
             at_risk.extend(fates.into_iter().map(|fate| PartitionAtRisk {
                 topic: topic.name.to_string(),
                 partition: index.0,

@@ -26,6 +26,7 @@ fn request(lost: &[i32]) -> RecoveryRequest {
         lost_brokers: lost.iter().copied().map(NodeId).collect(),
         allows_unclean_elections: false,
         lowers_min_isr: false,
+        earlier: None,
         settings: settings::NodeConfig::laptop(&["min.insync.replicas=2".to_owned()]).unwrap().broker,
     }
 }
@@ -170,7 +171,7 @@ fn a_ticket_names_both_clusters_and_knows_a_newer_log() {
     let ticket: RecoveryTicket = plan.ticket.parse().unwrap();
     assert_eq!((ticket.cluster_id(), ticket.former_cluster_id()), (plan.cluster_id, "old:id"));
     assert!(!ticket.is_older_than(&source) && ticket.is_older_than(&later));
-    for bad in ["", "4:900", "4:900:short:old", &plan.ticket.replace("old:id", ""), &format!("x{}", plan.ticket)] {
+    for bad in ["", "4:900", "4:900:5:short:old", &plan.ticket.replace("old:id", ""), &format!("x{}", plan.ticket)] {
         assert!(bad.parse::<RecoveryTicket>().is_err(), "{bad}");
     }
 }
@@ -182,4 +183,22 @@ fn an_order_to_delete_remote_objects_does_not_outlive_the_quorum() {
         let (_, log) = recover(&log_with_switches(partition(&[3], &[3], &[]), switches), &request(&[]));
         assert_eq!(log.image().overrides(&Resource::topic("t")).is_some_and(|it| it.contains_key(DISCARDS)), stays);
     }
+}
+
+#[test]
+fn no_node_of_one_recovery_may_join_another_that_repeats_its_numbers() {
+    let source = log_with(partition(&[3], &[3], &[]));
+    let (plan, first) = recover(&source, &request(&[]));
+    let earlier: RecoveryTicket = plan.ticket.parse().unwrap();
+    assert!(!earlier.may_repeat_numbers(Some(&source), None));
+    // A better log of the lost quorum gives a start that is a little higher.
+    let rival = RecoveryTicket::new(Uuid(7001), &source, LeaderEpoch(plan.epoch + 3));
+    assert!(rival.may_repeat_numbers(Some(&first), None) && rival.may_repeat_numbers(None, Some(&earlier)));
+
+    // The ticket is enough if the log of the first recovery cannot be read.
+    let (again, second) = recover(&source, &RecoveryRequest { earlier: Some(earlier.clone()), ..request(&[]) });
+    assert!(!again.ticket.parse::<RecoveryTicket>().unwrap().may_repeat_numbers(Some(&first), Some(&earlier)));
+    assert_eq!(again.next_producer_id, plan.next_producer_id + PRODUCER_ID_GAP);
+    assert_eq!(partition_in(&second).leader_epoch.0, partition_in(&first).leader_epoch.0 + EPOCH_GAP);
+    assert!(again.offset >= plan.offset + OFFSET_GAP);
 }

@@ -1,5 +1,6 @@
 //! The text that tells another survivor which quorum it joins, and from which log that quorum was made. It is no secret.
 
+use super::EPOCH_GAP;
 use super::surviving_log::SurvivingLog;
 use base::{LeaderEpoch, Offset, Uuid};
 use quorum::OffsetAndEpoch;
@@ -9,13 +10,20 @@ use std::str::FromStr;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecoveryTicket {
     source_end: OffsetAndEpoch,
+    /// The epoch at which the log of the new quorum begins.
+    start_epoch: LeaderEpoch,
     cluster_id: Uuid,
     former_cluster_id: String,
 }
 
 impl RecoveryTicket {
-    pub(super) fn new(cluster_id: Uuid, source: &SurvivingLog) -> RecoveryTicket {
-        RecoveryTicket { source_end: source.end(), cluster_id, former_cluster_id: source.cluster_id().to_owned() }
+    pub(super) fn new(cluster_id: Uuid, source: &SurvivingLog, start_epoch: LeaderEpoch) -> RecoveryTicket {
+        RecoveryTicket {
+            source_end: source.end(),
+            start_epoch,
+            cluster_id,
+            former_cluster_id: source.cluster_id().to_owned(),
+        }
     }
 
     pub fn cluster_id(&self) -> String {
@@ -30,13 +38,24 @@ impl RecoveryTicket {
     pub fn is_older_than(&self, log: &SurvivingLog) -> bool {
         self.source_end < log.end()
     }
+
+    /// Whether the new quorum may give out numbers again that a node has seen, going by its log and by the ticket of its
+    /// last recovery. Two recoveries from logs of one quorum begin a few epochs apart, so being higher is not enough.
+    pub fn may_repeat_numbers(&self, log: Option<&SurvivingLog>, earlier: Option<&RecoveryTicket>) -> bool {
+        let seen = log.map(SurvivingLog::highest_epoch).max(earlier.map(RecoveryTicket::start_epoch));
+        seen.is_some_and(|seen| seen.0 > self.start_epoch.0.saturating_sub(EPOCH_GAP / 2))
+    }
+
+    pub(super) fn start_epoch(&self) -> LeaderEpoch {
+        self.start_epoch
+    }
 }
 
 /// The former id comes last, because it may be any text.
 impl fmt::Display for RecoveryTicket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let OffsetAndEpoch { offset, epoch } = self.source_end;
-        write!(f, "{}:{}:{}:{}", epoch.0, offset.0, self.cluster_id, self.former_cluster_id)
+        write!(f, "{}:{}:{}:{}:{}", epoch.0, offset.0, self.start_epoch.0, self.cluster_id, self.former_cluster_id)
     }
 }
 
@@ -45,12 +64,18 @@ impl FromStr for RecoveryTicket {
 
     fn from_str(text: &str) -> Result<RecoveryTicket, &'static str> {
         let parse = || {
-            let mut parts = text.splitn(4, ':');
+            let mut parts = text.splitn(5, ':');
             let epoch = LeaderEpoch(parts.next()?.parse().ok()?);
             let offset = Offset(parts.next()?.parse().ok()?);
+            let start_epoch = LeaderEpoch(parts.next()?.parse().ok()?);
             let cluster_id = parts.next()?.parse().ok()?;
             let former_cluster_id = parts.next().filter(|id| !id.is_empty())?.to_owned();
-            Some(RecoveryTicket { source_end: OffsetAndEpoch { offset, epoch }, cluster_id, former_cluster_id })
+            Some(RecoveryTicket {
+                source_end: OffsetAndEpoch { offset, epoch },
+                start_epoch,
+                cluster_id,
+                former_cluster_id,
+            })
         };
         parse().ok_or("give the whole ticket that `pollux recover-quorum create` has printed")
     }

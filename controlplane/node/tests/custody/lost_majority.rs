@@ -29,6 +29,7 @@ pub(crate) fn founder_disk(source: &MemoryDisk, id: i32, lost: &[i32], lowers_mi
         lost_brokers: lost.iter().copied().map(NodeId).collect(),
         allows_unclean_elections: false,
         lowers_min_isr,
+        earlier: None,
         settings: member_options(id, &[BOOTSTRAP_SERVERS]).settings,
     };
     let log = SurvivingLog::read(&source.files).unwrap();

@@ -33,6 +33,7 @@ pub(super) fn run(args: &CreateArgs, output: OutputChoice) -> CommandResult {
         lost_brokers: lost_brokers(&node, &source, args)?,
         allows_unclean_elections: args.unclean_elections,
         lowers_min_isr: args.lower_min_isr,
+        earlier: node.last_ticket()?,
         settings: node.config().broker.clone(),
     };
     let (mut plan, files) = NewQuorumFiles::of_founder(&source, replaced.as_ref(), &request).map_err(refused)?;
@@ -84,7 +85,7 @@ fn choose_logs(node: &Survivor, args: &CreateArgs) -> CommandResult<(SurvivingLo
             node.cluster_id()
         )));
     }
-    let replaced = node.replaced_log(|own| own.end() > source.end(), args.accept_loss)?;
+    let replaced = node.replaced_log(|own| own.end() > source.end(), args.accept_loss, "Leave out --from")?;
     Ok((source, replaced))
 }
 

@@ -27,7 +27,9 @@ pub(super) fn run(args: &JoinArgs, output: OutputChoice) -> CommandResult {
         return output.show(&unchanged, |page| page.line(&format!("Node {id} belongs to the new quorum. Start it.")));
     }
     ensure_may_join(&node, &args.ticket)?;
-    node.replaced_log(|own| args.ticket.is_older_than(own), args.accept_loss)?;
+    let way_to_keep_it =
+        "Copy this node's folder controlplane to the new voter and run `create --from COPY --accept-loss` there";
+    node.replaced_log(|own| args.ticket.is_older_than(own), args.accept_loss, way_to_keep_it)?;
     if args.dry_run {
         return output.show(&unchanged, |page| page.line(&format!("Node {id} can join. Nothing was changed.")));
     }
@@ -56,6 +58,15 @@ fn ensure_may_join(node: &Survivor, ticket: &RecoveryTicket) -> CommandResult {
             ticket.former_cluster_id(),
             node.cluster_id()
         )));
+    }
+    // Logs that have different records under one leader epoch would pass for equal, so no flag overrides this.
+    if ticket.may_repeat_numbers(node.log().ok().as_ref(), node.last_ticket()?.as_ref()) {
+        return Err(refused(
+            "this node has been in another recovered quorum, whose epochs and producer ids the quorum of this ticket \
+             gives out again. Run `create --from LOG --accept-loss` on the voter of this node's quorum, with the log that \
+             you want, and join the others to it. If the quorum of this ticket has been started too, wipe its nodes instead \
+             of joining them",
+        ));
     }
     let cluster = node.config().broker.cluster();
     // Static voters with empty logs could elect one of themselves under the new cluster id.

@@ -7,7 +7,7 @@ use crate::directories::{controlplane_path, lock_data};
 use crate::processes::survive_file_size_limit;
 use base::{DirectoryLock, Uuid};
 use commands::{CommandError, CommandResult, note};
-use daemon::{NewQuorumFiles, StoppedMetadata, SurvivingLog};
+use daemon::{NewQuorumFiles, RecoveryTicket, StoppedMetadata, SurvivingLog};
 use serde::Serialize;
 use settings::NodeConfig;
 use std::fmt::Display;
@@ -101,18 +101,26 @@ impl Survivor {
         log_in(&self.config.data.directory)
     }
 
+    /// The ticket of the last `create` or `join` on this node.
+    pub fn last_ticket(&self) -> CommandResult<Option<RecoveryTicket>> {
+        let Some((_, report)) = self.metadata.last_report().map_err(failed)? else { return Ok(None) };
+        let report = serde_json::from_str::<serde_json::Value>(&report).unwrap_or_default();
+        Ok(report["ticket"].as_str().and_then(|ticket| ticket.parse().ok()))
+    }
+
     /// The log that another one is about to replace. Refuses if that loses metadata, unless the operator accepts it.
     pub fn replaced_log(
         &self,
         is_better: impl FnOnce(&SurvivingLog) -> bool,
         accepts_loss: bool,
+        way_to_keep_it: &str,
     ) -> CommandResult<Option<SurvivingLog>> {
         match self.log() {
             log if accepts_loss => Ok(log.ok()),
             Err(error) => Err(refused(format!("{error}. To go on without this log, add --accept-loss"))),
             Ok(log) if is_better(&log) => Err(refused(format!(
-                "this node's metadata log is newer than that of the recovery: it ends in epoch {} at offset {}. Create the \
-                 quorum from this log, or give up its last changes with --accept-loss",
+                "this node's metadata log is newer than that of the recovery: it ends in epoch {} at offset {}. \
+                 {way_to_keep_it}, or give up its last changes with --accept-loss",
                 log.end().epoch,
                 log.end().offset
             ))),

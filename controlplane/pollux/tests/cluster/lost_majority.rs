@@ -297,7 +297,7 @@ fn a_new_voter_recovers_from_an_old_copy_and_the_broker_keeps_what_that_lacks() 
     site.create(7, "recover-quorum create --config server.properties --from copy-of-controlplane", "");
     site.refuses(
         4,
-        "recover-quorum join 1:2:AAAAAAAAAAAAAAAAAAAAAw:other --config server.properties",
+        "recover-quorum join 1:2:3:AAAAAAAAAAAAAAAAAAAAAw:other --config server.properties",
         "check the ticket",
     );
     site.as_printed(4, JOIN, "--yes --accept-loss");
@@ -306,6 +306,8 @@ fn a_new_voter_recovers_from_an_old_copy_and_the_broker_keeps_what_that_lacks() 
     std::fs::rename(metadata.join("before-recovery-1"), metadata.join("recovery.pending")).unwrap();
     site.refuses(4, "start --config server.properties", "was interrupted");
     site.as_printed(4, JOIN, "--yes");
+    let rival = site.words["TICKET"].replace(&site.words["ID"], "AAAAAAAAAAAAAAAAAAAAAw");
+    site.refuses(4, &format!("{} --yes --accept-loss", JOIN.replace("TICKET", &rival)), "gives out again");
     site.start(&[7, 4]);
     site.expect_orders(4, &orders);
     site.cluster.member(4).restart().unwrap();
