@@ -48,7 +48,8 @@ impl Rules<'_> {
             }
             after.isr = in_sync;
         } else if !eligible.is_empty() {
-            // They have all committed records. In the ISR, they keep that property also under a lower minimum.
+            // Eligible replicas have all committed records, but only while min.insync.replicas stops new commits, and the
+            // recovery may lower it. So they move into the ISR, where no record is committed without them.
             after.isr = eligible;
         } else if let Some(chosen) = self.unclean_choice(before, &replicas) {
             after.isr = [chosen].into();
@@ -57,13 +58,16 @@ impl Rules<'_> {
         } else {
             // A broker that was given up for lost can still join, and lead this partition.
             after.eligible_leader_replicas = before.eligible_leader_replicas.clone();
-            if let Some(leader) = before.leader.filter(|_| self.has_elr) {
-                after.last_known_elr = [leader].into();
-            }
+            // The controller would elect a last leader without consent (KIP-966), so no survivor may count as one.
+            let last_leader = before.leader.or(before.last_known_elr.first().copied());
+            after.last_known_elr =
+                last_leader.filter(|id| self.has_elr && !replicas.contains(id)).into_iter().collect();
             return (after, vec![if replicas.is_empty() { PartitionFate::NoReplica } else { PartitionFate::Offline }]);
         }
         if self.has_elr {
-            // A broker leaves ISR and ELR if it registers as after an unclean shutdown. The last leader is elected then.
+            // A broker that may have lost unflushed records in a power cut leaves the ISR and the ELR when it registers.
+            // If that empties both, the controller elects the replica in `last_known_elr` (KIP-966). So that must be a
+            // survivor that was in sync, or the partition would wait for a lost broker.
             after.last_known_elr = [before.leader.filter(|id| after.isr.contains(id)).unwrap_or(after.isr[0])].into();
         }
         if replicas.len() < self.min_isr {
@@ -74,11 +78,14 @@ impl Rules<'_> {
 
     /// The metadata does not know how long the logs are. It only knows which replicas have been emptied or are new.
     fn unclean_choice(&self, partition: &PartitionRegistration, surviving: &[NodeId]) -> Option<NodeId> {
-        // The controller elects the last leader without consent if no replica is known to be complete (KIP-966).
+        // If no replica is known to be complete, the last leader is the one most likely to have all records.
         let has_no_complete = partition.isr.is_empty() && partition.eligible_leader_replicas.is_empty();
         let last_leader = surviving.iter().copied().find(|id| has_no_complete && *partition.last_known_elr == [*id]);
         let is_filling =
             |id: &NodeId| partition.adding.contains(id) || partition.directory(*id) == Some(DIRECTORY_REFILLING);
-        last_leader.or(surviving.iter().copied().min_by_key(is_filling).filter(|_| self.allows_unclean_election))
+        // An only replica needs no consent, because no other copy can have what it lacks.
+        let is_only_copy = last_leader.is_some() && partition.replicas.len() == 1;
+        let chosen = last_leader.or(surviving.iter().copied().min_by_key(is_filling));
+        chosen.filter(|_| self.allows_unclean_election || is_only_copy)
     }
 }

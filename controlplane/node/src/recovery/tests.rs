@@ -115,7 +115,7 @@ fn only_a_complete_replica_may_lead_without_consent() {
     type Case<'a> = (PartitionRecord, bool, &'a [i32], &'a [i32], &'a [PartitionFate]);
     let new_replica = PartitionRecord { adding_replicas: vec![3], ..partition(&[1, 3, 4], &[1], &[]) };
     let last_leader = PartitionRecord { last_known_elr: Some(vec![4]), ..partition(&[1, 3, 4], &[], &[]) };
-    let cases: [Case<'_>; 9] = [
+    let cases: [Case<'_>; 11] = [
         (partition(&[1, 3, 4], &[1, 3, 4], &[]), false, &[3, 4], &[], &[]),
         (partition(&[1, 2, 3], &[1, 2, 3], &[]), false, &[3], &[], &[BelowMinIsr]),
         (partition(&[1, 3, 4], &[3], &[1, 4]), false, &[3], &[4], &[]),
@@ -124,7 +124,9 @@ fn only_a_complete_replica_may_lead_without_consent() {
         (partition(&[1, 2, 3], &[1], &[2]), true, &[3], &[], &[UncleanElection, BelowMinIsr]),
         (partition(&[1, 2], &[1, 2], &[]), true, &[1, 2], &[], &[NoReplica]),
         (new_replica, true, &[4], &[], &[UncleanElection]),
-        (last_leader, false, &[4], &[], &[UncleanElection]),
+        (PartitionRecord { replicas: vec![4], ..last_leader.clone() }, false, &[4], &[], &[UncleanElection]),
+        (last_leader.clone(), false, &[], &[], &[Offline]),
+        (last_leader, true, &[4], &[], &[UncleanElection]),
     ];
     for (before, allows_unclean_elections, isr, eligible, fates) in cases {
         let request = RecoveryRequest { allows_unclean_elections, ..request(&[1, 2]) };
@@ -133,6 +135,8 @@ fn only_a_complete_replica_may_lead_without_consent() {
         assert_eq!(ids(&after.isr), isr, "{before:?}");
         assert_eq!(ids(&after.eligible_leader_replicas), eligible, "{before:?}");
         assert_eq!(plan.partitions_at_risk.iter().map(|it| it.fate).collect::<Vec<_>>(), fates, "{before:?}");
+        let has_last_leader = after.last_known_elr.iter().any(|id| id.0 > 2);
+        assert!(!(fates.contains(&Offline) && has_last_leader), "the controller would elect it: {before:?}");
         assert_eq!(after.recovering, fates.contains(&UncleanElection));
         assert!(after.leader.is_none() && ids(&after.replicas) == before.replicas);
     }
