@@ -21,6 +21,8 @@ pub(crate) struct RunRecord {
     /// A power cut may lose records that this run has acknowledged. The next run cannot always tell: a run between the
     /// two may have stopped cleanly without ever registering. A node that no other can join never sets this.
     pub is_unflushed: bool,
+    /// The broker has changed to a recovered quorum, and has not registered there yet.
+    pub has_changed_quorum: bool,
     /// `None` if nothing proves that the metadata continues what the data plane has applied.
     pub lineage: Option<Lineage>,
 }
@@ -31,9 +33,10 @@ impl RunRecord {
         let lines = |tail: UnservedTail| format!("unserved.start={}\nunserved.since={}\n", tail.start.0, tail.since.0);
         let unserved = self.unserved.map(lines).unwrap_or_default();
         let unflushed = if self.is_unflushed { "unflushed=true\n" } else { "" };
+        let changed = if self.has_changed_quorum { "quorum.changed=true\n" } else { "" };
         let lineage = self.lineage.as_ref().map(|it| format!("lineage={}\n", it.encode())).unwrap_or_default();
         Bytes::from(format!(
-            "# The last run of the dataplane, written by pollux\nversion=1\nrun={}\nboot={}\nincarnation={}\nprevious.epoch={previous}\n{unserved}{unflushed}{lineage}",
+            "# The last run of the dataplane, written by pollux\nversion=1\nrun={}\nboot={}\nincarnation={}\nprevious.epoch={previous}\n{unserved}{unflushed}{changed}{lineage}",
             self.run,
             self.boot_id.replace(['\n', '\r'], " "),
             self.incarnation,
@@ -71,6 +74,7 @@ impl RunRecord {
             previous_epoch: (previous >= 0).then_some(previous),
             unserved,
             is_unflushed: value("unflushed").is_ok(),
+            has_changed_quorum: value("quorum.changed").is_ok(),
             lineage: value("lineage").ok().and_then(Lineage::decode),
         })
     }
@@ -79,7 +83,7 @@ impl RunRecord {
 /// The run file of a broker that changes to a recovered quorum. Without a lineage, the broker keeps each partition that
 /// the new metadata does not assign to it.
 pub fn run_file_for_new_quorum(content: &[u8]) -> Bytes {
-    RunRecord { unserved: None, lineage: None, ..RunRecord::read(content) }.encode()
+    RunRecord { unserved: None, has_changed_quorum: true, lineage: None, ..RunRecord::read(content) }.encode()
 }
 
 /// The stray partitions that the broker kept at its last start. `None` if no start has looked for them yet.
@@ -109,6 +113,7 @@ mod tests {
             let starting = RunRecord {
                 unserved: Some(UnservedTail { start: Offset(3), since: WallMillis(9) }),
                 is_unflushed: true,
+                has_changed_quorum: true,
                 lineage: Some(Lineage::default()),
                 ..read
             };

@@ -136,3 +136,25 @@ fn a_broker_that_has_not_joined_changes_nothing_through_its_last_leader() {
     assert_eq!(scene.cluster.controller(), Some(1));
     assert!(scene.cluster.node(1).node.image().has_same_content(&before));
 }
+
+#[test]
+fn a_replica_that_was_deleted_after_the_log_ends_does_not_lead() {
+    let servers = "controller.quorum.bootstrap.servers=node-1:9093";
+    for level in [None, KAFKA_3_9] {
+        let mut scene = Scene::new(&[4, 5], "1", level);
+        let [mut emptied, whole] = [4, 5].map(|id| (id, crash(&mut scene.cluster, id)));
+        emptied.1.1.stored.remove(&scene.id);
+        emptied.1.1.assignments.remove(&scene.id);
+        scene.cluster.kill(6);
+        let founder = founder_disk(&scene.cluster.kill(1).disk, 1, &[6], false);
+        scene.start_controller(founder);
+        for (id, (disk, plane)) in [emptied, whole] {
+            scene
+                .cluster
+                .start(id, member_options(id, &[servers]), joined_disk(&disk, id))
+                .connect(in_new_cluster(plane));
+            scene.cluster.pass(10 * SECOND);
+            assert_eq!(scene.leader(), (id == 5).then_some(5), "{level:?}");
+        }
+    }
+}

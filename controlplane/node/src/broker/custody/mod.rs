@@ -60,7 +60,7 @@ pub(super) struct Custody {
     wants_unclean_registration: bool,
     /// The broker has registered as unclean for the drives of this connection.
     has_confessed: bool,
-    /// The node has never served from this data directory. It may have been wiped, and have its old directory id.
+    /// The node has never served this quorum from this data directory. It may lack logs that the metadata places there.
     is_first_start: bool,
     log: RepairLog,
     completed: u64,

@@ -145,8 +145,9 @@ impl LifeCycle {
         self.amend_record(record)
     }
 
+    /// The first start in a recovered quorum counts too: its metadata may still assign replicas that the node has deleted.
     pub fn is_first_start(&self) -> bool {
-        self.record.is_none()
+        self.record.as_ref().is_none_or(|record| record.has_changed_quorum)
     }
 
     fn amend_record(&mut self, record: RunRecord) -> Option<Bytes> {
@@ -386,8 +387,16 @@ impl LifeCycle {
         let may_be_joined = !context.settings.cluster().controller_listeners.is_empty();
         let is_unflushed = context.hello.durability_cache && (context.has_other_nodes || may_be_joined);
         let lineage = context.lineage(self.record.as_ref(), applied);
-        self.registration =
-            Some(RunRecord { run, boot_id, incarnation, previous_epoch, unserved: None, is_unflushed, lineage });
+        self.registration = Some(RunRecord {
+            run,
+            boot_id,
+            incarnation,
+            previous_epoch,
+            unserved: None,
+            is_unflushed,
+            has_changed_quorum: false,
+            lineage,
+        });
         // Another node may run under the same id. Its session has to end by itself. After catching up, the image has all
         // that an earlier run saw, so a broker that it shows as fenced needs no second fence.
         match known.filter(|known| !context.has_other_nodes || !is_of_other_node(known, context.hello)) {
