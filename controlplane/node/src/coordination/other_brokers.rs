@@ -4,6 +4,7 @@
 //! A question leaves at once if a connection is free. Questions that had to wait share a request. Each question gets
 //! exactly one answer, and the coordinators decide whether to repeat it.
 
+use crate::network::cluster_tag::with_cluster_id;
 use crate::network::events::PeerKind;
 use crate::network::peer_client::{PeerClient, PeerRequest};
 use crate::network::sockets::{PeerAddress, Sockets};
@@ -106,7 +107,7 @@ impl OtherBrokers {
                     continue;
                 };
                 while !questions.is_empty() && peers.has_room(&address) {
-                    peers.send(address.clone(), next_call(*to, questions, image), now);
+                    peers.send(address.clone(), next_call(*to, questions, image, sockets.cluster_id()), now);
                 }
             }
             waiting.retain(|_, questions| !questions.is_empty());
@@ -134,7 +135,12 @@ fn key(question: &BrokerQuestion) -> QuestionKey {
 }
 
 /// Takes the first questions that fit into one request. All are of the same kind.
-fn next_call(to: NodeId, waiting: &mut VecDeque<BrokerQuestion>, image: &MetadataImage) -> BrokerCall {
+fn next_call(
+    to: NodeId,
+    waiting: &mut VecDeque<BrokerQuestion>,
+    image: &MetadataImage,
+    cluster_id: &str,
+) -> BrokerCall {
     let mut keys = BTreeSet::new();
     let mut partitions = 0;
     let mut questions = Vec::new();
@@ -179,7 +185,7 @@ fn next_call(to: NodeId, waiting: &mut VecDeque<BrokerQuestion>, image: &Metadat
         true => AddPartitionsToTxnRequest { transactions, ..Default::default() }.into(),
         false => WriteTxnMarkersRequest { markers, ..Default::default() }.into(),
     };
-    BrokerCall { to, questions, request }
+    BrokerCall { to, questions, request: with_cluster_id(request, cluster_id) }
 }
 
 /// Leaves out topics that were deleted meanwhile.

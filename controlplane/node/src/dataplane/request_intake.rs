@@ -4,6 +4,7 @@
 use super::link_end::DataplaneLink;
 use crate::admin::client_request::{ClientRequest, decode};
 use crate::health::doubt::Verdict;
+use crate::network::cluster_tag::is_of_other_cluster;
 use link::ForwardedRequest;
 use std::collections::VecDeque;
 use wire::ApiKey;
@@ -17,7 +18,7 @@ pub(crate) struct RequestIntake {
 }
 
 impl RequestIntake {
-    /// `None` if the request has to wait, or is malformed.
+    /// `None` if the request has to wait, is malformed, or comes from a node of another cluster.
     pub fn admit(
         &mut self,
         forwarded: ForwardedRequest,
@@ -30,6 +31,10 @@ impl RequestIntake {
         }
         self.forwarded += 1;
         match decode(&forwarded) {
+            Ok(request) if link.hello().is_some_and(|own| is_of_other_cluster(&request.body, &own.cluster_id)) => {
+                link.close_client(forwarded.id);
+                None
+            }
             Ok(request) => Some((forwarded, request)),
             Err(error) => {
                 tracing::warn!(

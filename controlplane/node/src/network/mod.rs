@@ -1,7 +1,7 @@
 //! The control plane's connections to other nodes, without I/O. controlplane/CLUSTER.md describes them.
 
 pub(crate) mod batch_sender;
-mod cluster_tag;
+pub(crate) mod cluster_tag;
 pub(crate) mod controller_client;
 mod controller_descriptions;
 mod controller_listener;

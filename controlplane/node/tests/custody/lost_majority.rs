@@ -158,3 +158,16 @@ fn a_replica_that_was_deleted_after_the_log_ends_does_not_lead() {
         }
     }
 }
+
+#[test]
+fn a_broker_takes_no_markers_from_a_coordinator_of_another_cluster() {
+    let mut scene = Scene::new(&[4], "1", None);
+    let broker = scene.cluster.node(4);
+    for (cluster_id, is_refused) in [(NEW_CLUSTER.to_string(), true), (broker.node.cluster_id().to_owned(), false)] {
+        let mut request = wire::messages::WriteTxnMarkersRequest::default();
+        request.unknown_tags.push(20_003, cluster_id.into());
+        let id = broker.forward(1, &request);
+        broker.settle();
+        assert_eq!(broker.is_closed(id), is_refused);
+    }
+}
