@@ -97,6 +97,7 @@ pub(super) fn next_steps(plan: &RecoveryPlan, config: &NodeConfig, kept: &Path) 
     lines.extend(configured_id(config, &plan.cluster_id));
     lines.push("Start the node. On each other survivor, run this with the options of its start:".to_owned());
     lines.push(format!("  pollux recover-quorum join '{}'", plan.ticket.replace('\'', r"'\''")));
+    lines.push("If you back up this cluster, start the backup again in a new directory or prefix, because the cluster id is new.".to_owned());
     if !plan.lowered_min_isr.is_empty() {
         lines.push("When all replicas are in sync again, raise the minimum ISR:".to_owned());
     }

@@ -211,6 +211,7 @@ fn the_last_of_three_nodes_serves_all_records_and_old_voters_cannot_disturb_it()
     let plan = site.create(3, &format!("{CREATE} --lower-min-isr"), "");
     assert!(plan["partitions_at_risk"] == json("[]") && plan["warnings"].to_string().contains("revoked"), "{plan}");
     assert_eq!(site.create(3, &format!("{CREATE} --lower-min-isr"), ""), plan, "a repetition changes nothing");
+    assert!(site.succeeds(3, CREATE).contains("start the backup again in a new directory or prefix"));
     site.start(&[3]);
     site.expect_orders(3, &orders);
     assert_eq!(site.group_offsets(3), offsets);
