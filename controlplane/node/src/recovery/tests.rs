@@ -5,7 +5,9 @@ use super::*;
 use image::topics::ids;
 use image::{MetadataDelta, Resource};
 use quorum::MemoryDirectory;
-use wire::messages::{FeatureLevelRecord, PartitionRecord, ProducerIdsRecord, RegisterBrokerRecord, TopicRecord};
+use wire::messages::{
+    ConfigRecord, FeatureLevelRecord, PartitionRecord, ProducerIdsRecord, RegisterBrokerRecord, TopicRecord,
+};
 
 const TOPIC: TopicId = TopicId(Uuid(500));
 const END: SnapshotId = SnapshotId { offset: Offset(900), epoch: LeaderEpoch(4) };
@@ -24,6 +26,7 @@ fn request(lost: &[i32]) -> RecoveryRequest {
         lost_brokers: lost.iter().copied().map(NodeId).collect(),
         allows_unclean_elections: false,
         lowers_min_isr: false,
+        earlier: None,
         settings: settings::NodeConfig::laptop(&["min.insync.replicas=2".to_owned()]).unwrap().broker,
     }
 }
@@ -50,6 +53,11 @@ fn read(steps: &[Step]) -> SurvivingLog {
 
 /// Brokers 1 to 4, and a topic with this partition.
 fn log_with(partition: PartitionRecord) -> SurvivingLog {
+    log_with_switches(partition, &[])
+}
+
+/// The topic has these settings set to true.
+fn log_with_switches(partition: PartitionRecord, switches: &[&str]) -> SurvivingLog {
     let level =
         |name: &str, feature_level| FeatureLevelRecord { name: name.into(), feature_level, ..Default::default() };
     let broker = |broker_id| RegisterBrokerRecord { broker_id, broker_epoch: 5, fenced: false, ..Default::default() };
@@ -58,6 +66,12 @@ fn log_with(partition: PartitionRecord) -> SurvivingLog {
     records.extend((1..=4).map(|id| broker(id).into()));
     records.push(TopicRecord { name: "t".into(), topic_id: TOPIC.0, ..Default::default() }.into());
     records.push(partition.into());
+    for name in switches {
+        let (name, value) = ((*name).into(), Some("true".into()));
+        records.push(
+            ConfigRecord { resource_type: 2, resource_name: "t".into(), name, value, ..Default::default() }.into(),
+        );
+    }
     records.push(ProducerIdsRecord { next_producer_id: 3000, ..Default::default() }.into());
     let mut image = MetadataImage::default();
     for record in &records {
@@ -101,7 +115,7 @@ fn only_a_complete_replica_may_lead_without_consent() {
     type Case<'a> = (PartitionRecord, bool, &'a [i32], &'a [i32], &'a [PartitionFate]);
     let new_replica = PartitionRecord { adding_replicas: vec![3], ..partition(&[1, 3, 4], &[1], &[]) };
     let last_leader = PartitionRecord { last_known_elr: Some(vec![4]), ..partition(&[1, 3, 4], &[], &[]) };
-    let cases: [Case<'_>; 9] = [
+    let cases: [Case<'_>; 11] = [
         (partition(&[1, 3, 4], &[1, 3, 4], &[]), false, &[3, 4], &[], &[]),
         (partition(&[1, 2, 3], &[1, 2, 3], &[]), false, &[3], &[], &[BelowMinIsr]),
         (partition(&[1, 3, 4], &[3], &[1, 4]), false, &[3], &[4], &[]),
@@ -110,7 +124,9 @@ fn only_a_complete_replica_may_lead_without_consent() {
         (partition(&[1, 2, 3], &[1], &[2]), true, &[3], &[], &[UncleanElection, BelowMinIsr]),
         (partition(&[1, 2], &[1, 2], &[]), true, &[1, 2], &[], &[NoReplica]),
         (new_replica, true, &[4], &[], &[UncleanElection]),
-        (last_leader, false, &[4], &[], &[UncleanElection]),
+        (PartitionRecord { replicas: vec![4], ..last_leader.clone() }, false, &[4], &[], &[UncleanElection]),
+        (last_leader.clone(), false, &[], &[], &[Offline]),
+        (last_leader, true, &[4], &[], &[UncleanElection]),
     ];
     for (before, allows_unclean_elections, isr, eligible, fates) in cases {
         let request = RecoveryRequest { allows_unclean_elections, ..request(&[1, 2]) };
@@ -119,6 +135,8 @@ fn only_a_complete_replica_may_lead_without_consent() {
         assert_eq!(ids(&after.isr), isr, "{before:?}");
         assert_eq!(ids(&after.eligible_leader_replicas), eligible, "{before:?}");
         assert_eq!(plan.partitions_at_risk.iter().map(|it| it.fate).collect::<Vec<_>>(), fates, "{before:?}");
+        let has_last_leader = after.last_known_elr.iter().any(|id| id.0 > 2);
+        assert!(!(fates.contains(&Offline) && has_last_leader), "the controller would elect it: {before:?}");
         assert_eq!(after.recovering, fates.contains(&UncleanElection));
         assert!(after.leader.is_none() && ids(&after.replicas) == before.replicas);
     }
@@ -157,7 +175,34 @@ fn a_ticket_names_both_clusters_and_knows_a_newer_log() {
     let ticket: RecoveryTicket = plan.ticket.parse().unwrap();
     assert_eq!((ticket.cluster_id(), ticket.former_cluster_id()), (plan.cluster_id, "old:id"));
     assert!(!ticket.is_older_than(&source) && ticket.is_older_than(&later));
-    for bad in ["", "4:900", "4:900:short:old", &plan.ticket.replace("old:id", ""), &format!("x{}", plan.ticket)] {
+    for bad in ["", "4:900", "4:900:5:short:old", &plan.ticket.replace("old:id", ""), &format!("x{}", plan.ticket)] {
         assert!(bad.parse::<RecoveryTicket>().is_err(), "{bad}");
     }
+}
+
+#[test]
+fn an_order_to_delete_remote_objects_does_not_outlive_the_quorum() {
+    const DISCARDS: &str = "remote.log.delete.on.disable";
+    for (switches, stays) in [(&[DISCARDS][..], false), (&[DISCARDS, "remote.storage.enable"], true)] {
+        let (_, log) = recover(&log_with_switches(partition(&[3], &[3], &[]), switches), &request(&[]));
+        assert_eq!(log.image().overrides(&Resource::topic("t")).is_some_and(|it| it.contains_key(DISCARDS)), stays);
+    }
+}
+
+#[test]
+fn no_node_of_one_recovery_may_join_another_that_repeats_its_numbers() {
+    let source = log_with(partition(&[3], &[3], &[]));
+    let (plan, first) = recover(&source, &request(&[]));
+    let earlier: RecoveryTicket = plan.ticket.parse().unwrap();
+    assert!(!earlier.may_repeat_numbers(Some(&source), None));
+    // A better log of the lost quorum gives a start that is a little higher.
+    let rival = RecoveryTicket::new(Uuid(7001), &source, LeaderEpoch(plan.epoch + 3));
+    assert!(rival.may_repeat_numbers(Some(&first), None) && rival.may_repeat_numbers(None, Some(&earlier)));
+
+    // The ticket is enough if the log of the first recovery cannot be read.
+    let (again, second) = recover(&source, &RecoveryRequest { earlier: Some(earlier.clone()), ..request(&[]) });
+    assert!(!again.ticket.parse::<RecoveryTicket>().unwrap().may_repeat_numbers(Some(&first), Some(&earlier)));
+    assert_eq!(again.next_producer_id, plan.next_producer_id + PRODUCER_ID_GAP);
+    assert_eq!(partition_in(&second).leader_epoch.0, partition_in(&first).leader_epoch.0 + EPOCH_GAP);
+    assert!(again.offset >= plan.offset + OFFSET_GAP);
 }

@@ -16,7 +16,7 @@ fn with_files(old: &MemoryDisk, steps: &[Step]) -> MemoryDisk {
     disk
 }
 
-fn founder_disk(source: &MemoryDisk, id: i32, lost: &[i32], lowers_min_isr: bool) -> MemoryDisk {
+pub(crate) fn founder_disk(source: &MemoryDisk, id: i32, lost: &[i32], lowers_min_isr: bool) -> MemoryDisk {
     let request = RecoveryRequest {
         cluster_id: NEW_CLUSTER,
         voter: InitialVoter {
@@ -29,6 +29,7 @@ fn founder_disk(source: &MemoryDisk, id: i32, lost: &[i32], lowers_min_isr: bool
         lost_brokers: lost.iter().copied().map(NodeId).collect(),
         allows_unclean_elections: false,
         lowers_min_isr,
+        earlier: None,
         settings: member_options(id, &[BOOTSTRAP_SERVERS]).settings,
     };
     let log = SurvivingLog::read(&source.files).unwrap();
@@ -40,7 +41,7 @@ fn joined_disk(old: &MemoryDisk, id: i32) -> MemoryDisk {
     with_files(old, &format_member_steps(&NEW_CLUSTER.to_string(), NodeId(id), directory, &[], &[], Default::default()))
 }
 
-fn in_new_cluster(mut plane: Plane) -> Plane {
+pub(crate) fn in_new_cluster(mut plane: Plane) -> Plane {
     plane.hello.cluster_id = NEW_CLUSTER.to_string();
     plane
 }
@@ -134,4 +135,39 @@ fn a_broker_that_has_not_joined_changes_nothing_through_its_last_leader() {
     assert_ne!(scene.cluster.ask(4, 5, &request).responses[0].error_code, 0);
     assert_eq!(scene.cluster.controller(), Some(1));
     assert!(scene.cluster.node(1).node.image().has_same_content(&before));
+}
+
+#[test]
+fn a_replica_that_was_deleted_after_the_log_ends_does_not_lead() {
+    let servers = "controller.quorum.bootstrap.servers=node-1:9093";
+    for level in [None, KAFKA_3_9] {
+        let mut scene = Scene::new(&[4, 5], "1", level);
+        let [mut emptied, whole] = [4, 5].map(|id| (id, crash(&mut scene.cluster, id)));
+        emptied.1.1.stored.remove(&scene.id);
+        emptied.1.1.assignments.remove(&scene.id);
+        scene.cluster.kill(6);
+        let founder = founder_disk(&scene.cluster.kill(1).disk, 1, &[6], false);
+        scene.start_controller(founder);
+        for (id, (disk, plane)) in [emptied, whole] {
+            scene
+                .cluster
+                .start(id, member_options(id, &[servers]), joined_disk(&disk, id))
+                .connect(in_new_cluster(plane));
+            scene.cluster.pass(10 * SECOND);
+            assert_eq!(scene.leader(), (id == 5).then_some(5), "{level:?}");
+        }
+    }
+}
+
+#[test]
+fn a_broker_takes_no_markers_from_a_coordinator_of_another_cluster() {
+    let mut scene = Scene::new(&[4], "1", None);
+    let broker = scene.cluster.node(4);
+    for (cluster_id, is_refused) in [(NEW_CLUSTER.to_string(), true), (broker.node.cluster_id().to_owned(), false)] {
+        let mut request = wire::messages::WriteTxnMarkersRequest::default();
+        request.unknown_tags.push(20_003, cluster_id.into());
+        let id = broker.forward(1, &request);
+        broker.settle();
+        assert_eq!(broker.is_closed(id), is_refused);
+    }
 }

@@ -63,6 +63,9 @@ pub(super) fn warnings(plan: &RecoveryPlan) -> Vec<String> {
         "rights that were revoked after that may return: ACLs, users, passwords and delegation tokens. Check them before \
          clients connect"
             .to_owned(),
+        "with tiered storage, the objects of newer topics stay in the store, as do those of topics that became tiered \
+         after that. Bring them back with `pollux tier restore` before you switch tiering on again"
+            .to_owned(),
         "old nodes that return with a majority form a cluster of their own. Keep clients away from them".to_owned(),
     ];
     if plan.lost_brokers.is_empty() && plan.surviving_brokers.iter().any(|id| *id != plan.voter) {
@@ -94,6 +97,7 @@ pub(super) fn next_steps(plan: &RecoveryPlan, config: &NodeConfig, kept: &Path) 
     lines.extend(configured_id(config, &plan.cluster_id));
     lines.push("Start the node. On each other survivor, run this with the options of its start:".to_owned());
     lines.push(format!("  pollux recover-quorum join '{}'", plan.ticket.replace('\'', r"'\''")));
+    lines.push("If you back up this cluster, start the backup again in a new directory or prefix, because the cluster id is new.".to_owned());
     if !plan.lowered_min_isr.is_empty() {
         lines.push("When all replicas are in sync again, raise the minimum ISR:".to_owned());
     }
