@@ -71,13 +71,10 @@ impl RestorableStreams {
         self.0.stop();
     }
 
-    /// Starts the instances without their local state. The expected output then follows from the restored input.
+    /// Starts the instances, whose stores were only in memory. The expected output then follows from the restored input.
     pub(crate) fn resume_at(&mut self, broker: SocketAddr) -> Result<()> {
         self.0.move_to(broker, |application| {
             application.broker = broker;
-            for instance in 0..CountAndJoin::INSTANCES {
-                std::fs::remove_dir_all(application.scratch.path().join(instance.to_string()))?;
-            }
             let CountAndJoin { lines, orders, payments, .. } = application;
             [&mut *lines, orders, payments].into_iter().try_for_each(|input| input.move_to(broker))?;
             Ok(count(lines.written()) as u64)

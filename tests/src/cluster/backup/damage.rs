@@ -24,10 +24,16 @@ enum Damage {
 const DAMAGES: [Damage; 4] = [Damage::Bit, Damage::Removal, Damage::Cut, Damage::Swap];
 
 pub(super) fn run(trials: &mut Trials, folder: &Path, rounds: usize) -> Result<()> {
+    if rounds == 0 {
+        return Ok(());
+    }
     let store = BackupStore::directory(folder);
     let numbers = (0..POINTS).map(|_| Ok(trials.back_up(&store)?.number)).collect::<Result<Vec<_>>>()?;
     let packs = files_below(&folder.join("packs"))?;
-    let points = files_below(&folder.join("points"))?;
+    let mut points = files_below(&folder.join("points"))?;
+    // A slow run also saves its progress in points.
+    let number_of = |path: &PathBuf| path.file_name()?.to_str()?.parse().ok();
+    points.retain(|path| number_of(path).is_some_and(|number| numbers.contains(&number)));
     ensure(packs.len() >= POINTS && points.len() == POINTS, format!("the store has {packs:?} and {points:?}"))?;
     let last_pack = packs.len() - 1;
     let victims = [(&packs, last_pack), (&points, POINTS - 1), (&packs, 0), (&points, 0)];
@@ -49,7 +55,7 @@ pub(super) fn run(trials: &mut Trials, folder: &Path, rounds: usize) -> Result<(
         failed_restores +=
             usize::from(has_failed.map_err(|fault| format!("{damage:?} of {}: {fault}", path.display()))?);
     }
-    ensure(rounds == 0 || failed_restores > 0, "no damage has stopped a restore")?;
+    ensure(failed_restores > 0, "no damage has stopped a restore")?;
     println!("of {rounds} damaged objects, {failed_restores} have stopped a restore until their repair");
     Ok(())
 }
