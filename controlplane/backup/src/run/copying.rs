@@ -39,8 +39,8 @@ pub(super) struct Copying<'a, 's> {
 #[derive(Default)]
 pub(super) struct Outcome {
     pub has_advanced: bool,
-    /// The partition that has ended the attempt, and the offset that was wanted from it.
-    pub obstacle: Option<(TopicPartition, i64)>,
+    /// The partition that has ended the attempt.
+    pub obstacle: Option<TopicPartition>,
     /// A topic in which compaction has removed something from what was read. It may have done so for a later record.
     pub compacted_topic: Option<String>,
     pub is_offsets_topic_denied: bool,
@@ -138,8 +138,7 @@ impl Copying<'_, '_> {
     }
 
     fn explain(&mut self, index: usize, error: ClientError) -> ClientError {
-        let source = &self.sources[index];
-        self.outcome.obstacle = Some((source.name.clone(), source.log(&mut self.chain.point).end));
+        self.outcome.obstacle = Some(self.sources[index].name.clone());
         match error.kind() {
             ErrorKind::Denied if self.sources[index].has_group_offsets() => {
                 self.outcome.is_offsets_topic_denied = true;
@@ -147,7 +146,11 @@ impl Copying<'_, '_> {
             }
             ErrorKind::Denied => error.with_advice("or leave the topic out with --exclude"),
             // The start of the log has moved, and the next attempt reports that.
-            _ if error.code() == Some(ErrorCode::OffsetOutOfRange) => error.retriable(true),
+            _ if error.code() == Some(ErrorCode::OffsetOutOfRange) => again(format!(
+                "the records of {} are deleted faster than they are copied; raise its retention or --rate, or leave its \
+                 topic out with --exclude",
+                self.sources[index].name.subject()
+            )),
             _ => error,
         }
     }

@@ -55,10 +55,12 @@ impl Rounds {
         let mut last_obstacle = None;
         loop {
             let mut outcome = Outcome::default();
+            let began = Instant::now();
             let attempt = self.attempt(cluster, chain, &mut outcome);
             self.is_offsets_topic_denied |= outcome.is_offsets_topic_denied;
             // The other partitions advance in each attempt, also while one stays unreadable.
-            if outcome.has_advanced && (outcome.obstacle.is_none() || outcome.obstacle != last_obstacle) {
+            let is_stuck = outcome.obstacle.is_some() && outcome.obstacle == last_obstacle;
+            if outcome.has_advanced && (!is_stuck || began.elapsed() > cluster.config().timeout()) {
                 advanced_at = Instant::now();
             }
             last_obstacle = outcome.obstacle.take();
