@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tier_process::{ListedObject, StoreAccess, TierStore};
 use tier_service::bucket::{Bucket, BucketError, BucketReply};
-use tier_tools::{LocalNode, StoreOptions};
+use tier_tools::{LocalNode, StoreSources};
 use tokio::runtime::{Builder, Runtime};
 
 /// The pauses before the further attempts of a request. A cloud's client also has short retries of its own.
@@ -63,7 +63,7 @@ impl StoreArgs {
             return Err(CommandError::Usage("the store is empty; name a directory, or s3://BUCKET/PREFIX".to_owned()));
         }
         let is_relative = !self.store.contains("://") && !self.store.starts_with(['/', '~']);
-        let mut options = StoreOptions { config: self.config.clone(), env: false, set: self.set.clone() };
+        let mut options = StoreSources { config: self.config.clone(), env: false, set: self.set.clone() };
         options.replace(&format!("tier.store={}{}", if is_relative { "./" } else { "" }, self.store));
         let settings = options.settings(local)?;
         if let (StoreRoot::Directory(path), StoreAccess::ReadWrite) = (&settings.location.root, access) {

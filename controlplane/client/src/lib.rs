@@ -22,7 +22,7 @@ pub use admin::drives::{DriveList, IncomingReplica, NodeDrive, NodeDriveState, l
 pub use admin::health::{Health, check_health};
 pub use admin::nodes::{Node, NodeState, is_allowed_on_cluster};
 pub use admin::quorum::{ControllerQuorum, ControllerVoter};
-pub use admin::quotas::{Quota, list_quotas, set_quotas};
+pub use admin::quotas::{EntityQuota, list_quotas, set_quotas};
 pub use admin::settings::{
     SettingChange, SettingEntry, SettingsOwner, change_settings, describe_many_settings, describe_settings,
     groups_with_settings, list_subscriptions,
@@ -44,7 +44,7 @@ pub use balancing::survey::{PlacementSurvey, survey_placement};
 pub use cluster::fan_out::PerKey;
 pub use cluster::metadata::{Broker, Metadata, PartitionMetadata, TopicMetadata, TopicPartition};
 pub use cluster::offsets::{
-    EpochEnd, Location, OffsetSpec, PerPartition, available_offsets, epoch_ends, locate_position, offsets_at,
+    LeaderEpochEnd, Location, OffsetSpec, PerPartition, available_offsets, epoch_ends, locate_position, offsets_at,
     partition_offsets,
 };
 pub use cluster::session::{Sent, Session};

@@ -7,7 +7,7 @@ use super::log::{Aborted, Commit, CommitKey, GroupOffset, Log, Settled};
 use super::marks::Marks;
 use crate::error::{BackupError, Result};
 use batch::{Codec, Compression, inflate};
-use client::{Acl, Quota};
+use client::{Acl, EntityQuota};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -104,7 +104,7 @@ pub(crate) struct Administration {
     pub group_settings: BTreeMap<String, SettingValues>,
     pub subscriptions: BTreeMap<String, SettingValues>,
     pub acls: Vec<Acl>,
-    pub quotas: Vec<Quota>,
+    pub quotas: Vec<EntityQuota>,
 }
 
 /// The packs of the partitions whose records live about equally long. They are numbered from 0.

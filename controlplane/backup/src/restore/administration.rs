@@ -3,8 +3,8 @@
 use super::report::Report;
 use crate::format::point::{Administration, SettingValues};
 use client::{
-    Acl, ClientError, ClientResult, Cluster, ErrorKind, Quota, SettingChange, SettingsOwner, add_acls, change_settings,
-    describe_settings, list_acls, list_quotas, set_quotas,
+    Acl, ClientError, ClientResult, Cluster, EntityQuota, ErrorKind, SettingChange, SettingsOwner, add_acls,
+    change_settings, describe_settings, list_acls, list_quotas, set_quotas,
 };
 use std::collections::BTreeMap;
 use wire::ErrorCode;
@@ -15,7 +15,7 @@ const OF_HOSTS: [&str; 8] = ["listener", "ssl.", "sasl.", "principal.", "reporte
 #[derive(Default)]
 pub(super) struct AdministrationPlan<'a> {
     acls: Vec<Acl>,
-    quotas: Vec<Quota>,
+    quotas: Vec<EntityQuota>,
     settings: Vec<(SettingsOwner<'a>, Vec<SettingChange>)>,
 }
 
@@ -58,7 +58,7 @@ impl<'a> AdministrationPlan<'a> {
         Ok(plan)
     }
 
-    fn add_quotas(&mut self, cluster: &mut Cluster, stored: &[Quota], report: &mut Report) -> ClientResult<()> {
+    fn add_quotas(&mut self, cluster: &mut Cluster, stored: &[EntityQuota], report: &mut Report) -> ClientResult<()> {
         let existing: BTreeMap<_, _> = list_quotas(cluster)?.into_iter().map(|it| (it.entity, it.limits)).collect();
         for mut quota in stored.iter().cloned() {
             for (name, limit) in existing.get(&quota.entity).into_iter().flatten() {
@@ -133,7 +133,7 @@ fn refusal(result: ClientResult<()>) -> ClientResult<Option<ClientError>> {
     }
 }
 
-fn entity_of(quota: &Quota) -> String {
+fn entity_of(quota: &EntityQuota) -> String {
     let parts = quota.entity.iter().map(|(kind, name)| format!("{kind} {}", name.as_deref().unwrap_or("<default>")));
     parts.collect::<Vec<_>>().join(" and ")
 }

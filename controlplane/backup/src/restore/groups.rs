@@ -1,7 +1,6 @@
 //! Restores the offsets that groups had in the restored topics.
 
-use super::plan::some_names;
-use super::report::Report;
+use super::report::{Report, some_names};
 use super::topics::TopicPlan;
 use crate::error::{BackupError, Result};
 use crate::format::point::{GroupOffsets, Point};

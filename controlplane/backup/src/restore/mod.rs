@@ -79,10 +79,11 @@ impl Restore {
         let existing = read_origins(&mut cluster, &names)?;
         let point = wishes.choose_point(&points, &existing)?;
         let (plan, mut report) = Plan::make(&mut cluster, &point, &wishes, &existing)?;
-        if self.dry_run || !context.output.json {
+        let changes_nothing = self.dry_run || plan.is_done;
+        if changes_nothing || !context.output.json {
             context.output.show(&report, |page| report.describe_plan(page))?;
         }
-        if self.dry_run {
+        if changes_nothing {
             return Ok(());
         }
         let question = format!("Restore {} from the point {}?", counted(plan.topics.len(), "topic"), point.number);

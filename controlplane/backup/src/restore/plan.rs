@@ -2,7 +2,7 @@
 
 use super::administration::AdministrationPlan;
 use super::groups::{GroupPlan, plan_groups};
-use super::report::{Report, TopicReport, TopicState};
+use super::report::{Report, TopicReport, TopicState, some_names};
 use super::topics::TopicPlan;
 use crate::error::{BackupError, Result};
 use crate::format::finding::FindingKind;
@@ -14,9 +14,6 @@ use client::Cluster;
 use commands::format_time;
 use std::collections::BTreeMap;
 use std::str::FromStr;
-
-/// So many names stand in an error.
-const NAMES_MAX: usize = 10;
 
 #[derive(Clone, Debug)]
 pub(super) struct TopicChoice {
@@ -39,6 +36,8 @@ pub(super) struct Plan<'a> {
     pub topics: Vec<TopicPlan<'a>>,
     pub groups: Vec<GroupPlan<'a>>,
     pub administration: AdministrationPlan<'a>,
+    /// An earlier run has done all of it.
+    pub is_done: bool,
 }
 
 impl FromStr for TopicChoice {
@@ -163,14 +162,16 @@ impl<'a> Plan<'a> {
         // When all topics are open, the rest is done too. An ACL that is missing then was removed on purpose.
         let is_done = !topics.is_empty() && topics.iter().all(TopicPlan::is_finished);
         if is_done {
-            report.notes.push("all topics were already restored from this point, so nothing changes".to_owned());
+            let text = "all topics were already restored from this point, so nothing changes; for another copy, \
+                        delete them or choose new names";
+            report.notes.push(text.to_owned());
         }
         let administration = match wishes.topics.is_empty() && !is_done {
             true => AdministrationPlan::make(cluster, &point.administration, &mut report)?,
             false => AdministrationPlan::default(),
         };
         add_notes(point, wishes, &topics, &mut report);
-        Ok((Plan { point, topics, groups, administration }, report))
+        Ok((Plan { point, topics, groups, administration, is_done }, report))
     }
 }
 
@@ -178,11 +179,6 @@ impl<'a> Plan<'a> {
 fn state_of(existing: &Existing, name: &str, origin: &Origin) -> Option<TopicState> {
     let Some(progress) = existing.progress_of(name, origin) else { return Some(TopicState::New) };
     progress.map(|is_finished| if is_finished { TopicState::Restored } else { TopicState::Interrupted })
-}
-
-pub(super) fn some_names(names: &[&str]) -> String {
-    let listed = names[..names.len().min(NAMES_MAX)].join(", ");
-    if names.len() > NAMES_MAX { format!("{listed} and {} more", names.len() - NAMES_MAX) } else { listed }
 }
 
 fn add_notes(point: &Point, wishes: &Wishes, topics: &[TopicPlan<'_>], report: &mut Report) {

@@ -3,6 +3,9 @@
 use commands::{Page, Table, counted, format_size, format_time};
 use serde::Serialize;
 
+/// So many names stand in a note or an error.
+const NAMES_MAX: usize = 10;
+
 #[derive(Default, Serialize)]
 pub(super) struct Report {
     pub point: u64,
@@ -81,4 +84,9 @@ impl Report {
     fn describe_duties(&self, page: &mut Page) {
         self.set_again.iter().for_each(|duty| page.line(&format!("Set again: {duty}.")));
     }
+}
+
+pub(super) fn some_names(names: &[&str]) -> String {
+    let listed = names[..names.len().min(NAMES_MAX)].join(", ");
+    if names.len() > NAMES_MAX { format!("{listed} and {} more", names.len() - NAMES_MAX) } else { listed }
 }

@@ -1,6 +1,6 @@
 //! Creates the restored topics closed to producers, and opens them at the end.
 
-use super::report::{Report, TopicState};
+use super::report::{Report, TopicState, some_names};
 use crate::error::{BackupError, Result};
 use crate::format::point::Topic;
 use crate::now_ms;
@@ -154,7 +154,7 @@ pub(super) fn open(cluster: &mut Cluster, topics: &[&TopicPlan<'_>], report: &mu
         change_settings(cluster, owner, &changes)?;
     }
     for (setting, names) in pinned {
-        let names = super::plan::some_names(&names);
+        let names = some_names(&names);
         report.notes.push(format!("{setting} was the source's default, and is now a setting of these topics: {names}"));
     }
     Ok(())

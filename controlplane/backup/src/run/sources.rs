@@ -28,7 +28,8 @@ impl Source {
                 if partition.partition != index {
                     return Err(ClientError::unanswered(name.subject()));
                 }
-                let leader = topic.leader(index)?;
+                let leader =
+                    topic.leader(index).map_err(|error| error.with_advice("or leave the topic out with --exclude"))?;
                 sources.push(Source { name, topic_id: topic.id, leader, leader_epoch: partition.leader_epoch });
             }
         }

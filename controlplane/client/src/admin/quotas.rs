@@ -12,7 +12,7 @@ use wire::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 const QUOTAS_PER_REQUEST_MAX: usize = 1000;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Quota {
+pub struct EntityQuota {
     /// The name for each of `user`, `client-id` and `ip` that the quota is about. `None` stands for the default.
     pub entity: BTreeMap<String, Option<String>>,
     /// Such as `producer_byte_rate`.
@@ -20,7 +20,7 @@ pub struct Quota {
 }
 
 /// Sorted by entity.
-pub fn list_quotas(cluster: &mut Cluster) -> Result<Vec<Quota>> {
+pub fn list_quotas(cluster: &mut Cluster) -> Result<Vec<EntityQuota>> {
     let entries = cluster.retry(|cluster| {
         let response = cluster.call(Target::Any, 1, &DescribeClientQuotasRequest::default())?;
         check(response.error_code, response.error_message.as_deref(), Subject::Cluster)?;
@@ -28,20 +28,20 @@ pub fn list_quotas(cluster: &mut Cluster) -> Result<Vec<Quota>> {
     })?;
     let quotas = entries.iter().map(|entry| {
         let parts = entry.entity.iter();
-        Quota {
+        EntityQuota {
             entity: parts
                 .map(|it| (it.entity_type.to_string(), it.entity_name.as_deref().map(str::to_owned)))
                 .collect(),
             limits: entry.values.iter().map(|limit| (limit.key.to_string(), limit.value)).collect(),
         }
     });
-    let mut quotas: Vec<Quota> = quotas.collect();
+    let mut quotas: Vec<EntityQuota> = quotas.collect();
     quotas.sort_unstable_by(|one, other| one.entity.cmp(&other.entity));
     Ok(quotas)
 }
 
 /// Other limits of the entities keep their values. After an error, some of the others may have been set.
-pub fn set_quotas(cluster: &mut Cluster, quotas: &[Quota]) -> Result<()> {
+pub fn set_quotas(cluster: &mut Cluster, quotas: &[EntityQuota]) -> Result<()> {
     for part in quotas.chunks(QUOTAS_PER_REQUEST_MAX) {
         let request = AlterClientQuotasRequest { entries: part.iter().map(change).collect(), ..Default::default() };
         cluster.retry(|cluster| {
@@ -52,7 +52,7 @@ pub fn set_quotas(cluster: &mut Cluster, quotas: &[Quota]) -> Result<()> {
     Ok(())
 }
 
-fn change(quota: &Quota) -> EntryData {
+fn change(quota: &EntityQuota) -> EntryData {
     let entity = quota.entity.iter().map(|(kind, name)| EntityData {
         entity_type: kind.as_str().into(),
         entity_name: name.as_deref().map(KafkaString::from),

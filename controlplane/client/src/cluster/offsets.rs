@@ -40,7 +40,7 @@ pub struct Location {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct EpochEnd {
+pub struct LeaderEpochEnd {
     /// The epoch that was asked for, or the latest one before it.
     pub epoch: i32,
     pub offset: i64,
@@ -110,7 +110,10 @@ pub fn available_offsets(
 
 /// Where the given leader epoch of each partition ends in its leader's log. `None` if the log has no such epoch and no
 /// earlier one.
-pub fn epoch_ends(cluster: &mut Cluster, epochs: &BTreeMap<TopicPartition, i32>) -> PerPartition<Option<EpochEnd>> {
+pub fn epoch_ends(
+    cluster: &mut Cluster,
+    epochs: &BTreeMap<TopicPartition, i32>,
+) -> PerPartition<Option<LeaderEpochEnd>> {
     let request = |led: &LedPartitions<'_>| {
         let topics = led.iter().map(|(name, indexes)| {
             let partitions = indexes.iter().map(|index| OffsetForLeaderPartition {
@@ -125,13 +128,13 @@ pub fn epoch_ends(cluster: &mut Cluster, epochs: &BTreeMap<TopicPartition, i32>)
     ask_leaders(cluster, &epochs.keys().cloned().collect::<Vec<_>>(), 4, &request, read_epoch_ends)
 }
 
-fn read_epoch_ends(response: OffsetForLeaderEpochResponse) -> PerPartition<Option<EpochEnd>> {
+fn read_epoch_ends(response: OffsetForLeaderEpochResponse) -> PerPartition<Option<LeaderEpochEnd>> {
     let mut ends = PerPartition::new();
     for topic in response.topics {
         for found in topic.partitions {
             let partition = TopicPartition::new(&topic.topic, found.partition);
-            let end =
-                (found.end_offset >= 0).then_some(EpochEnd { epoch: found.leader_epoch, offset: found.end_offset });
+            let end = (found.end_offset >= 0)
+                .then_some(LeaderEpochEnd { epoch: found.leader_epoch, offset: found.end_offset });
             let end = check(found.error_code, None, partition.subject()).map(|()| end);
             ends.insert(partition, end);
         }

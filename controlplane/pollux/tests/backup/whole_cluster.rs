@@ -4,7 +4,7 @@ use super::producer::Transactional;
 use super::site::{Site, kinds};
 use crate::common::until;
 use crate::tier_tools::node::files;
-use client::{GroupKind, Quota, SettingChange, SettingsOwner, TopicPartition};
+use client::{EntityQuota, GroupKind, SettingChange, SettingsOwner, TopicPartition};
 use std::os::unix::fs::PermissionsExt;
 
 pub const AUTHORIZER: [&str; 2] =
@@ -54,8 +54,8 @@ pub fn fill(site: &Site) -> Transactional {
     producer
 }
 
-fn quota() -> Quota {
-    Quota {
+fn quota() -> EntityQuota {
+    EntityQuota {
         entity: [("user".to_owned(), Some("alice".to_owned())), ("client-id".to_owned(), None)].into(),
         limits: [("producer_byte_rate".to_owned(), 1e6)].into(),
     }

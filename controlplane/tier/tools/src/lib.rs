@@ -11,7 +11,7 @@ mod metadata;
 mod restore;
 mod store;
 
-pub use store::{LocalNode, StoreOptions};
+pub use store::{LocalNode, StoreSources};
 
 use commands::{CommandResult, Context};
 

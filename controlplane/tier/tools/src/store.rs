@@ -26,7 +26,7 @@ pub struct LocalNode {
 }
 
 #[derive(clap::Args, Clone)]
-pub struct StoreOptions {
+pub struct StoreSources {
     /// A configuration file that names the cluster's store, such as that of a broker.
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
@@ -38,13 +38,13 @@ pub struct StoreOptions {
     pub set: Vec<String>,
 }
 
-impl fmt::Debug for StoreOptions {
+impl fmt::Debug for StoreSources {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.debug_struct("StoreOptions").field("config", &self.config).finish_non_exhaustive()
+        out.debug_struct("StoreSources").field("config", &self.config).finish_non_exhaustive()
     }
 }
 
-impl StoreOptions {
+impl StoreSources {
     /// Takes `NAME=VALUE`. Merely adding it would fail, because two values of one name contradict each other.
     pub fn replace(&mut self, setting: &str) {
         let name = |pair: &str| pair.split_once('=').map(|(name, _)| name.trim().replace(['_', '-'], "."));

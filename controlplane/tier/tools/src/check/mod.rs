@@ -7,7 +7,7 @@ mod report;
 
 use crate::inventory::Inventory;
 use crate::metadata::{SegmentRecords, now};
-use crate::store::{LocalNode, OpenStore, StoreOptions, failed};
+use crate::store::{LocalNode, OpenStore, StoreSources, failed};
 use commands::{CommandError, CommandResult, Confirmation, Context, Progress, counted, format_size};
 use gaps::LocalStarts;
 use orphans::Orphans;
@@ -24,7 +24,7 @@ use tier_process::StoreAccess;
 The exit code is 1 if the check finds a problem or fails. Orphans are no problem.")]
 pub(crate) struct Check {
     #[command(flatten)]
-    store: StoreOptions,
+    store: StoreSources,
     /// Download every segment, and verify its checksums.
     #[arg(long)]
     verify: bool,

@@ -9,7 +9,7 @@ mod source;
 mod target;
 mod topic;
 
-use crate::store::{LOGS_MAX, LocalNode, OpenStore, StoreOptions, failed};
+use crate::store::{LOGS_MAX, LocalNode, OpenStore, StoreSources, failed};
 use base::{Uuid, is_internal_topic, is_valid_topic_name};
 use clap::value_parser;
 use client::{NewTopic, TopicMetadata};
@@ -45,7 +45,7 @@ pub(crate) struct Restore {
     #[arg(long, value_name = "NAME=VALUE")]
     from_set: Vec<String>,
     #[command(flatten)]
-    store: StoreOptions,
+    store: StoreSources,
     /// The name of the new topic [default: TOPIC]
     #[arg(long = "as", value_name = "NAME")]
     new_name: Option<String>,
@@ -110,9 +110,9 @@ impl Restore {
         context.output.show(&report, |page| report.describe(page))
     }
 
-    fn source_options(&self) -> CommandResult<StoreOptions> {
+    fn source_options(&self) -> CommandResult<StoreSources> {
         let mut options = match &self.from_config {
-            Some(file) => StoreOptions { config: Some(file.clone()), env: false, set: Vec::new() },
+            Some(file) => StoreSources { config: Some(file.clone()), env: false, set: Vec::new() },
             None => self.store.clone(),
         };
         for setting in &self.from_set {
