@@ -70,7 +70,7 @@ impl StoreArgs {
             std::fs::create_dir(path).or_else(|error| if path.is_dir() { Ok(()) } else { Err(error) }).map_err(
                 |error| {
                     CommandError::Failed(format!(
-                        "creating {}: {error}; its parent must exist and be writable",
+                        "creating {}: {error}; name a directory whose parent exists and is writable",
                         path.display()
                     ))
                 },

@@ -78,6 +78,7 @@ pub(crate) struct Partition {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct FormerTopic {
     pub name: String,
+    pub id: String,
     /// The last restore point that has it.
     pub point: u64,
     pub time_ms: i64,

@@ -15,6 +15,9 @@ use commands::format_time;
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+/// Besides the topics of the coordinators.
+const RESERVED_NAMES: [&str; 2] = ["__cluster_metadata", "__remote_log_metadata"];
+
 #[derive(Clone, Debug)]
 pub(super) struct TopicChoice {
     pattern: Pattern,
@@ -81,7 +84,7 @@ impl Wishes {
         let gone = self.topics.iter().filter(|it| !newest.topics.keys().any(|name| it.pattern.matches(name)));
         let last_points =
             gone.filter_map(|it| newest.former_topics.iter().rfind(|former| it.pattern.matches(&former.name)));
-        match last_points.map(|former| former.point).min() {
+        match last_points.map(|former| former.point).filter(|number| points.numbers.contains(number)).min() {
             Some(number) => points.chosen(Some(number)),
             None => Ok(newest),
         }
@@ -109,6 +112,19 @@ impl Wishes {
                         format!("the topics {other} and {source} would both get the name {name}; choose another");
                     return Err(BackupError::Refused(text));
                 }
+            }
+        }
+        let mut in_metrics = BTreeMap::new();
+        for name in sources.keys() {
+            if base::is_internal_topic(name) || RESERVED_NAMES.contains(name) {
+                return Err(BackupError::Refused(format!(
+                    "the brokers keep the name {name} for themselves; choose another"
+                )));
+            }
+            if let Some(other) = in_metrics.insert(name.replace('.', "_"), name) {
+                let text =
+                    format!("a cluster cannot have both {other} and {name}, because a dot counts as an underscore");
+                return Err(BackupError::Refused(format!("{text}; choose another name")));
             }
         }
         Ok(sources)

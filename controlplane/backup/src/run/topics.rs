@@ -75,12 +75,17 @@ pub(super) fn follow_topics(point: &mut Point, selection: &Selection, found: &[&
             None if selection.has(&name) => (FindingKind::Deleted, "was deleted, or this user may no longer see it"),
             None => (FindingKind::Deleted, "is no longer chosen"),
         };
+        let id = stored.id.clone();
         point.topics.remove(&name);
         point.findings.add(kind, format!("the topic {name} {event}{}", earlier_records(point)));
         let time_ms = point.time_ms;
-        point.former_topics.extend(point.whole.map(|point| FormerTopic { name, point, time_ms }));
+        point.former_topics.extend(point.whole.map(|point| FormerTopic { name, id, point, time_ms }));
     }
     for now in found {
+        // It was only left out for a while.
+        point
+            .former_topics
+            .retain(|former| former.name != now.name || now.id.is_zero() || former.id != now.id.to_string());
         if known.binary_search(&now.name).is_err() && point.former_topics.iter().any(|former| former.name == now.name) {
             point.findings.add(FindingKind::Recreated, format!("the topic {} has the name of a former one", now.name));
         }

@@ -88,7 +88,8 @@ pub fn recover_quorum(
     let survivors = Survivors::of(&image, &request.lost_brokers);
     let lowered_min_isr =
         if request.lowers_min_isr { min_isr::lower(&mut image, &survivors, &request.settings) } else { Vec::new() };
-    let (partitions, partitions_at_risk) = recover_partitions(&image, logs[1].image(), &survivors, request, rise)?;
+    let (partitions, partitions_at_risk) =
+        recover_partitions(&image, logs[1].image(), &survivors, source.node(), request, rise)?;
 
     let meta = MetaProperties {
         cluster_id: request.cluster_id.to_string(),
@@ -173,6 +174,7 @@ fn recover_partitions(
     image: &MetadataImage,
     replaced: &MetadataImage,
     survivors: &Survivors,
+    best_informed: NodeId,
     request: &RecoveryRequest,
     rise: Rise,
 ) -> Result<(Partitions, Vec<PartitionAtRisk>), RecoveryRefusal> {
@@ -183,6 +185,7 @@ fn recover_partitions(
     for topic in image.topics.names().filter_map(|(_, id)| image.topics.get(id)) {
         let rules = partitions::Rules {
             survivors,
+            best_informed,
             min_isr: minimums.of_topic(image, topic.id),
             has_elr: image.features.has_eligible_leader_replicas(),
             allows_unclean_election: request.allows_unclean_elections

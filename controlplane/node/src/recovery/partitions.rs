@@ -26,6 +26,8 @@ impl Survivors {
 /// What holds for all partitions of a topic.
 pub(super) struct Rules<'a> {
     pub survivors: &'a Survivors,
+    /// The node with the best metadata log. No other survivor was in touch with the cluster for longer.
+    pub best_informed: NodeId,
     pub min_isr: usize,
     pub has_elr: bool,
     pub allows_unclean_election: bool,
@@ -85,7 +87,8 @@ impl Rules<'_> {
             |id: &NodeId| partition.adding.contains(id) || partition.directory(*id) == Some(DIRECTORY_REFILLING);
         // An only replica needs no consent, because no other copy can have what it lacks.
         let is_only_copy = last_leader.is_some() && partition.replicas.len() == 1;
-        let chosen = last_leader.or(surviving.iter().copied().min_by_key(is_filling));
+        let chosen =
+            last_leader.or(surviving.iter().copied().min_by_key(|id| (is_filling(id), *id != self.best_informed)));
         chosen.filter(|_| self.allows_unclean_election || is_only_copy)
     }
 }

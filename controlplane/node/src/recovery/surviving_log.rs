@@ -42,6 +42,10 @@ impl SurvivingLog {
         self.quorum.log_end
     }
 
+    pub fn node(&self) -> NodeId {
+        self.quorum.meta.node_id
+    }
+
     /// Whether the node has a majority by itself.
     pub fn is_of_sole_voter(&self) -> bool {
         self.quorum.voters == [self.quorum.meta.node_id]

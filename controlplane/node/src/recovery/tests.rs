@@ -115,7 +115,7 @@ fn only_a_complete_replica_may_lead_without_consent() {
     type Case<'a> = (PartitionRecord, bool, &'a [i32], &'a [i32], &'a [PartitionFate]);
     let new_replica = PartitionRecord { adding_replicas: vec![3], ..partition(&[1, 3, 4], &[1], &[]) };
     let last_leader = PartitionRecord { last_known_elr: Some(vec![4]), ..partition(&[1, 3, 4], &[], &[]) };
-    let cases: [Case<'_>; 11] = [
+    let cases: [Case<'_>; 12] = [
         (partition(&[1, 3, 4], &[1, 3, 4], &[]), false, &[3, 4], &[], &[]),
         (partition(&[1, 2, 3], &[1, 2, 3], &[]), false, &[3], &[], &[BelowMinIsr]),
         (partition(&[1, 3, 4], &[3], &[1, 4]), false, &[3], &[4], &[]),
@@ -123,6 +123,7 @@ fn only_a_complete_replica_may_lead_without_consent() {
         (partition(&[1, 2, 3], &[1], &[2]), false, &[1], &[2], &[Offline]),
         (partition(&[1, 2, 3], &[1], &[2]), true, &[3], &[], &[UncleanElection, BelowMinIsr]),
         (partition(&[1, 2], &[1, 2], &[]), true, &[1, 2], &[], &[NoReplica]),
+        (partition(&[1, 4, 3], &[1], &[]), true, &[3], &[], &[UncleanElection]),
         (new_replica, true, &[4], &[], &[UncleanElection]),
         (PartitionRecord { replicas: vec![4], ..last_leader.clone() }, false, &[4], &[], &[UncleanElection]),
         (last_leader.clone(), false, &[], &[], &[Offline]),

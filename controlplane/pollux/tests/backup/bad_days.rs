@@ -168,7 +168,7 @@ fn wrong_arguments_say_what_to_do() {
     let folder = tempfile::tempdir().unwrap();
     let site = Site::start(folder.path(), &[]);
     site.text("topic create one two");
-    site.refuses("backup run not/mounted", 1, "its parent must exist");
+    site.refuses("backup run not/mounted", 1, "whose parent exists");
     site.refuses("backup list nowhere", 1, "is missing");
     site.refuses("backup run ftp://host/path", 2, "s3://");
     site.refuses("backup run store --rate 0", 2, "above 0");
@@ -178,6 +178,10 @@ fn wrong_arguments_say_what_to_do() {
     site.refuses("backup restore store --at 2001-01-01", 1, "no restore point is as old");
     site.refuses("backup restore store --topic o*=x", 2, "one name on each side");
     site.refuses("backup restore store --topic one=x --topic two=x", 1, "would both get the name x");
+    site.refuses("backup restore store --topic one=__share_group_state", 1, "keep the name");
+    site.refuses("backup restore store --topic one=a.b --topic two=a_b", 1, "a dot counts as an underscore");
+    site.text("backup run store --topic one");
+    assert!(kinds(&site.json("backup run store")).is_empty(), "a topic that was left out once counts as recreated");
     site.refuses("backup restore store --topic one=a/b", 1, "ASCII letters");
     site.refuses("backup restore store --topic one=x --replication-factor 3", 1, "each replica needs a broker");
     assert_eq!(site.cluster().metadata(None).unwrap().topics.len(), 2);
