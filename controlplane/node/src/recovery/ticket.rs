@@ -1,6 +1,5 @@
 //! The text that tells another survivor which quorum it joins, and from which log that quorum was made. It is no secret.
 
-use super::EPOCH_GAP;
 use super::surviving_log::SurvivingLog;
 use base::{LeaderEpoch, Offset, Uuid};
 use quorum::OffsetAndEpoch;
@@ -43,7 +42,7 @@ impl RecoveryTicket {
     /// last recovery. Two recoveries from logs of one quorum begin a few epochs apart, so being higher is not enough.
     pub fn may_repeat_numbers(&self, log: Option<&SurvivingLog>, earlier: Option<&RecoveryTicket>) -> bool {
         let seen = log.map(SurvivingLog::highest_epoch).max(earlier.map(RecoveryTicket::start_epoch));
-        seen.is_some_and(|seen| seen.0 > self.start_epoch.0.saturating_sub(EPOCH_GAP / 2))
+        seen.is_some_and(|seen| seen.0 > self.start_epoch.0.saturating_sub(tier_manager::RECOVERY_EPOCH_GAP / 2))
     }
 
     pub(super) fn start_epoch(&self) -> LeaderEpoch {
