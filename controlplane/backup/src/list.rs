@@ -136,7 +136,9 @@ impl Listing {
         let mut table = Table::new(&["POINT", "TIME", "TOPICS", "PARTITIONS", "GROUPS", "SIZE", "NEW", "FINDINGS"]);
         for it in &self.points {
             let events = it.findings.iter().filter(|finding| finding.kind != FindingKind::Unreadable).count();
-            let (time, size, new) = (format_time(it.time_ms), format_size(it.bytes), format_size(it.new_bytes));
+            let time = format_time(it.time_ms);
+            let size = format_size(it.bytes);
+            let new = format_size(it.new_bytes);
             table.row(&[&it.point, &time, &it.topics, &it.partitions, &it.groups, &size, &new, &events]);
         }
         page.table(table);

@@ -1,8 +1,9 @@
-//! Two settings of a topic tell which restore has made it, and whether that has ended. So the cluster itself holds all
-//! progress of a restore.
+//! A restore records its progress in two settings of each topic, so it needs no file of its own. One setting names the
+//! restore point, and the other tells when the restore ended.
 
 use crate::format::point::Point;
 use client::{ClientResult, Cluster, SettingEntry, SettingsOwner, Target, describe_many_settings};
+use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -18,8 +19,17 @@ pub(crate) struct Origin {
     pub topic: String,
 }
 
-/// The topics of the cluster. A restored one has its origin, and whether it is finished.
-pub(crate) struct Existing(BTreeMap<String, Option<(Origin, bool)>>);
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum TopicState {
+    New,
+    /// An earlier run of the same restore has created it.
+    Interrupted,
+    Restored,
+}
+
+/// The topics of the cluster. A restored one has an origin and a state.
+pub(crate) struct Existing(BTreeMap<String, Option<(Origin, TopicState)>>);
 
 impl fmt::Display for Origin {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -45,8 +55,10 @@ pub(crate) fn read_origins(cluster: &mut Cluster, names: &[String]) -> ClientRes
     describe_many_settings(cluster, Target::Any, &owners, Some(&[SOURCE, FINISHED]), |index, entries| {
         let entries = entries.unwrap_or_default();
         let is_finished = value_of(&entries, FINISHED).is_some_and(|time| time != "-1");
+        let state = if is_finished { TopicState::Restored } else { TopicState::Interrupted };
         let origin = value_of(&entries, SOURCE).and_then(Origin::parse);
-        existing.insert(names[index].clone(), origin.map(|origin| (origin, is_finished)));
+        existing.insert(names[index].clone(), origin.map(|origin| (origin, state)));
+        Ok(())
     })?;
     Ok(Existing(existing))
 }
@@ -58,13 +70,15 @@ pub(crate) fn value_of<'a>(entries: &'a [SettingEntry], name: &str) -> Option<&'
 impl Existing {
     pub fn unfinished(&self) -> impl Iterator<Item = (&str, &Origin)> {
         let restored = self.0.iter().filter_map(|(name, restore)| Some((name.as_str(), restore.as_ref()?)));
-        restored.filter(|(_, (_, is_finished))| !is_finished).map(|(name, (origin, _))| (name, origin))
+        restored.filter(|(_, (_, state))| *state == TopicState::Interrupted).map(|(name, (origin, _))| (name, origin))
     }
 
-    /// `None` if there is no such topic. The inner value tells whether this restore has finished it, and is `None` if
-    /// another topic has the name.
-    pub fn progress_of(&self, name: &str, origin: &Origin) -> Option<Option<bool>> {
-        let restore = self.0.get(name)?.as_ref();
-        Some(restore.filter(|(found, _)| found == origin).map(|(_, is_finished)| *is_finished))
+    /// How far the restore with this origin has got. `None` if another topic has the name.
+    pub fn state_of(&self, name: &str, origin: &Origin) -> Option<TopicState> {
+        match self.0.get(name) {
+            None => Some(TopicState::New),
+            Some(Some((found, state))) if found == origin => Some(*state),
+            Some(_) => None,
+        }
     }
 }

@@ -19,9 +19,8 @@ pub(crate) struct Cursor<'a> {
     pub next: i64,
 }
 
-/// Gets the index of a cursor with each chunk of its partition, in the order of the offsets. It also gets each damaged
-/// object, and then decides whether the scan goes on.
-pub(crate) type Visitor<'a> = dyn FnMut(Result<(usize, Chunk)>) -> Result<()> + 'a;
+/// Gets the index of a cursor with each chunk of its partition, in the order of the offsets.
+pub(crate) type Visitor<'a> = dyn FnMut(usize, Chunk) -> Result<()> + 'a;
 
 /// The wanted chunks of one pack, while they are read.
 struct Records {
@@ -45,13 +44,20 @@ impl Cursor<'_> {
     }
 }
 
-/// A cursor stops before the first chunk that is missing or damaged. So the caller must ask each whether it is done.
-pub(crate) fn scan(store: &Store, point: &Point, cursors: &mut [Cursor<'_>], visit: &mut Visitor<'_>) -> Result<()> {
+/// Returns an error for each damaged object. A cursor stops before the first chunk that is missing or damaged, so the
+/// caller must ask each cursor whether it is done.
+pub(crate) fn scan(
+    store: &Store,
+    point: &Point,
+    cursors: &mut [Cursor<'_>],
+    visit: &mut Visitor<'_>,
+) -> Result<Vec<BackupError>> {
     let ranges = pack_ranges(cursors);
     let mut packs = ranges.iter().flat_map(|(series, (first, last))| (*first..=*last).map(move |pack| (*series, pack)));
     let copies = cursors.iter().enumerate().map(|(index, cursor)| (cursor.partition.copy, index)).collect();
     let mut scan = Scan { store, cursors, copies, records: VecDeque::new() };
     let mut indexes = VecDeque::new();
+    let mut damages = Vec::new();
     loop {
         for (series, pack) in packs.by_ref().take(READS_AHEAD - indexes.len()) {
             let key = point.pack_key(series, pack);
@@ -62,11 +68,11 @@ pub(crate) fn scan(store: &Store, point: &Point, cursors: &mut [Cursor<'_>], vis
         let has_room = scan.records.len() < READS_AHEAD && ahead < BYTES_AHEAD;
         let outcome = match indexes.pop_front_if(|_| has_room) {
             Some(reading) => scan.request_records(reading),
-            None if scan.records.is_empty() => return Ok(()),
+            None if scan.records.is_empty() => return Ok(damages),
             None => scan.deliver(visit)?,
         };
         match outcome {
-            Err(damage @ BackupError::Damaged { .. }) => visit(Err(damage))?,
+            Err(damage @ BackupError::Damaged { .. }) => damages.push(damage),
             other => other?,
         }
     }
@@ -95,7 +101,8 @@ impl Scan<'_, '_> {
         let mut entries = decode_index(&key, &start)?;
         entries.retain(|entry| self.cursor_of(entry).is_some());
         if let Some((first, last)) = entries.first().zip(entries.last()) {
-            let (position, end) = (first.place.start, last.place.end);
+            let position = first.place.start;
+            let end = last.place.end;
             let reading = self.store.start_reading(&key, Some(position..end));
             self.records.push_back(Records { entries, position, bytes: end - position, reading });
         }
@@ -116,7 +123,7 @@ impl Scan<'_, '_> {
                 (_, Err(damage)) => outcome = Err(damage),
                 (Some(index), Ok(chunk)) if chunk.offsets.start <= self.cursors[index].next => {
                     self.cursors[index].next = chunk.offsets.end;
-                    visit(Ok((index, chunk)))?;
+                    visit(index, chunk)?;
                 }
                 (_, Ok(_)) => {}
             }

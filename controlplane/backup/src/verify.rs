@@ -53,22 +53,18 @@ impl Verify {
         let mut pace = Pace::new(self.rate);
         let total = point.topics.values().map(|topic| topic.bytes()).sum();
         let progress = Progress::bytes("Verifying");
-        scan(&store, &point, &mut cursors, &mut |read| {
-            match read {
-                Err(damage) => verdict.damage.push(damage.to_string()),
-                Ok((index, chunk)) => {
-                    match count_batches(&chunk.batches) {
-                        Some(count) => verdict.batches += count,
-                        None => _ = first_bad_offsets.entry(index).or_insert(chunk.offsets.start),
-                    }
-                    verdict.bytes += chunk.batches.len() as u64;
-                    progress.set(verdict.bytes, total);
-                    pace.spend(chunk.batches.len());
-                }
+        let damages = scan(&store, &point, &mut cursors, &mut |index, chunk| {
+            match count_batches(&chunk.batches) {
+                Some(count) => verdict.batches += count,
+                None => _ = first_bad_offsets.entry(index).or_insert(chunk.offsets.start),
             }
+            verdict.bytes += chunk.batches.len() as u64;
+            progress.set(verdict.bytes, total);
+            pace.spend(chunk.batches.len());
             Ok(())
         })?;
         drop(progress);
+        verdict.damage = damages.iter().map(ToString::to_string).collect();
         let names =
             point.topics.iter().flat_map(|(name, topic)| (0..topic.partitions.len()).map(move |index| (name, index)));
         for (index, ((topic, partition), cursor)) in names.zip(&cursors).enumerate() {

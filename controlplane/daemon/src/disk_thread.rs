@@ -98,6 +98,10 @@ pub(crate) fn store_run(directory: &Path, content: &Bytes) -> Result<(), FileErr
     });
     written.map_err(FileError::on("writing", &next))?;
     std::fs::rename(&next, &path).map_err(FileError::on("replacing", &path))?;
+    sync_folder(directory)
+}
+
+pub(crate) fn sync_folder(directory: &Path) -> Result<(), FileError> {
     let synced = File::open(directory).and_then(|directory| directory.sync_all());
     synced.map_err(FileError::on("syncing the directory", directory))
 }

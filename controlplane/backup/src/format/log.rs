@@ -71,7 +71,7 @@ pub(crate) struct Settled(pub BTreeMap<i64, SettledProducer>);
 pub(crate) struct SettledProducer {
     /// The epoch of its last transaction that had an epoch of its own.
     pub epoch: Option<i16>,
-    /// It has committed without raising its epoch.
+    /// Several of its transactions may have one epoch, as with `transaction.version` 1.
     pub shares_epochs: bool,
 }
 
@@ -117,7 +117,9 @@ impl Log {
             return None;
         }
         let header = batch.header();
-        let (producer, epoch, offset) = (header.producer_id.0, header.producer_epoch.0, header.base_offset.0);
+        let producer = header.producer_id.0;
+        let epoch = header.producer_epoch.0;
+        let offset = header.base_offset.0;
         let open = self.parts.iter().rposition(|part| part.producer == producer && part.marker.is_none());
         if !batch.is_control() {
             match open {

@@ -22,7 +22,8 @@ impl Dropped {
     }
 
     pub fn has(&self, batch: &BatchView<'_>) -> bool {
-        let (producer, offset) = (batch.producer_id().0, batch.base_offset().0);
+        let producer = batch.producer_id().0;
+        let offset = batch.base_offset().0;
         let part = || self.0.range((producer, i64::MIN)..=(producer, offset)).next_back();
         batch.is_control()
             || batch.records_count() == 0

@@ -2,7 +2,7 @@
 
 use super::administration::AdministrationPlan;
 use super::groups::{GroupPlan, plan_groups};
-use super::report::{Report, TopicReport, TopicState, some_names};
+use super::report::{Report, TopicReport, some_names};
 use super::topics::TopicPlan;
 use crate::error::{BackupError, Result};
 use crate::format::finding::FindingKind;
@@ -100,7 +100,8 @@ impl Wishes {
     /// The name in the backup, for each new name.
     fn sources<'a>(&'a self, point: &'a Point) -> Result<BTreeMap<&'a str, &'a str>> {
         if let Some(choice) = self.topics.iter().find(|it| !point.topics.keys().any(|name| it.pattern.matches(name))) {
-            let (number, name) = (point.number, &choice.pattern.0);
+            let number = point.number;
+            let name = &choice.pattern.0;
             let advice = format!("`pollux backup list --point {number}` shows its topics");
             return Err(BackupError::Refused(format!("the restore point {number} has no topic {name}; {advice}")));
         }
@@ -141,7 +142,7 @@ impl<'a> Plan<'a> {
         let mut report = Report { point: point.number, time_ms: point.time_ms, ..Report::default() };
         let sources = wishes.sources(point)?;
         let states: Vec<_> =
-            sources.iter().map(|(name, source)| state_of(existing, name, &Origin::of(point, source))).collect();
+            sources.iter().map(|(name, source)| existing.state_of(name, &Origin::of(point, source))).collect();
         let taken: Vec<&str> =
             sources.keys().zip(&states).filter(|(_, state)| state.is_none()).map(|(name, _)| *name).collect();
         if !taken.is_empty() {
@@ -189,12 +190,6 @@ impl<'a> Plan<'a> {
         add_notes(point, wishes, &topics, &mut report);
         Ok((Plan { point, topics, groups, administration, is_done }, report))
     }
-}
-
-/// `None` if another topic has the name.
-fn state_of(existing: &Existing, name: &str, origin: &Origin) -> Option<TopicState> {
-    let Some(progress) = existing.progress_of(name, origin) else { return Some(TopicState::New) };
-    progress.map(|is_finished| if is_finished { TopicState::Restored } else { TopicState::Interrupted })
 }
 
 fn add_notes(point: &Point, wishes: &Wishes, topics: &[TopicPlan<'_>], report: &mut Report) {

@@ -53,11 +53,7 @@ pub(super) fn restore_records(
         };
         let mut cursors: Vec<Cursor<'_>> = indexes.iter().map(cursor).collect();
         // A damaged pack may hold only other topics. The cursors tell that at the end.
-        let mut first_damage = None;
-        scan(store, point, &mut cursors, &mut |read| {
-            let Ok((cursor, chunk)) = read.map_err(|damage| _ = first_damage.get_or_insert(damage)) else {
-                return Ok(());
-            };
+        let damages = scan(store, point, &mut cursors, &mut |cursor, chunk| {
             let index = indexes[cursor];
             let pieces = fillings[index].cut(index, &chunk, partitions[index].start);
             let pieces = pieces.ok_or_else(|| incomplete(point, &names[index], chunk.offsets.start))?;
@@ -67,7 +63,7 @@ pub(super) fn restore_records(
             Ok(())
         })?;
         if let Some((index, cursor)) = indexes.iter().zip(&cursors).find(|(_, cursor)| !cursor.is_done()) {
-            return Err(first_damage.unwrap_or_else(|| incomplete(point, &names[*index], cursor.next)));
+            return Err(damages.into_iter().next().unwrap_or_else(|| incomplete(point, &names[*index], cursor.next)));
         }
     }
     for (index, (partition, filling)) in partitions.iter().zip(&fillings).enumerate() {

@@ -1,5 +1,6 @@
 //! The plan of a restore and its result, as the user sees them.
 
+use crate::origin::TopicState;
 use commands::{Page, Table, counted, format_size, format_time};
 use serde::Serialize;
 
@@ -31,15 +32,6 @@ pub(super) struct TopicReport {
     pub replication_factor: i16,
     pub bytes: u64,
     pub state: TopicState,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum TopicState {
-    New,
-    /// An earlier run of the same restore has created it.
-    Interrupted,
-    Restored,
 }
 
 /// How many notes a plan has shown.
@@ -75,7 +67,8 @@ impl Report {
     }
 
     pub fn describe_result(&self, page: &mut Page, Shown(notes): Shown) {
-        let (topics, groups) = (counted(self.topics.len(), "topic"), counted(self.groups.len(), "group"));
+        let topics = counted(self.topics.len(), "topic");
+        let groups = counted(self.groups.len(), "group");
         page.line(&format!("Restored {topics} and the offsets of {groups}, as of {}.", format_time(self.time_ms)));
         self.notes[notes..].iter().for_each(|note| page.line(&format!("Note: {note}.")));
         self.describe_duties(page);

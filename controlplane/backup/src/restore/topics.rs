@@ -1,10 +1,10 @@
 //! Creates the restored topics closed to producers, and opens them at the end.
 
-use super::report::{Report, TopicState, some_names};
+use super::report::{Report, some_names};
 use crate::error::{BackupError, Result};
 use crate::format::point::Topic;
 use crate::now_ms;
-use crate::origin::{FINISHED, Origin, SOURCE, value_of};
+use crate::origin::{FINISHED, Origin, SOURCE, TopicState, value_of};
 use client::{
     ClientResult, Cluster, Effect, ErrorKind, NewTopic, SettingChange, SettingsOwner, Target, change_settings,
     create_topic, describe_many_settings, describe_settings, raise_partition_count, validate_topic,
@@ -123,11 +123,12 @@ pub(super) fn create_closed(cluster: &mut Cluster, topics: &[&TopicPlan<'_>]) ->
 /// Any other broker would give the records new offsets, or let them expire.
 fn ensure_brokers_restore(cluster: &mut Cluster, topic: &str) -> Result<()> {
     for broker in cluster.metadata(Some(&[]))?.brokers {
-        let entries = cluster.retry(|cluster| {
-            let mut found = Ok(Vec::new());
+        let mut entries = Vec::new();
+        cluster.retry(|cluster| {
             let owner = [SettingsOwner::Topic(topic)];
-            describe_many_settings(cluster, Target::Node(broker.id), &owner, Some(&[FINISHED]), |_, it| found = it)?;
-            found.map_err(|error| if error.kind() == ErrorKind::NotFound { error.retriable(true) } else { error })
+            let keep = |_, found: ClientResult<_>| found.map(|found| entries = found);
+            describe_many_settings(cluster, Target::Node(broker.id), &owner, Some(&[FINISHED]), keep)
+                .map_err(|error| if error.kind() == ErrorKind::NotFound { error.retriable(true) } else { error })
         })?;
         if value_of(&entries, FINISHED).is_none() {
             return Err(no_restoring_broker(&format!("node {}", broker.id)));

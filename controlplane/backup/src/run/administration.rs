@@ -25,21 +25,17 @@ const USERS_NAMED_MAX: usize = 1000;
 pub(super) fn read_topic_settings(cluster: &mut Cluster, point: &mut Point) -> ClientResult<()> {
     let names: Vec<String> = point.topics.keys().cloned().collect();
     let owners: Vec<SettingsOwner<'_>> = names.iter().map(|name| SettingsOwner::Topic(name)).collect();
-    let mut outcome = Ok(());
     describe_many_settings(cluster, Target::Any, &owners, None, |index, result| {
         let topic = point.topics.get_mut(&names[index]).expect("the name is one of the point's");
-        match readable(result, &format!("the settings of the topic {}", names[index]), &mut point.findings) {
-            Ok(Some(entries)) => {
-                topic.settings = own_values(&entries, owners[index], &mut point.findings);
-                let inherited =
-                    entries.into_iter().filter(|it| it.source != "topic" && INHERITED.contains(&it.name.as_str()));
-                topic.inherited = inherited.filter_map(|entry| Some((entry.name, entry.value?))).collect();
-            }
-            Ok(None) => {}
-            Err(error) => outcome = Err(error),
+        let what = format!("the settings of the topic {}", names[index]);
+        if let Some(entries) = readable(result, &what, &mut point.findings)? {
+            topic.settings = own_values(&entries, owners[index], &mut point.findings);
+            let inherited =
+                entries.into_iter().filter(|it| it.source != "topic" && INHERITED.contains(&it.name.as_str()));
+            topic.inherited = inherited.filter_map(|entry| Some((entry.name, entry.value?))).collect();
         }
-    })?;
-    outcome
+        Ok(())
+    })
 }
 
 pub(super) fn read_administration(cluster: &mut Cluster, findings: &mut Findings) -> ClientResult<Administration> {
@@ -85,17 +81,13 @@ fn settings_of(
 ) -> ClientResult<BTreeMap<String, SettingValues>> {
     let owners: Vec<SettingsOwner<'_>> = names.iter().map(|name| owner(name)).collect();
     let mut settings = BTreeMap::new();
-    let mut outcome = Ok(());
     describe_many_settings(cluster, Target::Any, &owners, None, |index, result| {
-        match readable(result, &format!("the settings of {}", names[index]), findings) {
-            Ok(entries) => {
-                let values = own_values(&entries.unwrap_or_default(), owners[index], findings);
-                settings.extend((!values.is_empty()).then(|| (names[index].clone(), values)));
-            }
-            Err(error) => outcome = Err(error),
-        }
+        let entries = readable(result, &format!("the settings of {}", names[index]), findings)?;
+        let values = own_values(&entries.unwrap_or_default(), owners[index], findings);
+        settings.extend((!values.is_empty()).then(|| (names[index].clone(), values)));
+        Ok(())
     })?;
-    outcome.map(|()| settings)
+    Ok(settings)
 }
 
 /// The settings that were set for this owner.

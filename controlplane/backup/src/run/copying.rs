@@ -23,7 +23,8 @@ use std::fmt::Display;
 use std::time::Instant;
 use wire::ErrorCode;
 
-/// Before Kafka 4.0, compaction may leave no batch at the end of a log. So many empty responses in a row show that.
+/// Before Kafka 4.0, compaction may remove the last batches of a log. The copy of a compacted log therefore ends after
+/// this number of empty responses in a row.
 const EMPTY_RESPONSES_MAX: u32 = 4;
 
 pub(super) struct Copying<'a, 's> {

@@ -9,7 +9,6 @@ use client::{ClientResult, Cluster, ErrorKind, GroupKind, StoredOffsets, TopicMe
 use std::borrow::Cow;
 use wire::{DecodeError, Decoder, GroupRecordKey, GroupRecordValue};
 
-pub(super) const OFFSETS_TOPIC: &str = "__consumer_offsets";
 const INFLATED_BYTES_MAX: usize = 128 << 20;
 
 type Unreadable = Box<dyn std::error::Error>;

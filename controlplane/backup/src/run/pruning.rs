@@ -45,8 +45,10 @@ pub(super) fn prune(store: &Store, next: &mut Point, keep: Duration) -> Result<(
     store.delete(&useless)
 }
 
-/// The newest restore point from before the limit, so at least one always stays. A run with a wrong clock may have
-/// written a point that seems older than those before it, so this also checks the points that will be deleted.
+/// Returns the newest restore point from before `limit`. Keeping that one ensures that a point always stays.
+///
+/// A run whose clock was behind writes a point that looks old. So this reads each earlier point too, and stops before
+/// the first one that is younger than `limit`.
 fn oldest_to_keep(points: &Points<'_>, limit: i64) -> Result<Option<Point>> {
     let Some(candidate) = points.at(limit)? else { return Ok(None) };
     let mut oldest = None;

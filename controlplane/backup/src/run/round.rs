@@ -4,7 +4,7 @@ use super::administration::{read_administration, read_topic_settings};
 use super::chain::Chain;
 use super::copying::{Copying, Outcome, again};
 use super::cut::{Cut, LogParts};
-use super::group_offsets::{OFFSETS_TOPIC, ask_coordinators, follow_offsets_topic};
+use super::group_offsets::{ask_coordinators, follow_offsets_topic};
 use super::metrics::Metrics;
 use super::renewal::renew_wasteful;
 use super::snapshots::{Snapshots, final_ends};
@@ -17,6 +17,7 @@ use crate::format::point::Point;
 use crate::list::PointSummary;
 use crate::now_ms;
 use crate::pace::Pace;
+use base::GROUP_TOPIC;
 use client::{Cluster, ErrorKind, TopicMetadata};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -99,7 +100,7 @@ impl Rounds {
         let topics = without_unfinished_restores(cluster, point, &chosen)?;
         follow_topics(point, &self.selection, &topics);
         read_topic_settings(cluster, point)?;
-        let offsets_topic = metadata.topics.get(OFFSETS_TOPIC).filter(|_| !self.is_offsets_topic_denied);
+        let offsets_topic = metadata.topics.get(GROUP_TOPIC).filter(|_| !self.is_offsets_topic_denied);
         let offsets_topic = offsets_topic.map(|topic| topic.as_ref().map_err(Clone::clone)).transpose()?;
         follow_offsets_topic(point, offsets_topic);
         let sources = Source::all(&[offsets_topic.as_slice(), &topics].concat())?;
@@ -111,7 +112,7 @@ impl Rounds {
             let shape =
                 |topics: &[&TopicMetadata]| topics.iter().map(|it| (it.id, it.partitions.len())).collect::<Vec<_>>();
             shape(&self.selection.topics(&now)?) != shape(&chosen)
-                || now.topics.contains_key(OFFSETS_TOPIC) != metadata.topics.contains_key(OFFSETS_TOPIC)
+                || now.topics.contains_key(GROUP_TOPIC) != metadata.topics.contains_key(GROUP_TOPIC)
         };
         let ends = final_ends(cluster, &sources)?;
         for (source, end) in sources.iter().zip(&ends) {
@@ -143,7 +144,7 @@ fn report_disturbances(point: &mut Point, copied: &Copied, outcome: &Outcome) {
     }
     if point.offsets_topic.is_none() && !point.groups.0.is_empty() && has_transactions {
         let text = format!(
-            "this user may not read {OFFSETS_TOPIC}, so the offsets of groups may be older than the last transactions, \
+            "this user may not read {GROUP_TOPIC}, so the offsets of groups may be older than the last transactions, \
              and an application then repeats those"
         );
         point.findings.add(FindingKind::PartialTransactions, text);

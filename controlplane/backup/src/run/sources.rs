@@ -1,11 +1,11 @@
 //! The logs that a round reads: those of the chosen topics, and those of `__consumer_offsets`.
 
-use super::group_offsets::{OFFSETS_TOPIC, forget_offsets};
+use super::group_offsets::forget_offsets;
 use super::topics::{follow_start, partition_of, replace_copy};
 use crate::format::finding::FindingKind;
 use crate::format::log::Log;
 use crate::format::point::Point;
-use base::Uuid;
+use base::{GROUP_TOPIC, Uuid};
 use client::{
     ClientError, ClientResult, Cluster, OffsetSpec, TopicMetadata, TopicPartition, epoch_ends, partition_offsets,
 };
@@ -37,7 +37,7 @@ impl Source {
     }
 
     pub fn has_group_offsets(&self) -> bool {
-        self.name.topic == OFFSETS_TOPIC
+        self.name.topic == GROUP_TOPIC
     }
 
     pub fn log<'a>(&self, point: &'a mut Point) -> &'a mut Log {
@@ -47,7 +47,7 @@ impl Source {
         }
     }
 
-    /// The log no longer has all that was read from it.
+    /// The log has lost records that the backup had read.
     pub fn on_truncation(&self, point: &mut Point, offset: i64) {
         if self.has_group_offsets() {
             return forget_offsets(point);
@@ -82,7 +82,8 @@ pub(super) fn follow_logs(cluster: &mut Cluster, point: &mut Point, sources: &[S
     let mut ends = epoch_ends(cluster, &earlier_epochs);
     for (source, start) in sources.iter().zip(&starts) {
         let log = source.log(point);
-        let (epoch, read_to) = (log.epoch, log.end);
+        let epoch = log.epoch;
+        let read_to = log.end;
         match ends.remove(&source.name).transpose()? {
             None => {}
             Some(Some(end)) if Some(end.epoch) == epoch && end.offset >= read_to => {}

@@ -117,7 +117,7 @@ pub(super) fn follow_start(point: &mut Point, name: &TopicPartition, start: i64)
     }
 }
 
-/// Reports why the copy of a partition no longer matches its log, and begins another.
+/// Reports why the copy of a partition differs from its log, and begins another.
 pub(super) fn replace_copy(point: &mut Point, name: &TopicPartition, kind: FindingKind, event: &str) {
     let text = format!("{} {event}, so it was copied again{}", name.subject(), earlier_records(point));
     point.findings.add(kind, text);

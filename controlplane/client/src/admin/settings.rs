@@ -145,7 +145,7 @@ pub fn describe_many_settings(
     broker: Target<'_>,
     owners: &[SettingsOwner<'_>],
     names: Option<&[&str]>,
-    mut each: impl FnMut(usize, Result<Vec<SettingEntry>>),
+    mut each: impl FnMut(usize, Result<Vec<SettingEntry>>) -> Result<()>,
 ) -> Result<()> {
     for (first, part) in (0..).step_by(OWNERS_PER_REQUEST_MAX).zip(owners.chunks(OWNERS_PER_REQUEST_MAX)) {
         let resources = part.iter().map(|owner| described_resource(*owner, names)).collect();
@@ -156,7 +156,7 @@ pub fn describe_many_settings(
             let (kind, name) = owner.resource();
             let result = results.get(&(kind, &*name)).ok_or_else(|| ClientError::unanswered(owner.subject()))?;
             let checked = check(result.error_code, result.error_message.as_deref(), owner.subject());
-            each(index, checked.map(|()| result.configs.iter().map(SettingEntry::read).collect()));
+            each(index, checked.map(|()| result.configs.iter().map(SettingEntry::read).collect()))?;
         }
     }
     Ok(())

@@ -9,6 +9,7 @@
 //! These are three names of one folder. Only the first stage needs space, because the old log is moved and not copied.
 
 use crate::directory::META_FILE;
+use crate::disk_thread::sync_folder;
 use crate::error::DaemonError;
 use base::FileError;
 use node::RUN_FILE;
@@ -60,8 +61,8 @@ impl Exchange<'_> {
             write(&folder.join(old.file_name().expect("the path ends in a name")), &content)?;
         }
         write(&folder.join(REPORT_FILE), report.as_bytes())?;
-        sync(&new)?;
-        Ok(sync(folder)?)
+        sync_folder(&new)?;
+        Ok(sync_folder(folder)?)
     }
 
     /// Returns the folder with the old files.
@@ -113,13 +114,9 @@ fn write(path: &Path, content: &[u8]) -> Result<(), FileError> {
     written.map_err(FileError::on("writing", path))
 }
 
-fn sync(folder: &Path) -> Result<(), FileError> {
-    File::open(folder).and_then(|it| it.sync_all()).map_err(FileError::on("syncing the directory", folder))
-}
-
 fn rename(from: &Path, to: &Path) -> Result<(), FileError> {
     fs::rename(from, to).map_err(FileError::on("moving", from))?;
-    [to, from].into_iter().filter_map(Path::parent).try_for_each(sync)
+    [to, from].into_iter().filter_map(Path::parent).try_for_each(sync_folder)
 }
 
 fn remove_folder(folder: &Path) -> Result<(), FileError> {

@@ -156,7 +156,7 @@ fn fence_brokers(image: &mut MetadataImage, start: Offset) {
     }
 }
 
-/// The lost quorum may have switched tiering on again, so an earlier order to delete a topic's objects no longer counts.
+/// The lost quorum may have switched tiering on again, so this cancels earlier orders to delete a topic's objects.
 fn keep_remote_objects(image: &mut MetadataImage) {
     const DISCARDS: &str = "remote.log.delete.on.disable";
     for (name, _) in image.topics.clone().names() {

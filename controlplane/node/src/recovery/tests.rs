@@ -67,7 +67,8 @@ fn log_with_switches(partition: PartitionRecord, switches: &[&str]) -> Surviving
     records.push(TopicRecord { name: "t".into(), topic_id: TOPIC.0, ..Default::default() }.into());
     records.push(partition.into());
     for name in switches {
-        let (name, value) = ((*name).into(), Some("true".into()));
+        let name = (*name).into();
+        let value = Some("true".into());
         records.push(
             ConfigRecord { resource_type: 2, resource_name: "t".into(), name, value, ..Default::default() }.into(),
         );

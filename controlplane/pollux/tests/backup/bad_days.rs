@@ -34,7 +34,7 @@ fn a_killed_restore_goes_on_from_its_own_point_and_old_records_stay() {
     let expected = site.content("orders");
     // The backup has this retention, and the node has not applied it yet.
     site.running.stop();
-    site.start_without("log.");
+    site.start_with(|setting| !setting.starts_with("log."));
     site.text("topic alter orders --set retention.ms=1h");
     site.text("backup run store");
     site.running.stop();

@@ -46,13 +46,12 @@ impl Site {
 
     /// Starts the ended node again, at the same address.
     pub fn start_again(&mut self) {
-        self.start_without("none");
+        self.start_with(|_| true);
     }
 
-    /// As `start_again`, and gives the settings whose names begin with this text their defaults.
-    pub fn start_without(&mut self, names: &str) {
-        let settings: Vec<&str> =
-            self.settings.iter().map(String::as_str).filter(|it| !it.starts_with(names)).collect();
+    /// As `start_again`, but only with the chosen settings.
+    pub fn start_with(&mut self, is_chosen: fn(&&str) -> bool) {
+        let settings: Vec<&str> = self.settings.iter().map(String::as_str).filter(is_chosen).collect();
         self.running = Running::start_on(self.data.path(), self.running.port, self.running.metrics, &settings).ready();
     }
 

@@ -67,7 +67,7 @@ impl Site {
         assert!(!ran.success && ran.err.contains(reason), "{line}: {}{}", ran.out, ran.err);
     }
 
-    /// Runs a line of the manual with further flags.
+    /// Runs a command that the manual must print, and adds `flags` to it.
     #[track_caller]
     fn as_printed(&mut self, id: i32, line: &str, flags: &str) -> String {
         assert!(MANUAL.lines().any(|it| it.trim().strip_prefix("pollux ") == Some(line)), "the manual lacks {line}");

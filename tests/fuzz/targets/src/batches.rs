@@ -62,7 +62,7 @@ pub fn mended(data: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// The batches of a restoring append that passes are all its bytes, and each can follow the one before in a log.
+/// If the check accepts a restoring append, its batches must cover all bytes, and their offsets must ascend.
 fn restore(bytes: &[u8]) {
     let Ok(mut batches) = RestoreCheck::new(bytes.to_vec().into(), Offset::ZERO, CAP).finish() else { return };
     let mut end = Offset::ZERO;

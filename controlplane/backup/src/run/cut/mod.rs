@@ -1,7 +1,8 @@
 //! Decides which of the latest transactions belong to a restore point (README.md, "Transactions"). It does no I/O.
 //!
-//! It begins with each transaction that is known to be whole. Then it takes out those that have read from, or gone on
-//! after, one that is left out, until none has.
+//! The cut starts with all transactions that are known to be whole. A transaction depends on another if it has read that
+//! one's records, or has committed a later offset for the same group and partition. The cut drops each transaction that
+//! depends on an absent one, and repeats that until nothing changes.
 
 use super::snapshots::Snapshots;
 use crate::format::log::{CommitKey, Part, Settled};
@@ -21,7 +22,6 @@ pub(super) struct Cut<'a> {
     pub doubtful: BTreeSet<i64>,
 }
 
-#[derive(Default)]
 struct Producer {
     /// For transactions with epochs of their own: the last that must be included, the last that is whole, and the last
     /// that is included.
@@ -34,7 +34,7 @@ struct Producer {
 }
 
 impl<'a> Cut<'a> {
-    /// All commits before the horizon of the snapshots must be in `settled`, and no longer among the parts.
+    /// All commits before the horizon of the snapshots must have moved from the parts to `settled`.
     pub fn find(logs: &[LogParts<'_>], snapshots: &'a Snapshots, settled: &Settled) -> Cut<'a> {
         let parts = || logs.iter().enumerate().flat_map(|(log, it)| it.parts.iter().map(move |part| (log, part)));
         let mut producers: BTreeMap<i64, Producer> = BTreeMap::new();

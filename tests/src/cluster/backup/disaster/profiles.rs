@@ -50,7 +50,8 @@ impl Profiles {
             records.iter().try_for_each(|record| producer.push(record.clone()))?;
             for (NewRecord { key, value, headers, .. }, outcome) in records.into_iter().zip(producer.flush(client)) {
                 let SendOutcome::Stored(stored) = outcome else { return Err(format!("{TOPIC}: {outcome:?}").into()) };
-                let (partition, offset) = (stored.partition, stored.offset);
+                let partition = stored.partition;
+                let offset = stored.offset;
                 let record = Record { topic: TOPIC.into(), partition, offset, timestamp, key, value, headers };
                 self.written.entry(TopicPartition::new(TOPIC, partition)).or_default().insert(offset, record);
             }
