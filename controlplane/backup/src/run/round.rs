@@ -191,3 +191,48 @@ fn settle_transactions(point: &mut Point, Copied { sources, snapshots, .. }: &Co
     }
     point.offsets_topic.iter_mut().for_each(|topic| topic.first_reader = None);
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::format::log::{Log, Marker};
+    use crate::format::point::{Partition, Topic};
+    use crate::run::snapshots::Window;
+    use client::TopicPartition;
+
+    /// Settles a round in which both logs stand still, and returns whether its point reports a partial transaction.
+    fn has_doubt(point: &mut Point) -> bool {
+        let source = |partition| Source {
+            name: TopicPartition::new("t", partition),
+            topic_id: base::Uuid(1),
+            leader: 1,
+            leader_epoch: 0,
+        };
+        let ends: Vec<i64> = point.partitions().map(|partition| partition.log.end).collect();
+        let window = Window { before: ends.clone(), ending: Default::default(), after: ends };
+        let snapshots = Snapshots { windows: vec![window], visible: Default::default() };
+        let copied =
+            Copied { time_ms: 0, sources: vec![source(0), source(1)], snapshots, has_missed_partitions: false };
+        settle_transactions(point, &copied);
+        std::mem::take(&mut point.findings).all().iter().any(|it| it.kind == FindingKind::PartialTransactions)
+    }
+
+    fn commit(point: &mut Point, partition: usize) {
+        let log = &mut point.topics.get_mut("t").unwrap().partitions[partition].log;
+        log.parts[0].marker = Some(Marker { offset: 1, epoch: 0 });
+        log.end = 2;
+    }
+
+    #[test]
+    fn each_point_reports_a_transaction_for_as_long_as_one_of_its_markers_is_missing() {
+        let part = Part { producer: 7, epoch: 0, first: 0, marker: None, included: false, commits: Vec::new() };
+        let partition = Partition { log: Log { parts: vec![part], ..Log::at(1) }, ..Partition::default() };
+        let mut point = Point::default();
+        point.topics.insert("t".to_owned(), Topic { partitions: vec![partition; 2], ..Topic::default() });
+        assert!(!has_doubt(&mut point));
+        commit(&mut point, 0);
+        assert_eq!([(); 3].map(|()| has_doubt(&mut point)), [true; 3]);
+        commit(&mut point, 1);
+        assert!(!has_doubt(&mut point));
+    }
+}

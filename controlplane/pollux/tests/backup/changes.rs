@@ -1,6 +1,7 @@
 //! A backup follows a cluster in which things are deleted, and applies its own retention.
 
 use super::site::{Site, kinds};
+use super::whole_cluster::AUTHORIZER;
 use crate::common::until;
 use crate::tier_tools::node::{copy, files};
 use std::path::Path;
@@ -83,20 +84,36 @@ fn a_log_that_was_truncated_and_has_grown_again_is_noticed() {
 
 #[test]
 fn a_tombstone_that_the_backup_has_missed_does_not_bring_its_key_back() {
+    miss_a_tombstone(|site| drop(site.text("backup run store")));
+}
+
+#[test]
+fn an_interrupted_first_copy_does_not_bring_a_deleted_key_back() {
+    miss_a_tombstone(|site| {
+        site.text("topic create unreadable");
+        site.produce("unreadable", 0..1);
+        site.text("acl create User:ANONYMOUS --operation describe --topic unreadable");
+        site.refuses("backup run store", 1, "--exclude");
+    });
+}
+
+/// `first_run` copies a record. Its tombstone then comes and goes before the next run.
+fn miss_a_tombstone(first_run: fn(&Site)) {
     let folder = tempfile::tempdir().unwrap();
-    let site = Site::start(folder.path(), &[]);
+    let site = Site::start(folder.path(), &[AUTHORIZER[0], "allow.everyone.if.no.acl.found=true"]);
     let settings =
         "cleanup.policy=compact --set segment.ms=1 --set min.cleanable.dirty.ratio=0 --set delete.retention.ms=1";
     site.text(&format!("topic create state --set {settings}"));
     site.produce("state --key gone", 0..1);
-    site.text("backup run store");
+    first_run(&site);
     assert!(site.run("produce state --input json", "{\"key\":\"gone\",\"value\":null}\n").success);
     let has_key = |topic| site.content(topic)[0].records.iter().any(|record| record.key.as_deref() == Some(b"gone"));
     until("the removal of the tombstone", || {
         site.produce("state --key other", 0..1);
         (!has_key("state")).then_some(())
     });
-    assert!(kinds(&site.json("backup run store")).contains(&"compacted"));
+    let point = site.json("backup run store --exclude unreadable");
+    assert!(kinds(&point).contains(&"compacted") && point.to_string().contains("the backup lagged"), "{point}");
     site.text("backup restore store --topic state=restored");
     assert!(!has_key("restored"));
 }
