@@ -180,6 +180,11 @@ fn a_ticket_names_both_clusters_and_knows_a_newer_log() {
     for bad in ["", "4:900", "4:900:5:short:old", &plan.ticket.replace("old:id", ""), &format!("x{}", plan.ticket)] {
         assert!(bad.parse::<RecoveryTicket>().is_err(), "{bad}");
     }
+    for (index, character) in plan.ticket.char_indices() {
+        let mut mistyped = plan.ticket.clone();
+        mistyped.replace_range(index..=index, if character == '1' { "2" } else { "1" });
+        assert!(mistyped.parse::<RecoveryTicket>().is_err(), "{mistyped}");
+    }
 }
 
 #[test]

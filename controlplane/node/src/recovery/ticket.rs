@@ -50,11 +50,18 @@ impl RecoveryTicket {
     }
 }
 
-/// The former id comes last, because it may be any text.
+fn checksum_of(fields: &str) -> String {
+    format!("{:08x}", checksum::crc32c(fields.as_bytes()))
+}
+
+/// The checksum catches a typing error, with which a node would join a quorum that does not exist. The former id comes
+/// last, because it may be any text.
 impl fmt::Display for RecoveryTicket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let OffsetAndEpoch { offset, epoch } = self.source_end;
-        write!(f, "{}:{}:{}:{}:{}", epoch.0, offset.0, self.start_epoch.0, self.cluster_id, self.former_cluster_id)
+        let fields =
+            format!("{}:{}:{}:{}:{}", epoch.0, offset.0, self.start_epoch.0, self.cluster_id, self.former_cluster_id);
+        write!(f, "{}:{fields}", checksum_of(&fields))
     }
 }
 
@@ -63,7 +70,8 @@ impl FromStr for RecoveryTicket {
 
     fn from_str(text: &str) -> Result<RecoveryTicket, &'static str> {
         let parse = || {
-            let mut parts = text.splitn(5, ':');
+            let (_, fields) = text.split_once(':').filter(|(checksum, fields)| *checksum == checksum_of(fields))?;
+            let mut parts = fields.splitn(5, ':');
             let epoch = LeaderEpoch(parts.next()?.parse().ok()?);
             let offset = Offset(parts.next()?.parse().ok()?);
             let start_epoch = LeaderEpoch(parts.next()?.parse().ok()?);
@@ -76,6 +84,8 @@ impl FromStr for RecoveryTicket {
                 former_cluster_id,
             })
         };
-        parse().ok_or("give the whole ticket that `pollux recover-quorum create` has printed")
+        parse().ok_or(
+            "the ticket is incomplete or mistyped; give it exactly as `pollux recover-quorum create` has printed it",
+        )
     }
 }

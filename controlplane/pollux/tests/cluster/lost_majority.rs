@@ -296,18 +296,18 @@ fn a_new_voter_recovers_from_an_old_copy_and_the_broker_keeps_what_that_lacks() 
     site.refuses(4, "recover-quorum create --config server.properties", "must be a controller");
     site.as_printed(7, "format --config server.properties --cluster-id ID --standalone", "");
     site.create(7, "recover-quorum create --config server.properties --from copy-of-controlplane", "");
-    site.refuses(
-        4,
-        "recover-quorum join 1:2:3:AAAAAAAAAAAAAAAAAAAAAw:other --config server.properties",
-        "check the ticket",
-    );
+    let ticket_of = |fields: &str| format!("{:08x}:{fields}", checksum::crc32c(fields.as_bytes()));
+    let foreign = ticket_of("1:2:3:AAAAAAAAAAAAAAAAAAAAAw:other");
+    site.refuses(4, &JOIN.replace("TICKET", &foreign), "check the ticket");
+    let mistyped = site.words["TICKET"].replace(&site.words["ID"], "AAAAAAAAAAAAAAAAAAAAAw");
+    site.refuses(4, &JOIN.replace("TICKET", &mistyped), "mistyped");
     site.as_printed(4, JOIN, "--yes --accept-loss");
     // A kill before the last step leaves this.
     let metadata = site.cluster.member(4).data().join("controlplane");
     std::fs::rename(metadata.join("before-recovery-1"), metadata.join("recovery.pending")).unwrap();
     site.refuses(4, "start --config server.properties", "was interrupted");
     site.as_printed(4, JOIN, "--yes");
-    let rival = site.words["TICKET"].replace(&site.words["ID"], "AAAAAAAAAAAAAAAAAAAAAw");
+    let rival = ticket_of(mistyped.split_once(':').unwrap().1);
     site.refuses(4, &format!("{} --yes --accept-loss", JOIN.replace("TICKET", &rival)), "gives out again");
     site.start(&[7, 4]);
     site.expect_orders(4, &orders);
