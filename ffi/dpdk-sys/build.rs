@@ -24,7 +24,7 @@ fn build() -> Option<()> {
     shim.files(["c/shim.c", "c/filters.c", "c/queue.c"]);
     // DPDK 22.11 calls `rte_dev_dma_map` experimental.
     shim.flags(flags).define("ALLOW_EXPERIMENTAL_API", None).flag("-Wno-unused-parameter");
-    shim.opt_level(2).compile("pollux_dpdk");
+    shim.std("gnu23").opt_level(2).compile("pollux_dpdk");
     if cfg!(feature = "static") {
         let flags = linking::pkg_config(&["--static", "--libs"], &PACKAGES)?;
         let archives: Vec<&str> = flags.iter().filter_map(|flag| flag.strip_prefix("-l:")).collect();

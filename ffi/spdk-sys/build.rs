@@ -17,6 +17,12 @@ fn main() {
 
 fn build() -> Option<()> {
     let flags = linking::pkg_config(&["--cflags"], &PACKAGES)?;
-    cc::Build::new().file("c/shim.c").flags(flags).flag("-Wno-unused-parameter").opt_level(2).compile("pollux_spdk");
+    cc::Build::new()
+        .file("c/shim.c")
+        .flags(flags)
+        .std("gnu23")
+        .flag("-Wno-unused-parameter")
+        .opt_level(2)
+        .compile("pollux_spdk");
     linking::link(&PACKAGES, "spdk_")
 }

@@ -10,7 +10,7 @@ pub(crate) const DRIVERS: [&str; 6] = ["bnxt", "mlx5", "ice", "iavf", "ena", "gv
 /// The variable that names the folder of the cards, which stands in for the PCI bus.
 pub(crate) const BUS: &str = "POLLUX_FAKE_CARDS";
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/cards");
-const FLAGS: &str = "-shared -fPIC -O1 -Wall -Wextra -D_GNU_SOURCE -DALLOW_EXPERIMENTAL_API";
+const FLAGS: &str = "-std=gnu23 -shared -fPIC -O1 -Wall -Wextra -D_GNU_SOURCE -DALLOW_EXPERIMENTAL_API";
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// README.md says what each order does.

@@ -96,7 +96,12 @@ impl RawShareConsumer {
     }
 
     /// Accepts offsets of partition 0. Fails unless the response has the expected error, and no other.
-    pub(crate) fn accept(
+    pub(crate) fn accept(&mut self, offsets: RangeInclusive<i64>, expected: ErrorCode) -> Result<()> {
+        self.accept_ranges(std::iter::once(offsets), expected)
+    }
+
+    /// As [`Self::accept`], with a batch of acknowledgements for each range.
+    pub(crate) fn accept_ranges(
         &mut self,
         ranges: impl IntoIterator<Item = RangeInclusive<i64>>,
         expected: ErrorCode,

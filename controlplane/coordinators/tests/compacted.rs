@@ -74,7 +74,7 @@ fn cleaned(log: &Log, end: Offset, expires: bool, random: &mut Random) -> Log {
         };
         let kept: Vec<RecordView<'_>> = records(&view).filter(stays).map(|(_, record)| record).collect();
         if !kept.is_empty() {
-            with_records.extend(Some(view.producer_id()).filter(|_| !view.is_control()));
+            with_records.extend((!view.is_control()).then_some(view.producer_id()));
             bytes.extend(rebuilt(&view, &kept));
         } else if (view.is_control() || !view.is_transactional()) && random.chance(1, 4) {
             bytes.extend(batch::empty_batch(&view.header()));

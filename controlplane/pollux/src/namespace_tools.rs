@@ -1,7 +1,7 @@
 //! The tools for a stopped node: `check`, `repair`, `dump`, `export` and `import`. `nvme_tools` does the work.
 
 use crate::drives::for_tools::{ToolDrive, drives_named};
-use crate::standard_output::{ignore_closed_output, print_result};
+use crate::standard_output::{ignore_closed_output, print_line, print_result};
 use crate::start_error::StartError;
 use crate::topic_names::{PartitionName, TopicNames};
 use base::{DeviceName, FileError, Offset, PartitionId};
@@ -189,11 +189,11 @@ fn report_on_each<R: Display + Serialize>(
         object["drive"] = drive.title().into();
         objects.push(object);
         if !json {
-            print_result(format!("drive {}\n{}\n", drive.title(), text.trim_end()))?;
+            print_line(format!("drive {}\n{}\n", drive.title(), text.trim_end()))?;
         }
     }
     if json {
-        print_result(serde_json::json!({ "drives": objects }))?;
+        print_line(serde_json::json!({ "drives": objects }))?;
     }
     Ok(ExitCode::from(highest))
 }

@@ -28,6 +28,8 @@ use data_core::{DataplaneOptions, DriveOptions};
 use settings::{GivenClusterId, NodeConfig};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 /// Where the tier process shares a CPU with another process of the node, this gives it a quarter of the time.
 const TIER_NICENESS: i32 = 5;
@@ -221,7 +223,7 @@ fn end_with_supervisor(args: &ProcessArgs) -> Result<TemporaryData, StartError> 
 
 /// Lets a write beyond `ulimit -f` return an error instead of killing this process.
 pub fn survive_file_size_limit() -> Result<(), StartError> {
-    let handler = signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Default::default());
+    let handler = signal_hook::flag::register(signal_hook::consts::SIGXFSZ, Arc::<AtomicBool>::default());
     handler.map(drop).map_err(system("a signal handler"))
 }
 

@@ -5,15 +5,20 @@ use std::fmt::Display;
 use std::io::{self, Write};
 use std::process::ExitCode;
 
+/// Prints a line of a command. A reader that has gone away is no error.
+pub fn print_line(line: impl Display) -> Result<(), StartError> {
+    writeln!(io::stdout(), "{line}").or_else(ignore_closed_output)
+}
+
 /// Prints the last line of a command, and returns the exit code for success.
 pub fn print_result(line: impl Display) -> Result<ExitCode, StartError> {
-    writeln!(io::stdout(), "{line}").or_else(ignore_closed_output)?;
+    print_line(line)?;
     Ok(ExitCode::SUCCESS)
 }
 
 /// Prints a line for a running server. A failed write causes at most a warning, so the server keeps running.
 pub fn print_event(line: impl Display) {
-    if let Err(error) = print_result(&line) {
+    if let Err(error) = print_line(&line) {
         tracing::warn!(%line, "a line was not printed: {error}");
     }
 }

@@ -197,7 +197,7 @@ pub struct CoreReadings {
 /// The counters of all cores that have started. Empty if another build has written the mapping.
 pub fn readings(words: &Words) -> Vec<CoreReadings> {
     let all = (**words).as_ref();
-    let cores = all.chunks_exact(CORE_WORDS).enumerate();
+    let cores = all.as_chunks::<CORE_WORDS>().0.iter().enumerate();
     cores
         .filter(|(core, page)| {
             page[0].load(Acquire) == MAGIC

@@ -274,7 +274,7 @@ impl Connection {
             // RFC 5961, section 3.2. Some hosts send a reset with the number of their FIN.
             let behind = self.receiver.expected() as i64 - position;
             if behind == 0 || (behind == 1 && self.receiver.is_finished() && self.phase == Phase::Open) {
-                self.close_with(Some(ErrorKind::ConnectionReset).filter(|_| self.phase == Phase::Open));
+                self.close_with((self.phase == Phase::Open).then_some(ErrorKind::ConnectionReset));
             } else if position >= acceptable.start as i64 && is_in_window {
                 self.challenge(now);
             }

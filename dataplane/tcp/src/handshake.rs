@@ -249,7 +249,7 @@ impl Handshake {
     /// Returns false if `send` does, because the port is full.
     pub(crate) fn transmit(&mut self, now: Monotonic, send: impl FnOnce(TcpHeader) -> bool) -> bool {
         if self.is_syn_due && send(self.local.syn(now, self.window, self.peer.as_ref())) {
-            self.sent_once_at = Some(now).filter(|_| !self.is_sent);
+            self.sent_once_at = (!self.is_sent).then_some(now);
             (self.is_syn_due, self.is_sent) = (false, true);
         }
         !self.is_syn_due

@@ -174,7 +174,7 @@ impl Receiver {
 
     /// These positions begin before `next`.
     pub(crate) fn on_duplicate(&mut self, positions: Range<u64>) {
-        self.received_twice = Some(positions.start..positions.end.min(self.expected())).filter(|_| self.has_sack);
+        self.received_twice = self.has_sack.then_some(positions.start..positions.end.min(self.expected()));
         self.ack_now();
     }
 

@@ -25,7 +25,8 @@ pub(crate) fn contents_of(bytes: &[u8]) -> Contents {
 pub(crate) fn written(operation: &Operation) -> Vec<Contents> {
     match operation {
         Operation::Write { bytes, .. } => {
-            let mut blocks: Vec<Contents> = bytes.chunks_exact(BLOCK_SIZE).map(contents_of).collect();
+            let mut blocks: Vec<Contents> =
+                bytes.as_chunks::<BLOCK_SIZE>().0.iter().map(|block| contents_of(block)).collect();
             let with_padding = crate::check::range_of(operation).expect("a write has a range");
             blocks.resize(with_padding.count as usize, None);
             blocks
@@ -95,7 +96,7 @@ impl Medium {
 
     /// Writes whole blocks from `start` on.
     pub fn write(&mut self, start: Block, bytes: &[u8]) {
-        for (index, chunk) in bytes.chunks_exact(BLOCK_SIZE).enumerate() {
+        for (index, chunk) in bytes.as_chunks::<BLOCK_SIZE>().0.iter().enumerate() {
             self.set(start.0 + index as u64, contents_of(chunk));
         }
     }

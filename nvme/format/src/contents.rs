@@ -44,7 +44,7 @@ pub enum DeviceContents {
 impl DeviceContents {
     /// `start` and `end` are the first and the last `END_BLOCKS` of a device, or all of a smaller one.
     pub fn identify(start: &[u8], end: &[u8]) -> DeviceContents {
-        let mut copies = start.chunks_exact(BLOCK_SIZE).zip([0, 2]);
+        let mut copies = start.as_chunks::<BLOCK_SIZE>().0.iter().zip([0, 2]);
         let has = |at: usize, bytes: &[u8]| start.get(at..).is_some_and(|rest| rest.starts_with(bytes));
         if let Some(newer) = copies.clone().find_map(|(block, copy)| newer_format(block, copy)) {
             DeviceContents::NewerNamespace(newer)

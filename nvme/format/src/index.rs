@@ -89,10 +89,10 @@ impl Head {
 /// Writes the index blocks of an extent into `blocks`.
 pub fn encode_blocks(extent: Block, tenancy: Tenancy, entries: &[IndexEntry], blocks: &mut [u8]) {
     assert_eq!(blocks.len() as u64, index_blocks(entries.len()) * BLOCK_SIZE as u64);
-    let chunks = entries.chunks(ENTRIES_PER_BLOCK).zip(blocks.chunks_exact_mut(BLOCK_SIZE));
+    let chunks = entries.chunks(ENTRIES_PER_BLOCK).zip(blocks.as_chunks_mut::<BLOCK_SIZE>().0);
     for (number, (chunk, block)) in chunks.enumerate() {
         block.fill(0);
-        let mut sink = &mut *block;
+        let mut sink = block.as_mut_slice();
         Head::new(extent, tenancy, number, chunk.len() as u16).encode(&mut sink);
         chunk.iter().for_each(|entry| entry.encode(&mut sink));
         crc::seal_block(block);

@@ -387,7 +387,7 @@ impl Stored<'_> for MoveState {
 impl<'a> AppendDirect<'a> {
     /// Iterates over the headers.
     pub fn headers(&self) -> impl Iterator<Item = &'a [u8; BATCH_HEADER]> + use<'a> {
-        self.headers.chunks_exact(BATCH_HEADER).map(|chunk| chunk.first_chunk().expect("chunks are exact"))
+        self.headers.as_chunks::<BATCH_HEADER>().0.iter()
     }
 }
 

@@ -71,7 +71,7 @@ impl ShareFlood {
         target.many_groups(self.groups)?;
         let mut last = target.consumer_of_new_group("afterwards", 1)?;
         last.acquire()?;
-        last.accept([0..=RECORDS - 1], ErrorCode::None)
+        last.accept(0..=RECORDS - 1, ErrorCode::None)
     }
 }
 
@@ -111,11 +111,11 @@ impl Target {
     fn huge_acknowledgements(&mut self, ranges: i64) -> Result<()> {
         let mut consumer = self.consumer_of_new_group("ranges", 1)?;
         consumer.acquire()?;
-        consumer.accept([0..=i64::MAX], ErrorCode::InvalidRequest)?;
-        consumer.accept([i64::MIN..=i64::MAX], ErrorCode::InvalidRequest)?;
-        consumer.accept([i64::MAX..=i64::MAX], ErrorCode::InvalidRequest)?;
-        consumer.accept((0..ranges).map(|offset| offset..=offset), ErrorCode::InvalidRequest)?;
-        consumer.accept([0..=RECORDS - 1], ErrorCode::None)
+        consumer.accept(0..=i64::MAX, ErrorCode::InvalidRequest)?;
+        consumer.accept(i64::MIN..=i64::MAX, ErrorCode::InvalidRequest)?;
+        consumer.accept(i64::MAX..=i64::MAX, ErrorCode::InvalidRequest)?;
+        consumer.accept_ranges((0..ranges).map(|offset| offset..=offset), ErrorCode::InvalidRequest)?;
+        consumer.accept(0..=RECORDS - 1, ErrorCode::None)
     }
 
     /// The coordinator may refuse such a state. If it stores it, the leader has to load it or to refuse it.

@@ -37,7 +37,7 @@ impl ShareGroup {
         let consumer = RawShareConsumer::new(address, GROUP, "first", topic_id);
         let mut group = ShareGroup { address, topic_id, consumer };
         group.deliver(0)?;
-        group.consumer.accept([0..=0], ErrorCode::None)?;
+        group.consumer.accept(0..=0, ErrorCode::None)?;
         group.deliver(1)?;
         Ok(group)
     }
@@ -65,7 +65,7 @@ impl ShareGroup {
     /// A loaded share partition still delivers, and refuses acknowledgements.
     pub(super) fn expect_refusal(&mut self) -> Result<()> {
         self.deliver(2)?;
-        self.consumer.accept([1..=1], ErrorCode::CoordinatorNotAvailable)?;
+        self.consumer.accept(1..=1, ErrorCode::CoordinatorNotAvailable)?;
         println!("ShareFetch: answered; ShareAcknowledge: COORDINATOR_NOT_AVAILABLE");
         Ok(())
     }
@@ -82,7 +82,7 @@ impl ShareGroup {
         if offsets != [1, 2] {
             return Err(format!("after the outage, a share consumer gets the offsets {offsets:?}").into());
         }
-        self.consumer.accept([1..=2], ErrorCode::None)
+        self.consumer.accept(1..=2, ErrorCode::None)
     }
 
     /// Appends the record with this offset, and lets the consumer acquire it.

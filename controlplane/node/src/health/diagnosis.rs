@@ -79,7 +79,7 @@ impl Diagnosis {
             condition.has_stalled = last.has_common_trouble;
             if let Some(case) = last.case(*id) {
                 probation.update(Some(case.illness), now);
-                probation.update(Some(case.illness).filter(|_| !case.is_recovering), now);
+                probation.update((!case.is_recovering).then_some(case.illness), now);
             }
         }
     }

@@ -122,7 +122,7 @@ impl Pulses {
             }
         }
         self.leave_wrong_address(node);
-        Some(took).filter(|_| was_connected)
+        was_connected.then_some(took)
     }
 
     fn leave_wrong_address(&mut self, node: &mut Surroundings<'_>) {

@@ -258,7 +258,7 @@ impl ControllerListener {
                 // Unlike Kafka's, our brokers ask for the high watermark. The right to fetch the log is enough for that.
                 let fetching = metadata.rules().authorizer().rights(ApiKey::Fetch, requester.rights.caller().clone());
                 let is_node = *is_pollux && fetching.allows_quietly(AclOperation::ClusterAction, AclResource::Cluster);
-                requests::quorum_description(metadata, version, body, Some(requester).filter(|_| !is_node), context.now)
+                requests::quorum_description(metadata, version, body, (!is_node).then_some(requester), context.now)
             }
             RequestKind::Envelope(envelope) => match requester.check_cluster(head.api) {
                 Ok(()) => return self.open_envelope(id, envelope, context),

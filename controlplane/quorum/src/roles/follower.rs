@@ -242,7 +242,7 @@ pub(crate) fn fetch_request(local: ReplicaKey, epoch: LeaderEpoch, log: &Replica
     let end = log.end();
     FetchRequest {
         // A replica that knows no voters may have the id of a static voter. The leader must not count it as that one.
-        replica: Some(local).filter(|_| !log.voters().is_empty()),
+        replica: (!log.voters().is_empty()).then_some(local),
         epoch,
         offset: end.offset,
         last_epoch: end.epoch,

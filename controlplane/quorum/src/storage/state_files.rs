@@ -88,7 +88,7 @@ pub(crate) fn decode_static_voters(bytes: &[u8]) -> Result<Option<Vec<NodeId>>, 
     let mut ids: Vec<NodeId> =
         voters.filter_map(|it| i32::try_from(it["voterId"].as_i64()?).ok()).map(NodeId).collect();
     ids.sort_unstable();
-    Ok(Some(ids).filter(|_| value["data_version"] != 1))
+    Ok((value["data_version"] != 1).then_some(ids))
 }
 
 /// The content of `meta.properties`, version 1.

@@ -97,7 +97,7 @@ impl Work {
         }
         let read_mib = (self.read_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes) >> 20;
         let postpone = |due: u64| (due <= now.0).then_some((now + PROGRESS_INTERVAL).0);
-        if self.next_line.fetch_update(Ordering::Relaxed, Ordering::Relaxed, postpone).is_ok() {
+        if self.next_line.try_update(Ordering::Relaxed, Ordering::Relaxed, postpone).is_ok() {
             let lanes_done = lock(&self.results).len();
             tracing::info!(lanes_done, lanes = self.lanes, read_mib, "the recovery is reading the journal");
         }

@@ -145,7 +145,7 @@ impl Throttle {
     pub fn take_portion(&self, now: Monotonic, ticket: ThrottleTicket, bytes_max: u32) -> Option<ThrottlePortion> {
         let bytes = (self.rate.load(Relaxed) / PORTIONS_A_SECOND).min(bytes_max.into()).max(1) as u32;
         let take = |until| (self.due_at(until, ticket) <= now).then(|| self.with_bytes(now, until, bytes));
-        self.used_until.fetch_update(Relaxed, Relaxed, take).ok()?;
+        self.used_until.try_update(Relaxed, Relaxed, take).ok()?;
         self.called_ticket.fetch_max(ticket.0 + 1, Relaxed);
         self.credit_ends_at.store((now + self.window).0, Relaxed);
         Some(ThrottlePortion { bytes, nanos: self.nanos_for(bytes) })
@@ -178,7 +178,7 @@ impl Throttle {
     }
 
     fn change(&self, used_until: impl Fn(u64) -> u64) {
-        _ = self.used_until.fetch_update(Relaxed, Relaxed, |before| Some(used_until(before)));
+        _ = self.used_until.try_update(Relaxed, Relaxed, |before| Some(used_until(before)));
     }
 }
 

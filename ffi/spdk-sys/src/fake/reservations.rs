@@ -63,7 +63,7 @@ impl Reservations {
     pub(super) fn report(&self, into: &mut [u8]) -> u16 {
         into.fill(0);
         into[5] = self.registrants.len() as u8;
-        for (entry, (host, key)) in into.chunks_exact_mut(64).skip(1).zip(&self.registrants) {
+        for (entry, (host, key)) in into.as_chunks_mut::<64>().0.iter_mut().skip(1).zip(&self.registrants) {
             entry[2] = u8::from(self.holder == Some(*host));
             entry[8..16].copy_from_slice(&key.to_le_bytes());
             entry[16..32].copy_from_slice(host);

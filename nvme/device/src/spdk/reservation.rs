@@ -139,7 +139,14 @@ impl Commands {
             return Err(error);
         }
         let count = u16::from_le_bytes([report[5], report[6]]);
-        Ok(report.chunks_exact(ENTRY_BYTES).skip(1).take(count.into()).map(Registrant::decode).collect())
+        Ok(report
+            .as_chunks::<ENTRY_BYTES>()
+            .0
+            .iter()
+            .skip(1)
+            .take(count.into())
+            .map(|entry| Registrant::decode(entry))
+            .collect())
     }
 
     fn run(&mut self, name: &'static str, command: NvmeCommand<'_>) -> Result<(), NvmeOpenError> {

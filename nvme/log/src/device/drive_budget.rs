@@ -91,7 +91,7 @@ impl DriveBudget {
     pub fn try_take(&self, now: Monotonic, bytes: u64) -> bool {
         let window = if self.is_busy(now) { self.window.load(Relaxed) } else { u64::MAX };
         let add = |in_flight: u64| (in_flight == 0 || in_flight + bytes <= window).then_some(in_flight + bytes);
-        self.in_flight.fetch_update(SeqCst, SeqCst, add).is_ok()
+        self.in_flight.try_update(SeqCst, SeqCst, add).is_ok()
     }
 
     /// Takes bytes beyond the window.
@@ -121,7 +121,7 @@ impl DriveBudget {
             return Ok(());
         }
         let claim = |next: u64| (next <= now.0).then_some((now + TRIM_PAUSE_MAX).0);
-        let claimed = self.next_trim.fetch_update(Relaxed, Relaxed, claim);
+        let claimed = self.next_trim.try_update(Relaxed, Relaxed, claim);
         claimed.map(drop).map_err(|next| Monotonic(next).min(now + BUSY_FOR / 5))
     }
 

@@ -36,7 +36,7 @@ impl CheckpointLoader {
     /// `roots` are the root blocks of all shards, two for each.
     pub fn new(superblock: &Superblock, blocks: u64, roots: &[u8], lane: LaneId) -> CheckpointLoader {
         let mut shards = Vec::new();
-        let all = (0..superblock.shards()).map(ShardId).zip(roots.chunks_exact(2 * BLOCK_SIZE));
+        let all = (0..superblock.shards()).map(ShardId).zip(roots.as_chunks::<{ 2 * BLOCK_SIZE }>().0);
         // A namespace of an older media format can have more shards than cores, so a lane may have several.
         for (shard, pair) in all.filter(|(shard, _)| shard.0 % superblock.cores == lane.0) {
             let root = |slot: u8| {

@@ -232,7 +232,7 @@ mod tests {
             let mut id = PartitionId::default();
             id.index.0 = index;
             let mut partition = Partition::new(id, ShardId(0), Version(1), 0);
-            let flush_messages = Some(0).filter(|_| index == 1);
+            let flush_messages = (index == 1).then_some(0);
             partition.configure(LogConfig { flush_messages, ..LogConfig::default() });
             partitions.insert(partition)
         });

@@ -92,7 +92,7 @@ impl Overlay {
 
     fn read_blocks(&mut self, range: BlockRange) -> Result<Vec<u8>, DeviceError> {
         let mut bytes = self.read_source(range)?;
-        for (block, chunk) in (range.start.0..).zip(bytes.chunks_exact_mut(BLOCK_SIZE)) {
+        for (block, chunk) in (range.start.0..).zip(bytes.as_chunks_mut::<BLOCK_SIZE>().0) {
             if let Some(written) = self.written.get(&block) {
                 chunk.copy_from_slice(written);
             }
@@ -141,8 +141,8 @@ impl Overlay {
                 if !self.is_inside(range) || bytes.len() as u64 != range.bytes() {
                     return Err(DeviceError::Errno(EINVAL));
                 }
-                for (block, bytes) in (range.start.0..).zip(bytes.chunks_exact(BLOCK_SIZE)) {
-                    self.written.insert(block, bytes.into());
+                for (block, bytes) in (range.start.0..).zip(bytes.as_chunks::<BLOCK_SIZE>().0) {
+                    self.written.insert(block, Box::new(*bytes));
                 }
                 Ok(())
             }

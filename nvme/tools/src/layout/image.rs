@@ -124,7 +124,7 @@ pub(crate) fn shards(source: &mut Overlay, superblock: &Superblock) -> Result<Ve
     let count = superblock.shards().max(1);
     let roots = source.read(map.roots, u64::from(count) * 2)?;
     let mut images = Vec::with_capacity(usize::from(count));
-    for (number, pair) in roots.chunks_exact(2 * BLOCK_SIZE).enumerate() {
+    for (number, pair) in roots.as_chunks::<{ 2 * BLOCK_SIZE }>().0.iter().enumerate() {
         let shard = ShardId(number as u16);
         let mut slot = |slot: u8| {
             let block = &pair[usize::from(slot) * BLOCK_SIZE..][..BLOCK_SIZE];

@@ -108,7 +108,7 @@ impl LoadClient {
 /// Compiles the C program into a folder. Returns the path of the executable.
 fn compile_c(sources: &Path, folder: &Path) -> Result<PathBuf> {
     let (program, library, mut cc) = (folder.join("load"), librdkafka()?, Command::new("cc"));
-    cc.args(["-O2", "-pthread", "-o"]).arg(&program).arg(sources.join("load.c")).arg(&library);
+    cc.args(["-std=gnu23", "-O2", "-pthread", "-o"]).arg(&program).arg(sources.join("load.c")).arg(&library);
     cc.arg(format!("-Wl,-rpath,{}", library.parent().ok_or("a library is in a folder")?.display()));
     let compiled = process::run(cc, "cc", b"", NODE_PATIENCE)?;
     if compiled.success {

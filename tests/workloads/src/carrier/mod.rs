@@ -122,7 +122,7 @@ impl Carrier {
 
     /// A request from this time on must not time out. That does not hold for group members, whose joins wait for others.
     pub fn expect_answers(&mut self, since: Monotonic) {
-        self.calm_since = Some(since).filter(|_| !self.participant.stays);
+        self.calm_since = (!self.participant.stays).then_some(since);
     }
 
     pub fn wakes_at(&self) -> Option<Monotonic> {

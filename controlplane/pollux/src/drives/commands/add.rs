@@ -12,7 +12,7 @@ use crate::drives::namespace_id::{ChosenId, NamespaceId};
 use crate::drives::survey::locate;
 use crate::host_paths::{contents, host_paths};
 use crate::processes::options_without_drives;
-use crate::standard_output::print_result;
+use crate::standard_output::{print_line, print_result};
 use crate::start_error::StartError;
 use base::{DeviceName, Uuid};
 use settings::{NodeConfig, PathContents, absolute, ensure_distinct_devices, ensure_distinct_drives, numbered_drive};
@@ -54,7 +54,7 @@ pub(super) fn add(args: &DriveAddArgs) -> Result<ExitCode, StartError> {
     for drive in &found_again {
         prepare_folder(drive, data)?;
         DriveList::new(data, drives.clone()).write()?;
-        print_result(format!("the drive with the directory id {} is now {}", drive.id, drive.name.display()))?;
+        print_line(format!("the drive with the directory id {} is now {}", drive.id, drive.name.display()))?;
     }
     let options = options_without_drives(config)?;
     for blank in &blanks {
@@ -64,12 +64,7 @@ pub(super) fn add(args: &DriveAddArgs) -> Result<ExitCode, StartError> {
         drives.push(drive.clone());
         DriveList::new(data, drives.clone()).write()?;
         stored.addition().end()?;
-        print_result(format!(
-            "added {} on {}, with the directory id {}",
-            drive.name.display(),
-            drive.device,
-            drive.id
-        ))?;
+        print_line(format!("added {} on {}, with the directory id {}", drive.name.display(), drive.device, drive.id))?;
     }
     if configured.list.is_none() {
         device::forget(data)?;

@@ -6,7 +6,7 @@ use crate::device::refuse;
 use crate::drives::list::{DriveList, find_drive};
 use crate::drives::namespace_id::NamespaceId;
 use crate::drives::survey::Survey;
-use crate::standard_output::print_result;
+use crate::standard_output::{print_line, print_result};
 use crate::start_error::StartError;
 use commands::counted;
 use settings::absolute;
@@ -27,7 +27,7 @@ pub(super) fn remove(args: &DriveRemoveArgs) -> Result<ExitCode, StartError> {
     let survey = Survey::of(config, configured)?;
     let replicas = survey.replicas_on(at);
     if survey.drives[at].failure.is_none() && !replicas.is_empty() && !args.accept_loss {
-        print_result(replicas.iter().map(|replica| replica.name.as_str()).collect::<Vec<_>>().join("\n"))?;
+        print_line(replicas.iter().map(|replica| replica.name.as_str()).collect::<Vec<_>>().join("\n"))?;
         return refuse(format!(
             "{name} holds {}. Start the node, and empty the drive with `pollux cluster drain {} --drive {name}`. To give \
              them up, add --accept-loss",

@@ -6,7 +6,7 @@ use crate::device::refuse;
 use crate::directories::{controlplane_path, lock_data};
 use crate::drives::configured::ConfiguredDrives;
 use crate::processes::survive_file_size_limit;
-use crate::standard_output::print_result;
+use crate::standard_output::print_line;
 use crate::start_error::StartError;
 use base::DirectoryLock;
 use commands::counted;
@@ -76,10 +76,7 @@ pub(super) fn report_losses(lost: &[String], is_accepted: bool) -> Result<(), St
     if lost.is_empty() {
         return Ok(());
     }
-    print_result(format!(
-        "These partitions had no other complete replica when the node last ran:\n{}",
-        lost.join("\n")
-    ))?;
+    print_line(format!("These partitions had no other complete replica when the node last ran:\n{}", lost.join("\n")))?;
     if is_accepted {
         return Ok(());
     }

@@ -18,8 +18,8 @@ fn a_newer_format_is_named_and_left_alone() {
     let is_superblock =
         |block: &[u8]| block.starts_with(b"POLLUXSB") && (0..4).any(|copy| media_format(block, copy).is_some());
     let file = fs::File::options().write(true).open(&namespace).expect("opened");
-    let blocks = (0..).step_by(BLOCK_SIZE).zip(bytes.chunks_exact_mut(BLOCK_SIZE));
-    for (position, block) in blocks.filter(|(_, block)| is_superblock(block)) {
+    let blocks = (0..).step_by(BLOCK_SIZE).zip(bytes.as_chunks_mut::<BLOCK_SIZE>().0);
+    for (position, block) in blocks.filter(|(_, block)| is_superblock(block.as_slice())) {
         block[FORMAT_AT..][..4].copy_from_slice(&(MEDIA_FORMAT + 1).to_le_bytes());
         nvme_format::crc::seal_block(block);
         file.write_all_at(block, position).expect("written");
