@@ -12,8 +12,8 @@ c-libraries() {
     local folders aws zstd
     folders=$(cargo build --quiet --release -p aws-lc-sys -p zstd-sys --message-format json-render-diagnostics |
         sed -n 's/.*"out_dir":"\([^"]*\)".*/\1/p')
-    aws=$(grep /aws-lc-sys- <<<"$folders")
-    zstd=$(grep /zstd-sys- <<<"$folders")
+    aws=$(grep /aws-lc-sys/ <<<"$folders")
+    zstd=$(grep /zstd-sys/ <<<"$folders")
     cat >"$c_libraries" <<END
 [target.$(rustc --print host-tuple).$(aws-library)]
 rustc-link-lib = ['static=$(aws-library)_crypto']
@@ -48,7 +48,12 @@ check-rust() {
 
 # The executable compiles for macOS. Its C code would need Apple's compiler.
 macos() {
-    PATH="$PWD/target/apple-rust/bin:$PATH" RUSTFLAGS="-D warnings" check-rust aarch64-apple-darwin --target-dir target/macos "$@"
+    local path=$PATH options=()
+    if ! has-apple-target; then
+        path="$PWD/target/apple-rust/bin:$PATH"
+        options+=(--ignore-rust-version)
+    fi
+    PATH=$path RUSTFLAGS="-D warnings" check-rust aarch64-apple-darwin --target-dir target/macos "${options[@]}" "$@"
 }
 
 # Every crate can be packaged, and the executable compiles from the packages alone, outside of this checkout.

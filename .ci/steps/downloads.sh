@@ -42,8 +42,6 @@ class-archive() {
 
 client-libraries() {
     local sources=tests/conformance/applications installed="$PWD/target/applications" name
-    has-go || from-conda applications/go "go-nocgo>=1.26"
-    hash -r
     # Without optimisation and with fewer garbage collections, the compiler needs less time.
     CGO_ENABLED=0 GOGC=400 go build -C "$sources/go" -gcflags="all=-N -l -dwarf=false" -o "$installed/franz-go" .
     for name in logins consumers; do
@@ -52,6 +50,11 @@ client-libraries() {
     mkdir -p "$installed/oauth"
     cp "$sources"/oauth/* "$installed/oauth"
     npm install --prefix "$installed/oauth" --ignore-scripts --no-audit --no-fund --loglevel error
+}
+
+# Where rustup cannot download, conda-forge has the library for macOS, with an older compiler.
+apple-rust() {
+    has-apple-rust || rustup target add aarch64-apple-darwin || from-conda apple-rust rust=1.96 rust-std-aarch64-apple-darwin=1.96
 }
 
 # Installing the package would start a service.

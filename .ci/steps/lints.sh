@@ -25,9 +25,10 @@ lint-clients() {
 
 lint-c() {
     local flags
-    read -ra flags <<<"$(pkg-config --cflags libdpdk)"
-    clang-tidy --quiet --config-file .ci/clang-tidy.yaml ffi/dpdk-sys/c/*.c tests/cards/*.c -- "${flags[@]}" \
-        -DALLOW_EXPERIMENTAL_API -D_GNU_SOURCE -Wall
+    # clang-tidy reports nothing about the headers of the system.
+    read -ra flags <<<"$(pkg-config --cflags libdpdk | sed -E 's/(^| )-I/ -isystem/g')"
+    clang-tidy-22 --quiet --config-file .ci/clang-tidy.yaml ffi/dpdk-sys/c/*.c tests/cards/*.c -- "${flags[@]}" \
+        -std=gnu23 -DALLOW_EXPERIMENTAL_API -D_GNU_SOURCE -Wall
 }
 
 # deny COMMAND WORDS...

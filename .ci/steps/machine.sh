@@ -7,15 +7,10 @@ fail() {
 
 has-dpdk() { pkg-config --exists libdpdk 2>/dev/null; }
 
-# Debian's Go is older than go.mod demands.
-has-go() { GOTOOLCHAIN=local go list -C tests/conformance/applications/go -m >/dev/null 2>&1; }
-
-# Debian's Node.js is too old for the token server and the tests of the console.
-has-node-js() { node -e 'process.exit(process.features.require_module ? 0 : 1)' 2>/dev/null && command -v npm >/dev/null; }
-
 has-seaweedfs() { [ -x "${WEED:-target/seaweedfs/bin/weed}" ]; }
 has-cargo-deny() { [ -x target/cargo-deny/bin/cargo-deny ] || command -v cargo-deny >/dev/null; }
-has-apple-rust() { [ -x target/apple-rust/bin/cargo ]; }
+has-apple-target() { [ -d "$(rustc --print target-libdir --target aarch64-apple-darwin)" ]; }
+has-apple-rust() { has-apple-target || [ -x target/apple-rust/bin/cargo ]; }
 has-compose() { [ -x target/packaging-tools/bin/docker-compose ]; }
 
 require-micromamba() {
@@ -25,11 +20,25 @@ require-micromamba() {
 require-root() { [ "$EUID" -eq 0 ] || fail "root, for namespaces and mounts"; }
 require-clone() { [ -e .git ] || fail "the history of git: use a clone, not an archive of the sources"; }
 
+# at-least VERSION COMMAND...: the first number that the command prints is this version or a later one.
+at-least() {
+    local found
+    found=$("${@:2}" 2>/dev/null) && [[ $found =~ [0-9][0-9.]* ]] &&
+        printf '%s\n' "$1" "${BASH_REMATCH[0]}" | sort --version-sort --check=quiet
+}
+
+require-gcc() { at-least 16 cc -dumpversion || fail "GCC 16: put it on the PATH as cc"; }
+require-go() { at-least 1.27 go env GOVERSION || fail "Go 1.27: put it on the PATH"; }
+require-node-js() { { at-least 26 node --version && command -v npm >/dev/null; } || fail "Node.js 26 with npm: put both on the PATH"; }
+
+require-java() {
+    { at-least 25 javac --version && at-least 3.10 mvn --batch-mode --version; } || fail "JDK 25 and Maven 3.10: put both on the PATH"
+}
+
 require-rust() {
-    local wanted found
+    local wanted
     wanted=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-    found=$(cargo --version 2>/dev/null | cut -d ' ' -f 2) || found=0
-    printf '%s\n' "$wanted" "$found" | sort --version-sort --check=quiet || fail "Rust $wanted: install it with rustup"
+    at-least "$wanted" cargo --version || fail "Rust $wanted: install it with rustup"
 }
 
 require-rust-linters() {

@@ -254,7 +254,8 @@ bool pd_stage(struct pd_queue *queue, const struct pd_part *parts, uint16_t coun
 static void unstage(struct pd_queue *queue, uint16_t first, uint16_t count)
 {
 	queue->staged_count -= count;
-	memmove(queue->staged + first, queue->staged + first + count, (queue->staged_count - first) * sizeof(void *));
+	memmove((void *)(queue->staged + first), (const void *)(queue->staged + first + count),
+		(queue->staged_count - first) * sizeof(void *));
 }
 
 uint16_t pd_transmit(struct pd_queue *queue)

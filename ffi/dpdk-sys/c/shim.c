@@ -94,7 +94,10 @@ int pd_open(const char *name, const char *arguments, const char *interface, stru
 	device->socket = -1;
 	snprintf(device->name, sizeof(device->name), "%s", name);
 	int result = interface == NULL ? 0 : open_interface(device, interface);
-	if (result != 0 || (result = find_port(device, name, arguments)) != 0) {
+	if (result == 0) {
+		result = find_port(device, name, arguments);
+	}
+	if (result != 0) {
 		if (device->socket >= 0) {
 			close(device->socket);
 		}

@@ -4,13 +4,14 @@
   <groupId>pollux</groupId>
   <artifactId>pollux-junit</artifactId>
   <version>0.3.0</version>
-  <description>A JUnit 5 extension that starts a broker that is compatible with Apache Kafka, in memory</description>
+  <description>A JUnit extension that starts a broker that is compatible with Apache Kafka, in memory</description>
   <licenses><license><name>Apache-2.0</name></license></licenses>
   <properties>
-    <maven.compiler.release>11</maven.compiler.release>
+    <maven.compiler.release>25</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
   <dependencies>
+    <!-- The extension serves JUnit 5 and 6, so it compiles against the older one. -->
     <dependency>
       <groupId>org.junit.jupiter</groupId><artifactId>junit-jupiter-api</artifactId><version>5.14.5</version>
       <scope>provided</scope>
@@ -25,7 +26,7 @@
           <compilerArgs><arg>-Xlint:all,-options</arg><arg>-Werror</arg></compilerArgs>
         </configuration>
       </plugin>
-      <plugin><artifactId>maven-surefire-plugin</artifactId><version>3.5.4</version></plugin>
+      <plugin><artifactId>maven-surefire-plugin</artifactId><version>3.7.0</version></plugin>
     </plugins>
   </build>
 </project>

@@ -13,7 +13,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable
-from typing import NoReturn, TypeVar
+from typing import NoReturn
 
 from confluent_kafka import (
     Consumer,
@@ -36,15 +36,13 @@ NUMBER_BYTES = 8
 # One of so many transactions aborts on purpose.
 ABORT_INTERVAL = 5
 
-T = TypeVar("T")
-
 
 def ends_producer(error: KafkaError) -> bool:
     """After some failed commits, librdkafka itself refuses every abort as a conflict."""
     return error.fatal() or error.name() == "_CONFLICT"
 
 
-def patiently(call: Callable[[float], T]) -> T:
+def patiently[T](call: Callable[[float], T]) -> T:
     """Repeats a call that takes a timeout, unless its error ends the transaction or the producer."""
     deadline = time.monotonic() + PATIENCE_S
     while True:

@@ -1,7 +1,5 @@
 """The process of a broker."""
 
-from __future__ import annotations
-
 import json
 import os
 import selectors

@@ -1,7 +1,5 @@
 """The fixtures for pytest, which loads this module by itself."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest
