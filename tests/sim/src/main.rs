@@ -91,6 +91,9 @@ struct PresetFlags {
     /// A cluster whose nodes have several drives, which fail while replicas move between them
     #[arg(long)]
     drives: bool,
+    /// A cluster that loses two of its three voters, and recovers its quorum
+    #[arg(long)]
+    lost_majority: bool,
 }
 
 impl PresetFlags {
@@ -105,6 +108,7 @@ impl PresetFlags {
             self.tier.then_some(Preset::Tier),
             self.upkeep.then_some(Preset::Upkeep),
             self.drives.then_some(Preset::Drives),
+            self.lost_majority.then_some(Preset::LostMajority),
         ];
         presets.into_iter().flatten().next()
     }

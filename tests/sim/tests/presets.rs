@@ -62,6 +62,11 @@ fn several_drives_survive_faults() {
 }
 
 #[test]
+fn a_recovered_quorum_loses_nothing_that_its_founder_had() {
+    expect_passed("lost-majority", 1);
+}
+
+#[test]
 fn features_meet_only_if_both_are_active_in_one_seed() {
     let outcome = |names: &[&str]| {
         let mut situations = Situations::default();

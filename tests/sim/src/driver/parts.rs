@@ -21,15 +21,18 @@ impl PartKind {
 }
 
 macro_rules! part {
-    ($folder:ident::$module:ident: $($feature:ident),+) => {
+    ($folder:ident::$module:ident: $($feature:ident),*) => {
         PartKind {
             name: stringify!($module),
-            features: &[$(Feature::$feature),+],
+            features: &[$(Feature::$feature),*],
             join: crate::$folder::$module::join,
             required: crate::$folder::$module::REQUIRED,
         }
     };
 }
+
+/// No feature brings this part, because it needs a cluster of its own. Its preset puts it before all others.
+pub const LOST_MAJORITY: PartKind = part!(features::lost_majority:);
 
 /// In each phase, the parts act in this order.
 pub const PARTS: &[PartKind] = &[

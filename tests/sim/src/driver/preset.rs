@@ -1,8 +1,8 @@
 //! Which features a seed has, on which nodes, and for how long it has faults.
 
-use super::parts::{PARTS, PartKind};
+use super::parts::{LOST_MAJORITY, PARTS, PartKind};
 use crate::feature::{Feature, FeatureSet};
-use crate::features::{transactions, voters};
+use crate::features::{lost_majority, transactions, voters};
 use crate::multi_node::{ClusterScenario, Restart, early_step_names, fault_names};
 use crate::scenario::{pick, stream};
 use base::Random;
@@ -33,6 +33,7 @@ pub enum Preset {
     Tier,
     Upkeep,
     Drives,
+    LostMajority,
 }
 
 /// From so many seeds on, a campaign must reach the situations of each kind.
@@ -53,6 +54,7 @@ impl Preset {
             "tier" => Preset::Tier,
             "upkeep" => Preset::Upkeep,
             "drives" => Preset::Drives,
+            "lost-majority" => Preset::LostMajority,
             _ => return None,
         })
     }
@@ -70,6 +72,7 @@ impl Preset {
             Preset::Groups | Preset::Share => Thresholds { usual: 8, rare: 200 },
             Preset::Tier => Thresholds { usual: 4, rare: 200 },
             Preset::Drives => Thresholds { usual: 3, rare: 200 },
+            Preset::LostMajority => Thresholds { usual: 2, rare: 200 },
             Preset::Upkeep => Thresholds { usual: 6, rare: 200 },
         }
     }
@@ -80,6 +83,7 @@ impl Preset {
             Preset::Groups => 30,
             Preset::Upkeep => 20,
             Preset::Mixed | Preset::Chosen(_) | Preset::Share | Preset::Tier | Preset::Drives => 15,
+            Preset::LostMajority => 5,
             // It counts its faults instead.
             Preset::Transactions => 0,
         })
@@ -97,6 +101,7 @@ impl Preset {
             Preset::Tier => [Feature::Tiering].into(),
             Preset::Upkeep => UPKEEP.into(),
             Preset::Drives => [Feature::Drives].into(),
+            Preset::LostMajority => FeatureSet::new(),
         }
     }
 
@@ -107,8 +112,17 @@ impl Preset {
             Preset::Tier | Preset::Upkeep | Preset::Drives => {
                 TRANSACTIONS.into_iter().chain([Feature::Records]).collect()
             }
+            Preset::LostMajority => {
+                TRANSACTIONS.into_iter().chain(GROUPS).chain([Feature::Records, Feature::ShareGroups]).collect()
+            }
             _ => FeatureSet::new(),
         }
+    }
+
+    /// The preset's own part, and those that bring these features.
+    pub(super) fn parts(&self, features: &FeatureSet) -> impl Iterator<Item = &'static PartKind> {
+        let own = (*self == Preset::LostMajority).then_some(&LOST_MAJORITY);
+        own.into_iter().chain(PARTS.iter().filter(|kind| kind.is_among(features)))
     }
 
     pub(super) fn lets_aim(&self, kind: &PartKind) -> bool {
@@ -149,6 +163,7 @@ impl Preset {
             Preset::Transactions => transactions::lone_node(seed, random),
             Preset::Groups | Preset::Share => ClusterScenario::small(seed, random),
             Preset::Upkeep => voters::changing_cluster(seed, false, random),
+            Preset::LostMajority => lost_majority::recoverable_cluster(seed, random),
         };
         scenario.features = features;
         scenario.fault_time = self.fault_time();
@@ -166,7 +181,7 @@ impl Preset {
             return transactions::required_of_lone_node(seeds >= rare);
         }
         let mut names: Vec<&str> = Vec::new();
-        for kind in PARTS.iter().filter(|kind| kind.is_among(&self.subjects())) {
+        for kind in self.parts(&self.subjects()) {
             names.extend(kind.required.usual);
             names.extend(kind.required.rare.iter().filter(|_| seeds >= rare));
         }

@@ -1,6 +1,5 @@
 //! One run of any preset: the setup, work under faults, work without faults, and the audits.
 
-use super::parts::PARTS;
 use super::preset::Preset;
 use crate::feature::{Feature, FeatureSet};
 use crate::multi_node::{EARLY_SHRINKS, Faults, Machine, RETRANSMISSION_MAX, Restart, Weather, World, audit_replicas};
@@ -67,7 +66,7 @@ impl Run {
         let features = scenario.features.clone();
         let mut parts = Vec::new();
         let mut aiming = Vec::new();
-        for kind in PARTS.iter().filter(|kind| kind.is_among(&features)) {
+        for kind in preset.parts(&features) {
             aiming.extend(preset.lets_aim(kind).then_some(parts.len()));
             parts.push((kind.join)(&mut scenario, stream(seed, kind.name)));
         }

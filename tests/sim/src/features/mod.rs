@@ -5,6 +5,7 @@ pub mod compaction;
 pub mod damage;
 pub mod drives;
 pub mod groups;
+pub mod lost_majority;
 pub mod records;
 pub mod share;
 pub mod tier;

@@ -31,6 +31,7 @@ const COUNTED_PAUSE_MAX: Duration = Duration::from_secs(2);
 
 pub struct Machine {
     id: NodeId,
+    cluster_id: String,
     random: Random,
     clock: MachineClock,
     /// `None` if the node is only a controller.
@@ -99,6 +100,7 @@ impl Machine {
         }
         Machine {
             id,
+            cluster_id: CLUSTER.into(),
             clock,
             data,
             data_sockets: DataSockets::new(Host::Node(id), network),
@@ -158,6 +160,14 @@ impl Machine {
 
     pub fn store(&self) -> Option<&StoreClient> {
         self.tier.as_ref().map(TierProcess::store)
+    }
+
+    pub fn now(&self, time: Monotonic) -> Now {
+        self.clock.read(time)
+    }
+
+    pub fn metadata_files(&self) -> &quorum::MemoryDirectory {
+        self.control.disk().files()
     }
 
     pub fn has_jobs(&self) -> bool {
@@ -452,9 +462,22 @@ impl Machine {
 
     /// Formats the metadata directory anew, without voters. The machine must be down.
     pub fn wipe_metadata(&mut self, directory: Uuid, time: Monotonic) {
-        let steps =
-            node::format_member_steps(CLUSTER, self.id, directory, &[], &self.initial_users, self.clock.read(time));
+        let steps = node::format_member_steps(
+            &self.cluster_id,
+            self.id,
+            directory,
+            &[],
+            &self.initial_users,
+            self.clock.read(time),
+        );
         self.control.replace_disk(MetadataDisk::formatted(&steps));
+    }
+
+    /// Gives the node the metadata and the cluster id of a recovered quorum. The machine must be down.
+    pub fn change_quorum(&mut self, cluster_id: &str, steps: &[quorum::Step]) {
+        self.cluster_id = cluster_id.to_owned();
+        self.data.iter_mut().for_each(|data| data.node_mut().options.identity.cluster_id = cluster_id.to_owned());
+        self.control.replace_disk(self.control.disk().in_new_quorum(steps));
     }
 
     /// Sets the host that the next data plane advertises. Returns whether that is a change.

@@ -289,7 +289,7 @@ impl ClusterScenario {
         (1..=last).map(NodeId).collect()
     }
 
-    fn host_of(&self, node: NodeId) -> String {
+    pub fn host_of(&self, node: NodeId) -> String {
         let address = self.rack.and_then(|rack| rack.outside_address(node)).unwrap_or(first_address(node));
         if self.has_host_names { host_name(node) } else { address.to_string() }
     }
@@ -356,7 +356,7 @@ impl ClusterScenario {
         let (cores, cores_min) = (cores.max(drives), self.cores_min.max(drives));
         let open = OpenOptions { cores, store: self.store.clone(), boot: Uuid(1), accept_loss: false };
         let advertised_host = self.host_of(id);
-        let identity = NodeIdentity { id, advertised_host, has_peers: self.nodes().len() > 1 };
+        let identity = NodeIdentity { id, advertised_host, has_peers: self.nodes().len() > 1, ..NodeIdentity::lone() };
         let has_timed_turns = self.has_timed_turns;
         let moves = if self.has_restless_partitions { &MOVE_POLICIES[..] } else { &[data_core::MovePolicy::ByLoad] };
         NodeOptions { identity, broker, has_timed_turns, cores_min, moves, ..NodeOptions::new(open) }

@@ -10,7 +10,6 @@ pub use logs::{LogRole, NodeLog};
 pub use openings::TurnResult;
 pub use options::{MOVE_POLICIES, NodeIdentity, NodeOptions};
 
-use crate::cluster::CLUSTER;
 use crate::dns::{ResolvingOffload, SimResolver};
 use crate::node_card::NodeCard;
 use crate::polling::{CountedWork, PollingCores};
@@ -285,7 +284,7 @@ impl<D: Disk> Node<D> {
         let counters: Vec<_> = (0..count).map(|id| CoreCounters::new(Arc::clone(&words), CoreId(id))).collect();
         let facts = Arc::new(NodeFacts {
             node: self.options.identity.id,
-            cluster_id: CLUSTER.into(),
+            cluster_id: self.options.identity.cluster_id.as_str().into(),
             listeners: vec![LISTENER.into()],
             drives: opened.iter().map(|drive| drive.name.as_str().into()).collect(),
             sasl: sasl::NodeSasl::new(&self.options.broker, &[LISTENER.into()]).expect("the settings are valid"),
@@ -360,7 +359,7 @@ impl<D: Disk> Node<D> {
         let hello = link::DataplaneHello {
             protocol_version: link::PROTOCOL_VERSION,
             software_version: env!("CARGO_PKG_VERSION").into(),
-            cluster_id: CLUSTER.into(),
+            cluster_id: self.options.identity.cluster_id.clone(),
             node_id: self.options.identity.id,
             drives: recovered.drives,
             run_id: Uuid::random(random),

@@ -1,6 +1,6 @@
 //! What a simulated node is started with.
 
-use crate::cluster::NODE;
+use crate::cluster::{CLUSTER, NODE};
 use crate::dns::NameServer;
 use crate::polling::Polling;
 use base::NodeId;
@@ -22,13 +22,14 @@ pub const MOVE_POLICIES: [MovePolicy; 4] = [
 #[derive(Clone, Debug)]
 pub struct NodeIdentity {
     pub id: NodeId,
+    pub cluster_id: String,
     pub advertised_host: String,
     pub has_peers: bool,
 }
 
 impl NodeIdentity {
     pub fn lone() -> NodeIdentity {
-        NodeIdentity { id: NODE, advertised_host: "localhost".into(), has_peers: false }
+        NodeIdentity { id: NODE, cluster_id: CLUSTER.into(), advertised_host: "localhost".into(), has_peers: false }
     }
 }
 

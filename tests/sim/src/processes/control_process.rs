@@ -144,6 +144,10 @@ impl ControlProcess {
         self.disk.hang(until);
     }
 
+    pub fn disk(&self) -> &MetadataDisk {
+        &self.disk
+    }
+
     pub fn replace_disk(&mut self, disk: MetadataDisk) {
         assert!(self.plane.is_none());
         self.disk = disk;

@@ -26,6 +26,11 @@ impl MetadataDisk {
         disk
     }
 
+    /// The directory after a recovery of the quorum, which writes these steps.
+    pub fn in_new_quorum(&self, steps: &[Step]) -> MetadataDisk {
+        MetadataDisk { run_file: self.run_file().map(node::run_file_for_new_quorum), ..MetadataDisk::formatted(steps) }
+    }
+
     pub fn files(&self) -> &MemoryDirectory {
         &self.files
     }
