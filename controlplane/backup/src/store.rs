@@ -55,6 +55,17 @@ impl std::fmt::Debug for StoreArgs {
     }
 }
 
+/// The user gives the store as an argument, but the parser of settings calls it `tier.store`.
+fn without_setting_name(error: CommandError) -> CommandError {
+    if let CommandError::Usage(text) = &error
+        && text.starts_with("--set tier.store=")
+        && let Some((_, reason)) = text.rsplit_once(": tier.store ")
+    {
+        return CommandError::Usage(format!("the store {reason}"));
+    }
+    error
+}
+
 impl StoreArgs {
     /// For writing, it creates a missing directory. It does not create that directory's parent, which may be a file
     /// system that is not mounted.
@@ -65,7 +76,7 @@ impl StoreArgs {
         let is_relative = !self.store.contains("://") && !self.store.starts_with(['/', '~']);
         let mut options = StoreSources { config: self.config.clone(), env: false, set: self.set.clone() };
         options.replace(&format!("tier.store={}{}", if is_relative { "./" } else { "" }, self.store));
-        let settings = options.settings(local)?;
+        let settings = options.settings(local).map_err(without_setting_name)?;
         if let (StoreRoot::Directory(path), StoreAccess::ReadWrite) = (&settings.location.root, access) {
             std::fs::create_dir(path).or_else(|error| if path.is_dir() { Ok(()) } else { Err(error) }).map_err(
                 |error| {

@@ -170,7 +170,7 @@ fn wrong_arguments_say_what_to_do() {
     site.text("topic create one two");
     site.refuses("backup run not/mounted", 1, "whose parent exists");
     site.refuses("backup list nowhere", 1, "is missing");
-    site.refuses("backup run ftp://host/path", 2, "s3://");
+    site.refuses("backup run ftp://host/path", 2, "error: the store has to be s3://");
     site.refuses("backup run store --rate 0", 2, "above 0");
     site.refuses("backup restore .", 1, "has no restore point");
     assert_eq!(kinds(&site.json("backup run store --topic one --topic two --topic typo")), ["unreadable"]);
