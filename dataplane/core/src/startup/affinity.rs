@@ -56,7 +56,7 @@ mod system {
     use std::io;
 
     /// These systems do not list their threads.
-    pub(crate) type ThreadId = std::convert::Infallible;
+    pub(crate) type ThreadId = ();
 
     pub fn allowed_cpus() -> io::Result<Vec<usize>> {
         Ok((0..std::thread::available_parallelism()?.get()).collect())
