@@ -59,7 +59,7 @@ impl ProduceResponseDraft {
         self.put_count(partitions);
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn partition(&mut self, index: i32) {
         self.frame.put_i32(index);
         self.partitions.push(self.frame.len());

@@ -205,7 +205,7 @@ impl<'a> Decoder<'a> {
     }
 
     /// Bytes that point into the frame, or `None` for null.
-    #[inline]
+    #[inline(always)]
     pub fn nullable_slice(&mut self, flexible: bool) -> Result<Option<&'a [u8]>, DecodeError> {
         match self.length(flexible)? {
             None => Ok(None),
