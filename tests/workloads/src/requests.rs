@@ -28,7 +28,7 @@ const GROUP_RESOURCE: i8 = 32;
 const GROUP_KEY: i8 = 0;
 const TRANSACTION_KEY: i8 = 1;
 const PREFERRED_ELECTION: i8 = 0;
-pub(crate) const UNCLEAN_ELECTION: i8 = 1;
+pub const UNCLEAN_ELECTION: i8 = 1;
 
 pub fn produce_to(topic: &str, index: i32, acks: i16, batch: Bytes) -> VersionedRequest {
     VersionedRequest::new(11, produce_body(topic, index, acks, batch))
@@ -128,7 +128,7 @@ pub(crate) fn move_and_elect(topic: &str, replicas: &[Vec<NodeId>]) -> Vec<Versi
     vec![VersionedRequest::new(0, request), elect(PREFERRED_ELECTION, topic, replicas.len() as i32)]
 }
 
-pub(crate) fn elect(election_type: i8, topic: &str, partitions: i32) -> VersionedRequest {
+pub fn elect(election_type: i8, topic: &str, partitions: i32) -> VersionedRequest {
     let topic = TopicPartitions { topic: topic.into(), partitions: (0..partitions).collect(), ..Default::default() };
     let topic_partitions = Some(vec![topic]);
     VersionedRequest::new(

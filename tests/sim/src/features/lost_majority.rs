@@ -2,25 +2,28 @@
 //! `pollux recover-quorum`.
 
 use crate::multi_node::{
-    CONTROLLER_LISTENER, CONTROLLER_PORT, ClusterScenario, Faults, Restart, World, index_of, node_ids,
+    CONTROLLER_LISTENER, CONTROLLER_PORT, ClusterScenario, Faults, Machine, Restart, World, index_of, node_ids,
 };
 use crate::part::{Part, Required};
 use crate::scenario::pick;
-use base::{NodeId, Random, Uuid};
+use base::{NodeId, Offset, PartitionId, Random, Uuid};
 use node::{InitialVoter, RecoveryRequest, SurvivingLog};
 use nvme_log::Durability;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use workloads::{Checked, Violation, some_time};
+use workloads::requests::{UNCLEAN_ELECTION, configure_topic, elect};
+use workloads::{Checked, Operator, Participant, Violation, some_time};
 
-pub const REQUIRED: Required = Required { usual: &[WITH_DRIVES, WITHOUT_DRIVES], rare: &[] };
+pub const REQUIRED: Required = Required { usual: &[WITH_DRIVES, WITHOUT_DRIVES], rare: &[WITH_CONSENT] };
 
 const WITH_DRIVES: &str = "recovered quorums whose brokers all kept their drives";
 const WITHOUT_DRIVES: &str = "recovered quorums with one surviving broker";
+const WITH_CONSENT: &str = "elections for partitions that a recovered quorum found on no drive";
 const NODES: [i32; 3] = [1, 2, 3];
 const LOAD_TIME_MAX: Duration = Duration::from_secs(8);
 const ABSENCE_MAX: Duration = Duration::from_secs(4);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
+const ELECTION_TIME_MAX: Duration = Duration::from_secs(20);
 const AGREEMENT_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// A power cut of these nodes loses no acknowledged record, and they become voters of the new quorum by themselves.
@@ -55,6 +58,33 @@ fn has_everything(world: &World, founder: NodeId) -> bool {
 fn stored_log(world: &World, node: NodeId) -> Checked<SurvivingLog> {
     SurvivingLog::read(world.machines[index_of(node)].metadata_files())
         .map_err(|error| Violation(format!("the metadata log of node {} cannot be read: {error}", node.0)))
+}
+
+/// A power cut may have taken all logs of a new partition. A broker cannot tell that from a replica that it has deleted,
+/// so the operator must allow the election, as docs/lost-majority.md says.
+fn elect_for_unwritten_partitions(world: &mut World, unwritten: &[PartitionId]) -> Checked<()> {
+    let has_leader =
+        |world: &World, id| world.observer.metadata().newest_state(id).is_some_and(|it| it.leader.is_some());
+    world.run_until("ready nodes in the new quorum", |world| world.machines.iter().all(Machine::is_ready))?;
+    world.step_until(ELECTION_TIME_MAX, |world| unwritten.iter().all(|id| has_leader(world, *id)))?;
+    for id in unwritten.iter().copied() {
+        if has_leader(world, id) {
+            continue;
+        }
+        let topic = world.observer.metadata().topic_name(id).to_owned();
+        let allow = |value| configure_topic(&topic, &[("unclean.leader.election.enable", value)]);
+        let election = vec![allow("true"), elect(UNCLEAN_ELECTION, &topic, id.index.0 + 1)];
+        let operator = Operator::in_order(vec![vec![allow("true")], election, vec![allow("false")]]);
+        world.run_in_turn("an election with consent", vec![Participant::new("consent", operator)])?;
+        world.observer.situations().count(WITH_CONSENT);
+    }
+    Ok(())
+}
+
+fn unwritten_partitions(world: &World) -> Vec<PartitionId> {
+    let is_empty = |id, node| world.observer.marks_of(id, node).is_none_or(|marks| marks.end == Offset(0));
+    let partitions = world.observer.metadata().newest_states();
+    partitions.filter(|(id, state)| state.replicas.iter().all(|node| is_empty(*id, *node))).map(|(id, _)| id).collect()
 }
 
 impl LostMajority {
@@ -113,7 +143,9 @@ impl Part for LostMajority {
             return Err(Violation(format!("node {} never has all metadata and all records", founder.0)));
         }
         tracing::info!(founder = founder.0, ?lost_brokers, "FAULT loses the majority");
+        let unwritten = unwritten_partitions(world);
         self.recover_quorum(world, founder, lost_brokers)?;
+        elect_for_unwritten_partitions(world, &unwritten)?;
         world.run_until("ready nodes and full ISRs in the new quorum", World::is_healthy)?;
         world.observer.situations().count(if keeps_drives { WITH_DRIVES } else { WITHOUT_DRIVES });
         Ok(())

@@ -22,8 +22,12 @@ pub struct Operator {
 
 impl Operator {
     pub fn without_pauses(requests: Vec<VersionedRequest>) -> Operator {
-        let task = |request| Task { pause: Duration::ZERO, requests: vec![request] };
-        Operator { tasks: requests.into_iter().map(task).collect() }
+        Operator::in_order(requests.into_iter().map(|request| vec![request]).collect())
+    }
+
+    /// Makes each change as soon as the one before it has succeeded.
+    pub fn in_order(changes: Vec<Vec<VersionedRequest>>) -> Operator {
+        Operator { tasks: changes.into_iter().map(|requests| Task { pause: Duration::ZERO, requests }).collect() }
     }
 
     /// Spreads changes over about this time, in any order.
