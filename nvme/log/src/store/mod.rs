@@ -270,6 +270,10 @@ impl Store {
         if is_gone {
             self.stop_namespace(StopReason::Device(DeviceError::Gone));
         }
+        // Most completions of a commit find no earlier event, so theirs need no copy.
+        if events.is_empty() {
+            return std::mem::swap(events, &mut self.resources.events);
+        }
         events.append(&mut self.resources.events);
     }
 
