@@ -7,6 +7,7 @@ use bytes::{BufMut, BytesMut};
 use codec::{Decoder, Message, put_length, put_string};
 
 const SIZE_BYTES: usize = 4;
+const INDEX_BYTES: usize = 4;
 /// From this version on, a partition has its log start offset.
 const LOG_START_SINCE: i16 = 5;
 /// From this version on, a partition has an error message and errors of single records.
@@ -18,10 +19,10 @@ const TOPIC_IDS_SINCE: i16 = 13;
 const BASE_OFFSET_AT: usize = 2;
 const APPEND_TIME_AT: usize = 10;
 const LOG_START_AT: usize = 18;
-/// A partition in a flexible version, from its error code on. It has no errors of records, no message and no tagged fields.
-const FLEXIBLE_PARTITION: [u8; LOG_START_AT + 11] = {
-    let mut bytes = [0; LOG_START_AT + 11];
-    bytes[LOG_START_AT + 8] = 1;
+/// A partition in a flexible version, with the index 0. It has no errors of records, no message and no tagged fields.
+const FLEXIBLE_PARTITION: [u8; INDEX_BYTES + LOG_START_AT + 11] = {
+    let mut bytes = [0; INDEX_BYTES + LOG_START_AT + 11];
+    bytes[INDEX_BYTES + LOG_START_AT + 8] = 1;
     bytes
 };
 
@@ -59,13 +60,15 @@ impl ProduceResponseDraft {
         self.put_count(partitions);
     }
 
-    #[inline(always)]
+    #[inline]
     pub fn partition(&mut self, index: i32) {
-        self.frame.put_i32(index);
-        self.partitions.push(self.frame.len());
+        self.partitions.push(self.frame.len() + INDEX_BYTES);
         if self.is_flexible() {
-            return self.frame.put_slice(&FLEXIBLE_PARTITION);
+            let mut bytes = FLEXIBLE_PARTITION;
+            bytes[..INDEX_BYTES].copy_from_slice(&index.to_be_bytes());
+            return self.frame.put_slice(&bytes);
         }
+        self.frame.put_i32(index);
         // The error code, and the fields that `set_appended` fills in.
         let numbers = if self.version >= LOG_START_SINCE { LOG_START_AT + 8 } else { LOG_START_AT };
         self.frame.put_bytes(0, numbers);

@@ -30,12 +30,17 @@ impl RecentTopic {
     }
 
     /// As `ClientView::locate`, without the reason of a failure.
-    #[inline]
+    #[inline(always)]
     pub fn locate(&mut self, cluster: &ClientView<'_>, index: i32) -> Option<(PartitionId, CoreId)> {
         let at = usize::try_from(index).ok()?;
         if let Some(Some(core)) = self.cores.get(at) {
             return Some((PartitionId { topic: self.topic.id, index: PartitionIndex(index) }, *core));
         }
+        self.locate_in_view(cluster, index, at)
+    }
+
+    #[inline(never)]
+    fn locate_in_view(&mut self, cluster: &ClientView<'_>, index: i32, at: usize) -> Option<(PartitionId, CoreId)> {
         let (partition, core) = cluster.locate(Some(&self.topic), index, false).ok()?;
         if at < CORES_MAX {
             self.cores.resize(self.cores.len().max(at + 1), None);

@@ -127,7 +127,7 @@ impl<'a> Decoder<'a> {
 
     /// An unsigned varint: seven bits a byte, the lowest first, at most five bytes. Like Kafka, this drops bits above
     /// 32.
-    #[inline]
+    #[inline(always)]
     pub fn uvarint(&mut self) -> Result<u32, DecodeError> {
         let (value, len) = match self.data.get(self.position..) {
             Some([byte @ ..0x80, ..]) => (u32::from(*byte), 1),
@@ -151,7 +151,7 @@ impl<'a> Decoder<'a> {
     }
 
     /// A length, or `None` for null: the counterpart of `put_length`.
-    #[inline]
+    #[inline(always)]
     pub fn length(&mut self, flexible: bool) -> Result<Option<usize>, DecodeError> {
         let length = match flexible {
             true => (self.uvarint()? as i32).wrapping_sub(1),
