@@ -35,11 +35,8 @@ require-java() {
     { at-least 25 javac --version && at-least 3.10 mvn --batch-mode --version; } || fail "JDK 25 and Maven 3.10: put both on the PATH"
 }
 
-require-rust() {
-    local wanted
-    wanted=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-    at-least "$wanted" cargo --version || fail "Rust $wanted: install it with rustup"
-}
+rust-version() { sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml; }
+require-rust() { at-least "$(rust-version)" cargo --version || fail "Rust $(rust-version): install it with rustup"; }
 
 require-rust-linters() {
     require-rust
@@ -47,9 +44,12 @@ require-rust-linters() {
         fail "rustfmt and Clippy: run 'rustup component add rustfmt clippy'"
 }
 
-require-nightly() { rustup run nightly rustc --version >/dev/null 2>&1 || fail "nightly Rust: run 'rustup toolchain install nightly'"; }
+require-nightly() {
+    at-least "$(rust-version)" rustup run nightly rustc --version || fail "a current nightly Rust: run 'rustup toolchain install nightly'"
+}
 
 require-miri() {
+    require-nightly
     rustup run nightly cargo miri --version >/dev/null 2>&1 ||
         fail "Miri: run 'rustup toolchain install nightly --component miri,rust-src'"
 }
