@@ -10,12 +10,12 @@ pub const PD_EVENT_NONE: u32 = 0;
 pub const PD_EVENT_RESET: u32 = 1;
 pub const PD_EVENT_REMOVAL: u32 = 2;
 #[repr(C)]
-#[derive(Debug, Copy, Clone)]
+#[derive(Debug)]
 pub struct pd_device {
     _unused: [u8; 0],
 }
 #[repr(C)]
-#[derive(Debug, Copy, Clone)]
+#[derive(Debug)]
 pub struct pd_queue {
     _unused: [u8; 0],
 }

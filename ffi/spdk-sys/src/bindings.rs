@@ -8,12 +8,12 @@ pub const PX_EVENT_REMOVED: i32 = 1;
 pub const PX_EVENT_HEALTH: i32 = 2;
 pub const PX_ZEROES_MAX: i32 = 4194304;
 #[repr(C)]
-#[derive(Debug, Copy, Clone)]
+#[derive(Debug)]
 pub struct px_controller {
     _unused: [u8; 0],
 }
 #[repr(C)]
-#[derive(Debug, Copy, Clone)]
+#[derive(Debug)]
 pub struct px_queue {
     _unused: [u8; 0],
 }

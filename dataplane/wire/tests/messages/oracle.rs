@@ -59,6 +59,6 @@ fn kafka_protocol_agrees() {
         }
     }
     assert!(agreed > 500, "only {agreed} pairs were compared");
-    // kafka-protocol lists these versions, but its structs do not have them.
-    assert_eq!(differing, ["OffsetCommitRequest 10", "OffsetFetchRequest 10", "InitProducerIdRequest 6"]);
+    // kafka-protocol lists this version, but its struct does not have it.
+    assert_eq!(differing, ["InitProducerIdRequest 6"]);
 }
