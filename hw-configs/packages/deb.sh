@@ -70,7 +70,7 @@ deb-build() {
     printf '%s\n' /etc/pollux/{pollux.toml,backup.env} >"$root/DEBIAN/conffiles"
     (cd "$root" && find . -type f ! -path './DEBIAN/*' ! -path './etc/*' -printf '%P\n' | sort | xargs -d '\n' md5sum) \
         >"$root/DEBIAN/md5sums"
-    env -C "$work" dpkg-shlibdeps "-Tdebian/$1.substvars" "debian/$1/usr/bin/pollux"
+    env -C "$work" dpkg-shlibdeps "-l$system_libraries" "-Tdebian/$1.substvars" "debian/$1/usr/bin/pollux"
     env -C "$work" dpkg-gencontrol "-p$1" "-Pdebian/$1" "-Tdebian/$1.substvars" "-Vdpdk:Drivers=$2" \
         "-Vpollux:Maintainer=$(deb-maintainer)"
     dpkg-deb --root-owner-group "${compression[@]}" --build "$root" \

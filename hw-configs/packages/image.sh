@@ -40,7 +40,7 @@ image-system() {
 
 image-libraries() {
     local libraries library patterns=() packages package
-    libraries=$(ldd "$root/usr/bin/pollux" | grep -o '/[^ ]*')
+    libraries=$(LD_LIBRARY_PATH=$system_libraries ldd "$root/usr/bin/pollux" | grep -o '/[^ ]*')
     for library in $libraries; do
         install -D "$library" "$root$library"
         # dpkg knows a library under /lib or under /usr/lib.
