@@ -164,6 +164,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         "node",
         &[
             "base",
+            "checksum",
             "names",
             "access",
             "assignors",
