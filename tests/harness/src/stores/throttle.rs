@@ -92,8 +92,12 @@ fn relay(mut client: &TcpStream, server: SocketAddr, state: &Mutex<State>) -> Re
     let mut response = Vec::new();
     if !matches!(fate, Fate::Refused) {
         let mut server = TcpStream::connect(server)?;
-        server.write_all(&request)?;
-        server.read_to_end(&mut response)?;
+        // A server that refuses an upload may reset the connection after its response, without reading the body.
+        let sent = server.write_all(&request);
+        let received = server.read_to_end(&mut response);
+        if response.is_empty() {
+            sent.and(received)?;
+        }
     }
     if !matches!(fate, Fate::Passed) {
         let body = if request.starts_with(b"HEAD ") { "" } else { SLOW_DOWN };
