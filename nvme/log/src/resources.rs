@@ -36,3 +36,11 @@ pub struct Resources {
     /// Events for the owner of the store, since it last took them.
     pub events: Vec<LogEvent>,
 }
+
+impl Resources {
+    /// Appends the new events to `events`. That list is usually empty when a commit completes, and then needs no copy.
+    #[inline]
+    pub fn hand_out_events(&mut self, events: &mut Vec<LogEvent>) {
+        if events.is_empty() { std::mem::swap(events, &mut self.events) } else { events.append(&mut self.events) }
+    }
+}

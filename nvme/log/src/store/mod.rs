@@ -1,7 +1,6 @@
 //! The log of one core. `Store` composes the components that do the work: it gives each its turn, and hands every
 //! completion to the right one.
 
-mod cleaning;
 pub mod copying;
 pub mod moving;
 mod reading;
@@ -14,6 +13,7 @@ use crate::api::*;
 use crate::checkpoint::checkpointer::Checkpointer;
 use crate::checkpoint::saved_view::SavedView;
 use crate::cleaner::Cleaner;
+use crate::cleaning::PassOptions;
 use crate::config::{LogConfig, ReserveUse, StoreOptions};
 use crate::deletion::producer_expiry::ProducerExpiry;
 use crate::deletion::retention::Retention;
@@ -35,7 +35,7 @@ use crate::write::append::{Appender, BatchSource};
 use crate::write::changes::{self, HighWatermarks};
 use crate::write::copy_out::CopyOut;
 use arena::{Arena, Buffer, BufferRef};
-use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionId, Random, ShardId, Tenancy, WallMillis};
+use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionId, Random, ShardId, Tenancy, WallMillis, Work};
 use batch::{BatchHeader, CheckedBatch};
 use nvme_format::blob::GivenUp;
 use nvme_format::record::JournalChange;
@@ -270,11 +270,7 @@ impl Store {
         if is_gone {
             self.stop_namespace(StopReason::Device(DeviceError::Gone));
         }
-        // Most completions of a commit find no earlier event, so theirs need no copy.
-        if events.is_empty() {
-            return std::mem::swap(events, &mut self.resources.events);
-        }
-        events.append(&mut self.resources.events);
+        self.resources.hand_out_events(events);
     }
 
     fn on_written(&mut self, now: Now, purpose: Purpose) {
@@ -564,6 +560,32 @@ impl Store {
         }
         self.checkpointer.save_view(SavedView { metadata_offset, bytes });
         Ok(())
+    }
+
+    /// Looks for the log that the cleaner should clean next, at some logs in each turn. `LogEvent::Surveyed` follows.
+    pub fn survey_logs(&mut self) {
+        self.cleaner.survey(&mut self.resources);
+    }
+
+    /// Begins a pass over what `Partition::cleanable` allows now. `LogEvent::Cleaned` follows. Returns false if a pass
+    /// is under way, the store stops, or the log has nothing to clean or is being truncated.
+    pub fn clean(&mut self, now: Now, slot: LogSlot, options: PassOptions) -> bool {
+        !self.truncations.is_running(slot) && self.cleaner.begin(now, slot, options, &self.resources)
+    }
+
+    /// Changes `PassOptions::bytes_per_second` of the pass under way.
+    pub fn limit_cleaning(&mut self, bytes_per_second: Option<u64>) {
+        self.cleaner.limit(bytes_per_second);
+    }
+
+    /// The next job of a pass, for a helper thread. The owner asks after each `poll_background`.
+    pub fn take_cleaner_job(&mut self) -> Option<Box<dyn Work>> {
+        self.cleaner.take_job()
+    }
+
+    /// The job has run.
+    pub fn on_cleaner_job(&mut self, work: Box<dyn Work>) {
+        self.cleaner.on_job(work);
     }
 
     /// Asks for a checkpoint now.
