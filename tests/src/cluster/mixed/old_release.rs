@@ -5,6 +5,8 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+const TOOLCHAIN_FILE: &str = "rust-toolchain.toml";
+
 /// Returns the standard output. The user sees the errors and the progress of the command.
 fn run(folder: &Path, program: &str, words: &[&str]) -> Result<String> {
     let mut command = Command::new(program);
@@ -40,7 +42,10 @@ pub(super) fn executable(repository: &Path, revision: &str) -> Result<PathBuf> {
     // As in a packaged crate, this file tells `pollux version` the commit.
     let origin = serde_json::json!({ "git": { "sha1": commit } });
     fs::write(sources.join("controlplane/pollux/.cargo_vcs_info.json"), origin.to_string())?;
-    run(&sources, "cargo", &["build", "--release", "--locked", "-p", "pollux", "--target-dir", "target"])?;
+    // The compiler of this checkout builds it, and may have lints that the old code denies.
+    fs::copy(repository.join(TOOLCHAIN_FILE), sources.join(TOOLCHAIN_FILE))?;
+    let build = "build --release --locked -p pollux --target-dir target --config build.rustflags='--cap-lints=allow'";
+    run(&sources, "cargo", &Vec::from_iter(build.split(' ')))?;
     fs::rename(sources.join("target/release/pollux"), &executable)?;
     fs::remove_dir_all(sources)?;
     Ok(executable)
@@ -59,7 +64,10 @@ mod tests {
         fs::write(root.join("Cargo.toml"), "[workspace]\nresolver = '3'\nmembers = ['controlplane/pollux']")?;
         fs::write(package.join("Cargo.toml"), "[package]\nname = 'pollux'\nedition = '2024'")?;
         let main = package.join("src/main.rs");
-        fs::write(&main, r#"fn main() { print!("{}", include_str!("../.cargo_vcs_info.json")) }"#)?;
+        let code =
+            r#"#![deny(unused)] fn main() { let idle = 0; print!("{}", include_str!("../.cargo_vcs_info.json")) }"#;
+        fs::write(&main, code)?;
+        fs::write(root.join(TOOLCHAIN_FILE), include_str!("../../../../rust-toolchain.toml"))?;
         run(root, "cargo", &["generate-lockfile", "--offline"])?;
         for line in ["init -q", "add .", "-c user.name=a -c user.email=a@test commit -q --no-gpg-sign -m old"] {
             run(root, "git", &Vec::from_iter(line.split(' ')))?;
