@@ -1,5 +1,5 @@
-//! All three nodes lose power under load, and two of them lose their metadata. The third founds a new quorum, as with
-//! `pollux recover-quorum`.
+//! All three nodes lose power under load. One founds a new quorum, as with `pollux recover-quorum create`. The others
+//! either join it with their drives, or are destroyed and replaced.
 
 use crate::multi_node::{
     CONTROLLER_LISTENER, CONTROLLER_PORT, ClusterScenario, Faults, Machine, Restart, World, index_of, node_ids,
@@ -7,8 +7,9 @@ use crate::multi_node::{
 use crate::part::{Part, Required};
 use crate::scenario::pick;
 use base::{NodeId, Offset, PartitionId, Random, Uuid};
-use node::{InitialVoter, RecoveryRequest, SurvivingLog};
+use node::{ControlPlaneStatus, InitialVoter, RecoveryRequest, SurvivingLog};
 use nvme_log::Durability;
+use quorum::StateName;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use workloads::requests::{UNCLEAN_ELECTION, configure_topic, elect};
@@ -76,6 +77,7 @@ fn elect_for_unwritten_partitions(world: &mut World, unwritten: &[PartitionId]) 
         let election = vec![allow("true"), elect(UNCLEAN_ELECTION, &topic, id.index.0 + 1)];
         let operator = Operator::in_order(vec![vec![allow("true")], election, vec![allow("false")]]);
         world.run_in_turn("an election with consent", vec![Participant::new("consent", operator)])?;
+        world.run_until("a leader after the election with consent", |world| has_leader(world, id))?;
         world.observer.situations().count(WITH_CONSENT);
     }
     Ok(())
@@ -155,10 +157,16 @@ impl Part for LostMajority {
         1
     }
 
-    /// Hits the new quorum while it gains its voters.
     fn strike(&mut self, world: &mut World, faults: &mut Faults) -> Checked<()> {
         faults.pause(world, PAUSE_MAX)?;
         let node = faults.aim_at(world, |world| world.observer.active_controller())?;
         faults.hit(world, node)
+    }
+
+    fn recover(&mut self, world: &mut World) -> Checked<()> {
+        world.run_until("three voters in the new quorum", |world| {
+            let votes = |status: ControlPlaneStatus| status.quorum_state != StateName::Observer;
+            world.machines.iter().all(|machine| machine.status(world.time()).is_some_and(votes))
+        })
     }
 }
