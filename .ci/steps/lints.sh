@@ -25,7 +25,7 @@ lint-clients() {
 
 lint-c() {
     local flags
-    # clang-tidy reports nothing about the headers of the system.
+    # DPDK's headers count as system headers, so that clang-tidy reports nothing about them.
     read -ra flags <<<"$(pkg-config --cflags libdpdk | sed -E 's/(^| )-I/ -isystem/g')"
     clang-tidy-22 --quiet --config-file .ci/clang-tidy.yaml ffi/dpdk-sys/c/*.c tests/cards/*.c -- "${flags[@]}" \
         -std=gnu23 -DALLOW_EXPERIMENTAL_API -D_GNU_SOURCE -Wall

@@ -28,6 +28,7 @@ at-least() {
 }
 
 require-gcc() { at-least 16 cc -dumpversion || fail "GCC 16: put it on the PATH as cc"; }
+require-pip() { python3 -m pip --version >/dev/null 2>&1 || fail "pip: run 'python3 -m ensurepip'"; }
 require-go() { at-least 1.27 go env GOVERSION || fail "Go 1.27: put it on the PATH"; }
 require-node-js() { { at-least 26 node --version && command -v npm >/dev/null; } || fail "Node.js 26 with npm: put both on the PATH"; }
 

@@ -4,5 +4,5 @@ package-wheel() {
     install-executable "$work/wheel/pollux"
     install-licences "$work/wheel"
     POLLUX_BIN="$work/wheel/pollux" POLLUX_NOTICES="$work/wheel/THIRD-PARTY-LICENSES" \
-        pip3 wheel --quiet --disable-pip-version-check --no-deps --wheel-dir "$finished" ./tests/kits/python
+        python3 -m pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir "$finished" ./tests/kits/python
 }
