@@ -122,7 +122,7 @@ impl OpenCommit {
 
     /// What is left of the buffer.
     pub(super) fn into_rest(self) -> Buffer {
-        // This also spares the compiler the loop that drops them.
+        // With this assertion, the compiler can leave out the loop that drops the effects.
         assert!(self.effects.is_empty(), "the effects of a commit are taken before it ends");
         self.buffer
     }

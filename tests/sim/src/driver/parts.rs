@@ -31,7 +31,7 @@ macro_rules! part {
     };
 }
 
-/// No feature brings this part, because it needs a cluster of its own. In its preset, it acts first.
+/// Only `Preset::LostMajority` has this part, because the disaster needs a special cluster. It acts before `PARTS`.
 pub const LOST_MAJORITY: PartKind = part!(features::lost_majority:);
 
 /// In each phase, the parts act in this order.

@@ -42,7 +42,7 @@ pub(super) fn executable(repository: &Path, revision: &str) -> Result<PathBuf> {
     // As in a packaged crate, this file tells `pollux version` the commit.
     let origin = serde_json::json!({ "git": { "sha1": commit } });
     fs::write(sources.join("controlplane/pollux/.cargo_vcs_info.json"), origin.to_string())?;
-    // The compiler of this checkout builds it, and may have lints that the old code denies.
+    // The old commit is built with this checkout's compiler. That compiler may have new lints, which must not fail the build.
     fs::copy(repository.join(TOOLCHAIN_FILE), sources.join(TOOLCHAIN_FILE))?;
     let build = "build --release --locked -p pollux --target-dir target --config build.rustflags='--cap-lints=allow'";
     run(&sources, "cargo", &Vec::from_iter(build.split(' ')))?;
