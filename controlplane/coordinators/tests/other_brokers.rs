@@ -1,9 +1,9 @@
 //! Transactions whose partitions, offsets and coordinator are on different brokers.
 
-use crate::common::transactions::{MOMENT, Producer, add_offsets, commit_offset, errors, orders};
+use crate::common::transactions::{MOMENT, Producer, add, add_offsets, commit_offset, end, errors, init, orders};
 use crate::common::{EPOCH, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, World};
 use base::{GROUP_TOPIC, NodeId, PartitionId, PartitionIndex, TRANSACTION_TOPIC};
-use pollux_coordinators::{BrokerQuestion, CoordinatorEvent, CoordinatorKind, TopicEvent};
+use pollux_coordinators::{BrokerQuestion, CoordinatorEvent, CoordinatorKind, RequestToken, TopicEvent};
 use std::time::Duration;
 use wire::ErrorCode;
 use wire::messages::WriteTxnMarkersRequest;
@@ -58,6 +58,67 @@ fn markers_follow_the_leaders_of_their_partitions() {
     assert_eq!(world.transaction_state(), "PrepareCommit");
     assert_eq!(answer(&mut world, ErrorCode::None), (NodeId(3), vec![OFFSETS]));
     assert_eq!(world.transaction_state(), "CompleteCommit");
+}
+
+/// Another broker leads the partition of the transactional id, and this one has not heard of it. The follower fetches
+/// no more, so no append succeeds. `successor` plays the other broker.
+fn assert_deposed_coordinator_defers(
+    successor: impl Fn(&mut World, Producer) -> Producer,
+    request: impl Fn(&mut World, Producer) -> RequestToken,
+) {
+    let mut deposed = World::with_transactions(&[]);
+    let producer = deposed.begin();
+    assert_eq!(errors(deposed.call(4, end(producer, true))), [ErrorCode::None]);
+    deposed.pass(Duration::from_secs(2));
+    let mut current = deposed.restarted(&[]);
+    let producer = successor(&mut current, producer);
+
+    deposed.holding = true;
+    let token = request(&mut deposed, producer);
+    deposed.transaction_topic(TopicEvent::Resigned { partition: PartitionIndex(0), epoch: None });
+    let answer = |world: &mut World, token| {
+        world.verified.remove(&token).unwrap_or_else(|| errors(world.answer(token).unwrap()))
+    };
+    assert_eq!(answer(&mut deposed, token), [ErrorCode::NotCoordinator]);
+
+    let token = request(&mut current, producer);
+    current.pass(MOMENT);
+    assert_eq!(answer(&mut current, token), [ErrorCode::None]);
+}
+
+fn begin_next(world: &mut World, producer: Producer) -> Producer {
+    assert_eq!(errors(world.call(3, add(producer, "orders", &[2]))), [ErrorCode::None]);
+    producer
+}
+
+#[test]
+fn a_deposed_coordinator_neither_refuses_nor_confirms_the_end_of_a_transaction_that_it_has_missed() {
+    for (version, commits) in [(5, true), (4, true), (4, false)] {
+        assert_deposed_coordinator_defers(begin_next, |world, producer| world.ask(version, end(producer, commits)));
+    }
+}
+
+#[test]
+fn a_deposed_coordinator_refuses_no_batch_of_a_transaction_that_it_has_missed() {
+    assert_deposed_coordinator_defers(begin_next, |world, producer| world.verify(producer, false, &[orders(2)]));
+}
+
+#[test]
+fn a_deposed_coordinator_fences_no_epoch_that_its_successor_has_issued() {
+    let renew = |world: &mut World, _| world.init(None).unwrap();
+    assert_deposed_coordinator_defers(renew, |world, producer| world.verify(producer, true, &[orders(2)]));
+    assert_deposed_coordinator_defers(renew, |world, producer| world.ask(5, init(Some(producer))));
+}
+
+#[test]
+fn an_unknown_id_is_refused_only_after_its_tombstone_is_stored() {
+    let mut world = World::with_transactions(&[]);
+    world.holding = true;
+    let token = world.ask(5, end(PRODUCER, true));
+    assert!(!world.is_answered(token));
+    world.finish_append();
+    assert_eq!(errors(world.answer(token).unwrap()), [ErrorCode::InvalidProducerIdMapping]);
+    assert_eq!(world.transaction_records(), [None]);
 }
 
 #[test]

@@ -11,29 +11,30 @@ const STATES: [&str; 6] = ["Empty", "Ongoing", "PrepareCommit", "PrepareAbort", 
 const SHORT_STATES: [&str; 6] = ["E", "O", "PC", "PA", "CC", "CA"];
 
 /// In each state the producer has epoch 3, and had epoch 2 before. A cell has the state and the epoch of the record, if
-/// one is written, and the answer, if a client asks.
+/// one is written, and the answer, if a client asks. With `=`, the coordinator repeats its last record, to prove that it
+/// still leads. Kafka writes no record there.
 const EXPECTED: &str = "
-    init             | E4 ok    | PA4 busy | busy    | busy    | E4 ok    | E4 ok
-    init-current     | E4 ok    | PA4 busy | busy    | busy    | E4 ok    | E4 ok
-    init-again       | E3 ok    | PA4 busy | busy    | busy    | E3 ok    | E3 ok
-    init-other-epoch | fenced   | PA4 busy | busy    | busy    | fenced   | fenced
-    init-other-id    | fenced   | fenced   | busy    | busy    | fenced   | fenced
-    add              | O3 ok    | O3 ok    | busy    | busy    | O3 ok    | O3 ok
-    add-again        | O3       |          |         |         | O3       | O3
-    add-the-same     | O3 ok    | ok       | busy    | busy    | O3 ok    | O3 ok
-    verify           | outside  | ok       | busy    | busy    | outside  | outside
-    commit           | invalid  | PC3 ok   | busy    | invalid | ok       | invalid
-    abort            | invalid  | PA3 ok   | invalid | busy    | invalid  | ok
-    commit-v2        | invalid  | PC4 ok   | busy    | busy    | invalid  | invalid
-    commit-hasty     | invalid  | PC4 ok   | busy    | busy    | busy     | busy
-    abort-v2         | PA4 ok   | PA4 ok   | busy    | busy    | PA4 ok   | PA4 ok
-    commit-again     | fenced   | fenced   | busy    | busy    | ok       | fenced
-    abort-again      | fenced   | fenced   | invalid | busy    | invalid  | ok
-    other-epoch      | fenced   | fenced   | busy    | busy    | fenced   | fenced
-    other-id         | unmapped | unmapped | busy    | busy    | unmapped | unmapped
-    timeout          |          | PA4      |         |         |          |
-    markers-written  |          |          | CC3     | CA3     |          |
-    expiry           | deleted  |          |         |         | deleted  | deleted";
+    init             | E4 ok      | PA4 busy   | busy      | busy      | E4 ok      | E4 ok
+    init-current     | E4 ok      | PA4 busy   | busy      | busy      | E4 ok      | E4 ok
+    init-again       | E3 ok      | PA4 busy   | busy      | busy      | E3 ok      | E3 ok
+    init-other-epoch | fenced     | PA4 busy   | busy      | busy      | fenced     | fenced
+    init-other-id    | = fenced   | = fenced   | busy      | busy      | = fenced   | = fenced
+    add              | O3 ok      | O3 ok      | busy      | busy      | O3 ok      | O3 ok
+    add-again        | O3         | =          |           |           | O3         | O3
+    add-the-same     | O3 ok      | = ok       | busy      | busy      | O3 ok      | O3 ok
+    verify           | = outside  | ok         | busy      | busy      | = outside  | = outside
+    commit           | = invalid  | PC3 ok     | busy      | = invalid | = ok       | = invalid
+    abort            | = invalid  | PA3 ok     | = invalid | busy      | = invalid  | = ok
+    commit-v2        | = invalid  | PC4 ok     | busy      | busy      | = invalid  | = invalid
+    commit-hasty     | = invalid  | PC4 ok     | busy      | busy      | busy       | busy
+    abort-v2         | PA4 ok     | PA4 ok     | busy      | busy      | PA4 ok     | PA4 ok
+    commit-again     | fenced     | fenced     | busy      | busy      | ok         | fenced
+    abort-again      | fenced     | fenced     | invalid   | busy      | invalid    | ok
+    other-epoch      | = fenced   | = fenced   | busy      | busy      | = fenced   | = fenced
+    other-id         | = unmapped | = unmapped | busy      | busy      | = unmapped | = unmapped
+    timeout          |            | PA4        |           |           |            |
+    markers-written  |            |            | CC3       | CA3       |            |
+    expiry           | deleted    |            |           |           | deleted    | deleted";
 
 fn enter(state: &str, event: &str) -> (World, Producer) {
     let expiration = if event == "expiry" { "30000" } else { "604800000" };
@@ -101,11 +102,13 @@ fn observe(state: &str, event: &str) -> String {
     let token = happen(&mut world, producer, event);
     world.pass(MOMENT);
     // An abort without partitions needs no markers, so it completes at once. That is the next event.
-    let record = world.transaction_records().into_iter().nth(before).map(|record| match record {
+    let records = world.transaction_records();
+    let record = records.get(before).map(|record| match record {
+        _ if *record == records[before - 1] && event != "init-again" => "=".to_owned(),
         Some((value, _)) => format!("{}{}", SHORT_STATES[value.transaction_status as usize], value.producer_epoch),
         None => "deleted".to_owned(),
     });
-    let written = world.transaction_records().len() - before;
+    let written = records.len() - before;
     assert!(written <= 1 || event == "abort-v2", "{event} in {state} wrote {written} records");
     assert!(written > 0 || world.transaction_state() == state, "{event} in {state} changed the state without a record");
     let answers =

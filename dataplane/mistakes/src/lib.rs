@@ -29,6 +29,8 @@ pub enum Mistake {
     OffsetsOutliveTransaction,
     /// A parked batch asks the coordinator anew, although its transaction has ended while it waited.
     BatchOutlivesTransaction,
+    /// A transaction coordinator gives a final answer without proof that it still leads its partition.
+    DeposedCoordinatorAnswers,
     /// A leader counts a follower's fetch offset without checking that the follower's log agrees with its own.
     DivergedFollowerCounts,
     /// A new leader keeps the followers' offsets from the last time that it led.

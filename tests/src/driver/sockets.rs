@@ -138,4 +138,9 @@ impl ClientTransport for ClientSockets<'_> {
     fn deposed_leaders(&self, _topic: &str, _partition: i32) -> Vec<NodeId> {
         self.stale_node.into_iter().collect()
     }
+
+    /// The stale node may run Apache Kafka, or an older release.
+    fn may_misjudge_transactions(&self) -> bool {
+        true
+    }
 }

@@ -3,7 +3,7 @@
 use super::metadata::TransactionMetadata;
 use super::table::TransactionState::{self, CompleteAbort, Empty, PrepareAbort};
 use crate::runtime::EncodedRecord;
-use crate::transaction_terms::{PartitionName, ProducerIdentity, TRANSACTION_VERSION_2, by_topic};
+use crate::transaction_terms::{PartitionName, PartitionNames, ProducerIdentity, TRANSACTION_VERSION_2, by_topic};
 use base::{ProducerEpoch, ProducerId, WallMillis};
 use bytes::{Bytes, BytesMut};
 use wire::messages::transaction_log_value::PartitionsSchema;
@@ -25,10 +25,10 @@ const ID_BYTES_MAX: usize = i16::MAX as usize;
 
 /// Whether each record of a transaction with these partitions fits into a batch, whatever its state is. A transaction
 /// that could be begun but not ended would hold up its consumers forever.
-pub(super) fn fits(id: &str, metadata: &TransactionMetadata, batch_bytes_max: usize) -> bool {
-    let topics = by_topic(&metadata.partitions);
+pub(super) fn fits(id: &str, partitions: &PartitionNames, batch_bytes_max: usize) -> bool {
+    let topics = by_topic(partitions);
     let names: usize = topics.iter().map(|(topic, _)| topic.len() + TOPIC_BYTES_MAX).sum();
-    let bytes = FIXED_BYTES_MAX + id.len() + names + metadata.partitions.len() * size_of::<i32>();
+    let bytes = FIXED_BYTES_MAX + id.len() + names + partitions.len() * size_of::<i32>();
     id.len() <= ID_BYTES_MAX && bytes <= batch_bytes_max
 }
 

@@ -15,7 +15,7 @@ use super::settings::TransactionSettings;
 use super::table::{TransactionEvent, TransactionState, Transition, transition};
 use crate::response::Reply;
 use crate::runtime::{EncodedRecord, RecordPosition, StateMachine, millis};
-use crate::transaction_terms::{CallAnswer, CallId, MarkerResults, MarkersId};
+use crate::transaction_terms::{CallAnswer, CallId, MarkerResults, MarkersId, PartitionNames};
 use base::{Monotonic, Now, Offset, ProducerId, RepeatedEvents, WallMillis};
 use mistakes::Mistake;
 use std::collections::BTreeMap;
@@ -70,7 +70,12 @@ impl TransactionalIds {
                 context.replies.push(reply(answer));
                 return TransactionOutcome::nothing();
             }
-            Decision::Answer(answer) => return TransactionOutcome::reply(reply(answer)),
+            Decision::Answer(answer) => {
+                let may_be_wrong = call.may_be_misjudged(self.get(id).map(|known| known.producer), &answer);
+                let proof =
+                    if may_be_wrong { self.prove_leadership(context, id) } else { TransactionOutcome::nothing() };
+                return proof.with_reply(reply(answer));
+            }
         };
         if Mistake::MarkerBeforePrepare.is_made() && after.state.is_prepared() {
             self.endings.begin(context, id, &after);
@@ -113,10 +118,25 @@ impl TransactionalIds {
         let Ok(after) = after else {
             return Decision::Answer(CallAnswer::Refused(ErrorCode::CoordinatorLoadInProgress));
         };
-        if !after.state.is_prepared() && !records::fits(id, &after, context.batch_bytes_max) {
+        if !after.state.is_prepared() && !records::fits(id, &after.partitions, context.batch_bytes_max) {
             return Decision::Answer(CallAnswer::Refused(ErrorCode::InvalidRequest));
         }
         Decision::Write(after, error)
+    }
+
+    /// The outcome that writes the last record of `id` again, or a tombstone if the id is unknown. Another broker may have
+    /// taken over the partition without this node's knowledge (KAFKA-21181). Then the append fails, and the client looks
+    /// for its coordinator again.
+    fn prove_leadership(&self, context: &TransactionContext<'_>, id: &KafkaString) -> TransactionOutcome {
+        let entry = self.entries.get(id);
+        let none = PartitionNames::new();
+        let partitions = entry.map_or(&none, |entry| &entry.metadata.partitions);
+        // No other coordinator could store such a record either.
+        if !records::fits(id, partitions, context.batch_bytes_max) || Mistake::DeposedCoordinatorAnswers.is_made() {
+            return TransactionOutcome::nothing();
+        }
+        let record = TransactionRecord { id: id.clone(), entry: entry.cloned(), level: context.settings.level };
+        TransactionOutcome::records(vec![record])
     }
 
     /// The outcome that writes new metadata. A transaction that begins with it gets its timer.

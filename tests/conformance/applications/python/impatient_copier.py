@@ -126,7 +126,7 @@ class Copier:
             self.counts["aborts"] += 1
             self._return_to_committed([self.copied])
         except KafkaException as failure:
-            # As in Kafka, a deposed coordinator may refuse a valid request.
+            # A deposed coordinator of Apache Kafka may refuse a valid request.
             if not ends_producer(failure.args[0]):
                 raise
             self._restart(failure.args[0].name())

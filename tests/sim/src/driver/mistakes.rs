@@ -27,6 +27,7 @@ pub const MISTAKES: &[MistakeSearch] = &[
     search(Mistake::BrokerEpochFromMetadata, &["lacks committed records"]),
     search(Mistake::OffsetsOutliveTransaction, &["is committed (OffsetFetch returns its offset) and aborted"]),
     search(Mistake::BatchOutlivesTransaction, &["and aborted (its producer has aborted it)"]),
+    search(Mistake::DeposedCoordinatorAnswers, &["without a cause"]),
     search(Mistake::MarkerBeforePrepare, &["before PREPARE is durable"]),
     search(Mistake::StableOffsetPassesOpenTransaction, &["has passed transaction"]),
     search(Mistake::OffsetsBeforeMarker, &["before its marker is durable"]),

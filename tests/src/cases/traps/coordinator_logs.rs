@@ -46,7 +46,8 @@ fn number_producers(value: &mut Value, seen: &mut Vec<i64>) {
     }
 }
 
-/// The values of all records of a transactional id, without times.
+/// The values of all records of a transactional id, without times. A repetition counts once, because Pollux repeats a record
+/// to prove that it leads.
 pub(super) fn transaction_records(raw: &mut RawConnection, name: &str) -> Result<Value> {
     let (mut values, mut producers) = (Vec::new(), Vec::new());
     for batch in batches(raw, TRANSACTION_TOPIC, name)? {
@@ -59,6 +60,7 @@ pub(super) fn transaction_records(raw: &mut RawConnection, name: &str) -> Result
             }
         }
     }
+    values.dedup();
     if values.is_empty() {
         Err(format!("{TRANSACTION_TOPIC} has no record of {name}").into())
     } else {

@@ -21,10 +21,11 @@ impl Doubts {
             let partition = subject.and_then(|subject| subject.coordinator_partition(partitions));
             partition.map(|(topic, index)| transport.deposed_leaders(topic, index.0)).unwrap_or_default()
         };
+        let transaction = transaction_of(request).filter(|_| transport.may_misjudge_transactions());
         let coordinator = match request {
             // The broker verifies these with the coordinator that it knows.
-            RequestKind::Produce(_) | RequestKind::TxnOffsetCommit(_) => !deposed(transaction_of(request)).is_empty(),
-            _ => deposed(group_of(request).or_else(|| transaction_of(request))).contains(&broker),
+            RequestKind::Produce(_) | RequestKind::TxnOffsetCommit(_) => !deposed(transaction).is_empty(),
+            _ => deposed(group_of(request).or(transaction)).contains(&broker),
         };
         let RequestKind::Produce(request) = request else { return Doubts { coordinator, leader: false } };
         let leader = request.topic_data.iter().any(|topic| {

@@ -28,6 +28,11 @@ pub trait ClientTransport {
         Vec::new()
     }
 
+    /// Whether a deposed transaction coordinator may refuse a valid request, as that of Apache Kafka 4.4 does.
+    fn may_misjudge_transactions(&self) -> bool {
+        false
+    }
+
     /// The node that a connection reaches, if addresses can pass from one node to another.
     fn peer(&self, _connection: u64) -> Option<NodeId> {
         None
