@@ -18,7 +18,7 @@ lint-clients() {
     "$installed/python/bin/python" -m ty check --python "$installed/python" "${programs[@]}"
     npm run --silent --prefix "$installed/oauth" check
     javac -Xlint:all,-processing -Werror -cp "$KAFKA_LIBS/*" -d "$installed/classes" dataplane/access/tests/Oracle.java \
-        tests/conformance/reference/WarmUp.java
+        tests/conformance/reference/WarmUp.java "$sources"/load/*.java
     test -z "$(gofmt -l "$sources/go")"
     CGO_ENABLED=0 GOGC=400 go vet -C "$sources/go" -gcflags="all=-N -l -dwarf=false" ./logins ./consumers ./failover
 }

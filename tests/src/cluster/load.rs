@@ -4,7 +4,7 @@ use crate::applications::{JavaProgram, python_program};
 use crate::node::secured_run;
 use crate::process::Process;
 use crate::{Result, wait};
-use harness::cluster::{Cluster, Network, RECOVERY};
+use harness::cluster::{Cluster, Network, Product, RECOVERY};
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{ChildStdout, Command};
@@ -39,8 +39,11 @@ impl Load {
         let mut command = JavaProgram::compile("load", cluster.scratch.path())?.command("OrderedLoad")?;
         command.args([&cluster.bootstrap(), TOPIC, &PARTITIONS.to_string(), &rate.to_string(), COPIES]).args(kinds);
         let rack = cluster.client_rack.map(|rack| format!("-Dclient.client.rack={rack}"));
-        let options: Vec<String> =
+        let mut options: Vec<String> =
             rack.into_iter().chain(cluster.network.iter().flat_map(Network::java_options)).collect();
+        let of_kafka = cluster.brokers().filter(|broker| broker.product == Product::Kafka);
+        let ids: Vec<String> = of_kafka.map(|broker| broker.id.to_string()).collect();
+        options.extend((!ids.is_empty()).then(|| format!("-Dkafka.brokers={}", ids.join(","))));
         command.envs((!options.is_empty()).then(|| ("JDK_JAVA_OPTIONS", options.join(" "))));
         Ok(Load { java: LoadProgram::start(command, &cluster.scratch.path().join("load.log"))?, librdkafka: None })
     }

@@ -18,25 +18,42 @@ final class TransactionalCopy {
     /** One of so many transactions aborts on purpose. */
     private static final int ABORT_INTERVAL = 5;
 
+    private enum Outcome { COMMITTED, MUST_ABORT, PRODUCER_ENDED }
+
     private final OrderedLoad load;
+    private final DeposedKafka deposedKafka;
     /** Also the name of the group, and the transactional id. */
     private final String output;
     /** The records of each partition whose copies are committed. */
     final AtomicLongArray copied;
     private long commits;
     private long aborts;
+    private long endedProducers;
 
     TransactionalCopy(OrderedLoad load, String output) {
         this.load = load;
         this.output = output;
+        deposedKafka = new DeposedKafka(load, output);
         copied = new AtomicLongArray(load.partitions.size());
     }
 
     /** Returns when the load has ended, and all of it is copied. */
     void copy() {
+        try (var consumer = load.consumer(load.topic, output)) {
+            while (!copyWithNewProducer(consumer)) {
+                endedProducers++;
+            }
+            returnToCommittedOffsets(consumer);
+        }
+    }
+
+    /** Returns false if a deposed broker of Apache Kafka has ended the producer. */
+    private boolean copyWithNewProducer(KafkaConsumer<byte[], byte[]> consumer) {
         var transactional = Map.of("transactional.id", output, "transaction.timeout.ms", OrderedLoad.PATIENCE_MS);
-        try (var consumer = load.consumer(load.topic, output); var producer = load.producer(1, transactional)) {
+        try (var producer = load.producer(1, transactional)) {
+            // This aborts the transaction of an ended producer.
             producer.initTransactions();
+            returnToCommittedOffsets(consumer);
             while (load.hasMoreThan(copied::get)) {
                 var records = consumer.poll(OrderedLoad.STEP);
                 if (records.isEmpty()) {
@@ -44,23 +61,29 @@ final class TransactionalCopy {
                 }
                 long began = System.nanoTime();
                 producer.beginTransaction();
-                if (tryToCommit(records, consumer, producer)) {
-                    load.noteWait(began);
-                    commits++;
-                    records.forEach(record -> copied.incrementAndGet(record.partition()));
-                } else {
-                    aborts++;
-                    producer.abortTransaction();
-                    load.noteWait(began);
-                    returnToCommittedOffsets(consumer);
+                switch (tryToCommit(records, consumer, producer)) {
+                    case COMMITTED -> {
+                        load.noteWait(began);
+                        commits++;
+                        records.forEach(record -> copied.incrementAndGet(record.partition()));
+                    }
+                    case MUST_ABORT -> {
+                        aborts++;
+                        producer.abortTransaction();
+                        load.noteWait(began);
+                        returnToCommittedOffsets(consumer);
+                    }
+                    case PRODUCER_ENDED -> {
+                        return false;
+                    }
                 }
                 LockSupport.parkNanos(OrderedLoad.STEP.toNanos());
             }
-            returnToCommittedOffsets(consumer);
+            return true;
         }
     }
 
-    private boolean tryToCommit(
+    private Outcome tryToCommit(
         ConsumerRecords<byte[], byte[]> records, KafkaConsumer<byte[], byte[]> consumer, KafkaProducer<byte[], byte[]> producer
     ) {
         Map<TopicPartition, OffsetAndMetadata> offsets = new HashMap<>();
@@ -73,14 +96,14 @@ final class TransactionalCopy {
             producer.sendOffsetsToTransaction(offsets, consumer.groupMetadata());
             producer.flush();
             if ((commits + aborts) % ABORT_INTERVAL == 1) {
-                return false;
+                return Outcome.MUST_ABORT;
             }
             producer.commitTransaction();
-            return true;
+            return Outcome.COMMITTED;
         } catch (KafkaException failure) {
-            // If the producer cannot go on, the abort throws too, which ends the run.
             failure.printStackTrace();
-            return false;
+            // If the producer cannot go on for another reason, the abort throws too, which ends the run.
+            return deposedKafka.hasCaused(failure, producer) ? Outcome.PRODUCER_ENDED : Outcome.MUST_ABORT;
         }
     }
 
@@ -118,6 +141,7 @@ final class TransactionalCopy {
 
     @Override
     public String toString() {
-        return commits + " transactions have copied each of them once and in order, and " + aborts + " have aborted";
+        String ended = endedProducers == 0 ? "" : "; a deposed broker of Kafka has ended " + endedProducers + " producers";
+        return commits + " transactions have copied each of them once and in order, and " + aborts + " have aborted" + ended;
     }
 }
