@@ -212,6 +212,12 @@ impl Broker {
         // If the registration is gone or the device has failed, the heartbeats deal with that.
         let own = node.metadata.image().cluster.broker(self.life_cycle.identity().node());
         let own = own.filter(|own| Some(own.epoch.0) == epoch);
+        if let Some(run) =
+            self.life_cycle.end_first_start_if(|| own.is_some_and(|own| self.custody.has_placed_all(own)))
+        {
+            self.outputs.push(BrokerOutput::StoreRun(run));
+            return true;
+        }
         self.life_cycle.end_placing_if(|| own.is_none_or(|own| !own.fenced || self.custody.has_placed_all(own)))
     }
 

@@ -21,8 +21,9 @@ pub(crate) struct RunRecord {
     /// A power cut may lose records that this run has acknowledged. The next run cannot always tell: a run between the
     /// two may have stopped cleanly without ever registering. A node that no other can join never sets this.
     pub is_unflushed: bool,
-    /// The broker has changed to a recovered quorum, and has not registered there yet.
-    pub has_changed_quorum: bool,
+    /// The broker is new to this directory or to a recovered quorum. The metadata may place replicas here whose logs the
+    /// node lacks, and does not say so yet.
+    pub is_first_start: bool,
     /// `None` if nothing proves that the metadata continues what the data plane has applied.
     pub lineage: Option<Lineage>,
 }
@@ -33,10 +34,10 @@ impl RunRecord {
         let lines = |tail: UnservedTail| format!("unserved.start={}\nunserved.since={}\n", tail.start.0, tail.since.0);
         let unserved = self.unserved.map(lines).unwrap_or_default();
         let unflushed = if self.is_unflushed { "unflushed=true\n" } else { "" };
-        let changed = if self.has_changed_quorum { "quorum.changed=true\n" } else { "" };
+        let first = if self.is_first_start { "first.start=true\n" } else { "" };
         let lineage = self.lineage.as_ref().map(|it| format!("lineage={}\n", it.encode())).unwrap_or_default();
         Bytes::from(format!(
-            "# The last run of the dataplane, written by pollux\nversion=1\nrun={}\nboot={}\nincarnation={}\nprevious.epoch={previous}\n{unserved}{unflushed}{changed}{lineage}",
+            "# The last run of the dataplane, written by pollux\nversion=1\nrun={}\nboot={}\nincarnation={}\nprevious.epoch={previous}\n{unserved}{unflushed}{first}{lineage}",
             self.run,
             self.boot_id.replace(['\n', '\r'], " "),
             self.incarnation,
@@ -74,7 +75,7 @@ impl RunRecord {
             previous_epoch: (previous >= 0).then_some(previous),
             unserved,
             is_unflushed: value("unflushed").is_ok(),
-            has_changed_quorum: value("quorum.changed").is_ok(),
+            is_first_start: value("first.start").is_ok(),
             lineage: value("lineage").ok().and_then(Lineage::decode),
         })
     }
@@ -83,7 +84,7 @@ impl RunRecord {
 /// The run file of a broker that changes to a recovered quorum. Without a lineage, the broker keeps each partition that
 /// the new metadata does not assign to it.
 pub fn run_file_for_new_quorum(content: &[u8]) -> Bytes {
-    RunRecord { unserved: None, has_changed_quorum: true, lineage: None, ..RunRecord::read(content) }.encode()
+    RunRecord { unserved: None, is_first_start: true, lineage: None, ..RunRecord::read(content) }.encode()
 }
 
 /// The stray partitions that the broker kept at its last start. `None` if no start has looked for them yet.
@@ -113,7 +114,7 @@ mod tests {
             let starting = RunRecord {
                 unserved: Some(UnservedTail { start: Offset(3), since: WallMillis(9) }),
                 is_unflushed: true,
-                has_changed_quorum: true,
+                is_first_start: true,
                 lineage: Some(Lineage::default()),
                 ..read
             };

@@ -54,7 +54,7 @@ pub struct World {
     /// Of the client whose requests are forwarded.
     pub principal: Principal,
     pub client_id: String,
-    disk_work: VecDeque<DiskWork>,
+    pub disk_work: VecDeque<DiskWork>,
     jobs: VecDeque<ControlPlaneJob>,
     forwards: u64,
     options: ControlPlaneOptions,

@@ -62,6 +62,16 @@ fn a_replica_that_is_lost_under_its_old_directory_id_does_not_lead() {
 }
 
 #[test]
+fn a_wiped_replica_does_not_lead_after_its_first_start_was_interrupted() {
+    let mut scene = Scene::new(&[4, 5], "1", None);
+    scene.propose_isr(&[4]);
+    scene.stop(4);
+    scene.start_after_interruption(4, VOTER, member_disk(4, &[]), plane_of(4).restarted(77));
+    scene.cluster.pass(10 * SECOND);
+    assert_eq!((scene.leader(), scene.cluster.node(4).status().repairs.withheld), (None, 1));
+}
+
+#[test]
 fn the_old_device_leads_again_after_a_start_with_a_wrong_one() {
     let mut scene = Scene::new(&[4, 5], "1", None);
     scene.propose_isr(&[4]);

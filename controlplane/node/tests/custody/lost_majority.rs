@@ -8,6 +8,7 @@ use pollux_node::{
 use quorum::Step;
 
 const NEW_CLUSTER: Uuid = Uuid(0xC1_0000);
+const FOUNDER: &str = "controller.quorum.bootstrap.servers=node-1:9093";
 
 fn with_files(old: &MemoryDisk, steps: &[Step]) -> MemoryDisk {
     let run_file = old.run_file.as_deref().map(run_file_for_new_quorum);
@@ -137,25 +138,58 @@ fn a_broker_that_has_not_joined_changes_nothing_through_its_last_leader() {
     assert!(scene.cluster.node(1).node.image().has_same_content(&before));
 }
 
+/// A new quorum whose log has brokers 4 and 5 in sync. Broker 4 has deleted its replica since. Returns what each starts with.
+fn after_deletion(level: Option<i16>) -> (Scene, [(MemoryDisk, Plane); 2]) {
+    let mut scene = Scene::new(&[4, 5], "1", level);
+    let mut brokers = [4, 5].map(|id| {
+        let (disk, plane) = crash(&mut scene.cluster, id);
+        (joined_disk(&disk, id), in_new_cluster(plane))
+    });
+    let (_, emptied) = &mut brokers[0];
+    emptied.stored.remove(&scene.id);
+    emptied.assignments.remove(&scene.id);
+    scene.cluster.kill(6);
+    let founder = founder_disk(&scene.cluster.kill(1).disk, 1, &[6], false);
+    scene.start_controller(founder);
+    (scene, brokers)
+}
+
+fn join(scene: &mut Scene, id: i32, (disk, plane): (MemoryDisk, Plane)) {
+    scene.cluster.start(id, member_options(id, &[FOUNDER]), disk).connect(plane);
+    scene.cluster.pass(10 * SECOND);
+}
+
 #[test]
 fn a_replica_that_was_deleted_after_the_log_ends_does_not_lead() {
-    let servers = "controller.quorum.bootstrap.servers=node-1:9093";
     for level in [None, KAFKA_3_9] {
-        let mut scene = Scene::new(&[4, 5], "1", level);
-        let [mut emptied, whole] = [4, 5].map(|id| (id, crash(&mut scene.cluster, id)));
-        emptied.1.1.stored.remove(&scene.id);
-        emptied.1.1.assignments.remove(&scene.id);
-        scene.cluster.kill(6);
-        let founder = founder_disk(&scene.cluster.kill(1).disk, 1, &[6], false);
-        scene.start_controller(founder);
-        for (id, (disk, plane)) in [emptied, whole] {
-            scene
-                .cluster
-                .start(id, member_options(id, &[servers]), joined_disk(&disk, id))
-                .connect(in_new_cluster(plane));
-            scene.cluster.pass(10 * SECOND);
-            assert_eq!(scene.leader(), (id == 5).then_some(5), "{level:?}");
-        }
+        let (mut scene, [emptied, whole]) = after_deletion(level);
+        join(&mut scene, 4, emptied);
+        assert_eq!(scene.leader(), None, "{level:?}");
+        join(&mut scene, 5, whole);
+        assert_eq!((scene.leader(), scene.isr()), (Some(5), vec![5]), "{level:?}");
+    }
+}
+
+#[test]
+fn such_a_replica_does_not_lead_after_its_first_start_was_interrupted() {
+    for level in [None, KAFKA_3_9] {
+        let (mut scene, [(disk, plane), _]) = after_deletion(level);
+        scene.start_after_interruption(4, FOUNDER, disk, plane);
+        scene.cluster.until(|cluster| cluster.node(4).node.is_ready_and_current());
+        assert_eq!(scene.leader(), None, "{level:?}");
+    }
+}
+
+#[test]
+fn such_a_replica_leaves_the_isr_if_another_one_leads_already() {
+    for level in [None, KAFKA_3_9] {
+        let (mut scene, [emptied, whole]) = after_deletion(level);
+        join(&mut scene, 5, whole);
+        join(&mut scene, 4, emptied);
+        assert!(scene.cluster.node(4).node.is_ready_and_current());
+        assert_eq!((scene.leader(), scene.isr()), (Some(5), vec![5]), "{level:?}");
+        scene.stop(5);
+        assert_eq!(scene.leader(), None, "{level:?}");
     }
 }
 

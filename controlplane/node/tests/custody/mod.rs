@@ -67,6 +67,28 @@ impl Scene {
         (self.cluster.kill(node).disk, plane.restarted(self.cluster.now.monotonic.0.into()))
     }
 
+    /// Starts a broker, kills it when it has stored the run that it is about to register, and starts it again.
+    fn start_after_interruption(&mut self, node: i32, settings: &str, disk: MemoryDisk, plane: Plane) {
+        let run = format!("run={}", plane.hello.run_id);
+        let world = self.cluster.start(node, member_options(node, &[settings]), disk);
+        world.disk_stalls = true;
+        world.connect(plane);
+        self.cluster.until(|cluster| {
+            let world = cluster.node(node);
+            while let Some(work) = world.disk_work.pop_front() {
+                let event = world.disk.run(work);
+                if world.disk.run_file.as_ref().is_some_and(|file| String::from_utf8_lossy(file).contains(&run)) {
+                    return true;
+                }
+                world.event(event);
+            }
+            false
+        });
+        let mut killed = self.cluster.kill(node);
+        let plane = killed.plane.take().unwrap().restarted(self.cluster.now.monotonic.0.into());
+        self.cluster.start(node, member_options(node, &[settings]), killed.disk).connect(plane);
+    }
+
     fn settle(&mut self) {
         self.cluster.pass(SECOND / 10);
     }

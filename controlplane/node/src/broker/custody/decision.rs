@@ -68,6 +68,8 @@ impl Situation<'_> {
             _ if standing.is_only_replica() => self.stay_online(),
             _ if standing.partition.leader.is_none() => self.without_leader(),
             Place::Unsupported => self.without_directories(),
+            // Otherwise it could succeed the leader before it has caught up.
+            Place::Own if case.may_be_emptied() && standing.follows() && standing.is_in_isr() => Verdict::MarkRefilling,
             // A replica that rests fetches as one under repair, so that its leader does not take it back.
             Place::Withdrawn if self.is_resting() && self.is_spare() => Verdict::Repair,
             _ if self.is_resting() => Verdict::Withdraw,

@@ -112,6 +112,8 @@ impl<'a> Standing<'a> {
     /// From now on, the ISR says whether the replica has all records.
     pub fn is_judged_by_isr(&self) -> bool {
         match self.place() {
+            // Only a recovery of the quorum leaves a fenced broker in the ISR of another leader.
+            Place::Own if self.own.fenced && self.is_in_isr() => false,
             Place::Own => self.partition.leader.is_some() || !self.is_trusted(),
             Place::Unsupported => self.leads(),
             _ => false,

@@ -145,9 +145,19 @@ impl LifeCycle {
         self.amend_record(record)
     }
 
-    /// The first start in a recovered quorum counts too: its metadata may still assign replicas that the node has deleted.
+    /// A first start lasts until `end_first_start_if`, also across restarts.
     pub fn is_first_start(&self) -> bool {
-        self.record.as_ref().is_none_or(|record| record.has_changed_quorum)
+        self.record.as_ref().is_none_or(|record| record.is_first_start)
+    }
+
+    /// The new content of the run file, once the metadata keeps each replica without a log from leading. Call
+    /// `on_run_stored` when it is durable. Only then does the broker ask to be unfenced.
+    pub fn end_first_start_if(&mut self, has_placed_all: impl FnOnce() -> bool) -> Option<Bytes> {
+        let is_due = self.state == State::Placing && self.is_first_start() && has_placed_all();
+        let registration = self.registration.as_mut().filter(|_| is_due)?;
+        registration.is_first_start = false;
+        let record = registration.clone();
+        self.amend_record(record)
     }
 
     fn amend_record(&mut self, record: RunRecord) -> Option<Bytes> {
@@ -394,7 +404,7 @@ impl LifeCycle {
             previous_epoch,
             unserved: None,
             is_unflushed,
-            has_changed_quorum: false,
+            is_first_start: self.is_first_start(),
             lineage,
         });
         // Another node may run under the same id. Its session has to end by itself. After catching up, the image has all
