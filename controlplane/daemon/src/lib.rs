@@ -44,4 +44,6 @@ pub use process::{
 };
 pub use reading_mark::formatted_reading;
 pub use recovery::exchange::has_unfinished_recovery;
-pub use recovery::{NewQuorumFiles, StoppedMetadata, former_cluster_ids, read_surviving_log};
+pub use recovery::{
+    NewQuorumFiles, StoppedMetadata, awaits_recovered_metadata, former_cluster_ids, read_surviving_log,
+};

@@ -25,6 +25,16 @@ pub fn former_cluster_ids(directory: &Path) -> Result<Vec<String>, DaemonError> 
     Ok(read_text(&directory.join(FORMER_IDS_FILE))?.unwrap_or_default().lines().map(str::to_owned).collect())
 }
 
+/// Whether the node has joined a recovered quorum, and has none of its metadata yet.
+pub fn awaits_recovered_metadata(directory: &Path) -> Result<bool, DaemonError> {
+    if former_cluster_ids(directory)?.is_empty() {
+        return Ok(false);
+    }
+    let image = node::stored_image(&MetadataDirectory::reader(directory));
+    let image = image.map_err(|error| DaemonError::Load { path: directory.to_owned(), error })?;
+    Ok(image.features.metadata_version.is_none())
+}
+
 fn read_text(path: &Path) -> Result<Option<String>, FileError> {
     match std::fs::read_to_string(path) {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),

@@ -13,7 +13,8 @@ use settings::absolute;
 use std::process::ExitCode;
 
 pub(super) fn remove(args: &DriveRemoveArgs) -> Result<ExitCode, StartError> {
-    let StoppedNode { config, configured, .. } = &StoppedNode::lock(&args.node)?;
+    let node = StoppedNode::lock(&args.node)?;
+    let StoppedNode { config, configured, .. } = &node;
     let data = &config.data.directory;
     let stored = NamespaceId::of(data);
     stored.ensure_settled()?;
@@ -24,6 +25,7 @@ pub(super) fn remove(args: &DriveRemoveArgs) -> Result<ExitCode, StartError> {
             "{name} is the only drive of the node; add another first, or use `pollux drive replace`"
         ));
     }
+    node.ensure_losses_are_known(args.accept_loss)?;
     let survey = Survey::of(config, configured)?;
     let replicas = survey.replicas_on(at);
     if survey.drives[at].failure.is_none() && !replicas.is_empty() && !args.accept_loss {

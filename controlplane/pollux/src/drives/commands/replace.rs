@@ -34,6 +34,7 @@ pub(super) fn replace(given: Option<&Path>, args: &ReplacementArgs) -> Result<Ex
     };
 
     ensure_not_swapped(configured, at)?;
+    node.ensure_losses_are_known(args.accept_loss)?;
     let stored = NamespaceId::of(data);
     let name = configured.list.as_ref().map(|_| drives[at].name.clone());
     let interrupted = stored.replacement().read()?;

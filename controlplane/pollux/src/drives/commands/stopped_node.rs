@@ -31,6 +31,18 @@ impl StoppedNode {
         let _no_control_plane = DirectoryLock::take(&controlplane_path(data)).map_err(DaemonError::from)?;
         Ok(StoppedNode { configured: ConfiguredDrives::of(&config)?, config, _no_supervisor, _no_control_plane })
     }
+
+    /// Refuses to give up a drive while the node cannot tell what would be lost, unless the operator accepts any loss.
+    pub(super) fn ensure_losses_are_known(&self, is_accepted: bool) -> Result<(), StartError> {
+        if is_accepted || !daemon::awaits_recovered_metadata(&controlplane_path(&self.config.data.directory))? {
+            return Ok(());
+        }
+        refuse(
+            "the node has joined a recovered quorum, and does not know which of its replicas are the last ones. Start the \
+             node until it is ready, stop it, and run this command again. To give up all that the drive holds, add --accept-loss"
+                .to_owned(),
+        )
+    }
 }
 
 /// A node of `start --nodes` gets its id and its peers from that command, so the user cannot give them.
