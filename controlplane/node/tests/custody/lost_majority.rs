@@ -138,9 +138,8 @@ fn a_broker_that_has_not_joined_changes_nothing_through_its_last_leader() {
     assert!(scene.cluster.node(1).node.image().has_same_content(&before));
 }
 
-/// A new quorum whose log has brokers 4 and 5 in sync. Broker 4 has deleted its replica since. Returns what each starts with.
-fn after_deletion(level: Option<i16>) -> (Scene, [(MemoryDisk, Plane); 2]) {
-    let mut scene = Scene::new(&[4, 5], "1", level);
+/// Recovers the quorum from its current log. Broker 4 has deleted its replica since. Returns what it and broker 5 start with.
+fn after_deletion(mut scene: Scene) -> (Scene, [(MemoryDisk, Plane); 2]) {
     let mut brokers = [4, 5].map(|id| {
         let (disk, plane) = crash(&mut scene.cluster, id);
         (joined_disk(&disk, id), in_new_cluster(plane))
@@ -156,14 +155,16 @@ fn after_deletion(level: Option<i16>) -> (Scene, [(MemoryDisk, Plane); 2]) {
 
 fn join(scene: &mut Scene, id: i32, (disk, plane): (MemoryDisk, Plane)) {
     scene.cluster.start(id, member_options(id, &[FOUNDER]), disk).connect(plane);
-    scene.cluster.pass(10 * SECOND);
+    scene.cluster.until(|cluster| cluster.node(id).node.is_ready_and_current());
+    scene.settle();
 }
 
 #[test]
 fn a_replica_that_was_deleted_after_the_log_ends_does_not_lead() {
     for level in [None, KAFKA_3_9] {
-        let (mut scene, [emptied, whole]) = after_deletion(level);
+        let (mut scene, [emptied, whole]) = after_deletion(Scene::new(&[4, 5], "1", level));
         join(&mut scene, 4, emptied);
+        scene.cluster.pass(10 * SECOND);
         assert_eq!(scene.leader(), None, "{level:?}");
         join(&mut scene, 5, whole);
         assert_eq!((scene.leader(), scene.isr()), (Some(5), vec![5]), "{level:?}");
@@ -173,7 +174,7 @@ fn a_replica_that_was_deleted_after_the_log_ends_does_not_lead() {
 #[test]
 fn such_a_replica_does_not_lead_after_its_first_start_was_interrupted() {
     for level in [None, KAFKA_3_9] {
-        let (mut scene, [(disk, plane), _]) = after_deletion(level);
+        let (mut scene, [(disk, plane), _]) = after_deletion(Scene::new(&[4, 5], "1", level));
         scene.start_after_interruption(4, FOUNDER, disk, plane);
         scene.cluster.until(|cluster| cluster.node(4).node.is_ready_and_current());
         assert_eq!(scene.leader(), None, "{level:?}");
@@ -183,13 +184,36 @@ fn such_a_replica_does_not_lead_after_its_first_start_was_interrupted() {
 #[test]
 fn such_a_replica_leaves_the_isr_if_another_one_leads_already() {
     for level in [None, KAFKA_3_9] {
-        let (mut scene, [emptied, whole]) = after_deletion(level);
+        let (mut scene, [emptied, whole]) = after_deletion(Scene::new(&[4, 5], "1", level));
         join(&mut scene, 5, whole);
         join(&mut scene, 4, emptied);
-        assert!(scene.cluster.node(4).node.is_ready_and_current());
         assert_eq!((scene.leader(), scene.isr()), (Some(5), vec![5]), "{level:?}");
         scene.stop(5);
         assert_eq!(scene.leader(), None, "{level:?}");
+    }
+}
+
+#[test]
+fn such_a_replica_is_not_elected_as_an_eligible_leader_after_a_restart() {
+    for (is_withdrawn, starts_first) in [(false, false), (false, true), (true, false), (true, true)] {
+        let mut scene = Scene::new(&[5, 4], "2", None);
+        if is_withdrawn {
+            scene.report(4, Some(DAMAGE), RepairProgress::Working);
+        } else {
+            scene.propose_isr(&[5]);
+        }
+        assert_eq!((scene.elr(), scene.is_online(4)), (vec![4], !is_withdrawn));
+        let (mut scene, [emptied, whole]) = after_deletion(scene);
+        let mut brokers = [(5, whole), (4, emptied)];
+        if starts_first {
+            brokers.reverse();
+        }
+        brokers.into_iter().for_each(|(id, start)| join(&mut scene, id, start));
+        let restarted = scene.stop(4);
+        join(&mut scene, 4, restarted);
+        assert_eq!((scene.leader(), scene.elr()), (Some(5), vec![4]), "{is_withdrawn} {starts_first}");
+        scene.stop(5);
+        assert_eq!(scene.leader(), None, "{is_withdrawn} {starts_first}");
     }
 }
 

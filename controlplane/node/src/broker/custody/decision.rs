@@ -68,8 +68,10 @@ impl Situation<'_> {
             _ if standing.is_only_replica() => self.stay_online(),
             _ if standing.partition.leader.is_none() => self.without_leader(),
             Place::Unsupported => self.without_directories(),
-            // Otherwise it could succeed the leader before it has caught up.
-            Place::Own if case.may_be_emptied() && standing.follows() && standing.is_in_isr() => Verdict::MarkRefilling,
+            // The metadata must say so, or the replica could be elected before it has caught up, at the latest after a restart.
+            Place::Own | Place::Withdrawn if self.is_trusted_although_emptied() && standing.follows() => {
+                Verdict::MarkRefilling
+            }
             // A replica that rests fetches as one under repair, so that its leader does not take it back.
             Place::Withdrawn if self.is_resting() && self.is_spare() => Verdict::Repair,
             _ if self.is_resting() => Verdict::Withdraw,
@@ -83,6 +85,10 @@ impl Situation<'_> {
 
     pub fn is_resting(&self) -> bool {
         self.drive.should_rest && self.case.is_whole()
+    }
+
+    fn is_trusted_although_emptied(&self) -> bool {
+        self.case.may_be_emptied() && self.standing.is_trusted()
     }
 
     /// Another replica leads, and does not wait for this one.
@@ -159,6 +165,7 @@ impl Situation<'_> {
                 self.stay_online()
             }
             Place::Own | Place::Unassigned => self.go_offline(),
+            Place::Withdrawn if self.is_trusted_although_emptied() => Verdict::MarkRefilling,
             _ if standing.is_beside_old_copy() => Verdict::Offline,
             _ if standing.blocks_last_leader() && case.is_stuck(*now) => Verdict::LeaveElr,
             _ => Verdict::Hold,

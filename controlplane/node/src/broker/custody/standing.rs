@@ -112,9 +112,8 @@ impl<'a> Standing<'a> {
     /// From now on, the ISR says whether the replica has all records.
     pub fn is_judged_by_isr(&self) -> bool {
         match self.place() {
-            // Only a recovery of the quorum leaves a fenced broker in the ISR of another leader.
-            Place::Own if self.own.fenced && self.is_in_isr() => false,
-            Place::Own => self.partition.leader.is_some() || !self.is_trusted(),
+            // After a recovery of the quorum, a fenced broker may be trusted by a leader that has never heard from it.
+            Place::Own => !self.is_trusted() || (self.partition.leader.is_some() && !self.own.fenced),
             Place::Unsupported => self.leads(),
             _ => false,
         }

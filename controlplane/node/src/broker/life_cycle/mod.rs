@@ -151,7 +151,7 @@ impl LifeCycle {
     }
 
     /// The new content of the run file, once the metadata keeps each replica without a log from leading. Call
-    /// `on_run_stored` when it is durable. Only then does the broker ask to be unfenced.
+    /// `on_run_stored` when it is durable. The broker then goes on placing.
     pub fn end_first_start_if(&mut self, has_placed_all: impl FnOnce() -> bool) -> Option<Bytes> {
         let is_due = self.state == State::Placing && self.is_first_start() && has_placed_all();
         let registration = self.registration.as_mut().filter(|_| is_due)?;
