@@ -482,7 +482,7 @@ pub struct DriveRemoveArgs {
     pub drive: PathBuf,
     #[command(flatten)]
     pub node: NodeArgs,
-    /// Go on although the drive has replicas that would be lost. The command otherwise only lists them.
+    /// Go on although the drive has replicas that would be lost, or although the node cannot tell.
     #[arg(long)]
     pub accept_loss: bool,
 }
@@ -494,7 +494,7 @@ pub struct ReplacementArgs {
     /// Use a device that holds data. Give its serial number (see `pollux doctor`), or its name if it has none.
     #[arg(long, value_name = "SERIAL")]
     pub erase: Option<String>,
-    /// Go on although some partitions have no other complete replica. The command otherwise only lists them.
+    /// Go on although some partitions have no other complete replica, or although the node cannot tell.
     #[arg(long)]
     pub accept_loss: bool,
 }

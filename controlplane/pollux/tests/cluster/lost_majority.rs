@@ -309,6 +309,7 @@ fn a_new_voter_recovers_from_an_old_copy_and_the_broker_keeps_what_that_lacks() 
     site.as_printed(4, JOIN, "--yes");
     let rival = ticket_of(mistyped.split_once(':').unwrap().1);
     site.refuses(4, &format!("{} --yes --accept-loss", JOIN.replace("TICKET", &rival)), "gives out again");
+    assert!(site.run(4, "drive list --config server.properties").err.contains("this list does not count"));
     site.refuses(4, "drive replace data --config server.properties", "does not know which of its replicas");
     site.start(&[7, 4]);
     site.expect_orders(4, &orders);

@@ -20,7 +20,14 @@ struct DriveRow {
 }
 
 pub(super) fn list(args: &DriveListArgs) -> Result<ExitCode, StartError> {
-    let StoppedNode { config, configured, .. } = &StoppedNode::lock(&args.node)?;
+    let node = StoppedNode::lock(&args.node)?;
+    let StoppedNode { config, configured, .. } = &node;
+    if !node.knows_its_replicas()? {
+        tracing::warn!(
+            "the drives may hold replicas that this list does not count, because the node has joined a recovered quorum; \
+             start the node until it is ready"
+        );
+    }
     let survey = Survey::of(config, configured)?;
     let mut rows = Vec::new();
     for (at, found) in survey.drives.iter().enumerate() {

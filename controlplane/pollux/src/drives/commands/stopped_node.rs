@@ -32,9 +32,14 @@ impl StoppedNode {
         Ok(StoppedNode { configured: ConfiguredDrives::of(&config)?, config, _no_supervisor, _no_control_plane })
     }
 
+    /// False between `recover-quorum join` and the first fetch of the new metadata.
+    pub(super) fn knows_its_replicas(&self) -> Result<bool, StartError> {
+        Ok(!daemon::awaits_recovered_metadata(&controlplane_path(&self.config.data.directory))?)
+    }
+
     /// Refuses to give up a drive while the node cannot tell what would be lost, unless the operator accepts any loss.
     pub(super) fn ensure_losses_are_known(&self, is_accepted: bool) -> Result<(), StartError> {
-        if is_accepted || !daemon::awaits_recovered_metadata(&controlplane_path(&self.config.data.directory))? {
+        if is_accepted || self.knows_its_replicas()? {
             return Ok(());
         }
         refuse(
