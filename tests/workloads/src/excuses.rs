@@ -19,7 +19,7 @@ macro_rules! excuses {
 excuses! {
     DEPOSED_COORDINATOR: "responses dropped because a deposed coordinator may have given them",
         "As in Kafka, a group coordinator answers from its old state until it learns of its successor. \
-         Only among real nodes does this also excuse a transaction coordinator.";
+         Outside the simulator, this also excuses a transaction coordinator.";
     DEPOSED_LEADER: "gaps in a sequence that a deposed leader has reported",
         "A leader that has not learned of its successor lacks the batches that the successor has taken.";
     FORGOTTEN_BATCH: "repeated batches that a producer snapshot lacks",

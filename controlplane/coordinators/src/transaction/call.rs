@@ -18,8 +18,8 @@ pub(crate) enum TransactionCall {
 
 impl TransactionCall {
     /// Whether a coordinator with later records could give another answer, and the difference would harm the producer.
-    /// `known` is the producer that this coordinator has for the id. The call has changed nothing.
-    pub fn may_be_misjudged(&self, known: Option<ProducerIdentity>, answer: &CallAnswer) -> bool {
+    /// Only for a call that has changed no state. `known` is the producer that this coordinator has for the id.
+    pub fn needs_proof_of_leadership(&self, known: Option<ProducerIdentity>, answer: &CallAnswer) -> bool {
         // Epochs only rise, so no later record changes the answer to an earlier epoch.
         let is_behind =
             |(own, known): (ProducerIdentity, ProducerIdentity)| own.id == known.id && own.epoch < known.epoch;

@@ -77,7 +77,7 @@ pub(super) enum TransactionEvent {
 /// A cell of the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Transition {
-    /// The state stays, and nothing is written. A request gets this answer.
+    /// The state stays. A request gets this answer, perhaps after the coordinator has repeated its last record.
     Stay(ErrorCode),
     /// One record with the next state is written. A request gets the answer when the record is stored.
     Write(TransactionState, ErrorCode),

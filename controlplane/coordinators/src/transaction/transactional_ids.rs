@@ -71,9 +71,9 @@ impl TransactionalIds {
                 return TransactionOutcome::nothing();
             }
             Decision::Answer(answer) => {
-                let may_be_wrong = call.may_be_misjudged(self.get(id).map(|known| known.producer), &answer);
+                let needs_proof = call.needs_proof_of_leadership(self.get(id).map(|known| known.producer), &answer);
                 let proof =
-                    if may_be_wrong { self.prove_leadership(context, id) } else { TransactionOutcome::nothing() };
+                    if needs_proof { self.prove_leadership(context, id) } else { TransactionOutcome::nothing() };
                 return proof.with_reply(reply(answer));
             }
         };
