@@ -68,7 +68,7 @@ impl Situation<'_> {
             _ if standing.is_only_replica() => self.stay_online(),
             _ if standing.partition.leader.is_none() => self.without_leader(),
             Place::Unsupported => self.without_directories(),
-            // The metadata must say so, or the replica could be elected before it has caught up, at the latest after a restart.
+            // Without this mark in the metadata, the replica could be elected before it has caught up.
             Place::Own | Place::Withdrawn if self.is_trusted_although_emptied() && standing.follows() => {
                 Verdict::MarkRefilling
             }
