@@ -328,7 +328,8 @@ fn missing_metadata_is_not_created_again() {
 #[test]
 fn the_end_of_the_terminal_stops_a_node_that_nohup_does_not_protect() {
     let folder = tempfile::tempdir().unwrap();
-    let mut node = Running::start(&folder.path().join("data"), &[]).ready();
+    // The test itself may run under nohup.
+    let mut node = Running::start_under(&folder.path().join("data"), &["env", "--default-signal=HUP"]).ready();
     node.produce("stopped", 100.0, 0.3);
     node.process.begin_stop(Signal::HUP).unwrap();
     node.wait_end();
