@@ -108,6 +108,7 @@ impl Budget {
             if cases.is_empty() {
                 break;
             }
+            measured.iter().flat_map(|costs| self.excesses(costs)).for_each(|excess| println!("{excess}"));
             for again in measure(&cases)? {
                 let at = measured.iter().position(|costs| costs.case == again.case).expect("the case was asked for");
                 let lowest = measured.remove(at).lowest(again);
