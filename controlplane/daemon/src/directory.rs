@@ -35,6 +35,12 @@ pub(crate) fn read_meta(directory: &Path) -> Result<Option<MetaProperties>, Daem
     }
 }
 
+/// The metadata that the next start would load. Changes no file.
+pub(crate) fn read_image(directory: &Path) -> Result<node::MetadataImage, DaemonError> {
+    node::stored_image(&MetadataDirectory::reader(directory))
+        .map_err(|error| DaemonError::Load { path: directory.to_owned(), error })
+}
+
 /// The topics in the metadata log of a stopped node.
 #[derive(Debug)]
 pub struct LoggedTopics {
@@ -47,8 +53,7 @@ pub struct LoggedTopics {
 /// Reads the metadata log as the next start would, and changes nothing. `None` if the directory is not formatted.
 pub fn logged_topics(directory: &Path) -> Result<Option<LoggedTopics>, DaemonError> {
     let Some((cluster_id, _)) = formatted_ids(directory)? else { return Ok(None) };
-    let image = node::stored_image(&MetadataDirectory::reader(directory));
-    let image = image.map_err(|error| DaemonError::Load { path: directory.to_owned(), error })?;
+    let image = read_image(directory)?;
     let topics = image.topics.names().map(|(name, id)| (name.as_str().to_owned(), id)).collect();
     Ok(Some(LoggedTopics { cluster_id, metadata_offset: image.provenance.offset, topics }))
 }
@@ -66,8 +71,7 @@ pub struct AssignedReplica {
 }
 
 pub fn assigned_replicas(directory: &Path, node: NodeId) -> Result<Vec<AssignedReplica>, DaemonError> {
-    let image = node::stored_image(&MetadataDirectory::reader(directory));
-    let image = image.map_err(|error| DaemonError::Load { path: directory.to_owned(), error })?;
+    let image = read_image(directory)?;
     let mut replicas = Vec::new();
     for (id, topic) in image.topics.names().filter_map(|(_, id)| Some((id, image.topics.get(id)?))) {
         for (index, partition) in topic.partitions.iter() {
@@ -87,8 +91,7 @@ pub fn assigned_replicas(directory: &Path, node: NodeId) -> Result<Vec<AssignedR
 
 /// False if the metadata version in the log of a stopped node is too old to tell the directories of a broker apart.
 pub fn may_have_several_drives(directory: &Path) -> Result<bool, DaemonError> {
-    let image = node::stored_image(&MetadataDirectory::reader(directory));
-    let image = image.map_err(|error| DaemonError::Load { path: directory.to_owned(), error })?;
+    let image = read_image(directory)?;
     Ok(image.features.metadata_version.is_none_or(|version| version.has_directories()))
 }
 

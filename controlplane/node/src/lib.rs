@@ -46,6 +46,7 @@ pub use drives::DriveStatus;
 pub use events::{ControlPlaneEvent, ControlPlaneOptions, ControlPlaneOutputs, DiskWork, ExitReason, RUN_FILE};
 pub use health::readiness::Unready;
 pub use health::{DATAPLANE_HANG_MAX, HealthStatus};
+pub use image::MetadataImage;
 pub use image::cluster::DIRECTORY_REFILLING;
 pub use image::{Credentials, TopicsImage};
 pub use jobs::{ControlPlaneJob, ControlPlaneJobResult, JobPool};

@@ -3,7 +3,7 @@
 pub(crate) mod exchange;
 
 use crate::clock::Clock;
-use crate::directory::{open, read_meta};
+use crate::directory::{open, read_image, read_meta};
 use crate::disk_thread::{read_run, store_run};
 use crate::error::DaemonError;
 use base::{FileError, PartitionId, TopicId};
@@ -30,9 +30,7 @@ pub fn awaits_recovered_metadata(directory: &Path) -> Result<bool, DaemonError> 
     if former_cluster_ids(directory)?.is_empty() {
         return Ok(false);
     }
-    let image = node::stored_image(&MetadataDirectory::reader(directory));
-    let image = image.map_err(|error| DaemonError::Load { path: directory.to_owned(), error })?;
-    Ok(image.features.metadata_version.is_none())
+    Ok(read_image(directory)?.features.metadata_version.is_none())
 }
 
 fn read_text(path: &Path) -> Result<Option<String>, FileError> {
