@@ -131,7 +131,7 @@ impl TransactionalIds {
         let entry = self.entries.get(id);
         let none = PartitionNames::new();
         let partitions = entry.map_or(&none, |entry| &entry.metadata.partitions);
-        // No other coordinator could store such a record either.
+        // A record that is too large needs no proof, because no other coordinator could store it either.
         if !records::fits(id, partitions, context.batch_bytes_max) || Mistake::DeposedCoordinatorAnswers.is_made() {
             return TransactionOutcome::nothing();
         }
