@@ -3,8 +3,9 @@
 use crate::effective_settings::{allows_unclean_election, min_isr};
 use crate::error::{ApiError, ApiResult};
 use crate::index::MetadataIndex;
+use crate::operator_rules::OperatorRules;
 use crate::options::ControllerOptions;
-use crate::partition_change::{ChangeContext, Election, PartitionTarget, partition_change};
+use crate::partition_change::{ChangeContext, Election, Fitness, PartitionTarget, partition_change};
 use crate::state_history::StateHistory;
 use base::health::{IllNode, Illness};
 use base::{BrokerEpoch, NodeId, PartitionId, TopicId, Uuid};
@@ -20,6 +21,7 @@ pub(crate) struct ClusterState<'a> {
     pub index: &'a MetadataIndex,
     /// This node's settings with the dynamic settings applied.
     pub settings: &'a BrokerSettings,
+    pub rules: &'a OperatorRules,
     /// The offset of the next record in the log.
     pub next_offset: i64,
     pub ill_nodes: &'a [IllNode],
@@ -37,7 +39,7 @@ impl<'a> ClusterState<'a> {
         let metadata = history.latest();
         let next_offset = history.next_offset();
         let (image, index, settings) = (metadata.image(), metadata.index(), metadata.settings());
-        ClusterState { options, image, index, settings, next_offset, ill_nodes, leaving }
+        ClusterState { options, image, index, settings, rules: metadata.rules(), next_offset, ill_nodes, leaving }
     }
 
     pub fn level(&self) -> MetadataVersion {
@@ -71,6 +73,19 @@ impl<'a> ClusterState<'a> {
 
     pub fn illness(&self, node: NodeId) -> Option<Illness> {
         self.ill_nodes.iter().find(|ill| ill.node == node).map(|ill| ill.illness)
+    }
+
+    pub fn is_in_maintenance(&self, node: NodeId) -> bool {
+        self.rules.in_maintenance().contains(&node)
+    }
+
+    fn fitness(&self, node: NodeId) -> Fitness {
+        match self.illness(node) {
+            // The followers of an isolated broker still reach it, so it serves better as a leader.
+            Some(illness) if illness != Illness::Isolated => Fitness::Ill,
+            _ if self.is_in_maintenance(node) => Fitness::InMaintenance,
+            _ => Fitness::Fit,
+        }
     }
 
     pub fn min_isr(&self, topic: TopicId) -> usize {
@@ -116,8 +131,7 @@ impl<'a> ClusterState<'a> {
         adjust(&mut target);
         let context = ChangeContext {
             is_electable: &|node| is_active(node) && self.has_online_directory(partition, node),
-            // The followers of an isolated broker still reach it, so it serves better as a leader.
-            is_avoided: &|node| self.illness(node).is_some_and(|illness| illness != Illness::Isolated),
+            fitness: &|node| self.fitness(node),
             default_directory: &|node| self.default_directory(node),
             level: self.level(),
             min_isr: self.min_isr(id.topic),

@@ -244,6 +244,9 @@ impl Controller {
             self.history.end_batch();
             batches.push(batch);
         }
+        if let Some(leadership) = &mut self.leadership {
+            leadership.schedule.set_maintenance(self.history.latest().nodes_in_maintenance());
+        }
         MetadataAppend { base_offset, batches }
     }
 }

@@ -2,11 +2,13 @@
 
 use crate::effective_settings::{effective_broker_settings, min_isr};
 use crate::index::MetadataIndex;
+use crate::operator_rules::OperatorRules;
 use base::health::in_sync_to_keep;
 use base::{NodeId, PartitionId, PartitionIndex, TopicId, Uuid};
 use image::{MetadataDelta, MetadataImage, ReplayError, replay};
 use settings::BrokerSettings;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use wire::MetadataRecordKind;
 
 /// What the controller knows from the metadata log. Cloning costs a few reference counts, because image and indexes are
@@ -16,6 +18,7 @@ pub struct IndexedImage {
     image: MetadataImage,
     index: MetadataIndex,
     settings: BrokerSettings,
+    rules: Arc<OperatorRules>,
     node: NodeId,
     file_settings: BrokerSettings,
 }
@@ -27,6 +30,7 @@ impl IndexedImage {
             image: MetadataImage::default(),
             index: MetadataIndex::default(),
             settings: file_settings.clone(),
+            rules: Arc::new(OperatorRules::of(&MetadataImage::default(), &file_settings)),
             node,
             file_settings,
         }
@@ -50,6 +54,14 @@ impl IndexedImage {
     /// This node's settings with the dynamic settings applied.
     pub fn settings(&self) -> &BrokerSettings {
         &self.settings
+    }
+
+    pub(crate) fn rules(&self) -> &OperatorRules {
+        &self.rules
+    }
+
+    pub fn nodes_in_maintenance(&self) -> &BTreeSet<NodeId> {
+        self.rules.in_maintenance()
     }
 
     /// Whether the broker is in the ISR of any partition.
@@ -126,6 +138,7 @@ impl IndexedImage {
     fn refresh_settings(&mut self) {
         // `node` logs the invalid settings, once per image.
         (self.settings, _) = effective_broker_settings(&self.file_settings, &self.image, self.node);
+        self.rules = Arc::new(OperatorRules::of(&self.image, &self.settings));
     }
 }
 

@@ -20,6 +20,8 @@ mod first_records;
 mod handover;
 mod index;
 mod indexed_image;
+mod maintenance;
+mod operator_rules;
 mod options;
 mod partition_change;
 mod placement;

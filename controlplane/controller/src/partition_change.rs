@@ -19,6 +19,14 @@ pub enum Election {
     Unclean,
 }
 
+/// How well a broker suits as a leader. A worse one leads only if no better one has all committed records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fitness {
+    Fit,
+    InMaintenance,
+    Ill,
+}
+
 /// What a partition should become.
 pub struct PartitionTarget {
     pub election: Election,
@@ -53,8 +61,7 @@ impl PartitionTarget {
 pub struct ChangeContext<'a> {
     /// Whether a broker can lead the partition now: it is active, and the directory of its replica is online.
     pub is_electable: &'a dyn Fn(NodeId) -> bool,
-    /// Whether a broker is ill. It then leads only if no other replica with all committed records can.
-    pub is_avoided: &'a dyn Fn(NodeId) -> bool,
+    pub fitness: &'a dyn Fn(NodeId) -> Fitness,
     /// The directory of a new replica until its broker reports one.
     pub default_directory: &'a dyn Fn(NodeId) -> Uuid,
     pub level: MetadataVersion,
@@ -158,7 +165,7 @@ impl Change<'_> {
         let may_lead = |node: &NodeId| is_complete(node) && is_electable(*node);
         let preferred = replicas.first().filter(|_| *election == Election::Preferred);
         let candidates = preferred.into_iter().chain(&self.before.leader).chain(replicas).copied();
-        if let Some(leader) = candidates.filter(may_lead).min_by_key(|node| (self.context.is_avoided)(*node)) {
+        if let Some(leader) = candidates.filter(may_lead).min_by_key(|node| (self.context.fitness)(*node)) {
             return (Some(leader), false);
         }
         let any = || replicas.iter().copied().find(|node| *election == Election::Unclean && is_electable(*node));
@@ -266,7 +273,7 @@ mod tests {
     /// The partition after `gone` left the ISR and can no longer lead.
     fn without(partition: &PartitionRegistration, gone: &[i32], election: Election) -> PartitionRegistration {
         let context = ChangeContext {
-            is_avoided: &|_| false,
+            fitness: &|_| Fitness::Fit,
             is_electable: &|node| !gone.contains(&node.0),
             default_directory: &|_| Uuid(1),
             level: MetadataVersion::LATEST,

@@ -4,6 +4,7 @@ use crate::broker_sessions::BrokerSessions;
 use crate::cluster_state::ClusterState;
 use crate::event_records::EventRecords;
 use crate::handover::Handovers;
+use crate::maintenance::Demotions;
 use crate::options::{ControllerOptions, SWEEP_MAX};
 use crate::security::token_expiry;
 use crate::security::token_hmacs::token_secret;
@@ -11,6 +12,7 @@ use base::health::IllNode;
 use base::{Monotonic, NodeId, Now, PartitionId};
 use image::MetadataRecord;
 use settings::Value;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use wire::messages::NoOpRecord;
 
@@ -25,6 +27,8 @@ enum Task {
     FenceBroker,
     /// Move partitions away from an ill broker.
     HandOver,
+    /// Move leaderships away from a broker in maintenance.
+    Demote,
     /// Return leaderships to preferred replicas.
     BalanceLeaders,
     /// Write a record without content, so that others see the log move.
@@ -43,6 +47,7 @@ pub(crate) struct Schedule {
     /// Where the election of preferred replicas continues.
     balance_from: PartitionId,
     handovers: Handovers,
+    demotions: Demotions,
     fence: Timer,
     balance: Option<Timer>,
     /// `None` if metadata.max.idle.interval.ms is 0, or if the quorum has no other node.
@@ -77,6 +82,7 @@ impl Schedule {
             unfenced: Vec::new(),
             balance_from: PartitionId::default(),
             handovers: Handovers::default(),
+            demotions: Demotions::default(),
             fence: timer((options.session_timeout / 8).max(Duration::from_millis(1))),
             balance: options.leader_balance_interval.map(timer),
             no_op: Timer::for_no_ops(options, now),
@@ -91,7 +97,8 @@ impl Schedule {
             return Monotonic::ZERO;
         }
         let optional = self.balance.iter().chain(&self.no_op).chain(&self.tokens).map(|timer| timer.next);
-        optional.chain(self.handovers.next_deadline()).fold(self.fence.next.min(self.unclean.next), Monotonic::min)
+        let passes = self.handovers.next_deadline().into_iter().chain(self.demotions.next_deadline());
+        optional.chain(passes).fold(self.fence.next.min(self.unclean.next), Monotonic::min)
     }
 
     pub fn on_voters_changed(&mut self, options: &ControllerOptions, now: Monotonic) {
@@ -121,6 +128,10 @@ impl Schedule {
         self.handovers.set(ill);
     }
 
+    pub fn set_maintenance(&mut self, nodes: &BTreeSet<NodeId>) {
+        self.demotions.set(nodes);
+    }
+
     /// By how much the check of the sessions is late. The same time is not returned again.
     pub fn take_delay(&mut self, now: Monotonic) -> Duration {
         let delay = now.since(self.fence.next);
@@ -147,6 +158,10 @@ impl Schedule {
             Task::FenceBroker => fence_expired(state, sessions, now, &mut records),
             Task::HandOver => {
                 self.handovers.run(state, now, &mut records);
+                None
+            }
+            Task::Demote => {
+                self.demotions.run(state, now, &mut records);
                 None
             }
             Task::BalanceLeaders => {
@@ -180,6 +195,8 @@ impl Schedule {
             Some(Task::FenceBroker)
         } else if self.handovers.next_deadline().is_some_and(|at| at <= now) {
             Some(Task::HandOver)
+        } else if self.demotions.next_deadline().is_some_and(|at| at <= now) {
+            Some(Task::Demote)
         } else if self.balance.as_ref().is_some_and(is_due) {
             Some(Task::BalanceLeaders)
         } else if self.no_op.as_ref().is_some_and(is_due) {
@@ -194,7 +211,7 @@ impl Schedule {
     /// Sets when the task runs again: after this pause if it is unfinished, otherwise after its interval.
     fn done(&mut self, task: Task, pause: Option<Duration>, now: Monotonic) {
         let timer = match task {
-            Task::ElectLeaderless(_) | Task::HandOver => return,
+            Task::ElectLeaderless(_) | Task::HandOver | Task::Demote => return,
             Task::FenceBroker => Some(&mut self.fence),
             Task::BalanceLeaders => self.balance.as_mut(),
             Task::WriteNoOp => self.no_op.as_mut(),
@@ -240,6 +257,7 @@ mod tests {
             unfenced: Vec::new(),
             balance_from: PartitionId::default(),
             handovers: Handovers::default(),
+            demotions: Demotions::default(),
             fence: timer(1),
             balance: Some(timer(2)),
             no_op: (!alone).then(|| timer(2)),

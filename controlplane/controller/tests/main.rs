@@ -4,5 +4,7 @@ mod apache;
 mod common;
 mod cordons;
 mod fold;
+mod maintenance;
 mod million;
+mod policy;
 mod reads;

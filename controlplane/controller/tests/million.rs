@@ -1,76 +1,14 @@
 //! Measures how long events take with a million partitions of three replicas. Run it by hand:
 //! cargo test --release -p pollux-controller --test main million -- --ignored --nocapture
 
-use crate::common;
-
-use base::{NodeId, PartitionIndex, Random, Uuid};
-use common::{CLUSTER, now, options};
-use pollux_controller::{Controller, ControllerOutcome, MetadataAppend, RequestContext};
+use crate::common::bench::Bench;
+use crate::common::options;
+use base::{NodeId, PartitionIndex};
+use pollux_controller::Controller;
 use std::time::{Duration, Instant};
 use wire::messages::*;
-use wire::{RequestKind, ResponseKind};
-
-struct Bench {
-    controller: Controller,
-    random: Random,
-    log: Vec<image::MetadataRecord>,
-}
 
 impl Bench {
-    /// The response, the number of events, and the duration of the longest one.
-    fn ask(&mut self, request: impl Into<RequestKind>) -> (ResponseKind, usize, Duration) {
-        let request = request.into();
-        let (mut events, mut longest) = (0, Duration::ZERO);
-        loop {
-            let version = request.api().stable_versions().max;
-            let context = RequestContext {
-                now: now(1_000),
-                version,
-                choices: &mut self.random,
-                kraft_version: 1,
-                requester: None,
-            };
-            let start = Instant::now();
-            let outcome = self.controller.handle(context, &request);
-            longest = longest.max(start.elapsed());
-            events += 1;
-            self.commit(outcome.append());
-            if let ControllerOutcome::Done { response, .. } = outcome {
-                return (response, events, longest);
-            }
-        }
-    }
-
-    fn commit(&mut self, append: &MetadataAppend) {
-        self.log.extend(append.records().cloned());
-        self.controller.on_committed(self.controller.next_offset() - 1);
-    }
-
-    fn register_brokers(&mut self) {
-        for id in 1..=9 {
-            let range = |name: &str, max| broker_registration_request::Feature {
-                name: name.into(),
-                min_supported_version: 0,
-                max_supported_version: max,
-                ..Default::default()
-            };
-            self.ask(BrokerRegistrationRequest {
-                broker_id: id,
-                cluster_id: CLUSTER.into(),
-                incarnation_id: Uuid(id as u128),
-                features: vec![
-                    range("metadata.version", 33),
-                    range("kraft.version", 1),
-                    range("eligible.leader.replicas.version", 1),
-                ],
-                rack: None,
-                log_dirs: vec![Uuid(1000 + id as u128)],
-                ..Default::default()
-            });
-            self.heartbeat(id, false);
-        }
-    }
-
     fn report_isrs(&mut self) {
         // In each round, a leader reports 1,000 changed ISRs.
         let mut times = Vec::new();
@@ -106,18 +44,6 @@ impl Bench {
         times.sort();
         println!("1,000 ISR changes in one event: median {:?}, the longest {:?}", times[10], times[19]);
     }
-
-    fn heartbeat(&mut self, id: i32, fence: bool) -> (usize, Duration) {
-        let epoch = self.controller.image().cluster.broker(NodeId(id)).map_or(0, |broker| broker.epoch.0);
-        let (_, events, longest) = self.ask(BrokerHeartbeatRequest {
-            broker_id: id,
-            broker_epoch: epoch,
-            current_metadata_offset: i64::MAX,
-            want_fence: fence,
-            ..Default::default()
-        });
-        (events, longest)
-    }
 }
 
 fn resident_mib() -> u64 {
@@ -129,10 +55,7 @@ fn resident_mib() -> u64 {
 #[test]
 #[ignore = "takes a minute and 2 GiB"]
 fn a_million_partitions() {
-    let mut bench = Bench { controller: Controller::new(options()), random: Random::from_seed(1), log: Vec::new() };
-    let append = bench.controller.claim(0, now(0)).unwrap();
-    bench.commit(&append);
-    bench.register_brokers();
+    let mut bench = Bench::with_brokers(9);
     let mut longest = Duration::ZERO;
     let start = Instant::now();
     for topic in 0..1000 {

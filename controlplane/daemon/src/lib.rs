@@ -36,8 +36,8 @@ pub use http::tool_metrics::serve_tool_metrics;
 pub use joined_mark::{was_joined, write_joined_mark};
 pub use node::DATAPLANE_HANG_MAX;
 pub use node::{
-    InitialUser, InitialVoter, LogSummary, LoweredMinIsr, PartitionAtRisk, PartitionFate, RecoveryPlan,
-    RecoveryRequest, RecoveryTicket, SurvivingLog,
+    InitialFeatures, InitialMetadata, InitialUser, InitialVoter, LogSummary, LoweredMinIsr, PartitionAtRisk,
+    PartitionFate, RecoveryPlan, RecoveryRequest, RecoveryTicket, SurvivingLog,
 };
 pub use process::{
     DaemonOptions, LoopReport, check_control_plane, format_cluster_member, format_control_plane, run_control_plane,

@@ -20,7 +20,8 @@ use crate::tier_client::TierClient;
 use base::{Monotonic, NodeId, Now, Random, Uuid};
 use link::ToDataplane;
 use node::{
-    ControlPlane, ControlPlaneEvent, ControlPlaneJobResult, ControlPlaneOptions, ExitReason, InitialUser, InitialVoter,
+    ControlPlane, ControlPlaneEvent, ControlPlaneJobResult, ControlPlaneOptions, ExitReason, InitialMetadata,
+    InitialVoter,
 };
 use quorum::{DirectoryReader, LoadReport, MetadataDirectory};
 use settings::NodeConfig;
@@ -65,8 +66,8 @@ pub struct DaemonOptions {
     pub cluster_id: String,
     /// The id that a new directory gets.
     pub directory_id: Uuid,
-    /// The users that a new directory gets.
-    pub users: Vec<InitialUser>,
+    /// The feature levels and users that a new directory gets.
+    pub initial: InitialMetadata,
     pub config: NodeConfig,
     /// Where to answer HTTP requests for metrics and readiness.
     pub metrics: Option<MetricsListener>,
@@ -91,7 +92,8 @@ pub fn format_cluster_member(options: &DaemonOptions, voters: &[InitialVoter]) -
     let node = NodeId(options.config.node.id);
     let now = Clock::start().now();
     mark_reading(&options.directory, options.config.node.reading)?;
-    let steps = node::format_member_steps(&options.cluster_id, node, options.directory_id, voters, &options.users, now);
+    let steps =
+        node::format_member_steps(&options.cluster_id, node, options.directory_id, voters, &options.initial, now);
     files.run_steps(&steps).map_err(|error| DaemonError::Format(error.to_string()))
 }
 
@@ -99,7 +101,7 @@ fn format_files(files: &mut MetadataDirectory, options: &DaemonOptions) -> Resul
     let node = NodeId(options.config.node.id);
     mark_reading(&options.directory, options.config.node.reading)?;
     let steps =
-        node::format_steps(&options.cluster_id, node, options.directory_id, &options.users, Clock::start().now());
+        node::format_steps(&options.cluster_id, node, options.directory_id, &options.initial, Clock::start().now());
     files.run_steps(&steps).map_err(|error| DaemonError::Format(error.to_string()))
 }
 

@@ -150,7 +150,7 @@ fn options(folder: &Path, metrics: SocketAddr) -> DaemonOptions {
         directory_id: Uuid(0x5000),
         config,
         metrics: Some(MetricsListener::Port { address: metrics, required: true }),
-        users: Vec::new(),
+        initial: Default::default(),
         seed: 7,
     }
 }

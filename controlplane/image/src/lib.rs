@@ -12,6 +12,7 @@ pub mod client_view;
 pub mod cluster;
 mod cow_map;
 mod delta;
+mod feature_levels;
 mod image;
 mod loader;
 mod parts;
@@ -25,6 +26,7 @@ pub mod topics;
 pub use cluster::{BrokerRegistration, ClusterImage, FeatureRange, RegisteredEndpoint};
 pub use cow_map::{CowMap, CowSet};
 pub use delta::{MetadataDelta, RemovedTopic};
+pub use feature_levels::KnownFeature;
 pub use image::{
     FEATURE_ELR, FEATURE_GROUP, FEATURE_KRAFT, FEATURE_SHARE, FEATURE_STREAMS, FEATURE_TRANSACTION, Features,
     MetadataImage, MetadataProvenance, Overrides, QuotaEntity, Resource, ScramUser, resource_type,

@@ -126,6 +126,15 @@ impl MetadataVersion {
         CHANGED.iter().any(|level| low < *level && *level <= high)
     }
 
+    /// Reads `4.1-IV0`. With `4.1` or `4.1.2`, it is the last level of that release. `None` for a level above `LATEST`.
+    pub fn of_release(text: &str) -> Option<MetadataVersion> {
+        let name = text.match_indices('.').nth(1).map_or(text, |(at, _)| &text[..at]);
+        let is_named = |level: &MetadataVersion| {
+            level.release() == name || level.release().split_once('-').is_some_and(|(release, _)| release == name)
+        };
+        (MetadataVersion::MINIMUM.0..=MetadataVersion::LATEST.0).rev().map(MetadataVersion).find(is_named)
+    }
+
     /// Kafka's name of the level, such as `4.4-IV2`.
     pub fn release(self) -> &'static str {
         const NAMES: [&str; 28] = [
@@ -156,6 +165,16 @@ mod tests {
         for (level, name) in cases {
             assert_eq!(MetadataVersion(level).to_string(), name);
         }
+    }
+
+    #[test]
+    fn a_release_stands_for_its_last_level() {
+        for (text, level) in [("3.3-IV3", Some(7)), ("4.0", Some(25)), ("4.0.1", Some(25)), ("4.0-IV1", Some(23))] {
+            assert_eq!(MetadataVersion::of_release(text), level.map(MetadataVersion), "{text}");
+        }
+        assert!(
+            ["", "4", "3.2", "4.5", "4.0-IV9", "33"].iter().all(|text| MetadataVersion::of_release(text).is_none())
+        );
     }
 
     #[test]

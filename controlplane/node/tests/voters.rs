@@ -121,7 +121,7 @@ fn a_wiped_node_replaces_its_old_voter_and_joins_again_when_it_is_removed() {
     let cluster = &mut Cluster::of_three(&[BOOTSTRAP_SERVERS]);
     cluster.kill(1);
     let mut disk = MemoryDisk::default();
-    disk.files.apply(&format_member_steps(CLUSTER, NodeId(1), directory(9), &[], &[], Now::default()));
+    disk.files.apply(&format_member_steps(CLUSTER, NodeId(1), directory(9), &[], &Default::default(), Now::default()));
     cluster.start(1, member_options(1, &[BOOTSTRAP_SERVERS, CONTROLLER]), disk);
     cluster.pass(6 * SECOND);
     assert_eq!(voters(cluster, 2), [1, 2, 3].map(directory), "it joins only with the setting");

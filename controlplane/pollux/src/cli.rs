@@ -225,6 +225,12 @@ pub struct FormatArgs {
     /// Format a node that joins a cluster without a vote. `pollux cluster add-voter` can give it one.
     #[arg(long, short = 'N', conflicts_with = "initial_controllers")]
     pub no_initial_controllers: bool,
+    /// Start a new cluster with the feature levels of this release of Kafka, such as 4.0 or 4.1-IV1 [default: the newest].
+    #[arg(long, short = 'r', value_name = "VERSION")]
+    pub release_version: Option<String>,
+    /// Start a new cluster with this level of one feature, such as transaction.version=1. It may be repeated.
+    #[arg(long = "feature", short = 'f', value_name = "NAME=LEVEL")]
+    pub features: Vec<String>,
     /// Format a device that holds data. Give its serial number (see `pollux doctor`), or its name if it has none.
     /// Repeat the option for each such device.
     #[arg(long, value_name = "SERIAL")]

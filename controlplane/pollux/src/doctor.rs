@@ -7,7 +7,7 @@ use crate::drives::for_tools::{ToolDrive, drives_named};
 use crate::drives::survey::failed_drives;
 use crate::host::{HostFiles, HostFinding, check_host};
 use crate::security::checks::security_warnings;
-use crate::start_checks::start_obstacles;
+use crate::start_checks::rehearse_start;
 use crate::start_error::{EXIT_FAILURE, StartError, system};
 use base::{BLOCK_SIZE, DeviceName, DmaAddresses, TransportId};
 use nvme_device::spdk::NvmeOpenError;
@@ -50,7 +50,9 @@ pub fn doctor(args: &DoctorArgs) -> Result<ExitCode, StartError> {
             if args.names_configuration() {
                 findings.extend(security_warnings(&config).into_iter().map(HostFinding::of_exposure));
                 findings.extend(failed_drives(&config).into_iter().map(HostFinding::of_failed_drive));
-                findings.extend(HostFinding::of_start(start_obstacles(&config)));
+                let rehearsal = rehearse_start(&config);
+                findings.extend(rehearsal.awaited_format.map(HostFinding::of_awaited_format));
+                findings.extend(HostFinding::of_start(rehearsal.obstacles));
             }
             let code = if findings.iter().any(HostFinding::is_obstacle) { EXIT_FAILURE } else { 0 };
             list_drives(config.node.dma_addresses, out)

@@ -3,6 +3,7 @@
 
 use crate::cli::{FormatArgs, NodeArgs, ProcessArgs};
 use crate::cluster::ignored_id;
+use crate::cluster::initial_features::initial_features;
 use crate::cluster::marks::{is_member, mark_as_member};
 use crate::cluster::membership::NewMember;
 use crate::directories::{
@@ -146,6 +147,7 @@ pub fn format(args: &FormatArgs) -> Result<ExitCode, StartError> {
         crate::drives::preconditions::ensure_formattable(&config, &args.erase)?;
     }
     initial_users(&args.node.add_scram, &config)?;
+    let features = initial_features(args, &config)?;
     let member = NewMember::of_format(args, &config)?;
     let process = ProcessArgs { node: args.node.clone(), ..ProcessArgs::default() };
     let environment = match &member {
@@ -157,9 +159,11 @@ pub fn format(args: &FormatArgs) -> Result<ExitCode, StartError> {
         format_drives(&environment, args)?;
     }
     match member {
-        Some(member) => format_member_metadata(&config, member, &args.node.add_scram)?,
+        Some(member) => format_member_metadata(&config, NewMember { features, ..member }, &args.node.add_scram)?,
         None => {
-            daemon::format_control_plane(&environment.controlplane_options(&process)?)?;
+            let mut options = environment.controlplane_options(&process)?;
+            options.initial.features = features;
+            daemon::format_control_plane(&options)?;
             ignored_id::note(&config, &environment.ids.cluster_id, false)?;
         }
     }
@@ -182,7 +186,8 @@ fn format_drives(environment: &Environment, args: &FormatArgs) -> Result<(), Sta
 pub fn format_member_metadata(config: &NodeConfig, member: NewMember, add_scram: &[String]) -> Result<(), StartError> {
     let environment = Environment::of_new_member(config, member.ids)?;
     let node = NodeArgs { add_scram: add_scram.to_vec(), ..NodeArgs::default() };
-    let options = environment.controlplane_options(&ProcessArgs { node, ..ProcessArgs::default() })?;
+    let mut options = environment.controlplane_options(&ProcessArgs { node, ..ProcessArgs::default() })?;
+    options.initial.features = member.features;
     plan_drives(config)?;
     let cluster = config.broker.cluster();
     if cluster.has_peers {
@@ -351,7 +356,7 @@ impl Environment {
             counters: counters_path(self.run_dir.path()),
             cluster_id: self.ids.cluster_id.clone(),
             directory_id: self.ids.directory_id,
-            users: initial_users(&args.node.add_scram, &self.config)?,
+            initial: daemon::InitialMetadata::with_users(&initial_users(&args.node.add_scram, &self.config)?),
             config: self.config.clone(),
             // A supervisor listens on the port itself, and forwards the requests.
             metrics: match (args.supervisor, node.metrics) {

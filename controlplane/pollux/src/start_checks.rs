@@ -1,7 +1,7 @@
 //! Finds out why `pollux start` would fail with a configuration, apart from the hardware that `host/` looks at.
 
 use crate::cluster::marks::is_member;
-use crate::cluster::membership::cluster_to_join;
+use crate::cluster::membership::{FirstStart, first_start};
 use crate::directories::{controlplane_path, run_path};
 use crate::drives::configured::ConfiguredDrives;
 use crate::drives::list::Drive;
@@ -28,8 +28,21 @@ const INODES_OF_RESTART: u64 = 8;
 /// The small files that each start writes, with a margin.
 const BYTES_OF_START: u64 = 256 << 10;
 
-/// Returns one sentence for each reason. Changes nothing.
-pub fn start_obstacles(config: &NodeConfig) -> Vec<String> {
+/// What a rehearsal of the start has found.
+pub struct StartRehearsal {
+    /// One sentence for each reason.
+    pub obstacles: Vec<String>,
+    /// Why `pollux format` has to come first. That is the usual state of a new node, so it is no obstacle.
+    pub awaited_format: Option<String>,
+}
+
+/// Changes nothing.
+pub fn rehearse_start(config: &NodeConfig) -> StartRehearsal {
+    let mut awaited_format = None;
+    StartRehearsal { obstacles: start_obstacles(config, &mut awaited_format), awaited_format }
+}
+
+fn start_obstacles(config: &NodeConfig, awaited_format: &mut Option<String>) -> Vec<String> {
     let mut obstacles = missing_libraries(config);
     obstacles.extend(security_obstacles(config));
     obstacles.extend(store_obstacle(config));
@@ -45,7 +58,11 @@ pub fn start_obstacles(config: &NodeConfig) -> Vec<String> {
     if let Some((address, Err(error))) = &metrics {
         obstacles.push(format!("metrics on {address}: {error}; choose another port, or set metrics to \"off\""));
     }
-    obstacles.extend(cluster_to_join(config).err().map(|error| error.to_string()));
+    match first_start(config) {
+        Ok(FirstStart::AwaitsFormat(reason)) => *awaited_format = Some(reason),
+        Ok(FirstStart::Runs | FirstStart::Joins(_)) => {}
+        Err(error) => obstacles.push(error.to_string()),
+    }
     let cluster = config.broker.cluster();
     let of_controller = config.listeners.iter().filter(|listener| listener.controller && is_member(config));
     obstacles.extend(of_controller.filter_map(unusable_address));

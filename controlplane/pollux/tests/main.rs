@@ -13,6 +13,7 @@ mod descriptors;
 mod devices;
 mod doctor;
 mod drives;
+mod feature_levels;
 mod file_size_limit;
 mod first_start;
 mod full_output;

@@ -76,7 +76,7 @@ impl Setting {
     pub fn refusal(&self) -> Option<&'static str> {
         match self.name {
             "alter.config.policy.class.name" | "create.topic.policy.class.name" => {
-                Some("a Java class cannot be loaded, and a policy must not be skipped silently")
+                Some("a Java class cannot be loaded; the settings topic.policy.* replace the usual policies")
             }
             "client.quota.callback.class" => Some("a Java class cannot be loaded"),
             name if name.starts_with("unstable.") => Some("no unstable version of an API or feature exists here"),
@@ -91,7 +91,7 @@ pub struct Catalog {
     /// Quotas of replication. They are dynamic settings of a broker, and cannot be in its file.
     broker_quotas: Vec<Setting>,
     /// Settings of a broker's file that its authorizer and its providers read. DescribeConfigs takes them as unknown.
-    /// Also the dynamic settings of Pollux's balancing.
+    /// Also the dynamic settings of Pollux's balancing and topic policy.
     plugins: Vec<Setting>,
     topic: Vec<Setting>,
     group: Vec<Setting>,

@@ -1,6 +1,8 @@
 //! Checks of values beyond their type, in the notation of the files in `table/`.
 
 use crate::offset_reset::ShareOffsetReset;
+use crate::policy::rule::SettingRule;
+use crate::security::java_pattern::JavaPattern;
 use crate::value::{InvalidSetting, Value};
 
 /// A limit as a number, and as Kafka prints it ("0" for an integer, "0.5" for a double).
@@ -33,6 +35,9 @@ pub enum Check {
     BootstrapServers,
     GzipLevel,
     ShareReset,
+    /// A regular expression in Java's syntax.
+    Pattern,
+    TopicRules,
 }
 
 impl Check {
@@ -64,6 +69,8 @@ impl Check {
             "bootstrap-servers" => Check::BootstrapServers,
             "gzip-level" => Check::GzipLevel,
             "share-reset" => Check::ShareReset,
+            "pattern" => Check::Pattern,
+            "topic-rules" => Check::TopicRules,
             _ => return None,
         })
     }
@@ -86,6 +93,8 @@ impl Check {
             Check::BootstrapServers => "host:port,...".to_owned(),
             Check::GzipLevel => "1..9 or -1".to_owned(),
             Check::ShareReset => "latest, earliest or by_duration:PnDTnHnMn.nS".to_owned(),
+            Check::Pattern => "regular expression".to_owned(),
+            Check::TopicRules => "list of NAME=MIN..MAX or NAME=VALUES".to_owned(),
         }
     }
 
@@ -130,6 +139,13 @@ impl Check {
                 _ => refuse("Value must be between 1 and 9 or equal to -1"),
             },
             Check::ShareReset => ensure_share_reset(name, value),
+            Check::Pattern => {
+                JavaPattern::new(value.as_text().unwrap_or_default()).map(drop).or_else(|why| refuse(&why))
+            }
+            Check::TopicRules => {
+                let mut rules = value.as_list().unwrap_or_default().iter();
+                rules.try_for_each(|rule| SettingRule::parse(rule).map(drop)).or_else(|why| refuse(&why))
+            }
         }
     }
 }

@@ -20,6 +20,7 @@ pub(crate) fn ensure_consistent(find: Find<'_, '_>, merged: &SettingTexts) -> Re
     }
     ensure_logs(find)?;
     ensure_connections(find)?;
+    crate::policy::ensure_satisfiable(merged)?;
     ensure_cordoned(find)
 }
 

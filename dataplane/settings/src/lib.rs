@@ -26,6 +26,7 @@ mod java;
 mod kind;
 mod node;
 mod offset_reset;
+mod policy;
 mod pollux_settings;
 mod requests;
 mod security;
@@ -62,11 +63,13 @@ pub use node::data_directory::{
 };
 pub use node::drives::{DRIVES_MAX, DriveNames, ensure_distinct_devices, ensure_distinct_drives, numbered_drive};
 pub use node::listener_list::{Listener, ListenerOnPort};
+pub use node::maintenance::{MAINTENANCE_TAG, maintenance_mark, node_in_maintenance};
 pub use node::options::{AuditLog, Cores, DataOptions, IoEngine, NodeOptions, SyncMethod};
 pub use node::port_device::PortDeviceName;
 pub use node::ports::{Bonding, PortSettings};
 pub use node::replication::ReplicationSettings;
 pub use offset_reset::ShareOffsetReset;
+pub use policy::{PolicyViolation, TopicPolicy};
 pub use pollux_settings::{POLLUX_SETTINGS, PORT_SETTINGS, TIER_SETTINGS};
 pub use requests::alter::{
     AlterOperation, ConfigChange, apply_changes, check_broker_change, controller_refusal, ensure_well_formed,

@@ -29,6 +29,7 @@ pub enum Feature {
     LateRequests,
     Ports,
     Drives,
+    Maintenance,
     Librdkafka,
     FranzGo,
 }
@@ -96,6 +97,7 @@ impl Feature {
             ],
             Feature::Ports => &["frames between the ports of brokers"],
             Feature::Drives => &["replicas moved to another drive"],
+            Feature::Maintenance => &["restarts in maintenance"],
             Feature::Librdkafka => &["requests in the older version of librdkafka"],
             Feature::FranzGo => &[
                 "connections of FranzGo: Produce",

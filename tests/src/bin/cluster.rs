@@ -18,7 +18,7 @@ use pollux_tests::cluster::throughput::Throughput;
 use pollux_tests::cluster::with_kafka::{Migration, OlderKafka};
 use pollux_tests::cluster::{
     Addressing, ClusterOptions, DriveKind, Prepared, Product, SharedCluster, SideBySide, admin_tools, commands,
-    tier_replicas,
+    maintenance, tier_replicas,
 };
 use pollux_tests::node::secured_run::{Protection, SecuredRun};
 use pollux_tests::{Result, jvm};
@@ -136,6 +136,8 @@ enum Campaign {
     Nearest(Nearest),
     /// Run `pollux cluster` and `pollux topic` while nodes fail
     Commands,
+    /// Restart one node after the other with `pollux cluster maintenance` and `may-stop`, under load
+    Maintenance,
     /// Measure for how long each fault of one node stops the clients, with the default timeouts. Needs root
     Failover(Failover),
     /// Measure how the time and the work of a failover grow with the partitions
@@ -175,7 +177,7 @@ impl Campaign {
             Application { .. } | Groups(_) => matches!(earlier, Commands),
             Kills { .. } => matches!(earlier, Commands | Cuts { .. }),
             Share(_) => matches!(earlier, Commands | Groups(_)),
-            Tools | Decay(_) => matches!(earlier, Commands | Kills { .. }),
+            Tools | Decay(_) | Maintenance => matches!(earlier, Commands | Kills { .. }),
             Nearest(_) => matches!(earlier, Commands | Kills { .. } | Tools | Decay(_)),
             Mixed(_) => matches!(earlier, Commands | Cuts { .. } | Kills { .. } | Tools | Nearest(_)),
             Drives(_) => matches!(earlier, Nearest(_)),
@@ -225,6 +227,7 @@ impl Campaign {
                 Box::new(move |shared| nearest.run(shared.under_load()?))
             }
             Campaign::Tools => Box::new(|shared| admin_tools::run(shared.under_load()?)),
+            Campaign::Maintenance => Box::new(|shared| maintenance::run(shared.under_load()?.with_all_roles()?)),
             Campaign::Commands => Box::new(|shared| commands::run(&mut shared.cluster)),
             _ => unreachable!("the other campaigns start their own nodes"),
         })

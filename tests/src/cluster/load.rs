@@ -72,6 +72,11 @@ impl Load {
         Ok(Duration::from_millis(self.java.ask(b'w')?.trim().parse()?))
     }
 
+    /// The transactions of the Java client that an error has ended since the last call. Any other error ends the load.
+    pub(super) fn take_failed_transactions(&mut self) -> Result<u64> {
+        Ok(self.java.ask(b'f')?.trim().parse()?)
+    }
+
     /// Ends the load and the cluster, and checks all records and replicas.
     pub(super) fn verify(mut self, cluster: &mut Cluster) -> Result<()> {
         self.finish()?;

@@ -12,6 +12,7 @@ pub mod faults;
 pub mod groups;
 mod leaders;
 mod load;
+pub mod maintenance;
 pub mod mixed;
 mod replicas;
 pub(crate) mod roles;

@@ -6,6 +6,7 @@ use client::{
     Acl, ClientError, ClientResult, Cluster, EntityQuota, ErrorKind, SettingChange, SettingsOwner, add_acls,
     change_settings, describe_settings, list_acls, list_quotas, set_quotas,
 };
+use settings::TopicPolicy;
 use std::collections::BTreeMap;
 use wire::ErrorCode;
 
@@ -36,12 +37,11 @@ impl<'a> AdministrationPlan<'a> {
             Err(error) => return Err(error),
         }
         plan.add_quotas(cluster, &stored.quotas, report)?;
-        let (of_hosts, of_cluster): (SettingValues, SettingValues) = stored
-            .cluster_settings
-            .clone()
-            .into_iter()
-            .partition(|(name, _)| OF_HOSTS.iter().any(|it| name.contains(it)));
-        report.set_again.extend(of_hosts.iter().map(|(name, value)| format!("{name}={value} for all brokers")));
+        // A policy would refuse the topics that are older than its bounds.
+        let is_left_out = |name: &str| OF_HOSTS.iter().any(|it| name.contains(it)) || TopicPolicy::has_setting(name);
+        let (left_out, of_cluster): (SettingValues, SettingValues) =
+            stored.cluster_settings.clone().into_iter().partition(|(name, _)| is_left_out(name));
+        report.set_again.extend(left_out.iter().map(|(name, value)| format!("{name}={value} for all brokers")));
         for (node, settings) in &stored.node_settings {
             report.set_again.extend(settings.iter().map(|(name, value)| format!("{name}={value} for node {node}")));
         }

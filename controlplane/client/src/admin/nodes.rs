@@ -28,6 +28,16 @@ pub enum NodeState {
     Down,
 }
 
+impl NodeState {
+    pub fn word(self) -> &'static str {
+        match self {
+            NodeState::Up => "up",
+            NodeState::Unreachable => "unreachable",
+            NodeState::Down => "down",
+        }
+    }
+}
+
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Node {
     pub id: i32,

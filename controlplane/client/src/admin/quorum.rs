@@ -4,6 +4,7 @@ use crate::cluster::{Cluster, Target};
 use crate::error::{Result, Subject, check, only_entry};
 use base::health::IllNode;
 use serde::Serialize;
+use settings::MAINTENANCE_TAG;
 use wire::messages::describe_quorum_request::{PartitionData, TopicData};
 use wire::messages::describe_quorum_response::{Node as VoterListeners, PartitionData as LogState, ReplicaState};
 use wire::messages::{DescribeQuorumRequest, DescribeQuorumResponse};
@@ -36,12 +37,18 @@ pub(super) fn quorum_state(cluster: &mut Cluster) -> Result<(LogState, Vec<Voter
     ask_controller(cluster).map(|(state, response)| (state, response.nodes))
 }
 
+/// Whether the active controller keeps the leaderships off the nodes in maintenance. That of Apache Kafka does not.
+pub(super) fn obeys_maintenance(cluster: &mut Cluster) -> Result<bool> {
+    Ok(ask_controller(cluster)?.1.unknown_tags.iter().any(|(tag, _)| *tag == MAINTENANCE_TAG))
+}
+
 /// Returns the state of the metadata log, and the rest of the response.
 fn ask_controller(cluster: &mut Cluster) -> Result<(LogState, DescribeQuorumResponse)> {
     let mut log = TopicData { topic_name: "__cluster_metadata".into(), ..Default::default() };
     log.partitions.push(PartitionData::default());
     let mut request = DescribeQuorumRequest { topics: vec![log], ..Default::default() };
     request.unknown_tags.push(IllNode::TAG, Default::default());
+    request.unknown_tags.push(MAINTENANCE_TAG, Default::default());
     cluster.retry(|cluster| {
         let mut response = cluster.call(Target::Any, 2, &request)?;
         check(response.error_code, None, Subject::Cluster)?;

@@ -179,6 +179,12 @@ fn alter_resource(
         check_cordon(state, requester, resource, directories.as_deref())?;
     }
     check_exists(state, resource)?;
+    if resource.resource_type == resource_type::TOPIC {
+        let mut set = new.iter().filter_map(|(name, value)| Some((name, value.as_deref()?)));
+        state
+            .rules
+            .enforce(&resource.name, |policy| set.try_for_each(|(name, text)| policy.check_setting(name, text)))?;
+    }
     let record = |(name, value): &(String, Option<String>)| {
         config(resource.resource_type, &resource.name, name, value.as_deref())
     };

@@ -86,6 +86,7 @@ fn add_partitions(
             "The topic {name} must keep its {present} partition(s), or the brokers would not find remote segments."
         ));
     }
+    state.rules.enforce(name, |policy| policy.check_partitions(Some(present), count as usize))?;
     let added = count as usize - present;
     let factor = topic.partition(PartitionIndex(0)).map_or(1, |partition| partition.replicas.len());
     let partitions = match &request.assignments {

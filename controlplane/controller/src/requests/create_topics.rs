@@ -96,6 +96,12 @@ fn create_topic(
     } else {
         chosen_partitions(&state, topic)?
     };
+    state.rules.enforce(&topic.name, |policy| {
+        policy.check_name(&topic.name)?;
+        policy.check_partitions(None, partitions.len())?;
+        policy.check_replicas(None, partitions.first().map_or(0, |partition| partition.replicas.len()))?;
+        configs.iter().try_for_each(|(name, value)| policy.check_setting(name, value))
+    })?;
     controller.mutations.charge(partitions.len())?;
     let id = TopicId(controller.choices.topic_id());
     let record = TopicRecord { name: topic.name.detached(), topic_id: id.0, unknown_tags: Default::default() };

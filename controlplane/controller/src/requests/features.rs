@@ -6,24 +6,13 @@ use crate::records::{config, feature_level};
 use crate::request_context::{ActiveController, Decision};
 use base::NodeId;
 use image::{
-    FEATURE_ELR, FEATURE_GROUP, FEATURE_KRAFT, FEATURE_SHARE, FEATURE_STREAMS, FEATURE_TRANSACTION, FeatureRange,
-    MetadataRecord, MetadataVersion, Resource, resource_type,
+    FEATURE_ELR, FEATURE_KRAFT, FeatureRange, KnownFeature, MetadataRecord, MetadataVersion, Resource, resource_type,
 };
 use std::collections::BTreeMap;
 use wire::messages::update_features_request::FeatureUpdateKey;
 use wire::messages::update_features_response::UpdatableFeatureResult;
 use wire::messages::{NoOpRecord, UpdateFeaturesRequest, UpdateFeaturesResponse};
 use wire::{ErrorCode, KafkaString};
-
-/// The features of Kafka 4.4 besides metadata.version and kraft.version. For each level, the metadata.version that it
-/// requires.
-const KNOWN: [(&str, &[i16]); 5] = [
-    (FEATURE_TRANSACTION, &[0, 0, 0]),
-    (FEATURE_GROUP, &[0, 0]),
-    (FEATURE_ELR, &[0, 23]),
-    (FEATURE_SHARE, &[0, 0, 0]),
-    (FEATURE_STREAMS, &[0, 0]),
-];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum UpgradeType {
@@ -185,13 +174,13 @@ fn min_isr_records(state: &ClusterState<'_>) -> Vec<MetadataRecord> {
 }
 
 fn check_dependencies(name: &str, level: i16, proposed: &BTreeMap<&str, i16>) -> ApiResult<()> {
-    let Some((_, required)) = KNOWN.iter().find(|(known, _)| *known == name) else {
+    let Some(feature) = KnownFeature::named(name) else {
         return Err(invalid_level(name, level, format!("Feature {name} not found.")));
     };
-    let Some(required) = usize::try_from(level).ok().and_then(|level| required.get(level)) else {
+    let Some(MetadataVersion(required)) = feature.required_version(level) else {
         return Err(invalid_level(name, level, format!("No feature:{name} with feature level {level}")));
     };
-    if proposed.get(MetadataVersion::FEATURE).is_none_or(|version| version < required) {
+    if proposed.get(MetadataVersion::FEATURE).is_none_or(|version| *version < required) {
         let depends = format!("it depends on metadata.version level {required}");
         return Err(invalid_level(name, level, format!("{name} could not be set to {level} because {depends}")));
     }

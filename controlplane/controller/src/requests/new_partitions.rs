@@ -18,13 +18,14 @@ pub(super) fn check_partitions_count(count: i64, what: &str) -> ApiResult<()> {
     Err(ApiError::new(ErrorCode::PolicyViolation, format!("Excessively large number of {what} per request.")))
 }
 
-/// A new partition, led by the first of its active replicas. `None` if none is active.
+/// A new partition, led by the first of its active replicas, if possible by one that is not in maintenance. `None` if
+/// none is active.
 fn new_partition(state: &ClusterState<'_>, replicas: &[NodeId]) -> Option<PartitionRegistration> {
     let isr: Box<[NodeId]> = replicas.iter().copied().filter(|node| state.is_active_broker(*node)).collect();
     Some(PartitionRegistration {
         directories: replicas.iter().map(|node| state.default_directory(*node)).collect(),
         replicas: replicas.into(),
-        leader: Some(*isr.first()?),
+        leader: Some(*isr.iter().min_by_key(|node| state.is_in_maintenance(**node))?),
         isr,
         removing: [].into(),
         adding: [].into(),

@@ -85,7 +85,7 @@ fn reassign(
     let id = PartitionId { topic: topic.id, index };
     match &target.replicas {
         None => cancel(state, name, id, partition),
-        Some(replicas) => begin(state, id, partition, &nodes(replicas), may_change_factor),
+        Some(replicas) => begin(state, name, id, partition, &nodes(replicas), may_change_factor),
     }
 }
 
@@ -117,21 +117,21 @@ fn cancel(
 
 fn begin(
     state: &ClusterState<'_>,
+    name: &str,
     id: PartitionId,
     partition: &PartitionRegistration,
     target: &[NodeId],
     may_change_factor: bool,
 ) -> ApiResult<Option<MetadataRecord>> {
     check_chosen_replicas(state, target, None)?;
-    if !may_change_factor {
-        // During a reassignment, the replicas that will remain count.
-        let removed = partition.replicas.iter().filter(|node| partition.removing.contains(node)).count();
-        let (from, to) = (partition.replicas.len() - removed, target.len());
-        if from != to {
-            let message = format!("The replication factor is changed from {from} to {to}");
-            return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, message));
-        }
+    // During a reassignment, the replicas that will remain count.
+    let removed = partition.replicas.iter().filter(|node| partition.removing.contains(node)).count();
+    let (from, to) = (partition.replicas.len() - removed, target.len());
+    if from != to && !may_change_factor {
+        let message = format!("The replication factor is changed from {from} to {to}");
+        return Err(ApiError::new(ErrorCode::InvalidReplicationFactor, message));
     }
+    state.rules.enforce(name, |policy| policy.check_replicas(Some(from), to))?;
     let next = replica_moves::begin(&partition.replicas, target);
     Ok(state.change_partition(id, partition, |target| {
         target.replicas = next.replicas;

@@ -1,5 +1,7 @@
 //! Shared by the tests: the options of the recorded controller of Kafka, and a reader for the recordings.
 
+pub mod bench;
+
 use base::{Monotonic, NodeId, Now, Uuid, WallMillis};
 use image::{FeatureRange, MetadataRecord, MetadataVersion};
 use pollux_controller::{Choices, ControllerOptions, bootstrap_records};

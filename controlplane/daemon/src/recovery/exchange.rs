@@ -133,7 +133,7 @@ mod tests {
     use base::{NodeId, Now, Uuid};
 
     fn steps(cluster_id: &str) -> Vec<Step> {
-        node::format_steps(cluster_id, NodeId(1), Uuid(700), &[], Now::default())
+        node::format_steps(cluster_id, NodeId(1), Uuid(700), &Default::default(), Now::default())
     }
 
     fn old_directory() -> tempfile::TempDir {

@@ -59,7 +59,14 @@ impl NewQuorumFiles {
     pub fn of_observer(directory: &Path, cluster_id: &str) -> Result<NewQuorumFiles, DaemonError> {
         let meta = read_meta(directory)?.ok_or_else(|| DaemonError::Missing(directory.to_owned()))?;
         let now = Clock::start().now();
-        Ok(NewQuorumFiles(node::format_member_steps(cluster_id, meta.node_id, meta.directory_id, &[], &[], now)))
+        Ok(NewQuorumFiles(node::format_member_steps(
+            cluster_id,
+            meta.node_id,
+            meta.directory_id,
+            &[],
+            &Default::default(),
+            now,
+        )))
     }
 }
 

@@ -2,14 +2,15 @@
 
 use balancer::BrokerRole;
 use base::{BrokerEpoch, Monotonic, NodeId};
-use image::{MetadataImage, Resource};
+use controller::IndexedImage;
+use image::Resource;
 use settings::BalanceSettings;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A new controller counts each absence from zero, so it never acts too early.
 #[derive(Default)]
 pub(super) struct Roster {
-    /// `Kept` is a broker that may be restarting, and `Emptied` one that has stayed away.
+    /// `Kept` is a broker that may be restarting or is in maintenance, and `Emptied` one that has stayed away.
     roles: BTreeMap<i32, BrokerRole>,
     /// Since when each run of a broker is away. An unregistered broker has no epoch.
     away: BTreeMap<(i32, Option<BrokerEpoch>), Monotonic>,
@@ -17,7 +18,8 @@ pub(super) struct Roster {
 
 impl Roster {
     /// Returns true if a role has changed.
-    pub fn update(&mut self, image: &MetadataImage, settings: &BalanceSettings, now: Monotonic) -> bool {
+    pub fn update(&mut self, state: &IndexedImage, settings: &BalanceSettings, now: Monotonic) -> bool {
+        let image = state.image();
         let before = std::mem::take(self);
         for id in image.cluster.brokers.keys().map(|id| id.0).chain(settings.balanced_brokers.iter().copied()) {
             let broker = image.cluster.broker(NodeId(id));
@@ -27,12 +29,15 @@ impl Roster {
             let run = (id, broker.map(|broker| broker.epoch));
             let since = before.away.get(&run).copied().unwrap_or(now);
             let is_away = !image.cluster.is_active(NodeId(id));
-            self.away.extend(is_away.then_some((run, since)));
-            let role = match is_away {
+            // A planned absence does not count. An unregistered broker will not return from it.
+            let is_in_maintenance = broker.is_some() && state.nodes_in_maintenance().contains(&NodeId(id));
+            let is_missed = is_away && !is_in_maintenance;
+            self.away.extend(is_missed.then_some((run, since)));
+            let role = match is_missed {
                 true if now >= since + settings.absence => BrokerRole::Emptied,
                 _ if is_cordoned => BrokerRole::Cordoned,
-                true => BrokerRole::Kept,
-                false => BrokerRole::Open,
+                _ if is_away || is_in_maintenance => BrokerRole::Kept,
+                _ => BrokerRole::Open,
             };
             self.roles.insert(id, role);
         }

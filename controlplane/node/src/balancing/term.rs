@@ -71,7 +71,7 @@ impl Term {
             self.roster = Roster::default();
             self.held_back = 0;
         }
-        if !settings.is_automatic || self.roster.update(state.image(), &settings, now) {
+        if !settings.is_automatic || self.roster.update(state, &settings, now) {
             planner.abandon(node.sockets, node.relay_orders);
             self.pause = FIRST_PAUSE.min(settings.absence / 4);
             self.plan_at = now + self.pause;

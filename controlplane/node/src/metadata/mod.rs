@@ -2,6 +2,7 @@
 
 pub(crate) mod effective_settings;
 pub(crate) mod features;
+pub(crate) mod initial;
 pub(crate) mod pipeline;
 mod quorum_config;
 pub(crate) mod start_error;

@@ -1,7 +1,8 @@
 //! Formats the metadata directory of a new node, and builds the metadata pipeline from the files of a formatted one.
 
 use crate::events::ControlPlaneOptions;
-use crate::metadata::features::{highest_levels, supported_features};
+use crate::metadata::features::supported_features;
+use crate::metadata::initial::InitialMetadata;
 use crate::metadata::pipeline::MetadataPipeline;
 use crate::metadata::quorum_config::{milliseconds, quorum_config, sole_voter};
 use crate::metadata::start_error::ControlPlaneStartError;
@@ -10,13 +11,11 @@ use crate::security::rules::Rules;
 use base::{NodeId, Now, Random, Uuid};
 use bytes::Bytes;
 use controller::{Controller, ControllerOptions};
-use image::{FeatureRange, MetadataDelta, MetadataImage, MetadataRecord, MetadataVersion};
-use link::ScramCredential;
+use image::{FeatureRange, MetadataDelta, MetadataImage, MetadataRecord};
 use quorum::{
     DirectoryReader, KRaftVersionRange, LoadReport, Quorum, QuorumFormatOptions, QuorumLoadError, ReplicaKey, Step,
     Voter, VoterEndpoint, VoterSet,
 };
-use sasl::ScramMechanism;
 use settings::SecurityProtocol;
 use wire::MetadataRecordKind;
 
@@ -40,24 +39,16 @@ impl InitialVoter {
     }
 }
 
-/// A SCRAM user that a new cluster starts with.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InitialUser {
-    pub name: String,
-    pub mechanism: ScramMechanism,
-    pub credential: ScramCredential,
-}
-
 /// The steps that format an empty directory for a cluster of one node. `directory_id` is the id of that directory.
 pub fn format_steps(
     cluster_id: &str,
     node_id: NodeId,
     directory_id: Uuid,
-    users: &[InitialUser],
+    initial: &InitialMetadata,
     now: Now,
 ) -> Vec<Step> {
     let voters = VoterSet::new([sole_voter(ReplicaKey { id: node_id, directory: Some(directory_id) })]);
-    format_with(cluster_id, node_id, directory_id, voters, users, now)
+    format_with(cluster_id, node_id, directory_id, voters, initial, now)
 }
 
 /// The steps that format an empty directory for one of several nodes. Without `voters`, the node takes them from
@@ -67,10 +58,17 @@ pub fn format_member_steps(
     node_id: NodeId,
     directory_id: Uuid,
     voters: &[InitialVoter],
-    users: &[InitialUser],
+    initial: &InitialMetadata,
     now: Now,
 ) -> Vec<Step> {
-    format_with(cluster_id, node_id, directory_id, VoterSet::new(voters.iter().map(InitialVoter::as_voter)), users, now)
+    format_with(
+        cluster_id,
+        node_id,
+        directory_id,
+        VoterSet::new(voters.iter().map(InitialVoter::as_voter)),
+        initial,
+        now,
+    )
 }
 
 fn format_with(
@@ -78,16 +76,15 @@ fn format_with(
     node_id: NodeId,
     directory_id: Uuid,
     voters: VoterSet,
-    users: &[InitialUser],
+    initial: &InitialMetadata,
     now: Now,
 ) -> Vec<Step> {
-    let users = users.iter().map(|user| image::scram_record(&user.name, user.mechanism.code(), &user.credential));
     let options = QuorumFormatOptions {
         cluster_id: cluster_id.to_owned(),
         node_id,
         directory_id,
         voters,
-        bootstrap: own_bootstrap().into_iter().chain(users).map(|record| record.encode()).collect(),
+        bootstrap: initial.records().iter().map(MetadataRecord::encode).collect(),
     };
     quorum::format_directory(&options, now)
 }
@@ -173,16 +170,11 @@ fn controller_options(
     }
 }
 
-/// The first records of a new cluster.
-fn own_bootstrap() -> Vec<MetadataRecord> {
-    controller::bootstrap_records(MetadataVersion::LATEST, &highest_levels())
-}
-
 /// Decodes the records that a formatting tool has left for the first controller, or returns those of `format_steps` if
 /// there are none. Fails if this version does not support them.
 fn read_bootstrap(records: &[Bytes]) -> Result<Vec<MetadataRecord>, String> {
     if records.is_empty() {
-        return Ok(own_bootstrap());
+        return Ok(InitialMetadata::default().records());
     }
     let decode = |bytes: &Bytes| {
         MetadataRecord::decode(bytes).map_err(|error| format!("a bootstrap record cannot be decoded: {error}"))
@@ -209,9 +201,9 @@ mod tests {
 
     #[test]
     fn the_records_of_formatting_are_read_back() {
-        let encoded: Vec<Bytes> = own_bootstrap().iter().map(MetadataRecord::encode).collect();
-        assert_eq!(read_bootstrap(&encoded).unwrap(), own_bootstrap());
-        assert_eq!(read_bootstrap(&[]).unwrap(), own_bootstrap());
+        let encoded: Vec<Bytes> = InitialMetadata::default().records().iter().map(MetadataRecord::encode).collect();
+        assert_eq!(read_bootstrap(&encoded).unwrap(), InitialMetadata::default().records());
+        assert_eq!(read_bootstrap(&[]).unwrap(), InitialMetadata::default().records());
         assert!(read_bootstrap(&[Bytes::from_static(b"?")]).is_err());
     }
 

@@ -166,7 +166,8 @@ fn what_cannot_be_recovered_is_refused() {
     let worn = log_with(PartitionRecord { leader_epoch: i32::MAX - 5, ..partition(&[3], &[3], &[]) });
     assert_eq!(refusal(&worn, &[]), RecoveryRefusal::Exhausted);
     assert_eq!(refusal(&worn, &[9]), RecoveryRefusal::UnknownBroker { unknown: NodeId(9), known: vec![1, 2, 3, 4] });
-    let formatted = read(&crate::metadata::startup::format_steps("c", NodeId(3), Uuid(300), &[], Now::default()));
+    let formatted =
+        read(&crate::metadata::startup::format_steps("c", NodeId(3), Uuid(300), &Default::default(), Now::default()));
     assert_eq!(refusal(&formatted, &[]), RecoveryRefusal::EmptyLog);
 }
 

@@ -59,7 +59,14 @@ pub fn member_options(id: i32, settings: &[&str]) -> ControlPlaneOptions {
 
 pub fn member_disk(id: i32, voters: &[InitialVoter]) -> MemoryDisk {
     let mut disk = MemoryDisk::default();
-    disk.files.apply(&format_member_steps(CLUSTER, NodeId(id), Uuid(0x5000 + id as u128), voters, &[], Now::default()));
+    disk.files.apply(&format_member_steps(
+        CLUSTER,
+        NodeId(id),
+        Uuid(0x5000 + id as u128),
+        voters,
+        &Default::default(),
+        Now::default(),
+    ));
     disk
 }
 

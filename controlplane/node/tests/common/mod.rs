@@ -31,7 +31,7 @@ pub fn options(overrides: &[&str]) -> ControlPlaneOptions {
 
 pub fn formatted() -> MemoryDisk {
     let mut disk = MemoryDisk::default();
-    disk.files.apply(&format_steps(CLUSTER, NODE, Uuid(0x5000), &[], Now::default()));
+    disk.files.apply(&format_steps(CLUSTER, NODE, Uuid(0x5000), &Default::default(), Now::default()));
     disk
 }
 

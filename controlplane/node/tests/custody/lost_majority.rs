@@ -39,7 +39,17 @@ pub(crate) fn founder_disk(source: &MemoryDisk, id: i32, lost: &[i32], lowers_mi
 
 fn joined_disk(old: &MemoryDisk, id: i32) -> MemoryDisk {
     let directory = Uuid(0x5000 + id as u128);
-    with_files(old, &format_member_steps(&NEW_CLUSTER.to_string(), NodeId(id), directory, &[], &[], Default::default()))
+    with_files(
+        old,
+        &format_member_steps(
+            &NEW_CLUSTER.to_string(),
+            NodeId(id),
+            directory,
+            &[],
+            &Default::default(),
+            Default::default(),
+        ),
+    )
 }
 
 pub(crate) fn in_new_cluster(mut plane: Plane) -> Plane {

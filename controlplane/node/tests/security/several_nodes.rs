@@ -7,7 +7,7 @@ use crate::common::disk::MemoryDisk;
 use crate::log::{change, logged, logged_and_audited, setting};
 use access::{AclOperation, AclResource};
 use base::{NodeId, Now, Uuid};
-use pollux_node::{ExitReason, InitialUser, format_member_steps, stored_image};
+use pollux_node::{ExitReason, InitialMetadata, InitialUser, format_member_steps, stored_image};
 use sasl::ScramMechanism;
 use std::time::Duration;
 use wire::ErrorCode;
@@ -107,7 +107,8 @@ fn the_password_of_formatting_counts_only_until_it_is_changed() {
     for id in 1..=3 {
         let mut disk = MemoryDisk::default();
         let directory = Uuid(0x5000 + id as u128);
-        disk.files.apply(&format_member_steps(CLUSTER, NodeId(id), directory, &[], &users, Now::default()));
+        let initial = InitialMetadata::with_users(&users);
+        disk.files.apply(&format_member_steps(CLUSTER, NodeId(id), directory, &[], &initial, Now::default()));
         cluster.start(id, member_options(id, &SECURED), disk).connect(plane_of(id));
     }
     assert_eq!(salt(cluster.node(2)), b"first");

@@ -13,7 +13,7 @@ use crate::drives::configured::ConfiguredDrives;
 use crate::node_ids::{NodeIds, random_cluster_id};
 use crate::start_error::StartError;
 use base::{NodeId, Uuid};
-use daemon::InitialVoter;
+use daemon::{InitialFeatures, InitialVoter};
 use settings::{GivenClusterId, NodeConfig};
 
 const MANUAL: &str = "controlplane/pollux/docs/cluster.md";
@@ -23,13 +23,15 @@ pub struct NewMember {
     pub ids: NodeIds,
     /// Empty if the settings name the voters, or if the node is an observer.
     pub voters: Vec<InitialVoter>,
+    /// They count only if this node becomes the first active controller of a new cluster.
+    pub features: InitialFeatures,
 }
 
 impl NewMember {
     /// A member that is no initial controller.
     pub fn of_cluster(cluster_id: &str) -> Result<NewMember, StartError> {
         let ids = NodeIds { cluster_id: cluster_id.to_owned(), directory_id: Uuid::random(&mut random()?) };
-        Ok(NewMember { ids, voters: Vec::new() })
+        Ok(NewMember { ids, voters: Vec::new(), features: InitialFeatures::default() })
     }
 
     /// What the arguments of `pollux format` ask for. `None` for a lone node.
@@ -126,8 +128,26 @@ fn standalone_voter(config: &NodeConfig, directory_id: Uuid) -> Result<InitialCo
     Ok(InitialController { node: NodeId(config.node.id), address: listener.advertised.clone(), directory_id })
 }
 
+/// What a start does with the data directory.
+pub enum FirstStart<'a> {
+    /// The node is formatted, or has no peers.
+    Runs,
+    /// It formats the node as an observer of this cluster.
+    Joins(&'a GivenClusterId),
+    /// It refuses with this reason, until the operator has formatted the empty directory.
+    AwaitsFormat(String),
+}
+
 /// The cluster that a start would join as a new observer. `None` if the node is formatted or has no peers.
 pub fn cluster_to_join(config: &NodeConfig) -> Result<Option<&GivenClusterId>, StartError> {
+    match first_start(config)? {
+        FirstStart::Runs => Ok(None),
+        FirstStart::Joins(cluster_id) => Ok(Some(cluster_id)),
+        FirstStart::AwaitsFormat(reason) => Err(StartError::Invalid(reason)),
+    }
+}
+
+pub fn first_start(config: &NodeConfig) -> Result<FirstStart<'_>, StartError> {
     let cluster = config.broker.cluster();
     let data = &config.data.directory;
     if let Some(server) = unbound_server(&cluster).filter(|_| config.node.cluster_id.is_some())
@@ -139,20 +159,25 @@ pub fn cluster_to_join(config: &NodeConfig) -> Result<Option<&GivenClusterId>, S
         );
     }
     if !cluster.has_peers || device::is_formatted(config)? {
-        return Ok(None);
+        return Ok(FirstStart::Runs);
     }
     let devices = ConfiguredDrives::of(config)?.devices();
-    let reason = if daemon::has_run(&controlplane_path(data)) || devices.iter().any(device::exists) {
-        "but it has other data of a node. Put its controlplane directory back, or replace the node"
-    } else if cluster.voter(NodeId(config.node.id)).is_some() {
-        "and a start never formats a voter. For a new cluster, run `pollux format --cluster-id ID` with the same \
-         options on each voter. A voter that has lost its data needs more care"
-    } else if config.node.cluster_id.is_none() {
-        "and the settings name other nodes. To join their cluster as an observer, give its id with --cluster-id. To \
-         found a cluster, run `pollux format` on each voter. If this node is alone, name it as localhost in \
-         controller.quorum.bootstrap.servers"
-    } else {
-        return Ok(config.node.cluster_id.as_ref());
+    let unformatted = |reason: &str| format!("{} is not formatted, {reason}; see {MANUAL}", data.display());
+    if daemon::has_run(&controlplane_path(data)) || devices.iter().any(device::exists) {
+        let reason = "but it has other data of a node. Put its controlplane directory back, or replace the node";
+        return Err(StartError::Invalid(unformatted(reason)));
+    }
+    let reason = match &config.node.cluster_id {
+        _ if cluster.voter(NodeId(config.node.id)).is_some() => {
+            "and a start never formats a voter. For a new cluster, run `pollux format --cluster-id ID` with the same \
+             options on each voter. A voter that has lost its data needs more care"
+        }
+        None => {
+            "and the settings name other nodes. To join their cluster as an observer, give its id with --cluster-id. \
+             To found a cluster, run `pollux format` on each voter. If this node is alone, name it as localhost in \
+             controller.quorum.bootstrap.servers"
+        }
+        Some(cluster_id) => return Ok(FirstStart::Joins(cluster_id)),
     };
-    Err(StartError::Invalid(format!("{} is not formatted, {reason}; see {MANUAL}", data.display())))
+    Ok(FirstStart::AwaitsFormat(unformatted(reason)))
 }

@@ -3,6 +3,7 @@
 pub mod id_inquiry;
 pub mod ignored_id;
 pub mod initial_controller;
+pub mod initial_features;
 pub mod joining;
 pub mod launcher;
 mod local_nodes;

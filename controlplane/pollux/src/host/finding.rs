@@ -13,6 +13,8 @@ pub(super) enum Severity {
     Exposed,
     /// The node works, but without some of its replicas.
     Degraded,
+    /// The node starts once it is formatted.
+    Unformatted,
     /// The node does not start, or cannot serve its clients.
     Obstacle,
 }
@@ -29,13 +31,17 @@ impl HostFinding {
         HostFinding { severity, subject: subject.to_owned(), text }
     }
 
-    /// What `start_obstacles` has found.
+    /// The obstacles that `rehearse_start` has found.
     pub fn of_start(obstacles: Vec<String>) -> Vec<HostFinding> {
         let finding = |severity, text| HostFinding { severity, subject: "start".to_owned(), text };
         if obstacles.is_empty() {
             return vec![finding(Severity::Fine, "the CPUs, addresses and data of the node are usable".to_owned())];
         }
         obstacles.into_iter().map(|text| finding(Severity::Obstacle, text)).collect()
+    }
+
+    pub fn of_awaited_format(reason: String) -> HostFinding {
+        HostFinding::new("format", (Severity::Unformatted, reason))
     }
 
     pub fn of_exposure(warning: String) -> HostFinding {
@@ -55,7 +61,7 @@ impl fmt::Display for HostFinding {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let word = match self.severity {
             Severity::Fine => "ok",
-            Severity::Slow | Severity::Exposed | Severity::Degraded => "advice",
+            Severity::Slow | Severity::Exposed | Severity::Degraded | Severity::Unformatted => "advice",
             Severity::Obstacle => "PROBLEM",
         };
         write!(out, "{word:8}{}: {}", self.subject, self.text)

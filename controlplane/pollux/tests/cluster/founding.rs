@@ -23,7 +23,10 @@ fn a_start_never_creates_a_voter() {
     for command in ["start", "controlplane", "dataplane", &format!("start --cluster-id {CLUSTER_ID}")] {
         assert_refused(&format!("{command} {fixed}"), data, "a start never formats a voter");
     }
-    assert!(pollux(&format!("doctor {fixed}"), data).out.contains("a start never formats a voter"));
+    for (settings, advice) in [(&fixed, "a start never formats a voter"), (&dynamic, "give its id with --cluster-id")] {
+        let doctor = pollux(&format!("doctor {settings}"), data);
+        assert!(doctor.success && doctor.out.contains(advice), "it works before the format: {doctor:?}");
+    }
     assert_refused(&format!("start {dynamic}"), data, "give its id with --cluster-id");
 
     assert_succeeds(&format!("format {fixed} --cluster-id {CLUSTER_ID}"), data);

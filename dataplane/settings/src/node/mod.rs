@@ -13,6 +13,7 @@ pub(crate) mod internal_replicas;
 pub(crate) mod kafka_settings;
 pub(crate) mod listener_list;
 pub(crate) mod listeners;
+pub(crate) mod maintenance;
 pub(crate) mod moved_listener;
 pub(crate) mod options;
 pub(crate) mod port_device;

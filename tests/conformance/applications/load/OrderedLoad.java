@@ -202,10 +202,11 @@ public final class OrderedLoad {
             progress.add(watch.committed);
         });
         readers.forEach(Thread::start);
-        // A `w` asks for the longest wait of a write since the last `w`. Other bytes ask for the progress of all partitions.
+        // A `w` asks for the longest wait of a write since the last `w`, and an `f` for the failed transactions since the last `f`.
+        // Other bytes ask for the progress of all partitions.
         for (int question; (question = System.in.read()) >= 0; ) {
-            if (question == 'w') {
-                System.out.println(load.longestWaitMs.getAndSet(0));
+            if (question == 'w' || question == 'f') {
+                System.out.println((question == 'w' ? load.longestWaitMs : copy.failed).getAndSet(0));
                 continue;
             }
             System.out.println(progress.stream().flatMap(counts -> IntStream.range(0, counts.length()).mapToObj(counts::get)).toList());

@@ -4,6 +4,7 @@
 import java.nio.ByteBuffer;
 import java.util.HashMap;
 import java.util.Map;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.atomic.AtomicLongArray;
 import java.util.concurrent.locks.LockSupport;
 import org.apache.kafka.clients.consumer.ConsumerRecords;
@@ -26,6 +27,8 @@ final class TransactionalCopy {
     private final String output;
     /** The records of each partition whose copies are committed. */
     final AtomicLongArray copied;
+    /** The transactions that an error has ended. */
+    final AtomicLong failed = new AtomicLong();
     private long commits;
     private long aborts;
     private long endedProducers;
@@ -102,6 +105,7 @@ final class TransactionalCopy {
             return Outcome.COMMITTED;
         } catch (KafkaException failure) {
             failure.printStackTrace();
+            failed.incrementAndGet();
             // If the producer cannot go on for another reason, the abort throws too, which ends the run.
             return deposedKafka.hasCaused(failure, producer) ? Outcome.PRODUCER_ENDED : Outcome.MUST_ABORT;
         }

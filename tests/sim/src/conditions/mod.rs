@@ -7,6 +7,7 @@ pub mod full_namespaces;
 mod greedy;
 pub mod late_requests;
 pub mod logins;
+pub mod maintenance;
 pub mod operator;
 mod permits;
 pub mod ports;

@@ -52,4 +52,5 @@ pub const PARTS: &[PartKind] = &[
     part!(features::damage: Damage, LostDevices),
     part!(features::drives: Drives),
     part!(features::tier: Tiering),
+    part!(conditions::maintenance: Maintenance),
 ];

@@ -123,7 +123,10 @@ impl LostMajority {
         for node in node_ids(&NODES).into_iter().filter(|node| *node != founder) {
             let directory = Uuid::random(&mut self.random);
             let machine = &mut world.machines[index_of(node)];
-            machine.change_quorum(&cluster_id, &node::format_member_steps(&cluster_id, node, directory, &[], &[], now));
+            machine.change_quorum(
+                &cluster_id,
+                &node::format_member_steps(&cluster_id, node, directory, &[], &Default::default(), now),
+            );
             if request.lost_brokers.contains(&node) {
                 machine.wipe_metadata(directory, time);
                 machine.replace_drive(&world.scenario, 0, directory, time);

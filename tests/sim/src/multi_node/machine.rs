@@ -467,7 +467,7 @@ impl Machine {
             self.id,
             directory,
             &[],
-            &self.initial_users,
+            &node::InitialMetadata::with_users(&self.initial_users),
             self.clock.read(time),
         );
         self.control.replace_disk(MetadataDisk::formatted(&steps));

@@ -373,7 +373,8 @@ impl ClusterScenario {
         };
         let stores_voters = !self.has_static_voters && self.voters.contains(&node);
         let voters: Vec<InitialVoter> = self.voters.iter().filter(|_| stores_voters).map(voter).collect();
-        node::format_member_steps(CLUSTER, node, directory_of(node), &voters, self.security.initial_users(), now)
+        let initial = node::InitialMetadata::with_users(self.security.initial_users());
+        node::format_member_steps(CLUSTER, node, directory_of(node), &voters, &initial, now)
     }
 }
 

@@ -1,18 +1,16 @@
 //! Changes the voters. Each attempt first looks at the quorum, so a change can be repeated. Each function returns false if
 //! the quorum was already as it should be.
 
-use super::members::{ControllerEndpoint, QuorumMembers, quorum_members};
+use super::members::{ControllerEndpoint, FETCH_WAIT, QuorumMembers, quorum_members};
 use crate::cluster::{Cluster, Target};
 use crate::error::{ClientError, ErrorKind, Result, Subject, check};
 use base::Uuid;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use wire::ErrorCode;
 use wire::messages::add_raft_voter_request::Listener;
 use wire::messages::update_features_request::FeatureUpdateKey;
 use wire::messages::{AddRaftVoterRequest, RemoveRaftVoterRequest, UpdateFeaturesRequest};
 
-/// A leader holds a fetch this long, and counts it again when it answers. So a voter seems to fetch after its death.
-const FETCH_WAIT: Duration = Duration::from_millis(500);
 const UPGRADE_ADVICE: &str = "all voters must run, with a release that can change voters; see `pollux cluster quorum`";
 
 #[derive(Clone, Debug)]

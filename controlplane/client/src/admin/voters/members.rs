@@ -6,10 +6,17 @@ use crate::config::address::Address;
 use crate::error::Result;
 use base::Uuid;
 use serde::{Serialize, Serializer};
+use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use wire::messages::describe_quorum_response::ReplicaState;
+
+/// A leader holds a fetch this long, and counts it again when it answers. So a voter seems to fetch after its death.
+pub(super) const FETCH_WAIT: Duration = Duration::from_millis(500);
+/// A voter that runs has fetched several times by then.
+const FOLLOWING_WAIT: Duration = Duration::from_secs(3);
+const BETWEEN_LOOKS: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Debug, Serialize)]
 pub struct QuorumMembers {
@@ -122,4 +129,20 @@ pub fn quorum_members(cluster: &mut Cluster) -> Result<QuorumMembers> {
         voters,
         observers,
     })
+}
+
+/// The voters that certainly run now, and have all committed metadata. It takes a moment to find that out.
+pub(crate) fn following_voters(cluster: &mut Cluster) -> Result<BTreeSet<i32>> {
+    let began = Instant::now();
+    let mut following = BTreeSet::new();
+    loop {
+        let quorum = quorum_members(cluster)?;
+        let follows = |voter: &&QuorumMember| voter.lag == 0 && voter.has_fetched_since(began + FETCH_WAIT);
+        following.extend(quorum.voters.iter().filter(follows).map(|voter| voter.id));
+        following.insert(quorum.leader);
+        if quorum.voters.iter().all(|voter| following.contains(&voter.id)) || began.elapsed() >= FOLLOWING_WAIT {
+            return Ok(following);
+        }
+        std::thread::sleep(BETWEEN_LOOKS);
+    }
 }

@@ -3,6 +3,8 @@
 mod balancing;
 mod drives;
 mod health;
+mod maintenance;
+mod may_stop;
 mod settings;
 mod unregister;
 mod voters;
@@ -27,6 +29,10 @@ enum ClusterCommand {
     Nodes,
     /// List the drives of the brokers with their space, replicas and running moves.
     Drives(drives::Drives),
+    /// Take the leaderships off a node for a restart, or give them back.
+    Maintenance(maintenance::Maintenance),
+    /// Check whether a node may stop now without an outage. The exit code is 0 only if it may.
+    MayStop(may_stop::MayStop),
     /// List the voters and observers of the metadata log, with their directory ids.
     #[command(after_help = "Examples:\n  pollux cluster quorum\n  pollux cluster quorum --json | jq -r .cluster_id")]
     Quorum,
@@ -63,6 +69,8 @@ impl ClusterArgs {
             ClusterCommand::Nodes => health::list_nodes(&mut self.context),
             ClusterCommand::Drives(drives) => drives.run(&mut self.context),
             ClusterCommand::Uncordon(uncordon) => uncordon.run(&mut self.context),
+            ClusterCommand::Maintenance(maintenance) => maintenance.run(&mut self.context),
+            ClusterCommand::MayStop(check) => check.run(&self.context),
             ClusterCommand::Quorum => voters::show_quorum(&mut self.context),
             ClusterCommand::AddVoter(addition) => addition.run(&mut self.context),
             ClusterCommand::RemoveVoter(removal) => removal.run(&mut self.context),

@@ -7,7 +7,7 @@ use client::{SettingChange, SettingEntry, SettingsOwner};
 
 const LISTING_ADVICE: &str = "see `pollux cluster settings show --all`";
 /// A broker lists settings that begin like this only while they are set.
-const UNLISTED: [&str; 7] = [
+const UNLISTED: [&str; 14] = [
     "balance.absence.ms",
     "balance.auto",
     "balance.throttle.bytes",
@@ -15,6 +15,13 @@ const UNLISTED: [&str; 7] = [
     "leader.replication.throttled.rate",
     "follower.replication.throttled.rate",
     "replica.alter.log.dirs.io.max.bytes.per.second",
+    "topic.policy.exempt.pattern",
+    "topic.policy.name.pattern",
+    "topic.policy.partitions.max",
+    "topic.policy.partitions.min",
+    "topic.policy.replicas.max",
+    "topic.policy.replicas.min",
+    "topic.policy.settings",
 ];
 
 #[derive(clap::Args, Debug)]

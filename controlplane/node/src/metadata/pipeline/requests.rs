@@ -2,10 +2,11 @@
 
 use super::{MetadataPipeline, Uncommitted};
 use crate::security::audit::record_changes;
-use base::Now;
 use base::health::IllNode;
+use base::{NodeId, Now};
 use controller::{ControllerOutcome, RequestContext, Requester};
 use quorum::protocol::describe_quorum_response;
+use settings::MAINTENANCE_TAG;
 use wire::messages::DescribeQuorumRequest;
 use wire::{ApiKey, RequestKind, ResponseKind};
 
@@ -93,6 +94,11 @@ pub(crate) fn quorum_description(
     if request.unknown_tags.iter().any(|(tag, _)| *tag == IllNode::TAG) {
         let lines: String = metadata.controller.ill_nodes().iter().map(|case| case.to_line()).collect();
         response.unknown_tags.push(IllNode::TAG, lines.into());
+    }
+    if request.unknown_tags.iter().any(|(tag, _)| *tag == MAINTENANCE_TAG) {
+        let nodes: Vec<String> =
+            metadata.controller.state().nodes_in_maintenance().iter().map(NodeId::to_string).collect();
+        response.unknown_tags.push(MAINTENANCE_TAG, nodes.join(",").into());
     }
     response.into()
 }

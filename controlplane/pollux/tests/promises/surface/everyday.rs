@@ -30,6 +30,10 @@ const SUCCESSES: &[(&str, &str)] = &[
     ("group delete", "g"),
     ("topic trim", "t --before end"),
     ("cluster nodes", ""),
+    ("cluster maintenance start", "1"),
+    ("cluster maintenance list", ""),
+    ("cluster may-stop", "1 --accept-unavoidable"),
+    ("cluster maintenance end", "1"),
     ("cluster drives", ""),
     ("cluster uncordon", "1"),
     ("cluster quorum", ""),
@@ -61,6 +65,9 @@ const ENDINGS: &[&str] = &[
     "group delete MISSING --if-exists",
     "group seek MISSING --to nonsense",
     "user delete MISSING",
+    "cluster may-stop 1",
+    "cluster may-stop 7",
+    "cluster maintenance start 7",
 ];
 
 /// A record with text, and one with other bytes.

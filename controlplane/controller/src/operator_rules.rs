@@ -1,0 +1,41 @@
+//! What the operator demands of the controller through settings that Kafka lacks.
+
+use crate::error::{ApiError, ApiResult};
+use base::NodeId;
+use image::{MetadataImage, Resource};
+use settings::{BrokerSettings, PolicyViolation, TopicPolicy, node_in_maintenance};
+use std::collections::BTreeSet;
+use wire::ErrorCode;
+
+#[derive(Debug)]
+pub(crate) struct OperatorRules {
+    policy: TopicPolicy,
+    in_maintenance: BTreeSet<NodeId>,
+}
+
+impl OperatorRules {
+    /// `settings` are those that the image puts in force on this node.
+    pub fn of(image: &MetadataImage, settings: &BrokerSettings) -> OperatorRules {
+        let stored = image.overrides(&Resource::broker_default()).into_iter().flat_map(|defaults| defaults.keys());
+        OperatorRules {
+            policy: TopicPolicy::of(settings),
+            in_maintenance: stored.filter_map(|name| node_in_maintenance(name)).collect(),
+        }
+    }
+
+    pub fn in_maintenance(&self) -> &BTreeSet<NodeId> {
+        &self.in_maintenance
+    }
+
+    /// Runs `check`, unless the policy spares the topic. The nodes cannot work without their internal topics.
+    pub fn enforce(
+        &self,
+        topic: &str,
+        check: impl FnOnce(&TopicPolicy) -> Result<(), PolicyViolation>,
+    ) -> ApiResult<()> {
+        if base::is_internal_topic(topic) || topic == tier_link::TIER_TOPIC || self.policy.is_exempt(topic) {
+            return Ok(());
+        }
+        check(&self.policy).map_err(|violation| ApiError::new(ErrorCode::PolicyViolation, violation.to_string()))
+    }
+}
