@@ -27,7 +27,7 @@ package-image() {
 image-system() {
     mkdir -p "$root"/{etc/{pollux,kafka/secrets,ssl/certs},mnt/shared/config,var/lib/dpkg/status.d}
     # Any user id can write here. Compose files for apache/kafka often name the last of these folders.
-    install -d -m 1777 "$root"/{tmp,mnt/tier,var/lib/pollux,var/lib/kafka/data}
+    install -d -m 1777 "$root"/{tmp,var/tmp,mnt/tier,var/lib/pollux,var/lib/kafka/data}
     printf '%s\n' root:x:0:0::/:/sbin/nologin pollux:x:1000:1000::/var/lib/pollux:/sbin/nologin >"$root/etc/passwd"
     printf '%s\n' root:x:0: pollux:x:1000: >"$root/etc/group"
     echo "hosts: files dns" >"$root/etc/nsswitch.conf"
@@ -40,8 +40,13 @@ image-system() {
 
 image-libraries() {
     local libraries library patterns=() packages package
-    libraries=$(LD_LIBRARY_PATH=$system_libraries ldd "$root/usr/bin/pollux" | grep -o '/[^ ]*')
-    for library in $libraries; do
+    # Pollux loads this one at run time, so ldd does not see it.
+    local kerberos="$system_libraries/libgssapi_krb5.so.2"
+    [[ -f $kerberos ]] || fail "the kind image needs the library of Kerberos: apt install libgssapi-krb5-2"
+    libraries=$(for library in "$root/usr/bin/pollux" "$kerberos"; do
+        LD_LIBRARY_PATH=$system_libraries ldd "$library"
+    done | grep -o '/[^ ]*' | sort -u)
+    for library in $libraries "$kerberos"; do
         install -D "$library" "$root$library"
         # dpkg knows a library under /lib or under /usr/lib.
         patterns+=("*${library#/usr}")

@@ -56,7 +56,7 @@ use std::process::ExitCode;
 use tracing_appender::non_blocking::WorkerGuard;
 
 fn main() -> ExitCode {
-    let hidden = hide_own_secrets();
+    let hidden = hide_own_secrets().and_then(|()| security::kerberos_file::follow_java_option());
     // This also covers sockets from their first moment, and the files of DPDK and SPDK.
     rustix::process::umask(Mode::RWXG | Mode::RWXO);
     let cli = parse_command_line::<Cli>();

@@ -242,7 +242,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
                 (JobOwner::Sessions(request_id), _) => self.clients.on_job(core, request_id, work),
                 (JobOwner::HostOfLeader(leader), _) => self.storage.following().on_resolved(leader, work),
                 (JobOwner::Handshake, _) => self.clients.on_handshake_job(core, work),
-                (JobOwner::LoginAtLeader, _) => self.storage.following().on_login_job(core, work),
+                (JobOwner::LoginAtLeader { .. }, _) => self.storage.following().on_login_job(core, work),
                 (JobOwner::Cleaner, _) => self.storage.on_cleaner_job(work),
                 (JobOwner::CacheGrowth, _) => {
                     if self.storage.on_cache_job(work, core.mesh.cores()) {

@@ -28,10 +28,21 @@ pub enum JobClass {
     Background,
     /// A step of a TLS handshake. These jobs have threads of their own, so that strangers cannot delay other jobs.
     Handshake,
+    /// Kerberos checks a client's ticket, and may wait for files. These jobs have threads of their own.
+    TicketCheck,
+    /// A follower logs in with Kerberos, and may wait seconds for the KDC. These jobs have a thread of their own.
+    TicketRequest,
 }
 
 impl JobClass {
-    pub const ALL: [JobClass; 4] = [JobClass::Request, JobClass::Image, JobClass::Background, JobClass::Handshake];
+    pub const ALL: [JobClass; 6] = [
+        JobClass::Request,
+        JobClass::Image,
+        JobClass::Background,
+        JobClass::Handshake,
+        JobClass::TicketCheck,
+        JobClass::TicketRequest,
+    ];
 }
 
 /// Identifies a job of one core. The core chooses it.

@@ -23,6 +23,9 @@ pub struct HelperThreadsOptions {
     pub background_nice: i32,
     /// Threads for `JobClass::Handshake`, with the nice value `nice`. A node without TLS needs none.
     pub handshake_threads: usize,
+    /// The same for `JobClass::TicketCheck` and `JobClass::TicketRequest`. A node without Kerberos needs none.
+    pub ticket_check_threads: usize,
+    pub ticket_request_threads: usize,
     /// Jobs that one core can have at the helpers.
     pub capacity: usize,
     /// The CPUs of the threads. Empty for all CPUs that the process can use.
@@ -32,6 +35,8 @@ pub struct HelperThreadsOptions {
 const FOREGROUND: &[JobClass] = &[JobClass::Request, JobClass::Image];
 const BACKGROUND: &[JobClass] = &[JobClass::Background];
 const HANDSHAKES: &[JobClass] = &[JobClass::Handshake];
+const TICKET_CHECKS: &[JobClass] = &[JobClass::TicketCheck];
+const TICKET_REQUESTS: &[JobClass] = &[JobClass::TicketRequest];
 
 /// The finished job, or the panic that ended it.
 type Outcome = Result<Job, Box<dyn Any + Send>>;
@@ -79,12 +84,16 @@ impl HelperThreads {
     ) -> io::Result<(HelperThreads, Vec<ThreadedOffload>)> {
         assert!(options.threads > 0 && options.background_threads > 0, "each class of jobs has a thread");
         assert!(options.capacity > 0, "there is room for a job");
-        let foreground = (0..options.threads).map(|number| (FOREGROUND, options.nice, format!("helper-{number}")));
-        let background = (0..options.background_threads)
-            .map(|number| (BACKGROUND, options.background_nice, format!("background-{number}")));
-        let handshakes =
-            (0..options.handshake_threads).map(|number| (HANDSHAKES, options.nice, format!("handshake-{number}")));
-        let helpers: Vec<_> = foreground.chain(background).chain(handshakes).collect();
+        let mut helpers = Vec::new();
+        for (classes, count, nice, name) in [
+            (FOREGROUND, options.threads, options.nice, "helper"),
+            (BACKGROUND, options.background_threads, options.background_nice, "background"),
+            (HANDSHAKES, options.handshake_threads, options.nice, "handshake"),
+            (TICKET_CHECKS, options.ticket_check_threads, options.nice, "ticket-check"),
+            (TICKET_REQUESTS, options.ticket_request_threads, options.nice, "ticket-wait"),
+        ] {
+            helpers.extend((0..count).map(|number| (classes, nice, format!("{name}-{number}"))));
+        }
         let capacity = options.capacity;
         let queues = |core| CoreQueues {
             submitted: std::array::from_fn(|_| ArrayQueue::new(capacity)),
@@ -253,6 +262,8 @@ mod tests {
             background_threads: 2,
             background_nice: 5,
             handshake_threads: 1,
+            ticket_check_threads: 1,
+            ticket_request_threads: 1,
             capacity,
             cpus: vec![],
         }
@@ -281,7 +292,10 @@ mod tests {
         for (core, end) in ends.iter_mut().enumerate() {
             for i in 0..64 {
                 let answer = core as u64 * 1000 + i;
-                assert!(end.submit(JobClass::ALL[i as usize % 4], JobToken(i), call(move || answer)).is_ok());
+                assert!(
+                    end.submit(JobClass::ALL[i as usize % JobClass::ALL.len()], JobToken(i), call(move || answer))
+                        .is_ok()
+                );
             }
             assert!(end.submit(JobClass::Request, JobToken(99), call(|| 0)).is_err());
         }
@@ -336,6 +350,20 @@ mod tests {
         ends.iter_mut().for_each(|end| assert_eq!(drain(end, 1)[0].token, JobToken(0)));
     }
 
+    #[test]
+    fn a_job_that_waits_for_kerberos_delays_no_job_of_another_class() {
+        for stuck in [JobClass::TicketCheck, JobClass::TicketRequest] {
+            let (_threads, mut ends) = start(1, 1, 8);
+            let (go, gate) = mpsc::channel::<()>();
+            assert!(ends[0].submit(stuck, JobToken(0), call(move || gate.recv().map_or(1, |()| 0))).is_ok());
+            for class in JobClass::ALL.into_iter().filter(|class| *class != stuck) {
+                assert!(ends[0].submit(class, JobToken(1), call(|| 7)).is_ok());
+                assert_eq!(result(drain(&mut ends[0], 1).remove(0)), 7);
+            }
+            drop(go);
+        }
+    }
+
     /// The core and the helpers sleep when they have nothing to do. If a wake is lost, the test times out.
     #[test]
     fn sleeping_helpers_and_cores_are_woken() {
@@ -346,7 +374,7 @@ mod tests {
         let end = &mut ends[0];
         let mut finished = Vec::new();
         for i in 0..2000 {
-            assert!(end.submit(JobClass::ALL[i as usize % 4], JobToken(i), call(move || i)).is_ok());
+            assert!(end.submit(JobClass::ALL[i as usize % JobClass::ALL.len()], JobToken(i), call(move || i)).is_ok());
             loop {
                 sleeper.announce();
                 if end.poll(4, &mut finished) > 0 {

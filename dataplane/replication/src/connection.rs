@@ -142,7 +142,7 @@ impl Connection {
             let host = &advertised.host;
             self.state = match self.addresses.choose(self.leader, advertised.clone()) {
                 Ok(address) => {
-                    let login = self.options.sasl.clone()?.map(ClientLogin::new);
+                    let login = self.options.sasl.clone()?.map(|client| ClientLogin::new(client).at_host(host));
                     let stream = turn.net.connect(address, self.options.receive_buffer);
                     let stream = stream.map_err(ConnectionError::Network)?;
                     turn.net.start_client_tls(stream, host);
@@ -200,7 +200,9 @@ impl Connection {
         let Some(frame) = self.response.take() else { return Ok(()) };
         match login.on_frame(now, &frame)? {
             ClientStep::Send(frame) => self.send_login_frame(now, net, &frame),
-            ClientStep::Work(job) => self.login_job = Some(LoginJob { stream: *stream, job }),
+            ClientStep::Work(job) => {
+                self.login_job = Some(LoginJob { stream: *stream, job, uses_kerberos: login.uses_kerberos() })
+            }
             ClientStep::Done => {}
         }
         Ok(())

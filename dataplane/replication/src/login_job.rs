@@ -1,4 +1,5 @@
-//! The work of a login at a leader that must not run on the loop: PBKDF2, or waiting for an access token.
+//! The work of a login at a leader that must not run on the loop: PBKDF2, or waiting for an access token or a
+//! ticket.
 
 use net::StreamId;
 use sasl::{ClientJob, ClientJobResult};
@@ -8,6 +9,8 @@ pub struct LoginJob {
     /// The result counts only while this stream is open.
     pub(crate) stream: StreamId,
     pub(crate) job: ClientJob,
+    /// It may wait for the KDC.
+    pub uses_kerberos: bool,
 }
 
 pub struct LoginJobResult {

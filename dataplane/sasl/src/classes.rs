@@ -4,10 +4,11 @@
 use crate::{Mechanism, SaslError};
 use settings::SecurityProperties;
 
-/// The names in this crate are relative to this package.
-pub(crate) const PACKAGE: &str = "org.apache.kafka.common.security.";
+/// The names in this file are relative to this package.
+const PACKAGE: &str = "org.apache.kafka.common.security.";
 
-const LOGINS: &[&str] = &["authenticator.DefaultLogin", "oauthbearer.internals.OAuthBearerRefreshingLogin"];
+const LOGINS: &[&str] =
+    &["authenticator.DefaultLogin", "oauthbearer.internals.OAuthBearerRefreshingLogin", "kerberos.KerberosLogin"];
 const DEFAULT_LOGIN_HANDLER: &str = "authenticator.AbstractLogin$DefaultLoginCallbackHandler";
 const OAUTH_LOGIN_HANDLER: &str = "oauthbearer.OAuthBearerLoginCallbackHandler";
 const UNSECURED_LOGIN_HANDLER: &str = "oauthbearer.internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler";
@@ -30,6 +31,7 @@ pub(crate) fn check_server(properties: &SecurityProperties, mechanism: Mechanism
         Mechanism::Plain => "plain.internals.PlainServerCallbackHandler",
         Mechanism::Scram(_) => "scram.internals.ScramServerCallbackHandler",
         Mechanism::OAuthBearer => "oauthbearer.OAuthBearerValidatorCallbackHandler",
+        Mechanism::Gssapi => "authenticator.SaslServerCallbackHandler",
     };
     known_class(properties, "sasl.server.callback.handler.class", &[handler])?;
     known_class(properties, "sasl.login.class", LOGINS)?;
@@ -43,8 +45,11 @@ pub(crate) fn check_server(properties: &SecurityProperties, mechanism: Mechanism
 }
 
 pub(crate) fn check_client(properties: &SecurityProperties, mechanism: Mechanism) -> Result<(), SaslError> {
-    let handlers =
-        ["authenticator.SaslClientCallbackHandler", "oauthbearer.internals.OAuthBearerSaslClientCallbackHandler"];
+    let handlers = [
+        "authenticator.SaslClientCallbackHandler",
+        "oauthbearer.internals.OAuthBearerSaslClientCallbackHandler",
+        "kerberos.KerberosClientCallbackHandler",
+    ];
     known_class(properties, "sasl.client.callback.handler.class", &handlers)?;
     known_class(properties, "sasl.login.class", LOGINS)?;
     let handler = if mechanism == Mechanism::OAuthBearer { OAUTH_LOGIN_HANDLER } else { DEFAULT_LOGIN_HANDLER };

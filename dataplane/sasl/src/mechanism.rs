@@ -7,6 +7,8 @@ pub enum Mechanism {
     Plain,
     Scram(ScramMechanism),
     OAuthBearer,
+    /// Kerberos.
+    Gssapi,
 }
 
 impl Mechanism {
@@ -15,6 +17,7 @@ impl Mechanism {
             Mechanism::Plain => "PLAIN",
             Mechanism::Scram(scram) => scram.name(),
             Mechanism::OAuthBearer => "OAUTHBEARER",
+            Mechanism::Gssapi => "GSSAPI",
         }
     }
 
@@ -23,11 +26,11 @@ impl Mechanism {
         match name {
             "PLAIN" => Ok(Mechanism::Plain),
             "OAUTHBEARER" => Ok(Mechanism::OAuthBearer),
+            "GSSAPI" => Ok(Mechanism::Gssapi),
             _ => ScramMechanism::from_name(name).map(Mechanism::Scram).ok_or_else(|| {
-                let note = if name == "GSSAPI" { " (Kerberos, the default)" } else { "" };
                 SaslError::new(format!(
-                    "{setting} names {name}{note}, which Pollux does not support; set it to PLAIN, SCRAM-SHA-256, \
-                     SCRAM-SHA-512 or OAUTHBEARER"
+                    "{setting} names {name}, which Pollux does not support; set it to PLAIN, SCRAM-SHA-256, \
+                     SCRAM-SHA-512, OAUTHBEARER or GSSAPI"
                 ))
             }),
         }

@@ -1,9 +1,12 @@
 //! Which logins the settings of a node ask for. Finding that out may read files. A listener without SASL
 //! gives `None`, whatever the SASL settings say.
 
-use crate::{SaslClient, SaslError, SaslServer};
+use crate::jaas::Jaas;
+use crate::kerberos::options::keytab;
+use crate::{Mechanism, SaslClient, SaslError, SaslServer};
 use base::ListenerId;
 use settings::BrokerSettings;
+use std::path::PathBuf;
 
 const BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
 const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";
@@ -26,6 +29,14 @@ impl NodeSasl {
 
     pub fn of_listener(&self, listener: ListenerId) -> Option<&SaslServer> {
         self.listeners.get(usize::from(listener.0))?.as_ref()
+    }
+
+    pub fn accepts_kerberos(&self) -> bool {
+        self.listeners.iter().flatten().any(SaslServer::offers_kerberos)
+    }
+
+    pub fn logs_in_with_kerberos(&self) -> bool {
+        matches!(&self.to_brokers, Some(Ok(client)) if client.mechanism() == Mechanism::Gssapi)
     }
 
     /// Fails on a node that has started without peers and without credentials of its own.
@@ -54,7 +65,18 @@ fn client(settings: &BrokerSettings, listener: &str, setting: &str) -> Result<Op
     let properties = settings.security_properties(listener);
     let mechanism = settings.text(setting).unwrap_or_default();
     let client = properties.protocol().has_sasl().then(|| SaslClient::of_node(&properties, setting, mechanism));
-    client.transpose().map_err(|error| error.within(format_args!("logins at the listener {listener} of other nodes")))
+    client.transpose().map_err(|error| at_peers(error, listener))
+}
+
+fn at_peers(error: SaslError, listener: &str) -> SaslError {
+    error.within(format_args!("logins at the listener {listener} of other nodes"))
+}
+
+/// The keytab that the login module of a listener with SASL names.
+pub fn keytab_path(settings: &BrokerSettings, listener: &str) -> Option<PathBuf> {
+    let properties = settings.security_properties(listener).for_mechanism(Mechanism::Gssapi.name());
+    let jaas = properties.protocol().has_sasl().then(|| Jaas::of_node(&properties, Mechanism::Gssapi))?;
+    keytab(&jaas.ok()?).map(|keytab| keytab.path.into())
 }
 
 /// Fails if a listener, or a connection to a peer, could not use SASL. Contacts no server. A node without peers needs
@@ -68,10 +90,19 @@ fn check(settings: &BrokerSettings) -> Result<(), SaslError> {
         listener_server(settings, &name.to_uppercase())?;
     }
     let cluster = settings.cluster();
-    if cluster.has_peers && controller_client(settings)?.is_some() && cluster.is_controller {
-        check_enabled(settings, &cluster.controller_listener_name, CONTROLLER_MECHANISM)?;
+    if cluster.has_peers
+        && let Some(client) = controller_client(settings)?
+    {
+        client.check().map_err(|error| at_peers(error, &cluster.controller_listener_name))?;
+        if cluster.is_controller {
+            check_enabled(settings, &cluster.controller_listener_name, CONTROLLER_MECHANISM)?;
+        }
     }
-    if cluster.has_peers && cluster.is_broker && broker_client(settings)?.is_some() {
+    if cluster.has_peers
+        && cluster.is_broker
+        && let Some(client) = broker_client(settings)?
+    {
+        client.check().map_err(|error| at_peers(error, &cluster.inter_broker_listener))?;
         check_enabled(settings, &cluster.inter_broker_listener, BROKER_MECHANISM)?;
     }
     Ok(())

@@ -12,10 +12,13 @@ fn error(set: &[&str]) -> String {
 }
 
 #[test]
-fn kerberos_and_unknown_classes_stop_the_start_only_where_they_would_be_used() {
+fn missing_keytabs_and_unknown_classes_stop_the_start_only_where_they_would_be_used() {
     assert_eq!(check_settings(&NodeConfig::laptop(&[]).unwrap().broker), Ok(()));
     assert_has(error(&[]), "the listener SASL_PLAINTEXT: sasl.enabled.mechanisms names GSSAPI");
-    assert_has(broker_client(&settings(&[SCRAM])).unwrap_err(), "sasl.mechanism.inter.broker.protocol names GSSAPI");
+    assert_has(
+        broker_client(&settings(&[SCRAM])).unwrap_err(),
+        "is GSSAPI (Kerberos, the default): credentials are missing",
+    );
     for setting in [
         "sasl.server.callback.handler.class=com.example.Own",
         "sasl.login.callback.handler.class=com.example.Own",
@@ -29,6 +32,22 @@ fn kerberos_and_unknown_classes_stop_the_start_only_where_they_would_be_used() {
     for setting in ["sasl.client.callback.handler.class", "sasl.oauthbearer.jwt.retriever.class"] {
         assert_has(client(&["sasl.mechanism=OAUTHBEARER", &format!("{setting}=a.Own")]).unwrap_err(), "a.Own");
     }
+}
+
+#[test]
+fn a_client_of_kerberos_needs_its_own_module_and_one_service() {
+    let kerberos =
+        |options| format!("sasl.jaas.config=com.sun.security.auth.module.Krb5LoginModule required {options};");
+    let error = |set: &[&str]| client(set).unwrap_err();
+    assert_has(error(&[]), "is GSSAPI (Kerberos, the default): credentials are missing");
+    assert_has(error(&["sasl.mechanism=GSSAPI", &kerberos("principal=a")]), "credentials are missing");
+    assert_has(
+        error(&[&format!("sasl.jaas.config={PACKAGE}.scram.ScramLoginModule required;")]),
+        "set another mechanism",
+    );
+    assert_has(error(&["sasl.mechanism=PLAIN", &kerberos("")]), "is for GSSAPI, but the mechanism is PLAIN");
+    let two_services = [&kerberos("useTicketCache=true serviceName=a"), "sasl.kerberos.service.name=b"];
+    assert_has(error(&two_services), "has serviceName=a, but sasl.kerberos.service.name is b");
 }
 
 #[test]

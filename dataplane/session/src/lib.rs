@@ -32,7 +32,7 @@ pub use context::{NodeFacts, Turn};
 pub use fetch::fetch_session_cache::FetchSessionCounts;
 pub use forward::forwarded_requests::{core_of_forward, first_id_of};
 pub use guard::meters::ThrottleCounts;
-pub use login::LoginCounts;
+pub use login::{KERBEROS_JOB, LoginCounts};
 pub use outputs::{AnsweredRequest, HelperJob, SessionOutputs};
 pub use produce::arriving_batch::ArrivingBatch;
 pub use produce::sampling::{ProduceStages, SampledProduce};

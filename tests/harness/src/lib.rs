@@ -19,7 +19,7 @@ pub mod wait;
 pub use error::{Fault, Result, Skip, succeeded};
 pub use host::ports::free_ports;
 pub use host::scratch::{scratch_folder, scratch_folder_in};
-pub use host::{delayed_calls, java, network_namespace, process, usage, wiring};
+pub use host::{delayed_calls, java, kdc, network_namespace, process, usage, wiring};
 pub use node::broker::{
     BaseSettings, BrokerOptions, BrokerProcess, NODE_PATIENCE, ProcessesToKill, TargetFault, common_settings,
 };

@@ -16,7 +16,7 @@ pub fn run(own: &[String]) -> Result<()> {
     node.pollux.stop()
 }
 
-fn step<T>(name: &str, work: impl FnOnce() -> Result<T>) -> Result<T> {
+pub(super) fn step<T>(name: &str, work: impl FnOnce() -> Result<T>) -> Result<T> {
     let began = Instant::now();
     let result = work().map_err(|fault| format!("{name}: {fault}"))?;
     println!("ok   {name} ({:.1} s)", began.elapsed().as_secs_f64());

@@ -22,7 +22,7 @@ const ROOM_COMMENT_MAX: usize = 15;
 
 /// Rooms where unsafe code has a place; each block of it carries its reason.
 const UNSAFE_ALLOWED: &[&str] =
-    &["dpdk-sys", "spdk-sys", "tap-sys", "x509-sys", "checksum", "arena", "handoff", "nvme-device"];
+    &["dpdk-sys", "spdk-sys", "tap-sys", "x509-sys", "gssapi-sys", "checksum", "arena", "handoff", "nvme-device"];
 
 /// Tests that change their whole process, such as its limit of file descriptors, have an executable of their own.
 const OWN_PROCESS: &[(&str, &str)] = &[("net", "descriptors")];

@@ -1,6 +1,6 @@
 //! Translates the names in a file for librdkafka or kcat. Where the file has Java's name too, that one counts.
 
-use super::login::{LOGIN, MECHANISM, PASSWORD_MECHANISMS, PROTOCOL, password_login};
+use super::login::{KERBEROS_MECHANISM, LOGIN, MECHANISM, PASSWORD_MECHANISMS, PROTOCOL, keytab_login, password_login};
 use crate::error::{ClientError, Result};
 use settings::{SettingTexts, read_settings_file, without_quotes};
 use std::path::Path;
@@ -14,6 +14,7 @@ pub(super) fn translate(properties: &mut SettingTexts) -> Result<()> {
     let protocol = properties.get(PROTOCOL).map(|name| name.to_ascii_uppercase()).unwrap_or_default();
     if protocol.starts_with("SASL_") {
         translate_login(properties)?;
+        translate_keytab(properties);
     }
     if protocol.ends_with("SSL") {
         translate_certificates(properties)?;
@@ -37,6 +38,18 @@ fn translate_login(properties: &mut SettingTexts) -> Result<()> {
         }
         (None, None) => Ok(()),
         _ => Err(ClientError::usage("set both sasl.username and sasl.password, or neither")),
+    }
+}
+
+/// Without a keytab, librdkafka takes the user's tickets, whatever `sasl.kerberos.principal` says.
+fn translate_keytab(properties: &mut SettingTexts) {
+    let uses_kerberos = properties.get(MECHANISM).is_none_or(|name| name == KERBEROS_MECHANISM);
+    if uses_kerberos
+        && !properties.contains_key(LOGIN)
+        && let Some(keytab) = properties.remove("sasl.kerberos.keytab")
+    {
+        let principal = properties.remove("sasl.kerberos.principal");
+        properties.insert(LOGIN.to_owned(), keytab_login(&keytab, principal.as_deref()));
     }
 }
 

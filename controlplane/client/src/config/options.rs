@@ -1,5 +1,6 @@
 //! The options with which every command connects. Each is a short form of Kafka's client properties.
 
+use super::login::KERBEROS_MECHANISM;
 use super::properties::Properties;
 use super::sourced::{Sourced, WithSource};
 use super::{BOOTSTRAP, ClientConfig, LOGIN, MECHANISM, PASSWORD_MECHANISMS, TIMEOUT, upgrade_protocol};
@@ -16,6 +17,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 const PASSWORD_VARIABLE: &str = "POLLUX_PASSWORD";
+const MECHANISMS: [&str; 4] =
+    [PASSWORD_MECHANISMS[0], PASSWORD_MECHANISMS[1], PASSWORD_MECHANISMS[2], KERBEROS_MECHANISM];
 /// The largest file with a password, a key or certificates.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
@@ -55,8 +58,8 @@ pub struct ConnectionOptions {
     /// A file whose first line is the password of --user
     #[arg(long, global = true, value_name = "FILE")]
     pub password_file: Option<PathBuf>,
-    /// How to log in [default: SCRAM-SHA-512]
-    #[arg(long, global = true, value_name = "NAME", value_parser = PASSWORD_MECHANISMS, ignore_case = true)]
+    /// How to log in. GSSAPI takes your tickets of Kerberos, and needs no --user [default: SCRAM-SHA-512]
+    #[arg(long, global = true, value_name = "NAME", value_parser = MECHANISMS, ignore_case = true)]
     pub sasl_mechanism: Option<String>,
 }
 
@@ -104,7 +107,7 @@ impl ConnectionOptions {
         let mut properties = Properties::read(file.map(|file| file.value.as_path()), &pairs)?;
         let typed = if file.is_some_and(|file| file.is_typed) { &properties } else { &arguments };
         let overrides = |option: &Sourced<String>, name| option.is_typed || typed.get(name).is_none();
-        let user = self.user.as_ref().filter(|user| !user.value.is_empty() && overrides(user, LOGIN));
+        let mut user = self.user.as_ref().filter(|user| !user.value.is_empty() && overrides(user, LOGIN));
         if let Some(servers) = self.bootstrap_server.as_ref().filter(|servers| overrides(servers, BOOTSTRAP)) {
             properties.set(BOOTSTRAP, &servers.value);
         }
@@ -113,6 +116,14 @@ impl ConnectionOptions {
         }
         if let Some(mechanism) = &self.sasl_mechanism {
             properties.set(MECHANISM, &mechanism.to_ascii_uppercase());
+            if mechanism.eq_ignore_ascii_case(KERBEROS_MECHANISM) {
+                if user.take().is_some_and(|user| user.is_typed) {
+                    return Err(ClientError::usage(
+                        "GSSAPI takes the name from your ticket; remove --user, and run kinit",
+                    ));
+                }
+                upgrade_protocol(&mut properties, [("PLAINTEXT", "SASL_PLAINTEXT"), ("SSL", "SASL_SSL")]);
+            }
         }
         if self.tls || self.tls_ca.is_some() || self.tls_cert.is_some() {
             upgrade_protocol(&mut properties, [("PLAINTEXT", "SSL"), ("SASL_PLAINTEXT", "SASL_SSL")]);

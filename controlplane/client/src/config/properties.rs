@@ -224,9 +224,9 @@ mod tests {
     }
 
     #[test]
-    fn kerberos_is_refused_only_if_the_protocol_would_use_it() {
+    fn kerberos_needs_credentials_only_if_the_protocol_would_use_it() {
         let with = |value: &str| Properties::read(None, &[format!("security.protocol={value}")]).expect("a pair");
         assert!(with("PLAINTEXT").finish().is_ok());
-        assert!(with("SASL_PLAINTEXT").finish().expect_err("not supported").to_string().contains("names GSSAPI"));
+        assert!(with("SASL_PLAINTEXT").finish().expect_err("no login").to_string().contains("is GSSAPI"));
     }
 }

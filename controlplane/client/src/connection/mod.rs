@@ -165,7 +165,7 @@ impl Connection {
         }
         let mut connection = Connection {
             transport,
-            login: security.new_login(),
+            login: security.new_login(host),
             early: VecDeque::new(),
             patience,
             client_id: CLIENT_ID.to_owned(),

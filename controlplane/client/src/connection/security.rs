@@ -57,8 +57,9 @@ impl ClientSecurity {
         ClientConnection::new(Arc::clone(config), name).map(Some).map_err(io::Error::other)
     }
 
-    pub fn new_login(&self) -> Option<ClientLogin> {
-        self.sasl.clone().map(ClientLogin::new)
+    /// Kerberos asks for a ticket for `host`.
+    pub fn new_login(&self, host: &str) -> Option<ClientLogin> {
+        self.sasl.clone().map(|client| ClientLogin::new(client).at_host(host))
     }
 }
 

@@ -125,7 +125,9 @@ impl Incoming {
                     ServerStep::Work(job)
                 }
                 ServerStep::Work(job) => {
-                    let result = self.listener.thread.run(async { Ok(job.run()) }).await?;
+                    let thread =
+                        if job.uses_kerberos() { &self.listener.kerberos_thread } else { &self.listener.thread };
+                    let result = thread.run(async { Ok(job.run()) }).await?;
                     login.on_job(now(), result)
                 }
             };

@@ -18,6 +18,8 @@ pub(super) struct Listener {
     stores: Option<Arc<Mutex<Renewing<ServerTls>>>>,
     pub sasl: Option<SaslServer>,
     pub thread: HandshakeThread,
+    /// For the jobs that call the library of Kerberos.
+    pub kerberos_thread: HandshakeThread,
     pub request_bytes_max: usize,
 }
 
@@ -33,6 +35,7 @@ impl Listener {
             stores: stores.map(Mutex::new).map(Arc::new),
             sasl: sasl.inspect(SaslServer::prefetch_keys),
             thread: HandshakeThread::default(),
+            kerberos_thread: HandshakeThread::default(),
             request_bytes_max: usize::try_from(settings.typed().socket_request_max_bytes).unwrap_or(0),
         })
     }

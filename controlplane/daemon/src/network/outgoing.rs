@@ -45,7 +45,8 @@ impl Dialer {
         to: HostAndPort,
         settings: BrokerSettings,
     ) -> io::Result<Infallible> {
-        let mut login = self.sasl.clone().map_err(io::Error::other)?.map(ClientLogin::new);
+        let client = self.sasl.clone().map_err(io::Error::other)?;
+        let mut login = client.map(|client| ClientLogin::new(client).at_host(&to.host));
         let mut stream = self.connect(Resolver::system(), &task, &to, &settings).await?;
         loop {
             let request = tokio::select! {

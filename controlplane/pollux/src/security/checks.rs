@@ -109,6 +109,7 @@ fn private_paths(config: &NodeConfig) -> BTreeSet<PathBuf> {
         let properties = config.broker.security_properties(name).for_mechanism("OAUTHBEARER");
         let of_oauth = OAUTH_FILES.iter().filter_map(|setting| properties.text(setting));
         paths.extend(of_oauth.map(|file| PathBuf::from(file.trim_start_matches("file:"))));
+        paths.extend(sasl::keytab_path(&config.broker, name));
         let protocol = properties.protocol();
         paths.extend(properties.text("ssl.keystore.location").filter(|_| protocol.has_tls()).map(PathBuf::from));
         paths.extend(properties.java_options().jaas_file().filter(|_| protocol.has_sasl()).map(PathBuf::from));

@@ -6,4 +6,5 @@ pub mod audit_log;
 pub mod checks;
 pub mod hidden_arguments;
 pub mod initial_users;
+pub mod kerberos_file;
 pub mod listeners;

@@ -1,6 +1,7 @@
 //! A secured node as its operator sees it: its start, its files, and where its secrets do not appear.
 
 mod canaries;
+mod kerberos;
 mod starting;
 
 use crate::common::PATIENCE;

@@ -5,6 +5,7 @@ use counters::{CoreCounters, Counter, Histogram};
 use handoff::PendingRequestId;
 use offload::{Job, JobClass, JobToken, Offload};
 use partition::JobId;
+use session::KERBEROS_JOB;
 use std::collections::VecDeque;
 
 /// Who gets the result of a job.
@@ -19,7 +20,9 @@ pub(crate) enum JobOwner {
     Handshake,
     /// The lookup of the host name of this broker.
     HostOfLeader(NodeId),
-    LoginAtLeader,
+    LoginAtLeader {
+        uses_kerberos: bool,
+    },
 }
 
 pub(crate) struct Jobs<O> {
@@ -53,6 +56,8 @@ impl<O: Offload> Jobs<O> {
     pub(crate) fn submit_waiting(&mut self, now: Monotonic) {
         while let Some((owner, work)) = self.waiting.pop_front() {
             let class = match owner {
+                JobOwner::Sessions(KERBEROS_JOB) => JobClass::TicketCheck,
+                JobOwner::LoginAtLeader { uses_kerberos: true } => JobClass::TicketRequest,
                 JobOwner::Partitions(_) | JobOwner::Sessions(_) => JobClass::Request,
                 JobOwner::View => JobClass::Image,
                 JobOwner::Handshake => JobClass::Handshake,
@@ -60,7 +65,7 @@ impl<O: Offload> Jobs<O> {
                 | JobOwner::Cleaner
                 | JobOwner::CacheGrowth
                 | JobOwner::HostOfLeader(_)
-                | JobOwner::LoginAtLeader => JobClass::Background,
+                | JobOwner::LoginAtLeader { .. } => JobClass::Background,
             };
             let token = JobToken(self.next_token);
             if let Err(work) = self.offload.submit(class, token, work) {

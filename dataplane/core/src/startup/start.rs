@@ -22,6 +22,7 @@ use nvme_device::Device;
 use nvme_log::{FlushMethod, OpenOptions, Opened, StoreSeed};
 use offload::{HelperThreads, HelperThreadsOptions};
 use port::OpenPorts;
+use sasl::NodeSasl;
 use settings::SyncMethod;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
@@ -103,11 +104,13 @@ const HELPER_JOBS: usize = 64;
 ///
 /// Each core cleans one log at a time, with one job at a time. So one background thread for each core is enough for any
 /// value of `log.cleaner.threads`.
-fn helper_options(plan: &CpuPlan, has_tls: bool) -> HelperThreadsOptions {
+fn helper_options(plan: &CpuPlan, has_tls: bool, sasl: &NodeSasl) -> HelperThreadsOptions {
     let threads = plan.others.len().clamp(1, plan.data.len());
     HelperThreadsOptions {
         threads,
         handshake_threads: if has_tls { threads } else { 0 },
+        ticket_check_threads: if sasl.accepts_kerberos() { threads } else { 0 },
+        ticket_request_threads: usize::from(sasl.logs_in_with_kerberos()),
         nice: 5,
         background_threads: plan.data.len(),
         background_nice: 10,
@@ -127,7 +130,7 @@ fn run_cores(
 ) -> Result<(), DataplaneError> {
     let sleeper = |waker: Waker| Arc::new(Sleeper::new(move || waker.wake()));
     let sleepers: Vec<Arc<Sleeper>> = pollers.iter().map(|poller| sleeper(poller.waker())).collect();
-    let helpers = helper_options(&shared.plan, shared.tls.is_used());
+    let helpers = helper_options(&shared.plan, shared.tls.is_used(), &shared.facts.sasl);
     let (_helpers, offloads) =
         HelperThreads::start(&helpers, sleepers.clone()).map_err(system("start helper threads"))?;
     let queue = shared.attach(CoreId(0), pollers[0].waker())?;

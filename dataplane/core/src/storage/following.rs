@@ -72,7 +72,8 @@ impl Following {
             core.jobs.submit(core.now.monotonic, owner, Box::new(LookupJob { lookup, found: None }));
         }
         while let Some(job) = replication.take_login_job() {
-            core.jobs.submit(core.now.monotonic, JobOwner::LoginAtLeader, Call::boxed(|| job.run()));
+            let owner = JobOwner::LoginAtLeader { uses_kerberos: job.uses_kerberos };
+            core.jobs.submit(core.now.monotonic, owner, Call::boxed(|| job.run()));
         }
         if matches!(step, FollowStep::Fetch) {
             replication.park_waiting();

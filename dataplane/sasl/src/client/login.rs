@@ -3,11 +3,13 @@
 use super::{Account, Method};
 use crate::durations::from_millis;
 use crate::error::printable;
+use crate::kerberos::initiator::choose_layer;
 use crate::scram::client::{AwaitedSignature, Challenge, ClientStart};
 use crate::server::login::REAUTHENTICATION_INTERVAL_MIN;
 use crate::{SaslClient, SaslError, plain, random_text};
 use base::Monotonic;
 use bytes::BytesMut;
+use gssapi_sys::SavedContext;
 use std::sync::Arc;
 use wire::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest, SaslHandshakeResponse};
 use wire::{Decoder, ErrorCode, Request, Response};
@@ -29,7 +31,7 @@ pub enum ClientStep {
     Done,
 }
 
-/// Runs PBKDF2, or waits some seconds for an access token.
+/// Runs PBKDF2, or waits some seconds for an access token or a ticket.
 pub struct ClientJob(Box<dyn FnOnce() -> Result<NextMessage, SaslError> + Send>);
 
 pub struct ClientJobResult(Result<NextMessage, SaslError>);
@@ -53,6 +55,8 @@ enum Awaited {
     Failure,
     Challenge(ClientStart, Arc<Account>),
     Signature(AwaitedSignature),
+    /// The security layers of GSSAPI.
+    Offer(SavedContext),
 }
 
 enum Phase {
@@ -67,13 +71,24 @@ enum Phase {
 /// After an error, the caller closes the connection.
 pub struct ClientLogin {
     client: SaslClient,
+    host: String,
     phase: Phase,
     is_reauthentication: bool,
 }
 
 impl ClientLogin {
     pub fn new(client: SaslClient) -> ClientLogin {
-        ClientLogin { client, phase: Phase::New, is_reauthentication: false }
+        ClientLogin { client, host: String::new(), phase: Phase::New, is_reauthentication: false }
+    }
+
+    /// Names the server's host as it is advertised. Kerberos needs that, because a ticket is for one host.
+    pub fn at_host(self, host: &str) -> ClientLogin {
+        ClientLogin { host: host.to_owned(), ..self }
+    }
+
+    /// Whether its jobs call the library of Kerberos.
+    pub fn uses_kerberos(&self) -> bool {
+        matches!(self.client.0, Method::Kerberos(_))
     }
 
     /// The caller asks before each request. If a login is due, returns its first frame. Requests then wait for `Done`.
@@ -153,6 +168,13 @@ impl ClientLogin {
                 };
                 bearer(bytes)
             }
+            Method::Kerberos(initiator) => {
+                let host = self.host.clone();
+                return Ok(self.work(move || {
+                    let (context, bytes) = initiator.show_ticket(&host)?;
+                    Ok(NextMessage { bytes, awaited: Awaited::Offer(context) })
+                }));
+            }
         };
         Ok(ClientStep::Send(self.send(message)))
     }
@@ -164,21 +186,31 @@ impl ClientLogin {
         response: &SaslAuthenticateResponse,
     ) -> Result<ClientStep, SaslError> {
         if response.error_code != ErrorCode::None.code() {
+            if let Method::Kerberos(initiator) = &self.client.0 {
+                initiator.on_refused();
+            }
             return Err(SaslError::new(format!(
                 "the server refuses the login with {} ({}); check the credentials, and look at the server's log",
                 ErrorCode::name_of(response.error_code),
                 printable(response.error_message.as_deref().unwrap_or_default())
             )));
         }
-        let message = str::from_utf8(&response.auth_bytes).map_err(|_| malformed())?;
+        let message = || str::from_utf8(&response.auth_bytes).map_err(|_| malformed());
         match awaited {
-            Awaited::Success if message.is_empty() => {}
+            Awaited::Success if message()?.is_empty() => {}
             Awaited::Success => {
                 return Ok(ClientStep::Send(self.send(NextMessage { bytes: vec![1], awaited: Awaited::Failure })));
             }
             Awaited::Failure => return Err(malformed()),
-            Awaited::Challenge(start, account) => return Ok(self.on_challenge(start.on_challenge(message)?, account)),
-            Awaited::Signature(signature) => signature.verify(message)?,
+            Awaited::Challenge(start, account) => {
+                return Ok(self.on_challenge(start.on_challenge(message()?)?, account));
+            }
+            Awaited::Signature(signature) => signature.verify(message()?)?,
+            Awaited::Offer(context) => {
+                let offer = response.auth_bytes.to_vec();
+                let choice = |bytes| NextMessage { bytes, awaited: Awaited::Success };
+                return Ok(self.work(move || choose_layer(context, &offer).map(choice)));
+            }
         }
         let mut renews_after = from_millis(response.session_lifetime_ms) * RENEWAL_PERCENT / 100;
         if self.is_reauthentication {

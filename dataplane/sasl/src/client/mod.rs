@@ -3,6 +3,7 @@
 pub(crate) mod login;
 
 use crate::jaas::{Jaas, PLAIN_MODULE, SCRAM_MODULE};
+use crate::kerberos::initiator::Initiator;
 use crate::oauth::access_tokens::AccessTokens;
 use crate::scram::client::Salting;
 use crate::{Mechanism, SaslError, ScramMechanism, classes, salted_password};
@@ -10,7 +11,7 @@ use base::Secret;
 use settings::SecurityProperties;
 use std::sync::{Arc, OnceLock};
 
-/// A clone is cheap, and shares the access token and the salted password.
+/// A clone is cheap, and shares the access token, the tickets and the salted password.
 #[derive(Clone, Debug)]
 pub struct SaslClient(Method);
 
@@ -19,6 +20,7 @@ enum Method {
     Plain(Arc<Account>),
     Scram(ScramMechanism, Arc<Account>),
     OAuth(Arc<AccessTokens>),
+    Kerberos(Arc<Initiator>),
 }
 
 #[derive(Debug)]
@@ -36,7 +38,8 @@ impl SaslClient {
     /// Takes the properties of a Kafka client. Reads files, but contacts no server.
     pub fn new(properties: &SecurityProperties) -> Result<SaslClient, SaslError> {
         let mechanism = Mechanism::parse("sasl.mechanism", properties.text("sasl.mechanism").unwrap_or("GSSAPI"))?;
-        SaslClient::with(properties, mechanism, &Jaas::of_client(properties)?)
+        let client = SaslClient::with(properties, mechanism, &Jaas::of_client(properties, mechanism)?)?;
+        client.check().map(|()| client)
     }
 
     /// `mechanism` is the value of `setting`.
@@ -56,14 +59,21 @@ impl SaslClient {
             Mechanism::Plain => Method::Plain(Account::read(jaas, PLAIN_MODULE)?),
             Mechanism::Scram(scram) => Method::Scram(scram, Account::read(jaas, SCRAM_MODULE)?),
             Mechanism::OAuthBearer => Method::OAuth(Arc::new(AccessTokens::new(properties, jaas)?)),
+            Mechanism::Gssapi => Method::Kerberos(Arc::new(Initiator::new(properties, jaas)?)),
         }))
     }
 
-    fn mechanism(&self) -> Mechanism {
+    /// Loads the library of Kerberos, if the client needs it, and looks into the keytab.
+    pub(crate) fn check(&self) -> Result<(), SaslError> {
+        if let Method::Kerberos(initiator) = &self.0 { initiator.check() } else { Ok(()) }
+    }
+
+    pub(crate) fn mechanism(&self) -> Mechanism {
         match self.0 {
             Method::Plain(_) => Mechanism::Plain,
             Method::Scram(scram, _) => Mechanism::Scram(scram),
             Method::OAuth(_) => Mechanism::OAuthBearer,
+            Method::Kerberos(_) => Mechanism::Gssapi,
         }
     }
 }

@@ -2,18 +2,16 @@
 
 pub(crate) mod parser;
 
-use crate::classes::PACKAGE;
 use crate::{Mechanism, SaslError};
 use base::Secret;
 use parser::{LoginModule, parse_jaas_config, parse_jaas_file};
 use settings::{JavaOptions, SecurityProperties, read_settings_file};
 use std::path::Path;
 
-pub(crate) const PLAIN_MODULE: &str = "plain.PlainLoginModule";
-pub(crate) const SCRAM_MODULE: &str = "scram.ScramLoginModule";
-pub(crate) const OAUTH_MODULE: &str = "oauthbearer.OAuthBearerLoginModule";
-/// A section of a file serves all mechanisms. Only GSSAPI would use this module of it.
-const KERBEROS_MODULE: &str = ".Krb5LoginModule";
+pub(crate) const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
+pub(crate) const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
+pub(crate) const OAUTH_MODULE: &str = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
+pub(crate) const KERBEROS_MODULE: &str = "com.sun.security.auth.module.Krb5LoginModule";
 
 pub(crate) struct Jaas {
     modules: Vec<LoginModule>,
@@ -26,17 +24,23 @@ impl Jaas {
     pub fn of_node(properties: &SecurityProperties, mechanism: Mechanism) -> Result<Jaas, SaslError> {
         let listener = properties.listener().to_lowercase();
         let setting = format!("listener.name.{listener}.{}.sasl.jaas.config", mechanism.name().to_lowercase());
-        Jaas::load(properties, &setting, &[&format!("{listener}.KafkaServer"), "KafkaServer"])
+        Jaas::load(properties, mechanism, &setting, &[&format!("{listener}.KafkaServer"), "KafkaServer"])
     }
 
-    pub fn of_client(properties: &SecurityProperties) -> Result<Jaas, SaslError> {
-        Jaas::load(properties, "sasl.jaas.config", &["KafkaClient"])
+    pub fn of_client(properties: &SecurityProperties, mechanism: Mechanism) -> Result<Jaas, SaslError> {
+        Jaas::load(properties, mechanism, "sasl.jaas.config", &["KafkaClient"])
     }
 
-    fn load(properties: &SecurityProperties, setting: &str, sections: &[&str]) -> Result<Jaas, SaslError> {
+    fn load(
+        properties: &SecurityProperties,
+        mechanism: Mechanism,
+        setting: &str,
+        sections: &[&str],
+    ) -> Result<Jaas, SaslError> {
+        let known = |module| known(module, mechanism);
         let modules = match (properties.text("sasl.jaas.config"), properties.java_options().jaas_file()) {
             (Some(text), _) => vec![parse_jaas_config(text).and_then(known).map_err(|error| error.within(setting))?],
-            (None, Some(path)) => read_section(path, sections, properties.java_options())
+            (None, Some(path)) => read_section(path, mechanism, sections, properties.java_options())
                 .map_err(|error| error.within(format_args!("the JAAS file {}", path.display())))?,
             (None, None) => Vec::new(),
         };
@@ -59,27 +63,39 @@ impl Jaas {
     }
 
     pub fn missing(&self, class: &str, options: &str) -> SaslError {
-        SaslError::new(format!("credentials are missing; put `{PACKAGE}{class} required {options};` in {}", self.place))
+        SaslError::new(format!("credentials are missing; put `{class} required {options};` in {}", self.place))
     }
 }
 
 fn is_one_of(module: &LoginModule, classes: &[&str]) -> bool {
-    module.class.strip_prefix(PACKAGE).is_some_and(|class| classes.contains(&class))
+    classes.contains(&module.class.as_str())
 }
 
-fn known(module: LoginModule) -> Result<LoginModule, SaslError> {
-    if is_one_of(&module, &[PLAIN_MODULE, SCRAM_MODULE, OAUTH_MODULE]) {
-        return Ok(module);
-    }
-    Err(SaslError::new(format!(
-        "Pollux does not have the login module {}; use {PACKAGE}{PLAIN_MODULE}, {PACKAGE}{SCRAM_MODULE} or \
-         {PACKAGE}{OAUTH_MODULE}",
-        module.class
-    )))
+fn known(module: LoginModule, mechanism: Mechanism) -> Result<LoginModule, SaslError> {
+    let class = &module.class;
+    let error = match (mechanism, class.as_str()) {
+        (Mechanism::Gssapi, KERBEROS_MODULE) => return Ok(module),
+        (Mechanism::Gssapi, _) => {
+            format!(
+                "GSSAPI, the default mechanism, needs {KERBEROS_MODULE} instead of {class}; or set another mechanism"
+            )
+        }
+        (_, PLAIN_MODULE | SCRAM_MODULE | OAUTH_MODULE) => return Ok(module),
+        (_, KERBEROS_MODULE) => format!("{class} is for GSSAPI, but the mechanism is {}", mechanism.name()),
+        _ => format!(
+            "Pollux does not have the login module {class}; use {PLAIN_MODULE}, {SCRAM_MODULE} or {OAUTH_MODULE}"
+        ),
+    };
+    Err(SaslError::new(error))
 }
 
 /// The modules of the first of these sections that has any.
-fn read_section(path: &Path, names: &[&str], java: &JavaOptions) -> Result<Vec<LoginModule>, SaslError> {
+fn read_section(
+    path: &Path,
+    mechanism: Mechanism,
+    names: &[&str],
+    java: &JavaOptions,
+) -> Result<Vec<LoginModule>, SaslError> {
     let text = read_settings_file("reading", path).map_err(|error| SaslError::new(error.to_string()))?;
     let mut sections = parse_jaas_file(&text)?;
     for name in names.iter().filter(|name| !sections.contains_key(**name)) {
@@ -89,11 +105,12 @@ fn read_section(path: &Path, names: &[&str], java: &JavaOptions) -> Result<Vec<L
     }
     let mut found = names.iter().filter_map(|name| sections.remove(*name));
     let mut modules = found.find(|modules| !modules.is_empty()).unwrap_or_default();
-    modules.retain(|module| !module.class.ends_with(KERBEROS_MODULE));
+    // A section serves all mechanisms. GSSAPI uses only the modules of Kerberos, and no other mechanism does.
+    modules.retain(|module| module.class.ends_with(".Krb5LoginModule") == (mechanism == Mechanism::Gssapi));
     for value in modules.iter_mut().flat_map(|module| module.options.values_mut()) {
         *value = Secret::new(with_properties(value.expose(), java)?);
     }
-    modules.into_iter().map(known).collect()
+    modules.into_iter().map(|module| known(module, mechanism)).collect()
 }
 
 /// Replaces each `${NAME}`, as Java does in a file. The error leaves the name out, because it may be part of a password.

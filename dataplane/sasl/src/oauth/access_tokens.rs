@@ -1,12 +1,12 @@
 //! Keeps a client's access token fresh.
 
 use super::jwt::{self, Jwt};
-use super::refreshed::{Backoff, Fetched, Refreshed};
 use super::retriever::{Retriever, TOKEN_URL};
 use super::{message, wall_clock};
 use crate::SaslError;
 use crate::durations::from_millis;
 use crate::jaas::{Jaas, OAUTH_MODULE};
+use crate::refreshed::{Backoff, Fetched, Refreshed};
 use base::{Secret, WallMillis};
 use settings::SecurityProperties;
 use std::time::Duration;
@@ -44,7 +44,7 @@ impl AccessTokens {
             let refresh_after = schedule.refresh_after(from_millis(token.expires_at.0 - wall_clock().0), chance);
             Ok(Fetched { value: token, refresh_after })
         };
-        let token = Refreshed::new("the access token", Backoff::new(properties, "sasl.login"), fetch);
+        let token = Refreshed::new(super::subject("the access token"), Backoff::new(properties, "sasl.login"), fetch);
         Ok(AccessTokens { token, extensions: Secret::new(extensions) })
     }
 

@@ -8,10 +8,10 @@ mod jwt;
 pub(crate) mod key_set;
 pub(crate) mod message;
 mod proxy;
-mod refreshed;
 mod retriever;
 pub(crate) mod validator;
 
+use crate::refreshed::Subject;
 use base::WallMillis;
 use settings::SecurityProperties;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -19,6 +19,10 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// As in Kafka, a blank setting counts as unset.
 fn text<'a>(properties: &'a SecurityProperties, name: &str) -> Option<&'a str> {
     properties.text(name).map(str::trim).filter(|text| !text.is_empty())
+}
+
+fn subject(what: &'static str) -> Subject {
+    Subject { what, mechanism: "OAUTHBEARER", source: "the identity provider" }
 }
 
 /// For a client's own tokens. A server gets the time from its caller.

@@ -1,10 +1,10 @@
 //! Decides whether a listener accepts a bearer token.
 
 use super::endpoint::Endpoint;
-use super::refreshed::{Backoff, Fetched, Refreshed};
 use super::{jwt, text};
 use crate::durations::millis;
 use crate::jaas::Jaas;
+use crate::refreshed::{Backoff, Fetched, Refreshed};
 use crate::{KeySet, SaslError};
 use base::WallMillis;
 use serde_json::Value;
@@ -131,7 +131,7 @@ impl Validator {
             tracing::warn!("nobody can log in with OAUTHBEARER: {}", TokenError::NoKeys);
         }
         let backoff = Backoff::new(properties, "sasl.oauthbearer.jwks.endpoint");
-        Ok(Validator { keys: Refreshed::new("the signing keys", backoff, fetch), rules })
+        Ok(Validator { keys: Refreshed::new(super::subject("the signing keys"), backoff, fetch), rules })
     }
 
     pub fn prefetch_keys(&self) {

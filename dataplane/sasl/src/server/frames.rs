@@ -75,9 +75,9 @@ pub(super) enum Wrapping {
 }
 
 impl Wrapping {
-    pub fn reply(self, message: String, session: Option<Duration>) -> Vec<u8> {
+    pub fn reply(self, message: Vec<u8>, session: Option<Duration>) -> Vec<u8> {
         match self {
-            Wrapping::Bare => [&(message.len() as i32).to_be_bytes(), message.as_bytes()].concat(),
+            Wrapping::Bare => [&(message.len() as i32).to_be_bytes(), &message[..]].concat(),
             Wrapping::Request(header) => header.reply(&SaslAuthenticateResponse {
                 auth_bytes: message.into(),
                 session_lifetime_ms: session.unwrap_or_default().as_millis() as i64,

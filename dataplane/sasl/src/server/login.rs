@@ -3,7 +3,9 @@
 use super::cause::Cause;
 use super::exchange::{self, Awaited, Identity, Progress};
 use super::frames::{self, Header, Wrapping};
-use super::{LOGIN_FRAME_BYTES_MAX, Offer, SaslServer, TOKEN_FRAME_BYTES_MAX};
+use super::{
+    LOGIN_FRAME_BYTES_MAX, Offer, SaslServer, TICKET_FRAME_BYTES_MAX, TOKEN_FRAME_BYTES_MAX, UNANSWERED_BYTES_MAX,
+};
 use crate::durations::from_millis;
 use crate::error::printable;
 use crate::scram::server::ClientFirst;
@@ -43,6 +45,7 @@ pub enum ServerStep {
 
 #[derive(Debug)]
 pub struct Acceptance {
+    /// Empty if the client expects none.
     pub reply: Vec<u8>,
     pub principal: Principal,
     pub mechanism: Mechanism,
@@ -88,6 +91,8 @@ pub struct ServerLogin {
     /// Of the last successful login.
     principal: Option<Principal>,
     may_reauthenticate_at: Monotonic,
+    /// The newest message is the last one of GSSAPI.
+    is_at_last_step: bool,
 }
 
 impl fmt::Debug for ServerLogin {
@@ -99,7 +104,14 @@ impl fmt::Debug for ServerLogin {
 impl ServerLogin {
     pub fn new(server: SaslServer) -> ServerLogin {
         let phase = Phase::AwaitsHandshake { api_versions: 0 };
-        ServerLogin { server, phase, offer: None, principal: None, may_reauthenticate_at: Monotonic::ZERO }
+        ServerLogin {
+            server,
+            phase,
+            offer: None,
+            principal: None,
+            may_reauthenticate_at: Monotonic::ZERO,
+            is_at_last_step: false,
+        }
     }
 
     /// Whether the client's requests may be served. Then `on_frame` needs only the SASL requests among them.
@@ -122,9 +134,19 @@ impl ServerLogin {
 
     /// The limit of the next frame, while the login is not valid.
     pub fn frame_bytes_max(&self) -> usize {
-        let has_token = self.mechanism() == Some(Mechanism::OAuthBearer)
-            && matches!(self.phase, Phase::AwaitsMessage { awaited: Awaited::First, .. });
-        self.server.receive_bytes_max.min(if has_token { TOKEN_FRAME_BYTES_MAX } else { LOGIN_FRAME_BYTES_MAX })
+        let is_first = matches!(self.phase, Phase::AwaitsMessage { awaited: Awaited::First, .. });
+        self.server.receive_bytes_max.min(match self.mechanism().filter(|_| is_first) {
+            Some(Mechanism::OAuthBearer) => TOKEN_FRAME_BYTES_MAX,
+            Some(Mechanism::Gssapi) => TICKET_FRAME_BYTES_MAX,
+            _ => LOGIN_FRAME_BYTES_MAX,
+        })
+    }
+
+    /// How much the client may send while the node works on its last frame. After SaslHandshake version 0, the last
+    /// message of GSSAPI gets no reply, so requests follow it at once.
+    pub fn bytes_ahead_max(&self) -> usize {
+        let is_unanswered = matches!(self.phase, Phase::AwaitsJob(Wrapping::Bare)) && self.is_at_last_step;
+        if is_unanswered { UNANSWERED_BYTES_MAX } else { LOGIN_FRAME_BYTES_MAX }
     }
 
     /// The client has announced a frame beyond that limit.
@@ -245,6 +267,7 @@ impl ServerLogin {
     }
 
     fn on_message(&mut self, now: Now, wrapping: Wrapping, awaited: Awaited, message: &[u8]) -> ServerStep {
+        self.is_at_last_step = matches!(awaited, Awaited::Choice(_));
         let progress = exchange::on_message(&self.offer().verifier, awaited, message, now.wall);
         self.proceed(now, wrapping, progress)
     }
@@ -273,7 +296,7 @@ impl ServerLogin {
         }
     }
 
-    fn accept(&mut self, now: Now, wrapping: Wrapping, identity: Identity, message: String) -> ServerStep {
+    fn accept(&mut self, now: Now, wrapping: Wrapping, identity: Identity, message: Option<String>) -> ServerStep {
         let Identity { principal, expires_at } = identity;
         if let Some(before) = self.principal.as_ref().filter(|before| before.as_str() != principal.as_str()) {
             let [before, after] = [before, &principal].map(|one| format!("{}.{}", one.kind(), printable(one.name())));
@@ -283,8 +306,12 @@ impl ServerLogin {
         let credential_left = expires_at.map(|at| from_millis(at.0.saturating_sub(now.wall.0)));
         let session = credential_left.into_iter().chain(self.offer().session_max).min();
         self.phase = Phase::LoggedIn { expires_at: session.map(|session| now.monotonic + session) };
+        let reply = match (wrapping, message) {
+            (Wrapping::Bare, None) => Vec::new(),
+            (_, message) => wrapping.reply(message.unwrap_or_default().into(), session),
+        };
         ServerStep::Accept(Acceptance {
-            reply: wrapping.reply(message, session),
+            reply,
             is_reauthentication: self.principal.replace(principal.clone()).is_some(),
             principal,
             mechanism: self.offer().mechanism,
@@ -297,7 +324,7 @@ impl ServerLogin {
             let mechanism = self.offer().mechanism.name();
             format!("Authentication failed during {step} due to invalid credentials with SASL mechanism {mechanism}")
         });
-        ServerStep::Refuse(self.refusal(wrapping.failure(&message), cause))
+        ServerStep::Refuse(self.refusal(wrapping.failure(&message).filter(|_| !cause.is_silent), cause))
     }
 
     fn out_of_order(&self) -> ServerStep {

@@ -8,6 +8,7 @@ pub(crate) mod strangers;
 
 use crate::durations::millis;
 use crate::jaas::Jaas;
+use crate::kerberos::acceptor::Acceptor;
 use crate::oauth::validator::Validator;
 use crate::plain::PlainUsers;
 use crate::scram::tokens::TokenCredentials;
@@ -21,10 +22,14 @@ use std::time::Duration;
 pub const LOGIN_TIME_MAX: Duration = Duration::from_secs(10);
 /// A login that waits for credentials or signing keys looks again this often.
 pub const LOGIN_RETRY_PAUSE: Duration = Duration::from_millis(100);
-/// The largest frame of a login, apart from one with a bearer token.
+/// The largest frame of a login, apart from one with a bearer token or a ticket.
 pub const LOGIN_FRAME_BYTES_MAX: usize = 8 << 10;
 /// The largest frame with a bearer token.
 const TOKEN_FRAME_BYTES_MAX: usize = 64 << 10;
+/// The largest frame with a ticket of Kerberos. One from Active Directory lists the user's groups, in up to 64 KiB.
+const TICKET_FRAME_BYTES_MAX: usize = 128 << 10;
+/// What a client may send after a last message that gets no reply, until the node has checked that message.
+const UNANSWERED_BYTES_MAX: usize = 8 << 20;
 
 /// A clone is cheap, and shares the signing keys.
 #[derive(Clone, Debug)]
@@ -60,6 +65,10 @@ impl SaslServer {
         })
     }
 
+    pub(crate) fn offers_kerberos(&self) -> bool {
+        self.offers.iter().any(|offer| offer.mechanism == Mechanism::Gssapi)
+    }
+
     /// Begins to fetch the signing keys of OAUTHBEARER, on a new thread. Otherwise the first login does that.
     pub fn prefetch_keys(&self) {
         for offer in self.offers.iter() {
@@ -81,6 +90,7 @@ impl Offer {
                 Verifier::Scram { mechanism, tokens: secret_key.map(TokenCredentials::new).map(Arc::new) }
             }
             Mechanism::OAuthBearer => Verifier::OAuth(Arc::new(Validator::new(properties, &jaas)?)),
+            Mechanism::Gssapi => Verifier::Kerberos(Arc::new(Acceptor::new(properties, &jaas)?)),
         };
         Ok(Offer { mechanism, verifier, session_max: millis(properties, "connections.max.reauth.ms") })
     }

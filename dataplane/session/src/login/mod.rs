@@ -22,13 +22,36 @@ use handoff::PendingRequestId;
 use net::{StreamId, Streams};
 use open_request::OpenRequest;
 use sasl::{
-    Acceptance, Credential, CredentialQuery, LOGIN_FRAME_BYTES_MAX, LOGIN_RETRY_PAUSE, LOGIN_TIME_MAX, Mechanism,
-    Refusal, ServerJobResult, ServerLogin, ServerStep,
+    Acceptance, Credential, CredentialQuery, LOGIN_RETRY_PAUSE, LOGIN_TIME_MAX, Mechanism, Refusal, ServerJobResult,
+    ServerLogin, ServerStep,
 };
 use view::View;
 
 /// The request of a `HelperJob` that belongs to a login.
-pub(crate) const LOGIN_JOB: PendingRequestId = PendingRequestId { slot: 0, ..NO_REQUEST };
+const LOGIN_JOB: PendingRequestId = PendingRequestId { slot: 0, ..NO_REQUEST };
+/// The same for a job that calls the library of Kerberos. The core gives it to a thread for such jobs.
+pub const KERBEROS_JOB: PendingRequestId = PendingRequestId { slot: 2, ..NO_REQUEST };
+
+/// The queues of jobs. Kerberos has its own, so a keytab that cannot be read delays no other mechanism.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Lane {
+    Common,
+    Kerberos,
+}
+
+impl Lane {
+    pub fn of_job(request: PendingRequestId) -> Option<Lane> {
+        match request {
+            LOGIN_JOB => Some(Lane::Common),
+            KERBEROS_JOB => Some(Lane::Kerberos),
+            _ => None,
+        }
+    }
+
+    fn request(self) -> PendingRequestId {
+        if self == Lane::Kerberos { KERBEROS_JOB } else { LOGIN_JOB }
+    }
+}
 
 /// Since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -43,8 +66,8 @@ pub struct LoginCounts {
 #[derive(Debug, Default)]
 pub(crate) struct Logins {
     exchanges: Exchanges,
-    /// The helpers get one job at a time, so a flood of logins delays the job of a request by one at most.
-    at_helper: Option<StreamId>,
+    /// The helpers get one job of a `Lane` at a time, so a flood of logins delays the job of a request by one at most.
+    at_helper: [Option<StreamId>; 2],
     counts: LoginCounts,
 }
 
@@ -127,17 +150,17 @@ impl<S: Streams> LoginTurn<'_, S> {
     }
 
     #[cold]
-    pub fn on_job(&mut self, work: Box<dyn Work>) {
-        let stream = self.logins.at_helper.take().expect("a login has given the job");
+    pub fn on_job(&mut self, lane: Lane, work: Box<dyn Work>) {
+        let stream = self.logins.at_helper[lane as usize].take().expect("a login has given the job");
         if let Some(exchange) = self.logins.exchanges.get(stream) {
-            debug_assert!(matches!(exchange.wait, Wait::Job(_)));
+            debug_assert!(matches!(exchange.wait, Wait::Job(..)));
             exchange.wait = Wait::Frame;
             let now = self.now;
             let step = self.login(stream).on_job(now, Call::<ServerJobResult>::result(work));
             self.carry_out(stream, step);
             self.connections.set_ready(stream);
         }
-        self.start_job();
+        self.start_job(lane);
     }
 
     #[cold]
@@ -160,7 +183,7 @@ impl<S: Streams> LoginTurn<'_, S> {
             (Wait::Retry(ServerStep::LookUp(_)), _) => {
                 self.abandon(stream, "the control plane has not sent the credentials yet")
             }
-            (Wait::Retry(_) | Wait::Job(_), _) => {
+            (Wait::Retry(_) | Wait::Job(..), _) => {
                 self.abandon(stream, "the node is overloaded, or cannot fetch the signing keys")
             }
         }
@@ -177,9 +200,10 @@ impl<S: Streams> LoginTurn<'_, S> {
     fn read_frames(&mut self, stream: StreamId) {
         loop {
             let bytes_max = self.login(stream).frame_bytes_max();
+            let ahead_max = self.login(stream).bytes_ahead_max();
             let Some(exchange) = self.logins.exchanges.get(stream) else { break };
             if !matches!(exchange.wait, Wait::Frame) {
-                if exchange.unread_bytes() > LOGIN_FRAME_BYTES_MAX {
+                if exchange.unread_bytes() > ahead_max {
                     self.abandon(stream, "the client sent requests without waiting for the end of its login");
                 }
                 return;
@@ -237,8 +261,9 @@ impl<S: Streams> LoginTurn<'_, S> {
             ServerStep::LookUp(_) => self.wait_until(stream, Wait::Retry(step), retry_at),
             ServerStep::WorkLater(job) => self.wait_until(stream, Wait::Retry(ServerStep::Work(job)), retry_at),
             ServerStep::Work(job) => {
-                self.logins.exchanges.queue_job(stream, job);
-                self.start_job();
+                let lane = if job.uses_kerberos() { Lane::Kerberos } else { Lane::Common };
+                self.logins.exchanges.queue_job(stream, lane, job);
+                self.start_job(lane);
             }
             ServerStep::Accept(acceptance) => self.accept(stream, acceptance),
             ServerStep::Refuse(refusal) => {
@@ -268,7 +293,9 @@ impl<S: Streams> LoginTurn<'_, S> {
         audit::login(connection.client().ip(), listener, mechanism.name(), Some(&principal), None);
         let request = exchange.request;
         connection.on_logged_in(principal, exchange.into_unread());
-        self.send(stream, request, reply);
+        if !reply.is_empty() {
+            self.send(stream, request, reply);
+        }
         self.connections.set_ready(stream);
     }
 
@@ -298,12 +325,16 @@ impl<S: Streams> LoginTurn<'_, S> {
         self.logins.exchanges.wait_until(stream, wait, at, &mut self.context.effects.timers);
     }
 
-    fn start_job(&mut self) {
-        if self.logins.at_helper.is_none()
-            && let Some((stream, job)) = self.logins.exchanges.next_job()
+    fn start_job(&mut self, lane: Lane) {
+        if self.logins.at_helper[lane as usize].is_none()
+            && let Some((stream, job)) = self.logins.exchanges.next_job(lane)
         {
-            self.logins.at_helper = Some(stream);
-            self.context.effects.outputs.work.push(HelperJob { request: LOGIN_JOB, work: Call::boxed(|| job.run()) });
+            self.logins.at_helper[lane as usize] = Some(stream);
+            self.context
+                .effects
+                .outputs
+                .work
+                .push(HelperJob { request: lane.request(), work: Call::boxed(|| job.run()) });
         }
     }
 

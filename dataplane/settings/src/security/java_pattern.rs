@@ -49,21 +49,42 @@ impl JavaPattern {
 
     /// As Java's `replaceAll`, which also replaces an empty match right after another match.
     pub fn replace_all(&self, text: &str, template: &str) -> Result<String, String> {
-        let mut out = String::new();
+        Ok(self.replace(text, template, usize::MAX)?.text)
+    }
+
+    /// The same for the first `count` matches. As in Java, a reference to a group that the pattern lacks is an error.
+    pub fn replace_strictly(&self, text: &str, template: &str, count: usize) -> Result<String, String> {
+        match self.replace(text, template, count)? {
+            Replaced { text, has_stray_reference: false } => Ok(text),
+            _ => Err(format!("the replacement {template} names a group that the pattern lacks")),
+        }
+    }
+
+    fn replace(&self, text: &str, template: &str, mut count: usize) -> Result<Replaced, String> {
+        let mut out = Replaced::default();
         let mut copied = 0;
         let mut from = 0;
         while from <= text.len()
+            && count > 0
             && let Some(groups) = self.anywhere.captures_from_pos(text, from).map_err(cause)?
         {
             let found = groups.get(0).expect("group 0 is the match").range();
-            out.push_str(text.get(copied..found.start).unwrap_or_default());
+            count -= 1;
+            out.text.push_str(text.get(copied..found.start).unwrap_or_default());
             expand(template, &groups, &mut out);
             copied = found.end;
             let has_advanced = found.end > found.start.max(from);
             from = if has_advanced { copied } else { copied + text[copied..].chars().next().map_or(1, char::len_utf8) };
         }
-        Ok(out + &text[copied..])
+        out.text.push_str(&text[copied..]);
+        Ok(out)
     }
+}
+
+#[derive(Default)]
+struct Replaced {
+    text: String,
+    has_stray_reference: bool,
 }
 
 fn cause(error: fancy_regex::Error) -> String {
@@ -134,12 +155,16 @@ fn take_character(text: &mut &str) -> Option<char> {
 }
 
 /// As in Kafka, a reference to a group that the pattern lacks stays as it is.
-fn expand(mut template: &str, groups: &Captures<'_, str>, out: &mut String) {
+fn expand(mut template: &str, groups: &Captures<'_, str>, out: &mut Replaced) {
     while let Some(character) = take_character(&mut template) {
         match character {
-            '\\' => out.extend(take_character(&mut template)),
-            '$' => out.push_str(take_group(&mut template, groups).unwrap_or("$")),
-            _ => out.push(character),
+            '\\' => out.text.extend(take_character(&mut template)),
+            '$' => {
+                let group = take_group(&mut template, groups);
+                out.has_stray_reference |= group.is_none();
+                out.text.push_str(group.unwrap_or("$"));
+            }
+            _ => out.text.push(character),
         }
     }
 }

@@ -79,7 +79,6 @@ impl SecurityProperties {
         let variables = process_variables();
         let providers = ConfigProviders::new(&texts, &variables)?;
         let mut properties = Self::with_defaults("", SecurityProtocol::Plaintext, JavaOptions::new(&variables, None));
-        properties.values.insert("sasl.mechanism".to_owned(), "GSSAPI".to_owned());
         for (name, text) in &texts {
             let setting = Catalog::get().find(Scope::Broker, name).filter(|setting| concerns_security(setting));
             if setting.is_none() && !SecurityProperties::is_client_property(name) {

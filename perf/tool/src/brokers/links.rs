@@ -58,7 +58,7 @@ impl Outbox {
     }
 
     /// Returns whether a response belongs to a login. Its jobs hardly block, because the connection that asked for the
-    /// metadata has salted the password or fetched the token.
+    /// metadata has salted the password or fetched the token. Kerberos asks the KDC once for each further host.
     fn takes_response(&mut self, frame: &[u8]) -> Result<bool, CallError> {
         let Some(login) = self.login.as_mut().filter(|login| login.awaits(frame)) else { return Ok(false) };
         if let Some(next) = login.on_frame_blocking(login_clock(), frame)? {
@@ -280,7 +280,7 @@ impl Links {
         self.poll.registry().register(&mut socket, Token(number), Interest::READABLE | Interest::WRITABLE)?;
         let link = Link {
             stream: Transport::new(socket, self.security.new_tls(&broker.host)?),
-            outbox: Outbox { login: self.security.new_login(), ..Outbox::default() },
+            outbox: Outbox { login: self.security.new_login(&broker.host), ..Outbox::default() },
             received: vec![0; RECEIVED_MIN],
             unread: 0..0,
         };

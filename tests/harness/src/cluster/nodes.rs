@@ -165,6 +165,7 @@ impl Cluster {
     /// A listener of a node as settings name it.
     fn endpoint(&self, id: i32, address: SocketAddr) -> String {
         let name = self.network.as_ref().and_then(|network| network.name(id));
+        let name = name.or_else(secured_run::host_name);
         name.map_or_else(|| address.to_string(), |name| format!("{name}:{}", address.port()))
     }
 

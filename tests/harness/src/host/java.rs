@@ -89,6 +89,7 @@ pub fn java_with_classes(options: &[String], prefix: &[String], folders: &[&Path
     let mut command = prefixed(prefix, OsStr::new("java"));
     let logging = workspace().join("tests/conformance/java/log4j2.properties");
     command.args(options).arg(format!("-Dlog4j2.configurationFile={}", logging.display()));
+    command.args(std::env::var("KRB5_CONFIG").map(|path| format!("-Djava.security.krb5.conf={path}")));
     command.arg("-cp").arg(std::env::join_paths([&[&*jars()?.join("*")], folders].concat())?);
     Ok(command)
 }

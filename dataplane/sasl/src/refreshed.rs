@@ -7,7 +7,7 @@ use std::fmt;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-/// Strangers can ask for a fetch by naming an unknown key. They get one in this time.
+/// Strangers can ask for a fetch by naming an unknown key, and a server by refusing a ticket. They get one in this time.
 const ASKED_INTERVAL_MIN: Duration = Duration::from_secs(10);
 /// The shortest pause between two planned fetches, whatever the settings say.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
@@ -15,16 +15,24 @@ const PAUSE_MIN: Duration = Duration::from_millis(10);
 const WARNING_INTERVAL: Duration = Duration::from_secs(600);
 const NO_PANIC: &str = "no holder of the lock panics";
 
-pub(super) struct Fetched<T> {
+/// What is fetched, for the log and for errors.
+#[derive(Clone, Copy)]
+pub(crate) struct Subject {
+    pub what: &'static str,
+    pub mechanism: &'static str,
+    pub source: &'static str,
+}
+
+pub(crate) struct Fetched<T> {
     pub value: T,
     pub refresh_after: Duration,
 }
 
 /// The pause after a failure. It doubles with each further one.
 #[derive(Clone, Copy)]
-pub(super) struct Backoff {
-    first: Duration,
-    max: Duration,
+pub(crate) struct Backoff {
+    pub first: Duration,
+    pub max: Duration,
 }
 
 impl Backoff {
@@ -35,11 +43,10 @@ impl Backoff {
 }
 
 /// The thread begins at the first use, and ends after the drop. Every method takes a lock.
-pub(super) struct Refreshed<T>(Arc<Shared<T>>);
+pub(crate) struct Refreshed<T>(Arc<Shared<T>>);
 
 struct Shared<T> {
-    /// For the log.
-    what: &'static str,
+    subject: Subject,
     backoff: Backoff,
     fetch: Box<dyn Fn() -> Result<Fetched<T>, SaslError> + Send + Sync>,
     state: Mutex<State<T>>,
@@ -65,13 +72,13 @@ impl<T> State<T> {
 
 impl<T: Send + Sync + 'static> Refreshed<T> {
     pub fn new(
-        what: &'static str,
+        subject: Subject,
         backoff: Backoff,
         fetch: impl Fn() -> Result<Fetched<T>, SaslError> + Send + Sync + 'static,
     ) -> Refreshed<T> {
         let state =
             State { value: None, error: None, has_thread: false, is_dropped: false, asked_at: None, fetched_at: None };
-        let shared = Shared { what, backoff, fetch: Box::new(fetch), state: state.into(), changed: Condvar::new() };
+        let shared = Shared { subject, backoff, fetch: Box::new(fetch), state: state.into(), changed: Condvar::new() };
         Refreshed(Arc::new(shared))
     }
 
@@ -79,7 +86,8 @@ impl<T: Send + Sync + 'static> Refreshed<T> {
         let mut state = self.0.lock();
         if !state.has_thread {
             let shared = Arc::clone(&self.0);
-            match std::thread::Builder::new().name("oauth".to_owned()).spawn(move || shared.run()) {
+            match std::thread::Builder::new().name(self.0.subject.mechanism.to_lowercase()).spawn(move || shared.run())
+            {
                 Ok(_) => state.has_thread = true,
                 Err(error) => state.error = Some(SaslError::new(format!("the system refuses a thread: {error}"))),
             }
@@ -101,7 +109,8 @@ impl<T: Send + Sync + 'static> Refreshed<T> {
         let usable = |state: &State<T>| state.value.clone().filter(|value| is_usable(value));
         let is_open = |state: &mut State<T>| usable(state).is_none() && state.error.is_none();
         let (state, _) = self.0.changed.wait_timeout_while(self.started(), time_max, is_open).expect(NO_PANIC);
-        let late = || SaslError::new(format!("{} has not come in time; check the identity provider", self.0.what));
+        let Subject { what, source, .. } = self.0.subject;
+        let late = || SaslError::new(format!("{what} has not come in time; check {source}"));
         usable(&state).ok_or_else(|| state.error.clone().unwrap_or_else(late))
     }
 
@@ -122,6 +131,7 @@ impl<T> Shared<T> {
     }
 
     fn run(&self) {
+        let Subject { what, mechanism, .. } = self.subject;
         let mut pause = Duration::ZERO;
         let mut warned_at = Instant::now();
         loop {
@@ -132,7 +142,7 @@ impl<T> Shared<T> {
             match result {
                 Ok(fetched) => {
                     if had_failed {
-                        tracing::info!("fetching {} of OAUTHBEARER works again", self.what);
+                        tracing::info!("fetching {what} of {mechanism} works again");
                     }
                     state.value = Some(Arc::new(fetched.value));
                     pause = fetched.refresh_after;
@@ -141,7 +151,7 @@ impl<T> Shared<T> {
                     pause = (pause * 2).min(self.backoff.max)
                 }
                 Err(error) => {
-                    tracing::warn!("cannot fetch {} of OAUTHBEARER; trying again: {error}", self.what);
+                    tracing::warn!("cannot fetch {what} of {mechanism}; trying again: {error}");
                     warned_at = began;
                     pause = self.backoff.first;
                 }
@@ -165,6 +175,6 @@ impl<T> Drop for Refreshed<T> {
 
 impl<T> fmt::Debug for Refreshed<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.0.what)
+        f.write_str(self.0.subject.what)
     }
 }

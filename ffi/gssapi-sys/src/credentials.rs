@@ -1,0 +1,122 @@
+//! Keytabs and ticket caches. Each call names its own, so nothing depends on the state of the process.
+
+use crate::bindings::{KERBEROS, KeyValue, KeyValueSet, Oid, OidSet, USAGE_ACCEPT, USAGE_INITIATE};
+use crate::owned::{Krb5Context, OwnedHandle};
+use crate::{GssError, Gssapi};
+use std::ffi::{CStr, CString, c_int};
+use std::ptr;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+/// The library's default file. Without this name, a variable or `krb5.conf` could switch the cache off.
+const REPLAY_CACHE: &str = "dfl:";
+/// Without a keytab of its own, the library would use a default one.
+const EMPTY_KEYTAB: &str = "MEMORY:pollux-empty";
+
+/// The keys of a principal. The library reads the file at each use.
+#[derive(Clone, Debug)]
+pub struct Keytab {
+    pub path: String,
+    /// Without it, a client is the first principal of the file.
+    pub principal: Option<String>,
+}
+
+/// The keys of a server, or the tickets of a client.
+pub struct Credentials {
+    pub(crate) library: &'static Gssapi,
+    pub(crate) handle: OwnedHandle,
+}
+
+/// A ticket cache in the memory of this process. Many threads may use it at once.
+#[derive(Debug)]
+pub struct MemoryCache {
+    library: &'static Gssapi,
+    name: String,
+    /// Of its ticket-granting ticket, when that was new.
+    pub lifetime: Duration,
+}
+
+impl Gssapi {
+    /// Fails if the keytab lacks the principal. Contacts no KDC.
+    pub fn server_credentials(&'static self, keytab: &Keytab) -> Result<Credentials, GssError> {
+        let store = [(c"keytab", &*format!("FILE:{}", keytab.path)), (c"rcache", REPLAY_CACHE)];
+        self.acquire(USAGE_ACCEPT, keytab.principal.as_deref(), &store, None)
+    }
+
+    /// The tickets in a cache such as `kinit` fills. Both arguments default to those of the user.
+    pub fn cached_credentials(
+        &'static self,
+        cache: Option<&str>,
+        principal: Option<&str>,
+    ) -> Result<Credentials, GssError> {
+        let mut store = vec![(c"client_keytab", EMPTY_KEYTAB)];
+        store.extend(cache.map(|cache| (c"ccache", cache)));
+        let mut seconds = 0;
+        let credentials = self.acquire(USAGE_INITIATE, principal, &store, Some(&mut seconds))?;
+        if seconds == 0 { Err(GssError::other("the ticket has expired")) } else { Ok(credentials) }
+    }
+
+    /// Gets a ticket-granting ticket from the KDC, as `kinit -k` does.
+    pub fn log_in(&'static self, keytab: &Keytab) -> Result<MemoryCache, GssError> {
+        static CACHES: AtomicU64 = AtomicU64::new(0);
+        let name = format!("MEMORY:pollux-{}", CACHES.fetch_add(1, Ordering::Relaxed));
+        let mut cache = MemoryCache { library: self, name, lifetime: Duration::ZERO };
+        let store = [(c"client_keytab", &*format!("FILE:{}", keytab.path)), (c"ccache", &cache.name)];
+        let mut seconds = 0;
+        self.acquire(USAGE_INITIATE, keytab.principal.as_deref(), &store, Some(&mut seconds))?;
+        cache.lifetime = Duration::from_secs(seconds.into());
+        Ok(cache)
+    }
+
+    fn acquire(
+        &'static self,
+        usage: c_int,
+        principal: Option<&str>,
+        store: &[(&CStr, &str)],
+        seconds_left: Option<&mut u32>,
+    ) -> Result<Credentials, GssError> {
+        let name = principal.map(|principal| self.principal_name(principal)).transpose()?;
+        let values = store.iter().map(|(_, value)| CString::new(*value)).collect::<Result<Vec<_>, _>>();
+        let values = values.map_err(|_| GssError::other("the name of a file has a NUL character"))?;
+        let entry = |(key, value): (&CStr, &CString)| KeyValue { key: key.as_ptr(), value: value.as_ptr() };
+        let entries: Vec<KeyValue> = store.iter().map(|(key, _)| *key).zip(&values).map(entry).collect();
+        let mechanism = Oid::of(KERBEROS);
+        let mut handle = OwnedHandle::for_credential(self);
+        // SAFETY: each pointer leads to a value that outlives the call, or is null where the argument is optional.
+        self.call(|minor| unsafe {
+            (self.functions.gss_acquire_cred_from)(
+                minor,
+                name.as_ref().map_or(ptr::null_mut(), |name| name.raw),
+                0,
+                &OidSet { count: 1, elements: &raw const mechanism },
+                usage,
+                &KeyValueSet { count: entries.len() as u32, elements: entries.as_ptr() },
+                &raw mut handle.raw,
+                ptr::null_mut(),
+                seconds_left.map_or(ptr::null_mut(), ptr::from_mut),
+            )
+        })?;
+        Ok(Credentials { library: self, handle })
+    }
+}
+
+impl MemoryCache {
+    pub fn credentials(&self) -> Result<Credentials, GssError> {
+        self.library.cached_credentials(Some(&self.name), None)
+    }
+}
+
+impl Drop for MemoryCache {
+    fn drop(&mut self) {
+        let functions = &self.library.functions;
+        let (Some(context), Ok(name)) = (Krb5Context::new(self.library), CString::new(&*self.name)) else { return };
+        let mut cache = ptr::null_mut();
+        // SAFETY: the context and the name are live, and the handle is not used after its destruction. The library
+        // counts the references to a cache in memory, so credentials that still have one stay valid.
+        unsafe {
+            if (functions.krb5_cc_resolve)(context.raw, name.as_ptr(), &raw mut cache) == 0 {
+                (functions.krb5_cc_destroy)(context.raw, cache);
+            }
+        }
+    }
+}
