@@ -220,6 +220,46 @@ tests:
         exp_samples:
           - {labels: '{job="pollux", severity="critical"}', value: 1}
 
+  - name: PolluxUncleanElection
+    interval: 1m
+    input_series:
+      - series: pollux_unclean_leader_elections_total{job="pollux", instance="a"}
+        values: 3x54 4x5
+    promql_expr_test:
+      - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxUncleanElection"}', exp_samples: []}
+      - eval_time: 60m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxUncleanElection", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", severity="critical"}', value: 1}
+
+  - name: PolluxPartitionsAtMinIsr
+    interval: 1m
+    input_series:
+      - series: pollux_at_min_isr_under_replicated_partitions{job="pollux", instance="a"}
+        values: 0x29 1x30
+      - series: pollux_active_controller{job="pollux", instance="a"}
+        values: 1x60
+    promql_expr_test:
+      - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxPartitionsAtMinIsr"}', exp_samples: []}
+      - eval_time: 60m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxPartitionsAtMinIsr", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", severity="warning"}', value: 1}
+
+  - name: PolluxReassignmentStuck
+    interval: 1m
+    input_series:
+      - series: pollux_reassigning_partitions{job="pollux", instance="a"}
+        values: 0x9 5x19 4x390
+      - series: pollux_active_controller{job="pollux", instance="a"}
+        values: 1x420
+    promql_expr_test:
+      - {eval_time: 360m, expr: 'ALERTS{alertname="PolluxReassignmentStuck"}', exp_samples: []}
+      - eval_time: 420m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxReassignmentStuck", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", severity="warning"}', value: 1}
+
   - name: PolluxPartitionsUnderReplicated
     interval: 1m
     input_series:
@@ -516,6 +556,44 @@ tests:
         exp_samples:
           - {labels: '{job="pollux", instance="a", severity="warning"}', value: 1}
           - {labels: '{job="pollux", instance="b", severity="warning"}', value: 1}
+
+  - name: PolluxTransactionCoordinatorLoading
+    interval: 1m
+    input_series:
+      - series: pollux_transaction_partitions_loading{job="pollux", instance="a"}
+        values: 0x29 1x30
+    promql_expr_test:
+      - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxTransactionCoordinatorLoading"}', exp_samples: []}
+      - eval_time: 60m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxTransactionCoordinatorLoading", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", instance="a", severity="warning"}', value: 1}
+
+  - name: PolluxTransactionQueueLong
+    interval: 1m
+    input_series:
+      - series: pollux_transaction_queued_operations{job="pollux", instance="a"}
+        values: 20x60
+      - series: pollux_transaction_pending_markers{job="pollux", instance="a"}
+        values: 50x29 5000x30
+    promql_expr_test:
+      - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxTransactionQueueLong"}', exp_samples: []}
+      - eval_time: 60m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxTransactionQueueLong", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", instance="a", severity="warning"}', value: 1}
+
+  - name: PolluxManyProducerIds
+    interval: 1m
+    input_series:
+      - series: pollux_producer_ids{job="pollux", instance="a"}
+        values: 900x29 2000000x30
+    promql_expr_test:
+      - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxManyProducerIds"}', exp_samples: []}
+      - eval_time: 60m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxManyProducerIds", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", instance="a", severity="warning"}', value: 1}
 
   - name: PolluxTransactionHangs
     interval: 1m

@@ -147,6 +147,39 @@ groups:
             They have fewer replicas in sync than min.insync.replicas. Run `pollux cluster health`, and bring the
             missing replicas back.
 
+      - alert: PolluxUncleanElection
+        expr: sum by (job) (increase(pollux_unclean_leader_elections_total[15m])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A partition of {{ $labels.job }} has got a leader that may lack acknowledged records."
+          description: >-
+            All its complete replicas were down or had lost records. Find out why, tell the owners of the topics that
+            were offline, and check whether they need unclean.leader.election.enable.
+
+      # A partition with one replica is always at its minimum, so pollux_at_min_isr_partitions would always fire.
+      - alert: PolluxPartitionsAtMinIsr
+        expr: |-
+          max by (job) (
+            pollux_at_min_isr_under_replicated_partitions and on (job, instance) pollux_active_controller == 1
+          ) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} refuse acks=all if they lose one more replica."
+          description: >-
+            Stop no further node. Run `pollux cluster health`, and bring the missing replicas back.
+
+      - alert: PolluxReassignmentStuck
+        expr: max by (job) (pollux_reassigning_partitions and on (job, instance) pollux_active_controller == 1) > 0
+          unless max by (job) (changes(pollux_reassigning_partitions[6h])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} are moving, and none has arrived for 6 hours."
+          description: >-
+            Run `pollux cluster moves`. Start a target that is down, or raise a throttle that is below the rate of the
+            producers.
+
       - alert: PolluxPartitionsUnderReplicated
         expr: sum by (job) (pollux_under_replicated_partitions) > 0
         for: 10m
@@ -355,6 +388,35 @@ groups:
             Raise the setting `metrics_series_max`, or delete unused topics and groups. A group whose id has more than
             1,024 bytes is left out with any setting: find it with `pollux group list`, and delete it. If you have
             turned these metrics off, remove this alert.
+
+      - alert: PolluxTransactionCoordinatorLoading
+        expr: pollux_transaction_partitions_loading > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has not loaded its transactions, so their producers wait."
+          description: >-
+            Read the log of the node. Check that __transaction_state has its replicas in sync, and that the cleaner
+            compacts it.
+
+      - alert: PolluxTransactionQueueLong
+        expr: pollux_transaction_queued_operations + pollux_transaction_pending_markers > 1000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} writes of the transaction coordinator on {{ $labels.instance }} wait."
+          description: >-
+            Run `pollux cluster health`. A partition without a leader, a full drive or a slow follower holds them up.
+
+      - alert: PolluxManyProducerIds
+        expr: pollux_producer_ids > 1000000
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The partitions of {{ $labels.instance }} remember {{ $value }} producers."
+          description: >-
+            An application probably starts a producer for each record. Look for it with `pollux cluster clients`, or
+            lower producer.id.expiration.ms.
 
       - alert: PolluxTransactionHangs
         expr: max by (job, instance) (pollux_transaction_oldest_open_age_seconds) > 20 * 60

@@ -14,9 +14,9 @@ use crate::security::requester::Requester;
 use crate::security::token_hmacs::TokenHmacs;
 use crate::state_history::StateHistory;
 use base::health::IllNode;
-use base::{Monotonic, NodeId, Now};
+use base::{Monotonic, NodeId, Now, PartitionId, PartitionIndex, TopicId};
 use image::{MetadataImage, MetadataRecord, ReplayError};
-use wire::{ErrorCode, RequestKind, ResponseKind};
+use wire::{ErrorCode, MetadataRecordKind, RequestKind, ResponseKind};
 
 /// Records to append to the metadata log at `base_offset`. The controller's state already includes them.
 #[derive(Clone, Debug, PartialEq)]
@@ -60,6 +60,7 @@ pub struct Controller {
     leadership: Option<Leadership>,
     /// Empty unless this controller is active.
     ill_nodes: Vec<IllNode>,
+    unclean_elections: u64,
 }
 
 /// What only the active controller keeps.
@@ -73,7 +74,13 @@ struct Leadership {
 impl Controller {
     pub fn new(options: ControllerOptions) -> Controller {
         let metadata = IndexedImage::new(options.node, options.settings.clone());
-        Controller { history: StateHistory::new(metadata), leadership: None, ill_nodes: Vec::new(), options }
+        Controller {
+            history: StateHistory::new(metadata),
+            leadership: None,
+            ill_nodes: Vec::new(),
+            unclean_elections: 0,
+            options,
+        }
     }
 
     /// Runs a request of one of the `CONTROLLER_APIS`.
@@ -138,6 +145,11 @@ impl Controller {
 
     pub fn ill_nodes(&self) -> &[IllNode] {
         &self.ill_nodes
+    }
+
+    /// How often this controller has elected a leader that may lack committed records.
+    pub fn unclean_elections(&self) -> u64 {
+        self.unclean_elections
     }
 
     /// When `poll` has work to do at the earliest.
@@ -231,6 +243,7 @@ impl Controller {
         while rest.peek().is_some() {
             let batch: Vec<MetadataRecord> = rest.by_ref().take(RECORDS_MAX).collect();
             for record in &batch {
+                self.unclean_elections += u64::from(is_unclean_election(self.image(), &record.kind));
                 // If this record cannot be applied, no node could read the log. Stopping is better than writing it.
                 let applied = self.history.append(record);
                 // The content of a record may be a password.
@@ -246,4 +259,16 @@ impl Controller {
         }
         MetadataAppend { base_offset, batches }
     }
+}
+
+/// As in Kafka's metric, the new leader is neither in the ISR nor an eligible leader replica. `image` lacks the record.
+fn is_unclean_election(image: &MetadataImage, record: &MetadataRecordKind) -> bool {
+    let MetadataRecordKind::PartitionChange(change) = record else { return false };
+    let id = PartitionId { topic: TopicId(change.topic_id), index: PartitionIndex(change.partition_id) };
+    let leader = NodeId(change.leader);
+    change.leader >= 0
+        && image
+            .topics
+            .partition(id)
+            .is_some_and(|before| !before.isr.contains(&leader) && !before.eligible_leader_replicas.contains(&leader))
 }

@@ -8,7 +8,7 @@ use crate::topic_names::check_topic_name;
 use access::{AclOperation, Rights};
 use base::NodeId;
 use image::{MetadataImage, Resource, resource_type};
-use settings::{BrokerSettings, ConfigEntry};
+use settings::{BrokerSettings, ConfigEntry, ConfigSource};
 use settings_status::SettingStatus;
 use std::collections::HashSet;
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
@@ -31,6 +31,9 @@ const SETTING_BYTES: usize = 400;
 /// What a setting counts that was read but is not in the response. This limits the work for one request.
 const READ_SETTING_BYTES: usize = 100;
 
+/// Kafka's DYNAMIC_BROKER_LOGGER_CONFIG.
+const LOGGER_SOURCE: i8 = 6;
+
 /// What the responses are made from: the image that this node has published, and its settings in force.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadContext<'a> {
@@ -39,6 +42,8 @@ pub struct ReadContext<'a> {
     pub node: NodeId,
     /// The listener that received the request.
     pub listener: &'a str,
+    /// The loggers of this node, each with its level.
+    pub loggers: &'a [(String, &'static str)],
 }
 
 fn too_many_settings() -> ApiError {
@@ -103,13 +108,17 @@ impl ReadContext<'_> {
             let configs: Vec<ConfigEntry> = configs.into_iter().filter(is_requested).collect();
             let bytes: usize = configs.iter().map(|entry| SETTING_BYTES + value_bytes(entry)).sum();
             left = left.saturating_sub(read_bytes.max(bytes));
+            let describe = |entry| match resource.resource_type {
+                resource_type::BROKER_LOGGER => described_logger(entry),
+                _ => described_entry(entry, request),
+            };
             DescribeConfigsResult {
                 error_code: error.as_ref().map_or(0, ApiError::code),
                 // Without an error, Kafka sends an empty message and not null.
                 error_message: error.map_or(Some(KafkaString::default()), |error| error.message()),
                 resource_type: resource.resource_type,
                 resource_name: resource.resource_name.clone(),
-                configs: configs.into_iter().map(|entry| described_entry(entry, request)).collect(),
+                configs: configs.into_iter().map(describe).collect(),
                 unknown_tags: Default::default(),
             }
         };
@@ -149,7 +158,14 @@ impl ReadContext<'_> {
             resource_type::CLIENT_METRICS => Ok(settings::describe_client_metrics(&stored())),
             resource_type::GROUP if name.is_empty() => invalid("Group name must not be empty".to_owned()),
             resource_type::GROUP => Ok(settings::describe_group(&stored(), self.settings)),
-            resource_type::BROKER_LOGGER => invalid("Unsupported resource type: BROKER_LOGGER".to_owned()),
+            resource_type::BROKER_LOGGER => match name.parse::<i32>() {
+                _ if name.is_empty() => invalid("Broker id must not be empty".to_owned()),
+                Err(_) => invalid(format!("Broker id must be an integer, but it is: {name}")),
+                Ok(id) if id != self.node.0 => {
+                    invalid(format!("Unexpected broker id, expected {} but received {name}", self.node))
+                }
+                Ok(_) => Ok(self.loggers.iter().map(|(name, level)| logger_entry(name, level)).collect()),
+            },
             _ => invalid("Unsupported resource type: UNKNOWN".to_owned()),
         }
     }
@@ -247,6 +263,28 @@ fn value_bytes(entry: &ConfigEntry) -> usize {
     synonyms.chain([&entry.value]).flatten().map(String::len).sum()
 }
 
+fn logger_entry(name: &str, level: &str) -> ConfigEntry {
+    ConfigEntry {
+        name: name.to_owned().into(),
+        value: Some(level.to_owned()),
+        source: ConfigSource::DynamicBroker,
+        read_only: false,
+        sensitive: false,
+        kind: None,
+        synonyms: Vec::new(),
+        setting: None,
+    }
+}
+
+fn described_logger(entry: ConfigEntry) -> DescribeConfigsResourceResult {
+    DescribeConfigsResourceResult {
+        name: entry.name.as_ref().into(),
+        value: entry.value.map(Into::into),
+        config_source: LOGGER_SOURCE,
+        ..Default::default()
+    }
+}
+
 fn described_entry(entry: ConfigEntry, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
     let documentation = entry
         .setting
@@ -288,7 +326,8 @@ mod tests {
         ];
         let file: SettingTexts = file.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
         let (image, settings) = (MetadataImage::default(), BrokerSettings::from_file(&file).expect("valid settings"));
-        let reading = ReadContext { image: &image, settings: &settings, node: NodeId(1), listener: "PLAINTEXT" };
+        let reading =
+            ReadContext { image: &image, settings: &settings, node: NodeId(1), listener: "PLAINTEXT", loggers: &[] };
         let broker = DescribeConfigsResource {
             resource_type: resource_type::BROKER,
             resource_name: "1".into(),

@@ -32,7 +32,8 @@ fn ask(kind: i8, name: &str, keys: Option<&[&str]>) -> DescribeConfigsResource {
 fn settings_are_described_with_their_sources() {
     let image = image();
     let (settings, _) = effective_broker_settings(&options().settings, &image, NodeId(1));
-    let reading = ReadContext { image: &image, settings: &settings, node: NodeId(1), listener: "PLAINTEXT" };
+    let reading =
+        ReadContext { image: &image, settings: &settings, node: NodeId(1), listener: "PLAINTEXT", loggers: &[] };
     let set = |kind: i8| {
         image.configs.iter().find(|(resource, _)| resource.resource_type == kind && !resource.name.is_empty())
     };
@@ -72,7 +73,13 @@ fn settings_are_described_with_their_sources() {
 #[test]
 fn configured_resources_are_listed_by_kind() {
     let image = image();
-    let reading = ReadContext { image: &image, settings: &options().settings, node: NodeId(1), listener: "PLAINTEXT" };
+    let reading = ReadContext {
+        image: &image,
+        settings: &options().settings,
+        node: NodeId(1),
+        listener: "PLAINTEXT",
+        loggers: &[],
+    };
     let list = |version, kinds: &[i8]| {
         let request = ListConfigResourcesRequest { resource_types: kinds.to_vec(), ..Default::default() };
         reading.list_config_resources(version, &request)
@@ -108,8 +115,13 @@ fn controllers_describe_themselves_on_their_own_listener() {
     let context = RequestContext { now: now(0), version: 0, choices: &mut random, kraft_version: 1, requester: None };
     controller.handle(context, &register.into());
     let settings = options().settings;
-    let reading =
-        ReadContext { image: controller.image(), settings: &settings, node: NodeId(1), listener: "CONTROLLER" };
+    let reading = ReadContext {
+        image: controller.image(),
+        settings: &settings,
+        node: NodeId(1),
+        listener: "CONTROLLER",
+        loggers: &[],
+    };
     let ask = |endpoint_type| {
         let request = DescribeClusterRequest { endpoint_type, ..Default::default() };
         reading.describe_controllers("c", Some(NodeId(1)), 2, &request)

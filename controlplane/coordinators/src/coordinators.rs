@@ -16,7 +16,7 @@ use crate::share::requests::{SHARE_APIS, delete_share_states, handle_share_reque
 use crate::share::state::settings::ShareSettings;
 use crate::share::state::store::ShareStates;
 use crate::share::terms::ShareReply;
-use crate::statistics::{GroupStatistics, LagReport, ShareStatistics};
+use crate::statistics::{GroupStatistics, LagReport, ShareStatistics, TransactionStatistics};
 use crate::stepped_requests::SteppedRequests;
 use crate::transaction::{TransactionSettings, TransactionalIds};
 use crate::transaction_calls::TransactionCalls;
@@ -186,6 +186,13 @@ impl Coordinators {
                 bytes: self.shares_memory.used(),
                 writes: self.shared.share_writes,
                 loads: self.shares.loads(),
+            },
+            transactions: TransactionStatistics {
+                ids: self.transactions.machines().map(TransactionalIds::count).sum(),
+                loads: self.transactions.loads(),
+                loading_partitions: self.transactions.to_list().iter().filter(|(_, refusal)| refusal.is_some()).count(),
+                queued_operations: self.transactions.queued_operations(),
+                pending_markers: self.markers.under_way(),
             },
         }
     }

@@ -44,4 +44,7 @@ pub use messages::{
     Output, ReadId, ReadResult, RequestToken, TopicEvent, TopicLookup, TopicSnapshot,
 };
 pub use share::terms::{ShareEvent, ShareOutput, share_coordinator_key};
-pub use statistics::{GroupCount, GroupStatistics, LagReport, LagSeries, LoadTimes, RebalanceCounts, ShareStatistics};
+pub use statistics::{
+    GroupCount, GroupStatistics, LagReport, LagSeries, LoadTimes, RebalanceCounts, ShareStatistics,
+    TransactionStatistics,
+};

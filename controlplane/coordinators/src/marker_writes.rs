@@ -42,6 +42,10 @@ enum MarkerWriter {
 }
 
 impl MarkerWrites {
+    pub fn under_way(&self) -> usize {
+        self.under_way
+    }
+
     /// Writes the markers of a transaction that a coordinator of this node has decided.
     pub fn write_for_coordinator(&mut self, turn: &mut CoordinatorTurn<'_>, order: MarkersOrder) {
         let MarkersOrder { id, transactional_id, producer, commits, raises_epoch, is_repeated, partitions } = order;

@@ -50,6 +50,11 @@ impl<M: StateMachine> Shards<M> {
         self.loads
     }
 
+    /// The operations whose records are not committed yet.
+    pub fn queued_operations(&self) -> usize {
+        self.shards.values().map(Shard::queued_operations).sum()
+    }
+
     /// The state of the active shards.
     pub fn machines(&self) -> impl Iterator<Item = &M> {
         self.shards.values().filter_map(Shard::machine)

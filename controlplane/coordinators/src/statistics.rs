@@ -15,6 +15,21 @@ pub struct GroupStatistics {
     /// The memory that counts against `MEMBERS_BYTES_MAX`.
     pub members_bytes: usize,
     pub share: ShareStatistics,
+    pub transactions: TransactionStatistics,
+}
+
+/// Of the transaction coordinator.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct TransactionStatistics {
+    /// The transactional ids in the loaded partitions of `__transaction_state`.
+    pub ids: usize,
+    pub loads: LoadTimes,
+    /// The partitions that this node leads, and that do not serve requests yet.
+    pub loading_partitions: usize,
+    /// Operations whose records are not committed yet.
+    pub queued_operations: usize,
+    /// Markers that their partitions have not confirmed yet.
+    pub pending_markers: usize,
 }
 
 /// The result of `CoordinatorEvent::MeasureLag`.

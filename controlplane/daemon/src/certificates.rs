@@ -1,7 +1,8 @@
-//! The certificates of the node: the check of new ones, and the metric that shows when they expire. The metric looks
-//! for renewed stores when it is asked.
+//! The certificates of the node: the check of new ones, and when they expire, for the metrics and for inquiries. Both
+//! look for renewed stores when they are asked.
 
 use crate::prometheus::{Page, escaped};
+use inquiry::ListenerCertificate;
 use settings::{BrokerSettings, NodeConfig, SecurityProperties};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,6 +10,9 @@ use tls::{CertificateExpiry, Renewing, ServerTls};
 use tokio::sync::Mutex;
 
 const METRIC: &str = "certificate_expiry_timestamp_seconds";
+
+/// A trust store may hold all public authorities.
+const REPORTED_TRUSTED_MAX: usize = 200;
 
 /// By listener. None as long as its stores could never be read.
 type Stores = BTreeMap<String, Option<Renewing<ServerTls>>>;
@@ -28,15 +32,24 @@ impl Certificates {
         Certificates(Arc::new(Mutex::new(stores)))
     }
 
-    /// Reads changed stores on another thread, for one request at a time.
     pub(crate) async fn metrics(&self, settings: BrokerSettings) -> String {
+        self.read(settings, page).await
+    }
+
+    /// All certificates of the key stores, and those of the trust stores that expire first.
+    pub(crate) async fn first_to_expire(&self, settings: BrokerSettings) -> Vec<ListenerCertificate> {
+        self.read(settings, first_to_expire).await
+    }
+
+    /// Reads changed stores on another thread, for one request at a time.
+    async fn read<T: Default + Send + 'static>(&self, settings: BrokerSettings, describe: fn(&Stores) -> T) -> T {
         let mut stores = Arc::clone(&self.0).lock_owned().await;
         if stores.is_empty() {
-            return page(&stores);
+            return describe(&stores);
         }
         let refreshed = move || {
             refresh(&mut stores, &settings);
-            page(&stores)
+            describe(&stores)
         };
         tokio::task::spawn_blocking(refreshed).await.unwrap_or_default()
     }
@@ -57,6 +70,21 @@ fn refresh(stores: &mut Stores, settings: &BrokerSettings) {
             None => *known = Renewing::new(properties).ok(),
         }
     }
+}
+
+fn first_to_expire(stores: &Stores) -> Vec<ListenerCertificate> {
+    let mut all = Vec::new();
+    for (listener, known) in stores {
+        all.extend(known.iter().flat_map(|known| known.current().expiries()).map(|it| ListenerCertificate {
+            listener: listener.clone(),
+            trusted: it.store == "trust",
+            subject: it.subject.clone(),
+            expires_at: it.expires_at,
+        }));
+    }
+    all.sort_by_key(|it| (it.trusted, it.expires_at));
+    all.truncate(all.partition_point(|it| !it.trusted) + REPORTED_TRUSTED_MAX);
+    all
 }
 
 fn page(stores: &Stores) -> String {

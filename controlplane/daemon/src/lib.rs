@@ -13,6 +13,7 @@ mod directory;
 mod disk_thread;
 mod error;
 mod http;
+mod inquiries;
 mod job_threads;
 mod joined_mark;
 mod link_client;
@@ -33,6 +34,7 @@ pub use error::DaemonError;
 pub use http::metrics_server::MetricsListener;
 pub use http::proxy::MetricsProxy;
 pub use http::tool_metrics::serve_tool_metrics;
+pub use inquiries::LogAccess;
 pub use joined_mark::{was_joined, write_joined_mark};
 pub use node::DATAPLANE_HANG_MAX;
 pub use node::{

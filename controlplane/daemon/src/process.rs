@@ -6,6 +6,8 @@ use crate::directory;
 use crate::disk_thread::{self, DiskThread};
 use crate::error::{DaemonError, system};
 use crate::http::metrics_server::{self, LoopStatus, MetricsListener, Readiness, StatusRequest};
+use crate::inquiries::clients::PageRequest;
+use crate::inquiries::{Inquiries, LogAccess, LoopFacts, StoreFacts};
 use crate::job_threads::{JobPools, JobThreads};
 use crate::joined_mark::{mark_as_joined, was_joined};
 use crate::link_client::{self, LinkEvent, Writer};
@@ -18,13 +20,14 @@ use crate::network::Network;
 use crate::reading_mark::mark_reading;
 use crate::tier_client::TierClient;
 use base::{Monotonic, NodeId, Now, Random, Uuid};
-use link::ToDataplane;
+use link::{ToDataplane, UsageCursor, UsagePage};
 use node::{
     ControlPlane, ControlPlaneEvent, ControlPlaneJobResult, ControlPlaneOptions, ExitReason, InitialUser, InitialVoter,
 };
 use quorum::{DirectoryReader, LoadReport, MetadataDirectory};
 use settings::NodeConfig;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc::{self, Receiver};
@@ -71,6 +74,9 @@ pub struct DaemonOptions {
     /// Where to answer HTTP requests for metrics and readiness.
     pub metrics: Option<MetricsListener>,
     pub seed: u64,
+    /// What `pollux version` prints.
+    pub build: String,
+    pub log: LogAccess,
 }
 
 /// Formats a new directory for a cluster of one node.
@@ -128,6 +134,7 @@ pub fn run_control_plane(options: DaemonOptions, on_report: impl FnMut(LoopRepor
     let mut clock = Clock::start();
     let (mut node, report) = load(&options.config, path, &files, clock.now(), Random::from_seed(options.seed))?;
     node.check_stores_with(crate::certificates::check_stores);
+    node.start_with_log_levels((options.log.levels)());
     if report.torn_bytes > 0 {
         tracing::warn!(bytes = report.torn_bytes, "cut an incomplete or damaged end off the metadata log");
     }
@@ -158,6 +165,8 @@ pub fn run_control_plane(options: DaemonOptions, on_report: impl FnMut(LoopRepor
         metrics: ProcessMetrics::default(),
         topics: TopicReader::new(options.config.node.metrics_series_max),
         scrapes: Vec::new(),
+        inquiries: None,
+        awaited_connections: None,
         exit: None,
     };
     let result = runtime.block_on(process.serve(options, on_report));
@@ -206,6 +215,9 @@ struct Process {
     topics: TopicReader,
     /// The scrapes that wait for the lag of the groups.
     scrapes: Vec<oneshot::Sender<()>>,
+    /// Set before the first event.
+    inquiries: Option<Arc<Inquiries>>,
+    awaited_connections: Option<PageRequest>,
     exit: Option<ExitReason>,
 }
 
@@ -218,8 +230,9 @@ impl Process {
         if options.config.tier.is_some() {
             self.tier.start(options.link.with_file_name(tier_link::CONTROL_SOCKET));
         }
-        let mut status_requests =
+        let (pages, mut status_requests) =
             metrics_server::start(options.metrics.clone(), options.counters.clone(), &options.config).await?;
+        self.inquiries = Some(Inquiries::new(pages, options.build.clone(), options.log));
         let mut terminate = signal(SignalKind::terminate()).map_err(system("a signal handler"))?;
         let mut interrupt = signal(SignalKind::interrupt()).map_err(system("a signal handler"))?;
         let mut was_ready = false;
@@ -342,6 +355,17 @@ impl Process {
                 let topics = self.topics.scrape(self.node.image().topics.clone());
                 drop(reply.send((topics, lag())));
             }
+            StatusRequest::Facts(reply) => {
+                let copy_failure = self.node.copy_failure().map(str::to_owned);
+                let store = config.tier.is_some().then(|| StoreFacts { probe: self.tier.probe_store(), copy_failure });
+                drop(reply.send(LoopFacts { settings: self.node.settings().clone(), store }));
+            }
+            StatusRequest::Cores(reply) => _ = reply.send(self.node.data_cores()),
+            StatusRequest::Connections(request) => {
+                self.awaited_connections = self.node.data_cores().map(|_| request);
+                self.messages.extend(self.awaited_connections.as_ref().map(PageRequest::message));
+            }
+            StatusRequest::Answered { id, answer } => self.handle(ControlPlaneEvent::InquiryAnswered { id, answer }),
         }
     }
 
@@ -352,15 +376,24 @@ impl Process {
                 self.writer = Some(writer);
                 self.topics.reset();
             }
-            LinkEvent::Message(link::ToControlPlane::Usage(page)) => self.messages.extend(self.topics.on_page(*page)),
+            LinkEvent::Message(link::ToControlPlane::Usage(page)) => self.on_page(*page),
             LinkEvent::Message(message) => self.handle(ControlPlaneEvent::Message(message)),
             LinkEvent::Lost => {
                 self.messages.clear();
                 self.writer = None;
                 self.topics.reset();
+                self.awaited_connections = None;
                 self.metrics.count_lost_link();
                 self.handle(ControlPlaneEvent::LinkLost);
             }
+        }
+    }
+
+    fn on_page(&mut self, page: UsagePage) {
+        if !matches!(page.from, UsageCursor::Connections(_)) {
+            self.messages.extend(self.topics.on_page(page));
+        } else if let Some(request) = self.awaited_connections.take_if(|request| request.wants(&page)) {
+            request.answer(page);
         }
     }
 
@@ -388,6 +421,10 @@ impl Process {
         self.tier.send(&outputs.tier);
         outputs.network.into_iter().for_each(|work| self.network.carry_out(work, self.node.settings()));
         outputs.jobs.into_iter().for_each(|job| self.jobs.submit(job.pool(), || job.run()));
+        if let Some(inquiries) = &self.inquiries {
+            outputs.log_levels.into_iter().for_each(|levels| inquiries.change_log_levels(levels));
+            outputs.inquiries.into_iter().for_each(|(id, inquiry)| inquiries.begin(id, inquiry));
+        }
         for work in outputs.disk {
             if !self.disk.submit(work) {
                 self.exit = Some(ExitReason::Fault("the thread for the metadata files has ended".to_owned()));
@@ -435,6 +472,7 @@ fn event_name(event: &ControlPlaneEvent) -> &'static str {
         ControlPlaneEvent::JobDone(_) => "job done",
         ControlPlaneEvent::MeasureLag { .. } => "lag",
         ControlPlaneEvent::Tier(_) => "tier",
+        ControlPlaneEvent::InquiryAnswered { .. } => "inquiry",
         ControlPlaneEvent::Stop => "stop",
         ControlPlaneEvent::Time => "time",
     }

@@ -33,6 +33,8 @@ pub(crate) struct TierClient {
     /// Belongs to the connection that the control plane knows, so no message reaches a later one.
     outbox: Option<UnboundedSender<Vec<u8>>>,
     statistics: watch::Sender<ReadStatistics>,
+    /// Why the last probe of the store has failed.
+    probed: watch::Sender<Option<String>>,
 }
 
 impl TierClient {
@@ -51,6 +53,7 @@ impl TierClient {
                     return Some(TierEvent::Connected);
                 }
                 Incoming::Message(TierToControl::Statistics(latest)) => _ = self.statistics.send_replace(latest),
+                Incoming::Message(TierToControl::Probed(result)) => _ = self.probed.send_replace(result.err()),
                 Incoming::Message(message) => return Some(TierEvent::Message(message)),
                 Incoming::Lost => {
                     self.outbox = None;
@@ -66,6 +69,12 @@ impl TierClient {
             messages.iter().for_each(|message| encode_head(message, 0, &mut bytes));
             let _reported_as_lost = outbox.send(bytes);
         }
+    }
+
+    /// The receiver changes when the probe has ended. `None` while the tier process is not connected.
+    pub fn probe_store(&self) -> Option<watch::Receiver<Option<String>>> {
+        self.send(&[ControlToTier::Probe]);
+        self.outbox.is_some().then(|| self.probed.subscribe())
     }
 
     /// The receiver has the last statistics, and changes when the new ones come.

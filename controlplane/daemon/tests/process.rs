@@ -152,6 +152,8 @@ fn options(folder: &Path, metrics: SocketAddr) -> DaemonOptions {
         metrics: Some(MetricsListener::Port { address: metrics, required: true }),
         users: Vec::new(),
         seed: 7,
+        build: String::new(),
+        log: pollux_daemon::LogAccess { levels: Default::default, change_levels: drop, recent_lines: Vec::new },
     }
 }
 
@@ -196,7 +198,7 @@ fn check_documented_metrics(page: &str) {
     let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../pollux/docs/metrics.md");
     let mut text = std::fs::read_to_string(&path).unwrap();
     let kafka: Vec<&str> = text.lines().filter(|line| line.starts_with("| `kafka")).collect();
-    assert_eq!(kafka.len(), 82);
+    assert_eq!(kafka.len(), 90);
     for row in kafka {
         let ours = row.split('`').nth(3).unwrap();
         assert!(page.contains(&format!("# TYPE {ours} ")), "metrics.md names {ours}, which does not exist");

@@ -1,6 +1,8 @@
 //! The control plane as a whole. It owns the components, gives each event to the one that handles it, and carries out
 //! what the components ask for.
 
+mod observation;
+
 use crate::admin::AdminRequests;
 use crate::admin::config_changes::StoreCheck;
 use crate::balancing::Balancing;
@@ -16,7 +18,7 @@ use crate::dataplane::request_intake::RequestIntake;
 use crate::dead_letters::DeadLetters;
 use crate::events::{ControlPlaneEvent, ControlPlaneOptions, ControlPlaneOutputs, DiskWork, ExitReason};
 use crate::health::Health;
-use crate::health::readiness::{Backlog, CatchUp, Unready};
+use crate::health::readiness::{Backlog, CatchUp};
 use crate::jobs::{ControlPlaneJob, ControlPlaneJobResult};
 use crate::joining::{CaughtUp, JoinChecks};
 use crate::metadata::start_error::ControlPlaneStartError;
@@ -24,17 +26,14 @@ use crate::metadata::startup::load_metadata;
 use crate::network::Network;
 use crate::security::sender::Sender;
 use crate::shutdown::{Shutdown, ShutdownProgress, ShutdownStep};
-use crate::status::{ControlPlaneStatus, is_fenced, obstacle};
 use crate::surroundings::SharedParts;
 use crate::tier::{Tiering, missing_tiering};
 use base::{Monotonic, NodeId, Now, Random, SHARE_TOPIC, Uuid};
-use coordinators::{Coordinators, GroupStatistics, LagReport};
-use image::{Credentials, MetadataImage, Publication};
+use coordinators::Coordinators;
+use image::{Credentials, Publication};
 use link::{DataplaneHello, ForwardedRequest, ToControlPlane, ToDataplane};
 use quorum::{DirectoryReader, LoadReport};
 use settings::BrokerSettings;
-use std::sync::Arc;
-use telemetry::TelemetrySnapshot;
 use wire::ApiKey;
 
 pub struct ControlPlane {
@@ -165,6 +164,7 @@ impl ControlPlane {
                 self.shared.metadata.on_snapshot_encoded(file)
             }
             ControlPlaneEvent::MeasureLag { series_max } => self.coordination.measure_lag(series_max),
+            ControlPlaneEvent::InquiryAnswered { id, answer } => self.on_inquiry_answered(id, answer, now),
             ControlPlaneEvent::Stop => self.begin_stop(now),
             ControlPlaneEvent::Time => {}
         }
@@ -180,6 +180,8 @@ impl ControlPlane {
             jobs: self.take_jobs(now),
             errors: self.shared.link.take_errors(),
             controller_answers: self.network.take_answers(),
+            inquiries: self.shared.inquiries.take_new(),
+            log_levels: self.shared.loggers.take_changed(),
             disconnect: self.shared.link.take_refusal(),
             exit: self.exit.clone(),
         }
@@ -301,6 +303,9 @@ impl ControlPlane {
             self.balancing.on_settings_changed();
             self.coordination.on_settings_changed(self.shared.settings.current().clone());
         }
+        if self.shared.metadata.has_caught_up() {
+            self.shared.settings.report_overridden();
+        }
         self.coordination.on_publication(publication, self.shared.settings.current());
         self.broker.on_publication(publication, self.shared.link.drives());
         self.health.former_leaders(publication).for_each(|broker| self.shared.sockets.on_handover(broker));
@@ -417,6 +422,7 @@ impl ControlPlane {
         self.broker.on_link_lost(&mut self.shared.lend(now));
         self.coordination.on_link_lost();
         self.intake.on_link_lost();
+        self.shared.inquiries.on_link_lost();
         self.health.symptoms().on_link_lost();
         self.dead_letters.on_link_lost(&mut self.shared.lend(now));
         self.tiering.on_link_lost(now);
@@ -508,90 +514,5 @@ impl ControlPlane {
             ShutdownStep::Exit(reason) => self.exit = Some(reason),
         }
         true
-    }
-}
-
-/// For probes, metrics and the supervisor.
-impl ControlPlane {
-    /// The node serves clients, and its data plane has applied all metadata.
-    /// Probes use `unready` instead, which lets a ready node stay ready while it applies new metadata.
-    pub fn is_ready_and_current(&self) -> bool {
-        self.obstacle().is_none()
-    }
-
-    /// Why clients cannot be served, if so.
-    pub fn unready(&self, now: Now) -> Option<Unready> {
-        match self.obstacle()? {
-            Unready::Starting if self.shared.metadata.quorum().live_leader(now).is_none() => Some(Unready::NoLeader),
-            Unready::Applying if self.backlog.is_excused(now.monotonic) => None,
-            obstacle => Some(obstacle),
-        }
-    }
-
-    fn obstacle(&self) -> Option<Unready> {
-        let obstacle = || obstacle(&self.shared, self.is_broker.then_some(&self.broker), &self.health);
-        self.shutdown.has_begun().then_some(Unready::Stopping).or_else(obstacle)
-    }
-
-    /// Each replica of this node has been in sync since the start, unless its partition moves or has no leader.
-    pub fn has_caught_up(&self) -> bool {
-        self.catch_up.is_done()
-    }
-
-    pub fn is_dataplane_connected(&self) -> bool {
-        self.shared.link.is_connected()
-    }
-
-    /// The data plane needs a restart. If it is not connected, the caller has to rule out that it recovers its log.
-    pub fn is_dataplane_hung(&self) -> bool {
-        let is_replaced = is_fenced(&self.shared.metadata) && self.has_other_nodes();
-        self.is_broker && self.health.is_dataplane_hung(&self.shared.link, is_replaced)
-    }
-
-    pub fn status(&self, now: Now) -> ControlPlaneStatus {
-        ControlPlaneStatus {
-            broker: self.broker.life_cycle().phase(),
-            repairs: self.broker.repair_statistics(),
-            dead_letters: self.dead_letters.statistics(),
-            held_back_topics: self.balancing.held_back_topics(),
-            pending_responses: self.admin.held() + self.broker.held(),
-            forwarded_requests: self.intake.forwarded(),
-            malformed_requests: self.intake.malformed(),
-            ready: self.unready(now).is_none(),
-            has_caught_up: self.has_caught_up(),
-            health: self.health.status(&self.shared),
-            ..ControlPlaneStatus::read(&self.shared.metadata, &self.shared.link, now)
-        }
-    }
-
-    /// `None` without tiered storage. It visits every replica, so call it only for the metrics.
-    pub fn tier_status(&self, now: Now) -> Option<tier_manager::TierStatus> {
-        self.tiering.status(now)
-    }
-
-    pub fn image(&self) -> &MetadataImage {
-        self.shared.metadata.image()
-    }
-
-    /// `None` until a data plane is connected and may get messages.
-    pub fn data_cores(&self) -> Option<u16> {
-        self.shared.link.hello().filter(|_| self.shared.link.is_initialized()).map(|hello| hello.cores)
-    }
-
-    pub fn client_metrics(&self) -> TelemetrySnapshot {
-        self.telemetry.snapshot()
-    }
-
-    /// Visits every group, so call it only for the metrics.
-    pub fn group_statistics(&self) -> GroupStatistics {
-        self.coordination.coordinators().group_statistics()
-    }
-
-    pub fn is_measuring_lag(&self) -> bool {
-        self.coordination.coordinators().is_measuring_lag()
-    }
-
-    pub fn lag_report(&self, now: Monotonic) -> Option<Arc<LagReport>> {
-        self.coordination.coordinators().lag_report(now)
     }
 }

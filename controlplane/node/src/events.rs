@@ -4,11 +4,12 @@ use crate::jobs::{ControlPlaneJob, ControlPlaneJobResult};
 use crate::network::events::{ControllerAnswer, NetworkEvent, NetworkWork};
 use base::NodeId;
 use bytes::Bytes;
+use inquiry::{Inquiry, LogLevels};
 use link::{ToControlPlane, ToDataplane};
 use settings::BrokerSettings;
 use tier_link::ControlToTier;
 use tier_manager::TierEvent;
-use wire::{ApiKey, ErrorSet};
+use wire::{ApiKey, ErrorSet, UnknownTags};
 
 /// The file that `DiskWork::StoreRun` replaces. It is in the same directory as `meta.properties`.
 pub const RUN_FILE: &str = "dataplane-run";
@@ -38,6 +39,8 @@ pub enum ControlPlaneEvent {
     JobDone(ControlPlaneJobResult),
     /// Begins to measure the lag of all groups, for `ControlPlane::lag_report`.
     MeasureLag { series_max: usize },
+    /// The encoded answer to one of `ControlPlaneOutputs::inquiries`.
+    InquiryAnswered { id: u64, answer: UnknownTags },
     /// Stop cleanly. `ControlPlaneOutputs::exit` is set when this is done.
     Stop,
     /// A deadline has passed.
@@ -77,6 +80,10 @@ pub struct ControlPlaneOutputs {
     pub errors: Vec<(ApiKey, ErrorSet)>,
     /// For the metrics: the responses in `network`.
     pub controller_answers: Vec<ControllerAnswer>,
+    /// Each needs a `ControlPlaneEvent::InquiryAnswered` with its id. The rights are checked.
+    pub inquiries: Vec<(u64, Inquiry)>,
+    /// All processes of the node have to use these from now on.
+    pub log_levels: Option<LogLevels>,
     /// Send `messages`, and then close the connection to the data plane for this reason.
     pub disconnect: Option<String>,
     /// The control plane has ended and ignores further events.

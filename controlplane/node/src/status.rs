@@ -46,6 +46,12 @@ pub struct ControlPlaneStatus {
     pub partitions: usize,
     pub offline_partitions: usize,
     pub under_min_isr_partitions: usize,
+    pub at_min_isr_partitions: usize,
+    /// Those of them that have a replica out of sync.
+    pub at_min_isr_under_replicated_partitions: usize,
+    pub reassigning_partitions: usize,
+    /// Decided by this node, while it was the active controller.
+    pub unclean_elections: u64,
     pub non_preferred_leaders: usize,
     /// The topics for which automatic balancing finds no broker with safe settings.
     pub held_back_topics: usize,
@@ -67,6 +73,9 @@ impl ControlPlaneStatus {
         let fenced_brokers = image.cluster.brokers.values().filter(|broker| broker.fenced).count();
         let (mut partitions, mut offline, mut under_min_isr, mut non_preferred) = (0, 0, 0, 0);
         let mut own_replicas = 0;
+        let mut at_min_isr = 0;
+        let mut at_min_isr_under_replicated = 0;
+        let mut reassigning = 0;
         let state = metadata.controller().state();
         for topic in image.topics.iter() {
             let min_isr = state.min_isr(topic.id);
@@ -75,6 +84,12 @@ impl ControlPlaneStatus {
                 own_replicas += usize::from(partition.replicas.contains(&quorum.local().id));
                 offline += usize::from(partition.leader.is_none());
                 under_min_isr += usize::from(partition.isr.len() < min_isr);
+                let is_at_min_isr = partition.isr.len() == min_isr;
+                // A replica that a reassignment adds is not expected in the ISR yet.
+                let lacks_replica = partition.isr.len() + partition.adding.len() < partition.replicas.len();
+                at_min_isr += usize::from(is_at_min_isr);
+                at_min_isr_under_replicated += usize::from(is_at_min_isr && lacks_replica);
+                reassigning += usize::from(partition.is_reassigning());
                 non_preferred += usize::from(!partition.has_preferred_leader());
             }
         }
@@ -105,6 +120,10 @@ impl ControlPlaneStatus {
             partitions,
             offline_partitions: offline,
             under_min_isr_partitions: under_min_isr,
+            at_min_isr_partitions: at_min_isr,
+            at_min_isr_under_replicated_partitions: at_min_isr_under_replicated,
+            reassigning_partitions: reassigning,
+            unclean_elections: metadata.controller().unclean_elections(),
             non_preferred_leaders: non_preferred,
             held_back_topics: 0,
             pending_responses: 0,

@@ -3,6 +3,8 @@
 use crate::balancing::relay::orders::RelayOrders;
 use crate::dataplane::link_end::DataplaneLink;
 use crate::health::diagnosis::Diagnosis;
+use crate::inquiries::Inquiries;
+use crate::inquiries::loggers::Loggers;
 use crate::metadata::effective_settings::EffectiveSettings;
 use crate::metadata::pipeline::MetadataPipeline;
 use crate::network::sockets::Sockets;
@@ -15,6 +17,8 @@ pub(crate) struct SharedParts {
     pub sockets: Sockets,
     pub diagnosis: Diagnosis,
     pub relay_orders: RelayOrders,
+    pub inquiries: Inquiries,
+    pub loggers: Loggers,
     pub settings: EffectiveSettings,
 }
 
@@ -26,13 +30,25 @@ impl SharedParts {
             link: DataplaneLink::default(),
             diagnosis: Diagnosis::default(),
             relay_orders: RelayOrders::default(),
+            inquiries: Inquiries::default(),
+            loggers: Loggers::new(node, Default::default()),
             settings: EffectiveSettings::new(node, settings.clone()),
         }
     }
 
     pub fn lend(&mut self, now: Now) -> Surroundings<'_> {
-        let SharedParts { metadata, link, sockets, diagnosis, relay_orders, settings } = self;
-        Surroundings { metadata, link, sockets, diagnosis, relay_orders, settings: settings.current(), now }
+        let SharedParts { metadata, link, sockets, diagnosis, relay_orders, inquiries, loggers, settings } = self;
+        Surroundings {
+            metadata,
+            link,
+            sockets,
+            diagnosis,
+            relay_orders,
+            inquiries,
+            loggers,
+            settings: settings.current(),
+            now,
+        }
     }
 }
 
@@ -43,6 +59,8 @@ pub(crate) struct Surroundings<'a> {
     pub sockets: &'a mut Sockets,
     pub diagnosis: &'a mut Diagnosis,
     pub relay_orders: &'a mut RelayOrders,
+    pub inquiries: &'a mut Inquiries,
+    pub loggers: &'a mut Loggers,
     /// With the settings that are stored in the cluster.
     pub settings: &'a BrokerSettings,
     pub now: Now,

@@ -109,6 +109,7 @@ fn a_data_plane_that_may_have_lost_records_gets_a_new_incarnation() {
     assert!(world.plane().epoch("t", 0) > epoch);
     assert_eq!(world.plane().assignment("t", 0).leader, Some(NodeId(1)));
     assert!(world.plane().assignment("t", 0).recovering, "{:?}", world.plane().assignment("t", 0));
+    assert_eq!(world.status().unclean_elections, 1);
     let under_cache = |boot: &str, clean: bool| {
         let mut world = World::new();
         let mut plane = Plane::new(1);
@@ -170,6 +171,7 @@ fn a_stopped_node_leads_no_partition_and_a_started_one_does() {
     assert_eq!(world.plane().assignment("t", 0).leader, Some(NodeId(1)));
     assert_eq!(world.plane().assignment("t", 1).isr, [NodeId(1)]);
     assert!(!world.plane().assignment("t", 0).recovering, "nothing was lost");
+    assert_eq!(world.status().unclean_elections, 0);
 }
 
 #[test]

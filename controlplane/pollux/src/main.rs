@@ -247,6 +247,7 @@ fn start(StartArgs { node: mut args, cluster_id, launcher, console, .. }: StartA
     let data = config.data.directory.as_path();
     args.chosen_data = Some(data.to_owned());
     let run_dir = RunDirectory::of(data)?;
+    let _socket = log_output::join_node(run_dir.path(), "supervisor");
     if let Some(cluster_id) = &config.node.cluster_id {
         node_ids::reserve_cluster_id(cluster_id.text(), data, run_dir.path())?;
     }

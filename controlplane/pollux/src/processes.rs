@@ -21,7 +21,7 @@ use crate::standard_output::{print_event, print_result};
 use crate::start_error::{StartError, system};
 use crate::starter::end_with_parent_thread;
 use crate::tier_store::prepare_store;
-use crate::{device, hangs};
+use crate::{device, hangs, log_output};
 use base::{DeviceName, NodeId, Uuid};
 use daemon::LoopReport;
 use data_core::{DataplaneOptions, DriveOptions};
@@ -41,6 +41,7 @@ pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
         let reason = "this node is only a controller, so it has no data plane; run only `pollux controlplane`";
         return Err(StartError::Invalid(reason.to_owned()));
     }
+    let _socket = log_output::join_node(environment.run_dir.path(), "dataplane");
     let host = HostFiles::new(Path::new("/"));
     let config = with_devices(&environment.config);
     if let Some(reason) = start_refusal(&host, &config) {
@@ -88,6 +89,7 @@ fn remember_devices(data: &Path, opened: &[DriveOptions]) -> Result<(), StartErr
 pub fn controlplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
     let _cleanup = end_with_supervisor(args)?;
     let environment = Environment::prepare(args, None)?;
+    let _socket = log_output::join_node(environment.run_dir.path(), "controlplane");
     leave_data_cores(args)?;
     let _flush_on_exit = audit_log::start(&environment.config, "controlplane")?;
     daemon::run_control_plane(environment.controlplane_options(args)?, |report| {
@@ -118,6 +120,7 @@ pub fn tier_process(args: &ProcessArgs) -> Result<ExitCode, StartError> {
         tracing::warn!(%error, "cannot lower the priority of the tier process");
     }
     let run_dir = run_directory(args, &config.data.directory)?;
+    let _socket = log_output::join_node(run_dir.path(), "tier-process");
     if let Err(error) = prepare_store(store, &config.data.directory, is_member(&config)) {
         tracing::error!(%error, "cannot prepare the store of tiered storage");
     }
@@ -337,7 +340,7 @@ impl Environment {
             ledgers: self.run_dir.path().to_owned(),
             inspection: inspection_path(self.run_dir.path()),
             seed: random()?.next_u64(),
-            log_lines_dropped: crate::log_output::lines_dropped,
+            log_lines_dropped: log_output::lines_dropped,
             fua_stand_in: None,
         })
     }
@@ -362,6 +365,8 @@ impl Environment {
                 }
             },
             seed: random()?.next_u64(),
+            build: crate::version::line(),
+            log: log_output::ACCESS,
         })
     }
 }

@@ -16,6 +16,7 @@ mod drives;
 mod file_size_limit;
 mod first_start;
 mod full_output;
+mod insight;
 mod json_log;
 mod large_records;
 mod life;

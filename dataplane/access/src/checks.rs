@@ -51,7 +51,9 @@ table! {
     DescribeConfigs => [
         DescribeConfigs Topic "for a topic",
         DescribeConfigs Group "for a group",
-        DescribeConfigs Cluster "otherwise"
+        DescribeConfigs Cluster "otherwise",
+        Describe Cluster "for an inquiry about the node's status",
+        AlterConfigs Cluster "for an inquiry about its log"
     ]
     AlterConfigs => [AlterConfigs Topic "for a topic", AlterConfigs Group "for a group", AlterConfigs Cluster "otherwise"]
     IncrementalAlterConfigs => [

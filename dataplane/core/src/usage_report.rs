@@ -1,4 +1,4 @@
-//! Answers the control plane when it reads the traffic and the sizes of topics.
+//! Answers the control plane when it reads the traffic and the sizes of topics, or the list of connections.
 //!
 //! A partition counts what is appended to it. That count moves to the total of its topic when the partition is measured
 //! or dropped. Only the totals are reported, so a partition that goes between two pages never counts twice.
@@ -18,6 +18,7 @@ pub(crate) fn report_usage(
     clients: &mut Clients,
     from: UsageCursor,
 ) {
+    let mut connections = Vec::new();
     let (topics, next) = match from {
         UsageCursor::Sizes(slot) => {
             let (sizes, next) = storage.measure(slot);
@@ -28,6 +29,12 @@ pub(crate) fn report_usage(
             let (totals, next) = clients.traffic().page(topic);
             (totals, next.map(UsageCursor::Traffic))
         }
+        UsageCursor::Connections(slot) => {
+            let (page, next) = clients.connection_page(slot);
+            connections = page;
+            (Vec::new(), next.map(UsageCursor::Connections))
+        }
     };
-    core.send_to_control_plane(ToControlPlane::Usage(Box::new(UsagePage { core: core.id, from, topics, next })));
+    let page = UsagePage { core: core.id, from, topics, connections, next };
+    core.send_to_control_plane(ToControlPlane::Usage(Box::new(page)));
 }

@@ -211,6 +211,12 @@ impl Sessions {
         self.connections.len()
     }
 
+    /// One page of the list of connections, and where the next one begins.
+    pub fn connection_page(&self, slot: usize) -> (Vec<link::ConnectionUsage>, Option<usize>) {
+        let (connections, next) = self.connections.page(slot);
+        (connections.map(|connection| connection.usage(&self.node)).collect(), next)
+    }
+
     /// The listener and the address of a connected client.
     pub fn client_of(&self, stream: StreamId) -> Option<(ListenerId, Option<SocketAddr>)> {
         self.connections.get(stream).map(|connection| (connection.client().listener, connection.client().address))

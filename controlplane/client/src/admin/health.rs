@@ -1,5 +1,6 @@
 //! Judges whether a cluster is healthy.
 
+use super::insight::warnings;
 use super::nodes::{Node, NodeState, Survey};
 use super::quorum::ControllerQuorum;
 use crate::admin::nodes::survey;
@@ -8,12 +9,16 @@ use crate::cluster::metadata::PartitionMetadata;
 use crate::error::{ErrorKind, Result};
 use base::health::IllNode;
 use serde::Serialize;
+use std::time::UNIX_EPOCH;
+use tier_manager::TIER_TOPIC;
 
 /// A problem names so many of its partitions.
 const NAMED_PARTITIONS_MAX: usize = 5;
 const LOW_SPACE_PERCENT: i64 = 10;
 /// A node that refuses records still reports a little free space.
 const FULL_PERCENT: i64 = 1;
+/// Kafka's default for its internal topics.
+const INTERNAL_REPLICAS: usize = 3;
 
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Health {
@@ -45,6 +50,14 @@ pub fn check_health(cluster: &mut Cluster) -> Result<Health> {
     Ok(Health::of(&survey(cluster)?))
 }
 
+/// As `check_health`, but also connects to the nodes that are only controllers, for their software and certificates.
+/// That may take seconds if a firewall hides them.
+pub fn check_all_nodes(cluster: &mut Cluster) -> Result<Health> {
+    let mut survey = survey(cluster)?;
+    survey.visit_controllers(cluster);
+    Ok(Health::of(&survey))
+}
+
 impl Health {
     fn of(survey: &Survey) -> Health {
         let topics = &survey.metadata.topics;
@@ -65,6 +78,9 @@ impl Health {
         health.under_replicated_partitions =
             health.check_partitions(survey, "with a replica out of sync", PartitionMetadata::is_under_replicated);
         health.check_repairs(survey);
+        health.check_internal_topics(survey);
+        let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        health.warnings.extend(warnings::of_portraits(&survey.portraits, now));
         health.healthy = health.problems.is_empty();
         health
     }
@@ -121,6 +137,20 @@ impl Health {
         let findings = if may_be_starting { &mut self.problems } else { &mut self.warnings };
         let cure = "start more brokers, or lower default.replication.factor";
         findings.push(format!("a new topic needs {needed} brokers, but the cluster has {brokers}; {cure}"));
+    }
+
+    /// Such a topic is left from the time when the cluster had one broker.
+    fn check_internal_topics(&mut self, survey: &Survey) {
+        let brokers = self.nodes.iter().filter(|node| node.broker).count();
+        let internal = survey.metadata.topics.values().flatten().filter(|it| it.is_internal || it.name == TIER_TOPIC);
+        let lone = internal.filter(|topic| topic.partitions.iter().any(|found| found.replicas.len() == 1));
+        for name in lone.map(|topic| &topic.name).filter(|_| brokers > 1) {
+            self.warnings.push(format!(
+                "the internal topic {name} has only one replica, so clients fail while one broker is down; run \
+                 `pollux cluster replicate {name} --replicas {} --execute`",
+                brokers.min(INTERNAL_REPLICAS)
+            ));
+        }
     }
 
     fn check_storage(&mut self, survey: &Survey) {
@@ -217,6 +247,7 @@ mod tests {
             storage: [1, 2].map(|id| (id, Ok(vec![directory.clone()]))).into(),
             quorum: Ok(ControllerQuorum { leader: 1, epoch: 1, voters, ill_nodes: Vec::new() }),
             default_replication_factor: Some(2),
+            portraits: Default::default(),
         }
     }
 
@@ -266,6 +297,11 @@ mod tests {
         expect_finding(false, "is full", |survey| directory(survey).usable_bytes = 9);
         expect_finding(true, "node 2 that are under repair", |survey| partition(survey).offline_replicas.push(2));
         expect_finding(true, "needs 3 brokers", |survey| survey.default_replication_factor = Some(3));
+        expect_finding(true, "replicate t --replicas 2", |survey| {
+            partition(survey).replicas.truncate(1);
+            partition(survey).in_sync_replicas.truncate(1);
+            survey.metadata.topics.values_mut().flatten().for_each(|topic| topic.is_internal = true);
+        });
         expect_finding(true, "less than 10% free", |survey| directory(survey).usable_bytes = 99);
         expect_finding(true, "not checked", |survey| survey.quorum = failure(ErrorKind::Denied));
     }

@@ -4,6 +4,7 @@ pub(crate) mod acls;
 pub(crate) mod auto_creation;
 pub(crate) mod drives;
 pub(crate) mod health;
+pub(crate) mod insight;
 pub(crate) mod nodes;
 pub(crate) mod quorum;
 pub(crate) mod quotas;

@@ -2,6 +2,8 @@
 
 use super::acls::AclAction;
 use super::drives::{NodeDrive, NodeDriveState, drives_of};
+use super::insight::controllers::portray_controllers;
+use super::insight::portraits::{NodeProduct, Portrait, portray_brokers};
 use super::quorum::{ControllerQuorum, describe_quorum};
 use super::settings::node_setting;
 use super::storage::{Storage, describe_storage};
@@ -48,6 +50,12 @@ pub struct Node {
     pub total_bytes: Option<u64>,
     /// Empty unless it is a broker that tells its sizes.
     pub drives: Vec<NodeDrive>,
+    /// `None` if the node does not tell it. Apache Kafka tells it only with the right to read the cluster's settings.
+    pub product: Option<NodeProduct>,
+    /// The release, such as `0.3.0`. Of Apache Kafka, only the first two numbers are known.
+    pub version: Option<String>,
+    /// What `pollux version` prints on the node.
+    pub build: Option<String>,
 }
 
 /// What the cluster says about itself.
@@ -58,6 +66,7 @@ pub(super) struct Survey {
     pub quorum: Result<ControllerQuorum>,
     /// `None` without the right to read settings, or if the broker does not tell it in time.
     pub default_replication_factor: Option<usize>,
+    pub portraits: BTreeMap<i32, Portrait>,
 }
 
 impl Node {
@@ -116,7 +125,25 @@ impl Survey {
                 }
             }
         }
+        for (id, Portrait { product, report, .. }) in &self.portraits {
+            let known = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
+            let node = nodes.entry(*id).or_default();
+            node.product = *product;
+            node.version = known(&report.version);
+            node.build = known(&report.build);
+        }
         nodes.into_iter().map(|(id, node)| Node { id, ..node }).collect()
+    }
+
+    /// Adds the portraits of the running nodes that are only controllers.
+    pub fn visit_controllers(&mut self, cluster: &mut Cluster) {
+        let nodes = self.nodes().into_iter().filter(|node| !node.broker && node.state == NodeState::Up);
+        let ids: Vec<i32> = nodes.map(|node| node.id).collect();
+        let settings = self.portraits.values().map(|it| &it.security_settings).find(|settings| !settings.is_empty());
+        if let Some(settings) = settings.filter(|_| !ids.is_empty()) {
+            let portraits = portray_controllers(cluster, &ids, settings);
+            self.portraits.extend(portraits);
+        }
     }
 }
 
@@ -141,6 +168,10 @@ pub(super) fn survey(cluster: &mut Cluster) -> Result<Survey> {
     let answering = storage.iter().find(|(_, answer)| may_read_settings && answer.is_ok());
     let default_replication_factor =
         answering.and_then(|(node, _)| node_setting(cluster, *node, "default.replication.factor")?.parse().ok());
+    // A broker that refuses to tell its space has answered all the same.
+    let running = storage.iter().filter(|(_, answer)| answer.as_ref().err().is_none_or(|error| error.code().is_some()));
+    let running: Vec<i32> = running.map(|(node, _)| *node).collect();
+    let portraits = cluster.within(cluster.detail_time(), |it| portray_brokers(it, &running, may_read_settings));
     let fenced = described.brokers.iter().filter(|broker| broker.is_fenced).map(|broker| Broker {
         id: broker.broker_id,
         rack: broker.rack.as_deref().map(str::to_owned),
@@ -152,6 +183,7 @@ pub(super) fn survey(cluster: &mut Cluster) -> Result<Survey> {
         storage,
         quorum: cluster.within(cluster.detail_time(), describe_quorum),
         default_replication_factor,
+        portraits,
     })
 }
 

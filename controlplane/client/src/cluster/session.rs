@@ -128,6 +128,10 @@ impl Session {
         matches!(self.identity, Identity::Wrong)
     }
 
+    pub(crate) fn connection(&self) -> &Connection {
+        &self.connection
+    }
+
     pub(crate) fn address(&self) -> &Address {
         &self.address
     }

@@ -312,6 +312,10 @@ impl Connection {
         self.stream().try_clone()
     }
 
+    pub(crate) fn peer_certificates(&self) -> impl Iterator<Item = &[u8]> {
+        self.transport.peer_certificates()
+    }
+
     /// The socket, for tests that look at its buffers.
     pub fn stream(&self) -> &TcpStream {
         self.transport.socket()

@@ -50,6 +50,14 @@ impl ClientSecurity {
         self.sasl.is_some()
     }
 
+    pub(crate) fn has_certificate(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.client_auth_cert_resolver.has_certs())
+    }
+
+    pub(crate) fn without_login(&self) -> ClientSecurity {
+        ClientSecurity { tls: self.tls.clone(), ..ClientSecurity::default() }
+    }
+
     /// The server's certificate has to name `host`.
     pub fn new_tls(&self, host: &str) -> io::Result<Option<ClientConnection>> {
         let Some(config) = &self.tls else { return Ok(None) };

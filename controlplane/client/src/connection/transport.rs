@@ -38,6 +38,11 @@ impl<S: Read + Write> Transport<S> {
         self.socket
     }
 
+    /// The certificates that the server has shown, in DER. Empty without TLS.
+    pub fn peer_certificates(&self) -> impl Iterator<Item = &[u8]> {
+        self.tls.iter().filter_map(|tls| tls.connection.peer_certificates()).flatten().map(|der| der.as_ref())
+    }
+
     /// During the handshake, `write` takes nothing. Calls of `flush` and `read` carry it on.
     pub fn is_handshaking(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.connection.is_handshaking())

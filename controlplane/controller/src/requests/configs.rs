@@ -37,10 +37,6 @@ pub(super) fn alter(
     }
     let named = request.resources.iter().map(|r| (r.resource_type, &r.resource_name, &r.configs));
     let (records, responses) = alter_resources(state, named, |resource, configs| {
-        if resource.resource_type == resource_type::BROKER_LOGGER {
-            requester.require(AclOperation::ClusterAction)?;
-            return check_loggers(state, requester, &resource.name, configs).map(|()| Vec::new());
-        }
         let changes = configs.iter().map(|config| ConfigChange {
             name: &config.name,
             operation: operation(config).expect("all operations of the request are known"),
@@ -50,21 +46,6 @@ pub(super) fn alter(
     })?;
     let response = IncrementalAlterConfigsResponse { responses, ..Default::default() };
     Ok(Decision::atomic(records, response)?.validate_only(request.validate_only))
-}
-
-/// Pollux has no loggers that can be set. A broker forwards only an empty change of its own.
-fn check_loggers(
-    state: &ClusterState<'_>,
-    requester: &Requester,
-    node: &str,
-    loggers: &[AlterableConfig],
-) -> ApiResult<()> {
-    let own = state.options.node;
-    if !requester.is_forwarded && node.parse() != Ok(own.0) {
-        return Err(ApiError::invalid(format!("This is node {own}. Ask node {node} about its loggers.")));
-    }
-    let Some(logger) = loggers.first() else { return Ok(()) };
-    Err(ApiError::new(ErrorCode::InvalidConfig, format!("Logger {} does not exist!", logger.name)))
 }
 
 /// The response if the request fails as a whole.
@@ -224,6 +205,7 @@ pub(super) fn changed_configs(
     changes: &[ConfigChange<'_>],
 ) -> ApiResult<Changes> {
     let Some(scope) = scope(resource) else {
+        // Each node changes its loggers itself.
         let message = "Unknown resource type BROKER_LOGGER";
         return Err(ApiError::new(ErrorCode::InvalidRequest, message));
     };

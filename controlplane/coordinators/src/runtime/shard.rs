@@ -101,6 +101,10 @@ impl<M: StateMachine> Shard<M> {
         self.epoch
     }
 
+    pub fn queued_operations(&self) -> usize {
+        self.writes.operations()
+    }
+
     pub fn has_failed(&self) -> bool {
         matches!(self.state, ShardState::Failed { .. })
     }

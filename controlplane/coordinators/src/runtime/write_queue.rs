@@ -146,6 +146,12 @@ impl<U, E> WriteQueue<U, E> {
         self.next_offset
     }
 
+    /// The number of operations that wait for an append.
+    pub fn operations(&self) -> usize {
+        let appends = self.appending.iter().map(|(_, append)| append).chain(&self.queued);
+        appends.map(|append| append.operations.len()).sum()
+    }
+
     /// Prepares a batch for the records of an operation, or says why they cannot be written.
     pub fn begin(&mut self, records: &[EncodedRecord], placement: Placement) -> Result<(), ErrorCode> {
         let Placement { divisible, limits, .. } = placement;

@@ -42,6 +42,10 @@ enum Decision {
 }
 
 impl TransactionalIds {
+    pub fn count(&self) -> usize {
+        self.entries.len()
+    }
+
     pub(super) fn get(&self, id: &str) -> Option<&TransactionMetadata> {
         self.entries.get(id).map(|entry| &entry.metadata)
     }

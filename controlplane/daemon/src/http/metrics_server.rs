@@ -5,6 +5,8 @@ use crate::error::DaemonError;
 use crate::http::acceptor::{CONNECTIONS_MAX, serve_connections};
 use crate::http::connection::{PendingResponse, Routes, TextResponse};
 use crate::http::series::Series;
+use crate::inquiries::LoopFacts;
+use crate::inquiries::clients::PageRequest;
 use crate::metrics::lag::LagMetrics;
 use crate::metrics::telemetry::telemetry_metrics;
 use crate::metrics::tier::TierScrape;
@@ -36,6 +38,15 @@ pub(crate) enum StatusRequest {
     Metrics(oneshot::Sender<LoopStatus>),
     /// Begins a reading of the topics.
     Topics(oneshot::Sender<(TopicScrape, LagMetrics)>),
+    /// This one and the further ones come from the tasks of inquiries.
+    Facts(oneshot::Sender<LoopFacts>),
+    /// The number of data cores, if a data plane is connected.
+    Cores(oneshot::Sender<Option<u16>>),
+    Connections(PageRequest),
+    Answered {
+        id: u64,
+        answer: wire::UnknownTags,
+    },
 }
 
 pub(crate) struct Readiness {
@@ -53,7 +64,7 @@ pub(crate) struct LoopStatus {
 }
 
 /// The sources of the pages: the main loop, and files.
-struct Pages {
+pub(crate) struct Pages {
     ask: Sender<StatusRequest>,
     counters: PathBuf,
     certificates: Certificates,
@@ -76,9 +87,10 @@ pub(crate) async fn start(
     listener: Option<MetricsListener>,
     counters: PathBuf,
     config: &NodeConfig,
-) -> Result<Receiver<StatusRequest>, DaemonError> {
+) -> Result<(Arc<Pages>, Receiver<StatusRequest>), DaemonError> {
     let (ask, requests) = channel(CONNECTIONS_MAX);
     let pages = Arc::new(Pages { ask, counters, certificates: Certificates::new(config) });
+    let shared = Arc::clone(&pages);
     match listener {
         None => {}
         Some(MetricsListener::Port { address, required }) => match TcpListener::bind(address).await {
@@ -104,7 +116,7 @@ pub(crate) async fn start(
             });
         }
     }
-    Ok(requests)
+    Ok((shared, requests))
 }
 
 impl Routes for Pages {
@@ -134,7 +146,11 @@ impl Routes for Pages {
 }
 
 impl Pages {
-    async fn metrics(&self, series: Series) -> io::Result<String> {
+    pub fn certificates(&self) -> &Certificates {
+        &self.certificates
+    }
+
+    pub async fn metrics(&self, series: Series) -> io::Result<String> {
         let state = self.ask_loop(StatusRequest::Metrics).await?;
         let mut page = metrics::metrics(&state.status, &state.groups, &state.own, &self.counters);
         page += &self.certificates.metrics(state.settings).await;
@@ -151,8 +167,12 @@ impl Pages {
         Ok(page)
     }
 
+    pub async fn tell_loop(&self, request: StatusRequest) {
+        let _loop_has_ended = self.ask.send(request).await;
+    }
+
     /// Fails if the main loop has ended.
-    async fn ask_loop<T>(&self, request: fn(oneshot::Sender<T>) -> StatusRequest) -> io::Result<T> {
+    pub async fn ask_loop<T>(&self, request: impl FnOnce(oneshot::Sender<T>) -> StatusRequest) -> io::Result<T> {
         let (reply, answer) = oneshot::channel();
         self.ask.send(request(reply)).await.map_err(|_| io::ErrorKind::BrokenPipe)?;
         answer.await.map_err(io::Error::other)

@@ -5,5 +5,5 @@ mod acceptor;
 mod connection;
 pub(crate) mod metrics_server;
 pub(crate) mod proxy;
-mod series;
+pub(crate) mod series;
 pub(crate) mod tool_metrics;

@@ -1,10 +1,10 @@
 //! The metrics of the groups that this node coordinates.
 
 use crate::prometheus::Page;
-use node::GroupStatistics;
+use node::{GroupStatistics, LoadTimes};
 
 pub(super) fn put_groups(page: &mut Page, statistics: &GroupStatistics) {
-    let GroupStatistics { groups, rebalances, loads, members_bytes, share } = statistics;
+    let GroupStatistics { groups, rebalances, loads, members_bytes, share, .. } = statistics;
     page.begin(
         "groups",
         "gauge",
@@ -21,10 +21,7 @@ pub(super) fn put_groups(page: &mut Page, statistics: &GroupStatistics) {
     page.sample("group_rebalances_total", "kind=\"share\"", rebalances.share);
 
     let help = "Time to load one partition of the offsets topic. Quantile 1 is the longest load.";
-    page.begin("group_partition_load_seconds", "summary", help);
-    page.sample("group_partition_load_seconds", "quantile=\"1\"", loads.longest.as_secs_f64());
-    page.sample("group_partition_load_seconds_sum", "", loads.total.as_secs_f64());
-    page.sample("group_partition_load_seconds_count", "", loads.count);
+    put_loads(page, "group_partition_load_seconds", help, loads);
     page.gauge(
         "group_members_bytes",
         "Memory that counts against the limit for the members of all groups.",
@@ -40,8 +37,12 @@ pub(super) fn put_groups(page: &mut Page, statistics: &GroupStatistics) {
     page.begin("share_coordinator_writes_total", "counter", "Calls for which the share coordinator has made a record.");
     page.sample("share_coordinator_writes_total", "", share.writes);
     let help = "Time to load one partition of the share state topic. Quantile 1 is the longest load.";
-    page.begin("share_coordinator_load_seconds", "summary", help);
-    page.sample("share_coordinator_load_seconds", "quantile=\"1\"", share.loads.longest.as_secs_f64());
-    page.sample("share_coordinator_load_seconds_sum", "", share.loads.total.as_secs_f64());
-    page.sample("share_coordinator_load_seconds_count", "", share.loads.count);
+    put_loads(page, "share_coordinator_load_seconds", help, &share.loads);
+}
+
+pub(super) fn put_loads(page: &mut Page, name: &str, help: &str, loads: &LoadTimes) {
+    page.begin(name, "summary", help);
+    page.sample(name, "quantile=\"1\"", loads.longest.as_secs_f64());
+    page.sample(&format!("{name}_sum"), "", loads.total.as_secs_f64());
+    page.sample(&format!("{name}_count"), "", loads.count);
 }

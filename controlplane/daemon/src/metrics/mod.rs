@@ -12,6 +12,7 @@ pub(crate) mod lag;
 pub(crate) mod telemetry;
 pub(crate) mod tier;
 pub(crate) mod topics;
+mod transactions;
 
 use crate::network::LoginCounts;
 use crate::prometheus::{Durations, Page};
@@ -210,6 +211,7 @@ pub(crate) fn metrics(
     put_events(&mut page, own);
     own.controller.put(&mut page);
     groups::put_groups(&mut page, groups);
+    transactions::put_transactions(&mut page, &groups.transactions);
     page.into_text()
 }
 
@@ -253,6 +255,14 @@ fn put_cluster(page: &mut Page, status: &ControlPlaneStatus) {
     page.gauge("offline_partitions", "Partitions without a leader.", status.offline_partitions);
     let under = status.under_min_isr_partitions;
     page.gauge("under_min_isr_partitions", "Partitions with fewer in-sync replicas than min.insync.replicas.", under);
+    let help = "Partitions with exactly as many in-sync replicas as min.insync.replicas.";
+    page.gauge("at_min_isr_partitions", help, status.at_min_isr_partitions);
+    let help = "Partitions that have lost in-sync replicas down to min.insync.replicas. One more loss stops acks=all.";
+    page.gauge("at_min_isr_under_replicated_partitions", help, status.at_min_isr_under_replicated_partitions);
+    let help = "Partitions whose replicas are moving to other brokers.";
+    page.gauge("reassigning_partitions", help, status.reassigning_partitions);
+    let help = "Leaders that this node has elected as the active controller, although they may lack committed records.";
+    page.counter("unclean_leader_elections_total", help, status.unclean_elections);
     let moved = status.non_preferred_leaders;
     page.gauge("non_preferred_leaders", "Partitions whose leader is not the preferred replica.", moved);
     let help = "Topics that automatic balancing does not move, because their targets might delete or refuse records.";

@@ -129,6 +129,11 @@ impl TopicScrape {
         put("topic_consume_bytes_total", "counter", help, |usage| usage.fetched_bytes);
         let help = "Bytes in the logs that this node stores as leader or follower, by topic.";
         put("topic_size_bytes", "gauge", help, |usage| usage.stored_bytes);
+        let help = "Producers that the partitions of this node remember. A producer counts once in each partition.";
+        page.begin("producer_ids", "gauge", help);
+        if !pages.is_empty() {
+            page.sample("producer_ids", "", sums.values().map(|usage| usage.producer_ids).sum::<u64>());
+        }
         let help = "Topics of the cluster that have no series because of metrics_series_max.";
         page.gauge("topics_omitted", help, self.topics.len().saturating_sub(self.series_max));
         page.into_text()

@@ -1,6 +1,8 @@
 //! Requests that change settings: IncrementalAlterConfigs and AlterConfigs. As in Kafka, the broker that gets such a
-//! request checks the resources first. Those that it does not refuse go to the controller.
+//! request checks the resources first. It changes its loggers itself. The other resources go to the controller,
+//! unless it refuses them.
 
+use crate::inquiries::loggers::Loggers;
 use access::AclOperation;
 use controller::{ApiError, ReadContext, Requester};
 use image::{Resource, resource_type};
@@ -13,7 +15,7 @@ use wire::messages::incremental_alter_configs_response::AlterConfigsResourceResp
 use wire::messages::{
     AlterConfigsRequest, AlterConfigsResponse, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
-use wire::{ApiKey, ErrorCode, KafkaString, ResponseKind};
+use wire::{ApiKey, KafkaString, ResponseKind};
 
 /// Says why a listener cannot go from the first TLS settings to the second. It reads their key and trust stores.
 pub type StoreCheck = fn(&SecurityProperties, &SecurityProperties) -> Result<(), String>;
@@ -28,17 +30,26 @@ pub(crate) struct Screen<'a> {
 /// Type and name of a resource.
 type ResourceKey = (i8, KafkaString);
 
-/// The resources of a request in their order. Those that this broker has refused have an error.
+/// The resources of a request in their order. Those that this broker has refused or changed have their result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ScreenedResources {
     resources: Vec<(ResourceKey, Option<ApiError>)>,
 }
 
 impl ScreenedResources {
-    /// Checks a request, and removes the resources that this broker refuses.
-    pub fn screen_incremental(request: &mut IncrementalAlterConfigsRequest, screen: &Screen<'_>) -> ScreenedResources {
+    /// Checks a request, and removes the resources that this broker refuses, and its loggers.
+    pub fn screen_incremental(
+        request: &mut IncrementalAlterConfigsRequest,
+        screen: &Screen<'_>,
+        loggers: &mut Loggers,
+    ) -> ScreenedResources {
         let key = |r: &AlterConfigsResource| (r.resource_type, r.resource_name.clone());
         ScreenedResources::screen(&mut request.resources, key, |resource| {
+            if resource.resource_type == resource_type::BROKER_LOGGER {
+                screen.check_loggers(resource)?;
+                loggers.alter(resource, request.validate_only, screen.requester.rights.caller())?;
+                return Err(ApiError::NONE);
+            }
             let changes = resource.configs.iter().map(|config| {
                 let operation = AlterOperation::from_code(config.config_operation)?;
                 Some(ConfigChange { name: &config.name, operation, value: config.value.as_deref() })
@@ -65,9 +76,9 @@ impl ScreenedResources {
     }
 
     /// The response if nothing is left for the controller.
-    pub fn response_if_all_refused(&self, api: ApiKey) -> Option<ResponseKind> {
-        let are_all_refused = self.resources.iter().all(|(_, refusal)| refusal.is_some());
-        are_all_refused.then(|| match api {
+    pub fn response_if_all_answered(&self, api: ApiKey) -> Option<ResponseKind> {
+        let are_all_answered = self.resources.iter().all(|(_, refusal)| refusal.is_some());
+        are_all_answered.then(|| match api {
             ApiKey::AlterConfigs => self.complete(AlterConfigsResponse::default().into()),
             _ => self.complete(IncrementalAlterConfigsResponse::default().into()),
         })
@@ -104,10 +115,11 @@ impl ScreenedResources {
         }
     }
 
+    /// An error of `check` is the final result of a resource, also `ApiError::NONE`.
     fn screen<R>(
         requested: &mut Vec<R>,
         key: impl Fn(&R) -> ResourceKey,
-        check: impl Fn(&R) -> Result<(), ApiError>,
+        mut check: impl FnMut(&R) -> Result<(), ApiError>,
     ) -> ScreenedResources {
         let mut counts: HashMap<ResourceKey, u32> = HashMap::new();
         requested.iter().for_each(|resource| *counts.entry(key(resource)).or_default() += 1);
@@ -144,20 +156,29 @@ impl Screen<'_> {
     fn check(&self, kind: i8, name: &str, changes: &[ConfigChange<'_>]) -> Result<(), ApiError> {
         settings::ensure_well_formed(changes).map_err(|refusal| ApiError::invalid(refusal.message))?;
         match kind {
-            resource_type::BROKER | resource_type::BROKER_LOGGER => {
-                let denial = |error: ApiError| ApiError::code_only(error.code);
-                self.requester.require(AclOperation::AlterConfigs).map_err(denial)?;
+            resource_type::BROKER => {
+                self.check_right()?;
                 self.check_node(name).map_err(ApiError::invalid)?;
-                if kind == resource_type::BROKER {
-                    return self.check_own(name, changes).map_err(ApiError::invalid);
-                }
-                // Pollux has no loggers that can be set.
-                let Some(logger) = changes.first() else { return Ok(()) };
-                Err(ApiError::new(ErrorCode::InvalidConfig, format!("Logger {} does not exist!", logger.name)))
+                self.check_own(name, changes).map_err(ApiError::invalid)
             }
             resource_type::TOPIC | resource_type::CLIENT_METRICS | resource_type::GROUP => Ok(()),
             _ => Err(unknown_type(kind)),
         }
+    }
+
+    fn check_loggers(&self, resource: &AlterConfigsResource) -> Result<(), ApiError> {
+        let changes = resource.configs.iter().map(|config| ConfigChange {
+            name: &config.name,
+            // `Loggers` refuses an unknown operation.
+            operation: AlterOperation::from_code(config.config_operation).unwrap_or(AlterOperation::Set),
+            value: config.value.as_deref(),
+        });
+        settings::ensure_well_formed(&changes.collect::<Vec<_>>())?;
+        self.check_right()
+    }
+
+    fn check_right(&self) -> Result<(), ApiError> {
+        self.requester.require(AclOperation::AlterConfigs).map_err(|error| ApiError::code_only(error.code))
     }
 
     /// The name of a resource must be empty, or this broker's id.

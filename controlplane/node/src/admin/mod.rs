@@ -10,6 +10,7 @@ mod refusal_log;
 mod topic_creation;
 
 use crate::dataplane::link_end::{Caller, LinkOffsets};
+use crate::inquiries::Asker;
 use crate::metadata::pipeline::requests;
 use crate::network::controller_client::{CLIENT_CALL_TIMEOUT, CallFailure, ControllerCall, ControllerClient};
 use crate::network::envelope::{CREATION_ON_USE, Origin, is_forwarded};
@@ -103,18 +104,21 @@ impl AdminRequests {
         let Caller { api, version, correlation_id, .. } = caller;
         let listener = &from.listener_name;
         let requester = &node.metadata.rules().requester(api, &sender, node.settings.security_protocol(listener));
-        let reading = ReadContext { image: node.metadata.image(), settings: node.settings, node: self.node, listener };
+        let image = node.metadata.image();
+        let reading = ReadContext { image, settings: node.settings, node: self.node, listener, loggers: &[] };
         let screen = Screen { reading, requester, store_check: self.store_check };
         let screened = match &mut request {
             RequestKind::IncrementalAlterConfigs(request) => {
-                Some(ScreenedResources::screen_incremental(request, &screen))
+                Some(ScreenedResources::screen_incremental(request, &screen, node.loggers))
             }
             RequestKind::AlterConfigs(request) => Some(ScreenedResources::screen_replacing(request, &screen)),
             _ => None,
         };
         let response = match (&request, &screened) {
-            (_, Some(screened)) => screened.response_if_all_refused(api),
-            _ if ReadContext::APIS.contains(&api) => Some(reading.answer(version, &request, requester)),
+            (_, Some(screened)) => screened.response_if_all_answered(api),
+            _ if ReadContext::APIS.contains(&api) => {
+                Some(ReadContext { loggers: node.loggers.described(), ..reading }.answer(version, &request, requester))
+            }
             (RequestKind::FindCoordinator(request), _) => {
                 let response = find_coordinator(request, version, &reading, &requester.rights);
                 if let Some(kind) = coordinator_kind(request, version).filter(|_| lacks_coordinator(&response)) {
@@ -130,7 +134,8 @@ impl AdminRequests {
         if let Some(response) = response {
             self.refusals.on_response(&from, &request, &response, node.now.monotonic);
             self.audit.on_response(&sender.caller, &response, node.now.monotonic);
-            return node.link.respond(caller, &response);
+            let response = node.inquiries.hold(&request, response, &requester.rights, Asker::Client(caller));
+            return response.into_iter().for_each(|response| node.link.respond(caller, &response));
         }
         let origin = Some(Origin { sender, head: FrameHead { api, version, correlation_id } });
         let client = Some(Box::new(WaitingClient { caller, from, screened }));

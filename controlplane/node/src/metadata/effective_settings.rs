@@ -1,10 +1,12 @@
 //! The broker's settings that are in force: those of the configuration file under those that are stored in the cluster.
-//! Invalid stored settings, which an older version may have left, are ignored, and the log names each once.
+//! Invalid stored settings, which an older version may have left, are ignored, and the log names each once. It
+//! also names each setting of the file that a stored one overrides.
 
 use base::NodeId;
 use image::{MetadataImage, Publication, Resource, resource_type};
-use settings::{BrokerSettings, IgnoredSetting};
-use std::collections::BTreeMap;
+use inquiry::{OverriddenSetting, SettingLayer};
+use settings::{BrokerSettings, ConfigEntry, IgnoredSetting};
+use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug)]
 pub(crate) struct EffectiveSettings {
@@ -13,11 +15,21 @@ pub(crate) struct EffectiveSettings {
     current: BrokerSettings,
     /// The invalid settings that the log has named.
     reported: BTreeMap<Resource, Vec<IgnoredSetting>>,
+    /// The overridden settings that the log has named, and whether the settings have changed since.
+    overridden: BTreeSet<OverriddenSetting>,
+    has_changed: bool,
 }
 
 impl EffectiveSettings {
     pub fn new(node: NodeId, file: BrokerSettings) -> EffectiveSettings {
-        EffectiveSettings { node, current: file.clone(), file, reported: BTreeMap::new() }
+        EffectiveSettings {
+            node,
+            current: file.clone(),
+            file,
+            reported: BTreeMap::new(),
+            overridden: BTreeSet::new(),
+            has_changed: false,
+        }
     }
 
     pub fn current(&self) -> &BrokerSettings {
@@ -28,9 +40,29 @@ impl EffectiveSettings {
     pub fn on_publication(&mut self, publication: &Publication) -> bool {
         let is_changed = publication.delta.changes_settings_of(self.node);
         if is_changed {
+            self.has_changed = true;
             (self.current, _) = controller::effective_broker_settings(&self.file, &publication.image, self.node);
         }
         is_changed
+    }
+
+    /// Call this only for images with all that is committed. An earlier one may have a value that was changed later.
+    pub fn report_overridden(&mut self) {
+        if !std::mem::take(&mut self.has_changed) {
+            return;
+        }
+        let found: BTreeSet<_> = settings::describe_broker(&self.current).iter().filter_map(overridden).collect();
+        for setting in found.difference(&self.overridden) {
+            let OverriddenSetting { in_file, stored, .. } = setting;
+            tracing::warn!(
+                in_file,
+                stored,
+                "a setting of this node has no effect, because the cluster stores another value; change that with {}, \
+                 or remove the setting from the node's configuration",
+                setting.cure(self.node.0)
+            );
+        }
+        self.overridden = found;
     }
 
     /// Logs invalid settings of these resources. Call this only for images that are sent to the data plane: images from
@@ -80,6 +112,13 @@ impl EffectiveSettings {
         }
         unreported
     }
+}
+
+fn overridden(entry: &ConfigEntry) -> Option<OverriddenSetting> {
+    let synonyms = entry.synonyms.iter();
+    let layers =
+        synonyms.map(|it| SettingLayer { name: &it.name, value: it.value.as_deref(), source: it.source.code() });
+    OverriddenSetting::among(&layers.collect::<Vec<_>>())
 }
 
 fn describe(invalid: &[IgnoredSetting]) -> String {

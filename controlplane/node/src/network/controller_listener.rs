@@ -3,6 +3,7 @@
 use crate::balancing::relay::messages::{Part, mark};
 use crate::balancing::relay::orders::RelayOrders;
 use crate::health::messages::{Pulse, PulseReply, from_tags, to_tags};
+use crate::inquiries::Asker;
 use crate::metadata::pipeline::{Fate, Uncommitted, requests};
 use crate::network::cluster_tag::is_of_other_cluster;
 use crate::network::controller_descriptions::{
@@ -25,9 +26,10 @@ use settings::{BrokerSettings, SecurityProtocol};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
+use wire::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
 use wire::messages::{
-    ApiVersionsRequest, ApiVersionsResponse, EnvelopeRequest, EnvelopeResponse, SaslAuthenticateResponse,
-    SaslHandshakeResponse,
+    ApiVersionsRequest, ApiVersionsResponse, EnvelopeRequest, EnvelopeResponse, IncrementalAlterConfigsResponse,
+    SaslAuthenticateResponse, SaslHandshakeResponse,
 };
 use wire::{ApiKey, ErrorCode, RequestKind, ResponseKind};
 
@@ -45,6 +47,8 @@ struct Connection {
     open: Option<FrameHead>,
     /// When that request began.
     began: Monotonic,
+    /// The results of its changes to loggers. They follow those of the controller.
+    logger_results: Vec<AlterConfigsResourceResponse>,
 }
 
 /// A request that this node's controller has decided.
@@ -102,6 +106,7 @@ impl ControllerListener {
             muted_until: Monotonic::ZERO,
             open: None,
             began: Monotonic::ZERO,
+            logger_results: Vec::new(),
         };
         self.connections.insert(id, connection);
     }
@@ -228,8 +233,14 @@ impl ControllerListener {
                 let error_message = Some("No login is under way on this connection.".into());
                 SaslAuthenticateResponse { error_code, error_message, ..Default::default() }.into()
             }
-            Some(request) => {
+            Some(mut request) => {
                 let requester = connection.requester(head.api, client_id, context)?;
+                if let RequestKind::IncrementalAlterConfigs(changes) = &mut request {
+                    connection.logger_results = context.loggers.alter_on_controller(changes, &requester);
+                    if changes.resources.is_empty() {
+                        return Ok(Some(IncrementalAlterConfigsResponse::default().into()));
+                    }
+                }
                 return self.handle_as(&requester, id, head, request, context);
             }
         }))
@@ -266,8 +277,11 @@ impl ControllerListener {
             },
             _ if ReadContext::APIS.contains(&head.api) => {
                 let node = metadata.quorum().local().id;
-                let reading = ReadContext { image: metadata.image(), settings: context.settings, node, listener };
-                reading.answer(version, &request, requester)
+                let loggers = context.loggers.described();
+                let reading =
+                    ReadContext { image: metadata.image(), settings: context.settings, node, listener, loggers };
+                let response = reading.answer(version, &request, requester);
+                return Ok(context.inquiries.hold(&request, response, &requester.rights, Asker::Peer(id)));
             }
             _ if QUORUM_APIS.contains(&head.api) => {
                 if requester.require(AclOperation::ClusterAction).is_err() {
@@ -340,9 +354,12 @@ impl ControllerListener {
         timed_out
     }
 
-    fn respond(&mut self, id: u64, response: Result<ResponseKind, String>, context: &mut Surroundings<'_>) {
+    pub fn respond(&mut self, id: u64, mut response: Result<ResponseKind, String>, context: &mut Surroundings<'_>) {
         let Some(connection) = self.connections.get_mut(&id) else { return };
         let head = connection.open.take();
+        if let Ok(ResponseKind::IncrementalAlterConfigs(response)) = &mut response {
+            response.responses.append(&mut connection.logger_results);
+        }
         connection.muted_until = context.now.monotonic + response.as_ref().map_or(Duration::ZERO, throttle_time);
         if let (Some(head), Ok(response)) = (head, &response) {
             let waited = context.now.monotonic.since(connection.began);

@@ -80,6 +80,11 @@ impl Network {
         self.quorum.advance(metadata, sockets, *now) || has_work || has_requests
     }
 
+    /// Answers the open request of a connection to a controller listener.
+    pub fn respond(&mut self, connection: u64, response: wire::ResponseKind, node: &mut Surroundings<'_>) {
+        self.listener.respond(connection, Ok(response), node);
+    }
+
     pub fn take_answers(&mut self) -> Vec<ControllerAnswer> {
         self.listener.take_answers()
     }

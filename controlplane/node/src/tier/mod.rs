@@ -126,6 +126,10 @@ impl Tiering {
         Monotonic::earliest([own, parts.topic.next_deadline(), parts.checks.next_deadline()])
     }
 
+    pub fn copy_failure(&self) -> Option<&str> {
+        self.0.as_ref()?.manager.copy_failure()
+    }
+
     pub fn status(&self, now: Now) -> Option<TierStatus> {
         self.0.as_ref().map(|parts| parts.manager.status(now))
     }

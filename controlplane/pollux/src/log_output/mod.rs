@@ -1,12 +1,18 @@
-//! The log: lines of text or JSON on the standard error, filtered by `POLLUX_LOG`.
+//! The log: lines of text or JSON on the standard error, filtered by `POLLUX_LOG` and by later changes of levels.
 
 mod json;
+mod levels;
+mod recent;
 mod relay;
+mod siblings;
 
 pub use relay::wait_for_last_lines;
+pub use siblings::join_node;
 
 use crate::security::audit_log::AuditLayer;
 use access::audit::AUDIT_TARGET;
+use levels::ProcessLevels;
+use recent::RememberingStderr;
 use std::io;
 use std::process::Stdio;
 use std::sync::OnceLock;
@@ -17,6 +23,13 @@ use tracing_subscriber::prelude::*;
 /// Lines that may wait until the standard error takes them. Further lines are dropped. Each takes 32 bytes from the
 /// start.
 const WAITING_LINES_MAX: usize = 4096;
+
+/// For the control plane, which serves the log of the whole node.
+pub const ACCESS: daemon::LogAccess = daemon::LogAccess {
+    levels: || ProcessLevels::get().current(),
+    change_levels: siblings::change_levels,
+    recent_lines: siblings::recent_lines,
+};
 
 static ERRORS: OnceLock<ErrorCounter> = OnceLock::new();
 
@@ -57,7 +70,8 @@ impl LogFormat {
 /// Starts the log. The waiting lines are written when the guard is dropped. `reports_invalid` is set in one process of
 /// a node, which logs the directives that are ignored.
 pub fn start(format: LogFormat, process: &'static str, reports_invalid: bool) -> WorkerGuard {
-    let (writer, guard) = NonBlockingBuilder::default().buffered_lines_limit(WAITING_LINES_MAX).finish(io::stderr());
+    let (writer, guard) =
+        NonBlockingBuilder::default().buffered_lines_limit(WAITING_LINES_MAX).finish(RememberingStderr);
     ERRORS.set(writer.error_counter()).expect("the log is started once");
     let (filter, invalid) = parse_filter(&std::env::var("POLLUX_LOG").unwrap_or_default());
     let lines = tracing_subscriber::fmt::layer().with_writer(writer).with_ansi(false).with_target(false);
@@ -70,8 +84,7 @@ pub fn start(format: LogFormat, process: &'static str, reports_invalid: bool) ->
     };
     // The audit log has its own place, and does not depend on the filter.
     let lines = lines.with_filter(filter_fn(|event| event.target() != AUDIT_TARGET));
-    let filter = filter.with_target(AUDIT_TARGET, LevelFilter::INFO);
-    tracing_subscriber::registry().with(lines).with(AuditLayer).with(filter).init();
+    tracing_subscriber::registry().with(lines).with(AuditLayer).with(ProcessLevels::start(&filter)).init();
     if reports_invalid && !invalid.is_empty() {
         tracing::error!(
             invalid = invalid.join(","),

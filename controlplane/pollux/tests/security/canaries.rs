@@ -17,12 +17,12 @@ const BROKER_RESOURCE: i8 = 4;
 const CANARIES: [&str; 3] = ["canary", "store-secret", "99, 97, 110, 97, 114, 121"];
 
 #[track_caller]
-fn assert_clean(text: &str) {
+pub(super) fn assert_clean(text: &str) {
     assert!(!text.is_empty());
     assert_eq!(text.lines().find(|line| CANARIES.iter().any(|canary| line.contains(canary))), None);
 }
 
-fn tree(path: &Path) -> Vec<PathBuf> {
+pub(super) fn tree(path: &Path) -> Vec<PathBuf> {
     let below = fs::read_dir(path).into_iter().flatten().flat_map(|entry| tree(&entry.unwrap().path()));
     below.chain([path.to_owned()]).collect()
 }
@@ -48,7 +48,7 @@ fn set_dynamic(admin: &mut Connection, name: &str, value: &str) -> bool {
     response.unwrap().responses[0].error_code == 0
 }
 
-fn change_and_describe(admin: &mut Connection) {
+pub(super) fn change_and_describe(admin: &mut Connection) {
     let jaas = "listener.name.clients.scram-sha-256.sasl.jaas.config";
     let password = "listener.name.clients.ssl.truststore.password";
     assert!(set_dynamic(admin, password, "canary-dynamic"));

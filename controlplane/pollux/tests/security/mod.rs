@@ -1,5 +1,6 @@
 //! A secured node as its operator sees it: its start, its files, and where its secrets do not appear.
 
+mod bundle;
 mod canaries;
 mod starting;
 

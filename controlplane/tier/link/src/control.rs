@@ -34,6 +34,8 @@ pub enum ControlToTier {
     },
     /// Answered by `TierToControl::Statistics`.
     ReadStatistics,
+    /// Asks the store for an object that does not exist. `TierToControl::Probed` answers all probes that wait.
+    Probe,
 }
 
 /// The settings of the tier process that can change at run time. The control plane limits copies and deletions itself.
@@ -84,6 +86,8 @@ pub enum TierToControl {
         result: Result<(), String>,
     },
     Statistics(ReadStatistics),
+    /// An error says why the store does not work.
+    Probed(Result<(), String>),
 }
 
 /// Totals since the tier process started, and the present sizes of its caches.

@@ -111,6 +111,11 @@ impl TierManager {
         std::mem::take(&mut self.context.out.outputs)
     }
 
+    /// Why copies to the store fail, if they do.
+    pub fn copy_failure(&self) -> Option<&str> {
+        self.copies.failure()
+    }
+
     /// Visits every replica.
     pub fn status(&self, now: Now) -> TierStatus {
         let context = &self.context;

@@ -17,7 +17,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::{Duration, UNIX_EPOCH};
 use tier_link::frame::{decode_message, encode_head};
-use tier_link::{CONTROL_SOCKET, CORES_SOCKET};
+use tier_link::{CONTROL_SOCKET, CORES_SOCKET, ControlToTier, TierToControl};
 use tier_service::bucket::{Bucket, BucketError, BucketReply};
 use tier_service::{Buckets, ServiceOptions, ServiceOutput, TierService};
 use tokio::net::UnixListener;
@@ -31,7 +31,7 @@ const FRAMES_MAX: usize = 64;
 const IDLE_TIME: Duration = Duration::from_secs(30);
 /// The time between two signs of life.
 const ALIVE_INTERVAL: Duration = Duration::from_secs(3);
-/// The start reads this key to learn whether the store works. No such object exists.
+/// A probe reads this key to learn whether the store works. No such object exists.
 const PROBE_KEY: &str = "pollux-probe";
 
 #[derive(Debug, thiserror::Error)]
@@ -72,6 +72,9 @@ pub fn run_tier_process(
         ServiceOptions { node_memory_bytes, ..options(layout_of(settings), cache_bytes, settings.request_timeout) };
     let (frames, inbox) = channel(FRAMES_MAX);
     let mut process = Process {
+        store: Rc::clone(&read),
+        is_s3: is_s3(settings),
+        probe: None,
         service: TierService::new(options, Buckets { copy, delete, read }),
         start: Instant::now(),
         buffers,
@@ -114,10 +117,13 @@ pub fn run_tier_process(
     })
 }
 
+fn is_s3(store: &StoreSettings) -> bool {
+    matches!(store.location.root, StoreRoot::Bucket(Cloud::S3, _))
+}
+
 async fn report_probe(reply: BucketReply<Bytes>, store: &StoreSettings) {
-    let is_s3 = matches!(store.location.root, StoreRoot::Bucket(Cloud::S3, _));
     match reply.await {
-        Err(BucketError::Failed(error)) if is_s3 && is_access_denied(&error) => tracing::warn!(
+        Err(BucketError::Failed(error)) if is_s3(store) && is_access_denied(&error) => tracing::warn!(
             %store,
             error,
             "the store of tiered storage answers, but does not say whether an object exists; grant s3:ListBucket. \
@@ -143,6 +149,10 @@ fn listen(path: &Path) -> Result<UnixListener, TierProcessError> {
 
 struct Process {
     service: TierService,
+    store: Rc<TierStore>,
+    is_s3: bool,
+    /// The probe that the control plane waits for.
+    probe: Option<BucketReply<Bytes>>,
     start: Instant,
     buffers: BufferPool,
     connections: BTreeMap<u64, Connection>,
@@ -181,6 +191,7 @@ impl Process {
         while let Poll::Ready(Some(received)) = self.inbox.poll_recv(context) {
             self.receive(received);
         }
+        self.poll_probe(context);
         let wall = WallMillis(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64);
         let now = Now { monotonic: Monotonic::ZERO + self.start.elapsed(), wall };
         self.service.poll(now, context);
@@ -194,6 +205,17 @@ impl Process {
             timer.as_mut().reset(due);
         }
         timer.poll(context)
+    }
+
+    fn poll_probe(&mut self, context: &mut Context<'_>) {
+        let Some(Poll::Ready(reply)) = self.probe.as_mut().map(|probe| probe.poll_unpin(context)) else { return };
+        self.probe = None;
+        let result = match reply {
+            // Without the right to list, S3 denies the request for an object that does not exist.
+            Err(BucketError::Failed(error)) if !(self.is_s3 && is_access_denied(&error)) => Err(error),
+            _ => Ok(()),
+        };
+        self.send(ServiceOutput::Control(TierToControl::Probed(result)));
     }
 
     fn receive(&mut self, Received { connection, frame }: Received) {
@@ -210,7 +232,11 @@ impl Process {
 
     fn deliver(&mut self, connection: u64, frame: Frame) -> io::Result<()> {
         let result = if self.control == Some(connection) {
-            self.service.control_message(decode_message(&frame.message).map_err(io::Error::other)?)
+            let message = decode_message(&frame.message).map_err(io::Error::other)?;
+            if message == ControlToTier::Probe && self.probe.is_none() {
+                self.probe = Some(self.store.get(PROBE_KEY, None));
+            }
+            self.service.control_message(message)
         } else {
             let message = decode_message(&frame.message).map_err(io::Error::other)?;
             self.service.core_message(ConnectionId(connection), message, frame.payload)

@@ -104,6 +104,8 @@ impl TierService {
                     self.tell_control(TierToControl::Done { task, result: Err("it was cancelled".into()) });
                 }
             }
+            // The process answers it, because only that knows the errors of the store.
+            ControlToTier::Probe => {}
             ControlToTier::ReadStatistics => {
                 let waiting_reads = self.reads.count() as u64;
                 self.tell_control(TierToControl::Statistics(ReadStatistics {

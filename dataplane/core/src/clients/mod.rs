@@ -386,6 +386,10 @@ impl Clients {
     }
 
     /// What clients are told about the cluster.
+    pub(crate) fn connection_page(&self, slot: usize) -> (Vec<link::ConnectionUsage>, Option<usize>) {
+        self.sessions.connection_page(slot)
+    }
+
     pub(crate) fn view(&self) -> &View {
         self.sessions.view()
     }

@@ -373,7 +373,7 @@ impl<D> CoreMessage<D> {
             CoreMessage::Storage(StorageMessage::Copy(_)) => COPY_WEIGHT,
             CoreMessage::ReadUsage(_) => USAGE_PAGE_ITEMS / USAGES_A_PARTITION,
             CoreMessage::Node(NodeMessage::ToControlPlane(message)) => match &**message {
-                ToControlPlane::Usage(page) => page.topics.len() / USAGES_A_PARTITION,
+                ToControlPlane::Usage(page) => page.topics.len() / USAGES_A_PARTITION + page.connections.len() / 2,
                 _ => 0,
             },
             CoreMessage::Clients(ClientsMessage::QuotaReport(uses)) => uses.len() / NEWS_A_PARTITION,

@@ -24,8 +24,13 @@ impl UsageCollector {
             let partition = table.get_mut(token).expect("the table has just named it");
             self.collect(partition);
             let log = partition.replica.log();
-            let stored_bytes = if store.is_open(log) { store.partition(log).size() } else { 0 };
-            sizes.push((partition.replica.id().topic, TopicUsage { stored_bytes, ..TopicUsage::default() }));
+            let mut usage = TopicUsage::default();
+            if store.is_open(log) {
+                usage.stored_bytes = store.partition(log).size();
+                // This takes one step for each page of producers.
+                usage.producer_ids = store.partition(log).producers().iter().count() as u64;
+            }
+            sizes.push((partition.replica.id().topic, usage));
             slot = token.0.index() + 1;
         }
         (sizes, Some(slot))

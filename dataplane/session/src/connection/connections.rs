@@ -31,6 +31,8 @@ use wire::ApiKey;
 pub struct Connections {
     core: CoreId,
     connections: IdMap<StreamId, Connection>,
+    /// The last stream with each index. Unlike the map, this list can be read in pages.
+    by_index: Vec<Option<StreamId>>,
     /// The last id that was given out. The core is in its upper 16 bits.
     last_id: u64,
     /// Receive memory that one frame may take, and half of what all paused connections may have outside it.
@@ -75,6 +77,7 @@ impl Connections {
         Connections {
             core,
             connections: IdMap::default(),
+            by_index: Vec::new(),
             last_id: u64::from(core.0) << 48,
             receive_share,
             large_requests_bytes_max,
@@ -103,6 +106,14 @@ impl Connections {
         self.connections.get_mut(&stream)
     }
 
+    /// The connections in the next slots from `slot` on, and where the page after them begins.
+    pub fn page(&self, slot: usize) -> (impl Iterator<Item = &Connection>, Option<usize>) {
+        let rest = self.by_index.get(slot..).unwrap_or_default();
+        let streams = rest.iter().take(link::CONNECTION_PAGE_ITEMS).flatten();
+        let next = (rest.len() > link::CONNECTION_PAGE_ITEMS).then(|| slot + link::CONNECTION_PAGE_ITEMS);
+        (streams.filter_map(|stream| self.get(*stream)), next)
+    }
+
     pub fn open(
         &mut self,
         now: Monotonic,
@@ -114,9 +125,7 @@ impl Connections {
     ) -> &mut Connection {
         self.last_id += 1;
         let id = ConnectionId(self.last_id);
-        let client =
-            Client { id, listener, address, principal, software_name: String::new(), software_version: String::new() };
-        self.serve(now, stream, client, frame_bytes_max)
+        self.serve(now, stream, Client::new(id, listener, address, principal), frame_bytes_max)
     }
 
     /// Serves a client that may have been served by another core before.
@@ -127,6 +136,8 @@ impl Connections {
         client: Client,
         frame_bytes_max: usize,
     ) -> &mut Connection {
+        self.by_index.resize(self.by_index.len().max(stream.index() + 1), None);
+        self.by_index[stream.index()] = Some(stream);
         let assembler = FrameAssembler::new(frame_bytes_max, self.receive_share, self.large_requests_bytes_max);
         self.connections.entry(stream).insert_entry(Connection::new(now, stream, client, assembler)).into_mut()
     }

@@ -151,7 +151,7 @@ impl Connection {
         }
         let unread = unread.into_iter().map(BufferRef::into_parcel).collect();
         MovingConnection {
-            client: self.client.clone(),
+            client: self.client.moved(self.responses.begun()),
             login: self.login.take(),
             affinity: self.affinity.after_move(),
             unread,
@@ -160,6 +160,10 @@ impl Connection {
 
     pub fn client(&self) -> &Client {
         &self.client
+    }
+
+    pub fn usage(&self, node: &NodeContext) -> link::ConnectionUsage {
+        self.client.usage(self.responses.begun(), node.client_view(self.client.listener).listener_name)
     }
 
     /// No request begins until the client has logged in.
@@ -303,6 +307,7 @@ impl Connection {
             },
         };
         if self.may_follow(context, request.info.api) && admission.admits(self.stream, &request) {
+            self.client.count_request(&request.frame);
             let number = self.responses.push(request.info.api == ApiKey::Produce);
             return ConnectionStep::Begin(number, request);
         }
@@ -453,11 +458,14 @@ impl Connection {
         loop {
             match self.responses.next_step(context.net.queued(self.stream), &mut context.effects.window_lists) {
                 SendStep::Send(bytes) => {
+                    self.client.count_sent(bytes.len());
                     context.net.send(self.stream, bytes);
                     self.await_flush(context.effects);
                 }
                 SendStep::SendCopy(produce) => {
-                    context.net.send_copied(self.stream, produce.frame());
+                    let frame = produce.frame();
+                    self.client.count_sent(frame.len());
+                    context.net.send_copied(self.stream, frame);
                     context.effects.recycle(produce);
                     self.await_flush(context.effects);
                 }
@@ -498,6 +506,7 @@ impl Connection {
                 0 => 0,
                 bytes => context.net.truncate_queue(self.stream, kept.max(queued.saturating_sub(bytes))),
             };
+            self.client.count_returned(returned);
             self.responses.on_socket_full(returned);
             return false;
         }

@@ -118,8 +118,13 @@ impl ResponseQueue {
         ResponseNumber(self.first + self.queue.len() as u64 - 1)
     }
 
+    /// The number of requests that have begun.
+    pub fn begun(&self) -> u64 {
+        self.first + self.queue.len() as u64
+    }
+
     pub fn await_all(&mut self) {
-        self.awaited = self.first + self.queue.len() as u64;
+        self.awaited = self.begun();
     }
 
     #[inline]

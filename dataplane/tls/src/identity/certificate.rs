@@ -48,7 +48,7 @@ impl Certificate {
     }
 
     /// In seconds since 1970.
-    pub(crate) fn expires_at(&self) -> u64 {
+    pub fn expires_at(&self) -> u64 {
         self.fields().validity().not_after.to_unix_duration().as_secs()
     }
 

@@ -223,6 +223,7 @@ pub fn link_up_seeds() -> Vec<Vec<u8>> {
             core: CoreId(1),
             from: UsageCursor::FIRST,
             topics: vec![Default::default()],
+            connections: Vec::new(),
             next: None,
         })),
         ToControlPlane::SocketsDrained(10),

@@ -4,7 +4,7 @@ use crate::admin::context::Context;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::{Page, Progress, Table, joined, optional};
 use crate::values::format_size;
-use client::{ClientConfig, Cluster, Health, Node, NodeState};
+use client::{ClientConfig, Cluster, Health, Node, NodeProduct, NodeState};
 use std::time::{Duration, Instant};
 
 const BETWEEN_CHECKS: Duration = Duration::from_millis(200);
@@ -30,7 +30,7 @@ impl HealthCheck {
         let _progress = Progress::waiting(if self.wait { "Waiting for a healthy cluster" } else { "Checking" });
         let deadline = Instant::now() + config.timeout();
         loop {
-            let outcome = Cluster::connect(config).and_then(|mut cluster| client::check_health(&mut cluster));
+            let outcome = Cluster::connect(config).and_then(|mut cluster| client::check_all_nodes(&mut cluster));
             let may_improve = match &outcome {
                 Ok(health) => !health.healthy,
                 Err(error) => error.is_retriable(),
@@ -67,13 +67,15 @@ fn describe(health: &Health, page: &mut Page) {
 }
 
 pub(super) fn list_nodes(context: &mut Context) -> CommandResult {
-    let nodes = context.work("Asking the nodes", client::check_health)?.nodes;
+    let nodes = context.work("Asking the nodes", client::check_all_nodes)?.nodes;
     context.output.show(&nodes, |page| page.table(nodes_table(&nodes)))
 }
 
 fn nodes_table(nodes: &[Node]) -> Table {
-    let mut table =
-        Table::new(&["NODE", "STATE", "ADDRESS", "RACK", "ROLES", "LEADERS", "REPLICAS", "SIZE", "FREE", "TOTAL"]);
+    let mut table = Table::new(&[
+        "NODE", "STATE", "ADDRESS", "RACK", "ROLES", "LEADERS", "REPLICAS", "SIZE", "FREE", "TOTAL", "PRODUCT",
+        "VERSION",
+    ]);
     for node in nodes {
         let state = match node.state {
             NodeState::Up => "up",
@@ -82,6 +84,10 @@ fn nodes_table(nodes: &[Node]) -> Table {
         };
         let controller = if node.active_controller { "active-controller" } else { "controller" };
         let roles = [node.broker.then_some("broker"), node.controller.then_some(controller)];
+        let product = node.product.map(|product| match product {
+            NodeProduct::Pollux => "pollux",
+            NodeProduct::Kafka => "kafka",
+        });
         table.row(&[
             &node.id,
             &state,
@@ -93,6 +99,8 @@ fn nodes_table(nodes: &[Node]) -> Table {
             &optional(node.size_bytes.map(format_size)),
             &optional(node.free_bytes.map(format_size)),
             &optional(node.total_bytes.map(format_size)),
+            &optional(product),
+            &optional(node.version.as_ref()),
         ]);
     }
     table

@@ -1,8 +1,11 @@
 //! `pollux cluster`.
 
 mod balancing;
+mod bundle;
+mod clients;
 mod drives;
 mod health;
+mod log_level;
 mod settings;
 mod unregister;
 mod voters;
@@ -22,7 +25,7 @@ pub struct ClusterArgs {
 enum ClusterCommand {
     /// Check the nodes, controllers, partitions and space. The exit code is 0 only if the cluster is healthy.
     Health(health::HealthCheck),
-    /// List the brokers and controllers with their partitions and space.
+    /// List the brokers and controllers with their partitions, space and software.
     #[command(after_help = "Examples:\n  pollux cluster nodes\n  pollux cluster nodes --json | jq '.[].free_bytes'")]
     Nodes,
     /// List the drives of the brokers with their space, replicas and running moves.
@@ -50,6 +53,12 @@ enum ClusterCommand {
     Moves(balancing::Moves),
     /// Show or change the settings of the brokers.
     Settings(settings::Settings),
+    /// List the connected clients with their users, software and traffic.
+    Clients(clients::Clients),
+    /// Show or change the log levels of running nodes.
+    LogLevel(log_level::LogLevels),
+    /// Write the state of the cluster into one archive for a bug report, without secrets or records.
+    Bundle(bundle::Bundle),
 }
 
 impl ClusterArgs {
@@ -69,6 +78,9 @@ impl ClusterArgs {
             ClusterCommand::UpgradeQuorum(upgrade) => upgrade.run(&mut self.context),
             ClusterCommand::Unregister(removal) => removal.run(&mut self.context),
             ClusterCommand::Settings(settings) => settings.run(&mut self.context),
+            ClusterCommand::Clients(clients) => clients.run(&mut self.context),
+            ClusterCommand::LogLevel(levels) => levels.run(&mut self.context),
+            ClusterCommand::Bundle(bundle) => bundle.run(&mut self.context),
         }
     }
 }

@@ -30,6 +30,9 @@ const SUCCESSES: &[(&str, &str)] = &[
     ("group delete", "g"),
     ("topic trim", "t --before end"),
     ("cluster nodes", ""),
+    ("cluster clients", ""),
+    ("cluster log-level", "info"),
+    ("cluster bundle", ""),
     ("cluster drives", ""),
     ("cluster uncordon", "1"),
     ("cluster quorum", ""),
@@ -73,7 +76,7 @@ pub fn results(facts: &mut Facts) {
     let run = |line: &str| {
         let mut command = pollux.command(&line.split_whitespace().collect::<Vec<_>>());
         command.env_clear().env("POLLUX_BOOTSTRAP_SERVER", node.address().to_string());
-        command.env("POLLUX_NEW_PASSWORD", "secret");
+        command.env("POLLUX_NEW_PASSWORD", "secret").current_dir(&data);
         process::run(command, line, INPUT, PATIENCE).expect("it ends")
     };
     for (command, arguments) in SUCCESSES {

@@ -31,6 +31,8 @@ pub(crate) struct Copies {
     throttled: Duration,
     random: Random,
     failures: RepeatedEvents,
+    /// The error of the last copy, if that has failed.
+    last_error: Option<(PartitionId, String)>,
 }
 
 impl Copies {
@@ -45,6 +47,7 @@ impl Copies {
             throttled: Duration::ZERO,
             random,
             failures: RepeatedEvents::default(),
+            last_error: None,
         }
     }
 
@@ -128,6 +131,7 @@ impl Copies {
             _ if copy.is_cancelled => {}
             Ok(()) => {
                 tracing::debug!(%partition, base = segment.base.0, end = segment.end.0, "copied a segment");
+                self.last_error = None;
                 self.queue.on_success(partition);
                 self.finishing.insert(partition, segment.id);
                 context.counts.add(partition.topic, |counters| counters.copied_bytes += u64::from(segment.bytes));
@@ -135,6 +139,7 @@ impl Copies {
                 context.topic.write(partition, WaitPurpose::CopyFinish, vec![record]);
             }
             Err(error) => {
+                self.last_error = Some((partition, error.clone()));
                 self.queue.on_failure(partition, &context.settings, now.monotonic);
                 context.counts.add(partition.topic, |counters| counters.copy_errors += 1);
                 if self.failures.begins(now.monotonic, ()) {
@@ -158,6 +163,12 @@ impl Copies {
     /// What the tier process has not answered yet.
     pub fn tasks(&self) -> impl Iterator<Item = u64> {
         self.running.values().filter_map(|copy| copy.task)
+    }
+
+    /// Why the last copy has failed, as long as its partition wants another try.
+    pub fn failure(&self) -> Option<&str> {
+        let (partition, error) = self.last_error.as_ref()?;
+        (self.waiting.contains_key(partition) || self.running.contains_key(partition)).then_some(error)
     }
 
     pub fn throttled(&self) -> Duration {

@@ -1,0 +1,98 @@
+//! Asks the nodes that are only controllers. No broker passes such a question on, so this connects to their listeners.
+//! It never logs in there: the listener may have other users, and would log the failure.
+
+use super::INQUIRY_VERSION;
+use super::portraits::{NodeProduct, Portrait, VERSIONS_VERSION, status_request, versions_request};
+use crate::admin::quorum::quorum_state;
+use crate::cluster::Cluster;
+use crate::config::address::Address;
+use crate::connection::{CallError, ClientSecurity, Connection};
+use crate::error::Result;
+use names::{Resolver, dial};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use wire::ApiKey;
+
+/// For each step. Many networks keep clients away from the controllers.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// The name and the address of each voter's first listener.
+pub(super) fn voter_endpoints(cluster: &mut Cluster) -> Result<BTreeMap<i32, (String, Address)>> {
+    let (_, voters) = quorum_state(cluster)?;
+    let endpoints = voters.iter().filter_map(|voter| {
+        let listener = voter.listeners.first()?;
+        Some((voter.node_id, (listener.name.to_string(), Address::advertised(&listener.host, listener.port.into()))))
+    });
+    Ok(endpoints.collect())
+}
+
+/// `settings` are the security settings of a broker. A node that this client cannot talk to has no portrait.
+pub(in crate::admin) fn portray_controllers(
+    cluster: &mut Cluster,
+    nodes: &[i32],
+    settings: &BTreeMap<String, String>,
+) -> BTreeMap<i32, Portrait> {
+    let endpoints = cluster.within(cluster.detail_time(), voter_endpoints).unwrap_or_default();
+    let own = cluster.config().security();
+    std::thread::scope(|scope| {
+        let visits = nodes.iter().filter_map(|node| {
+            let (listener, address) = endpoints.get(node)?;
+            let way = WayIn::to(listener, settings, own)?;
+            Some((*node, std::thread::Builder::new().spawn_scoped(scope, move || way.visit(*node, address)).ok()?))
+        });
+        let visits: Vec<_> = visits.collect();
+        visits.into_iter().filter_map(|(node, visit)| Some((node, visit.join().ok()??))).collect()
+    })
+}
+
+struct WayIn {
+    security: ClientSecurity,
+    /// Before a login, such a listener answers only ApiVersions.
+    has_sasl: bool,
+}
+
+impl WayIn {
+    /// `None` if the handshake would fail, or if the listener's protocol is unknown.
+    fn to(listener: &str, settings: &BTreeMap<String, String>, own: &ClientSecurity) -> Option<WayIn> {
+        let mut protocols =
+            settings.get("listener.security.protocol.map")?.split(',').filter_map(|it| it.split_once(':'));
+        let named = protocols.find(|(name, _)| name.trim().eq_ignore_ascii_case(listener));
+        let protocol = named.map_or("PLAINTEXT", |(_, protocol)| protocol.trim()).to_uppercase();
+        let has_sasl = protocol.starts_with("SASL");
+        if !protocol.ends_with("SSL") {
+            return Some(WayIn { security: ClientSecurity::default(), has_sasl });
+        }
+        // With SASL, only the listener's own setting counts.
+        let general = settings.get("ssl.client.auth").filter(|_| !has_sasl);
+        let client_auth =
+            settings.get(&format!("listener.name.{}.ssl.client.auth", listener.to_lowercase())).or(general);
+        let lacks_certificate = client_auth.is_some_and(|it| it == "required") && !own.has_certificate();
+        (own.has_tls() && !lacks_certificate).then(|| WayIn { security: own.without_login(), has_sasl })
+    }
+
+    fn visit(&self, node: i32, address: &Address) -> Option<Portrait> {
+        let talk =
+            |stream| self.portray(node, Connection::over_secured(stream, &address.host, PATIENCE, &self.security)?);
+        dial(Resolver::system(), &address.host, address.port, PATIENCE, talk).ok()
+    }
+
+    fn portray(&self, node: i32, mut connection: Connection) -> Result<Portrait, CallError> {
+        let mut portrait = Portrait::default();
+        // DescribeQuorum names the listeners since Kafka 3.9, which also has this version.
+        let versions = connection.call(VERSIONS_VERSION, &versions_request())?;
+        let lists = |api: ApiKey| versions.api_keys.iter().any(|listed| listed.api_key == api.code());
+        // Kafka's controllers list this API without serving it.
+        if lists(ApiKey::DescribeUserScramCredentials) {
+            portrait.add_kafka_release(&versions);
+        } else if lists(ApiKey::Vote) {
+            portrait.product = Some(NodeProduct::Pollux);
+            if !self.has_sasl
+                && let Ok(response) = connection.call(INQUIRY_VERSION, &status_request(node, false))
+            {
+                portrait.add_response(&response);
+            }
+        }
+        portrait.add_shown_certificates(&connection);
+        Ok(portrait)
+    }
+}

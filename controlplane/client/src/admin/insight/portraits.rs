@@ -1,0 +1,210 @@
+//! What each node says about its software, certificates and settings. Apache Kafka tells a part of it.
+
+use super::loggers::{LOGGER_RESOURCE, lacks_loggers, loggers_of};
+use super::{INQUIRY_VERSION, request_of};
+use crate::cluster::{Cluster, Target};
+use crate::connection::Connection;
+use crate::error::{Result, Subject, check};
+use inquiry::{Inquiry, InquiryAnswer, ListenerCertificate, NodeReport, OverriddenSetting, ROOT_LOGGER, SettingLayer};
+use serde::Serialize;
+use std::collections::BTreeMap;
+use wire::messages::describe_configs_request::DescribeConfigsResource;
+use wire::messages::describe_configs_response::DescribeConfigsResourceResult;
+use wire::messages::{ApiVersionsRequest, ApiVersionsResponse, DescribeConfigsRequest, DescribeConfigsResponse};
+
+const BROKER_RESOURCE: i8 = 4;
+const METADATA_VERSION: &str = "metadata.version";
+/// The releases of Apache Kafka, each with the highest level of `metadata.version` that it supports.
+const KAFKA_RELEASES: [(i16, &str); 15] = [
+    (1, "3.0"),
+    (2, "3.1"),
+    (3, "3.2"),
+    (7, "3.3"),
+    (8, "3.4"),
+    (11, "3.5"),
+    (14, "3.6"),
+    (19, "3.7"),
+    (20, "3.8"),
+    (21, "3.9"),
+    (25, "4.0"),
+    (27, "4.1"),
+    (29, "4.2"),
+    (30, "4.3"),
+    (33, "4.4"),
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NodeProduct {
+    Pollux,
+    /// Apache Kafka with KRaft, or a product that is built on it.
+    Kafka,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(in crate::admin) struct Portrait {
+    pub product: Option<NodeProduct>,
+    /// Of a node without inquiries, it has only what the connection shows. Unknown texts are empty.
+    pub report: NodeReport,
+    pub overridden: Vec<OverriddenSetting>,
+    /// The settings that say how to connect to the controllers.
+    pub security_settings: BTreeMap<String, String>,
+}
+
+impl Portrait {
+    /// A node that has stayed silent about the inquiry runs Apache Kafka, if it has described its loggers.
+    pub(super) fn add_response(&mut self, response: &DescribeConfigsResponse) {
+        let of_kind = |kind| response.results.iter().find(|result| result.resource_type == kind);
+        let loggers = of_kind(LOGGER_RESOURCE);
+        self.product = match InquiryAnswer::from_tags(&response.unknown_tags) {
+            Some(InquiryAnswer::Status(report)) => {
+                self.report = report;
+                Some(NodeProduct::Pollux)
+            }
+            Some(_) => Some(NodeProduct::Pollux),
+            None if loggers.is_some_and(lacks_loggers) => Some(NodeProduct::Pollux),
+            None if loggers.is_some_and(|result| result.error_code == 0) => Some(NodeProduct::Kafka),
+            None => self.product,
+        };
+        for entry in of_kind(BROKER_RESOURCE).iter().flat_map(|result| &result.configs) {
+            self.overridden.extend(overridden(entry));
+            if entry.name == "listener.security.protocol.map" || entry.name.ends_with("ssl.client.auth") {
+                self.security_settings.extend(entry.value.as_deref().map(|it| (entry.name.to_string(), it.to_owned())));
+            }
+        }
+    }
+
+    /// For a node that seems to run Apache Kafka. Other products have loggers too, but no `metadata.version`.
+    pub(super) fn add_kafka_release(&mut self, versions: &ApiVersionsResponse) {
+        let feature = versions.supported_features.iter().find(|feature| feature.name == METADATA_VERSION);
+        self.product = feature.map(|_| NodeProduct::Kafka);
+        self.report.version = feature.map(|feature| kafka_release(feature.max_version)).unwrap_or_default();
+    }
+
+    pub(super) fn add_shown_certificates(&mut self, connection: &Connection) {
+        if !self.report.certificates.is_empty() {
+            return;
+        }
+        let shown = connection.peer_certificates().filter_map(|der| tls::Certificate::parse(der).ok());
+        self.report.certificates.extend(shown.map(|certificate| ListenerCertificate {
+            listener: String::new(),
+            trusted: false,
+            subject: certificate.subject(),
+            expires_at: certificate.expires_at(),
+        }));
+    }
+}
+
+fn overridden(entry: &DescribeConfigsResourceResult) -> Option<OverriddenSetting> {
+    let synonyms = entry.synonyms.iter().filter(|_| !entry.is_sensitive);
+    let layers = synonyms.map(|it| SettingLayer { name: &it.name, value: it.value.as_deref(), source: it.source });
+    OverriddenSetting::among(&layers.collect::<Vec<_>>())
+}
+
+fn kafka_release(highest_level: i16) -> String {
+    let (_, newest) = KAFKA_RELEASES[KAFKA_RELEASES.len() - 1];
+    let known = KAFKA_RELEASES.iter().find(|(level, _)| *level >= highest_level);
+    known.map_or_else(|| format!(">{newest}"), |(_, release)| (*release).to_owned())
+}
+
+/// Only this version and later ones list all features.
+pub(super) const VERSIONS_VERSION: i16 = 4;
+
+pub(super) fn versions_request() -> ApiVersionsRequest {
+    ApiVersionsRequest {
+        client_software_name: "pollux-commands".into(),
+        client_software_version: env!("CARGO_PKG_VERSION").into(),
+        ..Default::default()
+    }
+}
+
+pub(super) fn status_request(node: i32, may_read_settings: bool) -> DescribeConfigsRequest {
+    let mut request = DescribeConfigsRequest { include_synonyms: true, ..request_of(Inquiry::Status) };
+    // A request without the right would leave a denial in the audit log at each check.
+    if may_read_settings {
+        let root = DescribeConfigsResource { configuration_keys: Some(vec![ROOT_LOGGER.into()]), ..loggers_of(node) };
+        request.resources = vec![root, DescribeConfigsResource { resource_type: BROKER_RESOURCE, ..loggers_of(node) }];
+    }
+    request
+}
+
+/// Asks each broker once. One that does not answer has no portrait.
+pub(in crate::admin) fn portray_brokers(
+    cluster: &mut Cluster,
+    nodes: &[i32],
+    may_read_settings: bool,
+) -> BTreeMap<i32, Portrait> {
+    let requests = nodes.iter().map(|node| (*node, status_request(*node, may_read_settings))).collect();
+    let mut portraits: BTreeMap<i32, Portrait> = BTreeMap::new();
+    for (node, response) in cluster.call_each(INQUIRY_VERSION, &requests) {
+        let Ok(response) = response else { continue };
+        let portrait = portraits.entry(node).or_default();
+        portrait.add_response(&response);
+        if let Ok(session) = cluster.session(Target::Node(node)) {
+            portrait.add_shown_certificates(session.connection());
+        }
+    }
+    let of_kafka = portraits.iter().filter(|(_, portrait)| portrait.product == Some(NodeProduct::Kafka));
+    let requests = of_kafka.map(|(node, _)| (*node, versions_request())).collect();
+    for (node, response) in cluster.call_each(VERSIONS_VERSION, &requests) {
+        if let (Some(portrait), Ok(versions)) = (portraits.get_mut(&node), response) {
+            portrait.add_kafka_release(&versions);
+        }
+    }
+    portraits
+}
+
+/// The levels of a feature (KIP-584), as one broker reports them.
+#[derive(Clone, Debug, Serialize)]
+pub struct ReportedFeature {
+    pub name: String,
+    pub supported_min: i16,
+    pub supported_max: i16,
+    pub finalized: i16,
+}
+
+pub fn reported_features(cluster: &mut Cluster, node: i32) -> Result<Vec<ReportedFeature>> {
+    let response = cluster.call(Target::Node(node), VERSIONS_VERSION, &versions_request())?;
+    check(response.error_code, None, Subject::Node(node))?;
+    let features = response.supported_features.iter().map(|feature| {
+        let finalized = response.finalized_features.iter().find(|it| it.name == feature.name);
+        ReportedFeature {
+            name: feature.name.to_string(),
+            supported_min: feature.min_version,
+            supported_max: feature.max_version,
+            finalized: finalized.map_or(0, |it| it.max_version_level),
+        }
+    });
+    Ok(features.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use wire::messages::describe_configs_response::DescribeConfigsResult;
+
+    #[test]
+    fn the_highest_metadata_version_names_the_release() {
+        assert_eq!([19, 21, 25, 33, 34].map(kafka_release), ["3.7", "3.9", "4.0", "4.4", ">4.4"]);
+    }
+
+    #[test]
+    fn without_an_answer_only_the_loggers_tell_the_product() {
+        let product = |error_code, message: &str| {
+            let error_message = Some(message.into());
+            let result = DescribeConfigsResult {
+                resource_type: LOGGER_RESOURCE,
+                error_code,
+                error_message,
+                ..Default::default()
+            };
+            let mut portrait = Portrait::default();
+            portrait.add_response(&DescribeConfigsResponse { results: vec![result], ..Default::default() });
+            portrait.product
+        };
+        assert_eq!(product(0, ""), Some(NodeProduct::Kafka));
+        assert_eq!(product(42, "Unsupported resource type: BROKER_LOGGER"), Some(NodeProduct::Pollux));
+        assert_eq!(product(42, "Unexpected broker id"), None);
+        assert_eq!(product(7, ""), None, "a node of Pollux whose control plane is down");
+    }
+}

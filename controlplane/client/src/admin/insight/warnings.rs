@@ -1,0 +1,101 @@
+//! The warnings of a health check that follow from the portraits of the nodes. Nodes with the same finding share a line.
+
+use super::portraits::Portrait;
+use inquiry::{ListenerCertificate, OverriddenSetting};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// The alert PolluxCertificateExpires has the same limit.
+const CERTIFICATE_NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
+
+/// Where a certificate is in use.
+#[derive(Default)]
+struct Holders<'a> {
+    nodes: BTreeSet<i32>,
+    listeners: BTreeSet<&'a str>,
+}
+
+/// `now` is in seconds since 1970.
+pub(in crate::admin) fn of_portraits(portraits: &BTreeMap<i32, Portrait>, now: u64) -> Vec<String> {
+    let mut stores: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
+    let mut certificates: BTreeMap<(u64, bool, &str), Holders<'_>> = BTreeMap::new();
+    let mut settings: BTreeMap<&OverriddenSetting, BTreeSet<i32>> = BTreeMap::new();
+    for (node, Portrait { report, overridden, .. }) in portraits {
+        report.store_failure.iter().for_each(|failure| _ = stores.entry(failure).or_default().insert(*node));
+        overridden.iter().for_each(|setting| _ = settings.entry(setting).or_default().insert(*node));
+        for found in report.certificates.iter().filter(|found| needs_attention(found, now)) {
+            let Holders { nodes, listeners } =
+                certificates.entry((found.expires_at, found.trusted, &found.subject)).or_default();
+            nodes.insert(*node);
+            listeners.extend(Some(found.listener.as_str()).filter(|name| !name.is_empty()));
+        }
+    }
+    let mut warnings = Vec::new();
+    for (failure, nodes) in stores {
+        warnings.push(format!(
+            "the object store of tiered storage fails for {}: {failure}; segments stay local, and reads of remote ones \
+             may fail, until it works",
+            named(&nodes)
+        ));
+    }
+    for ((expires_at, is_trusted, subject), Holders { nodes, listeners }) in certificates {
+        let kind = if is_trusted { "trusted certificate" } else { "certificate" };
+        let on =
+            if listeners.is_empty() { String::new() } else { format!(" on {}", Vec::from_iter(listeners).join(", ")) };
+        let verb = if expires_at < now { "expired" } else { "expires" };
+        let time = i64::try_from(expires_at).ok().and_then(|seconds| jiff::Timestamp::from_second(seconds).ok());
+        let time = time.unwrap_or_default();
+        warnings.push(format!("the {kind} {subject} of {}{on} {verb} at {time}; renew it", named(&nodes)));
+    }
+    for (setting, nodes) in settings {
+        let OverriddenSetting { in_file, stored, .. } = setting;
+        let cure = setting.cure(nodes.first().copied().unwrap_or_default());
+        warnings.push(format!(
+            "{in_file} in the configuration of {} has no effect, because the cluster stores {stored}; change that with \
+             {cure}, or remove the setting from the configuration",
+            named(&nodes)
+        ));
+    }
+    warnings
+}
+
+/// A bundle of public authorities keeps some that ended long ago. Whoever needed one of them has noticed by now.
+fn needs_attention(certificate: &ListenerCertificate, now: u64) -> bool {
+    let is_near = certificate.expires_at.abs_diff(now) < CERTIFICATE_NOTICE.as_secs();
+    is_near || (certificate.expires_at < now && !certificate.trusted)
+}
+
+fn named(nodes: &BTreeSet<i32>) -> String {
+    let ids: Vec<String> = nodes.iter().map(i32::to_string).collect();
+    format!("{} {}", if ids.len() == 1 { "node" } else { "the nodes" }, ids.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use inquiry::NodeReport;
+
+    const DAY: u64 = 24 * 3600;
+
+    #[test]
+    fn a_certificate_is_named_once_from_two_weeks_before_its_end() {
+        let warnings = |day: u64, trusted: bool| {
+            let on = |listener: &str| ListenerCertificate {
+                listener: listener.to_owned(),
+                trusted,
+                subject: "CN=a".to_owned(),
+                expires_at: 100 * DAY,
+            };
+            let report = NodeReport { certificates: vec![on("A"), on("B")], ..Default::default() };
+            of_portraits(
+                &[1, 2].map(|id| (id, Portrait { report: report.clone(), ..Default::default() })).into(),
+                day * DAY,
+            )
+        };
+        let soon = "the certificate CN=a of the nodes 1, 2 on A, B expires at 1970-04-11T00:00:00Z; renew it";
+        assert_eq!(warnings(87, false), [soon]);
+        assert_eq!(warnings(500, false), [soon.replace("expires", "expired")]);
+        assert_eq!(warnings(87, true), [soon.replace("certificate", "trusted certificate")]);
+        assert!(warnings(86, false).is_empty() && warnings(500, true).is_empty());
+    }
+}

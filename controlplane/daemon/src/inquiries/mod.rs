@@ -1,0 +1,107 @@
+//! Answers the inquiries that the control plane has admitted. Each is a task, which asks the main loop for what it needs.
+
+pub(crate) mod clients;
+
+use crate::http::metrics_server::{Pages, StatusRequest};
+use crate::http::series::Series;
+use inquiry::{Inquiry, InquiryAnswer, LogLevels, NodeReport, ProcessLog};
+use settings::BrokerSettings;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Mutex, watch};
+use tokio::task::spawn_blocking;
+
+/// A store that takes longer for a probe counts as failed. Commands wait at least 5 s for the status.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The log of all processes of the node.
+#[derive(Clone, Copy, Debug)]
+pub struct LogAccess {
+    pub levels: fn() -> LogLevels,
+    /// Puts levels in force, unless newer ones are. It waits for the other processes, and so does `recent_lines`.
+    pub change_levels: fn(LogLevels),
+    pub recent_lines: fn() -> Vec<ProcessLog>,
+}
+
+/// What the main loop adds to the status.
+pub(crate) struct LoopFacts {
+    pub settings: BrokerSettings,
+    /// `None` without tiered storage.
+    pub store: Option<StoreFacts>,
+}
+
+pub(crate) struct StoreFacts {
+    /// It changes when the probe has ended. `None` while the tier process is not connected.
+    pub probe: Option<watch::Receiver<Option<String>>>,
+    pub copy_failure: Option<String>,
+}
+
+pub(crate) struct Inquiries {
+    pages: Arc<Pages>,
+    build: String,
+    log: LogAccess,
+    /// The data cores list their connections for one inquiry at a time.
+    listing: Mutex<()>,
+}
+
+impl Inquiries {
+    pub fn new(pages: Arc<Pages>, build: String, log: LogAccess) -> Arc<Inquiries> {
+        Arc::new(Inquiries { pages, build, log, listing: Mutex::default() })
+    }
+
+    pub fn change_log_levels(&self, levels: LogLevels) {
+        let change = self.log.change_levels;
+        spawn_blocking(move || change(levels));
+    }
+
+    /// The main loop gets the answer as `StatusRequest::Answered`.
+    pub fn begin(self: &Arc<Self>, id: u64, inquiry: Inquiry) {
+        let this = Arc::clone(self);
+        tokio::spawn(async move {
+            let failed = |error: io::Error| InquiryAnswer::Failed(error.to_string());
+            let answer = this.answer(inquiry).await.unwrap_or_else(failed);
+            // To encode thousands of clients would hold up the main loop.
+            let encoded = spawn_blocking(move || answer.to_tags()).await;
+            let answer = encoded.unwrap_or_else(|error| failed(error.into()).to_tags());
+            this.pages.tell_loop(StatusRequest::Answered { id, answer }).await;
+        });
+    }
+
+    async fn answer(&self, inquiry: Inquiry) -> io::Result<InquiryAnswer> {
+        Ok(match inquiry {
+            Inquiry::Status => InquiryAnswer::Status(self.status().await?),
+            Inquiry::Clients { during_ms } => {
+                let during = during_ms.map(Duration::from_millis);
+                InquiryAnswer::Clients(clients::list(&self.pages, &self.listing, during).await?)
+            }
+            Inquiry::Metrics => InquiryAnswer::Metrics(self.pages.metrics(Series::Node).await?),
+            Inquiry::Log => InquiryAnswer::Log(spawn_blocking(self.log.recent_lines).await?),
+        })
+    }
+
+    async fn status(&self) -> io::Result<NodeReport> {
+        let LoopFacts { settings, store } = self.pages.ask_loop(StatusRequest::Facts).await?;
+        Ok(NodeReport {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            build: self.build.clone(),
+            certificates: self.pages.certificates().first_to_expire(settings).await,
+            store_failure: match store {
+                Some(store) => store.failure().await,
+                None => None,
+            },
+        })
+    }
+}
+
+impl StoreFacts {
+    /// A store that answers the probe may still refuse copies, for example because it is full.
+    async fn failure(self) -> Option<String> {
+        let Some(mut probe) = self.probe else { return Some("the tier process does not run".to_owned()) };
+        if tokio::time::timeout(PROBE_TIMEOUT, probe.changed()).await.is_err() {
+            let silence = || format!("the store has not answered within {} s", PROBE_TIMEOUT.as_secs());
+            return Some(self.copy_failure.unwrap_or_else(silence));
+        }
+        probe.borrow().clone().or(self.copy_failure)
+    }
+}
