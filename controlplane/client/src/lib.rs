@@ -20,11 +20,15 @@ pub use admin::acls::{Acl, AclAction, Pattern, Permission, ResourceType, add_acl
 pub use admin::auto_creation::auto_create_topic;
 pub use admin::drives::{DriveList, IncomingReplica, NodeDrive, NodeDriveState, list_drives};
 pub use admin::elections::{LeaderElection, elect_leaders};
-pub use admin::health::{Health, check_health};
 pub use admin::maintenance::{
     MaintenanceEnd, MaintenanceStart, StopCheck, StopObstacle, check_stop, end_maintenance, nodes_in_maintenance,
     start_maintenance,
 };
+pub use admin::health::{Health, check_all_nodes, check_health};
+pub use admin::insight::clients::{ClientSurvey, ConnectedClient, list_clients};
+pub use admin::insight::loggers::{LoggerLevel, log_levels, set_log_level};
+pub use admin::insight::portraits::{NodeProduct, ReportedFeature, reported_features};
+pub use admin::insight::{node_log, node_metrics};
 pub use admin::nodes::{Node, NodeState, is_allowed_on_cluster};
 pub use admin::quorum::{ControllerQuorum, ControllerVoter};
 pub use admin::quotas::{EntityQuota, list_quotas, set_quotas};

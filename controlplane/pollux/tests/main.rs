@@ -17,6 +17,7 @@ mod feature_levels;
 mod file_size_limit;
 mod first_start;
 mod full_output;
+mod insight;
 mod json_log;
 mod large_records;
 mod life;

@@ -6,6 +6,7 @@ pub(crate) mod drives;
 pub(crate) mod elections;
 pub(crate) mod health;
 pub(crate) mod maintenance;
+pub(crate) mod insight;
 pub(crate) mod nodes;
 pub(crate) mod quorum;
 pub(crate) mod quotas;
