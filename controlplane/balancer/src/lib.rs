@@ -21,5 +21,5 @@ pub use moving::requests::{election_request, reassignment_request, throttle_requ
 pub use moving::throttles::{Initiator, StoredThrottles, ThrottleEdit, ThrottleHolder, Throttler};
 pub use planning::risks::TopicRisk;
 pub use planning::sizes::ReplicaSizes;
-pub use planning::{BalancePlan, BrokerShare, Obstacle, plan_moves};
+pub use planning::{BalancePlan, BrokerShare, Obstacle, plan_assignments, plan_moves};
 pub use rules::{Hazard, RecordRules};

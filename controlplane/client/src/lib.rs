@@ -19,6 +19,7 @@ mod transactions;
 pub use admin::acls::{Acl, AclAction, Pattern, Permission, ResourceType, add_acls, list_acls, remove_acls};
 pub use admin::auto_creation::auto_create_topic;
 pub use admin::drives::{DriveList, IncomingReplica, NodeDrive, NodeDriveState, list_drives};
+pub use admin::elections::{LeaderElection, elect_leaders};
 pub use admin::health::{Health, check_health};
 pub use admin::nodes::{Node, NodeState, is_allowed_on_cluster};
 pub use admin::quorum::{ControllerQuorum, ControllerVoter};

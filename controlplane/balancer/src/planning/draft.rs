@@ -85,7 +85,7 @@ impl<'a> Draft<'a> {
         draft
     }
 
-    fn position(&self, id: i32) -> usize {
+    pub fn position(&self, id: i32) -> usize {
         self.brokers.binary_search_by_key(&id, |broker| broker.id).expect("the list has every broker")
     }
 

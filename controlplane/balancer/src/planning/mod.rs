@@ -1,6 +1,7 @@
 //! Makes a plan: first the required changes, then racks, bytes, small partitions and leaders. No step undoes what an
 //! earlier one has reached.
 
+mod assigned;
 pub(crate) mod draft;
 mod leaders;
 pub(crate) mod levelling;
@@ -37,10 +38,31 @@ pub struct BalancePlan {
     pub risks: BTreeSet<TopicRisk>,
 }
 
+/// Changes a draft, and returns the partitions that cannot get what they need.
+type Arrangement<'a> = &'a dyn Fn(&mut Draft<'_>) -> Vec<(PartitionName, Obstacle)>;
+
 pub fn plan_moves(inventory: &Inventory, goal: BalanceGoal) -> BalancePlan {
+    plan_with(inventory, goal, &|draft| arrange(draft, goal))
+}
+
+/// Gives partitions exactly these replicas, and changes no other partition. Each list has distinct open brokers.
+pub fn plan_assignments(
+    inventory: &Inventory,
+    assignments: &BTreeMap<PartitionName, Vec<i32>>,
+    takes_risks: bool,
+) -> BalancePlan {
+    let goal = BalanceGoal { evens_out: false, uses_reserve: true, takes_risks };
+    plan_with(inventory, goal, &|draft| assigned::place(draft, assignments))
+}
+
+fn plan_with(inventory: &Inventory, goal: BalanceGoal, arrange: Arrangement<'_>) -> BalancePlan {
     let brokers = all_brokers(inventory);
     let risks = Risks::assess(&brokers, inventory);
-    let plan_for = |goal: BalanceGoal| complete(Draft::new(&brokers, &inventory.partitions, &risks, goal), goal);
+    let plan_for = |goal: BalanceGoal| {
+        let mut draft = Draft::new(&brokers, &inventory.partitions, &risks, goal);
+        let blocked = arrange(&mut draft);
+        BalancePlan { blocked, ..summarize(&draft, goal) }
+    };
     let mut plan = plan_for(BalanceGoal { takes_risks: true, ..goal });
     let found = risks.of_moves(&plan.moves);
     if !found.is_empty() && !goal.takes_risks {
@@ -50,17 +72,26 @@ pub fn plan_moves(inventory: &Inventory, goal: BalanceGoal) -> BalancePlan {
     BalancePlan { risks: found, ..plan }
 }
 
-fn complete(mut draft: Draft<'_>, goal: BalanceGoal) -> BalancePlan {
-    let brokers = draft.brokers;
-    let mut plan = BalancePlan { blocked: required::place(&mut draft), ..BalancePlan::default() };
+fn arrange(draft: &mut Draft<'_>, goal: BalanceGoal) -> Vec<(PartitionName, Obstacle)> {
+    let mut blocked = required::place(draft);
     if goal.evens_out {
         draft.release_settled();
-        required::spread_over_racks(&mut draft);
-        levelling::even_out(&mut draft, Measure::Bytes);
-        levelling::even_out(&mut draft, Measure::SmallReplicas);
+        required::spread_over_racks(draft);
+        levelling::even_out(draft, Measure::Bytes);
+        levelling::even_out(draft, Measure::SmallReplicas);
     }
-    leaders::even_out(&mut draft);
-    required::keep_leaders_safe(&mut draft, &mut plan.blocked);
+    leaders::even_out(draft);
+    required::keep_leaders_safe(draft, &mut blocked);
+    for (partition, facts) in draft.partitions.iter().enumerate() {
+        let count = draft.replicas(partition).len();
+        debug_assert!(count >= facts.state.target().len() || Some(count) == facts.wanted_replicas);
+    }
+    blocked
+}
+
+fn summarize(draft: &Draft<'_>, goal: BalanceGoal) -> BalancePlan {
+    let brokers = draft.brokers;
+    let mut plan = BalancePlan::default();
     plan.before = brokers.iter().map(|broker| (broker.id, BrokerShare::default())).collect();
     plan.after = plan.before.clone();
     for (partition, facts) in draft.partitions.iter().enumerate() {
@@ -72,7 +103,6 @@ fn complete(mut draft: Draft<'_>, goal: BalanceGoal) -> BalancePlan {
         add_shares(&mut plan.after, &to, leader.filter(|id| to.contains(id)).or(to.first().copied()), facts.bytes);
         plan.unsettled += usize::from(goal.evens_out && !draft.is_free(partition) && !facts.state.is_settled());
         if from != to || leader != facts.state.leader {
-            debug_assert!(to.len() >= from.len() || Some(to.len()) == facts.wanted_replicas);
             plan.losing_racks += usize::from(to.len() >= from.len() && draft.loses_racks(partition));
             let topic_id = facts.state.topic_id;
             plan.moves.push(Move { name: facts.name.clone(), topic_id, bytes: facts.bytes, from, to });

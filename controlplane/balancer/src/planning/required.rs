@@ -10,6 +10,7 @@ pub enum Obstacle {
     NoSpace,
     NoLeader,
     Moving,
+    NotInSync,
     StricterSettings,
 }
 
@@ -20,6 +21,7 @@ impl fmt::Display for Obstacle {
             Obstacle::NoSpace => "no broker has enough free space; add space or a broker, or delete records",
             Obstacle::NoLeader => "there is no leader to copy from; start a broker that has a replica",
             Obstacle::Moving => "a reassignment is running; see `pollux cluster moves`",
+            Obstacle::NotInSync => "none of the replicas that would stay is in sync; wait for one, or name another",
             Obstacle::StricterSettings => {
                 "each broker that could take it might delete or refuse more of its records; give the brokers equal \
                  defaults, or the topic its own settings"

@@ -3,6 +3,7 @@
 pub(crate) mod acls;
 pub(crate) mod auto_creation;
 pub(crate) mod drives;
+pub(crate) mod elections;
 pub(crate) mod health;
 pub(crate) mod nodes;
 pub(crate) mod quorum;

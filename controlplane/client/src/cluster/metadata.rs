@@ -115,6 +115,18 @@ impl TopicMetadata {
         }
     }
 
+    /// The partitions with these indexes, sorted and each once. No index stands for all. Fails if one does not exist.
+    pub fn chosen_partitions(&self, indexes: &[i32]) -> Result<Vec<TopicPartition>> {
+        if let Some(missing) =
+            indexes.iter().filter_map(|index| self.leader(*index).err()).find(|it| !it.is_retriable())
+        {
+            return Err(missing);
+        }
+        let mut partitions = self.topic_partitions();
+        partitions.retain(|it| indexes.is_empty() || indexes.contains(&it.partition));
+        Ok(partitions)
+    }
+
     pub fn topic_partitions(&self) -> Vec<TopicPartition> {
         self.partitions.iter().map(|found| TopicPartition::new(&self.name, found.partition)).collect()
     }

@@ -1,7 +1,8 @@
 //! `pollux cluster`.
 
-mod balancing;
+pub(super) mod balancing;
 mod drives;
+mod elect;
 mod health;
 mod settings;
 mod unregister;
@@ -50,6 +51,8 @@ enum ClusterCommand {
     Moves(balancing::Moves),
     /// Show or change the settings of the brokers.
     Settings(settings::Settings),
+    /// Let the preferred replicas lead, or give offline partitions a leader that lacks records.
+    Elect(elect::Elect),
 }
 
 impl ClusterArgs {
@@ -69,6 +72,7 @@ impl ClusterArgs {
             ClusterCommand::UpgradeQuorum(upgrade) => upgrade.run(&mut self.context),
             ClusterCommand::Unregister(removal) => removal.run(&mut self.context),
             ClusterCommand::Settings(settings) => settings.run(&mut self.context),
+            ClusterCommand::Elect(elect) => elect.run(&mut self.context),
         }
     }
 }

@@ -4,6 +4,7 @@ mod change;
 mod show;
 mod trim;
 
+use super::cluster::balancing::MoveTopic;
 use super::context::Context;
 use crate::error::CommandResult;
 
@@ -29,6 +30,8 @@ enum TopicCommand {
     Delete(change::Delete),
     /// Delete the records before an offset or a time.
     Trim(trim::Trim),
+    /// Move the replicas of a topic to other brokers. Without --execute, only show the plan.
+    Move(MoveTopic),
 }
 
 impl TopicArgs {
@@ -41,6 +44,7 @@ impl TopicArgs {
             TopicCommand::Alter(alter) => alter.run(context),
             TopicCommand::Delete(delete) => delete.run(context),
             TopicCommand::Trim(trim) => trim.run(context),
+            TopicCommand::Move(moving) => moving.run(context),
         }
     }
 }

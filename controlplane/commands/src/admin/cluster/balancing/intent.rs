@@ -1,6 +1,7 @@
 //! Turns what the user wants into a plan, and into the changes of settings that belong to it.
 
 use super::drives::{DriveDrain, DriveName, DriveProposal};
+use super::placement::Placement;
 use crate::admin::context::{Context, counted};
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::{joined, note};
@@ -28,14 +29,14 @@ pub(super) struct Replication {
     reduce: bool,
 }
 
-#[derive(clap::Args, Debug)]
-pub(super) struct Targets {
+#[derive(clap::Args, Debug, Default)]
+pub(crate) struct Targets {
     /// Only these brokers take replicas, separated by commas. This ends their cordon [default: all without one].
     #[arg(long, value_name = "NODE", value_delimiter = ',')]
     pub to: Vec<i32>,
     /// Also move topics to brokers whose defaults delete or refuse more of their records. This can delete history.
     #[arg(long)]
-    accept_stricter_settings: bool,
+    pub accept_stricter_settings: bool,
 }
 
 pub(super) enum Intent {
@@ -43,6 +44,7 @@ pub(super) enum Intent {
     Drain(Vec<i32>),
     DrainDrives(DriveDrain),
     Replicate(Replication),
+    Place(Placement),
 }
 
 #[derive(Default)]
@@ -64,22 +66,31 @@ impl Intent {
         let mut survey = context.work("Measuring the partitions", client::survey_placement)?;
         let mut proposal = Proposal::default();
         let drained = if let Intent::Drain(nodes) = self { &nodes[..] } else { &[] };
-        if !matches!(self, Intent::DrainDrives(_)) {
-            proposal.assign_roles(&mut survey, drained, &targets.to)?;
+        match self {
+            Intent::DrainDrives(_) => {}
+            Intent::Place(placement) => {
+                let named = placement.targets(&targets.to);
+                placement.narrow(context, &mut survey, &named)?;
+                proposal.assign_roles(&mut survey, drained, &named)?;
+            }
+            _ => proposal.assign_roles(&mut survey, drained, &targets.to)?,
         }
         if let Intent::Replicate(replication) = self {
             replication.apply(context, &mut survey, &mut proposal)?;
         }
         let evens_out = matches!(self, Intent::Balance);
         let takes_risks = targets.accept_stricter_settings;
-        proposal.plan = plan_moves(&survey.inventory, BalanceGoal { evens_out, uses_reserve: !evens_out, takes_risks });
+        proposal.plan = match self {
+            Intent::Place(placement) => placement.plan(&survey.inventory, takes_risks)?,
+            _ => plan_moves(&survey.inventory, BalanceGoal { evens_out, uses_reserve: !evens_out, takes_risks }),
+        };
         if let Some((name, _)) = proposal.plan.blocked.iter().find(|(_, why)| *why == Obstacle::TooFewBrokers) {
             return Err(CommandError::Failed(self.lack_of_brokers(name, &survey.inventory)));
         }
         proposal.drives = match self {
             Intent::Balance => DriveProposal::of_balance(&survey, &proposal.plan.moves, &proposal.uncordon),
             Intent::DrainDrives(drain) => drain.propose(&survey)?,
-            Intent::Drain(_) | Intent::Replicate(_) => DriveProposal::default(),
+            Intent::Drain(_) | Intent::Replicate(_) | Intent::Place(_) => DriveProposal::default(),
         };
         proposal.add_warnings(&survey);
         Ok(Proposal { brokers: survey.inventory.brokers, takes_risks, ..proposal })
@@ -164,7 +175,7 @@ impl Proposal {
                 continue;
             }
             match (*role, targets.contains(id)) {
-                (BrokerRole::Kept, true) => return fail(*id, "is down; start it, or take it out of --to"),
+                (BrokerRole::Kept, true) => return fail(*id, "is down; start it, or do not name it as a target"),
                 (BrokerRole::Kept, false) => warn("is down, and keeps its replicas; `pollux cluster drain` moves them"),
                 (BrokerRole::Cordoned, true) => {
                     self.uncordon.push(*id);

@@ -1,4 +1,4 @@
-//! `pollux cluster balance`, `drain`, `replicate` and `moves`.
+//! `pollux cluster balance`, `drain`, `replicate` and `moves`, and `pollux topic move`.
 
 mod drives;
 mod drives_report;
@@ -6,6 +6,7 @@ mod followed;
 mod following;
 mod intent;
 mod moves;
+mod placement;
 mod report;
 
 use crate::admin::context::Context;
@@ -13,23 +14,27 @@ use crate::error::{CommandError, CommandResult};
 use balancer::MoveFailure;
 use drives::DriveDrain;
 use following::{Follower, THROTTLE_DEFAULT, parse_throttle};
-use intent::{Intent, Proposal, Replication, Targets};
+pub(crate) use intent::Targets;
+use intent::{Intent, Proposal, Replication};
 pub(super) use moves::Moves;
+pub(crate) use placement::Placement;
 use report::Report;
 
 /// Topics may be created on a broker while it is being drained. So many plans are made at most.
 const DRAIN_ROUNDS_MAX: usize = 5;
+const TOPIC_TARGETS_HELP: &str =
+    "The brokers that have the replicas in the end, separated by commas. This ends their cordon";
 
-#[derive(clap::Args, Debug)]
-struct Conduct {
+#[derive(clap::Args, Debug, Default)]
+pub(crate) struct Conduct {
     /// Carry out the plan, and wait for its end. Ctrl-C cancels the moves that are not complete.
     #[arg(long)]
-    execute: bool,
+    pub execute: bool,
     /// The bytes that each broker may send, and receive, in a second for the moves, or `none` [default: 100MiB].
     #[arg(long, value_name = "SIZE", value_parser = parse_throttle)]
-    throttle: Option<u64>,
+    pub throttle: Option<u64>,
     #[command(flatten)]
-    targets: Targets,
+    pub targets: Targets,
 }
 
 #[derive(clap::Args, Debug)]
@@ -67,6 +72,27 @@ pub(super) struct Replicate {
     replication: Replication,
     #[command(flatten)]
     conduct: Conduct,
+}
+
+#[derive(clap::Args, Debug)]
+#[command(after_help = "Examples:
+  pollux topic move orders --to 4,5,6
+  pollux topic move orders --to 4,5,6 --execute --throttle 50MiB
+  pollux topic move orders --assign 0=4,2,3 --assign 1=2,4,3 --execute")]
+#[command(mut_arg("to", |to| to.required_unless_present("assign").help(TOPIC_TARGETS_HELP)))]
+pub(crate) struct MoveTopic {
+    #[command(flatten)]
+    pub placement: Placement,
+    #[command(flatten)]
+    pub conduct: Conduct,
+}
+
+impl MoveTopic {
+    /// Prints the plan, and the result if it carries the plan out. Fails unless every chosen partition can move.
+    pub fn run(self, context: &mut Context) -> CommandResult {
+        self.placement.ensure_unambiguous()?;
+        self.conduct.run(context, &Intent::Place(self.placement))
+    }
 }
 
 impl Balance {

@@ -15,7 +15,7 @@ use client::{DriveExecution, Execution, OngoingMove};
   pollux cluster moves --wait --throttle 200MiB
   pollux cluster moves --cancel")]
 pub struct Moves {
-    /// Wait for the moves of `balance`, `drain` and `replicate`, and remove their throttles. Ctrl-C cancels them.
+    /// Wait for the moves of `balance`, `drain`, `replicate` and `topic move`, and remove their throttles. Ctrl-C cancels them.
     #[arg(long, conflicts_with = "cancel")]
     wait: bool,
     /// Change the throttle of those moves: bytes in a second, or `none`.
