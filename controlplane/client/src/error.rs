@@ -1,5 +1,6 @@
 //! Why an operation has failed, and what the user can do about it.
 
+use crate::spelling::nearest_name;
 use base::FileError;
 use serde::Serialize;
 use std::fmt;
@@ -39,6 +40,22 @@ pub struct ClientError {
     code: Option<ErrorCode>,
     is_retriable: bool,
     text: String,
+    doubt: Option<Box<Doubt>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NameKind {
+    Topic,
+    Group,
+}
+
+/// A name that may be misspelt. A broker denies a name that the user may not see, whether it exists or not.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Doubt {
+    kind: NameKind,
+    name: String,
+    /// Where the advice begins in the text.
+    fact_end: usize,
 }
 
 /// What an error code of a response is about.
@@ -87,7 +104,7 @@ pub(crate) fn only_entry<T>(mut entries: Vec<T>, subject: Subject<'_>) -> Result
 impl ClientError {
     pub fn new(kind: ErrorKind, text: impl Into<String>) -> ClientError {
         let is_retriable = matches!(kind, ErrorKind::Unreachable | ErrorKind::NoResponse);
-        ClientError { kind, code: None, is_retriable, text: text.into() }
+        ClientError { kind, code: None, is_retriable, text: text.into(), doubt: None }
     }
 
     pub fn usage(text: impl Into<String>) -> ClientError {
@@ -110,8 +127,14 @@ impl ClientError {
         };
         // A partition's leader may hear of a new topic later than the client.
         let is_missing = kind == ErrorKind::NotFound && !matches!(subject, Subject::Partition(..));
-        let error =
-            ClientError { kind, code: Some(code), is_retriable: code.is_retriable() && !is_missing, text: fact };
+        let doubtful = match (kind, subject) {
+            (ErrorKind::NotFound | ErrorKind::Denied, Subject::Topic(name)) => Some((NameKind::Topic, name)),
+            (ErrorKind::NotFound | ErrorKind::Denied, Subject::Group(name)) => Some((NameKind::Group, name)),
+            _ => None,
+        };
+        let doubt = doubtful.map(|(kind, name)| Box::new(Doubt { kind, name: name.to_owned(), fact_end: fact.len() }));
+        let is_retriable = code.is_retriable() && !is_missing;
+        let error = ClientError { kind, code: Some(code), is_retriable, text: fact, doubt };
         match advice(code, subject) {
             Some(advice) => error.with_advice(advice),
             None => error,
@@ -121,6 +144,17 @@ impl ClientError {
     /// Appends what the user can do.
     pub fn with_advice(mut self, advice: &str) -> ClientError {
         self.text = format!("{}; {advice}", self.text);
+        self
+    }
+
+    /// If the error is about a name that may be misspelt, asks `known` for the right ones, and suggests the nearest.
+    /// A second call changes nothing.
+    pub(crate) fn with_suggestion(mut self, known: impl FnOnce(NameKind) -> Vec<String>) -> ClientError {
+        let Some(doubt) = self.doubt.take() else { return self };
+        if let Some(meant) = nearest_name(&doubt.name, known(doubt.kind).iter().map(String::as_str)) {
+            let (fact, advice) = self.text.split_at(doubt.fact_end);
+            self.text = format!("{fact}; did you mean {meant}? If not, {}", advice.trim_start_matches("; "));
+        }
         self
     }
 

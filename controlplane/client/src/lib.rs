@@ -14,16 +14,19 @@ mod error;
 mod groups;
 mod position;
 pub mod records;
+mod spelling;
 mod transactions;
 
 pub use admin::acls::{Acl, AclAction, Pattern, Permission, ResourceType, add_acls, list_acls, remove_acls};
 pub use admin::auto_creation::auto_create_topic;
+pub use admin::batches::{BatchFacts, fetch_batches};
 pub use admin::drives::{DriveList, IncomingReplica, NodeDrive, NodeDriveState, list_drives};
 pub use admin::elections::{LeaderElection, elect_leaders};
+pub use admin::features::{ClusterFeature, FeatureDirection, change_features, describe_features};
 pub use admin::health::{Health, check_health};
 pub use admin::nodes::{Node, NodeState, is_allowed_on_cluster};
 pub use admin::quorum::{ControllerQuorum, ControllerVoter};
-pub use admin::quotas::{EntityQuota, list_quotas, set_quotas};
+pub use admin::quotas::{EntityQuota, QuotaOwner, change_quota, list_quotas, set_quotas};
 pub use admin::settings::{
     SettingChange, SettingEntry, SettingsOwner, change_settings, describe_many_settings, describe_settings,
     groups_with_settings, list_subscriptions,
@@ -64,4 +67,9 @@ pub use groups::{
 };
 pub use position::SeekPosition;
 pub use sasl::ScramMechanism;
-pub use transactions::{Transaction, open_transactions, transactional_producers};
+pub use spelling::nearest_name;
+pub use transactions::{
+    OPEN_TRANSACTION_STATES, PartitionProducer, PartitionTransaction, Transaction, abort_in_partition,
+    describe_producers, describe_transaction, fence_producer, list_transactions, match_with_coordinators,
+    open_transactions, transactional_producers,
+};

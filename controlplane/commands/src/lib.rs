@@ -9,6 +9,7 @@ mod deferred;
 mod error;
 mod exit;
 mod records;
+mod subcommand_tips;
 mod terminal;
 mod values;
 
@@ -16,13 +17,14 @@ pub use admin::context::{Context, counted};
 pub use deferred::Deferred;
 pub use error::{CommandError, CommandResult};
 pub use exit::exit_code;
+pub use subcommand_tips::mend_subcommand_tips;
 pub use terminal::{Confirmation, Output as OutputChoice, Page, Progress, Table, escape_json, joined, note};
 pub use values::{format_size, format_time, parse_size, parse_time};
 
 // `pollux --help` lists the commands in this order.
 #[derive(clap::Subcommand, Debug)]
 pub enum EverydayCommand {
-    /// List, create, describe, alter, delete and trim topics.
+    /// List, create, describe, alter, delete, trim and move topics.
     Topic(Deferred<admin::topic::TopicArgs>),
     /// Send records to a topic, one for each line of the input.
     Produce(Deferred<records::ProduceArgs>),
@@ -36,6 +38,10 @@ pub enum EverydayCommand {
     User(Deferred<admin::user::UserArgs>),
     /// List, grant and revoke rights.
     Acl(Deferred<admin::acl::AclArgs>),
+    /// List, set and delete the quotas of users, client ids and addresses.
+    Quota(Deferred<admin::quota::QuotaArgs>),
+    /// List transactions and producers, and find and abort transactions that hang.
+    Transaction(Deferred<admin::transaction::TransactionArgs>),
 }
 
 impl EverydayCommand {
@@ -48,6 +54,8 @@ impl EverydayCommand {
             EverydayCommand::Cluster(args) => args.0.run(),
             EverydayCommand::User(args) => args.0.run(),
             EverydayCommand::Acl(args) => args.0.run(),
+            EverydayCommand::Quota(args) => args.0.run(),
+            EverydayCommand::Transaction(args) => args.0.run(),
         }
     }
 }

@@ -186,7 +186,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("client", &["base", "names", "balancer", "sasl", "tls", "batch", "settings", "tier-manager", "wire"]),
-    ("commands", &["base", "balancer", "client", "wire"]),
+    ("commands", &["base", "balancer", "client", "image", "wire"]),
     ("console", &["client", "sasl", "settings", "tls"]),
     ("perf-tool", &["base", "names", "client", "sasl", "batch", "wire"]),
     ("testkit", &[]),

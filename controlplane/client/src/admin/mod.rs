@@ -2,8 +2,10 @@
 
 pub(crate) mod acls;
 pub(crate) mod auto_creation;
+pub(crate) mod batches;
 pub(crate) mod drives;
 pub(crate) mod elections;
+pub(crate) mod features;
 pub(crate) mod health;
 pub(crate) mod nodes;
 pub(crate) mod quorum;

@@ -1,5 +1,6 @@
 //! Lists and sets the quotas of users, client ids and addresses.
 
+use super::spreading::await_spreading;
 use crate::cluster::{Cluster, Target};
 use crate::error::{Result, Subject, check};
 use serde::{Deserialize, Serialize};
@@ -11,22 +12,27 @@ use wire::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 /// A controller refuses a request that makes more than 10,000 records.
 const QUOTAS_PER_REQUEST_MAX: usize = 1000;
 
+/// The name for each of `user`, `client-id` and `ip` that a quota is about. `None` stands for the default.
+pub type QuotaOwner = BTreeMap<String, Option<String>>;
+/// The new value of each named limit. `None` removes it.
+type LimitChanges = BTreeMap<String, Option<f64>>;
+
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct EntityQuota {
-    /// The name for each of `user`, `client-id` and `ip` that the quota is about. `None` stands for the default.
-    pub entity: BTreeMap<String, Option<String>>,
+    pub entity: QuotaOwner,
     /// Such as `producer_byte_rate`.
     pub limits: BTreeMap<String, f64>,
 }
 
 /// Sorted by entity.
 pub fn list_quotas(cluster: &mut Cluster) -> Result<Vec<EntityQuota>> {
-    let entries = cluster.retry(|cluster| {
-        let response = cluster.call(Target::Any, 1, &DescribeClientQuotasRequest::default())?;
-        check(response.error_code, response.error_message.as_deref(), Subject::Cluster)?;
-        Ok(response.entries.unwrap_or_default())
-    })?;
-    let quotas = entries.iter().map(|entry| {
+    cluster.retry(|cluster| quotas_from(cluster, Target::Any))
+}
+
+fn quotas_from(cluster: &mut Cluster, broker: Target<'_>) -> Result<Vec<EntityQuota>> {
+    let response = cluster.call(broker, 1, &DescribeClientQuotasRequest::default())?;
+    check(response.error_code, response.error_message.as_deref(), Subject::Cluster)?;
+    let quotas = response.entries.iter().flatten().map(|entry| {
         let parts = entry.entity.iter();
         EntityQuota {
             entity: parts
@@ -42,22 +48,42 @@ pub fn list_quotas(cluster: &mut Cluster) -> Result<Vec<EntityQuota>> {
 
 /// Other limits of the entities keep their values. After an error, some of the others may have been set.
 pub fn set_quotas(cluster: &mut Cluster, quotas: &[EntityQuota]) -> Result<()> {
-    for part in quotas.chunks(QUOTAS_PER_REQUEST_MAX) {
-        let request = AlterClientQuotasRequest { entries: part.iter().map(change).collect(), ..Default::default() };
-        cluster.retry(|cluster| {
-            let results = cluster.call(Target::Any, 1, &request)?.entries;
-            results.iter().try_for_each(|it| check(it.error_code, it.error_message.as_deref(), Subject::Cluster))
-        })?;
-    }
+    let set = |quota: &EntityQuota| {
+        entry(&quota.entity, &quota.limits.iter().map(|(name, value)| (name.clone(), Some(*value))).collect())
+    };
+    quotas.chunks(QUOTAS_PER_REQUEST_MAX).try_for_each(|part| alter(cluster, part.iter().map(set).collect()))
+}
+
+/// Sets and removes limits of one quota, and waits until the brokers show that.
+pub fn change_quota(cluster: &mut Cluster, owner: &QuotaOwner, changes: &LimitChanges) -> Result<()> {
+    alter(cluster, vec![entry(owner, changes)])?;
+    await_spreading(cluster, &|cluster, broker| {
+        let quota = quotas_from(cluster, broker)?.into_iter().find(|quota| quota.entity == *owner);
+        let limits = quota.map(|quota| quota.limits).unwrap_or_default();
+        Ok(changes.iter().all(|(name, value)| limits.get(name) == value.as_ref()))
+    });
     Ok(())
 }
 
-fn change(quota: &EntityQuota) -> EntryData {
-    let entity = quota.entity.iter().map(|(kind, name)| EntityData {
+fn alter(cluster: &mut Cluster, entries: Vec<EntryData>) -> Result<()> {
+    let request = AlterClientQuotasRequest { entries, ..Default::default() };
+    cluster.retry(|cluster| {
+        let results = cluster.call(Target::Any, 1, &request)?.entries;
+        results.iter().try_for_each(|it| check(it.error_code, it.error_message.as_deref(), Subject::Cluster))
+    })
+}
+
+fn entry(owner: &QuotaOwner, changes: &LimitChanges) -> EntryData {
+    let entity = owner.iter().map(|(kind, name)| EntityData {
         entity_type: kind.as_str().into(),
         entity_name: name.as_deref().map(KafkaString::from),
         ..Default::default()
     });
-    let set = |(key, value): (&String, &f64)| OpData { key: key.as_str().into(), value: *value, ..Default::default() };
-    EntryData { entity: entity.collect(), ops: quota.limits.iter().map(set).collect(), ..Default::default() }
+    let ops = changes.iter().map(|(key, value)| OpData {
+        key: key.as_str().into(),
+        value: value.unwrap_or_default(),
+        remove: value.is_none(),
+        ..Default::default()
+    });
+    EntryData { entity: entity.collect(), ops: ops.collect(), ..Default::default() }
 }

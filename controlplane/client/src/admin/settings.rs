@@ -3,13 +3,15 @@
 use crate::admin::spreading::await_spreading;
 use crate::cluster::{Cluster, Target};
 use crate::error::{ClientError, Result, Subject, check, only_entry};
+use crate::spelling::misspelt_setting;
 use serde::Serialize;
+use settings::Scope;
 use std::collections::BTreeMap;
-use wire::KafkaString;
 use wire::messages::describe_configs_request::DescribeConfigsResource;
 use wire::messages::describe_configs_response::DescribeConfigsResourceResult;
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use wire::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest};
+use wire::{ErrorCode, KafkaString};
 
 const TOPIC_RESOURCE: i8 = 2;
 const BROKER_RESOURCE: i8 = 4;
@@ -81,6 +83,21 @@ impl<'a> SettingsOwner<'a> {
             SettingsOwner::Subscription(name) => (SUBSCRIPTION_RESOURCE, name.into()),
             SettingsOwner::Node(id) => (BROKER_RESOURCE, id.to_string().into()),
             SettingsOwner::Cluster => (BROKER_RESOURCE, KafkaString::default()),
+        }
+    }
+
+    /// If a broker has refused the settings with these names, looks for a misspelt one.
+    pub(super) fn suggest_setting<'n>(self, error: ClientError, names: impl Iterator<Item = &'n str>) -> ClientError {
+        let scope = match self {
+            _ if error.code() != Some(ErrorCode::InvalidConfig) => return error,
+            SettingsOwner::Topic(_) => Scope::Topic,
+            SettingsOwner::Group(_) => Scope::Group,
+            // A broker takes any name for itself.
+            SettingsOwner::Subscription(_) | SettingsOwner::Node(_) | SettingsOwner::Cluster => return error,
+        };
+        match misspelt_setting(scope, names) {
+            Some(question) => error.with_advice(&question),
+            None => error,
         }
     }
 
@@ -201,6 +218,7 @@ pub fn change_settings(cluster: &mut Cluster, owner: SettingsOwner<'_>, changes:
     cluster.retry(|cluster| {
         let result = only_entry(cluster.call(owner.target(Target::Any), 1, &request)?.responses, owner.subject())?;
         check(result.error_code, result.error_message.as_deref(), owner.subject())
+            .map_err(|error| owner.suggest_setting(error, changes.iter().map(|change| change.name.as_str())))
     })?;
     // A broker shows some settings only to a request that names them.
     let names: Vec<&str> = changes.iter().map(|change| change.name.as_str()).collect();

@@ -1,5 +1,6 @@
 //! Creates, enlarges, trims and deletes topics.
 
+use crate::admin::settings::SettingsOwner;
 use crate::admin::spreading::await_spreading;
 use crate::cluster::metadata::TopicPartition;
 use crate::cluster::offsets::ask_leaders;
@@ -69,7 +70,9 @@ fn request_topic(cluster: &mut Cluster, topic: &NewTopic, effect: Effect) -> Res
     let created = cluster.retry_change(|cluster| {
         let result = only_entry(cluster.call(Target::Controller, 7, &request)?.topics, subject)?;
         check(result.error_code, result.error_message.as_deref(), subject).map_err(advise_on_size).map(|()| result)
-    })?;
+    });
+    let names = topic.settings.iter().map(|(name, _)| name.as_str());
+    let created = created.map_err(|error| SettingsOwner::Topic(&topic.name).suggest_setting(error, names))?;
     Ok(CreatedTopic {
         partition_count: Some(created.num_partitions).filter(|count| *count > 0).or(topic.partitions),
         replication_factor: Some(created.replication_factor).filter(|count| *count > 0).or(topic.replication_factor),

@@ -81,7 +81,7 @@ fn enables_tiering(setting: &SettingEntry) -> bool {
 
 pub fn topic_details(cluster: &mut Cluster, name: &str) -> Result<TopicDescription> {
     let metadata = cluster.metadata(Some(&[name]))?;
-    let topic = metadata.topic(name)?;
+    let topic = metadata.topic(name).map_err(|error| cluster.suggest(error))?;
     let settings = match describe_settings(cluster, SettingsOwner::Topic(name)) {
         Err(error) if error.kind() == ErrorKind::Denied => None,
         settings => Some(settings?),

@@ -5,6 +5,7 @@ pub(crate) mod fan_out;
 pub(crate) mod metadata;
 pub(crate) mod offsets;
 pub(crate) mod session;
+mod suggestions;
 #[cfg(test)]
 mod tests;
 
@@ -193,9 +194,10 @@ impl Cluster {
         self.retry(|cluster| cluster.metadata_from(Target::Any, topics))
     }
 
-    /// Fails at once if the topic does not exist.
+    /// Fails at once if the topic does not exist. The error suggests a similar name.
     pub fn topic(&mut self, name: &str) -> Result<TopicMetadata> {
         self.retry(|cluster| cluster.metadata_from(Target::Any, Some(&[name]))?.topic(name).cloned())
+            .map_err(|error| self.suggest(error))
     }
 
     pub(crate) fn metadata_from(&mut self, target: Target<'_>, topics: Option<&[&str]>) -> Result<Metadata> {

@@ -6,7 +6,7 @@ use crate::cluster::Cluster;
 use crate::cluster::metadata::TopicPartition;
 use crate::cluster::offsets::{OffsetSpec, locate_position};
 use crate::error::{ClientError, ErrorKind, Result, Subject};
-use crate::groups::views::group_details;
+use crate::groups::views::describe_group;
 use crate::position::SeekPosition;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,9 +53,9 @@ pub struct OffsetMove {
 
 /// Finds the new offsets, and changes nothing.
 pub fn plan_seek(cluster: &mut Cluster, seek: &Seek) -> Result<SeekPlan> {
-    let group = match (group_details(cluster, &seek.group), seek.create) {
+    let group = match (describe_group(cluster, &seek.group), seek.create) {
         (Err(error), Some(kind)) if error.kind() == ErrorKind::NotFound => Group { kind, ..Group::default() },
-        (group, _) => group?,
+        (group, _) => group.map_err(|error| cluster.suggest(error))?,
     };
     let old = group.offsets.iter().filter_map(|it| Some((TopicPartition::new(&it.topic, it.partition), it.offset?)));
     let old: BTreeMap<TopicPartition, i64> = old.collect();
@@ -95,7 +95,7 @@ fn partitions_to_seek(cluster: &mut Cluster, seek: &Seek, group: &Group) -> Resu
     let metadata = cluster.metadata(Some(&topics.keys().map(String::as_str).collect::<Vec<_>>()))?;
     let mut partitions = Vec::new();
     for (name, chosen) in topics {
-        let topic = metadata.topic(name)?;
+        let topic = metadata.topic(name).map_err(|error| cluster.suggest(error))?;
         match chosen.is_empty() {
             true => partitions.extend(topic.topic_partitions()),
             false => partitions.extend(chosen.iter().map(|index| TopicPartition::new(name, *index))),

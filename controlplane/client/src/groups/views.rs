@@ -52,7 +52,12 @@ pub fn add_lags(cluster: &mut Cluster, groups: &mut [GroupSummary]) -> Result<Ve
     Ok(stored.into_values().filter_map(Result::err).collect())
 }
 
+/// The error suggests a similar name.
 pub fn group_details(cluster: &mut Cluster, name: &str) -> Result<Group> {
+    describe_group(cluster, name).map_err(|error| cluster.suggest(error))
+}
+
+pub(super) fn describe_group(cluster: &mut Cluster, name: &str) -> Result<Group> {
     describe_groups(cluster, &[name])?.remove(name).expect("each name has a result")
 }
 

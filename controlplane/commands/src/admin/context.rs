@@ -1,6 +1,6 @@
 //! The cluster that a command works on, and the form of its output.
 
-use crate::error::CommandResult;
+use crate::error::{CommandError, CommandResult};
 use crate::terminal::{Confirmation, Output, Progress, joined};
 use client::{ClientConfig, Cluster, ConnectionOptions};
 use serde::Serialize;
@@ -36,7 +36,17 @@ impl Context {
     ) -> client::ClientResult<T> {
         let cluster = self.cluster()?;
         let _progress = Progress::waiting(activity);
-        work(cluster)
+        work(cluster).map_err(|error| cluster.suggest(error))
+    }
+
+    /// Fails at once if a broker is named and does not run. A request for it would be repeated until the timeout.
+    pub(super) fn ensure_running(&mut self, node: Option<i32>) -> CommandResult {
+        let Some(node) = node else { return Ok(()) };
+        let brokers = self.work("Finding the brokers", |cluster| cluster.metadata(Some(&[])))?.brokers;
+        match brokers.iter().any(|broker| broker.id == node) {
+            true => Ok(()),
+            false => Err(CommandError::Failed(format!("node {node} is no running broker; see `pollux cluster nodes`"))),
+        }
     }
 
     /// Asks a question that names the cluster, because a variable or a file may have chosen it.

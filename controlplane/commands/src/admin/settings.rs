@@ -6,9 +6,6 @@ use crate::values::{parse_duration, parse_size};
 use client::{SettingChange, SettingEntry};
 use std::collections::BTreeSet;
 
-/// A known name is suggested if so many edits or fewer lead to it.
-const TYPO_EDITS_MAX: usize = 4;
-
 /// Reads `NAME=VALUE` pairs and the names to reset. No error quotes a value, which may be a password.
 pub(super) fn read_changes(pairs: &[String], resets: &[String]) -> CommandResult<Vec<SettingChange>> {
     let mut changes = Vec::new();
@@ -42,11 +39,10 @@ fn without_unit(name: &str, value: &str) -> String {
 
 /// Fails with the nearest known name, or else with `advice`.
 pub(super) fn ensure_known(name: &str, known: &[SettingEntry], advice: &str) -> CommandResult {
-    let guess = match known.iter().map(|setting| (strsim::levenshtein(name, &setting.name), &setting.name)).min() {
-        Some((0, _)) => return Ok(()),
-        Some((..=TYPO_EDITS_MAX, nearest)) => format!(" (did you mean {nearest}?)"),
-        _ => String::new(),
-    };
+    if known.iter().any(|setting| setting.name == name) {
+        return Ok(());
+    }
+    let guess = did_you_mean(name, known.iter().map(|setting| setting.name.as_str()));
     Err(CommandError::Failed(format!("the broker lists no setting {name}{guess}; {advice}")))
 }
 
@@ -62,4 +58,9 @@ pub(super) fn settings_table<'a>(settings: impl IntoIterator<Item = &'a SettingE
         table.row(&[&setting.name, &setting.source, &optional(value)]);
     }
     table
+}
+
+/// A remark in parentheses with the nearest known name, or nothing.
+pub(super) fn did_you_mean<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> String {
+    client::nearest_name(name, known).map(|nearest| format!(" (did you mean {nearest}?)")).unwrap_or_default()
 }

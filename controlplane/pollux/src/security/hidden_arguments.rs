@@ -16,6 +16,7 @@ const VARIABLE: &str = "POLLUX_HIDDEN_ARGUMENTS";
 pub fn parse_command_line<T: clap::Parser>() -> T {
     let words = whole_command_line();
     T::try_parse_from(&words).unwrap_or_else(|mut error| {
+        commands::mend_subcommand_tips(&mut error, T::command, &words);
         let quoted = match error.kind() {
             ErrorKind::UnknownArgument => ContextKind::InvalidArg,
             ErrorKind::InvalidSubcommand => ContextKind::InvalidSubcommand,

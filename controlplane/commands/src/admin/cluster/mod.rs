@@ -3,7 +3,9 @@
 pub(super) mod balancing;
 mod drives;
 mod elect;
+mod features;
 mod health;
+mod releases;
 mod settings;
 mod unregister;
 mod voters;
@@ -53,6 +55,8 @@ enum ClusterCommand {
     Settings(settings::Settings),
     /// Let the preferred replicas lead, or give offline partitions a leader that lacks records.
     Elect(elect::Elect),
+    /// Show or change the levels of features, such as metadata.version.
+    Features(features::Features),
 }
 
 impl ClusterArgs {
@@ -73,6 +77,7 @@ impl ClusterArgs {
             ClusterCommand::Unregister(removal) => removal.run(&mut self.context),
             ClusterCommand::Settings(settings) => settings.run(&mut self.context),
             ClusterCommand::Elect(elect) => elect.run(&mut self.context),
+            ClusterCommand::Features(features) => features.run(&mut self.context),
         }
     }
 }

@@ -183,7 +183,7 @@ impl Delete {
                 }
                 Ok(_) => existing.push(*name),
                 Err(error) if is_excused(&error) => {}
-                Err(error) => return Err(error.into()),
+                Err(error) => return Err(context.cluster()?.suggest(error).into()),
             }
         }
         if !existing.is_empty() {

@@ -1,5 +1,6 @@
 //! `pollux topic`.
 
+mod batches;
 mod change;
 mod show;
 mod trim;
@@ -32,6 +33,8 @@ enum TopicCommand {
     Trim(trim::Trim),
     /// Move the replicas of a topic to other brokers. Without --execute, only show the plan.
     Move(MoveTopic),
+    /// List the record batches of a partition, with their producers and transaction markers.
+    Batches(batches::Batches),
 }
 
 impl TopicArgs {
@@ -45,6 +48,7 @@ impl TopicArgs {
             TopicCommand::Delete(delete) => delete.run(context),
             TopicCommand::Trim(trim) => trim.run(context),
             TopicCommand::Move(moving) => moving.run(context),
+            TopicCommand::Batches(batches) => batches.run(context),
         }
     }
 }

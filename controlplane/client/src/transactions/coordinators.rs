@@ -5,14 +5,17 @@ use crate::cluster::fan_out::ask_all_brokers;
 use crate::cluster::fan_out::ask_coordinators;
 use crate::cluster::metadata::TopicPartition;
 use crate::cluster::session::Session;
-use crate::cluster::{Cluster, CoordinatorType};
+use crate::cluster::{Cluster, CoordinatorType, Target};
 use crate::error::{ErrorKind, Result, Subject, check};
 use serde::Serialize;
 use std::collections::BTreeSet;
-use wire::messages::{DescribeTransactionsRequest, ListTransactionsRequest};
+use wire::ErrorCode;
+use wire::messages::{DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest};
 
 /// In these states, a transaction holds up the consumers that read only committed records.
-const OPEN_STATES: [&str; 4] = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
+pub const OPEN_TRANSACTION_STATES: [&str; 4] = ["Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"];
+/// A coordinator refuses a timeout above its transaction.max.timeout.ms. The next real producer sets its own.
+const FENCING_TIMEOUT_MS_MAX: i32 = 60_000;
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Transaction {
@@ -29,20 +32,55 @@ pub struct Transaction {
 
 /// The open transactions that the user may see. The oldest comes first.
 pub fn open_transactions(cluster: &mut Cluster) -> Result<Vec<Transaction>> {
-    let state_filters = OPEN_STATES.map(Into::into).into();
-    let request = ListTransactionsRequest { state_filters, ..Default::default() };
+    let mut open = list_transactions(cluster, &OPEN_TRANSACTION_STATES, &[])?;
+    open.sort_by_key(|transaction| transaction.start_time);
+    Ok(open)
+}
+
+/// The last transaction of each transactional id that the user may see, sorted by id. An empty filter chooses all.
+pub fn list_transactions(cluster: &mut Cluster, states: &[&str], producer_ids: &[i64]) -> Result<Vec<Transaction>> {
+    let request = ListTransactionsRequest {
+        state_filters: states.iter().map(|state| (*state).into()).collect(),
+        producer_id_filters: producer_ids.to_vec(),
+        ..Default::default()
+    };
     let responses = ask_all_brokers(cluster, 1, &request, |response| response.error_code)?;
     let listed = responses.iter().flat_map(|response| &response.transaction_states);
     let ids: Vec<&str> = listed.map(|found| &*found.transactional_id).collect();
-    let described = ask_coordinators(cluster, CoordinatorType::Transaction, &ids, describe).into_values();
     // Most transactions are short, and end between the two requests.
-    let open = described.filter(|result| match result {
-        Ok(transaction) => OPEN_STATES.contains(&transaction.state.as_str()),
+    let chosen = describe_each(cluster, &ids).into_values().filter(|result| match result {
+        Ok(transaction) => states.is_empty() || states.contains(&transaction.state.as_str()),
         Err(error) => error.kind() != ErrorKind::NotFound,
     });
-    let mut open: Vec<Transaction> = open.collect::<Result<_>>()?;
-    open.sort_by_key(|transaction| transaction.start_time);
-    Ok(open)
+    chosen.collect()
+}
+
+pub fn describe_transaction(cluster: &mut Cluster, id: &str) -> Result<Transaction> {
+    describe_each(cluster, &[id]).remove(id).expect("each id has a result")
+}
+
+pub(super) fn describe_each(cluster: &mut Cluster, ids: &[&str]) -> PerKey<Transaction> {
+    ask_coordinators(cluster, CoordinatorType::Transaction, ids, describe)
+}
+
+/// Acts as a new producer of the transactional id, so that the coordinator aborts an open transaction. Returns the state
+/// after that.
+pub fn fence_producer(cluster: &mut Cluster, transaction: &Transaction) -> Result<Transaction> {
+    let id = transaction.transactional_id.as_str();
+    let request = InitProducerIdRequest {
+        transactional_id: Some(id.into()),
+        transaction_timeout_ms: transaction.timeout_ms.clamp(1, FENCING_TIMEOUT_MS_MAX),
+        ..Default::default()
+    };
+    cluster.retry(|cluster| {
+        let response = cluster.call(Target::Coordinator(CoordinatorType::Transaction, id), 4, &request)?;
+        check(response.error_code, None, Subject::Transaction(id)).map_err(|error| match error.code() {
+            // The coordinator is writing the markers.
+            Some(ErrorCode::ConcurrentTransactions) => error.retriable(true),
+            _ => error,
+        })
+    })?;
+    describe_transaction(cluster, id)
 }
 
 /// The producer ids of the transactional ids that the user may see and that are in one of these states, or in any.
