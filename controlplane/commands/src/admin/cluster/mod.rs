@@ -1,13 +1,16 @@
 //! `pollux cluster`.
 
-mod balancing;
 mod bundle;
 mod clients;
+pub(super) mod balancing;
 mod drives;
+mod elect;
+mod features;
 mod health;
 mod maintenance;
 mod may_stop;
 mod log_level;
+mod releases;
 mod settings;
 mod unregister;
 mod voters;
@@ -65,6 +68,10 @@ enum ClusterCommand {
     LogLevel(log_level::LogLevels),
     /// Write the state of the cluster into one archive for a bug report, without secrets or records.
     Bundle(bundle::Bundle),
+    /// Let the preferred replicas lead, or give offline partitions a leader that lacks records.
+    Elect(elect::Elect),
+    /// Show or change the levels of features, such as metadata.version.
+    Features(features::Features),
 }
 
 impl ClusterArgs {
@@ -89,6 +96,8 @@ impl ClusterArgs {
             ClusterCommand::Clients(clients) => clients.run(&mut self.context),
             ClusterCommand::LogLevel(levels) => levels.run(&mut self.context),
             ClusterCommand::Bundle(bundle) => bundle.run(&mut self.context),
+            ClusterCommand::Elect(elect) => elect.run(&mut self.context),
+            ClusterCommand::Features(features) => features.run(&mut self.context),
         }
     }
 }

@@ -1,9 +1,11 @@
 //! `pollux topic`.
 
+mod batches;
 mod change;
 mod show;
 mod trim;
 
+use super::cluster::balancing::MoveTopic;
 use super::context::Context;
 use crate::error::CommandResult;
 
@@ -29,6 +31,10 @@ enum TopicCommand {
     Delete(change::Delete),
     /// Delete the records before an offset or a time.
     Trim(trim::Trim),
+    /// Move the replicas of a topic to other brokers. Without --execute, only show the plan.
+    Move(MoveTopic),
+    /// List the record batches of a partition, with their producers and transaction markers.
+    Batches(batches::Batches),
 }
 
 impl TopicArgs {
@@ -41,6 +47,8 @@ impl TopicArgs {
             TopicCommand::Alter(alter) => alter.run(context),
             TopicCommand::Delete(delete) => delete.run(context),
             TopicCommand::Trim(trim) => trim.run(context),
+            TopicCommand::Move(moving) => moving.run(context),
+            TopicCommand::Batches(batches) => batches.run(context),
         }
     }
 }
