@@ -36,7 +36,7 @@ impl Model {
         planned.retain(|it| it.copied_bytes() > 0);
         let partitions = inventory.partitions.into_iter().map(|it| (it.name, it.state)).collect();
         let mover = Mover::new(planned.clone(), 1 << 20, Duration::from_secs(30));
-        let seen = Observation { partitions, up: (0..=NEW).collect(), may_lag: true };
+        let seen = Observation { partitions, up: (0..=NEW).collect(), may_lag: true, ..Observation::default() };
         let mut model = Model { planned, mover, seen, now: Monotonic::ZERO, random: Random::from_seed(1) };
         (0..10).for_each(|_| model.step(false));
         model
@@ -136,7 +136,8 @@ fn a_new_replica_that_is_in_sync_does_not_hide_one_that_stands_still() {
     let state = ReplicaState { replicas: vec![1, 2, 3], adding: vec![2, 3], ..settled(vec![1, 2]) };
     let mut mover = Mover::new(Vec::new(), 1 << 20, Duration::from_secs(30));
     mover.adopt(Move::running(name.clone(), &state, 0), Monotonic::ZERO);
-    let seen = Observation { partitions: [(name.clone(), state)].into(), up: (1..=3).collect(), may_lag: false };
+    let seen =
+        Observation { partitions: [(name.clone(), state)].into(), up: (1..=3).collect(), ..Observation::default() };
     let cancelled_at = (0..400).find(|second| {
         let now = Monotonic::ZERO + Duration::from_secs(*second);
         let step = mover.advance(&seen, now);

@@ -22,16 +22,16 @@ pub use admin::auto_creation::auto_create_topic;
 pub use admin::batches::{BatchFacts, fetch_batches};
 pub use admin::drives::{DriveList, IncomingReplica, NodeDrive, NodeDriveState, list_drives};
 pub use admin::elections::{LeaderElection, elect_leaders};
+pub use admin::features::{ClusterFeature, FeatureDirection, change_features, describe_features};
+pub use admin::health::{Health, check_all_nodes, check_health};
+pub use admin::insight::clients::{ClientSurvey, ConnectedClient, list_clients};
+pub use admin::insight::loggers::{LoggerLevel, log_levels, set_log_level};
+pub use admin::insight::portraits::{NodeProduct, registered_controllers};
+pub use admin::insight::{node_log, node_metrics};
 pub use admin::maintenance::{
     MaintenanceEnd, MaintenanceStart, StopCheck, StopObstacle, check_stop, end_maintenance, nodes_in_maintenance,
     start_maintenance,
 };
-pub use admin::health::{Health, check_all_nodes, check_health};
-pub use admin::insight::clients::{ClientSurvey, ConnectedClient, list_clients};
-pub use admin::insight::loggers::{LoggerLevel, log_levels, set_log_level};
-pub use admin::insight::portraits::{NodeProduct, ReportedFeature, reported_features};
-pub use admin::insight::{node_log, node_metrics};
-pub use admin::features::{ClusterFeature, FeatureDirection, change_features, describe_features};
 pub use admin::nodes::{Node, NodeState, is_allowed_on_cluster};
 pub use admin::quorum::{ControllerQuorum, ControllerVoter};
 pub use admin::quotas::{EntityQuota, QuotaOwner, change_quota, list_quotas, set_quotas};
@@ -46,7 +46,7 @@ pub use admin::topic_changes::{
 pub use admin::topics::{PartitionDescription, TopicDescription, TopicSummary, list_topics, topic_details};
 pub use admin::users::{User, UserCredential, delete_user, describe_user, list_users, set_password};
 pub use admin::voters::{
-    ControllerEndpoint, NewVoter, QuorumMember, QuorumMembers, add_voter, quorum_members, remove_voter,
+    ControllerEndpoint, NewVoter, QuorumMember, QuorumMembers, add_voter, fetching_nodes, quorum_members, remove_voter,
     unregister_broker, unregister_controller, upgrade_quorum,
 };
 pub use balancing::cordons::{set_cordon, set_drive_cordons};

@@ -42,6 +42,8 @@ pub enum EverydayCommand {
     Quota(Deferred<admin::quota::QuotaArgs>),
     /// List transactions and producers, and find and abort transactions that hang.
     Transaction(Deferred<admin::transaction::TransactionArgs>),
+    /// Check a running cluster of Apache Kafka, and move it to Pollux step by step.
+    Migration(Deferred<admin::migration::MigrationArgs>),
 }
 
 impl EverydayCommand {
@@ -56,6 +58,7 @@ impl EverydayCommand {
             EverydayCommand::Acl(args) => args.0.run(),
             EverydayCommand::Quota(args) => args.0.run(),
             EverydayCommand::Transaction(args) => args.0.run(),
+            EverydayCommand::Migration(args) => args.0.run(),
         }
     }
 }

@@ -360,7 +360,8 @@ impl Process {
             StatusRequest::Facts(reply) => {
                 let copy_failure = self.node.copy_failure().map(str::to_owned);
                 let store = config.tier.is_some().then(|| StoreFacts { probe: self.tier.probe_store(), copy_failure });
-                drop(reply.send(LoopFacts { settings: self.node.settings().clone(), store }));
+                let controllers = self.node.image().cluster.controllers.keys().map(|id| id.0).collect();
+                drop(reply.send(LoopFacts { settings: self.node.settings().clone(), store, controllers }));
             }
             StatusRequest::Cores(reply) => _ = reply.send(self.node.data_cores()),
             StatusRequest::Connections(request) => {

@@ -52,6 +52,8 @@ impl MetadataVersion {
     pub const FEATURE: &'static str = "metadata.version";
     /// 3.3-IV3. Kafka 4 does not read older levels.
     pub const MINIMUM: MetadataVersion = MetadataVersion(7);
+    /// 3.9-IV0. Below it, a cluster of Apache Kafka may have brokers that lack requests which Pollux sends.
+    pub const OLDEST_TO_JOIN: MetadataVersion = MetadataVersion(21);
     /// 4.4-IV2.
     pub const LATEST: MetadataVersion = MetadataVersion(33);
     /// 4.5-IV0. Kafka 4.4 knows this level, but allows it for tests only.

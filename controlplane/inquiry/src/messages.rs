@@ -52,6 +52,8 @@ pub struct NodeReport {
     /// Why tiered storage does not work.
     pub store_failure: Option<String>,
     pub certificates: Vec<ListenerCertificate>,
+    /// The ids of all registered controllers, also of those that have stopped or have no vote.
+    pub controllers: Vec<i32>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -13,6 +13,11 @@ const DEFAULT_LOGIN_HANDLER: &str = "authenticator.AbstractLogin$DefaultLoginCal
 const OAUTH_LOGIN_HANDLER: &str = "oauthbearer.OAuthBearerLoginCallbackHandler";
 const UNSECURED_LOGIN_HANDLER: &str = "oauthbearer.internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler";
 
+/// Whether Kafka itself has this class for logins. Pollux stands in for most of those, and for no other.
+pub fn is_class_of_kafka(class: &str) -> bool {
+    class.starts_with(PACKAGE) && !class.contains(".unsecured.OAuthBearerUnsecuredValidator")
+}
+
 /// Which of the `known` classes a setting names. The first one is the default.
 pub(crate) fn known_class(
     properties: &SecurityProperties,

@@ -22,6 +22,7 @@ mod scram;
 mod secrets;
 mod server;
 
+pub use classes::is_class_of_kafka;
 pub use client::SaslClient;
 pub use client::login::{ClientJob, ClientJobResult, ClientLogin, ClientStep};
 pub use error::SaslError;

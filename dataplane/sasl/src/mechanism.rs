@@ -22,7 +22,7 @@ impl Mechanism {
     }
 
     /// Reads a name that is the value of `setting`.
-    pub(crate) fn parse(setting: &str, name: &str) -> Result<Mechanism, SaslError> {
+    pub fn parse(setting: &str, name: &str) -> Result<Mechanism, SaslError> {
         match name {
             "PLAIN" => Ok(Mechanism::Plain),
             "OAUTHBEARER" => Ok(Mechanism::OAuthBearer),

@@ -68,6 +68,7 @@ pub use node::options::{AuditLog, Cores, DataOptions, IoEngine, NodeOptions, Syn
 pub use node::port_device::PortDeviceName;
 pub use node::ports::{Bonding, PortSettings};
 pub use node::replication::ReplicationSettings;
+pub use node::unserved::{unserved_dynamic_settings, unserved_topic_settings};
 pub use offset_reset::ShareOffsetReset;
 pub use policy::{PolicyViolation, TopicPolicy};
 pub use pollux_settings::{POLLUX_SETTINGS, PORT_SETTINGS, TIER_SETTINGS};

@@ -15,7 +15,7 @@ use pollux_tests::cluster::mixed::{FailingDrives, Mixed, Upgrade};
 use pollux_tests::cluster::shapes::Shapes;
 use pollux_tests::cluster::share::ShareRounds;
 use pollux_tests::cluster::throughput::Throughput;
-use pollux_tests::cluster::with_kafka::{Migration, OlderKafka};
+use pollux_tests::cluster::with_kafka::{Migration, OlderKafka, Takeover};
 use pollux_tests::cluster::{
     Addressing, ClusterOptions, DriveKind, Prepared, Product, SharedCluster, SideBySide, admin_tools, commands,
     maintenance, tier_replicas,
@@ -121,6 +121,8 @@ enum Campaign {
     Growth(Growth),
     /// Turn three secured nodes of Apache Kafka into three of Pollux and back, under load
     Migration(Migration),
+    /// Turn nodes of Apache Kafka with Kerberos into three of Pollux with `pollux migration`, under load
+    Takeover(Takeover),
     /// Kill a broker of Pollux and its neighbours in a cluster of Kafka 3.9, under load
     #[command(name = "kafka-3.9")]
     Kafka39(OlderKafka),
@@ -260,7 +262,9 @@ fn options(arguments: &Arguments, product: Product) -> ClusterOptions {
             options.pollux_settings.extend(["cores=1", "size=4GiB", "lane_ring=256MiB"].map(str::to_owned));
         }
         // On a small machine, new JVMs with TLS would miss the short timeouts.
-        Campaign::Migration(_) => options.settings.push("broker.heartbeat.interval.ms=500".to_owned()),
+        Campaign::Migration(_) | Campaign::Takeover(_) => {
+            options.settings.push("broker.heartbeat.interval.ms=500".to_owned())
+        }
         // A short replica lag would hide a follower that cannot find its leader.
         Campaign::Addresses { .. } => {}
         _ => options.settings.extend(SHORT_TIMEOUTS.map(str::to_owned)),
@@ -291,7 +295,14 @@ fn ensure_possible(arguments: &Arguments, campaigns: &[Campaign]) -> Result<()> 
         let is_measurement = matches!(campaign, Failover(_) | FailoverScale(_) | Steady(_) | Throughput(_) | Shapes(_));
         let has_fixed_security = matches!(
             campaign,
-            Application { .. } | Growth(_) | Migration(_) | Kafka39(_) | TierReplicas | Backup(_) | BackupFaults(_)
+            Application { .. }
+                | Growth(_)
+                | Migration(_)
+                | Takeover(_)
+                | Kafka39(_)
+                | TierReplicas
+                | Backup(_)
+                | BackupFaults(_)
         );
         if arguments.secure && (is_measurement || has_fixed_security) {
             return Err("--secure does not work with this campaign: tests/CLUSTERS.md lists those that take it".into());
@@ -329,6 +340,7 @@ fn run(arguments: &Arguments, campaigns: Vec<Campaign>) -> Result<()> {
         Campaign::Balance(size) => size.run(&options(arguments, Product::Pollux), arguments.rate, arguments.seed),
         Campaign::Growth(growth) => growth.run(options(arguments, Product::Pollux), arguments.rate),
         Campaign::Migration(migration) => migration.run(options(arguments, Product::Kafka), arguments.rate),
+        Campaign::Takeover(takeover) => takeover.run(options(arguments, Product::Kafka), arguments.rate),
         Campaign::Kafka39(older) => older.run(&options(arguments, Product::Kafka), arguments.rate),
         Campaign::Backup(disaster) => disaster.run(options(arguments, arguments.against)),
         Campaign::BackupFaults(faults) => faults.run(&options(arguments, arguments.against), arguments.seed),

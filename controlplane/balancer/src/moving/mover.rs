@@ -29,6 +29,8 @@ pub struct Observation {
     pub partitions: BTreeMap<PartitionName, ReplicaState>,
     /// The brokers that are not fenced.
     pub up: BTreeSet<i32>,
+    /// A move does not wait for the election of these brokers.
+    pub in_maintenance: BTreeSet<i32>,
     /// Only the reassignments come from the controller. The rest comes from brokers, and may be older.
     pub may_lag: bool,
 }
@@ -281,7 +283,7 @@ impl Mover {
         }
         let outcome = match seen.may_lag && running.planned.seems_half_done(state) {
             true => running.await_metadata(state, self.patience, now),
-            false => running.advance(state, self.patience, step, now),
+            false => running.advance(state, seen, self.patience, step, now),
         };
         match outcome {
             Ok(false) => _ = self.running.insert(name, running),
@@ -359,6 +361,7 @@ impl Running {
     fn advance(
         &mut self,
         state: &ReplicaState,
+        seen: &Observation,
         patience: Duration,
         step: &mut MoveStep,
         now: Monotonic,
@@ -382,6 +385,7 @@ impl Running {
             }
             Phase::Leaderless if is_overdue => self.enter(Phase::Cancelling(MoveFailure::NoLeader), now),
             Phase::Electing if state.leader == Some(to[0]) || !state.in_sync.contains(&to[0]) => return Ok(true),
+            Phase::Electing if seen.in_maintenance.contains(&to[0]) => return Ok(true),
             Phase::Electing if is_overdue => return Err(MoveFailure::NotElected),
             Phase::Electing => step.elect.push(name.clone()),
             Phase::Cancelling(_) if is_overdue || depends_on_new_replica(state) => {

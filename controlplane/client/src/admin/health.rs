@@ -177,6 +177,10 @@ impl Health {
     fn check_quorum(&mut self, survey: &Survey) {
         match &survey.quorum {
             Ok(quorum) => {
+                for id in quorum.in_maintenance.iter().flatten() {
+                    self.warnings
+                        .push(format!("node {id} is in maintenance; `pollux cluster maintenance end {id}` ends that"));
+                }
                 let is_up = |id| self.nodes.iter().any(|node| node.id == id && node.state == NodeState::Up);
                 for voter in quorum.voters.iter().filter(|voter| !voter.in_contact && is_up(voter.id)) {
                     self.problems
@@ -245,7 +249,7 @@ mod tests {
             metadata: Metadata { cluster_id: None, brokers: vec![broker(1), broker(2)], topics },
             fenced: Vec::new(),
             storage: [1, 2].map(|id| (id, Ok(vec![directory.clone()]))).into(),
-            quorum: Ok(ControllerQuorum { leader: 1, epoch: 1, voters, ill_nodes: Vec::new() }),
+            quorum: Ok(ControllerQuorum { leader: 1, epoch: 1, voters, ill_nodes: Vec::new(), in_maintenance: None }),
             default_replication_factor: Some(2),
             portraits: Default::default(),
         }
@@ -301,6 +305,9 @@ mod tests {
             partition(survey).replicas.truncate(1);
             partition(survey).in_sync_replicas.truncate(1);
             survey.metadata.topics.values_mut().flatten().for_each(|topic| topic.is_internal = true);
+        });
+        expect_finding(true, "node 2 is in maintenance", |survey| {
+            survey.quorum.as_mut().expect("a quorum").in_maintenance = Some(vec![2]);
         });
         expect_finding(true, "less than 10% free", |survey| directory(survey).usable_bytes = 99);
         expect_finding(true, "not checked", |survey| survey.quorum = failure(ErrorKind::Denied));

@@ -80,6 +80,10 @@ pub(super) struct Survey {
 }
 
 impl Node {
+    pub fn runs_pollux(&self) -> bool {
+        self.product == Some(NodeProduct::Pollux)
+    }
+
     pub fn address(&self) -> Option<Address> {
         Some(Address { host: self.host.clone()?, port: self.port? })
     }

@@ -21,6 +21,9 @@ pub struct ControllerQuorum {
     /// Only the controllers of Pollux tell them.
     #[serde(skip)]
     pub ill_nodes: Vec<IllNode>,
+    /// The nodes off which the active controller keeps the leaderships. `None` if it knows no maintenance, as in Kafka.
+    #[serde(skip)]
+    pub in_maintenance: Option<Vec<i32>>,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -35,11 +38,6 @@ pub struct ControllerVoter {
 /// What the active controller knows of the metadata log, and the listeners of the voters.
 pub(super) fn quorum_state(cluster: &mut Cluster) -> Result<(LogState, Vec<VoterListeners>)> {
     ask_controller(cluster).map(|(state, response)| (state, response.nodes))
-}
-
-/// Whether the active controller keeps the leaderships off the nodes in maintenance. That of Apache Kafka does not.
-pub(super) fn obeys_maintenance(cluster: &mut Cluster) -> Result<bool> {
-    Ok(ask_controller(cluster)?.1.unknown_tags.iter().any(|(tag, _)| *tag == MAINTENANCE_TAG))
 }
 
 /// Returns the state of the metadata log, and the rest of the response.
@@ -60,12 +58,10 @@ fn ask_controller(cluster: &mut Cluster) -> Result<(LogState, DescribeQuorumResp
 
 pub(super) fn describe_quorum(cluster: &mut Cluster) -> Result<ControllerQuorum> {
     let (state, response) = ask_controller(cluster)?;
-    let lists = response
-        .unknown_tags
-        .iter()
-        .filter(|(tag, _)| *tag == IllNode::TAG)
-        .filter_map(|(_, text)| str::from_utf8(text).ok());
-    let ill_nodes = lists.flat_map(str::lines).filter_map(IllNode::from_line).collect();
+    let text_of =
+        |wanted| str::from_utf8(response.unknown_tags.iter().find(|(tag, _)| *tag == wanted)?.1.as_ref()).ok();
+    let ill_nodes = text_of(IllNode::TAG).unwrap_or_default().lines().filter_map(IllNode::from_line).collect();
+    let in_maintenance = text_of(MAINTENANCE_TAG).map(|ids| ids.split(',').filter_map(|id| id.parse().ok()).collect());
     // The leader reports its present time for itself, so the clock of this host does not matter.
     let now = state.current_voters.iter().map(|voter| voter.last_fetch_timestamp).max().unwrap_or(0);
     let is_recent = |voter: &ReplicaState| now.saturating_sub(voter.last_fetch_timestamp) <= SILENCE_MAX_MS;
@@ -76,5 +72,5 @@ pub(super) fn describe_quorum(cluster: &mut Cluster) -> Result<ControllerQuorum>
     });
     let mut voters: Vec<ControllerVoter> = voters.collect();
     voters.sort_unstable_by_key(|voter| voter.id);
-    Ok(ControllerQuorum { leader: state.leader_id, epoch: state.leader_epoch, voters, ill_nodes })
+    Ok(ControllerQuorum { leader: state.leader_id, epoch: state.leader_epoch, voters, ill_nodes, in_maintenance })
 }

@@ -7,6 +7,7 @@ use super::drives::remove_spent_drive_rate;
 use super::newest::take_newest;
 use super::observation::{measure, observe};
 use super::stored::{edit_throttles, read_throttles};
+use crate::admin::maintenance::nodes_in_maintenance;
 use crate::cluster::{Cluster, Target};
 use crate::error::{Result, Subject, check};
 use balancer::{
@@ -109,6 +110,8 @@ impl Execution {
     pub fn step(&mut self, cluster: &mut Cluster) -> Result<()> {
         let (seen, metadata) = observe(cluster, Some(self.mover.watched().map(|name| name.topic.as_str()).collect()))?;
         self.seen = seen;
+        // Without the right to know the marks, the election of such a node fails after the timeout.
+        self.seen.in_maintenance = cluster.within(cluster.detail_time(), nodes_in_maintenance).unwrap_or_default();
         let doubts = self.mover.in_doubt(&self.seen);
         take_newest(cluster, &mut self.seen, &metadata, &doubts);
         let mut step = self.mover.advance(&self.seen, self.now());

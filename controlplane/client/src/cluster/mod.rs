@@ -89,7 +89,7 @@ impl Cluster {
     }
 
     /// How long a listing waits for a detail that it can do without.
-    pub(crate) fn detail_time(&self) -> Duration {
+    pub fn detail_time(&self) -> Duration {
         let timeout = self.config.timeout();
         (timeout / 6).max(DETAIL_TIME_MIN).min(timeout)
     }

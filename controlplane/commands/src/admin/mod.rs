@@ -1,9 +1,10 @@
-//! `pollux topic`, `pollux group`, `pollux cluster`, `pollux user`, `pollux acl`, `pollux quota` and `pollux transaction`.
+//! The commands that manage a cluster. Each module is one subcommand of `pollux`, or is shared by them.
 
 pub(crate) mod acl;
 pub(crate) mod cluster;
 pub(crate) mod context;
 pub(crate) mod group;
+pub(crate) mod migration;
 pub(crate) mod quota;
 mod settings;
 pub(crate) mod topic;

@@ -29,6 +29,7 @@ pub(crate) struct LoopFacts {
     pub settings: BrokerSettings,
     /// `None` without tiered storage.
     pub store: Option<StoreFacts>,
+    pub controllers: Vec<i32>,
 }
 
 pub(crate) struct StoreFacts {
@@ -81,10 +82,11 @@ impl Inquiries {
     }
 
     async fn status(&self) -> io::Result<NodeReport> {
-        let LoopFacts { settings, store } = self.pages.ask_loop(StatusRequest::Facts).await?;
+        let LoopFacts { settings, store, controllers } = self.pages.ask_loop(StatusRequest::Facts).await?;
         Ok(NodeReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             build: self.build.clone(),
+            controllers,
             certificates: self.pages.certificates().first_to_expire(settings).await,
             store_failure: match store {
                 Some(store) => store.failure().await,

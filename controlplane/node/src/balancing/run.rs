@@ -69,6 +69,7 @@ impl Run {
         let seen = Observation {
             partitions: self.mover.watched().filter_map(|name| Some((name.clone(), state_of(image, name)?))).collect(),
             up: image.cluster.brokers.values().filter(|broker| broker.is_active()).map(|broker| broker.id.0).collect(),
+            in_maintenance: node.metadata.controller().state().nodes_in_maintenance().iter().map(|id| id.0).collect(),
             may_lag: false,
         };
         let moves_before = self.mover.moves_left();

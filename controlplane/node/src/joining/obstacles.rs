@@ -2,17 +2,9 @@
 //! broker once it has registered, so all topics count.
 
 use base::NodeId;
-use image::{BrokerRegistration, MetadataImage, MetadataVersion, Overrides, RegisteredEndpoint, resource_type};
+use image::{BrokerRegistration, MetadataImage, MetadataVersion, RegisteredEndpoint, Resource, resource_type};
 use link::BoundListener;
-use settings::BrokerSettings;
-
-/// 3.9-IV0. Below it, the cluster may have brokers that lack requests which Pollux sends.
-const OLDEST_LEVEL: MetadataVersion = MetadataVersion(21);
-/// Kafka 4 has removed this setting of topics. With `log.` before it, it is one of brokers.
-const TIMESTAMP_DIFFERENCE: &str = "message.timestamp.difference.max.ms";
-/// Kafka 4 has removed this one too. Its old values show that a log may have the message formats 0 and 1.
-const FORMAT_VERSION: &str = "message.format.version";
-const OLD_FORMATS: [&str; 3] = ["0.8", "0.9", "0.10"];
+use settings::{BrokerSettings, unserved_dynamic_settings, unserved_topic_settings};
 
 pub(super) struct JoiningBroker<'a> {
     pub node: NodeId,
@@ -28,9 +20,16 @@ impl JoiningBroker<'_> {
         let of_cluster = [self.old_level(), self.zookeeper(), self.missing_token_key(), self.unreachable_broker()];
         let mut found: Vec<String> = of_cluster.into_iter().flatten().collect();
         found.extend(self.missing_listeners());
-        found.extend(self.of_dynamic_settings().iter().map(|why| format!("dynamic broker settings: {why}")));
+        let stored = |resource| self.image.overrides(&resource).cloned().unwrap_or_default();
+        let (cluster, own) = (stored(Resource::broker_default()), stored(Resource::broker(self.node)));
+        let of_brokers = unserved_dynamic_settings(self.settings, &cluster, &own);
+        found.extend(of_brokers.iter().map(|why| format!("dynamic broker settings: {why}")));
         for (topic, overrides) in self.image.configs.iter().filter(|(it, _)| it.resource_type == resource_type::TOPIC) {
-            found.extend(self.of_topic(overrides).iter().map(|why| format!("topic {}: {why}", topic.name)));
+            found.extend(
+                unserved_topic_settings(self.settings, overrides)
+                    .iter()
+                    .map(|why| format!("topic {}: {why}", topic.name)),
+            );
         }
         found
     }
@@ -42,9 +41,10 @@ impl JoiningBroker<'_> {
     }
 
     fn old_level(&self) -> Option<String> {
-        let level = self.image.features.metadata_version.filter(|level| *level < OLDEST_LEVEL)?;
+        let level = self.image.features.metadata_version.filter(|level| *level < MetadataVersion::OLDEST_TO_JOIN)?;
+        let oldest = MetadataVersion::OLDEST_TO_JOIN;
         Some(format!(
-            "metadata.version is {level}, and Pollux needs {OLDEST_LEVEL}; upgrade Kafka, and run kafka-features upgrade"
+            "metadata.version is {level}, and Pollux needs {oldest}; upgrade Kafka, and run kafka-features upgrade"
         ))
     }
 
@@ -89,62 +89,4 @@ impl JoiningBroker<'_> {
         };
         self.other_brokers().take(1).flat_map(|broker| &broker.endpoints).filter(is_missing).map(describe).collect()
     }
-
-    fn of_dynamic_settings(&self) -> Vec<String> {
-        let (settings, ignored) = controller::effective_broker_settings(self.settings, self.image, self.node);
-        let mut found: Vec<String> = ignored.iter().map(invalid_setting).collect();
-        for stored in [settings.cluster_defaults(), settings.own()] {
-            found.extend(self.large_batches(stored, "message.max.bytes"));
-            found.extend(timestamp_difference(stored, "log."));
-        }
-        found
-    }
-
-    fn of_topic(&self, overrides: &Overrides) -> Vec<String> {
-        let mut found: Vec<String> = settings::invalid_topic_overrides(overrides).iter().map(invalid_setting).collect();
-        found.extend(self.large_batches(overrides, "max.message.bytes"));
-        found.extend(timestamp_difference(overrides, ""));
-        if overrides.get(FORMAT_VERSION).is_some_and(|format| OLD_FORMATS.iter().any(|old| format.starts_with(old))) {
-            found.push(format!(
-                "{FORMAT_VERSION} is older than 0.11, and Pollux cannot store such records; delete the setting when the \
-                 topic has none of them left"
-            ));
-        }
-        let is_tiered = settings::topic_override(overrides, "remote.storage.enable").and_then(|it| it.as_boolean());
-        if is_tiered == Some(true) && !self.settings.typed().remote_log_storage_system_enable {
-            found.push(
-                "remote.storage.enable is true; give this node remote.log.storage.system.enable=true and the store of \
-                 the others"
-                    .to_owned(),
-            );
-        }
-        found
-    }
-
-    fn large_batches(&self, stored: &Overrides, name: &str) -> Option<String> {
-        let limit = self.settings.typed().socket_request_max_bytes;
-        let allowed = number(stored, name).filter(|allowed| *allowed > i64::from(limit))?;
-        Some(format!(
-            "{name} is {allowed}, but this node takes batches only up to its socket.request.max.bytes of {limit}; lower \
-             the first setting, or raise the second"
-        ))
-    }
-}
-
-fn number(stored: &Overrides, name: &str) -> Option<i64> {
-    stored.get(name)?.trim().parse().ok()
-}
-
-fn invalid_setting(setting: &settings::IgnoredSetting) -> String {
-    let problem = format!("{} cannot be used ({})", setting.name, setting.why).replace(char::is_control, " ");
-    format!("{problem}; change or delete it with kafka-configs")
-}
-
-fn timestamp_difference(stored: &Overrides, prefix: &str) -> Option<String> {
-    let name = format!("{prefix}{TIMESTAMP_DIFFERENCE}");
-    number(stored, &name).filter(|difference| *difference < i64::MAX)?;
-    Some(format!(
-        "Pollux has no {name}; replace it with {prefix}message.timestamp.before.max.ms and \
-         {prefix}message.timestamp.after.max.ms"
-    ))
 }

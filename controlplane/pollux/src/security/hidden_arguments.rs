@@ -68,6 +68,8 @@ pub fn hide_own_secrets() -> Result<(), StartError> {
 
 fn has_secret(word: &str) -> bool {
     let value = word.strip_prefix("--").and_then(|option| option.split_once('=')).map_or(word, |(_, value)| value);
+    // `pollux migration check` takes `ID:NAME=VALUE`.
+    let value = value.trim_start_matches(|letter: char| letter.is_ascii_digit() || letter == ':');
     value.contains('=') && (override_has_secret(value) || value.to_ascii_lowercase().contains("password"))
 }
 
@@ -78,7 +80,7 @@ mod tests {
     #[test]
     fn secrets_are_hidden_in_every_spelling() {
         let line = "--set cores=1 --set=ssl.keystore.key=a --data=keys -S SCRAM-SHA-256=[name=a,password=b] \
-                    --command-property acks=1 sasl.jaas.config=c";
+                    --command-property acks=1 sasl.jaas.config=c --set=4:ssl.keystore.key=d";
         let mut command = Command::new("pollux");
         add_arguments(&mut command, line.split(' '));
         assert_eq!(command.get_args().collect::<Vec<_>>(), ["--data=keys", "-S", "--command-property", "acks=1"]);

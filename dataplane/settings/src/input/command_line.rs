@@ -1,5 +1,6 @@
 //! Reads the settings of the command line.
 
+use crate::check::Check;
 use crate::input::findings::{Finding, Place};
 use crate::input::item::Item;
 use crate::input::keys::{Key, all_names, unknown};
@@ -21,8 +22,8 @@ pub(crate) fn read_override(text: &str) -> Result<Item, Finding> {
     })?;
     let value = match Written::parse(value.trim()) {
         Ok(text @ Written::Text(_)) => text,
-        // A password or the name of a bucket may look like a number or a list.
-        _ if key.is_secret() || matches!(key, Key::Tier(_)) => Written::Text(value.to_owned()),
+        // A password, a pattern or the name of a bucket may look like a number or a list.
+        _ if key.is_secret() || is_pattern(&key) || matches!(key, Key::Tier(_)) => Written::Text(value.to_owned()),
         other => other.map_err(|reason| place.says(reason))?,
     };
     Ok(Item { key, value, place })
@@ -37,6 +38,10 @@ pub fn override_has_secret(text: &str) -> bool {
         Some(key) => key.is_secret(),
         None => WORDS.iter().any(|word| name.to_lowercase().contains(word)),
     }
+}
+
+fn is_pattern(key: &Key) -> bool {
+    matches!(key, Key::Kafka(setting, _) if setting.check == Check::Pattern)
 }
 
 fn leading_name(text: &str) -> &str {

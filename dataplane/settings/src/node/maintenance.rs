@@ -9,7 +9,7 @@ const PREFIX: &str = "maintenance.node.";
 
 /// With this tagged field, a DescribeQuorum request asks whether the active controller obeys the marks. The response of
 /// such a controller has it too, with the ids of the marked nodes between commas.
-pub const MAINTENANCE_TAG: u32 = 20_010;
+pub const MAINTENANCE_TAG: u32 = 20_004;
 
 /// The name of the setting that puts a node into maintenance.
 pub fn maintenance_mark(node: NodeId) -> String {

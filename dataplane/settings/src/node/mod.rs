@@ -22,3 +22,4 @@ pub(crate) mod reading_choice;
 pub(crate) mod refill;
 pub(crate) mod replication;
 pub(crate) mod security_rules;
+pub(crate) mod unserved;

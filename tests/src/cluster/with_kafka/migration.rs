@@ -3,7 +3,7 @@
 
 use super::drives::{DRIVES, empty_drive_of_kafka, empty_last_drive, start_without_last_drive};
 use super::operator::{expect_refusal, move_replicas, pollux};
-use super::rights;
+use super::{UNREPLICATED, rights};
 use crate::Result;
 use crate::cluster::load::{Load, TOPIC};
 use crate::commands::invocation::expect_equal;
@@ -21,12 +21,6 @@ const SETTINGS: [&str; 6] = [
     // Records that were acquired at a leader which has moved come back after this time.
     "group.share.min.record.lock.duration.ms=5000",
     "group.share.record.lock.duration.ms=5000",
-];
-const UNREPLICATED: [&str; 4] = [
-    "min.insync.replicas=1",
-    "offsets.topic.replication.factor=1",
-    "transaction.state.log.replication.factor=1",
-    "share.coordinator.state.topic.replication.factor=1",
 ];
 
 /// The nodes of one product.

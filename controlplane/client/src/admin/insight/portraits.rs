@@ -1,10 +1,10 @@
 //! What each node says about its software, certificates and settings. Apache Kafka tells a part of it.
 
 use super::loggers::{LOGGER_RESOURCE, lacks_loggers, loggers_of};
-use super::{INQUIRY_VERSION, request_of};
+use super::{INQUIRY_VERSION, answer_in, request_of};
 use crate::cluster::{Cluster, Target};
 use crate::connection::Connection;
-use crate::error::{Result, Subject, check};
+use crate::error::Result;
 use inquiry::{Inquiry, InquiryAnswer, ListenerCertificate, NodeReport, OverriddenSetting, ROOT_LOGGER, SettingLayer};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -154,28 +154,14 @@ pub(in crate::admin) fn portray_brokers(
     portraits
 }
 
-/// The levels of a feature (KIP-584), as one broker reports them.
-#[derive(Clone, Debug, Serialize)]
-pub struct ReportedFeature {
-    pub name: String,
-    pub supported_min: i16,
-    pub supported_max: i16,
-    pub finalized: i16,
-}
-
-pub fn reported_features(cluster: &mut Cluster, node: i32) -> Result<Vec<ReportedFeature>> {
-    let response = cluster.call(Target::Node(node), VERSIONS_VERSION, &versions_request())?;
-    check(response.error_code, None, Subject::Node(node))?;
-    let features = response.supported_features.iter().map(|feature| {
-        let finalized = response.finalized_features.iter().find(|it| it.name == feature.name);
-        ReportedFeature {
-            name: feature.name.to_string(),
-            supported_min: feature.min_version,
-            supported_max: feature.max_version,
-            finalized: finalized.map_or(0, |it| it.max_version_level),
-        }
-    });
-    Ok(features.collect())
+/// The controllers that have registered and not been unregistered, as a broker of Pollux knows them. No request of
+/// Kafka's tells them to a client.
+pub fn registered_controllers(cluster: &mut Cluster, broker: i32) -> Result<Vec<i32>> {
+    cluster.retry(|cluster| {
+        let response = cluster.call(Target::Node(broker), INQUIRY_VERSION, &request_of(Inquiry::Status))?;
+        let pick = |answer| if let InquiryAnswer::Status(report) = answer { Some(report.controllers) } else { None };
+        answer_in(&response, broker, "controllers", pick)
+    })
 }
 
 #[cfg(test)]

@@ -10,7 +10,6 @@ pub use stopping::{StopCheck, StopObstacle, check_stop};
 
 use super::elections::{LeaderElection, elect_leaders};
 use super::nodes::{Node, NodeState, survey};
-use super::quorum::obeys_maintenance;
 use super::settings::{SettingChange, SettingsOwner, change_settings, describe_settings};
 use crate::cluster::metadata::{Metadata, PartitionMetadata, TopicPartition};
 use crate::cluster::{Cluster, Target};
@@ -47,8 +46,8 @@ pub fn nodes_in_maintenance(cluster: &mut Cluster) -> Result<BTreeSet<i32>> {
 
 /// Returns when the node leads only what no other replica can lead. It may be repeated.
 pub fn start_maintenance(cluster: &mut Cluster, node: i32) -> Result<MaintenanceStart> {
-    let Some(before) = find_node(cluster, node)? else { return Err(unknown_node(node)) };
-    let reordered = !obeys_maintenance(cluster)?;
+    let Outset { found, needs_reordering: reordered } = Outset::read(cluster, node)?;
+    let before = found.ok_or_else(|| unknown_node(node))?;
     set_mark(cluster, node, true)?;
     let mut marked = nodes_in_maintenance(cluster)?;
     marked.insert(node);
@@ -73,8 +72,7 @@ pub fn start_maintenance(cluster: &mut Cluster, node: i32) -> Result<Maintenance
 
 /// Removes the mark at once. Then it waits until the node is in sync, and gives it its leaderships. It may be repeated.
 pub fn end_maintenance(cluster: &mut Cluster, node: i32) -> Result<MaintenanceEnd> {
-    let found = find_node(cluster, node)?;
-    let reordered = !obeys_maintenance(cluster)?;
+    let Outset { found, needs_reordering: reordered } = Outset::read(cluster, node)?;
     if found.is_none() && !nodes_in_maintenance(cluster)?.contains(&node) {
         return Err(unknown_node(node));
     }
@@ -122,10 +120,21 @@ fn await_in_sync(cluster: &mut Cluster, node: i32) -> Result<Metadata> {
     })
 }
 
-fn find_node(cluster: &mut Cluster, id: i32) -> Result<Option<Node>> {
-    let survey = survey(cluster)?;
-    survey.quorum.clone()?;
-    Ok(survey.nodes().into_iter().find(|node| node.id == id))
+/// The cluster before a change of one node.
+struct Outset {
+    found: Option<Node>,
+    /// The active controller ignores the marks.
+    needs_reordering: bool,
+}
+
+impl Outset {
+    fn read(cluster: &mut Cluster, id: i32) -> Result<Outset> {
+        cluster.retry(|cluster| {
+            let survey = survey(cluster)?;
+            let needs_reordering = survey.quorum.clone()?.in_maintenance.is_none();
+            Ok(Outset { found: survey.nodes().into_iter().find(|node| node.id == id), needs_reordering })
+        })
+    }
 }
 
 fn set_mark(cluster: &mut Cluster, node: i32, is_set: bool) -> Result<()> {

@@ -133,15 +133,29 @@ pub fn quorum_members(cluster: &mut Cluster) -> Result<QuorumMembers> {
 
 /// The voters that certainly run now, and have all committed metadata. It takes a moment to find that out.
 pub(crate) fn following_voters(cluster: &mut Cluster) -> Result<BTreeSet<i32>> {
+    watch_fetches(cluster, |quorum| quorum.voters.iter().collect(), |voter| voter.lag == 0)
+}
+
+/// The voters and observers that certainly run now. It takes a moment to find that out.
+pub fn fetching_nodes(cluster: &mut Cluster) -> Result<BTreeSet<i32>> {
+    watch_fetches(cluster, |quorum| quorum.voters.iter().chain(&quorum.observers).collect(), |_| true)
+}
+
+/// The leader, and those of the `watched` members that fetch from now on, and are `is_fit` at such a fetch.
+fn watch_fetches(
+    cluster: &mut Cluster,
+    watched: fn(&QuorumMembers) -> Vec<&QuorumMember>,
+    is_fit: fn(&QuorumMember) -> bool,
+) -> Result<BTreeSet<i32>> {
     let began = Instant::now();
-    let mut following = BTreeSet::new();
+    let mut found = BTreeSet::new();
     loop {
         let quorum = quorum_members(cluster)?;
-        let follows = |voter: &&QuorumMember| voter.lag == 0 && voter.has_fetched_since(began + FETCH_WAIT);
-        following.extend(quorum.voters.iter().filter(follows).map(|voter| voter.id));
-        following.insert(quorum.leader);
-        if quorum.voters.iter().all(|voter| following.contains(&voter.id)) || began.elapsed() >= FOLLOWING_WAIT {
-            return Ok(following);
+        let members = watched(&quorum);
+        let fetching = members.iter().filter(|member| is_fit(member) && member.has_fetched_since(began + FETCH_WAIT));
+        found.extend(fetching.map(|member| member.id).chain([quorum.leader]));
+        if members.iter().all(|member| found.contains(&member.id)) || began.elapsed() >= FOLLOWING_WAIT {
+            return Ok(found);
         }
         std::thread::sleep(BETWEEN_LOOKS);
     }

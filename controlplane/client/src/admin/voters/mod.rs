@@ -6,5 +6,5 @@ mod registrations;
 
 pub use changes::{NewVoter, add_voter, remove_voter, upgrade_quorum};
 pub(crate) use members::following_voters;
-pub use members::{ControllerEndpoint, QuorumMember, QuorumMembers, quorum_members};
+pub use members::{ControllerEndpoint, QuorumMember, QuorumMembers, fetching_nodes, quorum_members};
 pub use registrations::{unregister_broker, unregister_controller};

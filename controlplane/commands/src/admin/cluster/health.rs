@@ -77,11 +77,6 @@ fn nodes_table(nodes: &[Node]) -> Table {
         "VERSION",
     ]);
     for node in nodes {
-        let state = match node.state {
-            NodeState::Up => "up",
-            NodeState::Unreachable => "unreachable",
-            NodeState::Down => "down",
-        };
         let controller = if node.active_controller { "active-controller" } else { "controller" };
         let roles = [node.broker.then_some("broker"), node.controller.then_some(controller)];
         let product = node.product.map(|product| match product {
@@ -90,7 +85,7 @@ fn nodes_table(nodes: &[Node]) -> Table {
         });
         table.row(&[
             &node.id,
-            &state,
+            &node.state.word(),
             &optional(node.address()),
             &optional(node.rack.as_ref()),
             &joined(roles.into_iter().flatten()),

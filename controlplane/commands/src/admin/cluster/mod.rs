@@ -1,15 +1,15 @@
 //! `pollux cluster`.
 
+pub(super) mod balancing;
 mod bundle;
 mod clients;
-pub(super) mod balancing;
 mod drives;
 mod elect;
 mod features;
 mod health;
+mod log_level;
 mod maintenance;
 mod may_stop;
-mod log_level;
 mod releases;
 mod settings;
 mod unregister;

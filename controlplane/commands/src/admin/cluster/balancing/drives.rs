@@ -9,7 +9,7 @@ use client::PlacementSurvey;
 use std::collections::BTreeSet;
 
 /// The drives are named as the user has written them.
-pub(super) struct DriveDrain {
+pub(crate) struct DriveDrain {
     pub node: i32,
     pub drives: Vec<String>,
     pub targets: Vec<String>,
@@ -100,7 +100,7 @@ impl DriveProposal {
 }
 
 impl DriveDrain {
-    pub fn propose(&self, survey: &PlacementSurvey) -> CommandResult<DriveProposal> {
+    pub(super) fn propose(&self, survey: &PlacementSurvey) -> CommandResult<DriveProposal> {
         let node = self.node;
         let mut drives = drives_of(survey, node).ok_or_else(|| not_running(node))?;
         let names: Vec<&str> = drives.iter().map(|drive| drive.name.as_str()).collect();

@@ -24,7 +24,7 @@ const BETWEEN_REVIEWS: Duration = Duration::from_secs(15);
 /// Another command that still runs starts its next moves within this time.
 const QUIET_TIME: Duration = Duration::from_secs(1);
 
-pub(super) fn parse_throttle(text: &str) -> Result<u64, String> {
+pub(crate) fn parse_throttle(text: &str) -> Result<u64, String> {
     let rate = if text == "none" { Ok(UNTHROTTLED) } else { parse_size(text.trim_end_matches("/s")) };
     rate.ok()
         .filter(|rate| *rate >= THROTTLE_MIN)

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 const MIN_ISR: &str = "min.insync.replicas";
 
 #[derive(clap::Args, Debug)]
-pub(super) struct Replication {
+pub(crate) struct Replication {
     /// The topics [default: the internal ones].
     #[arg(value_name = "TOPIC")]
     topics: Vec<String>,
@@ -39,7 +39,7 @@ pub(crate) struct Targets {
     pub accept_stricter_settings: bool,
 }
 
-pub(super) enum Intent {
+pub(crate) enum Intent {
     Balance,
     Drain(Vec<i32>),
     DrainDrives(DriveDrain),
@@ -62,7 +62,7 @@ pub(super) struct Proposal {
 
 impl Intent {
     /// Changes nothing.
-    pub fn propose(&self, context: &mut Context, targets: &Targets) -> CommandResult<Proposal> {
+    pub(super) fn propose(&self, context: &mut Context, targets: &Targets) -> CommandResult<Proposal> {
         let mut survey = context.work("Measuring the partitions", client::survey_placement)?;
         let mut proposal = Proposal::default();
         let drained = if let Intent::Drain(nodes) = self { &nodes[..] } else { &[] };
@@ -93,6 +93,9 @@ impl Intent {
             Intent::Drain(_) | Intent::Replicate(_) | Intent::Place(_) => DriveProposal::default(),
         };
         proposal.add_warnings(&survey);
+        for id in context.work("Reading the settings", client::nodes_in_maintenance).unwrap_or_default() {
+            proposal.warnings.push(format!("node {id} is in maintenance, so it gets its leaderships only afterwards"));
+        }
         Ok(Proposal { brokers: survey.inventory.brokers, takes_risks, ..proposal })
     }
 

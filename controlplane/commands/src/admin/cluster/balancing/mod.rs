@@ -13,12 +13,13 @@ use crate::admin::context::Context;
 use crate::error::{CommandError, CommandResult};
 use balancer::MoveFailure;
 use drives::DriveDrain;
-use following::{Follower, THROTTLE_DEFAULT, parse_throttle};
-pub(crate) use intent::Targets;
-use intent::{Intent, Proposal, Replication};
+pub(crate) use following::parse_throttle;
+use following::{Follower, THROTTLE_DEFAULT};
+pub(crate) use intent::{Intent, Targets};
+use intent::{Proposal, Replication};
 pub(super) use moves::Moves;
 pub(crate) use placement::Placement;
-use report::Report;
+pub(crate) use report::Report;
 
 /// Topics may be created on a broker while it is being drained. So many plans are made at most.
 const DRAIN_ROUNDS_MAX: usize = 5;
@@ -123,6 +124,15 @@ impl Replicate {
 
 impl Conduct {
     fn run(&self, context: &mut Context, intent: &Intent) -> CommandResult {
+        let report = self.perform(context, intent)?;
+        if context.output.json {
+            context.output.show(&report, |_| {})?;
+        }
+        if report.is_complete() { Ok(()) } else { Err(CommandError::Reported) }
+    }
+
+    /// Prints the plan and the result as text. The caller prints the JSON.
+    pub fn perform(&self, context: &mut Context, intent: &Intent) -> CommandResult<Report> {
         let output = context.output;
         let mut proposal = intent.propose(context, &self.targets)?;
         let follower = self.execute.then(|| Follower::new(self.throttle)).transpose()?;
@@ -137,14 +147,16 @@ impl Conduct {
             proposal = intent.propose(context, &self.targets)?;
         }
         let mut report = Report::of(&proposal, self.throttle.unwrap_or(THROTTLE_DEFAULT));
-        if !output.json || !self.execute {
+        if !output.json {
             output.show(&report, |page| report.describe_plan(page, self.execute))?;
         }
         if let Some(follower) = &follower {
             self.carry_out(context, intent, proposal, follower, &mut report)?;
-            output.show(&report, |page| report.describe_result(page))?;
+            if !output.json {
+                output.show(&report, |page| report.describe_result(page))?;
+            }
         }
-        if report.is_complete() { Ok(()) } else { Err(CommandError::Reported) }
+        Ok(report)
     }
 
     fn carry_out(

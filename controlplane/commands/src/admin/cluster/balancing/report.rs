@@ -17,7 +17,7 @@ use std::time::Duration;
 const TOPICS_SHOWN: usize = 50;
 
 #[derive(Serialize)]
-pub(super) struct Report {
+pub(crate) struct Report {
     nodes: Vec<NodeRow>,
     /// The largest comes first.
     moves: Vec<MoveRow>,
@@ -136,7 +136,7 @@ fn bottleneck_bytes(moves: &[Move]) -> u64 {
 }
 
 impl Report {
-    pub fn of(proposal: &Proposal, rate: u64) -> Report {
+    pub(super) fn of(proposal: &Proposal, rate: u64) -> Report {
         let plan = &proposal.plan;
         let share =
             |it: BrokerShare| Share { size_bytes: it.bytes, replica_count: it.replicas, leader_count: it.leaders };
@@ -169,7 +169,7 @@ impl Report {
         report
     }
 
-    pub fn note_problems(&mut self, Proposal { plan, drives, .. }: &Proposal) {
+    pub(super) fn note_problems(&mut self, Proposal { plan, drives, .. }: &Proposal) {
         self.blocked = plan.blocked.iter().map(|(name, why)| Problem::of(name, why.to_string())).collect();
         for planned in &drives.plans {
             let reason = format!("no other drive of node {} has room; add one, or drain the node", planned.node);
@@ -179,7 +179,7 @@ impl Report {
     }
 
     /// Takes a newer plan for the drives.
-    pub fn note_drives(&mut self, drives: &DriveProposal) {
+    pub(super) fn note_drives(&mut self, drives: &DriveProposal) {
         self.drives = DriveReport::of(drives, self.throttle);
     }
 

@@ -43,7 +43,8 @@ fn add_with_gap(archive: &mut Archive, name: &str, part: ClientResult<Partial>) 
 
 fn add_broker(cluster: &mut Cluster, archive: &mut Archive, node: i32) -> io::Result<()> {
     let folder = format!("nodes/{node}");
-    let features = client::reported_features(cluster, node);
+    let features =
+        cluster.within(cluster.detail_time(), |it| client::describe_features(it, client::Target::Node(node)));
     // Any broker that runs answers this. Each further question to a silent one would take the whole timeout.
     if let Some(error) = features.as_ref().err().filter(|error| error.is_retriable()) {
         return archive.add_text(&folder, Err(error.clone()));

@@ -1,0 +1,132 @@
+//! How far a migration has come, as the cluster shows it.
+
+use crate::check::files::controller_endpoint;
+use client::{
+    ClientError, ClientResult, Cluster, ControllerEndpoint, ErrorKind, Health, Node, NodeState, QuorumMembers,
+    SettingsOwner,
+};
+use std::collections::BTreeMap;
+use std::str::FromStr;
+
+/// `ID=HOST:PORT`: a node of Pollux that is only a controller. No broker knows its address before it votes.
+#[derive(Clone, Debug)]
+pub struct NamedController {
+    id: i32,
+    endpoint: ControllerEndpoint,
+}
+
+impl FromStr for NamedController {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<NamedController, &'static str> {
+        let (id, endpoint) = text.split_once('=').ok_or("write ID=HOST:PORT, such as 7=pollux-7:9093")?;
+        Ok(NamedController { id: id.trim().parse().map_err(|_| "the id is a number")?, endpoint: endpoint.parse()? })
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Member {
+    /// It runs Pollux, or the operator has named it. A node that is down tells no product.
+    pub is_new: bool,
+    pub runs: bool,
+    pub is_broker: bool,
+    pub replicas: usize,
+    pub is_voter: bool,
+    /// The controller listener, if it is new and has that role.
+    pub listener: Option<ControllerEndpoint>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Progress {
+    pub(super) members: BTreeMap<i32, Member>,
+    pub(super) active_controller: i32,
+    pub(super) is_quorum_dynamic: bool,
+    /// What `pollux cluster health` says.
+    pub(super) problems: Vec<String>,
+}
+
+impl Progress {
+    pub fn read(cluster: &mut Cluster, named: &[NamedController]) -> ClientResult<Progress> {
+        let fetching = client::fetching_nodes(cluster)?;
+        let quorum = client::quorum_members(cluster)?;
+        let health = cluster.retry(health_with_products)?;
+        let mut progress = Progress {
+            members: BTreeMap::new(),
+            active_controller: quorum.leader,
+            is_quorum_dynamic: quorum.kraft_version > 0,
+            problems: health.problems,
+        };
+        for node in &health.nodes {
+            let member = Member {
+                is_new: node.runs_pollux(),
+                runs: node.state != NodeState::Down && node.broker,
+                is_broker: node.broker,
+                replicas: node.replica_count,
+                is_voter: node.controller,
+                listener: if node.broker && node.runs_pollux() { own_listener(cluster, node)? } else { None },
+            };
+            progress.members.insert(node.id, member);
+        }
+        progress.add_controllers(cluster, &quorum, named)?;
+        // A broker that has lost the quorum is fenced, and one that only observes the log is no broker.
+        fetching.iter().for_each(|id| progress.members.entry(*id).or_default().runs = true);
+        Ok(progress)
+    }
+
+    /// The brokers of Pollux that run.
+    pub fn new_brokers(&self) -> Vec<i32> {
+        self.ids(|member| member.is_new && member.is_broker && member.runs)
+    }
+
+    pub(super) fn ids(&self, is_wanted: impl Fn(&Member) -> bool) -> Vec<i32> {
+        self.members.iter().filter(|(_, member)| is_wanted(member)).map(|(id, _)| *id).collect()
+    }
+
+    /// A controller stays registered when it has lost its vote, and when it has stopped.
+    fn add_controllers(
+        &mut self,
+        cluster: &mut Cluster,
+        quorum: &QuorumMembers,
+        named: &[NamedController],
+    ) -> ClientResult<()> {
+        let registered = match self.new_brokers().first() {
+            Some(broker) => client::registered_controllers(cluster, *broker)?,
+            None => Vec::new(),
+        };
+        registered.into_iter().for_each(|id| _ = self.members.entry(id).or_default());
+        for NamedController { id, endpoint } in named {
+            let member = self.members.entry(*id).or_default();
+            member.is_new = true;
+            member.listener = Some(endpoint.clone());
+        }
+        for voter in &quorum.voters {
+            let member = self.members.entry(voter.id).or_default();
+            member.is_voter = true;
+            member.listener = member.listener.take().or(voter.endpoints.first().filter(|_| member.is_new).cloned());
+        }
+        Ok(())
+    }
+}
+
+/// A broker of Pollux must never be taken for one of Kafka, because it would lose its replicas and its vote.
+fn health_with_products(cluster: &mut Cluster) -> ClientResult<Health> {
+    let health = client::check_all_nodes(cluster)?;
+    match health.nodes.iter().find(|node| node.broker && node.state != NodeState::Down && node.product.is_none()) {
+        Some(node) => {
+            let text = format!("node {} does not tell whether it runs Kafka or Pollux", node.id);
+            let advice = "see `pollux cluster health`, and log in as a user with DescribeConfigs on the cluster";
+            Err(ClientError::new(ErrorKind::Refused, text).with_advice(advice).retriable(true))
+        }
+        None => Ok(health),
+    }
+}
+
+fn own_listener(cluster: &mut Cluster, node: &Node) -> ClientResult<Option<ControllerEndpoint>> {
+    let settings = client::describe_settings(cluster, SettingsOwner::Node(node.id))?;
+    let value = |name: &str| settings.iter().find(|setting| setting.name == name)?.value.as_deref();
+    let endpoint =
+        controller_endpoint(value).filter(|_| value("process.roles").is_some_and(|it| it.contains("controller")));
+    let own_host = node.host.as_deref().unwrap_or_default();
+    let own_host = if own_host.contains(':') { format!("[{own_host}]") } else { own_host.to_owned() };
+    Ok(endpoint.and_then(|it| format!("{}://{}", it.name, it.address(&own_host)).parse().ok()))
+}
