@@ -34,6 +34,7 @@ impl Takeover {
         let _realm = SecuredRun::begin_with_kerberos()?;
         let began = Instant::now();
         options.settings.splice(0..0, RIGHTS.map(str::to_owned));
+        let static_voters = options.static_voters;
         let mut cluster = if self.single { lone_kafka(options)? } else { Cluster::start_new(&options)? };
         let result = cluster.recover().and_then(|()| rights::create(&cluster)).and_then(|()| {
             let load = Load::start_with_transactions(&mut cluster, rate)?;
@@ -42,7 +43,7 @@ impl Takeover {
             run.check("Kafka serves")?;
             run.add_nodes()?;
             run.move_replicas()?;
-            run.move_voters()?;
+            run.move_voters(static_voters)?;
             run.remove_kafka()?;
             println!("the takeover has taken {} commands", run.commands);
             expect_equal(run.commands <= COMMANDS_MAX, true)?;
@@ -120,8 +121,8 @@ impl TakingOver<'_> {
         self.check("Pollux has all replicas")
     }
 
-    fn move_voters(&mut self) -> Result<()> {
-        if self.cluster.quorum()?.current_voters[0].replica_directory_id == base::Uuid::ZERO {
+    fn move_voters(&mut self, are_static: bool) -> Result<()> {
+        if are_static {
             self.step("--yes", json!("upgrade_quorum"))?;
         }
         let next = self.step("", json!("move_voters"))?["next"].take();
