@@ -19,7 +19,9 @@ const NAMED_PARTITIONS_MAX: usize = 5;
   pollux cluster may-stop 4 5 6 --wait 10m    # a whole rack")]
 pub(super) struct MayStop {
     /// The node.id. Several nodes are judged as if they stopped together.
-    #[arg(required = true, value_name = "NODE", value_parser = clap::value_parser!(i32).range(0..))]
+    // A hook of Kubernetes cannot put a variable into its arguments, and the image has no shell.
+    #[arg(required = true, value_name = "NODE", env = "KAFKA_NODE_ID")]
+    #[arg(value_parser = clap::value_parser!(i32).range(0..))]
     nodes: Vec<i32>,
     /// Check again until the answer is yes, or this time has passed [default: --timeout].
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
