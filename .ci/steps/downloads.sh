@@ -67,6 +67,6 @@ unpack-prometheus() {
 }
 
 packaging-tools() {
-    has-compose || from-conda packaging-tools docker-compose=5
+    has-compose-and-helm || from-conda packaging-tools docker-compose=5 kubernetes-helm=4
     from-pip packaging-tools tests/packages/requirements.txt --no-compile
 }

@@ -11,7 +11,7 @@ has-seaweedfs() { [ -x "${WEED:-target/seaweedfs/bin/weed}" ]; }
 has-cargo-deny() { [ -x target/cargo-deny/bin/cargo-deny ] || command -v cargo-deny >/dev/null; }
 has-apple-target() { [ -d "$(rustc --print target-libdir --target aarch64-apple-darwin)" ]; }
 has-apple-rust() { has-apple-target || [ -x target/apple-rust/bin/cargo ]; }
-has-compose() { [ -x target/packaging-tools/bin/docker-compose ]; }
+has-compose-and-helm() { [ -x target/packaging-tools/bin/docker-compose ] && [ -x target/packaging-tools/bin/helm ]; }
 
 require-micromamba() {
     command -v micromamba >/dev/null || fail "micromamba, which installs programs from conda-forge: put it on the PATH"

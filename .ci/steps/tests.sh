@@ -75,11 +75,14 @@ simulate() { cargo run --quiet --profile campaign -p pollux-sim -- --fresh --job
 # test-package PACKAGE WORDS...: the words are for the test executable.
 test-package() { cargo test --profile ci -p "$1" -- --nocapture "${@:2}"; }
 
+# packaging TESTS: an expression of pytest's option -k chooses the tests.
 packaging() {
     local -x PATH="$PWD/target/packaging-tools/bin:$PATH"
     shellcheck hw-configs/packages/debian/p*
     ruff check --no-cache tests/packages
     ty check --python target/packaging-tools --project tests/packages
+    helm lint --quiet --strict hw-configs/helm/pollux
+    helm lint --quiet --strict hw-configs/helm/pollux --kube-version 1.35 --values tests/packages/secured-values.yaml
     rm -rf target/ci-packages
     hw-configs/packages/build --fast --output target/ci-packages --executable "$POLLUX_BIN" \
         --dpdk-executable target/ci/pollux tar deb image
@@ -87,7 +90,7 @@ packaging() {
         echo "skipped: no package runs, which needs root for namespaces"
         return
     fi
-    tests/packages/run target/ci-packages -k "not lintian"
+    tests/packages/run target/ci-packages -k "$1"
 }
 
 fresh-debian() {

@@ -8,7 +8,7 @@
 #   ID=$(kubectl exec pollux-0 -- pollux random-uuid)
 #   for n in 0 1 2; do kubectl exec pollux-$n -- pollux format --cluster-id "$ID"; done
 #
-# Clients connect to pollux:9092.
+# Clients connect to pollux:9092. The chart in hw-configs/helm has other numbers of nodes, TLS and logins.
 apiVersion: v1
 kind: Service
 metadata:

@@ -6,7 +6,7 @@ install-manual() {
     # Where each file of the checkout lies below SHARE.
     local -A places=([hw-configs]=pollux/examples)
     for file in "$share"/pollux/examples/*; do places[hw-configs/${file##*/}]=pollux/examples/${file##*/}; done
-    for file in hw-configs/{monitoring,compose,kubernetes}/*; do places[$file]=pollux/${file#*/}; done
+    for file in hw-configs/{monitoring,compose,kubernetes,helm,helm/pollux}/*; do places[$file]=pollux/${file#*/}; done
     for file in hw-configs/bare-metal/*; do places[$file]=pollux/examples/${file#*/}; done
     for file in hw-configs/packages/{systemd/*.conf,udev/*}; do places[$file]=pollux/${file#*/*/}; done
 

@@ -3,6 +3,7 @@
 import errno
 import itertools
 import json
+import os
 import shutil
 import subprocess
 from contextlib import ExitStack
@@ -11,7 +12,7 @@ from pathlib import Path
 from typing import Any
 from uuid import uuid4
 
-from programs import DEADLINE_SECONDS, Word, attempt, has_no_crash, run, running
+from programs import DEADLINE_SECONDS, Word, attempt, has_no_crash, page, run, running, succeeds, wait_until
 
 BRIDGE = "containers"
 NETWORK = "192.0.2"
@@ -40,6 +41,8 @@ class Definition:
     # A probe is a command, or a path and a port for HTTP.
     readiness: list[str] | tuple[str, int] = ("/ready", 9644)
     liveness: tuple[str, int] | None = None
+    # The command that runs in the container before its SIGTERM.
+    pre_stop: list[str] | None = None
 
 
 class Image:
@@ -70,9 +73,13 @@ class Container:
         self._process: subprocess.Popen[bytes] | None = None
         self._cleanup = ExitStack()
         self.volume = self._folder / "volume"
-        self.pollux: list[Word] = ["runc", "exec", self._id, "pollux"]
-        self._hosts.write_text("127.0.0.1 localhost\n")
-        self._hosts.chmod(0o644)
+        self.inside: list[Word] = ["runc", "exec", self._id]
+        self.pollux: list[Word] = [*self.inside, "pollux"]
+        if not self._hosts.exists():
+            self._hosts.write_text("127.0.0.1 localhost\n")
+            self._hosts.chmod(0o644)
+        # runc leaves an empty file where it has mounted one. Another container would read that as its configuration.
+        shutil.copytree(image.root, self._folder / "root", symlinks=True, copy_function=os.link)
         self.empty_volume()
 
     def empty_volume(self) -> None:
@@ -96,11 +103,29 @@ class Container:
         if self._process is None:
             return None
         attempt("runc", "kill", self._id, signal)
+        return self.wait()
+
+    def wait(self) -> int:
+        """Returns the exit code of process 1."""
+        assert self._process is not None
         code = self._process.wait(DEADLINE_SECONDS)
         self._process = None
         self._cleanup.close()
         has_no_crash(self.definition.dns_name, self.log())
         return code
+
+    def is_ready(self) -> bool:
+        probe = self.definition.readiness
+        return succeeds(*self.inside, *probe) if isinstance(probe, list) else page(self.address, *probe) is not None
+
+    def is_alive(self) -> bool:
+        return self.definition.liveness is None or page(self.address, *self.definition.liveness) is not None
+
+    def waits_for_format(self) -> None:
+        wait_until("the node waited", lambda: "is not formatted, so this node waits" in self.log())
+        assert self.is_alive()
+        assert page(self.address, "/ready") is None
+        assert not list(self.volume.iterdir())
 
     def log(self) -> str:
         return (self._folder / "log").read_text()
@@ -125,7 +150,7 @@ class Container:
     def _specification(self) -> dict[str, Any]:
         definition = self.definition
         spec = json.loads((self._image.bundle / "config.json").read_text())
-        spec["root"] = {"path": str(self._image.root), "readonly": True}
+        spec["root"] = {"path": str(self._folder / "root"), "readonly": True}
         spec["hostname"] = definition.dns_name.split(".")[0]
         process = spec["process"]
         process["terminal"] = False

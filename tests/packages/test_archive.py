@@ -12,6 +12,7 @@ def test_the_archive_is_complete_and_runs(folder: Path) -> None:
     assert ".TH" in (share / "man/man1/pollux-start.1").read_text()
     assert "-F" in run("bash", "-c", '. "$0" && complete -p pollux', share / "bash-completion/completions/pollux")
     run("diff", "--recursive", HW_CONFIGS / "monitoring", share / "pollux/monitoring")
+    run("diff", "--recursive", HW_CONFIGS / "helm", share / "pollux/helm")
     run("diff", "--recursive", HW_CONFIGS / "packages/systemd", share / "pollux/systemd")
     run("diff", HW_CONFIGS / "packages/backup.env", share / "pollux/examples")
     for unit in (share / "pollux/systemd").glob("*.service"):

@@ -39,7 +39,7 @@ def test_a_node_with_an_emptied_volume_does_not_vote(
     wait_until("the lagging node ran", lambda: metric(lagging, "quorum_epoch"))
     assert not happens_within(ELECTION_SECONDS, lambda: metric(lagging, 'quorum_state{state="leader"}'))
     assert page(lagging.address, "/ready") is None
-    assert is_alive(lagging)
+    assert lagging.is_alive()
     waits_for_format(emptied)
     assert emptied.stop() == 0
     start(emptied)
@@ -74,7 +74,7 @@ def found_cluster(nodes: list[Container], file: Path) -> list[str]:
     wait_until("all nodes ran", lambda: all(metric(node, "quorum_leader") == -1 for node in nodes))
     for node in nodes:
         node.publish_name()
-    wait_until("all nodes were ready", lambda: all(is_ready(node) for node in nodes))
+    wait_until("all nodes were ready", lambda: all(node.is_ready() for node in nodes))
     assert "formatted already" in attempt(*nodes[0].pollux, *words).stderr
     return words
 
@@ -93,22 +93,10 @@ def serves_the_host(node: Container) -> None:
 
 
 def waits_for_format(node: Container) -> None:
-    wait_until("the node waited", lambda: "is not formatted, so this node waits" in node.log())
-    assert is_alive(node)
-    assert page(node.address, "/ready") is None
-    assert not list(node.volume.iterdir())
+    node.waits_for_format()
     for port in re.findall(r":(\d+)", node.definition.variables["KAFKA_LISTENERS"]):
         with pytest.raises(ConnectionRefusedError):
             socket.create_connection((node.address, int(port)))
-
-
-def is_ready(node: Container) -> bool:
-    probe = node.definition.readiness
-    return succeeds(*node.pollux[:-1], *probe) if isinstance(probe, list) else page(node.address, *probe) is not None
-
-
-def is_alive(node: Container) -> bool:
-    return node.definition.liveness is None or page(node.address, *node.definition.liveness) is not None
 
 
 def metric(node: Container, name: str) -> int | None:
