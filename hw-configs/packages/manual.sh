@@ -27,14 +27,22 @@ install-manual() {
 
 # packaged-page PAGE: prints the page with links that fit `places`.
 packaged-page() {
-    local page=$1 line rest
+    local page=$1 line before rest backquotes
     # The text of a link may have brackets between backquotes.
     local link_pattern=$'\\[(([^][`]|`[^`]*`)+)\\]\\(([^) ]+)\\)'
     while IFS= read -r line; do
+        backquotes=
         while [[ $line == *']('* && $line =~ $link_pattern ]]; do
             rest=${line#*"${BASH_REMATCH[0]}"}
-            printf %s "${line%%"${BASH_REMATCH[0]}"*}"
-            packaged-link "$page" "${BASH_REMATCH[1]}" "${BASH_REMATCH[3]}"
+            before=${line%%"${BASH_REMATCH[0]}"*}
+            backquotes+=${before//[^\`]/}
+            printf %s "$before"
+            # Code may look like a link, as a rule for the names of Kerberos does.
+            if ((${#backquotes} % 2)); then
+                printf %s "${BASH_REMATCH[0]}"
+            else
+                packaged-link "$page" "${BASH_REMATCH[1]}" "${BASH_REMATCH[3]}"
+            fi
             line=$rest
         done
         printf '%s\n' "$line"

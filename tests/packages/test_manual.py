@@ -30,12 +30,15 @@ def check_manual(share: Path) -> None:
     for page in MANUAL.glob("*.md"):
         inner = {link for link in links(page) if not link.startswith("..")}
         assert inner <= set(links(manual / page.name)), page.name
+    assert "`RULE:[1:$1@$0](.*@CORP.COM)s/@.*//L`" in (manual / "kerberos.md").read_text()
+    assert "../../../pollux/helm/pollux/values.yaml" in links(manual / "kubernetes.md")
     assert "../reference/nvme/SPDK.md" in links(manual / "README.md")
     assert "../../../pollux/monitoring/alerts.yml" in links(manual / "monitoring.md")
 
 
 def links(page: Path) -> list[str]:
-    return re.findall(r"\]\((?!https://)([^) ]+)\)", page.read_text())
+    without_code = re.sub(r"`[^`\n]+`", "", page.read_text())
+    return re.findall(r"\]\((?!https://)([^) ]+)\)", without_code)
 
 
 def sections(page: Path) -> set[str]:
