@@ -1,7 +1,9 @@
 //! Plans for brokers whose defaults differ.
 
 use crate::planning::{BALANCE, REQUIRED, grown, seeds, troubled};
-use balancer::{BalanceGoal, BrokerRole, Hazard, Inventory, Obstacle, RecordRules, plan_moves};
+use balancer::{
+    BalanceGoal, BrokerRole, DiskSpace, Hazard, Inventory, Obstacle, RecordRules, plan_assignments, plan_moves,
+};
 
 const USUAL: &str = "log.cleanup.policy=delete log.retention.hours=168 log.retention.bytes=-1 min.insync.replicas=1";
 const SHORT: &str = "log.retention.hours=1";
@@ -116,4 +118,24 @@ fn no_plan_gives_a_stricter_broker_a_replica_or_a_leadership() {
             assert!(planned.added().chain(elected).all(|id| hours[id as usize] >= longest), "seed {seed}: {planned:?}");
         }
     }
+}
+
+#[test]
+fn chosen_replicas_keep_their_order_and_are_checked() {
+    let mut inventory = draining(2, &["", "", "", SHORT, ""]);
+    inventory.brokers[0].role = BrokerRole::Open;
+    inventory.brokers[4].space = Some(DiskSpace { free: 1000, total: 1 << 30 });
+    inventory.partitions[0].state.in_sync = vec![0];
+    let outcome = |replicas: &[i32], takes_risks| {
+        let assignments = [(inventory.partitions[0].name.clone(), replicas.to_vec())].into();
+        let plan = plan_assignments(&inventory, &assignments, takes_risks);
+        (plan.moves.first().map(|it| it.to.clone()), plan.blocked.first().map(|(_, obstacle)| *obstacle))
+    };
+    assert_eq!(outcome(&[0, 1], false), (None, None));
+    assert_eq!(outcome(&[2, 1, 0], false), (Some(vec![2, 1, 0]), None));
+    assert_eq!(outcome(&[0], false), (Some(vec![0]), None));
+    assert_eq!(outcome(&[1], false), (None, Some(Obstacle::NotInSync)));
+    assert_eq!(outcome(&[2, 4], true), (None, Some(Obstacle::NoSpace)));
+    assert_eq!(outcome(&[2, 3], false), (None, Some(Obstacle::StricterSettings)));
+    assert_eq!(outcome(&[2, 3], true), (Some(vec![2, 3]), None));
 }

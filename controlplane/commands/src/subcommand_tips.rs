@@ -69,6 +69,10 @@ pub fn mend_subcommand_tips(error: &mut Error, root: impl FnOnce() -> Command, w
         Some(ContextValue::Strings(guesses)) => guesses,
         _ => Vec::new(),
     };
+    // An empty list of further tips would print an empty line.
+    if matches!(error.get(ContextKind::Suggested), Some(ContextValue::StyledStrs(tips)) if tips.is_empty()) {
+        error.remove(ContextKind::Suggested);
+    }
     let mut root = root();
     root.build();
     let before = words.iter().skip(1).take_while(|word| word.to_string_lossy() != typed);

@@ -81,7 +81,7 @@ pub(super) fn many(context: &mut CaseContext<'_>) -> Result<Value> {
     Ok(lags)
 }
 
-/// The console shows them. No command does, so this case calls the client itself.
+/// The console shows them through this function of the client.
 pub(super) fn open_transactions(context: &mut CaseContext<'_>) -> Result<Value> {
     const TIMEOUT_MS: i32 = 600_000;
     let raw = &mut context.raw();

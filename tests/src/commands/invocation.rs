@@ -18,6 +18,7 @@ pub const PATIENCE: Duration = Duration::from_secs(120);
 pub fn pollux(context: &CaseContext<'_>, line: &str) -> Invocation {
     let mut invocation = Invocation::at(context.address(), &line.replace('~', &context.prefix));
     invocation.words.extend(tool_arguments());
+    invocation.prefix.clone_from(&context.prefix);
     invocation
 }
 
@@ -25,13 +26,15 @@ pub struct Invocation {
     words: Vec<String>,
     variables: Vec<(String, String)>,
     input: Vec<u8>,
+    /// What begins the names of the case, if it shares its broker.
+    prefix: String,
 }
 
 impl Invocation {
     /// A command for any listener. It gets no options for TLS.
     pub fn at(address: SocketAddr, line: &str) -> Invocation {
         let words = line.split_whitespace().map(str::to_owned).collect();
-        let invocation = Invocation { words, variables: Vec::new(), input: Vec::new() };
+        let invocation = Invocation { words, variables: Vec::new(), input: Vec::new(), prefix: String::new() };
         invocation.env("POLLUX_BOOTSTRAP_SERVER", &address.to_string()).env("TZ", "UTC")
     }
 
@@ -59,7 +62,18 @@ impl Invocation {
     }
 
     pub fn run(&self) -> Result<FinishedProcess> {
-        process::run(self.command()?, &self.name(), &self.input, PATIENCE)
+        let finished = process::run(self.command()?, &self.name(), &self.input, PATIENCE)?;
+        Ok(FinishedProcess { err: self.without_foreign_suggestion(&finished.err), ..finished })
+    }
+
+    /// The names of two cases may differ in one digit. Whether the other one exists at the moment is chance.
+    fn without_foreign_suggestion(&self, error: &str) -> String {
+        let parts =
+            error.split_once("did you mean ").and_then(|(fact, rest)| Some((fact, rest.split_once("? If not, ")?)));
+        match parts {
+            Some((fact, (name, advice))) if !name.starts_with(&self.prefix) => format!("{fact}{advice}"),
+            _ => error.to_owned(),
+        }
     }
 
     /// The standard output of a command that must succeed.

@@ -5,8 +5,10 @@
 mod drives;
 mod groups;
 pub mod invocation;
+mod operations;
 mod records;
 mod secured;
+mod suggestions;
 pub(crate) mod topics;
 
 use crate::Result;
@@ -31,6 +33,8 @@ const CASES: &[(&str, Run)] = &[
     ("commands/group/many", groups::many),
     ("commands/open-transactions", groups::open_transactions),
     ("commands/secured", secured::run),
+    ("commands/suggestions", suggestions::run),
+    ("commands/topic/batches", topics::batches),
     ("commands/topic/life", topics::life),
     ("commands/topic/trim", topics::trim),
 ];

@@ -1,6 +1,7 @@
 //! `pollux cluster`, `user` and `acl`, TLS and logins. They change or judge a whole node, so they share one of their own.
 
 use super::invocation::{Invocation, PATIENCE, expect_equal, expect_text};
+use super::operations::{self, Operators};
 use super::topics::{column, named};
 use crate::cases::case::{CaseContext, Skip};
 use crate::{Result, wait};
@@ -47,8 +48,9 @@ pub(super) fn run(context: &mut CaseContext<'_>) -> Result<Value> {
     listeners.records()?;
     listeners.unreadable_groups()?;
     listeners.many_acls(if context.long { 12_000 } else { 101 })?;
+    let operations = operations::run(&Operators { open: listeners.open, alice: &|line| listeners.alice("new", line) })?;
     node.stop()?;
-    Ok(results)
+    Ok(json!([results, operations]))
 }
 
 /// Kafka shows a new password or ACL a moment before it acts on it.

@@ -100,3 +100,39 @@ pub(super) fn trim(context: &mut CaseContext<'_>) -> Result<Value> {
     expect_text(&run("topic trim ~t --before end -p 0 --json").run()?.out, r#""new_start_offset":null"#)?;
     Ok(json!(results))
 }
+
+pub(super) fn batches(context: &mut CaseContext<'_>) -> Result<Value> {
+    let run = |line: &str| pollux(context, &format!("topic batches ~t {line}"));
+    let name = context.name("t");
+    let raw = &mut context.raw();
+    topics::create(raw, &name, 2, &[("retention.ms", "-1")])?;
+    // The large batches need several fetches.
+    let large = vec![b'v'; 700_000];
+    let sent = [batch(&[10, 30, 20], b"v"), batch(&[40], &large), batch(&[50], &large), batch(&[60, 70], b"v")];
+    for bytes in &sent {
+        raw.ask(9, &produce(&name, vec![(0, bytes.clone())]))?;
+    }
+    let all = run("-p 0").json()?;
+    expect_equal(column(&all["batches"], "size_bytes"), json!(sent.each_ref().map(|bytes| bytes.len())))?;
+    expect_equal(column(&all["batches"], "max_timestamp"), json!([30, 40, 50, 70].map(|time| TIME + time)))?;
+    expect_text(&run("-p 0 -n 1").text()?, "0-2 3 94 none 2023-11-14T22:13:20.030Z 0 - - - data valid")?;
+    for (range, firsts, next) in [
+        ("--from 2 --until 4", json!([0, 3]), None),
+        ("--from end-1", json!([5]), None),
+        (&format!("--from @{} --count 2", TIME + 35), json!([3, 4]), Some(5)),
+        ("--count 4", json!([0, 3, 4, 5]), None),
+        ("--from end", json!([]), None),
+    ] {
+        let listed = run(&format!("-p 0 {range}")).json()?;
+        expect_equal((range, column(&listed["batches"], "base_offset")), (range, firsts))?;
+        expect_equal((range, listed["next_offset"].as_i64()), (range, next))?;
+    }
+    pollux(context, "produce ~t --partition 1 --compression zstd").input("a\n").text()?;
+    let compressed = &run("-p 1").json()?["batches"][0];
+    expect_equal(json!([compressed["codec"], compressed["record_count"]]), json!(["zstd", 1]))?;
+    run("").fails(2, "add --partition")?;
+    run("-p 2").fails(1, "does not exist")?;
+    run("-p 0 --node 77").fails(1, "node 77 has no replica")?;
+    run("-p 0 --from 5 --until 1").fails(2, "swap them")?;
+    Ok(all)
+}

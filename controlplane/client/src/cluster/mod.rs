@@ -5,7 +5,6 @@ pub(crate) mod fan_out;
 pub(crate) mod metadata;
 pub(crate) mod offsets;
 pub(crate) mod session;
-mod suggestions;
 #[cfg(test)]
 mod tests;
 
@@ -13,7 +12,7 @@ pub use coordinators::CoordinatorType;
 
 use crate::config::ClientConfig;
 use crate::config::address::Address;
-use crate::error::{ClientError, ErrorKind, Result};
+use crate::error::{ClientError, ErrorKind, NameKind, Result};
 use base::NodeId;
 use coordinators::find_coordinators;
 use metadata::{Metadata, TopicMetadata};
@@ -21,8 +20,8 @@ use names::ExpectedBroker;
 use session::Session;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
-use wire::messages::MetadataRequest;
 use wire::messages::metadata_request::MetadataRequestTopic;
+use wire::messages::{ListGroupsRequest, MetadataRequest};
 use wire::{ApiKey, KafkaString, Request};
 
 /// The cache is emptied at this size, because a console may be asked for any number of names.
@@ -34,6 +33,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 const LAST_CALL_TIME: Duration = Duration::from_secs(2);
 /// After so long without a response, a broker may be dead. A host that dies sends no reset.
 const SILENCE: Duration = Duration::from_secs(1);
+/// An error waits only so long for the names from which it suggests one.
+const SUGGESTION_TIME: Duration = Duration::from_secs(2);
 
 /// The broker that a request goes to.
 #[derive(Clone, Copy, Debug)]
@@ -198,6 +199,25 @@ impl Cluster {
     pub fn topic(&mut self, name: &str) -> Result<TopicMetadata> {
         self.retry(|cluster| cluster.metadata_from(Target::Any, Some(&[name]))?.topic(name).cloned())
             .map_err(|error| self.suggest(error))
+    }
+
+    /// Adds "did you mean" to an error about a topic or a group. That costs a list of all their names, so it is for
+    /// errors that a person will read.
+    pub fn suggest(&mut self, error: ClientError) -> ClientError {
+        error.with_suggestion(|kind| self.within(SUGGESTION_TIME, |it| it.visible_names(kind)).unwrap_or_default())
+    }
+
+    /// Brokers list only what the user may see. The groups of a broker that fails are left out.
+    fn visible_names(&mut self, kind: NameKind) -> Result<Vec<String>> {
+        match kind {
+            NameKind::Topic => Ok(self.metadata(None)?.topics.into_keys().collect()),
+            NameKind::Group => {
+                self.refresh_stale_brokers()?;
+                let requests = self.brokers.keys().map(|id| (*id, ListGroupsRequest::default())).collect();
+                let groups = self.call_each(5, &requests).into_values().flatten().flat_map(|response| response.groups);
+                Ok(groups.map(|group| group.group_id.to_string()).collect())
+            }
+        }
     }
 
     pub(crate) fn metadata_from(&mut self, target: Target<'_>, topics: Option<&[&str]>) -> Result<Metadata> {

@@ -4,7 +4,7 @@ use super::Facts;
 use super::json::{add, parse};
 use crate::common::{PATIENCE, until};
 use crate::promises::executable::Executable;
-use client::{Member, PartitionsByName, Tasks};
+use client::{Member, PartitionProducer, PartitionTransaction, PartitionsByName, Tasks, TopicPartition, Transaction};
 use harness::process;
 use serde_json::json;
 
@@ -23,6 +23,17 @@ const SUCCESSES: &[(&str, &str)] = &[
     ("cluster balance", "--execute"),
     ("cluster replicate", "t --replicas 1 --execute"),
     ("cluster moves", "--cancel"),
+    ("topic move", "t --to 1 --execute"),
+    ("topic batches", "t --partition 0"),
+    ("transaction producers", "t"),
+    ("cluster elect", "t"),
+    ("cluster features list", ""),
+    ("cluster features downgrade", "share.version=1"),
+    ("cluster features disable", "share.version"),
+    ("cluster features upgrade", "share.version=2"),
+    ("quota set", "u --producer-byte-rate 1MiB"),
+    ("quota list", ""),
+    ("quota delete", "u"),
     ("group seek", "g --to start --topic t --create"),
     ("group seek", "g --by 1"),
     ("group list", ""),
@@ -61,6 +72,9 @@ const ENDINGS: &[&str] = &[
     "group delete MISSING --if-exists",
     "group seek MISSING --to nonsense",
     "user delete MISSING",
+    "quota delete MISSING",
+    "quota delete MISSING --if-exists",
+    "cluster elect --all --unclean",
 ];
 
 /// A record with text, and one with other bytes.
@@ -88,6 +102,37 @@ pub fn results(facts: &mut Facts) {
     facts.extend(ENDINGS.iter().map(|line| format!("exit {}: pollux {line}", run(line).code.expect("a code"))));
     node.stop();
     add("group describe .members[]", &json!(streams_member()), facts);
+    add_transactions(facts);
+}
+
+/// No command begins a transaction.
+fn add_transactions(facts: &mut Facts) {
+    let partition = TopicPartition::new("t", 0);
+    let transaction = Transaction {
+        transactional_id: String::new(),
+        state: "Ongoing".to_owned(),
+        producer_id: 0,
+        producer_epoch: 0,
+        start_time: Some(0),
+        timeout_ms: 0,
+        partitions: [partition.clone()].into(),
+    };
+    add("transaction list ", &json!([transaction]), facts);
+    for command in ["transaction describe ", "transaction terminate "] {
+        add(command, &json!(transaction), facts);
+    }
+    let producer = PartitionProducer {
+        partition,
+        producer_id: 0,
+        producer_epoch: 0,
+        last_sequence: Some(0),
+        last_timestamp: Some(0),
+        coordinator_epoch: Some(0),
+        start_offset: Some(0),
+    };
+    add("transaction abort ", &json!(producer), facts);
+    let hanging = PartitionTransaction { producer, transactional_id: Some(String::new()), hanging: true };
+    add("transaction hanging ", &json!([hanging]), facts);
 }
 
 /// Only a running application of Kafka Streams has all these fields.
