@@ -140,7 +140,7 @@ impl Endings {
                     topic = %partition.topic,
                     partition = %partition.index,
                     "a partition refused a transaction marker, because it has seen a later epoch of the producer. \
-                     Run `kafka-transactions find-hanging` to see whether a transaction is left open there"
+                     Run `pollux transaction hanging` to see whether a transaction is left open there"
                 ),
                 _ => {
                     failure = Some((partition, error));

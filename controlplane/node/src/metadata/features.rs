@@ -32,7 +32,7 @@ pub(crate) fn unsupported_level(name: &str, level: i16) -> Option<String> {
     (!range.contains(level)).then(|| {
         format!(
             "the cluster has {}={level}, but this release supports the levels {min} to {max}; use another release of \
-             Pollux, or change the level with kafka-features",
+             Pollux, or change the level with `pollux cluster features`",
             name.escape_debug()
         )
     })

@@ -77,8 +77,8 @@ fn line(situation: &Situation<'_>, verdict: Verdict) -> Option<Line> {
         ),
         Verdict::Hold if standing.is_trusted() && place == Place::Unsupported && case.may_be_emptied() => {
             Line::Warning(
-                "the broker stays fenced, because this empty replica would become the leader; run kafka-leader-election \
-             --election-type unclean to continue with another replica",
+                "the broker stays fenced, because this empty replica would become the leader; run `pollux cluster \
+             elect --unclean` to continue with another replica",
             )
         }
         Verdict::Hold if standing.is_trusted() => Line::Warning(
