@@ -25,6 +25,7 @@ pub use error::SaslError;
 pub use jaas::parser::{LoginModule, parse_jaas_config, parse_jaas_file};
 pub use mechanism::Mechanism;
 pub use node::{NodeSasl, broker_client, check_settings, controller_client, listener_server};
+pub use oauth::https::TlsConnector;
 pub use oauth::key_set::KeySet;
 pub use oauth::validator::ClaimRules;
 pub use scram::keys::{ScramMechanism, salted_password, scram_credential, token_hmac};

@@ -11,9 +11,9 @@ use ureq::unversioned::transport::{
 
 /// Puts TLS on every connection but one to a proxy.
 #[derive(Debug)]
-pub(super) struct TlsConnector(pub Arc<ClientConfig>);
+pub struct TlsConnector(pub Arc<ClientConfig>);
 
-pub(super) struct TlsTransport {
+pub struct TlsTransport {
     stream: StreamOwned<ClientConnection, TransportAdapter>,
     buffers: LazyBuffers,
 }

@@ -3,7 +3,7 @@
 pub(crate) mod access_tokens;
 mod assertion;
 mod endpoint;
-mod https;
+pub(crate) mod https;
 mod jwt;
 pub(crate) mod key_set;
 pub(crate) mod message;
