@@ -213,3 +213,21 @@ fn responses_without_progress_end_at_the_timeout() -> Tested {
     }
     Ok(())
 }
+
+#[test]
+fn a_leader_that_keeps_its_records_back_is_a_stall_until_it_sends_one() -> Tested {
+    let (brokers, mut cluster) = Brokers::start()?;
+    let mut reader = Reader::new(ReaderOptions::default());
+    reader.assign("t", 0, 5, None);
+    for (high_watermark, stalls) in [(5, 0), (9, 1)] {
+        let partitions = vec![PartitionData { high_watermark, ..Default::default() }];
+        let responses = vec![FetchableTopicResponse { topic: "t".into(), partitions, ..Default::default() }];
+        brokers.lock().expect("no panic").bad_response = Some(FetchResponse { responses, ..Default::default() });
+        reader.fetch(&mut cluster, Duration::from_secs(60))?;
+        assert_eq!(reader.stalls().count(), stalls);
+    }
+    brokers.lock().expect("no panic").bad_response = None;
+    assert_eq!(read(&mut reader, &mut cluster, 1)?, [5]);
+    assert_eq!(reader.stalls().count(), 0);
+    Ok(())
+}

@@ -1,9 +1,11 @@
 //! A record as a line of JSON. `parse` reads all that `format` writes, and returns the same bytes.
+//! A decoded key or value comes back as its JSON, with the label of its schema.
 
 use crate::terminal::to_json;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use client::records::{Header, NewRecord, Record};
+use schemas::{DecodedData, SchemaError, SchemaLabel};
 use serde::de::{Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -12,6 +14,42 @@ use serde_json::value::RawValue;
 use std::fmt;
 
 const ADVICE: &str = r#"write one object on each line, such as {"key":"k","value":"v"}, or use --input text"#;
+
+/// `None` if no schema applies.
+pub(super) type DecodedPart = Option<Result<DecodedData, SchemaError>>;
+
+#[derive(Default)]
+pub(super) struct DecodedRecord {
+    pub key: DecodedPart,
+    pub value: DecodedPart,
+}
+
+/// A record of the input, before any encoding.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct ParsedRecord {
+    pub record: NewRecord,
+    pub key: Content,
+    pub value: Content,
+}
+
+/// How a line gives a key or a value.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Content {
+    /// In Base64, or as what could not be decoded. No encoder changes it.
+    Bytes,
+    Text,
+    /// As JSON that is no string.
+    Json,
+    /// As the JSON of this schema.
+    Decoded(SchemaLabel),
+}
+
+impl ParsedRecord {
+    pub fn of_text(key: Option<Bytes>, value: Bytes) -> ParsedRecord {
+        let record = NewRecord { key, value: Some(value), ..NewRecord::default() };
+        ParsedRecord { record, key: Content::Text, value: Content::Text }
+    }
+}
 
 #[derive(Serialize)]
 struct RecordOut<'a> {
@@ -28,29 +66,46 @@ struct RecordOut<'a> {
 struct PairOut<'a> {
     key: Option<&'a [u8]>,
     value: Option<&'a [u8]>,
+    decoded: &'a DecodedRecord,
 }
 
 impl Serialize for PairOut<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut map = serializer.serialize_map(None)?;
-        for (name, binary_name, bytes) in [("key", "key_base64", self.key), ("value", "value_base64", self.value)] {
-            match bytes.map(str::from_utf8).transpose() {
-                Ok(text) => map.serialize_entry(name, &text)?,
-                Err(_) => map.serialize_entry(binary_name, &bytes.map(|bytes| BASE64_STANDARD.encode(bytes)))?,
+        let parts = [("key", self.key, &self.decoded.key), ("value", self.value, &self.decoded.value)];
+        for (name, bytes, decoded) in parts {
+            match (decoded, bytes.map(str::from_utf8).transpose()) {
+                (Some(Ok(data)), _) => {
+                    let json: &RawValue = serde_json::from_str(&data.json).map_err(serde::ser::Error::custom)?;
+                    map.serialize_entry(name, json)?;
+                    map.serialize_entry(&format!("{name}_schema"), &data.schema)?;
+                }
+                (None, Ok(text)) => map.serialize_entry(name, &text)?,
+                (Some(Err(_)), _) | (None, Err(_)) => {
+                    map.serialize_entry(&format!("{name}_base64"), &bytes.map(|bytes| BASE64_STANDARD.encode(bytes)))?;
+                }
+            }
+            if let Some(Err(reason)) = decoded {
+                map.serialize_entry(&format!("{name}_error"), &reason.to_string())?;
             }
         }
         map.end()
     }
 }
 
-pub(super) fn format(record: &Record) -> String {
+pub(super) fn format(record: &Record, decoded: &DecodedRecord) -> String {
+    let plain = &DecodedRecord::default();
     to_json(&RecordOut {
         topic: &record.topic,
         partition: record.partition,
         offset: record.offset,
         timestamp: record.timestamp,
-        content: PairOut { key: record.key.as_deref(), value: record.value.as_deref() },
-        headers: record.headers.iter().map(|it| PairOut { key: Some(&it.key), value: it.value.as_deref() }).collect(),
+        content: PairOut { key: record.key.as_deref(), value: record.value.as_deref(), decoded },
+        headers: record
+            .headers
+            .iter()
+            .map(|it| PairOut { key: Some(&it.key), value: it.value.as_deref(), decoded: plain })
+            .collect(),
     })
 }
 
@@ -58,12 +113,18 @@ pub(super) fn format(record: &Record) -> String {
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct RecordIn<'a> {
-    #[serde(borrow)]
+    #[serde(borrow, deserialize_with = "even_null")]
     key: Option<&'a RawValue>,
     #[serde(deserialize_with = "even_null")]
     value: Option<&'a RawValue>,
     key_base64: Option<String>,
     value_base64: Option<String>,
+    key_schema: Option<SchemaLabel>,
+    value_schema: Option<SchemaLabel>,
+    #[serde(rename = "key_error")]
+    _key_error: IgnoredAny,
+    #[serde(rename = "value_error")]
+    _value_error: IgnoredAny,
     #[serde(deserialize_with = "headers")]
     headers: Vec<Header>,
     partition: Option<i32>,
@@ -84,7 +145,7 @@ struct HeaderIn<'a> {
     value_base64: Option<String>,
 }
 
-pub(super) fn parse(line: &[u8]) -> Result<NewRecord, String> {
+pub(super) fn parse(line: &[u8]) -> Result<ParsedRecord, String> {
     let line = str::from_utf8(line).map_err(|_| "it is not UTF-8; convert it with iconv, or use value_base64")?;
     if !line.trim_start().starts_with('{') {
         return Err(format!("it is no JSON object; {ADVICE}"));
@@ -94,13 +155,29 @@ pub(super) fn parse(line: &[u8]) -> Result<NewRecord, String> {
     if given.value.is_none() && given.value_base64.is_none() {
         return Err(r#"it has no field "value"; write "value":null for a tombstone"#.to_owned());
     }
-    Ok(NewRecord {
-        partition: given.partition,
-        timestamp: given.timestamp.as_ref().map(timestamp).transpose()?,
-        key: field("key", given.key, given.key_base64)?,
-        value: field("value", given.value, given.value_base64)?,
-        headers: given.headers,
-    })
+    let timestamp = given.timestamp.as_ref().map(timestamp).transpose()?;
+    let (key_bytes, key) = part("key", given.key, given.key_base64, given.key_schema)?;
+    let (value_bytes, value) = part("value", given.value, given.value_base64, given.value_schema)?;
+    let record =
+        NewRecord { partition: given.partition, timestamp, key: key_bytes, value: value_bytes, headers: given.headers };
+    Ok(ParsedRecord { record, key, value })
+}
+
+/// With a schema, even a string and `null` are JSON for its encoder.
+fn part(
+    name: &str,
+    plain: Option<&RawValue>,
+    base64: Option<String>,
+    schema: Option<SchemaLabel>,
+) -> Result<(Option<Bytes>, Content), String> {
+    let content = match (plain.map(RawValue::get), &base64, schema) {
+        (Some(json), None, Some(label)) => return Ok((Some(json.to_owned().into()), Content::Decoded(label))),
+        (_, _, Some(_)) => return Err(format!("{name}_schema needs {name} without {name}_base64")),
+        (_, Some(_), None) => Content::Bytes,
+        (Some(json), None, None) if !json.starts_with('"') && json != "null" => Content::Json,
+        (_, None, None) => Content::Text,
+    };
+    Ok((field(name, plain, base64)?, content))
 }
 
 /// The parser sees one line at a time, so its own number of the line would mislead.
@@ -189,7 +266,7 @@ mod tests {
             value: Some(r#"{"b":1, "a":2}"#.into()),
             headers: headers.map(|(key, value)| Header { key: key.into(), value: value.map(Bytes::from) }).into(),
         };
-        assert_eq!(parse(line), Ok(expected));
+        assert_eq!(parse(line), Ok(ParsedRecord { record: expected, key: Content::Json, value: Content::Json }));
     }
 
     #[test]
@@ -204,6 +281,7 @@ mod tests {
             (r#"{"value":"\ud800"}"#, "no Unicode text"),
             (r#"{"value":"a","timestamp":"01/02/2026"}"#, "no timestamp"),
             (r#"{"value":"a","headers":[{"value":"v"}]}"#, "a header has no key"),
+            (r#"{"value_base64":"YQ==","value_schema":{"format":"avro","id":1}}"#, "value_schema needs value"),
             (r#"["k","v"]"#, "no JSON object"),
         ] {
             let error = parse(line.as_bytes()).expect_err(line);

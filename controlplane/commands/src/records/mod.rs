@@ -3,6 +3,7 @@
 mod consume;
 mod json_lines;
 mod produce;
+mod schema_files;
 mod separator;
 mod waiting;
 

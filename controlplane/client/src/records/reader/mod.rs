@@ -135,6 +135,12 @@ impl Reader {
         self.cursors().all(Cursor::is_done)
     }
 
+    /// The partitions whose leader has later offsets but sends no records, each with the time for which it has done so.
+    /// A broker answers like this while it cannot read its object store. The reader goes on asking.
+    pub fn stalls(&self) -> impl Iterator<Item = (&Cursor, Duration)> {
+        self.sources.iter().filter_map(|source| Some((&source.cursor, source.stall_time()?)))
+    }
+
     pub fn take_jumps(&mut self) -> Vec<Jump> {
         std::mem::take(&mut self.jumps)
     }
@@ -302,6 +308,8 @@ impl Reader {
         }
         // A broker may leave out or cut a partition if it throttles this client, or if others have filled the response.
         let may_omit = response.throttle_time_ms > 0 || parts.values().any(|part| has_batch(part));
+        let size: usize = parts.values().flat_map(|part| &part.records).map(|batches| batches.len()).sum();
+        let had_room = response.throttle_time_ms == 0 && size < self.options.response_bytes_max as usize / 2;
         let mut out_of_range = Vec::new();
         for index in indexes {
             let source = &mut self.sources[index];
@@ -316,7 +324,7 @@ impl Reader {
                 continue;
             };
             match check(part.error_code, None, cursor.subject()) {
-                Ok(()) => self.keep_records(index, part),
+                Ok(()) => self.keep_records(index, part, had_room),
                 Err(error) if error.code() == Some(ErrorCode::OffsetOutOfRange) => {
                     source.fail(error.retriable(true), timeout)?;
                     out_of_range.push(index);
@@ -327,11 +335,13 @@ impl Reader {
         if out_of_range.is_empty() { Ok(()) } else { self.move_into_range(cluster, &out_of_range) }
     }
 
-    fn keep_records(&mut self, index: usize, part: &PartitionData) {
+    fn keep_records(&mut self, index: usize, part: &PartitionData, had_room: bool) {
         let source = &mut self.sources[index];
         source.succeed();
         let read_committed = self.options.read_committed;
-        source.cursor.end = Some(if read_committed { part.last_stable_offset } else { part.high_watermark });
+        let end = if read_committed { part.last_stable_offset } else { part.high_watermark };
+        source.cursor.end = Some(end);
+        source.set_stalled(had_room && source.cursor.next < end && !has_batch(part));
         let Some(batches) = part.records.clone().filter(|batches| !batches.is_empty()) else { return };
         source.served_at = Some(Instant::now());
         let aborted = part.aborted_transactions.clone().filter(|_| read_committed).unwrap_or_default();

@@ -24,13 +24,15 @@ pub(super) struct Source {
     /// Zero until it is known, and if the broker is too old.
     topic_id: Uuid,
     failing_since: Option<Instant>,
+    /// Since then, the leader has reported offsets after the cursor, and has sent no records.
+    stalled_since: Option<Instant>,
     /// When it has last received records. A response has a limit, so a request begins with those that waited longest.
     pub served_at: Option<Instant>,
 }
 
 impl Source {
     pub fn new(cursor: Cursor) -> Source {
-        Source { cursor, leader: None, topic_id: Uuid(0), failing_since: None, served_at: None }
+        Source { cursor, leader: None, topic_id: Uuid(0), failing_since: None, stalled_since: None, served_at: None }
     }
 
     /// The broker to fetch from. `None` if the partition's leader is unknown, or if there is nothing left to fetch.
@@ -77,9 +79,19 @@ impl Source {
         self.failing_since = None;
     }
 
+    /// Takes the result of a fetch without an error.
+    pub fn set_stalled(&mut self, is_stalled: bool) {
+        self.stalled_since = is_stalled.then(|| self.stalled_since.unwrap_or_else(Instant::now));
+    }
+
+    pub fn stall_time(&self) -> Option<Duration> {
+        self.stalled_since.map(|since| since.elapsed())
+    }
+
     /// Returns the error if another attempt is useless, or if attempts have failed for `timeout`.
     pub fn fail(&mut self, error: ClientError, timeout: Duration) -> Result<()> {
         self.leader = None;
+        self.stalled_since = None;
         let patience = match error.kind() {
             _ if error.is_retriable() => timeout,
             ErrorKind::NotFound => timeout.min(MISSING_TOPIC_TIME),
@@ -91,5 +103,6 @@ impl Source {
     /// The time in which the reader's caller was busy does not count as a time of failure.
     pub fn excuse(&mut self, pause: Duration) {
         self.failing_since = self.failing_since.map(|since| since + pause);
+        self.stalled_since = self.stalled_since.map(|since| since + pause);
     }
 }

@@ -1,8 +1,8 @@
 //! The options that turn a record into a line.
 
-use crate::records::json_lines;
+use crate::records::json_lines::{self, DecodedPart, DecodedRecord};
 use crate::records::separator::Separator;
-use crate::terminal::escape_bytes;
+use crate::terminal::{escape_bytes, escape_json, note};
 use crate::values::format_time;
 use client::records::Record;
 
@@ -32,21 +32,33 @@ pub(super) struct OutputFormat {
 }
 
 impl OutputFormat {
-    pub fn write(&self, record: &Record, is_terminal: bool, out: &mut Vec<u8>) {
+    pub fn write(&self, record: &Record, decoded: &DecodedRecord, is_terminal: bool, out: &mut Vec<u8>) {
         if self.json {
-            out.extend_from_slice(json_lines::format(record).as_bytes());
+            out.extend_from_slice(json_lines::format(record, decoded).as_bytes());
         } else {
-            self.write_text(record, is_terminal, out);
+            self.write_text(record, decoded, is_terminal, out);
         }
         if !self.no_delimiter {
             out.extend_from_slice(self.delimiter.bytes());
         }
     }
 
-    fn write_text(&self, record: &Record, is_terminal: bool, out: &mut Vec<u8>) {
+    fn write_text(&self, record: &Record, decoded: &DecodedRecord, is_terminal: bool, out: &mut Vec<u8>) {
         let field = |out: &mut Vec<u8>, bytes: Option<&[u8]>| match is_terminal {
             true => out.extend_from_slice(escape_bytes(bytes.unwrap_or(b"(null)")).as_bytes()),
             false => out.extend_from_slice(bytes.unwrap_or_default()),
+        };
+        let part = |out: &mut Vec<u8>, name: &str, bytes: Option<&[u8]>, decoded: &DecodedPart| match decoded {
+            None => field(out, bytes),
+            Some(Ok(data)) => out.extend_from_slice(escape_json(data.json.clone()).as_bytes()),
+            Some(Err(reason)) => {
+                let Record { topic, partition, offset, .. } = record;
+                note(&format!(
+                    "warning: {topic}, partition {partition}, offset {offset}: the {name} shows as bytes: {reason}"
+                ));
+                // Also in a pipe, because a line end among the bytes would break the lines of JSON around them.
+                out.extend_from_slice(escape_bytes(bytes.unwrap_or_default()).as_bytes());
+            }
         };
         if self.metadata {
             let time = if record.timestamp < 0 { "-".to_owned() } else { format_time(record.timestamp) };
@@ -63,9 +75,9 @@ impl OutputFormat {
             out.push(b'\t');
         }
         if self.keys || self.key_separator.is_some() {
-            field(out, record.key.as_deref());
+            part(out, "key", record.key.as_deref(), &decoded.key);
             out.extend_from_slice(self.key_separator.as_ref().map_or(b"\t", Separator::bytes));
         }
-        field(out, record.value.as_deref());
+        part(out, "value", record.value.as_deref(), &decoded.value);
     }
 }

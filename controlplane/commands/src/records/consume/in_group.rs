@@ -1,4 +1,4 @@
-//! Reads as a member of a group. Invariant: no committed offset passes a record that the output has not taken.
+//! Reads as a member of a group. Invariant: no committed offset passes a record that the output has yet to take.
 
 use super::pump::Pump;
 use super::selection::{Offsets, Selection};

@@ -1,16 +1,21 @@
 //! `pollux consume`.
 
+mod decoding;
+mod filter;
 mod format;
 mod in_group;
 mod printer;
 mod pump;
 mod selection;
+mod stalls;
 
 use super::waiting::stop_flag;
 use crate::error::{CommandError, CommandResult};
 use crate::values::POSITION_HELP;
 use client::records::GroupMember;
 use client::{Cluster, ConnectionOptions};
+use decoding::DecodingArgs;
+use filter::Filter;
 use format::OutputFormat;
 use in_group::GroupReading;
 use printer::Printer;
@@ -24,7 +29,8 @@ const EXAMPLES: &str = "\
 Examples:
   pollux consume greetings
   pollux consume orders --from end-10 --until end --keys --metadata
-  pollux consume orders --group billing --json";
+  pollux consume orders --group billing --json
+  pollux consume orders --schema-registry http://127.0.0.1:8081 --filter alice";
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = format!("{POSITION_HELP}\n\n{EXAMPLES}"))]
@@ -34,11 +40,16 @@ pub struct ConsumeArgs {
     /// Stop after so many records
     #[arg(short = 'n', long, value_name = "NUMBER")]
     count: Option<u64>,
+    /// Print only the records that have this text in their key, their value or a header, in any case
+    #[arg(long, value_name = "TEXT", value_parser = Filter::parse)]
+    filter: Option<Filter>,
     /// Share the partitions with the other members of this consumer group, and commit what is printed
     #[arg(short, long, value_name = "NAME", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     group: Option<String>,
     #[command(flatten)]
     format: OutputFormat,
+    #[command(flatten)]
+    decoding: DecodingArgs,
     #[command(flatten)]
     connection: ConnectionOptions,
 }
@@ -49,11 +60,12 @@ impl ConsumeArgs {
         let member =
             self.group.map(|name| GroupMember::new(&name, &self.selection.topics, config.properties().clone()));
         let member = member.transpose()?;
+        let decoders = self.decoding.decoders(config.properties())?;
         let printer = Printer::new(self.format).map_err(CommandError::Output)?;
         let mut cluster = Cluster::connect(&config)?;
         let selection = self.selection.resolve(&mut cluster)?;
         let stop = stop_flag()?;
-        let mut pump = Pump::new(printer, self.count, selection.has_end(), &stop);
+        let mut pump = Pump::new(printer, decoders, self.filter, self.count, selection.has_end(), &stop);
         match member {
             Some(member) => GroupReading::new(cluster, member).run(&selection, &mut pump, &stop)?,
             None => read_alone(cluster, selection, &mut pump)?,

@@ -1,6 +1,7 @@
 //! Writes records to the standard output without blocking on it, and knows which are not yet written.
 
 use super::format::OutputFormat;
+use crate::records::json_lines::DecodedRecord;
 use crate::records::waiting::{WAIT_MAX, is_transient, wait_for};
 use client::TopicPartition;
 use client::records::Record;
@@ -73,13 +74,13 @@ impl Printer {
         !self.is_empty() && (self.buffer.len() >= BUFFER_BYTES || self.unwritten.len() >= BUFFER_RECORDS)
     }
 
-    pub fn push(&mut self, record: Record) {
+    pub fn push(&mut self, record: Record, decoded: &DecodedRecord) {
         if self.is_empty() {
             self.buffer.clear();
             self.written = 0;
         }
         let start = self.buffer.len();
-        self.format.write(&record, self.is_terminal, &mut self.buffer);
+        self.format.write(&record, decoded, self.is_terminal, &mut self.buffer);
         let Record { topic, partition, offset, .. } = record;
         self.unwritten.push_back(Unwritten { topic, partition, offset, start, end: self.buffer.len() });
         self.count += 1;

@@ -1,7 +1,10 @@
 //! Moves records from a reader to the printer, in short steps.
 
+use super::decoding::Decoders;
+use super::filter::Filter;
 use super::printer::Printer;
 use super::selection::{Offsets, warn_of_jump};
+use super::stalls::StallWatch;
 use crate::error::{CommandError, CommandResult};
 use crate::records::waiting::WAIT_MAX;
 use crate::terminal::{Progress, note};
@@ -15,6 +18,9 @@ const RECORD_END_TIME_MAX: Duration = Duration::from_secs(1);
 
 pub(super) struct Pump<'a> {
     printer: Printer,
+    decoders: Decoders,
+    filter: Option<Filter>,
+    stalls: StallWatch,
     count_max: u64,
     has_end: bool,
     /// The last reader has ended at `--until` or `--count`.
@@ -27,11 +33,21 @@ pub(super) struct Pump<'a> {
 }
 
 impl<'a> Pump<'a> {
-    pub fn new(printer: Printer, count: Option<u64>, has_end: bool, stop: &'a AtomicBool) -> Pump<'a> {
+    pub fn new(
+        printer: Printer,
+        decoders: Decoders,
+        filter: Option<Filter>,
+        count: Option<u64>,
+        has_end: bool,
+        stop: &'a AtomicBool,
+    ) -> Pump<'a> {
         Pump {
             progress: printer.is_file().then(|| Progress::counting("Reading records")),
             explains_silence: printer.is_terminal() && !has_end,
             printer,
+            decoders,
+            filter,
+            stalls: StallWatch::new(has_end || count.is_some()),
             count_max: count.unwrap_or(u64::MAX),
             has_end,
             is_complete: false,
@@ -61,14 +77,21 @@ impl<'a> Pump<'a> {
         self.printer.ensure_open().map_err(CommandError::Output)?;
         reader.fetch(cluster, WAIT_MAX)?;
         self.report(reader);
-        Ok(())
+        self.stalls.check(reader, cluster.config().timeout())
     }
 
     fn fill(&mut self, reader: &mut Reader) -> CommandResult {
         let before = self.printer.count();
-        while !self.printer.is_full() && self.printer.count() < self.count_max {
+        let start = Instant::now();
+        // A registry or a filter may take long, and a member must send its heartbeats.
+        while !self.printer.is_full() && self.printer.count() < self.count_max && start.elapsed() < WAIT_MAX {
             match reader.take() {
-                Ok(Some(record)) => self.printer.push(record),
+                Ok(Some(record)) => {
+                    let decoded = self.decoders.decode(&record);
+                    if self.filter.as_ref().is_none_or(|filter| filter.keeps(&record, &decoded)) {
+                        self.printer.push(record, &decoded);
+                    }
+                }
                 Err(error) if self.printer.is_empty() => return Err(error.into()),
                 // The reader repeats its error when the records before it are written.
                 Ok(None) | Err(_) => break,

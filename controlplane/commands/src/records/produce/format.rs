@@ -1,8 +1,9 @@
 //! The options that turn a line into a record.
 
+use super::encoding::Encoders;
 use super::lines::Lines;
 use crate::error::{CommandError, CommandResult};
-use crate::records::json_lines;
+use crate::records::json_lines::{self, ParsedRecord};
 use crate::records::separator::Separator;
 use bytes::Bytes;
 use client::records::{Header, NewRecord};
@@ -62,22 +63,35 @@ impl InputFormat {
         self.input.is_none() && line.starts_with(br#"{"topic":"#) && has_offset() && json_lines::parse(line).is_ok()
     }
 
+    pub fn is_json(&self) -> bool {
+        self.input == Some(InputKind::Json)
+    }
+
+    /// Whether the input is cut at its line ends only because the user has said nothing about its format.
+    pub fn assumes_text(&self) -> bool {
+        let is_printable = |separator: &Separator| separator.bytes().iter().all(|byte| *byte >= b' ' || *byte == b'\t');
+        self.input.is_none() && self.delimiter.is_none() && self.key_separator.as_ref().is_none_or(is_printable)
+    }
+
     /// Whether the partitions come from the input.
     pub fn takes_partitions(&self) -> bool {
-        self.input == Some(InputKind::Json) && self.partition.is_none()
+        self.is_json() && self.partition.is_none()
     }
 
     /// Returns `None` for a blank line that cannot be a record in this format.
-    pub fn record(&self, line: Bytes) -> Result<Option<NewRecord>, String> {
+    pub fn record(&self, line: Bytes, encoders: &Encoders) -> Result<Option<NewRecord>, String> {
         let is_blank = line.trim_ascii().is_empty();
-        let mut record = match (self.input, &self.key_separator) {
+        let mut parsed = match (self.input, &self.key_separator) {
             (Some(InputKind::Json), _) if is_blank => return Ok(None),
             (Some(InputKind::Json), _) => json_lines::parse(&line)?,
-            (_, None) => NewRecord { value: Some(line), ..NewRecord::default() },
+            (None | Some(InputKind::Text), None) if is_blank && encoders.encodes_values() && !self.tombstones => {
+                return Ok(None);
+            }
+            (_, None) => ParsedRecord::of_text(None, line),
             (_, Some(separator)) => match separator.find_in(&line) {
                 Some(at) => {
                     let value = line.slice(at + separator.bytes().len()..);
-                    NewRecord { key: Some(line.slice(..at)), value: Some(value), ..NewRecord::default() }
+                    ParsedRecord::of_text(Some(line.slice(..at)), value)
                 }
                 None if is_blank => return Ok(None),
                 None => {
@@ -86,11 +100,12 @@ impl InputFormat {
                 }
             },
         };
+        let record = &mut parsed.record;
         record.partition = self.partition.or(record.partition.filter(|_| !self.repartition));
-        record.key = record.key.or_else(|| self.key.clone());
+        record.key = record.key.take().or_else(|| self.key.clone());
         record.value.take_if(|value| self.tombstones && value.is_empty());
         record.headers.extend_from_slice(&self.header);
-        Ok(Some(record))
+        encoders.encode(parsed).map(Some)
     }
 }
 

@@ -1,5 +1,7 @@
 //! `pollux produce`.
 
+mod binary;
+mod encoding;
 mod format;
 mod input;
 mod lines;
@@ -11,6 +13,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::terminal::{Output, note};
 use client::records::{Producer, ProducerOptions};
 use client::{Cluster, ConnectionOptions, Properties};
+use encoding::EncodingArgs;
 use format::InputFormat;
 use input::Input;
 use receipt::Receipt;
@@ -23,7 +26,8 @@ Examples:
   echo hi | pollux produce greetings
   pollux produce orders --file orders.txt --key-separator : --header source=shop
   pollux consume orders --until end --json > orders.jsonl
-  pollux produce copy --input json --file orders.jsonl --repartition";
+  pollux produce copy --input json --file orders.jsonl --repartition
+  pollux produce orders --file orders.txt --schema-registry http://127.0.0.1:8081";
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = EXAMPLES)]
@@ -50,6 +54,8 @@ pub struct ProduceArgs {
     #[command(flatten)]
     output: Output,
     #[command(flatten)]
+    encoding: EncodingArgs,
+    #[command(flatten)]
     connection: ConnectionOptions,
 }
 
@@ -61,6 +67,7 @@ impl ProduceArgs {
         Producer::check_topic_name(&self.topic)?;
         let config = self.connection.config()?;
         let options = self.producer_options(config.properties().clone())?;
+        let encoders = self.encoding.encoders(&self.topic, self.format.is_json(), config.properties())?;
         let mut cluster = Cluster::connect(&config)?;
         if !self.no_create && client::auto_create_topic(&mut cluster, &self.topic)? {
             note(&format!("Created the topic {}.", self.topic));
@@ -74,8 +81,11 @@ impl ProduceArgs {
             stop_flag()?
         };
         let mut receipt = Receipt::new(&self.topic, self.from_line);
-        let sent =
-            Transfer::new(cluster, producer, &self.format, input, &mut receipt).run(lines, self.from_line, &stop);
+        let sent = Transfer::new(cluster, producer, &self.format, encoders, input, &mut receipt).run(
+            lines,
+            self.from_line,
+            &stop,
+        );
         let shown = self.output.show(&receipt, |page| page.line(&receipt.summary()));
         if shown.is_err() {
             // Otherwise the user would send the records again.

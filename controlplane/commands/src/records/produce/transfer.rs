@@ -1,5 +1,7 @@
 //! Moves the lines of the input to the producer, and decides when it flushes.
 
+use super::binary::{self, BinaryWatch};
+use super::encoding::Encoders;
 use super::format::InputFormat;
 use super::input::Input;
 use super::lines::Lines;
@@ -21,6 +23,7 @@ pub(super) struct Transfer<'a> {
     cluster: Cluster,
     producer: Producer,
     format: &'a InputFormat,
+    encoders: Encoders,
     input: Input,
     receipt: &'a mut Receipt,
     /// The numbers of the lines that wait in the producer.
@@ -33,10 +36,20 @@ impl<'a> Transfer<'a> {
         cluster: Cluster,
         producer: Producer,
         format: &'a InputFormat,
+        encoders: Encoders,
         input: Input,
         receipt: &'a mut Receipt,
     ) -> Self {
-        Transfer { cluster, producer, format, input, receipt, waiting: Vec::new(), last_flush: Instant::now() }
+        Transfer {
+            cluster,
+            producer,
+            format,
+            encoders,
+            input,
+            receipt,
+            waiting: Vec::new(),
+            last_flush: Instant::now(),
+        }
     }
 
     /// Stops at the first bad line, and sends all lines before it.
@@ -57,6 +70,7 @@ impl<'a> Transfer<'a> {
         progress: Option<&Progress>,
     ) -> Result<(), String> {
         let mut number = 1;
+        let mut watch = (self.format.assumes_text() && !self.input.is_typed()).then(BinaryWatch::default);
         while !lines.has_ended() {
             let wait = if self.waiting.is_empty() { WAIT_MAX } else { LINGER };
             let read = self.input.read(wait).map_err(|error| format!("cannot read line {number}: {error}"))?;
@@ -66,6 +80,9 @@ impl<'a> Transfer<'a> {
             }
             let is_idle = read.is_none();
             if let Some(bytes) = read {
+                if watch.as_mut().is_some_and(|watch| watch.notices(bytes)) {
+                    note(binary::WARNING);
+                }
                 progress.inspect(|progress| progress.advance(bytes.len() as u64));
                 lines.feed(bytes);
             }
@@ -90,7 +107,7 @@ impl<'a> Transfer<'a> {
         if self.input.is_typed() && line.len() == TYPED_LINE_BYTES {
             return Err(format!("line {number}: the terminal cuts a line at {TYPED_LINE_BYTES} bytes; use --file"));
         }
-        let record = self.format.record(line).map_err(|reason| format!("line {number}: {reason}"))?;
+        let record = self.format.record(line, &self.encoders).map_err(|reason| format!("line {number}: {reason}"))?;
         let Some(record) = record else { return Ok(()) };
         if !self.producer.has_room_for(&record) {
             self.flush()?;
