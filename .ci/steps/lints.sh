@@ -13,7 +13,7 @@ lint-python() {
 # Most Java programs get `-Xlint -Werror` where they run.
 lint-clients() {
     local sources=tests/conformance/applications installed="$PWD/target/applications"
-    local programs=("$sources"/python/{logins,consumers,failover,impatient_copier,shapes,share,telemetry}.py)
+    local programs=("$sources"/python/{logins,consumers,failover,impatient_copier,schemas,shapes,share,telemetry}.py)
     "$installed/python/bin/python" -m ruff check --no-cache "${programs[@]}"
     "$installed/python/bin/python" -m ty check --python "$installed/python" "${programs[@]}"
     npm run --silent --prefix "$installed/oauth" check

@@ -28,6 +28,7 @@ mod placement;
 mod ports;
 mod progress;
 mod promises;
+mod reading;
 mod restart;
 mod scrub;
 mod security;

@@ -25,7 +25,7 @@ pub struct SchemaLabel {
 pub(crate) enum Schema {
     Avro(AvroSchema),
     Protobuf(ProtobufSchema),
-    Json(Box<JsonSchema>),
+    Json(JsonSchema),
 }
 
 /// A schema from the files that the user names.
@@ -41,7 +41,7 @@ impl Schema {
         isolated(|| match format {
             SchemaFormat::Avro => AvroSchema::parse(&documents).map(Schema::Avro),
             SchemaFormat::Protobuf => ProtobufSchema::parse(&documents).map(Schema::Protobuf),
-            SchemaFormat::Json => JsonSchema::parse(documents).map(|schema| Schema::Json(Box::new(schema))),
+            SchemaFormat::Json => JsonSchema::parse(documents).map(Schema::Json),
         })
     }
 

@@ -11,6 +11,7 @@ mod groups;
 mod instance;
 mod libraries;
 mod records;
+mod schemas;
 pub(crate) mod share;
 mod streams;
 mod telemetry;
@@ -58,6 +59,7 @@ pub fn cases() -> Vec<Case> {
         Case::new("app/consumers/python", |context| Library::Python.consume(context)),
         Case::new("app/consumers/go", |context| Library::Go.consume(context)),
         Case::new("app/share/go", share::go),
+        Case::new("app/schemas", schemas::serializers),
         Case::new("app/telemetry", telemetry::producers),
         Case::new("app/python", libraries::python),
         Case::new("app/go", libraries::go),

@@ -27,6 +27,7 @@ pub mod options;
 pub mod peers;
 pub mod pushes;
 pub mod replicas;
+pub mod schema_records;
 pub mod sessions;
 pub mod socket;
 pub mod stacks;
@@ -114,6 +115,7 @@ targets! {
     options::setting_changes, setting_changes_seeds, 2000, Inside;
     options::config_file, config_file_seeds, 1500, Inside;
     pushes::client_metrics, client_metrics_seeds, 2000, Inside;
+    schema_records::schema_record, schema_record_seeds, 3000, Inside;
     key_stores::jks_store, jks_store_seeds, 600, Inside;
     key_stores::pkcs12_store, pkcs12_store_seeds, 200, Inside;
     key_stores::pem_store, pem_store_seeds, 500, Inside;

@@ -5,6 +5,7 @@ mod logical;
 mod parsing;
 mod to_json;
 
+use super::isolation::with_stack_for;
 use super::json_text::{json_value, write_json};
 use crate::documents::Documents;
 use crate::error::{Result, SchemaError};
@@ -12,9 +13,10 @@ use crate::limits::{too_deep, too_much_memory};
 use apache_avro::Schema;
 use apache_avro::error::Details;
 use apache_avro::reader::datum::GenericDatumReader;
-use apache_avro::schema::{Names, ResolvedSchema};
+use apache_avro::schema::{Name, Names, ResolvedSchema};
 use apache_avro::writer::datum::GenericDatumWriter;
 use serde::Serialize;
+use std::collections::HashMap;
 use std::error::Error;
 use std::io;
 
@@ -26,15 +28,18 @@ pub struct AvroSchema {
     references: Vec<Schema>,
     root: Schema,
     names: Names,
+    /// How deeply the library can recurse for a record.
+    levels: usize,
 }
 
 impl AvroSchema {
     pub(crate) fn parse(documents: &Documents) -> Result<AvroSchema> {
         let (references, root) = parsing::parse(documents)?;
-        let mut schema = AvroSchema { references, root, names: Names::new() };
+        let mut schema = AvroSchema { references, root, names: Names::new(), levels: 0 };
         let resolved = schema.resolved().map_err(|error| error.within(&documents.root.name))?;
         let names = resolved.get_names().iter().map(|(name, named)| (name.clone(), (*named).clone())).collect();
         schema.names = names;
+        schema.levels = levels(&schema.names, &schema.root, &mut HashMap::new());
         Ok(schema)
     }
 
@@ -50,7 +55,15 @@ impl AvroSchema {
         matches!(self.root, Schema::String)
     }
 
-    pub fn decode(&self, mut data: &[u8]) -> Result<String> {
+    pub fn decode(&self, data: &[u8]) -> Result<String> {
+        with_stack_for(self.levels, || self.read(data))
+    }
+
+    pub fn encode(&self, json: &str) -> Result<Vec<u8>> {
+        with_stack_for(self.levels, || self.write(json))
+    }
+
+    fn read(&self, mut data: &[u8]) -> Result<String> {
         let reader = GenericDatumReader::builder(&self.root).resolved_writer_schemata(self.resolved()?).build();
         let value = reader.and_then(|reader| reader.read_value(&mut data)).map_err(explain)?;
         if !data.is_empty() {
@@ -59,7 +72,7 @@ impl AvroSchema {
         write_json(|out| to_json::Shown::new(&self.names, &self.root, &value).serialize(out))
     }
 
-    pub fn encode(&self, json: &str) -> Result<Vec<u8>> {
+    fn write(&self, json: &str) -> Result<Vec<u8>> {
         let value = from_json::convert(&self.names, &self.root, &json_value(json)?)?;
         let writer = GenericDatumWriter::builder(&self.root).resolved_schemata(self.resolved()?).validate(false);
         writer.build().and_then(|writer| writer.write_value_to_vec(value)).map_err(explain)
@@ -76,6 +89,25 @@ fn explain(error: apache_avro::Error) -> SchemaError {
         }
         details => SchemaError::new(details),
     }
+}
+
+/// `usize::MAX` for a type that contains itself. `known` has the levels of each name that was met.
+fn levels<'a>(names: &'a Names, schema: &'a Schema, known: &mut HashMap<&'a Name, usize>) -> usize {
+    let inner = match schema {
+        Schema::Array(array) => levels(names, &array.items, known),
+        Schema::Map(map) => levels(names, &map.types, known),
+        Schema::Union(union) => union.variants().iter().map(|it| levels(names, it, known)).max().unwrap_or(0),
+        Schema::Record(record) => record.fields.iter().map(|it| levels(names, &it.schema, known)).max().unwrap_or(0),
+        Schema::Ref { name } if let Some(count) = known.get(name) => *count,
+        Schema::Ref { name } => {
+            known.insert(name, usize::MAX);
+            let count = names.get(name).map_or(usize::MAX, |named| levels(names, named, known));
+            known.insert(name, count);
+            count
+        }
+        _ => 0,
+    };
+    inner.saturating_add(1)
 }
 
 /// The definition of a type that `schema` only names.

@@ -6,11 +6,13 @@ use crate::error::{Result, SchemaError};
 use crate::limits::{NAME_BYTES_MAX, REFERENCES_MAX, SCHEMA_BYTES_MAX, too_large_schema};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use prost_reflect::prost::Message;
-use prost_reflect::prost_types::{DescriptorProto, EnumDescriptorProto, FileDescriptorProto, UninterpretedOption};
+use prost_reflect::prost_types::{
+    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, UninterpretedOption,
+};
 use prost_reflect::{DescriptorPool, Kind, MessageDescriptor};
 
-/// The options that change the encoding or the JSON, or that a schema needs to be valid.
-const NEEDED_OPTIONS: [&str; 3] = ["packed", "map_entry", "allow_alias"];
+/// The options that change the JSON, or that a schema needs to be valid.
+const NEEDED_OPTIONS: [&str; 2] = ["map_entry", "allow_alias"];
 
 struct Importer<'a> {
     documents: &'a Documents,
@@ -120,19 +122,25 @@ fn simplify_file(file: &mut FileDescriptorProto) {
     file.options = None;
     file.service.clear();
     file.extension.retain(|field| !field.extendee().contains("google.protobuf."));
-    file.extension.iter_mut().flat_map(|it| &mut it.options).for_each(|it| keep_needed(&mut it.uninterpreted_option));
+    file.extension.iter_mut().for_each(simplify_field);
     file.enum_type.iter_mut().for_each(simplify_enum);
     file.message_type.iter_mut().for_each(simplify_message);
 }
 
 fn simplify_message(message: &mut DescriptorProto) {
     message.options.iter_mut().for_each(|options| keep_needed(&mut options.uninterpreted_option));
-    let fields = message.field.iter_mut().chain(&mut message.extension);
-    fields.flat_map(|field| &mut field.options).for_each(|options| keep_needed(&mut options.uninterpreted_option));
+    message.field.iter_mut().chain(&mut message.extension).for_each(simplify_field);
     message.oneof_decl.iter_mut().for_each(|oneof| oneof.options = None);
     message.extension_range.iter_mut().for_each(|range| range.options = None);
     message.enum_type.iter_mut().for_each(simplify_enum);
     message.nested_type.iter_mut().for_each(simplify_message);
+}
+
+/// The library decides whether a field is packed before it interprets the options of a text.
+fn simplify_field(field: &mut FieldDescriptorProto) {
+    let Some(options) = &mut field.options else { return };
+    let packed = options.uninterpreted_option.drain(..).find(|option| plain_name(option) == Some("packed"));
+    options.packed = packed.map(|option| option.identifier_value() == "true").or(options.packed);
 }
 
 fn simplify_enum(choice: &mut EnumDescriptorProto) {
@@ -141,8 +149,13 @@ fn simplify_enum(choice: &mut EnumDescriptorProto) {
 }
 
 fn keep_needed(options: &mut Vec<UninterpretedOption>) {
-    options.retain(|option| match &option.name[..] {
-        [name] => !name.is_extension && NEEDED_OPTIONS.contains(&name.name_part.as_str()),
-        _ => false,
-    });
+    options.retain(|option| plain_name(option).is_some_and(|name| NEEDED_OPTIONS.contains(&name)));
+}
+
+/// `None` for a custom option.
+fn plain_name(option: &UninterpretedOption) -> Option<&str> {
+    match &option.name[..] {
+        [name] if !name.is_extension => Some(&name.name_part),
+        _ => None,
+    }
 }

@@ -16,10 +16,13 @@ const ANY_VALUE_FIELD: u32 = 2;
 
 struct Measure {
     memory: usize,
+    levels: usize,
 }
 
-pub fn ensure_within_limits(message: &MessageDescriptor, mut data: &[u8]) -> Result<()> {
-    Measure { memory: 0 }.message(Some(message), &mut data, 1)
+/// Returns the levels of the message, if it is within the limits.
+pub fn measure(message: &MessageDescriptor, mut data: &[u8]) -> Result<usize> {
+    let mut measure = Measure { memory: 0, levels: 0 };
+    measure.message(Some(message), &mut data, 1).map(|()| measure.levels)
 }
 
 impl Measure {
@@ -29,6 +32,7 @@ impl Measure {
             let reason = format!("its messages are nested more deeply than the limit of {MESSAGE_DEPTH_MAX} levels");
             return Err(SchemaError::new(reason));
         }
+        self.levels = self.levels.max(depth);
         self.add(if data.is_empty() { 0 } else { MESSAGE_BYTES })?;
         let any = message.filter(|message| message.full_name() == ANY);
         let mut any_type: &[u8] = &[];

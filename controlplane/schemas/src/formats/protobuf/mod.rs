@@ -4,9 +4,11 @@ mod built_in;
 mod files;
 mod measure;
 
+use super::isolation::with_stack_for;
 use super::json_text::{without_place, write_json};
 use crate::documents::Documents;
 use crate::error::{Result, SchemaError};
+use measure::measure;
 use prost_reflect::prost::Message;
 use prost_reflect::{Cardinality, DynamicMessage, MessageDescriptor, ReflectMessage, SerializeOptions, Value};
 use serde_path_to_error::{Segment, Track};
@@ -49,25 +51,31 @@ impl ProtobufSchema {
 
     pub fn decode(&self, indexes: &[usize], data: &[u8]) -> Result<String> {
         let descriptor = self.message(indexes)?;
-        measure::ensure_within_limits(descriptor, data)?;
-        let message = DynamicMessage::decode(descriptor.clone(), data).map_err(SchemaError::new)?;
-        write_json(|out| message.serialize_with_options(out, &SHOWN))
+        with_stack_for(measure(descriptor, data)?, || {
+            let message = DynamicMessage::decode(descriptor.clone(), data).map_err(SchemaError::new)?;
+            write_json(|out| message.serialize_with_options(out, &SHOWN))
+        })
     }
 
     pub fn encode(&self, indexes: &[usize], json: &str) -> Result<Vec<u8>> {
         let descriptor = self.message(indexes)?;
-        let mut parser = serde_json::Deserializer::from_str(json);
-        let mut track = Track::new();
-        let tracked = serde_path_to_error::Deserializer::new(&mut parser, &mut track);
-        let message = DynamicMessage::deserialize(descriptor.clone(), tracked)
-            .map_err(|error| SchemaError::in_field(&path_of(track), without_place(&error)))?;
-        if let Some(path) = missing_field(&message) {
-            return Err(SchemaError::in_field(&path, "it is required, but missing"));
-        }
-        let data = message.encode_to_vec();
-        measure::ensure_within_limits(descriptor, &data)?;
-        Ok(data)
+        // Each level of JSON has a bracket, and is up to three messages in a `Struct`.
+        with_stack_for(3 * json.matches(['{', '[']).count(), || write(descriptor, json))
     }
+}
+
+fn write(descriptor: &MessageDescriptor, json: &str) -> Result<Vec<u8>> {
+    let mut parser = serde_json::Deserializer::from_str(json);
+    let mut track = Track::new();
+    let tracked = serde_path_to_error::Deserializer::new(&mut parser, &mut track);
+    let message = DynamicMessage::deserialize(descriptor.clone(), tracked)
+        .map_err(|error| SchemaError::in_field(&path_of(track), without_place(&error)))?;
+    if let Some(path) = missing_field(&message) {
+        return Err(SchemaError::in_field(&path, "it is required, but missing"));
+    }
+    let data = message.encode_to_vec();
+    measure(descriptor, &data)?;
+    Ok(data)
 }
 
 fn path_of(track: Track) -> String {
