@@ -28,9 +28,30 @@ pub(crate) struct Documents {
 
 impl Document {
     pub fn json(&self) -> Result<Value> {
-        serde_json::from_str(&self.text)
+        serde_json::from_slice(&without_comments(&self.text))
             .map_err(|error| SchemaError::new(format!("{} is not valid JSON: {error}", self.name)))
     }
+}
+
+/// Avro's parser for Java allows `//` and `/* */`, and many files begin with a licence. Spaces keep the places in errors.
+fn without_comments(text: &str) -> Vec<u8> {
+    let mut json = text.as_bytes().to_vec();
+    let mut is_in_string = false;
+    let mut at = 0;
+    while at < json.len() {
+        let comment = match &json[at..] {
+            [b'/', b'/', ..] if !is_in_string => text[at..].find('\n').unwrap_or(text.len() - at),
+            [b'/', b'*', ..] if !is_in_string => match text[at + 2..].find("*/") {
+                Some(inner) => inner + "/**/".len(),
+                None => break,
+            },
+            _ => 0,
+        };
+        json[at..at + comment].iter_mut().filter(|byte| **byte != b'\n').for_each(|byte| *byte = b' ');
+        is_in_string ^= json[at] == b'"';
+        at += if json[at] == b'\\' { 2 } else { comment.max(1) };
+    }
+    json
 }
 
 impl Documents {

@@ -3,7 +3,7 @@
 //! A `SchemaDecoder` and a `SchemaEncoder` take their schemas from a `SchemaRegistry` or a `SchemaFile`. Threads may
 //! share all of them. A call blocks while it asks the registry. Invariants: the crate opens only the URLs and files that
 //! its caller names, and none that a record or a schema names. No error shows a password or a token. `limits` bounds
-//! the work that a record or a schema can cause. Tests: `tests/`, a fuzz target, and the conformance case `schemas`.
+//! the work that a record or a schema can cause. Tests: `tests/`, a fuzz target, and the conformance case `app/schemas`.
 #![forbid(unsafe_code)]
 
 mod decoder;

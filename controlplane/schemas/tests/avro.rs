@@ -95,6 +95,15 @@ fn references_come_in_any_order_and_may_break_rules_that_registries_allow() {
 }
 
 #[test]
+fn a_file_may_have_comments_and_come_from_windows() {
+    let lines =
+        ["\u{feff}/* A \"licence\" ä", "*/", r#"{"type":"enum","name":"E", // "#, r#""symbols":["a\"//b"]} // end"#];
+    assert_same(&avro(&lines.join("\r\n")), r#""a\"//b""#, b"\0");
+    assert_refused(read(&[("a.avsc", "/*\n*/\n{,")]), "at line 3 column 2");
+    assert_refused(read(&[("a.avsc", r#""int" /*"#)]), "is not valid JSON");
+}
+
+#[test]
 fn a_file_tells_framed_from_bare_or_asks() {
     let decode = |text, framing, bytes: &[u8]| {
         let decoded = SchemaDecoder::of_file(avro(text), framing).decode(RecordPart::Value, bytes, &[])?.unwrap();

@@ -58,12 +58,12 @@ pub(super) fn serializers(context: &mut CaseContext<'_>) -> Result<Value> {
         let facts = |it: &Value| json!([it["key"], it["value"], it["value_schema"]["guid"].is_string()]);
         expect_equal(
             Vec::from_iter(records.iter().map(facts)),
-            [json!(["k1", shown, false]), json!(["k1", shown, true])],
+            [json!(["order-1", shown, false]), json!(["order-1", shown, true])],
         )?;
 
         command(&format!("produce ~{format} --input json")).input(decoded).text()?;
         let message = if format == "protobuf" { "--value-message Order" } else { "" };
-        command(&format!("produce ~{format} --encode --encode-keys --key k1 {message}"))
+        command(&format!("produce ~{format} --encode --encode-keys --key order-1 {message}"))
             .input(shown.to_string())
             .text()?;
     }
@@ -72,7 +72,7 @@ pub(super) fn serializers(context: &mut CaseContext<'_>) -> Result<Value> {
     read.args(["read", url]);
     let read = printed(context, read)?;
     for (format, _, in_python) in orders() {
-        expect_equal(&read[format], &json!(vec![json!(["k1", in_python]); 5]))?;
+        expect_equal(&read[format], &json!(vec![json!(["order-1", in_python]); 5]))?;
     }
     Ok(read)
 }

@@ -102,8 +102,9 @@ def serve() -> None:
 
 def order_class() -> Any:
     pool = descriptor_pool.Default()
+    file_class = message_factory.GetMessageClass(descriptor_pb2.DESCRIPTOR.message_types_by_name["FileDescriptorProto"])
     for text in PROTO_FILES:
-        file = text_format.Parse(text, descriptor_pb2.FileDescriptorProto())
+        file = text_format.Parse(text, file_class())
         for field in (field for message in file.message_type for field in message.field):
             field.label = field.label or field.LABEL_OPTIONAL
         pool.AddSerializedFile(file.SerializeToString())
@@ -122,20 +123,21 @@ def write(registry: SchemaRegistryClient, folder: Path, bootstrap: str, prefix: 
     common = {"id": 2**53 + 1, "customer": {"name": "Zoë", "tier": "GOLD"}, "items": ["tea"]}
     placed = datetime(2026, 5, 1, 14, 30, tzinfo=UTC)
     avro_order = common | {"placed": placed, "total": Decimal("-12.50"), "note": "ring", "code": 7}
-    message = order_class()(**common, placed=placed, total={"currency_code": "EUR", "units": 12})
+    order_type = order_class()
+    message = order_type(**common, placed=placed, total={"currency_code": "EUR", "units": 12})
     producer = Producer({"bootstrap.servers": bootstrap})
     framings = [BY_TOPIC, BY_TOPIC | {"schema.id.serializer": header_schema_id_serializer}]
     # Not every registry has GUIDs.
     for conf in framings if registry.get_latest_version("customer-avsc").guid else framings[:1]:
         serializers: list[tuple[str, Any, Any]] = [
             ("avro", AvroSerializer(registry, avro, conf=conf), avro_order),
-            ("protobuf", ProtobufSerializer(type(message), registry, conf=conf), message),
+            ("protobuf", ProtobufSerializer(order_type, registry, conf=conf), message),
             ("json", JSONSerializer(json_schema, registry, conf=conf), common),
         ]
         key_serializer = AvroSerializer(registry, '"string"', conf=conf)
         for name, serializer, order in serializers:
             headers: Any = []
-            key = key_serializer("k1", SerializationContext(prefix + name, MessageField.KEY, headers))
+            key = key_serializer("order-1", SerializationContext(prefix + name, MessageField.KEY, headers))
             value = serializer(order, SerializationContext(prefix + name, MessageField.VALUE, headers))
             producer.produce(prefix + name, value, key, headers=headers)
     assert producer.flush(PATIENCE_SECONDS) == 0, "the broker has not taken all records"

@@ -138,7 +138,7 @@ impl Reader {
     /// The partitions whose leader has later offsets but sends no records, each with the time for which it has done so.
     /// A broker answers like this while it cannot read its object store. The reader goes on asking.
     pub fn stalls(&self) -> impl Iterator<Item = (&Cursor, Duration)> {
-        self.sources.iter().filter_map(|source| Some((&source.cursor, source.stall_time()?)))
+        self.sources.iter().filter_map(|source| Some((&source.cursor, source.stall_time(self.last_fetch_end)?)))
     }
 
     pub fn take_jumps(&mut self) -> Vec<Jump> {

@@ -84,8 +84,8 @@ impl Source {
         self.stalled_since = is_stalled.then(|| self.stalled_since.unwrap_or_else(Instant::now));
     }
 
-    pub fn stall_time(&self) -> Option<Duration> {
-        self.stalled_since.map(|since| since.elapsed())
+    pub fn stall_time(&self, now: Instant) -> Option<Duration> {
+        self.stalled_since.map(|since| now.saturating_duration_since(since))
     }
 
     /// Returns the error if another attempt is useless, or if attempts have failed for `timeout`.

@@ -30,7 +30,10 @@ impl ProtobufSchema {
 
     /// A name may lack its package, if it is unique without it.
     pub fn indexes(&self, name: Option<&str>) -> Result<Vec<usize>> {
-        let Some(name) = name else { return self.message(&[0]).map(|_| vec![0]) };
+        if self.messages.is_empty() {
+            return Err(SchemaError::new("the schema defines no message; name the file that has one"));
+        }
+        let Some(name) = name else { return Ok(vec![0]) };
         let suffix = format!(".{name}");
         let exact = self.messages.iter().find(|(_, message)| message.full_name() == name);
         let similar: Vec<_> = self.messages.iter().filter(|(_, it)| it.full_name().ends_with(&suffix)).collect();
