@@ -1,7 +1,7 @@
 //! From the bytes of a key or a value to JSON.
 
 use crate::documents::SchemaFormat;
-use crate::error::{Result, SchemaError};
+use crate::error::{Result, SchemaFailure};
 use crate::framing::{Frame, RecordPart, SchemaFraming};
 use crate::registry::{SchemaChoice, SchemaRegistry};
 use crate::schema::{Schema, SchemaFile, SchemaLabel};
@@ -43,7 +43,7 @@ impl SchemaDecoder {
             Source::Registry(registry) => match in_header.or_else(|| Frame::in_prefix(bytes)) {
                 Some(frame) => decode_framed(&registry.find(&frame.schema)?.schema, &frame).map(Some),
                 None if part == RecordPart::Key || is_text(bytes) => Ok(None),
-                None => Err(SchemaError::new(NO_ID)),
+                None => Err(SchemaFailure::new(NO_ID)),
             },
             Source::File(file, framing) => match in_header {
                 Some(frame) => decode_in_file(file, &frame).map(Some),
@@ -61,11 +61,11 @@ fn decode_framed_or_bare(file: &SchemaFile, framing: Option<SchemaFraming>, byte
     let bare = || decode_data(&file.schema, &file.chosen_indexes()?, bytes);
     match (framing, Frame::in_prefix(bytes)) {
         (Some(SchemaFraming::Bare), _) | (None, None) => bare(),
-        (Some(SchemaFraming::Confluent), None) => Err(SchemaError::new(NO_ID)),
+        (Some(SchemaFraming::Confluent), None) => Err(SchemaFailure::new(NO_ID)),
         // Of the three formats, only Avro can begin with the byte 0.
         (None, Some(frame)) if file.schema.format() == SchemaFormat::Avro => {
             match (decode_in_file(file, &frame), bare()) {
-                (Ok(_), Ok(_)) => Err(SchemaError::new(
+                (Ok(_), Ok(_)) => Err(SchemaFailure::new(
                     "it fits the schema with an id and without one; add --framing confluent or --framing bare",
                 )),
                 (Err(_), Ok(bare)) => Ok(bare),

@@ -1,6 +1,6 @@
 //! The text of a schema, and of the schemas that it refers to.
 
-use crate::error::{Result, SchemaError};
+use crate::error::{Result, SchemaFailure};
 use crate::limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX, too_large_schema};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -29,7 +29,7 @@ pub(crate) struct Documents {
 impl Document {
     pub fn json(&self) -> Result<Value> {
         serde_json::from_slice(&without_comments(&self.text))
-            .map_err(|error| SchemaError::new(format!("{} is not valid JSON: {error}", self.name)))
+            .map_err(|error| SchemaFailure::new(format!("{} is not valid JSON: {error}", self.name)))
     }
 }
 

@@ -1,7 +1,7 @@
 //! From JSON to the bytes of a key or a value.
 
 use crate::documents::SchemaFormat;
-use crate::error::{Result, SchemaError};
+use crate::error::{Result, SchemaFailure};
 use crate::framing::{RecordPart, guid_bytes, id_bytes};
 use crate::registry::{SchemaChoice, SchemaRegistry};
 use crate::schema::{Schema, SchemaFile, SchemaLabel};
@@ -28,7 +28,7 @@ impl SchemaEncoder {
         match (choice, found.id) {
             (SchemaChoice::Guid(guid), _) => encoder.header = Some(guid_bytes(guid, &encoder.indexes)?),
             (&SchemaChoice::Id(id), _) | (_, Some(id)) => encoder.prefix = id_bytes(id, &encoder.indexes),
-            (_, None) => return Err(SchemaError::new(format!("the registry gives no id for {choice}"))),
+            (_, None) => return Err(SchemaFailure::new(format!("the registry gives no id for {choice}"))),
         }
         Ok(encoder)
     }
@@ -36,12 +36,12 @@ impl SchemaEncoder {
     /// Writes records like the one that a decoder has given this label.
     pub fn of_label(registry: &SchemaRegistry, label: &SchemaLabel) -> Result<SchemaEncoder> {
         let choice = label.id.map(SchemaChoice::Id).or_else(|| label.guid.clone().map(SchemaChoice::Guid));
-        let choice = choice.ok_or_else(|| SchemaError::new("its schema has no id; name the file of the schema"))?;
+        let choice = choice.ok_or_else(|| SchemaFailure::new("its schema has no id; name the file of the schema"))?;
         let message = label.name.as_deref().filter(|_| label.format == SchemaFormat::Protobuf);
         let encoder = SchemaEncoder::of_registry(registry, &choice, message)?;
         let found = encoder.schema.label(&encoder.indexes)?;
         if found.format != label.format || (label.name.is_some() && found.name != label.name) {
-            return Err(SchemaError::new(format!("{choice} is another schema in this registry; name a subject")));
+            return Err(SchemaFailure::new(format!("{choice} is another schema in this registry; name a subject")));
         }
         Ok(encoder)
     }

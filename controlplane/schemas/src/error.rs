@@ -3,32 +3,32 @@
 /// A reason may quote a record or a schema, which may be large.
 const REASON_BYTES_MAX: usize = 600;
 
-pub(crate) type Result<T> = std::result::Result<T, SchemaError>;
+pub(crate) type Result<T> = std::result::Result<T, SchemaFailure>;
 
 /// The reason in words for the user. It may quote a record, a schema or a registry, so escape it like their text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub struct SchemaError(String);
+pub struct SchemaFailure(String);
 
-impl SchemaError {
-    pub(crate) fn new(reason: impl ToString) -> SchemaError {
+impl SchemaFailure {
+    pub(crate) fn new(reason: impl ToString) -> SchemaFailure {
         let mut reason = reason.to_string();
         if reason.len() > REASON_BYTES_MAX {
             reason.truncate(reason.floor_char_boundary(REASON_BYTES_MAX));
             reason.push_str("...");
         }
-        SchemaError(reason)
+        SchemaFailure(reason)
     }
 
     /// `path` has steps such as `.name` and `[2]`. It is empty for the whole record.
-    pub(crate) fn in_field(path: &str, reason: impl ToString) -> SchemaError {
+    pub(crate) fn in_field(path: &str, reason: impl ToString) -> SchemaFailure {
         match path.strip_prefix('.').unwrap_or(path) {
-            "" => SchemaError::new(reason),
-            path => SchemaError::new(reason).within(format!("the field {path}")),
+            "" => SchemaFailure::new(reason),
+            path => SchemaFailure::new(reason).within(format!("the field {path}")),
         }
     }
 
-    pub(crate) fn within(self, subject: impl AsRef<str>) -> SchemaError {
-        SchemaError::new(format!("{}: {self}", subject.as_ref()))
+    pub(crate) fn within(self, subject: impl AsRef<str>) -> SchemaFailure {
+        SchemaFailure::new(format!("{}: {self}", subject.as_ref()))
     }
 }

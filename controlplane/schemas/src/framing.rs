@@ -3,7 +3,7 @@
 //! The id is the byte 0 and four bytes, or the byte 1 and a GUID. For Protobuf, the indexes of the message follow it.
 //! All this stands before the data, or in a header.
 
-use crate::error::{Result, SchemaError};
+use crate::error::{Result, SchemaFailure};
 use crate::limits::MESSAGE_DEPTH_MAX;
 use crate::registry::SchemaChoice;
 use apache_avro::Uuid;
@@ -65,7 +65,7 @@ impl<'a> Frame<'a> {
             _ => Frame::in_prefix(id),
         };
         let name = part.header_name().escape_ascii();
-        let frame = frame.ok_or_else(|| SchemaError::new(format!("the header {name} has no schema id")))?;
+        let frame = frame.ok_or_else(|| SchemaFailure::new(format!("the header {name} has no schema id")))?;
         Ok(Some(Frame { separate_data: Some(data), ..frame }))
     }
 
@@ -80,7 +80,7 @@ impl<'a> Frame<'a> {
     pub fn content(&self, has_indexes: bool) -> Result<(Vec<usize>, &'a [u8])> {
         let mut rest = self.rest;
         let indexes = if has_indexes { read_indexes(&mut rest) } else { Some(Vec::new()) };
-        let indexes = indexes.ok_or_else(|| SchemaError::new("the indexes of its message are damaged"))?;
+        let indexes = indexes.ok_or_else(|| SchemaFailure::new("the indexes of its message are damaged"))?;
         Ok((indexes, self.separate_data.unwrap_or(rest)))
     }
 }
@@ -100,7 +100,7 @@ pub(crate) fn id_bytes(id: u32, indexes: &[usize]) -> Vec<u8> {
 }
 
 pub(crate) fn guid_bytes(guid: &str, indexes: &[usize]) -> Result<Vec<u8>> {
-    let guid = Uuid::try_parse(guid).map_err(|_| SchemaError::new(format!("{guid} is no GUID")))?;
+    let guid = Uuid::try_parse(guid).map_err(|_| SchemaFailure::new(format!("{guid} is no GUID")))?;
     Ok(with_indexes([&[GUID_MAGIC][..], guid.as_bytes()].concat(), indexes))
 }
 

@@ -19,7 +19,7 @@ mod schema;
 pub use decoder::{DecodedData, SchemaDecoder};
 pub use documents::SchemaFormat;
 pub use encoder::SchemaEncoder;
-pub use error::SchemaError;
+pub use error::SchemaFailure;
 pub use framing::{RecordPart, SchemaFraming};
 pub use registry::{RegistryOptions, SchemaChoice, SchemaRegistry};
 pub use schema::{SchemaFile, SchemaLabel};

@@ -1,6 +1,6 @@
 //! The bounds on records, schemas and registries. The manual's page on schemas lists them.
 
-use crate::error::SchemaError;
+use crate::error::SchemaFailure;
 use std::time::Duration;
 
 /// The levels of objects and lists in the JSON of a record.
@@ -40,19 +40,19 @@ pub const FAILURE_TIME: Duration = Duration::from_secs(30);
 pub const CACHE_ENTRIES_MAX: usize = 10_000;
 pub const CACHE_BYTES_MAX: usize = 32 << 20;
 
-pub fn too_deep() -> SchemaError {
-    SchemaError::new(format!("it is nested more deeply than the limit of {DEPTH_MAX} levels"))
+pub fn too_deep() -> SchemaFailure {
+    SchemaFailure::new(format!("it is nested more deeply than the limit of {DEPTH_MAX} levels"))
 }
 
-pub fn too_much_json() -> SchemaError {
-    SchemaError::new(format!("its JSON exceeds the limit of {} MiB", JSON_BYTES_MAX >> 20))
+pub fn too_much_json() -> SchemaFailure {
+    SchemaFailure::new(format!("its JSON exceeds the limit of {} MiB", JSON_BYTES_MAX >> 20))
 }
 
-pub fn too_much_memory() -> SchemaError {
-    SchemaError::new(format!("its fields would exceed the limit of {} MiB of memory", MEMORY_MAX >> 20))
+pub fn too_much_memory() -> SchemaFailure {
+    SchemaFailure::new(format!("its fields would exceed the limit of {} MiB of memory", MEMORY_MAX >> 20))
 }
 
-pub fn too_large_schema() -> SchemaError {
+pub fn too_large_schema() -> SchemaFailure {
     let size = SCHEMA_BYTES_MAX >> 20;
-    SchemaError::new(format!("with its references, it exceeds the limit of {size} MiB or {REFERENCES_MAX} schemas"))
+    SchemaFailure::new(format!("with its references, it exceeds the limit of {size} MiB or {REFERENCES_MAX} schemas"))
 }

@@ -1,7 +1,7 @@
 //! A parsed schema of any format.
 
 use crate::documents::{Document, Documents, SchemaFormat};
-use crate::error::{Result, SchemaError};
+use crate::error::{Result, SchemaFailure};
 use crate::formats::{AvroSchema, JsonSchema, ProtobufSchema, compact_json, isolated};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -59,7 +59,7 @@ impl Schema {
             (Schema::Protobuf(schema), _) => schema.indexes(message),
             (_, None) => Ok(Vec::new()),
             (_, Some(name)) => {
-                Err(SchemaError::new(format!("only a schema of Protobuf has messages; do not name {name}")))
+                Err(SchemaFailure::new(format!("only a schema of Protobuf has messages; do not name {name}")))
             }
         }
     }
@@ -131,7 +131,7 @@ impl SchemaFile {
 }
 
 fn read_document(path: &Path) -> Result<Document> {
-    let text = settings::read_settings_file("reading the schema", path).map_err(SchemaError::new)?;
+    let text = settings::read_settings_file("reading the schema", path).map_err(SchemaFailure::new)?;
     Ok(Document { name: path.to_string_lossy().into_owned(), text })
 }
 
@@ -145,7 +145,7 @@ fn format_of(path: &Path, document: &Document) -> Result<SchemaFormat> {
             let is_avro = json.is_array() || matches!(json["type"].as_str(), Some("record" | "enum" | "fixed"));
             Ok(if is_avro { SchemaFormat::Avro } else { SchemaFormat::Json })
         }
-        _ => Err(SchemaError::new(format!(
+        _ => Err(SchemaFailure::new(format!(
             "the format of {} is unknown; let its name end with .avsc, .proto or .json",
             document.name
         ))),

@@ -1,6 +1,6 @@
 //! Schemas from texts and from the samples.
 
-use schemas::{RecordPart, SchemaDecoder, SchemaEncoder, SchemaError, SchemaFile, SchemaFraming};
+use schemas::{RecordPart, SchemaDecoder, SchemaEncoder, SchemaFailure, SchemaFile, SchemaFraming};
 use std::path::{Path, PathBuf};
 
 pub const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden");
@@ -15,7 +15,7 @@ pub fn sample(extension: &str, message: Option<&str>) -> SchemaFile {
 }
 
 /// Each file has a name and a text. The first one is the root.
-pub fn read(files: &[(&str, &str)]) -> Result<SchemaFile, SchemaError> {
+pub fn read(files: &[(&str, &str)]) -> Result<SchemaFile, SchemaFailure> {
     let folder = tempfile::tempdir().unwrap();
     let paths: Vec<PathBuf> = files.iter().map(|(name, _)| folder.path().join(name)).collect();
     paths.iter().zip(files).for_each(|(path, (_, text))| std::fs::write(path, text).unwrap());
@@ -27,11 +27,11 @@ pub fn schema(name: &str, text: &str) -> SchemaFile {
     read(&[(name, text)]).unwrap()
 }
 
-pub fn encode(file: &SchemaFile, json: &str) -> Result<Vec<u8>, SchemaError> {
+pub fn encode(file: &SchemaFile, json: &str) -> Result<Vec<u8>, SchemaFailure> {
     SchemaEncoder::of_file(file, None)?.encode(RecordPart::Value, json.as_bytes(), &mut Vec::new())
 }
 
-pub fn decode(file: &SchemaFile, bytes: &[u8]) -> Result<String, SchemaError> {
+pub fn decode(file: &SchemaFile, bytes: &[u8]) -> Result<String, SchemaFailure> {
     let decoder = SchemaDecoder::of_file(file.clone(), Some(SchemaFraming::Bare));
     Ok(decoder.decode(RecordPart::Value, bytes, &[])?.expect("a file always applies").json)
 }
@@ -44,7 +44,7 @@ pub fn assert_same(file: &SchemaFile, json: &str, bytes: &[u8]) {
 }
 
 #[track_caller]
-pub fn assert_refused<T>(result: Result<T, SchemaError>, reason: &str) {
+pub fn assert_refused<T>(result: Result<T, SchemaFailure>, reason: &str) {
     let error = result.err().unwrap_or_else(|| panic!("it is accepted, despite {reason:?}")).to_string();
     assert!(error.contains(reason), "{reason:?} is missing in {error:?}");
 }

@@ -5,7 +5,7 @@ use crate::mock_registry::MockRegistry;
 use base::Secret;
 use client::Properties;
 use client::records::Header;
-use schemas::{RecordPart, RegistryOptions, SchemaChoice, SchemaDecoder, SchemaEncoder, SchemaError, SchemaRegistry};
+use schemas::{RecordPart, RegistryOptions, SchemaChoice, SchemaDecoder, SchemaEncoder, SchemaFailure, SchemaRegistry};
 use serde_json::json;
 use std::net::TcpListener;
 
@@ -20,7 +20,7 @@ fn open(options: &RegistryOptions) -> SchemaRegistry {
 }
 
 /// Decodes the number 1 in Avro with this id.
-fn decode(registry: &SchemaRegistry, id: u8) -> Result<String, SchemaError> {
+fn decode(registry: &SchemaRegistry, id: u8) -> Result<String, SchemaFailure> {
     let decoded = SchemaDecoder::of_registry(registry.clone()).decode(RecordPart::Value, &[0, 0, 0, 0, id, 2], &[])?;
     Ok(decoded.unwrap().json)
 }

@@ -5,7 +5,7 @@ use crate::terminal::to_json;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use client::records::{Header, NewRecord, Record};
-use schemas::{DecodedData, SchemaError, SchemaLabel};
+use schemas::{DecodedData, SchemaFailure, SchemaLabel};
 use serde::de::{Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -16,7 +16,7 @@ use std::fmt;
 const ADVICE: &str = r#"write one object on each line, such as {"key":"k","value":"v"}, or use --input text"#;
 
 /// `None` if no schema applies.
-pub(super) type DecodedPart = Option<Result<DecodedData, SchemaError>>;
+pub(super) type DecodedPart = Option<Result<DecodedData, SchemaFailure>>;
 
 #[derive(Default)]
 pub(super) struct DecodedRecord {

@@ -2,7 +2,7 @@
 
 use crate::error::{CommandError, CommandResult};
 use clap::ValueHint;
-use schemas::{RecordPart, SchemaError, SchemaFile, SchemaFraming};
+use schemas::{RecordPart, SchemaFailure, SchemaFile, SchemaFraming};
 use std::path::PathBuf;
 
 pub(super) const NAME_A_REGISTRY: &str = "add --schema-registry URL, or set POLLUX_SCHEMA_REGISTRY";
@@ -52,10 +52,10 @@ pub(super) fn of_part<T>(part: RecordPart, key: T, value: T) -> T {
     }
 }
 
-pub(super) fn failed(error: SchemaError) -> CommandError {
+pub(super) fn failed(error: SchemaFailure) -> CommandError {
     CommandError::Failed(error.to_string())
 }
 
-pub(super) fn usage(error: SchemaError) -> CommandError {
+pub(super) fn usage(error: SchemaFailure) -> CommandError {
     CommandError::Usage(error.to_string())
 }

@@ -1,6 +1,6 @@
 //! Runs a library on a schema or a deep record from a stranger.
 
-use crate::error::{Result, SchemaError};
+use crate::error::{Result, SchemaFailure};
 use std::thread;
 
 /// The libraries recurse as deeply as a schema is nested. Only the pages that they touch take memory.
@@ -12,10 +12,10 @@ const FLAT_LEVELS_MAX: usize = 32;
 pub fn isolated<T: Send>(work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
     thread::scope(|scope| {
         let thread = thread::Builder::new().name("schema".to_owned()).stack_size(STACK_BYTES).spawn_scoped(scope, work);
-        let thread = thread.map_err(|error| SchemaError::new(format!("cannot start a thread: {error}")))?;
-        thread.join().unwrap_or_else(|cause| match cause.downcast::<SchemaError>() {
+        let thread = thread.map_err(|error| SchemaFailure::new(format!("cannot start a thread: {error}")))?;
+        thread.join().unwrap_or_else(|cause| match cause.downcast::<SchemaFailure>() {
             Ok(error) => Err(*error),
-            Err(_) => Err(SchemaError::new("a library has failed on the schema; report this as a bug")),
+            Err(_) => Err(SchemaFailure::new("a library has failed on the schema; report this as a bug")),
         })
     })
 }
@@ -26,6 +26,6 @@ pub(super) fn with_stack_for<T: Send>(levels: usize, work: impl FnOnce() -> Resu
 }
 
 /// Ends the work of `isolated` with this error, from a callback that has no other way to stop its library.
-pub(super) fn abandon(error: SchemaError) -> ! {
+pub(super) fn abandon(error: SchemaFailure) -> ! {
     std::panic::resume_unwind(Box::new(error))
 }

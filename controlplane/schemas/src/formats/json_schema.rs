@@ -6,7 +6,7 @@
 use super::isolation::{STACK_BYTES, abandon, isolated};
 use super::json_text::json_value;
 use crate::documents::{Document, Documents};
-use crate::error::{Result, SchemaError};
+use crate::error::{Result, SchemaFailure};
 use crate::limits::{
     JSON_PATH_BYTES_MAX, JSON_PATTERNS_MAX, JSON_REFS_MAX, NAME_BYTES_MAX, REFERENCES_MAX, SCHEMA_BYTES_MAX,
     VALIDATION_STEPS_BASE, VALIDATION_STEPS_PER_BYTE, too_large_schema,
@@ -69,7 +69,7 @@ impl JsonSchema {
 
     fn validator(&self) -> Result<&(Schemas, SchemaIndex)> {
         let compile = || isolated(|| compile(&self.documents)).map_err(|error| error.within(&self.documents.root.name));
-        self.validator.get_or_init(compile).as_ref().map_err(SchemaError::clone)
+        self.validator.get_or_init(compile).as_ref().map_err(SchemaFailure::clone)
     }
 }
 
@@ -88,15 +88,15 @@ fn compile(documents: &Documents) -> Result<(Schemas, SchemaIndex)> {
     let mut schemas = Schemas::new();
     match compiler.compile(BASE_URL, &mut schemas) {
         Ok(root) => Ok((schemas, root)),
-        Err(CompileError::LoadUrlError { src, .. }) => Err(SchemaError::new(src)),
+        Err(CompileError::LoadUrlError { src, .. }) => Err(SchemaFailure::new(src)),
         Err(CompileError::ValidationError { src, .. }) => Err(explain(&src).within("it is no valid JSON Schema")),
-        Err(error) => Err(SchemaError::new(format!("{error:#}").replace(BASE_URL, ""))),
+        Err(error) => Err(SchemaFailure::new(format!("{error:#}").replace(BASE_URL, ""))),
     }
 }
 
 fn step(_: &Value) -> std::result::Result<(), Box<dyn Error>> {
     if STEPS_LEFT.get() == 0 || stack_position().abs_diff(STACK_START.get()) > STACK_USE_MAX {
-        abandon(SchemaError::new("its validation exceeds the limit of steps; simplify the references of the schema"));
+        abandon(SchemaFailure::new("its validation exceeds the limit of steps; simplify the references of the schema"));
     }
     STEPS_LEFT.set(STEPS_LEFT.get() - 1);
     Ok(())
@@ -108,7 +108,7 @@ fn stack_position() -> usize {
 }
 
 /// Of all causes, the first one at the deepest field says most.
-fn explain(error: &ValidationError<'_, '_>) -> SchemaError {
+fn explain(error: &ValidationError<'_, '_>) -> SchemaFailure {
     let mut best: Option<&ValidationError<'_, '_>> = None;
     let mut open = vec![error];
     while let Some(cause) = open.pop() {
@@ -123,7 +123,7 @@ fn explain(error: &ValidationError<'_, '_>) -> SchemaError {
         InstanceToken::Prop(name) => format!(".{name}"),
         InstanceToken::Item(index) => format!("[{index}]"),
     });
-    SchemaError::in_field(&steps.collect::<String>(), &best.kind)
+    SchemaFailure::in_field(&steps.collect::<String>(), &best.kind)
 }
 
 /// Serves the documents that are already there, and opens nothing.
@@ -188,7 +188,7 @@ impl Tally {
     fn add_steps(&mut self, json: &mut Value, place: Place, path_length: usize) -> Result<()> {
         self.path_bytes += path_length;
         if self.path_bytes > JSON_PATH_BYTES_MAX {
-            return Err(SchemaError::new(format!("its paths exceed the limit of {} MiB", JSON_PATH_BYTES_MAX >> 20)));
+            return Err(SchemaFailure::new(format!("its paths exceed the limit of {} MiB", JSON_PATH_BYTES_MAX >> 20)));
         }
         let object = match json {
             Value::Array(items) => {
@@ -206,7 +206,7 @@ impl Tally {
         for (key, value) in object {
             match (key.as_str(), &*value) {
                 ("$ref" | "$dynamicRef" | "$recursiveRef", Value::String(_)) if place == Place::Data => {
-                    return Err(SchemaError::new(format!("{key} inside of const or enum is not supported")));
+                    return Err(SchemaFailure::new(format!("{key} inside of const or enum is not supported")));
                 }
                 ("$ref" | "$dynamicRef" | "$recursiveRef", Value::String(_)) => self.refs += 1,
                 ("pattern", Value::String(_)) => self.patterns += 1,

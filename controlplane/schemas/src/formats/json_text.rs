@@ -1,6 +1,6 @@
 //! JSON on one line, within the limits of depth and size.
 
-use crate::error::{Result, SchemaError};
+use crate::error::{Result, SchemaFailure};
 use crate::limits::{DEPTH_MAX, JSON_BYTES_MAX, too_deep, too_much_json};
 use serde::de::IgnoredAny;
 use serde_json::ser::Formatter;
@@ -13,10 +13,10 @@ pub fn compact_json(bytes: &[u8]) -> Result<String> {
     if bytes.len() > JSON_BYTES_MAX {
         return Err(too_much_json());
     }
-    let text = str::from_utf8(bytes).map_err(|_| SchemaError::new("it is no JSON, because it is not UTF-8"))?;
+    let text = str::from_utf8(bytes).map_err(|_| SchemaFailure::new("it is no JSON, because it is not UTF-8"))?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     serde_json::from_str::<IgnoredAny>(text).map_err(|error| {
-        SchemaError::new(format!("it is no JSON: {} at column {}", without_place(&error), error.column()))
+        SchemaFailure::new(format!("it is no JSON: {} at column {}", without_place(&error), error.column()))
     })?;
     let mut compact = String::with_capacity(text.len());
     let mut depth = 0;
@@ -41,7 +41,7 @@ pub fn compact_json(bytes: &[u8]) -> Result<String> {
 
 /// For the result of `compact_json`. It may still have a lone surrogate, or a number that no double holds.
 pub(super) fn json_value(json: &str) -> Result<serde_json::Value> {
-    serde_json::from_str(json).map_err(|error| SchemaError::new(without_place(&error)))
+    serde_json::from_str(json).map_err(|error| SchemaFailure::new(without_place(&error)))
 }
 
 /// The parser sees one record, so its number of the line would mislead.
@@ -53,8 +53,8 @@ pub(super) fn without_place(error: &serde_json::Error) -> String {
 /// Stops `write` as soon as it passes a limit.
 pub(super) fn write_json(write: impl FnOnce(&mut Serializer<'_>) -> serde_json::Result<()>) -> Result<String> {
     let mut out = Bounded(Vec::new());
-    write(&mut Serializer::with_formatter(&mut out, Nesting(0))).map_err(SchemaError::new)?;
-    String::from_utf8(out.0).map_err(SchemaError::new)
+    write(&mut Serializer::with_formatter(&mut out, Nesting(0))).map_err(SchemaFailure::new)?;
+    String::from_utf8(out.0).map_err(SchemaFailure::new)
 }
 
 pub(super) struct Bounded(Vec<u8>);

@@ -1,15 +1,22 @@
 //! Asks one address of a registry for a schema and all its references.
 
+use super::choice::SchemaChoice;
 use super::http::{Endpoint, Failure};
-use super::{Found, SchemaChoice};
 use crate::documents::{Document, Documents, SchemaFormat};
-use crate::error::SchemaError;
+use crate::error::SchemaFailure;
 use crate::limits::{REFERENCES_MAX, REGISTRY_TIMEOUT};
 use crate::schema::Schema;
 use serde::Deserialize;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Instant;
+
+#[derive(Clone)]
+pub(crate) struct Found {
+    pub schema: Arc<Schema>,
+    /// The registry tells it for a subject.
+    pub id: Option<u32>,
+}
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -37,9 +44,9 @@ pub fn fetch(endpoint: &Endpoint, choice: &SchemaChoice) -> Result<(Found, usize
         None | Some("AVRO") => SchemaFormat::Avro,
         Some("PROTOBUF") => SchemaFormat::Protobuf,
         Some("JSON") => SchemaFormat::Json,
-        Some(other) => Err(SchemaError::new(format!("{choice} has the unknown type {other}")))?,
+        Some(other) => Err(SchemaFailure::new(format!("{choice} has the unknown type {other}")))?,
     };
-    let too_large = |error: SchemaError| error.within(choice.to_string());
+    let too_large = |error: SchemaFailure| error.within(choice.to_string());
     let mut documents = Documents::new(Document { name: choice.to_string(), text: root.schema }).map_err(too_large)?;
     let mut wanted = VecDeque::from(root.references.unwrap_or_default());
     while let Some(Reference { name, subject, version }) = wanted.pop_front() {
@@ -66,14 +73,14 @@ fn ask(endpoint: &Endpoint, choice: &SchemaChoice, deadline: Instant) -> Result<
     };
     let body = endpoint.get(&path, choice, deadline)?;
     // The parser's message could quote the answer, which may repeat the credentials.
-    let wrong = |_| SchemaError::new(format!("the answer of {endpoint} for {choice} is no schema; check the URL"));
+    let wrong = |_| SchemaFailure::new(format!("the answer of {endpoint} for {choice} is no schema; check the URL"));
     Ok(serde_json::from_slice(&body).map_err(wrong)?)
 }
 
 /// A schema names the subjects of its references, and must not lead to any other path.
-fn path_segment(name: &str) -> Result<String, SchemaError> {
+fn path_segment(name: &str) -> Result<String, SchemaFailure> {
     if matches!(name, "" | "." | "..") {
-        return Err(SchemaError::new(format!("{name:?} is no valid subject")));
+        return Err(SchemaFailure::new(format!("{name:?} is no valid subject")));
     }
     Ok(form_urlencoded::byte_serialize(name.as_bytes()).collect::<String>().replace('+', "%20"))
 }

@@ -1,7 +1,7 @@
 //! One address of a registry. Errors show its scheme, host and port, and never a login or the body of a response.
 
-use super::SchemaChoice;
-use crate::error::SchemaError;
+use super::choice::SchemaChoice;
+use crate::error::SchemaFailure;
 use crate::limits::{REGISTRY_TIMEOUT, RESPONSE_BYTES_MAX};
 use base::Secret;
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -20,13 +20,13 @@ const ACCEPTED_TYPES: &str = "application/vnd.schemaregistry.v1+json, applicatio
 
 pub enum Failure {
     /// The address does not work now. Another one may.
-    Away(SchemaError),
+    Away(SchemaFailure),
     /// The registry has answered, but not with a schema that can be used.
-    Refused(SchemaError),
+    Refused(SchemaFailure),
 }
 
-impl From<SchemaError> for Failure {
-    fn from(error: SchemaError) -> Failure {
+impl From<SchemaFailure> for Failure {
+    fn from(error: SchemaFailure) -> Failure {
         Failure::Refused(error)
     }
 }
@@ -37,16 +37,16 @@ pub struct Login(Secret<HeaderValue>);
 
 impl Login {
     /// `user_info` is the name, a colon and the password.
-    pub fn basic(user_info: &str) -> Result<Login, SchemaError> {
+    pub fn basic(user_info: &str) -> Result<Login, SchemaFailure> {
         Login::new(&format!("Basic {}", BASE64_STANDARD.encode(user_info)))
     }
 
-    pub fn bearer(token: &str) -> Result<Login, SchemaError> {
+    pub fn bearer(token: &str) -> Result<Login, SchemaFailure> {
         Login::new(&format!("Bearer {}", token.trim()))
     }
 
-    fn new(text: &str) -> Result<Login, SchemaError> {
-        let wrong = |_| SchemaError::new("the token of the schema registry has a control character; remove it");
+    fn new(text: &str) -> Result<Login, SchemaFailure> {
+        let wrong = |_| SchemaFailure::new("the token of the schema registry has a control character; remove it");
         let mut value = HeaderValue::from_str(text).map_err(wrong)?;
         value.set_sensitive(true);
         Ok(Login(Secret::new(value)))
@@ -70,8 +70,8 @@ impl fmt::Display for Endpoint {
 
 impl Endpoint {
     /// A login in the URL counts if there is no other. `tls` has Kafka's properties `ssl.*`.
-    pub fn new(url: &str, login: Option<&Login>, tls: &[(String, String)]) -> Result<Endpoint, SchemaError> {
-        let wrong = || SchemaError::new("write the URL of the schema registry like https://HOST:PORT");
+    pub fn new(url: &str, login: Option<&Login>, tls: &[(String, String)]) -> Result<Endpoint, SchemaFailure> {
+        let wrong = || SchemaFailure::new("write the URL of the schema registry like https://HOST:PORT");
         let (scheme, rest) = url.split_once("://").ok_or_else(wrong)?;
         let scheme = scheme.to_ascii_lowercase();
         // A password may have a slash, so the last @ ends it.
@@ -105,10 +105,10 @@ impl Endpoint {
         let response = request.config().timeout_global(Some(patience)).build().call();
         let response = response.map_err(|error| self.unreachable(&error.into_io(), deadline))?;
         let status = response.status();
-        let answers = |advice| SchemaError::new(format!("{self} answers {status}; {advice}"));
+        let answers = |advice| SchemaFailure::new(format!("{self} answers {status}; {advice}"));
         match status.as_u16() {
             200 => {}
-            404 => Err(SchemaError::new(format!("{self} does not have {choice}")))?,
+            404 => Err(SchemaFailure::new(format!("{self} does not have {choice}")))?,
             300..=399 => Err(Failure::Away(answers("Pollux follows no redirect, so name the final URL")))?,
             401 => Err(Failure::Away(answers("check the user and the password, or the token")))?,
             403 => Err(answers(&format!("ask for the right to read {choice}")))?,
@@ -120,7 +120,7 @@ impl Endpoint {
         reader.read_to_end(&mut body).map_err(|error| self.unreachable(&error, deadline))?;
         if body.len() > RESPONSE_BYTES_MAX {
             let limit = RESPONSE_BYTES_MAX >> 20;
-            Err(SchemaError::new(format!("the answer of {self} for {choice} exceeds the limit of {limit} MiB")))?;
+            Err(SchemaFailure::new(format!("the answer of {self} for {choice} exceeds the limit of {limit} MiB")))?;
         }
         Ok(body)
     }
@@ -131,12 +131,12 @@ impl Endpoint {
             None if Instant::now() >= deadline => format!("no answer within {} s", REGISTRY_TIMEOUT.as_secs()),
             None => format!("{error}; check the URL"),
         };
-        Failure::Away(SchemaError::new(format!("cannot reach {self}: {reason}")))
+        Failure::Away(SchemaFailure::new(format!("cannot reach {self}: {reason}")))
     }
 }
 
-fn tls_connector(properties: &[(String, String)]) -> Result<TlsConnector, SchemaError> {
-    let within = |reason: String| SchemaError::new(reason).within("TLS to the schema registry");
+fn tls_connector(properties: &[(String, String)]) -> Result<TlsConnector, SchemaFailure> {
+    let within = |reason: String| SchemaFailure::new(reason).within("TLS to the schema registry");
     let pairs = properties.iter().cloned().chain([("security.protocol".to_owned(), "SSL".to_owned())]);
     let properties = SecurityProperties::of_client(pairs).map_err(within)?;
     Ok(TlsConnector(ClientTls::new(&properties).map_err(|error| within(error.to_string()))?.config()))

@@ -1,8 +1,8 @@
 //! Where the registry is, and how to log in. An option overrides its variable, and that overrides its property.
 
-use super::SchemaRegistry;
 use super::http::{Endpoint, Login};
-use crate::error::{Result, SchemaError};
+use super::lookup::SchemaRegistry;
+use crate::error::{Result, SchemaFailure};
 use base::Secret;
 use clap::ValueHint;
 use client::{Properties, read_password_file};
@@ -85,7 +85,7 @@ impl RegistryOptions {
     }
 
     fn login(&self, property: &dyn Fn(&str) -> Option<String>) -> Result<Option<Login>> {
-        let read = |path: &PathBuf| read_password_file(path).map(|it| it.expose().clone()).map_err(SchemaError::new);
+        let read = |path: &PathBuf| read_password_file(path).map(|it| it.expose().clone()).map_err(SchemaFailure::new);
         if let Some(path) = &self.schema_registry_token_file {
             return Login::bearer(&read(path)?).map(Some);
         }
@@ -94,11 +94,11 @@ impl RegistryOptions {
             (Some(user), password) => {
                 let advice = format!("set {PASSWORD_VARIABLE}, or add --schema-registry-password-file FILE");
                 let missing =
-                    || SchemaError::new(format!("the user of the schema registry needs a password; {advice}"));
+                    || SchemaFailure::new(format!("the user of the schema registry needs a password; {advice}"));
                 let password = password.or_else(|| variable(PASSWORD_VARIABLE)).ok_or_else(missing)?;
                 Login::basic(&format!("{user}:{password}")).map(Some)
             }
-            (None, Some(_)) => Err(SchemaError::new("--schema-registry-password-file needs --schema-registry-user")),
+            (None, Some(_)) => Err(SchemaFailure::new("--schema-registry-password-file needs --schema-registry-user")),
             (None, None) => {
                 let token = variable(TOKEN_VARIABLE).or_else(|| property("bearer.auth.token"));
                 let basic = || property("basic.auth.user.info").map(|user_info| Login::basic(&user_info));

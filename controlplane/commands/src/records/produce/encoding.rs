@@ -6,7 +6,7 @@ use crate::records::schema_files::{NAME_A_REGISTRY, SchemaFileArgs, failed, of_p
 use bytes::Bytes;
 use client::Properties;
 use client::records::{Header, NewRecord};
-use schemas::{RecordPart, RegistryOptions, SchemaChoice, SchemaEncoder, SchemaError, SchemaFraming, SchemaRegistry};
+use schemas::{RecordPart, RegistryOptions, SchemaChoice, SchemaEncoder, SchemaFailure, SchemaFraming, SchemaRegistry};
 
 #[derive(clap::Args, Debug)]
 #[command(next_help_heading = "Avro, Protobuf and JSON Schema")]
@@ -39,7 +39,7 @@ pub(super) struct Encoders {
     key: Option<SchemaEncoder>,
     value: Option<SchemaEncoder>,
     /// For the schemas that JSON lines name. A mistake in a variable matters only when a line needs the registry.
-    registry: Result<Option<SchemaRegistry>, SchemaError>,
+    registry: Result<Option<SchemaRegistry>, SchemaFailure>,
     is_registry_typed: bool,
 }
 
@@ -128,7 +128,7 @@ impl Encoders {
     }
 
     fn registry(&self, purpose: &str) -> Result<&SchemaRegistry, String> {
-        let registry = self.registry.as_ref().map_err(SchemaError::to_string)?;
+        let registry = self.registry.as_ref().map_err(SchemaFailure::to_string)?;
         registry.as_ref().ok_or_else(|| format!("{purpose} needs a registry; {NAME_A_REGISTRY}"))
     }
 }

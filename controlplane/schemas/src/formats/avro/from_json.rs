@@ -1,8 +1,8 @@
 //! JSON as a value of Avro. It never tries a second branch of a union on the same list or object, so its time is linear.
 
 use super::logical::{TimeType, parse_decimal, show_decimal};
-use super::{DEFAULT, branch_name, definition, is_plain_union};
-use crate::error::{Result, SchemaError};
+use super::types::{DEFAULT, branch_name, definition, is_plain_union};
+use crate::error::{Result, SchemaFailure};
 use crate::limits::{DEPTH_MAX, MEMORY_MAX, too_deep, too_much_memory};
 use apache_avro::schema::{Names, RecordSchema};
 use apache_avro::types::Value;
@@ -47,7 +47,7 @@ impl Conversion<'_> {
                 let (index, content) = self.branch(union.variants(), json)?;
                 Ok(Value::Union(index as u32, Box::new(self.value(&union.variants()[index], content)?)))
             }
-            (schema, _) => self.scalar(schema, json).map_err(|reason| SchemaError::in_field(&self.path, reason)),
+            (schema, _) => self.scalar(schema, json).map_err(|reason| SchemaFailure::in_field(&self.path, reason)),
         }
     }
 
@@ -72,7 +72,7 @@ impl Conversion<'_> {
         if let Some(name) = object.keys().find(|name| !record.lookup.contains_key(*name)) {
             let known: Vec<&str> = record.fields.iter().map(|field| field.name.as_str()).collect();
             let reason = format!("{} has no such field; it has {}", record.name.name(), known.join(", "));
-            return Err(SchemaError::in_field(&format!("{}.{name}", self.path), reason));
+            return Err(SchemaFailure::in_field(&format!("{}.{name}", self.path), reason));
         }
         let was_in_default = self.is_in_default;
         let mut values = Vec::new();
@@ -80,7 +80,7 @@ impl Conversion<'_> {
             let step = format!(".{}", field.name);
             let given = object.get(&field.name);
             let Some(json) = given.or_else(|| field.custom_attributes.get(DEFAULT)) else {
-                return Err(SchemaError::in_field(
+                return Err(SchemaFailure::in_field(
                     &format!("{}{step}", self.path),
                     "it is missing, and has no default",
                 ));
@@ -108,7 +108,7 @@ impl Conversion<'_> {
             (_, None) => {
                 let names: Vec<String> = branches.iter().map(branch_name).collect();
                 let reason = format!(r#"{} fits none of {}; write {{"TYPE":VALUE}}"#, shown(json), names.join(", "));
-                Err(SchemaError::in_field(&self.path, reason))
+                Err(SchemaFailure::in_field(&self.path, reason))
             }
         }
     }

@@ -4,24 +4,22 @@ mod from_json;
 mod logical;
 mod parsing;
 mod to_json;
+mod types;
 
 use super::isolation::with_stack_for;
 use super::json_text::{json_value, write_json};
 use crate::documents::Documents;
-use crate::error::{Result, SchemaError};
+use crate::error::{Result, SchemaFailure};
 use crate::limits::{too_deep, too_much_memory};
 use apache_avro::Schema;
 use apache_avro::error::Details;
 use apache_avro::reader::datum::GenericDatumReader;
-use apache_avro::schema::{Name, Names, ResolvedSchema};
+use apache_avro::schema::{Names, ResolvedSchema};
 use apache_avro::writer::datum::GenericDatumWriter;
 use serde::Serialize;
 use std::collections::HashMap;
 use std::error::Error;
 use std::io;
-
-/// Under this attribute, a field keeps its default.
-const DEFAULT: &str = "pollux.default";
 
 pub struct AvroSchema {
     /// Each comes after those that it needs.
@@ -39,7 +37,7 @@ impl AvroSchema {
         let resolved = schema.resolved().map_err(|error| error.within(&documents.root.name))?;
         let names = resolved.get_names().iter().map(|(name, named)| (name.clone(), (*named).clone())).collect();
         schema.names = names;
-        schema.levels = levels(&schema.names, &schema.root, &mut HashMap::new());
+        schema.levels = types::levels(&schema.names, &schema.root, &mut HashMap::new());
         Ok(schema)
     }
 
@@ -67,7 +65,7 @@ impl AvroSchema {
         let reader = GenericDatumReader::builder(&self.root).resolved_writer_schemata(self.resolved()?).build();
         let value = reader.and_then(|reader| reader.read_value(&mut data)).map_err(explain)?;
         if !data.is_empty() {
-            return Err(SchemaError::new(format!("it has bytes after its last field ({})", data.len())));
+            return Err(SchemaFailure::new(format!("it has bytes after its last field ({})", data.len())));
         }
         write_json(|out| to_json::Shown::new(&self.names, &self.root, &value).serialize(out))
     }
@@ -79,62 +77,14 @@ impl AvroSchema {
     }
 }
 
-fn explain(error: apache_avro::Error) -> SchemaError {
+fn explain(error: apache_avro::Error) -> SchemaFailure {
     let cause = error.details().source().and_then(|cause| cause.downcast_ref::<io::Error>());
     match error.details() {
         Details::MemoryAllocation { .. } | Details::IntegerOverflow => too_much_memory(),
         Details::DecodeRecursionLimit { .. } => too_deep(),
         _ if cause.is_some_and(|cause| cause.kind() == io::ErrorKind::UnexpectedEof) => {
-            SchemaError::new("it ends before its last field")
+            SchemaFailure::new("it ends before its last field")
         }
-        details => SchemaError::new(details),
+        details => SchemaFailure::new(details),
     }
-}
-
-/// `usize::MAX` for a type that contains itself. `known` has the levels of each name that was met.
-fn levels<'a>(names: &'a Names, schema: &'a Schema, known: &mut HashMap<&'a Name, usize>) -> usize {
-    let inner = match schema {
-        Schema::Array(array) => levels(names, &array.items, known),
-        Schema::Map(map) => levels(names, &map.types, known),
-        Schema::Union(union) => union.variants().iter().map(|it| levels(names, it, known)).max().unwrap_or(0),
-        Schema::Record(record) => record.fields.iter().map(|it| levels(names, &it.schema, known)).max().unwrap_or(0),
-        Schema::Ref { name } if let Some(count) = known.get(name) => *count,
-        Schema::Ref { name } => {
-            known.insert(name, usize::MAX);
-            let count = names.get(name).map_or(usize::MAX, |named| levels(names, named, known));
-            known.insert(name, count);
-            count
-        }
-        _ => 0,
-    };
-    inner.saturating_add(1)
-}
-
-/// The definition of a type that `schema` only names.
-fn definition<'a>(names: &'a Names, schema: &'a Schema) -> &'a Schema {
-    if let Schema::Ref { name } = schema { names.get(name).unwrap_or(schema) } else { schema }
-}
-
-/// The name of a branch of a union in Avro's JSON encoding.
-fn branch_name(schema: &Schema) -> String {
-    let name = match schema {
-        _ if let Some(name) = schema.name() => return name.fullname(None),
-        Schema::Null => "null",
-        Schema::Boolean => "boolean",
-        Schema::Int | Schema::Date | Schema::TimeMillis => "int",
-        Schema::Float => "float",
-        Schema::Double => "double",
-        Schema::Bytes | Schema::Decimal(_) => "bytes",
-        Schema::String => "string",
-        Schema::Array(_) => "array",
-        Schema::Map(_) => "map",
-        // The other logical types that `parsing` keeps are all times.
-        _ => "long",
-    };
-    name.to_owned()
-}
-
-/// Whether the JSON of a value shows its branch, because the union has only one besides null.
-fn is_plain_union(branches: &[Schema]) -> bool {
-    branches.iter().filter(|branch| !matches!(branch, Schema::Null)).nth(1).is_none()
 }

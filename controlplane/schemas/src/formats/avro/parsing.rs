@@ -3,9 +3,9 @@
 //! Registries hold schemas with wrong defaults, and with names such as `my-app.Order`, which the library would refuse.
 //! So it gets only what decides the encoding. That also spares it the copy of a type that it makes for each alias.
 
-use super::DEFAULT;
+use super::types::DEFAULT;
 use crate::documents::Documents;
-use crate::error::{Result, SchemaError};
+use crate::error::{Result, SchemaFailure};
 use crate::limits::{DEPTH_MAX, MEMORY_MAX, NAME_BYTES_MAX};
 use apache_avro::error::Details;
 use apache_avro::validator::{
@@ -53,12 +53,12 @@ pub fn parse(documents: &Documents) -> Result<(Vec<Schema>, Schema)> {
     Ok((schemas, root))
 }
 
-fn explain(details: &Details) -> SchemaError {
+fn explain(details: &Details) -> SchemaFailure {
     match details {
         Details::ParsePrimitive(name) => {
-            SchemaError::new(format!("neither it nor one of its references defines the type {name}"))
+            SchemaFailure::new(format!("neither it nor one of its references defines the type {name}"))
         }
-        _ => SchemaError::new(details),
+        _ => SchemaFailure::new(details),
     }
 }
 

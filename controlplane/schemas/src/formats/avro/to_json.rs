@@ -1,7 +1,7 @@
 //! A value of Avro as JSON for people. `from_json` reads all of it back.
 
 use super::logical::{TimeType, show_decimal};
-use super::{branch_name, definition, is_plain_union};
+use super::types::{branch_name, definition, is_plain_union};
 use apache_avro::Schema;
 use apache_avro::schema::Names;
 use apache_avro::types::Value;

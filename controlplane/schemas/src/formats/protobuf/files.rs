@@ -2,7 +2,7 @@
 
 use super::built_in;
 use crate::documents::{Document, Documents};
-use crate::error::{Result, SchemaError};
+use crate::error::{Result, SchemaFailure};
 use crate::limits::{NAME_BYTES_MAX, REFERENCES_MAX, SCHEMA_BYTES_MAX, too_large_schema};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use prost_reflect::prost::Message;
@@ -35,7 +35,7 @@ pub fn root_messages(documents: &Documents) -> Result<Vec<(Vec<usize>, MessageDe
     list_messages(&file.message_type, file.package(), &[], is_text, &mut names);
     importer.add(&root.name, file)?;
     if let Some(entry) = importer.pool.all_messages().find(|it| it.is_map_entry() && !is_valid_map_entry(it)) {
-        return Err(SchemaError::new(format!("{}: {} is no valid entry of a map", root.name, entry.full_name())));
+        return Err(SchemaFailure::new(format!("{}: {} is no valid entry of a map", root.name, entry.full_name())));
     }
     let found = |(indexes, name): (Vec<usize>, String)| Some((indexes, importer.pool.get_message_by_name(&name)?));
     Ok(names.into_iter().filter_map(found).collect())
@@ -49,8 +49,8 @@ impl Importer<'_> {
         file.name = Some(name.to_owned());
         simplify_file(&mut file);
         self.pool.add_file_descriptor_proto(file).map_err(|error| match error.line() {
-            Some(line) => SchemaError::new(format!("{name}:{}: {error}", line + 1)),
-            None => SchemaError::new(format!("{name}: {error}")),
+            Some(line) => SchemaFailure::new(format!("{name}:{}: {error}", line + 1)),
+            None => SchemaFailure::new(format!("{name}: {error}")),
         })
     }
 
@@ -59,11 +59,11 @@ impl Importer<'_> {
             return Ok(());
         }
         if self.open.iter().any(|open| open == name) {
-            return Err(SchemaError::new(format!("{name} imports itself through {importer}")));
+            return Err(SchemaFailure::new(format!("{name} imports itself through {importer}")));
         }
         let built_in = built_in::source(name).map(|text| Document { name: name.to_owned(), text });
         let document = self.documents.named(name).or(built_in.as_ref()).or_else(|| self.documents.nearest(name));
-        let missing = || SchemaError::new(format!("{importer} imports {name}, which is not among its references"));
+        let missing = || SchemaFailure::new(format!("{importer} imports {name}, which is not among its references"));
         let document = document.ok_or_else(missing)?;
         self.parsed_files += 1;
         self.parsed_bytes += document.text.len();
@@ -81,10 +81,12 @@ fn parse(document: &Document) -> Result<(FileDescriptorProto, bool)> {
     let is_text = descriptor.is_none();
     let file = descriptor.map_or_else(|| protox_parse::parse(name, text), Ok).map_err(|error| {
         let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or(text);
-        SchemaError::new(format!("{name}:{}: {error}", before.matches('\n').count() + 1))
+        SchemaFailure::new(format!("{name}:{}: {error}", before.matches('\n').count() + 1))
     })?;
     if file.package().len() + longest_name(&file.message_type) > NAME_BYTES_MAX {
-        return Err(SchemaError::new(format!("{name}: a message's name exceeds the limit of {NAME_BYTES_MAX} bytes")));
+        return Err(SchemaFailure::new(format!(
+            "{name}: a message's name exceeds the limit of {NAME_BYTES_MAX} bytes"
+        )));
     }
     Ok((file, is_text))
 }

@@ -2,7 +2,7 @@
 //!
 //! The library has no limit on memory, and its limit on depth begins anew in each `Any`.
 
-use crate::error::{Result, SchemaError};
+use crate::error::{Result, SchemaFailure};
 use crate::limits::{MEMORY_MAX, MESSAGE_DEPTH_MAX, too_much_memory};
 use prost_reflect::prost::encoding::{WireType, decode_key, decode_varint};
 use prost_reflect::{Kind, MessageDescriptor, Value};
@@ -30,7 +30,7 @@ impl Measure {
     fn message(&mut self, message: Option<&MessageDescriptor>, data: &mut &[u8], depth: usize) -> Result<()> {
         if depth > MESSAGE_DEPTH_MAX {
             let reason = format!("its messages are nested more deeply than the limit of {MESSAGE_DEPTH_MAX} levels");
-            return Err(SchemaError::new(reason));
+            return Err(SchemaFailure::new(reason));
         }
         self.levels = self.levels.max(depth);
         self.add(if data.is_empty() { 0 } else { MESSAGE_BYTES })?;
@@ -38,17 +38,17 @@ impl Measure {
         let mut any_type: &[u8] = &[];
         let mut any_value: &[u8] = &[];
         while !data.is_empty() {
-            let (number, wire_type) = decode_key(data).map_err(SchemaError::new)?;
+            let (number, wire_type) = decode_key(data).map_err(SchemaFailure::new)?;
             let kind = message.and_then(|message| kind_of(message, number));
             self.add(VALUE_BYTES)?;
             match wire_type {
-                WireType::Varint => drop(decode_varint(data).map_err(SchemaError::new)?),
+                WireType::Varint => drop(decode_varint(data).map_err(SchemaFailure::new)?),
                 WireType::ThirtyTwoBit => drop(take(data, 4)?),
                 WireType::SixtyFourBit => drop(take(data, 8)?),
                 WireType::StartGroup => self.message(kind.as_ref().and_then(Kind::as_message), data, depth + 1)?,
                 WireType::EndGroup => break,
                 WireType::LengthDelimited => {
-                    let length = decode_varint(data).map_err(SchemaError::new)?;
+                    let length = decode_varint(data).map_err(SchemaFailure::new)?;
                     let content = take(data, length)?;
                     self.content(kind, content, depth)?;
                     match number {
@@ -63,7 +63,8 @@ impl Measure {
         let url = String::from_utf8_lossy(any_type);
         let name = url.rsplit('/').next().unwrap_or_default();
         let inner = any.parent_pool().get_message_by_name(name);
-        let inner = inner.ok_or_else(|| SchemaError::new(format!("an Any holds {name:?}, which the schema lacks")))?;
+        let inner =
+            inner.ok_or_else(|| SchemaFailure::new(format!("an Any holds {name:?}, which the schema lacks")))?;
         self.add(any_value.len())?;
         self.message(Some(&inner), &mut any_value, depth + 1)
     }
@@ -91,5 +92,5 @@ fn kind_of(message: &MessageDescriptor, number: u32) -> Option<Kind> {
 
 fn take<'a>(data: &mut &'a [u8], length: u64) -> Result<&'a [u8]> {
     let taken = usize::try_from(length).ok().and_then(|length| data.split_off(..length));
-    taken.ok_or_else(|| SchemaError::new("it ends inside of a field"))
+    taken.ok_or_else(|| SchemaFailure::new("it ends inside of a field"))
 }

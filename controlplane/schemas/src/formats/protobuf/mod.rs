@@ -7,7 +7,7 @@ mod measure;
 use super::isolation::with_stack_for;
 use super::json_text::{without_place, write_json};
 use crate::documents::Documents;
-use crate::error::{Result, SchemaError};
+use crate::error::{Result, SchemaFailure};
 use measure::measure;
 use prost_reflect::prost::Message;
 use prost_reflect::{Cardinality, DynamicMessage, MessageDescriptor, ReflectMessage, SerializeOptions, Value};
@@ -31,7 +31,7 @@ impl ProtobufSchema {
     /// A name may lack its package, if it is unique without it.
     pub fn indexes(&self, name: Option<&str>) -> Result<Vec<usize>> {
         if self.messages.is_empty() {
-            return Err(SchemaError::new("the schema defines no message; name the file that has one"));
+            return Err(SchemaFailure::new("the schema defines no message; name the file that has one"));
         }
         let Some(name) = name else { return Ok(vec![0]) };
         let suffix = format!(".{name}");
@@ -41,21 +41,21 @@ impl ProtobufSchema {
             (Some((indexes, _)), _) | (None, &[(indexes, _)]) => Ok(indexes.clone()),
             _ => {
                 let known: Vec<&str> = self.messages.iter().map(|(_, message)| message.full_name()).collect();
-                Err(SchemaError::new(format!("{name} names no single message; choose one of {}", known.join(", "))))
+                Err(SchemaFailure::new(format!("{name} names no single message; choose one of {}", known.join(", "))))
             }
         }
     }
 
     pub fn message(&self, indexes: &[usize]) -> Result<&MessageDescriptor> {
         let found = self.messages.binary_search_by(|(known, _)| known[..].cmp(indexes));
-        let found = found.map_err(|_| SchemaError::new(format!("the schema has no message at {indexes:?}")))?;
+        let found = found.map_err(|_| SchemaFailure::new(format!("the schema has no message at {indexes:?}")))?;
         Ok(&self.messages[found].1)
     }
 
     pub fn decode(&self, indexes: &[usize], data: &[u8]) -> Result<String> {
         let descriptor = self.message(indexes)?;
         with_stack_for(measure(descriptor, data)?, || {
-            let message = DynamicMessage::decode(descriptor.clone(), data).map_err(SchemaError::new)?;
+            let message = DynamicMessage::decode(descriptor.clone(), data).map_err(SchemaFailure::new)?;
             write_json(|out| message.serialize_with_options(out, &SHOWN))
         })
     }
@@ -72,9 +72,9 @@ fn write(descriptor: &MessageDescriptor, json: &str) -> Result<Vec<u8>> {
     let mut track = Track::new();
     let tracked = serde_path_to_error::Deserializer::new(&mut parser, &mut track);
     let message = DynamicMessage::deserialize(descriptor.clone(), tracked)
-        .map_err(|error| SchemaError::in_field(&path_of(track), without_place(&error)))?;
+        .map_err(|error| SchemaFailure::in_field(&path_of(track), without_place(&error)))?;
     if let Some(path) = missing_field(&message) {
-        return Err(SchemaError::in_field(&path, "it is required, but missing"));
+        return Err(SchemaFailure::in_field(&path, "it is required, but missing"));
     }
     let data = message.encode_to_vec();
     measure(descriptor, &data)?;
