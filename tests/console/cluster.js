@@ -54,16 +54,12 @@ export class Cluster {
     ].map((property) => `--command-property=${property}`);
   }
 
-  /** @returns {Promise<string>} The address of a further console, which outlives the nodes. */
-  async separateConsole() {
-    const ready = await this.#serve([
-      "console",
-      "-b",
-      this.#bootstrap,
-      "--listen=127.0.0.1:0",
-      "--timeout=2s",
-      "--json",
-    ]);
+  /**
+   * @param {string[]} options
+   * @returns {Promise<string>} The address of a further console, which outlives the nodes.
+   */
+  async separateConsole(...options) {
+    const ready = await this.#serve(["console", "-b", this.#bootstrap, "--listen=127.0.0.1:0", "--json", ...options]);
     return ready.console;
   }
 

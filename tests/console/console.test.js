@@ -56,7 +56,7 @@ scenario("a user creates a topic, sends a record, finds it, and changes a settin
   await user.sees("No topics");
   await user.submit("Create topic", { Name: "bad name", Partitions: "3" });
   await shows(user.find("dialog").getByRole("alert"), "bad name");
-  await user.fill({ Name: "orders", "Settings, one on each line (optional)": "retention.ms=7200000" });
+  await user.fill({ Name: "orders", "Settings, one on each line (optional)": "retention.ms=2h" });
   await user.press("Create");
   await user.sees("3 partitions");
   await user.sees("No records");
@@ -81,7 +81,7 @@ scenario("a user creates a topic, sends a record, finds it, and changes a settin
   await user.find("link", "Settings").click();
   await user.find("checkbox", "Hide defaults").check();
   await shows(rows, "7200000 (2 h)");
-  await user.submit("Change retention.ms", { Value: "3600000" });
+  await user.submit("Change retention.ms", { Value: "1h" });
   await shows(rows, "3600000 (1 h)");
   await user.press("Change retention.ms");
   await page.getByLabel("Restore the default").check();
@@ -108,8 +108,13 @@ scenario("the browser seeks by offset and time, and keeps a bounded number of re
   await user.press("Read on");
   await user.sees("123 records · oldest first · reached the end");
   const local = await page.evaluate((time) => new Date(time).toLocaleString("sv"), later);
-  await user.fill({ "Read from": "A time", "Local time": local.replace(" ", "T").replace(/:00$/, "") });
+  await user.fill({ "Read from": "A time", Time: local });
   await user.press("Apply");
+  await shows(rows.first(), "record 450.");
+  await user.fill({ Time: "7d ago" });
+  await user.press("Apply");
+  await shows(rows.first(), "record 0.");
+  await user.open(cluster, `topics/long?from=time&time=${later}`);
   await shows(rows.first(), "record 450.");
 
   await user.find("link", "Records").click();
@@ -279,6 +284,8 @@ scenario("a user without rights sees and changes nothing", async () => {
   await secured.run("pollux", ["acl", "create", "guest", ...rights]);
   await user.open(secured, "topics/salaries");
   await refused("Send record", { Value: "forged" });
+  await refused("Export", {});
+  await refused("Delete", { "Type the name of the topic": "salaries" });
   await user.sees(refusal);
   await user.find("link", "Settings").click();
   await refused("Change retention.ms", { Value: "987654321" });
@@ -323,10 +330,137 @@ scenario("a tiered topic shows its remote size to those who may read it", async 
   await user.find("heading", "Log in").waitFor();
 });
 
+scenario("a user exports records, and resends them with their exact bytes", async () => {
+  const long = `failed ${MARKUP} ${"x".repeat(20_000)}`;
+  await cluster.createTopic("dead-letters", ["fine", long, "failed too"]);
+  await cluster.createTopic("retries");
+  await user.open(cluster, "topics/dead-letters?from=start&filter=failed");
+  await user.sees("2 records");
+  await user.submit("Export", { "Read from": "A time", Time: "soon" });
+  await shows(user.find("dialog").getByRole("alert"), "7d ago");
+  await user.assertAccessible();
+  await user.fill({ Time: "1d ago" });
+  const [download] = await Promise.all([page.waitForEvent("download"), user.press("Download")]);
+  assert.equal(download.suggestedFilename(), "dead-letters.jsonl");
+  await cluster.run("pollux", ["produce", "retries", "--input=json", `--file=${await download.path()}`]);
+
+  await user.submit("Resend listed", { "To the topic": "retries" });
+  await user.sees("Sent 2 records to retries.");
+  await rows.first().click();
+  await user.submit("Resend", { "To the topic": "retries" });
+  await user.sees("partition 0 of retries, at offset 4");
+  const stored = await cluster.run("kcat", ["-C", "-t", "retries", "-e"]);
+  assert.equal(stored, `${[long, "failed too", long, "failed too", long].join("\n")}\n`);
+});
+
+scenario("a console without a login names the option for destructive actions, and can be read-only", async () => {
+  await cluster.createTopic("guarded", ["safe"]);
+  await cluster.consume("guarded", "watchers", 1);
+  await user.open(cluster, "topics/guarded");
+  await user.press("Delete");
+  await shows(user.find("dialog"), "start it with --console-allow-destructive");
+  await user.press("Close");
+  await user.find("link", "ACLs").click();
+  await user.sees("ACLs need the authorizer");
+
+  const watching = { url: await cluster.separateConsole("--read-only") };
+  const pages = {
+    topics: "guarded",
+    "topics/guarded?record=0-0": "Download",
+    "topics/guarded?tab=settings": "retention.ms",
+    "groups/watchers": "End offset",
+    users: "No users",
+  };
+  for (const [route, text] of Object.entries(pages)) {
+    await user.open(watching, route);
+    await user.sees(text);
+    await user.sees("Read-only console");
+    assert.equal(await page.getByRole("button", { name: /^(Create|Send|Resend|Trim|Delete|Change|Move)/ }).count(), 0);
+  }
+  await user.assertAccessible();
+});
+
+scenario("an administrator trims and deletes a topic, after seeing what is lost", async () => {
+  await secured.createTopic("doomed", numbered(30));
+  await user.open(secured, "topics/doomed?tab=settings");
+  await user.logIn("admin");
+  await user.submit("Change leader.replication.throttled.replicas", { Value: MARKUP });
+  await shows(user.find("dialog").getByRole("alert"), /img src=x/);
+  await user.press("Cancel");
+  await user.find("link", "Records").click();
+  await shows(rows, "record 0.");
+  await user.submit("Trim", {});
+  await user.sees("nothing to delete");
+  await user.fill({ "Delete the records before": "An offset", Offset: "end-10" });
+  await user.press("Preview");
+  await user.sees("This deletes up to 20 records in 1 partition.");
+  await user.assertAccessible();
+  await user.press("Delete the records");
+  await user.sees("10 records · newest first");
+
+  await user.submit("Delete", { "Type the name of the topic": "dommed" });
+  await user.sees("That is not the name");
+  await user.sees("This deletes 1 partition with up to 10 records");
+  await user.fill({ "Type the name of the topic": "doomed" });
+  await user.press("Delete the topic");
+  await user.sees("Deleted the topic doomed.");
+  assert.doesNotMatch(await secured.run("pollux", ["topic", "list"]), /doomed/);
+  assert.equal(await page.evaluate("window.ran"), undefined);
+  await user.press("Log out");
+  await user.find("heading", "Log in").waitFor();
+});
+
+scenario("an administrator manages a user and ACLs, whose names have markup", async () => {
+  await user.open(secured, "users");
+  await user.logIn("admin");
+  await user.submit("Create user", { Name: MARKUP, Password: "first", "The same again": "frist" });
+  await user.sees("The two passwords differ");
+  await user.fill({ "The same again": "first" });
+  await user.press("Create");
+  await shows(rows.filter({ hasText: MARKUP }), /SCRAM-SHA-256\s*SCRAM-SHA-512/);
+  await user.submit(`Change password of ${MARKUP}`, { Password: "second", "The same again": "second" });
+  await user.sees("Changed the password");
+  await user.assertAccessible();
+
+  await user.find("link", `ACLs of ${MARKUP}`).click();
+  await user.submit("Create ACLs", { Principal: MARKUP, Access: "Consume", Topic: "*", Group: `<b>${MARKUP}` });
+  await user.sees("Created 3 ACLs.");
+  await user.press("Create ACLs");
+  await user.fill({ Principal: MARKUP, Access: "Deny operations", Resource: "Cluster" });
+  await user.find("checkbox", "Alter configs").check();
+  await user.assertAccessible();
+  await user.press("Create");
+  await shows(rows, /Deny\s*Alter configs\s*Cluster/);
+  await user.assertAccessible();
+  await rows
+    .filter({ hasText: `<b>${MARKUP}` })
+    .getByRole("button")
+    .click();
+  await shows(user.find("dialog"), `<b>${MARKUP}`);
+  assert.equal(await page.locator(":is(main, dialog) :is(img, script, b)").count(), 0);
+  await user.press("Delete the ACL");
+  await user.sees("Deleted the ACL.");
+  /** @type {{ operation: string }[]} */
+  const left = JSON.parse(await secured.run("pollux", ["acl", "list", MARKUP, "--json"]));
+  assert.equal(left.map((acl) => acl.operation).join(), "read,describe,alter-configs");
+
+  await user.press("Log out");
+  await user.logIn(MARKUP, "second");
+  await user.sees("No access");
+  await user.press("Log out");
+  await user.logIn("admin");
+  await user.find("link", "Users").click();
+  await user.submit(`Delete ${MARKUP}`, {});
+  await gone(rows.filter({ hasText: MARKUP }));
+  assert.equal(await page.evaluate("window.ran"), undefined);
+  await user.press("Log out");
+  await user.find("heading", "Log in").waitFor();
+});
+
 // This test stops `cluster`, so later tests have only `secured`.
 scenario("a page keeps its data, and says so, while the console or the cluster is away", async () => {
   await cluster.createTopic("lasting");
-  await user.open({ url: await cluster.separateConsole() }, "topics");
+  await user.open({ url: await cluster.separateConsole("--timeout=2s") }, "topics");
   await shows(rows, "lasting");
   await page.route("**/api/**", (route) => route.abort());
   await user.find("searchbox").fill("l");

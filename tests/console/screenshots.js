@@ -85,6 +85,40 @@ async function shootSecured() {
   await shoot("no-rights");
   await user.open(secured, "topics");
   await shoot("empty");
+  await user.press("Log out");
+  await shootAdministration();
+}
+
+async function shootAdministration() {
+  await secured.createTopic("orders", Array(240).fill('{"status":"paid"}'), 1);
+  for (const grant of [
+    "shop --producer --topic=orders",
+    "billing --consumer --topic=orders --group=billing- --prefixed",
+    "guest --deny --operation=alter --cluster --host=192.0.2.7",
+  ]) {
+    await secured.run("pollux", ["acl", "create", ...grant.split(" ")]);
+  }
+  await user.logIn("admin");
+  await user.open(secured, "topics/orders?from=start&record=0-2");
+  await shootDialog("Resend");
+  await shootDialog("Export");
+  await shootDialog("Delete");
+  await user.submit("Trim", { "Delete the records before": "An offset", Offset: "200" });
+  await user.find("button", "Delete the records").waitFor();
+  await shoot("trim");
+  await user.open(secured, "users");
+  await shoot("users");
+  await shootDialog("Create user");
+  await user.open(secured, "acls");
+  await shoot("acls");
+  await shootDialog("Delete deny User:guest alter cluster kafka-cluster");
+  await user.press("Create ACLs");
+  await user.fill({ Access: "Allow operations" });
+  await shoot("create-acls");
+  await user.open({ url: await secured.separateConsole("--read-only") }, "topics/orders?record=0-238");
+  await user.logIn("admin");
+  await user.rows.first().waitFor();
+  await shoot("read-only");
 }
 
 try {

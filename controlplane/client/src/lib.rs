@@ -16,6 +16,7 @@ mod position;
 pub mod records;
 mod transactions;
 
+pub use admin::acl_selection::{AclMistake, AclSelection, CLUSTER_ACL_NAME, parse_principal, parse_token_owner};
 pub use admin::acls::{Acl, AclAction, Pattern, Permission, ResourceType, add_acls, list_acls, remove_acls};
 pub use admin::auto_creation::auto_create_topic;
 pub use admin::drives::{DriveList, IncomingReplica, NodeDrive, NodeDriveState, list_drives};
@@ -32,6 +33,7 @@ pub use admin::topic_changes::{
     CreatedTopic, Effect, NewTopic, create_topic, raise_partition_count, remove_topic, trim_partitions, validate_topic,
 };
 pub use admin::topics::{PartitionDescription, TopicDescription, TopicSummary, list_topics, topic_details};
+pub use admin::trimming::{TrimPlan, apply_cuts};
 pub use admin::users::{User, UserCredential, delete_user, describe_user, list_users, set_password};
 pub use admin::voters::{
     ControllerEndpoint, NewVoter, QuorumMember, QuorumMembers, add_voter, quorum_members, remove_voter,

@@ -13,11 +13,14 @@ mod terminal;
 mod values;
 
 pub use admin::context::{Context, counted};
+pub use admin::without_unit;
 pub use deferred::Deferred;
 pub use error::{CommandError, CommandResult};
 pub use exit::exit_code;
+pub use records::json_line;
 pub use terminal::{Confirmation, Output as OutputChoice, Page, Progress, Table, escape_json, joined, note};
 pub use values::{format_size, format_time, parse_size, parse_time};
+pub use values::{parse_position, parse_time_at_offset, refuse_future};
 
 // `pollux --help` lists the commands in this order.
 #[derive(clap::Subcommand, Debug)]

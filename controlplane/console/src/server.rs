@@ -1,6 +1,8 @@
 //! Builds the server from its options.
 
 use crate::access::gate::Gate;
+use crate::access::mode::ModeOptions;
+use crate::api::call::Sources;
 use crate::endpoint::{Endpoint, parse_address};
 use crate::http::connections::{Limits, accept};
 use crate::http::identity::Identity;
@@ -26,6 +28,8 @@ pub struct ConsoleOptions {
     #[arg(long, conflicts_with = "allowed_host")]
     share_credentials: bool,
     #[command(flatten)]
+    mode: ModeOptions,
+    #[command(flatten)]
     connection: ConnectionOptions,
 }
 
@@ -40,12 +44,15 @@ pub struct ConsoleServer {
 impl ConsoleServer {
     /// Listens, unless another process has bound `socket` for this one.
     pub fn new(options: &ConsoleOptions, socket: Option<TcpListener>) -> Result<ConsoleServer, String> {
-        let ConsoleOptions { endpoint, metrics, share_credentials, connection } = options;
-        let gate = Arc::new(Gate::new(connection, *share_credentials).map_err(|error| error.to_string())?);
+        let ConsoleOptions { endpoint, metrics, share_credentials, mode, connection } = options;
+        let gate = Gate::new(connection, *share_credentials, mode.is_read_only()).map_err(|error| error.to_string())?;
+        let gate = Arc::new(gate);
+        let mode = mode.mode(gate.has_login(), socket.is_some());
         let socket = socket.map_or_else(|| endpoint.bind(gate.has_login(), "--"), Ok)?;
         let address = socket.local_addr().map_err(|error| format!("the socket of the console: {error}"))?;
         endpoint.ensure_protected(address, gate.has_login(), "--")?;
-        let router = router(gate.clone(), endpoint.host_names(), metrics.iter().map(ToString::to_string).collect());
+        let sources = Sources { metrics: metrics.iter().map(ToString::to_string).collect() };
+        let router = router(gate.clone(), mode, endpoint.host_names(), sources);
         Ok(ConsoleServer { socket, url: endpoint.url(address), identity: endpoint.identity()?, gate, router })
     }
 

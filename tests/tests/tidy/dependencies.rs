@@ -187,7 +187,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     ("client", &["base", "names", "balancer", "sasl", "tls", "batch", "settings", "tier-manager", "wire"]),
     ("commands", &["base", "balancer", "client", "wire"]),
-    ("console", &["client", "sasl", "settings", "tls"]),
+    ("console", &["base", "client", "commands", "sasl", "settings", "tls"]),
     ("perf-tool", &["base", "names", "client", "sasl", "batch", "wire"]),
     ("testkit", &[]),
     ("workloads", &["base", "batch", "link", "sasl", "wire"]),

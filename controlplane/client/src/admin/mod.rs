@@ -1,5 +1,6 @@
 //! What administrators read and change.
 
+pub(crate) mod acl_selection;
 pub(crate) mod acls;
 pub(crate) mod auto_creation;
 pub(crate) mod drives;
@@ -13,5 +14,6 @@ mod storage;
 pub(crate) mod tier;
 pub(crate) mod topic_changes;
 pub(crate) mod topics;
+pub(crate) mod trimming;
 pub(crate) mod users;
 pub(crate) mod voters;

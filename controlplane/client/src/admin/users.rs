@@ -25,6 +25,29 @@ pub struct UserCredential {
     pub iterations: i32,
 }
 
+impl User {
+    pub fn check_new_name(name: &str) -> Result<()> {
+        match name.split_once(':').filter(|(kind, _)| kind.eq_ignore_ascii_case("User")) {
+            Some((_, short)) => Err(ClientError::usage(format!("only ACLs have `User:` before a name; write {short}"))),
+            None if name.is_empty() => Err(ClientError::usage("the name of the user is empty; choose one")),
+            None => Ok(()),
+        }
+    }
+
+    /// The credentials that a new password needs. They replace all present ones, so that the old password works with
+    /// no mechanism. A user without credentials gets both mechanisms, unless one is `chosen`.
+    pub fn renewed(&self, chosen: Option<ScramMechanism>, iterations: Option<i32>) -> User {
+        let old = &self.credentials;
+        let credentials = ScramMechanism::ALL.into_iter().filter_map(|mechanism| {
+            let before = old.iter().find(|known| known.mechanism == mechanism).map(|known| known.iterations);
+            let is_chosen = chosen.map_or(old.is_empty(), |chosen| chosen == mechanism);
+            let iterations = iterations.or(before).unwrap_or(ScramMechanism::ITERATIONS_MIN);
+            (is_chosen || before.is_some()).then_some(UserCredential { mechanism, iterations })
+        });
+        User { name: self.name.clone(), credentials: credentials.collect() }
+    }
+}
+
 fn mechanism_name<S: serde::Serializer>(mechanism: &ScramMechanism, out: S) -> Result<S::Ok, S::Error> {
     out.serialize_str(mechanism.name())
 }
@@ -40,6 +63,9 @@ pub fn describe_user(cluster: &mut Cluster, name: &str) -> Result<User> {
 
 /// Creates or replaces the credentials of `user`. Kafka takes only one change of a user in a request.
 pub fn set_password(cluster: &mut Cluster, user: &User, password: &Secret) -> Result<()> {
+    if password.expose().is_empty() || password.expose().contains('\0') {
+        return Err(ClientError::usage("the password is empty or has a NUL character; choose another"));
+    }
     for (index, &UserCredential { mechanism, iterations }) in user.credentials.iter().enumerate() {
         let mut salt = vec![0; SALT_BYTES];
         getrandom::fill(&mut salt).map_err(|error| {

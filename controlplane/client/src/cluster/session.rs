@@ -25,6 +25,7 @@ pub struct Session {
     /// Requests whose response was not read. After a failure, this never returns to 0.
     unanswered: usize,
     identity: Identity,
+    is_read_only: bool,
 }
 
 /// What is known about the node at the other end (dataplane/NAMES.md rule 4).
@@ -90,6 +91,7 @@ impl Session {
             versions: response.api_keys,
             unanswered: 0,
             identity: Identity::Unknown,
+            is_read_only: config.is_read_only(),
         })
     }
 
@@ -188,12 +190,27 @@ impl Session {
 
     /// Sends a request without waiting. Responses come in the order of the requests.
     pub fn send<R: Request>(&mut self, newest: i16, request: &R) -> Result<Sent> {
+        self.permit(R::API)?;
         let version = self.version(R::API, newest)?;
         let mut body = BytesMut::new();
         request.encode(&mut body, version).map_err(|error| self.encode_error(R::API, error))?;
         self.unanswered += 1;
         let sent = self.connection.send_body(R::API, version, &body);
         Ok(Sent { version, correlation: sent.map_err(|error| self.call_error(R::API, &error))? })
+    }
+
+    /// Names what only reads, so a read-only session refuses a new kind of request until somebody has judged it.
+    fn permit(&self, api: ApiKey) -> Result<()> {
+        use ApiKey::{ApiVersions, Fetch, FindCoordinator, Metadata, OffsetFetch, OffsetForLeaderEpoch};
+        let only_reads = || {
+            matches!(api, ApiVersions | Fetch | FindCoordinator | Metadata | OffsetFetch | OffsetForLeaderEpoch)
+                || api.name().starts_with("List")
+                || api.name().contains("Describe")
+        };
+        match !self.is_read_only || only_reads() {
+            true => Ok(()),
+            false => Err(ClientError::new(ErrorKind::Denied, format!("this client is read-only, and sends no {api}"))),
+        }
     }
 
     pub fn receive<R: Request>(&mut self, sent: Sent) -> Result<R::Response> {

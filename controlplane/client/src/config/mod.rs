@@ -30,6 +30,7 @@ pub struct ClientConfig {
     timeout: Duration,
     properties: Properties,
     user: Option<String>,
+    is_read_only: bool,
 }
 
 impl ClientConfig {
@@ -40,7 +41,14 @@ impl ClientConfig {
             return Err(ClientError::usage("choose a timeout between 1 ms and 24 hours"));
         }
         let bootstrap = Address::parse_list(properties.get(BOOTSTRAP).unwrap_or(DEFAULT_BOOTSTRAP))?;
-        Ok(ClientConfig { bootstrap, security: properties.security()?, timeout, properties, user: None })
+        Ok(ClientConfig {
+            bootstrap,
+            security: properties.security()?,
+            timeout,
+            properties,
+            user: None,
+            is_read_only: false,
+        })
     }
 
     /// The same, but this login replaces any other. The name and the password may come from a stranger.
@@ -59,6 +67,15 @@ impl ClientConfig {
         upgrade_protocol(&mut properties, [("PLAINTEXT", "SASL_PLAINTEXT"), ("SSL", "SASL_SSL")]);
         properties.set(LOGIN, &password_login(user, password));
         Ok(ClientConfig { user: Some(user.to_owned()), ..ClientConfig::new(properties)? })
+    }
+
+    /// The same, but its sessions refuse to send any request that could change the cluster.
+    pub fn read_only(self) -> ClientConfig {
+        ClientConfig { is_read_only: true, ..self }
+    }
+
+    pub(crate) fn is_read_only(&self) -> bool {
+        self.is_read_only
     }
 
     pub fn bootstrap(&self) -> &[Address] {

@@ -7,3 +7,5 @@ pub(crate) mod group;
 mod settings;
 pub(crate) mod topic;
 pub(crate) mod user;
+
+pub use settings::without_unit;

@@ -30,7 +30,7 @@ pub(super) fn read_changes(pairs: &[String], resets: &[String]) -> CommandResult
 }
 
 /// Turns `7d` into milliseconds and `1GiB` into bytes. The broker judges all other values.
-fn without_unit(name: &str, value: &str) -> String {
+pub fn without_unit(name: &str, value: &str) -> String {
     let converted = match name.rsplit('.').next() {
         _ if !value.ends_with(|last: char| last.is_ascii_alphabetic()) => None,
         Some("ms") => parse_duration(value).ok().map(|duration| duration.as_millis().to_string()),

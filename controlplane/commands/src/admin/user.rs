@@ -5,7 +5,7 @@ use crate::error::{CommandError, CommandResult};
 use crate::terminal::{Confirmation, Table, escape, joined, note};
 use base::Secret;
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
-use client::{Cluster, ErrorKind, ScramMechanism, User, UserCredential, read_password, read_password_file};
+use client::{Cluster, ErrorKind, ScramMechanism, User, read_password, read_password_file};
 use serde::Serialize;
 use std::io::{self, IsTerminal};
 use std::ops::RangeInclusive;
@@ -119,9 +119,7 @@ fn find(context: &mut Context, name: &str) -> client::ClientResult<User> {
 impl Account {
     fn create(&self, context: &mut Context, if_not_exists: bool) -> CommandResult {
         let name = &self.name;
-        if let Some((_, short)) = name.split_once(':').filter(|(kind, _)| kind.eq_ignore_ascii_case("User")) {
-            return Err(CommandError::Usage(format!("only ACLs have `User:` before a name; write {short}")));
-        }
+        User::check_new_name(name)?;
         let creation = match find(context, name) {
             Ok(user) if if_not_exists => Creation { user, created: false },
             Ok(_) => {
@@ -129,7 +127,8 @@ impl Account {
                 return Err(CommandError::Failed(text));
             }
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                Creation { user: self.store(context, &[])?, created: true }
+                let missing = User { name: name.clone(), credentials: Vec::new() };
+                Creation { user: self.store(context, &missing)?, created: true }
             }
             Err(error) => return Err(error.into()),
         };
@@ -141,23 +140,13 @@ impl Account {
 
     fn change_password(&self, context: &mut Context) -> CommandResult {
         let old = find(context, &self.name)?;
-        let user = self.store(context, &old.credentials)?;
+        let user = self.store(context, &old)?;
         context.output.show(&user, |page| page.line(&format!("Changed the password of {}.", user.name)))
     }
 
-    /// Replaces all `old` credentials, so that the old password works with no mechanism.
-    fn store(&self, context: &mut Context, old: &[UserCredential]) -> CommandResult<User> {
-        let credentials = ScramMechanism::ALL.into_iter().filter_map(|mechanism| {
-            let before = old.iter().find(|known| known.mechanism == mechanism).map(|known| known.iterations);
-            let is_chosen = self.mechanism.map_or(old.is_empty(), |chosen| chosen == mechanism);
-            let iterations = self.iterations.or(before).unwrap_or(ScramMechanism::ITERATIONS_MIN);
-            (is_chosen || before.is_some()).then_some(UserCredential { mechanism, iterations })
-        });
-        let user = User { name: self.name.clone(), credentials: credentials.collect() };
+    fn store(&self, context: &mut Context, old: &User) -> CommandResult<User> {
+        let user = old.renewed(self.mechanism, self.iterations);
         let password = self.new_password()?;
-        if password.expose().is_empty() || password.expose().contains('\0') {
-            return Err(CommandError::Usage("the password is empty or has a NUL character; choose another".to_owned()));
-        }
         context.work("Storing the password", |cluster| client::set_password(cluster, &user, &password))?;
         Ok(user)
     }

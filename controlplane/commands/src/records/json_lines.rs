@@ -43,7 +43,7 @@ impl Serialize for PairOut<'_> {
     }
 }
 
-pub(super) fn format(record: &Record) -> String {
+pub fn format(record: &Record) -> String {
     to_json(&RecordOut {
         topic: &record.topic,
         partition: record.partition,

@@ -7,5 +7,6 @@ mod separator;
 mod waiting;
 
 pub use consume::ConsumeArgs;
+pub use json_lines::format as json_line;
 pub use produce::ProduceArgs;
 pub(crate) use waiting::stop_flag;

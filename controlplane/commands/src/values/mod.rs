@@ -5,6 +5,6 @@ mod size;
 mod time;
 
 pub use client::parse_duration;
-pub use position::{POSITION_HELP, parse_past_position, parse_position};
+pub use position::{POSITION_HELP, parse_past_position, parse_position, refuse_future};
 pub use size::{format_size, parse_size};
-pub use time::{format_time, parse_time};
+pub use time::{format_time, parse_time, parse_time_at_offset};

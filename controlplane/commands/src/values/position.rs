@@ -12,9 +12,13 @@ A POSITION is one of:
   a time             the first record from then on: '10m ago', 14:30, 2026-05-01,
                      2026-05-01T14:30:00Z or @MILLISECONDS (local unless it has a zone)";
 
-/// For commands that delete or skip records. A mistyped time in the future would stand for the end.
 pub fn parse_past_position(text: &str) -> Result<SeekPosition, String> {
-    match parse_position(text)? {
+    refuse_future(parse_position(text)?)
+}
+
+/// For actions that delete or skip records. A mistyped time in the future would stand for the end.
+pub fn refuse_future(position: SeekPosition) -> Result<SeekPosition, String> {
+    match position {
         SeekPosition::Time(time) if time > jiff::Timestamp::now().as_millisecond() => {
             Err(format!("{} is in the future; write an earlier date, or `end` for all records", format_time(time)))
         }

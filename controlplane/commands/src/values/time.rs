@@ -2,11 +2,18 @@
 
 use client::parse_duration;
 use jiff::civil::{DateTime, Time};
+use jiff::tz::{Offset, TimeZone};
 use jiff::{Timestamp, ZonedDateTime};
 
 /// Reads a time. Without a zone, it is a local time.
 pub fn parse_time(text: &str) -> Option<i64> {
     time_at(text, &ZonedDateTime::now())
+}
+
+/// For a user elsewhere, whose local time is so many minutes ahead of UTC.
+pub fn parse_time_at_offset(text: &str, utc_offset_minutes: i16) -> Option<i64> {
+    let zone = TimeZone::fixed(Offset::from_seconds(i32::from(utc_offset_minutes) * 60).ok()?);
+    time_at(text, &Timestamp::now().to_zoned_datetime(zone))
 }
 
 fn time_at(text: &str, now: &ZonedDateTime) -> Option<i64> {

@@ -8,6 +8,8 @@ export interface Session {
   logged_in: boolean;
   user: string | null;
   mechanisms: string[];
+  read_only: boolean;
+  destructive_refusal: string | null;
   version: string;
 }
 
@@ -75,6 +77,8 @@ export interface Topic extends PartitionHealth {
 }
 
 export interface DescribedTopic extends Topic {
+  id: string | null;
+  records: number | null;
   tiered: boolean | null;
   remote_size_bytes: number | null;
 }
@@ -89,6 +93,15 @@ export interface Partition {
   records: number | null;
   size_bytes: number | null;
   remote_size_bytes: number | null;
+}
+
+export type Cut = { partition: number; old: string; new: string; end: string };
+
+export interface TrimPlan extends List<Cut> {
+  id: string;
+  records: number;
+  time: number | null;
+  cuts: { partition: number; offset: string }[];
 }
 
 export type Data = { size: number; truncated: boolean; text?: string; base64?: string };
@@ -132,7 +145,7 @@ export interface GroupDetails {
 
 export type Move = { topic: string; partition: number; old: string | null; new: string };
 
-export type Moves = List<Move> & { active_members: number };
+export type Moves = List<Move> & { active_members: number; time: number | null };
 
 export interface Transaction {
   transactional_id: string;
@@ -142,6 +155,21 @@ export interface Transaction {
   timeout_ms: number | null;
   topics: Assignment[];
 }
+
+export type User = { name: string; credentials: { mechanism: string; iterations: number }[] };
+
+export interface Acl {
+  principal: string;
+  resource_type: string;
+  resource_name: string;
+  pattern: string;
+  operation: string;
+  permission: string;
+  host: string;
+}
+
+/** By the type of their resource. */
+export type Operations = Record<string, string[]>;
 
 export interface Gets {
   session: Session;
@@ -154,6 +182,8 @@ export interface Gets {
   groups: List<Group>;
   group: GroupDetails;
   transactions: List<Transaction>;
+  users: List<User>;
+  acls: List<Acl> & { operations: Operations };
 }
 
 export interface Posts {
@@ -161,6 +191,10 @@ export interface Posts {
   logout: Session;
   settings: object;
   topics: object;
+  "topic/delete": object;
+  "topic/plan-trim": TrimPlan;
+  "topic/trim": object;
+  "records/resend": { sent: number; missing: number; partition: number; offset: string };
   records: { partition: number; offset: string };
   "records/read": {
     records: KafkaRecord[];
@@ -171,4 +205,9 @@ export interface Posts {
     unavailable: number;
   };
   "group/seek": Moves;
+  users: object;
+  "user/password": object;
+  "user/delete": object;
+  acls: { acls: Acl[] };
+  "acls/delete": object;
 }

@@ -8,6 +8,9 @@ import { checkBox, input } from "../parts/fields.js";
 import { plain, text } from "../parts/text.js";
 import { openDialog } from "./dialog.js";
 
+/** @type {Partial<Record<string, string>>} By the last word of a name. */
+const EXAMPLES = { ms: "7d or 1h30m", bytes: "64KiB or 5GB" };
+
 /**
  * @param {Resource} resource
  * @param {Setting} setting
@@ -15,6 +18,7 @@ import { openDialog } from "./dialog.js";
 export function changeSetting(resource, setting) {
   const { name, sensitive, fallback } = setting;
   const options = { value: setting.value, type: sensitive ? "password" : "text", required: sensitive };
+  const example = EXAMPLES[name.split(".").at(-1) ?? ""];
   const restoring = `Restore the default${fallback ? `, ${plain(fallback)}` : ""}`;
   openDialog({
     title: `Change ${name}`,
@@ -26,7 +30,8 @@ export function changeSetting(resource, setting) {
           ${input("Value", "value", options)}
         </fieldset>
         <p class="muted">
-          ${inUnits && `That is ${inUnits}.`} The change applies to the ${resource.kind} ${text(resource.name)}.
+          ${inUnits && `That is ${inUnits}.`} ${example && `You can also write ${example}.`}
+          The change applies to the ${resource.kind} ${text(resource.name)}.
         </p>
         ${setting.is_default ? "" : checkBox(restoring, "restore")}`;
     },

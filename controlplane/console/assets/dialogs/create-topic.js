@@ -8,7 +8,7 @@ import { openDialog } from "./dialog.js";
 
 export function createTopic() {
   const amount = { type: "number", min: 1, placeholder: "The cluster's default" };
-  const example = "For example: retention.ms=86400000";
+  const example = "For example: retention.ms=7d";
   openDialog({
     title: "Create a topic",
     action: () => "Create",

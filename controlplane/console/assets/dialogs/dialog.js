@@ -12,8 +12,9 @@ import { announce } from "../parts/toast.js";
  * @typedef {object} Form
  * @property {string} title
  * @property {(values: Values) => unknown} fields
- * @property {(values: Values) => string} action The label of the main button.
- * @property {(values: Values) => Promise<string | undefined>} submit Its message ends the dialog.
+ * @property {(values: Values) => string} [action] The label of the main button. A mere message has none.
+ * @property {(values: Values) => boolean} [destroys] Whether the main button deletes something for good.
+ * @property {(values: Values) => Promise<string | undefined>} [submit] Its message ends the dialog.
  */
 
 class Dialog {
@@ -55,7 +56,7 @@ class Dialog {
     this.#problem = "";
     this.#draw();
     try {
-      const message = await this.#form.submit(this.#values);
+      const message = await this.#form.submit?.(this.#values);
       if (message) {
         this.#element.close();
         announce(message);
@@ -70,13 +71,21 @@ class Dialog {
   }
 
   #draw() {
-    const { title, fields, action } = this.#form;
+    const { title, fields, action, destroys } = this.#form;
+    // A double click must not confirm the step that its first click has shown.
+    /** @param {MouseEvent} event */
+    const once = (event) => event.detail > 1 && event.preventDefault();
+    const kind = destroys?.(this.#values) ? "primary danger" : "primary";
+    const main = html`<button class=${kind} aria-disabled=${this.#busy} @click=${once}>
+      ${this.#busy ? "Working…" : action?.(this.#values)}
+    </button>`;
+    const leave = this.#busy || !action ? "Close" : "Cancel";
     const content = html`<form @input=${this.#draw} @submit=${this.#submit}>
       <h2 id="dialog-title">${text(title)}</h2>
       ${fields(this.#values)} ${this.#problem && notice(this.#problem, "bad")}
       <div class="buttons">
-        <button type="button" @click=${() => this.#element.close()}>${this.#busy ? "Close" : "Cancel"}</button>
-        <button class="primary" aria-disabled=${this.#busy}>${this.#busy ? "Working…" : action(this.#values)}</button>
+        <button type="button" @click=${() => this.#element.close()}>${leave}</button>
+        ${action && main}
       </div>
     </form>`;
     render(content, this.#element, { host: this });

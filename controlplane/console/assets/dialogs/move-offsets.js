@@ -6,7 +6,7 @@
 import { post } from "../core/api.js";
 import { count, counted, UNKNOWN } from "../core/format.js";
 import { html } from "../core/lit.js";
-import { input, offsetInput, optionalNumber, optionalTime, select, timeInput } from "../parts/fields.js";
+import { input, offsetInput, optionalNumber, select, timeInput, typedTime } from "../parts/fields.js";
 import { notice } from "../parts/states.js";
 import { table } from "../parts/table.js";
 import { muted, text } from "../parts/text.js";
@@ -43,7 +43,6 @@ function preview({ items, total }) {
 /** @param {GroupDetails} details */
 export function moveOffsets({ group, members, topics }) {
   const choices = { "": "All topics of the group", ...Object.fromEntries(topics.map(({ topic }) => [topic, topic])) };
-  const opened = Date.now();
   /** @type {{ values: string, moves: Moves } | undefined} */
   let plan;
   /** @param {Values} values */
@@ -62,19 +61,21 @@ export function moveOffsets({ group, members, topics }) {
         </div>
         <div class="row">
           ${select("Move to", "to", TARGETS)}
-          ${values.to === "offset" ? offsetInput() : ""} ${values.to === "time" ? timeInput(opened) : ""}
+          ${values.to === "offset" ? offsetInput() : ""} ${values.to === "time" ? timeInput() : ""}
         </div>
         ${moves && preview(moves)}`;
     },
     async submit(values) {
-      const confirmed = planned(values) !== undefined;
+      const confirmed = planned(values);
       const moves = await post("group/seek", {
         group: group.name,
         topic: values.topic || undefined,
         partition: optionalNumber(values.partition),
         to: values.to,
         offset: values.offset,
-        time: optionalTime(values.time),
+        ...typedTime(values.time),
+        // “10m ago” means a later time now than in the preview.
+        ...(typeof confirmed?.time === "number" && { time: confirmed.time }),
         dry_run: !confirmed,
       });
       plan = { values: JSON.stringify(values), moves };

@@ -3,7 +3,7 @@
 /** @import { Topic } from "../core/types.js" */
 import { post } from "../core/api.js";
 import { html } from "../core/lit.js";
-import { input, optionalNumber, pairs, select, textArea } from "../parts/fields.js";
+import { input, optionalNumber, pairs, partitionInput, select, textArea } from "../parts/fields.js";
 import { openDialog } from "./dialog.js";
 
 const FORMATS = { text: "Text", base64: "Base64" };
@@ -29,7 +29,7 @@ export function sendRecord({ name, partitions }) {
       <div class="row">
         ${select("Key format", "keyFormat", FORMATS)}
         ${select("Value format", "valueFormat", { ...FORMATS, none: "Tombstone" })}
-        ${input("Partition", "partition", { type: "number", min: 0, max: partitions - 1, placeholder: "Automatic" })}
+        ${partitionInput(partitions, "Automatic")}
       </div>`,
     async submit(values) {
       const { partition, offset } = await post("records", {

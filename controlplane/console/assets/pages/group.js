@@ -8,6 +8,7 @@ import { html } from "../core/lit.js";
 import { live } from "../core/poll.js";
 import { address } from "../core/route.js";
 import { held } from "../core/screen.js";
+import { changeButton } from "../dialogs/buttons.js";
 import { moveOffsets } from "../dialogs/move-offsets.js";
 import { stateBadge } from "../parts/badges.js";
 import { chart } from "../parts/chart.js";
@@ -120,7 +121,7 @@ export function groupPage(name) {
     heading(name, {
       parent: "groups",
       beside: data && stateBadge(data.group.state),
-      action: data && html`<button class="primary" @click=${() => moveOffsets(data)}>Move offsets</button>`,
+      action: data && changeButton("Move offsets", () => moveOffsets(data), { kind: "primary" }),
     }),
     loaded(details, content),
   ];

@@ -6,6 +6,8 @@ import { settingInUnits, words } from "../core/format.js";
 import { html } from "../core/lit.js";
 import { live } from "../core/poll.js";
 import { route } from "../core/route.js";
+import { isReadOnly } from "../core/session.js";
+import { changeButton } from "../dialogs/buttons.js";
 import { changeSetting } from "../dialogs/change-setting.js";
 import { badge } from "../parts/badges.js";
 import { empty, loaded } from "../parts/states.js";
@@ -26,8 +28,8 @@ function shownValue({ name, value, sensitive }) {
  */
 function layout(resource) {
   /** @param {Setting} setting */
-  const button = (setting) => html`<button class="link" aria-label="Change ${setting.name}"
-    @click=${() => changeSetting(resource, setting)}>Change</button>`;
+  const button = (setting) =>
+    changeButton("Change", () => changeSetting(resource, setting), { kind: "link", subject: setting.name });
   return {
     label: "Settings",
     key: (setting) => setting.name,
@@ -38,7 +40,7 @@ function layout(resource) {
       {
         title: "Action",
         kind: "number",
-        cell: (setting) => (setting.read_only ? muted("Read-only") : button(setting)),
+        cell: (setting) => (setting.read_only || isReadOnly() ? muted("Read-only") : button(setting)),
       },
     ],
   };

@@ -6,14 +6,16 @@ import { bytes, count, counted, UNKNOWN } from "../core/format.js";
 import { html } from "../core/lit.js";
 import { live } from "../core/poll.js";
 import { here } from "../core/route.js";
+import { changeButton, destructiveButton } from "../dialogs/buttons.js";
+import { deleteTopic } from "../dialogs/delete-topic.js";
 import { sendRecord } from "../dialogs/send-record.js";
+import { trimTopic } from "../dialogs/trim-topic.js";
 import { badge, healthBadge } from "../parts/badges.js";
 import { heading, tabs } from "../parts/heading.js";
-import { icon } from "../parts/icons.js";
 import { loaded } from "../parts/states.js";
 import { listQuery, pagedTable } from "../parts/table.js";
 import { muted } from "../parts/text.js";
-import { recordBrowser } from "../records/browser.js";
+import { forgetRecords, recordBrowser } from "../records/browser.js";
 import { settingsView } from "./settings.js";
 
 /** @param {Partition} row */
@@ -66,14 +68,22 @@ function summary(topic) {
   return [healthBadge(topic), muted(facts.join(" · "))];
 }
 
+/** @param {DescribedTopic} topic */
+function actions(topic) {
+  if (topic.internal) return "";
+  return [
+    destructiveButton("Trim", () => trimTopic(topic, forgetRecords), { symbol: "trim" }),
+    destructiveButton("Delete", () => deleteTopic(topic), { kind: "danger", symbol: "delete" }),
+    changeButton("Send record", () => sendRecord(topic), { kind: "primary", symbol: "send" }),
+  ];
+}
+
 /** @param {string} name */
 export function topicPage(name) {
   const details = live("topic", { ...listQuery(), search: undefined, name });
   const known = details.data?.topic;
-  const send =
-    known && html`<button class="primary" @click=${() => sendRecord(known)}>${icon("send")}Send record</button>`;
   return [
-    heading(name, { parent: "topics", beside: known && summary(known), action: send }),
+    heading(name, { parent: "topics", beside: known && summary(known), action: known && actions(known) }),
     loaded(details, ({ topic, partitions }) =>
       tabs({
         records: () => recordBrowser(topic),

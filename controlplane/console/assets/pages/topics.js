@@ -6,10 +6,10 @@ import { bytes, count } from "../core/format.js";
 import { html } from "../core/lit.js";
 import { live } from "../core/poll.js";
 import { route } from "../core/route.js";
+import { changeButton } from "../dialogs/buttons.js";
 import { createTopic } from "../dialogs/create-topic.js";
 import { badge, healthBadge } from "../parts/badges.js";
 import { heading } from "../parts/heading.js";
-import { icon } from "../parts/icons.js";
 import { empty, loaded } from "../parts/states.js";
 import { listQuery, pagedTable, searchBar } from "../parts/table.js";
 import { link } from "../parts/text.js";
@@ -32,12 +32,12 @@ const TOPICS = {
 
 export function topicsPage() {
   const topics = live("topics", { ...listQuery(), internal: route().query.internal });
-  const advice = html`This list has the topics that you may describe.<br />Create one here, or with
-    <code>pollux topic create NAME</code>.`;
+  const advice = html`This list has the topics that you may describe.<br />
+    <code>pollux topic create NAME</code> creates one.`;
   return [
     heading("Topics", {
       beside: topics.data && badge(count(topics.data.total)),
-      action: html`<button class="primary" @click=${createTopic}>${icon("plus")}Create topic</button>`,
+      action: changeButton("Create topic", createTopic, { kind: "primary", symbol: "plus" }),
     }),
     searchBar("Search topics", { internal: "Show internal topics" }),
     loaded(topics, (list) => pagedTable(TOPICS, list, empty("No topics", advice, "topics"))),

@@ -1,8 +1,9 @@
 // The fields of forms. The browser keeps what the user has typed, and `valuesOf` reads it.
 
-import { localTime } from "../core/format.js";
 import { html, nothing } from "../core/lit.js";
 import { plain } from "./text.js";
+
+export const DEFAULT_TIME = "1h ago";
 
 /** @typedef {Partial<Record<string, string>>} Values */
 
@@ -23,8 +24,16 @@ export const valuesOf = (form) => /** @type {Values} */ (Object.fromEntries(new 
 /** @param {string | undefined} value */
 export const optionalNumber = (value) => (value ? Number(value) : undefined);
 
-/** @param {string | undefined} value The value of a `timeInput`. */
-export const optionalTime = (value) => (value ? new Date(value).getTime() : undefined);
+/**
+ * The server reads a time as the commands do. It needs the offset of the browser's zone on the typed day.
+ * @param {string | undefined} time The value of a `timeInput`.
+ */
+export function typedTime(time) {
+  if (!time) return {};
+  const [, day, minute = "00:00"] = time.trim().match(/^(\d{4}-\d\d-\d\d)(?:[ Tt](\d\d:\d\d))?/) ?? [];
+  const moment = day ? new Date(`${day}T${minute}`) : new Date();
+  return { time, utc_offset: -Math.round(moment.getTimezoneOffset()) || 0 };
+}
 
 /**
  * @param {string} label
@@ -46,15 +55,26 @@ export function input(label, name, { type = "text", value, placeholder, required
 
 /** An offset stays text, because a number would be rounded. */
 export function offsetInput(value = "") {
-  const control = html`<input name="offset" .value=${value} required inputmode="numeric" pattern="[0-9]{1,19}"
-    title="A whole number from 0" autocomplete="off" />`;
+  const forms = "42, start+10 or end-10";
+  const control = html`<input name="offset" .value=${value} required pattern="(start[+]|end-)?[0-9]{1,19}"
+    placeholder=${forms} title=${forms} autocomplete="off" />`;
   return field("Offset", control);
 }
 
-/** @param {number} time */
-export function timeInput(time) {
-  const value = localTime(time).replace(/\.\d+$/, "");
-  return field("Local time", html`<input name="time" type="datetime-local" step="1" required .value=${value} />`);
+export function timeInput(value = DEFAULT_TIME) {
+  const control = html`<input name="time" .value=${value} required placeholder="7d ago, 14:30 or a date"
+    title="Such as 7d ago, 14:30 or 2026-05-01 14:30, in local time" autocomplete="off" spellcheck="false" />`;
+  return field("Time", control);
+}
+
+/**
+ * @param {number} partitions
+ * @param {string} placeholder What an empty field means.
+ * @param {number} [chosen]
+ */
+export function partitionInput(partitions, placeholder, chosen) {
+  const options = { type: "number", min: 0, max: partitions - 1, placeholder, value: chosen?.toString() };
+  return input("Partition", "partition", options);
 }
 
 /**

@@ -17,7 +17,7 @@ export function heading(title, { parent, beside, action } = {}) {
     ${parent && html`<a class="parent" href="#/${parent}">${words(parent)}</a><span class="muted">/</span>`}
     <h1>${text(title)}</h1>
     ${beside}
-    <div class="end">${action}</div>
+    <div class="end actions">${action}</div>
   </div>`;
 }
 

@@ -11,7 +11,7 @@ import { icon } from "./icons.js";
 import { text } from "./text.js";
 import { announce, toast } from "./toast.js";
 
-const SECTIONS = /** @type {const} */ (["overview", "topics", "groups", "transactions"]);
+const SECTIONS = /** @type {const} */ (["overview", "topics", "groups", "transactions", "users", "acls"]);
 
 themeEvents.addEventListener("change", redraw);
 
@@ -32,7 +32,7 @@ function sectionLink(section) {
   const current = SECTIONS.find((name) => name === route().section) ?? "overview";
   const path = section === "overview" ? "" : section;
   return html`<a href="#/${path}" aria-current=${section === current ? "page" : nothing}>
-    ${icon(section)}${words(section)}
+    ${icon(section)}${section === "acls" ? "ACLs" : words(section)}
   </a>`;
 }
 
@@ -46,6 +46,7 @@ export function shell(session, page) {
     <header class="sidebar">
       <a class="skip" href="#content" @click=${skip}>Skip to the content</a>
       ${brand()}
+      ${session.read_only ? html`<p class="mode warn">${icon("lock")}Read-only console</p>` : ""}
       <nav aria-label="Sections">${SECTIONS.map(sectionLink)}</nav>
       <div class="account">
         <button @click=${switchTheme}>${icon(isDark() ? "sun" : "moon")}${isDark() ? "Light" : "Dark"} colours</button>

@@ -13,6 +13,7 @@ const TITLES = {
   timeout: "The answer is late",
   busy: "The console is busy",
   forbidden: "No access",
+  disabled: "Switched off",
   not_found: "Not found",
   login_required: "Your session has ended",
 };
@@ -47,7 +48,7 @@ export function loaded({ data, failure }, view) {
     return html`${warning && html`<div class="stale">${warning}</div>`}${view(data)}`;
   }
   if (!failure) return html`<div class="loading" role="status">Loading…</div>`;
-  const symbol = failure.code === "forbidden" ? "lock" : "warning";
+  const symbol = ["forbidden", "disabled"].includes(failure.code) ? "lock" : "warning";
   let advice = failure.message;
   if (failure.isTemporary) advice += "\nThis page keeps trying.";
   if (failure.code === "forbidden") advice += "\nAn administrator grants rights with “pollux acl create”.";

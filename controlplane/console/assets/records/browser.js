@@ -6,6 +6,9 @@ import { bytes, count, counted, localTime } from "../core/format.js";
 import { guard, html, nothing, repeat } from "../core/lit.js";
 import { changeQuery, route } from "../core/route.js";
 import { focusSoon, held } from "../core/screen.js";
+import { changeButton } from "../dialogs/buttons.js";
+import { exportRecords } from "../dialogs/export-records.js";
+import { resendRecords } from "../dialogs/resend-records.js";
 import { badge } from "../parts/badges.js";
 import { icon } from "../parts/icons.js";
 import { empty, loaded } from "../parts/states.js";
@@ -16,6 +19,15 @@ import { Feed } from "./feed.js";
 import { selectionForm, selectionOf } from "./selection.js";
 
 const COLUMNS = ["Offset", "Partition", "Time", "Key", "Value", "Size"];
+
+/** A feed lasts for one generation. */
+let generation = 0;
+
+/** Lets the list read anew, because some of its records may be deleted. */
+export function forgetRecords() {
+  generation++;
+  changeQuery({ record: "" });
+}
 
 /**
  * @param {KafkaRecord} record
@@ -66,14 +78,32 @@ function noRecords(feed, { topic, filter }) {
   if (feed.running && !feed.progress.atEnd) return html`<div class="loading">Searching…</div>`;
   if (filter) return empty("Nothing matches", html`No searched record contains “${text(filter)}”.`, "search");
   if (!feed.follows) return empty("No records", "The topic has no record from this position on.");
-  return empty("No records", html`Send one here, or with <code>echo hello | pollux produce ${text(topic)}</code>.`);
+  return empty("No records", html`<code>echo hello | pollux produce ${text(topic)}</code> sends one.`);
 }
 
 /**
+ * @param {Topic} topic
  * @param {Feed} feed
  * @param {Selection} selection
  */
-function statusBar(feed, { filter }) {
+function listActions(topic, feed, selection) {
+  function resend() {
+    feed.pause();
+    resendRecords(topic.name, feed.data ?? []);
+  }
+  return html`<div class="end actions">
+    ${feed.data?.length ? changeButton("Resend listed", resend) : ""}
+    <button @click=${() => exportRecords(topic, selection)}>${icon("download")}Export</button>
+  </div>`;
+}
+
+/**
+ * @param {Topic} topic
+ * @param {Feed} feed
+ * @param {Selection} selection
+ */
+function statusBar(topic, feed, selection) {
+  const { filter } = selection;
   const { scanned, dropped, atEnd, skipped, olderUnsearched, unavailable } = feed.progress;
   const facts = [
     `${dropped > 0 ? "The last " : ""}${counted(feed.data?.length ?? 0, "record")}`,
@@ -94,15 +124,16 @@ function statusBar(feed, { filter }) {
     ${feed.follows && feed.running && !feed.failure ? badge("Live", "good") : ""}
     ${unavailable > 0 ? badge(`${counted(unavailable, "partition")} unavailable`, "bad") : ""}
     ${feed.data && muted(facts.filter(Boolean).join(" · "))} ${filter && feed.follows ? searchAll : ""}
+    ${listActions(topic, feed, selection)}
   </div>`;
 }
 
 /** @param {Topic} topic */
 export function recordBrowser(topic) {
   const selection = selectionOf(topic.name);
-  const feed = held(["feed", selection], (signal) => new Feed(selection, signal));
+  const feed = held(["feed", selection, generation], (signal) => new Feed(selection, signal));
   const chosen = route().query.record?.match(/^\d+-\d+$/)?.[0];
-  return html`${selectionForm(topic, selection)} ${statusBar(feed, selection)}
+  return html`${selectionForm(topic, selection)} ${statusBar(topic, feed, selection)}
     <div class="browser">
       <div class="list">
         ${loaded(feed, (records) => (records.length > 0 ? list(feed, records) : noRecords(feed, selection)))}

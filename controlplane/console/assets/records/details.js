@@ -6,6 +6,8 @@ import { guard, html } from "../core/lit.js";
 import { Poll } from "../core/poll.js";
 import { changeQuery } from "../core/route.js";
 import { focusSoon, held, redraw } from "../core/screen.js";
+import { changeButton } from "../dialogs/buttons.js";
+import { resendRecords } from "../dialogs/resend-records.js";
 import { icon } from "../parts/icons.js";
 import { loaded } from "../parts/states.js";
 import { muted, text } from "../parts/text.js";
@@ -105,11 +107,15 @@ export function recordDetails(topic, id) {
     field("Value", record.value, `${topic}-${id}`),
     guard([record], () => headerList(record)),
   ];
+  const { data } = source;
   return html`<section id="details" class="details card" aria-label="Record" tabindex="0" @keydown=${closeOnEscape}>
     <header>
       <h2>${text(`Partition ${partition}, offset ${offset}`)}</h2>
-      ${source.data && muted(localTime(source.data.timestamp))}
-      <button class="end link" aria-label="Close" @click=${close}>${icon("close")}</button>
+      ${data && muted(localTime(data.timestamp))}
+      <div class="end actions">
+        ${data && changeButton("Resend", () => resendRecords(topic, [data]), { kind: "link" })}
+        <button class="link" aria-label="Close" @click=${close}>${icon("close")}</button>
+      </div>
     </header>
     ${loaded(source, content)}
   </section>`;

@@ -17,7 +17,8 @@ const FOLLOW_MS = 500;
  * @property {string} from
  * @property {number} [partition]
  * @property {string} [offset]
- * @property {number} [time]
+ * @property {string} [time]
+ * @property {number} [utc_offset]
  * @property {string} [filter]
  * @property {boolean} committed
  */

@@ -2,12 +2,14 @@
 
 /** @import { Topic } from "../core/types.js" */
 /** @import { Selection } from "./feed.js" */
+import { localTime } from "../core/format.js";
 import { html } from "../core/lit.js";
 import { changeQuery, route } from "../core/route.js";
 import * as fields from "../parts/fields.js";
 
 const STARTS = { newest: "The newest", start: "The start", offset: "An offset", time: "A time" };
-const HOUR_MS = 3_600_000;
+/** Older bookmarks have a time in milliseconds. */
+const MILLISECONDS = /^\d{12,}$/;
 
 /**
  * @param {string} topic
@@ -20,7 +22,7 @@ export function selectionOf(topic) {
     from,
     partition: fields.optionalNumber(partition),
     offset,
-    time: fields.optionalNumber(time),
+    ...fields.typedTime(time && MILLISECONDS.test(time) ? localTime(Number(time)) : time),
     filter,
     committed: Boolean(committed),
   };
@@ -29,14 +31,12 @@ export function selectionOf(topic) {
 /** @param {Event & { currentTarget: HTMLFormElement }} event */
 function apply(event) {
   event.preventDefault();
-  // A time changes with each typed digit. It applies when the user submits the form.
-  if (event.target instanceof HTMLInputElement && event.target.name === "time") return;
   const { from, partition, offset = "0", time, filter, committed } = fields.valuesOf(event.currentTarget);
   if (!(event.target instanceof HTMLSelectElement) && !event.currentTarget.checkValidity()) return;
   changeQuery({
     from: from !== "newest" && from,
     offset: from === "offset" && offset,
-    time: from === "time" && String(fields.optionalTime(time) ?? Date.now() - HOUR_MS),
+    time: from === "time" && (time || fields.DEFAULT_TIME),
     partition,
     filter,
     committed,
@@ -49,11 +49,10 @@ function apply(event) {
  * @param {Selection} selection
  */
 export function selectionForm(topic, { from, partition, offset, time, filter, committed }) {
-  const partitions = { type: "number", min: 0, max: topic.partitions - 1, placeholder: "All" };
   return html`<form class="toolbar selection" @change=${apply} @search=${apply} @submit=${apply}>
     ${fields.select("Read from", "from", STARTS, from)}
-    ${from === "offset" ? fields.offsetInput(offset) : ""} ${from === "time" ? fields.timeInput(time ?? 0) : ""}
-    ${fields.input("Partition", "partition", { ...partitions, value: partition?.toString() })}
+    ${from === "offset" ? fields.offsetInput(offset) : ""} ${from === "time" ? fields.timeInput(time) : ""}
+    ${fields.partitionInput(topic.partitions, "All", partition)}
     ${fields.input("Filter", "filter", { type: "search", value: filter, placeholder: "Text in key, value or header" })}
     ${fields.checkBox("Committed only", "committed", committed)}
     <button>Apply</button>

@@ -2,6 +2,7 @@
 
 use super::attempts::Attempts;
 use super::lock;
+use super::mode::restrict;
 use super::session::Session;
 use super::table::Table;
 use crate::failure::Failure;
@@ -22,15 +23,20 @@ pub(crate) enum Gate {
 pub(crate) struct Logins {
     anonymous: AnonymousConfig,
     mechanisms: Vec<&'static str>,
+    is_read_only: bool,
     attempts: Mutex<Attempts>,
     table: Mutex<Table<Arc<Session>>>,
 }
 
 impl Gate {
     /// Asks the cluster whether it wants a login. If it does not answer, the options decide.
-    pub fn new(options: &ConnectionOptions, shares_credentials: bool) -> client::ClientResult<Gate> {
+    pub fn new(
+        options: &ConnectionOptions,
+        shares_credentials: bool,
+        is_read_only: bool,
+    ) -> client::ClientResult<Gate> {
         if shares_credentials {
-            let config = options.config()?;
+            let config = restrict(options.config()?, is_read_only);
             return Ok(Gate::Open(Arc::new(Session::new(config.user().map(str::to_owned), config))));
         }
         let mut properties = options.properties()?;
@@ -46,7 +52,7 @@ impl Gate {
             MECHANISMS.iter().filter(|_| expects_login).map(ToString::to_string).collect()
         });
         if offered.is_empty() && !expects_login {
-            return Ok(Gate::Open(Arc::new(Session::new(None, anonymous.config().clone()))));
+            return Ok(Gate::Open(Arc::new(Session::new(None, restrict(anonymous.config().clone(), is_read_only)))));
         }
         let mut mechanisms = MECHANISMS.to_vec();
         mechanisms.retain(|name| offered.iter().any(|other| other == name));
@@ -56,7 +62,7 @@ impl Gate {
             return Err(error.with_advice("name one that does with --bootstrap-server"));
         }
         let table = Mutex::new(Table::new());
-        Ok(Gate::Login(Box::new(Logins { anonymous, mechanisms, attempts: Mutex::default(), table })))
+        Ok(Gate::Login(Box::new(Logins { anonymous, mechanisms, is_read_only, attempts: Mutex::default(), table })))
     }
 
     pub fn has_login(&self) -> bool {
@@ -82,7 +88,8 @@ impl Gate {
         let Gate::Login(logins) = self else { return Err(Failure::Invalid("This console has no login.".into())) };
         let began = Instant::now();
         lock(&logins.attempts).begin(source, began)?;
-        let session = Session::new(Some(login.username.clone()), logins.anonymous.for_visitor(login)?);
+        let config = restrict(logins.anonymous.for_visitor(login)?, logins.is_read_only);
+        let session = Session::new(Some(login.username.clone()), config);
         let checked = session.with_cluster(|_| Ok(()));
         if !matches!(checked, Err(Failure::LoginFailed(_))) {
             lock(&logins.attempts).forget(source, began);

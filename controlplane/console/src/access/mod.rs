@@ -1,7 +1,8 @@
-//! Who a visitor is: logins and sessions.
+//! Who a visitor is: logins and sessions. What the operator lets visitors do.
 
 mod attempts;
 pub(crate) mod gate;
+pub(crate) mod mode;
 pub(crate) mod session;
 pub(crate) mod slots;
 mod table;

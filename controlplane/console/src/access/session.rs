@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 /// A browser sends so many requests at once.
 const CALLS_MAX: usize = 6;
+const EXPORTS_MAX: usize = 4;
 /// Older connections are not used again. So the cluster checks the password anew, and a deleted user is soon out.
 const CONNECTION_AGE_MAX: Duration = Duration::from_secs(120);
 
@@ -17,6 +18,7 @@ pub(crate) struct Session {
     user: Option<String>,
     config: ClientConfig,
     slots: Slots,
+    exports: Slots,
     /// Each with the time at which it expires.
     idle: Mutex<Vec<(Cluster, Instant)>>,
     charts: Mutex<History>,
@@ -29,6 +31,7 @@ impl Session {
             user,
             config,
             slots: Slots::new(CALLS_MAX),
+            exports: Slots::new(EXPORTS_MAX),
             idle: Mutex::default(),
             charts: Mutex::default(),
             remote_sizes: Mutex::default(),
@@ -41,6 +44,10 @@ impl Session {
 
     pub fn slots(&self) -> &Slots {
         &self.slots
+    }
+
+    pub fn exports(&self) -> &Slots {
+        &self.exports
     }
 
     pub fn charts(&self) -> MutexGuard<'_, History> {

@@ -9,12 +9,16 @@ use serde::de::DeserializeOwned;
 
 pub(crate) type Answer = Result<serde_json::Value, Failure>;
 
+/// What the operator has named beside the cluster. No request can add to it.
+pub(crate) struct Sources {
+    pub metrics: Vec<String>,
+}
+
 pub(crate) struct Call<'a> {
     pub uri: &'a Uri,
     pub body: &'a [u8],
     pub session: &'a Session,
-    /// The metrics addresses that the operator has named.
-    pub metrics: &'a [String],
+    pub sources: &'a Sources,
 }
 
 impl Call<'_> {

@@ -2,7 +2,7 @@
 
 use super::call::{Answer, Call, exact, parse_json};
 use super::list::{ITEMS_MAX, Item, ListQuery, SortKey};
-use super::place::position;
+use super::place::{Place, Time, time_of};
 use crate::failure::Failure;
 use client::{Cluster, Group, GroupOffset, GroupSummary, PartitionsByName, Seek, SeekTarget, Transaction};
 use serde::Deserialize;
@@ -16,7 +16,8 @@ struct Move {
     partition: Option<i32>,
     to: String,
     offset: Option<String>,
-    time: Option<i64>,
+    time: Option<Time>,
+    utc_offset: Option<i16>,
     dry_run: Option<bool>,
 }
 
@@ -61,11 +62,14 @@ pub(super) fn seek(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
     if asked.partition.is_some() && asked.topic.is_none() {
         return Err(Failure::Invalid("Name the topic of this partition.".into()));
     }
+    let time = asked.time.as_ref();
+    let place = Place { kind: &asked.to, offset: asked.offset.as_deref(), time, utc_offset: asked.utc_offset };
+    let position = if matches!(time, Some(Time::Typed(_))) { place.past_position()? } else { place.position()? };
     let plan = client::plan_seek(
         cluster,
         &Seek {
             group: asked.group,
-            target: SeekTarget::To(position(&asked.to, asked.offset.as_deref(), asked.time)?),
+            target: SeekTarget::To(position),
             topics: asked.topic.into_iter().map(|topic| (topic, asked.partition.into_iter().collect())).collect(),
             create: None,
         },
@@ -81,7 +85,12 @@ pub(super) fn seek(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
             "new": moved.new_offset.to_string(),
         })
     });
-    Ok(json!({ "total": plan.offsets.len(), "items": items.collect::<Value>(), "active_members": plan.member_count }))
+    Ok(json!({
+        "total": plan.offsets.len(),
+        "items": items.collect::<Value>(),
+        "active_members": plan.member_count,
+        "time": time_of(position),
+    }))
 }
 
 pub(super) fn transactions(cluster: &mut Cluster, call: &Call<'_>) -> Answer {

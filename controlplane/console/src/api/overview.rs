@@ -41,7 +41,8 @@ pub(super) fn charts(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
     ensure_may_describe(cluster)?;
     let brokers = cluster.metadata(Some(&[]))?.brokers.into_iter();
     let brokers: Vec<_> = brokers.map(|it| HostAndPort { host: it.address.host, port: it.address.port }).collect();
-    let addresses = if call.metrics.is_empty() { &default_addresses(&brokers) } else { call.metrics };
+    let named = &call.sources.metrics;
+    let addresses = if named.is_empty() { &default_addresses(&brokers) } else { named };
     let mut history = call.session.charts();
     history.update(addresses);
     Ok(json!({ "points": history.points(), "note": history.note(brokers.len()) }))

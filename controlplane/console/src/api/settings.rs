@@ -54,6 +54,7 @@ pub(super) fn change(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
     let owner: Owner = parse_json(call.body)?;
     let owner = owner.find(cluster)?;
     let Change { key, value } = parse_json(call.body)?;
+    let value = value.map(|value| commands::without_unit(&key, &value));
     client::change_settings(cluster, owner, &[SettingChange { name: key, value }])?;
     Ok(json!({}))
 }

@@ -34,6 +34,8 @@ pub(super) fn describe(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
         call.session.remote_sizes().add_to(cluster, &mut topic);
     }
     let mut shown = topic.summary.to_json();
+    let add = |sum: i64, partition| sum.checked_add(records(partition)?);
+    shown["records"] = topic.partitions.iter().try_fold(0, add).into();
     shown["tiered"] = topic.tiered.into();
     shown["remote_size_bytes"] = topic.remote_size_bytes.into();
     Ok(json!({ "topic": shown, "partitions": call.query::<ListQuery>()?.page(&topic.partitions) }))
@@ -41,7 +43,8 @@ pub(super) fn describe(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
 
 pub(super) fn create(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
     let Creation { name, partitions, replication_factor, settings } = parse_json(call.body)?;
-    let settings = settings.into_iter().flatten().collect();
+    let settings = settings.iter().flatten().map(|(key, value)| (key.clone(), commands::without_unit(key, value)));
+    let settings = settings.collect();
     client::create_topic(cluster, &NewTopic { name, partitions, replication_factor, settings })?;
     Ok(json!({}))
 }

@@ -9,6 +9,8 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use std::io;
 use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
@@ -29,6 +31,7 @@ pub(crate) struct Limits {
     /// For the TLS handshake, and for the head of the next request.
     head_time: Duration,
     /// An older connection takes no further request. It ends at twice this age, also if its answer is still unread.
+    /// Only a download that makes progress gets more time.
     age: Duration,
 }
 
@@ -47,6 +50,20 @@ impl Limits {
     fn admit(&self, open: &[IpAddr], source: IpAddr) -> bool {
         let of_source = open.iter().filter(|other| **other == source).count();
         open.len() < self.connections && (source.is_loopback() || of_source < self.connections_per_source)
+    }
+}
+
+/// Each request gets that of its connection. A download notes here that it moves on.
+#[derive(Clone, Default)]
+pub(super) struct Progress(Arc<AtomicBool>);
+
+impl Progress {
+    pub fn note(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+
+    fn take(&self) -> bool {
+        self.0.swap(false, Ordering::Relaxed)
     }
 }
 
@@ -92,7 +109,10 @@ async fn serve(
         None => Box::new(stream),
     };
     let routes = TowerToHyperService::new(router);
+    let progress = Progress::default();
+    let lent = progress.clone();
     let service = service_fn(move |mut request| {
+        request.extensions_mut().insert(lent.clone());
         request.extensions_mut().insert(peer);
         routes.call(request)
     });
@@ -103,7 +123,13 @@ async fn serve(
         return ended.map_err(io::Error::other);
     }
     connection.as_mut().graceful_shutdown();
-    timeout(limits.age, connection).await?.map_err(io::Error::other)
+    progress.take();
+    loop {
+        match timeout(limits.age, connection.as_mut()).await {
+            Err(_) if progress.take() => {}
+            ended => return ended?.map_err(io::Error::other),
+        }
+    }
 }
 
 #[cfg(test)]
@@ -118,7 +144,15 @@ mod tests {
     async fn start(limits: Limits) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
+        let moving = async |axum::Extension(progress): axum::Extension<Progress>| {
+            let began = std::time::Instant::now();
+            while began.elapsed() < 10 * SOON {
+                progress.note();
+                tokio::task::yield_now().await;
+            }
+        };
         let router = Router::new().route("/endless", axum::routing::get(std::future::pending::<()>));
+        let router = router.route("/moving", axum::routing::get(moving));
         tokio::spawn(accept(listener, None, router, limits));
         address
     }
@@ -141,6 +175,15 @@ mod tests {
             stream.set_nonblocking(true).unwrap();
             assert_eq!(answer_until_closed(TcpStream::from_std(stream).unwrap(), "").await, "");
         }
+    }
+
+    #[tokio::test]
+    async fn a_download_that_moves_on_outlives_the_age() {
+        let address = start(Limits { head_time: NEVER, age: SOON, ..Limits::default() }).await;
+        let mut stream = std::net::TcpStream::connect(address).unwrap();
+        io::Write::write_all(&mut stream, b"GET /moving HTTP/1.1\r\n\r\n").unwrap();
+        stream.set_nonblocking(true).unwrap();
+        assert!(answer_until_closed(TcpStream::from_std(stream).unwrap(), "").await.contains("200 OK"));
     }
 
     #[tokio::test]

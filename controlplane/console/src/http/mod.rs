@@ -3,6 +3,8 @@
 mod assets;
 pub(crate) mod connections;
 mod cookie;
+mod download;
 pub(crate) mod guard;
 pub(crate) mod identity;
 pub(crate) mod routes;
+mod visit;

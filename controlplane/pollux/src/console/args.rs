@@ -43,4 +43,10 @@ pub struct NodeConsoleArgs {
     /// The metrics addresses of all brokers, for the charts [default: those of the nodes that this command starts].
     #[arg(long, value_name = "HOST:PORT", requires = "console", value_delimiter = ',', value_parser = parse_address)]
     pub console_metrics: Vec<HostAndPort>,
+    /// Let the console refuse every change, whatever rights a visitor has.
+    #[arg(long, requires = "console")]
+    pub console_read_only: bool,
+    /// Let visitors delete and trim topics, and change users and ACLs, although the console has no login.
+    #[arg(long, requires = "console", conflicts_with = "console_read_only")]
+    pub console_allow_destructive: bool,
 }

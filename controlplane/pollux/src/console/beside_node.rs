@@ -63,6 +63,8 @@ impl NodeConsole {
         arguments.extend(endpoint.https_cert.map(|path| format!("--https-cert={}", path.display())));
         arguments.extend(endpoint.https_key.map(|path| format!("--https-key={}", path.display())));
         arguments.extend(args.console_metrics.iter().map(|address| format!("--metrics={address}")));
+        arguments.extend(args.console_read_only.then(|| "--read-only".to_owned()));
+        arguments.extend(args.console_allow_destructive.then(|| "--allow-destructive".to_owned()));
         let trust = TRUST.into_iter().filter_map(|name| Some((name, security.text(name)?)));
         let properties = trust.chain([("security.protocol", security.protocol().name())]);
         arguments.extend(properties.map(|(name, value)| format!("--command-property={name}={value}")));

@@ -75,10 +75,13 @@ fn a_visitor_sees_and_changes_an_open_node() {
 }
 
 fn guards(visitor: &Visitor) {
+    let refusal = visitor.call("topic/delete", &json!({})).body;
+    assert!(refusal["message"].as_str().unwrap().ends_with("start it with --console-allow-destructive."), "{refusal}");
     for (target, host, rest, status) in [
         ("GET /", "localhost", "\r\n", 200),
         ("GET /", "other.example", "\r\n", 403),
         ("GET /api/topics", "localhost", "Origin: http://other.example\r\n\r\n", 403),
+        ("GET /api/records/export?topic=a", "localhost", "Sec-Fetch-Site: cross-site\r\n\r\n", 403),
         ("GET /../Cargo.toml", "localhost", "\r\n", 404),
         ("GET /api/group/seek", "localhost", "\r\n", 405),
         ("POST /api/topics", "localhost", "Content-Length: 1\r\n\r\n{", 400),

@@ -7,7 +7,7 @@ use serde_json::json;
 #[test]
 fn the_console_of_three_nodes_has_charts_restarts_and_ends_with_them() {
     let folder = tempfile::tempdir().unwrap();
-    let cluster = run(folder.path(), &format!("{SMALL_NODE} --nodes 3"));
+    let cluster = run(folder.path(), &format!("{SMALL_NODE} --nodes 3 --console-allow-destructive"));
     let visitor = visit(&cluster);
     until("three nodes", || (visitor.get("overview")["nodes"][2]["free_bytes"].as_u64()? > 0).then_some(()));
     visitor.post("topics", json!({ "name": "orders", "replication_factor": 1 }));
@@ -26,6 +26,8 @@ fn the_console_of_three_nodes_has_charts_restarts_and_ends_with_them() {
     let first = cluster.kill_part("console");
     let second = until("a new console", || cluster.part("console").filter(|pid| *pid != first));
     assert_eq!(visitor.get("topics")["total"], 1);
+    visitor.post("topic/delete", json!({ "topic": "orders", "id": visitor.get("topics")["items"][0]["id"] }));
+    assert_eq!(visitor.get("topics")["total"], 0);
     cluster.process.begin_kill().unwrap();
     until("the end of the console", || (!is_alive(second)).then_some(()));
 }

@@ -2,6 +2,7 @@
 
 mod browsing;
 mod life;
+mod managing;
 mod rights;
 mod visitor;
 

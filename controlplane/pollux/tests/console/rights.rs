@@ -63,6 +63,8 @@ fn each_visitor_has_only_the_rights_of_their_login() {
     add_group_and_transaction(&mut cluster);
     compare([&admin, &guest, &stranger]);
     change_rights(&mut cluster, &guest);
+    manage_access(&admin, &guest, visit(&node));
+    read_only(folder.path(), &announced(&node, "bootstrap"));
     log_in_with_token(&mut cluster, &stranger);
     own_credentials(folder.path(), &announced(&node, "bootstrap"), tls_port);
 
@@ -98,7 +100,23 @@ fn each_visitor_has_only_the_rights_of_their_login() {
 
 /// The admin asks first, so a shared cache would show.
 fn compare(visitors @ [admin, guest, stranger]: [&Visitor; 3]) {
+    admin.post("topics", json!({ "name": "doomed" }));
+    let id = &admin.get("topic?name=doomed")["topic"]["id"];
+    let first = json!([{ "partition": 0, "offset": "0" }]);
+    let account = json!({ "name": "eve", "password": "canary" });
+    let grant = json!({ "principal": "eve", "resources": [{ "kind": "cluster" }], "operations": ["describe"] });
     for (path, body) in [
+        ("records/export?topic=orders", Value::Null),
+        ("records/resend", json!({ "topic": "orders", "records": first, "to": "doomed" })),
+        ("topic/plan-trim", json!({ "topic": "doomed", "before": "end" })),
+        ("topic/trim", json!({ "topic": "doomed", "id": id, "cuts": first })),
+        ("topic/delete", json!({ "topic": "doomed", "id": id })),
+        ("users", Value::Null),
+        ("users", account.clone()),
+        ("user/password", account),
+        ("user/delete", json!({ "name": "eve" })),
+        ("acls", Value::Null),
+        ("acls", grant),
         ("overview", Value::Null),
         ("charts", Value::Null),
         ("settings?kind=topic&name=orders", Value::Null),
@@ -134,11 +152,81 @@ fn change_rights(cluster: &mut Cluster, guest: &Visitor) {
     });
     client::add_acls(cluster, &acls).unwrap();
     until("the new rights", || (guest.status("charts") == 200 && guest.get("topics")["total"] == 1).then_some(()));
-    for path in ["records/read", "records"] {
-        assert_eq!(guest.call(path, &json!({ "topic": "orders" })).status, 403, "{path}");
+    let plan = guest.post("topic/plan-trim", json!({ "topic": "orders", "before": "end" }));
+    let first = json!([{ "partition": 0, "offset": "0" }]);
+    for (path, body) in [
+        ("records/read", json!({ "topic": "orders" })),
+        ("records", json!({ "topic": "orders" })),
+        ("records/export?topic=orders", Value::Null),
+        ("records/resend", json!({ "topic": "orders", "records": first, "to": "orders" })),
+        ("topic/trim", json!({ "topic": "orders", "id": plan["id"], "cuts": plan["cuts"] })),
+        ("topic/delete", json!({ "topic": "orders", "id": plan["id"] })),
+        ("users", json!({ "name": "eve", "password": "canary" })),
+        ("user/password", json!({ "name": "admin", "password": "another canary" })),
+        ("user/delete", json!({ "name": "admin" })),
+        ("acls/delete", json!({ "acls": guest.get("acls")["items"] })),
+    ] {
+        assert_eq!(guest.call(path, &body).status, 403, "{path}");
     }
     client::remove_acls(cluster, &acls).unwrap();
     until("the loss of the rights", || (guest.status("charts") == 403).then_some(()));
+}
+
+/// A new user logs in, and gets and loses rights.
+fn manage_access(admin: &Visitor, guest: &Visitor, mut visitor: Visitor) {
+    let name = "<b>Zoë";
+    admin.post("users", json!({ "name": name, "password": "first canary" }));
+    admin.post("user/password", json!({ "name": name, "password": "second canary", "iterations": 5000 }));
+    let credentials = ["SCRAM-SHA-256", "SCRAM-SHA-512"].map(|it| json!({ "mechanism": it, "iterations": 5000 }));
+    assert_eq!(admin.get("users?search=zo")["items"], json!([{ "name": name, "credentials": credentials }]));
+    until("the new password", || (visitor.log_in(SCRAM, name, "second canary").status == 200).then_some(()));
+
+    let resources = json!([{ "kind": "topic", "name": "ord" }, { "kind": "group", "name": "<i>" }]);
+    let grant = json!({ "principal": name, "consumer": true, "prefixed": true, "resources": resources });
+    let acls = admin.post("acls", grant);
+    let listed = admin.get("acls?search=zo");
+    assert_eq!((&listed["total"], &listed["items"]), (&json!(3), &acls["acls"]));
+    assert_eq!(listed["operations"]["user"], json!(["all", "create-tokens", "describe-tokens"]));
+    let export = "records/export?topic=orders";
+    until("the right to read", || (visitor.status(export) == 200).then_some(()));
+    let resend = json!({ "topic": "orders", "records": [{ "partition": 0, "offset": "0" }], "to": "orders" });
+    assert_eq!(visitor.call("records/resend", &resend).status, 403);
+    assert_eq!(guest.call("acls/delete", &acls).status, 403);
+    admin.post("acls/delete", acls);
+    until("the loss of that right", || (visitor.status(export) == 403).then_some(()));
+
+    let reading = |principal, topic, host| {
+        let resources = json!([{ "kind": "topic", "name": topic }]);
+        json!({ "principal": principal, "resources": resources, "operations": ["read"], "host": host })
+    };
+    for (path, body, reason) in [
+        ("users", json!({ "name": name, "password": "canary" }), "exists already"),
+        ("users", json!({ "name": "User:bob", "password": "canary" }), "write bob"),
+        ("users", json!({ "name": "", "password": "canary" }), "is empty"),
+        ("users", json!({ "name": "bob", "password": "" }), "password is empty"),
+        ("users", json!({ "name": "bob", "password": "canary", "iterations": i32::MAX }), "4096 to 16384"),
+        ("users", json!({ "name": "bob", "password": "canary", "mechanism": "PLAIN" }), "Choose SCRAM"),
+        ("acls", reading("team-*", "a", "*"), "no pattern"),
+        ("acls", reading("bob", "a*", "*"), "as a prefix"),
+        ("acls", reading("bob", "a", "host.example"), "an IP address"),
+        ("acls", json!({ "principal": "bob" }), "at least one operation"),
+    ] {
+        let reply = admin.call(path, &body);
+        assert!(reply.status == 400 && reply.body.to_string().contains(reason), "{body}: {}", reply.body);
+    }
+    admin.post("user/delete", json!({ "name": name }));
+    assert_eq!(admin.call("user/password", &json!({ "name": name, "password": "canary" })).status, 404);
+    assert_eq!(admin.get("users")["total"], 1);
+}
+
+/// The mode also binds a super user.
+fn read_only(folder: &Path, bootstrap: &str) {
+    let console =
+        run(folder, &format!("console -b {bootstrap} --tls-ca ca.pem --read-only --json --listen 127.0.0.1:0"));
+    let mut admin = visit(&console);
+    assert_eq!(admin.log_in(SCRAM, "admin", "canary").body["read_only"], true);
+    assert_eq!(admin.get("acls")["total"], 1);
+    assert_eq!(admin.call("topics", &json!({ "name": "new" })).body["error"], "disabled");
 }
 
 fn log_in_with_token(cluster: &mut Cluster, visitor: &Visitor) {

@@ -4,7 +4,7 @@ use crate::common::PATIENCE;
 use client::connection::ClientSecurity;
 use harness::secured_run::tls_file;
 use serde_json::{Value, json};
-use std::io::{self, Read, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use tls::rustls::StreamOwned;
 
@@ -13,6 +13,31 @@ pub struct Reply {
     pub head: String,
     /// Null if it is no JSON.
     pub body: Value,
+}
+
+/// A response whose body is still unread.
+pub struct Download(BufReader<TcpStream>);
+
+impl Download {
+    /// The error has what has arrived, if the last chunk has not.
+    pub fn finish(mut self) -> Result<String, String> {
+        let mut file = Vec::new();
+        let mut read_chunk = || {
+            let mut line = String::new();
+            self.0.read_line(&mut line).ok()?;
+            let mut chunk = vec![0; usize::from_str_radix(line.trim(), 16).ok()? + 2];
+            self.0.read_exact(&mut chunk).ok()?;
+            chunk.truncate(chunk.len() - 2);
+            Some(chunk)
+        };
+        loop {
+            match read_chunk() {
+                None => return Err(String::from_utf8(file).unwrap()),
+                Some(chunk) if chunk.is_empty() => return Ok(String::from_utf8(file).unwrap()),
+                Some(chunk) => file.extend(chunk),
+            }
+        }
+    }
 }
 
 #[derive(Clone)]
@@ -54,6 +79,18 @@ impl Visitor {
         let (method, body) = if body.is_null() { ("GET", String::new()) } else { ("POST", body.to_string()) };
         let rest = format!("Content-Length: {}\r\n\r\n{body}", body.len());
         self.send(&format!("{method} /api/{path}"), &self.address, &rest).expect("an answer")
+    }
+
+    /// Only for a console without HTTPS and without a login.
+    #[track_caller]
+    pub fn download(&self, path: &str) -> Download {
+        let mut stream = TcpStream::connect(&self.address).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.write_all(format!("GET /api/{path} HTTP/1.1\r\nHost: localhost\r\n\r\n").as_bytes()).unwrap();
+        let mut reader = BufReader::new(stream);
+        let head: Vec<_> = (&mut reader).lines().map(Result::unwrap).take_while(|line| !line.is_empty()).collect();
+        assert_eq!(head[0], "HTTP/1.1 200 OK", "{path}");
+        Download(reader)
     }
 
     pub fn status(&self, path: &str) -> u16 {

@@ -65,6 +65,7 @@ impl AclArgs {
         let context = &mut self.context;
         match self.command {
             AclCommand::List(scope) => {
+                let scope = scope.selection();
                 let acls = find(context, &|acl| scope.is_touched_by(acl))?;
                 context.output.show(&acls, |page| add_table(page, &acls))
             }
@@ -81,8 +82,8 @@ impl AclArgs {
 impl Delete {
     /// Deletes the very ACLs that it has shown, even if more match by then.
     fn run(self, context: &mut Context) -> CommandResult {
-        self.selection.ensure_bounded()?;
-        let acls = find(context, &|acl| self.selection.matches(acl))?;
+        let selection = self.selection.bounded()?;
+        let acls = find(context, &|acl| selection.matches(acl))?;
         let result = DeletedAcls { acls: &acls, dry_run: self.dry_run };
         if self.dry_run {
             return context.output.show(&result, |page| report(page, "Would delete", &acls));

@@ -4,7 +4,7 @@ use crate::admin::context::{Context, counted};
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::{Confirmation, Page, Table};
 use crate::values::{POSITION_HELP, format_time, parse_past_position};
-use client::{ClientError, Location, OffsetSpec, SeekPosition, TopicPartition};
+use client::{SeekPosition, TopicPartition, TrimPlan};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -48,49 +48,39 @@ struct TrimmedPartition {
     error: Option<String>,
 }
 
-/// A leader deletes before it waits for its followers. Any passing error may follow such an attempt.
-fn with_doubt(error: ClientError) -> ClientError {
-    match error.is_retriable() {
-        true => error.with_advice("the records may have been deleted, so look at `pollux topic describe`"),
-        false => error,
-    }
-}
-
 impl Trim {
     pub fn run(self, context: &mut Context) -> CommandResult {
         let plan = self.plan(context)?;
-        let moved = || plan.iter().filter(|(_, place)| place.nearest() > place.start);
-        let cuts: BTreeMap<_, _> = moved().map(|(key, place)| (key.clone(), place.nearest())).collect();
+        let cuts = plan.cuts();
         let mut results = BTreeMap::new();
         if !self.dry_run && !cuts.is_empty() {
-            // Compaction and transaction markers leave offsets without a record.
-            let offsets = moved().fold(0i64, |sum, (_, place)| sum.saturating_add(place.nearest() - place.start));
-            let amount = format!("up to {} in {}", counted(offsets, "record"), counted(cuts.len(), "partition"));
+            let records = counted(plan.records_max(), "record");
+            let amount = format!("up to {records} in {}", counted(cuts.len(), "partition"));
             let limit = match self.before {
                 SeekPosition::Time(time) => format!(" before {}", format_time(time)),
                 _ => String::new(),
             };
             context.confirm(self.confirmation, &format!("Delete {amount} of the topic {}{limit}?", self.topic))?;
-            results = context.work("Deleting records", |cluster| Ok(client::trim_partitions(cluster, &cuts)))?;
+            results = context.work("Deleting records", |cluster| Ok(client::apply_cuts(cluster, &cuts)))?;
         }
-        let partitions = plan.iter().map(|(key, place)| {
+        let partitions = plan.partitions.iter().map(|(key, place)| {
             let result = results.get(key).cloned().unwrap_or(Ok(place.nearest()));
             TrimmedPartition {
                 partition: key.partition,
                 old_start_offset: place.start,
                 new_start_offset: result.as_ref().ok().copied(),
                 end_offset: place.end,
-                error: result.err().map(|error| with_doubt(error).to_string()),
+                error: result.err().map(|error| error.to_string()),
             }
         });
         let partitions: Vec<TrimmedPartition> = partitions.collect();
         let topic = TrimmedTopic { name: &self.topic, partitions: &partitions, dry_run: self.dry_run };
         let shown = context.output.show(&topic, |page| self.describe(&partitions, page));
-        results.into_values().try_for_each(|result| result.map(drop)).map_err(with_doubt)?;
+        results.into_values().try_for_each(|result| result.map(drop))?;
         shown
     }
 
-    fn plan(&self, context: &mut Context) -> CommandResult<BTreeMap<TopicPartition, Location>> {
+    fn plan(&self, context: &mut Context) -> CommandResult<TrimPlan> {
         let is_offset = matches!(self.before, SeekPosition::Offset(_));
         let mut partitions: Vec<_> =
             self.partition.iter().map(|index| TopicPartition::new(&self.topic, *index)).collect();
@@ -100,12 +90,9 @@ impl Trim {
                 return Err(CommandError::Usage("each partition has its own offsets; add --partition".to_owned()));
             }
         }
-        let plan = context.work("Reading the offsets", |cluster| {
-            client::locate_position(cluster, &partitions, self.before, OffsetSpec::End)
-        })?;
-        // A mistyped offset must not empty a partition.
-        match plan.iter().find(|(_, place)| place.offset > place.end) {
-            Some((key, Location { end, .. })) => {
+        let plan = context.work("Reading the offsets", |cluster| TrimPlan::new(cluster, &partitions, self.before))?;
+        match plan.overshot() {
+            Some((key, end)) => {
                 Err(CommandError::Failed(format!("{} ends at offset {end}; `--before end` empties it", key.subject())))
             }
             None => Ok(plan),

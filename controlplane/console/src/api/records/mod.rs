@@ -2,16 +2,21 @@
 
 mod bookmark;
 mod data;
+pub(super) mod export;
+mod reading;
+pub(super) mod resend;
 mod scan;
 mod selection;
+mod walk;
 
 use super::call::{Answer, Call, parse_json};
-use super::place::position;
+use super::place::{chosen_partitions, time_of};
 use crate::failure::Failure;
 use bookmark::{AT_END, AT_TIME, Bookmark, Offsets};
 use client::records::{Header, NewRecord, Producer, ProducerOptions};
 use client::{Cluster, OffsetSpec, SeekPosition, TopicPartition};
 use data::{Input, decode};
+use reading::Reading;
 use scan::Scan;
 use selection::{Direction, Selection, Wish};
 use serde::Deserialize;
@@ -24,19 +29,6 @@ const LISTED_FIELD_BYTES_MAX: usize = 16 << 10;
 const FIELD_BYTES_MAX: usize = 16 << 20;
 /// The first pass of a filter reads so many offsets.
 const FILTER_OFFSETS: usize = 2000;
-
-#[derive(Deserialize)]
-struct Reading {
-    topic: String,
-    partition: Option<i32>,
-    from: Option<String>,
-    offset: Option<String>,
-    time: Option<i64>,
-    cursor: Option<String>,
-    filter: Option<String>,
-    limit: Option<usize>,
-    committed: Option<bool>,
-}
 
 #[derive(Deserialize)]
 struct Location {
@@ -66,34 +58,32 @@ pub(super) fn read(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
     let topic = cluster.topic(&asked.topic)?;
     let topic_id = topic.id.to_string();
     let partition = bookmark.as_ref().map_or(asked.partition, |bookmark| bookmark.partition);
-    let partitions = match partition {
-        Some(index) => topic.leader(index).map(|_| vec![TopicPartition::new(&topic.name, index)])?,
-        None => topic.topic_partitions(),
-    };
+    let partitions = chosen_partitions(&topic, partition)?;
     let (direction, mut bookmark) = match bookmark {
         Some(bookmark) if bookmark.topic_id == topic_id => (Direction::Forward, bookmark),
         Some(_) => return Err(Failure::Invalid("The topic was deleted and created again. Read it anew.".into())),
         None => {
             let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as i64;
-            let time = asked.time.filter(|_| asked.from.as_deref() == Some("time")).unwrap_or(now);
-            let (direction, first) = beginning(cluster, &asked, &partitions)?;
-            (direction, Bookmark::new(topic_id, partition, time, first))
+            let from = asked.from.as_deref().filter(|from| *from != "newest");
+            let from = from.map(|from| asked.place(from).position()).transpose()?;
+            let direction = if from.is_some() { Direction::Forward } else { Direction::Backward };
+            let first = beginning(cluster, from.unwrap_or(SeekPosition::Start), &partitions, asked.end())?;
+            (direction, Bookmark::new(topic_id, partition, from.and_then(time_of).unwrap_or(now), first))
         }
     };
     let at_time: Vec<_> = partitions.iter().filter(|key| bookmark.is_at_time(key.partition)).cloned().collect();
     if !at_time.is_empty() {
         bookmark.move_to(offsets(cluster, &at_time, OffsetSpec::Time(bookmark.time))?);
     }
-    let committed = asked.committed == Some(true);
-    let ends = offsets(cluster, &partitions, if committed { OffsetSpec::StableEnd } else { OffsetSpec::End })?;
+    let ends = offsets(cluster, &partitions, asked.end())?;
     let ranges = bookmark.unread(&ends);
     let unavailable = partitions.len() - ranges.len();
     let limit = asked.limit.unwrap_or(DEFAULT_RECORDS).clamp(1, RECORDS_MAX);
-    let filter = asked.filter.unwrap_or_default().to_lowercase();
+    let filter = asked.filter();
     let first_offsets = if filter.is_empty() { limit } else { FILTER_OFFSETS };
     let wish = Wish { direction, limit, filter, field_bytes_max: LISTED_FIELD_BYTES_MAX };
     let mut selection = Selection::new(wish, ranges);
-    let mut scan = Scan::new(&topic.name, committed, direction);
+    let mut scan = Scan::new(&topic.name, asked.is_committed(), direction);
     let is_complete = scan.run(cluster, &mut selection, first_offsets)?;
     if direction == Direction::Forward {
         bookmark.move_to(selection.next_offsets().collect());
@@ -115,19 +105,20 @@ pub(super) fn read(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
 /// The lowest offsets that the first page may show. An offset after the end stands for the end.
 fn beginning(
     cluster: &mut Cluster,
-    asked: &Reading,
+    from: SeekPosition,
     partitions: &[TopicPartition],
-) -> Result<(Direction, Offsets), Failure> {
-    let Some(from) = asked.from.as_deref().filter(|from| *from != "newest") else {
-        return Ok((Direction::Backward, offsets(cluster, partitions, OffsetSpec::Start)?));
-    };
-    let first = match position(from, asked.offset.as_deref(), asked.time)? {
-        SeekPosition::Start => offsets(cluster, partitions, OffsetSpec::Start)?,
-        SeekPosition::Time(_) => everywhere(partitions, AT_TIME),
-        SeekPosition::Offset(offset) => everywhere(partitions, offset),
-        _ => everywhere(partitions, AT_END),
-    };
-    Ok((Direction::Forward, first))
+    end: OffsetSpec,
+) -> client::ClientResult<Offsets> {
+    match from {
+        SeekPosition::Start => offsets(cluster, partitions, OffsetSpec::Start),
+        SeekPosition::Time(_) => Ok(everywhere(partitions, AT_TIME)),
+        SeekPosition::Offset(offset) => Ok(everywhere(partitions, offset)),
+        SeekPosition::End => Ok(everywhere(partitions, AT_END)),
+        SeekPosition::AfterStart(_) | SeekPosition::BeforeEnd(_) => {
+            let found = client::offsets_at(cluster, partitions, from, end)?;
+            Ok(found.into_iter().map(|(key, offset)| (key.partition, offset)).collect())
+        }
+    }
 }
 
 fn everywhere(partitions: &[TopicPartition], offset: i64) -> Offsets {

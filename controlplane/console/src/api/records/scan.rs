@@ -11,12 +11,31 @@ use std::time::{Duration, Instant};
 const FORWARD_TIME: Duration = Duration::from_secs(2);
 /// No further request goes on backwards, so this scan gets more time.
 const BACKWARD_TIME: Duration = Duration::from_secs(10);
-const ANSWER_WAIT: Duration = Duration::from_millis(200);
+pub(super) const ANSWER_WAIT: Duration = Duration::from_millis(200);
 const WINDOW_GROWTH: i64 = 4;
 /// After decompression.
 const BATCH_BYTES_MAX: usize = 128 << 20;
 /// A response has room for at least so much of a partition. A producer's batch has 16 KiB by default.
 const PARTITION_BYTES_MIN: i32 = 32 << 10;
+
+pub(super) fn reader_of(topic: &str, ranges: &[(i32, Range<i64>)], read_committed: bool) -> Reader {
+    let defaults = ReaderOptions::default();
+    let share = defaults.response_bytes_max / ranges.len().max(1) as i32;
+    let mut reader = Reader::new(ReaderOptions {
+        read_committed,
+        partition_bytes_max: share.clamp(PARTITION_BYTES_MIN, defaults.partition_bytes_max),
+        batch_bytes_max: BATCH_BYTES_MAX,
+        ..defaults
+    });
+    for (partition, range) in ranges {
+        reader.assign(topic, *partition, range.start, Some(range.end));
+    }
+    reader
+}
+
+pub(super) fn silent_leaders() -> Failure {
+    Failure::Cluster("The leaders send no records. Check the health of the cluster.".into())
+}
 
 pub(super) struct Scan<'a> {
     topic: &'a str,
@@ -61,20 +80,10 @@ impl Scan<'_> {
         selection: &mut Selection,
         windows: &[(i32, Range<i64>)],
     ) -> Result<bool, Failure> {
-        let defaults = ReaderOptions::default();
-        let share = defaults.response_bytes_max / windows.len() as i32;
-        let mut reader = Reader::new(ReaderOptions {
-            read_committed: self.read_committed,
-            partition_bytes_max: share.clamp(PARTITION_BYTES_MIN, defaults.partition_bytes_max),
-            batch_bytes_max: BATCH_BYTES_MAX,
-            ..defaults
-        });
-        for (partition, window) in windows {
-            reader.assign(self.topic, *partition, window.start, Some(window.end));
-        }
+        let mut reader = reader_of(self.topic, windows, self.read_committed);
         while !reader.is_done() && !self.is_over() {
             if Instant::now() > self.deadline + cluster.config().timeout() {
-                return Err(Failure::Cluster("The leaders send no records. Check the health of the cluster.".into()));
+                return Err(silent_leaders());
             }
             reader.fetch(cluster, ANSWER_WAIT)?;
             while let Some(record) = reader.take()? {
