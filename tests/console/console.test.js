@@ -7,6 +7,7 @@ import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { gone, launch, shows, Visitor } from "./browser.js";
 import { Cluster } from "./cluster.js";
+import { startRegistry } from "./registry.js";
 
 const HEADERS = "Headers, one on each line (optional)";
 const MARKUP = `<img src=x onerror="window.ran=1"><script>window.ran=1</script>`;
@@ -351,6 +352,44 @@ scenario("a user exports records, and resends them with their exact bytes", asyn
   await user.sees("partition 0 of retries, at offset 4");
   const stored = await cluster.run("kcat", ["-C", "-t", "retries", "-e"]);
   assert.equal(stored, `${[long, "failed too", long, "failed too", long].join("\n")}\n`);
+});
+
+scenario("records with schemas are sent, decoded and filtered, and markup in both stays text", async () => {
+  const avro = { type: "record", name: "Note", fields: [{ name: "words", type: { type: "map", values: "long" } }] };
+  const json = { title: MARKUP, type: "object", properties: { [MARKUP]: { type: "string" } } };
+  const registry = await startRegistry([
+    { subject: "notes-value", schemaType: "AVRO", schema: JSON.stringify(avro) },
+    { subject: "<b>key", schemaType: "JSON", schema: JSON.stringify(json) },
+  ]);
+  await cluster.createTopic("notes", ["\0\0\0\0\x09unknown"]);
+  await user.open({ url: await cluster.separateConsole(`--schema-registry=${registry}`) }, "topics/notes");
+  await rows.filter({ hasText: /Not decoded 00 00 00 00 09/ }).click();
+  await shows(user.find("region", "Value").getByRole("alert"), "schema 9");
+
+  const quoted = JSON.stringify(MARKUP);
+  const formats = { "Key format": "JSON, by a subject", "Value format": "JSON, by a subject", "Key subject": "<b>key" };
+  await user.submit("Send record", {
+    ...formats,
+    Key: `{${quoted}:1}`,
+    Value: `{"words":{${quoted}:9007199254740993}}`,
+  });
+  await shows(user.find("dialog").getByRole("alert"), /key does not fit.*<img src=x/);
+  await user.fill({ Key: `{${quoted}:"<b>"}` });
+  await user.press("Send");
+  await gone(user.find("dialog"));
+  await user.fill({ Filter: "740993" });
+  await user.press("Apply");
+  await user.sees("1 record ·");
+  await rows.filter({ hasText: quoted }).click();
+  await shows(user.find("region", "Key"), `JSON Schema ${MARKUP} Schema 2`);
+  assert.equal(await detail("Value"), `{\n  "words": {\n    ${quoted}: 9007199254740993\n  }\n}`);
+  assert.equal(await page.locator("main :is(img, script, b)").count(), 0);
+  assert.equal(await page.evaluate("window.ran"), undefined);
+  await user.assertAccessible();
+  await user.find("region", "Value").getByRole("button", { name: "Hex" }).click();
+  await shows(user.find("region", "Value"), "000000 00 00 00 00 01");
+  await user.find("checkbox", "Raw bytes").check();
+  await user.sees("Nothing matches");
 });
 
 scenario("a console without a login names the option for destructive actions, and can be read-only", async () => {

@@ -3,6 +3,7 @@
 import { join } from "node:path";
 import { gone, launch, Visitor } from "./browser.js";
 import { Cluster } from "./cluster.js";
+import { startRegistry } from "./registry.js";
 import { openShop } from "./shop.js";
 
 /** So many answers fill the width of a chart. */
@@ -86,7 +87,6 @@ async function shootSecured() {
   await user.open(secured, "topics");
   await shoot("empty");
   await user.press("Log out");
-  await shootAdministration();
 }
 
 async function shootAdministration() {
@@ -121,9 +121,28 @@ async function shootAdministration() {
   await shoot("read-only");
 }
 
+async function shootSchemas() {
+  const fields = Object.entries({ order: "long", status: "string" }).map(([name, type]) => ({ name, type }));
+  const schema = JSON.stringify({ type: "record", name: "shop.Order", fields });
+  const registry = await startRegistry([{ subject: "paid-value", schemaType: "AVRO", schema }]);
+  await secured.createTopic("paid", ["\0\0\0\0\x09lost", "\0\0\0\0\x01\x54\x08paid", "\0\0\0\0\x01\x56\x08sent"]);
+  await user.open({ url: await secured.separateConsole(`--schema-registry=${registry}`) }, "topics/paid?record=0-1");
+  await user.logIn("admin");
+  await user.rows.first().waitFor();
+  await shoot("decoded");
+  await user.rows.last().click();
+  await user.sees("Not decoded:");
+  await shoot("not-decoded");
+  await user.press("Send record");
+  await user.fill({ "Value format": "JSON, by a subject" });
+  await shoot("send-encoded");
+}
+
 try {
   await shootShop();
   await shootSecured();
+  await shootAdministration();
+  await shootSchemas();
   user.assertNoProblems();
   console.log(`The screenshots are in ${folder}`);
 } finally {

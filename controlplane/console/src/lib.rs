@@ -13,7 +13,10 @@ mod endpoint;
 mod failure;
 mod http;
 mod peer;
+mod schema_sources;
 mod server;
 
 pub use endpoint::{DEFAULT_CONSOLE_ADDRESS, Endpoint, parse_address, parse_host_name};
+pub use schema_sources::SchemaOptions;
+pub use schemas::RegistryOptions;
 pub use server::{ConsoleOptions, ConsoleServer};

@@ -7,6 +7,7 @@ use crate::endpoint::{Endpoint, parse_address};
 use crate::http::connections::{Limits, accept};
 use crate::http::identity::Identity;
 use crate::http::routes::router;
+use crate::schema_sources::SchemaOptions;
 use axum::Router;
 use client::ConnectionOptions;
 use settings::HostAndPort;
@@ -30,6 +31,8 @@ pub struct ConsoleOptions {
     #[command(flatten)]
     mode: ModeOptions,
     #[command(flatten)]
+    schemas: SchemaOptions,
+    #[command(flatten)]
     connection: ConnectionOptions,
 }
 
@@ -44,14 +47,15 @@ pub struct ConsoleServer {
 impl ConsoleServer {
     /// Listens, unless another process has bound `socket` for this one.
     pub fn new(options: &ConsoleOptions, socket: Option<TcpListener>) -> Result<ConsoleServer, String> {
-        let ConsoleOptions { endpoint, metrics, share_credentials, mode, connection } = options;
+        let ConsoleOptions { endpoint, metrics, share_credentials, mode, schemas, connection } = options;
         let gate = Gate::new(connection, *share_credentials, mode.is_read_only()).map_err(|error| error.to_string())?;
         let gate = Arc::new(gate);
+        let schemas = schemas.open(gate.properties())?;
         let mode = mode.mode(gate.has_login(), socket.is_some());
         let socket = socket.map_or_else(|| endpoint.bind(gate.has_login(), "--"), Ok)?;
         let address = socket.local_addr().map_err(|error| format!("the socket of the console: {error}"))?;
         endpoint.ensure_protected(address, gate.has_login(), "--")?;
-        let sources = Sources { metrics: metrics.iter().map(ToString::to_string).collect() };
+        let sources = Sources { metrics: metrics.iter().map(ToString::to_string).collect(), schemas };
         let router = router(gate.clone(), mode, endpoint.host_names(), sources);
         Ok(ConsoleServer { socket, url: endpoint.url(address), identity: endpoint.identity()?, gate, router })
     }

@@ -79,6 +79,7 @@ export interface Topic extends PartitionHealth {
 export interface DescribedTopic extends Topic {
   id: string | null;
   records: number | null;
+  schemas: { registry: boolean; key_file: boolean; value_file: boolean };
   tiered: boolean | null;
   remote_size_bytes: number | null;
 }
@@ -104,7 +105,17 @@ export interface TrimPlan extends List<Cut> {
   cuts: { partition: number; offset: string }[];
 }
 
-export type Data = { size: number; truncated: boolean; text?: string; base64?: string };
+export type Schema = { format: "avro" | "protobuf" | "json"; id?: number; guid?: string; name?: string };
+
+export interface Data {
+  size: number;
+  truncated: boolean;
+  text?: string;
+  base64?: string;
+  decoded?: Data;
+  schema?: Schema;
+  problem?: string;
+}
 
 export interface KafkaRecord {
   partition: number;

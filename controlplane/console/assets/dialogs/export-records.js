@@ -48,8 +48,9 @@ export function exportRecords(topic, selection) {
       // A browser does not show why a download is refused. This request does.
       const { unavailable } = await post("records/read", { ...asked, limit: 1 });
       if (unavailable > 0) throw new Error("A partition has no leader. Try again later, or export other partitions.");
+      const query = { ...asked, filter, decode: selection.decode, limit: fields.optionalNumber(limit) };
       const link = document.createElement("a");
-      link.href = `api/records/export${queryString({ ...asked, filter, limit: fields.optionalNumber(limit) })}`;
+      link.href = `api/records/export${queryString(query)}`;
       link.download = "";
       link.click();
       return "The download has begun.";

@@ -1,6 +1,6 @@
 // The record browser: the selection, the list of records, and the details of one.
 
-/** @import { KafkaRecord, Topic } from "../core/types.js" */
+/** @import { DescribedTopic, KafkaRecord, Topic } from "../core/types.js" */
 /** @import { Selection } from "./feed.js" */
 import { bytes, count, counted, localTime } from "../core/format.js";
 import { guard, html, nothing, repeat } from "../core/lit.js";
@@ -128,9 +128,9 @@ function statusBar(topic, feed, selection) {
   </div>`;
 }
 
-/** @param {Topic} topic */
+/** @param {DescribedTopic} topic */
 export function recordBrowser(topic) {
-  const selection = selectionOf(topic.name);
+  const selection = selectionOf(topic);
   const feed = held(["feed", selection, generation], (signal) => new Feed(selection, signal));
   const chosen = route().query.record?.match(/^\d+-\d+$/)?.[0];
   return html`${selectionForm(topic, selection)} ${statusBar(topic, feed, selection)}
@@ -138,6 +138,6 @@ export function recordBrowser(topic) {
       <div class="list">
         ${loaded(feed, (records) => (records.length > 0 ? list(feed, records) : noRecords(feed, selection)))}
       </div>
-      ${chosen && recordDetails(topic.name, chosen)}
+      ${chosen && recordDetails(selection, chosen)}
     </div>`;
 }

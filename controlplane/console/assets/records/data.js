@@ -1,6 +1,6 @@
 // Shows a key, a value or a header: as JSON, as text, or in hexadecimal.
 
-/** @import { Data } from "../core/types.js" */
+/** @import { Data, Schema } from "../core/types.js" */
 import { count } from "../core/format.js";
 import { html } from "../core/lit.js";
 import { badge } from "../parts/badges.js";
@@ -15,7 +15,9 @@ const SHOWN_MAX = 200_000;
 const COLOURED_MAX = 8000;
 const HEX_ROW = 8;
 
-/** @typedef {"JSON" | "Text" | "Hex"} Format */
+const SCHEMA_FORMATS = { avro: "Avro", protobuf: "Protobuf", json: "JSON Schema" };
+
+/** @typedef {"Decoded" | "JSON" | "Text" | "Hex"} Format */
 
 /** @param {{ text?: string, base64?: string }} data */
 export function bytesOf(data) {
@@ -41,14 +43,26 @@ function hexDump(bytes) {
 /**
  * The beginning of the data, on one line.
  * @param {Data | null} data
+ * @returns {unknown}
  */
 export function preview(data, length = PREVIEW_MAX) {
   if (!data) return muted("null");
+  if (data.decoded) return preview(data.decoded, length);
   if (data.size === 0) return muted("empty");
   const whole = data.text ?? data.base64 ?? "";
   const part = whole.slice(0, length);
-  const shown = data.text === undefined ? [badge("Binary"), " ", hex(bytesOf({ base64: part }))] : text(part);
-  return [shown, whole.length > length ? "…" : ""];
+  const isBinary = data.text === undefined || data.problem;
+  const mark = data.problem ? badge("Not decoded", "warn") : badge("Binary");
+  const bytes = () => bytesOf(data.text === undefined ? { base64: part } : { text: part });
+  return [isBinary ? [mark, " ", hex(bytes())] : text(part), whole.length > length ? "…" : ""];
+}
+
+/** @param {Schema} schema */
+export function schemaLine({ format, id, guid, name }) {
+  const source = id ?? guid;
+  return html`<p>
+    ${badge(SCHEMA_FORMATS[format])} ${name && text(name)} ${muted(source ? `Schema ${source}` : "No schema ID")}
+  </p>`;
 }
 
 /**
@@ -57,7 +71,9 @@ export function preview(data, length = PREVIEW_MAX) {
  * @returns {Format[]}
  */
 export function formatsOf(data) {
+  if (data.decoded) return ["Decoded", "Hex"];
   if (data.text === undefined) return ["Hex"];
+  if (data.problem) return ["Hex", "Text"];
   return isJson(data.text) ? ["JSON", "Text", "Hex"] : ["Text", "Hex"];
 }
 
@@ -75,7 +91,7 @@ function json(source) {
 export function formatted(data, format) {
   const whole = format === "Hex" ? bytesOf(data) : (data.text ?? "");
   const part = whole.slice(0, SHOWN_MAX);
-  const asText = format === "JSON" ? json : lines;
+  const asText = format === "Text" ? lines : json;
   const unit = format === "Hex" ? "bytes" : "characters";
   const isCut = part.length < whole.length || data.truncated;
   const rest = data.truncated ? "Read the rest with pollux consume." : "The download has all.";

@@ -1,6 +1,7 @@
 // The panel with one whole record. The address names it as `record=PARTITION-OFFSET`.
 
 /** @import { Data, KafkaRecord } from "../core/types.js" */
+/** @import { Selection } from "./feed.js" */
 import { bytes, count, localTime } from "../core/format.js";
 import { guard, html } from "../core/lit.js";
 import { Poll } from "../core/poll.js";
@@ -9,10 +10,10 @@ import { focusSoon, held, redraw } from "../core/screen.js";
 import { changeButton } from "../dialogs/buttons.js";
 import { resendRecords } from "../dialogs/resend-records.js";
 import { icon } from "../parts/icons.js";
-import { loaded } from "../parts/states.js";
+import { loaded, notice } from "../parts/states.js";
 import { muted, text } from "../parts/text.js";
 import { announce } from "../parts/toast.js";
-import { bytesOf, formatsOf, formatted, preview } from "./data.js";
+import { bytesOf, formatsOf, formatted, preview, schemaLine } from "./data.js";
 
 const HEADERS_MAX = 1000;
 const HEADER_CHARACTERS_MAX = 16_384;
@@ -37,7 +38,7 @@ async function copy(data) {
 function download(data, name) {
   const link = document.createElement("a");
   link.href = URL.createObjectURL(new Blob([bytesOf(data)], { type: "application/octet-stream" }));
-  link.download = `${name}.bin`;
+  link.download = name;
   link.click();
   URL.revokeObjectURL(link.href);
 }
@@ -48,11 +49,14 @@ function download(data, name) {
  * @param {string} recordName
  */
 function field(title, data, recordName) {
-  if (!data?.size) {
+  if (!data || (data.size === 0 && !data.decoded)) {
     const missing = title === "Key" ? "The record has no key." : "The record is a tombstone: it has no value.";
     return html`<section aria-label=${title}><h3>${title}</h3>${muted(data ? "Empty" : missing)}</section>`;
   }
-  const state = held(["format", recordName, title], () => ({ formats: formatsOf(data), chosen: 0 }));
+  const state = held(["format", recordName, title, Boolean(data.decoded)], () => ({
+    formats: formatsOf(data),
+    chosen: 0,
+  }));
   const buttons = state.formats.map((format, index) => {
     function choose() {
       state.chosen = index;
@@ -60,16 +64,19 @@ function field(title, data, recordName) {
     }
     return html`<button aria-pressed=${index === state.chosen} @click=${choose}>${format}</button>`;
   });
-  const save = () => download(data, `${recordName}-${title.toLowerCase()}`);
+  const format = state.formats[state.chosen];
+  const shown = (format === "Decoded" && data.decoded) || data;
+  const save = () => download(shown, `${recordName}-${title.toLowerCase()}.${shown === data ? "bin" : "json"}`);
   return html`<section aria-label=${title}>
     <header>
       <h3>${title}</h3>
       ${muted(bytes(data.size))}
       <div class="end segments">${buttons}</div>
-      <button class="link" ?hidden=${data.truncated} @click=${() => copy(data)}>Copy</button>
-      <button class="link" ?hidden=${data.truncated} @click=${save}>Download</button>
+      <button class="link" ?hidden=${shown.truncated} @click=${() => copy(shown)}>Copy</button>
+      <button class="link" ?hidden=${shown.truncated} @click=${save}>Download</button>
     </header>
-    ${guard([data, state.chosen], () => formatted(data, state.formats[state.chosen]))}
+    ${data.schema && schemaLine(data.schema)} ${data.problem && notice(`Not decoded: ${data.problem}.`)}
+    ${guard([shown, format], () => formatted(shown, format))}
   </section>`;
 }
 
@@ -88,12 +95,12 @@ function headerList({ headers, headers_left_out }) {
 }
 
 /**
- * @param {string} topic
+ * @param {Selection} selection
  * @param {string} id
  */
-export function recordDetails(topic, id) {
+export function recordDetails({ topic, decode }, id) {
   const [partition, offset] = id.split("-");
-  const query = { topic, partition, offset };
+  const query = { topic, partition, offset, decode };
   const source = held(["record", query], (signal) => new Poll("record", query, Infinity, signal));
   function close() {
     changeQuery({ record: "" });

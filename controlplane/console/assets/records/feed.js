@@ -21,6 +21,7 @@ const FOLLOW_MS = 500;
  * @property {number} [utc_offset]
  * @property {string} [filter]
  * @property {boolean} committed
+ * @property {boolean} decode
  */
 
 /** A feed of the newest records follows the end. Any other stops after each batch, and at the end. */

@@ -6,7 +6,7 @@ use super::mode::restrict;
 use super::session::Session;
 use super::table::Table;
 use crate::failure::Failure;
-use client::{AnonymousConfig, ClientError, ConnectionOptions, VisitorLogin};
+use client::{AnonymousConfig, ClientError, ConnectionOptions, Properties, VisitorLogin};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
@@ -67,6 +67,14 @@ impl Gate {
 
     pub fn has_login(&self) -> bool {
         matches!(self, Gate::Login(_))
+    }
+
+    /// Those of the operator. Their file may be a pipe, which cannot be read again.
+    pub fn properties(&self) -> &Properties {
+        match self {
+            Gate::Open(session) => session.properties(),
+            Gate::Login(logins) => logins.anonymous.config().properties(),
+        }
     }
 
     pub fn mechanisms(&self) -> &[&str] {

@@ -4,7 +4,7 @@ use super::lock;
 use super::slots::Slots;
 use crate::charts::history::History;
 use crate::failure::Failure;
-use client::{ClientConfig, Cluster, RemoteSizes};
+use client::{ClientConfig, Cluster, Properties, RemoteSizes};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
@@ -40,6 +40,10 @@ impl Session {
 
     pub fn user(&self) -> Option<&str> {
         self.user.as_deref()
+    }
+
+    pub fn properties(&self) -> &Properties {
+        self.config.properties()
     }
 
     pub fn slots(&self) -> &Slots {

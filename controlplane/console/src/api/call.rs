@@ -2,6 +2,7 @@
 
 use crate::access::session::Session;
 use crate::failure::Failure;
+use crate::schema_sources::SchemaSources;
 use axum::extract::Query;
 use axum::http::Uri;
 use serde::Deserialize;
@@ -12,6 +13,7 @@ pub(crate) type Answer = Result<serde_json::Value, Failure>;
 /// What the operator has named beside the cluster. No request can add to it.
 pub(crate) struct Sources {
     pub metrics: Vec<String>,
+    pub schemas: SchemaSources,
 }
 
 pub(crate) struct Call<'a> {

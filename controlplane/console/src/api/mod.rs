@@ -50,7 +50,7 @@ pub(crate) const ROUTES: &[Route] = &[
     post("/api/topic/trim", Destroys, deletion::trim),
     post("/api/records/read", Reads, records::read),
     get("/api/record", records::read_one),
-    post("/api/records", Changes, records::send),
+    post("/api/records", Changes, records::send::send),
     post("/api/records/resend", Changes, records::resend::resend),
     get("/api/groups", groups::list),
     get("/api/group", groups::describe),

@@ -36,6 +36,7 @@ pub(super) fn describe(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
     let mut shown = topic.summary.to_json();
     let add = |sum: i64, partition| sum.checked_add(records(partition)?);
     shown["records"] = topic.partitions.iter().try_fold(0, add).into();
+    shown["schemas"] = call.sources.schemas.describe(&topic.summary.name);
     shown["tiered"] = topic.tiered.into();
     shown["remote_size_bytes"] = topic.remote_size_bytes.into();
     Ok(json!({ "topic": shown, "partitions": call.query::<ListQuery>()?.page(&topic.partitions) }))

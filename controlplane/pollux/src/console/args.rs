@@ -1,10 +1,12 @@
 //! The options of `pollux console` and `pollux start --console`.
 
 use crate::log_output::LogFormat;
+use base::Secret;
 use clap::Args;
 use settings::HostAndPort;
+use std::convert::Infallible;
 use std::path::PathBuf;
-use web_console::{ConsoleOptions, parse_address, parse_host_name};
+use web_console::{ConsoleOptions, RegistryOptions, SchemaOptions, parse_address, parse_host_name};
 
 #[derive(Args, Debug)]
 pub struct ConsoleArgs {
@@ -49,4 +51,47 @@ pub struct NodeConsoleArgs {
     /// Let visitors delete and trim topics, and change users and ACLs, although the console has no login.
     #[arg(long, requires = "console", conflicts_with = "console_read_only")]
     pub console_allow_destructive: bool,
+    /// A registry with Confluent's API, for the console. Commas separate several addresses of it.
+    #[arg(long, value_name = "URL", requires = "console", value_parser = parse_secret)]
+    pub console_schema_registry: Option<Secret>,
+    /// Log in to the registry as this user.
+    #[arg(long, value_name = "NAME", requires = "console")]
+    pub console_schema_registry_user: Option<String>,
+    /// A file whose first line is that user's password.
+    #[arg(long, value_name = "FILE", requires = "console")]
+    pub console_schema_registry_password_file: Option<PathBuf>,
+    /// A file whose first line is a bearer token for the registry.
+    #[arg(long, value_name = "FILE", requires = "console", conflicts_with = "console_schema_registry_user")]
+    pub console_schema_registry_token_file: Option<PathBuf>,
+    /// Trust the certificates in this PEM file for the registry [default: those of this host].
+    #[arg(long, value_name = "FILE", requires = "console")]
+    pub console_schema_registry_ca: Option<String>,
+    /// The schema of a topic's values, as for `pollux console --value-schema`. It may be repeated.
+    #[arg(long, value_name = "TOPIC=FILE", requires = "console")]
+    pub console_value_schema: Vec<String>,
+    /// The same for the keys.
+    #[arg(long, value_name = "TOPIC=FILE", requires = "console")]
+    pub console_key_schema: Vec<String>,
+}
+
+/// It never fails, because clap would quote the value, which may have a password.
+fn parse_secret(text: &str) -> Result<Secret, Infallible> {
+    Ok(Secret::new(text.to_owned()))
+}
+
+impl NodeConsoleArgs {
+    pub fn schemas(&self) -> SchemaOptions {
+        let registry = RegistryOptions {
+            schema_registry: self.console_schema_registry.clone(),
+            schema_registry_user: self.console_schema_registry_user.clone(),
+            schema_registry_password_file: self.console_schema_registry_password_file.clone(),
+            schema_registry_token_file: self.console_schema_registry_token_file.clone(),
+            schema_registry_ca: self.console_schema_registry_ca.clone(),
+        };
+        SchemaOptions {
+            value_schema: self.console_value_schema.clone(),
+            key_schema: self.console_key_schema.clone(),
+            registry,
+        }
+    }
 }

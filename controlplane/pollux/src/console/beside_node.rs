@@ -7,21 +7,25 @@ use crate::log_output::LogFormat;
 use crate::own_executable::own_executable;
 use crate::security::hidden_arguments::add_arguments;
 use crate::start_error::{StartError, system};
+use base::Secret;
 use rustix::process::{Pid, WaitOptions, waitpid};
 use settings::{HostAndPort, NodeConfig, SecurityProperties};
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::os::fd::OwnedFd;
+use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 use tokio::process::{Child, Command};
-use web_console::{DEFAULT_CONSOLE_ADDRESS, Endpoint, parse_address};
+use web_console::{DEFAULT_CONSOLE_ADDRESS, Endpoint, SchemaOptions, parse_address};
 
 const FREE_PORT: &str = "127.0.0.1:0";
 const RESTART_PAUSE_FIRST: Duration = Duration::from_millis(100);
 const RESTART_PAUSE_MAX: Duration = Duration::from_secs(30);
+/// It has the URL of the schema registry, which may have a password. Those for its login begin like it.
+const REGISTRY_VARIABLE: &str = "POLLUX_SCHEMA_REGISTRY";
 /// The console inherits only variables that begin like these. Any other may hold a credential of the node.
-const INHERITED: [&str; 5] = ["POLLUX_LOG", "SSL_CERT_", "LD_", "DYLD_", "RUST_"];
+const INHERITED: [&str; 6] = ["POLLUX_LOG", REGISTRY_VARIABLE, "SSL_CERT_", "LD_", "DYLD_", "RUST_"];
 /// The only settings of the listener that the console gets. It checks the certificates of brokers as the node does.
 const TRUST: [&str; 4] = [
     "ssl.endpoint.identification.algorithm",
@@ -34,6 +38,7 @@ pub struct NodeConsole {
     socket: TcpListener,
     url: String,
     arguments: Vec<String>,
+    registry: Option<Secret>,
     /// Set if the console does not use the first listener, whose address the node reports.
     bootstrap: Option<String>,
     /// The user has named the addresses.
@@ -65,11 +70,15 @@ impl NodeConsole {
         arguments.extend(args.console_metrics.iter().map(|address| format!("--metrics={address}")));
         arguments.extend(args.console_read_only.then(|| "--read-only".to_owned()));
         arguments.extend(args.console_allow_destructive.then(|| "--allow-destructive".to_owned()));
+        let schemas = args.schemas();
+        schemas.check().map_err(StartError::Invalid)?;
+        arguments.extend(schema_arguments(&schemas));
+        let registry = schemas.registry.schema_registry;
         let trust = TRUST.into_iter().filter_map(|name| Some((name, security.text(name)?)));
         let properties = trust.chain([("security.protocol", security.protocol().name())]);
         arguments.extend(properties.map(|(name, value)| format!("--command-property={name}={value}")));
         let has_metrics = !args.console_metrics.is_empty();
-        Ok(Some(NodeConsole { socket, url, arguments, bootstrap, has_metrics, log_format: node.log_format }))
+        Ok(Some(NodeConsole { socket, url, arguments, registry, bootstrap, has_metrics, log_format: node.log_format }))
     }
 
     /// Call this when the nodes are ready. The console runs until the runtime ends. Returns its URL.
@@ -102,12 +111,27 @@ impl NodeConsole {
         let is_inherited = |name: &str| INHERITED.iter().any(|start| name.starts_with(start));
         let mut command = Command::new(own_executable().map_err(io::Error::other)?);
         command.env_clear().envs(std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_inherited)));
+        command.envs(self.registry.iter().map(|url| (REGISTRY_VARIABLE, url.expose())));
         add_arguments(command.arg("console").as_std_mut(), &self.arguments);
         command.arg(format!("--supervisor={}", std::process::id()));
         command.args(["--log-format", self.log_format.name()]).stderr(self.log_format.stderr_of_process("console")?);
         command.stdin(OwnedFd::from(self.socket.try_clone()?)).stdout(Stdio::null());
         ConsoleProcess(command.process_group(0).spawn()?).0.wait().await
     }
+}
+
+/// All but the URL of the registry.
+fn schema_arguments(SchemaOptions { value_schema, key_schema, registry }: &SchemaOptions) -> Vec<String> {
+    let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
+    let single = [
+        ("user", registry.schema_registry_user.clone()),
+        ("password-file", path(&registry.schema_registry_password_file)),
+        ("token-file", path(&registry.schema_registry_token_file)),
+        ("ca", registry.schema_registry_ca.clone()),
+    ];
+    let single = single.into_iter().filter_map(|(name, value)| Some(format!("--schema-registry-{name}={}", value?)));
+    let values = value_schema.iter().map(|schema| format!("--value-schema={schema}"));
+    single.chain(values).chain(key_schema.iter().map(|schema| format!("--key-schema={schema}"))).collect()
 }
 
 struct ConsoleProcess(Child);

@@ -1,6 +1,7 @@
 //! The server of the web console, as its pages and its operator use it.
 
 mod browsing;
+mod decoding;
 mod life;
 mod managing;
 mod rights;

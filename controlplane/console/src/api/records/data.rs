@@ -1,53 +1,102 @@
-//! The bytes of records in JSON, and the filter that searches them.
+//! The bytes of records in JSON, their decoded form, and the filter that searches both.
 
-use crate::failure::Failure;
+use crate::schema_sources::SchemaSources;
 use base64::prelude::{BASE64_STANDARD, Engine};
-use bytes::Bytes;
 use client::records::Record;
-use serde::Deserialize;
+use schemas::{DecodedData, RecordPart, SchemaDecoder, SchemaError};
 use serde_json::{Value, json};
 
 /// About what the JSON around one header takes.
 const HEADER_OVERHEAD: usize = 64;
 const HEADERS_MAX: usize = 10_000;
 
-#[derive(Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(super) enum Input {
-    Text(String),
-    Base64(String),
+/// The default decodes nothing.
+#[derive(Default)]
+pub(super) struct Decoders {
+    key: Option<SchemaDecoder>,
+    value: Option<SchemaDecoder>,
 }
 
-pub(super) fn decode(input: Option<Input>) -> Result<Option<Bytes>, Failure> {
-    match input {
-        None => Ok(None),
-        Some(Input::Text(text)) => Ok(Some(text.into())),
-        Some(Input::Base64(text)) => match BASE64_STANDARD.decode(text.split_whitespace().collect::<String>()) {
-            Ok(bytes) => Ok(Some(bytes.into())),
-            Err(error) => Err(Failure::Invalid(format!("The text is not Base64. {error}"))),
-        },
+pub(super) struct DecodedRecord<'a> {
+    record: &'a Record,
+    key: Field<'a>,
+    value: Field<'a>,
+}
+
+struct Field<'a> {
+    bytes: Option<&'a [u8]>,
+    /// `None` if no schema applies.
+    decoded: Option<Result<DecodedData, SchemaError>>,
+}
+
+impl Decoders {
+    pub fn new(sources: &SchemaSources, topic: &str, is_wanted: bool) -> Decoders {
+        let decoder = |part| sources.decoder(topic, part).filter(|_| is_wanted);
+        Decoders { key: decoder(RecordPart::Key), value: decoder(RecordPart::Value) }
+    }
+
+    /// It waits for the registry if a schema is not in the cache.
+    pub fn decode<'a>(&self, record: &'a Record) -> DecodedRecord<'a> {
+        let field = |decoder: &Option<SchemaDecoder>, part, bytes: Option<&'a [u8]>| {
+            let decode = |(decoder, bytes): (&SchemaDecoder, _)| decoder.decode(part, bytes, &record.headers).transpose();
+            Field { bytes, decoded: decoder.as_ref().zip(bytes).and_then(decode) }
+        };
+        DecodedRecord {
+            record,
+            key: field(&self.key, RecordPart::Key, record.key.as_deref()),
+            value: field(&self.value, RecordPart::Value, record.value.as_deref()),
+        }
     }
 }
 
-/// `bytes_max` holds for the key, for the value, and for all headers together.
-pub(super) fn show(record: &Record, bytes_max: usize) -> Value {
-    let mut headers = Vec::new();
-    let mut room = bytes_max;
-    for header in record.headers.iter().take(HEADERS_MAX) {
-        let Some(left) = room.checked_sub(HEADER_OVERHEAD + header.key.len()) else { break };
-        let value = header.value.as_deref();
-        headers.push(json!({ "key": String::from_utf8_lossy(&header.key), "value": show_bytes(value, left) }));
-        room = left.saturating_sub(value.map_or(0, <[u8]>::len));
+impl DecodedRecord<'_> {
+    /// `bytes_max` holds for the key, for the value, for the JSON of each, and for all headers together.
+    pub fn show(&self, bytes_max: usize) -> Value {
+        let record = self.record;
+        let mut headers = Vec::new();
+        let mut room = bytes_max;
+        for header in record.headers.iter().take(HEADERS_MAX) {
+            let Some(left) = room.checked_sub(HEADER_OVERHEAD + header.key.len()) else { break };
+            let value = header.value.as_deref();
+            headers.push(json!({ "key": String::from_utf8_lossy(&header.key), "value": show_bytes(value, left) }));
+            room = left.saturating_sub(value.map_or(0, <[u8]>::len));
+        }
+        json!({
+            "partition": record.partition,
+            "offset": record.offset.to_string(),
+            "timestamp": record.timestamp,
+            "key": self.key.show(bytes_max),
+            "value": self.value.show(bytes_max),
+            "headers_left_out": record.headers.len() - headers.len(),
+            "headers": headers,
+        })
     }
-    json!({
-        "partition": record.partition,
-        "offset": record.offset.to_string(),
-        "timestamp": record.timestamp,
-        "key": show_bytes(record.key.as_deref(), bytes_max),
-        "value": show_bytes(record.value.as_deref(), bytes_max),
-        "headers_left_out": record.headers.len() - headers.len(),
-        "headers": headers,
-    })
+
+    /// `filter` is in lower case. It also finds text inside binary formats that are not decoded.
+    pub fn contains(&self, filter: &str) -> bool {
+        let headers = self.record.headers.iter().flat_map(|header| header.value.iter().chain([&header.key]));
+        let mut fields = self.key.searched().into_iter().chain(self.value.searched()).chain(headers.map(|it| &it[..]));
+        filter.is_empty() || fields.any(|field| String::from_utf8_lossy(field).to_lowercase().contains(filter))
+    }
+}
+
+impl Field<'_> {
+    fn searched(&self) -> Option<&[u8]> {
+        if let Some(Ok(decoded)) = &self.decoded { Some(decoded.json.as_bytes()) } else { self.bytes }
+    }
+
+    fn show(&self, bytes_max: usize) -> Value {
+        let mut shown = show_bytes(self.bytes, bytes_max);
+        match &self.decoded {
+            Some(Ok(DecodedData { json, schema })) => {
+                shown["decoded"] = show_bytes(Some(json.as_bytes()), bytes_max);
+                shown["schema"] = json!(schema);
+            }
+            Some(Err(reason)) => shown["problem"] = reason.to_string().into(),
+            None => {}
+        }
+        shown
+    }
 }
 
 fn show_bytes(bytes: Option<&[u8]>, bytes_max: usize) -> Value {
@@ -58,11 +107,4 @@ fn show_bytes(bytes: Option<&[u8]>, bytes_max: usize) -> Value {
         Err(_) => shown["base64"] = BASE64_STANDARD.encode(&bytes[..bytes.len().min(bytes_max)]).into(),
     }
     shown
-}
-
-/// `filter` is in lower case. It also finds text inside binary formats.
-pub(super) fn contains(record: &Record, filter: &str) -> bool {
-    let headers = record.headers.iter().flat_map(|header| header.value.iter().chain([&header.key]));
-    let mut fields = record.key.iter().chain(&record.value).chain(headers);
-    filter.is_empty() || fields.any(|field| String::from_utf8_lossy(field).to_lowercase().contains(filter))
 }

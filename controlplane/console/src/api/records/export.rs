@@ -1,12 +1,13 @@
 //! Writes records as the JSON lines that `pollux produce --input json` reads, one piece at a time.
 
-use super::data::contains;
+use super::data::Decoders;
 use super::reading::Reading;
 use super::walk::Walk;
 use crate::api::call::Call;
 use crate::api::place::chosen_partitions;
 use crate::failure::Failure;
 use client::Cluster;
+use client::records::Record;
 use std::time::{Duration, Instant};
 
 /// A piece ends with the record that reaches this size.
@@ -19,6 +20,8 @@ pub(crate) struct Export {
     walk: Walk,
     /// In lower case.
     filter: String,
+    /// Only the filter sees decoded records. The file has their bytes.
+    decoders: Decoders,
     records_left: usize,
 }
 
@@ -36,6 +39,7 @@ impl Export {
             walk: Walk::new(&topic.name, &ranges, asked.is_committed()),
             topic: topic.name,
             filter: asked.filter(),
+            decoders: asked.decoders(call),
             records_left: asked.limit.unwrap_or(usize::MAX),
         })
     }
@@ -49,12 +53,16 @@ impl Export {
         self.records_left == 0 || self.walk.is_done()
     }
 
+    fn keeps(&self, record: &Record) -> bool {
+        self.filter.is_empty() || self.decoders.decode(record).contains(&self.filter)
+    }
+
     pub fn next_piece(&mut self, cluster: &mut Cluster) -> Result<String, Failure> {
         let deadline = Instant::now() + PIECE_TIME;
         let first_position = self.walk.position();
         let mut piece = String::new();
         while !self.is_done() && piece.len() < PIECE_BYTES {
-            if let Some(record) = self.walk.step(cluster)?.filter(|record| contains(record, &self.filter)) {
+            if let Some(record) = self.walk.step(cluster)?.filter(|record| self.keeps(record)) {
                 piece.push_str(&commands::json_line(&record));
                 piece.push('\n');
                 self.records_left -= 1;

@@ -7,15 +7,15 @@ mod reading;
 pub(super) mod resend;
 mod scan;
 mod selection;
+pub(super) mod send;
 mod walk;
 
 use super::call::{Answer, Call, parse_json};
 use super::place::{chosen_partitions, time_of};
 use crate::failure::Failure;
 use bookmark::{AT_END, AT_TIME, Bookmark, Offsets};
-use client::records::{Header, NewRecord, Producer, ProducerOptions};
 use client::{Cluster, OffsetSpec, SeekPosition, TopicPartition};
-use data::{Input, decode};
+use data::Decoders;
 use reading::Reading;
 use scan::Scan;
 use selection::{Direction, Selection, Wish};
@@ -35,21 +35,8 @@ struct Location {
     topic: String,
     partition: i32,
     offset: i64,
-}
-
-#[derive(Deserialize)]
-struct Sending {
-    topic: String,
-    partition: Option<i32>,
-    key: Option<Input>,
-    value: Option<Input>,
-    headers: Option<Vec<NewHeader>>,
-}
-
-#[derive(Deserialize)]
-struct NewHeader {
-    key: String,
-    value: Option<Input>,
+    #[serde(default)]
+    decode: bool,
 }
 
 pub(super) fn read(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
@@ -81,7 +68,8 @@ pub(super) fn read(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
     let limit = asked.limit.unwrap_or(DEFAULT_RECORDS).clamp(1, RECORDS_MAX);
     let filter = asked.filter();
     let first_offsets = if filter.is_empty() { limit } else { FILTER_OFFSETS };
-    let wish = Wish { direction, limit, filter, field_bytes_max: LISTED_FIELD_BYTES_MAX };
+    let decoders = asked.decoders(call);
+    let wish = Wish { direction, limit, filter, decoders, field_bytes_max: LISTED_FIELD_BYTES_MAX };
     let mut selection = Selection::new(wish, ranges);
     let mut scan = Scan::new(&topic.name, asked.is_committed(), direction);
     let is_complete = scan.run(cluster, &mut selection, first_offsets)?;
@@ -134,23 +122,18 @@ fn offsets(cluster: &mut Cluster, partitions: &[TopicPartition], query: OffsetSp
 }
 
 pub(super) fn read_one(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
-    let Location { topic, partition, offset } = call.query()?;
+    let Location { topic, partition, offset, decode } = call.query()?;
     let key = TopicPartition::new(&topic, partition);
     let end = client::partition_offsets(cluster, std::slice::from_ref(&key), OffsetSpec::End)?[&key];
-    let wish =
-        Wish { direction: Direction::Forward, limit: 1, filter: String::new(), field_bytes_max: FIELD_BYTES_MAX };
+    let wish = Wish {
+        direction: Direction::Forward,
+        limit: 1,
+        filter: String::new(),
+        decoders: Decoders::new(&call.sources.schemas, &topic, decode),
+        field_bytes_max: FIELD_BYTES_MAX,
+    };
     let mut selection = Selection::new(wish, [(partition, offset.max(0)..end.min(offset.saturating_add(1)))].into());
     Scan::new(&topic, false, Direction::Forward).run(cluster, &mut selection, 1)?;
     let missing = || Failure::NotFound(format!("Partition {partition} has no record at offset {offset}."));
     selection.into_records().pop().ok_or_else(missing)
-}
-
-pub(super) fn send(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
-    let Sending { topic, partition, key, value, headers } = parse_json(call.body)?;
-    let mut record = NewRecord { partition, key: decode(key)?, value: decode(value)?, ..NewRecord::default() };
-    for header in headers.unwrap_or_default() {
-        record.headers.push(Header { key: header.key.into(), value: decode(header.value)? });
-    }
-    let delivery = Producer::new(cluster, &topic, ProducerOptions::default())?.send_one(cluster, record)?;
-    Ok(json!({ "partition": delivery.partition, "offset": delivery.offset.to_string() }))
 }

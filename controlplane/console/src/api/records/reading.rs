@@ -1,5 +1,7 @@
 //! Which records a visitor asks for, in a list or in an export.
 
+use super::data::Decoders;
+use crate::api::call::Call;
 use crate::api::place::{Place, Time};
 use client::OffsetSpec;
 use serde::Deserialize;
@@ -16,6 +18,7 @@ pub(super) struct Reading {
     filter: Option<String>,
     pub limit: Option<usize>,
     committed: Option<bool>,
+    decode: Option<bool>,
 }
 
 impl Reading {
@@ -29,6 +32,10 @@ impl Reading {
 
     pub fn end(&self) -> OffsetSpec {
         if self.is_committed() { OffsetSpec::StableEnd } else { OffsetSpec::End }
+    }
+
+    pub fn decoders(&self, call: &Call<'_>) -> Decoders {
+        Decoders::new(&call.sources.schemas, &self.topic, self.decode == Some(true))
     }
 
     /// In lower case.

@@ -3,7 +3,7 @@
 //! Each pass reads a window of offsets from each partition. A partition drops out when one of its records lies beyond
 //! all that are kept, because its further records would too. So a page needs few records of each partition.
 
-use super::data::{contains, show};
+use super::data::Decoders;
 use client::records::Record;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -20,6 +20,7 @@ pub(super) struct Wish {
     pub limit: usize,
     /// In lower case.
     pub filter: String,
+    pub decoders: Decoders,
     pub field_bytes_max: usize,
 }
 
@@ -77,8 +78,10 @@ impl Selection {
         let worst = worst.copied().filter(|_| self.kept.len() == self.wish.limit);
         if worst.is_some_and(|worst| (rank > worst) == is_forward) {
             self.drop_out(rank);
-        } else if contains(record, &self.wish.filter) {
-            self.kept.insert(rank, show(record, self.wish.field_bytes_max));
+        } else if let decoded = self.wish.decoders.decode(record)
+            && decoded.contains(&self.wish.filter)
+        {
+            self.kept.insert(rank, decoded.show(self.wish.field_bytes_max));
             worst.into_iter().for_each(|worst| self.drop_out(worst));
         }
         debug_assert!(self.kept.len() <= self.wish.limit);
@@ -139,7 +142,7 @@ mod tests {
     }
 
     fn select(all: &[Record], direction: Direction, starts: &[(i32, i64)]) -> Selection {
-        let wish = Wish { direction, limit: 5, filter: "match".into(), field_bytes_max: 9 };
+        let wish = Wish { direction, limit: 5, filter: "match".into(), decoders: Decoders::default(), field_bytes_max: 9 };
         let mut selection = Selection::new(wish, starts.iter().map(|&(index, start)| (index, start..END)).collect());
         for width in 1..END {
             for (partition, window) in selection.windows(width) {
@@ -163,7 +166,7 @@ mod tests {
     }
 
     fn matches(all: &[Record]) -> Vec<Value> {
-        all.iter().filter(|record| record.value.is_some()).map(|record| show(record, 9)).collect()
+        all.iter().filter(|record| record.value.is_some()).map(|record| Decoders::default().decode(record).show(9)).collect()
     }
 
     #[test]
