@@ -38,7 +38,8 @@ impl Decoders {
     /// It waits for the registry if a schema is not in the cache.
     pub fn decode<'a>(&self, record: &'a Record) -> DecodedRecord<'a> {
         let field = |decoder: &Option<SchemaDecoder>, part, bytes: Option<&'a [u8]>| {
-            let decode = |(decoder, bytes): (&SchemaDecoder, _)| decoder.decode(part, bytes, &record.headers).transpose();
+            let decode =
+                |(decoder, bytes): (&SchemaDecoder, _)| decoder.decode(part, bytes, &record.headers).transpose();
             Field { bytes, decoded: decoder.as_ref().zip(bytes).and_then(decode) }
         };
         DecodedRecord {

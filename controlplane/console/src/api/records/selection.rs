@@ -142,7 +142,8 @@ mod tests {
     }
 
     fn select(all: &[Record], direction: Direction, starts: &[(i32, i64)]) -> Selection {
-        let wish = Wish { direction, limit: 5, filter: "match".into(), decoders: Decoders::default(), field_bytes_max: 9 };
+        let wish =
+            Wish { direction, limit: 5, filter: "match".into(), decoders: Decoders::default(), field_bytes_max: 9 };
         let mut selection = Selection::new(wish, starts.iter().map(|&(index, start)| (index, start..END)).collect());
         for width in 1..END {
             for (partition, window) in selection.windows(width) {
@@ -166,7 +167,10 @@ mod tests {
     }
 
     fn matches(all: &[Record]) -> Vec<Value> {
-        all.iter().filter(|record| record.value.is_some()).map(|record| Decoders::default().decode(record).show(9)).collect()
+        all.iter()
+            .filter(|record| record.value.is_some())
+            .map(|record| Decoders::default().decode(record).show(9))
+            .collect()
     }
 
     #[test]
