@@ -206,7 +206,7 @@ pub struct StartArgs {
     #[arg(long, hide = true, value_name = "PID")]
     pub launcher: Option<i32>,
     #[command(flatten)]
-    pub console: NodeConsoleArgs,
+    pub console: Box<NodeConsoleArgs>,
 }
 
 #[derive(Args, Debug, Clone)]
