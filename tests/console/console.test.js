@@ -381,7 +381,7 @@ scenario("records with schemas are sent, decoded and filtered, and markup in bot
   await user.press("Apply");
   await user.sees("1 record ·");
   await rows.filter({ hasText: quoted }).click();
-  await shows(user.find("region", "Key"), `JSON Schema ${MARKUP} Schema 2`);
+  await shows(user.find("region", "Key"), `JSON Schema ${MARKUP} (schema 2)`);
   assert.equal(await detail("Value"), `{\n  "words": {\n    ${quoted}: 9007199254740993\n  }\n}`);
   assert.equal(await page.locator("main :is(img, script, b)").count(), 0);
   assert.equal(await page.evaluate("window.ran"), undefined);

@@ -61,7 +61,7 @@ export function preview(data, length = PREVIEW_MAX) {
 export function schemaLine({ format, id, guid, name }) {
   const source = id ?? guid;
   return html`<p>
-    ${badge(SCHEMA_FORMATS[format])} ${name && text(name)} ${muted(source ? `Schema ${source}` : "No schema ID")}
+    ${badge(SCHEMA_FORMATS[format])} ${name && text(name)} ${muted(source ? `(schema ${source})` : "(no schema ID)")}
   </p>`;
 }
 

@@ -3,7 +3,7 @@
 use crate::schema_sources::SchemaSources;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use client::records::Record;
-use schemas::{DecodedData, RecordPart, SchemaDecoder, SchemaError};
+use schemas::{DecodedData, RecordPart, SchemaDecoder};
 use serde_json::{Value, json};
 
 /// About what the JSON around one header takes.
@@ -26,7 +26,7 @@ pub(super) struct DecodedRecord<'a> {
 struct Field<'a> {
     bytes: Option<&'a [u8]>,
     /// `None` if no schema applies.
-    decoded: Option<Result<DecodedData, SchemaError>>,
+    decoded: Option<Result<DecodedData, String>>,
 }
 
 impl Decoders {
@@ -38,8 +38,9 @@ impl Decoders {
     /// It waits for the registry if a schema is not in the cache.
     pub fn decode<'a>(&self, record: &'a Record) -> DecodedRecord<'a> {
         let field = |decoder: &Option<SchemaDecoder>, part, bytes: Option<&'a [u8]>| {
-            let decode =
-                |(decoder, bytes): (&SchemaDecoder, _)| decoder.decode(part, bytes, &record.headers).transpose();
+            let decode = |(decoder, bytes): (&SchemaDecoder, _)| {
+                decoder.decode(part, bytes, &record.headers).map_err(|reason| reason.to_string()).transpose()
+            };
             Field { bytes, decoded: decoder.as_ref().zip(bytes).and_then(decode) }
         };
         DecodedRecord {
@@ -93,7 +94,7 @@ impl Field<'_> {
                 shown["decoded"] = show_bytes(Some(json.as_bytes()), bytes_max);
                 shown["schema"] = json!(schema);
             }
-            Some(Err(reason)) => shown["problem"] = reason.to_string().into(),
+            Some(Err(reason)) => shown["problem"] = reason.as_str().into(),
             None => {}
         }
         shown
