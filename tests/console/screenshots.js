@@ -3,6 +3,7 @@
 import { join } from "node:path";
 import { gone, launch, Visitor } from "./browser.js";
 import { Cluster } from "./cluster.js";
+import { startRegistry } from "./registry.js";
 import { openShop } from "./shop.js";
 
 /** So many answers fill the width of a chart. */
@@ -85,11 +86,63 @@ async function shootSecured() {
   await shoot("no-rights");
   await user.open(secured, "topics");
   await shoot("empty");
+  await user.press("Log out");
+}
+
+async function shootAdministration() {
+  await secured.createTopic("orders", Array(240).fill('{"status":"paid"}'), 1);
+  for (const grant of [
+    "shop --producer --topic=orders",
+    "billing --consumer --topic=orders --group=billing- --prefixed",
+    "guest --deny --operation=alter --cluster --host=192.0.2.7",
+  ]) {
+    await secured.run("pollux", ["acl", "create", ...grant.split(" ")]);
+  }
+  await user.logIn("admin");
+  await user.open(secured, "topics/orders?from=start&record=0-2");
+  await shootDialog("Resend");
+  await shootDialog("Export");
+  await shootDialog("Delete");
+  await user.submit("Trim", { "Delete the records before": "An offset", Offset: "200" });
+  await user.find("button", "Delete the records").waitFor();
+  await shoot("trim");
+  await user.open(secured, "users");
+  await shoot("users");
+  await shootDialog("Create user");
+  await user.open(secured, "acls");
+  await shoot("acls");
+  await shootDialog("Delete deny User:guest alter cluster kafka-cluster");
+  await user.press("Create ACLs");
+  await user.fill({ Access: "Allow operations" });
+  await shoot("create-acls");
+  await user.open({ url: await secured.separateConsole("--read-only") }, "topics/orders?record=0-238");
+  await user.logIn("admin");
+  await user.rows.first().waitFor();
+  await shoot("read-only");
+}
+
+async function shootSchemas() {
+  const fields = Object.entries({ order: "long", status: "string" }).map(([name, type]) => ({ name, type }));
+  const schema = JSON.stringify({ type: "record", name: "shop.Order", fields });
+  const registry = await startRegistry([{ subject: "paid-value", schemaType: "AVRO", schema }]);
+  await secured.createTopic("paid", ["\0\0\0\0\x09lost", "\0\0\0\0\x01\x54\x08paid", "\0\0\0\0\x01\x56\x08sent"]);
+  await user.open({ url: await secured.separateConsole(`--schema-registry=${registry}`) }, "topics/paid?record=0-1");
+  await user.logIn("admin");
+  await user.rows.first().waitFor();
+  await shoot("decoded");
+  await user.rows.last().click();
+  await user.sees("Not decoded:");
+  await shoot("not-decoded");
+  await user.press("Send record");
+  await user.fill({ "Value format": "JSON, by a subject" });
+  await shoot("send-encoded");
 }
 
 try {
   await shootShop();
   await shootSecured();
+  await shootAdministration();
+  await shootSchemas();
   user.assertNoProblems();
   console.log(`The screenshots are in ${folder}`);
 } finally {

@@ -192,7 +192,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("migration", &["client", "image", "sasl", "settings"]),
     ("schemas", &["base", "client", "sasl", "settings", "tls"]),
     ("commands", &["base", "balancer", "client", "image", "migration", "schemas", "settings", "wire"]),
-    ("console", &["client", "sasl", "settings", "tls"]),
+    ("console", &["base", "client", "commands", "sasl", "schemas", "settings", "tls"]),
     ("perf-tool", &["base", "names", "client", "sasl", "batch", "wire"]),
     ("testkit", &[]),
     ("workloads", &["base", "batch", "link", "sasl", "wire"]),

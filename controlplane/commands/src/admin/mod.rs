@@ -10,3 +10,5 @@ mod settings;
 pub(crate) mod topic;
 pub(crate) mod transaction;
 pub(crate) mod user;
+
+pub use settings::without_unit;

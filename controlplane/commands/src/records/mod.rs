@@ -10,3 +10,8 @@ mod waiting;
 pub use consume::ConsumeArgs;
 pub use produce::ProduceArgs;
 pub(crate) use waiting::stop_flag;
+
+/// The record as `pollux consume --json` prints it without decoding.
+pub fn json_line(record: &client::records::Record) -> String {
+    json_lines::format(record, &json_lines::DecodedRecord::default())
+}

@@ -17,9 +17,11 @@ const FOLLOW_MS = 500;
  * @property {string} from
  * @property {number} [partition]
  * @property {string} [offset]
- * @property {number} [time]
+ * @property {string} [time]
+ * @property {number} [utc_offset]
  * @property {string} [filter]
  * @property {boolean} committed
+ * @property {boolean} decode
  */
 
 /** A feed of the newest records follows the end. Any other stops after each batch, and at the end. */

@@ -4,12 +4,13 @@ use super::lock;
 use super::slots::Slots;
 use crate::charts::history::History;
 use crate::failure::Failure;
-use client::{ClientConfig, Cluster, RemoteSizes};
+use client::{ClientConfig, Cluster, Properties, RemoteSizes};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 /// A browser sends so many requests at once.
 const CALLS_MAX: usize = 6;
+const EXPORTS_MAX: usize = 4;
 /// Older connections are not used again. So the cluster checks the password anew, and a deleted user is soon out.
 const CONNECTION_AGE_MAX: Duration = Duration::from_secs(120);
 
@@ -17,6 +18,7 @@ pub(crate) struct Session {
     user: Option<String>,
     config: ClientConfig,
     slots: Slots,
+    exports: Slots,
     /// Each with the time at which it expires.
     idle: Mutex<Vec<(Cluster, Instant)>>,
     charts: Mutex<History>,
@@ -29,6 +31,7 @@ impl Session {
             user,
             config,
             slots: Slots::new(CALLS_MAX),
+            exports: Slots::new(EXPORTS_MAX),
             idle: Mutex::default(),
             charts: Mutex::default(),
             remote_sizes: Mutex::default(),
@@ -39,8 +42,16 @@ impl Session {
         self.user.as_deref()
     }
 
+    pub fn properties(&self) -> &Properties {
+        self.config.properties()
+    }
+
     pub fn slots(&self) -> &Slots {
         &self.slots
+    }
+
+    pub fn exports(&self) -> &Slots {
+        &self.exports
     }
 
     pub fn charts(&self) -> MutexGuard<'_, History> {
