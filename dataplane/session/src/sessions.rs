@@ -25,7 +25,8 @@ use crate::fetch::fetch_session_cache::FetchSessionCounts;
 use crate::forward::forwarded_requests::ForwardedRequests;
 use crate::guard::meters::{Meters, ThrottleCounts};
 use crate::limits::{ITEMS_ON_THE_LOOP_MAX, TIMERS_A_TURN};
-use crate::login::{Lane, LoginCounts, LoginTurn, Logins};
+use crate::login::job_queue::JobQueue;
+use crate::login::{LoginCounts, LoginTurn, Logins};
 use crate::outputs::{Effects, SessionOutputs, Timer, drop_on_helper};
 use crate::produce::ordinary_produce::Expiry;
 use crate::produce::sampling::Sampler;
@@ -395,8 +396,8 @@ impl Sessions {
 
     /// A helper thread has finished its work.
     pub fn on_work<S: Streams>(&mut self, turn: &mut Turn<'_, S>, id: PendingRequestId, work: Box<dyn Work>) {
-        if let Some(lane) = Lane::of_job(id) {
-            return self.logins(turn).on_job(lane, work);
+        if let Some(queue) = JobQueue::of_job(id) {
+            return self.logins(turn).on_job(queue, work);
         }
         if id == SHARE_JOB {
             let answer = self.shares.on_job(&mut Context::new(turn, &self.node, &mut self.effects), work);

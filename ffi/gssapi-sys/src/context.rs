@@ -2,11 +2,11 @@
 
 use crate::bindings::{Buffer, FLAG_INTEGRITY, Handle, KERBEROS, Oid};
 use crate::owned::{OwnedBuffer, OwnedHandle};
-use crate::{Credentials, GssError, Gssapi, Service};
+use crate::{GssCredentials, GssError, Gssapi, Service};
 use std::ptr;
 
 /// An established security context.
-pub struct Context {
+pub struct SecurityContext {
     library: &'static Gssapi,
     raw: Handle,
 }
@@ -19,18 +19,18 @@ pub struct SavedContext {
 
 /// A valid ticket.
 pub struct Accepted {
-    pub context: Context,
+    pub context: SecurityContext,
     /// With its realm. A backslash escapes the separators within a component.
     pub client: String,
     /// Empty unless the client has asked for mutual authentication.
     pub reply: Vec<u8>,
 }
 
-impl Credentials {
+impl GssCredentials {
     /// Checks the first token of a client, and stores it in the replay cache. Contacts no KDC.
     pub fn accept(&self, token: &[u8]) -> Result<Accepted, GssError> {
         let library = self.library;
-        let mut context = Context::empty(library);
+        let mut context = SecurityContext::empty(library);
         let mut client = OwnedHandle::for_name(library);
         let mut reply = OwnedBuffer::empty(library);
         // SAFETY: each pointer leads to a value that outlives the call, or is null where the argument is optional.
@@ -53,11 +53,11 @@ impl Credentials {
     }
 
     /// Returns the first token for a server. Asks the KDC, unless the cache has a ticket for the service. The server
-    /// proves itself with the first message that `Context::unwrap` accepts.
-    pub fn initiate(&self, service: Service<'_>) -> Result<(Context, Vec<u8>), GssError> {
+    /// proves itself with the first message that `SecurityContext::unwrap` accepts.
+    pub fn initiate(&self, service: Service<'_>) -> Result<(SecurityContext, Vec<u8>), GssError> {
         let library = self.library;
         let server = library.service_name(service)?;
-        let mut context = Context::empty(library);
+        let mut context = SecurityContext::empty(library);
         let mut token = OwnedBuffer::empty(library);
         // SAFETY: each pointer leads to a value that outlives the call, or is null where the argument is optional.
         library.call(|minor| unsafe {
@@ -81,9 +81,9 @@ impl Credentials {
     }
 }
 
-impl Context {
-    fn empty(library: &'static Gssapi) -> Context {
-        Context { library, raw: ptr::null_mut() }
+impl SecurityContext {
+    fn empty(library: &'static Gssapi) -> SecurityContext {
+        SecurityContext { library, raw: ptr::null_mut() }
     }
 
     /// Signs a message, and does not encrypt it.
@@ -120,7 +120,7 @@ impl Context {
     }
 }
 
-impl Drop for Context {
+impl Drop for SecurityContext {
     fn drop(&mut self) {
         if !self.raw.is_null() {
             // SAFETY: the context is from the library, and is not used again.
@@ -130,9 +130,9 @@ impl Drop for Context {
 }
 
 impl SavedContext {
-    pub fn restore(self) -> Result<Context, GssError> {
+    pub fn restore(self) -> Result<SecurityContext, GssError> {
         let library = self.library;
-        let mut context = Context::empty(library);
+        let mut context = SecurityContext::empty(library);
         // SAFETY: the bytes are what the library has exported, and all pointers lead to live values.
         library.call(|minor| unsafe {
             (library.functions.gss_import_sec_context)(minor, &Buffer::of(&self.bytes), &raw mut context.raw)

@@ -22,7 +22,7 @@ pub struct Keytab {
 }
 
 /// The keys of a server, or the tickets of a client.
-pub struct Credentials {
+pub struct GssCredentials {
     pub(crate) library: &'static Gssapi,
     pub(crate) handle: OwnedHandle,
 }
@@ -38,7 +38,7 @@ pub struct MemoryCache {
 
 impl Gssapi {
     /// Fails if the keytab lacks the principal. Contacts no KDC.
-    pub fn server_credentials(&'static self, keytab: &Keytab) -> Result<Credentials, GssError> {
+    pub fn server_credentials(&'static self, keytab: &Keytab) -> Result<GssCredentials, GssError> {
         let store = [(c"keytab", &*format!("FILE:{}", keytab.path)), (c"rcache", REPLAY_CACHE)];
         self.acquire(USAGE_ACCEPT, keytab.principal.as_deref(), &store, None)
     }
@@ -48,7 +48,7 @@ impl Gssapi {
         &'static self,
         cache: Option<&str>,
         principal: Option<&str>,
-    ) -> Result<Credentials, GssError> {
+    ) -> Result<GssCredentials, GssError> {
         let mut store = vec![(c"client_keytab", EMPTY_KEYTAB)];
         store.extend(cache.map(|cache| (c"ccache", cache)));
         let mut seconds = 0;
@@ -74,7 +74,7 @@ impl Gssapi {
         principal: Option<&str>,
         store: &[(&CStr, &str)],
         seconds_left: Option<&mut u32>,
-    ) -> Result<Credentials, GssError> {
+    ) -> Result<GssCredentials, GssError> {
         let name = principal.map(|principal| self.principal_name(principal)).transpose()?;
         let values = store.iter().map(|(_, value)| CString::new(*value)).collect::<Result<Vec<_>, _>>();
         let values = values.map_err(|_| GssError::other("the name of a file has a NUL character"))?;
@@ -96,12 +96,12 @@ impl Gssapi {
                 seconds_left.map_or(ptr::null_mut(), ptr::from_mut),
             )
         })?;
-        Ok(Credentials { library: self, handle })
+        Ok(GssCredentials { library: self, handle })
     }
 }
 
 impl MemoryCache {
-    pub fn credentials(&self) -> Result<Credentials, GssError> {
+    pub fn credentials(&self) -> Result<GssCredentials, GssError> {
         self.library.cached_credentials(Some(&self.name), None)
     }
 }

@@ -13,8 +13,8 @@ mod library;
 mod names;
 mod owned;
 
-pub use context::{Accepted, Context, SavedContext};
-pub use credentials::{Credentials, Keytab, MemoryCache};
-pub use error::{GssError, GssErrorKind};
+pub use context::{Accepted, SavedContext, SecurityContext};
+pub use credentials::{GssCredentials, Keytab, MemoryCache};
+pub use error::GssError;
 pub use library::Gssapi;
 pub use names::{Service, name_of_address};

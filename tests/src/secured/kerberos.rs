@@ -11,7 +11,7 @@ use harness::kdc::{Kdc, NODE_PRINCIPAL};
 use harness::process::{self, FinishedProcess};
 use harness::secured_run::{CLIENT_USER, SecuredRun, kcat_arguments, properties_text, texts_of, tls_file};
 use harness::{NODE_PATIENCE, subject};
-use perf::client::{CallError, ClientSecurity, Connection, api_versions_request};
+use perf::client::{ClientSecurity, Connection, api_versions_request};
 use sasl::{ClientLogin, SaslClient};
 use settings::{SecurityProperties, SettingTexts};
 use std::net::SocketAddr;
@@ -169,13 +169,13 @@ fn after_handshake(address: SocketAddr, version: i16) -> Result<Connection> {
     Ok(connection)
 }
 
-fn show(address: SocketAddr, message: &Bytes) -> Result<std::result::Result<SaslAuthenticateResponse, CallError>> {
-    Ok(after_handshake(address, 1)?
-        .call(1, &SaslAuthenticateRequest { auth_bytes: message.clone(), ..Default::default() }))
+fn show(address: SocketAddr, message: &Bytes) -> Result<SaslAuthenticateResponse> {
+    let request = SaslAuthenticateRequest { auth_bytes: message.clone(), ..Default::default() };
+    Ok(after_handshake(address, 1)?.call(1, &request)?)
 }
 
 fn expect_refusal(address: SocketAddr, message: &Bytes) -> Result<()> {
-    let response = show(address, message)??;
+    let response = show(address, message)?;
     if response.error_code != ErrorCode::SaslAuthenticationFailed.code()
         || response.error_message.as_deref() != Some(REFUSED)
     {
@@ -197,11 +197,8 @@ fn bare_frames(kdc: &Kdc, address: SocketAddr) -> Result<()> {
 
 fn replay(kdc: &Kdc, address: SocketAddr) -> Result<()> {
     let ticket = first_message(kdc, ALICE)?.1;
-    harness::succeeded("SaslAuthenticate", Some(show(address, &ticket)??.error_code))?;
-    match show(address, &ticket)? {
-        Err(CallError::Closed) => Ok(()),
-        other => Err(format!("{address} does not close the connection, but gives {other:?}").into()),
-    }
+    harness::succeeded("SaslAuthenticate", Some(show(address, &ticket)?.error_code))?;
+    expect_refusal(address, &ticket)
 }
 
 fn expired(kdc: &Kdc, addresses: &[SocketAddr]) -> Result<()> {

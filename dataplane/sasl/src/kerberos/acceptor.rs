@@ -8,7 +8,7 @@ use crate::error::printable;
 use crate::jaas::{Jaas, KERBEROS_MODULE};
 use crate::server::cause::Cause;
 use base::Principal;
-use gssapi_sys::{Accepted, GssError, GssErrorKind, Gssapi, Keytab, SavedContext};
+use gssapi_sys::{Accepted, GssError, Gssapi, Keytab, SavedContext};
 use rustix::fs::{Access, access};
 use settings::SecurityProperties;
 use std::os::unix::fs::MetadataExt;
@@ -78,10 +78,8 @@ impl Acceptor {
     }
 }
 
-/// After some errors, Kafka closes the connection without a response. Its clients then try again.
 fn cause(what: &str, error: &GssError) -> Cause {
-    let is_silent = matches!(error.kind, GssErrorKind::Replay | GssErrorKind::NotYetValid);
-    Cause { is_silent, ..Cause::hidden(format!("{what}: {}", printable(&error.to_string()))) }
+    Cause::hidden(format!("{what}: {}", printable(&error.to_string())))
 }
 
 /// The library opens its replay cache only for a valid ticket. If it cannot, it refuses every client.

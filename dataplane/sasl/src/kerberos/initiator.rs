@@ -8,7 +8,7 @@ use crate::durations::millis;
 use crate::error::printable;
 use crate::jaas::{Jaas, KERBEROS_MODULE};
 use crate::refreshed::{Backoff, Fetched, Refreshed, Subject};
-use gssapi_sys::{Credentials, GssErrorKind, Keytab, MemoryCache, SavedContext, Service, name_of_address};
+use gssapi_sys::{GssCredentials, Keytab, MemoryCache, SavedContext, Service, name_of_address};
 use settings::SecurityProperties;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -88,7 +88,7 @@ impl Initiator {
         self.attempts.run(host, move || initiator.with_credentials(|found| initiator.initiate(found, &lower)))
     }
 
-    fn with_credentials<T>(&self, work: impl Fn(&Credentials) -> Result<T, SaslError>) -> Result<T, SaslError> {
+    fn with_credentials<T>(&self, work: impl Fn(&GssCredentials) -> Result<T, SaslError>) -> Result<T, SaslError> {
         if let Some(TicketCache { name, principal }) = &self.cache {
             match library()?.cached_credentials(name.as_deref(), principal.as_deref()) {
                 Ok(credentials) => return work(&credentials),
@@ -112,7 +112,7 @@ impl Initiator {
 
     /// Java takes the name of a host as it is written, and looks an address up. librdkafka leaves both to the library.
     /// This tries Java's way first, so that the principals for either of them work.
-    fn initiate(&self, credentials: &Credentials, host: &str) -> Result<(SavedContext, Vec<u8>), SaslError> {
+    fn initiate(&self, credentials: &GssCredentials, host: &str) -> Result<(SavedContext, Vec<u8>), SaslError> {
         let name = self.service.as_str();
         let canonical = || credentials.initiate(Service::Canonical { name, host });
         let is_alias = self.aliases().contains(host);
@@ -121,16 +121,16 @@ impl Initiator {
         } else {
             let named = host.parse().ok().and_then(name_of_address).map(|found| found.to_lowercase());
             match credentials.initiate(Service::Literal { name, host: named.as_deref().unwrap_or(host) }) {
-                Err(error) if error.kind == GssErrorKind::UnknownService => {
+                Err(error) if error.is_unknown_service => {
                     canonical().inspect(|_| _ = self.aliases().insert(host.to_owned())).map_err(|_| error)
                 }
                 outcome => outcome,
             }
         };
         outcome.and_then(|(context, token)| Ok((context.save()?, token))).map_err(|error| {
-            let advice = match error.kind {
-                GssErrorKind::UnknownService => format!("check {SERVICE}, and the host name that the node advertises"),
-                _ => "check the KDC and krb5.conf".to_owned(),
+            let advice = match error.is_unknown_service {
+                true => format!("check {SERVICE}, and the host name that the node advertises"),
+                false => "check the KDC and krb5.conf".to_owned(),
             };
             let error = printable(&error.to_string());
             SaslError::new(format!("cannot get a ticket for the service {name} on {host} ({error}); {advice}"))

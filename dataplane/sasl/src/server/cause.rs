@@ -8,19 +8,17 @@ pub(crate) struct Cause {
     /// Kafka's message for the client, if that says more than "invalid credentials".
     pub message: Option<String>,
     pub user: Option<String>,
-    /// The connection ends without a reply, so the client tries again.
-    pub is_silent: bool,
 }
 
 impl Cause {
     /// The client learns the reason.
     pub fn told(message: impl Into<String>) -> Cause {
         let message = message.into();
-        Cause { reason: printable(&message), message: Some(message), user: None, is_silent: false }
+        Cause { reason: printable(&message), message: Some(message), user: None }
     }
 
     pub fn hidden(reason: impl Into<String>) -> Cause {
-        Cause { reason: reason.into(), message: None, user: None, is_silent: false }
+        Cause { reason: reason.into(), message: None, user: None }
     }
 
     pub fn of_user(self, user: &str) -> Cause {

@@ -324,7 +324,7 @@ impl ServerLogin {
             let mechanism = self.offer().mechanism.name();
             format!("Authentication failed during {step} due to invalid credentials with SASL mechanism {mechanism}")
         });
-        ServerStep::Refuse(self.refusal(wrapping.failure(&message).filter(|_| !cause.is_silent), cause))
+        ServerStep::Refuse(self.refusal(wrapping.failure(&message), cause))
     }
 
     fn out_of_order(&self) -> ServerStep {

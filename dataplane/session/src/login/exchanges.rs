@@ -2,7 +2,7 @@
 
 use crate::connection::client::Client;
 use crate::limits::{CLIENT_LOGIN_TIME_MAX, FIRST_LOGIN_FRAME_TIME_MAX, LOGIN_BYTES_MIN, LOGINS_BYTES_MAX};
-use crate::login::Lane;
+use crate::login::job_queue::JobQueue;
 use crate::login::open_request::OpenRequest;
 use crate::outputs::Timer;
 use arena::BufferRef;
@@ -17,7 +17,7 @@ pub enum Wait {
     #[default]
     Frame,
     /// Its job is queued under this number, or runs.
-    Job(Lane, u64),
+    Job(JobQueue, u64),
     /// The timer, to take this step.
     Retry(ServerStep),
     /// The timer, to tell the client.
@@ -64,7 +64,7 @@ pub struct Exchanges {
     /// The first logins, so a flood displaces neither a re-authentication nor a follower on another listener. Frames
     /// that were read still count towards their weight, because a login keeps parts of them.
     strangers: BTreeMap<ListenerId, Strangers<StreamId>>,
-    queued_jobs: BTreeMap<(Lane, u64), (StreamId, ServerJob)>,
+    queued_jobs: BTreeMap<(JobQueue, u64), (StreamId, ServerJob)>,
     last_job: u64,
 }
 
@@ -94,8 +94,8 @@ impl Exchanges {
         let exchange = *self.by_stream.remove(&stream)?;
         timers.cancel(exchange.timer);
         self.strangers.values_mut().for_each(|strangers| strangers.remove(stream));
-        if let Wait::Job(lane, number) = exchange.wait {
-            self.queued_jobs.remove(&(lane, number));
+        if let Wait::Job(queue, number) = exchange.wait {
+            self.queued_jobs.remove(&(queue, number));
         }
         debug_assert!(!self.by_stream.is_empty() || self.queued_jobs.is_empty());
         Some(exchange)
@@ -130,15 +130,15 @@ impl Exchanges {
         exchange.wait = wait;
     }
 
-    pub fn queue_job(&mut self, stream: StreamId, lane: Lane, job: ServerJob) {
+    pub fn queue_job(&mut self, stream: StreamId, queue: JobQueue, job: ServerJob) {
         let Some(exchange) = self.by_stream.get_mut(&stream) else { return };
         self.last_job += 1;
-        exchange.wait = Wait::Job(lane, self.last_job);
-        self.queued_jobs.insert((lane, self.last_job), (stream, job));
+        exchange.wait = Wait::Job(queue, self.last_job);
+        self.queued_jobs.insert((queue, self.last_job), (stream, job));
     }
 
-    pub fn next_job(&mut self, lane: Lane) -> Option<(StreamId, ServerJob)> {
-        let (&oldest, _) = self.queued_jobs.range((lane, 0)..=(lane, u64::MAX)).next()?;
+    pub fn next_job(&mut self, queue: JobQueue) -> Option<(StreamId, ServerJob)> {
+        let (&oldest, _) = self.queued_jobs.range((queue, 0)..=(queue, u64::MAX)).next()?;
         self.queued_jobs.remove(&oldest)
     }
 }

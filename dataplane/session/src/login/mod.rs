@@ -2,6 +2,7 @@
 //! here instead, so it gets no buffer and no credit of the link.
 
 mod exchanges;
+pub(crate) mod job_queue;
 mod open_request;
 
 use crate::cluster::own_answers;
@@ -11,14 +12,14 @@ use crate::connection::connections::Connections;
 use crate::connection::end_reason::EndReason;
 use crate::connection::response_queue::{Reply, ResponseSlot};
 use crate::context::{Context, NodeContext, Turn};
-use crate::outputs::{Effects, HelperJob, NO_REQUEST};
+use crate::outputs::{Effects, HelperJob};
 use crate::request::Request;
 use crate::request::response::{Answer, ResponseBytes, reply};
 use access::audit;
 use arena::BufferRef;
 use base::{Call, Monotonic, Now, Principal, Work};
 use exchanges::{Exchanges, Wait};
-use handoff::PendingRequestId;
+use job_queue::JobQueue;
 use net::{StreamId, Streams};
 use open_request::OpenRequest;
 use sasl::{
@@ -26,32 +27,6 @@ use sasl::{
     ServerLogin, ServerStep,
 };
 use view::View;
-
-/// The request of a `HelperJob` that belongs to a login.
-const LOGIN_JOB: PendingRequestId = PendingRequestId { slot: 0, ..NO_REQUEST };
-/// The same for a job that calls the library of Kerberos. The core gives it to a thread for such jobs.
-pub const KERBEROS_JOB: PendingRequestId = PendingRequestId { slot: 2, ..NO_REQUEST };
-
-/// The queues of jobs. Kerberos has its own, so a keytab that cannot be read delays no other mechanism.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Lane {
-    Common,
-    Kerberos,
-}
-
-impl Lane {
-    pub fn of_job(request: PendingRequestId) -> Option<Lane> {
-        match request {
-            LOGIN_JOB => Some(Lane::Common),
-            KERBEROS_JOB => Some(Lane::Kerberos),
-            _ => None,
-        }
-    }
-
-    fn request(self) -> PendingRequestId {
-        if self == Lane::Kerberos { KERBEROS_JOB } else { LOGIN_JOB }
-    }
-}
 
 /// Since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -66,7 +41,7 @@ pub struct LoginCounts {
 #[derive(Debug, Default)]
 pub(crate) struct Logins {
     exchanges: Exchanges,
-    /// The helpers get one job of a `Lane` at a time, so a flood of logins delays the job of a request by one at most.
+    /// The helpers get one job of a queue at a time, so a flood of logins delays the job of a request by one at most.
     at_helper: [Option<StreamId>; 2],
     counts: LoginCounts,
 }
@@ -150,8 +125,8 @@ impl<S: Streams> LoginTurn<'_, S> {
     }
 
     #[cold]
-    pub fn on_job(&mut self, lane: Lane, work: Box<dyn Work>) {
-        let stream = self.logins.at_helper[lane as usize].take().expect("a login has given the job");
+    pub fn on_job(&mut self, queue: JobQueue, work: Box<dyn Work>) {
+        let stream = self.logins.at_helper[queue as usize].take().expect("a login has given the job");
         if let Some(exchange) = self.logins.exchanges.get(stream) {
             debug_assert!(matches!(exchange.wait, Wait::Job(..)));
             exchange.wait = Wait::Frame;
@@ -160,7 +135,7 @@ impl<S: Streams> LoginTurn<'_, S> {
             self.carry_out(stream, step);
             self.connections.set_ready(stream);
         }
-        self.start_job(lane);
+        self.start_job(queue);
     }
 
     #[cold]
@@ -261,9 +236,9 @@ impl<S: Streams> LoginTurn<'_, S> {
             ServerStep::LookUp(_) => self.wait_until(stream, Wait::Retry(step), retry_at),
             ServerStep::WorkLater(job) => self.wait_until(stream, Wait::Retry(ServerStep::Work(job)), retry_at),
             ServerStep::Work(job) => {
-                let lane = if job.uses_kerberos() { Lane::Kerberos } else { Lane::Common };
-                self.logins.exchanges.queue_job(stream, lane, job);
-                self.start_job(lane);
+                let queue = if job.uses_kerberos() { JobQueue::Kerberos } else { JobQueue::Common };
+                self.logins.exchanges.queue_job(stream, queue, job);
+                self.start_job(queue);
             }
             ServerStep::Accept(acceptance) => self.accept(stream, acceptance),
             ServerStep::Refuse(refusal) => {
@@ -325,16 +300,16 @@ impl<S: Streams> LoginTurn<'_, S> {
         self.logins.exchanges.wait_until(stream, wait, at, &mut self.context.effects.timers);
     }
 
-    fn start_job(&mut self, lane: Lane) {
-        if self.logins.at_helper[lane as usize].is_none()
-            && let Some((stream, job)) = self.logins.exchanges.next_job(lane)
+    fn start_job(&mut self, queue: JobQueue) {
+        if self.logins.at_helper[queue as usize].is_none()
+            && let Some((stream, job)) = self.logins.exchanges.next_job(queue)
         {
-            self.logins.at_helper[lane as usize] = Some(stream);
+            self.logins.at_helper[queue as usize] = Some(stream);
             self.context
                 .effects
                 .outputs
                 .work
-                .push(HelperJob { request: lane.request(), work: Call::boxed(|| job.run()) });
+                .push(HelperJob { request: queue.request(), work: Call::boxed(|| job.run()) });
         }
     }
 

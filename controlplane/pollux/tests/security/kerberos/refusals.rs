@@ -55,7 +55,6 @@ fn log_in_with_bare_frames(kdc: &Kdc, node: &Running) {
     wire::encode_request(&mut request, 3, 77, Some(&"x".repeat(30_000)), &api_versions_request()).unwrap();
     connection.send_bytes(&[&sized(&choice), &request[..]].concat()).unwrap();
     assert_eq!(connection.receive::<ApiVersionsRequest>(3, 77).unwrap().error_code, 0);
-    assert_eq!(node.metric("logins_total"), 1);
 }
 
 #[test]
@@ -66,6 +65,7 @@ fn a_replayed_a_foreign_and_an_expired_ticket_are_refused_as_kafka_refuses_them(
     start.env("KRB5RCACHETYPE", "none");
     let node = files.spawn(start).ready();
     log_in_with_bare_frames(&kdc, &node);
+    files.expect_audited(&kdc, "\"User:alice\"");
     kdc.add("brief", &["-maxlife", "2s"]).unwrap();
     let brief_ticket = client_of(&kdc, "brief").1;
     let expired_at = Instant::now() + Duration::from_secs(5);
@@ -73,11 +73,14 @@ fn a_replayed_a_foreign_and_an_expired_ticket_are_refused_as_kafka_refuses_them(
     // A ticket alone is no login, and a client answers only a server with the key.
     let (mut client, ticket) = client_of(&kdc, "alice");
     let mut connection = after_handshake(&node, 1);
+    let silence = kdc.pause().unwrap();
     let offer = tell(&mut connection, &ticket).unwrap().auth_bytes;
+    assert!(!offer.is_empty(), "a node needs no KDC to check a ticket");
+    drop(silence);
     expect_failure(tell(&mut connection, &offer));
     assert_eq!(client.challenge(offer.slice(..offer.len() - 1)), None);
 
-    assert!(matches!(show(&node, &ticket), Err(CallError::Closed)));
+    expect_failure(show(&node, &ticket));
     files.expect_audited(&kdc, "Request is a replay");
     for garbage in [Bytes::new(), ticket.slice(..ticket.len() / 2), Bytes::from(vec![0x60; 100_000])] {
         expect_failure(show(&node, &garbage));
@@ -87,7 +90,7 @@ fn a_replayed_a_foreign_and_an_expired_ticket_are_refused_as_kafka_refuses_them(
     kdc.change_key(NODE_PRINCIPAL, &kdc.file("new.keytab")).unwrap();
     let ticket = client_of(&kdc, "alice").1;
     expect_failure(show(&node, &ticket));
-    files.expect_audited(&kdc, "kvno");
+    files.expect_audited(&kdc, "Cannot find key for");
     fs::rename(kdc.keytab(NODE_PRINCIPAL), kdc.file("old.keytab")).unwrap();
     fs::rename(kdc.file("new.keytab"), kdc.keytab(NODE_PRINCIPAL)).unwrap();
     assert_eq!(show(&node, &ticket).unwrap().error_code, 0);
