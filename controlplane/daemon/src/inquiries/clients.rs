@@ -1,39 +1,18 @@
 //! Lists the clients of this node. It reads the connections from the data cores, one short page at a time.
 
+use super::sources::PageRequest;
 use crate::http::metrics_server::{Pages, StatusRequest};
 use base::{ConnectionId, CoreId};
 use inquiry::{CLIENT_WATCH_MAX, ClientIdentity, ClientList, ClientTraffic, LISTED_CLIENTS_MAX};
-use link::{ConnectionUsage, ToDataplane, UsageCursor, UsagePage};
+use link::{ConnectionUsage, UsageCursor};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
-use tokio::sync::{Mutex, oneshot};
+use tokio::sync::Mutex;
 
 /// How long a data core may take for one page.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The page that the main loop waits for.
-pub(crate) struct PageRequest {
-    core: CoreId,
-    from: UsageCursor,
-    reply: oneshot::Sender<UsagePage>,
-}
-
-impl PageRequest {
-    pub fn message(&self) -> ToDataplane {
-        ToDataplane::ReadUsage { core: self.core, from: self.from }
-    }
-
-    /// False for a page that has come too late for an earlier request.
-    pub fn wants(&self, page: &UsagePage) -> bool {
-        self.core == page.core && self.from == page.from
-    }
-
-    pub fn answer(self, page: UsagePage) {
-        let _has_given_up = self.reply.send(page);
-    }
-}
 
 /// With `during`, only the traffic within that time counts.
 pub(super) async fn list(pages: &Pages, turn: &Mutex<()>, during: Option<Duration>) -> io::Result<ClientList> {
@@ -55,7 +34,7 @@ async fn visit_connections(pages: &Pages, turn: &Mutex<()>, mut visit: impl FnMu
     for core in (0..pages.ask_loop(StatusRequest::Cores).await?.ok_or_else(silent)?).map(CoreId) {
         let mut next = Some(UsageCursor::Connections(0));
         while let Some(from) = next {
-            let asked = pages.ask_loop(|reply| StatusRequest::Connections(PageRequest { core, from, reply }));
+            let asked = pages.ask_loop(|reply| StatusRequest::Connections(PageRequest::new(core, from, reply)));
             let page = tokio::time::timeout(PAGE_TIMEOUT, asked).await.ok().and_then(Result::ok).ok_or_else(silent)?;
             next = page.next;
             page.connections.into_iter().for_each(&mut visit);

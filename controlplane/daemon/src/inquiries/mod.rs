@@ -1,19 +1,17 @@
 //! Answers the inquiries that the control plane has admitted. Each is a task, which asks the main loop for what it needs.
 
-pub(crate) mod clients;
+mod clients;
+pub(crate) mod sources;
 
 use crate::http::metrics_server::{Pages, StatusRequest};
 use crate::http::series::Series;
 use inquiry::{Inquiry, InquiryAnswer, LogLevels, NodeReport, ProcessLog};
-use settings::BrokerSettings;
+use sources::LoopFacts;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Mutex, watch};
+use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
-
-/// A store that takes longer for a probe counts as failed. Commands wait at least 5 s for the status.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The log of all processes of the node.
 #[derive(Clone, Copy, Debug)]
@@ -22,19 +20,6 @@ pub struct LogAccess {
     /// Puts levels in force, unless newer ones are. It waits for the other processes, and so does `recent_lines`.
     pub change_levels: fn(LogLevels),
     pub recent_lines: fn() -> Vec<ProcessLog>,
-}
-
-/// What the main loop adds to the status.
-pub(crate) struct LoopFacts {
-    pub settings: BrokerSettings,
-    /// `None` without tiered storage.
-    pub store: Option<StoreFacts>,
-}
-
-pub(crate) struct StoreFacts {
-    /// It changes when the probe has ended. `None` while the tier process is not connected.
-    pub probe: Option<watch::Receiver<Option<String>>>,
-    pub copy_failure: Option<String>,
 }
 
 pub(crate) struct Inquiries {
@@ -91,17 +76,5 @@ impl Inquiries {
                 None => None,
             },
         })
-    }
-}
-
-impl StoreFacts {
-    /// A store that answers the probe may still refuse copies, for example because it is full.
-    async fn failure(self) -> Option<String> {
-        let Some(mut probe) = self.probe else { return Some("the tier process does not run".to_owned()) };
-        if tokio::time::timeout(PROBE_TIMEOUT, probe.changed()).await.is_err() {
-            let silence = || format!("the store has not answered within {} s", PROBE_TIMEOUT.as_secs());
-            return Some(self.copy_failure.unwrap_or_else(silence));
-        }
-        probe.borrow().clone().or(self.copy_failure)
     }
 }

@@ -1,13 +1,11 @@
 //! Asks the nodes that are only controllers. No broker passes such a question on, so this connects to their listeners.
 //! It never logs in there: the listener may have other users, and would log the failure.
 
-use super::INQUIRY_VERSION;
 use super::portraits::{NodeProduct, Portrait, VERSIONS_VERSION, status_request, versions_request};
-use crate::admin::quorum::quorum_state;
+use super::{INQUIRY_VERSION, voter_endpoints};
 use crate::cluster::Cluster;
 use crate::config::address::Address;
 use crate::connection::{CallError, ClientSecurity, Connection};
-use crate::error::Result;
 use names::{Resolver, dial};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,16 +13,6 @@ use wire::ApiKey;
 
 /// For each step. Many networks keep clients away from the controllers.
 const PATIENCE: Duration = Duration::from_secs(2);
-
-/// The name and the address of each voter's first listener.
-pub(super) fn voter_endpoints(cluster: &mut Cluster) -> Result<BTreeMap<i32, (String, Address)>> {
-    let (_, voters) = quorum_state(cluster)?;
-    let endpoints = voters.iter().filter_map(|voter| {
-        let listener = voter.listeners.first()?;
-        Some((voter.node_id, (listener.name.to_string(), Address::advertised(&listener.host, listener.port.into()))))
-    });
-    Ok(endpoints.collect())
-}
 
 /// `settings` are the security settings of a broker. A node that this client cannot talk to has no portrait.
 pub(in crate::admin) fn portray_controllers(

@@ -1,6 +1,6 @@
 //! Reads and changes the log levels of a node, which Kafka's protocol calls the configs of BROKER_LOGGER.
 
-use super::controllers::voter_endpoints;
+use super::voter_endpoints;
 use crate::cluster::session::Session;
 use crate::cluster::{Cluster, Target};
 use crate::error::{ClientError, ErrorKind, Result, Subject, check, only_entry};

@@ -6,9 +6,12 @@ pub(crate) mod loggers;
 pub(crate) mod portraits;
 pub(super) mod warnings;
 
+use crate::admin::quorum::quorum_state;
 use crate::cluster::{Cluster, Target};
+use crate::config::address::Address;
 use crate::error::{ClientError, ErrorKind, Result};
 use inquiry::{Inquiry, InquiryAnswer, ProcessLog};
+use std::collections::BTreeMap;
 use wire::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
 /// The first version of DescribeConfigs that has tagged fields.
@@ -43,6 +46,16 @@ fn answer_in<T>(
         )),
         Some(answer) => pick(answer).ok_or_else(|| untold(ErrorKind::Protocol, "it answers another question")),
     }
+}
+
+/// The name and the address of each voter's first listener.
+fn voter_endpoints(cluster: &mut Cluster) -> Result<BTreeMap<i32, (String, Address)>> {
+    let (_, voters) = quorum_state(cluster)?;
+    let endpoints = voters.iter().filter_map(|voter| {
+        let listener = voter.listeners.first()?;
+        Some((voter.node_id, (listener.name.to_string(), Address::advertised(&listener.host, listener.port.into()))))
+    });
+    Ok(endpoints.collect())
 }
 
 /// The page `/metrics?series=node` of a broker, also if its port for metrics is off.

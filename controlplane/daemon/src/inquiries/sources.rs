@@ -1,0 +1,61 @@
+//! What the task of an inquiry gets from the main loop.
+
+use base::CoreId;
+use link::{ToDataplane, UsageCursor, UsagePage};
+use settings::BrokerSettings;
+use std::time::Duration;
+use tokio::sync::{oneshot, watch};
+
+/// A store that takes longer for a probe counts as failed. Commands wait at least 5 s for the status.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// What the main loop adds to the status.
+pub(crate) struct LoopFacts {
+    pub settings: BrokerSettings,
+    /// `None` without tiered storage.
+    pub store: Option<StoreFacts>,
+}
+
+pub(crate) struct StoreFacts {
+    /// It changes when the probe has ended. `None` while the tier process is not connected.
+    pub probe: Option<watch::Receiver<Option<String>>>,
+    pub copy_failure: Option<String>,
+}
+
+impl StoreFacts {
+    /// A store that answers the probe may still refuse copies, for example because it is full.
+    pub async fn failure(self) -> Option<String> {
+        let Some(mut probe) = self.probe else { return Some("the tier process does not run".to_owned()) };
+        if tokio::time::timeout(PROBE_TIMEOUT, probe.changed()).await.is_err() {
+            let silence = || format!("the store has not answered within {} s", PROBE_TIMEOUT.as_secs());
+            return Some(self.copy_failure.unwrap_or_else(silence));
+        }
+        probe.borrow().clone().or(self.copy_failure)
+    }
+}
+
+/// The page that the main loop waits for.
+pub(crate) struct PageRequest {
+    core: CoreId,
+    from: UsageCursor,
+    reply: oneshot::Sender<UsagePage>,
+}
+
+impl PageRequest {
+    pub fn new(core: CoreId, from: UsageCursor, reply: oneshot::Sender<UsagePage>) -> PageRequest {
+        PageRequest { core, from, reply }
+    }
+
+    pub fn message(&self) -> ToDataplane {
+        ToDataplane::ReadUsage { core: self.core, from: self.from }
+    }
+
+    /// False for a page that has come too late for an earlier request.
+    pub fn wants(&self, page: &UsagePage) -> bool {
+        self.core == page.core && self.from == page.from
+    }
+
+    pub fn answer(self, page: UsagePage) {
+        let _has_given_up = self.reply.send(page);
+    }
+}
