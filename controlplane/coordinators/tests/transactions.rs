@@ -39,6 +39,29 @@ fn answers_and_markers_wait_for_their_records() {
 }
 
 #[test]
+fn the_statistics_count_what_waits_for_an_append_or_a_partition() {
+    let waiting = |world: &World| {
+        let statistics = world.coordinators.group_statistics().transactions;
+        (statistics.queued_operations, statistics.pending_markers)
+    };
+    let mut world = World::with_transactions(&[]);
+    let producer = world.init(None).unwrap();
+    world.holding = true;
+    world.ask(3, add(producer, "orders", &[0, 1]));
+    assert_eq!(waiting(&world), (1, 0));
+    world.finish_append();
+    assert_eq!(waiting(&world), (0, 0));
+    world.ask(5, end(producer, true));
+    world.finish_append();
+    assert_eq!(waiting(&world), (0, 2));
+    world.holding = false;
+    world.end_markers(|_| ErrorCode::None);
+    assert_eq!(waiting(&world), (1, 0), "the last record waits for the next transaction");
+    world.pass(MOMENT);
+    assert_eq!(waiting(&world), (0, 0));
+}
+
+#[test]
 fn end_txn_waits_up_to_20_ms_for_the_markers_if_the_next_request_could_not() {
     let rows = [(5, true, false, false), (5, false, false, true), (5, true, true, true), (4, true, false, true)];
     for row @ (version, commits, has_offsets, waits) in rows {

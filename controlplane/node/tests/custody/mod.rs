@@ -2,6 +2,7 @@
 
 mod devices;
 mod drives;
+mod gauges;
 pub(crate) mod lost_majority;
 mod repairs;
 mod strays;

@@ -5,7 +5,7 @@ use wire::messages::alter_partition_reassignments_request::{ReassignablePartitio
 use wire::messages::{AlterPartitionReassignmentsRequest, DeleteTopicsRequest};
 
 impl Scene {
-    fn begin_move(&mut self, replicas: &[i32]) {
+    pub(super) fn begin_move(&mut self, replicas: &[i32]) {
         let partitions = vec![ReassignablePartition { replicas: Some(replicas.to_vec()), ..Default::default() }];
         let topics = vec![ReassignableTopic { name: "t".into(), partitions, ..Default::default() }];
         self.cluster.ask(6, 0, &AlterPartitionReassignmentsRequest { topics, ..Default::default() });
