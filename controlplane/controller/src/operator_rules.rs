@@ -3,13 +3,13 @@
 use crate::error::{ApiError, ApiResult};
 use base::NodeId;
 use image::{MetadataImage, Resource};
-use settings::{BrokerSettings, PolicyViolation, TopicPolicy, node_in_maintenance};
+use settings::{BrokerSettings, PolicyViolation, TopicBounds, node_in_maintenance};
 use std::collections::BTreeSet;
 use wire::ErrorCode;
 
 #[derive(Debug)]
 pub(crate) struct OperatorRules {
-    policy: TopicPolicy,
+    policy: TopicBounds,
     in_maintenance: BTreeSet<NodeId>,
 }
 
@@ -18,7 +18,7 @@ impl OperatorRules {
     pub fn of(image: &MetadataImage, settings: &BrokerSettings) -> OperatorRules {
         let stored = image.overrides(&Resource::broker_default()).into_iter().flat_map(|defaults| defaults.keys());
         OperatorRules {
-            policy: TopicPolicy::of(settings),
+            policy: TopicBounds::of(settings),
             in_maintenance: stored.filter_map(|name| node_in_maintenance(name)).collect(),
         }
     }
@@ -31,7 +31,7 @@ impl OperatorRules {
     pub fn enforce(
         &self,
         topic: &str,
-        check: impl FnOnce(&TopicPolicy) -> Result<(), PolicyViolation>,
+        check: impl FnOnce(&TopicBounds) -> Result<(), PolicyViolation>,
     ) -> ApiResult<()> {
         if base::is_internal_topic(topic) || topic == tier_link::TIER_TOPIC || self.policy.is_exempt(topic) {
             return Ok(());

@@ -1,7 +1,6 @@
 //! Checks of values beyond their type, in the notation of the files in `table/`.
 
 use crate::offset_reset::ShareOffsetReset;
-use crate::policy::rule::SettingRule;
 use crate::security::java_pattern::JavaPattern;
 use crate::value::{InvalidSetting, Value};
 
@@ -37,7 +36,6 @@ pub enum Check {
     ShareReset,
     /// A regular expression in Java's syntax.
     Pattern,
-    TopicRules,
 }
 
 impl Check {
@@ -70,7 +68,6 @@ impl Check {
             "gzip-level" => Check::GzipLevel,
             "share-reset" => Check::ShareReset,
             "pattern" => Check::Pattern,
-            "topic-rules" => Check::TopicRules,
             _ => return None,
         })
     }
@@ -94,7 +91,6 @@ impl Check {
             Check::GzipLevel => "1..9 or -1".to_owned(),
             Check::ShareReset => "latest, earliest or by_duration:PnDTnHnMn.nS".to_owned(),
             Check::Pattern => "regular expression".to_owned(),
-            Check::TopicRules => "list of NAME=MIN..MAX or NAME=VALUES".to_owned(),
         }
     }
 
@@ -141,10 +137,6 @@ impl Check {
             Check::ShareReset => ensure_share_reset(name, value),
             Check::Pattern => {
                 JavaPattern::new(value.as_text().unwrap_or_default()).map(drop).or_else(|why| refuse(&why))
-            }
-            Check::TopicRules => {
-                let mut rules = value.as_list().unwrap_or_default().iter();
-                rules.try_for_each(|rule| SettingRule::parse(rule).map(drop)).or_else(|why| refuse(&why))
             }
         }
     }

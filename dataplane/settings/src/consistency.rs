@@ -20,7 +20,7 @@ pub(crate) fn ensure_consistent(find: Find<'_, '_>, merged: &SettingTexts) -> Re
     }
     ensure_logs(find)?;
     ensure_connections(find)?;
-    crate::policy::ensure_satisfiable(merged)?;
+    crate::policy::values::ensure_workable(merged)?;
     ensure_cordoned(find)
 }
 

@@ -70,7 +70,7 @@ pub use node::ports::{Bonding, PortSettings};
 pub use node::replication::ReplicationSettings;
 pub use node::unserved::{unserved_dynamic_settings, unserved_topic_settings};
 pub use offset_reset::ShareOffsetReset;
-pub use policy::{PolicyViolation, TopicPolicy};
+pub use policy::{PolicyViolation, TopicBounds};
 pub use pollux_settings::{POLLUX_SETTINGS, PORT_SETTINGS, TIER_SETTINGS};
 pub use requests::alter::{
     AlterOperation, ConfigChange, apply_changes, check_broker_change, controller_refusal, ensure_well_formed,

@@ -6,7 +6,7 @@ use client::{
     Acl, ClientError, ClientResult, Cluster, EntityQuota, ErrorKind, SettingChange, SettingsOwner, add_acls,
     change_settings, describe_settings, list_acls, list_quotas, set_quotas,
 };
-use settings::TopicPolicy;
+use settings::TopicBounds;
 use std::collections::BTreeMap;
 use wire::ErrorCode;
 
@@ -38,7 +38,7 @@ impl<'a> AdministrationPlan<'a> {
         }
         plan.add_quotas(cluster, &stored.quotas, report)?;
         // A policy would refuse the topics that are older than its bounds.
-        let is_left_out = |name: &str| OF_HOSTS.iter().any(|it| name.contains(it)) || TopicPolicy::has_setting(name);
+        let is_left_out = |name: &str| OF_HOSTS.iter().any(|it| name.contains(it)) || TopicBounds::has_setting(name);
         let (left_out, of_cluster): (SettingValues, SettingValues) =
             stored.cluster_settings.clone().into_iter().partition(|(name, _)| is_left_out(name));
         report.set_again.extend(left_out.iter().map(|(name, value)| format!("{name}={value} for all brokers")));

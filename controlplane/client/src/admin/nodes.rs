@@ -10,7 +10,7 @@ use super::storage::{Storage, describe_storage};
 use crate::cluster::metadata::{Broker, Metadata};
 use crate::cluster::{Cluster, Target};
 use crate::config::address::Address;
-use crate::error::{ErrorKind, Result, Subject, check};
+use crate::error::{ClientError, ErrorKind, Result, Subject, check};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use wire::ApiKey;
@@ -213,4 +213,8 @@ pub(crate) fn describe_cluster(cluster: &mut Cluster) -> Result<DescribeClusterR
         let response = session.call(version, &request)?;
         check(response.error_code, response.error_message.as_deref(), Subject::Cluster).map(|()| response)
     })
+}
+
+pub(super) fn unknown_node(id: i32) -> ClientError {
+    ClientError::new(ErrorKind::NotFound, format!("the cluster has no node {id}; see `pollux cluster nodes`"))
 }

@@ -7,7 +7,7 @@ use super::drives::remove_spent_drive_rate;
 use super::newest::take_newest;
 use super::observation::{measure, observe};
 use super::stored::{edit_throttles, read_throttles};
-use crate::admin::maintenance::nodes_in_maintenance;
+use crate::admin::maintenance::marks::nodes_in_maintenance;
 use crate::cluster::{Cluster, Target};
 use crate::error::{Result, Subject, check};
 use balancer::{

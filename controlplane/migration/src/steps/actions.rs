@@ -1,13 +1,13 @@
 //! The steps that change the members of the cluster, and the check at the end.
 
-use super::next::{CleanUp, VoterChange};
+use super::next::{CleanUp, VoterPlan};
 use crate::listed;
 use client::{ClientError, ClientResult, Cluster, ErrorKind, NewVoter, SettingsOwner};
 
 const SERVERS: &str = "controller.quorum.bootstrap.servers";
 
 /// Each change waits for the one before it, and refuses to leave the running voters without a majority.
-pub fn move_voters(cluster: &mut Cluster, change: &VoterChange) -> ClientResult<()> {
+pub fn move_voters(cluster: &mut Cluster, change: &VoterPlan) -> ClientResult<()> {
     for (id, endpoint) in &change.add {
         client::add_voter(cluster, &NewVoter { id: *id, directory_id: None, endpoints: vec![endpoint.clone()] })?;
     }

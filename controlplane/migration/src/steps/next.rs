@@ -3,7 +3,7 @@
 //! A node of Kafka that has no vote looks for the leader only among the old voters. So one old voter stays until all
 //! nodes of Kafka have stopped. Then none of them needs the new addresses, or a restart.
 
-use super::progress::Progress;
+use super::progress::MigrationProgress;
 use crate::listed;
 use client::ControllerEndpoint;
 use serde::Serialize;
@@ -13,7 +13,7 @@ const FEWER: &str = "or add --accept-fewer-nodes";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "name", rename_all = "snake_case")]
-pub enum Step {
+pub enum MigrationStep {
     /// The operator formats and starts the nodes of Pollux.
     StartNodes,
     MoveReplicas {
@@ -23,7 +23,7 @@ pub enum Step {
     /// The operator gives nodes of Pollux the role of a controller.
     StartControllers,
     UpgradeQuorum,
-    MoveVoters(VoterChange),
+    MoveVoters(VoterPlan),
     /// The operator stops these nodes, in this order.
     StopKafka {
         nodes: Vec<i32>,
@@ -34,7 +34,7 @@ pub enum Step {
 
 /// All additions come before the removals.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct VoterChange {
+pub struct VoterPlan {
     pub add: BTreeMap<i32, ControllerEndpoint>,
     pub remove: Vec<i32>,
 }
@@ -51,9 +51,9 @@ pub struct CleanUp {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnsafeStep(pub String);
 
-type Choice = Result<Step, UnsafeStep>;
+type Choice = Result<MigrationStep, UnsafeStep>;
 
-impl Progress {
+impl MigrationProgress {
     pub fn next_step(&self, accepts_fewer: bool) -> Choice {
         ensure_none(&self.ids(|it| !it.runs && it.replicas > 0), |ids| {
             format!(
@@ -64,7 +64,7 @@ impl Progress {
             format!("these new controllers do not follow the metadata log: {ids}; start them, or look at their logs")
         })?;
         if self.new_brokers().is_empty() {
-            return Ok(Step::StartNodes);
+            return Ok(MigrationStep::StartNodes);
         }
         if !self.ids(|it| !it.is_new && it.replicas > 0).is_empty() {
             return self.move_replicas(accepts_fewer);
@@ -76,7 +76,7 @@ impl Progress {
         }
         let mut running = self.ids(|it| !it.is_new && it.runs);
         running.sort_by_key(|id| self.members[id].is_voter);
-        if running.is_empty() { self.clean_up(accepts_fewer) } else { Ok(Step::StopKafka { nodes: running }) }
+        if running.is_empty() { self.clean_up(accepts_fewer) } else { Ok(MigrationStep::StopKafka { nodes: running }) }
     }
 
     /// A trial needs no new broker for each old one.
@@ -106,15 +106,15 @@ impl Progress {
                 listed(from)
             )));
         }
-        Ok(Step::MoveReplicas { from, to })
+        Ok(MigrationStep::MoveReplicas { from, to })
     }
 
     /// `None` if the votes are where they stay until Kafka has stopped.
-    fn move_voters(&self, accepts_fewer: bool) -> Result<Option<Step>, UnsafeStep> {
+    fn move_voters(&self, accepts_fewer: bool) -> Result<Option<MigrationStep>, UnsafeStep> {
         let controllers = self.ids(|it| it.is_new && it.listener.is_some());
         let mut old = self.ids(|it| !it.is_new && it.is_voter);
         if controllers.is_empty() {
-            return Ok(Some(Step::StartControllers));
+            return Ok(Some(MigrationStep::StartControllers));
         }
         let waiting = self.members.iter().filter(|(_, it)| it.is_new && !it.is_voter);
         let add: BTreeMap<_, _> = waiting.filter_map(|(id, it)| Some((*id, it.listener.clone()?))).collect();
@@ -137,9 +137,9 @@ impl Progress {
             )));
         }
         Ok(Some(if self.is_quorum_dynamic {
-            Step::MoveVoters(VoterChange { add, remove: old })
+            MigrationStep::MoveVoters(VoterPlan { add, remove: old })
         } else {
-            Step::UpgradeQuorum
+            MigrationStep::UpgradeQuorum
         }))
     }
 
@@ -158,7 +158,11 @@ impl Progress {
                 )));
             }
         };
-        Ok(if unregister.is_empty() { Step::Finished } else { Step::CleanUp(CleanUp { voter, unregister }) })
+        Ok(if unregister.is_empty() {
+            MigrationStep::Finished
+        } else {
+            MigrationStep::CleanUp(CleanUp { voter, unregister })
+        })
     }
 }
 
@@ -173,7 +177,7 @@ mod tests {
 
     /// One word for each node, with ids from 1 on. Its letters: `k`afka or `p`ollux if it runs, `b`roker, with
     /// `r`eplicas, `v`oter, new `c`ontroller. Node 1 is the active controller.
-    fn cluster(nodes: &str) -> Progress {
+    fn cluster(nodes: &str) -> MigrationProgress {
         let member = |word: &str| Member {
             is_new: word.contains(['p', 'c']),
             runs: word.contains(['k', 'p']),
@@ -183,44 +187,44 @@ mod tests {
             listener: word.contains('c').then(|| "h:1".parse().unwrap()),
         };
         let members = (1..).zip(nodes.split(' ').map(member)).collect();
-        Progress { members, active_controller: 1, is_quorum_dynamic: true, problems: Vec::new() }
+        MigrationProgress { members, active_controller: 1, is_quorum_dynamic: true, problems: Vec::new() }
     }
 
-    fn voters(add: &[i32], remove: &[i32]) -> Step {
-        Step::MoveVoters(VoterChange {
+    fn voters(add: &[i32], remove: &[i32]) -> MigrationStep {
+        MigrationStep::MoveVoters(VoterPlan {
             add: add.iter().map(|id| (*id, "h:1".parse().unwrap())).collect(),
             remove: remove.into(),
         })
     }
 
-    fn clean_up(voter: Option<i32>, unregister: &[i32]) -> Step {
-        Step::CleanUp(CleanUp { voter, unregister: unregister.into() })
+    fn clean_up(voter: Option<i32>, unregister: &[i32]) -> MigrationStep {
+        MigrationStep::CleanUp(CleanUp { voter, unregister: unregister.into() })
     }
 
     #[test]
     fn the_cluster_tells_the_step_also_after_an_interruption() {
-        let drain = Step::MoveReplicas { from: vec![1, 2, 3], to: vec![4, 5, 6] };
+        let drain = MigrationStep::MoveReplicas { from: vec![1, 2, 3], to: vec![4, 5, 6] };
         for (nodes, step) in [
-            ("kbrv kbrv kbrv", Step::StartNodes),
+            ("kbrv kbrv kbrv", MigrationStep::StartNodes),
             ("kbrv kbrv kbrv pbc pbc pbc", drain.clone()),
             ("kbv kbrv kbv pbrc pbrc pbrc", drain),
-            ("kbv kbv kbv pbr pbr pbr", Step::StartControllers),
+            ("kbv kbv kbv pbr pbr pbr", MigrationStep::StartControllers),
             ("kbv kbv kbv pbrc pbrc pbrc", voters(&[4, 5, 6], &[2, 3])),
             ("kbv kbv kbv pbrcv pbrc pbrc", voters(&[5, 6], &[2, 3])),
             ("kbv kb kbv pbrcv pbrcv pbrcv", voters(&[], &[3])),
-            ("kbv kb kb pbrcv pbrcv pbrcv", Step::StopKafka { nodes: vec![2, 3, 1] }),
-            ("kbv b kb pbrcv pbrcv pbrcv", Step::StopKafka { nodes: vec![3, 1] }),
+            ("kbv kb kb pbrcv pbrcv pbrcv", MigrationStep::StopKafka { nodes: vec![2, 3, 1] }),
+            ("kbv b kb pbrcv pbrcv pbrcv", MigrationStep::StopKafka { nodes: vec![3, 1] }),
             ("bv b b pbrcv pbrcv pbrcv", clean_up(Some(1), &[1, 2, 3])),
             ("b - pbrcv pbrcv pbrcv", clean_up(None, &[1, 2])),
-            ("pbrcv pbrcv pbrcv", Step::Finished),
+            ("pbrcv pbrcv pbrcv", MigrationStep::Finished),
             ("kbv pbrc", voters(&[2], &[1])),
-            ("kb pbrcv", Step::StopKafka { nodes: vec![1] }),
+            ("kb pbrcv", MigrationStep::StopKafka { nodes: vec![1] }),
             ("kv kv kv kb pbr pc pc pc", voters(&[6, 7, 8], &[2, 3])),
         ] {
             assert_eq!(cluster(nodes).next_step(false), Ok(step), "{nodes}");
         }
-        let fixed = Progress { is_quorum_dynamic: false, ..cluster("kbv pbrc") };
-        assert_eq!(fixed.next_step(false), Ok(Step::UpgradeQuorum));
+        let fixed = MigrationProgress { is_quorum_dynamic: false, ..cluster("kbv pbrc") };
+        assert_eq!(fixed.next_step(false), Ok(MigrationStep::UpgradeQuorum));
     }
 
     #[test]
@@ -240,7 +244,7 @@ mod tests {
             assert!(refusal.0.contains(reason), "{nodes}: {refusal:?}");
             assert_eq!(cluster(nodes).next_step(true).is_ok(), may_be_accepted, "{nodes}");
         }
-        let ill = Progress { problems: vec!["a drive is full".to_owned()], ..cluster("kbrv pbc") };
+        let ill = MigrationProgress { problems: vec!["a drive is full".to_owned()], ..cluster("kbrv pbc") };
         assert!(ill.next_step(true).is_err() && ill.ensure_ready_for_trial().is_err());
         assert!(cluster("kbrv kbrv pb").ensure_ready_for_trial().is_ok());
     }

@@ -37,7 +37,7 @@ pub(super) struct Member {
 }
 
 #[derive(Clone, Debug, Default)]
-pub struct Progress {
+pub struct MigrationProgress {
     pub(super) members: BTreeMap<i32, Member>,
     pub(super) active_controller: i32,
     pub(super) is_quorum_dynamic: bool,
@@ -45,12 +45,12 @@ pub struct Progress {
     pub(super) problems: Vec<String>,
 }
 
-impl Progress {
-    pub fn read(cluster: &mut Cluster, named: &[NamedController]) -> ClientResult<Progress> {
+impl MigrationProgress {
+    pub fn read(cluster: &mut Cluster, named: &[NamedController]) -> ClientResult<MigrationProgress> {
         let fetching = client::fetching_nodes(cluster)?;
         let quorum = client::quorum_members(cluster)?;
         let health = cluster.retry(health_with_products)?;
-        let mut progress = Progress {
+        let mut progress = MigrationProgress {
             members: BTreeMap::new(),
             active_controller: quorum.leader,
             is_quorum_dynamic: quorum.kraft_version > 0,

@@ -1,15 +1,15 @@
 //! The bounds that an operator sets for topics, in place of Kafka's CreateTopicPolicy and AlterConfigPolicy.
 
-pub(crate) mod rule;
+mod rule;
+pub(crate) mod values;
 
 use crate::broker::BrokerSettings;
-use crate::catalog::{Catalog, Setting};
 use crate::security::java_pattern::JavaPattern;
-use crate::value::{InvalidSetting, SettingTexts, Value};
+use crate::value::SettingTexts;
 use rule::{RULES, SettingRule};
 use std::ops::RangeInclusive;
+use values::{PREFIX, allowed_counts, value};
 
-const PREFIX: &str = "topic.policy.";
 const NAMES: &str = "topic.policy.name.pattern";
 const EXEMPT: &str = "topic.policy.exempt.pattern";
 
@@ -20,7 +20,7 @@ pub struct PolicyViolation(String);
 
 /// Its default allows everything.
 #[derive(Debug)]
-pub struct TopicPolicy {
+pub struct TopicBounds {
     names: Option<NamePattern>,
     exempt: Option<NamePattern>,
     partitions: CountBounds,
@@ -41,11 +41,11 @@ struct CountBounds {
     allowed: RangeInclusive<usize>,
 }
 
-impl TopicPolicy {
-    pub fn of(broker: &BrokerSettings) -> TopicPolicy {
+impl TopicBounds {
+    pub fn of(broker: &BrokerSettings) -> TopicBounds {
         let texts = broker.merged();
         let rules = value(texts, RULES);
-        TopicPolicy {
+        TopicBounds {
             names: NamePattern::of(texts, NAMES),
             exempt: NamePattern::of(texts, EXEMPT),
             partitions: CountBounds::of(texts, "partitions"),
@@ -56,7 +56,7 @@ impl TopicPolicy {
 
     /// Whether a setting belongs to the policy.
     pub fn has_setting(name: &str) -> bool {
-        name.starts_with(PREFIX) && Catalog::get().find_plugin(name).is_some()
+        values::is_of_policy(name)
     }
 
     /// Whether the operator has freed this topic from all bounds.
@@ -106,11 +106,7 @@ impl NamePattern {
 
 impl CountBounds {
     fn of(texts: &SettingTexts, what: &'static str) -> CountBounds {
-        let bound = |end: &str| {
-            let number = value(texts, &format!("{PREFIX}{what}.{end}")).as_integer();
-            number.and_then(|number| usize::try_from(number).ok()).expect("the setting is a positive number")
-        };
-        CountBounds { what, allowed: bound("min")..=bound("max") }
+        CountBounds { what, allowed: allowed_counts(texts, what) }
     }
 
     /// A topic that is older than the bounds may stay as it is, and may come closer to them.
@@ -125,37 +121,14 @@ impl CountBounds {
     }
 }
 
-fn setting(name: &str) -> &'static Setting {
-    Catalog::get().find_plugin(name).expect("the table has the setting")
-}
-
-/// A file or a stored value with an invalid text has been refused or left out before.
-fn value(texts: &SettingTexts, name: &str) -> Value {
-    let setting = setting(name);
-    texts.get(name).and_then(|text| setting.parse(text).ok()).unwrap_or_else(|| setting.default_value())
-}
-
-/// Refuses bounds that no topic could meet.
-pub(crate) fn ensure_satisfiable(texts: &SettingTexts) -> Result<(), InvalidSetting> {
-    match ["partitions", "replicas"].into_iter().find(|what| CountBounds::of(texts, what).allowed.is_empty()) {
-        Some(what) => Err(InvalidSetting(format!("{PREFIX}{what}.min must be at most {PREFIX}{what}.max"))),
-        None => Ok(()),
-    }
-}
-
-/// Checks a new value of one of the policy's settings. Other names pass.
-pub(crate) fn ensure_valid(name: &str, text: &str) -> Result<(), InvalidSetting> {
-    if TopicPolicy::has_setting(name) { setting(name).parse(text).map(drop) } else { Ok(()) }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::NodeConfig;
 
-    fn policy(set: &[&str]) -> Result<TopicPolicy, String> {
+    fn policy(set: &[&str]) -> Result<TopicBounds, String> {
         let overrides: Vec<String> = set.iter().map(|text| format!("topic.policy.{text}")).collect();
-        Ok(TopicPolicy::of(&NodeConfig::laptop(&overrides).map_err(|error| error.reason)?.broker))
+        Ok(TopicBounds::of(&NodeConfig::laptop(&overrides).map_err(|error| error.reason)?.broker))
     }
 
     #[test]

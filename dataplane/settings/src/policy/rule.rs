@@ -12,7 +12,7 @@ pub(super) const RULES: &str = "topic.policy.settings";
 const RETENTIONS: [&str; 4] = ["retention.ms", "retention.bytes", "local.retention.ms", "local.retention.bytes"];
 
 #[derive(Debug)]
-pub(crate) struct SettingRule {
+pub(super) struct SettingRule {
     setting: &'static Setting,
     allowed: Allowed,
     text: String,

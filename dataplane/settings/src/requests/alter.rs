@@ -205,7 +205,7 @@ fn ensure_allowed(layer: &SettingTexts, at: Layer) -> Result<(), ConfigRefusal> 
 /// The checks of the controller for a new value of a broker setting. `cluster` is true for the defaults of the cluster.
 pub fn controller_refusal(cluster: bool, name: &str, value: Option<&str>, elr_enabled: bool) -> Option<ConfigRefusal> {
     // An invalid value would be ignored, and its bound with it.
-    if let Some(Err(error)) = value.map(|text| crate::policy::ensure_valid(name, text)) {
+    if let Some(Err(error)) = value.map(|text| crate::policy::values::ensure_valid(name, text)) {
         return Some(error.into());
     }
     if name != "min.insync.replicas" || !elr_enabled {

@@ -2,8 +2,8 @@
 //! of `controlplane/pollux/docs/migration.md`. Each broker has three drives.
 
 use super::drives::{DRIVES, empty_drive_of_kafka, empty_last_drive, start_without_last_drive};
-use super::operator::{expect_refusal, move_replicas, pollux};
-use super::{UNREPLICATED, rights};
+use super::operator::{UNREPLICATED, expect_refusal, move_replicas, pollux};
+use super::rights;
 use crate::Result;
 use crate::cluster::load::{Load, TOPIC};
 use crate::commands::invocation::expect_equal;

@@ -6,6 +6,14 @@ use crate::node::NODE_PATIENCE;
 use crate::{Result, process};
 use harness::cluster::{Cluster, eventually};
 
+/// The settings of a cluster that has one broker at times.
+pub(super) const UNREPLICATED: [&str; 4] = [
+    "min.insync.replicas=1",
+    "offsets.topic.replication.factor=1",
+    "transaction.state.log.replication.factor=1",
+    "share.coordinator.state.topic.replication.factor=1",
+];
+
 const REFUSED: i32 = 78;
 
 /// Runs a command of `pollux`, which has to succeed.

@@ -1,5 +1,6 @@
 //! Nodes of Apache Kafka with Kerberos become three nodes of Pollux, with nothing but the commands of `pollux migration`.
 
+use super::operator::UNREPLICATED;
 use super::rights;
 use crate::cluster::command_line::{expect_no_throttle, invocation, output_of};
 use crate::cluster::load::{Load, TOPIC};
@@ -54,7 +55,7 @@ impl Takeover {
 }
 
 fn lone_kafka(mut options: ClusterOptions) -> Result<Cluster> {
-    options.settings.extend(super::UNREPLICATED.map(str::to_owned));
+    options.settings.extend(UNREPLICATED.map(str::to_owned));
     let mut cluster = Cluster::empty(&options)?;
     cluster.add(&NodePlan::new(1, Product::Kafka, Roles::Both, Quorum::Standalone))?;
     Ok(cluster)

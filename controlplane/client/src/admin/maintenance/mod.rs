@@ -3,21 +3,20 @@
 //! The cluster stores a mark for each node in maintenance. A controller of Pollux then moves the leaderships itself.
 //! Under another controller, this client changes the order of the replicas instead.
 
+pub(crate) mod marks;
 mod reordering;
 mod stopping;
 
+pub use marks::nodes_in_maintenance;
 pub use stopping::{StopCheck, StopObstacle, check_stop};
 
 use super::elections::{LeaderElection, elect_leaders};
-use super::nodes::{Node, NodeState, survey};
-use super::settings::{SettingChange, SettingsOwner, change_settings, describe_settings};
+use super::nodes::{Node, NodeState, survey, unknown_node};
 use crate::cluster::metadata::{Metadata, PartitionMetadata, TopicPartition};
 use crate::cluster::{Cluster, Target};
 use crate::error::{ClientError, ErrorKind, Result};
-use base::NodeId;
+use marks::{set_mark, successor};
 use serde::Serialize;
-use settings::{maintenance_mark, node_in_maintenance};
-use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, Serialize)]
 pub struct MaintenanceStart {
@@ -37,11 +36,6 @@ pub struct MaintenanceEnd {
     pub moved: usize,
     /// The controller ignores the mark, so the node was put first among the replicas of its share of the partitions.
     pub reordered: bool,
-}
-
-pub fn nodes_in_maintenance(cluster: &mut Cluster) -> Result<BTreeSet<i32>> {
-    let defaults = describe_settings(cluster, SettingsOwner::Cluster)?;
-    Ok(defaults.iter().filter_map(|setting| node_in_maintenance(&setting.name)).map(|node| node.0).collect())
 }
 
 /// Returns when the node leads only what no other replica can lead. It may be repeated.
@@ -137,18 +131,6 @@ impl Outset {
     }
 }
 
-fn set_mark(cluster: &mut Cluster, node: i32, is_set: bool) -> Result<()> {
-    let change = SettingChange { name: maintenance_mark(NodeId(node)), value: is_set.then(|| "true".to_owned()) };
-    change_settings(cluster, SettingsOwner::Cluster, &[change])
-}
-
-/// The first replica that could lead in place of the nodes in maintenance.
-fn successor(partition: &PartitionMetadata, metadata: &Metadata, marked: &BTreeSet<i32>) -> Option<i32> {
-    let runs = |id: i32| metadata.brokers.iter().any(|broker| broker.id == id);
-    let may_lead = |id: &i32| partition.in_sync_replicas.contains(id) && !marked.contains(id) && runs(*id);
-    partition.replicas.iter().copied().find(may_lead)
-}
-
 fn partitions_where(metadata: &Metadata, is_wanted: impl Fn(&PartitionMetadata) -> bool) -> Vec<TopicPartition> {
     let mut found = Vec::new();
     for topic in metadata.topics.values().flatten() {
@@ -156,10 +138,6 @@ fn partitions_where(metadata: &Metadata, is_wanted: impl Fn(&PartitionMetadata) 
         found.extend(wanted.map(|partition| TopicPartition::new(&topic.name, partition.partition)));
     }
     found
-}
-
-fn unknown_node(id: i32) -> ClientError {
-    ClientError::new(ErrorKind::NotFound, format!("the cluster has no node {id}; see `pollux cluster nodes`"))
 }
 
 fn unfinished(state: String) -> ClientError {

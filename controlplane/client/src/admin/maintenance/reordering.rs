@@ -1,7 +1,7 @@
 //! Maintenance under a controller that ignores the marks. It elects by the order of the replicas, so that order changes.
 //! Nothing is copied.
 
-use super::successor;
+use super::marks::successor;
 use crate::balancing::execution::Execution;
 use crate::cluster::metadata::{Metadata, PartitionMetadata, TopicMetadata, TopicPartition};
 use crate::cluster::{Cluster, Target};

@@ -1,8 +1,7 @@
 //! Judges whether nodes may stop now: all partitions must go on taking writes with acks=all, and the quorum must keep
 //! its majority.
 
-use super::unknown_node;
-use crate::admin::nodes::{NodeState, Survey, survey};
+use crate::admin::nodes::{NodeState, Survey, survey, unknown_node};
 use crate::admin::settings::{SettingsOwner, describe_many_settings};
 use crate::admin::voters::following_voters;
 use crate::cluster::metadata::{PartitionMetadata, TopicPartition};

@@ -4,7 +4,7 @@ use crate::admin::cluster::balancing::{Conduct, Intent, Placement, Report, Targe
 use crate::admin::context::Context;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::{Confirmation, Page, joined};
-use migration::{CleanUp, NamedController, Progress, Step, UnsafeStep, VoterChange};
+use migration::{CleanUp, MigrationProgress, MigrationStep, NamedController, UnsafeStep, VoterPlan};
 use serde::Serialize;
 
 #[derive(clap::Args, Debug)]
@@ -38,9 +38,9 @@ pub(super) struct NextStep {
 #[derive(Default, Serialize)]
 struct StepReport {
     /// The step that this command has taken.
-    done: Option<Step>,
+    done: Option<MigrationStep>,
     /// `None` if it is refused.
-    next: Option<Step>,
+    next: Option<MigrationStep>,
     refusal: Option<String>,
     /// The plan of the moves, and their result.
     moves: Option<Report>,
@@ -68,7 +68,7 @@ impl NextStep {
             Ok(step) => report.next = Some(step),
             Err(UnsafeStep(reason)) => report.refusal = Some(reason),
         }
-        if report.next == Some(Step::Finished) {
+        if report.next == Some(MigrationStep::Finished) {
             report.notes = context.work("Checking the cluster", migration::final_check)?;
         }
         context.output.show(&report, |page| report.describe(page))?;
@@ -77,8 +77,8 @@ impl NextStep {
         if has_failed || (report.refusal.is_some() && !has_acted) { Err(CommandError::Reported) } else { Ok(()) }
     }
 
-    fn read(&self, context: &mut Context) -> CommandResult<Progress> {
-        Ok(context.work("Reading the cluster", |cluster| Progress::read(cluster, &self.controller))?)
+    fn read(&self, context: &mut Context) -> CommandResult<MigrationProgress> {
+        Ok(context.work("Reading the cluster", |cluster| MigrationProgress::read(cluster, &self.controller))?)
     }
 
     fn conduct(&self, to: Vec<i32>) -> Conduct {
@@ -87,9 +87,9 @@ impl NextStep {
     }
 
     /// Without `--execute`, it only makes the plan of the moves.
-    fn take(&self, context: &mut Context, step: Step, report: &mut StepReport) -> CommandResult {
+    fn take(&self, context: &mut Context, step: MigrationStep, report: &mut StepReport) -> CommandResult {
         match &step {
-            Step::MoveReplicas { from, to } => {
+            MigrationStep::MoveReplicas { from, to } => {
                 let moves = self.conduct(to.clone()).perform(context, &Intent::Drain(from.clone()))?;
                 let is_done = self.execute && moves.is_complete();
                 report.moves = Some(moves);
@@ -97,14 +97,19 @@ impl NextStep {
                     return Ok(());
                 }
             }
-            Step::StartNodes | Step::StartControllers | Step::StopKafka { .. } | Step::Finished => return Ok(()),
+            MigrationStep::StartNodes
+            | MigrationStep::StartControllers
+            | MigrationStep::StopKafka { .. }
+            | MigrationStep::Finished => return Ok(()),
             _ if !self.execute => return Ok(()),
-            Step::UpgradeQuorum => {
+            MigrationStep::UpgradeQuorum => {
                 context.confirm(self.confirmation, "Raise kraft.version to 1? There is no way back.")?;
                 context.work("Raising kraft.version", client::upgrade_quorum)?;
             }
-            Step::MoveVoters(change) => context.work("Moving the votes", |it| migration::move_voters(it, change))?,
-            Step::CleanUp(clean_up) => {
+            MigrationStep::MoveVoters(change) => {
+                context.work("Moving the votes", |it| migration::move_voters(it, change))?
+            }
+            MigrationStep::CleanUp(clean_up) => {
                 context.work("Removing the old nodes", |it| migration::clean_up(it, clean_up))?
             }
         }
@@ -119,7 +124,7 @@ impl StepReport {
         self.refusal.iter().for_each(|reason| page.line(&format!("The next step is NOT safe: {reason}")));
         match &self.next {
             None => {}
-            Some(Step::Finished) => {
+            Some(MigrationStep::Finished) => {
                 page.line("The migration is complete: only Pollux is left, and the cluster is healthy.")
             }
             Some(step) => {
@@ -131,51 +136,51 @@ impl StepReport {
     }
 }
 
-fn title(step: &Step) -> String {
+fn title(step: &MigrationStep) -> String {
     match step {
-        Step::StartNodes => "start the nodes of Pollux".to_owned(),
-        Step::MoveReplicas { from, to } => {
+        MigrationStep::StartNodes => "start the nodes of Pollux".to_owned(),
+        MigrationStep::MoveReplicas { from, to } => {
             format!("move all replicas from the brokers {} to {}", joined(from), joined(to))
         }
-        Step::StartControllers => "start controllers of Pollux".to_owned(),
-        Step::UpgradeQuorum => "raise kraft.version to 1, so that the voters can change".to_owned(),
-        Step::MoveVoters(VoterChange { add, remove }) => {
+        MigrationStep::StartControllers => "start controllers of Pollux".to_owned(),
+        MigrationStep::UpgradeQuorum => "raise kraft.version to 1, so that the voters can change".to_owned(),
+        MigrationStep::MoveVoters(VoterPlan { add, remove }) => {
             let added = (!add.is_empty()).then(|| format!("give the nodes {} a vote", joined(add.keys())));
             let removed = (!remove.is_empty()).then(|| format!("take the vote from the nodes {}", joined(remove)));
             Vec::from_iter(added.into_iter().chain(removed)).join(", and ")
         }
-        Step::StopKafka { nodes } => format!("stop Kafka on the nodes {}, in this order", joined(nodes)),
-        Step::CleanUp(CleanUp { unregister, .. }) => {
+        MigrationStep::StopKafka { nodes } => format!("stop Kafka on the nodes {}, in this order", joined(nodes)),
+        MigrationStep::CleanUp(CleanUp { unregister, .. }) => {
             format!("remove the stopped nodes {} from the cluster", joined(unregister))
         }
-        Step::Finished => "nothing".to_owned(),
+        MigrationStep::Finished => "nothing".to_owned(),
     }
 }
 
-fn instructions(step: &Step) -> &'static [&'static str] {
+fn instructions(step: &MigrationStep) -> &'static [&'static str] {
     const EXECUTE: &str = "Run this command with --execute.";
     const AGAIN: &str = "Then run this command again.";
     match step {
-        Step::StartNodes => {
+        MigrationStep::StartNodes => {
             &["`pollux migration check` writes their files, and shows the commands for each host.", AGAIN]
         }
-        Step::MoveReplicas { .. } => &[
+        MigrationStep::MoveReplicas { .. } => &[
             "When a transaction coordinator leaves Kafka 4.4, it may refuse one commit, which ends that producer (KAFKA-21181).",
             "Run this command with --execute. To try one topic first, add --topic NAME.",
         ],
-        Step::StartControllers => &[
+        MigrationStep::StartControllers => &[
             "Kafka's controllers have to run 4.4 for that.",
             "Restart new brokers with process.roles=broker,controller and a controller listener, one at a time.",
             "Or start nodes that are only controllers, and name them with --controller ID=HOST:PORT.",
             AGAIN,
         ],
-        Step::UpgradeQuorum => &["This cannot be undone, but you can still return to Kafka 4.4.", EXECUTE],
-        Step::StopKafka { .. } => &[
+        MigrationStep::UpgradeQuorum => &["This cannot be undone, but you can still return to Kafka 4.4.", EXECUTE],
+        MigrationStep::StopKafka { .. } => &[
             "First let the bootstrap names of all clients lead to the new hosts. A client that starts knows only those names.",
             "Name a new broker as the bootstrap server of this command, too.",
             AGAIN,
         ],
-        Step::MoveVoters(_) | Step::CleanUp(_) => &[EXECUTE],
-        Step::Finished => &[],
+        MigrationStep::MoveVoters(_) | MigrationStep::CleanUp(_) => &[EXECUTE],
+        MigrationStep::Finished => &[],
     }
 }
