@@ -261,7 +261,7 @@ impl Process {
                 () = tokio::time::sleep_until(deadline.into()) => self.handle(ControlPlaneEvent::Time),
             }
             self.handle_burst(&mut link);
-            if !self.node.is_measuring_lag() {
+            if !self.node.observe().is_measuring_lag() {
                 self.scrapes.drain(..).for_each(|scrape| _ = scrape.send(()));
             }
             self.flush();
@@ -321,7 +321,7 @@ impl Process {
     /// Nobody takes the reply if the client has disconnected.
     fn on_status_request(&mut self, request: StatusRequest, config: &NodeConfig) {
         let now = self.clock.now();
-        let lag = || LagMetrics::new(self.node.lag_report(now.monotonic), now.monotonic);
+        let lag = || LagMetrics::new(self.node.observe().lag_report(now.monotonic), now.monotonic);
         match request {
             StatusRequest::Readiness(reply) => {
                 _ = reply.send(Readiness { unready: self.node.unready(now), has_caught_up: self.node.has_caught_up() })
@@ -335,12 +335,12 @@ impl Process {
             StatusRequest::Metrics(reply) => {
                 let status = self.node.status(now);
                 // Counting the groups holds up the loop like an event.
-                let (groups, time) = self.timer.measure(|| self.node.group_statistics());
+                let (groups, time) = self.timer.measure(|| self.node.observe().group_statistics());
                 self.metrics.record(time);
                 self.metrics.set_logins(self.network.login_counts());
                 self.metrics.set_pending_jobs(self.jobs.pending());
                 let settings = self.node.settings().clone();
-                let clients = self.node.client_metrics();
+                let clients = self.node.observe().client_metrics();
                 let tier = self.node.tier_status(now).map(|status| TierScrape {
                     status,
                     reads: self.tier.ask_for_statistics(),
@@ -349,20 +349,20 @@ impl Process {
                 drop(reply.send(LoopStatus { status, groups, own: self.metrics.clone(), settings, clients, tier }));
             }
             StatusRequest::Topics(reply) => {
-                if let Some(cores) = self.node.data_cores() {
+                if let Some(cores) = self.node.observe().data_cores() {
                     self.messages.extend(self.topics.begin(cores));
                 }
                 let topics = self.topics.scrape(self.node.image().topics.clone());
                 drop(reply.send((topics, lag())));
             }
             StatusRequest::Facts(reply) => {
-                let copy_failure = self.node.copy_failure().map(str::to_owned);
+                let copy_failure = self.node.observe().copy_failure().map(str::to_owned);
                 let store = config.tier.is_some().then(|| StoreFacts { probe: self.tier.probe_store(), copy_failure });
                 drop(reply.send(LoopFacts { settings: self.node.settings().clone(), store }));
             }
-            StatusRequest::Cores(reply) => _ = reply.send(self.node.data_cores()),
+            StatusRequest::Cores(reply) => _ = reply.send(self.node.observe().data_cores()),
             StatusRequest::Connections(request) => {
-                self.awaited_connections = self.node.data_cores().map(|_| request);
+                self.awaited_connections = self.node.observe().data_cores().map(|_| request);
                 self.messages.extend(self.awaited_connections.as_ref().map(PageRequest::message));
             }
             StatusRequest::Answered { id, answer } => self.handle(ControlPlaneEvent::InquiryAnswered { id, answer }),

@@ -1,8 +1,6 @@
 //! The control plane as a whole. It owns the components, gives each event to the one that handles it, and carries out
 //! what the components ask for.
 
-mod observation;
-
 use crate::admin::AdminRequests;
 use crate::admin::config_changes::StoreCheck;
 use crate::balancing::Balancing;
@@ -18,19 +16,23 @@ use crate::dataplane::request_intake::RequestIntake;
 use crate::dead_letters::DeadLetters;
 use crate::events::{ControlPlaneEvent, ControlPlaneOptions, ControlPlaneOutputs, DiskWork, ExitReason};
 use crate::health::Health;
-use crate::health::readiness::{Backlog, CatchUp};
+use crate::health::readiness::{Backlog, CatchUp, Unready};
+use crate::inquiries::answering::send_answer;
+use crate::inquiries::loggers::Loggers;
 use crate::jobs::{ControlPlaneJob, ControlPlaneJobResult};
 use crate::joining::{CaughtUp, JoinChecks};
 use crate::metadata::start_error::ControlPlaneStartError;
 use crate::metadata::startup::load_metadata;
 use crate::network::Network;
+use crate::observation::ControlPlaneView;
 use crate::security::sender::Sender;
 use crate::shutdown::{Shutdown, ShutdownProgress, ShutdownStep};
+use crate::status::{ControlPlaneStatus, is_fenced, obstacle};
 use crate::surroundings::SharedParts;
 use crate::tier::{Tiering, missing_tiering};
 use base::{Monotonic, NodeId, Now, Random, SHARE_TOPIC, Uuid};
 use coordinators::Coordinators;
-use image::{Credentials, Publication};
+use image::{Credentials, MetadataImage, Publication};
 use link::{DataplaneHello, ForwardedRequest, ToControlPlane, ToDataplane};
 use quorum::{DirectoryReader, LoadReport};
 use settings::BrokerSettings;
@@ -164,7 +166,9 @@ impl ControlPlane {
                 self.shared.metadata.on_snapshot_encoded(file)
             }
             ControlPlaneEvent::MeasureLag { series_max } => self.coordination.measure_lag(series_max),
-            ControlPlaneEvent::InquiryAnswered { id, answer } => self.on_inquiry_answered(id, answer, now),
+            ControlPlaneEvent::InquiryAnswered { id, answer } => {
+                send_answer(id, answer, &mut self.network, &mut self.shared.lend(now))
+            }
             ControlPlaneEvent::Stop => self.begin_stop(now),
             ControlPlaneEvent::Time => {}
         }
@@ -514,5 +518,77 @@ impl ControlPlane {
             ShutdownStep::Exit(reason) => self.exit = Some(reason),
         }
         true
+    }
+}
+
+/// For probes, metrics and the supervisor.
+impl ControlPlane {
+    /// The node serves clients, and its data plane has applied all metadata.
+    /// Probes use `unready` instead, which lets a ready node stay ready while it applies new metadata.
+    pub fn is_ready_and_current(&self) -> bool {
+        self.obstacle().is_none()
+    }
+
+    /// Why clients cannot be served, if so.
+    pub fn unready(&self, now: Now) -> Option<Unready> {
+        match self.obstacle()? {
+            Unready::Starting if self.shared.metadata.quorum().live_leader(now).is_none() => Some(Unready::NoLeader),
+            Unready::Applying if self.backlog.is_excused(now.monotonic) => None,
+            obstacle => Some(obstacle),
+        }
+    }
+
+    fn obstacle(&self) -> Option<Unready> {
+        let obstacle = || obstacle(&self.shared, self.is_broker.then_some(&self.broker), &self.health);
+        self.shutdown.has_begun().then_some(Unready::Stopping).or_else(obstacle)
+    }
+
+    /// Each replica of this node has been in sync since the start, unless its partition moves or has no leader.
+    pub fn has_caught_up(&self) -> bool {
+        self.catch_up.is_done()
+    }
+
+    pub fn is_dataplane_connected(&self) -> bool {
+        self.shared.link.is_connected()
+    }
+
+    /// The data plane needs a restart. If it is not connected, the caller has to rule out that it recovers its log.
+    pub fn is_dataplane_hung(&self) -> bool {
+        let is_replaced = is_fenced(&self.shared.metadata) && self.has_other_nodes();
+        self.is_broker && self.health.is_dataplane_hung(&self.shared.link, is_replaced)
+    }
+
+    pub fn status(&self, now: Now) -> ControlPlaneStatus {
+        ControlPlaneStatus {
+            broker: self.broker.life_cycle().phase(),
+            repairs: self.broker.repair_statistics(),
+            dead_letters: self.dead_letters.statistics(),
+            held_back_topics: self.balancing.held_back_topics(),
+            pending_responses: self.admin.held() + self.broker.held(),
+            forwarded_requests: self.intake.forwarded(),
+            malformed_requests: self.intake.malformed(),
+            ready: self.unready(now).is_none(),
+            has_caught_up: self.has_caught_up(),
+            health: self.health.status(&self.shared),
+            ..ControlPlaneStatus::read(&self.shared.metadata, &self.shared.link, now)
+        }
+    }
+
+    /// `None` without tiered storage. It visits every replica, so call it only for the metrics.
+    pub fn tier_status(&self, now: Now) -> Option<tier_manager::TierStatus> {
+        self.tiering.status(now)
+    }
+
+    pub fn observe(&self) -> ControlPlaneView<'_> {
+        ControlPlaneView::new(&self.shared.link, self.coordination.coordinators(), &self.tiering, &self.telemetry)
+    }
+
+    pub fn image(&self) -> &MetadataImage {
+        self.shared.metadata.image()
+    }
+
+    /// The levels with which the node logs now. Call this before the first event.
+    pub fn start_with_log_levels(&mut self, levels: inquiry::LogLevels) {
+        self.shared.loggers = Loggers::new(self.node, levels);
     }
 }

@@ -1,6 +1,7 @@
 //! Checks the right to an inquiry, and keeps the response that will carry its answer. The caller of the control plane
 //! finds the answer, because most facts belong to the process.
 
+pub(crate) mod answering;
 pub(crate) mod loggers;
 
 use crate::dataplane::link_end::Caller;

@@ -79,7 +79,7 @@ fn other_topics_and_a_restart_cause_no_rebalance() {
     let mut world = world.restart_node();
     assert_eq!(member.catch_up(&mut world), 2);
     assert_eq!(member.request.member_epoch, epoch);
-    assert_eq!(world.node.group_statistics().rebalances.consumer, 0);
+    assert_eq!(world.node.observe().group_statistics().rebalances.consumer, 0);
 }
 
 #[test]
