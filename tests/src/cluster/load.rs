@@ -35,9 +35,14 @@ impl Load {
 
     /// The same with a busy and an idle group of each of these kinds, which have to keep their offsets.
     pub(super) fn start_with_groups(cluster: &mut Cluster, rate: u32, kinds: &[&str]) -> Result<Load> {
+        Load::start_at(&cluster.bootstrap(), cluster, rate, kinds)
+    }
+
+    /// The load ends with new clients, so one of the `bootstrap` addresses has to serve then.
+    pub(super) fn start_at(bootstrap: &str, cluster: &mut Cluster, rate: u32, kinds: &[&str]) -> Result<Load> {
         [TOPIC, COPIES].iter().try_for_each(|topic| cluster.create_topic(topic, PARTITIONS, &[]))?;
         let mut command = JavaProgram::compile("load", cluster.scratch.path())?.command("OrderedLoad")?;
-        command.args([&cluster.bootstrap(), TOPIC, &PARTITIONS.to_string(), &rate.to_string(), COPIES]).args(kinds);
+        command.args([bootstrap, TOPIC, &PARTITIONS.to_string(), &rate.to_string(), COPIES]).args(kinds);
         let rack = cluster.client_rack.map(|rack| format!("-Dclient.client.rack={rack}"));
         let mut options: Vec<String> =
             rack.into_iter().chain(cluster.network.iter().flat_map(Network::java_options)).collect();

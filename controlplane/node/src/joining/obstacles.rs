@@ -44,7 +44,7 @@ impl JoiningBroker<'_> {
         let level = self.image.features.metadata_version.filter(|level| *level < MetadataVersion::OLDEST_TO_JOIN)?;
         let oldest = MetadataVersion::OLDEST_TO_JOIN;
         Some(format!(
-            "metadata.version is {level}, and Pollux needs {oldest}; upgrade Kafka, and run kafka-features upgrade"
+            "metadata.version is {level}, and Pollux needs {oldest}; upgrade Kafka, and run `pollux cluster features upgrade`"
         ))
     }
 

@@ -58,7 +58,7 @@ fn number(stored: &SettingTexts, name: &str) -> Option<i64> {
 
 fn invalid_setting(setting: &IgnoredSetting) -> String {
     let problem = format!("{} cannot be used ({})", setting.name, setting.why).replace(char::is_control, " ");
-    format!("{problem}; change or delete it with kafka-configs")
+    format!("{problem}; change or delete it with `pollux topic alter` or `pollux cluster settings`")
 }
 
 fn timestamp_difference(stored: &SettingTexts, prefix: &str) -> Option<String> {

@@ -343,6 +343,15 @@ impl Cluster {
         Ok(listeners)
     }
 
+    /// Bootstrap addresses of brokers that need not exist yet.
+    pub fn broker_list(&mut self, ids: impl IntoIterator<Item = i32>) -> Result<String> {
+        let entries = ids.into_iter().map(|id| {
+            let address = self.listeners(id)?.broker;
+            Ok(self.endpoint(id, address))
+        });
+        Ok(entries.collect::<Result<Vec<_>>>()?.join(","))
+    }
+
     pub fn controller_list(
         &mut self,
         ids: impl IntoIterator<Item = i32>,

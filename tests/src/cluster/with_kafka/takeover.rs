@@ -38,8 +38,9 @@ impl Takeover {
         let static_voters = options.static_voters;
         let mut cluster = if self.single { lone_kafka(options)? } else { Cluster::start_new(&options)? };
         let result = cluster.recover().and_then(|()| rights::create(&cluster)).and_then(|()| {
-            let load = Load::start_with_transactions(&mut cluster, rate)?;
-            let old = cluster.members.iter().map(|member| member.id).collect();
+            let old: Vec<i32> = cluster.members.iter().map(|member| member.id).collect();
+            let bootstrap = cluster.broker_list(old.iter().copied().chain(NEW))?;
+            let load = Load::start_at(&bootstrap, &mut cluster, rate, &[])?;
             let mut run = TakingOver { cluster: &mut cluster, load, old, commands: 0, began };
             run.check("Kafka serves")?;
             run.add_nodes()?;
