@@ -34,6 +34,7 @@ external:
   trafficPolicy: Local
 networkPolicy:
   clients: [{namespaceSelector: {matchLabels: {team: shop}}}]
+  external: [{ipBlock: {cidr: 198.51.100.0/24}}]
   metrics: [{namespaceSelector: {matchLabels: {team: monitoring}}}]
 podMonitor: {enabled: true, labels: {release: prometheus}}
 hostSpread: preferred

@@ -108,6 +108,7 @@ def test_the_jobs_reach_the_nodes_and_count_as_none(large: Manifests) -> None:
     assert len(selectors) == 4 and all(selects(each, nodes) for each in selectors)
     inner, *others = large.named("NetworkPolicy", "pollux")["spec"]["ingress"]
     assert [port["port"] for rule in (inner, *others) for port in rule["ports"]] == [9093, 9094, 9092, 9644, 9095]
+    assert all(rule["from"] for rule in others)
     for job in large.of_kind("Job"):
         labels = job["spec"]["template"]["metadata"]["labels"]
         assert selects(inner["from"][0]["podSelector"]["matchLabels"], labels)

@@ -1,8 +1,8 @@
 //! Why an operation has failed, and what the user can do about it.
 
-use crate::spelling::nearest_name;
 use base::FileError;
 use serde::Serialize;
+use settings::nearest_name;
 use std::fmt;
 use wire::ErrorCode;
 

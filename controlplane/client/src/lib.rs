@@ -25,6 +25,7 @@ pub use admin::drives::{DriveList, IncomingReplica, NodeDrive, NodeDriveState, l
 pub use admin::elections::{LeaderElection, elect_leaders};
 pub use admin::features::{ClusterFeature, FeatureDirection, change_features, describe_features};
 pub use admin::health::{Health, check_all_nodes, check_health};
+pub use admin::hidden_topics::{count_hidden_topics, ensure_none_hidden};
 pub use admin::insight::clients::{ClientSurvey, ConnectedClient, list_clients};
 pub use admin::insight::loggers::{LoggerLevel, log_levels, set_log_level};
 pub use admin::insight::portraits::{NodeProduct, registered_controllers};
@@ -77,7 +78,6 @@ pub use groups::{
 };
 pub use position::SeekPosition;
 pub use sasl::ScramMechanism;
-pub use spelling::nearest_name;
 pub use transactions::{
     OPEN_TRANSACTION_STATES, PartitionProducer, PartitionTransaction, Transaction, abort_in_partition,
     describe_producers, describe_transaction, fence_producer, list_transactions, match_with_coordinators,

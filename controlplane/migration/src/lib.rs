@@ -9,7 +9,7 @@
 mod check;
 mod steps;
 
-pub use check::files::{NodeFile, PLACEHOLDER};
+pub use check::files::NodeFile;
 pub use check::wishes::{NewNode, NodeSetting, Wishes};
 pub use check::{Assessment, assess};
 pub use steps::actions::{clean_up, final_check, move_voters};

@@ -82,6 +82,10 @@ fn records_go_through_local_schemas_and_back() {
     assert_has(&saved, r#""key":{"free_text":"a"},"key_schema":{"format":"protobuf","name":"shop.Refund.Reason"}"#);
     assert_has(&shell.run(1, "produce bare --input json", saved).err, "add --key-schema FILE");
 
+    let labelled = format!(r#"{{"key":"a","key_schema":{{"format":"avro","id":3}},"value":{TYPED}}}"#);
+    let stopped = shell.run(1, &format!("produce copy --input json {AVRO} --value-schema-id 5"), labelled);
+    assert_has(&stopped.err, "add --encode-keys");
+
     let binary = b"\0\0\0\0\x07\0\x0a\x05Alice\x10\xe7\x24";
     assert_has(&shell.run(0, "produce cut", binary).err, "--input whole");
     assert_eq!(shell.run(0, "produce cut --input text", binary).err, "");

@@ -13,7 +13,7 @@ pub const JSON_BYTES_MAX: usize = 64 << 20;
 pub const MEMORY_MAX: usize = 128 << 20;
 /// The digits of a decimal in Avro. Printing takes a time that grows with their square.
 pub const DECIMAL_DIGITS_MAX: usize = 1000;
-/// The length of a name in Avro or Protobuf. The libraries copy it for each type or field inside of it.
+/// The length of a subject, and of a name in Avro or Protobuf. The libraries copy a name for each type or field inside of it.
 pub const NAME_BYTES_MAX: usize = 1024;
 
 /// The size of a schema together with all that it refers to.

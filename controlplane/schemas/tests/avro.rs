@@ -54,6 +54,8 @@ fn defaults_and_short_forms_complete_a_record() {
     assert_eq!(bytes, b"\x0e\x04Al\0\x02\x04\x04\xe2\0\x02\x02n\x04\x02x");
     let with_bytes = avro(r#"{"type":"record","name":"R","fields":[{"name":"b","type":"bytes","default":"\u00ff"}]}"#);
     assert_eq!(encode(&with_bytes, "{}").unwrap(), b"\x02\xff");
+    let optional_map = avro(r#"["null",{"type":"map","values":"string"}]"#);
+    assert_eq!(encode(&optional_map, r#"{"map":{"a":"b"}}"#).unwrap(), encode(&optional_map, r#"{"a":"b"}"#).unwrap());
     assert_eq!(encode(&avro(r#""string""#), "12").unwrap(), b"\x0412");
 }
 

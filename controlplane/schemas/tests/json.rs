@@ -3,12 +3,13 @@
 use crate::common::{assert_refused, decode, encode, read, sample, sample_path, schema};
 
 #[test]
-fn only_the_space_between_tokens_changes() {
+fn only_space_and_needless_escapes_change() {
     let order = sample("json", None);
     let typed = "{ \"items\": [\"a \\\" [\"],\n \"id\": 12345678901234567890123.0 }";
     let compact = r#"{"items":["a \" ["],"id":12345678901234567890123.0}"#;
     assert_eq!(decode(&order, typed.as_bytes()).unwrap(), compact);
     assert_eq!(encode(&order, typed).unwrap(), compact.as_bytes());
+    assert_eq!(decode(&order, br#"["M\u00fcller\/\n","\ud800"]"#).unwrap(), "[\"M\u{fc}ller/\\n\",\"\\ud800\"]");
     assert_refused(decode(&order, b"{\"id\":"), "it is no JSON");
 }
 

@@ -116,6 +116,20 @@ fn failures_are_cached_and_a_second_address_takes_over() {
 }
 
 #[test]
+fn a_failure_for_one_schema_hides_neither_another_address_nor_another_schema() {
+    let (mock, broken) = (with_int("http"), with_int("http"));
+    broken.put_raw("/schemas/ids/2", "500 Internal Server Error", "");
+    mock.put("/schemas/ids/2", json!({ "schema": r#""int""# }));
+    assert_eq!(decode(&open(&options(&format!("{}, {}", broken.url, mock.url))), 2).unwrap(), "1");
+
+    let registry = open(&options(&broken.url));
+    assert_refused(decode(&registry, 2), "answers 500");
+    let long = SchemaChoice::Subject { name: "s".repeat(70_000), version: None };
+    assert_refused(SchemaEncoder::of_registry(&registry, &long, None), "at most 1024 bytes");
+    assert_eq!(decode(&registry, 1).unwrap(), "1");
+}
+
+#[test]
 fn a_silent_registry_ends_at_the_timeout() {
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let registry = open(&options(&format!("http://{}", silent.local_addr().unwrap())));

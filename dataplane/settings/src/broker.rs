@@ -3,7 +3,7 @@
 
 use crate::broker_values::{BrokerValues, MOVE_RATE};
 use crate::catalog::{Catalog, DefaultValue, Setting, listener_suffix};
-use crate::consistency::{connections_per_ip, ensure_consistent};
+use crate::consistency::{connections_per_ip, ensure_consistent, ensure_filled_in};
 use crate::kind::{Mutability, Scope};
 use crate::node::cluster::ClusterSettings;
 use crate::node::internal_replicas::UnsetReplicas;
@@ -76,6 +76,7 @@ impl BrokerSettings {
     /// Reads the settings of a broker's file. As in Kafka, each value is parsed and checked, and then the rules between
     /// values.
     pub fn from_file(file: &SettingTexts) -> Result<BrokerSettings, InvalidSetting> {
+        ensure_filled_in(file)?;
         let mut texts = file.clone();
         populate_node_id(&mut texts);
         let file = Arc::new(Static { texts, ..Static::default() });
@@ -538,6 +539,7 @@ mod tests {
     #[test]
     fn a_file_that_contradicts_itself_is_refused() {
         let message = |more: &[(&str, &str)]| BrokerSettings::from_file(&minimal(more)).unwrap_err().0;
+        assert!(message(&[("delegation.token.secret.key", "FILL_IN")]).contains("is still FILL_IN"));
         assert!(message(&[("broker.id", "2")]).starts_with("`node.id` and `broker.id` must be"));
         assert!(message(&[("log.roll.ms", "0")]).contains("log.roll.ms must be"));
         assert!(message(&[("queued.max.request.bytes", "5")]).contains("queued.max.request.bytes"));

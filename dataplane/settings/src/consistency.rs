@@ -24,6 +24,19 @@ pub(crate) fn ensure_consistent(find: Find<'_, '_>, merged: &SettingTexts) -> Re
     ensure_cordoned(find)
 }
 
+/// Stands for a value that `pollux migration check` could not find out.
+pub const MISSING_VALUE: &str = "FILL_IN";
+
+/// As a password or a key, that word would be no secret.
+pub(crate) fn ensure_filled_in(file: &SettingTexts) -> Result<(), InvalidSetting> {
+    match file.iter().find(|(_, text)| text.trim() == MISSING_VALUE) {
+        Some((name, _)) => {
+            Err(InvalidSetting(format!("{name} is still {MISSING_VALUE}; copy its value from a broker")))
+        }
+        None => Ok(()),
+    }
+}
+
 fn number(find: Find<'_, '_>, name: &str) -> i64 {
     find(name).as_integer().unwrap_or(-1)
 }

@@ -43,6 +43,7 @@ pub use catalog::{Catalog, DefaultValue, Setting, Synonym};
 pub use check::Check;
 pub use cleaner::CleanerSettings;
 pub use config::{ConfigFile, ConfigSources, NodeConfig};
+pub use consistency::MISSING_VALUE;
 pub use groups::protocols::{ConsumerGroupSettings, GroupProtocols, ShareGroupSettings, StreamsGroupSettings};
 pub use groups::share::{DeliverySettings, ShareDelivery};
 pub use input::command_line::override_has_secret;
@@ -50,6 +51,7 @@ pub use input::environment::process_variables;
 pub use input::findings::ConfigError;
 pub use input::java_properties::{JavaProperty, MalformedEscape, java_properties};
 pub use input::reading::ConfigReading;
+pub use input::spelling::nearest_name;
 pub use input::text::read_settings_file;
 pub use input::written::without_quotes;
 pub use kind::{ConfigSource, ConfigType, Importance, Mutability, Scope};
@@ -63,7 +65,9 @@ pub use node::data_directory::{
 };
 pub use node::drives::{DRIVES_MAX, DriveNames, ensure_distinct_devices, ensure_distinct_drives, numbered_drive};
 pub use node::listener_list::{Listener, ListenerOnPort};
-pub use node::maintenance::{MAINTENANCE_TAG, maintenance_mark, node_in_maintenance};
+pub use node::maintenance::{
+    MAINTENANCE_TAG, is_maintenance_setting, maintenance_mark, node_in_maintenance, reordering_mark,
+};
 pub use node::options::{AuditLog, Cores, DataOptions, IoEngine, NodeOptions, SyncMethod};
 pub use node::port_device::PortDeviceName;
 pub use node::ports::{Bonding, PortSettings};

@@ -86,8 +86,9 @@ stopWaitSeconds: 60
 
 networkPolicy:
   enabled: true
-  # The peers that may reach port 9092, and those that may reach the metrics. The default is all.
+  # The peers that may reach port 9092, port 9095 and the metrics. The default is all.
   clients: []
+  external: []
   metrics: []
 
 # For the Prometheus Operator.

@@ -30,10 +30,13 @@ pub fn run(loaded: LoadedCluster<'_>) -> Result<()> {
         }
         let ended = json_of(cluster, &format!("cluster maintenance end {id} --timeout 90s"))?;
         eventually(|| expect_equal(leads_load(cluster, id)?, true))?;
+        expect_equal(&ended["reordered"], &started["reordered"])?;
         load.wait_for_progress()?;
         println!("node {id} has given up {} leaderships, and got {} back", started["moved"], ended["moved"]);
     }
     expect_equal(json_of(cluster, "cluster maintenance list")?, json!([]))?;
+    restore_order_under_any_controller(cluster)?;
+    expect_text(&invocation(cluster, "cluster may-stop 1 2 --accept-unavoidable").run()?.out, "must NOT stop now")?;
     println!("the slowest write took {:.1?}", load.take_longest_wait()?);
     expect_equal(load.take_failed_transactions()?, 0)
 }
@@ -62,4 +65,11 @@ fn stay_without_leaderships(cluster: &Cluster) -> Result<()> {
     output_of(cluster, "cluster may-stop 2 --wait 90s")?;
     invocation(cluster, "cluster elect --all").run()?;
     expect_equal(json_of(cluster, "cluster maintenance list")?, json!([{"id": 1, "state": "up", "leader_count": 0}]))
+}
+
+/// As if a controller of Kafka had been active at the start.
+fn restore_order_under_any_controller(cluster: &Cluster) -> Result<()> {
+    output_of(cluster, "cluster settings set maintenance.node.1.reordered=true --force")?;
+    expect_equal(&json_of(cluster, "cluster maintenance end 1")?["reordered"], true)?;
+    expect_equal(&json_of(cluster, "cluster maintenance end 1")?["reordered"], false)
 }

@@ -93,7 +93,7 @@ fn settings_of(
 /// The settings that were set for this owner.
 fn own_values(entries: &[SettingEntry], owner: SettingsOwner<'_>, findings: &mut Findings) -> SettingValues {
     let mut values = SettingValues::new();
-    let is_lasting = |entry: &&SettingEntry| settings::node_in_maintenance(&entry.name).is_none();
+    let is_lasting = |entry: &&SettingEntry| !settings::is_maintenance_setting(&entry.name);
     for entry in entries.iter().filter(|entry| entry.source == owner.source()).filter(is_lasting) {
         match &entry.value {
             Some(value) => _ = values.insert(entry.name.clone(), value.clone()),

@@ -3,15 +3,16 @@
 use super::spreading::await_spreading;
 use super::topic_changes::Effect;
 use crate::cluster::{Cluster, Target};
+use crate::connection::api_versions_request;
 use crate::error::{ClientError, ErrorKind, Result, Subject, check};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use wire::ApiKey;
+use wire::messages::UpdateFeaturesRequest;
 use wire::messages::update_features_request::FeatureUpdateKey;
-use wire::messages::{ApiVersionsRequest, UpdateFeaturesRequest};
 
 /// From this version of ApiVersions on, a broker also lists the features whose lowest level is 0.
-const ALL_FEATURES_VERSION: i16 = 4;
+pub(super) const ALL_FEATURES_VERSION: i16 = 4;
 
 #[derive(Clone, Debug, Serialize)]
 pub struct ClusterFeature {
@@ -38,12 +39,7 @@ pub fn describe_features(cluster: &mut Cluster, broker: Target<'_>) -> Result<Ve
 }
 
 fn features_of(cluster: &mut Cluster, broker: Target<'_>) -> Result<Vec<ClusterFeature>> {
-    let request = ApiVersionsRequest {
-        client_software_name: "pollux".into(),
-        client_software_version: env!("CARGO_PKG_VERSION").into(),
-        ..Default::default()
-    };
-    let response = cluster.call(broker, ALL_FEATURES_VERSION, &request)?;
+    let response = cluster.call(broker, ALL_FEATURES_VERSION, &api_versions_request())?;
     check(response.error_code, None, Subject::Cluster)?;
     let features = response.supported_features.iter().map(|supported| ClusterFeature {
         name: supported.name.to_string(),

@@ -10,7 +10,6 @@ use crate::error::{ErrorKind, Result};
 use base::health::IllNode;
 use serde::Serialize;
 use std::time::UNIX_EPOCH;
-use tier_manager::TIER_TOPIC;
 
 /// A problem names so many of its partitions.
 const NAMED_PARTITIONS_MAX: usize = 5;
@@ -142,7 +141,7 @@ impl Health {
     /// Such a topic is left from the time when the cluster had one broker.
     fn check_internal_topics(&mut self, survey: &Survey) {
         let brokers = self.nodes.iter().filter(|node| node.broker).count();
-        let internal = survey.metadata.topics.values().flatten().filter(|it| it.is_internal || it.name == TIER_TOPIC);
+        let internal = survey.metadata.topics.values().flatten().filter(|topic| topic.is_internal);
         let lone = internal.filter(|topic| topic.partitions.iter().any(|found| found.replicas.len() == 1));
         for name in lone.map(|topic| &topic.name).filter(|_| brokers > 1) {
             self.warnings.push(format!(
@@ -251,6 +250,7 @@ mod tests {
             storage: [1, 2].map(|id| (id, Ok(vec![directory.clone()]))).into(),
             quorum: Ok(ControllerQuorum { leader: 1, epoch: 1, voters, ill_nodes: Vec::new(), in_maintenance: None }),
             default_replication_factor: Some(2),
+            may_read_settings: true,
             portraits: Default::default(),
         }
     }

@@ -8,6 +8,7 @@ pub(crate) mod drives;
 pub(crate) mod elections;
 pub(crate) mod features;
 pub(crate) mod health;
+pub(crate) mod hidden_topics;
 pub(crate) mod insight;
 pub(crate) mod maintenance;
 pub(crate) mod nodes;

@@ -76,6 +76,7 @@ pub(super) struct Survey {
     pub quorum: Result<ControllerQuorum>,
     /// `None` without the right to read settings, or if the broker does not tell it in time.
     pub default_replication_factor: Option<usize>,
+    pub may_read_settings: bool,
     pub portraits: BTreeMap<i32, Portrait>,
 }
 
@@ -170,7 +171,18 @@ fn allows(described: &DescribeClusterResponse, operation: AclAction) -> bool {
     described.cluster_authorized_operations & (1 << operation as i32) != 0
 }
 
+/// `outline`, with the portraits of the brokers. A broker may need seconds for its portrait.
 pub(super) fn survey(cluster: &mut Cluster) -> Result<Survey> {
+    let mut survey = outline(cluster)?;
+    // A broker that refuses to tell its space has answered all the same.
+    let running = survey.storage.iter().filter(|(_, it)| it.as_ref().err().is_none_or(|error| error.code().is_some()));
+    let running: Vec<i32> = running.map(|(node, _)| *node).collect();
+    let may_read_settings = survey.may_read_settings;
+    survey.portraits = cluster.within(cluster.detail_time(), |it| portray_brokers(it, &running, may_read_settings));
+    Ok(survey)
+}
+
+pub(super) fn outline(cluster: &mut Cluster) -> Result<Survey> {
     let metadata = cluster.metadata(None)?;
     let storage = describe_storage(cluster, &metadata.brokers, None);
     let described = match describe_cluster(cluster) {
@@ -182,10 +194,6 @@ pub(super) fn survey(cluster: &mut Cluster) -> Result<Survey> {
     let answering = storage.iter().find(|(_, answer)| may_read_settings && answer.is_ok());
     let default_replication_factor =
         answering.and_then(|(node, _)| node_setting(cluster, *node, "default.replication.factor")?.parse().ok());
-    // A broker that refuses to tell its space has answered all the same.
-    let running = storage.iter().filter(|(_, answer)| answer.as_ref().err().is_none_or(|error| error.code().is_some()));
-    let running: Vec<i32> = running.map(|(node, _)| *node).collect();
-    let portraits = cluster.within(cluster.detail_time(), |it| portray_brokers(it, &running, may_read_settings));
     let fenced = described.brokers.iter().filter(|broker| broker.is_fenced).map(|broker| Broker {
         id: broker.broker_id,
         rack: broker.rack.as_deref().map(str::to_owned),
@@ -197,7 +205,8 @@ pub(super) fn survey(cluster: &mut Cluster) -> Result<Survey> {
         storage,
         quorum: cluster.within(cluster.detail_time(), describe_quorum),
         default_replication_factor,
-        portraits,
+        may_read_settings,
+        portraits: BTreeMap::new(),
     })
 }
 

@@ -39,6 +39,18 @@ pub struct Record {
     pub headers: Vec<Header>,
 }
 
+impl Record {
+    /// Whether the key, the value or a header has `text`, which is in lower case. It also finds text inside binary
+    /// formats. `decoded` has the texts that stand for the key and the value.
+    pub fn contains(&self, text: &str, decoded: [Option<&str>; 2]) -> bool {
+        let parts = decoded.into_iter().zip([&self.key, &self.value]);
+        let parts = parts.filter_map(|(decoded, bytes)| decoded.map(str::as_bytes).or(bytes.as_deref()));
+        let headers = self.headers.iter().flat_map(|header| header.value.iter().chain([&header.key]));
+        let mut fields = parts.chain(headers.map(|field| &field[..]));
+        text.is_empty() || fields.any(|field| String::from_utf8_lossy(field).to_lowercase().contains(text))
+    }
+}
+
 impl NewRecord {
     /// About how many bytes it takes in a batch without compression.
     pub(super) fn size(&self) -> usize {

@@ -62,5 +62,5 @@ pub(super) fn settings_table<'a>(settings: impl IntoIterator<Item = &'a SettingE
 
 /// A remark in parentheses with the nearest known name, or nothing.
 pub(super) fn did_you_mean<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> String {
-    client::nearest_name(name, known).map(|nearest| format!(" (did you mean {nearest}?)")).unwrap_or_default()
+    ::settings::nearest_name(name, known).map(|nearest| format!(" (did you mean {nearest}?)")).unwrap_or_default()
 }

@@ -4,12 +4,10 @@ use super::source::{OldBroker, Source};
 use super::wishes::{NewNode, Wishes};
 use client::SettingEntry;
 use serde::Serialize;
-use settings::{Catalog, Scope, SettingTexts};
+use settings::{Catalog, MISSING_VALUE, Scope, SettingTexts};
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-/// Stands for a value that neither the cluster nor the template has told.
-pub const PLACEHOLDER: &str = "FILL_IN";
 const DATA_DIRECTORY: &str = "/var/lib/pollux";
 const CONTROLLER_PORT: u16 = 9093;
 /// Fewer voters do not outlast a failure.
@@ -18,16 +16,18 @@ const WILDCARDS: [&str; 3] = ["", "0.0.0.0", "[::]"];
 /// 4.4-IV0. Pollux joins no quorum of an older release.
 pub(super) const VOTING_LEVEL: i16 = 31;
 
-/// Settings that begin like this are about the old host or its place in the quorum.
-const OF_OLD_NODE: [&str; 12] = [
+/// These settings are about the old host or its place in the quorum. A name that ends in a dot is a prefix.
+const OF_OLD_NODE: [&str; 14] = [
     "advertised.listeners",
     "broker.id",
+    "broker.id.",
     "controller.quorum.auto.join.enable",
     "controller.quorum.bootstrap.servers",
     "controller.quorum.voters",
     "cordoned.log.dirs",
     "listeners",
     "log.dir",
+    "log.dirs",
     "metadata.log.dir",
     "node.id",
     "process.roles",
@@ -42,7 +42,7 @@ pub struct NodeFile {
     pub controller: bool,
     /// The broker of Kafka whose settings it has.
     pub model: i32,
-    /// The settings that have `PLACEHOLDER` as their value.
+    /// The settings that have `MISSING_VALUE` as their value.
     pub missing: Vec<String>,
     /// They may have passwords.
     #[serde(skip)]
@@ -99,7 +99,7 @@ pub(super) fn node_files(source: &Source, wishes: &Wishes) -> Vec<NodeFile> {
         file.add_own_settings(source, old);
         file.settings.extend(wishes.settings_of(node.id).map(|it| (it.name.clone(), it.value.clone())));
         file.missing =
-            file.settings.iter().filter(|(_, it)| *it == PLACEHOLDER).map(|(name, _)| name.clone()).collect();
+            file.settings.iter().filter(|(_, it)| *it == MISSING_VALUE).map(|(name, _)| name.clone()).collect();
         files.push(file);
     }
     let mut old: Vec<String> = source.voters.values().flatten().map(ToString::to_string).collect();
@@ -124,20 +124,27 @@ fn known_controllers(broker: &OldBroker) -> impl Iterator<Item = String> {
 /// The broker's file, and its own dynamic settings, which belong to its node id. The cluster passes on its defaults.
 fn carried_over(source: &Source, old: &OldBroker, node: &NewNode, template: &SettingTexts) -> SettingTexts {
     let is_own = |it: &SettingEntry| matches!(it.source, "static" | "node") || has_other_default(it);
-    let is_of_old_node = |name: &str| OF_OLD_NODE.iter().any(|start| name.starts_with(start)) || is_throttle(name);
     let old_hosts = old_hosts(source);
     let mut settings = SettingTexts::new();
     for setting in old.settings.iter().filter(|it| is_own(it) && !is_of_old_node(&it.name)) {
-        let hidden = || template.get(&setting.name).map_or(PLACEHOLDER, String::as_str);
+        // A dynamic value has replaced that of the file.
+        let in_file = template.get(&setting.name).filter(|_| setting.source != "node");
+        let hidden = || in_file.map_or(MISSING_VALUE, String::as_str);
         let Some(value) = setting.value.as_deref().or(setting.sensitive.then(hidden)) else { continue };
         let mut value = value.to_owned();
         if setting.name.ends_with("sasl.jaas.config") {
             // The principal of a service names its host.
-            old_hosts.iter().for_each(|host| value = value.replace(&format!("/{host}@"), &format!("/{}@", node.host)));
+            for (host, end) in old_hosts.iter().flat_map(|host| [(host, '@'), (host, '"')]) {
+                value = value.replace(&format!("/{host}{end}"), &format!("/{}{end}", node.host));
+            }
         }
         settings.insert(setting.name.clone(), value);
     }
     settings
+}
+
+fn is_of_old_node(name: &str) -> bool {
+    is_throttle(name) || OF_OLD_NODE.iter().any(|old| name == *old || (old.ends_with('.') && name.starts_with(old)))
 }
 
 pub(super) fn is_throttle(name: &str) -> bool {
@@ -158,7 +165,7 @@ fn has_other_default(setting: &SettingEntry) -> bool {
 
 fn old_hosts(source: &Source) -> BTreeSet<&str> {
     let lists = source.brokers.values().flat_map(|it| [it.value("listeners"), it.value("advertised.listeners")]);
-    lists.flatten().flat_map(endpoints).map(|endpoint| endpoint.host).collect()
+    lists.flatten().flat_map(endpoints).map(|endpoint| endpoint.host).filter(|host| !host.is_empty()).collect()
 }
 
 impl NodeFile {

@@ -1,18 +1,19 @@
 //! What stands in the way of a migration, and what an operator should know before it.
 
-use super::files::{NodeFile, PLACEHOLDER, VOTING_LEVEL, endpoints, is_throttle, properties};
+use super::files::{NodeFile, VOTING_LEVEL, endpoints, is_throttle, properties};
 use super::source::Source;
 use crate::listed;
 use image::{FEATURE_KRAFT, KnownFeature, MetadataVersion};
 use serde::Serialize;
-use settings::{BrokerSettings, NodeConfig, SettingTexts};
+use settings::{BrokerSettings, MISSING_VALUE, NodeConfig, SettingTexts};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A finding names so many of its topics.
 const NAMED_TOPICS_MAX: usize = 10;
 const FILE_NAME: &str = "server.properties";
 /// No request tells these.
-const ALWAYS_UNSEEN: [&str; 4] = [
+const ALWAYS_UNSEEN: [&str; 5] = [
+    "whether all brokers have the same passwords and JAAS entries in their files; a template gives each new node the same",
     "the files on the hosts: key stores, keytabs, krb5.conf, and a JAAS file in KAFKA_OPTS; `pollux doctor` checks them \
      on each new host",
     "whether the certificates and principals of the new nodes name their hosts, and have the rights of the old nodes",
@@ -36,6 +37,8 @@ impl Findings {
         findings.check_releases(source, files);
         findings.check_features(source);
         findings.check_new_nodes(source, files);
+        findings.check_size(source, files);
+        files.iter().for_each(|file| findings.check_principals(file));
         findings.check_single_brokers(source);
         let configs: Vec<_> = files.iter().filter_map(|file| Some((file, findings.check_file(file)?))).collect();
         // While a file is refused, the topics are judged by the defaults of Pollux.
@@ -118,6 +121,33 @@ impl Findings {
         }
     }
 
+    fn check_size(&mut self, source: &Source, files: &[NodeFile]) {
+        let brokers = files.iter().filter(|file| file.broker).count();
+        let controllers = files.iter().filter(|file| file.controller).count();
+        for (kind, old, new) in
+            [("brokers", source.brokers.len(), brokers), ("voters", source.voters.len(), controllers)]
+        {
+            if (1..old).contains(&new) {
+                self.warnings.push(format!(
+                    "{new} new {kind} would replace {old}; add nodes, or give `pollux migration step` --accept-fewer-nodes"
+                ));
+            }
+        }
+    }
+
+    /// The cluster does not tell every name of an old host.
+    fn check_principals(&mut self, file: &NodeFile) {
+        for (name, entry) in file.settings.iter().filter(|(name, _)| name.ends_with("sasl.jaas.config")) {
+            let principal = entry.split_once("principal=\"").and_then(|(_, rest)| rest.split(['"', '@']).next());
+            if principal.and_then(|it| it.split_once('/')).is_some_and(|(_, host)| host != file.host) {
+                self.warnings.push(format!(
+                    "the principal in {name} of node {} does not name its host {}; correct it in the file",
+                    file.id, file.host
+                ));
+            }
+        }
+    }
+
     /// The files have these settings. But a default of the cluster wins over a file, and a file cannot be changed live.
     fn check_single_brokers(&mut self, source: &Source) {
         for (id, broker) in &source.brokers {
@@ -127,7 +157,7 @@ impl Findings {
                     true => {
                         "a default of the cluster overrides it in a file, so set it for each new node with `pollux cluster settings set --node`"
                     }
-                    false => "the file of the node that follows this broker has it",
+                    false => "it goes into the file of the node that follows this broker",
                 };
                 self.warnings
                     .push(format!("broker {id} has its own dynamic {name}, which passes to no other id; {cure}"));
@@ -144,7 +174,7 @@ impl Findings {
     /// Reads a file as its node will. What depends on the new host is left out.
     fn check_file(&mut self, file: &NodeFile) -> Option<NodeConfig> {
         file.settings.iter().for_each(|(name, value)| self.check_login_setting(name, value));
-        let portable = file.settings.iter().filter(|(_, value)| *value != PLACEHOLDER && !value.contains("${"));
+        let portable = file.settings.iter().filter(|(_, value)| *value != MISSING_VALUE && !value.contains("${"));
         match NodeConfig::read(FILE_NAME, &properties(portable), &[]) {
             Ok(config) => {
                 self.warnings.extend(config.warnings.iter().map(|line| without_place(line)));
@@ -158,7 +188,7 @@ impl Findings {
     }
 
     fn check_login_setting(&mut self, name: &str, value: &str) {
-        if value == PLACEHOLDER {
+        if value == MISSING_VALUE {
             return;
         }
         if name.ends_with("sasl.enabled.mechanisms") {
@@ -192,12 +222,15 @@ impl Findings {
         let missing: BTreeSet<&String> = files.iter().flat_map(|file| &file.missing).collect();
         if !missing.is_empty() {
             self.unseen.push(format!(
-                "the values of {}, which brokers hide; give a broker's file with --template, or replace each {PLACEHOLDER}",
+                "the values of {}, which brokers hide; give a broker's file with --template, or replace each {MISSING_VALUE}",
                 listed(missing)
             ));
         }
         if source.unreadable_topics > 0 {
-            self.unseen.push(format!("the settings of {} topics, which you may not read", source.unreadable_topics));
+            self.unseen.push(format!(
+                "{} topics, which you may not describe, or whose settings you may not read",
+                source.unreadable_topics
+            ));
         }
         let separate = listed(source.health.nodes.iter().filter(|node| !node.broker).map(|node| node.id));
         if !separate.is_empty() {

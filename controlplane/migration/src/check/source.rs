@@ -61,7 +61,7 @@ impl Source {
                 client::describe_settings(cluster, SettingsOwner::Cluster)?,
             ),
             topics: BTreeMap::new(),
-            unreadable_topics: 0,
+            unreadable_topics: client::count_hidden_topics(cluster)?,
             replicas_max: partitions.map(|partition| partition.replicas.len()).max().unwrap_or(0),
         };
         source.read_topics(cluster, &Vec::from_iter(metadata.topics.keys().map(String::as_str)))?;

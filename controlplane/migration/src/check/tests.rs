@@ -170,3 +170,28 @@ fn nodes_on_one_host_need_their_own_ports() {
     let obstacles = Assessment::of(&kafka(), wishes).findings.obstacles;
     assert!(obstacles[0].contains("the nodes 4 and 6 would both listen on a:9092"), "{obstacles:?}");
 }
+
+#[test]
+fn a_template_has_no_dynamic_secret() {
+    let mut source = kafka();
+    source.brokers.get_mut(&2).unwrap().settings.push(entry("listener.name.inside.ssl.key.password", "node", None));
+    set(&mut source, "log.dir.failure.timeout.ms", "static", "5");
+    let mut wishes = brokers(&[4, 5, 6]);
+    wishes.template.extend([JAAS, "listener.name.inside.ssl.key.password"].map(|name| (name.into(), "old".into())));
+    let file = &Assessment::of(&source, wishes).nodes[1];
+    assert_eq!(file.missing, ["listener.name.inside.ssl.key.password"]);
+    assert!(file.text().contains("log.dir.failure.timeout.ms=5\n"));
+}
+
+#[test]
+fn a_principal_of_another_host_and_a_smaller_cluster_are_warnings() {
+    let warnings = |principal: &str, ids: &[i32]| {
+        let mut wishes = brokers(ids);
+        wishes.template.insert(JAAS.to_owned(), format!(r#"Module required principal="{principal}";"#));
+        Assessment::of(&kafka(), wishes).findings.warnings.join("\n")
+    };
+    assert_eq!(warnings("kafka/kafka-1", &[4, 5, 6]), "");
+    assert!(warnings("kafka/alias@REALM", &[4, 5, 6]).contains("does not name its host new-4"));
+    let smaller = warnings("kafka", &[4, 5]);
+    assert!(smaller.contains("2 new brokers would replace 3") && smaller.contains("1 new voters"), "{smaller}");
+}

@@ -39,7 +39,7 @@ pub fn clean_up(cluster: &mut Cluster, clean_up: &CleanUp) -> ClientResult<()> {
 
 /// Fails unless the cluster is healthy. Returns what is left to do on the hosts, at any time.
 pub fn final_check(cluster: &mut Cluster) -> ClientResult<Vec<String>> {
-    let health = cluster.retry(|cluster| match client::check_health(cluster)? {
+    let health = cluster.retry(|cluster| match client::check_all_nodes(cluster)? {
         health if health.healthy => Ok(health),
         health => {
             let text = format!("only Pollux is left, but the cluster is not healthy: {}", health.problems.join("; "));
@@ -56,7 +56,13 @@ pub fn final_check(cluster: &mut Cluster) -> ClientResult<Vec<String>> {
         let mut servers = servers.unwrap_or_default().split(',').map(str::trim).filter(|server| !server.is_empty());
         stale.extend(servers.any(|server| !voters.iter().any(|voter| voter == server)).then_some(node.id));
     }
+    let unknown = listed(health.nodes.iter().filter(|node| !node.runs_pollux()).map(|node| node.id));
     let mut notes = health.warnings;
+    if !unknown.is_empty() {
+        notes.push(format!(
+            "this host cannot ask the controllers {unknown} what they run; make sure that it is Pollux before you retire a host"
+        ));
+    }
     if !stale.is_empty() {
         notes.push(format!(
             "the files of the nodes {} still name old controllers; before their next restart, set {SERVERS}={}",

@@ -2,8 +2,8 @@
 
 use crate::check::files::controller_endpoint;
 use client::{
-    ClientError, ClientResult, Cluster, ControllerEndpoint, ErrorKind, Health, Node, NodeState, QuorumMembers,
-    SettingsOwner,
+    ClientError, ClientResult, Cluster, ControllerEndpoint, ErrorKind, Health, Node, NodeProduct, NodeState,
+    QuorumMembers, SettingsOwner,
 };
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -21,6 +21,18 @@ impl FromStr for NamedController {
     fn from_str(text: &str) -> Result<NamedController, &'static str> {
         let (id, endpoint) = text.split_once('=').ok_or("write ID=HOST:PORT, such as 7=pollux-7:9093")?;
         Ok(NamedController { id: id.trim().parse().map_err(|_| "the id is a number")?, endpoint: endpoint.parse()? })
+    }
+}
+
+impl NamedController {
+    fn ensure_new(&self, health: &Health) -> ClientResult<()> {
+        let fault = match health.nodes.iter().find(|node| node.id == self.id) {
+            Some(node) if node.product == Some(NodeProduct::Kafka) => "runs Apache Kafka",
+            Some(node) if node.broker => "is a broker",
+            _ => return Ok(()),
+        };
+        let advice = "name only the nodes of Pollux that are no brokers with --controller";
+        Err(ClientError::new(ErrorKind::Refused, format!("node {} {fault}", self.id)).with_advice(advice))
     }
 }
 
@@ -50,6 +62,9 @@ impl MigrationProgress {
         let fetching = client::fetching_nodes(cluster)?;
         let quorum = client::quorum_members(cluster)?;
         let health = cluster.retry(health_with_products)?;
+        // A broker of Kafka would seem empty while it has their only replicas.
+        client::ensure_none_hidden(client::count_hidden_topics(cluster)?)?;
+        named.iter().try_for_each(|controller| controller.ensure_new(&health))?;
         let mut progress = MigrationProgress {
             members: BTreeMap::new(),
             active_controller: quorum.leader,

@@ -9,7 +9,7 @@ use tracing::{Metadata, Subscriber};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::{Context, Layer};
 
-/// The crates that log in a node. The first name covers all of ours but `port`.
+/// The crates that log in a node. The first name covers all of ours.
 const LOGGERS: [&str; 23] = [
     "pollux",
     "pollux_access",
@@ -23,6 +23,7 @@ const LOGGERS: [&str; 23] = [
     "pollux_node",
     "pollux_nvme_device",
     "pollux_partition",
+    "pollux_port",
     "pollux_quorum",
     "pollux_replication",
     "pollux_sasl",
@@ -32,7 +33,6 @@ const LOGGERS: [&str; 23] = [
     "pollux_tier_process",
     "pollux_tier_service",
     "pollux_tls",
-    "port",
     "object_store",
 ];
 

@@ -34,7 +34,9 @@ pub fn initial_users(arguments: &[String], config: &NodeConfig) -> Result<Vec<In
 /// For a start, after it has formatted what it formats without users.
 pub fn warn_if_unused(arguments: &[String], config: &NodeConfig) -> Result<(), StartError> {
     if !arguments.is_empty() && is_formatted(config)? {
-        tracing::warn!("--add-scram is ignored, because the cluster exists already; add users with `pollux user create`");
+        tracing::warn!(
+            "--add-scram is ignored, because the cluster exists already; add users with `pollux user create`"
+        );
     }
     Ok(())
 }

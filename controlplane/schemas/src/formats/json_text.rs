@@ -9,6 +9,7 @@ use std::io::{self, Write};
 type Serializer<'a> = serde_json::Serializer<&'a mut Bounded, Nesting>;
 
 /// Checks the text, and removes the space between its tokens. Numbers and the order of fields stay as they are.
+/// A string loses the escapes that it does not need, so that a filter finds its letters.
 pub fn compact_json(bytes: &[u8]) -> Result<String> {
     if bytes.len() > JSON_BYTES_MAX {
         return Err(too_much_json());
@@ -20,14 +21,19 @@ pub fn compact_json(bytes: &[u8]) -> Result<String> {
     })?;
     let mut compact = String::with_capacity(text.len());
     let mut depth = 0;
-    let mut is_in_string = false;
+    let mut string_start = None;
     let mut is_escaped = false;
     for character in text.chars() {
         match character {
             _ if is_escaped => is_escaped = false,
             '\\' => is_escaped = true,
-            '"' => is_in_string = !is_in_string,
-            _ if is_in_string => {}
+            '"' if let Some(start) = string_start.take() => {
+                compact.push('"');
+                unescape_last_string(&mut compact, start);
+                continue;
+            }
+            '"' => string_start = Some(compact.len()),
+            _ if string_start.is_some() => {}
             '{' | '[' if depth == DEPTH_MAX => return Err(too_deep()),
             '{' | '[' => depth += 1,
             '}' | ']' => depth -= 1,
@@ -37,6 +43,15 @@ pub fn compact_json(bytes: &[u8]) -> Result<String> {
         compact.push(character);
     }
     Ok(compact)
+}
+
+/// A string with a lone surrogate stays as it is.
+fn unescape_last_string(json: &mut String, start: usize) {
+    if json[start..].contains('\\')
+        && let Ok(text) = serde_json::from_str::<String>(&json[start..])
+    {
+        json.replace_range(start.., &serde_json::Value::from(text).to_string());
+    }
 }
 
 /// For the result of `compact_json`. It may still have a lone surrogate, or a number that no double holds.

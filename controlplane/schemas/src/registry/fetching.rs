@@ -4,7 +4,7 @@ use super::choice::SchemaChoice;
 use super::http::{Endpoint, Failure};
 use crate::documents::{Document, Documents, SchemaFormat};
 use crate::error::SchemaFailure;
-use crate::limits::{REFERENCES_MAX, REGISTRY_TIMEOUT};
+use crate::limits::{NAME_BYTES_MAX, REFERENCES_MAX, REGISTRY_TIMEOUT};
 use crate::schema::Schema;
 use serde::Deserialize;
 use std::collections::VecDeque;
@@ -74,11 +74,14 @@ fn ask(endpoint: &Endpoint, choice: &SchemaChoice, deadline: Instant) -> Result<
     let body = endpoint.get(&path, choice, deadline)?;
     // The parser's message could quote the answer, which may repeat the credentials.
     let wrong = |_| SchemaFailure::new(format!("the answer of {endpoint} for {choice} is no schema; check the URL"));
-    Ok(serde_json::from_slice(&body).map_err(wrong)?)
+    serde_json::from_slice(&body).map_err(wrong).map_err(Failure::Broken)
 }
 
 /// A schema names the subjects of its references, and must not lead to any other path.
 fn path_segment(name: &str) -> Result<String, SchemaFailure> {
+    if name.len() > NAME_BYTES_MAX {
+        return Err(SchemaFailure::new(format!("a subject may have at most {NAME_BYTES_MAX} bytes")));
+    }
     if matches!(name, "" | "." | "..") {
         return Err(SchemaFailure::new(format!("{name:?} is no valid subject")));
     }

@@ -21,6 +21,8 @@ const ACCEPTED_TYPES: &str = "application/vnd.schemaregistry.v1+json, applicatio
 pub enum Failure {
     /// The address does not work now. Another one may.
     Away(SchemaFailure),
+    /// The address has failed for this schema. Another one may have it.
+    Broken(SchemaFailure),
     /// The registry has answered, but not with a schema that can be used.
     Refused(SchemaFailure),
 }
@@ -113,7 +115,7 @@ impl Endpoint {
             401 => Err(Failure::Away(answers("check the user and the password, or the token")))?,
             403 => Err(answers(&format!("ask for the right to read {choice}")))?,
             429 | 502..=504 => Err(Failure::Away(answers("try again later")))?,
-            _ => Err(answers(&format!("its log may say what is wrong with {choice}")))?,
+            _ => Err(Failure::Broken(answers(&format!("its log may say what is wrong with {choice}"))))?,
         }
         let mut body = Vec::new();
         let mut reader = response.into_body().into_reader().take(RESPONSE_BYTES_MAX as u64 + 1);

@@ -40,10 +40,15 @@ impl SchemaRegistry {
         }
         let first = self.cache().working;
         let mut outage = SchemaFailure::new("the schema registry has no address");
+        let mut broken = None;
         for index in (first..self.endpoints.len()).chain(0..first) {
             let (answer, bytes) = match fetching::fetch(&self.endpoints[index], choice) {
                 Ok((found, bytes)) => (Ok(found), bytes),
                 Err(Failure::Refused(error)) => (Err(error), 0),
+                Err(Failure::Broken(error)) => {
+                    broken = Some(error);
+                    continue;
+                }
                 Err(Failure::Away(error)) => {
                     outage = error;
                     continue;
@@ -52,6 +57,10 @@ impl SchemaRegistry {
             let mut cache = self.cache();
             cache.working = index;
             cache.keep(choice, &answer, bytes);
+            return answer;
+        }
+        if let Some(answer) = broken.map(Err) {
+            self.cache().keep(choice, &answer, 0);
             return answer;
         }
         self.cache().outage = Some((Instant::now(), outage.clone()));

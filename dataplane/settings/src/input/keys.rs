@@ -1,13 +1,11 @@
 //! Finds the setting that a name means, and advises on a name that means none.
 
 use crate::catalog::{Catalog, Setting};
+use crate::input::spelling::nearest_name;
 use crate::input::tier_names::{is_secret_name, tier_name};
 use crate::kind::Scope;
 use crate::pollux_settings::{POLLUX_SETTINGS, PORT_SETTINGS, PolluxSetting, TIER_SETTINGS};
 use crate::security::names::SecurityName;
-
-/// The most edits between an unknown name and the name that is suggested. A short name allows fewer.
-const EDITS_MAX: usize = 3;
 
 /// Settings of earlier versions of Kafka, and those that took their place.
 const REPLACED: [(&str, &str); 4] = [
@@ -112,7 +110,8 @@ pub(crate) fn advice(name: &str, known: impl Iterator<Item = &'static str>) -> S
     if let Some(key) = name.strip_prefix("tier.") {
         let keys: Vec<&str> = TIER_SETTINGS.iter().map(|own| own.key).collect();
         let all = || format!("; the settings of [tier] are {}", keys.join(", "));
-        return nearest(key, &keys).map_or_else(all, |meant| format!("; did you mean tier.{meant}?"));
+        return nearest_name(key, keys.iter().copied())
+            .map_or_else(all, |meant| format!("; did you mean tier.{meant}?"));
     }
     let known: Vec<&str> = known.collect();
     let replaced = REPLACED.iter().find(|(old, _)| *old == name).map(|(_, new)| *new);
@@ -120,17 +119,10 @@ pub(crate) fn advice(name: &str, known: impl Iterator<Item = &'static str>) -> S
     // Other images of Kafka put a word before the name, such as CFG in KAFKA_CFG_NODE_ID.
     let after_prefix = || name.split_once('.').map(|(_, rest)| rest);
     let meant = replaced.or_else(of_topics).filter(|meant| known.contains(meant));
-    let meant = meant.or_else(|| nearest(name, &known)).or_else(|| after_prefix().filter(|rest| known.contains(rest)));
+    let meant = meant
+        .or_else(|| nearest_name(name, known.iter().copied()))
+        .or_else(|| after_prefix().filter(|rest| known.contains(rest)));
     meant.map_or(String::new(), |meant| format!("; did you mean {meant}?"))
-}
-
-fn nearest<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
-    let edits_max = (name.len() / 3).clamp(1, EDITS_MAX);
-    let plain = |name: &str| name.to_ascii_lowercase().replace(['_', '-'], ".");
-    let name = plain(name);
-    let candidates = known.iter().filter(|known| known.len().abs_diff(name.len()) <= edits_max);
-    let (edits, nearest) = candidates.map(|known| (strsim::osa_distance(&name, &plain(known)), *known)).min()?;
-    (edits <= edits_max).then_some(nearest)
 }
 
 #[cfg(test)]

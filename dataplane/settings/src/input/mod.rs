@@ -13,6 +13,7 @@ pub(crate) mod keys;
 pub(crate) mod placeholders;
 pub(crate) mod reading;
 pub(crate) mod size;
+pub(crate) mod spelling;
 pub(crate) mod text;
 pub(crate) mod tier_names;
 pub(crate) mod toml_file;

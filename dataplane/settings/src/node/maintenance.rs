@@ -16,6 +16,15 @@ pub fn maintenance_mark(node: NodeId) -> String {
     format!("{PREFIX}{node}")
 }
 
+/// The name of the setting that says that a client has put the node last among the replicas of its partitions.
+pub fn reordering_mark(node: NodeId) -> String {
+    format!("{PREFIX}{node}.reordered")
+}
+
+pub fn is_maintenance_setting(name: &str) -> bool {
+    name.starts_with(PREFIX)
+}
+
 /// The node that a setting with this name puts into maintenance.
 pub fn node_in_maintenance(name: &str) -> Option<NodeId> {
     let node = NodeId(name.strip_prefix(PREFIX)?.parse().ok()?);
@@ -30,6 +39,7 @@ mod tests {
     #[test]
     fn a_node_has_exactly_one_mark() {
         assert_eq!(node_in_maintenance(&maintenance_mark(NodeId(12))), Some(NodeId(12)));
+        assert_eq!(node_in_maintenance(&reordering_mark(NodeId(12))), None);
         for name in ["maintenance.node.012", "maintenance.node.+1", "maintenance.node.-1", "maintenance.node.", "12"] {
             assert_eq!(node_in_maintenance(name), None, "{name}");
         }

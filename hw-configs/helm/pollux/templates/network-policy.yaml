@@ -24,5 +24,8 @@ spec:
       {{- end }}
     {{- if include "pollux.isExternal" . }}
     - ports: [{port: 9095}]
+      {{- with .Values.networkPolicy.external }}
+      from: {{ toJson . }}
+      {{- end }}
     {{- end }}
 {{- end }}

@@ -44,6 +44,7 @@ impl Takeover {
             let mut run = TakingOver { cluster: &mut cluster, load, old, commands: 0, began };
             run.check("Kafka serves")?;
             run.add_nodes()?;
+            run.refuse_blind_steps()?;
             run.move_replicas()?;
             run.move_voters(static_voters)?;
             run.remove_kafka()?;
@@ -112,6 +113,18 @@ impl TakingOver<'_> {
             expect_equal(refused.code, Some(1))?;
             expect_text(&refused.out, "start the other new nodes")
         })
+    }
+
+    /// Either mistake would let the operator stop a node of Kafka that the cluster needs.
+    fn refuse_blind_steps(&mut self) -> Result<()> {
+        let refusal =
+            |options: &str| invocation(self.cluster, &format!("migration step{options}")).run().map(|it| it.err);
+        expect_text(&refusal(" --controller 1=localhost:1")?, "node 1 runs Apache Kafka")?;
+        let denial = "* --deny --operation describe --topic hidden";
+        output_of(self.cluster, "topic create hidden")?;
+        output_of(self.cluster, &format!("acl create {denial}"))?;
+        eventually(|| expect_text(&refusal("")?, "you may not describe 1 of the topics"))?;
+        output_of(self.cluster, &format!("acl delete {denial} --yes")).map(drop)
     }
 
     fn move_replicas(&mut self) -> Result<()> {

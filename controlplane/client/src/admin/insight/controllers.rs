@@ -1,11 +1,12 @@
 //! Asks the nodes that are only controllers. No broker passes such a question on, so this connects to their listeners.
 //! It never logs in there: the listener may have other users, and would log the failure.
 
-use super::portraits::{NodeProduct, Portrait, VERSIONS_VERSION, status_request, versions_request};
+use super::portraits::{NodeProduct, Portrait, status_request};
 use super::{INQUIRY_VERSION, voter_endpoints};
+use crate::admin::features::ALL_FEATURES_VERSION;
 use crate::cluster::Cluster;
 use crate::config::address::Address;
-use crate::connection::{CallError, ClientSecurity, Connection};
+use crate::connection::{CallError, ClientSecurity, Connection, api_versions_request};
 use names::{Resolver, dial};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -67,7 +68,7 @@ impl WayIn {
     fn portray(&self, node: i32, mut connection: Connection) -> Result<Portrait, CallError> {
         let mut portrait = Portrait::default();
         // DescribeQuorum names the listeners since Kafka 3.9, which also has this version.
-        let versions = connection.call(VERSIONS_VERSION, &versions_request())?;
+        let versions = connection.call(ALL_FEATURES_VERSION, &api_versions_request())?;
         let lists = |api: ApiKey| versions.api_keys.iter().any(|listed| listed.api_key == api.code());
         // Kafka's controllers list this API without serving it.
         if lists(ApiKey::DescribeUserScramCredentials) {

@@ -2,15 +2,16 @@
 
 use super::loggers::{LOGGER_RESOURCE, lacks_loggers, loggers_of};
 use super::{INQUIRY_VERSION, answer_in, request_of};
+use crate::admin::features::ALL_FEATURES_VERSION;
 use crate::cluster::{Cluster, Target};
-use crate::connection::Connection;
-use crate::error::Result;
+use crate::connection::{Connection, api_versions_request};
+use crate::error::{ErrorKind, Result};
 use inquiry::{Inquiry, InquiryAnswer, ListenerCertificate, NodeReport, OverriddenSetting, ROOT_LOGGER, SettingLayer};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use wire::messages::describe_configs_request::DescribeConfigsResource;
 use wire::messages::describe_configs_response::DescribeConfigsResourceResult;
-use wire::messages::{ApiVersionsRequest, ApiVersionsResponse, DescribeConfigsRequest, DescribeConfigsResponse};
+use wire::messages::{ApiVersionsResponse, DescribeConfigsRequest, DescribeConfigsResponse};
 
 const BROKER_RESOURCE: i8 = 4;
 const METADATA_VERSION: &str = "metadata.version";
@@ -46,6 +47,8 @@ pub(in crate::admin) struct Portrait {
     pub product: Option<NodeProduct>,
     /// Of a node without inquiries, it has only what the connection shows. Unknown texts are empty.
     pub report: NodeReport,
+    /// The node has failed to give the report that it has.
+    pub is_incomplete: bool,
     pub overridden: Vec<OverriddenSetting>,
     /// The settings that say how to connect to the controllers.
     pub security_settings: BTreeMap<String, String>,
@@ -61,7 +64,10 @@ impl Portrait {
                 self.report = report;
                 Some(NodeProduct::Pollux)
             }
-            Some(_) => Some(NodeProduct::Pollux),
+            Some(answer) => {
+                self.is_incomplete = matches!(answer, InquiryAnswer::Failed(_));
+                Some(NodeProduct::Pollux)
+            }
             None if loggers.is_some_and(lacks_loggers) => Some(NodeProduct::Pollux),
             None if loggers.is_some_and(|result| result.error_code == 0) => Some(NodeProduct::Kafka),
             None => self.product,
@@ -107,17 +113,6 @@ fn kafka_release(highest_level: i16) -> String {
     known.map_or_else(|| format!(">{newest}"), |(_, release)| (*release).to_owned())
 }
 
-/// Only this version and later ones list all features.
-pub(super) const VERSIONS_VERSION: i16 = 4;
-
-pub(super) fn versions_request() -> ApiVersionsRequest {
-    ApiVersionsRequest {
-        client_software_name: "pollux-commands".into(),
-        client_software_version: env!("CARGO_PKG_VERSION").into(),
-        ..Default::default()
-    }
-}
-
 pub(super) fn status_request(node: i32, may_read_settings: bool) -> DescribeConfigsRequest {
     let mut request = DescribeConfigsRequest { include_synonyms: true, ..request_of(Inquiry::Status) };
     // A request without the right would leave a denial in the audit log at each check.
@@ -128,7 +123,7 @@ pub(super) fn status_request(node: i32, may_read_settings: bool) -> DescribeConf
     request
 }
 
-/// Asks each broker once. One that does not answer has no portrait.
+/// Asks each broker once.
 pub(in crate::admin) fn portray_brokers(
     cluster: &mut Cluster,
     nodes: &[i32],
@@ -137,16 +132,17 @@ pub(in crate::admin) fn portray_brokers(
     let requests = nodes.iter().map(|node| (*node, status_request(*node, may_read_settings))).collect();
     let mut portraits: BTreeMap<i32, Portrait> = BTreeMap::new();
     for (node, response) in cluster.call_each(INQUIRY_VERSION, &requests) {
-        let Ok(response) = response else { continue };
         let portrait = portraits.entry(node).or_default();
+        portrait.is_incomplete = response.as_ref().is_err_and(|error| error.kind() != ErrorKind::Unsupported);
+        let Ok(response) = response else { continue };
         portrait.add_response(&response);
         if let Ok(session) = cluster.session(Target::Node(node)) {
             portrait.add_shown_certificates(session.connection());
         }
     }
     let of_kafka = portraits.iter().filter(|(_, portrait)| portrait.product == Some(NodeProduct::Kafka));
-    let requests = of_kafka.map(|(node, _)| (*node, versions_request())).collect();
-    for (node, response) in cluster.call_each(VERSIONS_VERSION, &requests) {
+    let requests = of_kafka.map(|(node, _)| (*node, api_versions_request())).collect();
+    for (node, response) in cluster.call_each(ALL_FEATURES_VERSION, &requests) {
         if let (Some(portrait), Ok(versions)) = (portraits.get_mut(&node), response) {
             portrait.add_kafka_release(&versions);
         }

@@ -31,6 +31,11 @@ pub(in crate::admin) fn of_portraits(portraits: &BTreeMap<i32, Portrait>, now: u
         }
     }
     let mut warnings = Vec::new();
+    let silent: BTreeSet<i32> = portraits.iter().filter(|(_, it)| it.is_incomplete).map(|(node, _)| *node).collect();
+    if !silent.is_empty() {
+        warnings
+            .push(format!("the object store and the certificates of {} were not checked; try again", named(&silent)));
+    }
     for (failure, nodes) in stores {
         warnings.push(format!(
             "the object store of tiered storage fails for {}: {failure}; segments stay local, and reads of remote ones \
@@ -76,6 +81,12 @@ mod tests {
     use inquiry::NodeReport;
 
     const DAY: u64 = 24 * 3600;
+
+    #[test]
+    fn a_missing_report_is_named() {
+        let portraits = [(2, Portrait { is_incomplete: true, ..Default::default() })].into();
+        assert!(of_portraits(&portraits, 0)[0].contains("of node 2 were not checked"));
+    }
 
     #[test]
     fn a_certificate_is_named_once_from_two_weeks_before_its_end() {

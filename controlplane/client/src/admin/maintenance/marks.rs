@@ -4,8 +4,7 @@ use crate::admin::settings::{SettingChange, SettingsOwner, change_settings, desc
 use crate::cluster::Cluster;
 use crate::cluster::metadata::{Metadata, PartitionMetadata};
 use crate::error::Result;
-use base::NodeId;
-use settings::{maintenance_mark, node_in_maintenance};
+use settings::node_in_maintenance;
 use std::collections::BTreeSet;
 
 pub fn nodes_in_maintenance(cluster: &mut Cluster) -> Result<BTreeSet<i32>> {
@@ -13,14 +12,18 @@ pub fn nodes_in_maintenance(cluster: &mut Cluster) -> Result<BTreeSet<i32>> {
     Ok(defaults.iter().filter_map(|setting| node_in_maintenance(&setting.name)).map(|node| node.0).collect())
 }
 
-pub(super) fn set_mark(cluster: &mut Cluster, node: i32, is_set: bool) -> Result<()> {
-    let change = SettingChange { name: maintenance_mark(NodeId(node)), value: is_set.then(|| "true".to_owned()) };
+pub(super) fn has_mark(cluster: &mut Cluster, name: &str) -> Result<bool> {
+    Ok(describe_settings(cluster, SettingsOwner::Cluster)?.iter().any(|setting| setting.name == name))
+}
+
+pub(super) fn set_mark(cluster: &mut Cluster, name: String, is_set: bool) -> Result<()> {
+    let change = SettingChange { name, value: is_set.then(|| "true".to_owned()) };
     change_settings(cluster, SettingsOwner::Cluster, &[change])
 }
 
-/// The first replica that could lead in place of the nodes in maintenance.
-pub(super) fn successor(partition: &PartitionMetadata, metadata: &Metadata, marked: &BTreeSet<i32>) -> Option<i32> {
+/// The first replica that could lead, and is none of the `unfit` nodes.
+pub(super) fn successor(partition: &PartitionMetadata, metadata: &Metadata, unfit: &BTreeSet<i32>) -> Option<i32> {
     let runs = |id: i32| metadata.brokers.iter().any(|broker| broker.id == id);
-    let may_lead = |id: &i32| partition.in_sync_replicas.contains(id) && !marked.contains(id) && runs(*id);
+    let may_lead = |id: &i32| partition.in_sync_replicas.contains(id) && !unfit.contains(id) && runs(*id);
     partition.replicas.iter().copied().find(may_lead)
 }

@@ -11,12 +11,15 @@ pub use marks::nodes_in_maintenance;
 pub use stopping::{StopCheck, StopObstacle, check_stop};
 
 use super::elections::{LeaderElection, elect_leaders};
-use super::nodes::{Node, NodeState, survey, unknown_node};
+use super::nodes::{Node, NodeState, Survey, outline, unknown_node};
+use super::quorum::{ControllerQuorum, describe_quorum};
 use crate::cluster::metadata::{Metadata, PartitionMetadata, TopicPartition};
 use crate::cluster::{Cluster, Target};
 use crate::error::{ClientError, ErrorKind, Result};
-use marks::{set_mark, successor};
+use base::NodeId;
+use marks::{has_mark, set_mark, successor};
 use serde::Serialize;
+use settings::{maintenance_mark, reordering_mark};
 
 #[derive(Clone, Debug, Serialize)]
 pub struct MaintenanceStart {
@@ -34,25 +37,30 @@ pub struct MaintenanceEnd {
     pub node: i32,
     /// The leaderships that it has got back.
     pub moved: usize,
-    /// The controller ignores the mark, so the node was put first among the replicas of its share of the partitions.
+    /// The start had changed the order, so the node was put first among the replicas of its share of the partitions.
     pub reordered: bool,
 }
 
 /// Returns when the node leads only what no other replica can lead. It may be repeated.
 pub fn start_maintenance(cluster: &mut Cluster, node: i32) -> Result<MaintenanceStart> {
-    let Outset { found, needs_reordering: reordered } = Outset::read(cluster, node)?;
-    let before = found.ok_or_else(|| unknown_node(node))?;
-    set_mark(cluster, node, true)?;
+    let (survey, quorum) = outline_with_quorum(cluster)?;
+    let before = find_node(&survey, node).ok_or_else(|| unknown_node(node))?;
+    let reordered = quorum.in_maintenance.is_none();
+    set_mark(cluster, maintenance_mark(NodeId(node)), true)?;
     let mut marked = nodes_in_maintenance(cluster)?;
     marked.insert(node);
     if reordered {
+        set_mark(cluster, reordering_mark(NodeId(node)), true)?;
         reordering::put_last(cluster, node, &marked)?;
     }
     // The node's own view counts, because it serves its clients until it has heard of the new leaders.
     let viewer = if before.broker && before.state == NodeState::Up { Target::Node(node) } else { Target::Any };
     let kept = cluster.retry(|cluster| {
         let metadata = cluster.metadata_from(viewer, None).or_else(|_| cluster.metadata(None))?;
-        let has_successor = |partition: &PartitionMetadata| successor(partition, &metadata, &marked).is_some();
+        // The controller prefers a node in maintenance to an ill one.
+        let ill = describe_quorum(cluster)?.ill_nodes.into_iter().map(|case| case.node.0);
+        let unfit = marked.iter().copied().chain(ill).collect();
+        let has_successor = |partition: &PartitionMetadata| successor(partition, &metadata, &unfit).is_some();
         match partitions_where(&metadata, |partition| partition.leader == Some(node) && has_successor(partition)).len()
         {
             0 => Ok(partitions_where(&metadata, |partition| partition.leader == Some(node))),
@@ -66,18 +74,22 @@ pub fn start_maintenance(cluster: &mut Cluster, node: i32) -> Result<Maintenance
 
 /// Removes the mark at once. Then it waits until the node is in sync, and gives it its leaderships. It may be repeated.
 pub fn end_maintenance(cluster: &mut Cluster, node: i32) -> Result<MaintenanceEnd> {
-    let Outset { found, needs_reordering: reordered } = Outset::read(cluster, node)?;
+    let found = find_node(&outline_with_quorum(cluster)?.0, node);
     if found.is_none() && !nodes_in_maintenance(cluster)?.contains(&node) {
         return Err(unknown_node(node));
     }
-    set_mark(cluster, node, false)?;
+    // The controller that was active at the start may have been of the other kind.
+    let reordered = has_mark(cluster, &reordering_mark(NodeId(node)))?;
+    set_mark(cluster, maintenance_mark(NodeId(node)), false)?;
     if !found.is_some_and(|found| found.broker) {
+        set_mark(cluster, reordering_mark(NodeId(node)), false)?;
         return Ok(MaintenanceEnd { node, moved: 0, reordered: false });
     }
     let count_led = |metadata: &Metadata| partitions_where(metadata, |partition| partition.leader == Some(node)).len();
     let before = count_led(&await_in_sync(cluster, node)?);
     if reordered {
         reordering::give_share(cluster, node)?;
+        set_mark(cluster, reordering_mark(NodeId(node)), false)?;
     }
     let after = cluster.retry(|cluster| {
         let metadata = cluster.metadata(None)?;
@@ -114,21 +126,17 @@ fn await_in_sync(cluster: &mut Cluster, node: i32) -> Result<Metadata> {
     })
 }
 
-/// The cluster before a change of one node.
-struct Outset {
-    found: Option<Node>,
-    /// The active controller ignores the marks.
-    needs_reordering: bool,
+fn find_node(survey: &Survey, id: i32) -> Option<Node> {
+    survey.nodes().into_iter().find(|node| node.id == id)
 }
 
-impl Outset {
-    fn read(cluster: &mut Cluster, id: i32) -> Result<Outset> {
-        cluster.retry(|cluster| {
-            let survey = survey(cluster)?;
-            let needs_reordering = survey.quorum.clone()?.in_maintenance.is_none();
-            Ok(Outset { found: survey.nodes().into_iter().find(|node| node.id == id), needs_reordering })
-        })
-    }
+/// Waits for an active controller.
+fn outline_with_quorum(cluster: &mut Cluster) -> Result<(Survey, ControllerQuorum)> {
+    cluster.retry(|cluster| {
+        let survey = outline(cluster)?;
+        let quorum = survey.quorum.clone()?;
+        Ok((survey, quorum))
+    })
 }
 
 fn partitions_where(metadata: &Metadata, is_wanted: impl Fn(&PartitionMetadata) -> bool) -> Vec<TopicPartition> {

@@ -1,7 +1,8 @@
 //! Judges whether nodes may stop now: all partitions must go on taking writes with acks=all, and the quorum must keep
 //! its majority.
 
-use crate::admin::nodes::{NodeState, Survey, survey, unknown_node};
+use crate::admin::hidden_topics::{count_hidden_on, ensure_none_hidden};
+use crate::admin::nodes::{NodeState, Survey, outline, unknown_node};
 use crate::admin::settings::{SettingsOwner, describe_many_settings};
 use crate::admin::voters::following_voters;
 use crate::cluster::metadata::{PartitionMetadata, TopicPartition};
@@ -25,30 +26,30 @@ pub struct StopCheck {
 pub struct StopObstacle {
     /// `offline`, `below_min_isr` or `no_majority`.
     pub kind: &'static str,
-    /// Waiting does not help, because there are too few replicas or voters even if all others run.
+    /// There are too few replicas or voters to outlast the stop of a single one.
     pub unavoidable: bool,
     /// Empty for the quorum.
     pub partitions: Vec<TopicPartition>,
-    /// The nodes whose return would help.
+    /// The nodes whose return would help. If there is none, only fewer nodes may stop at once.
     pub missing_nodes: Nodes,
 }
 
 /// Fails if the user cannot see all that depends on the nodes.
 pub fn check_stop(cluster: &mut Cluster, stopping: &Nodes) -> Result<StopCheck> {
     let is_voter = |survey: &Survey| survey.quorum.iter().flat_map(|it| &it.voters).any(|it| stopping.contains(&it.id));
-    let mut seen = survey(cluster)?;
+    let mut seen = outline(cluster)?;
     let mut following = Nodes::new();
     if is_voter(&seen) {
         following = following_voters(cluster)?;
         // That has taken a moment, and the newest state has to decide.
-        seen = survey(cluster)?;
+        seen = outline(cluster)?;
     }
     let voters: Nodes = seen.quorum.clone()?.voters.iter().map(|voter| voter.id).collect();
     let nodes = seen.nodes();
     if let Some(id) = stopping.iter().find(|id| nodes.iter().all(|node| node.id != **id)) {
         return Err(unknown_node(*id));
     }
-    ensure_all_visible(cluster, &seen, stopping)?;
+    ensure_none_hidden(count_hidden_on(cluster, &seen.metadata, &seen.storage, |id| stopping.contains(&id))?)?;
     let is_ill = |id: i32| seen.quorum.iter().flat_map(|it| &it.ill_nodes).any(|case| case.node.0 == id);
     let serving = nodes.iter().filter(|node| node.state == NodeState::Up && !is_ill(node.id)).map(|node| node.id);
     let mut judge = Judge { stopping, serving: serving.collect(), obstacles: Vec::new() };
@@ -63,24 +64,6 @@ pub fn check_stop(cluster: &mut Cluster, stopping: &Nodes) -> Result<StopCheck> 
     judge.quorum(&voters, &following);
     let leader_count = nodes.iter().filter(|node| stopping.contains(&node.id)).map(|node| node.leader_count).sum();
     Ok(StopCheck { obstacles: judge.obstacles, leader_count })
-}
-
-/// Metadata leaves out the topics that the user may not describe, but a broker lists all replicas on its drives.
-fn ensure_all_visible(cluster: &mut Cluster, seen: &Survey, stopping: &Nodes) -> Result<()> {
-    let drives = stopping.iter().filter_map(|id| seen.storage.get(id)).flatten().flatten();
-    let stored = drives.flat_map(|drive| &drive.topics).map(|topic| topic.name.as_str());
-    let unlisted: BTreeSet<&str> = stored.filter(|name| !seen.metadata.topics.contains_key(*name)).collect();
-    if unlisted.is_empty() {
-        return Ok(());
-    }
-    let answers = cluster.metadata(Some(&Vec::from_iter(unlisted)))?.topics;
-    match answers.values().filter(|answer| answer.as_ref().is_err_and(|it| it.kind() == ErrorKind::Denied)).count() {
-        0 => Ok(()),
-        hidden => {
-            let text = format!("you may not describe {hidden} of the topics that have replicas there");
-            Err(ClientError::new(ErrorKind::Denied, text).with_advice("log in as a user who may describe all topics"))
-        }
-    }
 }
 
 /// Leaves out the topics that have been deleted.
@@ -113,7 +96,7 @@ impl Judge<'_> {
         let others = partition.replicas.iter().copied().filter(|id| !self.stopping.contains(id));
         let (ready, missing): (Nodes, Nodes) =
             others.partition(|id| partition.in_sync_replicas.contains(id) && self.serving.contains(id));
-        if let Some(unavoidable) = shortfall(needed, &ready, &missing) {
+        if let Some(unavoidable) = shortfall(needed, partition.replicas.len(), &ready, &missing) {
             let kind = if ready.is_empty() { "offline" } else { "below_min_isr" };
             let obstacle = self.obstacle(kind, unavoidable);
             obstacle.partitions.push(TopicPartition::new(topic, partition.partition));
@@ -123,7 +106,7 @@ impl Judge<'_> {
 
     fn quorum(&mut self, voters: &Nodes, following: &Nodes) {
         let (ready, missing): (Nodes, Nodes) = voters.difference(self.stopping).partition(|id| following.contains(id));
-        let shortfall = shortfall(voters.len() / 2 + 1, &ready, &missing);
+        let shortfall = shortfall(voters.len() / 2 + 1, voters.len(), &ready, &missing);
         if let Some(unavoidable) = shortfall.filter(|_| !voters.is_disjoint(self.stopping)) {
             self.obstacle("no_majority", unavoidable).missing_nodes = missing;
         }
@@ -144,9 +127,9 @@ impl Judge<'_> {
     }
 }
 
-/// `None` if enough members are ready. Otherwise whether the lack is unavoidable, because no further member could return.
-fn shortfall(needed: usize, ready: &Nodes, missing: &Nodes) -> Option<bool> {
-    (ready.len() < needed).then_some(missing.is_empty())
+/// `None` if enough members are ready. Otherwise whether the lack is unavoidable: all members but one are ready.
+fn shortfall(needed: usize, members: usize, ready: &Nodes, missing: &Nodes) -> Option<bool> {
+    (ready.len() < needed).then_some(missing.is_empty() && ready.len() + 1 == members)
 }
 
 #[cfg(test)]
@@ -190,7 +173,7 @@ mod tests {
             (&[1, 2, 3], &[3], &[1, 2], None),
             (&[1, 2, 3], &[4], &[], None),
             (&[1, 2, 3], &[1], &[1, 2], Some(("no_majority", false, vec![3]))),
-            (&[1, 2, 3], &[1, 2], &[1, 2, 3], Some(("no_majority", true, vec![]))),
+            (&[1, 2, 3], &[1, 2], &[1, 2, 3], Some(("no_majority", false, vec![]))),
             (&[1], &[1], &[1], Some(("no_majority", true, vec![]))),
         ] {
             let [voters, stopping, following] = [voters, stopping, following].map(|ids| Nodes::from_iter(ids.to_vec()));

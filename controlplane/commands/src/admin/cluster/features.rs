@@ -236,9 +236,11 @@ impl Changes {
         let parts = self.features.iter().map(|it| format!("{} to {}", it.name, shown(&it.name, it.new_level)));
         let parts = parts.collect::<Vec<_>>().join(", ");
         let is_final = self.features.iter().any(|it| [MetadataVersion::FEATURE, FEATURE_KRAFT].contains(&&*it.name));
+        let starts_elr = self.features.iter().any(|it| it.name == "eligible.leader.replicas.version");
+        let effect = if starts_elr { " That removes the stored min.insync.replicas of single brokers." } else { "" };
         match direction {
-            FeatureDirection::Upgrade if is_final => format!("Raise {parts}? There may be no way back."),
-            FeatureDirection::Upgrade => format!("Raise {parts}?"),
+            FeatureDirection::Upgrade if is_final => format!("Raise {parts}?{effect} There may be no way back."),
+            FeatureDirection::Upgrade => format!("Raise {parts}?{effect}"),
             FeatureDirection::Downgrade => format!("Lower {parts}? Clients that need more may fail."),
             FeatureDirection::UnsafeDowngrade => format!("Lower {parts}, even if that deletes metadata?"),
         }

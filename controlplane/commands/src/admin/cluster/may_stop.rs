@@ -26,7 +26,7 @@ pub(super) struct MayStop {
     /// Check again until the answer is yes, or this time has passed [default: --timeout].
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     wait: Option<Option<Duration>>,
-    /// Accept the outage of what has too few replicas or voters to outlast any stop of these nodes.
+    /// Accept the outage of what has too few replicas or voters to outlast the stop of one of them.
     #[arg(long)]
     accept_unavoidable: bool,
 }
@@ -54,7 +54,7 @@ impl MayStop {
             let outcome = self.judge(config);
             let may_improve = match &outcome {
                 Ok(StopVerdict { may_stop, check, .. }) => {
-                    !may_stop && (self.accept_unavoidable || check.obstacles.iter().all(|it| !it.unavoidable))
+                    !may_stop && check.obstacles.iter().all(|it| self.accepts(it) || !it.missing_nodes.is_empty())
                 }
                 Err(error) => error.is_retriable(),
             };
@@ -68,8 +68,12 @@ impl MayStop {
     fn judge(&self, config: &ClientConfig) -> ClientResult<StopVerdict> {
         let nodes = self.nodes.iter().copied().collect();
         let check = client::check_stop(&mut Cluster::connect(config)?, &nodes)?;
-        let may_stop = check.obstacles.iter().all(|obstacle| obstacle.unavoidable && self.accept_unavoidable);
+        let may_stop = check.obstacles.iter().all(|obstacle| self.accepts(obstacle));
         Ok(StopVerdict { nodes, may_stop, check })
+    }
+
+    fn accepts(&self, obstacle: &StopObstacle) -> bool {
+        obstacle.unavoidable && self.accept_unavoidable
     }
 }
 
@@ -99,6 +103,7 @@ impl StopVerdict {
         match obstacle.unavoidable {
             true if self.may_stop => effect,
             true => format!("{effect}; {lasting_cure}, or add --accept-unavoidable"),
+            false if obstacle.missing_nodes.is_empty() => format!("{effect}; stop fewer nodes at once"),
             false => {
                 format!("{effect}; wait until these nodes run and are in sync: {}", joined(&obstacle.missing_nodes))
             }

@@ -5,8 +5,9 @@ use crate::error::{CommandError, CommandResult};
 use crate::terminal::{Page, Table, joined, optional};
 use crate::values::format_size;
 use base::FileError;
-use migration::{Assessment, NewNode, NodeFile, PLACEHOLDER, Wishes};
+use migration::{Assessment, NewNode, NodeFile, Wishes};
 use serde::Serialize;
+use settings::MISSING_VALUE;
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -141,7 +142,7 @@ impl CheckReport {
     fn describe_next(&self, page: &mut Page) {
         let Assessment { cluster_id, nodes, .. } = &self.assessment;
         if nodes.iter().any(|node| !node.missing.is_empty()) {
-            page.line(&format!("Replace each {PLACEHOLDER} in the files."));
+            page.line(&format!("Replace each {MISSING_VALUE} in the files."));
         }
         // The cluster id of Kafka may be any text.
         let id = cluster_id.as_deref().unwrap_or_default();

@@ -1,6 +1,6 @@
 //! Chooses records by a text, as the console does.
 
-use crate::records::json_lines::{DecodedPart, DecodedRecord};
+use crate::records::json_lines::DecodedRecord;
 use client::records::Record;
 use std::convert::Infallible;
 
@@ -14,16 +14,7 @@ impl Filter {
     }
 
     pub fn keeps(&self, record: &Record, decoded: &DecodedRecord) -> bool {
-        let has_text = |bytes: &[u8]| String::from_utf8_lossy(bytes).to_lowercase().contains(&self.0);
-        let is_in_part = |bytes: Option<&[u8]>, decoded: &DecodedPart| match decoded {
-            Some(Ok(data)) => has_text(data.json.as_bytes()),
-            _ => bytes.is_some_and(has_text),
-        };
-        is_in_part(record.key.as_deref(), &decoded.key)
-            || is_in_part(record.value.as_deref(), &decoded.value)
-            || record
-                .headers
-                .iter()
-                .any(|header| has_text(&header.key) || header.value.as_deref().is_some_and(has_text))
+        let texts = [&decoded.key, &decoded.value].map(|part| Some(part.as_ref()?.as_ref().ok()?.json.as_str()));
+        record.contains(&self.0, texts)
     }
 }

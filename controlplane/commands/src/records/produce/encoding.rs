@@ -115,6 +115,10 @@ impl Encoders {
             (None, Content::Decoded(label)) if label.id.is_none() && label.guid.is_none() => {
                 return Err(format!("its {name} comes from a schema file; add --{name}-schema FILE --framing bare"));
             }
+            // The values may go to another registry, in which the id of the key means something else.
+            (None, Content::Decoded(_)) if part == RecordPart::Key && self.value.is_some() => {
+                return Err("its key has a schema too; add --encode-keys, --key-subject or --key-schema-id".to_owned());
+            }
             (None, Content::Decoded(label)) => {
                 let encoder = SchemaEncoder::of_label(self.registry(&format!("its {name}_schema"))?, &label);
                 encoder.map_err(|error| error.to_string())?.encode(part, &text, headers)

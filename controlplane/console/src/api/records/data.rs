@@ -74,17 +74,15 @@ impl DecodedRecord<'_> {
         })
     }
 
-    /// `filter` is in lower case. It also finds text inside binary formats that are not decoded.
+    /// `filter` is in lower case.
     pub fn contains(&self, filter: &str) -> bool {
-        let headers = self.record.headers.iter().flat_map(|header| header.value.iter().chain([&header.key]));
-        let mut fields = self.key.searched().into_iter().chain(self.value.searched()).chain(headers.map(|it| &it[..]));
-        filter.is_empty() || fields.any(|field| String::from_utf8_lossy(field).to_lowercase().contains(filter))
+        self.record.contains(filter, [self.key.json(), self.value.json()])
     }
 }
 
 impl Field<'_> {
-    fn searched(&self) -> Option<&[u8]> {
-        if let Some(Ok(decoded)) = &self.decoded { Some(decoded.json.as_bytes()) } else { self.bytes }
+    fn json(&self) -> Option<&str> {
+        Some(&self.decoded.as_ref()?.as_ref().ok()?.json)
     }
 
     fn show(&self, bytes_max: usize) -> Value {

@@ -103,7 +103,9 @@ impl Conversion<'_> {
         // The only branch explains a misfit better than the union can.
         let only = branches.iter().position(|branch| is_plain && !matches!(branch, Schema::Null));
         match (named, fitting.or(only)) {
-            (Some(named), _) if !is_plain || fitting.is_none() => Ok(named),
+            (Some(named), _) if !is_plain || fitting.is_none() || self.wraps_map(&branches[named.0], named.1) => {
+                Ok(named)
+            }
             (_, Some(index)) => Ok((index, json)),
             (_, None) => {
                 let names: Vec<String> = branches.iter().map(branch_name).collect();
@@ -111,6 +113,13 @@ impl Conversion<'_> {
                 Err(SchemaFailure::in_field(&self.path, reason))
             }
         }
+    }
+
+    /// Whether `content` is the map itself, because it cannot be one of its values.
+    fn wraps_map(&self, branch: &Schema, content: &Json) -> bool {
+        let takes_objects =
+            |it| matches!(definition(self.names, it), Schema::Record(_) | Schema::Map(_) | Schema::Union(_));
+        matches!(branch, Schema::Map(map) if content.is_object() && !takes_objects(&map.types))
     }
 
     /// Looks only at the outermost level.
