@@ -13,8 +13,8 @@ pub use check::files::NodeFile;
 pub use check::wishes::{NewNode, NodeSetting, Wishes};
 pub use check::{Assessment, assess};
 pub use steps::actions::{clean_up, final_check, move_voters};
-pub use steps::next::{CleanUp, MigrationStep, UnsafeStep, VoterPlan};
-pub use steps::progress::{MigrationProgress, NamedController};
+pub use steps::next::{CleanUp, MigrationProgress, MigrationStep, UnsafeStep, VoterPlan};
+pub use steps::reading::{NamedController, read_progress};
 
 /// Such as `1, 2, 3`.
 fn listed<T: ToString>(items: impl IntoIterator<Item = T>) -> String {

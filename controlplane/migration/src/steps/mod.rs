@@ -2,4 +2,4 @@
 
 pub(crate) mod actions;
 pub(crate) mod next;
-pub(crate) mod progress;
+pub(crate) mod reading;

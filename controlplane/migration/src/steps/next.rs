@@ -3,7 +3,6 @@
 //! A node of Kafka that has no vote looks for the leader only among the old voters. So one old voter stays until all
 //! nodes of Kafka have stopped. Then none of them needs the new addresses, or a restart.
 
-use super::progress::MigrationProgress;
 use crate::listed;
 use client::ControllerEndpoint;
 use serde::Serialize;
@@ -53,7 +52,37 @@ pub struct UnsafeStep(pub String);
 
 type Choice = Result<MigrationStep, UnsafeStep>;
 
+#[derive(Clone, Debug, Default)]
+pub(super) struct Member {
+    /// It runs Pollux, or the operator has named it. A node that is down tells no product.
+    pub is_new: bool,
+    pub runs: bool,
+    pub is_broker: bool,
+    pub replicas: usize,
+    pub is_voter: bool,
+    /// The controller listener, if it is new and has that role.
+    pub listener: Option<ControllerEndpoint>,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct MigrationProgress {
+    pub(super) members: BTreeMap<i32, Member>,
+    pub(super) active_controller: i32,
+    pub(super) is_quorum_dynamic: bool,
+    /// What `pollux cluster health` says.
+    pub(super) problems: Vec<String>,
+}
+
 impl MigrationProgress {
+    /// The brokers of Pollux that run.
+    pub fn new_brokers(&self) -> Vec<i32> {
+        self.ids(|member| member.is_new && member.is_broker && member.runs)
+    }
+
+    fn ids(&self, is_wanted: impl Fn(&Member) -> bool) -> Vec<i32> {
+        self.members.iter().filter(|(_, member)| is_wanted(member)).map(|(id, _)| *id).collect()
+    }
+
     pub fn next_step(&self, accepts_fewer: bool) -> Choice {
         ensure_none(&self.ids(|it| !it.runs && it.replicas > 0), |ids| {
             format!(
@@ -172,7 +201,6 @@ fn ensure_none(ids: &[i32], reason: fn(String) -> String) -> Result<(), UnsafeSt
 
 #[cfg(test)]
 mod tests {
-    use super::super::progress::Member;
     use super::*;
 
     /// One word for each node, with ids from 1 on. Its letters: `k`afka or `p`ollux if it runs, `b`roker, with

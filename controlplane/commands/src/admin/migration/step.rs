@@ -78,7 +78,7 @@ impl NextStep {
     }
 
     fn read(&self, context: &mut Context) -> CommandResult<MigrationProgress> {
-        Ok(context.work("Reading the cluster", |cluster| MigrationProgress::read(cluster, &self.controller))?)
+        Ok(context.work("Reading the cluster", |cluster| migration::read_progress(cluster, &self.controller))?)
     }
 
     fn conduct(&self, to: Vec<i32>) -> Conduct {
