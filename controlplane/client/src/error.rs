@@ -118,7 +118,7 @@ impl ClientError {
 
     pub fn of_code(code: ErrorCode, message: Option<&str>, subject: Subject<'_>) -> ClientError {
         let kind = kind_of(code);
-        let message = message.map(|text| text.trim_end_matches('.')).filter(|text| !text.is_empty());
+        let message = message.map(without_full_stop).filter(|text| !text.is_empty());
         let fact = match (kind, message) {
             (ErrorKind::NotFound, _) => format!("{subject} does not exist ({code})"),
             (ErrorKind::Denied, _) => format!("you lack the right to do this with {subject} ({code})"),
@@ -229,4 +229,20 @@ fn advice(code: ErrorCode, subject: Subject<'_>) -> Option<&'static str> {
             _ => return None,
         },
     })
+}
+
+/// Two dots are an open range.
+fn without_full_stop(text: &str) -> &str {
+    text.strip_suffix('.').filter(|rest| !rest.ends_with('.')).unwrap_or(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_loses_only_its_full_stop() {
+        let shown = |text| ClientError::of_code(ErrorCode::PolicyViolation, Some(text), Subject::Cluster).to_string();
+        assert!(shown("No.").contains("No (") && shown("a=2..").contains("a=2.. ("));
+    }
 }

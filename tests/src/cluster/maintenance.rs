@@ -63,7 +63,7 @@ fn refuse_second_stop(cluster: &Cluster) -> Result<()> {
 /// Node 1 has started again. Even a preferred election gives it nothing.
 fn stay_without_leaderships(cluster: &Cluster) -> Result<()> {
     output_of(cluster, "cluster may-stop 2 --wait 90s")?;
-    invocation(cluster, "cluster elect --all").run()?;
+    expect_text(&invocation(cluster, "cluster elect --all").run()?.err, "first replica is in maintenance")?;
     expect_equal(json_of(cluster, "cluster maintenance list")?, json!([{"id": 1, "state": "up", "leader_count": 0}]))
 }
 

@@ -152,9 +152,9 @@ impl Session {
             let offered = Session::open(address, config, patience, "look at the broker's log")?.mechanisms();
             if let Some(offered) = offered.ok().filter(|offered| !offered.is_empty()) {
                 let text = format!("{address} wants a login ({})", offered.join(", "));
-                return Err(
-                    ClientError::new(ErrorKind::Login, text).with_advice("add --user NAME or --command-config FILE")
-                );
+                let option = if offered == ["GSSAPI"] { "--sasl-mechanism GSSAPI" } else { "--user NAME" };
+                let advice = format!("add {option} or --command-config FILE");
+                return Err(ClientError::new(ErrorKind::Login, text).with_advice(&advice));
             }
         }
         let error =

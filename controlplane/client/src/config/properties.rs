@@ -122,7 +122,9 @@ impl Properties {
         };
         let Some(name) = self.0.keys().find(|name| !is_read(name)) else { return Ok(()) };
         let error = ClientError::usage(format!("no command reads the property {}", shown(name)));
-        Err(error.with_advice("correct its name, or remove this -X"))
+        Err(error.with_advice(
+            "correct its name, or remove this -X; librdkafka's names count only in the file of --command-config",
+        ))
     }
 
     pub(crate) fn security(&self) -> Result<ClientSecurity, ClientError> {

@@ -120,7 +120,7 @@ struct Deleted {
 
 fn parse_byte_rate(text: &str) -> Result<f64, String> {
     let rate = parse_size(text.trim_end_matches("/s")).ok().filter(|rate| *rate > 0);
-    rate.map(|rate| rate as f64).ok_or_else(|| "write a size above 0, such as 10MiB".to_owned())
+    rate.map(|rate| rate as f64).ok_or_else(|| "write a size above 0 and below 8000PiB, such as 10MiB".to_owned())
 }
 
 fn parse_positive(text: &str) -> Result<f64, String> {

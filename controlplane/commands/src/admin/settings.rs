@@ -38,11 +38,12 @@ pub fn without_unit(name: &str, value: &str) -> String {
 }
 
 /// Fails with the nearest known name, or else with `advice`.
-pub(super) fn ensure_known(name: &str, known: &[SettingEntry], advice: &str) -> CommandResult {
+/// The error may also suggest one of the `unlisted` names.
+pub(super) fn ensure_known(name: &str, known: &[SettingEntry], unlisted: &[&str], advice: &str) -> CommandResult {
     if known.iter().any(|setting| setting.name == name) {
         return Ok(());
     }
-    let guess = did_you_mean(name, known.iter().map(|setting| setting.name.as_str()));
+    let guess = did_you_mean(name, known.iter().map(|setting| setting.name.as_str()).chain(unlisted.iter().copied()));
     Err(CommandError::Failed(format!("the broker lists no setting {name}{guess}; {advice}")))
 }
 

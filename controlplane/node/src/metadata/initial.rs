@@ -98,7 +98,9 @@ impl InitialFeatures {
 
 fn name_and_level(text: &str) -> Result<(&str, i16), String> {
     let parsed = text.split_once('=').and_then(|(name, level)| Some((name.trim(), level.trim().parse().ok()?)));
-    parsed.ok_or_else(|| format!("--feature {text:?} is not NAME=LEVEL; write for example group.version=1"))
+    parsed.ok_or_else(|| {
+        format!("--feature {text:?} is not NAME=LEVEL; write for example group.version=1, or use --release-version")
+    })
 }
 
 fn chosen_release(name: Option<&str>, level: Option<i16>) -> Result<MetadataVersion, String> {

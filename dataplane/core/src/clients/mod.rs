@@ -385,11 +385,11 @@ impl Clients {
         &self.traffic
     }
 
-    /// What clients are told about the cluster.
     pub(crate) fn connection_page(&self, slot: usize) -> (Vec<link::ConnectionUsage>, Option<usize>) {
         self.sessions.connection_page(slot)
     }
 
+    /// What clients are told about the cluster.
     pub(crate) fn view(&self) -> &View {
         self.sessions.view()
     }

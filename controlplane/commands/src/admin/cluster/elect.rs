@@ -69,6 +69,9 @@ impl Elect {
         }
         let election = if self.unclean { LeaderElection::Unclean } else { LeaderElection::Preferred };
         let mut chosen = context.work("Reading the partitions", |cluster| self.chosen(cluster))?;
+        if !self.unclean {
+            spare_maintenance(context, &mut chosen);
+        }
         // Only the controller knows for certain who leads. But nothing may lose records that the question has not named.
         if self.unclean || self.dry_run {
             chosen.retain(|_, partition| election.is_needed(partition));
@@ -127,6 +130,16 @@ impl Elect {
             }
         }
         Ok(rows)
+    }
+}
+
+/// The controller would refuse these elections. A user who may not read the marks gets that refusal.
+fn spare_maintenance(context: &mut Context, chosen: &mut Partitions) {
+    let marked = context.work("Reading the settings", client::nodes_in_maintenance).unwrap_or_default();
+    let before = chosen.len();
+    chosen.retain(|_, partition| partition.replicas.first().is_none_or(|first| !marked.contains(first)));
+    if let spared @ 1.. = before - chosen.len() {
+        note(&format!("note: left out {}, whose first replica is in maintenance", counted(spared, "partition")));
     }
 }
 

@@ -118,7 +118,7 @@ fn parse_level(text: &str) -> Result<(String, i16), String> {
     let level = match level.parse() {
         Ok(level @ 0..) => level,
         _ if name == MetadataVersion::FEATURE => parse_release(level)?.0,
-        _ => return Err("a level is a number from 0 on".to_owned()),
+        _ => return Err("a level is a number from 0 to 32767".to_owned()),
     };
     Ok((name.to_owned(), level))
 }

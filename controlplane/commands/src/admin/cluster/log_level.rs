@@ -1,6 +1,7 @@
 //! `pollux cluster log-level`.
 
 use crate::admin::context::Context;
+use crate::admin::settings::did_you_mean;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::{Table, note};
 use client::{ClientError, ClientResult, Cluster, ErrorKind, LoggerLevel};
@@ -26,7 +27,7 @@ pub(super) struct LogLevels {
     /// Only this node, which may be a controller. Without it, all running brokers.
     #[arg(long, value_name = "ID")]
     node: Option<i32>,
-    /// Take the level from the logger, so that it follows the one above it.
+    /// Take the level from the logger, so that it follows the one above it. The root takes only a level.
     #[arg(long, requires = "logger", conflicts_with = "level")]
     reset: bool,
     /// Show all loggers.
@@ -64,8 +65,10 @@ impl LogLevels {
         let logger = self.logger.as_deref().unwrap_or(ROOT);
         let mut levels = client::log_levels(cluster, node)?;
         if !levels.iter().any(|known| known.logger == logger) {
-            let text =
-                format!("node {node} has no logger {logger}; see `pollux cluster log-level --all --node {node}`");
+            let guess = did_you_mean(logger, levels.iter().map(|known| known.logger.as_str()));
+            let text = format!(
+                "node {node} has no logger {logger}{guess}; see `pollux cluster log-level --all --node {node}`"
+            );
             return Err(ClientError::new(ErrorKind::NotFound, text));
         }
         if self.reset || self.level.is_some() {

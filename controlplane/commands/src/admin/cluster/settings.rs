@@ -79,7 +79,7 @@ impl Settings {
 
     fn show(&self, context: &mut Context, names: &[String], all: bool) -> CommandResult<Vec<SettingEntry>> {
         let mut settings = self.read(context)?;
-        names.iter().try_for_each(|name| ensure_known(name, &settings, LISTING_ADVICE))?;
+        names.iter().try_for_each(|name| ensure_known(name, &settings, &[], LISTING_ADVICE))?;
         settings.retain(|it| if names.is_empty() { all || !is_default(it) } else { names.contains(&it.name) });
         Ok(settings)
     }
@@ -94,7 +94,8 @@ impl Settings {
         let known = self.read(context)?;
         for SettingChange { name, value } in changes {
             if !force && !UNLISTED.iter().any(|start| name.starts_with(start)) {
-                ensure_known(name, &known, if value.is_some() { "--force sets it anyway" } else { LISTING_ADVICE })?;
+                let advice = if value.is_some() { "--force sets it anyway" } else { LISTING_ADVICE };
+                ensure_known(name, &known, &UNLISTED, advice)?;
             }
         }
         let is_named = |setting: &SettingEntry| changes.iter().any(|change| change.name == setting.name);

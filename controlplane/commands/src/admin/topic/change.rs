@@ -137,7 +137,7 @@ impl Alter {
     fn change_settings(&self, context: &mut Context, changes: &[SettingChange]) -> CommandResult<Vec<SettingEntry>> {
         let owner = SettingsOwner::Topic(&self.topic);
         let known = context.work("Reading the settings", |cluster| client::describe_settings(cluster, owner))?;
-        let ensure = |name: &String| ensure_known(name, &known, "see `pollux topic describe --all-settings`");
+        let ensure = |name: &String| ensure_known(name, &known, &[], "see `pollux topic describe --all-settings`");
         // A broker resets any name without complaint. It accepts values for a few settings that it does not list.
         self.reset.iter().try_for_each(ensure)?;
         let outcome = context.work("Changing the settings", |cluster| client::change_settings(cluster, owner, changes));

@@ -47,8 +47,12 @@ impl TimeType {
     }
 
     pub fn example(self) -> &'static str {
+        let is_coarse = self.unit_nanos == 1_000_000;
         match self.kind {
             Kind::Date => r#"a date such as "2026-05-01""#,
+            Kind::TimeOfDay if is_coarse => r#"a time in whole milliseconds, such as "14:30:00.250""#,
+            Kind::Instant if is_coarse => r#"a time in whole milliseconds, such as "2026-05-01T14:30:00.250Z""#,
+            Kind::Local if is_coarse => r#"a time in whole milliseconds, such as "2026-05-01T14:30:00.250""#,
             Kind::TimeOfDay => r#"a time such as "14:30:00""#,
             Kind::Instant => r#"a time such as "2026-05-01T14:30:00Z""#,
             Kind::Local => r#"a time such as "2026-05-01T14:30:00""#,

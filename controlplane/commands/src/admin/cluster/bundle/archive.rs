@@ -1,11 +1,10 @@
-//! The file of a bundle: a tar archive with gzip. All that enters it passes `secrets`.
+//! The bytes of a bundle: a tar archive with gzip. All that enters it passes `secrets`.
 
 use super::secrets::{hide_in_json, hide_in_urls};
 use client::ClientResult;
 use flate2::write::GzEncoder;
 use serde::Serialize;
 use serde_json::{Value, json};
-use std::fs::File;
 use std::io;
 
 const CONTENTS: &str = "contents.json";
@@ -21,7 +20,7 @@ pub(super) struct Part {
 }
 
 pub(super) struct Archive {
-    tar: tar::Builder<GzEncoder<File>>,
+    tar: tar::Builder<GzEncoder<Vec<u8>>>,
     /// All files lie in this folder.
     folder: String,
     time: jiff::Timestamp,
@@ -29,16 +28,16 @@ pub(super) struct Archive {
 }
 
 impl Archive {
-    pub fn new(file: File, folder: String, time: jiff::Timestamp) -> Archive {
+    pub fn new(folder: String, time: jiff::Timestamp) -> Archive {
         Archive {
-            tar: tar::Builder::new(GzEncoder::new(file, flate2::Compression::default())),
+            tar: tar::Builder::new(GzEncoder::new(Vec::new(), flate2::Compression::default())),
             folder,
             time,
             parts: Vec::new(),
         }
     }
 
-    /// An error of the cluster becomes the note of the part. Only an error of the file is returned.
+    /// An error of the cluster becomes the note of the part. Only an error of the archive is returned.
     pub fn add_json(&mut self, name: &str, content: ClientResult<Value>) -> io::Result<()> {
         let text = content.map(|mut value| {
             hide_in_json(&mut value);
@@ -77,11 +76,10 @@ impl Archive {
         self.tar.append_data(&mut header, format!("{}/{name}", self.folder), text.as_bytes())
     }
 
-    /// Adds the list of the parts, and returns it.
-    pub fn finish(mut self) -> io::Result<Vec<Part>> {
+    /// Adds the list of the parts, and returns it with the bytes of the file.
+    pub fn finish(mut self) -> io::Result<(Vec<Part>, Vec<u8>)> {
         let contents = json!({ "written_at": format!("{:.0}", self.time), "parts": self.parts });
         self.add_json(CONTENTS, Ok(contents))?;
-        self.tar.into_inner()?.finish()?.sync_all()?;
-        Ok(self.parts)
+        Ok((self.parts, self.tar.into_inner()?.finish()?))
     }
 }

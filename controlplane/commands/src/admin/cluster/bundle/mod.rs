@@ -10,7 +10,8 @@ use crate::terminal::{Page, Progress, Table, optional};
 use crate::values::format_size;
 use archive::{Archive, Part};
 use base::FileError;
-use std::path::PathBuf;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
 
 #[derive(clap::Args, Debug)]
 #[command(
@@ -37,18 +38,23 @@ impl Bundle {
         let name = format!("pollux-bundle-{}", now.strftime("%Y%m%dT%H%M%SZ"));
         let path = self.file.unwrap_or_else(|| format!("{name}.tar.gz").into());
         let cluster = context.cluster()?;
-        let created = base::private_files::options().write(true).create_new(true).open(&path);
-        let mut archive = Archive::new(created.map_err(FileError::on("creating", &path))?, name, now);
+        // The file appears only at the end, so that an interruption leaves none. This finds a wrong path at once.
+        write_new(&path, &[]).and_then(|()| std::fs::remove_file(&path)).map_err(FileError::on("creating", &path))?;
+        let mut archive = Archive::new(name, now);
         let progress = Progress::waiting("Collecting");
-        let parts = parts::collect(cluster, &mut archive).and_then(|()| archive.finish()).map_err(|error| {
-            // The error of the write says more than that of the removal would.
-            let _ = std::fs::remove_file(&path);
-            FileError::new("writing", &path, error)
-        })?;
+        let collected = parts::collect(cluster, &mut archive).and_then(|()| archive.finish());
+        let parts = collected.and_then(|(parts, bytes)| write_new(&path, &bytes).map(|()| parts));
+        let parts = parts.map_err(FileError::on("writing", &path))?;
         drop(progress);
         let written = Written { file: path.display().to_string(), parts };
         context.output.show(&written, |page| written.describe(page))
     }
+}
+
+fn write_new(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut file = base::private_files::options().write(true).create_new(true).open(path)?;
+    // The error of the write says more than that of the removal would.
+    file.write_all(bytes).and_then(|()| file.sync_all()).inspect_err(|_| _ = std::fs::remove_file(path))
 }
 
 impl Written {
