@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use wire::messages::ApiVersionsRequest;
 
-fn format(data: &Path, flags: &str) -> Outcome {
-    let data = format!("--data={}", data.display());
+fn format(drives: &[&Path], flags: &str) -> Outcome {
+    let data = format!("--set=log.dirs={}", Vec::from_iter(drives.iter().map(|it| it.to_string_lossy())).join(","));
     let words = ["format", &data, "--set=size=64MiB"].into_iter().chain(flags.split(' '));
     Executable::current().run(&Vec::from_iter(words))
 }
@@ -32,7 +32,7 @@ fn a_new_cluster_has_the_chosen_levels_and_serves_with_them() {
         ("--feature metadata.version=7", "kraft.version=1 metadata.version=7"),
     ] {
         let folder = tempfile::tempdir().unwrap();
-        let formatted = format(folder.path(), flags);
+        let formatted = format(&[folder.path()], flags);
         assert_eq!(formatted.code, 0, "{}", formatted.log);
         let mut node = Running::start(folder.path(), &["size=64MiB"]).ready();
         let levels = Vec::from_iter(finalized_levels(&node).iter().map(|(name, level)| format!("{name}={level}")));
@@ -45,15 +45,14 @@ fn a_new_cluster_has_the_chosen_levels_and_serves_with_them() {
 #[test]
 fn a_release_that_lacks_something_formats_nothing() {
     let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("data");
-    let drives = format!("-r 3.6 --set=log.dirs={0}/a,{0}/b", data.display());
-    for (flags, advice) in [
-        ("--release-version 2.8", "choose one from 3.3-IV3"),
-        ("-r 3.4 --add-scram SCRAM-SHA-256=[name=a,password=b]", "3.5 or later"),
-        (&drives, "3.7 or later"),
+    let (first, second) = (folder.path().join("a"), folder.path().join("b"));
+    for (drives, flags, advice) in [
+        (&[&*first][..], "--release-version 2.8", "choose one from 3.3-IV3"),
+        (&[&*first], "-r 3.4 --add-scram SCRAM-SHA-256=[name=a,password=b]", "3.5 or later"),
+        (&[&*first, &*second], "-r 3.6", "3.7 or later"),
     ] {
-        let refused = format(&data, flags);
+        let refused = format(drives, flags);
         assert!(refused.code == 78 && refused.log.contains(advice), "{flags}: {}", refused.log);
-        assert!(!data.exists(), "{flags}");
+        assert!(!first.exists() && !second.exists(), "{flags}");
     }
 }

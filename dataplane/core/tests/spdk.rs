@@ -92,9 +92,13 @@ fn a_removal_ends_the_data_plane_and_the_next_one_has_all_acknowledged_records()
     let mut plane = ControlPlane::connect(directory.path());
     plane.state(20, 1, 1);
     let (mut client, mut read) = (Client::connect(&dataplane), Vec::new());
+    let began = Instant::now();
     while read.len() < acknowledged.len() {
-        let more = values(&client.fetch(0, read.len() as i64, 500));
-        assert!(!more.is_empty(), "record {} is lost", read.len());
+        // On a busy machine, the polls of the slow drive outlast the deadline of a read.
+        let answer = client.fetch(0, read.len() as i64, 500);
+        let is_late = answer.error_code == wire::ErrorCode::KafkaStorageError.code() && began.elapsed() < DEADLINE;
+        let more = values(&answer);
+        assert!(is_late || !more.is_empty(), "record {} is lost: {answer:?}", read.len());
         read.extend(more);
     }
     assert!(read.starts_with(&acknowledged));

@@ -101,9 +101,16 @@ impl DriveServices {
     }
 
     /// Puts requests of the superblock and of the slab pool into the plan. `memory` is for writes to the device.
+    /// After the core `has_stopped`, the process may end at any time, so no update of the superblock begins.
     #[inline(never)]
-    pub(crate) fn poll(&mut self, core: &mut CoreContext<impl Streams, impl Offload>, memory: &Arena, plan: &mut Plan) {
-        if self.may_calibrate {
+    pub(crate) fn poll(
+        &mut self,
+        core: &mut CoreContext<impl Streams, impl Offload>,
+        memory: &Arena,
+        plan: &mut Plan,
+        has_stopped: bool,
+    ) {
+        if self.may_calibrate && !has_stopped {
             self.calibration.poll(core, &mut self.superblock, memory);
         }
         self.superblock.poll(core.now, plan);

@@ -348,7 +348,7 @@ impl Storage {
         if let Some(services) = &mut self.services
             && services.next_deadline().is_some_and(|at| at <= core.now.monotonic)
         {
-            services.poll(core, &self.arena, plan);
+            services.poll(core, &self.arena, plan, self.ending.stopped_at().is_some());
         }
     }
 

@@ -237,6 +237,7 @@ pub fn describe_groups(s: &mut Script<'_>) -> Result<()> {
     };
     s.send("success", of(&[&group]))?;
     s.send("unknown", of(&[&s.name("described-none")]))?;
+    create_nameless_group(s)?;
     s.send("empty name", of(&[""]))?;
     s.send("two", of(&[&group, &s.name("described-none")]))?;
     s.send("no groups", of(&[]))?;
@@ -286,14 +287,19 @@ pub fn delete_groups(s: &mut Script<'_>) -> Result<()> {
     s.prepare(2, LeaveGroupRequest { group_id: text(&group), member_id: text(&member), ..Default::default() })?;
     s.send("success", of(&[&group]))?;
     s.send("again", of(&[&group]))?;
-    coordinated(s, "")?;
-    let name = s.name("of-the-nameless");
-    let id = topic(s, &name, 1, &[])?;
-    s.prepare(8, commit("", NO_GENERATION, "", &[(&name, id, 0, 1)]))?;
+    create_nameless_group(s)?;
     s.send("no name", of(&[""]))?;
     s.send("no name again", of(&[""]))?;
     s.send("no groups", of(&[]))?;
     Ok(())
+}
+
+/// All cases share that group, so another one may have created it already.
+fn create_nameless_group(s: &mut Script<'_>) -> Result<()> {
+    coordinated(s, "")?;
+    let name = s.name("of-the-nameless");
+    let id = topic(s, &name, 1, &[])?;
+    s.prepare(8, commit("", NO_GENERATION, "", &[(&name, id, 0, 1)])).map(drop)
 }
 
 pub(super) fn commit(
