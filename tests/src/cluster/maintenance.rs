@@ -63,7 +63,10 @@ fn refuse_second_stop(cluster: &Cluster) -> Result<()> {
 /// Node 1 has started again. Even a preferred election gives it nothing.
 fn stay_without_leaderships(cluster: &Cluster) -> Result<()> {
     output_of(cluster, "cluster may-stop 2 --wait 90s")?;
-    expect_text(&invocation(cluster, "cluster elect --all").run()?.err, "first replica is in maintenance")?;
+    let election = invocation(cluster, "cluster elect --all").run()?;
+    expect_equal(election.code, Some(0))?;
+    // Under Kafka's controller, the node is no longer the first replica of any partition.
+    expect_equal(election.err.contains("first replica is in maintenance"), cluster.product() != Product::Kafka)?;
     expect_equal(json_of(cluster, "cluster maintenance list")?, json!([{"id": 1, "state": "up", "leader_count": 0}]))
 }
 
