@@ -62,13 +62,15 @@ fn an_idle_queue_notices_that_its_target_has_died_or_removed_the_namespace() {
 #[test]
 fn a_run_begins_only_when_the_last_write_of_the_run_before_has_ended() {
     const DELAY: Duration = Duration::from_secs(23);
+    // The target's clock may be fast, because DPDK only estimates the frequency of the CPU's counter.
+    const SLOW_WRITES: TargetFault = TargetFault::SlowWrites(DELAY.saturating_add(Duration::from_millis(100)));
     if !has_spdk() {
         return;
     }
     let mut target = NvmeTarget::start_new(TargetOptions { polls: true, delays: true, ..Default::default() }).unwrap();
     // These are more runs than the target has room for keys.
     (0..20).for_each(|version| rig(&target).write(range(0, 1), version, Promise::Flushed));
-    target.begin(TargetFault::SlowWrites(DELAY)).unwrap();
+    target.begin(SLOW_WRITES).unwrap();
     // With another host NQN, SPDK does not give the old connection to the new run.
     let DeviceQueue::Spdk(mut old) = queue(&format!("{} hostnqn:nqn.2016-06.io.spdk:old", target.transport_id()))
     else {
@@ -86,7 +88,7 @@ fn a_run_begins_only_when_the_last_write_of_the_run_before_has_ended() {
     // After an orderly shutdown, the target would abort the write by itself.
     old.prepare_exit();
     drop(old);
-    target.end(TargetFault::SlowWrites(DELAY)).unwrap();
+    target.end(SLOW_WRITES).unwrap();
     let mut new = rig(&target);
     assert!(began.elapsed() >= DELAY, "the run began after {:?}", began.elapsed());
     new.write(range(0, 1), 1, Promise::Flushed);
