@@ -62,7 +62,7 @@ fn an_idle_queue_notices_that_its_target_has_died_or_removed_the_namespace() {
 #[test]
 fn a_run_begins_only_when_the_last_write_of_the_run_before_has_ended() {
     const DELAY: Duration = Duration::from_secs(23);
-    // The target's clock may be fast, because DPDK only estimates the frequency of the CPU's counter.
+    // SPDK's target measures the delay with its own clock, which can run slightly fast. So it gets 100 ms more.
     const SLOW_WRITES: TargetFault = TargetFault::SlowWrites(DELAY.saturating_add(Duration::from_millis(100)));
     if !has_spdk() {
         return;

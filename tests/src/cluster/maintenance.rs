@@ -65,7 +65,7 @@ fn stay_without_leaderships(cluster: &Cluster) -> Result<()> {
     output_of(cluster, "cluster may-stop 2 --wait 90s")?;
     let election = invocation(cluster, "cluster elect --all").run()?;
     expect_equal(election.code, Some(0))?;
-    // Under Kafka's controller, the node is no longer the first replica of any partition.
+    // With Kafka, maintenance puts the node last among the replicas, so the election has no partition to leave out.
     expect_equal(election.err.contains("first replica is in maintenance"), cluster.product() != Product::Kafka)?;
     expect_equal(json_of(cluster, "cluster maintenance list")?, json!([{"id": 1, "state": "up", "leader_count": 0}]))
 }
