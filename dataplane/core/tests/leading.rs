@@ -27,7 +27,8 @@ impl Leader {
     /// Broker 2 has a replica of each partition.
     fn start(partitions: i32, isr: &[NodeId], set: &[&str]) -> Leader {
         let directory = TempDir::new().unwrap();
-        let dataplane = start(directory.path(), true, set);
+        // Without early steps, acks=1 does not wait for the follower.
+        let dataplane = start(directory.path(), true, &[set, &["fast_failover=false"]].concat());
         let mut plane = ControlPlane::connect(directory.path());
         plane.state(10, 0, partitions);
         let changes = vec![ViewChange::Broker(ViewBroker {

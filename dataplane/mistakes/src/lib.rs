@@ -56,6 +56,8 @@ pub enum Mistake {
     LastCopyEmptied,
     /// The leader of the quorum changes the voters while an earlier change may be uncommitted.
     OverlappingVoterChanges,
+    /// With early steps, a leader answers acks=1 without waiting for the replicas that may take over.
+    LeaderAloneAcknowledges,
     /// A handover counts all replicas on healthy brokers as successors, also those outside the ISR.
     HandoverToLaggingReplica,
     /// A broker reports a failed drive only in its heartbeat, also for replicas that the metadata does not assign to it.

@@ -76,12 +76,14 @@ fn an_idle_cluster_acknowledges_after_one_round_trip_and_one_commit() -> Checked
     const COMMIT: Duration = Duration::from_millis(10);
     /// For the turns of the cores.
     const SLACK: Duration = Duration::from_micros(300);
-    for cores_max in [1, 3] {
-        let mut scenario = ClusterScenario { cores_max, ..ClusterScenario::plain() };
+    for (cores_max, has_early_steps) in [(1, true), (3, true), (1, false)] {
+        let settings = vec![format!("fast_failover={has_early_steps}")];
+        let mut scenario = ClusterScenario { cores_max, settings, ..ClusterScenario::plain() };
         scenario.weather.delay = ROUND_TRIP / 2;
         scenario.disk.latency = Latency { flush: COMMIT, ..Latency::NONE };
         let mut world = idle_cluster(&scenario)?;
-        for (acks, expected) in [(1, COMMIT), (ACKS_ALL, ROUND_TRIP + COMMIT)] {
+        let replicated = ROUND_TRIP + COMMIT;
+        for (acks, expected) in [(1, if has_early_steps { replicated } else { COMMIT }), (ACKS_ALL, replicated)] {
             // The client is a round trip away, too.
             let time = usual_time(&mut world, acks)? - ROUND_TRIP;
             assert!(time.abs_diff(expected) < SLACK, "acks={acks} takes {time:?} with up to {cores_max} cores");

@@ -121,12 +121,12 @@ fn the_device_shows_in_the_commit_and_the_network_in_the_followers_on_each_path(
         // Each message between cores waits for the next simulated turn, which adds some microseconds.
         let tolerance = if cores == 1 { RESOLUTION } else { 7 * RESOLUTION };
         // All replicas write at the same time, so the followers are later only by the round trip.
-        for (acks, followers) in [(1, Duration::ZERO), (ACKS_ALL, ROUND_TRIP)] {
+        for acks in [1, ACKS_ALL] {
             let load = Load { acks, partitions, pause: QUIET, requests: 9 };
             let counted = run(&mut world, load)?;
             assert_eq!(counted.direct_batches > 0, is_direct);
             assert_all_add_up(&counted, load);
-            assert_medians(&counted, [Duration::ZERO, COMMIT, followers], tolerance, load);
+            assert_medians(&counted, [Duration::ZERO, COMMIT, ROUND_TRIP], tolerance, load);
         }
     }
     Ok(())

@@ -27,7 +27,7 @@ excuses! {
     DEPOSED_SHARE_LEADER: "finished records that a deposed leader has delivered",
         "As in Kafka, a share partition delivers from its old state until it learns of its successor.";
     LEADER_ONLY: "batches acknowledged with acks=1",
-        "A change of the leader may lose such a batch. It counts once a consumer has read it.";
+        "As in Kafka, an election from outside the ISR may lose such a batch. It counts once a consumer has read it.";
     UNCLEAN_TOPIC: "batches acknowledged by a topic with unclean elections",
         "An unclean election may lose any record.";
     SHORT_FOLLOWER: "offsets out of range at a follower",

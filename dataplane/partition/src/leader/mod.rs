@@ -14,10 +14,10 @@ use crate::fetch::recent_records::NewsAllowance;
 use crate::fetch::waiting_fetches::{Change, WaitingFetches};
 use crate::leader::news::{tell, tell_records};
 use crate::leader::review::Review;
-use crate::partition_table::PartitionTable;
+use crate::partition_table::{Partition, PartitionTable};
 use crate::replica::Replica;
 use crate::replica::follower_progress::FollowerProgress;
-
+use crate::replica::followers::Followers;
 use crate::replica::peers::{Peers, SyncFacts};
 use crate::tokens::PartitionToken;
 use base::health::Succession;
@@ -232,6 +232,7 @@ impl Leader {
             let partition = table.get_mut(*token).expect("it was just found");
             if partition.acknowledgements.awaiting_followers() > 0 {
                 self.drop_silent(context, &mut partition.replica);
+                self.find_late_followers(now, partition);
             }
             self.review_isr(context, &mut partition.replica);
             partition.replica.leadership_mut().check_contact(now, may_be_fenced, &self.peers);
@@ -259,6 +260,29 @@ impl Leader {
                 silent_ms = self.peers.last_fetch(follower).map(|at| now.since(at).as_millis() as u64),
                 "a follower has stopped fetching while producers wait for it alone; it leaves the ISR early"
             );
+        }
+    }
+
+    /// Marks the followers for which `acks=1` has waited too long. The review of the ISR then removes them.
+    fn find_late_followers(&mut self, now: Monotonic, partition: &mut Partition) {
+        let Some(batch) = partition.acknowledgements.first_unreplicated() else { return };
+        let waited = self.peers.time_listened(now, batch.durable_at.unwrap_or(now));
+        let id = partition.replica.id();
+        let leadership = partition.replica.leadership_mut();
+        let followers = leadership.followers_mut().into_iter().flat_map(Followers::all_mut);
+        let late = followers.filter_map(|follower| {
+            follower.on_batch_waiting(batch.end, waited, self.session_timeout, &self.peers).then(|| follower.node())
+        });
+        for follower in Vec::from_iter(late).into_iter().filter(|node| leadership.isr().contains(node)) {
+            self.metrics.early_shrinks += 1;
+            if self.silent_followers.begins(now, follower) {
+                tracing::warn!(
+                    %follower,
+                    partition = %id,
+                    waited_ms = waited.as_millis() as u64,
+                    "a producer with acks=1 waits for a follower; the follower leaves the ISR early"
+                );
+            }
         }
     }
 

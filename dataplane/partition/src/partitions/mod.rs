@@ -122,7 +122,7 @@ impl Partitions {
             node: options.node,
             core: options.core,
             table: PartitionTable::default(),
-            appender: Appender::new(broker.typed().transaction_partition_verification_enable),
+            appender: Appender::new(&broker),
             reads: ReadRequests::default(),
             waiting_fetches: WaitingFetches::default(),
             shares: Shares::new(options.share_budget),

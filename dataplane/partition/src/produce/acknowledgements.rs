@@ -1,5 +1,6 @@
 //! Batches in the log of one partition that are not acknowledged yet. With `acks=1` a batch waits until it is durable
-//! on this node, with `acks=all` until the high watermark has passed it.
+//! on this node, and with early steps also until each replica that may be elected has it
+//! (dataplane/REPLICATION.md#acks1). With `acks=all` it waits until the high watermark has passed it.
 
 use crate::produce::append_queue::{AppendOwner, ProduceId};
 use crate::tokens::RequestToken;
@@ -16,7 +17,7 @@ pub(crate) struct PendingAck {
     pub appended_at: Monotonic,
     /// The request's time for replicas is over: when the batch is durable here, it is committed or gets an error.
     pub late: bool,
-    /// When a sampled batch with `acks=all` became durable on this node.
+    /// When the batch became durable on this node. With `acks=all`, only a sampled batch has this time.
     pub durable_at: Option<Monotonic>,
 }
 
@@ -31,11 +32,13 @@ impl PendingAck {
     }
 }
 
-/// Both queues are sorted by `end`. A duplicate waits for the batch that it repeats, so a new entry may belong before
+/// All queues are sorted by `end`. A duplicate waits for the batch that it repeats, so a new entry may belong before
 /// others.
 #[derive(Debug, Default)]
 pub(crate) struct Acknowledgements {
     until_durable: VecDeque<PendingAck>,
+    /// Durable batches with `acks=1` that a follower lacks.
+    until_replicated: VecDeque<PendingAck>,
     until_committed: VecDeque<PendingAck>,
     /// The smallest `end` of the sampled batches in `until_committed` that have no `durable_at`.
     next_sampled_end: Option<Offset>,
@@ -43,11 +46,15 @@ pub(crate) struct Acknowledgements {
 
 impl Acknowledgements {
     pub(crate) fn is_empty(&self) -> bool {
-        self.until_durable.is_empty() && self.until_committed.is_empty()
+        self.until_durable.is_empty() && self.awaiting_followers() == 0
     }
 
     pub(crate) fn await_durable(&mut self, pending: PendingAck) {
         insert(&mut self.until_durable, pending);
+    }
+
+    pub(crate) fn await_replicated(&mut self, pending: PendingAck, durable_at: Monotonic) {
+        insert(&mut self.until_replicated, PendingAck { durable_at: Some(durable_at), ..pending });
     }
 
     #[inline(always)]
@@ -85,20 +92,32 @@ impl Acknowledgements {
         pop_reached(&mut self.until_durable, durable)
     }
 
+    /// The first durable batch with `acks=1` that waits for followers.
+    #[inline]
+    pub(crate) fn first_unreplicated(&self) -> Option<&PendingAck> {
+        self.until_replicated.front()
+    }
+
+    /// The next batch with `acks=1` that the followers have.
+    pub(crate) fn pop_replicated(&mut self, replicated: Offset) -> Option<PendingAck> {
+        pop_reached(&mut self.until_replicated, replicated)
+    }
+
     /// The next batch with `acks=all` that is below the high watermark.
     pub(crate) fn pop_committed(&mut self, high_watermark: Offset) -> Option<PendingAck> {
         pop_reached(&mut self.until_committed, high_watermark)
     }
 
     /// The deadline of a Produce request has passed. Takes out its first batch that waits for other replicas. Requests
-    /// expire about in the order of their batches, so the search is short however many wait.
+    /// expire about in the order of their batches, so the search is short however many wait. As in Kafka, the deadline
+    /// does not apply to `acks=1`.
     pub(crate) fn take_expired(&mut self, request: ProduceId) -> Option<PendingAck> {
         let place = self.until_committed.iter().position(|pending| pending.owner.produce_id() == Some(request))?;
         self.until_committed.remove(place)
     }
 
     pub(crate) fn awaiting_followers(&self) -> usize {
-        self.until_committed.len()
+        self.until_replicated.len() + self.until_committed.len()
     }
 
     /// Drops the append of a coordinator, which gets no acknowledgement any more.
@@ -113,7 +132,8 @@ impl Acknowledgements {
     }
 
     pub(crate) fn take_all(&mut self) -> Vec<PendingAck> {
-        self.until_durable.drain(..).chain(self.until_committed.drain(..)).collect()
+        let queues = [&mut self.until_replicated, &mut self.until_durable, &mut self.until_committed];
+        queues.into_iter().flat_map(|queue| queue.drain(..)).collect()
     }
 }
 

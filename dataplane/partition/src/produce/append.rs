@@ -25,6 +25,7 @@ use batch::{AppendOrigin, AppendRules, BatchHeader, BatchView, EndTransaction, T
 use handoff::{Acks, AppendedBatch, BatchTimes, DirectAnswer, PartitionError, ProduceError, Produced};
 use mistakes::Mistake;
 use nvme_log::{AppendError, AppendMode, Appended, Store};
+use settings::BrokerSettings;
 
 pub(crate) struct Appender {
     pub(crate) requests: AppendRequests,
@@ -39,6 +40,8 @@ pub(crate) struct Appender {
     pub(crate) restores: Restores,
     /// `transaction.partition.verification.enable`.
     verifies: bool,
+    /// `fast_failover`. A follower may then take over after a short fault, so `acks=1` waits for the followers.
+    has_early_steps: bool,
     /// A copy of a received batch in which the leader changes the timestamps. The memory is reused.
     scratch: Vec<u8>,
     /// Tells the time within a turn, in the nanoseconds of `Now::monotonic`. Only the metrics depend on it.
@@ -46,7 +49,7 @@ pub(crate) struct Appender {
 }
 
 impl Appender {
-    pub(crate) fn new(verifies: bool) -> Appender {
+    pub(crate) fn new(broker: &BrokerSettings) -> Appender {
         Appender {
             requests: AppendRequests::default(),
             checks: CheckQueue::default(),
@@ -57,7 +60,8 @@ impl Appender {
             refused: RefusedBatches::default(),
             without_room: RefusedBatches::default(),
             transaction_watch: TransactionWatch::default(),
-            verifies,
+            verifies: broker.typed().transaction_partition_verification_enable,
+            has_early_steps: broker.has_fast_failover() && !Mistake::LeaderAloneAcknowledges.is_made(),
             scratch: Vec::new(),
             sample_clock: None,
         }
@@ -247,6 +251,10 @@ impl Appender {
             AppendOwner::Producer { acks: Acks::Leader, .. } if pending.end > durable() => {
                 acknowledgements.await_durable(pending);
             }
+            AppendOwner::Producer { acks: Acks::Leader, .. } if self.lacks_followers(replica, &pending) => {
+                acknowledgements.await_replicated(pending, context.now.monotonic);
+                self.acknowledge_replicated(context, partition);
+            }
             AppendOwner::Producer { acks: Acks::All, .. } if pending.end > replica.high_watermark() => {
                 acknowledgements.await_committed(pending);
             }
@@ -270,6 +278,12 @@ impl Appender {
             acknowledgements.time_sampled(self.sample_time(context.now), durable);
         }
         while let Some(pending) = acknowledgements.pop_durable(durable) {
+            if !pending.late && self.lacks_followers(replica, &pending) {
+                let now = context.now;
+                let durable_at = if pending.owner.is_sampled() { self.sample_time(now) } else { now.monotonic };
+                acknowledgements.await_replicated(pending, durable_at);
+                continue;
+            }
             count_append_time(context, &pending);
             let is_timed_out = pending.late && pending.end > replica.high_watermark();
             let result = if is_timed_out { Err(ProduceError::TimedOut) } else { Ok(pending.answer) };
@@ -285,7 +299,28 @@ impl Appender {
             let result = if has_min_isr { Ok(pending.answer) } else { Err(ProduceError::NotEnoughReplicasAfterAppend) };
             self.finish_pending(context, replica, &pending, result);
         }
+        if acknowledgements.first_unreplicated().is_some() {
+            self.acknowledge_replicated(context, partition);
+        }
         moved
+    }
+
+    /// Whether a follower may lack a durable batch with `acks=1`, and take over after a short fault of this node.
+    #[inline]
+    fn lacks_followers(&self, replica: &Replica, pending: &PendingAck) -> bool {
+        self.has_early_steps && replica.leadership().has_followers() && pending.end > replica.high_watermark()
+    }
+
+    /// Acknowledges the batches with `acks=1` that each replica has that may be elected.
+    #[inline(never)]
+    fn acknowledge_replicated(&mut self, context: &mut Context<'_>, partition: &mut Partition) {
+        let Partition { replica, acknowledgements, .. } = partition;
+        let replicated = replica.leadership().replicated_end(context.store.partition(replica.log()).durable_end());
+        while let Some(pending) = acknowledgements.pop_replicated(replicated) {
+            replica.leadership_mut().on_acknowledged(pending.end);
+            count_append_time(context, &pending);
+            self.finish_pending(context, replica, &pending, Ok(pending.answer));
+        }
     }
 
     /// A batch is acknowledged or refused, and has not waited in the log.

@@ -4,6 +4,25 @@ use crate::replica::peers::{Peers, SyncFacts};
 use base::{BrokerEpoch, Monotonic, NodeId, Offset};
 use handoff::{FetchEntry, FollowerFetch, FollowerRound, FollowerSessionId};
 use mistakes::Mistake;
+use std::time::Duration;
+
+/// A batch with `acks=1` waits so long for a follower, before that leaves the ISR. If the leader is the cause, the
+/// controller has handed its partitions over by then.
+const LEADER_ACK_WAIT: Duration = Duration::from_secs(4);
+/// The same for a follower that the controller knows to be ill.
+const LEADER_ACK_WAIT_IF_ILL: Duration = Duration::from_millis(500);
+/// A late follower is in time again if it has all records that the leader had so long ago.
+const LAG_IN_TIME: Duration = Duration::from_millis(500);
+
+/// For how long a follower has held up a batch with `acks=1` (dataplane/REPLICATION.md#acks1).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Delay {
+    InTime,
+    /// The follower has to leave the ISR.
+    Late,
+    /// No controller has removed it for a session timeout, so `acks=1` does not wait for it.
+    GivenUp,
+}
 
 #[derive(Debug)]
 pub(crate) struct FollowerProgress {
@@ -22,6 +41,7 @@ pub(crate) struct FollowerProgress {
     is_watching: bool,
     /// The high watermark waits for this follower.
     holds_watermark: bool,
+    delay: Delay,
 }
 
 impl FollowerProgress {
@@ -36,6 +56,7 @@ impl FollowerProgress {
             round: None,
             is_watching: false,
             holds_watermark: true,
+            delay: Delay::InTime,
         }
     }
 
@@ -77,6 +98,27 @@ impl FollowerProgress {
         self.holds_watermark.then(|| self.end.unwrap_or(Offset::ZERO))
     }
 
+    /// The offset that no answer to `acks=1` may pass because of this follower.
+    pub(crate) fn acknowledgement_limit(&self) -> Option<Offset> {
+        self.watermark_limit().filter(|_| self.delay != Delay::GivenUp)
+    }
+
+    /// A batch with `acks=1` that ends at `end` has waited for so long. Returns whether that makes the follower late.
+    pub(crate) fn on_batch_waiting(
+        &mut self,
+        end: Offset,
+        waited: Duration,
+        session_timeout: Duration,
+        peers: &Peers,
+    ) -> bool {
+        let wait_max = if peers.is_ill(self.node) { LEADER_ACK_WAIT_IF_ILL } else { LEADER_ACK_WAIT };
+        if waited < wait_max || self.acknowledgement_limit().is_none_or(|limit| limit >= end) {
+            return false;
+        }
+        let delay = if waited < LEADER_ACK_WAIT + session_timeout { Delay::Late } else { Delay::GivenUp };
+        std::mem::replace(&mut self.delay, delay) == Delay::InTime
+    }
+
     /// Whether the fetch comes from an earlier run of the broker, or a later request has been counted. An earlier one may
     /// still wait on a connection that the follower has given up.
     pub(crate) fn is_outdated(&self, fetch: &FollowerFetch, peers: &Peers) -> bool {
@@ -91,6 +133,9 @@ impl FollowerProgress {
         // Under steady load a follower never reaches the end, but it reaches where the end was at its last fetch.
         let reached = self.last_fetch.filter(|(_, end)| entry.offset >= *end).map(|(at, _)| at);
         self.caught_up_at = if entry.offset >= leader_end { Some(now) } else { self.caught_up_at.max(reached) };
+        if self.delay != Delay::InTime && self.caught_up_at.is_some_and(|at| now.since(at) <= LAG_IN_TIME) {
+            self.delay = Delay::InTime;
+        }
         self.last_fetch = Some((now, leader_end));
         self.end = Some(entry.offset);
         self.log_start = Some(entry.log_start);
@@ -124,12 +169,13 @@ impl FollowerProgress {
 
     /// As in Kafka, a follower that has all records is caught up however long it is silent.
     pub(crate) fn is_caught_up(&self, now: Monotonic, leader_end: Offset, peers: &Peers) -> bool {
-        self.end == Some(leader_end) || self.caught_up_at(peers).is_some_and(|at| now.since(at) <= peers.lag_max())
+        let is_recent = |at| self.delay == Delay::InTime && now.since(at) <= peers.lag_max();
+        self.end == Some(leader_end) || self.caught_up_at(peers).is_some_and(is_recent)
     }
 
     /// Whether the next review would remove the follower, if it joined the ISR now.
     pub(crate) fn has_fallen_behind(&self, now: Monotonic, leader_end: Offset, peers: &Peers) -> bool {
-        self.caught_up_at.is_some() && !self.is_caught_up(now, leader_end, peers)
+        (self.caught_up_at.is_some() || self.delay != Delay::InTime) && !self.is_caught_up(now, leader_end, peers)
     }
 
     /// The follower is in the maximal ISR. If it has never caught up, its time to do so begins now.

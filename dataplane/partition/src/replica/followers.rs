@@ -72,6 +72,11 @@ impl Followers {
         self.all.iter().filter_map(FollowerProgress::watermark_limit).fold(durable, Offset::min)
     }
 
+    /// The same without the followers that `acks=1` has given up waiting for.
+    pub(crate) fn replicated_end(&self, durable: Offset) -> Offset {
+        self.all.iter().filter_map(FollowerProgress::acknowledgement_limit).fold(durable, Offset::min)
+    }
+
     /// Kafka's low watermark: the smallest log start of the leader and the unfenced followers. `None` if one is unknown.
     pub(crate) fn smallest_start(&self, own: Offset, peers: &Peers) -> Option<Offset> {
         let mut unfenced = self.all.iter().filter(|follower| peers.is_unfenced(follower.node()));

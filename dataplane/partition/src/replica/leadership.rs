@@ -45,6 +45,8 @@ pub(crate) struct Leadership {
     /// The log end when this node began to lead under the present epoch.
     epoch_start: Offset,
     high_watermark: Offset,
+    /// The end of the batches that `acks=1` has confirmed under the present epoch, after a wait for the followers.
+    acknowledged_end: Offset,
     /// The end of the restored records that this node has adopted.
     adopted_end: Option<Offset>,
 }
@@ -60,6 +62,7 @@ impl Leadership {
             followers: None,
             is_cut_off: false,
             epoch_start: log_end,
+            acknowledged_end: Offset::ZERO,
             adopted_end: None,
             high_watermark,
         }
@@ -142,6 +145,7 @@ impl Leadership {
         }
         self.role = Role::Leader { epoch: assignment.leader_epoch };
         self.epoch_start = log_end;
+        self.acknowledged_end = Offset::ZERO;
         self.forget_followers();
         self.set_followers(node, assignment);
     }
@@ -274,9 +278,9 @@ impl Leadership {
     }
 
     /// A new member needs all committed records. Those of earlier epochs may be committed though the high watermark of
-    /// this leader has not reached them.
+    /// this leader has not reached them. It may be elected at once, so it also needs what `acks=1` has confirmed.
     fn candidates(&self, facts: SyncFacts<'_>) -> impl Iterator<Item = &FollowerProgress> {
-        let needed = Some(self.high_watermark.max(self.epoch_start));
+        let needed = Some(self.high_watermark.max(self.epoch_start).max(self.acknowledged_end));
         let all = self.followers().filter(|followers| followers.may_grow()).map_or(&[][..], Followers::all);
         all.iter().filter(move |one| {
             !self.isr.contains(&one.node()) && one.end() >= needed && one.is_eligible(&self.isr, facts)
@@ -321,6 +325,18 @@ impl Leadership {
         self.high_watermark = self.high_watermark.max(smallest);
         debug_assert!(!moved || self.isr_has_reached(smallest), "each member of the ISR has the committed records");
         moved
+    }
+
+    /// The end of the records that `acks=1` may confirm. Unlike the high watermark, it also moves while the ISR is too
+    /// small. `durable` is the end of this node.
+    pub(crate) fn replicated_end(&self, durable: Offset) -> Offset {
+        debug_assert!(!matches!(self.role, Role::Follower { .. }), "a follower has refused all batches that waited");
+        self.followers().map_or(durable, |followers| followers.replicated_end(durable))
+    }
+
+    /// A batch with `acks=1` that ends here has got its answer.
+    pub(crate) fn on_acknowledged(&mut self, end: Offset) {
+        self.acknowledged_end = self.acknowledged_end.max(end);
     }
 
     /// Looks at the ISR itself, and not at what `Followers::weigh` has made of it.

@@ -71,6 +71,11 @@ impl Peers {
         self.listening_since = now;
     }
 
+    /// The time since `start`, or since the end of this core's last pause.
+    pub(crate) fn time_listened(&self, now: Monotonic, start: Monotonic) -> Duration {
+        now.since(start.max(self.listening_since))
+    }
+
     pub(crate) fn lag_max(&self) -> Duration {
         self.lag_max
     }

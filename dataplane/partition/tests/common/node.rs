@@ -46,8 +46,12 @@ pub struct Node {
     pub passes: Vec<Result<PassReport, PassError>>,
 }
 
+/// A value above 2000 switches the early steps off, so that acks=1 needs no follower.
+pub const QUORUM_TIMEOUT: &str = "controller.quorum.fetch.timeout.ms";
+
 pub fn broker(more: &[(&str, &str)]) -> BrokerSettings {
-    let minimal = [("node.id", "1"), ("process.roles", "broker"), ("controller.listener.names", "C")];
+    let minimal =
+        [("node.id", "1"), ("process.roles", "broker"), ("controller.listener.names", "C"), (QUORUM_TIMEOUT, "3000")];
     let texts = minimal.iter().chain(more).map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
     BrokerSettings::from_file(&texts.collect()).expect("good settings")
 }

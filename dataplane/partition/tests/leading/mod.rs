@@ -1,5 +1,6 @@
 //! A leader of one partition. The tests play its two followers and the controller.
 
+mod acks_one;
 mod adoption;
 mod isr;
 mod pace;
@@ -36,7 +37,10 @@ fn standing(node: i32) -> BrokerStanding {
 }
 
 fn leader(isr: &[i32]) -> Node {
-    let mut node = Node::new(64, 1);
+    lead_with(Node::new(64, 1), isr)
+}
+
+fn lead_with(mut node: Node, isr: &[i32]) -> Node {
     node.tell(ClusterNews::LinkUp(1));
     node.set_third(standing(3));
     node.assign(state(0, 0, isr));

@@ -35,6 +35,7 @@ pub const MISTAKES: &[MistakeSearch] = &[
     search(Mistake::ConfirmBeforeStoring, &["is delivered again after its confirmation"]),
     search(Mistake::DeleteBeforeCopyFinished, &["which no finished copy has"]),
     search(Mistake::LastCopyEmptied, &["lacks committed records"]),
+    search(Mistake::LeaderAloneAcknowledges, &["that acks=1 has confirmed"]),
     search(Mistake::HandoverToLaggingReplica, &["lacks committed records"]),
     search(Mistake::FailedDriveKeepsUnassigned, &["leaders for the replicas of a failed drive"]),
     search(Mistake::EmptyReplicaForAbsentDrive, &["lacks committed records"]),

@@ -23,6 +23,7 @@ pub const REPLICAS: usize = 3;
 const DISK_BYTES: u64 = 128 << 20;
 /// Longer than a run.
 const LONG_TRANSACTION_TIMEOUT: Duration = Duration::from_secs(900);
+const NO_EARLY_STEPS: &str = "fast_failover=false";
 
 struct Layout {
     voters: &'static [i32],
@@ -181,9 +182,13 @@ impl ClusterScenario {
         }
         scenario.vary_workload(random);
         if random.chance(1, 8) {
-            scenario.settings.push("fast_failover=false".to_owned());
+            scenario.settings.push(NO_EARLY_STEPS.to_owned());
         }
         scenario
+    }
+
+    pub fn has_early_steps(&self) -> bool {
+        !self.settings.iter().any(|setting| setting == NO_EARLY_STEPS)
     }
 
     /// One node or three. One node costs much less time.

@@ -1,5 +1,6 @@
 //! What one ill node costs its clients, and that harmless trouble costs no failover.
 
+mod acks_one;
 mod clients;
 mod drives;
 mod false_alarms;

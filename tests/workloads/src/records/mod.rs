@@ -136,14 +136,19 @@ fn creation(topic: RecordTopic) -> VersionedRequest {
     topic_creation_with(topic.name(), topic.partitions(), settings)
 }
 
-/// Sends one batch with acks=1.
-pub fn append_errand(log: Log, records: usize, wall: WallMillis, ledger: &SharedLedger) -> Errand {
+/// One batch with acks=1.
+pub fn leader_append(log: Log, records: usize, wall: WallMillis, ledger: &SharedLedger) -> VersionedRequest {
     let mut builder = BatchBuilder::new();
     for _ in 0..records {
         let record = ledger.lock().new_record(log, ERRAND_PADDING_BYTES);
         builder.append(wall, Some(&record.key), Some(&record.value), &[]);
     }
-    Errand::send(produce_to(log.topic.name(), log.index, 1, builder.build().into()))
+    produce_to(log.topic.name(), log.index, 1, builder.build().into())
+}
+
+/// Sends such a batch.
+pub fn append_errand(log: Log, records: usize, wall: WallMillis, ledger: &SharedLedger) -> Errand {
+    Errand::send(leader_append(log, records, wall, ledger))
 }
 
 /// Makes the first of the replicas the leader of a topic's only partition.

@@ -1,11 +1,14 @@
 //! Producers, consumers and an admin, under faults that aim at replication.
 
+mod acks_one;
 mod plots;
 
 use crate::feature::Feature;
+use crate::multi_node::probe::Steered;
 use crate::multi_node::{ClusterScenario, Faults, World};
 use crate::part::{Part, Required, WORKLOAD_WEIGHT};
 use crate::scenario::fork;
+use acks_one::AcksOneProducer;
 use base::Random;
 use plots::{Plot, Stage};
 use std::time::Duration;
@@ -19,6 +22,7 @@ pub const REQUIRED: Required = Required {
         "AlterPartition requests with an unknown outcome",
         "coordinators that moved while the high watermark lagged",
         "batches acknowledged with acks=all",
+        acks_one::CHECKED,
         "batches compared between replicas",
         "offset commits read back",
         "commits with the new protocol",
@@ -45,6 +49,7 @@ const WARM_UP: Duration = Duration::from_millis(500);
 
 struct Records {
     workload: RecordWorkload,
+    acks_one: Option<Steered<AcksOneProducer>>,
     pause_max: Duration,
     random: Random,
 }
@@ -55,7 +60,8 @@ pub fn join(scenario: &mut ClusterScenario, mut random: Random) -> Box<dyn Part>
         workload = workload.with_rereaders();
     }
     scenario.settings.extend(workload.broker_settings());
-    Box::new(Records { workload, pause_max: Duration::from_secs(pick(&mut random, &[2, 4, 6])), random })
+    let pause_max = Duration::from_secs(pick(&mut random, &[2, 4, 6]));
+    Box::new(Records { workload, acks_one: None, pause_max, random })
 }
 
 impl Records {
@@ -72,6 +78,11 @@ impl Part for Records {
 
     fn install(&mut self, world: &mut World) -> Checked<()> {
         world.records = self.workload.ledger();
+        Ok(())
+    }
+
+    fn start(&mut self, world: &mut World) -> Checked<()> {
+        self.acks_one = world.scenario.has_early_steps().then(|| AcksOneProducer::start(world));
         Ok(())
     }
 
@@ -94,5 +105,10 @@ impl Part for Records {
         }
         let node = faults.aim(world)?;
         faults.hit(world, node)
+    }
+
+    fn calm(&mut self, _: &mut World) -> Checked<()> {
+        self.acks_one = None;
+        Ok(())
     }
 }

@@ -89,18 +89,18 @@ impl<'a> Stage<'a> {
         let Stage { id, leader, follower, third, .. } = *self;
         self.cut(leader, third);
         self.cut(follower, third);
-        self.run(self.append(100))?;
+        self.append_at_leader(100)?;
         if !self.elect([third, leader, follower])? {
             return Ok(false);
         }
-        self.run(self.append(3))?;
+        self.append_at_leader(3)?;
         self.heal();
         if !self.wait(STEP_TIME_MAX, |world| world.observer.is_level(id))? {
             return Ok(false);
         }
         self.cut(follower, leader);
         let has_returned = self.elect([leader, follower, third])?;
-        self.run(self.append(3))?;
+        self.append_at_leader(3)?;
         Ok(has_returned)
     }
 
@@ -113,13 +113,26 @@ impl<'a> Stage<'a> {
         let time = self.world.time();
         self.world.machines[index_of(leader)].pause_control_plane(time, time + 3 * SHORT_TIME);
         self.cut(leader, follower);
-        self.run(self.append(3))?;
+        self.append_at_leader(3)?;
         self.world.run_for(3 * SHORT_TIME)?;
         Ok(true)
     }
 
     fn append(&self, records: usize) -> Errand {
         append_errand(LOG, records, true_wall(self.world.time()), &self.world.records)
+    }
+
+    /// Does not wait for the answer, which a follower that is cut off would hold up.
+    fn append_at_leader(&mut self, records: usize) -> Checked<()> {
+        let id = self.id;
+        let durable_end = move |world: &World| {
+            let leader = world.observer.metadata().newest_state(id)?.leader?;
+            Some(world.observer.marks_of(id, leader)?.durable_end)
+        };
+        let before = durable_end(self.world);
+        self.world.add_client(Box::new(self.append(records)));
+        self.wait(STEP_TIME_MAX, |world| durable_end(world) > before)?;
+        self.world.run_for(SHORT_TIME / 2)
     }
 
     /// Returns whether the first of the replicas leads.

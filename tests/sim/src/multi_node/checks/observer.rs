@@ -350,17 +350,19 @@ impl Observer {
     /// metadata, but `on_assignment` does not let it lead.
     fn check_electable(&self, id: PartitionId) -> Checked<()> {
         let Some(replicas) = self.partitions.get(&id) else { return Ok(()) };
-        let is_excused = |node| {
-            self.lossy.contains(&node)
-                || self.refills.contains(id, node)
-                || replicas.marks_of(node).is_some_and(|it| it.is_suspect)
-        };
-        match self.metadata.electable(id).iter().find(|node| !replicas.is_complete(**node) && !is_excused(**node)) {
+        let is_lacking = |node: &&NodeId| !replicas.is_complete(**node) && !self.may_lack_records(id, **node);
+        match self.metadata.electable(id).iter().find(is_lacking) {
             Some(node) => {
                 Err(self.violation(id, &format!("node {} can be elected, but lacks committed records", node.0)))
             }
             None => Ok(()),
         }
+    }
+
+    pub fn may_lack_records(&self, id: PartitionId, node: NodeId) -> bool {
+        self.lossy.contains(&node)
+            || self.refills.contains(id, node)
+            || self.marks_of(id, node).is_some_and(|it| it.is_suspect)
     }
 }
 
