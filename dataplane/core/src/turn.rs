@@ -250,8 +250,11 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
                     }
                 }
                 (JobOwner::View, Some(services)) => services.on_view_job(core, work),
+                (JobOwner::HostsOfClients, Some(services)) => {
+                    services.acceptor().on_looked_up(core.now.monotonic, work)
+                }
                 (JobOwner::Calibration, _) => self.storage.on_calibration_job(core, work),
-                (JobOwner::View, None) => unreachable!("only core 0 submits these jobs"),
+                (JobOwner::View | JobOwner::HostsOfClients, None) => unreachable!("only core 0 submits these jobs"),
             }
         }
         if count > 0 {
@@ -437,7 +440,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         }
         if let Some(services) = &mut self.services {
             fires |= services.acceptor().admit_waiting(core);
-            services.acceptor().log_recovery(now.monotonic);
+            services.acceptor().on_time(core);
         }
         fires |= is_due(self.clients.next_timer());
         self.clients.on_time(core);

@@ -67,6 +67,22 @@ fn an_address_can_have_its_own_limit() {
 }
 
 #[test]
+fn a_host_name_can_have_its_own_limit() {
+    let directory = TempDir::new().unwrap();
+    let set = ["max.connections.per.ip=0", "max.connections.per.ip.overrides=\"localhost:1\""];
+    let dataplane = start(directory.path(), true, &set);
+    let plane = ControlPlane::connect(directory.path());
+    let began = Instant::now();
+    let mut client = Client::connect(&dataplane);
+    while !is_served(&mut client) {
+        assert!(began.elapsed() < DEADLINE, "the name is not looked up");
+        client = Client::connect(&dataplane);
+    }
+    assert!(!is_served(&mut Client::connect(&dataplane)), "the second connection is closed");
+    plane.stop(dataplane);
+}
+
+#[test]
 fn clients_are_accepted_at_a_limited_rate() {
     // With two windows of one second, 20 clients are served at once, and then one every 50 ms.
     let (burst, late) = (20, 8);

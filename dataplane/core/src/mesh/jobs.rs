@@ -20,6 +20,8 @@ pub(crate) enum JobOwner {
     Handshake,
     /// The lookup of the host name of this broker.
     HostOfLeader(NodeId),
+    /// The lookup of the names in `max.connections.per.ip.overrides`.
+    HostsOfClients,
     LoginAtLeader {
         uses_kerberos: bool,
     },
@@ -65,6 +67,7 @@ impl<O: Offload> Jobs<O> {
                 | JobOwner::Cleaner
                 | JobOwner::CacheGrowth
                 | JobOwner::HostOfLeader(_)
+                | JobOwner::HostsOfClients
                 | JobOwner::LoginAtLeader { .. } => JobClass::Background,
             };
             let token = JobToken(self.next_token);

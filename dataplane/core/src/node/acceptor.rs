@@ -2,11 +2,12 @@
 //! can move to the core with the fewest. Meanwhile a client is in the `WaitingRoom` of the core that has accepted it.
 
 use crate::context::CoreContext;
+use crate::mesh::jobs::JobOwner;
 use crate::mesh::message::{Arrival, ClientsMessage, CoreMessage, NewClient, Verdict};
 use crate::node::connection_quotas::{ConnectionLimits, ConnectionQuotas};
 use crate::node::core_loads::CoreLoads;
 use base::limits::ACCEPT_CALM;
-use base::{CoreId, ListenerId, Monotonic, RepeatedEvents};
+use base::{CoreId, ListenerId, Monotonic, RepeatedEvents, Work};
 use counters::Counter;
 use net::Streams;
 use offload::Offload;
@@ -121,8 +122,16 @@ impl Acceptor {
         }
     }
 
-    /// Logs that clients can be accepted again.
-    pub(crate) fn log_recovery(&mut self, now: Monotonic) {
+    pub(crate) fn on_looked_up(&mut self, now: Monotonic, work: Box<dyn Work>) {
+        self.quotas.hosts().on_looked_up(now, work);
+    }
+
+    /// Looks up the hosts that have limits of their own, and logs that clients can be accepted again.
+    pub(crate) fn on_time(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) {
+        let now = core.now.monotonic;
+        if let Some(lookup) = self.quotas.hosts().take_lookup(now) {
+            core.jobs.submit(now, JobOwner::HostsOfClients, lookup);
+        }
         while let Some(failure) = self.accept_failures.take_ended(now) {
             let times = failure.times;
             tracing::info!(times, "Kafka clients can connect again; the error was: {}", failure.what);
@@ -130,6 +139,10 @@ impl Acceptor {
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
-        self.quotas.next_deadline().into_iter().chain(self.accept_failures.next_deadline()).min()
+        Monotonic::earliest([
+            self.quotas.next_deadline(),
+            self.quotas.next_lookup_at(),
+            self.accept_failures.next_deadline(),
+        ])
     }
 }

@@ -8,10 +8,11 @@
 
 use crate::mesh::message::NewClient;
 use crate::node::address_rates::AddressRates;
+use crate::node::host_limits::HostLimits;
 use access::{QuotaWindows, Quotas};
 use base::{ListenerId, Monotonic};
 use settings::BrokerSettings;
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -39,6 +40,7 @@ pub(crate) struct ConnectionLimits {
     node: Limits,
     per_ip: Option<usize>,
     per_ip_overrides: HashMap<IpAddr, usize>,
+    per_host_overrides: BTreeMap<String, usize>,
     /// By listener id.
     listeners: Vec<Limits>,
     /// The listener between the brokers, unless it is the only one.
@@ -66,15 +68,13 @@ impl ConnectionLimits {
             limits(own("max.connections"), own("max.connection.creation.rate"))
         };
         let mut per_ip_overrides = HashMap::new();
+        let mut per_host_overrides = BTreeMap::new();
         for (host, count) in settings.connections_per_ip() {
-            // Only addresses: to resolve a name could hold the loop for seconds.
-            match host.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>() {
-                Ok(ip) => drop(per_ip_overrides.insert(ip.to_canonical(), count.max(0) as usize)),
-                Err(_) => tracing::warn!(
-                    host,
-                    "ignored an entry of max.connections.per.ip.overrides: use an IP address instead of a host name"
-                ),
-            }
+            let count = count.max(0) as usize;
+            match names::ip_literal(&host) {
+                Some(ip) => per_ip_overrides.insert(ip.to_canonical(), count),
+                None => per_host_overrides.insert(host, count),
+            };
         }
         let listeners: Vec<&str> = listeners.into_iter().collect();
         let between_brokers = settings.cluster().inter_broker_listener;
@@ -84,6 +84,7 @@ impl ConnectionLimits {
             node: limits(Some(typed.max_connections.into()), Some(typed.max_connection_creation_rate.into())),
             per_ip: limit(typed.max_connections_per_ip.into()),
             per_ip_overrides,
+            per_host_overrides,
             windows: QuotaWindows::of(settings),
             listeners: listeners.into_iter().map(of_listener).collect(),
         }
@@ -165,6 +166,7 @@ pub(crate) struct ConnectionQuotas<S> {
     /// By listener id.
     listeners: Vec<Usage>,
     by_ip: HashMap<IpAddr, usize>,
+    hosts: HostLimits,
     address_rates: AddressRates<NewClient<S>>,
     waiting: VecDeque<NewClient<S>>,
     /// By listener id: the listener accepts no clients for now.
@@ -179,6 +181,7 @@ impl<S> ConnectionQuotas<S> {
             node: Usage::default(),
             listeners: vec![Usage::default(); listeners],
             by_ip: HashMap::new(),
+            hosts: HostLimits::default(),
             address_rates: AddressRates::new(),
             waiting: VecDeque::new(),
             paused: vec![false; listeners],
@@ -189,7 +192,16 @@ impl<S> ConnectionQuotas<S> {
     /// Sets new limits. Connections above them stay open.
     pub(crate) fn set_limits(&mut self, limits: ConnectionLimits) {
         self.address_rates.set_windows(limits.windows);
+        self.hosts.set(&limits.per_host_overrides);
         self.limits = limits;
+    }
+
+    pub(crate) fn hosts(&mut self) -> &mut HostLimits {
+        &mut self.hosts
+    }
+
+    pub(crate) fn next_lookup_at(&self) -> Option<Monotonic> {
+        self.hosts.next_deadline()
     }
 
     pub(crate) fn set_address_quotas(&mut self, quotas: &Quotas) {
@@ -288,8 +300,8 @@ impl<S> ConnectionQuotas<S> {
         self.node.add();
         self.listeners[usize::from(listener.0)].add();
         let Some(ip) = peer.map(|peer| peer.ip().to_canonical()) else { return true };
-        let most = self.limits.per_ip_overrides.get(&ip).copied().or(self.limits.per_ip);
-        let most = most.filter(|_| !self.is_exempt(listener));
+        let own = self.limits.per_ip_overrides.get(&ip).copied().or_else(|| self.hosts.limit_of(ip));
+        let most = own.or(self.limits.per_ip).filter(|_| !self.is_exempt(listener));
         let count = self.by_ip.entry(ip).or_insert(0);
         *count += 1;
         let is_refused = most.is_some_and(|most| *count > most);

@@ -13,6 +13,7 @@ pub(crate) mod core_loads;
 mod drives;
 pub(crate) mod effective_settings;
 mod health_link;
+mod host_limits;
 mod leader_link;
 mod link_messages;
 mod mover;
