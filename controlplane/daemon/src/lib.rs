@@ -44,7 +44,7 @@ pub use node::{
 pub use process::{
     DaemonOptions, LoopReport, check_control_plane, format_cluster_member, format_control_plane, run_control_plane,
 };
-pub use reading_mark::formatted_reading;
+pub use reading_mark::{has_reading_mark, write_reading_mark};
 pub use recovery::exchange::has_unfinished_recovery;
 pub use recovery::{
     NewQuorumFiles, StoppedMetadata, awaits_recovered_metadata, former_cluster_ids, read_surviving_log,

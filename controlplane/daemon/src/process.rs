@@ -17,7 +17,7 @@ use crate::metrics::lag::LagMetrics;
 use crate::metrics::tier::TierScrape;
 use crate::metrics::topics::TopicReader;
 use crate::network::Network;
-use crate::reading_mark::mark_reading;
+use crate::reading_mark::write_reading_mark;
 use crate::tier_client::TierClient;
 use base::{Monotonic, NodeId, Now, Random, Uuid};
 use link::{ToDataplane, UsageCursor, UsagePage};
@@ -97,7 +97,7 @@ pub fn format_cluster_member(options: &DaemonOptions, voters: &[InitialVoter]) -
     }
     let node = NodeId(options.config.node.id);
     let now = Clock::start().now();
-    mark_reading(&options.directory, options.config.node.reading)?;
+    write_reading_mark(&options.directory)?;
     let steps =
         node::format_member_steps(&options.cluster_id, node, options.directory_id, voters, &options.initial, now);
     files.run_steps(&steps).map_err(|error| DaemonError::Format(error.to_string()))
@@ -105,7 +105,7 @@ pub fn format_cluster_member(options: &DaemonOptions, voters: &[InitialVoter]) -
 
 fn format_files(files: &mut MetadataDirectory, options: &DaemonOptions) -> Result<(), DaemonError> {
     let node = NodeId(options.config.node.id);
-    mark_reading(&options.directory, options.config.node.reading)?;
+    write_reading_mark(&options.directory)?;
     let steps =
         node::format_steps(&options.cluster_id, node, options.directory_id, &options.initial, Clock::start().now());
     files.run_steps(&steps).map_err(|error| DaemonError::Format(error.to_string()))

@@ -1,25 +1,17 @@
-//! The file that says that a node was formatted with `reading=kafka`. Directories of older releases lack it.
+//! The file that says that the settings of a node are meant as Kafka reads them. Directories of release 0.1.0 lack it.
 
 use base::FileError;
-use settings::ConfigReading;
-use std::fs::{self, File};
+use std::fs::File;
 use std::path::Path;
 
 const KAFKA_READING_FILE: &str = "kafka-reading";
 
-/// The reading of a formatted directory.
-pub fn formatted_reading(directory: &Path) -> ConfigReading {
-    if directory.join(KAFKA_READING_FILE).exists() { ConfigReading::Kafka } else { ConfigReading::Legacy }
+pub fn has_reading_mark(directory: &Path) -> bool {
+    directory.join(KAFKA_READING_FILE).exists()
 }
 
-/// Call this before the steps that format the directory. They sync it before they write `meta.properties`.
-pub(crate) fn mark_reading(directory: &Path, reading: ConfigReading) -> Result<(), FileError> {
+/// The steps that format a directory sync it before they write `meta.properties`, so call this before them.
+pub fn write_reading_mark(directory: &Path) -> Result<(), FileError> {
     let path = directory.join(KAFKA_READING_FILE);
-    let marked = match reading {
-        _ if formatted_reading(directory) == reading => Ok(()),
-        ConfigReading::Kafka => File::create(&path).map(drop),
-        // A format that failed half way has left the file.
-        ConfigReading::Legacy => fs::remove_file(&path),
-    };
-    marked.map_err(FileError::on("writing", &path))
+    File::create(&path).map(drop).map_err(FileError::on("writing", &path))
 }

@@ -21,6 +21,7 @@ use settings::{
     ConfigFile, ConfigSources, DEFAULT_DATA_DIRECTORY, GivenClusterId, HostPaths, NodeConfig, PathContents,
     StoredDrives, read_settings_file,
 };
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// A log broker that is compatible with Apache Kafka 4.4.
@@ -182,6 +183,14 @@ pub struct NodeArgs {
     pub formats: bool,
 }
 
+#[derive(Args, Debug, Clone, Copy, Default)]
+pub struct SettingsConsent {
+    /// Start although settings of the node's last start are missing, such as its --config or --env, or mean something
+    /// else than in the release that formatted it. Give this only once.
+    #[arg(long)]
+    pub accept_new_settings: bool,
+}
+
 /// The most nodes of `start --nodes`. Each of them is a voter.
 const LOCAL_NODES_MAX: i64 = 9;
 
@@ -202,6 +211,8 @@ pub struct StartArgs {
     /// manager then tries again.
     #[arg(long, conflicts_with_all = ["nodes", "wait_for_format"])]
     pub expect_late_files: bool,
+    #[command(flatten)]
+    pub consent: SettingsConsent,
     /// The process id of the `start --nodes` that runs this node. The node ends when that process ends.
     #[arg(long, hide = true, value_name = "PID")]
     pub launcher: Option<i32>,
@@ -250,6 +261,8 @@ pub struct ReplaceDeviceArgs {
 pub struct ProcessArgs {
     #[command(flatten)]
     pub node: NodeArgs,
+    #[command(flatten)]
+    pub consent: SettingsConsent,
     /// The directory for the sockets between the processes [default: DIR/run].
     #[arg(long, value_name = "DIR")]
     pub run_dir: Option<PathBuf>,
@@ -286,10 +299,9 @@ impl DoctorArgs {
         self.config.is_some() || self.env || !self.set.is_empty()
     }
 
-    /// The configuration that `start` would use with these arguments.
-    pub fn node_config(&self) -> Result<NodeConfig, StartError> {
+    /// The arguments of the start that is to be checked.
+    pub fn node_args(&self) -> NodeArgs {
         NodeArgs { config: self.config.clone(), env: self.env, set: self.set.clone(), ..NodeArgs::default() }
-            .config_with_warnings()
     }
 }
 
@@ -313,8 +325,7 @@ impl NodeArgs {
         }
         if !self.ephemeral {
             crate::cluster::marks::ensure_no_unfinished_recovery(&config.data.directory)?;
-            let warning = ensure_same_cluster(&config)?;
-            config.warnings.extend(warning);
+            ensure_same_cluster(&config)?;
             ensure_knows_peers(&config)?;
         }
         Ok(config)
@@ -335,6 +346,11 @@ impl NodeArgs {
 
     /// The configuration, whether or not it fits the cluster of its data directory.
     pub fn written_config(&self) -> Result<NodeConfig, StartError> {
+        self.config_with_variables(settings::process_variables())
+    }
+
+    /// As `written_config`, in another environment than that of this process.
+    pub fn config_with_variables(&self, variables: BTreeMap<String, String>) -> Result<NodeConfig, StartError> {
         let home = std::env::home_dir();
         let mut host = HostPaths {
             home: home.as_deref(),
@@ -355,14 +371,14 @@ impl NodeArgs {
         }
         let mut config = NodeConfig::from_sources(&ConfigSources {
             file: name.as_deref().zip(text.as_deref()).map(|(name, text)| ConfigFile { name, text }),
-            variables: settings::process_variables(),
+            variables,
             uses_variables: self.env || is_container(),
             is_container: is_container(),
             overrides: &self.overrides(),
             host,
         })?;
         if let Some(flag) = &self.chosen_cluster_id {
-            config.node.cluster_id = Some(flag.overriding(config.node.cluster_id.as_ref()));
+            config.node.cluster_id = Some(flag.clone());
         }
         Ok(config)
     }
@@ -374,6 +390,21 @@ impl NodeArgs {
             tracing::warn!("{warning}");
         }
         Ok(config)
+    }
+
+    /// Keeps the choices of a start for the processes that it restarts, even if a file vanishes or DNS fails.
+    pub fn keep_choices(&mut self, config: &NodeConfig) {
+        self.config = self.config_file();
+        self.chosen_data = Some(config.data.directory.clone());
+        if let Some(address) = config.node.metrics.filter(|_| config.node.metrics_required) {
+            self.set.retain(|set| !matches!(key_of(set), "metrics" | "node.metrics"));
+            self.set.push(format!("metrics=\"{address}\""));
+        }
+    }
+
+    /// Whether a `--set` has this key.
+    pub fn sets(&self, key: &str) -> bool {
+        self.set.iter().any(|set| key_of(set) == key)
     }
 
     /// The options as settings, followed by those of `--set`.
@@ -418,6 +449,10 @@ impl NodeArgs {
         args.extend(self.ephemeral.then(|| "--ephemeral".to_owned()));
         args
     }
+}
+
+fn key_of(setting: &str) -> &str {
+    setting.split_once('=').map_or(setting, |(key, _)| key).trim()
 }
 
 /// A random id may begin with dashes. But after an empty variable of the shell, the next flag must not become the id.

@@ -39,7 +39,8 @@ pub fn doctor(args: &DoctorArgs) -> Result<ExitCode, StartError> {
         }
         None => {
             let host = HostFiles::new(Path::new("/"));
-            let config = args.node_config()?;
+            let node = args.node_args();
+            let config = node.config_with_warnings()?;
             let dpdk = DpdkContents::of_executable();
             // Only a data plane has demands on the hardware.
             let mut findings = if config.broker.cluster().is_broker {
@@ -50,7 +51,7 @@ pub fn doctor(args: &DoctorArgs) -> Result<ExitCode, StartError> {
             if args.names_configuration() {
                 findings.extend(security_warnings(&config).into_iter().map(HostFinding::of_exposure));
                 findings.extend(failed_drives(&config).into_iter().map(HostFinding::of_failed_drive));
-                let rehearsal = rehearse_start(&config);
+                let rehearsal = rehearse_start(&node, &config);
                 findings.extend(rehearsal.awaited_format.map(HostFinding::of_awaited_format));
                 findings.extend(HostFinding::of_start(rehearsal.obstacles));
             }

@@ -1,4 +1,4 @@
-//! Tells a configuration what is at the paths that it names.
+//! Tells a configuration what is at the paths that it names, and which addresses a name has.
 
 use crate::device;
 use crate::directories::{
@@ -6,8 +6,11 @@ use crate::directories::{
 };
 use crate::drives::list::DriveList;
 use crate::start_error::StartError;
+use names::{FIRST_ANSWER_WAIT, Resolver};
 use settings::{DRIVE_MARK, HostPaths, PathContents, StoredDrives, StoredNode};
-use std::path::Path;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
 
 /// What Apache Kafka writes at the top of a log directory.
 const KAFKAS_FILES: [&str; 3] = ["meta.properties", "__cluster_metadata-0", "recovery-point-offset-checkpoint"];
@@ -36,7 +39,11 @@ pub fn contents(path: &Path) -> PathContents {
 
 /// Lets a configuration look at the files of this host.
 pub fn host_paths() -> HostPaths<'static> {
-    HostPaths { contents, stored_node, stored_drives, real_path, ..HostPaths::default() }
+    HostPaths { contents, stored_node, stored_drives, real_path, addresses, ..HostPaths::default() }
+}
+
+fn addresses(host: &str) -> io::Result<Vec<IpAddr>> {
+    Ok(Resolver::system().addresses(host, 0, FIRST_ANSWER_WAIT)?.iter().map(SocketAddr::ip).collect())
 }
 
 fn stored_drives(data: &Path) -> StoredDrives {
@@ -52,10 +59,13 @@ fn stored_drives(data: &Path) -> StoredDrives {
     }
 }
 
-/// The node in a data directory. For the directory of `start --nodes`, that is the first node.
+/// The data directory itself. For the directory of `start --nodes`, that of the first node.
+pub fn node_directory(data: &Path) -> PathBuf {
+    if local_cluster_path(data).exists() { local_node_path(data, 1) } else { data.to_owned() }
+}
+
 fn stored_node(data: &Path) -> Option<StoredNode> {
-    let node = if local_cluster_path(data).exists() { local_node_path(data, 1) } else { data.to_owned() };
-    let metadata = controlplane_path(&node);
+    let metadata = controlplane_path(&node_directory(data));
     // A directory that this user cannot read is not that of this node.
     if !metadata.is_dir() {
         return None;
@@ -65,7 +75,7 @@ fn stored_node(data: &Path) -> Option<StoredNode> {
         // The start reports a lost or damaged file later.
         found => found.ok().flatten().map(|id| id.0),
     };
-    Some(StoredNode { id, reading: daemon::formatted_reading(&metadata) })
+    Some(StoredNode { id })
 }
 
 /// Kafka keeps a partition in a folder such as `orders-0`, with segments such as `00000000000000000000.log`.

@@ -28,6 +28,7 @@ mod port_tools;
 mod processes;
 mod quorum_recovery;
 mod security;
+mod settings_change;
 mod standard_output;
 mod start_checks;
 mod start_error;
@@ -41,14 +42,14 @@ mod version;
 use announcement::{Announcement, Audience};
 use clap::CommandFactory;
 use cli::{Cli, Command, FormatArgs, ProcessArgs, StartArgs};
-use cluster::joining::{Join, join_if_new};
+use cluster::joining::join_if_new;
 use cluster::membership::NewMember;
-use cluster::unformatted::start_again;
 use console::beside_node::{NodeConsole, provide_metrics};
 use directories::RunDirectory;
 use rustix::fs::Mode;
 use security::hidden_arguments::{hide_own_secrets, parse_command_line};
 use settings::NodeConfig;
+use settings_change::{ensure_no_node_is_left_behind, ensure_settings_are_meant, note_sources};
 use standard_output::print_result;
 use start_error::{StartError, system};
 use std::net::SocketAddr;
@@ -155,6 +156,7 @@ fn format(mut args: FormatArgs) -> Result<ExitCode, StartError> {
     args.node.chosen_cluster_id = flag.map_err(|reason| StartError::Invalid(format!("--cluster-id: {reason}")))?;
     args.node.formats = true;
     let written = args.node.written_config()?;
+    ensure_no_node_is_left_behind(&args.node, &written)?;
     // This refusal says more than that of another cluster id.
     if !args.node.ephemeral && device::is_formatted(&written)? {
         crate::drives::preconditions::ensure_formattable(&written, &args.erase)?;
@@ -177,20 +179,18 @@ fn run_prepared(
         return process(&args);
     }
     let config = args.node.config_with_warnings()?;
+    ensure_no_node_is_left_behind(&args.node, &config)?;
+    ensure_settings_are_meant(&args.node, &config, args.consent)?;
     security::checks::ensure_usable(&config, &args.node.add_scram)?;
     if !args.node.ephemeral {
         crate::drives::preconditions::ensure_startable(&config)?;
     }
-    // The port for metrics stays free, because the other process of the node may get its answer first.
-    match join_if_new(&config, None)? {
-        Join::Stopped => return Ok(ExitCode::SUCCESS),
-        Join::Waited => return start_again(),
-        Join::Ready => {}
-    }
+    join_if_new(&config)?;
     cluster::marks::mark_if_last_voter(&config)?;
     if !args.node.ephemeral {
         drives::creation::plan_drives(&config)?;
     }
+    note_sources(&args.node, &config, args.consent)?;
     let data = config.data.directory;
     if let Some(cluster_id) = config.node.cluster_id {
         let run_dir = processes::run_directory(&args, &data)?;
@@ -200,9 +200,11 @@ fn run_prepared(
     process(&args)
 }
 
-fn start(StartArgs { node: mut args, cluster_id, launcher, console, .. }: StartArgs) -> Result<ExitCode, StartError> {
+fn start(args: StartArgs) -> Result<ExitCode, StartError> {
+    let StartArgs { node: mut args, cluster_id, consent, launcher, console, .. } = args;
     launcher.map(processes::end_with).transpose()?;
     let mut config = args.config_with_warnings()?;
+    ensure_no_node_is_left_behind(&args, &config)?;
     let temporary = args.ephemeral.then(RunDirectory::temporary).transpose()?;
     let _lock = match &temporary {
         Some(directory) => {
@@ -220,6 +222,7 @@ fn start(StartArgs { node: mut args, cluster_id, launcher, console, .. }: StartA
             lock
         }
     };
+    ensure_settings_are_meant(&args, &config, consent)?;
     security::checks::ensure_usable(&config, &args.add_scram)?;
     if let Some(reason) = tier_store::store_obstacle(&config) {
         return Err(StartError::Invalid(reason));
@@ -230,12 +233,7 @@ fn start(StartArgs { node: mut args, cluster_id, launcher, console, .. }: StartA
         Some(cluster_id) => {
             processes::format_member_metadata(&config, NewMember::of_cluster(cluster_id.text())?, &args.add_scram)?
         }
-        None => match join_if_new(&config, config.node.metrics)? {
-            Join::Stopped => return Ok(ExitCode::SUCCESS),
-            // A new start would get another temporary directory.
-            Join::Waited if !args.ephemeral => return start_again(),
-            Join::Waited | Join::Ready => {}
-        },
+        None => join_if_new(&config)?,
     }
     cluster::marks::mark_if_last_voter(&config)?;
     if !args.ephemeral {
@@ -244,8 +242,9 @@ fn start(StartArgs { node: mut args, cluster_id, launcher, console, .. }: StartA
     if launcher.is_none() {
         security::initial_users::warn_if_unused(&args.add_scram, &config)?;
     }
+    note_sources(&args, &config, consent)?;
+    args.keep_choices(&config);
     let data = config.data.directory.as_path();
-    args.chosen_data = Some(data.to_owned());
     let run_dir = RunDirectory::of(data)?;
     let _socket = log_output::join_node(run_dir.path(), "supervisor");
     if let Some(cluster_id) = &config.node.cluster_id {

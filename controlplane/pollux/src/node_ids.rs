@@ -1,6 +1,5 @@
 //! The ids of cluster and metadata directory, on which both processes of a node have to agree.
 
-use crate::cluster::ignored_id;
 use crate::directories::{controlplane_path, random};
 use crate::start_error::StartError;
 use base::{FileError, Uuid};
@@ -59,19 +58,16 @@ pub fn random_cluster_id() -> Result<String, StartError> {
     Ok(Uuid::random(&mut random()?).to_string())
 }
 
-/// Refuses a data directory of another cluster than the configured one. Returns a warning if the stored id differs from
-/// the written one in a way that is allowed.
-pub fn ensure_same_cluster(config: &NodeConfig) -> Result<Option<String>, StartError> {
-    let Some(wanted) = &config.node.cluster_id else { return Ok(None) };
+/// Refuses a data directory of another cluster than the configured one.
+pub fn ensure_same_cluster(config: &NodeConfig) -> Result<(), StartError> {
+    let Some(wanted) = &config.node.cluster_id else { return Ok(()) };
     let stored = daemon::formatted_ids(&controlplane_path(&config.data.directory))?;
-    let Some((found, _)) = stored.filter(|(found, _)| found != wanted.text()) else { return Ok(None) };
+    let Some((found, _)) = stored.filter(|(found, _)| !wanted.allows(found)) else { return Ok(()) };
     let source = wanted.source();
-    let difference =
-        format!("{source} is {wanted}, but {} belongs to the cluster {found}", config.data.directory.display());
-    if wanted.is_spelled(&found) || (wanted.allows(&found) && ignored_id::covers(&config.data.directory, wanted)?) {
-        return Ok(Some(format!("{difference}; the node keeps that id")));
-    }
-    Err(StartError::Invalid(format!("{difference}: correct or remove {source}, or name another directory")))
+    Err(StartError::Invalid(format!(
+        "{source} is {wanted}, but {} belongs to the cluster {found}: set {source} to that id, or name another directory",
+        config.data.directory.display()
+    )))
 }
 
 /// Gives a new node the configured cluster id, before one of its processes chooses a random one.

@@ -1,8 +1,7 @@
 //! The subcommands `dataplane`, `controlplane`, `tier-process` and `format`: they work out the options of a process,
 //! and run it.
 
-use crate::cli::{FormatArgs, NodeArgs, ProcessArgs};
-use crate::cluster::ignored_id;
+use crate::cli::{FormatArgs, NodeArgs, ProcessArgs, SettingsConsent};
 use crate::cluster::initial_features::initial_features;
 use crate::cluster::marks::{is_member, mark_as_member};
 use crate::cluster::membership::NewMember;
@@ -18,12 +17,13 @@ use crate::host::{HostFiles, budgets_on, device_obstacles, start_refusal};
 use crate::node_ids::{NodeIds, random_cluster_id};
 use crate::security::audit_log;
 use crate::security::initial_users::initial_users;
+use crate::settings_change::note_sources;
 use crate::standard_output::{print_event, print_result};
 use crate::start_error::{StartError, system};
 use crate::starter::end_with_parent_thread;
 use crate::tier_store::prepare_store;
 use crate::{device, hangs, log_output};
-use base::{DeviceName, NodeId, Uuid};
+use base::{DeviceName, Uuid};
 use daemon::LoopReport;
 use data_core::{DataplaneOptions, DriveOptions};
 use settings::{GivenClusterId, NodeConfig};
@@ -161,13 +161,13 @@ pub fn format(args: &FormatArgs) -> Result<ExitCode, StartError> {
         plan_drives(&config)?;
         format_drives(&environment, args)?;
     }
+    note_sources(&args.node, &config, SettingsConsent::default())?;
     match member {
         Some(member) => format_member_metadata(&config, NewMember { features, ..member }, &args.node.add_scram)?,
         None => {
             let mut options = environment.controlplane_options(&process)?;
             options.initial.features = features;
             daemon::format_control_plane(&options)?;
-            ignored_id::note(&config, &environment.ids.cluster_id, false)?;
         }
     }
     mark_as_formatted(&environment.data)?;
@@ -192,12 +192,9 @@ pub fn format_member_metadata(config: &NodeConfig, member: NewMember, add_scram:
     let mut options = environment.controlplane_options(&ProcessArgs { node, ..ProcessArgs::default() })?;
     options.initial.features = member.features;
     plan_drives(config)?;
-    let cluster = config.broker.cluster();
-    if cluster.has_peers {
+    if config.broker.cluster().has_peers {
         mark_as_member(&environment.data)?;
     }
-    let joins = cluster.has_peers && member.voters.is_empty() && cluster.voter(NodeId(config.node.id)).is_none();
-    ignored_id::note(config, &environment.ids.cluster_id, joins)?;
     Ok(daemon::format_cluster_member(&options, &member.voters)?)
 }
 

@@ -1,5 +1,6 @@
 //! Finds out why `pollux start` would fail with a configuration, apart from the hardware that `host/` looks at.
 
+use crate::cli::{NodeArgs, SettingsConsent};
 use crate::cluster::marks::is_member;
 use crate::cluster::membership::{FirstStart, first_start};
 use crate::directories::{controlplane_path, run_path};
@@ -8,6 +9,7 @@ use crate::drives::list::Drive;
 use crate::processes::planned_options;
 use crate::security::audit_log::audit_directory;
 use crate::security::checks::security_obstacles;
+use crate::settings_change::{ensure_no_node_is_left_behind, ensure_settings_are_meant};
 use crate::start_error::StartError;
 use crate::tier_store::store_obstacle;
 use base::DeviceName;
@@ -37,9 +39,13 @@ pub struct StartRehearsal {
 }
 
 /// Changes nothing.
-pub fn rehearse_start(config: &NodeConfig) -> StartRehearsal {
+pub fn rehearse_start(args: &NodeArgs, config: &NodeConfig) -> StartRehearsal {
     let mut awaited_format = None;
-    StartRehearsal { obstacles: start_obstacles(config, &mut awaited_format), awaited_format }
+    let mut obstacles = start_obstacles(config, &mut awaited_format);
+    let change = ensure_no_node_is_left_behind(args, config)
+        .and_then(|()| ensure_settings_are_meant(args, config, SettingsConsent::default()));
+    obstacles.extend(change.err().map(|error| error.to_string()));
+    StartRehearsal { obstacles, awaited_format }
 }
 
 fn start_obstacles(config: &NodeConfig, awaited_format: &mut Option<String>) -> Vec<String> {

@@ -14,6 +14,11 @@ pub fn store_obstacle(config: &NodeConfig) -> Option<String> {
     TierStore::open(config.tier.as_ref()?, StoreAccess::ReadOnly).err().map(|error| error.to_string())
 }
 
+/// Whether the node in this data directory has ever run with tiered storage.
+pub fn has_used_store(data: &Path) -> bool {
+    data.join(LAST_STORE).exists()
+}
+
 /// A lone node creates a store that is a directory, on its first use. In all other cases, a missing directory means that
 /// its file system is not mounted. A new one would take segments that no other broker can read.
 pub fn prepare_store(store: &StoreSettings, data: &Path, has_peers: bool) -> Result<(), FileError> {

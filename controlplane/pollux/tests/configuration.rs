@@ -8,7 +8,6 @@ use harness::topics::prepare_topic;
 use perf::client::{Connection, produce_request};
 use perf::committed::CommittedReader;
 use std::fs;
-use std::io::Write;
 use std::net::{Ipv4Addr, Ipv6Addr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -30,6 +29,8 @@ const BROKER: i8 = 4;
 /// Keeps a node small, and away from the default port for metrics. It changes nothing that these tests look at.
 const SMALL: [&str; 6] = ["--set", "size=256MiB", "--set", "lane_ring=8MiB", "--set", "metrics=off"];
 
+const ACCEPT: &str = "--accept-new-settings";
+
 /// The executable, with `folder` as its working directory and `home` in it as its home. It has no other variables.
 fn pollux(folder: &Path, words: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
@@ -47,13 +48,17 @@ fn folder_with(name: &str, text: &str) -> TempDir {
 
 /// Starts a node whose configuration names `port`, and waits until it is ready.
 fn start(command: &mut Command, port: u16) -> Running {
-    start_until(command, port, "ready bootstrap")
+    let node = Running::spawn(command, port, 0);
+    node.wait_for("the node to be ready", || node.log().find("ready bootstrap"));
+    node
 }
 
-fn start_until(command: &mut Command, port: u16, logged: &str) -> Running {
-    let node = Running::spawn(command, port, 0);
-    node.wait_for(logged, || node.log().find(logged));
-    node
+/// The log of a command that has to refuse its configuration.
+#[track_caller]
+fn refusal(command: &mut Command) -> String {
+    let mut refused = Running::spawn(command, 0, 0);
+    assert_eq!(refused.wait_for_failure(), 78);
+    refused.log()
 }
 
 impl Running {
@@ -225,7 +230,7 @@ fn variables_alone_give_a_working_node() {
 }
 
 #[test]
-fn a_new_node_reads_as_kafka_and_an_old_one_keeps_its_reading() {
+fn a_new_node_reads_as_kafka_and_an_old_one_after_consent() {
     let (port, controller) = ports();
     let folder = TempDir::new().expect("a folder");
     // A superblock has no room for all of it, and ends within a character.
@@ -245,103 +250,133 @@ fn a_new_node_reads_as_kafka_and_an_old_one_keeps_its_reading() {
     assert_eq!(takes(Ipv6Addr::LOCALHOST.into()), [has_ipv6; 2]);
     assert!(node.log_after_stop().matches("(IPv4 and IPv6)").count() == 2 || !has_ipv6);
 
-    fs::remove_file(folder.path().join("pollux-data/controlplane/kafka-reading")).expect("the format has written it");
-    let node = start(&mut command, port);
+    // Release 0.1.0 has written neither file.
+    for file in ["controlplane/kafka-reading", "last-start"] {
+        fs::remove_file(folder.path().join("pollux-data").join(file)).expect("the start has written it");
+    }
+    let told = refusal(command.env("KAFKA_BROKER_RACK", r"a\\b"));
+    for change in
+        ["KAFKA_CFG_NUM_PARTITIONS takes effect", "backslash in KAFKA_BROKER_RACK", "PLAINTEXT also takes IPv6"]
+    {
+        assert!(told.contains(change) && told.contains(ACCEPT), "{told}");
+    }
+    let told = refusal(command.env("KAFKA_CFG_LOG_DIR", "elsewhere"));
+    assert!(told.contains("add --data ./pollux-data"), "{told}");
+    let mut node = start(command.env_remove("KAFKA_CFG_LOG_DIR").arg(ACCEPT), port);
     assert_eq!(node.cluster_id(), cluster);
-    assert_eq!(node.setting(1, "num.partitions"), "1");
-    assert_eq!(takes(Ipv6Addr::LOCALHOST.into()), [false; 2]);
-    assert_eq!(node.log_after_stop().matches("KAFKA_CFG_NUM_PARTITIONS: this variable is ignored").count(), 1);
+    assert_eq!(node.setting(1, "broker.rack"), r"a\b");
+    node.stop();
+    assert!(folder.path().join("pollux-data/controlplane/kafka-reading").exists());
 }
 
 #[test]
-fn new_nodes_join_a_cluster_that_has_stored_another_spelling_of_its_id() {
-    const WRITTEN: &str = "abcdefghijklmnopqrstuv";
-    const OTHER: &str = "AAECAwQFBgcICQoLDA0ODw";
-    const STORED: &str = "abcdefghijklmnopqrstug";
+fn no_empty_node_starts_where_a_variable_that_was_ignored_names_another_directory() {
+    let folder = TempDir::new().expect("a folder");
+    assert!(pollux(folder.path(), &["format", "--data", "old"]).output().expect("it runs").status.success());
+    fs::remove_file(folder.path().join("old/controlplane/kafka-reading")).expect("the format has written it");
+    for words in [&["start", ACCEPT][..], &["start", "--wait-for-format"], &["start", "--nodes=2"], &["format"]] {
+        let mut command = pollux(folder.path(), words);
+        let told = refusal(command.arg("--env").env("KAFKA_LOG_DIR", "old").env("KAFKA_CFG_LOG_DIRS", "new"));
+        assert!(told.contains("Add --data old"), "{told}");
+    }
+    assert!(!folder.path().join("new").exists());
+}
+
+#[test]
+fn a_start_that_forgets_its_settings_is_refused_until_the_change_is_accepted() {
+    const RETENTION: &str = "--set=log.retention.ms=-1";
+    let port = ports().0;
+    let listen = format!("--listen={port}");
+    let folder = folder_with("server.properties", "log.dirs=data\nnum.partitions=3\n");
+    let node = |word: &str, options: &[&str]| {
+        let mut command = pollux(folder.path(), &[word, "--data=data", &listen]);
+        command.args(options).env("KAFKA_LOG_CLEANUP_POLICY", "compact");
+        command
+    };
+    let all = ["--config=server.properties", "--env", RETENTION];
+    assert!(node("format", &all[..1]).output().expect("it runs").status.success());
+    assert!(refusal(&mut node("start", &[])).contains("server.properties (--config)"));
+    start(&mut node("start", &all), port).stop();
+
+    let names = ["server.properties (--config)", "KAFKA_LOG_CLEANUP_POLICY (--env)", "--set log.retention.ms"];
+    for (forgotten, name) in all.into_iter().zip(names) {
+        let options = Vec::from_iter(all.into_iter().filter(|option| *option != forgotten));
+        for word in ["start", "dataplane", "controlplane"] {
+            let told = refusal(&mut node(word, &options));
+            assert!(
+                told.contains(ACCEPT) && names.map(|one| told.contains(one)) == names.map(|one| one == name),
+                "{told}"
+            );
+        }
+    }
+    assert!(refusal(node("start", &all).env_remove("KAFKA_LOG_CLEANUP_POLICY")).contains(names[1]));
+    let doctor = pollux(folder.path(), &["doctor", all[0], RETENTION]).output().expect("it runs");
+    assert!(!doctor.status.success() && String::from_utf8_lossy(&doctor.stdout).contains(names[1]), "{doctor:?}");
+    let found = folder.path().join("data/pollux.toml");
+    fs::write(&found, "").expect("written");
+    assert!(refusal(&mut node("start", &all[1..])).contains(names[0]), "a file that nobody names replaces none");
+    fs::remove_file(found).expect("removed");
+
+    // Another file and another retention are no mistake.
+    fs::write(folder.path().join("other.properties"), "log.retention.hours=1000\n").expect("written");
+    start(&mut node("start", &["--config=other.properties", "--env"]), port).stop();
+    start(&mut node("start", &[ACCEPT]), port).stop();
+    start(&mut node("start", &[]), port).stop();
+}
+
+#[test]
+fn a_start_that_forgets_its_security_is_refused_also_in_the_directory_of_an_older_release() {
+    let folder = TempDir::new().expect("a folder");
+    let secured = [
+        "format",
+        "--set=authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "--set=listeners=SSL://127.0.0.1:0",
+    ];
+    assert!(pollux(folder.path(), &secured).output().expect("it runs").status.success());
+    let mut command = pollux(folder.path(), &["start", "--listen=0"]);
+    assert!(refusal(&mut command).contains("--set authorizer.class.name; --set listeners"));
+
+    let data = folder.path().join("pollux-data");
+    fs::write(data.join("last-start"), "{").expect("written");
+    assert!(refusal(&mut command).contains("is damaged"));
+    fs::remove_file(data.join("last-start")).expect("removed");
+    fs::create_dir(data.join("audit")).expect("created");
+    fs::write(data.join("tier-store"), "s3://a").expect("written");
+    assert!(refusal(&mut command).contains("as its audit log shows; tiered storage"));
+}
+
+#[test]
+fn a_new_node_joins_with_the_cluster_id_as_it_is_written() {
+    const CLUSTER: &str = "abcdefghijklmnopqrstuv";
     let (port, controller) = ports();
     let folder = TempDir::new().expect("a folder");
-    let said = |command: &mut Command| {
-        let output = command.output().expect("it runs");
-        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
-    };
-    assert!(said(&mut pollux(folder.path(), &["format", "--cluster-id", STORED])).contains(STORED));
     let listeners = format!("--set=listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{controller}");
     let mut founder = pollux(folder.path(), &["start", "--env", &listeners]);
-    let is_refused = |command: &mut Command| said(command).contains("correct or remove");
-    assert!(is_refused(founder.env("KAFKA_CLUSTER_ID", OTHER)));
-    let mut first = start(founder.env("CLUSTER_ID", OTHER).args(["--cluster-id", WRITTEN]), port);
-    assert_eq!(first.cluster_id(), STORED);
+    let mut first = start(founder.env("CLUSTER_ID", "overridden").args(["--cluster-id", CLUSTER]), port);
+    assert_eq!(first.cluster_id(), CLUSTER);
 
     let port = ports().0;
     let broker = |word: &str, id: &str| {
         let mut command = pollux(folder.path(), &[word, "--env", "--listen", &port.to_string()]);
         command
-            .env("CLUSTER_ID", WRITTEN)
+            .env("CLUSTER_ID", CLUSTER)
             .env("KAFKA_NODE_ID", id)
             .env("KAFKA_LOG_DIRS", format!("node-{id}"))
             .env("KAFKA_PROCESS_ROLES", "broker")
             .env("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS", format!("127.0.0.1:{controller}"));
-        if word == "start" {
-            command.arg(format!("--data=node-{id}"));
-        }
         command
     };
-    assert!(
-        said(broker("start", "2").env("CLUSTER_ID", format!("{OTHER}==")))
-            .contains("the controllers have another cluster id")
-    );
-    assert_eq!(start(&mut broker("start", "2"), port).cluster_id(), STORED);
-    assert!(said(&mut broker("format", "3")).contains(&format!("formatted node-3 for cluster {STORED}")));
-    let refusal = said(broker("format", "4").env_remove("KAFKA_LOG_DIRS"));
-    assert!(refusal.contains("holds the data of node 1") && !refusal.contains("delete"), "{refusal}");
-
-    // An older release ignored this variable.
-    let adopter = start(broker("start", "5").env("CLUSTER_ID", "shop"), port);
-    assert_eq!(adopter.cluster_id(), STORED);
-    assert!(adopter.log_after_stop().contains("the node keeps that id"));
-    start(broker("start", "3").env("CLUSTER_ID", "shop"), port).stop();
-    assert!(said(broker("format", "6").env("CLUSTER_ID", "shop").args(["-t", STORED])).contains(STORED));
-    assert!(!is_refused(
-        pollux(folder.path(), &["doctor", "--env", "--set=directory=node-6"]).env("CLUSTER_ID", "shop")
-    ));
-    for id in ["2", "3", "5", "6"] {
-        assert!(is_refused(broker("start", id).env("CLUSTER_ID", "bank")), "{id}");
+    assert!(refusal(&mut broker("start", "2")).contains("./pollux-data holds a node"));
+    assert_eq!(start(broker("start", "2").arg("--data=node-2"), port).cluster_id(), CLUSTER);
+    let formatted = broker("format", "3").output().expect("it runs").stdout;
+    assert!(String::from_utf8_lossy(&formatted).contains(&format!("formatted node-3 for cluster {CLUSTER}")));
+    let told = refusal(broker("format", "4").env_remove("KAFKA_LOG_DIRS"));
+    assert!(told.contains("holds the data of node 1") && !told.contains("delete"), "{told}");
+    for other in ["abcdefghijklmnopqrstug", "shop"] {
+        let told = refusal(broker("start", "3").env("CLUSTER_ID", other));
+        assert!(told.contains(&format!("the cluster {CLUSTER}: set CLUSTER_ID to that id")), "{told}");
     }
     first.stop();
-    fs::remove_file(folder.path().join("pollux-data/controlplane/kafka-reading")).expect("the format has written it");
-    assert!(said(pollux(folder.path(), &["doctor", "--env"]).env("CLUSTER_ID", "shop")).contains("keeps that id"));
-}
-
-#[test]
-fn a_node_that_waits_for_its_cluster_id_answers_probes_and_signals() {
-    let (metrics, controller) = ports();
-    let folder = TempDir::new().expect("a folder");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
-    command
-        .current_dir(&folder)
-        .args(["start", "--env", "--listen", &ports().0.to_string(), &format!("--set=metrics={metrics}")])
-        .env("CLUSTER_ID", "shop")
-        .env("KAFKA_PROCESS_ROLES", "broker")
-        .env("KAFKA_CONTROLLER_QUORUM_BOOTSTRAP_SERVERS", format!("127.0.0.1:{controller}"));
-    let mut node = start_until(&mut command, metrics, "waits until a controller confirms");
-    let mut probe = TcpStream::connect(node.address()).expect("it accepts");
-    probe.write_all(b"GET /ready HTTP/1.1\r\n\r\n").expect("sent");
-    assert!(std::io::read_to_string(probe).expect("answered").contains("503"));
-    node.stop();
-    assert!(!folder.path().join("pollux-data/controlplane").exists());
-}
-
-#[test]
-fn the_tier_tools_read_variables_as_the_stored_node_does() {
-    for (reading, has_escapes) in [("reading=kafka", true), ("reading=legacy", false)] {
-        let folder = TempDir::new().expect("a folder");
-        assert!(pollux(folder.path(), &["format", "--set", reading]).output().expect("it runs").status.success());
-        // Without a store, the command ends before it connects.
-        let mut check = pollux(folder.path(), &["tier", "check", "--env"]);
-        let output = check.env("KAFKA_SSL_KEY_PASSWORD", r"a\u").output().expect("it runs");
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(said.contains(r"KAFKA_SSL_KEY_PASSWORD: \u needs"), has_escapes, "{said}");
-    }
 }
 
 #[test]
@@ -359,7 +394,10 @@ fn a_node_stays_in_its_directory_when_log_dirs_changes() {
     let text = |log_dirs: &str| format!("listeners=PLAINTEXT://127.0.0.1:{port}\nlog.dirs={log_dirs}\n");
     let folder = folder_with("server.properties", &text("new"));
     assert!(pollux(folder.path(), &["format"]).output().expect("it runs").status.success());
-    let node = start(&mut pollux(folder.path(), &["start", "--config", "server.properties"]), port);
+    let mut command = pollux(folder.path(), &["start", "--config", "server.properties"]);
+    assert!(refusal(&mut command).contains("./pollux-data holds a node"));
+    fs::write(folder.path().join("server.properties"), text("./pollux-data")).expect("written");
+    let mut node = start(&mut command, port);
     assert_eq!(node.setting(1, "log.dirs"), "./pollux-data");
     prepare_topic(node.address(), TOPIC, 1, &[]).expect("the topic is there");
     produce(&mut node.client(), &produce_request(TOPIC, 0, one_record(b"kept").into(), -1, PATIENCE));
@@ -373,8 +411,21 @@ fn a_node_stays_in_its_directory_when_log_dirs_changes() {
     let mut client = until("the new data plane", || Connection::open(node.address(), PATIENCE).ok());
     assert_eq!(read(&mut client, TOPIC, 0, 0), Ok(vec![(0, b"kept".to_vec())]));
     assert_eq!(node.setting(1, "log.dirs"), "./pollux-data");
-    assert_eq!(node.log_after_stop().matches("keeps using ./pollux-data").count(), 1);
+    node.stop();
     assert!(!folder.path().join("new").exists());
+}
+
+#[test]
+fn a_restarted_process_does_not_go_on_without_the_file_that_the_start_has_found() {
+    let port = ports().0;
+    let folder = TempDir::new().expect("a folder");
+    let file = folder.path().join("pollux.toml");
+    fs::write(&file, format!("[network]\nlisten = {port}\n")).expect("written");
+    let mut node = start(&mut pollux(folder.path(), &["start", "--data=."]), port);
+    fs::remove_file(file).expect("removed");
+    node.kill_part("controlplane");
+    assert_eq!(node.wait_for_failure(), 78);
+    assert!(node.log().contains("reading the configuration"));
 }
 
 #[test]

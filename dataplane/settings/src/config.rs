@@ -6,10 +6,9 @@ use crate::input::command_line::read_override;
 use crate::input::container::container_defaults;
 use crate::input::environment::{file_named_by, listeners_for, read_secret_files, read_variables, warn_of_unused};
 use crate::input::file::read_file;
-use crate::input::findings::{ConfigError, Finding, Findings, Place};
+use crate::input::findings::{ConfigError, Findings, Place};
 use crate::input::item::{Item, kafka_item, overlay, written_texts};
 use crate::input::placeholders::{check_providers_exist, resolved};
-use crate::input::reading::ConfigReading;
 use crate::input::written::Written;
 use crate::node::binding::choose_families;
 use crate::node::budgets::{NetworkOptions, UnsetBudgets};
@@ -27,7 +26,6 @@ use crate::node::listeners::{ListenerPorts, listeners};
 use crate::node::moved_listener::keep_secured_listener;
 use crate::node::options::{DataOptions, NodeOptions, OwnSettings};
 use crate::node::ports::{PortSettings, read_ports};
-use crate::node::reading_choice::DirectoryByReading;
 use crate::node::security_rules::{check_authorizer, check_listeners};
 use crate::security::java_options::JavaOptions;
 use crate::security::protocol::SecurityProtocol;
@@ -36,7 +34,7 @@ use crate::tier::rules::store_of_node;
 use crate::tier::store::StoreSettings;
 use crate::tier::texts::TierTexts;
 use base::NodeId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 /// The configuration of a node without a file.
@@ -71,18 +69,17 @@ struct Combined {
     items: Vec<Item>,
     providers: ConfigProviders,
     secret_files: Vec<PathBuf>,
-    reading: ConfigReading,
     /// A source gives the address for clients in `listen`, and not in `listeners`.
     has_listen: bool,
 }
 
 impl ConfigSources<'_> {
-    fn file_and_variables(&self, reading: ConfigReading, findings: &mut Findings) -> Vec<Item> {
+    fn file_and_variables(&self, findings: &mut Findings) -> Vec<Item> {
         let mut items = Vec::new();
         let file = self.file.unwrap_or(ConfigFile { name: "laptop.toml", text: LAPTOP });
         overlay(&mut items, read_file(file.name, file.text, findings), findings);
         if self.uses_variables {
-            let mut variables = read_variables(&self.variables, reading, findings);
+            let mut variables = read_variables(&self.variables, findings);
             let from_file = if self.file.is_some() { items.as_slice() } else { &[] };
             if from_file.iter().chain(&variables).all(|item| item.key.identity() != "listeners") {
                 variables.extend(kafka_item(&variables, "advertised.listeners").and_then(listeners_for));
@@ -96,26 +93,7 @@ impl ConfigSources<'_> {
     }
 
     fn combined(&self, findings: &mut Findings) -> Combined {
-        let reading = findings.keep(self.reading()).unwrap_or(ConfigReading::Kafka);
-        self.combined_with(reading, findings)
-    }
-
-    /// The reading depends on the data directory, and that may depend on the reading. So this tries both.
-    fn reading(&self) -> Result<ConfigReading, Finding> {
-        let items = |reading| self.combined_with(reading, &mut Findings::default()).items;
-        let directory = |items: &[Item]| {
-            let unreported = &mut Findings::default();
-            let kafka = kafka_texts(items, unreported);
-            data_directory(items, &kafka, OwnSettings::new(items).id(&kafka).ok(), &self.host, unreported)
-        };
-        let as_kafka = items(ConfigReading::Kafka);
-        let kafka = directory(&as_kafka);
-        let legacy = if self.uses_variables { directory(&items(ConfigReading::Legacy)) } else { kafka.clone() };
-        DirectoryByReading { kafka, legacy }.choose(ConfigReading::set_in(&as_kafka)?, &self.host)
-    }
-
-    fn combined_with(&self, reading: ConfigReading, findings: &mut Findings) -> Combined {
-        let mut items = self.file_and_variables(reading, findings);
+        let mut items = self.file_and_variables(findings);
         let earlier_listeners = kafka_item(&items, "listeners").cloned();
         let overrides = self.overrides.iter().filter_map(|text| findings.keep(read_override(text))).collect();
         overlay(&mut items, overrides, findings);
@@ -135,7 +113,7 @@ impl ConfigSources<'_> {
             keep_secured_listener(&mut items, &replaced);
         }
         check_providers_exist(&items, &providers, findings);
-        Combined { items, providers, secret_files, reading, has_listen }
+        Combined { items, providers, secret_files, has_listen }
     }
 
     /// Whether the user has set this setting of Pollux. The built-in file does not count.
@@ -165,6 +143,8 @@ pub struct NodeConfig {
     pub tier: Option<StoreSettings>,
     /// The files from which the configuration has taken passwords.
     pub secret_files: Vec<PathBuf>,
+    /// The names of the variables that give a setting.
+    pub variables: BTreeSet<String>,
     /// What the user should know about this configuration. Each is one line for the log.
     pub warnings: Vec<String>,
 }
@@ -194,17 +174,14 @@ impl NodeConfig {
     /// Reads and checks a configuration. The error lists everything that is wrong with it.
     pub fn from_sources(sources: &ConfigSources<'_>) -> Result<NodeConfig, ConfigError> {
         let mut findings = Findings::default();
-        let Combined { items, providers, secret_files, reading, has_listen } = sources.combined(&mut findings);
-        let cluster_id = sources
-            .uses_variables
-            .then(|| GivenClusterId::of_variables(&sources.variables, reading, &mut findings))
-            .flatten();
-        let mut config = NodeConfig::from_items(&items, cluster_id, reading, &providers, &sources.host, &mut findings);
+        let Combined { items, providers, secret_files, has_listen } = sources.combined(&mut findings);
+        let cluster_id =
+            sources.uses_variables.then(|| GivenClusterId::of_variables(&sources.variables, &mut findings)).flatten();
+        let mut config = NodeConfig::from_items(&items, cluster_id, &providers, &sources.host, &mut findings);
         if let Some(config) = &mut config {
-            choose_families(&mut config.listeners, &items, reading, has_listen, &mut findings);
-            let reads_bitnamis = sources.uses_variables && reading == ConfigReading::Kafka;
+            choose_families(&mut config.listeners, has_listen);
             for Listener { name, .. } in &config.listeners {
-                if reads_bitnamis && config.broker.security_protocol(name) == SecurityProtocol::Ssl {
+                if sources.uses_variables && config.broker.security_protocol(name) == SecurityProtocol::Ssl {
                     findings.keep(ensure_client_auth_is_chosen(name, &items, &sources.variables));
                 }
             }
@@ -212,6 +189,7 @@ impl NodeConfig {
         let warnings = findings.finish()?;
         let mut config = NodeConfig { warnings, ..config.expect("each step that gives up has noted an error") };
         config.secret_files = secret_files;
+        config.variables = items.iter().filter_map(|item| item.place.variable()).map(str::to_owned).collect();
         let java = JavaOptions::new(&sources.variables, config.node.jaas_file.clone());
         config.broker =
             config.broker.for_node(providers, java, &config.node, config.data.refill, UnsetReplicas::of(&items));
@@ -227,14 +205,13 @@ impl NodeConfig {
     fn from_items(
         items: &[Item],
         cluster_id: Option<GivenClusterId>,
-        reading: ConfigReading,
         providers: &ConfigProviders,
         host: &HostPaths<'_>,
         findings: &mut Findings,
     ) -> Option<NodeConfig> {
         let own = OwnSettings::new(items);
         let mut kafka = kafka_texts(items, findings);
-        let node = own.node(&kafka, cluster_id, reading, host, findings);
+        let node = own.node(&kafka, cluster_id, host, findings);
         let directory = data_directory(items, &kafka, own.id(&kafka).ok(), host, findings);
         let devices = own.devices(host, findings);
         let drives = directory.as_deref().zip(devices.as_deref()).and_then(|(directory, devices)| {
@@ -255,8 +232,7 @@ impl NodeConfig {
         add_defaults(&mut kafka, node.as_ref().map_or(0, |node| node.id), listen.as_deref().unwrap_or(":0"));
         let broker = broker_settings(items, kafka, findings)?;
         let mut broker = fitted_to_cluster(items, &broker, lone_directory.as_deref(), findings)?;
-        let tier =
-            store_of_node(items, &mut broker, providers, host, findings).map(|store| store.with_reading(reading));
+        let tier = store_of_node(items, &mut broker, providers, host, findings);
         check_authorizer(items, &broker, findings);
         warn_of_group_settings(items, &broker, findings);
         let cluster = broker.cluster();
@@ -288,6 +264,7 @@ impl NodeConfig {
             broker,
             tier,
             secret_files: Vec::new(),
+            variables: BTreeSet::new(),
             warnings: Vec::new(),
         })
     }
@@ -297,11 +274,11 @@ impl ConfigSources<'_> {
     /// Reads the store alone, for a tool. Tiered storage need not be switched on.
     pub fn store(&self) -> Result<StoreSettings, ConfigError> {
         let mut findings = Findings::default();
-        let Combined { items, providers, reading, .. } = self.combined(&mut findings);
+        let Combined { items, providers, .. } = self.combined(&mut findings);
         let texts = TierTexts::new(&items, &providers, &mut findings);
         let store = StoreSettings::read(texts, &self.host, &mut findings);
         findings.finish()?;
-        Ok(store.expect("each step that gives up has noted an error").with_reading(reading))
+        Ok(store.expect("each step that gives up has noted an error"))
     }
 }
 
@@ -358,7 +335,7 @@ fn listener_place<'a>(items: &'a [Item], reason: &str) -> &'a Place {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::options::Cores;
+    use crate::node::options::{AuditLog, Cores};
     use crate::pollux_settings::POLLUX_SETTINGS;
     use crate::value::Value;
     use base::Durability;
@@ -468,6 +445,37 @@ mod tests {
         assert_eq!(config.broker.list("log.cleanup.policy"), ["compact", "delete"]);
         assert!(!config.broker.typed().auto_create_topics_enable);
         assert_eq!(read("[node]\ncores = 2\n", &[]).unwrap().node.cores, Cores::Count(2));
+    }
+
+    #[test]
+    fn a_word_for_yes_or_no_is_no_folder_for_the_audit_log() {
+        let audit_log = |value: &str| NodeConfig::read("f.properties", &format!("audit_log={value}"), &[]);
+        for word in ["no", "None", "disabled", "false", "off"] {
+            assert_eq!(audit_log(word).unwrap().node.audit_log, AuditLog::Off, "{word}");
+        }
+        for word in ["yes", "ON", "true", "enabled", "stdout", "0", "1"] {
+            assert!(audit_log(word).unwrap_err().reason.contains("a path, auto, stderr or off"), "{word}");
+        }
+        assert_eq!(audit_log("./no").unwrap().node.audit_log, AuditLog::Directory("./no".into()));
+    }
+
+    #[test]
+    fn metrics_takes_a_host_name_and_prefers_ipv4() {
+        let addresses = |host: &str| match host {
+            "not-localhost" => Ok(vec!["2001:db8::1".parse().unwrap(), "192.0.2.1".parse().unwrap()]),
+            _ => Err(std::io::Error::other("it has no address")),
+        };
+        let metrics = |value: &str| {
+            let overrides = &[format!("metrics={value}")];
+            let host = HostPaths { addresses, ..HostPaths::default() };
+            let config = NodeConfig::from_sources(&ConfigSources { overrides, host, ..ConfigSources::default() });
+            config.map(|config| config.node.metrics.unwrap().to_string()).map_err(|error| error.reason)
+        };
+        assert_eq!(metrics("not-localhost:7").unwrap(), "192.0.2.1:7");
+        assert_eq!(metrics("localhost:7").unwrap(), "127.0.0.1:7");
+        assert_eq!(metrics("[::]:7").unwrap(), "[::]:7");
+        assert!(metrics("absent:7").unwrap_err().contains("it has no address"));
+        assert!(metrics("absent").unwrap_err().contains("HOST:PORT"));
     }
 
     #[test]

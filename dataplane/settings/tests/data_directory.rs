@@ -1,6 +1,6 @@
 //! Which data directory a configuration means.
 
-use settings::{ConfigError, ConfigReading, ConfigSources, HostPaths, NodeConfig, PathContents, StoredNode};
+use settings::{ConfigError, ConfigSources, HostPaths, NodeConfig, PathContents, StoredNode};
 use std::path::{Path, PathBuf};
 
 /// The name of a path says what it holds.
@@ -51,25 +51,32 @@ fn log_dirs_names_the_directory_unless_another_setting_does() {
     assert_uses(host, &["log.dirs=./b/", "directory=b"], "b", None);
 }
 
+#[track_caller]
+fn assert_refuses(host: HostPaths<'_>, set: &[&str], words: &str) {
+    let reason = read(host, set).unwrap_err().reason;
+    assert!(reason.contains(words), "{reason}");
+}
+
 #[test]
-fn a_node_keeps_its_data_in_the_default_directory() {
+fn no_empty_node_starts_in_place_of_that_in_the_default_directory() {
     let host = HostPaths { contents: with_data_in_the_default, ..new_host() };
-    assert_uses(host, &["log.dirs=/a"], "./pollux-data", Some("keeps using ./pollux-data"));
-    assert_uses(host, &["log.dirs=/kafka"], "./pollux-data", Some("keeps using ./pollux-data"));
+    for set in ["log.dirs=/a", "log.dir=/kafka", "metadata.log.dir=/m"] {
+        assert_refuses(host, &[set], "add --data ./pollux-data");
+    }
+    assert_uses(host, &["log.dirs=/a", "directory=./pollux-data"], "./pollux-data", Some("log.dirs is not used"));
     assert_uses(host, &["log.dirs=/pollux"], "/pollux", None);
-    assert_uses(host, &["directory=/a"], "/a", None);
+    assert_uses(host, &["metadata.log.dir=/pollux"], "/pollux", None);
+    assert_uses(host, &["log.dirs=/a", "directory=/a"], "/a", None);
 }
 
 #[test]
 fn only_a_format_leaves_the_default_directory_of_another_node() {
-    let first = |path: &Path| {
-        path.ends_with("pollux-data").then_some(StoredNode { id: Some(1), reading: ConfigReading::Legacy })
-    };
+    let first = |path: &Path| path.ends_with("pollux-data").then_some(StoredNode { id: Some(1) });
     let host = HostPaths { contents: with_data_in_the_default, stored_node: first, ..new_host() };
-    assert_uses(host, &["log.dirs=/a", "node.id=2"], "./pollux-data", Some("keeps using ./pollux-data"));
+    assert_refuses(host, &["log.dirs=/a", "node.id=2"], "./pollux-data holds a node");
     let host = HostPaths { formats: true, ..host };
-    assert_uses(host, &["log.dirs=/a", "node.id=2"], "/a", Some("holds a node with another id"));
-    assert_uses(host, &["log.dirs=/a", "node.id=1"], "./pollux-data", Some("keeps using ./pollux-data"));
+    assert_uses(host, &["log.dirs=/a", "node.id=2"], "/a", None);
+    assert_refuses(host, &["log.dirs=/a", "node.id=1"], "./pollux-data holds a node");
 }
 
 #[test]
@@ -96,11 +103,14 @@ fn the_logs_of_kafka_are_refused() {
 }
 
 #[test]
-fn a_tilde_is_the_home_directory_unless_a_node_has_its_data_there() {
+fn a_tilde_is_the_home_directory_and_never_hides_a_folder_of_that_name() {
     let host = new_host();
     assert_uses(host, &["directory=~/data"], "/home/u/data", None);
     assert_uses(host, &["log.dirs=~/data"], "/home/u/data", None);
-    assert_uses(host, &["directory=~/old"], "~/old", Some("because that exists"));
+    for set in ["directory=~/old", "log.dirs=~/old", "device=~/old"] {
+        assert_refuses(host, &[set], "write ./~/old");
+    }
+    assert_uses(host, &["directory=./~/old"], "./~/old", None);
     assert_eq!(read(host, &["device=~/file"]).unwrap().data.devices[0].to_string(), "/home/u/file");
     let homeless = HostPaths { home: None, ..host };
     assert!(read(homeless, &["directory=~/data"]).unwrap_err().reason.contains("needs the variable HOME"));

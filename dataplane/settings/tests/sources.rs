@@ -150,20 +150,19 @@ fn only_variables_that_are_meant_as_settings_give_warnings() {
 }
 
 #[test]
-fn a_cluster_id_is_any_text_and_allows_what_older_releases_stored() {
-    const RANDOM: &str = "AAECAwQFBgcICQoLDA0ODw";
+fn a_cluster_id_is_any_text_and_counts_as_it_is_written() {
     let read = |variable: &str| NodeConfig::from_sources(&environment(&[variable])).map(|it| it.node.cluster_id);
-    for (written, allowed, refused) in [
-        ("abcdefghijklmnopqrstuv", "abcdefghijklmnopqrstug", RANDOM),
-        ("q1Sh-9_ISia_zwGINzRvyQ==", "q1Sh-9_ISia_zwGINzRvyQ", RANDOM),
-        ("shop-events", RANDOM, "shop"),
+    for (written, refused) in [
+        ("abcdefghijklmnopqrstuv", "abcdefghijklmnopqrstug"),
+        ("q1Sh-9_ISia_zwGINzRvyQ==", "q1Sh-9_ISia_zwGINzRvyQ"),
+        ("shop-events", "AAECAwQFBgcICQoLDA0ODw"),
     ] {
         let id = read(&format!("CLUSTER_ID={written}")).unwrap().unwrap();
         assert_eq!(id.text(), written);
-        assert!(id.allows(written) && id.allows(allowed) && !id.allows(refused), "{written}");
+        assert!(id.allows(written) && !id.allows(refused), "{written}");
     }
-    assert!(!"shop-events".parse::<settings::GivenClusterId>().unwrap().allows(RANDOM));
-    assert_eq!(read("KAFKA_KRAFT_CLUSTER_ID='a b'").unwrap().unwrap().spellings(), ["a b", "'a b'"]);
+    let quoted = read("KAFKA_KRAFT_CLUSTER_ID='a b'").unwrap().unwrap();
+    assert!(quoted.text() == "a b" && quoted.allows("'a b'"), "a cluster of Kafka's image has the quotes in its id");
     assert_eq!(read("CLUSTER_ID="), Ok(None));
     for wrong in ["a\nb", &"a".repeat(1001)] {
         assert!(read(&format!("CLUSTER_ID={wrong}")).unwrap_err().reason.contains("1 to 1000 bytes"));

@@ -3,7 +3,7 @@
 use crate::error::ClientError;
 use base::Monotonic;
 use sasl::{ClientLogin, SaslClient};
-use settings::{BrokerSettings, SecurityProperties};
+use settings::SecurityProperties;
 use std::io;
 use std::sync::{Arc, LazyLock};
 use std::time::Instant;
@@ -25,13 +25,6 @@ impl ClientSecurity {
             tls: tls_config(properties)?,
             sasl: sasl.transpose().map_err(|error| ClientError::usage(error.to_string()))?,
         })
-    }
-
-    /// How a node with these settings connects to controllers.
-    pub fn towards_controllers(node: &BrokerSettings) -> Result<ClientSecurity, ClientError> {
-        let properties = node.security_properties(&node.cluster().controller_listener_name);
-        let sasl = sasl::controller_client(node).map_err(|error| ClientError::usage(error.to_string()))?;
-        Ok(ClientSecurity { tls: tls_config(&properties)?, sasl })
     }
 
     /// Reads a client's properties from pairs, such as `("security.protocol", "SSL")`.

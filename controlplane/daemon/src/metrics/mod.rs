@@ -308,9 +308,6 @@ fn put_link(page: &mut Page, status: &ControlPlaneStatus, own: &ProcessMetrics) 
     for (what, state, offset) in [
         ("assignments", "sent", status.sent.assignments),
         ("assignments", "applied", status.applied.assignments),
-        // An earlier name of "assignments", on which dashboards may depend.
-        ("duties", "sent", status.sent.assignments),
-        ("duties", "applied", status.applied.assignments),
         ("view", "sent", status.sent.view),
         ("view", "applied", status.applied.view),
     ] {

@@ -3,13 +3,14 @@
 
 use super::local_nodes::LocalNodes;
 use crate::announcement::{Announcement, Audience};
-use crate::cli::{NodeArgs, StartArgs};
+use crate::cli::{NodeArgs, SettingsConsent, StartArgs};
 use crate::console::beside_node::NodeConsole;
 use crate::directories::lock_data;
 use crate::log_output::wait_for_last_lines;
 use crate::node_ids::random_cluster_id;
 use crate::own_executable::own_executable;
 use crate::security::hidden_arguments::add_arguments;
+use crate::settings_change::ensure_no_node_is_left_behind;
 use crate::start_error::{EXIT_FAILURE, StartError, system};
 use crate::starter::end_with_starter;
 use crate::supervisor::{StopSignals, terminate};
@@ -30,6 +31,7 @@ enum NodeEvent {
 pub fn start(args: &StartArgs) -> Result<ExitCode, StartError> {
     // Each node logs the warnings about its own configuration.
     let config = args.node.config()?;
+    ensure_no_node_is_left_behind(&args.node, &config)?;
     let local = LocalNodes::plan(&args.node, &config, args.nodes)?;
     let cluster_id = match &config.node.cluster_id {
         Some(given) => given.to_string(),
@@ -59,7 +61,8 @@ pub fn start(args: &StartArgs) -> Result<ExitCode, StartError> {
                 .log_format
                 .stderr_of_node(node)
                 .map_err(system("a pipe and a thread for the log of a node"))?;
-            tokio::spawn(watch_node(node, spawn(node_args, passed_id, log)?, events.clone(), stopped.clone()));
+            let child = spawn(node_args, passed_id, args.consent, log)?;
+            tokio::spawn(watch_node(node, child, events.clone(), stopped.clone()));
         }
         drop(events);
         let code = tokio::select! {
@@ -112,12 +115,18 @@ async fn follow(
     ExitCode::from(EXIT_FAILURE)
 }
 
-fn spawn(args: &NodeArgs, cluster_id: Option<&str>, log: io::PipeWriter) -> Result<Child, StartError> {
+fn spawn(
+    args: &NodeArgs,
+    cluster_id: Option<&str>,
+    consent: SettingsConsent,
+    log: io::PipeWriter,
+) -> Result<Child, StartError> {
     let executable = own_executable()?;
     let mut command = Command::new(&executable);
     add_arguments(command.arg("start").as_std_mut(), args.to_args());
     command.arg(format!("--launcher={}", std::process::id()));
     command.args(cluster_id.map(|id| format!("--cluster-id={id}")));
+    command.args(consent.accept_new_settings.then_some("--accept-new-settings"));
     // Only this process gets the signals of the terminal.
     command.process_group(0).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log);
     Ok(command.spawn().map_err(FileError::on("starting", &executable))?)

@@ -9,7 +9,7 @@ use crate::processes::format_member_metadata;
 use crate::security::listeners::has_secured_listener;
 use crate::start_error::{StartError, system};
 use crate::tier_store::create_store_directory;
-use settings::{AuditLog, Cores, HostAndPort, NodeConfig, PathContents};
+use settings::{AuditLog, BrokerSettings, Cores, HostAndPort, NodeConfig, PathContents};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
@@ -75,6 +75,7 @@ impl LocalNodes {
             shared.set.push(format!("{INTER_BROKER_LISTENER}={}", config.advertised[0].name));
         }
         let given = node_args(&shared, config, 0, &controllers)?.config()?.broker;
+        ensure_voters_are_super_users(&given)?;
         let missing = defaults(count).into_iter().filter(|(name, _)| !given.file().contains_key(*name));
         shared.set.extend(missing.map(|(name, value)| format!("{name}={value}")));
         let nodes =
@@ -146,6 +147,26 @@ fn ensure_shareable(config: &NodeConfig) -> Result<(), StartError> {
         ))),
         None => Ok(()),
     }
+}
+
+/// A controller serves only super users until its quorum has a leader. Other voters would wait for ever.
+fn ensure_voters_are_super_users(settings: &BrokerSettings) -> Result<(), StartError> {
+    const ANONYMOUS: &str = "User:ANONYMOUS";
+    let Some(authorizer) = settings.authorizer() else { return Ok(()) };
+    let listener = settings.cluster().controller_listener_name;
+    let security = settings.security_properties(&listener);
+    let asks_for_certificates = security.protocol().has_tls() && security.text("ssl.client.auth") == Some("requested");
+    let has_logins = security.requires_authentication() || asks_for_certificates;
+    let advice = if has_logins && authorizer.super_users.is_empty() {
+        format!("add the user with which they log in at the listener {listener} to super.users")
+    } else if !has_logins && !authorizer.super_users.iter().any(|user| user == ANONYMOUS) {
+        format!("the listener {listener} has no logins, so give it some, or add {ANONYMOUS} to super.users")
+    } else {
+        return Ok(());
+    };
+    Err(StartError::Invalid(format!(
+        "with an authorizer, the nodes must be super users to elect a controller; {advice}"
+    )))
 }
 
 fn reserve_port(port: u16) -> io::Result<(TcpSocket, SocketAddr)> {

@@ -3,7 +3,6 @@
 //! A voter that has lost its files has forgotten its votes and the records that it acknowledged. So only an explicit
 //! step creates a voter. A start on an empty directory at most creates an observer, with a new directory id.
 
-use super::id_inquiry::id_to_format;
 use super::initial_controller::InitialController;
 use super::marks::unbound_server;
 use crate::cli::FormatArgs;
@@ -52,8 +51,7 @@ impl NewMember {
         };
         let initial = initial.map_err(|reason| refusal(&reason))?;
         let cluster_id = match &config.node.cluster_id {
-            Some(given) if is_standalone => given.to_string(),
-            Some(given) => id_to_format(given, config),
+            Some(given) => given.to_string(),
             None if is_standalone => random_cluster_id()?,
             None => {
                 return Err(refusal(

@@ -1,7 +1,5 @@
 //! Formats and starts the nodes of a cluster.
 
-pub mod id_inquiry;
-pub mod ignored_id;
 pub mod initial_controller;
 pub mod initial_features;
 pub mod joining;

@@ -68,5 +68,13 @@ fn settings_that_nodes_cannot_share_are_refused() {
     let folder = tempfile::tempdir().unwrap();
     let advertised = format!("{START} --set advertised.listeners=PLAINTEXT://127.0.0.1:1");
     assert_refused(&advertised, folder.path(), "does not work with advertised.listeners");
+    let authorizer = "--set authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    for (more, advice) in [
+        ("", "add User:ANONYMOUS to super.users"),
+        ("--set super.users=User:admin", "add User:ANONYMOUS to super.users"),
+        ("--set listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT", "add the user"),
+    ] {
+        assert_refused(&format!("{START} {authorizer} {more}"), folder.path(), advice);
+    }
     assert_refused("start --nodes 3 --listen 127.0.0.1:65535", folder.path(), "too high");
 }

@@ -135,7 +135,6 @@ fn metrics_are_valid_and_have_values() {
     for state in ["sent", "applied"] {
         let offset = |what: &str| samples[&format!("pollux_link_metadata_offset{{what=\"{what}\",state=\"{state}\"}}")];
         assert!(offset("assignments") > 0.0);
-        assert_eq!(offset("duties"), offset("assignments"));
     }
     for (seconds, older, factor) in [
         ("pollux_loop_busy_seconds_total", "pollux_loop_busy_nanoseconds_total", 1e9),

@@ -18,7 +18,7 @@ pub(crate) const REQUESTS_MAX: usize = 16;
 /// Logs that a tool reads at once.
 pub(crate) const LOGS_MAX: usize = 4;
 
-/// How to find the data directory of the node on this host. That says how the node reads its variables.
+/// The files and the defaults of this host, for the settings that `--env` reads.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LocalNode {
     pub host: HostPaths<'static>,

@@ -7,7 +7,7 @@ use crate::input::keys::Key;
 use crate::input::written::without_quotes;
 use std::collections::BTreeMap;
 
-pub(crate) const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
+pub const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 
 const LOGINS: &str = "put users into listener.name.LISTENER.MECHANISM.sasl.jaas.config, or give them with --add-scram";
 

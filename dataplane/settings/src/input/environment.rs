@@ -5,7 +5,6 @@ use crate::input::findings::{Findings, Place};
 use crate::input::item::{Item, overlay};
 use crate::input::java_properties::java_value;
 use crate::input::keys::{Key, advice, kafka_names};
-use crate::input::reading::{ConfigReading, LEGACY_ADVICE};
 use crate::input::written::Written;
 use crate::node::cluster_id::CLUSTER_ID_VARIABLES;
 use crate::security::providers::read_secret_file;
@@ -83,39 +82,27 @@ fn is_for_others(variable: &str, value: &str) -> bool {
 }
 
 /// The settings in the variables. `KAFKA_NAME` overrides `KAFKA_CFG_NAME`.
-pub(crate) fn read_variables(
-    variables: &BTreeMap<String, String>,
-    reading: ConfigReading,
-    findings: &mut Findings,
-) -> Vec<Item> {
+pub(crate) fn read_variables(variables: &BTreeMap<String, String>, findings: &mut Findings) -> Vec<Item> {
     let mut items = Vec::new();
     for is_bitnamis in [true, false] {
         let layer = variables.iter().filter(|(variable, _)| variable.starts_with(BITNAMI_PREFIX) == is_bitnamis);
-        let layer = layer.filter_map(|(variable, value)| read_variable(variable, value, reading, findings)).collect();
+        let layer = layer.filter_map(|(variable, value)| read_variable(variable, value, findings)).collect();
         overlay(&mut items, layer, findings);
     }
     items
 }
 
 /// No message has the value, because it may be a password.
-fn read_variable(variable: &str, value: &str, reading: ConfigReading, findings: &mut Findings) -> Option<Item> {
+fn read_variable(variable: &str, value: &str, findings: &mut Findings) -> Option<Item> {
     let name = setting_name(variable)?;
     let place = Place::Variable { name: variable.to_owned() };
-    let is_cluster_id = CLUSTER_ID_VARIABLES.contains(&variable);
-    let replacement = security_replacement(variable, value);
-    if reading == ConfigReading::Legacy
-        && (variable.starts_with(BITNAMI_PREFIX) || is_cluster_id || replacement.is_some())
-    {
-        findings.warn(place.says(format!("this variable is ignored, {LEGACY_ADVICE}")));
-        return None;
-    }
-    if let Some(instead) = replacement {
+    if let Some(instead) = security_replacement(variable, value) {
         let reason = format!("Pollux cannot set up the security that this variable asks for; remove it, and {instead}");
         findings.refuse(place.says(reason));
         return None;
     }
     let Some(key) = Key::of_kafka(&name) else {
-        if !is_cluster_id && !is_for_others(variable, value) {
+        if !CLUSTER_ID_VARIABLES.contains(&variable) && !is_for_others(variable, value) {
             findings.warn(place.says(format!("unknown setting {name} is ignored{}", advice(&name, kafka_names()))));
         }
         return None;
@@ -124,15 +111,7 @@ fn read_variable(variable: &str, value: &str, reading: ConfigReading, findings: 
     if value.is_empty() && matches!(name.as_str(), "listeners" | "advertised.listeners") {
         return None;
     }
-    let text = match reading {
-        ConfigReading::Kafka => findings.keep(java_value(value).map_err(|error| place.says(error.to_string())))?,
-        ConfigReading::Legacy => {
-            if value.contains('\\') {
-                findings.warn(place.says(format!("its backslashes count as ordinary characters, {LEGACY_ADVICE}")));
-            }
-            value.to_owned()
-        }
-    };
+    let text = findings.keep(java_value(value).map_err(|error| place.says(error.to_string())))?;
     Some(Item { key, value: Written::plain(&text), place })
 }
 

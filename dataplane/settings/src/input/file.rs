@@ -48,6 +48,11 @@ fn read_properties(file: &str, text: &str, findings: &mut Findings) -> Vec<Item>
     let mut items: Vec<Item> = Vec::new();
     for JavaProperty { line, name, value } in properties {
         let place = Place::line(file, line);
+        // With only a warning, the node would go on with another meaning of its variables and listeners.
+        if name == "reading" {
+            findings.refuse(place.says("there is no setting reading; see controlplane/pollux/docs/upgrades.md"));
+            continue;
+        }
         let Some(key) = Key::named(&name) else {
             // After a forgotten backslash, the name is a part of a secret.
             let text = match items.last().filter(|last| last.key.is_secret() && !name.contains('.')) {

@@ -36,6 +36,10 @@ impl Place {
         Place::Line { file: file.to_owned(), line }
     }
 
+    pub(crate) fn variable(&self) -> Option<&str> {
+        if let Place::Variable { name } = self { Some(name) } else { None }
+    }
+
     pub(crate) fn says(&self, text: impl Into<String>) -> Finding {
         Finding { place: self.clone(), text: text.into() }
     }

@@ -11,7 +11,6 @@ pub(crate) mod item;
 pub(crate) mod java_properties;
 pub(crate) mod keys;
 pub(crate) mod placeholders;
-pub(crate) mod reading;
 pub(crate) mod size;
 pub(crate) mod spelling;
 pub(crate) mod text;

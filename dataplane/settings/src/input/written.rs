@@ -72,9 +72,9 @@ impl Written {
         }
     }
 
-    /// Whether the value is `off` or `false`.
+    /// Whether the value is `off`, `false` or another word for that.
     pub(crate) fn is_off(&self) -> bool {
-        self.is_word("off") || self.boolean() == Some(false)
+        ["off", "no", "none", "disabled"].iter().any(|word| self.is_word(word)) || self.boolean() == Some(false)
     }
 
     /// The value as an integer, with or without quotes.

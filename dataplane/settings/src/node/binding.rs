@@ -1,8 +1,5 @@
 //! Which address a listener binds in the kernel.
 
-use crate::input::findings::{Findings, Place};
-use crate::input::item::{Item, kafka_item};
-use crate::input::reading::{ConfigReading, LEGACY_ADVICE};
 use crate::node::listener_list::Listener;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
@@ -62,33 +59,21 @@ fn has_general_wildcard(listener: &Listener) -> bool {
     matches!(listener.host.as_str(), "" | "0.0.0.0")
 }
 
-/// A controller's listener without a host has both families in each reading.
+/// A controller's listener without a host always has both families.
 fn has_only_ipv4_wildcard(listener: &Listener) -> bool {
     let has_both = listener.binds_as_kafka || (listener.controller && listener.host.is_empty());
     has_general_wildcard(listener) && !has_both
 }
 
 /// Sets `binds_as_kafka`. With `has_listen`, the address for clients comes from Pollux's own `listen`.
-pub(crate) fn choose_families(
-    listeners: &mut [Listener],
-    items: &[Item],
-    reading: ConfigReading,
-    has_listen: bool,
-    findings: &mut Findings,
-) {
+pub(crate) fn choose_families(listeners: &mut [Listener], has_listen: bool) {
     let ports: Vec<u16> = listeners.iter().map(|listener| listener.port).filter(|port| *port != 0).collect();
     for listener in listeners {
         // Two listeners share a port only if each has its own family.
         let shares_port = ports.iter().filter(|port| **port == listener.port).count() > 1;
         let is_one_address = listener.host.parse::<IpAddr>().is_ok() && !has_general_wildcard(listener);
-        if is_one_address || shares_port || listener.on_port.is_some() || (has_listen && !listener.controller) {
-            continue;
-        }
-        listener.binds_as_kafka = reading == ConfigReading::Kafka;
-        if has_only_ipv4_wildcard(listener) && ConfigReading::set_in(items) == Ok(None) {
-            let place = kafka_item(items, "listeners").map_or(&Place::Whole, |item| &item.place);
-            findings.warn(place.says(format!("the listener {} takes only IPv4, {LEGACY_ADVICE}", listener.name)));
-        }
+        let is_own_address = listener.on_port.is_some() || (has_listen && !listener.controller);
+        listener.binds_as_kafka = !(is_one_address || shares_port || is_own_address);
     }
 }
 

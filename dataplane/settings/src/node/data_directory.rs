@@ -2,10 +2,11 @@
 
 use crate::input::findings::{Finding, Findings, Place};
 use crate::input::item::{Item, kafka_item};
-use crate::input::reading::ConfigReading;
 use crate::input::written::Written;
 use crate::java;
 use crate::value::SettingTexts;
+use std::io;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 /// The data directory if no setting names one.
@@ -36,10 +37,9 @@ pub enum PathContents {
 pub struct StoredNode {
     /// None if the id cannot be read.
     pub id: Option<i32>,
-    pub reading: ConfigReading,
 }
 
-/// What a configuration needs to know about the host's files.
+/// What a configuration needs to know about the host's files, and about the names that it resolves.
 #[derive(Clone, Copy, Debug)]
 pub struct HostPaths<'a> {
     /// The user's home directory.
@@ -49,6 +49,8 @@ pub struct HostPaths<'a> {
     pub stored_drives: fn(&Path) -> StoredDrives,
     /// The absolute path without links, as far as it exists.
     pub real_path: fn(&Path) -> PathBuf,
+    /// Looks a host name up.
+    pub addresses: fn(&str) -> io::Result<Vec<IpAddr>>,
     /// The node keeps its records in memory, on one drive.
     pub is_ephemeral: bool,
     /// The data directory, if another process of the node has chosen it.
@@ -66,6 +68,7 @@ impl Default for HostPaths<'_> {
             stored_node: |_| None,
             stored_drives: |_| StoredDrives::None,
             real_path: absolute,
+            addresses: |_| Ok(Vec::new()),
             is_ephemeral: false,
             chosen: None,
             formats: false,
@@ -74,29 +77,29 @@ impl Default for HostPaths<'_> {
 }
 
 impl HostPaths<'_> {
-    /// The path with the home directory in place of a leading `~`. None if that directory is needed and unknown. A
-    /// path stays as written if it exists in a folder that is named `~`, so that a node keeps its data.
+    /// The path with the home directory in place of a leading `~`. None if that directory is needed and unknown.
     pub fn expanded(&self, path: &Path) -> Option<PathBuf> {
         match path.strip_prefix("~") {
-            Ok(rest) if self.is_missing(path) => Some(self.home?.join(rest)),
-            _ => Some(path.to_owned()),
+            Ok(rest) => Some(self.home?.join(rest)),
+            Err(_) => Some(path.to_owned()),
         }
     }
 
     /// As `expanded`, for the path in a setting.
     pub(crate) fn resolve(&self, path: &Path, place: &Place, findings: &mut Findings) -> Option<PathBuf> {
-        let shown = path.display();
         findings.keep(self.ensure_expands(path, place))?;
-        let expanded = self.expanded(path)?;
-        if expanded.starts_with("~") {
-            let text = format!("the node uses ./{shown}, because that exists; move it to use the home directory");
-            findings.warn(place.says(text));
-        }
-        Some(expanded)
+        self.expanded(path)
     }
 
+    /// Also refuses a path that exists in a folder with the name `~`. That may hold the data that the user means.
     pub(crate) fn ensure_expands(&self, path: &Path, place: &Place) -> Result<(), Finding> {
-        let reason = || format!("{} needs the variable HOME; set it, or write the whole path", path.display());
+        let shown = path.display();
+        if path.starts_with("~") && !self.is_missing(path) {
+            return Err(place.says(format!(
+                "{shown} means the home directory, but ./{shown} exists; write ./{shown}, or move it to the home directory"
+            )));
+        }
+        let reason = || format!("{shown} needs the variable HOME; set it, or write the whole path");
         self.expanded(path).map(drop).ok_or_else(|| place.says(reason()))
     }
 
@@ -172,19 +175,9 @@ impl<'a> LogDirs<'a> {
         if let Some(found) = self.candidates(host).find(lists_drives) {
             return Some(found);
         }
-        let is_other_node = |stored: StoredNode| stored.id.is_some() && stored.id != node_id;
         let metadata = self.metadata.as_ref().and_then(|path| host.expanded(path));
-        let has_only_default = host.holds_data(default) && !metadata.is_some_and(|path| host.holds_data(&path));
-        if has_only_default && host.formats && (host.stored_node)(default).is_some_and(is_other_node) {
-            let text = format!("{DEFAULT_DATA_DIRECTORY} holds a node with another id, so the new node uses {name}");
-            findings.warn(self.place.says(text));
-        } else if has_only_default {
-            findings.warn(self.place.says(format!(
-                "{name} is not used: {} holds no data of Pollux, so the node keeps using {DEFAULT_DATA_DIRECTORY}. To \
-                 change that, stop the node and move its data there. For a further node, run `pollux format` first",
-                self.paths[0].display()
-            )));
-            return Some(default.to_owned());
+        if host.holds_data(default) && !metadata.is_some_and(|path| host.holds_data(&path)) {
+            findings.keep(ensure_further_node(name, node_id, host, self.place))?;
         }
         // The nodes of `start --nodes` stay where they are too.
         let has_nodes = first.is_some_and(|first| (host.stored_node)(&first).is_some());
@@ -193,6 +186,24 @@ impl<'a> LogDirs<'a> {
         findings.keep(host.ensure_usable(&directory, self.place))?;
         Some(directory)
     }
+}
+
+/// For a setting that names a directory without a node, while the default directory has one. A start would serve an empty
+/// node in its place. Only the format of a node with another id may go on.
+fn ensure_further_node(
+    setting: &str,
+    node_id: Option<i32>,
+    host: &HostPaths<'_>,
+    place: &Place,
+) -> Result<(), Finding> {
+    let stored_id = (host.stored_node)(Path::new(DEFAULT_DATA_DIRECTORY)).and_then(|stored| stored.id);
+    if host.formats && stored_id.is_some() && stored_id != node_id {
+        return Ok(());
+    }
+    Err(place.says(format!(
+        "{DEFAULT_DATA_DIRECTORY} holds a node, but {setting} names a directory without one. To keep that node, add \
+         --data {DEFAULT_DATA_DIRECTORY}, or move its data. For a new node, name its directory with --data"
+    )))
 }
 
 fn metadata_log_dir(kafka: &SettingTexts) -> Option<PathBuf> {
@@ -225,12 +236,16 @@ pub(crate) fn data_directory(
             directory
         }
         (None, Some(log_dirs), _) => log_dirs.choose(node_id, host, findings)?,
-        (None, None, Some((item, path))) if !host.holds_data(default) && (host.stored_node)(default).is_none() => {
+        (None, None, Some((item, path))) => {
             let directory = host.resolve(path, &item.place, findings)?;
+            let has_node = |path: &Path| host.holds_data(path) || (host.stored_node)(path).is_some();
+            if has_node(default) && !has_node(&directory) {
+                findings.keep(ensure_further_node("metadata.log.dir", node_id, host, &item.place))?;
+            }
             findings.keep(host.ensure_usable(&directory, &item.place))?;
             directory
         }
-        (None, None, _) => {
+        (None, None, None) => {
             findings.keep(host.ensure_usable(default, &Place::Whole))?;
             default.to_owned()
         }

@@ -17,7 +17,7 @@ pub struct Listener {
     /// None if the listener uses a socket of the kernel. The addresses for clients do not have this part.
     pub on_port: Option<ListenerOnPort>,
     /// If true, a wildcard takes IPv4 and IPv6, and a name prefers IPv4.
-    pub(crate) binds_as_kafka: bool,
+    pub binds_as_kafka: bool,
 }
 
 /// Where a listener accepts clients without the kernel.

@@ -18,7 +18,6 @@ pub(crate) mod moved_listener;
 pub(crate) mod options;
 pub(crate) mod port_device;
 pub(crate) mod ports;
-pub(crate) mod reading_choice;
 pub(crate) mod refill;
 pub(crate) mod replication;
 pub(crate) mod security_rules;

@@ -3,9 +3,9 @@
 use crate::input::findings::{Finding, Findings, Place};
 use crate::input::item::Item;
 use crate::input::keys::Key;
-use crate::input::reading::ConfigReading;
 use crate::input::written::Written;
 use crate::node::budgets::{NetworkOptions, UnsetBudgets};
+use crate::node::cluster::HostAndPort;
 use crate::node::cluster_id::GivenClusterId;
 use crate::node::data_directory::HostPaths;
 use crate::node::drives::{DRIVES_MAX, DriveNames, ensure_distinct_devices};
@@ -14,7 +14,7 @@ use crate::pollux_settings::{POLLUX_SETTINGS, PolluxSetting};
 use crate::value::SettingTexts;
 use base::{CORES_MAX, DeviceName, DmaAddresses, Durability};
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
 /// The smallest memory budget. A smaller one could not hold one request.
@@ -59,7 +59,6 @@ pub struct NodeOptions {
     pub id: i32,
     /// The id that the cluster has to have. None if any will do.
     pub cluster_id: Option<GivenClusterId>,
-    pub reading: ConfigReading,
     pub cores: Cores,
     /// None if the node offers no metrics.
     pub metrics: Option<SocketAddr>,
@@ -106,6 +105,8 @@ pub struct DataOptions {
     pub sync: SyncMethod,
 }
 
+/// Nobody who gives `audit_log` one of these words means a folder.
+const NO_FOLDERS: [&str; 5] = ["on", "yes", "true", "enabled", "stdout"];
 /// Largest `scrub_interval_s` and `refill_after_s`: one year.
 const SECONDS_MAX: i64 = 365 * 24 * 3600;
 /// Largest `coalesce_us`. Timers have a resolution of 1 ms, and must not be much later than that.
@@ -193,13 +194,12 @@ impl OwnSettings {
         &self,
         kafka: &SettingTexts,
         cluster_id: Option<GivenClusterId>,
-        reading: ConfigReading,
         host: &HostPaths<'_>,
         findings: &mut Findings,
     ) -> Option<NodeOptions> {
         let id = findings.keep(self.id(kafka));
         let cores = findings.keep(self.cores());
-        let metrics = findings.keep(self.metrics());
+        let metrics = findings.keep(self.metrics(host));
         let metrics_required = self.item("metrics").place != Place::Whole;
         let metrics_series_max = findings.keep(self.count("metrics_series_max"));
         let client_telemetry = findings.keep(self.boolean("client_telemetry"));
@@ -216,7 +216,6 @@ impl OwnSettings {
         Some(NodeOptions {
             id: id?,
             cluster_id,
-            reading,
             cores: cores?,
             metrics: metrics?,
             metrics_required,
@@ -246,7 +245,9 @@ impl OwnSettings {
         match &item.value {
             value if value.is_off() => Some(AuditLog::Off),
             value if value.is_word("stderr") => Some(AuditLog::StandardError),
-            Written::Text(_) => {
+            value @ Written::Text(_)
+                if value.integer().is_none() && !NO_FOLDERS.iter().any(|word| value.is_word(word)) =>
+            {
                 Some(self.path_or_auto("audit_log", host, findings)?.map_or(AuditLog::Auto, AuditLog::Directory))
             }
             _ => findings.keep(item.refuse("audit_log has to be a path, auto, stderr or off")),
@@ -268,15 +269,24 @@ impl OwnSettings {
         }
     }
 
-    fn metrics(&self) -> Result<Option<SocketAddr>, Finding> {
+    fn metrics(&self, host: &HostPaths<'_>) -> Result<Option<SocketAddr>, Finding> {
         let item = self.item("metrics");
         if item.value.is_off() {
             return Ok(None);
         }
-        let address = item.value.address().map(|address| address.replace("localhost:", "127.0.0.1:"));
-        match address.and_then(|address| address.parse().ok()) {
-            Some(address) => Ok(Some(address)),
-            None => item.refuse("metrics has to be an IP address and a port, a port, or off"),
+        let written = item.value.address().unwrap_or_default();
+        if let Ok(address) = written.parse() {
+            return Ok(Some(address));
+        }
+        let Some(HostAndPort { host: name, port }) = HostAndPort::parse(&written) else {
+            return item.refuse("metrics has to be HOST:PORT, a port, or off");
+        };
+        let found = if name == "localhost" { Ok(vec![Ipv4Addr::LOCALHOST.into()]) } else { (host.addresses)(&name) };
+        let found = found.or_else(|error| item.refuse(format!("metrics: {error}")))?;
+        // IPv4 comes first, as for a listener.
+        match found.into_iter().min_by_key(IpAddr::is_ipv6) {
+            Some(address) => Ok(Some(SocketAddr::new(address, port))),
+            None => item.refuse(format!("metrics: {name} has no address")),
         }
     }
 

@@ -1,7 +1,6 @@
 //! The settings of the object store. They do not change while the node runs, and no request describes them.
 
 use crate::input::findings::{Finding, Findings, Place};
-use crate::input::reading::ConfigReading;
 use crate::input::size::size;
 use crate::input::tier_names::STORAGE_PREFIX;
 use crate::node::data_directory::HostPaths;
@@ -22,8 +21,6 @@ pub struct StoreSettings {
     pub location: StoreLocation,
     pub layout: StoreLayout,
     pub endpoint: Option<String>,
-    /// Whether Java's options for a proxy apply to the store.
-    pub uses_java_proxy: bool,
     pub region: Option<String>,
     /// None means `auto`.
     pub path_style: Option<bool>,
@@ -53,11 +50,6 @@ pub struct StoreCredentials {
 }
 
 impl StoreSettings {
-    /// On a node with the legacy reading, Java's proxy serves only OAuth. It may have no route to the store.
-    pub(crate) fn with_reading(self, reading: ConfigReading) -> StoreSettings {
-        StoreSettings { uses_java_proxy: reading == ConfigReading::Kafka, ..self }
-    }
-
     /// The size of the cache on a node that may use so much memory.
     pub fn cache_bytes_within(&self, memory_bytes: u64) -> u64 {
         match self.is_cache_size_set {
@@ -101,7 +93,6 @@ impl StoreSettings {
             location,
             layout: layout?.unwrap_or(usual_layout),
             endpoint: endpoint?,
-            uses_java_proxy: true,
             region: region?,
             path_style: path_style?,
             storage_class: storage_class?,

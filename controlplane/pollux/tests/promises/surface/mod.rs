@@ -1,4 +1,5 @@
-//! Compares what programs can depend on with `tests/golden/surface.txt`, which has one fact on a line.
+//! Compares what programs can depend on with `tests/golden/surface.txt`, which has one fact on a line. That snapshot
+//! shows a reviewer what a change adds and removes.
 
 mod backup;
 mod command_line;
@@ -56,19 +57,20 @@ fn judge(pinned: &str, found: &Facts, may_update: bool) -> Result<Option<String>
     let pinned: Facts = pinned.lines().map(str::to_owned).collect();
     let removed: String = pinned.difference(found).map(|fact| format!("\n- {fact}")).collect();
     let added: String = found.difference(&pinned).map(|fact| format!("\n+ {fact}")).collect();
-    if !removed.is_empty() {
-        Err(format!("programs may depend on the lines with '-': keep them beside anything new{removed}{added}"))
-    } else if added.is_empty() {
+    if removed.is_empty() && added.is_empty() {
         Ok(None)
     } else if may_update {
         Ok(Some(found.iter().map(|fact| format!("{fact}\n")).collect()))
     } else {
-        Err(format!("the surface has grown. To promise these lines for all later releases, run `{UPDATE}`{added}"))
+        Err(format!(
+            "the surface has changed. If that is meant, run `{UPDATE}`. A removed line that the manual shows needs a \
+             step in upgrades.md{removed}{added}"
+        ))
     }
 }
 
 #[test]
-fn the_public_surface_is_pinned() {
+fn the_public_surface_matches_its_snapshot() {
     let path = golden_folder().join("surface.txt");
     let pinned = std::fs::read_to_string(&path).expect("the pinned surface");
     match judge(&pinned, &surface(&Executable::current()), std::env::var_os("UPDATE_SURFACE").is_some()) {
@@ -79,10 +81,11 @@ fn the_public_surface_is_pinned() {
 }
 
 #[test]
-fn an_update_adds_and_never_removes() {
+fn the_snapshot_shows_additions_and_removals_until_it_is_rewritten() {
     let found = Facts::from(["a".to_owned(), "b".to_owned()]);
     assert_eq!(judge("a\nb\n", &found, false), Ok(None));
-    assert_eq!(judge("a\n", &found, true), Ok(Some("a\nb\n".to_owned())));
-    assert!(judge("a\n", &found, false).is_err_and(|reason| reason.contains(UPDATE)));
-    assert!(judge("a\nc\n", &found, true).is_err_and(|reason| reason.contains("\n- c")));
+    for (pinned, change) in [("a\n", "\n+ b"), ("a\nb\nc\n", "\n- c")] {
+        assert!(judge(pinned, &found, false).is_err_and(|reason| reason.contains(UPDATE) && reason.ends_with(change)));
+        assert_eq!(judge(pinned, &found, true), Ok(Some("a\nb\n".to_owned())));
+    }
 }

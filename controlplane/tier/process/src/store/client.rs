@@ -97,10 +97,7 @@ impl Target {
     fn build(&self, login: &Login) -> Result<Arc<dyn CloudStore>, String> {
         let endpoint = self.endpoint(login);
         let options = ClientOptions::new().with_allow_http(is_plain(endpoint));
-        let proxy = match self.settings.uses_java_proxy {
-            true => java_proxy(self.cloud, is_plain(endpoint), &self.variables)?,
-            false => None,
-        };
+        let proxy = java_proxy(self.cloud, is_plain(endpoint), &self.variables)?;
         let connector = Connector::new(self.settings.request_timeout, self.trust(endpoint, login)?, proxy);
         let retry = RetryConfig {
             max_retries: RETRIES_MAX,
@@ -218,10 +215,7 @@ mod tests {
         let overrides =
             ["store=s3://b", "access_key_id=i", "secret_access_key=s", &format!("endpoint=http://{address}")]
                 .map(|set| format!("tier.{set}"));
-        for (reading, exempt, expected) in
-            [("auto", "", b"GET http"), ("auto", "127.*", b"GET /b/k"), ("legacy", "", b"GET /b/k")]
-        {
-            let overrides = [&overrides[..], &[format!("reading={reading}")]].concat();
+        for (exempt, expected) in [("", b"GET http"), ("127.*", b"GET /b/k")] {
             let java =
                 format!("-Dhttp.proxyHost=127.0.0.1 -Dhttp.proxyPort={} -Dhttp.nonProxyHosts={exempt}", address.port());
             let variables = Variables([("KAFKA_OPTS".to_owned(), java)].into());

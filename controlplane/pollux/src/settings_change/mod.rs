@@ -1,0 +1,66 @@
+//! Refuses a start that would give an existing node other settings than its operator means. With the defaults, a node
+//! needs no login and deletes records after seven days, so such a start could do harm that no later one undoes.
+
+mod last_start;
+mod older_directory;
+
+pub use older_directory::ensure_no_node_is_left_behind;
+
+use crate::cli::{NodeArgs, SettingsConsent};
+use crate::directories::controlplane_path;
+use crate::start_error::StartError;
+use last_start::Sources;
+use settings::NodeConfig;
+
+/// Changes nothing.
+pub fn ensure_settings_are_meant(
+    args: &NodeArgs,
+    config: &NodeConfig,
+    consent: SettingsConsent,
+) -> Result<(), StartError> {
+    let data = &config.data.directory;
+    if args.ephemeral || consent.accept_new_settings || !controlplane_path(data).is_dir() {
+        return Ok(());
+    }
+    let missing = last_start::missing_sources(args, config)?;
+    if !missing.is_empty() {
+        return Err(StartError::Invalid(format!(
+            "this start lacks what the node in {} had last: {}. The defaults need no login, and delete records after \
+             seven days. Give the same settings again. To change them on purpose, start once with --accept-new-settings",
+            data.display(),
+            missing.join("; ")
+        )));
+    }
+    let changes = older_directory::changed_meanings(config)?;
+    if !changes.is_empty() {
+        return Err(StartError::Invalid(format!(
+            "the node in {} has not read its settings as Kafka does, and now they would mean something else: {}. Check \
+             them with controlplane/pollux/docs/upgrades.md, and then start once with --accept-new-settings",
+            data.display(),
+            changes.join("; ")
+        )));
+    }
+    Ok(())
+}
+
+/// Notes the settings against which the next start is checked. Call it before the node runs with them.
+pub fn note_sources(args: &NodeArgs, config: &NodeConfig, consent: SettingsConsent) -> Result<(), StartError> {
+    if args.ephemeral {
+        return Ok(());
+    }
+    let data = &config.data.directory;
+    crate::directories::create(data)?;
+    let metadata = controlplane_path(data);
+    let mut noted = Sources::of(args, config).store(data);
+    if consent.accept_new_settings && metadata.is_dir() {
+        noted = noted.and_then(|()| daemon::write_reading_mark(&metadata));
+    }
+    match noted {
+        // A node also starts on a full file system.
+        Err(error) if base::is_full(error.kind()) => {
+            tracing::warn!(%error, "cannot note the sources of the settings, so the next start is checked against older ones");
+            Ok(())
+        }
+        other => Ok(other?),
+    }
+}
