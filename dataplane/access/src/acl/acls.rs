@@ -7,15 +7,17 @@ use crate::caller::Caller;
 use crate::shared_map::SharedMap;
 use base::Uuid;
 use link::ViewAcl;
+use rpds::RedBlackTreeMapSync;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const ANY_NAME: &str = "*";
 const ANY_PRINCIPAL: &str = "User:*";
 
-type ByPrincipal = BTreeMap<Arc<str>, Vec<Arc<Rule>>>;
+// One name or one principal may have most ACLs of a cluster, so the versions of these maps share memory too.
+type ByPrincipal = RedBlackTreeMapSync<Arc<str>, Vec<Arc<Rule>>>;
 /// By resource type, operation and id.
-type ByOperation = BTreeMap<(i8, i8, Uuid), Arc<Rule>>;
+type ByOperation = RedBlackTreeMapSync<(i8, i8, Uuid), Arc<Rule>>;
 
 /// A clone is cheap, and does not see later changes. A change copies a small part.
 #[derive(Clone, Debug, Default)]
@@ -45,9 +47,12 @@ impl Acls {
         let index = Arc::make_mut(&mut self.0);
         let rule = Arc::new(Rule::new(id, acl));
         let principals = own(&mut index.by_name, &rule.name).entry(rule.pattern).or_default();
-        principals.entry(Arc::clone(&rule.principal)).or_default().push(Arc::clone(&rule));
+        match principals.get_mut(&rule.principal) {
+            Some(rules) => rules.push(Arc::clone(&rule)),
+            None => principals.insert_mut(Arc::clone(&rule.principal), vec![Arc::clone(&rule)]),
+        }
         own(&mut index.by_principal, &rule.principal)
-            .insert((rule.pattern.resource_type, rule.operation, id), Arc::clone(&rule));
+            .insert_mut((rule.pattern.resource_type, rule.operation, id), Arc::clone(&rule));
         if rule.pattern.is_prefix {
             *index.prefix_lengths.entry((rule.pattern.resource_type, rule.name.len())).or_default() += 1;
         }
@@ -63,14 +68,14 @@ impl Acls {
         let rules = principals.get_mut(&rule.principal).expect(INDEXED);
         rules.retain(|other| other.id != id);
         if rules.is_empty() {
-            principals.remove(&rule.principal);
+            principals.remove_mut(&rule.principal);
         }
         patterns.retain(|_, principals| !principals.is_empty());
         if patterns.is_empty() {
             index.by_name.remove(&rule.name);
         }
         let of_principal = own(&mut index.by_principal, &rule.principal);
-        of_principal.remove(&(rule.pattern.resource_type, rule.operation, id));
+        of_principal.remove_mut(&(rule.pattern.resource_type, rule.operation, id));
         if of_principal.is_empty() {
             index.by_principal.remove(&rule.principal);
         }
