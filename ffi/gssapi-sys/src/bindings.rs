@@ -3,7 +3,7 @@
 use libloading::Library;
 use std::ffi::{c_char, c_int, c_void};
 
-/// A name, a credential, a context or a ticket cache.
+/// A name, a credential, a context, a keytab or a ticket cache.
 pub type Handle = *mut c_void;
 /// Frees a handle of the GSS-API, and sets it to null.
 pub type Release = unsafe extern "C" fn(*mut u32, *mut Handle) -> u32;
@@ -14,6 +14,8 @@ pub const USAGE_ACCEPT: c_int = 2;
 pub const STATUS_OF_GSS: c_int = 1;
 pub const STATUS_OF_MECHANISM: c_int = 2;
 pub const FLAG_INTEGRITY: u32 = 32;
+/// `KRB5_KT_END`.
+pub const END_OF_KEYTAB: i32 = -1_765_328_202;
 
 /// 1.2.840.113554.1.2.2
 pub const KERBEROS: &[u8] = b"\x2a\x86\x48\x86\xf7\x12\x01\x02\x02";
@@ -65,6 +67,26 @@ pub struct KeyValueSet {
     pub elements: *const KeyValue,
 }
 
+/// `krb5_keytab_entry`.
+#[repr(C)]
+#[derive(Default)]
+pub struct KeytabEntry {
+    magic: i32,
+    pub principal: Handle,
+    timestamp: i32,
+    version: u32,
+    key: KeyBlock,
+}
+
+#[repr(C)]
+#[derive(Default)]
+struct KeyBlock {
+    magic: i32,
+    encryption_type: i32,
+    length: u32,
+    contents: *mut u8,
+}
+
 macro_rules! functions {
     ($($name:ident($($argument:ty),* $(,)?) $(-> $result:ty)?;)*) => {
         pub struct Functions {
@@ -113,6 +135,18 @@ functions! {
     krb5_free_default_realm(Handle, *mut c_char);
     krb5_get_host_realm(Handle, *const c_char, *mut *mut *mut c_char) -> i32;
     krb5_free_host_realm(Handle, *const *mut c_char) -> i32;
+    krb5_get_error_message(Handle, i32) -> *const c_char;
+    krb5_free_error_message(Handle, *const c_char);
+    krb5_parse_name(Handle, *const c_char, *mut Handle) -> i32;
+    krb5_principal_compare(Handle, Handle, Handle) -> u32;
+    krb5_free_principal(Handle, Handle);
+    krb5_kt_resolve(Handle, *const c_char, *mut Handle) -> i32;
+    krb5_kt_close(Handle, Handle) -> i32;
+    krb5_kt_start_seq_get(Handle, Handle, *mut Handle) -> i32;
+    krb5_kt_next_entry(Handle, Handle, *mut KeytabEntry, *mut Handle) -> i32;
+    krb5_kt_end_seq_get(Handle, Handle, *mut Handle) -> i32;
+    krb5_kt_add_entry(Handle, Handle, *mut KeytabEntry) -> i32;
+    krb5_free_keytab_entry_contents(Handle, *mut KeytabEntry) -> i32;
     krb5_cc_resolve(Handle, *const c_char, *mut Handle) -> i32;
     krb5_cc_destroy(Handle, Handle) -> i32;
 }

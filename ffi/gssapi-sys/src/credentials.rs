@@ -1,6 +1,7 @@
 //! Keytabs and ticket caches. Each call names its own, so nothing depends on the state of the process.
 
 use crate::bindings::{KERBEROS, KeyValue, KeyValueSet, Oid, OidSet, USAGE_ACCEPT, USAGE_INITIATE};
+use crate::keytab::OpenKeytab;
 use crate::owned::{Krb5Context, OwnedHandle};
 use crate::{GssError, Gssapi};
 use std::ffi::{CStr, CString, c_int};
@@ -38,9 +39,20 @@ pub struct MemoryCache {
 
 impl Gssapi {
     /// Fails if the keytab lacks the principal. Contacts no KDC.
+    ///
+    /// A server with a name would take only the key whose version number a ticket names. Java tries another one too, and
+    /// keytabs for Active Directory often have the wrong number. A server without a name tries each key of its keytab,
+    /// so it gets one with only those of its principal.
     pub fn server_credentials(&'static self, keytab: &Keytab) -> Result<GssCredentials, GssError> {
-        let store = [(c"keytab", &*format!("FILE:{}", keytab.path)), (c"rcache", REPLAY_CACHE)];
-        self.acquire(USAGE_ACCEPT, keytab.principal.as_deref(), &store, None)
+        let acquire =
+            |name: &str| self.acquire(USAGE_ACCEPT, None, &[(c"keytab", name), (c"rcache", REPLAY_CACHE)], None);
+        let file = format!("FILE:{}", keytab.path);
+        let Some(principal) = &keytab.principal else { return acquire(&file) };
+        let context = Krb5Context::new(self).ok_or_else(|| GssError::other("krb5.conf is malformed"))?;
+        let name = name_in_memory();
+        let own_keys = OpenKeytab::new(&context, &name)?;
+        OpenKeytab::new(&context, &file)?.copy_keys(principal, &own_keys)?;
+        acquire(&name)
     }
 
     /// The tickets in a cache such as `kinit` fills. Both arguments default to those of the user.
@@ -58,9 +70,7 @@ impl Gssapi {
 
     /// Gets a ticket-granting ticket from the KDC, as `kinit -k` does.
     pub fn log_in(&'static self, keytab: &Keytab) -> Result<MemoryCache, GssError> {
-        static CACHES: AtomicU64 = AtomicU64::new(0);
-        let name = format!("MEMORY:pollux-{}", CACHES.fetch_add(1, Ordering::Relaxed));
-        let mut cache = MemoryCache { library: self, name, lifetime: Duration::ZERO };
+        let mut cache = MemoryCache { library: self, name: name_in_memory(), lifetime: Duration::ZERO };
         let store = [(c"client_keytab", &*format!("FILE:{}", keytab.path)), (c"ccache", &cache.name)];
         let mut seconds = 0;
         self.acquire(USAGE_INITIATE, keytab.principal.as_deref(), &store, Some(&mut seconds))?;
@@ -98,6 +108,12 @@ impl Gssapi {
         })?;
         Ok(GssCredentials { library: self, handle })
     }
+}
+
+/// For a new ticket cache or keytab.
+fn name_in_memory() -> String {
+    static NAMES: AtomicU64 = AtomicU64::new(0);
+    format!("MEMORY:pollux-{}", NAMES.fetch_add(1, Ordering::Relaxed))
 }
 
 impl MemoryCache {

@@ -9,6 +9,7 @@ mod bindings;
 mod context;
 mod credentials;
 mod error;
+mod keytab;
 mod library;
 mod names;
 mod owned;

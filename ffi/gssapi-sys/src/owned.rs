@@ -1,7 +1,8 @@
 //! Memory and handles of the library, which are freed at their drop.
 
-use crate::Gssapi;
-use crate::bindings::{Buffer, Handle, Release};
+use crate::bindings::{Buffer, Functions, Handle, Release};
+use crate::{GssError, Gssapi};
+use std::ffi::CStr;
 use std::{ptr, slice};
 
 pub struct OwnedBuffer {
@@ -73,6 +74,24 @@ impl Krb5Context {
         // SAFETY: the pointer leads to a live value.
         let status = unsafe { (library.functions.krb5_init_context)(&raw mut raw) };
         (status == 0).then(|| Krb5Context { library, raw })
+    }
+
+    pub fn functions(&self) -> &'static Functions {
+        &self.library.functions
+    }
+
+    /// Turns the status of a function that has used this context into its error.
+    pub fn check(&self, status: i32) -> Result<(), GssError> {
+        if status == 0 {
+            return Ok(());
+        }
+        // SAFETY: the context is live. The function returns a C string for any status, which is copied before it is freed.
+        unsafe {
+            let raw = (self.functions().krb5_get_error_message)(self.raw, status);
+            let text = CStr::from_ptr(raw).to_string_lossy().into_owned();
+            (self.functions().krb5_free_error_message)(self.raw, raw);
+            Err(GssError::other(text))
+        }
     }
 }
 

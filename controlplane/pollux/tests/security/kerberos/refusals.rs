@@ -1,7 +1,7 @@
 //! What a node does with each kind of ticket, message by message.
 
 use super::stand_in::StandIn;
-use super::{NodeFiles, kdc_with, pollux, write_client};
+use super::{NodeFiles, expect, kdc_with, pollux, write_client};
 use crate::common::{Running, until};
 use bytes::{Bytes, BytesMut};
 use harness::kdc::{Kdc, NODE_PRINCIPAL};
@@ -90,7 +90,7 @@ fn a_replayed_a_foreign_and_an_expired_ticket_are_refused_as_kafka_refuses_them(
     kdc.change_key(NODE_PRINCIPAL, &kdc.file("new.keytab")).unwrap();
     let ticket = client_of(&kdc, "alice").1;
     expect_failure(show(&node, &ticket));
-    files.expect_audited(&kdc, "Cannot find key for");
+    files.expect_audited(&kdc, "keytab is likely out of date");
     fs::rename(kdc.keytab(NODE_PRINCIPAL), kdc.file("old.keytab")).unwrap();
     fs::rename(kdc.file("new.keytab"), kdc.keytab(NODE_PRINCIPAL)).unwrap();
     assert_eq!(show(&node, &ticket).unwrap().error_code, 0);
@@ -101,4 +101,35 @@ fn a_replayed_a_foreign_and_an_expired_ticket_are_refused_as_kafka_refuses_them(
     until("the end of the ticket", || (Instant::now() > expired_at).then_some(()));
     expect_failure(show(&node, &brief_ticket));
     files.expect_audited(&kdc, "Ticket expired");
+}
+
+/// The entries of a keytab, without its header. Each ends with the version number of its key, which this replaces.
+fn entries_with_version(keytab: &[u8], version: u32) -> Vec<u8> {
+    let mut entries = keytab[2..].to_vec();
+    let mut end = 0;
+    while end < entries.len() {
+        end += 4 + u32::from_be_bytes(entries[end..end + 4].try_into().unwrap()) as usize;
+        entries[end - 4..end].copy_from_slice(&version.to_be_bytes());
+    }
+    entries
+}
+
+#[test]
+fn a_key_counts_under_any_version_number_but_only_for_the_principal_of_the_listener() {
+    const OTHER: &str = "other/localhost";
+    let Some(kdc) = kdc_with(&[NODE_PRINCIPAL, OTHER, "alice"]) else { return };
+    let [own, other] = [NODE_PRINCIPAL, OTHER].map(|principal| fs::read(kdc.keytab(principal)).unwrap());
+    // As with Active Directory, another principal of the account has the same key, and comes first.
+    let mut alias = entries_with_version(&own, 77);
+    while let Some(at) = alias.windows(5).position(|bytes| bytes == b"kafka") {
+        alias[at..at + 5].copy_from_slice(b"alias");
+    }
+    fs::write(kdc.keytab(NODE_PRINCIPAL), [other, alias, entries_with_version(&own, 77)].concat()).unwrap();
+    let files = NodeFiles::write(&kdc, "node", NODE_PRINCIPAL, "connection.failed.authentication.delay.ms=0");
+    let node = files.spawn(files.command(&kdc, "start")).ready();
+    for (service, code, text) in [("kafka", 0, ""), ("other", 1, "SASL_AUTHENTICATION_FAILED")] {
+        write_client(&kdc, "alice", "alice", &format!("sasl.kerberos.service.name={service}"));
+        let line = format!("topic list --command-config alice.properties -b localhost:{}", node.address().port());
+        expect(pollux(&kdc, &line), code, text);
+    }
 }
