@@ -104,6 +104,18 @@ tests:
         exp_samples:
           - {labels: '{job="pollux", instance="a", subject="CN=a", severity="warning"}', value: 1}
 
+  - name: PolluxRevocationListExpires
+    interval: 1m
+    input_series:
+      - series: pollux_revocation_list_expiry_timestamp_seconds{job="pollux", instance="a", issuer="CN=a"}
+        values: 23400x60
+    promql_expr_test:
+      - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxRevocationListExpires"}', exp_samples: []}
+      - eval_time: 60m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxRevocationListExpires", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", instance="a", issuer="CN=a", severity="critical"}', value: 1}
+
   - name: PolluxPortLinkDown
     interval: 1m
     input_series:

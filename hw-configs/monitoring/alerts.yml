@@ -72,6 +72,15 @@ groups:
           description: >-
             Replace it in the store that the labels name. See "Renewing a certificate" in security.md.
 
+      - alert: PolluxRevocationListExpires
+        expr: pollux_revocation_list_expiry_timestamp_seconds - time() < 6 * 3600
+        labels: {severity: critical}
+        annotations:
+          summary: >-
+            The revocation list of {{ $labels.issuer }} at {{ $labels.instance }} expires within 6 hours, or has expired.
+          description: >-
+            The node then refuses all certificates of that issuer. Replace the file that ssl.crl.location names.
+
       - alert: PolluxPortLinkDown
         expr: sum by (job, instance) (pollux_port_links_down) > 0
         for: 1m
@@ -385,7 +394,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} leaves some topics or groups out of its metrics."
           description: >-
-            Raise the setting `metrics_series_max`, or delete unused topics and groups. A group whose id has more than
+            A secured node shows none of them until you set `metrics_names` to true, so no alert on lag can fire. Or
+            raise the setting `metrics_series_max`, or delete unused topics and groups. A group whose id has more than
             1,024 bytes is left out with any setting: find it with `pollux group list`, and delete it. If you have
             turned these metrics off, remove this alert.
 

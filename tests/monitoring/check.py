@@ -13,9 +13,10 @@ from servers import NODES, PATIENCE_SECONDS, ROOT, SHIPPED, Backup, Cluster, Pro
 
 # What Grafana puts in for the variables of the dashboard.
 VARIABLES = {"job": "pollux", "instance": ".*", "topic": ".*", "group": ".*", "__rate_interval": "1m"}
-# These have a sample only with SPDK, while a transaction is open, or while a node is ill.
+# These have a sample only with SPDK or revocation lists, while a transaction is open, or while a node is ill.
 WITHOUT_SAMPLES = {
     "pollux_device_critical_warning",
+    "pollux_revocation_list_expiry_timestamp_seconds",
     "pollux_transaction_oldest_open_age_seconds",
     "pollux_ill_node",
     "pollux_node_symptom",

@@ -37,6 +37,7 @@ SETTINGS = [
     f"listener.name.controller.scram-sha-256.sasl.jaas.config={LOGIN}",
     "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users=User:node",
+    "metrics_names=true",
     "audit_log=stderr",
     "cores=1",
     f"offsets.topic.num.partitions={NODES}",

@@ -6,10 +6,11 @@ use inquiry::ListenerCertificate;
 use settings::{BrokerSettings, NodeConfig, SecurityProperties};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tls::{CertificateExpiry, Renewing, ServerTls};
+use tls::{CertificateExpiry, ListExpiry, Renewing, ServerTls};
 use tokio::sync::Mutex;
 
 const METRIC: &str = "certificate_expiry_timestamp_seconds";
+const LIST_METRIC: &str = "revocation_list_expiry_timestamp_seconds";
 
 /// A trust store may hold all public authorities.
 const REPORTED_TRUSTED_MAX: usize = 200;
@@ -96,6 +97,13 @@ fn page(stores: &Stores) -> String {
             let [listener, subject] = [listener, subject].map(|text| escaped(text));
             let labels = format!(r#"listener="{listener}",store="{store}",subject="{subject}",serial="{serial}""#);
             page.sample(METRIC, &labels, expires_at);
+        }
+    }
+    page.begin(LIST_METRIC, "gauge", "When the first revocation list of an issuer expires, in seconds since 1970.");
+    for (listener, known) in stores {
+        for ListExpiry { issuer, expires_at } in known.iter().flat_map(|known| known.current().list_expiries()) {
+            let [listener, issuer] = [listener, &issuer].map(|text| escaped(text));
+            page.sample(LIST_METRIC, &format!(r#"listener="{listener}",issuer="{issuer}""#), expires_at);
         }
     }
     page.into_text()

@@ -315,6 +315,13 @@ fn tls_passes_through_the_proxy() {
 }
 
 #[test]
+fn the_options_for_https_restrict_the_tls_to_the_provider() {
+    for options in ["-Dhttps.protocols=TLSv1.1", "-Dhttps.cipherSuites=TLS_RSA_WITH_AES_128_CBC_SHA"] {
+        assert_has(validating_with_java("https://localhost/", &[], options).unwrap_err(), "leave nothing to use");
+    }
+}
+
+#[test]
 fn the_pause_between_failed_fetches_doubles_up_to_its_limit() {
     let backoff = |prefix| ["ms=10", "max.ms=40"].map(|end| format!("{prefix}.retry.backoff.{end}"));
     let [keys, tokens] = [(); 2].map(|()| Http::start("http", "nothing"));

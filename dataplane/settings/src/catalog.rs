@@ -78,7 +78,7 @@ impl Setting {
             "alter.config.policy.class.name" | "create.topic.policy.class.name" => {
                 Some("a Java class cannot be loaded; the settings topic.policy.* replace the usual policies")
             }
-            "client.quota.callback.class" => Some("a Java class cannot be loaded"),
+            "client.quota.callback.class" | "security.providers" => Some("a Java class cannot be loaded"),
             name if name.starts_with("unstable.") => Some("no unstable version of an API or feature exists here"),
             _ => None,
         }
@@ -91,7 +91,7 @@ pub struct Catalog {
     /// Quotas of replication. They are dynamic settings of a broker, and cannot be in its file.
     broker_quotas: Vec<Setting>,
     /// Settings of a broker's file that its authorizer and its providers read. DescribeConfigs takes them as unknown.
-    /// Also the dynamic settings of Pollux's balancing and topic policy.
+    /// Also Pollux's `ssl.crl.location`, and the dynamic settings of its balancing and topic policy.
     plugins: Vec<Setting>,
     topic: Vec<Setting>,
     group: Vec<Setting>,

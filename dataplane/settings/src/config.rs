@@ -180,6 +180,16 @@ impl NodeConfig {
         listener.on_port.as_ref().map(|on_port| on_port.port_index)
     }
 
+    /// Whether the metrics page may name topics, groups and clients. By default, only if a stranger could list them too.
+    pub fn shows_names_in_metrics(&self) -> bool {
+        let is_open = |Listener { name, controller, .. }: &Listener| {
+            !controller && !self.broker.security_properties(name).requires_authentication()
+        };
+        self.node
+            .metrics_names
+            .unwrap_or_else(|| self.broker.authorizer().is_none() && self.listeners.iter().any(is_open))
+    }
+
     /// The built-in configuration, with settings of the command line in the form `KEY=VALUE`.
     pub fn laptop(overrides: &[String]) -> Result<NodeConfig, ConfigError> {
         NodeConfig::from_sources(&ConfigSources { overrides, ..ConfigSources::default() })

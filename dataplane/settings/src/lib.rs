@@ -53,6 +53,7 @@ pub use input::java_properties::{JavaProperty, MalformedEscape, java_properties}
 pub use input::reading::ConfigReading;
 pub use input::spelling::nearest_name;
 pub use input::text::read_settings_file;
+pub use input::tier_names::url_may_have_secret;
 pub use input::written::without_quotes;
 pub use kind::{ConfigSource, ConfigType, Importance, Mutability, Scope};
 pub use node::balancing::BalanceSettings;

@@ -272,3 +272,47 @@ fn twenty_thousand_passwords_come_from_one_file() {
     let placeholders = all(&|user| format!("${{file:{}:u{user}}}", path.display()));
     assert_eq!(read(&lines).unwrap().broker.providers().resolve(&placeholders), Ok(all(&|user| user.to_string())));
 }
+
+#[test]
+fn a_provider_that_is_not_the_jdks_own_is_refused() {
+    for (line, is_refused) in [
+        ("ssl.provider=SunJSSE", false),
+        ("ssl.provider=BCJSSE", true),
+        ("ssl.secure.random.implementation=SHA1PRNG", false),
+        ("listener.name.ssl.ssl.secure.random.implementation=PKCS11", true),
+        ("security.providers=com.example.FipsProviderCreator", true),
+    ] {
+        assert_eq!(read(&format!("listeners=SSL://:1\n{line}")).is_err(), is_refused, "{line}");
+    }
+}
+
+#[test]
+fn revocation_lists_are_set_for_each_listener_and_only_at_the_start() {
+    let text = "listeners=SSL://:1,SASL_SSL://:2\nlistener.name.ssl.ssl.crl.location=";
+    let config = read_with(text, &[("KAFKA_SSL_CRL_LOCATION", "/lists")]).unwrap();
+    assert_eq!(config.warnings, [""; 0]);
+    assert_eq!(config.broker.security_properties("SASL_SSL").text("ssl.crl.location"), Some("/lists"));
+    assert_eq!(config.broker.security_properties("SSL").text("ssl.crl.location"), Some(""));
+    for name in ["ssl.crl.location", "listener.name.sasl_ssl.ssl.crl.location"] {
+        let change = [ConfigChange { name, operation: AlterOperation::Set, value: Some("") }];
+        assert!(check_broker_change(&config.broker, true, &change).is_err(), "{name}");
+        let (stored, _) = config.broker.with_dynamic(&texts(&[(name, "")]), &texts(&[(name, "")]));
+        assert_eq!(stored.security_properties("SASL_SSL").text("ssl.crl.location"), Some("/lists"), "{name}");
+    }
+}
+
+#[test]
+fn the_metrics_name_topics_only_if_a_stranger_could_list_them() {
+    for (text, shows_names) in [
+        ("", true),
+        ("listeners=SSL://:1", true),
+        ("listeners=SASL_SSL://:1,PLAINTEXT://:2", true),
+        ("listeners=SASL_SSL://:1", false),
+        ("listeners=SSL://:1\nssl.client.auth=required", false),
+        (AUTHORIZER, false),
+        (&format!("{AUTHORIZER}\nmetrics_names=true"), true),
+        ("metrics_names=false", false),
+    ] {
+        assert_eq!(read(text).unwrap().shows_names_in_metrics(), shows_names, "{text}");
+    }
+}

@@ -3,10 +3,12 @@
 use crate::algorithms::p521::P521;
 use crate::algorithms::pss_keys;
 use crate::error::TlsError;
-use crate::expiry::{CertificateExpiry, expiries};
+use crate::expiry::{CertificateExpiry, ListExpiry, expiries, list_expiries};
 use crate::identity::certificate::Certificate;
 use crate::identity::principal_rules::PrincipalRules;
+use crate::identity::revocation::RevocationFile;
 use crate::identity::verifier::{ClientVerifier, ServerVerifier};
+use crate::java_limits::{JavaLimits, ensure_revocation_lists};
 use crate::stores;
 use crate::stores::contents::KeyEntry;
 use base::Principal;
@@ -29,6 +31,7 @@ pub struct ServerTls {
     config: Arc<ServerConfig>,
     keys: Arc<OwnKeys>,
     expiries: Arc<[CertificateExpiry]>,
+    revocation: Option<Arc<RevocationFile>>,
     rules: Arc<PrincipalRules>,
     allows_new_subject: bool,
     allows_fewer_names: bool,
@@ -37,7 +40,9 @@ pub struct ServerTls {
 impl ServerTls {
     /// Reads the stores.
     pub fn new(properties: &SecurityProperties) -> Result<ServerTls, TlsError> {
-        let (provider, versions) = algorithms(properties)?;
+        let limits = JavaLimits::of(properties, "server")?;
+        let (provider, versions) = algorithms(properties, &limits)?;
+        let revocation = RevocationFile::open(properties)?;
         let entries = stores::own_keys(properties)?;
         let trusted = stores::trusted(properties)?;
         let expiries = expiries(&entries, trusted.as_deref().unwrap_or_default()).into();
@@ -53,14 +58,16 @@ impl ServerTls {
             config.session_storage = ServerSessionMemoryCache::new(RESUMABLE_SESSIONS);
             config.send_tls13_tickets = 1;
         } else {
+            ensure_revocation_lists(properties)?;
             let trusted = trusted.unwrap_or_else(stores::trusted_by_host);
-            let verifier = ClientVerifier::new(trusted, &provider, client_auth != "requested")?;
+            let verifier = ClientVerifier::new(trusted, revocation.clone(), &provider, client_auth != "requested")?;
             config = builder.with_client_cert_verifier(Arc::new(verifier)).with_cert_resolver(keys.clone());
-            // A client could go on resuming after its certificate has expired.
+            // A client could go on resuming after its certificate has expired or was revoked.
             config.session_storage = Arc::new(NoServerSessionStorage {});
             config.send_tls13_tickets = 0;
         }
         config.ignore_client_order = !properties.list("ssl.cipher.suites").is_empty();
+        config.require_ems |= limits.needs_extended_master_secret;
         config.enable_secret_extraction = true;
         let rules = PrincipalRules::parse(properties.text("ssl.principal.mapping.rules").unwrap_or("DEFAULT"))?;
         // With SASL, the login names the principal.
@@ -69,6 +76,7 @@ impl ServerTls {
             config: Arc::new(config),
             keys,
             expiries,
+            revocation,
             rules: Arc::new(rules),
             allows_new_subject: properties.flag("ssl.allow.dn.changes"),
             allows_fewer_names: properties.flag("ssl.allow.san.changes"),
@@ -81,6 +89,11 @@ impl ServerTls {
 
     pub fn expiries(&self) -> &[CertificateExpiry] {
         &self.expiries
+    }
+
+    /// Reads the revocation lists again if their file has changed.
+    pub fn list_expiries(&self) -> Vec<ListExpiry> {
+        self.revocation.as_deref().map(list_expiries).unwrap_or_default()
     }
 
     /// The principal of a client that has shown this chain in a successful handshake.
@@ -122,15 +135,19 @@ pub struct ClientTls(Arc<ClientConfig>);
 impl ClientTls {
     /// Reads the stores.
     pub fn new(properties: &SecurityProperties) -> Result<ClientTls, TlsError> {
-        let (provider, versions) = algorithms(properties)?;
+        let limits = JavaLimits::of(properties, "client")?;
+        let (provider, versions) = algorithms(properties, &limits)?;
+        ensure_revocation_lists(properties)?;
         let trusted = stores::trusted(properties)?.unwrap_or_else(stores::trusted_by_host);
         let checks_host = properties.text("ssl.endpoint.identification.algorithm") != Some("");
+        let verifier = ServerVerifier::new(trusted, RevocationFile::open(properties)?, &provider, checks_host);
         let mut config = ClientConfig::builder_with_provider(provider.clone())
             .with_protocol_versions(&versions)?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(ServerVerifier::new(trusted, &provider, checks_host)))
+            .with_custom_certificate_verifier(Arc::new(verifier))
             .with_client_cert_resolver(OwnKeys::new(stores::own_keys(properties)?, &provider)?);
         config.resumption = Resumption::disabled();
+        config.require_ems |= limits.needs_extended_master_secret;
         config.enable_secret_extraction = true;
         Ok(ClientTls(Arc::new(config)))
     }
@@ -149,16 +166,26 @@ pub fn server_name(host: &str) -> Result<ServerName<'static>, TlsError> {
 /// The enabled cipher suites, and the versions that have one. Names that rustls lacks are left out.
 fn algorithms(
     properties: &SecurityProperties,
+    limits: &JavaLimits<'_>,
 ) -> Result<(Arc<CryptoProvider>, Vec<&'static SupportedProtocolVersion>), TlsError> {
     let mut provider = rustls::crypto::aws_lc_rs::default_provider();
     provider.kx_groups.push(&P521);
+    if !limits.named_groups.is_empty() {
+        let is_named = |name: &str| limits.named_groups.iter().any(|named| named.eq_ignore_ascii_case(name));
+        provider.kx_groups.retain(|group| group.name().as_str().is_some_and(is_named));
+    }
+    if provider.kx_groups.is_empty() {
+        return Err(TlsError::new("-Djdk.tls.namedGroups leaves nothing to use; add x25519, secp256r1 or secp384r1"));
+    }
     let known = provider.cipher_suites.clone();
-    let suites = properties.list("ssl.cipher.suites");
+    let suites = Some(properties.list("ssl.cipher.suites")).filter(|own| !own.is_empty());
+    let suites = suites.as_ref().unwrap_or(&limits.cipher_suites);
     if !suites.is_empty() {
         let find = |name: &&str| known.iter().copied().find(|suite| java_name(suite) == *name);
         provider.cipher_suites = suites.iter().filter_map(find).collect();
     }
-    let enabled = properties.list("ssl.enabled.protocols");
+    let enabled = Some(properties.list("ssl.enabled.protocols")).filter(|own| !own.is_empty());
+    let enabled = enabled.as_ref().unwrap_or(&limits.protocols);
     let versions: Vec<_> = [("TLSv1.3", &TLS13), ("TLSv1.2", &TLS12)]
         .into_iter()
         .filter_map(|(name, version)| (enabled.is_empty() || enabled.contains(&name)).then_some(version))
@@ -166,7 +193,8 @@ fn algorithms(
         .collect();
     if versions.is_empty() {
         return Err(TlsError::new(format!(
-            "ssl.enabled.protocols and ssl.cipher.suites leave nothing to use; enable TLSv1.2 or TLSv1.3, with one of {}",
+            "ssl.enabled.protocols and ssl.cipher.suites, or their Java options, leave nothing to use; enable TLSv1.2 or \
+             TLSv1.3, with one of {}",
             known.iter().map(java_name).collect::<Vec<_>>().join(", ")
         )));
     }

@@ -1,10 +1,12 @@
-//! When the certificates of a listener expire.
+//! When the certificates and the revocation lists of a listener expire.
 
 use crate::identity::certificate::Certificate;
+use crate::identity::revocation::RevocationFile;
 use crate::stores;
 use crate::stores::contents::KeyEntry;
 use rustls::pki_types::UnixTime;
 use settings::SecurityProperties;
+use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CertificateExpiry {
@@ -15,6 +17,23 @@ pub struct CertificateExpiry {
     pub serial: String,
     /// In seconds since 1970.
     pub expires_at: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListExpiry {
+    pub issuer: String,
+    /// In seconds since 1970.
+    pub expires_at: u64,
+}
+
+/// Has each issuer once, with its revocation list that expires first. May read the file.
+pub(crate) fn list_expiries(file: &RevocationFile) -> Vec<ListExpiry> {
+    let lists = file.newest();
+    let mut first = BTreeMap::new();
+    for (issuer, expires_at) in lists.expiries() {
+        first.entry(issuer).and_modify(|known: &mut u64| *known = expires_at.min(*known)).or_insert(expires_at);
+    }
+    first.into_iter().map(|(issuer, expires_at)| ListExpiry { issuer: issuer.to_owned(), expires_at }).collect()
 }
 
 /// Has each certificate once, also if several chains share it.
@@ -32,7 +51,7 @@ pub(crate) fn expiries(keys: &[KeyEntry], trusted: &[Certificate]) -> Vec<Certif
     all
 }
 
-/// Names the certificates in the stores that are not valid now. Reads the stores, and skips one that cannot be read.
+/// Names the certificates and the revocation lists that are not valid now. Skips a file that cannot be read.
 pub fn date_warnings(properties: &SecurityProperties, now: UnixTime) -> Vec<String> {
     let describe = |store, certificate: &Certificate| {
         let fault = certificate.date_fault(now)?;
@@ -48,5 +67,8 @@ pub fn date_warnings(properties: &SecurityProperties, now: UnixTime) -> Vec<Stri
         0 => first,
         more => format!("{first}. The same store has {more} more outside of their dates"),
     }));
+    if let Ok(Some(file)) = RevocationFile::open(properties) {
+        warnings.extend(file.newest().date_warnings(now));
+    }
     warnings
 }

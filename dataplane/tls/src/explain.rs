@@ -64,7 +64,7 @@ fn cure_for(alert: AlertDescription) -> &'static str {
     match alert {
         AlertDescription::UnknownCA | AlertDescription::CertificateUnknown | AlertDescription::BadCertificate => {
             "add the authority of this side's certificate to the peer's trust store, and check the host names and the \
-             dates in the certificate"
+             dates in the certificate, and that it is not revoked"
         }
         AlertDescription::CertificateExpired => "renew this side's certificate",
         AlertDescription::CertificateRequired => "give this side a key store",

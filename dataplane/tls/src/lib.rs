@@ -1,6 +1,6 @@
 //! TLS with Kafka's settings (dataplane/TLS.md).
 //!
-//! `stores` reads keys and certificates. `identity` decides whom a certificate names, and whether it is trusted.
+//! `stores` reads keys, certificates and revocation lists. `identity` decides whom a certificate names, and whether it is trusted.
 //! `ServerTls` and `ClientTls` join both into a configuration of rustls. `session` has the handshake and the records of
 //! one connection, without I/O, for `net`. Invariants: no error has a password or a key in its text. Only `RecordLayer` is
 //! meant for a loop, because everything else may read files or take a millisecond. Tests: `tests/`.
@@ -12,6 +12,7 @@ mod error;
 mod expiry;
 mod explain;
 mod identity;
+mod java_limits;
 mod node_tls;
 mod renewing;
 mod session;
@@ -19,10 +20,11 @@ mod stores;
 
 pub use config::{ClientTls, ServerTls, server_name};
 pub use error::TlsError;
-pub use expiry::{CertificateExpiry, date_warnings};
+pub use expiry::{CertificateExpiry, ListExpiry, date_warnings};
 pub use explain::explain;
 pub use identity::certificate::Certificate;
 pub use identity::principal_rules::PrincipalRules;
+pub use java_limits::client_limit_of_java;
 pub use node_tls::{NodeTls, Side};
 pub use renewing::Renewing;
 pub use rustls;

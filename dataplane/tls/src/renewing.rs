@@ -2,9 +2,9 @@
 
 use crate::config::{ClientTls, ServerTls};
 use crate::error::TlsError;
+use crate::stores::file_version::FileVersion;
 use crate::stores::{KEY_STORE_LOCATION, TRUST_STORE_LOCATION};
 use settings::SecurityProperties;
-use std::os::unix::fs::MetadataExt;
 
 /// What can be made from the stores.
 pub trait FromProperties: Sized {
@@ -27,17 +27,6 @@ impl FromProperties for ClientTls {
     }
 }
 
-/// Changes when a file is written, replaced, or gets another mode. `None` if it cannot be opened.
-type FileVersion = Option<FileFacts>;
-
-#[derive(Debug, PartialEq, Eq)]
-struct FileFacts {
-    inode: u64,
-    len: u64,
-    changed_seconds: i64,
-    changed_nanos: i64,
-}
-
 #[derive(Debug)]
 pub struct Renewing<T> {
     current: T,
@@ -45,7 +34,7 @@ pub struct Renewing<T> {
     trust_source: [Option<String>; 2],
     /// What the last attempt has read, also if it has failed.
     properties: SecurityProperties,
-    files: [FileVersion; 2],
+    files: [Option<FileVersion>; 2],
 }
 
 impl<T: FromProperties> Renewing<T> {
@@ -73,7 +62,6 @@ impl<T: FromProperties> Renewing<T> {
     /// Reads the stores again if they have changed, and returns whether `current` is new. Without a change, this takes
     /// a few system calls. A failure is logged once.
     pub fn refresh(&mut self, properties: &SecurityProperties) -> bool {
-        // The version comes first, so that a write during the reading is noticed by the next call.
         let files = file_versions(properties);
         if files == self.files && *properties == self.properties {
             return false;
@@ -100,17 +88,6 @@ fn trust_source(properties: &SecurityProperties) -> [Option<String>; 2] {
     properties.trust_source().map(|text| text.map(str::to_owned))
 }
 
-fn file_versions(properties: &SecurityProperties) -> [FileVersion; 2] {
-    [KEY_STORE_LOCATION, TRUST_STORE_LOCATION].map(|name| {
-        let path = properties.text(name)?;
-        let file = std::fs::metadata(path).ok().filter(std::fs::Metadata::is_file)?;
-        // A process without free descriptors must try again later, although the file stays the same.
-        std::fs::File::open(path).ok()?;
-        Some(FileFacts {
-            inode: file.ino(),
-            len: file.len(),
-            changed_seconds: file.ctime(),
-            changed_nanos: file.ctime_nsec(),
-        })
-    })
+fn file_versions(properties: &SecurityProperties) -> [Option<FileVersion>; 2] {
+    [KEY_STORE_LOCATION, TRUST_STORE_LOCATION].map(|name| FileVersion::of(properties.text(name)?))
 }

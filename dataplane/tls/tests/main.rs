@@ -3,6 +3,8 @@
 mod certificates;
 mod chains;
 mod common;
+mod java_limits;
 mod principals;
 mod records;
+mod revocation;
 mod stores;

@@ -1,7 +1,7 @@
 //! Declarations from `x509.h`, `obj.h` and `stack.h`. aws-lc-sys has them only with its feature `all-bindings`,
 //! which needs libclang on systems for which it has no prepared file.
 
-use aws_lc_sys::{ASN1_OBJECT, EVP_PKEY, X509, X509_NAME, X509_STORE, X509_STORE_CTX, X509_VERIFY_PARAM};
+use aws_lc_sys::{ASN1_OBJECT, EVP_PKEY, X509, X509_CRL, X509_NAME, X509_STORE, X509_STORE_CTX, X509_VERIFY_PARAM};
 use std::ffi::{c_char, c_int, c_long, c_uint, c_ulong, c_void};
 
 pub(crate) const FLAG_POLICY_CHECK: c_ulong = 0x80;
@@ -45,6 +45,11 @@ functions! {
     X509_get_issuer_name(certificate: *const X509) -> *mut X509_NAME;
     X509_get_subject_name(certificate: *const X509) -> *mut X509_NAME;
     X509_verify(certificate: *mut X509, key: *mut EVP_PKEY) -> c_int;
+    d2i_X509_CRL(reused: *mut *mut X509_CRL, input: *mut *const u8, len: c_long) -> *mut X509_CRL;
+    X509_CRL_free(list: *mut X509_CRL);
+    X509_CRL_get_issuer(list: *const X509_CRL) -> *mut X509_NAME;
+    X509_CRL_get0_by_cert(list: *mut X509_CRL, entry: *mut *mut c_void, certificate: *mut X509) -> c_int;
+    X509_CRL_verify(list: *mut X509_CRL, key: *mut EVP_PKEY) -> c_int;
     X509_NAME_cmp(one: *const X509_NAME, other: *const X509_NAME) -> c_int;
     X509_STORE_new() -> *mut X509_STORE;
     X509_STORE_free(store: *mut X509_STORE);

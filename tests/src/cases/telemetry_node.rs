@@ -17,7 +17,8 @@ pub(crate) struct TelemetryNode {
 
 impl TelemetryNode {
     pub fn start(context: &CaseContext<'_>) -> Result<TelemetryNode> {
-        let mut options = BrokerOptions { own: vec!["client_telemetry=true".to_owned()], ..BrokerOptions::default() };
+        let own = ["client_telemetry=true", "metrics_names=true"].map(str::to_owned).into();
+        let mut options = BrokerOptions { own, ..BrokerOptions::default() };
         options.settings.insert("telemetry.max.bytes".to_owned(), PUSH_BYTES_MAX.to_string());
         let plugin = (context.broker.name() == "kafka").then(|| scratch_folder("receiver")).transpose()?;
         if let Some(folder) = plugin.as_ref().map(tempfile::TempDir::path) {

@@ -3,7 +3,8 @@
 use super::login::{KERBEROS_MECHANISM, LOGIN, MECHANISM, PASSWORD_MECHANISMS, PROTOCOL, keytab_login, password_login};
 use crate::error::{ClientError, Result};
 use settings::{SettingTexts, read_settings_file, without_quotes};
-use std::path::Path;
+use std::ffi::OsStr;
+use std::path::{Path, PathBuf};
 
 pub(super) fn translate(properties: &mut SettingTexts) -> Result<()> {
     for (theirs, javas) in [("metadata.broker.list", "bootstrap.servers"), ("sasl.mechanisms", MECHANISM)] {
@@ -54,10 +55,15 @@ fn translate_keytab(properties: &mut SettingTexts) {
 }
 
 fn translate_certificates(properties: &mut SettingTexts) -> Result<()> {
-    // A folder and the word `probe` stand for the authorities of the host, which are the default.
-    let authorities = properties.remove("ssl.ca.location").filter(|path| path != "probe" && !Path::new(path).is_dir());
-    if let Some(path) = authorities.filter(|_| !properties.contains_key("ssl.truststore.certificates")) {
-        properties.entry("ssl.truststore.location".to_owned()).or_insert(path);
+    // The word `probe` stands for the authorities of the host, which are the default.
+    let authorities = properties.remove("ssl.ca.location").filter(|path| path != "probe");
+    let has_own = ["ssl.truststore.certificates", "ssl.truststore.location"].map(|name| properties.contains_key(name));
+    match authorities.filter(|_| has_own == [false; 2]) {
+        Some(path) if Path::new(&path).is_dir() => {
+            properties.insert("ssl.truststore.certificates".to_owned(), authorities_in(Path::new(&path))?);
+        }
+        Some(path) => _ = properties.insert("ssl.truststore.location".to_owned(), path),
+        None => {}
     }
     if properties.contains_key("ssl.keystore.location") || properties.contains_key("ssl.keystore.key") {
         return Ok(());
@@ -70,4 +76,17 @@ fn translate_certificates(properties: &mut SettingTexts) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// OpenSSL reads only the files whose names are a hash, a dot and a number.
+fn authorities_in(folder: &Path) -> Result<String> {
+    let is_hashed =
+        |path: &PathBuf| path.extension().and_then(OsStr::to_str).is_some_and(|end| end.parse::<u8>().is_ok());
+    let files = folder.read_dir().into_iter().flatten().flatten().map(|entry| entry.path()).filter(is_hashed);
+    let text: String = files.filter_map(|path| read_settings_file("reading the PEM file", &path).ok()).collect();
+    if text.is_empty() {
+        let error = ClientError::usage(format!("ssl.ca.location: the folder {} has no authority", folder.display()));
+        return Err(error.with_advice("name a file, or run `openssl rehash` on the folder"));
+    }
+    Ok(text)
 }

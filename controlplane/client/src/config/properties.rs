@@ -209,6 +209,17 @@ mod tests {
     }
 
     #[test]
+    fn a_folder_of_authorities_replaces_those_of_the_host() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let read =
+            || from_file(format!("security.protocol=SSL\nssl.ca.location={}", folder.path().display()).as_bytes());
+        std::fs::write(folder.path().join("unhashed.pem"), "other").expect("written");
+        assert!(read().expect_err("no authority").to_string().contains("has no authority"));
+        std::fs::write(folder.path().join("0a1b2c3d.0"), "PEM").expect("written");
+        assert_eq!(read().expect("valid").get("ssl.truststore.certificates"), Some("PEM"));
+    }
+
+    #[test]
     fn a_wrong_property_is_named() {
         let pairs = ["linger.ms=soon".to_owned()];
         let error = Properties::read(None, &pairs).expect("a pair").take_millis("linger.ms", Duration::ZERO);

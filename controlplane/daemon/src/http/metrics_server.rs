@@ -7,7 +7,7 @@ use crate::http::connection::{PendingResponse, Routes, TextResponse};
 use crate::http::series::Series;
 use crate::inquiries::sources::{LoopFacts, PageRequest};
 use crate::metrics::lag::LagMetrics;
-use crate::metrics::telemetry::telemetry_metrics;
+use crate::metrics::telemetry::{telemetry_counts, telemetry_metrics};
 use crate::metrics::tier::TierScrape;
 use crate::metrics::topics::TopicScrape;
 use crate::metrics::{self, ProcessMetrics};
@@ -67,6 +67,8 @@ pub(crate) struct Pages {
     ask: Sender<StatusRequest>,
     counters: PathBuf,
     certificates: Certificates,
+    /// Whether the page may name topics, groups and clients.
+    shows_names: bool,
 }
 
 /// Where the server listens.
@@ -88,7 +90,8 @@ pub(crate) async fn start(
     config: &NodeConfig,
 ) -> Result<(Arc<Pages>, Receiver<StatusRequest>), DaemonError> {
     let (ask, requests) = channel(CONNECTIONS_MAX);
-    let pages = Arc::new(Pages { ask, counters, certificates: Certificates::new(config) });
+    let shows_names = config.shows_names_in_metrics();
+    let pages = Arc::new(Pages { ask, counters, certificates: Certificates::new(config), shows_names });
     let shared = Arc::clone(&pages);
     match listener {
         None => {}
@@ -154,9 +157,13 @@ impl Pages {
         let mut page = metrics::metrics(&state.status, &state.groups, &state.own, &self.counters);
         page += &self.certificates.metrics(state.settings).await;
         if let Some(tier) = state.tier {
-            page += &tier.into_text(series == Series::All).await?;
+            page += &tier.into_text(series == Series::All && self.shows_names).await?;
         }
-        if series == Series::All {
+        if series == Series::All && !self.shows_names {
+            let (topics, _) = self.ask_loop(StatusRequest::Topics).await?;
+            page += &topics.without_names().into_text().await?;
+            page += &telemetry_counts(&state.clients);
+        } else if series == Series::All {
             let _ = tokio::time::timeout(LAG_TIMEOUT, self.ask_loop(StatusRequest::MeasureLag)).await;
             let (topics, lag) = self.ask_loop(StatusRequest::Topics).await?;
             page += &topics.into_text().await?;

@@ -3,7 +3,8 @@
 use crate::prometheus::Page;
 use node::TelemetrySnapshot;
 
-pub(crate) async fn telemetry_metrics(snapshot: TelemetrySnapshot) -> std::io::Result<String> {
+/// Names no client.
+pub(crate) fn telemetry_counts(snapshot: &TelemetrySnapshot) -> String {
     let counts = snapshot.counts();
     let mut page = Page::default();
     page.gauge("telemetry_clients", "Client instances that use client telemetry with this node.", counts.instances);
@@ -20,8 +21,12 @@ pub(crate) async fn telemetry_metrics(snapshot: TelemetrySnapshot) -> std::io::R
     }
     let help = "Data points of accepted pushes that the node did not keep.";
     page.counter("telemetry_dropped_points_total", help, counts.dropped_points);
-    let own = page.into_text();
-    if counts.series == 0 {
+    page.into_text()
+}
+
+pub(crate) async fn telemetry_metrics(snapshot: TelemetrySnapshot) -> std::io::Result<String> {
+    let own = telemetry_counts(&snapshot);
+    if snapshot.counts().series == 0 {
         return Ok(own);
     }
     // Megabytes of text would hold up the main loop.

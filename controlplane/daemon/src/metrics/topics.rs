@@ -92,6 +92,11 @@ pub(crate) struct TopicScrape {
 }
 
 impl TopicScrape {
+    /// Counts all topics as omitted, and keeps the numbers of the whole node.
+    pub fn without_names(self) -> TopicScrape {
+        TopicScrape { series_max: 0, ..self }
+    }
+
     pub async fn into_text(mut self) -> std::io::Result<String> {
         if let Some(deadline) = self.deadline
             && timeout_at(deadline, self.complete.changed()).await.is_err()
@@ -134,7 +139,7 @@ impl TopicScrape {
         if !pages.is_empty() {
             page.sample("producer_ids", "", sums.values().map(|usage| usage.producer_ids).sum::<u64>());
         }
-        let help = "Topics of the cluster that have no series because of metrics_series_max.";
+        let help = "Topics of the cluster that have no series because of metrics_series_max or metrics_names.";
         page.gauge("topics_omitted", help, self.topics.len().saturating_sub(self.series_max));
         page.into_text()
     }

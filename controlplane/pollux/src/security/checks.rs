@@ -5,12 +5,10 @@ use crate::directories::{controlplane_path, run_path};
 use crate::drives::configured::with_devices;
 use crate::security::audit_log::audit_directory;
 use crate::security::initial_users::initial_users;
-use crate::security::listeners::{
-    open_controller, open_listener, public_authorities, unchecked_revocation, unprotected_url,
-};
+use crate::security::listeners::{open_controller, open_listener, public_authorities, unprotected_url};
 use crate::start_error::StartError;
 use base::DeviceName;
-use settings::{Listener, NodeConfig};
+use settings::{Listener, NodeConfig, StoreRoot};
 use std::collections::BTreeSet;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -30,11 +28,14 @@ pub fn ensure_usable(config: &NodeConfig, add_scram: &[String]) -> Result<(), St
     for warning in security_warnings(config) {
         tracing::warn!("{warning}");
     }
+    if config.node.metrics.is_some() && !config.shows_names_in_metrics() && config.broker.cluster().is_broker {
+        tracing::info!("the metrics page has no series of topics, groups and clients; metrics_names = true adds them");
+    }
     let obstacles = security_obstacles(config);
     if obstacles.is_empty() { Ok(()) } else { Err(StartError::Invalid(obstacles.join("\n"))) }
 }
 
-/// Why the stores or the settings for SASL cannot work.
+/// Why the stores or the settings for SASL cannot work, and which demands for security the node cannot meet.
 pub fn security_obstacles(config: &NodeConfig) -> Vec<String> {
     let broker = &config.broker;
     let with_tls = |name: &str| Some(broker.security_properties(name)).filter(|one| one.protocol().has_tls());
@@ -43,22 +44,34 @@ pub fn security_obstacles(config: &NodeConfig) -> Vec<String> {
     };
     let mut obstacles: Vec<String> = config.listeners.iter().filter_map(as_server).collect();
     let cluster = broker.cluster();
-    if obstacles.is_empty() && is_member(config) {
+    if obstacles.is_empty() {
         let as_client = |name: &String| {
             let error = tls::ClientTls::new(&with_tls(name)?).err()?;
             Some(format!("connections to the listener {name} of other nodes cannot use TLS: {error}"))
         };
-        obstacles.extend(as_client(&cluster.controller_listener_name));
+        obstacles.extend(is_member(config).then_some(&cluster.controller_listener_name).and_then(as_client));
         obstacles.extend(cluster.is_broker.then_some(&cluster.inter_broker_listener).and_then(as_client));
     }
     obstacles.extend(sasl::check_settings(broker).err());
+    obstacles.extend(limit_that_the_store_ignores(config));
     obstacles
+}
+
+/// Kafka's plugins reach their object store with the TLS of the JVM.
+fn limit_that_the_store_ignores(config: &NodeConfig) -> Option<String> {
+    let store = config.tier.as_ref().filter(|store| matches!(store.location.root, StoreRoot::Bucket(..)))?;
+    if store.endpoint.as_ref().is_some_and(|url| url.starts_with("http://")) {
+        return None;
+    }
+    let properties = config.broker.security_properties(&config.broker.cluster().inter_broker_listener);
+    let limit = tls::client_limit_of_java(properties.java_options())?;
+    Some(format!("connections to the object store cannot apply {limit}; remove it, if you can do without it"))
 }
 
 /// Where strangers can get in or read, and which certificates are not valid now.
 pub fn security_warnings(config: &NodeConfig) -> Vec<String> {
     let mut warnings = Vec::new();
-    for warning in [open_listener, open_controller, unprotected_url, public_authorities, unchecked_revocation] {
+    for warning in [open_listener, open_controller, unprotected_url, public_authorities] {
         warnings.extend(config.listeners.iter().filter_map(|listener| warning(config, listener)));
     }
     warnings.extend(readable(private_paths(config)));
@@ -131,4 +144,35 @@ fn others_can_read(path: &Path) -> bool {
         })
     };
     path.canonicalize().is_ok_and(|path| path.ancestors().all(lets_in))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn obstacles(set: &str, options: &str) -> String {
+        let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/golden/tls");
+        let set = format!("ssl.keystore.location=TLS/node.pem ssl.truststore.location=TLS/ca.pem {set}");
+        let overrides: Vec<_> = set.split(' ').map(|text| text.replace("TLS/", &format!("{golden}/"))).collect();
+        let variables = [("KAFKA_OPTS".to_owned(), options.to_owned())].into();
+        let sources = settings::ConfigSources { variables, overrides: &overrides, ..Default::default() };
+        security_obstacles(&NodeConfig::from_sources(&sources).unwrap()).join("\n")
+    }
+
+    #[test]
+    fn a_demand_for_revocation_checks_stops_the_start_wherever_a_peer_would_go_unchecked() {
+        let tiered = "remote.log.storage.system.enable=true tier.store=s3://bucket";
+        for (set, obstacle) in [
+            ("listeners=PLAINTEXT://:1,SSL://:2", ""),
+            ("listeners=PLAINTEXT://:1,SSL://:2 ssl.client.auth=requested", "the listener SSL cannot use TLS"),
+            ("listeners=SSL://:1 inter.broker.listener.name=SSL", "connections to the listener SSL"),
+            ("listeners=SSL://:1 ssl.client.auth=required ssl.crl.location=TLS/revocation/root.crl", ""),
+            (tiered, "connections to the object store"),
+            (&format!("{tiered} tier.endpoint=http://127.0.0.1:1"), ""),
+        ] {
+            assert_eq!(obstacles(set, "-Dcom.sun.net.ssl.checkRevocation=false"), "", "{set}");
+            let found = obstacles(set, "-Dcom.sun.net.ssl.checkRevocation=true");
+            assert!(found.starts_with(obstacle) && found.is_empty() == obstacle.is_empty(), "{set}: {found}");
+        }
+    }
 }

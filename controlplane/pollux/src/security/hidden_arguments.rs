@@ -4,7 +4,7 @@
 use crate::own_executable::own_executable;
 use crate::start_error::{StartError, system};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use settings::override_has_secret;
+use settings::{override_has_secret, url_may_have_secret};
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
@@ -70,7 +70,8 @@ fn has_secret(word: &str) -> bool {
     let value = word.strip_prefix("--").and_then(|option| option.split_once('=')).map_or(word, |(_, value)| value);
     // `pollux migration check` takes `ID:NAME=VALUE`.
     let value = value.trim_start_matches(|letter: char| letter.is_ascii_digit() || letter == ':');
-    value.contains('=') && (override_has_secret(value) || value.to_ascii_lowercase().contains("password"))
+    let sets_secret = override_has_secret(value) || value.to_ascii_lowercase().contains("password");
+    url_may_have_secret(word) || (value.contains('=') && sets_secret)
 }
 
 #[cfg(test)]
@@ -84,5 +85,15 @@ mod tests {
         let mut command = Command::new("pollux");
         add_arguments(&mut command, line.split(' '));
         assert_eq!(command.get_args().collect::<Vec<_>>(), ["--data=keys", "-S", "--command-property", "acks=1"]);
+    }
+
+    #[test]
+    fn a_url_with_a_login_or_a_query_is_hidden() {
+        let line = "--schema-registry https://a:b@h --console-schema-registry=http://a:b@h s3://bucket/k?signature=c \
+                    -X sasl.oauthbearer.jwks.endpoint.url=https://a:b@h -Xschema.registry.url=https://a:b@h \
+                    -Xbasic.auth.user.info=a:b https://h/open";
+        let mut command = Command::new("pollux");
+        add_arguments(&mut command, line.split(' '));
+        assert_eq!(command.get_args().collect::<Vec<_>>(), ["--schema-registry", "-X", "https://h/open"]);
     }
 }

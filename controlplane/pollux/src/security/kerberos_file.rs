@@ -16,8 +16,7 @@ pub fn follow_java_option() -> Result<(), StartError> {
     let variables = std::env::vars_os();
     let texts = variables.filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
     let java = JavaOptions::new(&texts.collect(), None);
-    let named = java.property(OPTION).map(|path| path.trim_matches(['"', '\'']));
-    let Some(path) = named.filter(|path| !path.is_empty() && std::env::var(VARIABLE).ok().as_deref() != Some(path))
+    let Some(path) = java.bare_property(OPTION).filter(|path| std::env::var(VARIABLE).ok().as_deref() != Some(*path))
     else {
         return Ok(());
     };

@@ -49,16 +49,6 @@ pub(super) fn public_authorities(config: &NodeConfig, Listener { name, .. }: &Li
     })
 }
 
-/// The warning for a listener at which Kafka would refuse revoked certificates.
-pub(super) fn unchecked_revocation(config: &NodeConfig, Listener { name, .. }: &Listener) -> Option<String> {
-    const OPTION: &str = "com.sun.net.ssl.checkRevocation";
-    let properties = config.broker.security_properties(name);
-    let is_wanted = properties.java_options().property(OPTION).is_some_and(|text| text.eq_ignore_ascii_case("true"));
-    (is_wanted && properties.protocol().has_tls()).then(|| {
-        format!("the listener {name} ignores -D{OPTION}; deny the principals of revoked certificates with ACLs")
-    })
-}
-
 /// The warning for keys or tokens that cross the network without TLS.
 pub(super) fn unprotected_url(config: &NodeConfig, Listener { name, .. }: &Listener) -> Option<String> {
     let properties = config.broker.security_properties(name).for_mechanism("OAUTHBEARER");
@@ -102,18 +92,6 @@ mod tests {
         for (set, warns) in [("none", false), ("required", true), ("required ssl.truststore.location=ca.pem", false)] {
             let config = read(&format!("listeners=SSL://:1 ssl.client.auth={set}"));
             assert_eq!(public_authorities(&config, &config.listeners[0]).is_some(), warns, "{set}");
-        }
-    }
-
-    #[test]
-    fn a_wish_for_revocation_checks_gets_a_warning() {
-        for is_wanted in [true, false] {
-            let variables =
-                [("KAFKA_OPTS".to_owned(), format!("-Dcom.sun.net.ssl.checkRevocation={is_wanted}"))].into();
-            let overrides = &["listeners=SSL://:1".to_owned()];
-            let sources = settings::ConfigSources { variables, overrides, ..Default::default() };
-            let config = NodeConfig::from_sources(&sources).unwrap();
-            assert_eq!(unchecked_revocation(&config, &config.listeners[0]).is_some(), is_wanted);
         }
     }
 

@@ -80,7 +80,8 @@ fn records_are_decoded_and_encoded_with_the_schemas_of_the_operator() {
     ] {
         assert_refused(folder.path(), &line, reason);
     }
-    let arguments = std::fs::read_to_string(format!("/proc/{}/cmdline", node.part("console").unwrap())).unwrap();
+    let arguments_of = |pid| std::fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap();
+    let arguments = [node.process.id(), node.part("console").unwrap()].map(arguments_of).concat();
     node.stop();
     assert!(!arguments.contains("canary") && !node.log().contains("canary"), "{arguments}");
 }

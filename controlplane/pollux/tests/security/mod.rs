@@ -3,6 +3,7 @@
 mod bundle;
 mod canaries;
 mod kerberos;
+mod metrics_page;
 mod starting;
 
 use crate::common::PATIENCE;

@@ -13,6 +13,7 @@ fn start_and_doctor_name_the_setting_that_cannot_work() {
     for (set, reason) in [
         ("ssl.keystore.password=canary", "ssl.keystore.password"),
         ("ssl.keystore.location=missing.jks", "missing.jks"),
+        ("ssl.crl.location=missing.crl", "missing.crl"),
         ("sasl.enabled.mechanisms=GSSAPI", "GSSAPI"),
         ("listener.name.clients.scram-sha-256.sasl.server.callback.handler.class=a.Handler", "a.Handler"),
     ] {

@@ -15,6 +15,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
 const RULES: &str = "sasl.kerberos.principal.to.local.rules";
+const JAVA_REALM: &str = "java.security.krb5.realm";
 
 #[derive(Debug)]
 pub(crate) struct Acceptor {
@@ -47,7 +48,15 @@ impl Acceptor {
         check_keytab(&keytab)?;
         check_replay_cache()?;
         let library = library()?;
-        let rules = NameRules::new(&properties.list(RULES), library.default_realm());
+        let realm = library.default_realm();
+        // The default realm decides whom the rule DEFAULT lets in.
+        if let Some(wanted) = properties.java_options().bare_property(JAVA_REALM)
+            && realm.as_deref() != Some(wanted)
+        {
+            let text = format!("Pollux cannot apply -D{JAVA_REALM}; set default_realm = {wanted} in krb5.conf");
+            return Err(SaslError::new(text));
+        }
+        let rules = NameRules::new(&properties.list(RULES), realm);
         Ok(Acceptor { library, keytab, rules: rules.map_err(|reason| SaslError::new(reason).within(RULES))? })
     }
 

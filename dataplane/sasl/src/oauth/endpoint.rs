@@ -54,6 +54,10 @@ impl Endpoint {
         let uri = url.parse::<Uri>().ok().filter(|uri| matches!(uri.scheme_str(), Some("http" | "https")));
         let uri = uri.ok_or_else(|| SaslError::new(format!("{setting} has to be a URL with https, http or file")))?;
         let options = jaas.options(&[OAUTH_MODULE]).filter(|(name, _)| name.starts_with("ssl."));
+        // The JDK applies these to HTTPS alone. An option of the login module comes later, and so wins.
+        let of_java = [("ssl.enabled.protocols", "https.protocols"), ("ssl.cipher.suites", "https.cipherSuites")];
+        let of_java = of_java.map(|(name, option)| Some((name, properties.java_options().bare_property(option)?)));
+        let options = of_java.into_iter().flatten().chain(options);
         let options = options.chain([("security.protocol", "SSL")]).map(|(name, value)| (name.into(), value.into()));
         let tls = (uri.scheme_str() == Some("https")).then(|| SecurityProperties::of_client(options));
         let endpoint = HttpEndpoint {

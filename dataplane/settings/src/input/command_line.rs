@@ -29,12 +29,12 @@ pub(crate) fn read_override(text: &str) -> Result<Item, Finding> {
     Ok(Item { key, value, place })
 }
 
-/// Whether `KEY=VALUE` sets a password, or may be a mistyped attempt to do so.
+/// Whether `KEY=VALUE` has a password, or may be a mistyped attempt to do so.
 pub fn override_has_secret(text: &str) -> bool {
-    const WORDS: [&str; 7] = ["pass", "secret", "key", "jaas", "token", "ssl", "sasl"];
+    const WORDS: [&str; 8] = ["pass", "secret", "key", "jaas", "token", "ssl", "sasl", "user.info"];
     let name = leading_name(text);
     match Key::named(name) {
-        Some(Key::Tier(_)) if url_may_have_secret(text) => true,
+        _ if url_may_have_secret(text) => true,
         Some(key) => key.is_secret(),
         None => WORDS.iter().any(|word| name.to_lowercase().contains(word)),
     }

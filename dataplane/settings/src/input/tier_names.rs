@@ -30,6 +30,6 @@ pub(crate) fn is_secret_name(name: &str) -> bool {
 }
 
 /// Whether a URL has a place for credentials: a user before its host, or a query.
-pub(crate) fn url_may_have_secret(text: &str) -> bool {
+pub fn url_may_have_secret(text: &str) -> bool {
     text.split_once("://").is_some_and(|(_, rest)| rest.contains(['@', '?']))
 }

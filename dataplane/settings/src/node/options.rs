@@ -68,6 +68,8 @@ pub struct NodeOptions {
     pub metrics_required: bool,
     /// The most series of each metric that names topics or groups.
     pub metrics_series_max: usize,
+    /// None means `auto`.
+    pub(crate) metrics_names: Option<bool>,
     pub move_partitions: bool,
     pub(crate) client_telemetry: bool,
     /// None means `auto`.
@@ -202,6 +204,7 @@ impl OwnSettings {
         let metrics = findings.keep(self.metrics());
         let metrics_required = self.item("metrics").place != Place::Whole;
         let metrics_series_max = findings.keep(self.count("metrics_series_max"));
+        let metrics_names = findings.keep(self.boolean_or_auto("metrics_names"));
         let client_telemetry = findings.keep(self.boolean("client_telemetry"));
         if client_telemetry == Some(true) && metrics == Some(None) {
             let text = "client_telemetry is true, but metrics is off, so nobody can read what clients push";
@@ -221,6 +224,7 @@ impl OwnSettings {
             metrics: metrics?,
             metrics_required,
             metrics_series_max: metrics_series_max?,
+            metrics_names: metrics_names?,
             client_telemetry: client_telemetry?,
             move_partitions: move_partitions?,
             fast_failover: fast_failover?,

@@ -7,12 +7,17 @@ use crate::security::authorizer::AUTHORIZER_CLASS;
 pub(crate) const SELECTOR_CLASS: &str = "replica.selector.class";
 
 /// Each setting, with the values that Pollux stands in for.
-pub(crate) const KNOWN_CLASSES: [(&str, &[&str]); 6] = [
+pub(crate) const KNOWN_CLASSES: [(&str, &[&str]); 8] = [
     (SELECTOR_CLASS, &["org.apache.kafka.common.replica.RackAwareReplicaSelector"]),
     (AUTHORIZER_CLASS, &["org.apache.kafka.metadata.authorizer.StandardAuthorizer"]),
     ("principal.builder.class", &["org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder"]),
     ("ssl.engine.factory.class", &["org.apache.kafka.common.security.ssl.DefaultSslEngineFactory"]),
     ("ssl.keymanager.algorithm", &["SunX509", "NewSunX509", "PKIX"]),
+    ("ssl.provider", &["SunJSSE"]),
+    (
+        "ssl.secure.random.implementation",
+        &["DRBG", "NativePRNG", "NativePRNGBlocking", "NativePRNGNonBlocking", "SHA1PRNG"],
+    ),
     ("ssl.trustmanager.algorithm", &["PKIX", "SunPKIX", "SunX509", "X509", "X.509"]),
 ];
 

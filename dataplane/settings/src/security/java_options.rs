@@ -7,7 +7,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Later ones win.
-const VARIABLES: [&str; 4] = ["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "KAFKA_OPTS", "EXTRA_ARGS"];
+const VARIABLES: [&str; 9] = [
+    "JAVA_TOOL_OPTIONS",
+    "JDK_JAVA_OPTIONS",
+    "KAFKA_HEAP_OPTS",
+    "KAFKA_JVM_PERFORMANCE_OPTS",
+    "KAFKA_JMX_OPTS",
+    "KAFKA_LOG4J_OPTS",
+    "KAFKA_OPTS",
+    "EXTRA_ARGS",
+    "_JAVA_OPTIONS",
+];
 const JAAS_FILE: &str = "java.security.auth.login.config";
 /// Properties that every JVM has, and the variables that have their values.
 const BUILT_IN: [(&str, &str); 3] = [("user.home", "HOME"), ("user.name", "USER"), ("user.dir", "PWD")];
@@ -17,6 +27,7 @@ const BUILT_IN: [(&str, &str); 3] = [("user.home", "HOME"), ("user.name", "USER"
 pub struct JavaOptions {
     properties: Arc<Secret<BTreeMap<String, String>>>,
     jaas_file: Option<PathBuf>,
+    options_file: Option<String>,
 }
 
 impl JavaOptions {
@@ -24,17 +35,33 @@ impl JavaOptions {
     pub fn new(variables: &BTreeMap<String, String>, jaas_file: Option<PathBuf>) -> JavaOptions {
         let built_in = BUILT_IN.iter().filter_map(|(name, variable)| Some((*name, variables.get(*variable)?.as_str())));
         let lists = VARIABLES.iter().filter_map(|name| variables.get(*name));
-        let words = lists.flat_map(|list| unquoted(list.trim()).split_whitespace());
-        let options = words.filter_map(|word| unquoted(word).strip_prefix("-D"));
+        let words = lists.flat_map(|list| unquoted(list.trim()).split_whitespace()).map(unquoted);
+        let options_file = words.clone().find(|word| word.starts_with('@') || word.starts_with("-XX:VMOptionsFile="));
+        let options_file = options_file.map(str::to_owned);
+        let options = words.filter_map(|word| word.strip_prefix("-D"));
         let given = options.map(|option| option.split_once('=').unwrap_or((option, "")));
         let properties: BTreeMap<String, String> =
             built_in.chain(given).map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         let jaas_file = jaas_file.or_else(|| properties.get(JAAS_FILE).map(|value| jaas_path(value)));
-        JavaOptions { properties: Arc::new(Secret::new(properties)), jaas_file }
+        JavaOptions { properties: Arc::new(Secret::new(properties)), jaas_file, options_file }
     }
 
     pub fn property(&self, name: &str) -> Option<&str> {
         self.properties.expose().get(name).map(String::as_str)
+    }
+
+    /// The value without the quotes that a shell or the JDK would remove. None if that leaves nothing.
+    pub fn bare_property(&self, name: &str) -> Option<&str> {
+        self.property(name).map(|value| value.trim_matches(['"', '\''])).filter(|value| !value.is_empty())
+    }
+
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.properties.expose().keys().map(String::as_str)
+    }
+
+    /// The option that names a file with further options, which are not among these.
+    pub fn options_file(&self) -> Option<&str> {
+        self.options_file.as_deref()
     }
 
     /// The path of the trust store that counts where no setting gives one.

@@ -13,7 +13,10 @@ pub(crate) struct SecurityName<'a> {
 impl SecurityName<'_> {
     /// None if the name is not that of a security setting.
     pub(crate) fn parse(name: &str) -> Option<SecurityName<'_>> {
-        let find = |name: &str| Catalog::get().find(Scope::Broker, name).filter(|setting| concerns_security(setting));
+        let find = |name: &str| {
+            let setting = Catalog::get().find(Scope::Broker, name).or_else(|| Catalog::get().find_plugin(name));
+            setting.filter(|setting| concerns_security(setting))
+        };
         let Some(rest) = name.strip_prefix("listener.name.") else {
             return Some(SecurityName { listener: None, mechanism: None, setting: find(name)? });
         };

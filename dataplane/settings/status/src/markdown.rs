@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     fn every_setting_has_its_row_of_seven_cells() {
-        for (scope, count) in [(Scope::Broker, 395), (Scope::Topic, 40)] {
+        for (scope, count) in [(Scope::Broker, 396), (Scope::Topic, 40)] {
             let text = settings_markdown(scope);
             let rows: Vec<&str> = text.lines().filter(|line| line.starts_with("| `")).collect();
             assert_eq!(rows.len(), count);

@@ -4,8 +4,10 @@
 use super::certificate::Certificate;
 use super::path_rules::{Link, check_path};
 use super::purpose::Purpose;
+use super::revocation::{RevocationFile, RevocationLists};
 use rustls::CertificateError;
 use rustls::pki_types::{CertificateDer, UnixTime};
+use std::sync::Arc;
 
 /// Certificates of a path, without the one in the trust store. The JDK has the same limit.
 const PATH_LEN_MAX: usize = 10;
@@ -15,11 +17,14 @@ const ATTEMPTS_MAX: usize = 100;
 const SIGNATURES_MAX: usize = 100;
 
 #[derive(Debug)]
-pub(super) struct Trust(Vec<Link>);
+pub(super) struct Trust {
+    anchors: Vec<Link>,
+    revocation: Option<Arc<RevocationFile>>,
+}
 
 impl Trust {
-    pub(super) fn new(certificates: Vec<Certificate>) -> Trust {
-        Trust(certificates.into_iter().filter_map(Link::new).collect())
+    pub(super) fn new(certificates: Vec<Certificate>, revocation: Option<Arc<RevocationFile>>) -> Trust {
+        Trust { anchors: certificates.into_iter().filter_map(Link::new).collect(), revocation }
     }
 
     /// Returns the peer's certificate if it is trusted.
@@ -34,12 +39,15 @@ impl Trust {
         let peer = parse(peer).ok_or(CertificateError::BadEncoding)?;
         peer.fields.check_dates(now)?;
         peer.check_key()?;
-        if self.0.contains(&peer) {
+        let lists = self.revocation.as_deref().map(RevocationFile::newest);
+        if self.anchors.contains(&peer) {
+            lists.map_or(Ok(()), |lists| lists.check_anchor(&peer, &self.anchors))?;
             return Ok(peer.fields);
         }
         let sent: Vec<Link> = sent.iter().filter_map(parse).collect();
         let mut search = Search {
-            trusted: &self.0,
+            trusted: &self.anchors,
+            lists: lists.as_deref(),
             sent: &sent,
             purpose,
             now,
@@ -58,6 +66,7 @@ impl Trust {
 
 struct Search<'a> {
     trusted: &'a [Link],
+    lists: Option<&'a RevocationLists>,
     sent: &'a [Link],
     purpose: Purpose<'a>,
     now: UnixTime,
@@ -74,11 +83,18 @@ impl Search<'_> {
     fn completes(&mut self, path: &[&Link]) -> bool {
         for anchor in self.trusted {
             if self.continues(path, anchor) && self.is_signed(path, anchor) {
-                let Err(fault) = check_path(path, anchor, self.purpose, self.now) else { return true };
+                let Err(fault) = self.check(path, anchor) else { return true };
                 self.fault.get_or_insert(fault);
             }
         }
         self.sent.iter().any(|issuer| self.continues(path, issuer) && self.completes(&[path, &[issuer]].concat()))
+    }
+
+    fn check(&self, path: &[&Link], anchor: &Link) -> Result<(), CertificateError> {
+        check_path(path, anchor, self.purpose, self.now)?;
+        let Some(lists) = self.lists else { return Ok(()) };
+        lists.check_anchor(anchor, self.trusted)?;
+        lists.check_path(path, anchor, self.now)
     }
 
     /// Whether the last certificate of the path names this issuer.

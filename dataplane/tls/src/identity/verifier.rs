@@ -3,6 +3,7 @@
 use super::certificate::Certificate;
 use super::host_names::names_host;
 use super::purpose::Purpose;
+use super::revocation::RevocationFile;
 use super::trust::Trust;
 use crate::algorithms::pss_keys;
 use crate::error::TlsError;
@@ -11,6 +12,7 @@ use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use std::sync::Arc;
 
 /// A server names its authorities to clients only if the names fit into this many bytes. The JDK refuses handshake
 /// messages above 32 KiB.
@@ -94,6 +96,7 @@ pub(crate) struct ClientVerifier {
 impl ClientVerifier {
     pub(crate) fn new(
         trusted: Vec<Certificate>,
+        revocation: Option<Arc<RevocationFile>>,
         provider: &CryptoProvider,
         is_required: bool,
     ) -> Result<ClientVerifier, TlsError> {
@@ -105,7 +108,7 @@ impl ClientVerifier {
             hints.clear();
         }
         let signatures = Signatures(provider.signature_verification_algorithms);
-        Ok(ClientVerifier { trust: Trust::new(trusted), signatures, hints, is_required })
+        Ok(ClientVerifier { trust: Trust::new(trusted, revocation), signatures, hints, is_required })
     }
 }
 
@@ -140,9 +143,14 @@ pub(crate) struct ServerVerifier {
 }
 
 impl ServerVerifier {
-    pub(crate) fn new(trusted: Vec<Certificate>, provider: &CryptoProvider, checks_host: bool) -> ServerVerifier {
+    pub(crate) fn new(
+        trusted: Vec<Certificate>,
+        revocation: Option<Arc<RevocationFile>>,
+        provider: &CryptoProvider,
+        checks_host: bool,
+    ) -> ServerVerifier {
         let signatures = Signatures(provider.signature_verification_algorithms);
-        ServerVerifier { trust: Trust::new(trusted), signatures, checks_host }
+        ServerVerifier { trust: Trust::new(trusted, revocation), signatures, checks_host }
     }
 }
 

@@ -39,6 +39,12 @@ pub(super) fn key_without_certificate() -> TlsError {
     TlsError::new("the private key has no certificate; add the certificate and its chain")
 }
 
+pub(crate) fn damaged_list() -> TlsError {
+    TlsError::new(
+        "it has no revocation list in PEM or DER, or a damaged one; get the lists from their authorities again",
+    )
+}
+
 /// A password as Java keeps it: UTF-16, with the high byte first.
 pub(super) fn utf16(password: &str) -> Vec<u8> {
     password.encode_utf16().flat_map(u16::to_be_bytes).collect()

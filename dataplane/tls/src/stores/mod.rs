@@ -3,13 +3,15 @@
 mod ber;
 mod ciphers;
 pub(crate) mod contents;
+pub(crate) mod file_version;
 mod jks;
 mod p12;
 pub(crate) mod pem;
 
 use crate::error::TlsError;
 use crate::identity::certificate::Certificate;
-use contents::{KeyEntry, KeyStore, Passwords};
+use contents::{KeyEntry, KeyStore, Passwords, damaged_list};
+use der::{Reader, SliceReader};
 use settings::SecurityProperties;
 use std::io::{self, Read};
 
@@ -18,6 +20,7 @@ const STORE_BYTES_MAX: u64 = 64 << 20;
 
 pub(crate) const KEY_STORE_LOCATION: &str = "ssl.keystore.location";
 pub(crate) const TRUST_STORE_LOCATION: &str = "ssl.truststore.location";
+pub(crate) const CRL_LOCATION: &str = "ssl.crl.location";
 
 pub fn read_key_store(bytes: &[u8], passwords: Passwords<'_>) -> Result<KeyStore, TlsError> {
     match bytes {
@@ -28,7 +31,7 @@ pub fn read_key_store(bytes: &[u8], passwords: Passwords<'_>) -> Result<KeyStore
 }
 
 /// An empty value counts as not set.
-fn given<'a>(properties: &'a SecurityProperties, name: &str) -> Option<&'a str> {
+pub(crate) fn given<'a>(properties: &'a SecurityProperties, name: &str) -> Option<&'a str> {
     properties.text(name).filter(|text| !text.is_empty())
 }
 
@@ -77,10 +80,27 @@ pub(crate) fn trusted_by_host() -> Vec<Certificate> {
     rustls_native_certs::load_native_certs().certs.iter().filter_map(|der| Certificate::parse(der).ok()).collect()
 }
 
+/// The encodings of the revocation lists in a file with PEM or DER.
+pub(crate) fn revocation_lists(path: &str) -> Result<Vec<Vec<u8>>, TlsError> {
+    let bytes = bytes_of(path)?;
+    if !matches!(bytes[..], [0x30, 0x80..=0x84, ..] | [0x30, _, 0x30, ..]) {
+        return pem::revocation_lists(&String::from_utf8_lossy(&bytes));
+    }
+    let mut reader = SliceReader::new(&bytes)?;
+    let mut lists = Vec::new();
+    while !reader.is_finished() {
+        lists.push(reader.tlv_bytes().map_err(|_| damaged_list())?.to_vec());
+    }
+    Ok(lists)
+}
+
 fn from_file(path: &str, passwords: Passwords<'_>) -> Result<KeyStore, TlsError> {
+    read_key_store(&bytes_of(path)?, passwords)
+}
+
+fn bytes_of(path: &str) -> Result<Vec<u8>, TlsError> {
     let cure = "check the path, and that this process may read the file";
-    let bytes = read_file(path).map_err(|error| TlsError::new(format!("{error}; {cure}")))?;
-    read_key_store(&bytes, passwords)
+    read_file(path).map_err(|error| TlsError::new(format!("{error}; {cure}")))
 }
 
 fn read_file(path: &str) -> io::Result<Vec<u8>> {

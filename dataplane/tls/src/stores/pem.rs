@@ -3,7 +3,7 @@
 use crate::error::TlsError;
 use crate::identity::certificate::Certificate;
 use crate::stores::ciphers;
-use crate::stores::contents::{KeyEntry, KeyStore, key_without_certificate};
+use crate::stores::contents::{KeyEntry, KeyStore, damaged_list, key_without_certificate};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use der::asn1::{AnyRef, ObjectIdentifier};
@@ -58,6 +58,13 @@ fn rejects_tls(marks: &[u8]) -> der::Result<bool> {
 fn lists_tls(list: &AnyRef<'_>) -> der::Result<bool> {
     let purposes: Vec<ObjectIdentifier> = AnyRef::new(Tag::Sequence, list.value())?.decode_as()?;
     Ok(purposes.iter().any(|it| [ANY_EXTENDED_KEY_USAGE, ID_KP_CLIENT_AUTH, ID_KP_SERVER_AUTH].contains(it)))
+}
+
+pub(super) fn revocation_lists(text: &str) -> Result<Vec<Vec<u8>>, TlsError> {
+    let blocks = blocks(text).map_err(|_| damaged_list())?;
+    let lists: Vec<_> =
+        blocks.iter().filter(|block| block.label == "X509 CRL").map(Block::bytes).collect::<Result<_, _>>()?;
+    if lists.is_empty() { Err(damaged_list()) } else { Ok(lists) }
 }
 
 pub fn private_key_from_pem(text: &str, password: Option<&str>) -> Result<PrivateKeyDer<'static>, TlsError> {

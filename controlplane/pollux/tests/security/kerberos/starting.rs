@@ -21,6 +21,7 @@ fn start_and_doctor_name_what_kerberos_lacks() {
     for (variable, set, reason) in [
         (Some(("LD_LIBRARY_PATH", "broken")), harmless(), "install the package libgssapi-krb5-2"),
         (Some(("KRB5RCACHEDIR", "missing")), harmless(), "cannot write its replay cache missing/"),
+        (Some(("KAFKA_OPTS", "-Djava.security.krb5.realm=OTHER.TEST")), harmless(), "set default_realm = OTHER.TEST"),
         (None, module(".keytab", ".missing"), "kafka-localhost.missing: No such file"),
         (None, module("kafka/localhost", "kafka/other"), "cannot find a key of kafka/other@POLLUX.TEST"),
         (None, module("useKeyTab=true", ""), "credentials are missing"),
