@@ -2,10 +2,11 @@
 
 use crate::cleaning::{CleanerSurvey, PassError, PassReport};
 use arena::BufferRef;
-use base::{CoreId, LeaderEpoch, Offset, PartitionId, ProducerId, SlotToken, Tenancy, WallMillis};
+use base::{BlockRange, CoreId, LeaderEpoch, Offset, PartitionId, ProducerId, SlotToken, Tenancy, WallMillis};
 use nvme_format::BlockMap;
 use nvme_format::blob::{AbortedRange, IndexPlace, ProducerState};
 use nvme_plan::DeviceError;
+use std::ops::Range;
 use std::time::Duration;
 
 /// Names a partition in its store. The slot of a deleted partition never names another one.
@@ -443,8 +444,10 @@ pub enum SlabPoolRequest {
     /// The core gets up to `wanted` blocks, and at least `needed`. If the pool has fewer, the core gets only what it
     /// lacks `for_reserves`.
     Blocks { core: CoreId, for_reserves: u64, needed: u64, wanted: u64 },
-    /// The core does not need these free blocks.
-    Released { core: CoreId, blocks: BlockMap },
+    /// The core does not need these free blocks. The `uncleared` ones among them may hold deleted records.
+    Released { core: CoreId, blocks: BlockMap, uncleared: Box<[Range<u64>]> },
+    /// The blocks of `SlabPoolReply::Clear` are clear. `is_busy`: clients append.
+    Cleared { is_busy: bool },
     /// The free blocks of the core beyond its reserves, and how many its partitions may yet take beside their records.
     Spare { core: CoreId, blocks: i64, overhead: u64 },
     /// The ring of this core needs no more zeroes. Its share of the write rate is free.
@@ -454,7 +457,10 @@ pub enum SlabPoolRequest {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SlabPoolReply {
     /// The answer to `SlabPoolRequest::Blocks`. `is_refused`: the pool does not have what was needed.
-    Blocks { blocks: BlockMap, is_refused: bool },
+    /// The `uncleared` blocks may hold deleted records.
+    Blocks { blocks: BlockMap, uncleared: Box<[Range<u64>]>, is_refused: bool },
+    /// The pool lends free blocks that may hold deleted records, for the core to clear them.
+    Clear(BlockRange),
     /// All cores hear of each change.
     Level(SpaceLevel),
 }

@@ -63,6 +63,14 @@ pub struct CompactionConfig {
     pub delete_retention: Duration,
 }
 
+impl LogConfig {
+    /// A segment has its own extents, so that its deletion frees all its records. Each extent has an index block, so segments
+    /// share them if they are below the least `segment.bytes` of Kafka. Only `internal.segment.bytes` allows that.
+    pub(crate) fn shares_extents(&self) -> bool {
+        self.segment_bytes < 1 << 20
+    }
+}
+
 /// A log that is not configured yet deletes nothing.
 impl Default for LogConfig {
     fn default() -> LogConfig {
@@ -92,6 +100,21 @@ pub enum ReserveUse {
     Quarter,
     /// For the other internal topics.
     Whole,
+}
+
+/// How soon deleted records are overwritten (nvme/CLEARING.md).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ClearingOptions {
+    /// The clearing waits so long for further deletions, and for appends that use the blocks again.
+    pub delay: Duration,
+    /// It is never slower, however busy the drive is.
+    pub bytes_per_second_min: u64,
+}
+
+impl Default for ClearingOptions {
+    fn default() -> ClearingOptions {
+        ClearingOptions { delay: Duration::from_secs(20), bytes_per_second_min: 1 << 20 }
+    }
 }
 
 /// Settings of one core's store. All sizes are in bytes.
@@ -130,6 +153,8 @@ pub struct StoreOptions {
     pub zero_ahead: bool,
     /// Freed extents are trimmed if the device supports it (nvme/README.md rule 7).
     pub trims: bool,
+    /// `None` leaves deleted records for the next run to clear.
+    pub clearing: Option<ClearingOptions>,
     /// Bytes in a day for all cores, above which small commits are paced (nvme/README.md#the-budget-for-wear).
     pub wear_budget: Option<u64>,
     /// The size to which the namespace's file may grow. If the superblock has a higher limit, that limit stays.
@@ -166,6 +191,7 @@ impl Default for StoreOptions {
             high_watermark_interval: Duration::from_secs(5),
             zero_ahead: true,
             trims: true,
+            clearing: Some(ClearingOptions::default()),
             wear_budget: None,
             bytes_max: 0,
             scrub_interval: Duration::from_secs(14 * 24 * 3600),

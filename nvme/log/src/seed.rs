@@ -4,6 +4,7 @@
 use crate::checkpoint::checkpoint_storage::StoredState;
 use crate::checkpoint::checkpointer::{Checkpointer, NewestRoot};
 use crate::checkpoint::saved_view::ViewPages;
+use crate::clearing::extents::note_arrived;
 use crate::config::StoreOptions;
 use crate::damage::KnownDamage;
 use crate::damage::unknown_loss::is_loss_guard;
@@ -29,12 +30,13 @@ use crate::space::free_blocks::FreeBlocks;
 use crate::space::limits::SpaceLimits;
 use crate::space::trims::Trims;
 use arena::Arena;
-use base::{CoreId, Durability, PartitionId, ShardId, Uuid};
+use base::{CoreId, Durability, LaneId, PartitionId, ShardId, Uuid};
 use nvme_format::blob::PartitionBlob;
 use nvme_format::directory::{ScrubPlace, ViewPlace};
 use nvme_format::place::BlobPlace;
 use nvme_format::region::RegionMap;
 use nvme_plan::Geometry;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// One core's part of an opened namespace.
@@ -67,6 +69,8 @@ pub(crate) struct ShardSeed {
     pub free: FreeBlocks,
     /// The number of blocks to which the partitions and the checkpoint refer.
     pub used: u64,
+    /// An earlier run may have left deleted records in any block that is not needed.
+    pub is_uncleared: bool,
 }
 
 impl StoreSeed {
@@ -98,7 +102,9 @@ pub struct LoadedStore {
 
 /// Makes the components for a running core, or for an opening. Takes the shard out of the seed.
 pub fn load(seed: &mut StoreSeed, options: &StoreOptions, arena: Arena) -> LoadedStore {
-    let ShardSeed { numbers, newest, directory, view, scrub, partitions, free, used } = std::mem::take(&mut seed.shard);
+    let ShardSeed { numbers, newest, directory, view, scrub, partitions, free, used, is_uncleared } =
+        std::mem::take(&mut seed.shard);
+    let uncleared: Vec<_> = free.ranges().filter(|_| is_uncleared).collect();
     let (shard, map) = (ShardId(seed.core.0), seed.map);
     let policy = CommitPolicy::new(options.durability, &seed.geometry, options.durable_writes);
     let ring = (map.ring(seed.journal.lane), map.ring_blocks);
@@ -138,7 +144,22 @@ pub fn load(seed: &mut StoreSeed, options: &StoreOptions, arena: Arena) -> Loade
         add_partition(partition.expect("a blob that was made from a partition"), stored, &mut store);
     }
     store.checkpointer.tell_reserves(&mut store.resources);
+    if is_uncleared {
+        note_earlier_run(seed, uncleared, &mut store.resources);
+    }
     store
+}
+
+/// Gives the clearing all that the core does not need: its `free` blocks, the spare blocks of its extents, and the older
+/// contents of its ring and its checkpoints. Core 0 also gets the rings that no core has.
+fn note_earlier_run(seed: &StoreSeed, free: Vec<Range<u64>>, resources: &mut Resources) {
+    let work = resources.requests.clearing_work();
+    free.into_iter().for_each(|blocks| work.add(blocks));
+    resources.partitions.iter().for_each(|(slot, log)| note_arrived(slot, log, work));
+    work.note_copies();
+    if seed.core == CoreId(0) && seed.cores < seed.map.lanes {
+        work.add(seed.map.ring(LaneId(seed.cores)).0..seed.map.rings_end().0);
+    }
 }
 
 /// Adds a partition, some of whose bytes may be in memory only.

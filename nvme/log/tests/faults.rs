@@ -541,7 +541,9 @@ fn a_read_that_finds_the_device_gone_stops_the_namespace() {
 #[test]
 fn extents_are_free_when_their_trim_has_ended_late_or_with_an_error() {
     for trim_error in [PerMillion(0), PerMillion::ALWAYS] {
-        let (disk, mut random, options) = from_the_device(91);
+        let (disk, mut random, mut options) = from_the_device(91);
+        // Only the trim frees or empties blocks.
+        options.store.clearing = None;
         let mut node = node(&disk, &mut random, &options);
         let slot = create(&mut node, 1);
         rounds(&mut node, &[slot], &mut random, 1, 40_000);

@@ -2,11 +2,13 @@
 
 mod basic;
 mod cleaning;
+mod clearing;
 mod common;
 mod cost;
 mod cuts;
 mod drive;
 mod faults;
+mod first_segment;
 mod following;
 mod journal_decay;
 mod limits;

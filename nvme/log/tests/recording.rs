@@ -115,6 +115,7 @@ fn store_options() -> OpenOptions {
         high_watermark_interval: Duration::from_millis(100),
         copy_out_window: 4 << 20,
         tail_cache: 8 << 20,
+        clearing: Some(ClearingOptions { delay: Duration::from_millis(5), bytes_per_second_min: 64 * MIB }),
         ..StoreOptions::default()
     };
     OpenOptions { cores: CORES, store, boot: Uuid(1), accept_loss: false }

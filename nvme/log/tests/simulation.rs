@@ -86,6 +86,9 @@ impl Simulation {
         options.store.high_watermark_interval = Duration::from_millis(20);
         options.store.retention_interval = Duration::from_millis(1);
         options.store.lease_time = Duration::from_millis(50);
+        if seed % 4 < 2 {
+            options.store.clearing = Some(EAGER_CLEARING);
+        }
         if crash == Crash::Kill && random.chance(1, 2) {
             options.store.durability = Durability::Cache;
         }

@@ -52,6 +52,8 @@ pub struct Checkpointer {
     view: ViewPages,
     /// Rounds that are to begin, however little was written to the ring.
     wanted: u8,
+    /// Rounds that are to begin too, but at their usual pace. The first of two writes all blobs.
+    renewals: u8,
     /// The scope of the next round, if the owner has chosen one.
     scope: Option<Scope>,
     round: Option<Round>,
@@ -87,6 +89,7 @@ impl Checkpointer {
             storage: CheckpointStorage::default(),
             view,
             wanted: 1,
+            renewals: 0,
             scope: None,
             round: None,
             last_blobs: 0,
@@ -128,6 +131,18 @@ impl Checkpointer {
     /// Asks for a checkpoint, however little was written to the ring.
     pub fn request(&mut self) {
         self.wanted = self.wanted.max(1);
+    }
+
+    /// Asks for the checkpoint of a clean stop. No renewal follows it.
+    pub fn request_last(&mut self) {
+        self.renewals = 0;
+        self.request();
+    }
+
+    /// Asks for two rounds after which no earlier blob or commit is needed. Returns the number of the second checkpoint.
+    pub fn renew(&mut self) -> u64 {
+        self.renewals = 2;
+        self.newest.checkpoint + 2 + u64::from(self.is_running())
     }
 
     /// A round that has begun goes on.
@@ -218,7 +233,8 @@ impl Checkpointer {
 
     /// When `poll` has something to do though no request completes.
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        let may_go_on = self.is_tidying() || (self.wanted > 0 && !self.is_held_off && !self.awaits_move);
+        let may_go_on =
+            self.is_tidying() || (self.wanted + self.renewals > 0 && !self.is_held_off && !self.awaits_move);
         if self.round.is_some() { self.resumes_at } else { may_go_on.then_some(Monotonic::ZERO) }
     }
 
@@ -235,7 +251,8 @@ impl Checkpointer {
         // stopped by then, so that their appends never ask for that checkpoint.
         let is_urgent = self.wanted > 0 || resources.journal.is_under_pressure();
         if self.round.is_none() {
-            if self.is_held_off || self.awaits_move || (!is_urgent && (position - self.last_start) * RING_PART < ring) {
+            let is_due = is_urgent || self.renewals > 0 || (position - self.last_start) * RING_PART >= ring;
+            if !is_due || self.is_held_off || self.awaits_move {
                 return;
             }
             let round = self.begin_round(resources);
@@ -278,6 +295,7 @@ impl Checkpointer {
     fn begin_round(&mut self, resources: &mut Resources) -> Round {
         self.wanted = self.wanted.saturating_sub(1);
         let scope = self.scope.take().unwrap_or_else(|| self.choose_scope(resources));
+        self.renewals = self.renewals.saturating_sub(1);
         let start = resources.journal.mark_for_replay();
         let slot = 1 - self.newest.slot;
         let root = Root {
@@ -305,6 +323,7 @@ impl Checkpointer {
         if free < reserves.whole_checkpoint() {
             Scope::Changed
         } else if self.rewrites > 0
+            || self.renewals == 2
             || free < reserves.for_partial_checkpoint()
             || of_blocks > SPARSE_FROM.max(bytes * SPARSE)
         {
@@ -349,7 +368,7 @@ impl Checkpointer {
 
     fn tidy(&mut self, resources: &mut Resources) {
         let ranges = self.unused.drain(self.unused.len().saturating_sub(FREED_A_TURN)..);
-        ranges.for_each(|range| resources.space.free(range));
+        ranges.for_each(|range| resources.space.free_written(range, &mut resources.requests));
         for _ in 0..FREED_A_TURN / 8 {
             let partition = self.paged.last().and_then(|slot| resources.partitions.get_mut(*slot));
             if partition.is_some_and(release_pages) || self.paged.pop().is_none() {

@@ -5,6 +5,7 @@ use super::worker::{BatchRun, CleanedBatches};
 use crate::cleaning::PassError;
 use crate::device::device_requests::Purpose;
 use crate::journal::commit_effects::FreedExtent;
+use crate::partition::Partition;
 use crate::partition::extent::{Extent, STRETCH_TARGET, blocks_for};
 use crate::read::wanted_read::LEFT_TO_APPENDS;
 use crate::resources::Resources;
@@ -53,6 +54,8 @@ pub struct Output {
     indexed: (usize, usize),
     /// The next write to the last extent, and how much of it is filled.
     buffer: Option<(Buffer, usize)>,
+    /// See `LogConfig::shares_extents`.
+    shares_extents: bool,
     /// No more batches will come.
     is_closed: bool,
     /// The blocks of all extents.
@@ -62,9 +65,10 @@ pub struct Output {
 
 impl Output {
     /// The output begins at the position `start`, and replaces `expected` bytes.
-    pub fn new(partition: PartitionId, start: u64, expected: u64) -> Output {
+    pub fn new(log: &Partition, start: u64, expected: u64) -> Output {
         Output {
-            partition,
+            partition: log.id(),
+            shares_extents: log.config().shares_extents(),
             start,
             position: start,
             expected,
@@ -163,7 +167,7 @@ impl Output {
             }
             let run = self.queue.front().map(|batches| &batches.runs[self.indexed.0]);
             match (self.open_extent(), run) {
-                (Some(extent), Some(run)) if takes(extent, run, resources.space.limits().extent_bytes()) => {
+                (Some(extent), Some(run)) if self.takes(extent, run, resources.space.limits().extent_bytes()) => {
                     if !self.find_blocks(now, resources)? {
                         return Ok(WriteStep::Waits);
                     }
@@ -290,10 +294,13 @@ impl Output {
         }
         WriteStep::Began(len)
     }
-}
 
-/// Returns whether the run may follow in the extent, which is to have at most `len_max` bytes.
-fn takes(extent: &ExtentState, run: &BatchRun, len_max: u64) -> bool {
-    let has_room = extent.entries.len() + run.sums.len() <= ENTRIES_MAX && extent.len + run.len as u64 <= len_max;
-    extent.len == 0 || (has_room && u32::try_from(run.offsets.end.0 - extent.base_offset.0).is_ok())
+    /// Returns whether the run may follow in the extent, which is to have at most `len_max` bytes.
+    fn takes(&self, extent: &ExtentState, run: &BatchRun, len_max: u64) -> bool {
+        if run.begins_segment && !self.shares_extents {
+            return extent.len == 0;
+        }
+        let has_room = extent.entries.len() + run.sums.len() <= ENTRIES_MAX && extent.len + run.len as u64 <= len_max;
+        extent.len == 0 || (has_room && u32::try_from(run.offsets.end.0 - extent.base_offset.0).is_ok())
+    }
 }

@@ -94,7 +94,7 @@ impl Pass {
             worker: WorkerPlace::Planning(Box::new(Planning::new(partition, dirty, start)?), None),
             source,
             is_scan_handed_over: false,
-            output: Output::new(partition.id(), position, 0),
+            output: Output::new(partition, position, 0),
             pacer: Pacer::new(start.now.monotonic, start.options.bytes_per_second),
             batch_max: limits.batch_bytes(),
             start: position,
@@ -329,7 +329,7 @@ impl Pass {
         let (step, segments) = steps.plan(partition, space.limits().step_bytes().min(free));
         worker.begin_step(step.end, steps.is_finished(), segments);
         self.source.begin_at(step.positions.iter().cloned());
-        self.output = Output::new(self.partition, self.output.positions().end, step.bytes());
+        self.output = Output::new(partition, self.output.positions().end, step.bytes());
         self.steps = Some((steps, step));
         self.rewritten = None;
         self.phase = PassPhase::Rewriting;

@@ -29,6 +29,7 @@ pub struct CleanedBatches {
 
 /// Batches that go into the same extent: those of one stretch, or one large batch.
 pub struct BatchRun {
+    pub begins_segment: bool,
     pub offsets: Range<Offset>,
     pub len: usize,
     /// The largest timestamp, and the base offset of the first batch that has it.
@@ -290,7 +291,9 @@ impl OutputIndex {
         if self.open.as_ref().is_some_and(|(run, _)| (run.len + size) as u64 > STRETCH_MAX) {
             self.close_run();
         }
-        let empty = BatchRun { offsets: base..base, len: 0, largest: (NO_TIMESTAMP, base), sums: Vec::new() };
+        let begins_segment = self.segments[self.begun - 1].position.0 == self.position;
+        let empty =
+            BatchRun { offsets: base..base, len: 0, largest: (NO_TIMESTAMP, base), sums: Vec::new(), begins_segment };
         let (run, _) = self.open.get_or_insert((empty, self.batches.bytes.len() - size));
         (run.offsets.end, run.len) = (header.next_offset(), run.len + size);
         if header.max_timestamp > run.largest.0 {

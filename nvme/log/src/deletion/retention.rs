@@ -3,6 +3,7 @@
 
 use crate::api::{ExpiredRecords, LogEvent, LogSlot, SpaceLevel};
 use crate::config::Tiering;
+use crate::deletion::first_segment::{front_deletion, retained_extents_from};
 use crate::deletion::truncations::Truncations;
 use crate::partition::Partition;
 use crate::partition::layout::segments::{DELETED_AT_ONCE, LogEnd, retained_from};
@@ -100,9 +101,12 @@ impl Retention {
             }
             // Only the settings tell whether an old local segment takes the remote ones with it.
             Tiering::Unknown if log.has_remote_records() => None,
-            _ => total_change(log, now),
+            _ => total_change(log, now, resources.space.level()),
         };
-        let Some((due, count)) = due else { return 0 };
+        let Some((due, count)) = due else {
+            free_front(slot, resources, truncations);
+            return 0;
+        };
         let stay_remote = matches!(due, JournalChange::LocalStartMoved { .. });
         let start = |log: &Partition| if stay_remote { log.local_start() } else { log.log_start() };
         let old_start = start(log);
@@ -111,6 +115,7 @@ impl Retention {
         if truncations.is_running(slot) || change(resources, slot, due).is_err() {
             return count;
         }
+        free_front(slot, resources, truncations);
         if let Some(log) = resources.partitions.get(slot).filter(|_| count > 0) {
             let records = ExpiredRecords { offsets: old_start..start(log), bytes: old_size - log.size(), stay_remote };
             resources.events.push(LogEvent::Expired { slot, records });
@@ -123,15 +128,24 @@ impl Retention {
     }
 }
 
+/// Frees the deleted records of the first segment if space is short. Without room in the journal, the next round does.
+fn free_front(slot: LogSlot, resources: &mut Resources, truncations: &Truncations) {
+    let is_due = resources.space.level() != SpaceLevel::Plenty && !truncations.is_running(slot);
+    if let Some(deletion) = resources.partitions.get(slot).filter(|_| is_due).and_then(front_deletion) {
+        let _ = change(resources, slot, deletion);
+    }
+}
+
 /// The end and the number of the segments that retention does not keep, among those that end at or before `limit`.
 fn expired_before(log: &Partition, limit: Offset, now: WallMillis) -> Option<(Offset, usize)> {
     let end = LogEnd { size: log.size(), end: log.end(), high_watermark: limit };
     retained_from(log.segments(), log.config(), now, end)
 }
 
-/// The change that the total retention asks for, and the number of segments that it deletes.
-fn total_change(log: &Partition, now: WallMillis) -> Option<(JournalChange<'static>, usize)> {
-    let (wanted, count) = expired_before(log, log.high_watermark(), now)?;
+/// The change that the total retention asks for, and the number of segments or extents that it deletes.
+fn total_change(log: &Partition, now: WallMillis, level: SpaceLevel) -> Option<(JournalChange<'static>, usize)> {
+    let of_extents = || (level == SpaceLevel::Exhausted).then(|| retained_extents_from(log, now)).flatten();
+    let (wanted, count) = expired_before(log, log.high_watermark(), now).or_else(of_extents)?;
     let to = wanted.min(log.durable_end());
     (to > log.log_start()).then_some((JournalChange::LogStartMoved { to }, count))
 }

@@ -3,8 +3,11 @@
 use crate::api::{LogSlot, ReadPlan, StopReason};
 use crate::device::drive_budget::{DriveBudget, PIECE_BYTES};
 use crate::device::drive_share::DriveShare;
+use crate::space::free_blocks::numbers;
+use crate::space::uncleared::ClearingWork;
 use arena::{Buffer, BufferRef};
 use base::{BLOCK_SIZE, Block, BlockRange, IdMap, Monotonic, Now, SlotToken, Slots, Tenancy};
+use nvme_format::BlockMap;
 use nvme_format::blob::IndexPlace;
 use nvme_format::record::Version;
 use nvme_plan::{Class, DeviceError, DeviceRequest, Operation, Plan, Promise, Token};
@@ -57,6 +60,10 @@ pub enum Purpose {
     Eviction,
     /// A trim of freed extents.
     Trim,
+    /// A read of blocks that may hold deleted records.
+    ClearingRead,
+    /// Zeroes for such blocks, or their flush.
+    Clearing,
 }
 
 /// A read of the cleaner: a piece of the chunk with this number.
@@ -122,8 +129,9 @@ impl Purpose {
 
     /// Whether a read or write of this class gives way to the commits of all cores.
     fn gives_way(&self, class: Class) -> bool {
-        use Purpose::{CleanerRead, CleanerWrite, CopyRead, ScrubRead};
-        class == Class::Backlog || matches!(self, CleanerRead(_) | CleanerWrite(_) | CopyRead(_) | ScrubRead(_))
+        use Purpose::{CleanerRead, CleanerWrite, ClearingRead, CopyRead, ScrubRead};
+        class == Class::Backlog
+            || matches!(self, CleanerRead(_) | CleanerWrite(_) | CopyRead(_) | ScrubRead(_) | ClearingRead)
     }
 
     /// Why the namespace stops if the request has failed (nvme/README.md rule 6). `None` if it has stopped before,
@@ -139,6 +147,7 @@ impl Purpose {
                 StopReason::Flush(error)
             }
             Purpose::ScrubRead(_) | Purpose::ScrubRepair(_) => StopReason::Data(error),
+            Purpose::ClearingRead | Purpose::Clearing => StopReason::Data(error),
             Purpose::Checkpoint => StopReason::Checkpoint(error),
             Purpose::Withdrawal | Purpose::Eviction | Purpose::Trim | Purpose::ReadAhead(_) => return None,
         })
@@ -159,6 +168,12 @@ pub struct DeviceRequests {
     write_deadline: Duration,
     /// `None` if commits do not wait for the drive, because they go to the page cache.
     share: Option<DriveShare>,
+    /// Each write takes its blocks out of this, so the clearing never overwrites them.
+    clearing_work: ClearingWork,
+    /// The blocks for which zeroes are in flight. A device may complete requests in any order, so a later write to one of
+    /// them waits in `after_clearing`. So do all writes after that one, to keep their order.
+    clearing: Option<BlockRange>,
+    after_clearing: Plan,
 }
 
 impl DeviceRequests {
@@ -171,6 +186,9 @@ impl DeviceRequests {
             transfer_max,
             write_deadline,
             share: None,
+            clearing_work: ClearingWork::default(),
+            clearing: None,
+            after_clearing: Plan::new(),
         }
     }
 
@@ -191,10 +209,10 @@ impl DeviceRequests {
         self.drive().is_some_and(|drive| drive.is_busy(now.monotonic))
     }
 
-    /// When `submit` has something to do though no request completes.
+    /// When `submit` or the clearing has something to do though no request completes.
     #[inline]
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        self.share.as_ref()?.next_deadline()
+        self.share.as_ref().and_then(DriveShare::next_deadline).into_iter().chain(self.next_clearing()).min()
     }
 
     /// The most bytes of one write request. A commit has to wait for a write that the drive has begun. So background
@@ -255,6 +273,61 @@ impl DeviceRequests {
         self.push(Purpose::Trim, Class::Background, None, Operation::Trim { range });
     }
 
+    pub fn clearing_work(&mut self) -> &mut ClearingWork {
+        &mut self.clearing_work
+    }
+
+    /// When the clearing has something to do.
+    #[inline]
+    pub fn next_clearing(&self) -> Option<Monotonic> {
+        self.clearing_work.next_deadline()
+    }
+
+    /// Writes some `blocks` of a piece that has these `bytes`. Returns the number of requests. `end_clearing` follows when
+    /// all have succeeded.
+    pub fn clear(
+        &mut self,
+        now: Now,
+        piece: BlockRange,
+        bytes: &BufferRef,
+        blocks: &BlockMap,
+        promise: Promise,
+    ) -> u32 {
+        assert!(!self.is_clearing(), "one piece is cleared at a time");
+        let index = |block: Block| (block.0 - piece.start.0) as usize * BLOCK_SIZE;
+        let write = |range: BlockRange| {
+            let part = bytes.slice(index(range.start)..index(range.end()));
+            self.write(now, Class::Background, range.start, &part, promise, |_| Purpose::Clearing)
+        };
+        let count = blocks.ranges().map(write).sum();
+        self.clearing = Some(piece);
+        count
+    }
+
+    /// While zeroes are in flight, no block may go to another core.
+    pub fn is_clearing(&self) -> bool {
+        self.clearing.is_some()
+    }
+
+    pub fn end_clearing(&mut self) {
+        self.clearing = None;
+        self.plan.append(&mut self.after_clearing);
+    }
+
+    /// Returns whether the operation has to wait for the zeroes in flight.
+    #[cold]
+    fn meets_clearing(&self, operation: &Operation) -> bool {
+        let meets = |range: BlockRange| self.clearing.is_some_and(|piece| piece.overlaps(range));
+        match *operation {
+            Operation::Write { range, promise, .. } => {
+                let padding = if promise == Promise::Padded { nvme_plan::padding(range) } else { 0 };
+                !self.after_clearing.is_empty() || meets(BlockRange::new(range.start, range.count + padding))
+            }
+            Operation::WriteZeroes { range } | Operation::Trim { range } => meets(range),
+            _ => false,
+        }
+    }
+
     pub fn evict(&mut self, from: Block, count: Option<NonZeroU32>) {
         self.push(Purpose::Eviction, Class::Background, None, Operation::Evict { from, count });
     }
@@ -276,8 +349,18 @@ impl DeviceRequests {
         }
         let gives_way =
             purpose.gives_way(class) && matches!(operation, Operation::Read { .. } | Operation::Write { .. });
+        // The ring itself knows which of its blocks are needed.
+        if !matches!(purpose, Purpose::Commit { .. } | Purpose::Clearing)
+            && let Operation::Write { range, .. } | Operation::Trim { range } = operation
+            && !self.clearing_work.blocks().is_empty()
+        {
+            self.clearing_work.blocks().remove(numbers(range));
+        }
         let slot = self.in_flight.insert(purpose);
         let request = DeviceRequest { token: Token(slot.to_bits()), class, deadline, operation };
+        if self.is_clearing() && self.meets_clearing(&request.operation) {
+            return self.after_clearing.push_back(request);
+        }
         match self.share.as_mut().filter(|_| gives_way) {
             Some(share) => share.hold(request),
             None => self.plan.push_back(request),
@@ -331,6 +414,29 @@ impl DeviceRequests {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_write_to_blocks_that_are_being_cleared_waits_and_keeps_its_order() {
+        let mut requests = DeviceRequests::new(8, Duration::ZERO);
+        let now = Now::default();
+        let bytes = BufferRef::from_vec(vec![0; 2 * BLOCK_SIZE]);
+        let piece = BlockRange::new(Block(10), 2);
+        assert_eq!(requests.clear(now, piece, &bytes, &piece.into(), Promise::Accepted), 1);
+        for start in [20, 11, 30] {
+            requests.write(now, Class::Commit, Block(start), &bytes, Promise::Accepted, |_| Purpose::Checkpoint);
+        }
+        let submitted = |requests: &mut DeviceRequests| {
+            let mut plan = Plan::new();
+            requests.submit(now, &mut plan);
+            Vec::from_iter(plan.iter().map(|request| match request.operation {
+                Operation::Write { range, .. } => range.start.0,
+                _ => unreachable!("all are writes"),
+            }))
+        };
+        assert_eq!(submitted(&mut requests), [10, 20]);
+        requests.end_clearing();
+        assert_eq!(submitted(&mut requests), [11, 30]);
+    }
 
     #[test]
     fn a_long_write_is_split_and_its_extent_is_busy_until_all_parts_are_complete() {

@@ -368,6 +368,7 @@ impl Journal {
     fn skip_rest(&mut self, blocks: u64) -> (Block, BufferRef) {
         let mut block = self.spare.take().expect("reserved with the commit");
         block.fill(0);
+        self.ring.note_wrap(blocks);
         let header = self.header(CommitKind::Wrap, blocks as u32, Sum::default());
         (self.advance(&header, &mut block).start, block.freeze())
     }

@@ -3,6 +3,7 @@
 use base::{BLOCK_SIZE, Block, BlockRange, LaneId};
 use nvme_format::Generation;
 use nvme_format::journal::first_link;
+use std::ops::Range;
 
 /// A place between two commits, from which a replay can start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -30,6 +31,8 @@ pub struct Ring {
     next: JournalMark,
     /// Blocks below this position may be overwritten.
     trimmed: u64,
+    /// The positions at the end of the ring that the last wrap has left as they were.
+    skipped: Range<u64>,
     /// The blocks from this position on were never written. No commit is closed into that part.
     unwritten_from: Option<u64>,
     /// Zeroes for that part are on their way.
@@ -38,7 +41,7 @@ pub struct Ring {
 
 impl Ring {
     pub(super) fn new(start: Block, blocks: u64, next: JournalMark) -> Ring {
-        Ring { start, blocks, next, trimmed: 0, unwritten_from: None, is_zeroing: false }
+        Ring { start, blocks, next, trimmed: 0, skipped: 0..0, unwritten_from: None, is_zeroing: false }
     }
 
     pub(super) fn blocks(&self) -> u64 {
@@ -79,6 +82,23 @@ impl Ring {
         BlockRange::new(Block(self.start.0 + at), count)
     }
 
+    /// The next commit is a wrap of so many blocks. Only the first of them is written.
+    pub(super) fn note_wrap(&mut self, blocks: u64) {
+        self.skipped = self.next.position + 1..self.next.position + blocks;
+    }
+
+    /// The numbers of all its blocks.
+    pub fn numbers(&self) -> Range<u64> {
+        self.start.0..self.start.0 + self.blocks
+    }
+
+    /// Returns whether the block has a commit that a recovery from either checkpoint may read, or is about to get one.
+    pub fn is_needed(&self, block: Block) -> bool {
+        let ahead = (block.0 - self.start.0 + self.blocks - self.trimmed % self.blocks) % self.blocks;
+        let position = self.trimmed + ahead;
+        position < self.next.position && !self.skipped.contains(&position)
+    }
+
     /// Returns whether the newest commit may be padded. That is so only in the first lap of the ring: nothing lies ahead
     /// of it then, and the folios stay for later laps. The padding avoids the blocks that `ring_zeroes.rs` writes, and the
     /// mark in the last one.
@@ -113,5 +133,27 @@ impl Ring {
 
     pub fn is_zeroing(&self) -> bool {
         self.is_zeroing
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_commits_after_the_older_checkpoint_are_needed() {
+        let mut ring = Ring::new(Block(100), 8, JournalMark::default());
+        let needed = |ring: &Ring| Vec::from_iter(ring.numbers().filter(|block| ring.is_needed(Block(*block))));
+        assert!(needed(&ring).is_empty());
+        ring.advance(5, 0);
+        ring.trim(4);
+        assert_eq!(needed(&ring), [104]);
+        ring.note_wrap(3);
+        ring.advance(3, 0);
+        ring.advance(4, 0);
+        assert_eq!(needed(&ring), [100, 101, 102, 103, 104, 105], "a wrap writes only its first block");
+        ring.trim(10);
+        ring.advance(4, 0);
+        assert_eq!(needed(&ring), [102, 103, 104, 105, 106, 107]);
     }
 }

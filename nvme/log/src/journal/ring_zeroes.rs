@@ -45,7 +45,8 @@ pub fn was_written(last_block: &[u8]) -> bool {
     !is_zeroes(last_block)
 }
 
-fn mark(block: &mut [u8]) {
+/// Makes the last block of a ring that was written and has no commit there.
+pub fn mark(block: &mut [u8]) {
     block.fill(0);
     block[..MARK.len()].copy_from_slice(MARK);
 }

@@ -4,7 +4,7 @@ use super::placement::{Placement, data_blocks};
 use super::report::{OpenError, Opened, RecoveryReport};
 use crate::api::{SlabPoolRequest, SpaceLevel, StopReason};
 use crate::checkpoint::saved_view::SavedView;
-use crate::config::StoreOptions;
+use crate::config::{ClearingOptions, StoreOptions};
 use crate::device::device_requests::Purpose;
 use crate::device::drive_budget::DriveBudget;
 use crate::journal::ring::JournalMark;
@@ -40,6 +40,7 @@ pub struct Publishing {
     /// See `Placement::held`.
     held: Vec<Range<u64>>,
     view: Option<SavedView>,
+    clearing: Option<ClearingOptions>,
 }
 
 impl Publishing {
@@ -81,7 +82,15 @@ impl Publishing {
         let file = FileGrowth::new(map, geometry, rings_to_zero.filter(|_| options.durability == Durability::Flush));
         let slab_pool = SlabPool::new(placement.free, file, vec![0; stores.len()]);
         let (held, view) = (placement.held, placement.view);
-        let mut this = Publishing { stores, slab_pool, requests: HashMap::new(), next_token: FIRST_TOKEN, held, view };
+        let mut this = Publishing {
+            stores,
+            slab_pool,
+            requests: HashMap::new(),
+            next_token: FIRST_TOKEN,
+            held,
+            view,
+            clearing: options.clearing,
+        };
         this.begin_checkpoints(placement.is_new_order);
         this
     }
@@ -156,6 +165,7 @@ impl Publishing {
         for store in self.stores {
             let (mut seed, need) = store.into_seed(&mut free);
             seed.new_ring = seed.new_ring.map(|ring| ring.after_opening(ring_written));
+            seed.shard.is_uncleared = !report.first;
             seeds.push(seed);
             needs.push(need);
         }
@@ -174,7 +184,8 @@ impl Publishing {
             |(seed, need): (&StoreSeed, u64)| seed.shard.free.count() as i64 - (need + limits.internal_blocks()) as i64;
         let spare = seeds.iter().zip(needs).map(spare).collect();
         report.partitions = seeds.iter().map(StoreSeed::partitions).sum();
-        let slab_pool = SlabPool::new(free, self.slab_pool.into_file(), spare);
+        let slab_pool =
+            SlabPool::new(free, self.slab_pool.into_file(), spare).with_clearing(self.clearing, !report.first);
         Opened { superblock, seeds, slab_pool, report, view: self.view }
     }
 

@@ -137,10 +137,15 @@ fn swap(partition: &mut Partition, step: &CleanerStep) -> Vec<FreedExtent> {
     let largest = step.log.extents.iter().map(|extent| extent.blocks.bytes()).max();
     partition.largest_extent = partition.largest_extent.max(largest.unwrap_or(0));
     let splits = partition.parts.appended_segments().containing(step.log.end).base < step.log.end;
-    let freed = partition.parts.swap(partition.id, step);
+    let mut freed = partition.parts.swap(partition.id, step);
     match splits {
         true => partition.history.on_segment_split(partition.parts.appended_segments()),
         false => partition.history.delete_before(partition.parts.appended_segments()),
+    }
+    if step.keys_read_until == Offset::ZERO && step.log.end <= partition.local_start {
+        // The step has only freed deleted records, and leaves no cleaned part (nvme/SPACE.md#within-a-segment).
+        freed.append(&mut partition.parts.delete_before(partition.local_start, partition.end));
+        partition.history.delete_before(partition.parts.appended_segments());
     }
     freed
 }

@@ -66,7 +66,7 @@ impl Patch {
 
     /// Ends the patch. Returns the check that gives the index the timestamps of the patched batches.
     pub fn finish(self, resources: &mut Resources) -> Option<ExtentCheck> {
-        self.rejected.iter().for_each(|block| resources.space.free(*block));
+        self.rejected.iter().for_each(|block| resources.space.free_written(*block, &mut resources.requests));
         let ProvenBytes { tenancy, entry, .. } = self.proven;
         let first = resources.partitions.get(self.slot)?.parts().extent(tenancy)?.offset_at(entry.offset);
         Some(ExtentCheck::new(self.slot, tenancy, first..first.plus(1)))
@@ -176,6 +176,6 @@ impl Patch {
     }
 
     fn free_taken(&mut self, resources: &mut Resources) {
-        self.taken.drain(..).for_each(|(_, block)| resources.space.free(block));
+        self.taken.drain(..).for_each(|(_, block)| resources.space.free_written(block, &mut resources.requests));
     }
 }

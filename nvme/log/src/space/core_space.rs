@@ -18,6 +18,8 @@ use std::time::Duration;
 pub const SPACE_RETRY: Duration = Duration::from_millis(100);
 /// Time from a change of a core's spare blocks until it tells the slab pool.
 const REPORT_DELAY: Duration = Duration::from_millis(250);
+/// Time until a core tries again to give back blocks while it clears some.
+const RELEASE_RETRY: Duration = Duration::from_micros(200);
 /// While the namespace is exhausted, a reader keeps a freed extent only for so long.
 const LEASE_WHEN_EXHAUSTED: Duration = Duration::from_secs(3);
 /// The reserve for a sum of sizes may be so many blocks more than the sum of their reserves.
@@ -253,10 +255,16 @@ impl CoreSpace {
         self.free.take_last(blocks)
     }
 
-    /// Frees blocks that nothing refers to.
+    /// Frees blocks that nothing refers to, and that were not written since they were taken.
     pub fn free(&mut self, range: BlockRange) {
         self.next_balance = Some(Monotonic::ZERO);
         self.free.insert(numbers(range));
+    }
+
+    /// Frees blocks that may hold records. Unless they are written again soon, they are cleared.
+    pub fn free_written(&mut self, range: BlockRange, requests: &mut DeviceRequests) {
+        requests.clearing_work().add(numbers(range));
+        self.free(range);
     }
 
     pub fn quarantine(&self) -> &Quarantine {
@@ -315,9 +323,10 @@ impl CoreSpace {
             {
                 match (released, &mut self.trims) {
                     (Released::Written(blocks), Some(trims)) => blocks.ranges().for_each(|range| trims.add(range)),
-                    (Released::Written(blocks) | Released::Unwritten(blocks), _) => {
-                        blocks.ranges().for_each(|range| self.free(range));
+                    (Released::Written(blocks), None) => {
+                        blocks.ranges().for_each(|range| self.free_written(range, requests));
                     }
+                    (Released::Unwritten(blocks), _) => blocks.ranges().for_each(|range| self.free(range)),
                 }
             }
         }
@@ -326,11 +335,11 @@ impl CoreSpace {
             if let Some(range) = trims.begin(now.monotonic, requests.drive()) {
                 requests.trim(range);
             }
-            untrimmed.into_iter().for_each(|range| self.free(range));
+            untrimmed.into_iter().for_each(|range| self.free_written(range, requests));
         }
         let has_freed = self.free.count() > before;
         if self.next_balance.is_some_and(|at| at <= now.monotonic) {
-            self.balance(now.monotonic);
+            self.balance(now.monotonic, requests);
         }
         if self.next_report.take_if(|at| *at <= now.monotonic).is_some() {
             let spare = self.free.count() as i64 - self.floor(Claimant::Data) as i64;
@@ -341,7 +350,7 @@ impl CoreSpace {
     }
 
     /// Keeps between a half and two times the stock.
-    fn balance(&mut self, now: Monotonic) {
+    fn balance(&mut self, now: Monotonic, requests: &mut DeviceRequests) {
         self.next_balance = None;
         self.next_report.get_or_insert(now + REPORT_DELAY);
         let is_settled = now >= self.settled_at;
@@ -352,10 +361,16 @@ impl CoreSpace {
         let wanted = self.without_stock();
         let kept = wanted.max(self.awaited);
         let free = self.free.count();
-        if free > kept + 2 * stock {
+        let has_surplus = free > kept + 2 * stock;
+        if has_surplus && requests.is_clearing() {
+            // The zeroes in flight could overwrite what the next owner writes.
+            self.next_balance = Some(now + RELEASE_RETRY);
+        } else if has_surplus {
             let blocks = self.free.take_scraps((free - kept - stock).min(MESSAGE_BLOCKS_MAX), RANGES_MAX);
             self.owned -= u64::from(blocks.count());
-            self.requests.push_back(SlabPoolRequest::Released { core: self.core, blocks });
+            let mut uncleared = Vec::new();
+            requests.clearing_work().blocks().hand_over(&blocks, &mut uncleared);
+            self.requests.push_back(SlabPoolRequest::Released { core: self.core, blocks, uncleared: uncleared.into() });
             self.next_balance = Some(now);
             self.refusal = None;
         } else if !is_settled {
@@ -367,9 +382,9 @@ impl CoreSpace {
     }
 
     /// The trim has ended, with any result.
-    pub fn on_trimmed(&mut self, now: Now, requests: &DeviceRequests) {
+    pub fn on_trimmed(&mut self, now: Now, requests: &mut DeviceRequests) {
         let range = self.trims.as_mut().expect("only `Trims` begins a trim").on_answer(now.monotonic, requests.drive());
-        self.free(range);
+        self.free_written(range, requests);
     }
 
     /// When `poll` has something to do.
@@ -400,7 +415,8 @@ impl CoreSpace {
                 self.level = *level;
                 self.next_balance = Some(now.monotonic);
             }
-            SlabPoolReply::Blocks { blocks, is_refused } => {
+            SlabPoolReply::Clear(_) => {}
+            SlabPoolReply::Blocks { blocks, is_refused, .. } => {
                 let target = self.asked_for.take().expect("the slab pool answers a request");
                 self.free.insert_all(blocks);
                 self.owned += u64::from(blocks.count());

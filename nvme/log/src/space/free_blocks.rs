@@ -45,6 +45,16 @@ impl FreeBlocks {
         blocks.ranges().for_each(|range| self.insert(numbers(range)));
     }
 
+    pub fn ranges(&self) -> impl Iterator<Item = Range<u64>> {
+        self.by_start.iter().map(|(start, end)| *start..*end)
+    }
+
+    /// The lowest blocks that are contiguous, and at most `most`.
+    pub fn first(&self, most: u32) -> Option<BlockRange> {
+        let Range { start, end } = self.ranges().next()?;
+        Some(BlockRange::new(Block(start), (end - start).min(most.into()) as u32))
+    }
+
     pub fn contains(&self, range: Range<u64>) -> bool {
         self.by_start.range(..=range.start).next_back().is_some_and(|(_, end)| range.end <= *end)
     }

@@ -8,8 +8,7 @@ const BLOCK: u64 = BLOCK_SIZE as u64;
 const MIB: u64 = 1 << 20;
 /// An extent takes no further batch when it has so many bytes, if the namespace is large.
 pub const EXTENT_MAX: u64 = 64 * MIB;
-/// A new segment begins a new extent if the last one has so many bytes. Smaller segments share an extent, because each
-/// extent has an index block.
+/// An extent may always grow to so many bytes. If segments share extents, a new one begins an extent from this size on.
 pub const EXTENT_MIN: u64 = 256 * 1024;
 /// The steps of all cores' cleaners together take at most this part of the namespace.
 const STEP_PART: u64 = 32;

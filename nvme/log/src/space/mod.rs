@@ -11,4 +11,5 @@ pub(crate) mod replaced_extents;
 pub(crate) mod reserves;
 pub(crate) mod slab_pool;
 pub(crate) mod trims;
+pub(crate) mod uncleared;
 pub(crate) mod unused_blocks;

@@ -2,10 +2,12 @@
 //! not stored: an opening takes for free what nothing refers to (nvme/SPACE.md).
 
 use crate::api::{NamespaceSpace, SlabPoolReply, SlabPoolRequest, SpaceLevel};
+use crate::config::ClearingOptions;
 use crate::space::core_space::MESSAGE_BLOCKS_MAX;
 use crate::space::file_growth::{FileGrowth, GROWTH_TOKEN};
-use crate::space::free_blocks::FreeBlocks;
-use base::{CoreId, Monotonic, Now};
+use crate::space::free_blocks::{FreeBlocks, numbers};
+use crate::space::uncleared::{Pace, UnclearedBlocks};
+use base::{BlockRange, CoreId, Monotonic, Now};
 use nvme_plan::{Completion, Plan, Token};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -23,6 +25,18 @@ const EXHAUSTED_FOR: Duration = Duration::from_secs(1);
 const STOCK_PART: u64 = 16;
 /// Records take this part more than their bytes, for their indexes and their state in checkpoints.
 const OVERHEAD_PART: u64 = 16;
+/// The pool lends at most so many blocks for their clearing, and at most this part of its free blocks.
+const LENT_BLOCKS_MAX: u64 = 256;
+const LENT_PART: u64 = 16;
+
+/// Free blocks that core 0 is clearing.
+#[derive(Clone, Copy, Debug)]
+struct Loan {
+    blocks: BlockRange,
+    /// The index in `SlabPool::uncleared`.
+    kind: usize,
+    began: Monotonic,
+}
 
 #[derive(Clone, Copy, Debug)]
 struct Wish {
@@ -44,20 +58,54 @@ pub struct SlabPool {
     /// Requests that wait for a growth.
     waiting: VecDeque<Wish>,
     replies: VecDeque<(CoreId, SlabPoolReply)>,
+    /// Free blocks that may hold deleted records: those that this run has freed, and those that the opening has found.
+    /// The first kind does not wait for the second, which may be most of a large drive.
+    uncleared: [UnclearedBlocks; 2],
+    /// `None` if nothing is cleared.
+    clearing: Option<ClearingOptions>,
+    loan: Option<Loan>,
 }
 
 impl SlabPool {
     pub(crate) fn new(free: FreeBlocks, file: FileGrowth, spare: Vec<i64>) -> SlabPool {
-        let (waiting, replies) = (VecDeque::new(), VecDeque::new());
-        let overhead = vec![0; spare.len()];
-        SlabPool { free, file, spare, overhead, level: SpaceLevel::Plenty, refused_at: None, waiting, replies }
+        SlabPool {
+            free,
+            file,
+            overhead: vec![0; spare.len()],
+            spare,
+            level: SpaceLevel::Plenty,
+            refused_at: None,
+            waiting: VecDeque::new(),
+            replies: VecDeque::new(),
+            uncleared: Default::default(),
+            clearing: None,
+            loan: None,
+        }
+    }
+
+    /// Has the freed blocks cleared. `was_used`: an earlier run may have left records in any free block.
+    pub(crate) fn with_clearing(mut self, clearing: Option<ClearingOptions>, was_used: bool) -> SlabPool {
+        let [_, found] = &mut self.uncleared;
+        self.free.ranges().filter(|_| was_used).for_each(|blocks| found.add(blocks));
+        SlabPool { clearing, ..self }
     }
 
     pub fn on_request(&mut self, now: Now, request: SlabPoolRequest) {
         match request {
-            SlabPoolRequest::Released { core, blocks } => {
+            SlabPoolRequest::Released { core, blocks, uncleared } => {
                 self.spare[usize::from(core.0)] -= i64::from(blocks.count());
                 self.free.insert_all(&blocks);
+                let [freed, _] = &mut self.uncleared;
+                uncleared.into_iter().for_each(|blocks| freed.add(blocks));
+            }
+            SlabPoolRequest::Cleared { is_busy } => {
+                let Loan { blocks, kind, began } = self.loan.take().expect("the core has cleared lent blocks");
+                self.uncleared[kind].on_cleared(
+                    blocks,
+                    began,
+                    Pace::new(self.clearing.unwrap_or_default(), is_busy, 1),
+                );
+                self.free.insert(numbers(blocks));
             }
             SlabPoolRequest::Spare { core, blocks, overhead } => {
                 self.spare[usize::from(core.0)] = blocks;
@@ -76,12 +124,29 @@ impl SlabPool {
         self.replies.pop_front()
     }
 
-    /// Sends the next request for a growth.
+    /// Sends the next request for a growth, and lends the next blocks that are to be cleared.
     pub fn poll(&mut self, now: Now, plan: &mut Plan) {
         let before = self.file.blocks();
-        self.file.poll(now.monotonic, self.free.count(), self.has_waiting(), plan);
+        self.file.poll(now.monotonic, self.free_or_lent(), self.has_waiting(), plan);
         self.free.insert(before..self.file.blocks());
         self.serve(now.monotonic);
+        self.lend(now.monotonic);
+    }
+
+    fn lend(&mut self, now: Monotonic) {
+        let Some(ClearingOptions { delay, .. }) = self.clearing.filter(|_| self.loan.is_none()) else { return };
+        let most = (self.free.count() / LENT_PART).clamp(1, LENT_BLOCKS_MAX) as u32;
+        let mut kinds = self.uncleared.iter_mut().enumerate();
+        let due = kinds.find_map(|(kind, blocks)| Some((kind, blocks.next_piece(now, delay, most)?)));
+        let Some((kind, blocks)) = due else { return };
+        assert!(self.free.contains(numbers(blocks)), "the pool clears only its free blocks");
+        self.free.remove(numbers(blocks), drop);
+        self.loan = Some(Loan { blocks, kind, began: now });
+        self.replies.push_back((CoreId(0), SlabPoolReply::Clear(blocks)));
+    }
+
+    fn free_or_lent(&self) -> u64 {
+        self.free.count() + self.loan.map_or(0, |loan| u64::from(loan.blocks.count))
     }
 
     /// Returns whether the pool sent the request with this token.
@@ -98,7 +163,10 @@ impl SlabPool {
     }
 
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        Monotonic::earliest([self.file.next_deadline(self.has_waiting()), self.refused_at.map(|at| at + EXHAUSTED_FOR)])
+        let may_lend = self.clearing.is_some() && self.loan.is_none();
+        let lends_at = self.uncleared.iter().filter_map(UnclearedBlocks::next_deadline).min().filter(|_| may_lend);
+        let grows_at = self.file.next_deadline(self.has_waiting());
+        Monotonic::earliest([grows_at, self.refused_at.map(|at| at + EXHAUSTED_FOR), lends_at])
     }
 
     /// The file system has room for so many further blocks.
@@ -124,7 +192,7 @@ impl SlabPool {
 
     /// The free blocks, and those that the file can still get.
     pub(crate) fn available(&self) -> u64 {
-        self.free.count() + self.file.blocks_to_come()
+        self.free_or_lent() + self.file.blocks_to_come()
     }
 
     fn capacity(&self) -> u64 {
@@ -167,7 +235,10 @@ impl SlabPool {
             }
             // The new level comes first, so that the core takes back its unused blocks before it refuses an append.
             self.update_level(now);
-            self.replies.push_back((wish.core, SlabPoolReply::Blocks { blocks, is_refused }));
+            let mut uncleared = Vec::new();
+            self.uncleared.iter_mut().for_each(|kind| kind.hand_over(&blocks, &mut uncleared));
+            let reply = SlabPoolReply::Blocks { blocks, uncleared: uncleared.into(), is_refused };
+            self.replies.push_back((wish.core, reply));
         }
         self.update_level(now);
     }

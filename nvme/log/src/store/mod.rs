@@ -14,6 +14,7 @@ use crate::checkpoint::checkpointer::Checkpointer;
 use crate::checkpoint::saved_view::SavedView;
 use crate::cleaner::Cleaner;
 use crate::cleaning::PassOptions;
+use crate::clearing::Clearing;
 use crate::config::{LogConfig, ReserveUse, StoreOptions};
 use crate::deletion::producer_expiry::ProducerExpiry;
 use crate::deletion::retention::Retention;
@@ -57,6 +58,7 @@ pub struct Store {
     unused_blocks: UnusedBlocks,
     cleaner: Cleaner,
     scrub: Scrub,
+    clearing: Clearing,
     tier: TierWork,
     high_watermarks: HighWatermarks,
     acknowledgements: Acknowledgements,
@@ -84,6 +86,7 @@ impl Store {
         let ring_zeroes = RingZeroes::new(new_ring, &mut resources.journal);
         Store {
             scrub: Scrub::new(seed.namespace, map, resources.numbers, &options),
+            clearing: Clearing::new(cores, &options),
             resources,
             cleaner: Cleaner::new(map, cores, Random::from_seed(random.clone().next_u64()), options.read_deadline),
             appender: Appender::new(geometry.direct_write_from, random),
@@ -177,6 +180,7 @@ impl Store {
                 backpressure.on_freed();
             }
             self.ring_zeroes.poll(now, self.is_stopping, resources);
+            self.clearing.poll(now, self.is_stopping, &mut self.checkpointer, resources);
         }
         self.staged_in_background = !had_staged && resources.journal.has_staged();
         self.resources.requests.submit(now, plan);
@@ -252,11 +256,12 @@ impl Store {
             }
             (Purpose::ReadAhead(span), _) => self.reads.on_read_ahead(now, span, completion, &mut self.resources),
             (Purpose::ScrubRead(_), _) => self.scrub.on_read(now, completion, &mut self.checkpointer),
+            (Purpose::ClearingRead, _) => self.clearing.on_read(now, completion, &mut self.resources),
             (Purpose::CleanerRead(read), _) => self.cleaner.on_read(read, completion),
             (Purpose::CopyRead(read), _) => self.tier.reads_mut().on_read(read, completion),
             (Purpose::Eviction, _) => self.resources.page_cache.on_evicted(),
             (Purpose::Trim, _) => {
-                self.resources.space.on_trimmed(now, &self.resources.requests);
+                self.resources.space.on_trimmed(now, &mut self.resources.requests);
                 self.resources.backpressure.on_freed();
             }
             (purpose, Ok(())) => self.on_written(now, purpose),
@@ -297,14 +302,8 @@ impl Store {
             Purpose::CleanerWrite(_) | Purpose::CleanerFlush => self.cleaner.on_written(),
             Purpose::ScrubRepair(_) => self.scrub.on_written(now),
             Purpose::Withdrawal => {}
-            Purpose::Read(_)
-            | Purpose::ReadAhead(_)
-            | Purpose::CopyRead(_)
-            | Purpose::CleanerRead(..)
-            | Purpose::ScrubRead(_) => {
-                unreachable!("the caller handles reads")
-            }
-            Purpose::Eviction | Purpose::Trim => unreachable!("the caller handles hints"),
+            Purpose::Clearing => self.clearing.on_written(now, resources),
+            read_or_hint => unreachable!("the caller handles {read_or_hint:?}"),
         }
     }
 
@@ -329,7 +328,7 @@ impl Store {
         if !self.is_stopping {
             self.is_stopping = true;
             self.cleaner.stop();
-            self.checkpointer.request();
+            self.checkpointer.request_last();
             self.resources.backpressure.stop();
         }
     }
@@ -342,15 +341,16 @@ impl Store {
     pub fn on_slab_reply(&mut self, now: Now, reply: SlabPoolReply) {
         let before = self.resources.space.level();
         self.resources.space.on_reply(now, &reply);
+        self.clearing.on_slab_reply(now, &reply, &mut self.resources);
         if matches!(reply, SlabPoolReply::Level(SpaceLevel::Exhausted) | SlabPoolReply::Blocks { is_refused: true, .. })
         {
             self.retention.hasten(now);
         }
         match reply {
             SlabPoolReply::Level(level) if level > before => self.unused_blocks.hasten(&mut self.resources),
-            SlabPoolReply::Level(_) => self.resources.backpressure.on_slab(now),
-            SlabPoolReply::Blocks { is_refused: false, .. } => self.resources.backpressure.on_slab(now),
             SlabPoolReply::Blocks { is_refused: true, .. } => self.resources.backpressure.on_freed(),
+            SlabPoolReply::Level(_) | SlabPoolReply::Blocks { .. } => self.resources.backpressure.on_slab(now),
+            SlabPoolReply::Clear(_) => {}
         }
     }
 

@@ -4,6 +4,7 @@ use super::Store;
 use crate::api::{LogSlot, SpaceLevel};
 use crate::checkpoint::checkpoint_storage::StoredState;
 use crate::checkpoint::checkpointer::Checkpointer;
+use crate::clearing::extents::{note_arrived, note_left};
 use crate::deletion::truncations::Truncations;
 use crate::partition::Partition;
 use crate::partition::extent::Extent;
@@ -82,19 +83,22 @@ impl LogMoves<'_> {
         if !is_written {
             self.resources.copy_outs.push(slot);
         }
-        is_written && is_durable && self.checkpointer.is_between_rounds() && self.is_movable(slot)
+        let is_at_rest = self.checkpointer.is_between_rounds() && !self.resources.requests.is_clearing();
+        is_written && is_durable && is_at_rest && self.is_movable(slot)
     }
 
     /// Takes the log out of this store. The checkpoints and the journal keep it until `forget_left`.
     pub fn leave(&mut self, slot: LogSlot) -> MovingLog {
         assert!(self.checkpointer.is_between_rounds(), "no checkpoint misses the log while no other core has it");
-        let Resources { partitions, space, read_cache, .. } = self.resources;
+        let Resources { partitions, space, read_cache, requests, .. } = self.resources;
+        assert!(!requests.is_clearing(), "no zeroes follow the log to its next core");
         let partition = partitions.remove(slot).expect("the log is prepared");
         assert!(partition.is_durable(), "a log leaves only when all its records are durable");
         let pages = self.checkpointer.storage_mut().take_pages(slot);
         let of_pages = pages.iter().flat_map(|page| &page.copies).map(|copy| copy.blocks.count());
         let blocks = partition.extents().map(|it| it.state().blocks.count()).chain(of_pages).map(u64::from).sum();
         space.remove_used(blocks);
+        note_left(&partition, requests.clearing_work());
         space.on_resized(partition.state_size(), StateSize::default());
         // The log may come back with other indexes.
         partition.extents().for_each(|extent| read_cache.remove_index(extent.state().tenancy));
@@ -111,7 +115,7 @@ impl LogMoves<'_> {
     /// The log may be changed when the checkpoint is complete. The old core's checkpoints still name its blocks, so this
     /// store frees none of them until `release_arrived`.
     pub fn arrive(&mut self, log: MovingLog) -> (LogSlot, AwaitedCheckpoint) {
-        let Resources { partitions, space, numbers, journal, shard, .. } = self.resources;
+        let Resources { partitions, space, numbers, journal, shard, requests, .. } = self.resources;
         let partition = log.partition.resume(*shard, log.state, numbers);
         let stored = StoredState { id: partition.id(), copies: Vec::new(), pages: log.pages };
         space.add_used(log.blocks);
@@ -126,6 +130,7 @@ impl LogMoves<'_> {
             self.tail_cache.add(slot, piece.position, piece.len as usize, false);
         }
         self.tier.on_configured(slot, partition);
+        note_arrived(slot, partition, requests.clearing_work());
         self.checkpointer.storage_mut().pin(stored.pages.clone());
         self.checkpointer.storage_mut().adopt(slot, stored);
         (slot, AwaitedCheckpoint(self.checkpointer.request_two()))

@@ -173,7 +173,7 @@ impl Acknowledgements {
 
 #[inline(always)]
 fn carry_out(effect: CommitEffect, resources: &mut Resources) {
-    let Resources { partitions, space, journal, events, .. } = resources;
+    let Resources { partitions, space, journal, events, requests, .. } = resources;
     match effect {
         CommitEffect::Appended { slot, version, up_to } => {
             let partition = partitions.get_mut(slot);
@@ -186,6 +186,7 @@ fn carry_out(effect: CommitEffect, resources: &mut Resources) {
             }
         }
         CommitEffect::Truncated { slot, version } => {
+            requests.clearing_work().note_copies();
             if let Some(partition) = partitions.get_mut(slot) {
                 partition.on_truncation_durable(version);
             }
@@ -201,7 +202,12 @@ fn carry_out(effect: CommitEffect, resources: &mut Resources) {
                 partition.parts_mut().on_step_durable();
             }
         }
-        CommitEffect::ExtentsFreed { extents } => space.quarantine_mut().add(journal.commits().durable(), extents),
+        CommitEffect::ExtentsFreed { extents } => {
+            if extents.iter().any(|freed| freed.tenancy.is_some()) {
+                requests.clearing_work().note_copies();
+            }
+            space.quarantine_mut().add(journal.commits().durable(), extents);
+        }
         CommitEffect::Event(event) => events.push(event),
     }
 }

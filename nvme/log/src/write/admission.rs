@@ -54,8 +54,9 @@ pub fn admit<'a>(
     let extent_max = space.limits().extent_bytes();
     let entries_max = space.open_entries_max();
     let active = partition.bytes().active_extent().filter(|extent| extent.state().entries.len() < entries_max);
+    let ends_with_segment = |len: u64| len >= if partition.config().shares_extents() { EXTENT_MIN } else { 1 };
     let active =
-        active.filter(|extent| extent.takes(header, extent_max) && !(rolls && extent.state().len >= EXTENT_MIN));
+        active.filter(|extent| extent.takes(header, extent_max) && !(rolls && ends_with_segment(extent.state().len)));
     let needed = active.map_or_else(|| blocks_for(size, entries_for(size)), |extent| extent.blocks_lacking(size));
     let has_pages = header.producer().is_some() && partition.producers().pages().may_need_pages();
     if has_pages && partition.producers().pages().has_to_wait(header.producer_id) {

@@ -11,6 +11,7 @@ use crate::partition_table::PartitionTable;
 use crate::resources::Resources;
 use crate::space::core_space::NoSpace;
 use crate::space::reserves::{Claimant, Reserves};
+use crate::space::uncleared::CutExtent;
 use base::{Monotonic, Now, Offset, PartitionId};
 use nvme_format::decisions::Continuity;
 use nvme_format::record::{Continued, JournalChange, JournalRecord, JournalRecordView, Link, Version};
@@ -100,7 +101,11 @@ pub fn change_reserved(resources: &mut Resources, slot: LogSlot, change: Journal
     }
     let (changed, effect) = match &change {
         JournalChange::Truncated(_) => {
-            (partition.bytes().extents().back(), Some(CommitEffect::Truncated { slot, version }))
+            let last = partition.bytes().extents().back();
+            if let Some(state) = last.map(|extent| extent.state()) {
+                resources.requests.clearing_work().note_cut(CutExtent { slot, tenancy: state.tenancy, len: state.len });
+            }
+            (last, Some(CommitEffect::Truncated { slot, version }))
         }
         JournalChange::GivenUp { tenancy, .. } | JournalChange::Reindexed { tenancy, .. } => {
             (partition.parts().extent(*tenancy), None)

@@ -90,6 +90,7 @@ impl Simulation {
             retention_interval: Duration::from_millis(30),
             high_watermark_interval: Duration::from_millis(20),
             lease_time: LEASE_TIME,
+            clearing: Some(if seed % 4 == 1 { EAGER_CLEARING } else { ClearingOptions::default() }),
             ..options.store
         };
         let faults = FaultPlan { read_error: PerMillion(if seed % 8 == 3 { 100_000 } else { 0 }), ..FaultPlan::none() };

@@ -15,6 +15,10 @@ use std::time::Duration;
 
 pub const START: Now = Now { monotonic: Monotonic(1_000_000_000), wall: WallMillis(1_700_000_000_000) };
 
+/// With these, a simulation of less than a second clears all the time.
+pub const EAGER_CLEARING: ClearingOptions =
+    ClearingOptions { delay: Duration::from_micros(500), bytes_per_second_min: 4 << 30 };
+
 pub fn advance(now: Now, by: Duration) -> Now {
     Now { monotonic: now.monotonic + by, wall: WallMillis(now.wall.0 + by.as_millis() as i64) }
 }
@@ -203,6 +207,12 @@ pub fn open(disk: &SimDisk, options: &OpenOptions, random: &mut Random, now: &mu
     }
 }
 
+fn deliver_replies(now: Now, slab_pool: &mut SlabPool, cores: &mut [Core]) {
+    while let Some((core, reply)) = slab_pool.take_reply() {
+        cores[usize::from(core.0)].store.on_slab_reply(now, reply);
+    }
+}
+
 pub fn checked(bytes: &[u8]) -> CheckedBatch<'_> {
     CheckedBatch::check(bytes).expect("a good batch").0
 }
@@ -283,9 +293,7 @@ impl Node {
                 cores[usize::from(next.0)].store.on_drive_turn();
             }
         }
-        while let Some((core, reply)) = slab_pool.take_reply() {
-            cores[usize::from(core.0)].store.on_slab_reply(now, reply);
-        }
+        deliver_replies(now, slab_pool, cores);
         slab_pool.poll(now, &mut cores[0].plan);
         superblock_writer.poll(now, &mut cores[0].plan);
         let is_uncached = |request: &&DeviceRequest| matches!(request.operation, Operation::Write { promise, .. } if !promise.is_cached());
@@ -348,6 +356,26 @@ impl Node {
     pub fn turns(&mut self, count: usize) {
         for _ in 0..count {
             self.turn();
+        }
+    }
+
+    /// Gives a turn. If nothing is under way then, time passes until the next deadline, as in a loop that sleeps.
+    pub fn turn_and_sleep(&mut self, until: Monotonic) {
+        self.turns(2);
+        deliver_replies(self.now, &mut self.slab_pool, &mut self.cores);
+        let is_active =
+            |core: &Core| core.queue.in_flight() > 0 || core.store.needs_another_turn() || !core.store.is_at_rest();
+        if !self.cores.iter().any(is_active) {
+            let deadlines = self.cores.iter().map(|core| core.store.next_deadline());
+            let next = deadlines.chain([self.slab_pool.next_deadline()]).flatten().fold(until, Monotonic::min);
+            self.now = advance(self.now, next.max(self.now.monotonic).since(self.now.monotonic));
+        }
+    }
+
+    pub fn pass_time(&mut self, time: Duration) {
+        let until = self.now.monotonic + time;
+        while self.now.monotonic < until {
+            self.turn_and_sleep(until);
         }
     }
 

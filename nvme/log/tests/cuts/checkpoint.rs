@@ -83,6 +83,9 @@ impl Simulation<'_> {
         let mut options = options(1 + random.below(2) as u16);
         options.store.durable_writes = random.chance(1, 2);
         options.store.tail_cache = [64 << 10, 8 << 20][random.below(2) as usize];
+        if seed.is_multiple_of(2) {
+            options.store.clearing = Some(EAGER_CLEARING);
+        }
         let mut node = open(&disk, &options, &mut random, &mut now);
         let idle_logs = if has_idle_logs || random.chance(1, 8) { IDLE_LOGS } else { 0 };
         for number in 0..u128::from(LOGS) + idle_logs {

@@ -22,7 +22,7 @@ fn arena(queue: &mut impl Namespace, clock: Clock<'_>) -> Result<Arena, ToolErro
 }
 
 fn store_options() -> StoreOptions {
-    StoreOptions { zero_ahead: false, ..StoreOptions::default() }
+    StoreOptions { zero_ahead: false, clearing: None, ..StoreOptions::default() }
 }
 
 /// Returns a generation for a real device. All its bits come from the operating system.

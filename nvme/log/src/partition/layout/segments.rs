@@ -264,9 +264,7 @@ pub fn retained_from<'a>(
         let Some((segment, bytes)) = segments.next() else { break };
         let next = segments.peek().map(|(next, _)| next.base);
         // The active segment is not deleted while it is empty, and never for its size.
-        by_age &=
-            config.retention_age.is_some_and(|age| now.0.saturating_sub(aged_from(segment, config).0) > millis(age))
-                && (bytes > 0 || next.is_some());
+        by_age &= is_too_old(segment, config, now) && (bytes > 0 || next.is_some());
         let by_size = next.is_some() && config.retention_bytes.is_some_and(|limit| size >= limit.saturating_add(bytes));
         if !(by_age || by_size) || next.unwrap_or(end) > high_watermark {
             break;
@@ -275,6 +273,10 @@ pub fn retained_from<'a>(
         found = Some((next.unwrap_or(end), count));
     }
     found
+}
+
+pub fn is_too_old(segment: &Segment, config: &LogConfig, now: WallMillis) -> bool {
+    config.retention_age.is_some_and(|age| now.0.saturating_sub(aged_from(segment, config).0) > millis(age))
 }
 
 /// A local retention loses no record, so a timestamp in the future does not prolong it.
