@@ -38,7 +38,7 @@ pub(crate) fn take_away(drive: &str) -> Result<PathBuf> {
 
 /// Makes the drive with this index fail for good.
 pub(crate) fn fail_drive(node: &mut dyn BrokerProcess, drive: usize) -> Result<()> {
-    // Kafka notices it at its next checkpoint. Pollux keeps its file open, and misses it only at a start.
+    // Kafka notices it at its next checkpoint. Pollux needs the directory of a raw device only at a start.
     let restarts = node.name() != "kafka";
     if restarts {
         node.stop()?;

@@ -1,5 +1,5 @@
 //! The thread that reads and writes the metadata files. It does its work in the order of the requests, and reports each
-//! result as an event.
+//! result as an event. It ends when one of the files is lost.
 
 use crate::error::{DaemonError, system};
 use base::{FileError, NodeId};
@@ -10,17 +10,21 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, RecvTimeoutError};
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 /// How often an idle thread refills the reserve file, which is used up while the file system is full.
 const RESERVE_PERIOD: Duration = Duration::from_secs(10);
+/// How often the thread looks for a file that was deleted, replaced or truncated.
+const WATCH_PERIOD: Duration = Duration::from_secs(1);
 
 pub(crate) struct DiskThread {
     work: mpsc::Sender<DiskWork>,
     results: UnboundedReceiver<ControlPlaneEvent>,
     thread: JoinHandle<()>,
+    lost_file: Arc<OnceLock<PathBuf>>,
 }
 
 impl DiskThread {
@@ -29,9 +33,20 @@ impl DiskThread {
         let (outbox, results) = unbounded_channel();
         let directory = directory.to_owned();
         let name = format!("metadata-{node}");
-        let thread = std::thread::Builder::new().name(name).spawn(move || serve(files, &directory, &inbox, &outbox));
+        let lost_file = Arc::new(OnceLock::new());
+        let found = Arc::clone(&lost_file);
+        let thread = std::thread::Builder::new().name(name).spawn(move || {
+            serve(files, &directory, &inbox, &outbox).into_iter().for_each(|file| _ = found.set(file));
+        });
         let thread = thread.map_err(system("a thread for the metadata files"))?;
-        Ok(DiskThread { work, results, thread })
+        Ok(DiskThread { work, results, thread, lost_file })
+    }
+
+    /// Why the process has to end, if the thread has found a file lost.
+    pub fn loss(&self) -> Option<String> {
+        self.lost_file
+            .get()
+            .map(|file| format!("{} was deleted, replaced or truncated while the node ran", file.display()))
     }
 
     /// Returns false if the thread has panicked.
@@ -53,22 +68,32 @@ impl DiskThread {
     }
 }
 
+/// Returns the file that was lost, if that is why it ends.
 fn serve(
     mut files: MetadataDirectory,
     directory: &Path,
     inbox: &mpsc::Receiver<DiskWork>,
     outbox: &UnboundedSender<ControlPlaneEvent>,
-) {
-    let mut next_look = Instant::now() + RESERVE_PERIOD;
+) -> Option<PathBuf> {
+    let mut next_refill = Instant::now() + RESERVE_PERIOD;
+    let mut next_look = Instant::now();
     loop {
-        let work = match inbox.recv_timeout(next_look.saturating_duration_since(Instant::now())) {
+        if Instant::now() >= next_look {
+            if let Some(lost) = files.find_lost_file() {
+                return Some(lost);
+            }
+            next_look = Instant::now() + WATCH_PERIOD;
+        }
+        let work = match inbox.recv_timeout(next_look.min(next_refill).saturating_duration_since(Instant::now())) {
             Ok(work) => work,
             Err(RecvTimeoutError::Timeout) => {
-                files.refill_reserve();
-                next_look = Instant::now() + RESERVE_PERIOD;
+                if Instant::now() >= next_refill {
+                    files.refill_reserve();
+                    next_refill = Instant::now() + RESERVE_PERIOD;
+                }
                 continue;
             }
-            Err(RecvTimeoutError::Disconnected) => return,
+            Err(RecvTimeoutError::Disconnected) => return None,
         };
         let event = match work {
             DiskWork::Job(job) => ControlPlaneEvent::Quorum(files.run(job)),
@@ -82,9 +107,7 @@ fn serve(
                 ControlPlaneEvent::RunStored(stored.map_err(|error| error.to_string()))
             }
         };
-        if outbox.send(event).is_err() {
-            return;
-        }
+        outbox.send(event).ok()?;
     }
 }
 
@@ -121,7 +144,7 @@ pub fn forget_run(directory: &Path) -> Result<(), FileError> {
     removed.map_err(FileError::on("removing", &path))
 }
 
-fn run_file(directory: &Path) -> PathBuf {
+pub fn run_file(directory: &Path) -> PathBuf {
     directory.join(RUN_FILE)
 }
 

@@ -29,7 +29,7 @@ pub use directory::{
     AssignedReplica, LoggedTopics, assigned_replicas, formatted_ids, formatted_node, is_sole_voter, logged_topics,
     may_have_several_drives, reserved_bytes,
 };
-pub use disk_thread::{forget_run, has_run};
+pub use disk_thread::{forget_run, has_run, run_file};
 pub use error::DaemonError;
 pub use http::metrics_server::MetricsListener;
 pub use http::proxy::MetricsProxy;

@@ -267,6 +267,7 @@ impl Process {
                 self.scrapes.drain(..).for_each(|scrape| _ = scrape.send(()));
             }
             self.flush();
+            self.exit = self.disk.loss().map(ExitReason::Fault).or(self.exit.take());
             self.clock.note_work();
             if !is_member && self.node.has_other_nodes() {
                 is_member = true;

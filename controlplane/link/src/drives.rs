@@ -18,6 +18,10 @@ pub struct Drive {
     pub is_damaged: bool,
     /// This is the first run since the drive was formatted.
     pub is_new: bool,
+    /// The durable epoch in its superblock (dataplane/DRIVES.md#older-copies).
+    pub epoch: u64,
+    /// Differs for a copy in another file or on another device. Empty if the device has nothing of that kind.
+    pub identity: String,
     pub space: DriveSpace,
 }
 

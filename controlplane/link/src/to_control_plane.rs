@@ -106,6 +106,11 @@ pub enum ToControlPlane {
     MoveEnded(Box<MoveReport>),
     /// Sent when they change. A connection begins with the default.
     Vitals(Box<Vitals>),
+    /// The new epoch of this drive is durable.
+    DriveEpochRaised {
+        directory: Uuid,
+        epoch: u64,
+    },
 }
 
 /// The data plane's first message on every connection.

@@ -98,6 +98,8 @@ pub enum ToDataplane {
     MoveOrders(Vec<MoveOrder>),
     /// Sent when it changes. A connection begins with the default.
     Failover(FailoverState),
+    /// Each working drive raises its epoch to this broker epoch or beyond, and once more at a clean stop.
+    RaiseDriveEpochs(u64),
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

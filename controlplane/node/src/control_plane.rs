@@ -393,6 +393,10 @@ impl ControlPlane {
                     self.broker.life_cycle_mut().on_directory_failed();
                 }
             }
+            ToControlPlane::DriveEpochRaised { directory, epoch } => {
+                let drive = self.shared.link.on_drive_epoch_raised(directory, epoch);
+                self.disk.extend(self.broker.life_cycle_mut().record_drive(drive).map(DiskWork::StoreRun));
+            }
             ToControlPlane::VerifyTransaction(verification) => self.coordination.verify(verification),
             ToControlPlane::MarkersWritten { id, error_codes } => self.coordination.on_markers_written(id, error_codes),
             ToControlPlane::Stopped => {

@@ -82,7 +82,8 @@ fn a_restart_of_the_data_plane_gives_each_partition_a_new_epoch() {
         assert_eq!(world.plane().assignment("t", index).leader, Some(NodeId(1)));
         assert_eq!(world.plane().assignment("t", index).isr, [NodeId(1)]);
     }
-    assert_eq!(world.plane().incarnation, incarnation, "the registration stays");
+    assert_ne!(world.plane().incarnation, incarnation, "each run has its own registration");
+    assert_eq!(world.status().unclean_elections, 0);
     assert_eq!(world.plane().producer_ids.len(), 2);
     // When both processes restart, the data plane is a new run as well.
     let epoch = world.plane().epoch("t", 0);
@@ -94,7 +95,7 @@ fn a_restart_of_the_data_plane_gives_each_partition_a_new_epoch() {
 }
 
 #[test]
-fn a_data_plane_that_may_have_lost_records_gets_a_new_incarnation() {
+fn a_data_plane_that_may_have_lost_records_registers_as_unclean() {
     let mut world = World::served();
     create(&mut world, "t", 1);
     let (epoch, incarnation) = (world.plane().epoch("t", 0), world.plane().incarnation);
@@ -116,14 +117,14 @@ fn a_data_plane_that_may_have_lost_records_gets_a_new_incarnation() {
         plane.hello.durability_cache = true;
         world.connect(plane);
         world.settle();
-        let before = world.plane().incarnation;
+        create(&mut world, "t", 1);
         let mut plane = world.disconnect().restarted(2);
         plane.hello.boot_id = boot.to_owned();
         plane.hello.clean_stop = clean;
         world.connect(plane);
         world.settle();
         assert!(world.status().ready);
-        before != world.plane().incarnation
+        world.status().unclean_elections > 0
     };
     assert!(!under_cache("boot", false), "the host has not restarted, so the page cache has all records");
     assert!(under_cache("another", false));

@@ -20,6 +20,7 @@ mod host;
 mod host_paths;
 mod log_output;
 mod manuals;
+mod metadata_watch;
 mod metrics_port;
 mod namespace_tools;
 mod node_ids;

@@ -60,6 +60,9 @@ pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
     let plan = args.cpus.as_ref().or(claimed.as_ref().map(|claimed| &claimed.plan)).expect("one of the two is set");
     options.config.network = budgets_on(&host, &config, plan.data.len().max(options.drives.len()));
     let _flush_on_exit = audit_log::start(&environment.config, "dataplane")?;
+    if !args.node.ephemeral {
+        crate::metadata_watch::stop_without(controlplane_path(&environment.data))?;
+    }
     let result = data_core::run_dataplane(options, plan.clone(), |bootstrap, opened| {
         if !args.node.ephemeral
             && let Err(error) = remember_devices(&environment.data, opened)

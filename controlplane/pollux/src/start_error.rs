@@ -80,7 +80,7 @@ impl StartError {
             StartError::Dataplane(data_core::DataplaneError::PortLost { .. }) => EXIT_DEVICE_LOST,
             // The control plane's files were in order when it started.
             StartError::ControlPlane(daemon::DaemonError::Fault(_)) => EXIT_TEMPORARY,
-            // The other process may still serve clients.
+            // The node goes on when the directory is back.
             StartError::TakenAway(_) => EXIT_TEMPORARY,
             StartError::LateFile(_) => EXIT_TEMPORARY,
             _ => EXIT_FAILURE,

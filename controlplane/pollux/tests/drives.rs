@@ -107,6 +107,29 @@ fn assert_has_records(node: &Running, partitions: impl IntoIterator<Item = i32>)
 }
 
 #[test]
+fn a_drive_fails_when_its_file_is_deleted_truncated_or_replaced() {
+    let site = Site::new();
+    let mut node = site.start_and_fill("log.dirs=a,b,c,d,e");
+    fs::remove_dir_all(site.path("b")).unwrap();
+    fs::File::options().write(true).open(site.path("c/namespace")).unwrap().set_len(1 << 20).unwrap();
+    fs::copy(site.path("d/namespace"), site.path("d/copy")).unwrap();
+    site.rename("d/copy", "d/namespace");
+    let length = fs::metadata(site.path("e/namespace")).unwrap().len();
+    fs::File::create(site.path("e/namespace")).unwrap().set_len(length).unwrap();
+    node.wait_for("four failed drives", || (node.log().matches("a drive has failed").count() == 4).then_some(()));
+    let mut client = node.client();
+    let is_taken = |index: &i32| {
+        let request = produce_request(TOPIC, *index, one_record(b"late").into(), 1, PATIENCE);
+        client.call(12, &request).unwrap().responses[0].partition_responses[0].error_code == 0
+    };
+    let taken = Vec::from_iter((0..PARTITIONS).filter(is_taken));
+    node.stop();
+    let mut working = site.partitions_on("a", site.path("a").to_str().unwrap());
+    working.sort_unstable();
+    assert!(!taken.is_empty() && taken == working, "{taken:?} {working:?}");
+}
+
+#[test]
 fn swapped_reordered_and_missing_mounts_lose_nothing() {
     let site = Site::new();
     site.start_and_fill(THREE).stop();

@@ -158,7 +158,7 @@ fn a_missing_namespace_is_not_created_again() {
         let mut node = Running::start(&data, &[]);
         assert_eq!(node.wait_for_failure(), 65, "the supervisor does not restart the data plane");
         let log = node.log();
-        assert!(log.contains("missing or empty") && log.contains("restore the file"), "{log}");
+        assert!(log.contains("missing or empty") && log.contains("bring back the file"), "{log}");
         assert_eq!(namespace.exists(), emptied, "the node created no namespace");
         assert!(fs::metadata(&namespace).map_or(0, |found| found.len()) == 0, "the node wrote nothing");
     }
@@ -169,35 +169,36 @@ fn a_missing_namespace_is_not_created_again() {
     node.stop();
 }
 
-/// A process that restarts meanwhile must not create a new directory. The node would then serve clients without its
-/// records.
+/// Both processes end by themselves, and the next ones must not create a new directory. The node would then serve clients
+/// without its records.
 #[test]
 fn a_running_node_waits_for_a_missing_directory_to_come_back() {
     let folder = tempfile::tempdir().unwrap();
     let (data, moved) = (folder.path().join("data"), folder.path().join("moved"));
     let mut node = Running::start(&data, &[]).ready();
     node.produce("kept", 200.0, 0.3);
-    let dies = |node: &Running, part: &str| {
-        node.process.allow_restarts(part, &[harness::EXIT_TEMPORARY]);
-        node.kill_part(part);
-        let logged = || node.log().matches("was taken away while the node ran").count();
-        let before = logged();
-        until("two more tries", || (logged() >= before + 2).then_some(()));
+    node.process.allow_restarts("controlplane", &[harness::EXIT_TEMPORARY]);
+    node.process.allow_restarts("dataplane", &[0, 1, harness::EXIT_TEMPORARY]);
+    let refusals =
+        |part: &str| node.log().matches(&format!("process=\"{part}\" code={}", harness::EXIT_TEMPORARY)).count();
+    let both_wait = || {
+        // The first such end of the control plane is that of the running one.
+        let wanted = [("controlplane", refusals("controlplane") + 2), ("dataplane", refusals("dataplane") + 1)];
+        until("tries of both processes", || wanted.iter().all(|(part, count)| refusals(part) >= *count).then_some(()));
+        assert!(node.log().contains("was taken away while the node ran"));
     };
     // Replace only the metadata directory, by an empty one.
     let metadata = data.join("controlplane");
     fs::rename(&metadata, &moved).expect("renamed");
     fs::create_dir(&metadata).expect("a new directory");
-    dies(&node, "controlplane");
+    both_wait();
     fs::remove_dir(&metadata).expect("the node created nothing in the empty directory");
     fs::rename(&moved, &metadata).expect("put back");
     node.wait_ready();
     // Move the whole data directory.
     fs::rename(&data, &moved).expect("renamed");
-    for part in ["controlplane", "dataplane"] {
-        dies(&node, part);
-        assert!(!data.exists(), "the node created no directory");
-    }
+    both_wait();
+    assert!(!data.exists(), "the node created no directory");
     fs::rename(&moved, &data).expect("put back");
     node.wait_ready();
     node.produce("kept", 200.0, 0.3);

@@ -555,6 +555,12 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         }
     }
 
+    /// The file of this core's drive is gone, although requests to it still succeed.
+    pub(crate) fn on_file_lost(&mut self) {
+        self.storage.stop_namespace(StopReason::Device(nvme_plan::DeviceError::Gone));
+        self.runs_again = true;
+    }
+
     /// The logs of this core, which the simulator checks.
     pub fn store(&self) -> &Store {
         self.storage.store()

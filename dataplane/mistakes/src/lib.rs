@@ -64,6 +64,8 @@ pub enum Mistake {
     EmptyReplicaForAbsentDrive,
     /// Of two copies of a replica, the older one counts, whichever drive the metadata names.
     ReturnedCopyWins,
+    /// A broker does not compare the epoch of a drive with the one that its last run has left.
+    OlderDriveTrusted,
 }
 
 #[cfg(feature = "possible")]

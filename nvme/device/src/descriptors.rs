@@ -85,13 +85,20 @@ fn has_ended(pid: u32) -> bool {
 
 /// Tries a direct read of one block. Only this shows whether the file system accepts the alignment of our transfers.
 pub(crate) fn can_read_direct(file: &File, path: &Path) -> Result<bool, DeviceOpenError> {
-    let mut space = vec![0u8; 2 * BLOCK_SIZE];
-    let start = space.as_ptr().align_offset(BLOCK_SIZE);
-    match file.read_exact_at(&mut space[start..start + BLOCK_SIZE], 0) {
-        Ok(()) => Ok(true),
+    match read_start(file, 1) {
+        Ok(_) => Ok(true),
         Err(error) if sys::refuses_direct(&error) => Ok(false),
         Err(error) => Err(open_error(path, "read", error)),
     }
+}
+
+/// Reads the first blocks, with the alignment that a direct transfer needs.
+pub(crate) fn read_start(file: &File, blocks: usize) -> io::Result<Vec<u8>> {
+    let mut space = vec![0u8; (blocks + 1) * BLOCK_SIZE];
+    let start = space.as_ptr().align_offset(BLOCK_SIZE);
+    let aligned = &mut space[start..start + blocks * BLOCK_SIZE];
+    file.read_exact_at(aligned, 0)?;
+    Ok(aligned.to_vec())
 }
 
 /// Opens the same file once more, through the page cache and without the lock.

@@ -3,6 +3,7 @@
 use crate::counts::Counts;
 use crate::file::NamespaceFile;
 use crate::file_options::FileOptions;
+use crate::file_watch::FileWatch;
 use crate::memory::{MemoryDisk, MemoryNamespace};
 use crate::open_error::DeviceOpenError;
 use crate::separate_trims::SeparateTrims;
@@ -201,6 +202,16 @@ impl Device {
             Kind::Spdk(connection) => Some(connection.serial()).filter(|serial| !serial.is_empty()),
             _ => crate::inventory::serial_of(self.path()?),
         }
+    }
+
+    /// Returns a text that stays the same over restarts, and differs for a copy in another file or on another device.
+    pub fn identity(&self) -> Option<String> {
+        self.file().and_then(|file| crate::inventory::identity_of_file(file.descriptor())).or_else(|| self.serial())
+    }
+
+    /// `None` unless the namespace is a file that is open for writing.
+    pub fn watch(&self) -> Option<FileWatch> {
+        FileWatch::of(self.file()?)
     }
 
     /// With SPDK, returns the number of the namespace, and that of the controller's next one.

@@ -141,6 +141,13 @@ impl NamespaceFile {
         self.blocks.load(Ordering::Acquire)
     }
 
+    /// Returns whether the file is shorter than the namespace.
+    pub(crate) fn is_truncated(&self) -> bool {
+        // A growth counts only when the file has it, so this comes first.
+        let bytes = self.blocks() * BLOCK_SIZE as u64;
+        self.file.metadata().is_ok_and(|found| found.len() < bytes)
+    }
+
     /// Called when a growth has ended. A failed one is undone, because ext4 keeps the space that it took, up to the
     /// last block of the file system. Undoing may block, but it is rare: `has_room` is checked before each growth.
     pub(crate) fn note_growth(&self, range: BlockRange, result: Result<(), DeviceError>) {
@@ -152,7 +159,9 @@ impl NamespaceFile {
             return;
         };
         self.tell_refusal(range, refusal);
-        if let Err(error) = self.file.set_len(offset(range)) {
+        if !self.is_truncated()
+            && let Err(error) = self.file.set_len(offset(range))
+        {
             tracing::warn!(path = %self.path.display(), %error, "the disk space of a failed growth could not be freed");
         }
     }
@@ -192,6 +201,10 @@ impl NamespaceFile {
     pub(crate) fn answer_at_once(&self, geometry: &Geometry, operation: &Operation) -> Option<Result<(), DeviceError>> {
         if let Err(error) = check(operation, geometry) {
             return Some(Err(error));
+        }
+        // A growth would hide the truncation from `FileWatch`.
+        if matches!(operation, Operation::Grow { .. }) && self.is_truncated() {
+            return Some(Err(DeviceError::NoSpace));
         }
         if let Operation::Grow { range } = operation
             && !self.has_room(range.bytes())

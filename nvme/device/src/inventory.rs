@@ -91,6 +91,18 @@ impl PciController {
 /// Returns the serial number of a block device, or of the disk that a partition is on.
 pub(crate) fn serial_of(path: &Path) -> Option<String> {
     let number = fs::metadata(path).ok().filter(|found| found.file_type().is_block_device())?.rdev();
+    serial_of_number(number)
+}
+
+/// Returns what tells a file from its copies: its inode, its time of birth, and the serial number of the device beneath
+/// it. A volume that was made from a snapshot differs only in the last. `None` for a block device.
+pub(crate) fn identity_of_file(file: &fs::File) -> Option<String> {
+    let found = file.metadata().ok().filter(fs::Metadata::is_file)?;
+    let born = found.created().ok().and_then(|at| at.duration_since(std::time::UNIX_EPOCH).ok()).unwrap_or_default();
+    Some(format!("{}/{}/{}", found.ino(), born.as_nanos(), serial_of_number(found.dev()).unwrap_or_default()))
+}
+
+fn serial_of_number(number: u64) -> Option<String> {
     let own = block_folder(Path::new("/sys"), number);
     let disk = if own.join("partition").exists() { own.join("..") } else { own };
     ["device/serial", "serial", "device/wwid", "dm/uuid"].iter().find_map(|name| attribute(&disk, name))

@@ -18,6 +18,10 @@ pub const MEDIA_FORMAT: u32 = 6;
 const MEDIA_FORMAT_MIN: u32 = 1;
 /// Longest cluster id in bytes. Kafka's tools make ids of 22 characters.
 pub const CLUSTER_ID_MAX: usize = 64;
+/// The lowest bits of `Superblock::sequence` count the updates within an epoch of the drive.
+const UPDATE_BITS: u32 = 20;
+/// Leaves room for 2^63 further updates.
+const EPOCH_MAX: u64 = u64::MAX >> (UPDATE_BITS + 1);
 
 /// 128 random bits, new at every start of a node. Commits and roots of another generation do not count. Zero until the
 /// first start.
@@ -45,7 +49,7 @@ pub enum FlushMethod {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Superblock {
-    /// Rises with every update of the superblock.
+    /// Rises with every update of the superblock. Its upper bits are the `epoch`.
     pub sequence: u64,
     pub namespace: Uuid,
     pub directory: Uuid,
@@ -104,6 +108,17 @@ impl Superblock {
         let superblock = reader.read()?;
         reader.end()?;
         Ok(superblock)
+    }
+
+    /// The epoch of the drive, by which a member of a cluster knows an older copy (dataplane/DRIVES.md#older-copies).
+    /// An opening keeps it. Zero if it was never raised.
+    pub fn epoch(&self) -> u64 {
+        self.sequence >> UPDATE_BITS
+    }
+
+    /// The update that raises the epoch.
+    pub fn with_epoch(&self, epoch: u64) -> Superblock {
+        Superblock { sequence: (epoch.min(EPOCH_MAX) << UPDATE_BITS).max(self.sequence + 1), ..self.clone() }
     }
 
     /// Returns whether the checkpoints and the journal of this generation are of media format 3 or older.
@@ -200,6 +215,14 @@ pub fn copies_named_at_start(start: [&[u8]; 2]) -> Vec<CopyBlocks> {
     named
 }
 
+/// Returns whether blocks 0 and 1 show that the namespace of this generation was erased, or overwritten with another
+/// one. Damage does not count, because the other copies make up for it.
+pub fn is_overwritten(start: [&[u8]; 2], own: Generation) -> bool {
+    let intact = [0, 2].into_iter().zip(start).filter_map(|(copy, block)| Superblock::decode(block, copy).ok());
+    let generations = Vec::from_iter(intact.map(|superblock| superblock.generation));
+    start.into_iter().all(is_zeroes) || !(generations.is_empty() || generations.contains(&own))
+}
+
 /// Chooses among all places that were read in a namespace of `blocks`. Returns the index of the chosen places and what
 /// their copies say.
 pub fn choose(
@@ -271,6 +294,25 @@ mod tests {
         assert!(matches!(reading(copies(1)), SuperblockReading::Present { .. }));
         assert_eq!(reading(copies(MEDIA_FORMAT + 1)), SuperblockReading::Newer(NewerFormat(MEDIA_FORMAT + 1)));
         assert_ne!(copies(1)[0], superblock(1).encode(0), "executables without compaction must refuse it");
+    }
+
+    #[test]
+    fn the_epoch_outlasts_updates_and_the_sequence_always_rises() {
+        assert_eq!(superblock(900).epoch(), 0);
+        let raised = superblock(900).with_epoch(30_000_000_007);
+        assert_eq!(superblock(raised.sequence + 1000).epoch(), 30_000_000_007);
+        assert_eq!(raised.with_epoch(5).sequence, raised.sequence + 1);
+        assert_eq!(raised.with_epoch(u64::MAX).epoch(), EPOCH_MAX);
+    }
+
+    #[test]
+    fn zeroes_or_another_generation_at_the_start_are_no_damage() {
+        let own = superblock(2);
+        let (zeroes, garbage) = (vec![0; BLOCK_SIZE], vec![0xA5; BLOCK_SIZE]);
+        assert!(is_overwritten([&zeroes, &zeroes], own.generation));
+        assert!(is_overwritten([&superblock(1).encode(0), &garbage], own.generation));
+        assert!(!is_overwritten([&zeroes, &own.encode(2)], own.generation));
+        assert!(!is_overwritten([&garbage, &zeroes], own.generation));
     }
 
     #[test]

@@ -20,6 +20,7 @@ pub enum Feature {
     VoterChanges,
     Damage,
     LostDevices,
+    OlderCopies,
     SeparateControllers,
     Logins,
     Acls,
@@ -56,7 +57,7 @@ impl Feature {
     /// A seed with this feature has that one, too.
     pub fn needs(self) -> Option<Feature> {
         match self {
-            Feature::Damage | Feature::LostDevices | Feature::Drives => Some(Feature::Records),
+            Feature::Damage | Feature::LostDevices | Feature::OlderCopies | Feature::Drives => Some(Feature::Records),
             Feature::Acls => Some(Feature::Logins),
             _ => None,
         }
@@ -85,6 +86,7 @@ impl Feature {
             Feature::VoterChanges => &["voters added", "voters removed", "active controllers removed"],
             Feature::Damage => &["bytes patched", "logs cut for a repair", "suspect replicas"],
             Feature::LostDevices => &["devices replaced"],
+            Feature::OlderCopies => &["older copies of drives put back"],
             Feature::SeparateControllers => &["active controllers that are no brokers"],
             Feature::Logins => &["wrong passwords refused"],
             Feature::Acls => &["requests without a right refused"],

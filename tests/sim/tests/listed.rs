@@ -53,7 +53,7 @@ fn each_deliberate_mistake_is_found() {
     let list = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/seeds/mistakes.txt")).unwrap();
     for row in rows(&list) {
         let search = MistakeSearch::named(row[0]).unwrap();
-        let preset = Preset::named(row[1]).expect("the second word is a preset");
+        let preset = preset_of(row[1]);
         let first: u64 = row[2].parse().expect("the third word is a seed");
         let mut seeds = candidates(&preset, first).into_iter();
         let Some(seed) = seeds.find(|seed| search.try_seed(&preset, *seed).is_some()) else { continue };

@@ -62,6 +62,14 @@ fn several_drives_survive_faults() {
 }
 
 #[test]
+fn older_copies_of_drives_cost_no_record() {
+    for seed in 1..=2 {
+        let outcome = run_cluster_seed(&Preset::Chosen([Feature::OlderCopies].into()), seed).unwrap();
+        assert!(outcome.active_features().contains(&Feature::OlderCopies), "seed {seed}");
+    }
+}
+
+#[test]
 fn a_recovered_quorum_loses_nothing_that_its_founder_had() {
     expect_passed("lost-majority", 1);
 }

@@ -7,8 +7,10 @@ mod heartbeats;
 mod isr_proposals;
 pub(crate) mod life_cycle;
 mod lineage;
+mod older_copies;
 mod registration_decision;
 pub(crate) mod requests;
+mod run_file;
 pub(crate) mod run_record;
 pub(crate) mod unserved_tail;
 
@@ -201,7 +203,8 @@ impl Broker {
     fn advance_custody(&mut self, node: &mut Surroundings<'_>) -> bool {
         let has_drive = node.link.hello().is_some_and(|hello| hello.working_drives().next().is_some());
         let epoch = self.life_cycle.epoch().filter(|_| has_drive);
-        if let Some(request) = self.custody.advance(epoch, node) {
+        let older = node.link.hello().map(|hello| self.life_cycle.older_drives(hello)).unwrap_or_default();
+        if let Some(request) = self.custody.advance(epoch, &older, node) {
             let call = BrokerCall { purpose: Purpose::Directories, request: request.into() };
             self.controller.call(call, node.now.monotonic);
         }
@@ -254,6 +257,7 @@ impl Broker {
                     node.link.send(ToDataplane::SessionRenewed);
                     self.outputs.push(BrokerOutput::SessionRenewed);
                 }
+                BrokerAction::RaiseDriveEpochs(epoch) => node.link.send(ToDataplane::RaiseDriveEpochs(epoch)),
                 BrokerAction::RefuseDataplane(reason) => node.link.refuse(reason),
                 BrokerAction::StoreRun(content) => self.outputs.push(BrokerOutput::StoreRun(content)),
                 BrokerAction::Serve { incarnation } => self.outputs.push(BrokerOutput::Serve { incarnation }),

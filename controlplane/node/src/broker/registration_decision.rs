@@ -1,6 +1,7 @@
 //! Decides how to register a run of the data plane, so that it never leads a partition under an epoch of another run
-//! (controlplane/README.md rule 3).
+//! (controlplane/README.md rule 3). Each run that serves has its own broker epoch, so the controller knows which was the last.
 
+use crate::broker::older_copies::LastRun;
 use crate::broker::requests::is_of_other_node;
 use crate::broker::run_record::RunRecord;
 use base::Uuid;
@@ -11,8 +12,8 @@ use link::DataplaneHello;
 pub(crate) enum Decision {
     /// The same run is connected again. Its registration stays, and the broker is not fenced.
     Keep,
-    /// A new run that has all acknowledged records. The registration stays. The broker is fenced for a moment, so that
-    /// its partitions get new leader epochs.
+    /// The first run under a registration that has not served yet. The registration stays, because a recovered quorum
+    /// has its broker in ISRs, and a new one would leave them. The broker is fenced until it has placed its replicas.
     Fence,
     /// The broker registers under another incarnation id. The old registration is fenced before.
     Register {
@@ -38,24 +39,22 @@ pub(crate) fn decide(
         (Some(registered), _) if !is_same_run && is_of_other_node(registered, hello) => {
             Decision::Register { chosen: None, previous_epoch: None }
         }
-        (Some(registered), Some(last)) if registered.incarnation == last.incarnation => {
+        (Some(registered), Some(last)) if registered.incarnation == last.incarnation => match is_same_run {
             // After a controlled shutdown, a broker needs a new registration (KIP-631).
-            let needs_new_epoch =
-                registered.in_controlled_shutdown || (!is_same_run && have_drives_changed(registered, hello));
-            match is_same_run {
-                false if may_have_lost(last, hello) => Decision::Register { chosen: None, previous_epoch: None },
-                _ if needs_new_epoch => Decision::Register { chosen: None, previous_epoch: Some(registered.epoch.0) },
-                true => Decision::Keep,
-                false => Decision::Fence,
+            true if !registered.in_controlled_shutdown => Decision::Keep,
+            false if may_have_lost(registered, last, hello) => {
+                Decision::Register { chosen: None, previous_epoch: None }
             }
-        }
+            false if last.is_first_start && is_still_valid(registered, hello) => Decision::Fence,
+            _ => Decision::Register { chosen: None, previous_epoch: Some(registered.epoch.0) },
+        },
         // The run file was written for this run, but the node failed before the registration.
         (Some(_), Some(last)) if is_same_run => {
             Decision::Register { chosen: Some(last.incarnation), previous_epoch: last.previous_epoch }
         }
         // As before, and the data plane has restarted since without a loss. The stop of the old registration stays clean.
         (Some(registered), Some(last))
-            if last.previous_epoch == Some(registered.epoch.0) && !may_have_lost(last, hello) =>
+            if last.previous_epoch == Some(registered.epoch.0) && !may_have_lost(registered, last, hello) =>
         {
             Decision::Register { chosen: Some(last.incarnation), previous_epoch: last.previous_epoch }
         }
@@ -66,18 +65,19 @@ pub(crate) fn decide(
 
 /// The last run may have lost acknowledged records. Its replicas then have to leave the ISR and the eligible leader
 /// replicas.
-fn may_have_lost(last: &RunRecord, hello: &DataplaneHello) -> bool {
+fn may_have_lost(registered: &BrokerRegistration, last: &RunRecord, hello: &DataplaneHello) -> bool {
     let was_unflushed = last.is_unflushed || (hello.durability_cache && !hello.clean_stop);
-    hello.damaged || (was_unflushed && hello.boot_id != last.boot_id)
+    let last_run = LastRun { registered: Some(registered), record: Some(last) };
+    let is_copy = last_run.is_only_drive_older(hello) || last_run.has_copy_of_crashed_run(hello);
+    hello.damaged || is_copy || (was_unflushed && hello.boot_id != last.boot_id)
 }
 
-/// Whether the node has gained or lost a drive since its registration, or has a damaged one. The node may then lack
-/// records that it had in its last run, for example because an empty drive has replaced a full one. The leaders still
-/// believe that it has them. They forget that only when the broker gets a new epoch.
-fn have_drives_changed(registered: &BrokerRegistration, hello: &DataplaneHello) -> bool {
+/// Whether the broker was not shut down, and has the drives of its registration, without damage.
+fn is_still_valid(registered: &BrokerRegistration, hello: &DataplaneHello) -> bool {
     let known = &registered.directories;
     let is_same = hello.working_drives().count() == known.len() && hello.working_drives().all(|id| known.contains(&id));
-    hello.drives.iter().any(|drive| drive.is_damaged) || !(is_same || known.is_empty())
+    let is_intact = hello.drives.iter().all(|drive| !drive.is_damaged);
+    !registered.in_controlled_shutdown && is_intact && (is_same || known.is_empty())
 }
 
 #[cfg(test)]
@@ -114,7 +114,7 @@ mod tests {
         let decision =
             |is_unflushed| decide(Some(&registered(9, false)), Some(&RunRecord { is_unflushed, ..last(1, 9) }), &hello);
         assert_eq!(decision(true), Decision::Register { chosen: None, previous_epoch: None });
-        assert_eq!(decision(false), Decision::Fence);
+        assert_eq!(decision(false), new_incarnation(Some(EPOCH)));
     }
 
     #[test]
@@ -143,7 +143,7 @@ mod tests {
             (None, Some(&other), new_incarnation(None)),
             (Some(&active), None, new_incarnation(None)),
             (Some(&active), Some(&same), Decision::Keep),
-            (Some(&active), Some(&other), Decision::Fence),
+            (Some(&active), Some(&other), new_incarnation(Some(EPOCH))),
             (Some(&active), Some(&interrupted), chosen(Some(7))),
             (Some(&active), Some(&last(2, 2000)), new_incarnation(None)),
             (Some(&stopped), Some(&same), new_incarnation(Some(EPOCH))),
@@ -155,11 +155,12 @@ mod tests {
     }
 
     #[test]
-    fn other_drives_or_a_damaged_one_get_a_new_epoch_and_keep_the_stop_clean() {
+    fn a_first_start_keeps_its_registration_unless_it_has_other_drives_or_a_damaged_one() {
         let known = BrokerRegistration { directories: vec![Uuid(11), Uuid(12)], ..registered(1000, false) };
         let decision = |ids: &[u128], is_damaged| {
             let drives = ids.iter().map(|id| link::Drive { id: Uuid(*id), is_damaged, ..Default::default() }).collect();
-            decide(Some(&known), Some(&last(2, 1000)), &DataplaneHello { drives, ..run(1) })
+            let first = RunRecord { is_first_start: true, ..last(2, 1000) };
+            decide(Some(&known), Some(&first), &DataplaneHello { drives, ..run(1) })
         };
         assert_eq!(decision(&[12, 11], false), Decision::Fence);
         for (ids, is_damaged) in [(&[11, 12][..], true), (&[11, 13], false), (&[11], false), (&[11, 12, 13], false)] {
@@ -168,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_after_a_loss_gets_a_new_incarnation() {
+    fn a_run_after_a_loss_registers_as_unclean() {
         let (active, other, same) = (registered(1000, false), last(2, 1000), last(1, 1000));
         let damaged = DataplaneHello { damaged: true, ..run(1) };
         assert_eq!(decide(Some(&active), Some(&other), &damaged), new_incarnation(None));
@@ -184,7 +185,7 @@ mod tests {
             DataplaneHello { durability_cache: false, ..rebooted.clone() },
             DataplaneHello { boot_id: "boot".into(), ..rebooted.clone() },
         ] {
-            assert_eq!(decide(Some(&active), Some(&other), &kept), Decision::Fence, "{kept:?}");
+            assert_eq!(decide(Some(&active), Some(&other), &kept), new_incarnation(Some(EPOCH)), "{kept:?}");
         }
         let stopped = registered(1000, true);
         assert_eq!(decide(Some(&stopped), Some(&other), &rebooted), new_incarnation(None));

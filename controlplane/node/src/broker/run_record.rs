@@ -1,12 +1,18 @@
 //! The file `dataplane-run`. It names the last run of the data plane and the incarnation id of its broker. With it, a
 //! control plane that restarts knows whether the data plane has restarted too (controlplane/README.md rule 3).
 //! From a start until the broker registers, the file also says where the unserved tail of the metadata log begins.
+//! In a cluster, it has the epoch of each drive.
 
 use crate::broker::lineage::Lineage;
 use crate::broker::unserved_tail::UnservedTail;
 use base::{Offset, PartitionId, Uuid, WallMillis};
 use bytes::Bytes;
-use std::collections::BTreeSet;
+use image::BrokerRegistration;
+use link::Drive;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The file remembers so many earlier incarnation ids.
+const FORMER_MAX: usize = 16;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RunRecord {
@@ -26,9 +32,61 @@ pub(crate) struct RunRecord {
     pub is_first_start: bool,
     /// `None` if nothing proves that the metadata continues what the data plane has applied.
     pub lineage: Option<Lineage>,
+    /// Earlier incarnation ids, the newest first. The controller may still have one of them, or get its request late.
+    pub former: Vec<Uuid>,
+    /// This run has begun a clean stop. That is durable before the broker asks for a controlled shutdown.
+    pub is_stopping: bool,
+    /// By directory id. Only drives that have served in a cluster.
+    pub drives: BTreeMap<Uuid, RecordedDrive>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct RecordedDrive {
+    /// A drive with a lower epoch is an older copy.
+    pub epoch: u64,
+    /// `Drive::identity` as one word.
+    identity: String,
+}
+
+impl RecordedDrive {
+    pub fn new(epoch: u64, identity: &str) -> RecordedDrive {
+        RecordedDrive { epoch, identity: identity.replace(char::is_whitespace, "_") }
+    }
+
+    /// Whether the drive is known to be another file or device.
+    pub fn is_other_than(&self, drive: &Drive) -> bool {
+        !self.identity.is_empty() && !drive.identity.is_empty() && *self != Self::new(self.epoch, &drive.identity)
+    }
+
+    fn encode(&self, id: Uuid) -> String {
+        format!("drive={id} {} {}\n", self.epoch, self.identity)
+    }
+
+    fn decode(line: &str) -> Option<(Uuid, RecordedDrive)> {
+        let mut words = line.strip_prefix("drive=")?.split(' ');
+        let id = words.next()?.parse().ok()?;
+        let epoch = words.next()?.parse().ok()?;
+        Some((id, RecordedDrive::new(epoch, words.next().unwrap_or_default())))
+    }
 }
 
 impl RunRecord {
+    /// Whether this directory has chosen the incarnation id.
+    pub fn has_chosen(&self, incarnation: Uuid) -> bool {
+        self.incarnation == incarnation || self.former.contains(&incarnation)
+    }
+
+    /// The ids that a record with this incarnation id has as `former`.
+    pub fn former_of(&self, next: Uuid) -> Vec<Uuid> {
+        let all = std::iter::once(self.incarnation).chain(self.former.iter().copied());
+        all.filter(|id| *id != next).take(FORMER_MAX).collect()
+    }
+
+    /// Whether the run has asked for a controlled shutdown after the file was copied.
+    pub fn has_missed_stop(&self, registered: &BrokerRegistration) -> bool {
+        registered.incarnation == self.incarnation && registered.in_controlled_shutdown && !self.is_stopping
+    }
+
     pub fn encode(&self) -> Bytes {
         let previous = self.previous_epoch.unwrap_or(-1);
         let lines = |tail: UnservedTail| format!("unserved.start={}\nunserved.since={}\n", tail.start.0, tail.since.0);
@@ -36,8 +94,11 @@ impl RunRecord {
         let unflushed = if self.is_unflushed { "unflushed=true\n" } else { "" };
         let first = if self.is_first_start { "first.start=true\n" } else { "" };
         let lineage = self.lineage.as_ref().map(|it| format!("lineage={}\n", it.encode())).unwrap_or_default();
+        let former: String = self.former.iter().map(|id| format!("former={id}\n")).collect();
+        let stopping = if self.is_stopping { "stopping=true\n" } else { "" };
+        let drives: String = self.drives.iter().map(|(id, drive)| drive.encode(*id)).collect();
         Bytes::from(format!(
-            "# The last run of the dataplane, written by pollux\nversion=1\nrun={}\nboot={}\nincarnation={}\nprevious.epoch={previous}\n{unserved}{unflushed}{first}{lineage}",
+            "# The last run of the dataplane, written by pollux\nversion=1\nrun={}\nboot={}\nincarnation={}\nprevious.epoch={previous}\n{unserved}{unflushed}{first}{former}{stopping}{drives}{lineage}",
             self.run,
             self.boot_id.replace(['\n', '\r'], " "),
             self.incarnation,
@@ -77,6 +138,9 @@ impl RunRecord {
             is_unflushed: value("unflushed").is_ok(),
             is_first_start: value("first.start").is_ok(),
             lineage: value("lineage").ok().and_then(Lineage::decode),
+            former: text.lines().filter_map(|line| line.strip_prefix("former=")?.parse().ok()).collect(),
+            is_stopping: value("stopping").is_ok(),
+            drives: text.lines().filter_map(RecordedDrive::decode).collect(),
         })
     }
 }
@@ -116,6 +180,9 @@ mod tests {
                 is_unflushed: true,
                 is_first_start: true,
                 lineage: Some(Lineage::default()),
+                former: vec![Uuid(700), Uuid(600)],
+                is_stopping: true,
+                drives: [(Uuid(800), RecordedDrive::new(4, "a b\n")), (Uuid(801), RecordedDrive::new(5, ""))].into(),
                 ..read
             };
             assert_eq!(RunRecord::decode(&starting.encode()).unwrap(), starting);

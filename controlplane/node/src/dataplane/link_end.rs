@@ -191,6 +191,13 @@ impl DataplaneLink {
         true
     }
 
+    /// Returns the drive, if the data plane has it.
+    pub fn on_drive_epoch_raised(&mut self, directory: Uuid, epoch: u64) -> Option<&link::Drive> {
+        let drive = self.connection.hello.as_mut()?.drives.iter_mut().find(|drive| drive.id == directory)?;
+        drive.epoch = epoch;
+        Some(drive)
+    }
+
     /// Until the data plane has its images, the report of its stored partitions tells where a replica is.
     pub fn on_move_ended(&mut self, report: link::MoveReport, image: &MetadataImage) {
         if self.is_initialized() {

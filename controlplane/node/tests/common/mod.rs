@@ -367,6 +367,7 @@ pub fn count_downs(downs: &[ToDataplane]) -> BTreeMap<&'static str, usize> {
             ToDataplane::Stop => "stop",
             ToDataplane::Ping(_) => "ping",
             ToDataplane::Failover(_) => "failover",
+            ToDataplane::RaiseDriveEpochs(_) => "drive epochs",
             ToDataplane::DrainSockets(_) => "read all",
             ToDataplane::TransactionVerified { .. } => "verified",
             ToDataplane::WriteMarkers(_) => "markers",

@@ -279,7 +279,7 @@ impl Plane {
                 self.stop_asked = true;
                 self.ups.push_back(ToControlPlane::Stopped);
             }
-            ToDataplane::Failover(_) => {}
+            ToDataplane::Failover(_) | ToDataplane::RaiseDriveEpochs(_) => {}
             ToDataplane::Ping(number) => self.ups.push_back(ToControlPlane::Pong(number)),
             ToDataplane::TransactionVerified { .. } | ToDataplane::WriteMarkers(_) => {}
             ToDataplane::DrainSockets(_) if self.never_done_reading => {}

@@ -58,6 +58,19 @@ impl Scene {
 }
 
 #[test]
+fn an_older_copy_of_one_drive_costs_only_its_own_replicas() {
+    for (epochs, leader) in [([9, 8, 9], Some(4)), ([8, 9, 9], None)] {
+        let mut scene = Scene::with_drives(&[4, 5], "2");
+        scene.propose_isr(&[4, 5]);
+        DRIVES.into_iter().for_each(|directory| scene.say(ToControlPlane::DriveEpochRaised { directory, epoch: 9 }));
+        scene.stop(5);
+        scene.restart_with(|plane| plane.hello.drives.iter_mut().zip(epochs).for_each(|(it, epoch)| it.epoch = epoch));
+        assert_eq!((scene.leader(), scene.is_online(4)), (leader, leader.is_some()), "{epochs:?}");
+        assert_eq!(scene.elr(), [5]);
+    }
+}
+
+#[test]
 fn a_topic_spreads_over_the_drives_and_a_failure_costs_only_the_replicas_of_one() {
     let mut scene = Scene::with_drives(&[5, 4], "1");
     let topic = scene.create("many", 9, &[4, 5]).topic;

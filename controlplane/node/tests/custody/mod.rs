@@ -4,6 +4,7 @@ mod devices;
 mod drives;
 mod gauges;
 pub(crate) mod lost_majority;
+mod older_copies;
 mod repairs;
 mod strays;
 

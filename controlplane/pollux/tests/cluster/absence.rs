@@ -1,5 +1,5 @@
 //! Nodes that were down: for longer than `delete.retention.ms`, while their partitions moved, and while their records
-//! decayed.
+//! decayed. And nodes that return with older copies of their drives.
 
 use super::replication::{Voter, format_voters, reassign, stored_topics};
 use super::{TOPIC, create_topic, partition, values, write};
@@ -84,6 +84,42 @@ fn outlast_delete_retention() {
 fn wait_for_isr(node: &Running, size: usize) {
     let client = &mut node.client();
     until("the ISR", || (partition(client).isr_nodes.len() == size).then_some(()));
+}
+
+#[test]
+fn an_older_copy_of_a_drive_fills_again_and_copies_of_all_drives_start() {
+    let folder = tempfile::tempdir().unwrap();
+    let voters = patient_voters(folder.path(), "min.insync.replicas=2");
+    let drive = |at: usize| voters[at].data.join("namespace");
+    let copy = |at: usize| folder.path().join(format!("copy-{at}"));
+    let clients = |nodes: &[Running]| Vec::from_iter(nodes.iter().map(Running::client));
+    let mut nodes = start_all(&voters);
+    create_topic(&mut nodes[0].client());
+    write(&mut clients(&nodes), b"a");
+    nodes.iter_mut().for_each(|node| _ = node.stop());
+    (0..3).for_each(|at| _ = std::fs::copy(drive(at), copy(at)).unwrap());
+
+    let mut nodes = start_all(&voters);
+    wait_for_isr(&nodes[0], 3);
+    write(&mut clients(&nodes), b"b");
+    // Node 1 stays eligible, and returns before the other eligible replica.
+    nodes[1].stop();
+    wait_for_isr(&nodes[0], 2);
+    nodes[0].stop();
+    nodes[2].stop();
+    std::fs::copy(copy(0), drive(0)).unwrap();
+    let mut nodes = Vec::from_iter(voters[..2].iter().map(Voter::start));
+    nodes.iter().for_each(Running::wait_ready);
+    assert!(nodes[0].log().contains("this drive is an older copy") && !nodes[1].log().contains("older copy"));
+    nodes.push(voters[2].start().ready());
+    wait_for_isr(&nodes[0], 3);
+    assert_eq!(values(write(&mut clients(&nodes), b"c")), [b"a", b"b", b"c"]);
+
+    nodes.iter_mut().for_each(|node| _ = node.stop());
+    (0..3).for_each(|at| _ = std::fs::copy(copy(at), drive(at)).unwrap());
+    let nodes = start_all(&voters);
+    wait_for_isr(&nodes[0], 3);
+    assert_eq!(values(write(&mut clients(&nodes), b"d")), [b"a", b"d"]);
 }
 
 #[test]

@@ -7,9 +7,9 @@ use crate::storage::space_reserve::SpaceReserve;
 use base::{DirectoryLock, FileError, LockError};
 use bytes::Bytes;
 use std::collections::HashMap;
-use std::fs::{File, OpenOptions};
+use std::fs::{File, Metadata, OpenOptions};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 /// Files that stay open between jobs. The active segment has three, and a snapshot one.
@@ -20,6 +20,8 @@ const OPEN_MAX: usize = 8;
 pub struct MetadataDirectory {
     root: PathBuf,
     open: HashMap<FileName, File>,
+    /// The files at the last `find_lost_file`, unless this process has cut or removed them since.
+    seen: HashMap<FileName, Metadata>,
     reserve: Option<SpaceReserve>,
     is_temporary: bool,
     _lock: Option<DirectoryLock>,
@@ -37,6 +39,7 @@ impl MetadataDirectory {
         MetadataDirectory {
             root: root.to_owned(),
             open: HashMap::new(),
+            seen: HashMap::new(),
             reserve: None,
             is_temporary: false,
             _lock: lock,
@@ -67,6 +70,22 @@ impl MetadataDirectory {
     /// be repeated.
     pub fn free_space_after(&mut self, error: ErrorKind) -> bool {
         self.reserve.as_mut().is_some_and(|reserve| reserve.free_space_after(error))
+    }
+
+    /// Returns a file that somebody else has deleted, replaced or truncated since the last call. Writes to an open file
+    /// succeed all the same, and no later start would find them.
+    pub fn find_lost_file(&mut self) -> Option<PathBuf> {
+        let is_lost = |path: &Path, seen: &Metadata| match std::fs::metadata(path) {
+            Ok(found) => found.ino() != seen.ino() || found.len() < seen.len(),
+            Err(error) => matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory),
+        };
+        let mut seen = self.seen.iter().map(|(file, seen)| (self.path(*file), seen));
+        let lost = seen.find(|(path, seen)| is_lost(path, seen)).map(|(path, _)| path);
+        for (file, _) in self.list().unwrap_or_default() {
+            let found = std::fs::metadata(self.path(file));
+            self.seen.extend(found.map(|found| (file, found)));
+        }
+        lost.filter(|_| !self.is_temporary)
     }
 
     fn folder(&self, folder: Folder) -> PathBuf {
@@ -121,6 +140,11 @@ impl MetadataDirectory {
     }
 
     fn step(&mut self, step: &Step) -> io::Result<()> {
+        match step {
+            Step::Create(file) | Step::Truncate { file, .. } | Step::Remove(file) => _ = self.seen.remove(file),
+            Step::Rename { from, to } => self.seen.retain(|file, _| file != from && file != to),
+            Step::CreateFolder | Step::Write { .. } | Step::Sync(_) | Step::SyncFolder(_) => {}
+        }
         match step {
             Step::Sync(_) | Step::SyncFolder(_) if self.is_temporary => Ok(()),
             Step::CreateFolder => std::fs::create_dir_all(self.folder(Folder::Partition)),

@@ -94,6 +94,9 @@ fn run_turns(
         if core.next_gauges() != counted {
             counted = core.next_gauges();
             count_process(core, shared);
+            if shared.take_file_loss(core.context().id) {
+                core.on_file_lost();
+            }
         }
         if flush_yield.is_due(now.monotonic, work) && core.namespace().in_flight() > 0 {
             let began = clock::monotonic();

@@ -12,6 +12,8 @@ use std::sync::Arc;
 pub struct OpenedDrive {
     pub id: Uuid,
     pub name: String,
+    /// See `Drive::identity`.
+    pub identity: String,
     /// For an absent drive, an empty namespace that stands in for it.
     pub opened: Opened,
     pub is_absent: bool,
@@ -49,7 +51,7 @@ pub fn share_out_drives(
         partitions: Vec::new(),
     };
     let mut parts = Vec::new();
-    for (index, OpenedDrive { id, name, opened, is_absent, calibration }) in layout.drives().zip(drives) {
+    for (index, OpenedDrive { id, name, identity, opened, is_absent, calibration }) in layout.drives().zip(drives) {
         let Opened { superblock, seeds, slab_pool, report, view } = opened;
         let cores = layout.cores_of(index);
         assert_eq!(seeds.len(), cores.len(), "the drive was opened for its cores");
@@ -66,6 +68,8 @@ pub fn share_out_drives(
             state: if is_absent { DriveState::Absent } else { DriveState::Working },
             is_damaged: has_others && is_damaged,
             is_new: report.first && !is_absent,
+            epoch: superblock.epoch(),
+            identity,
             space: space_of(&slab_pool),
         });
         let mut services = Some(Box::new(ServicesSeed { superblock, slab_pool, calibration }));

@@ -4,7 +4,7 @@ use crate::context::CoreContext;
 use crate::mesh::message::{CoreMessage, NodeMessage, StorageMessage};
 use crate::startup::calibration::{FlushCalibration, Measurement};
 use arena::Arena;
-use base::{CoreId, Monotonic, Now, Work};
+use base::{CoreId, Monotonic, Work};
 use counters::Counter;
 use link::DriveSpace;
 use net::Streams;
@@ -13,6 +13,10 @@ use nvme_log::{NamespaceSpace, SlabPool, SlabPoolRequest, SpaceLevel, StopReason
 use nvme_plan::{Completion, Plan, Token};
 use offload::Offload;
 use std::sync::Arc;
+use std::time::Duration;
+
+/// The pause after an update of the superblock has found no buffers.
+const MEMORY_RETRY: Duration = Duration::from_millis(10);
 
 /// What the opening hands to the thread of the first core.
 pub(crate) struct ServicesSeed {
@@ -24,6 +28,11 @@ pub(crate) struct ServicesSeed {
 pub(crate) struct DriveServices {
     cores: Arc<[CoreId]>,
     superblock: SuperblockWriter,
+    /// The epoch that the drive has to get. `None` until the control plane asks for one.
+    wanted_epoch: Option<u64>,
+    /// The epoch that core 0 knows to be durable.
+    reported_epoch: u64,
+    is_stopping: bool,
     slab_pool: SlabPool,
     calibration: FlushCalibration,
     /// The node serves, so the measurement delays no start.
@@ -41,6 +50,9 @@ impl DriveServices {
     ) -> DriveServices {
         DriveServices {
             cores,
+            wanted_epoch: None,
+            reported_epoch: superblock.epoch(),
+            is_stopping: false,
             superblock: SuperblockWriter::new(superblock),
             slab_pool,
             calibration: FlushCalibration::new(calibration),
@@ -58,9 +70,28 @@ impl DriveServices {
         self.slab_pool.level() == SpaceLevel::Exhausted
     }
 
-    /// The copies of the superblock may differ.
+    /// The copies of the superblock may differ, or an update is due.
     pub(crate) fn is_updating(&self) -> bool {
-        self.superblock.is_updating()
+        self.superblock.is_updating() || self.due_epoch().is_some()
+    }
+
+    /// The first order of a run always raises the epoch. Another control plane repeats it for the same registration.
+    pub(crate) fn raise_epoch(&mut self, broker_epoch: u64) {
+        if !self.is_stopping {
+            self.wanted_epoch = Some(broker_epoch.max(self.wanted_epoch.unwrap_or(self.superblock.epoch() + 1)));
+            self.hasten();
+        }
+    }
+
+    /// After this, a copy that was made during the run has a lower epoch.
+    pub(crate) fn begin_stop(&mut self) {
+        self.is_stopping = true;
+        self.wanted_epoch = self.wanted_epoch.map(|epoch| epoch + 1);
+        self.hasten();
+    }
+
+    fn due_epoch(&self) -> Option<u64> {
+        self.wanted_epoch.filter(|epoch| *epoch > self.superblock.epoch())
     }
 
     #[inline]
@@ -113,10 +144,18 @@ impl DriveServices {
         if self.may_calibrate && !has_stopped {
             self.calibration.poll(core, &mut self.superblock, memory);
         }
+        if let Some(epoch) = self.due_epoch()
+            && self.superblock.store_epoch(epoch, memory)
+        {
+            // The superblock has no room for an absurd epoch.
+            self.wanted_epoch = Some(self.superblock.epoch());
+        }
         self.superblock.poll(core.now, plan);
         self.slab_pool.poll(core.now, plan);
         self.send_slabs(core);
-        self.next_poll = self.slab_pool.next_deadline();
+        let lacks_memory = self.due_epoch().is_some() && !self.superblock.is_updating();
+        let retry_at = lacks_memory.then(|| core.now.monotonic + MEMORY_RETRY);
+        self.next_poll = Monotonic::earliest([self.slab_pool.next_deadline(), retry_at]);
     }
 
     /// Sends the cores the slabs that they have asked for, and tells the cleaner and the gauges what is left.
@@ -140,13 +179,22 @@ impl DriveServices {
     }
 
     /// Such a request has completed. An error is the reason for which the namespace must stop.
-    pub(crate) fn on_completion(&mut self, now: Now, completion: &Completion) -> Result<(), StopReason> {
+    pub(crate) fn on_completion(
+        &mut self,
+        core: &mut CoreContext<impl Streams, impl Offload>,
+        completion: &Completion,
+    ) -> Result<(), StopReason> {
         self.hasten();
         if SlabPool::owns(completion.token) {
-            self.slab_pool.on_completion(now, completion);
+            self.slab_pool.on_completion(core.now, completion);
             return Ok(());
         }
-        self.superblock.on_completion(completion).map_err(StopReason::Superblock)
+        self.superblock.on_completion(completion).map_err(StopReason::Superblock)?;
+        if !self.superblock.is_updating() && self.reported_epoch < self.superblock.epoch() {
+            self.reported_epoch = self.superblock.epoch();
+            core.send_to_node(NodeMessage::DriveEpochRaised { core: core.id, epoch: self.reported_epoch });
+        }
+        Ok(())
     }
 }
 

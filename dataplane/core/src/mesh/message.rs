@@ -198,6 +198,8 @@ pub enum StorageMessage {
     FlushMethod {
         durable_writes: bool,
     },
+    /// See `ToDataplane::RaiseDriveEpochs`.
+    RaiseDriveEpoch(u64),
     /// A write or a flush failed on some core, so no journal of the namespace may continue.
     NamespaceStopped {
         reason: StopReason,
@@ -317,6 +319,11 @@ pub enum NodeMessage {
     DriveShort {
         core: CoreId,
         is_short: bool,
+    },
+    /// The new epoch of the drive of this core is durable.
+    DriveEpochRaised {
+        core: CoreId,
+        epoch: u64,
     },
     DriveFailed {
         core: CoreId,

@@ -280,6 +280,7 @@ impl NodeServices {
             ToDataplane::Stop => self.stop(core),
             ToDataplane::Ping(number) => self.health.on_ping(core, &mut self.link, self.assignments.drives(), number),
             ToDataplane::Failover(state) => self.health.set_state(core, state),
+            ToDataplane::RaiseDriveEpochs(epoch) => self.assignments.drives().raise_epochs(core, epoch),
             ToDataplane::DrainSockets(number) => {
                 let drain = self.drains.begin(number, core.mesh.cores());
                 core.mesh.send_all(|| CoreMessage::Clients(ClientsMessage::DrainSockets { drain }));
@@ -337,6 +338,9 @@ impl NodeServices {
                 self.health.on_examined(&mut self.link, self.assignments.drives_mut(), core, *vitals)
             }
             NodeMessage::DriveShort { core, is_short } => self.assignments.drives_mut().set_short(core, is_short),
+            NodeMessage::DriveEpochRaised { core, epoch } => {
+                self.link.stage(&self.assignments.drives_mut().on_epoch_raised(core, epoch))
+            }
             NodeMessage::DriveFailed { core: from, reason } => self.on_drive_failed(core, from, reason),
             NodeMessage::Copy(news) => self.mover.on_copy_news(core, &mut self.assignments, news),
             NodeMessage::Cleaner { core: from, news } => {

@@ -7,6 +7,7 @@ pub(crate) mod core_ports;
 pub(crate) mod cpu_claims;
 pub(crate) mod cpus;
 mod drive;
+mod file_watchers;
 mod lane_workers;
 pub(crate) mod listeners;
 pub(crate) mod namespace_file;

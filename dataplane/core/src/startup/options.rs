@@ -129,8 +129,9 @@ pub enum DataplaneError {
     )]
     Identity { namespace: String, expected: String },
     #[error(
-        "{0} is missing or empty, but this node has stored records in it; restore the file or device, or a copy of it. To go on \
-         with an empty one, run `pollux replace-device` with the options of this start, and with --drive if the node has several"
+        "{0} is missing or empty, but this node has stored records in it; bring back the file or device that the node \
+         used last. To go on with an empty one, run `pollux replace-device` with the options of this start, and with \
+         --drive if the node has several; other replicas then fill it. An older copy lacks all later records"
     )]
     Lost(DeviceName),
     #[error(

@@ -11,13 +11,14 @@ use base::{CoreId, DeviceName, DriveIndex, FileError, NodeId};
 use counters::Words;
 use net::kernel_socket::{SocketOptions, Waker};
 use nvme_device::{Device, DeviceQueue, QueueOptions, Wake};
+use nvme_format::superblock::Generation;
 use nvme_log::{OVERSIZED_MAX, StoreOptions};
 use session::NodeFacts;
 use settings::SyncMethod;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// Shared by all cores.
@@ -42,6 +43,10 @@ pub(crate) struct OpenDevice {
     pub(crate) device: Device,
     /// The measurement of an earlier run says that one durable write is faster than a write and a flush.
     pub(crate) has_fast_durable_writes: bool,
+    /// That of this run.
+    pub(crate) generation: Generation,
+    /// Set when the file of the drive is lost. The core that clears it stops the namespace.
+    pub(crate) is_file_lost: Arc<AtomicBool>,
 }
 
 pub(crate) const MIB: usize = 1 << 20;
@@ -98,10 +103,15 @@ impl Shared {
     }
 
     pub(crate) fn store_options(&self, drive: DriveIndex) -> StoreOptions {
-        let OpenDevice { device, has_fast_durable_writes } = &self.devices[usize::from(drive.0)];
+        let OpenDevice { device, has_fast_durable_writes, .. } = &self.devices[usize::from(drive.0)];
         let mut options = store_options(&self.options, self.plan.data.len(), device);
         options.durable_writes |= *has_fast_durable_writes && device.geometry().durable_writes;
         options
+    }
+
+    /// Returns true once, to one of its cores, after the file of a drive was lost.
+    pub(crate) fn take_file_loss(&self, core: CoreId) -> bool {
+        self.devices[usize::from(self.layout.drive_of(core).0)].is_file_lost.swap(false, Ordering::AcqRel)
     }
 
     /// Registers memory for all drives. A core without SPDK needs that too, because it hands its buffers to other cores.

@@ -8,6 +8,7 @@ use crate::mesh::meshes;
 use crate::startup::build::{CoreSeed, build, build_services, calibration};
 use crate::startup::core_ports::{share_out, start_lookout};
 use crate::startup::cpus::{CpuPlan, lanes_to_format, pin};
+use crate::startup::file_watchers::start_file_watchers;
 use crate::startup::listeners::ListeningSockets;
 use crate::startup::open::{boot_id, boot_uuid};
 use crate::startup::open_drives::{StartedDrive, open_drives};
@@ -77,9 +78,11 @@ fn lay_out(options: &DataplaneOptions, plan: &CpuPlan) -> DriveLayout {
 fn adopt(shared: &mut Shared, StartedDrive { options, device, opened, is_absent }: StartedDrive) -> OpenedDrive {
     let has_fast_durable_writes = follow_measurement(shared, &device, opened.superblock.flush);
     let calibration = calibration(&shared.options, &device, &opened.superblock).filter(|_| !is_absent);
-    shared.devices.push(OpenDevice { device, has_fast_durable_writes });
+    let identity = device.identity().unwrap_or_default();
+    let generation = opened.superblock.generation;
+    shared.devices.push(OpenDevice { device, has_fast_durable_writes, generation, is_file_lost: Arc::default() });
     Arc::make_mut(&mut shared.facts).drives.push(options.name.clone());
-    OpenedDrive { id: options.id, name: options.name, opened, is_absent, calibration }
+    OpenedDrive { id: options.id, name: options.name, identity, opened, is_absent, calibration }
 }
 
 fn run_drives(
@@ -135,6 +138,7 @@ fn run_cores(
         HelperThreads::start(&helpers, sleepers.clone()).map_err(system("start helper threads"))?;
     let queue = shared.attach(CoreId(0), pollers[0].waker())?;
     watch_signals(shared, pollers[0].waker())?;
+    start_file_watchers(shared, &pollers)?;
     let (ports, _inspection) = share_out(shared, ports)?;
     let _lookout = start_lookout(shared, &mut pollers)?;
     let parts = stores.into_iter().zip(meshes(&sleepers)).zip(offloads.into_iter().zip(pollers)).zip(ports);

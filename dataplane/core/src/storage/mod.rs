@@ -261,6 +261,7 @@ impl Storage {
                 }
             }
             StorageMessage::FlushMethod { durable_writes } => self.store.set_durable_writes(durable_writes),
+            StorageMessage::RaiseDriveEpoch(epoch) => self.services.iter_mut().for_each(|it| it.raise_epoch(epoch)),
             StorageMessage::NamespaceStopped { reason } => self.store.stop_namespace(reason),
             StorageMessage::NoDriveLeft { reason } => self.ending.on_no_drive_left(now.monotonic, reason),
             StorageMessage::Cleaner(order) => on_cleaner_order(core, &mut self.store, order),
@@ -281,6 +282,7 @@ impl Storage {
             StorageMessage::RefusalsSettled(batches) => self.partitions.on_refusals_settled(&batches),
             StorageMessage::Stop => {
                 self.ending.begin_stop();
+                self.services.iter_mut().for_each(|services| services.begin_stop());
                 self.following.stop(&mut core.net);
                 self.store.stop();
                 self.report_stop(core);
@@ -318,7 +320,7 @@ impl Storage {
         if !DriveServices::owns(completion.token) {
             return self.store.on_completion(core.now, completion, self.events.newest());
         }
-        if let Some(Err(reason)) = self.services.as_mut().map(|it| it.on_completion(core.now, &completion)) {
+        if let Some(Err(reason)) = self.services.as_mut().map(|it| it.on_completion(core, &completion)) {
             self.store.stop_namespace(reason);
         }
         // The store may have stopped before the update of the superblock was complete.

@@ -138,13 +138,24 @@ impl SuperblockWriter {
     /// Begins to store the method. Returns false if that is not possible now, because an update is under way or memory
     /// is short.
     pub fn store_flush_method(&mut self, method: FlushMethod, arena: &Arena) -> bool {
-        if self.superblock.flush == method {
-            return true;
-        }
+        let next = Superblock { sequence: self.superblock.sequence + 1, flush: method, ..self.superblock.clone() };
+        self.superblock.flush == method || self.begin_update(next, arena)
+    }
+
+    /// The epoch of the drive. During an update, it may not be durable yet.
+    pub fn epoch(&self) -> u64 {
+        self.superblock.epoch()
+    }
+
+    /// As `store_flush_method`, for a higher epoch.
+    pub fn store_epoch(&mut self, epoch: u64, arena: &Arena) -> bool {
+        self.begin_update(self.superblock.with_epoch(epoch), arena)
+    }
+
+    fn begin_update(&mut self, next: Superblock, arena: &Arena) -> bool {
         if self.is_updating() {
             return false;
         }
-        let next = Superblock { sequence: self.superblock.sequence + 1, flush: method, ..self.superblock.clone() };
         let copies = next.map.superblock_copies();
         let mut steps = VecDeque::new();
         for pair in PAIRS {

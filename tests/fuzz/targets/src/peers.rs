@@ -219,6 +219,7 @@ pub fn link_up_seeds() -> Vec<Vec<u8>> {
         ToControlPlane::Stopped,
         ToControlPlane::Pong(9),
         ToControlPlane::Vitals(Default::default()),
+        ToControlPlane::DriveEpochRaised { directory: Uuid(5), epoch: 9 },
         ToControlPlane::Usage(Box::new(UsagePage {
             core: CoreId(1),
             from: UsageCursor::FIRST,
@@ -375,6 +376,7 @@ pub fn link_down_seeds() -> Vec<Vec<u8>> {
         ToDataplane::Stop,
         ToDataplane::Ping(9),
         ToDataplane::Failover(Default::default()),
+        ToDataplane::RaiseDriveEpochs(9),
         ToDataplane::DrainSockets(10),
     ];
     streams(7, &[messages, share_messages_down(), tier_calls()].concat())

@@ -34,6 +34,7 @@ pub const MISTAKES: &[MistakeSearch] = &[
     search(Mistake::HandOverBeforeRevocation, &["has two owners"]),
     search(Mistake::ConfirmBeforeStoring, &["is delivered again after its confirmation"]),
     search(Mistake::DeleteBeforeCopyFinished, &["which no finished copy has"]),
+    search(Mistake::OlderDriveTrusted, &["lacks committed records"]),
     search(Mistake::LastCopyEmptied, &["lacks committed records"]),
     search(Mistake::HandoverToLaggingReplica, &["lacks committed records"]),
     search(Mistake::FailedDriveKeepsUnassigned, &["leaders for the replicas of a failed drive"]),

@@ -49,6 +49,7 @@ pub const PARTS: &[PartKind] = &[
     part!(features::groups: ClassicGroups, ConsumerGroups, StreamsGroups),
     part!(features::share: ShareGroups),
     part!(features::voters: VoterChanges),
+    part!(features::older_copies: OlderCopies),
     part!(features::damage: Damage, LostDevices),
     part!(features::drives: Drives),
     part!(features::tier: Tiering),

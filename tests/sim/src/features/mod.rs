@@ -6,6 +6,7 @@ pub mod damage;
 pub mod drives;
 pub mod groups;
 pub mod lost_majority;
+pub mod older_copies;
 pub mod records;
 pub mod share;
 pub mod tier;

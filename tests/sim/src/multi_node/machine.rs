@@ -17,7 +17,7 @@ use crate::processes::{
 use base::{Monotonic, NodeId, Now, Random, Uuid};
 use net::sim::{SimFaults, SimNetwork};
 use node::{ControlPlane, ControlPlaneEvent, ControlPlaneOptions, InitialUser, TierEvent};
-use nvme_device::sim::FaultPlan;
+use nvme_device::sim::{FaultPlan, SimDisk};
 use std::time::Duration;
 use workloads::{Checked, Violation};
 
@@ -168,6 +168,10 @@ impl Machine {
 
     pub fn metadata_files(&self) -> &quorum::MemoryDirectory {
         self.control.disk().files()
+    }
+
+    pub fn run_file(&self) -> Option<&[u8]> {
+        self.control.disk().run_file()
     }
 
     pub fn has_jobs(&self) -> bool {
@@ -458,6 +462,16 @@ impl Machine {
         if let Some(data) = &mut self.data {
             data.replace_drive(drive, scenario.disks_of(self.id).swap_remove(drive).1, directory, now);
         }
+    }
+
+    /// The machine must be down.
+    pub fn put_back_drive(&mut self, drive: usize, copy: SimDisk) {
+        self.data.as_mut().expect("it is a broker").put_back(drive, copy);
+    }
+
+    /// The machine must be down.
+    pub fn put_back_metadata(&mut self, files: quorum::MemoryDirectory, run_file: &[u8]) {
+        self.control.replace_disk(MetadataDisk::of(files, run_file));
     }
 
     /// Formats the metadata directory anew, without voters. The machine must be down.

@@ -107,7 +107,8 @@ impl<D: Disk> Openings<D> {
     pub fn finish(self) -> (DriveLayout, Vec<OpenedDrive>, Vec<StartedDrive<D>>) {
         let finish = |DriveOpening { drive, id, opened, .. }: DriveOpening<D>| {
             let (name, opened) = (drive_name(drive.index), opened.expect("all openings have ended"));
-            (OpenedDrive { id, name, opened, is_absent: drive.stand_in.is_some(), calibration: None }, drive)
+            let is_absent = drive.stand_in.is_some();
+            (OpenedDrive { id, name, identity: String::new(), opened, is_absent, calibration: None }, drive)
         };
         let (opened, started) = self.all.into_iter().map(finish).unzip();
         (self.layout, opened, started)

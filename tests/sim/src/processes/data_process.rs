@@ -25,6 +25,7 @@ pub struct DataProcess {
     /// Without this, recovery must find no damage.
     may_be_damaged: bool,
     has_lost_page_cache: bool,
+    has_older_copy: bool,
     has_lost_logs: bool,
 }
 
@@ -65,6 +66,7 @@ impl DataProcess {
             fates,
             may_be_damaged: false,
             has_lost_page_cache: false,
+            has_older_copy: false,
             has_lost_logs: false,
         }
     }
@@ -128,6 +130,14 @@ impl DataProcess {
         self.may_be_damaged &= self.fates.len() > 1;
     }
 
+    /// The next start finds this older copy of the drive.
+    pub fn put_back(&mut self, drive: usize, copy: SimDisk) {
+        assert!(self.node.is_down());
+        self.node.drives[drive].disk = copy;
+        self.fates[drive] = DriveFate { may_fail: self.fates[drive].may_fail, ..DriveFate::default() };
+        self.has_older_copy = true;
+    }
+
     /// Returns whether the next start advertises another host than the last one.
     pub fn advertise(&mut self, host: &str) -> bool {
         std::mem::replace(&mut self.node.options.identity.advertised_host, host.to_owned()) != host
@@ -159,7 +169,7 @@ impl DataProcess {
             if has_returned {
                 fate.is_removed = false;
                 drive.disk.reappear();
-                self.has_lost_logs |= self.may_be_damaged || self.has_lost_page_cache;
+                self.has_lost_logs |= self.may_be_damaged || self.has_lost_page_cache || self.has_older_copy;
             }
             situations.count_if(has_returned, "drives that returned");
             situations.count_if(fate.is_removed, "starts without a drive");

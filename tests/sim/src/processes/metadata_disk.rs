@@ -31,6 +31,11 @@ impl MetadataDisk {
         MetadataDisk { run_file: self.run_file().map(node::run_file_for_new_quorum), ..MetadataDisk::formatted(steps) }
     }
 
+    /// A directory with these contents.
+    pub fn of(files: MemoryDirectory, run_file: &[u8]) -> MetadataDisk {
+        MetadataDisk { files, run_file: Some(Bytes::copy_from_slice(run_file)), ..MetadataDisk::default() }
+    }
+
     pub fn files(&self) -> &MemoryDirectory {
         &self.files
     }

@@ -185,7 +185,7 @@ impl SimulatedControlPlane {
                 let (wanted, _) = self.pings.pop_front().expect("a ping came before");
                 assert_eq!(number, wanted, "pings are answered in their order");
             }
-            ToControlPlane::Share(_) | ToControlPlane::Vitals(_) => {}
+            ToControlPlane::Share(_) | ToControlPlane::Vitals(_) | ToControlPlane::DriveEpochRaised { .. } => {}
             ToControlPlane::SocketsDrained(number) => {
                 // The data plane may answer an older question before it has read the newer one.
                 assert!(self.reading.is_some_and(|asked| number <= asked), "nobody asked for {number}");

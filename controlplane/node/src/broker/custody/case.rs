@@ -20,6 +20,8 @@ pub(super) struct Case {
     round: u64,
     /// The replica may have fewer records than the cluster last knew it to have.
     may_be_emptied: bool,
+    /// The reason for that is an older copy of its drive, and it has dropped nothing since.
+    is_older_copy: bool,
     /// The controller has taken the replica out of the ISR after it had paused in this round.
     excluded_in: Option<u64>,
     /// No repair begins before this time.
@@ -49,6 +51,10 @@ impl Case {
 
     pub fn may_be_emptied(&self) -> bool {
         self.may_be_emptied
+    }
+
+    pub fn is_older_copy(&self) -> bool {
+        self.is_older_copy && self.may_be_emptied
     }
 
     /// As a leader, the replica would make the others lose records.
@@ -116,6 +122,11 @@ impl Case {
         self.may_be_emptied = may_be_emptied && self.progress != RepairProgress::CaughtUp;
     }
 
+    pub fn set_older_copy(&mut self) {
+        self.set_emptied(true);
+        self.is_older_copy = true;
+    }
+
     pub fn on_excluded(&mut self, round: Option<u64>) {
         self.excluded_in = round;
     }
@@ -141,7 +152,10 @@ impl Case {
         self.round = round;
         self.progress = RepairProgress::Working;
         self.stuck_since = None;
-        self.may_be_emptied |= matches!(step, RepairStep::Drop { .. });
+        if matches!(step, RepairStep::Drop { .. }) {
+            self.may_be_emptied = true;
+            self.is_older_copy = false;
+        }
         RepairOrder { partition, round, step }
     }
 }

@@ -69,9 +69,7 @@ impl Situation<'_> {
             _ if standing.partition.leader.is_none() => self.without_leader(),
             Place::Unsupported => self.without_directories(),
             // Without this mark in the metadata, the replica could be elected before it has caught up.
-            Place::Own | Place::Withdrawn if self.is_trusted_although_emptied() && standing.follows() => {
-                Verdict::MarkRefilling
-            }
+            Place::Own | Place::Withdrawn if self.needs_mark() && standing.follows() => Verdict::MarkRefilling,
             // A replica that rests fetches as one under repair, so that its leader does not take it back.
             Place::Withdrawn if self.is_resting() && self.is_spare() => Verdict::Repair,
             _ if self.is_resting() => Verdict::Withdraw,
@@ -87,8 +85,10 @@ impl Situation<'_> {
         self.drive.should_rest && self.case.is_whole()
     }
 
-    fn is_trusted_although_emptied(&self) -> bool {
-        self.case.may_be_emptied() && self.standing.is_trusted()
+    /// Whether the metadata has to say that the replica may lack records. It says so of each older copy, so that the
+    /// replicas of a partition know when all of them are such copies.
+    fn needs_mark(&self) -> bool {
+        self.case.is_older_copy() || (self.case.may_be_emptied() && self.standing.is_trusted())
     }
 
     /// Another replica leads, and does not wait for this one.
@@ -157,7 +157,9 @@ impl Situation<'_> {
     fn without_leader(&self) -> Verdict {
         let Situation { case, standing, now, .. } = self;
         // An unfit leader would serve nobody, and keep the others from being elected.
-        let is_last_resort = self.allows_unclean_election && !case.is_unfit() && !standing.has_alternative();
+        let is_allowed = self.allows_unclean_election && !standing.has_alternative();
+        let is_as_good_as_any = case.is_older_copy() && standing.is_trusted() && standing.are_others_refilling();
+        let is_last_resort = (is_allowed || is_as_good_as_any) && !case.is_unfit();
         match standing.place() {
             _ if !case.may_lack_records() || is_last_resort => self.stay_online(),
             // To the controller, it is a follower that lags.
@@ -165,7 +167,7 @@ impl Situation<'_> {
                 self.stay_online()
             }
             Place::Own | Place::Unassigned => self.go_offline(),
-            Place::Withdrawn if self.is_trusted_although_emptied() => Verdict::MarkRefilling,
+            Place::Withdrawn if self.needs_mark() => Verdict::MarkRefilling,
             _ if standing.is_beside_old_copy() => Verdict::Offline,
             _ if standing.blocks_last_leader() && case.is_stuck(*now) => Verdict::LeaveElr,
             _ => Verdict::Hold,
@@ -174,7 +176,7 @@ impl Situation<'_> {
 
     fn while_offline(&self) -> Verdict {
         let Situation { case, standing, now, .. } = self;
-        let may_return = !case.is_unfit() && (!case.may_be_emptied() || !standing.is_trusted());
+        let may_return = !case.is_unfit() && !self.needs_mark();
         let must_wait = case.defect().is_some() && !standing.has_turn();
         if case.is_whole() {
             return Verdict::Restore;

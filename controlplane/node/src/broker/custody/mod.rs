@@ -119,8 +119,14 @@ impl Custody {
         }
     }
 
-    /// Decides what is due, and returns the request to send. `epoch` is that of the broker's registration.
-    pub fn advance(&mut self, epoch: Option<i64>, node: &mut Surroundings<'_>) -> Option<AssignReplicasToDirsRequest> {
+    /// Decides what is due, and returns the request to send. `epoch` is that of the broker's registration, and
+    /// `older` are the drives that are older copies.
+    pub fn advance(
+        &mut self,
+        epoch: Option<i64>,
+        older: &[Uuid],
+        node: &mut Surroundings<'_>,
+    ) -> Option<AssignReplicasToDirsRequest> {
         let now = node.now.monotonic;
         self.is_first_start &= !node.link.is_initialized();
         self.placements.advance(now);
@@ -135,7 +141,7 @@ impl Custody {
         let own = own_registration(node.metadata.image(), node, epoch)?.epoch;
         self.take_reports(node);
         if self.surveyed.replace(own) != Some(own) {
-            self.survey(node);
+            self.survey(older, node);
         }
         // No replica may get its directory back while it is eligible without its records.
         if self.wants_unclean_registration {
@@ -157,9 +163,10 @@ impl Custody {
         self.placements.next_request(own_registration(node.metadata.image(), node, epoch)?)
     }
 
-    fn survey(&mut self, node: &mut Surroundings<'_>) {
+    fn survey(&mut self, older: &[Uuid], node: &mut Surroundings<'_>) {
         self.undecided.extend(self.cases.keys());
-        let found = survey::survey(self.is_first_start, node);
+        let found = survey::survey(self.is_first_start, older, node);
+        found.older.into_iter().for_each(|id| self.open(id).set_older_copy());
         found.emptied.into_iter().for_each(|id| self.open(id).set_emptied(true));
         found.others.into_iter().for_each(|id| _ = self.open(id));
         self.wants_unclean_registration |= found.is_wrongly_trusted && !self.has_confessed;
@@ -244,7 +251,8 @@ impl Custody {
         };
         let drive = self.drive_trouble(id, standing, image, node);
         let case = self.cases.get_mut(&id).expect("it was just found");
-        if standing.is_judged_by_isr() && !standing.has_failed_drive() {
+        let stays_marked = case.is_older_copy() && !standing.is_trusted();
+        if standing.is_judged_by_isr() && !standing.has_failed_drive() && !stays_marked {
             case.set_emptied(false);
         }
         let has_permit = matches!(case.step(), RepairStep::Drop { .. });

@@ -145,6 +145,12 @@ impl<'a> Standing<'a> {
         self.partition.replicas.iter().any(|node| *node != self.own.id && self.can_lead(*node))
     }
 
+    /// The metadata says of each other replica that it may lack records.
+    pub fn are_others_refilling(&self) -> bool {
+        let mut others = self.partition.replicas.iter().filter(|node| **node != self.own.id);
+        others.all(|node| self.partition.directory(*node) == Some(DIRECTORY_REFILLING))
+    }
+
     pub fn is_other_under_repair(&self) -> bool {
         self.repairs().any(|(node, _)| node != self.own.id)
     }

@@ -2,16 +2,19 @@
 //! itself: it returns actions, and later gets their results.
 
 mod context;
+mod recording;
 
 pub(crate) use context::BrokerContext;
 
 use crate::broker::heartbeats::Heartbeats;
+use crate::broker::older_copies::{LastRun, older_drives};
 use crate::broker::registration_decision::{Decision, decide};
 use crate::broker::requests::{BrokerIdentity, is_of_other_node, is_registered_as};
+use crate::broker::run_file::RunFile;
 use crate::broker::run_record::RunRecord;
 use crate::broker::unserved_tail::UnservedTail;
 use crate::network::controller_client::describe_quorum;
-use base::{Monotonic, Offset, PartitionId, Random, Uuid};
+use base::{Monotonic, PartitionId, Random, Uuid};
 use bytes::Bytes;
 use image::{BrokerRegistration, MetadataImage};
 use mistakes::Mistake;
@@ -41,6 +44,8 @@ pub(crate) enum BrokerAction {
     Serve {
         incarnation: Uuid,
     },
+    /// Send the data plane `ToDataplane::RaiseDriveEpochs`.
+    RaiseDriveEpochs(u64),
     RefuseDataplane(String),
     /// The control plane cannot continue.
     Fail(String),
@@ -94,8 +99,7 @@ enum State {
 pub(crate) struct LifeCycle {
     identity: BrokerIdentity,
     random: Random,
-    /// The content of the run file, including a write that is not finished yet.
-    record: Option<RunRecord>,
+    run_file: RunFile,
     /// `None` once a data plane is served, and if another node can append to the metadata log.
     unserved: Option<UnservedTail>,
     state: State,
@@ -103,6 +107,8 @@ pub(crate) struct LifeCycle {
     registration: Option<RunRecord>,
     /// The broker epoch of this connection's registration.
     epoch: Option<i64>,
+    /// The data plane was told to raise the epochs of its drives for this registration.
+    has_raised_drives: bool,
     retry_at: Option<Monotonic>,
     heartbeats: Heartbeats,
     /// Heartbeats ask the controller to release the broker.
@@ -124,11 +130,12 @@ impl LifeCycle {
         LifeCycle {
             identity,
             random,
-            record,
+            run_file: RunFile::new(record),
             unserved,
             state: State::New,
             registration: None,
             epoch: None,
+            has_raised_drives: false,
             retry_at: None,
             heartbeats: Heartbeats::default(),
             is_leaving: false,
@@ -136,41 +143,6 @@ impl LifeCycle {
             wants_fence: false,
             is_unclean: false,
         }
-    }
-
-    /// The new content of the run file at a start. It must be durable before the log grows. Call `on_run_stored` then.
-    pub fn record_load(&mut self, log_end: Offset) -> Option<Bytes> {
-        let mut record = RunRecord { unserved: self.unserved, ..self.record.clone()? };
-        record.lineage.iter_mut().for_each(|lineage| lineage.on_load(log_end.0));
-        self.amend_record(record)
-    }
-
-    /// A first start lasts until `end_first_start_if`, also across restarts.
-    pub fn is_first_start(&self) -> bool {
-        self.record.as_ref().is_none_or(|record| record.is_first_start)
-    }
-
-    /// The new content of the run file, once the metadata keeps each replica without a log from leading. Call
-    /// `on_run_stored` when it is durable. The broker then goes on placing.
-    pub fn end_first_start_if(&mut self, has_placed_all: impl FnOnce() -> bool) -> Option<Bytes> {
-        let is_due = self.state == State::Placing && self.is_first_start() && has_placed_all();
-        let registration = self.registration.as_mut().filter(|_| is_due)?;
-        registration.is_first_start = false;
-        let record = registration.clone();
-        self.amend_record(record)
-    }
-
-    fn amend_record(&mut self, record: RunRecord) -> Option<Bytes> {
-        self.record.take_if(|stored| *stored != record)?;
-        self.state = State::StoringRun;
-        Some(self.record.insert(record).encode())
-    }
-
-    /// The new content of the run file after the data plane has made all records durable.
-    pub fn record_flush(&mut self) -> Option<Bytes> {
-        let record = self.record.as_mut().filter(|record| record.is_unflushed && self.state == State::Serving)?;
-        record.is_unflushed = false;
-        Some(record.encode())
     }
 
     /// Takes the next step that is possible. Call this only while a data plane is connected.
@@ -190,7 +162,14 @@ impl LifeCycle {
                 self.start_over();
                 self.catch_up(context.now)
             }
-            State::Unfencing | State::Unfenced | State::Serving => self.heartbeat_if_due(context),
+            State::Serving if !self.has_raised_drives && context.is_served && self.has_drive_epochs(context) => {
+                self.has_raised_drives = true;
+                self.epoch.iter().map(|epoch| BrokerAction::RaiseDriveEpochs(epoch.unsigned_abs())).collect()
+            }
+            State::Unfencing | State::Unfenced | State::Serving => match self.record_stop(context) {
+                Some(content) => vec![BrokerAction::StoreRun(content)],
+                None => self.heartbeat_if_due(context),
+            },
             _ => Vec::new(),
         }
     }
@@ -233,12 +212,6 @@ impl LifeCycle {
         Vec::new()
     }
 
-    pub fn on_run_stored(&mut self) {
-        if self.state == State::StoringRun {
-            self.state = if self.registration.is_some() { State::RunStored } else { State::New };
-        }
-    }
-
     /// A data plane has connected or disconnected.
     pub fn on_connection_changed(&mut self) {
         self.start_over();
@@ -259,6 +232,7 @@ impl LifeCycle {
         }
         self.registration = None;
         self.epoch = None;
+        self.has_raised_drives = false;
         self.heartbeats = Heartbeats::default();
     }
 
@@ -371,8 +345,8 @@ impl LifeCycle {
     fn choose_registration(&mut self, context: &BrokerContext<'_>) -> Vec<BrokerAction> {
         let applied = context.hello.assignments_offset.max(context.hello.view_offset);
         if let Some(reason) = self.missing_metadata(applied, context.image) {
-            let broken = self.record.clone().and_then(|last| self.amend_record(RunRecord { lineage: None, ..last }));
-            return broken
+            return self
+                .amend_and_wait(|record| record.lineage = None)
                 .map(BrokerAction::StoreRun)
                 .into_iter()
                 .chain([BrokerAction::RefuseDataplane(reason)])
@@ -380,14 +354,15 @@ impl LifeCycle {
         }
         let (run, boot_id) = (context.hello.run_id, context.hello.boot_id.clone());
         let known = context.image.cluster.broker(self.identity.node());
+        let last = self.run_file.record();
         let decision = match self.is_unclean {
             true => Decision::Register { chosen: None, previous_epoch: None },
-            false => decide(known, self.record.as_ref(), context.hello),
+            false => decide(known, last, context.hello),
         };
         if known.is_some() {
             tracing::info!(?decision, %run, "chose how to register this run of the data plane");
         }
-        let (incarnation, previous_epoch) = match (decision, &self.record) {
+        let (incarnation, previous_epoch) = match (decision, last) {
             (Decision::Register { chosen, previous_epoch }, _) => {
                 (chosen.unwrap_or_else(|| Uuid::random(&mut self.random)), previous_epoch)
             }
@@ -396,8 +371,8 @@ impl LifeCycle {
         };
         let may_be_joined = !context.settings.cluster().controller_listeners.is_empty();
         let is_unflushed = context.hello.durability_cache && (context.has_other_nodes || may_be_joined);
-        let lineage = context.lineage(self.record.as_ref(), applied);
-        self.registration = Some(RunRecord {
+        let lineage = context.lineage(last, applied);
+        let chosen = RunRecord {
             run,
             boot_id,
             incarnation,
@@ -406,7 +381,18 @@ impl LifeCycle {
             is_unflushed,
             is_first_start: self.is_first_start(),
             lineage,
-        });
+            former: last.map(|last| last.former_of(incarnation)).unwrap_or_default(),
+            // The request of an earlier control plane to shut down may still arrive.
+            is_stopping: last.is_some_and(|last| last.is_stopping && last.incarnation == incarnation),
+            drives: LastRun { registered: known, record: last }.recorded_drives(context.hello),
+        };
+        for drive in older_drives(&chosen, context.hello) {
+            tracing::warn!(
+                drive = drive.name,
+                "this drive is an older copy of the one that the node used last; its replicas fill again from the others"
+            );
+        }
+        self.registration = Some(chosen);
         // Another node may run under the same id. Its session has to end by itself. After catching up, the image has all
         // that an earlier run saw, so a broker that it shows as fenced needs no second fence.
         match known.filter(|known| !context.has_other_nodes || !is_of_other_node(known, context.hello)) {
@@ -433,14 +419,10 @@ impl LifeCycle {
     /// Writes the run file if it has to change. This comes after the old registration is fenced, so that the old run
     /// leads no partition any more.
     fn store_run(&mut self, context: &BrokerContext<'_>) -> Vec<BrokerAction> {
-        let chosen = self.registration.as_ref().expect("a registration was chosen");
-        if self.record.as_ref() == Some(chosen) {
-            return self.register(context);
-        }
+        let chosen = self.registration.clone().expect("a registration was chosen");
+        let Some(content) = self.run_file.replace(chosen) else { return self.register(context) };
         self.state = State::StoringRun;
         self.is_unclean = false;
-        let content = chosen.encode();
-        self.record = self.registration.clone();
         vec![BrokerAction::StoreRun(content)]
     }
 
@@ -511,16 +493,17 @@ impl LifeCycle {
     fn heartbeat(&mut self, context: &BrokerContext<'_>) -> Vec<BrokerAction> {
         let Some(epoch) = self.epoch else { return Vec::new() };
         let offset = context.image.provenance.offset;
+        let asks_to_leave = self.is_leaving && self.run_file.is_durable();
         let request = BrokerHeartbeatRequest {
             cordoned_log_dirs: self.identity.cordon(context.hello, context.image, context.settings),
-            want_shut_down: self.is_leaving,
+            want_shut_down: asks_to_leave,
             want_fence: context.dataplane_is_silent || self.wants_fence || context.needs_fence_for_drives(),
             offline_log_dirs: context.failed_directories(),
             ..self.identity.heartbeat(epoch, offset)
         };
         let interval = if self.is_leaving { LEAVING_HEARTBEAT_INTERVAL } else { heartbeat_interval(context.settings) };
         self.heartbeats.on_sent(offset, context.now, interval);
-        ask(if self.is_leaving { BrokerStep::Leave } else { BrokerStep::Heartbeat }, request)
+        ask(if asks_to_leave { BrokerStep::Leave } else { BrokerStep::Heartbeat }, request)
     }
 
     fn on_heartbeat(&mut self, response: &BrokerHeartbeatResponse, context: &BrokerContext<'_>) -> Vec<BrokerAction> {
@@ -528,7 +511,7 @@ impl LifeCycle {
             self.on_heartbeat_refused(response.error_code, context.now);
             return Vec::new();
         }
-        // An earlier run had the same broker epoch, so its request to shut down may arrive late and hit this run.
+        // An earlier control plane had the same broker epoch, so its request to shut down may arrive late.
         let own = context.image.cluster.broker(self.identity.node()).filter(|own| Some(own.epoch.0) == self.epoch);
         if !self.is_leaving && (response.should_shut_down || own.is_some_and(|own| own.in_controlled_shutdown)) {
             tracing::warn!("the controller shuts this broker down for an earlier run; the broker registers again");

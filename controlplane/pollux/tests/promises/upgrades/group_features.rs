@@ -38,7 +38,7 @@ fn assert_metrics_count_the_group(node: &Running) {
     assert!(value(r#"pollux_controlplane_event_cpu_seconds_bucket{le="0.01"}"#) > 0.0);
 }
 
-/// After a kill, the broker keeps its incarnation. It still has to register the features of its new release.
+/// Also after a kill, the broker has to register the features of its new release.
 #[test]
 fn an_older_directory_serves_modern_groups_once_its_features_are_raised() {
     for ending in [Ending::Stopped, Ending::Killed] {

@@ -1,8 +1,12 @@
 //! What core 0 knows of the drives: their cores, and which of them work.
 
+use crate::context::CoreContext;
 use crate::drives::layout::DriveLayout;
+use crate::mesh::message::{CoreMessage, StorageMessage};
 use base::{CoreId, DriveIndex, Uuid};
-use link::{Drive, DriveSpace, DriveState};
+use link::{Drive, DriveSpace, DriveState, ToControlPlane};
+use net::Streams;
+use offload::Offload;
 use std::collections::BTreeSet;
 
 #[derive(Debug)]
@@ -56,6 +60,19 @@ impl DriveStates {
         }
         self.short_of_space.remove(&index);
         is_new
+    }
+
+    pub(crate) fn raise_epochs(&self, core: &mut CoreContext<impl Streams, impl Offload>, epoch: u64) {
+        for drive in self.drives.iter().filter(|drive| drive.state == DriveState::Working) {
+            core.mesh.send(drive.cores[0], CoreMessage::Storage(StorageMessage::RaiseDriveEpoch(epoch)));
+        }
+    }
+
+    /// Returns the report for the control plane.
+    pub(crate) fn on_epoch_raised(&mut self, core: CoreId, epoch: u64) -> ToControlPlane {
+        let drive = &mut self.drives[usize::from(self.layout.drive_of(core).0)];
+        drive.epoch = epoch;
+        ToControlPlane::DriveEpochRaised { directory: drive.id, epoch }
     }
 
     pub(crate) fn set_space(&mut self, core: CoreId, space: DriveSpace) {
