@@ -1,9 +1,11 @@
 //! The life cycle of this node's broker, from the connection of a data plane to its heartbeats. The broker does nothing
 //! itself: it returns actions, and later gets their results.
 
+mod actions;
 mod context;
-mod recording;
 
+pub use actions::BrokerPhase;
+pub(crate) use actions::{BrokerAction, BrokerStep};
 pub(crate) use context::BrokerContext;
 
 use crate::broker::heartbeats::Heartbeats;
@@ -11,12 +13,13 @@ use crate::broker::older_copies::{LastRun, older_drives};
 use crate::broker::registration_decision::{Decision, decide};
 use crate::broker::requests::{BrokerIdentity, is_of_other_node, is_registered_as};
 use crate::broker::run_file::RunFile;
-use crate::broker::run_record::RunRecord;
+use crate::broker::run_record::{RecordedDrive, RunRecord};
 use crate::broker::unserved_tail::UnservedTail;
 use crate::network::controller_client::describe_quorum;
-use base::{Monotonic, PartitionId, Random, Uuid};
+use base::{Monotonic, Offset, PartitionId, Random, Uuid};
 use bytes::Bytes;
 use image::{BrokerRegistration, MetadataImage};
+use link::{DataplaneHello, Drive};
 use mistakes::Mistake;
 use settings::BrokerSettings;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,50 +33,6 @@ use wire::{ErrorCode, RequestKind, ResponseKind};
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The pause between heartbeats while the broker leaves the cluster.
 const LEAVING_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(20);
-
-/// What the caller has to do for the broker.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum BrokerAction {
-    /// Ask the controller, and pass its response to `on_result` with this step. It replaces an open request.
-    Request(BrokerStep, Box<RequestKind>),
-    /// Replace the file of the data plane's run, and call `on_run_stored` when it is durable.
-    StoreRun(Bytes),
-    /// Tell the data plane that the controller has accepted a heartbeat.
-    RenewSession,
-    /// Send the data plane hello and its images, and from then on every change.
-    Serve {
-        incarnation: Uuid,
-    },
-    /// Send the data plane `ToDataplane::RaiseDriveEpochs`.
-    RaiseDriveEpochs(u64),
-    RefuseDataplane(String),
-    /// The control plane cannot continue.
-    Fail(String),
-    /// The node must not run with these settings.
-    Refuse(String),
-}
-
-/// A request to the controller. Except for `Heartbeat`, the image has its records when the response comes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum BrokerStep {
-    /// Makes no records. Afterwards, the image has everything that an earlier run can have seen.
-    CatchUp,
-    Fence,
-    Register,
-    Heartbeat,
-    /// A heartbeat that asks the controller to release the broker.
-    Leave,
-}
-
-/// How far the broker is, for metrics and readiness.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum BrokerPhase {
-    /// It waits for the data plane or for the controller.
-    Waiting,
-    Registering,
-    Unfencing,
-    Serving,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
@@ -542,6 +501,74 @@ impl LifeCycle {
             self.start_over();
             self.retry_at = Some(now + RETRY_PAUSE);
         }
+    }
+}
+
+/// The notes in the run file. A method that returns bytes returns its new content. Call `on_run_stored` when that is durable.
+impl LifeCycle {
+    /// For a start. The content must be durable before the log grows.
+    pub fn record_load(&mut self, log_end: Offset) -> Option<Bytes> {
+        let unserved = self.unserved;
+        self.amend_and_wait(|record| {
+            record.unserved = unserved;
+            record.lineage.iter_mut().for_each(|lineage| lineage.on_load(log_end.0));
+        })
+    }
+
+    /// A first start lasts until `end_first_start_if`, also across restarts.
+    pub fn is_first_start(&self) -> bool {
+        self.run_file.record().is_none_or(|record| record.is_first_start)
+    }
+
+    /// For the moment when the metadata keeps each replica without a log from leading. The broker goes on placing when
+    /// the content is durable.
+    pub fn end_first_start_if(&mut self, has_placed_all: impl FnOnce() -> bool) -> Option<Bytes> {
+        let is_due = self.state == State::Placing && self.is_first_start() && has_placed_all();
+        self.registration.as_mut().filter(|_| is_due)?.is_first_start = false;
+        let chosen = self.registration.clone()?;
+        self.amend_and_wait(|record| *record = chosen)
+    }
+
+    /// The data plane has made all records durable.
+    pub fn record_flush(&mut self) -> Option<Bytes> {
+        (self.state == State::Serving).then(|| self.run_file.amend(|record| record.is_unflushed = false))?
+    }
+
+    /// The drive has a new durable epoch.
+    pub fn record_drive(&mut self, drive: Option<&Drive>) -> Option<Bytes> {
+        let Drive { id, epoch, identity, .. } = drive?;
+        self.run_file.amend(|record| _ = record.drives.insert(*id, RecordedDrive::new(*epoch, identity)))
+    }
+
+    /// The ids of the drives that are older copies. Empty until a registration is chosen.
+    pub fn older_drives(&self, hello: &DataplaneHello) -> Vec<Uuid> {
+        self.registration.iter().flat_map(|chosen| older_drives(chosen, hello)).map(|drive| drive.id).collect()
+    }
+
+    pub fn on_run_stored(&mut self) {
+        self.run_file.on_stored();
+        if self.is_leaving {
+            self.heartbeats.hasten();
+        }
+        if self.state == State::StoringRun && self.run_file.is_durable() {
+            self.state = if self.registration.is_some() { State::RunStored } else { State::New };
+        }
+    }
+
+    /// A node that has always been alone has no replica to prefer to an older copy.
+    fn has_drive_epochs(&self, context: &BrokerContext<'_>) -> bool {
+        context.has_other_nodes || self.run_file.record().is_some_and(|record| !record.drives.is_empty())
+    }
+
+    /// A copy of the file from before the stop lacks this note, though the controller knows of the stop.
+    fn record_stop(&mut self, context: &BrokerContext<'_>) -> Option<Bytes> {
+        (self.is_leaving && self.has_drive_epochs(context))
+            .then(|| self.run_file.amend(|record| record.is_stopping = true))?
+    }
+
+    /// The broker takes no further step before the content is durable.
+    fn amend_and_wait(&mut self, change: impl FnOnce(&mut RunRecord)) -> Option<Bytes> {
+        self.run_file.amend(change).inspect(|_| self.state = State::StoringRun)
     }
 }
 
