@@ -64,6 +64,10 @@ impl IndexedImage {
         self.rules.in_maintenance()
     }
 
+    pub fn leads_any_partition(&self, node: NodeId) -> bool {
+        self.index.leads_any_partition(node)
+    }
+
     /// Whether the broker is in the ISR of any partition.
     pub fn is_in_any_isr(&self, node: NodeId) -> bool {
         self.index.in_isr(node).is_some()

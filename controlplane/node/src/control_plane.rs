@@ -363,7 +363,10 @@ impl ControlPlane {
                 Err(error) => self.shared.link.refuse(error),
             },
             ToControlPlane::BodyCancelled { id } => self.shared.link.large_requests().cancel(id),
-            ToControlPlane::ConnectionClosed(id) => self.telemetry.on_connection_closed(id),
+            ToControlPlane::ConnectionClosed(id) => {
+                self.telemetry.on_connection_closed(id);
+                self.coordination.on_connection_closed(id);
+            }
             ToControlPlane::ReplicaReports { directory, reports } => self.broker.on_reports(directory, reports),
             ToControlPlane::MoveEnded(report) => self.shared.link.on_move_ended(*report, self.shared.metadata.image()),
             ToControlPlane::Pong(_) => self.health.symptoms().on_pong(now.monotonic),
@@ -471,6 +474,7 @@ impl ControlPlane {
 /// This node's broker, and the stop.
 impl ControlPlane {
     fn advance_broker(&mut self, now: Now) -> bool {
+        self.broker.life_cycle_mut().postpone_release(self.coordination.producers(), self.shared.metadata.controller());
         let has_work = self.broker.advance(&mut self.shared.lend(now));
         for output in self.broker.take_outputs() {
             match output {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// For the controller to move leaderships to other brokers.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
-/// The same in a cluster, where the quorum may have to elect a controller first.
+/// The same in a cluster, where the quorum may have to elect a controller first, and the broker waits for producers.
 const CLUSTER_LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// For the data plane. It may continue after this process has ended.
 const DATAPLANE_TIMEOUT: Duration = Duration::from_millis(2500);

@@ -18,5 +18,6 @@ mod reference;
 mod requests;
 mod security;
 mod settings;
+mod stopping;
 mod tier;
 mod voters;

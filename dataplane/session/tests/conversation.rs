@@ -294,6 +294,24 @@ fn requests_wait_for_a_control_plane_that_is_down_and_are_never_sent_twice() {
 }
 
 #[test]
+fn the_control_plane_hears_when_a_transactional_producer_has_gone() {
+    let commit = frame(3, 1, &EndTxnRequest::default());
+    for (request, is_reported) in [(commit, true), (frame(4, 1, &HeartbeatRequest::default()), false)] {
+        let mut world = World::new(SimFaults::none());
+        world.with(|sessions, turn| sessions.on_link_up(turn));
+        let mut peer = world.connect();
+        peer.write(&request);
+        world.settle();
+        let Some(ToControlPlane::Forward(forward)) = world.up.pop() else { panic!("the request is forwarded") };
+        world.with(|sessions, turn| sessions.on_forward_answer(turn, forward.id, Some(Bytes::from_static(b"done"))));
+        world.settle();
+        drop(peer);
+        world.settle();
+        assert_eq!(world.up.contains(&ToControlPlane::ConnectionClosed(forward.connection)), is_reported);
+    }
+}
+
+#[test]
 fn a_waiting_fetch_gets_its_response_when_records_arrive_or_its_time_is_up() {
     let mut world = World::new(SimFaults::none());
     let mut peer = world.connect();

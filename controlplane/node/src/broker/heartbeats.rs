@@ -10,6 +10,7 @@ pub(super) struct Heartbeats {
     is_open: bool,
     /// The metadata offset of the last heartbeat.
     reported_offset: i64,
+    paused_until: Monotonic,
 }
 
 impl Heartbeats {
@@ -20,7 +21,8 @@ impl Heartbeats {
             let mut brokers = image.cluster.brokers.values();
             brokers.any(|it| if it.id == node { it.fenced } else { it.in_controlled_shutdown && !it.fenced })
         };
-        !self.is_open && (now >= self.next || (image.provenance.offset > self.reported_offset && is_awaited()))
+        let may_send = !self.is_open && now >= self.paused_until;
+        may_send && (now >= self.next || (image.provenance.offset > self.reported_offset && is_awaited()))
     }
 
     pub fn on_sent(&mut self, metadata_offset: i64, now: Monotonic, interval: Duration) {
@@ -38,7 +40,16 @@ impl Heartbeats {
         self.next = Monotonic::ZERO;
     }
 
+    /// No heartbeat has left since the last `hasten`.
+    pub fn is_hastened(&self) -> bool {
+        self.next == Monotonic::ZERO
+    }
+
+    pub fn pause_until(&mut self, until: Monotonic) {
+        self.paused_until = until;
+    }
+
     pub fn next_deadline(&self) -> Option<Monotonic> {
-        (!self.is_open).then_some(self.next)
+        (!self.is_open).then_some(self.next.max(self.paused_until))
     }
 }

@@ -9,13 +9,14 @@ mod request_barrier;
 mod share_traffic;
 mod streams_topics;
 mod topic_hashes;
+pub(crate) mod transactional_clients;
 
 use crate::admin::client_request::ClientRequest;
 use crate::dataplane::link_end::{Caller, DataplaneLink};
 use crate::security::sender::Sender;
 use crate::surroundings::Surroundings;
 use access::Authorizer;
-use base::{Monotonic, NodeId, Offset, PartitionId, Random, RepeatedEvents};
+use base::{ConnectionId, Monotonic, NodeId, Offset, PartitionId, Random, RepeatedEvents};
 use coordinator_topic::CoordinatorTopic;
 use coordinators::{
     AppendId, AppendResult, Client, CoordinatorEvent, CoordinatorJob, CoordinatorKind, CoordinatorRequest,
@@ -34,6 +35,7 @@ use share_traffic::ShareTraffic;
 use std::collections::{BTreeMap, VecDeque};
 use streams_topics::StreamsTopics;
 use topic_hashes::TopicHashes;
+use transactional_clients::TransactionalClients;
 use wire::{ApiKey, ErrorCode, RequestKind};
 
 /// Partitions that are read at the same time. Each slice takes memory in both processes.
@@ -42,6 +44,7 @@ const READS_MAX: usize = 4;
 /// A client that waits for a response.
 struct WaitingClient {
     caller: Caller,
+    connection: ConnectionId,
     /// Only of a heartbeat of a streams group, which may create topics.
     sender: Option<Box<Sender>>,
 }
@@ -62,6 +65,7 @@ struct InFlight {
     waiting_reads: VecDeque<InternalReadMessage>,
     /// The parts of slices that have arrived, by the id of the read.
     slices: BTreeMap<u64, Vec<u8>>,
+    producers: TransactionalClients,
 }
 
 pub(crate) struct Coordination {
@@ -114,7 +118,11 @@ impl Coordination {
     pub fn request(&mut self, forwarded: &ForwardedRequest, request: ClientRequest, authorizer: &Authorizer) {
         let ClientRequest { caller, sender, body } = request;
         let may_create = caller.api == ApiKey::StreamsGroupHeartbeat;
-        let waiting = WaitingClient { caller, sender: may_create.then(|| Box::new(sender.clone())) };
+        let waiting = WaitingClient {
+            caller,
+            connection: forwarded.connection,
+            sender: may_create.then(|| Box::new(sender.clone())),
+        };
         let rights = authorizer.rights(caller.api, sender.caller);
         self.last_token += 1;
         self.in_flight.callers.insert(self.last_token, waiting);
@@ -162,6 +170,14 @@ impl Coordination {
 
     pub fn on_job_done(&mut self, result: JobResult) {
         self.events.push_back(CoordinatorEvent::JobDone(result));
+    }
+
+    pub fn producers(&self) -> &TransactionalClients {
+        &self.in_flight.producers
+    }
+
+    pub fn on_connection_closed(&mut self, connection: ConnectionId) {
+        self.in_flight.producers.forget(connection);
     }
 
     /// For the metrics.
@@ -341,6 +357,7 @@ impl Coordination {
             Output::Respond { token, response } => {
                 // The caller is unknown if its data plane has disconnected.
                 if let Some(client) = self.in_flight.callers.remove(&token.0) {
+                    self.in_flight.producers.on_response(client.connection, &response, node.now.monotonic);
                     link.respond(client.caller, &response);
                 }
             }

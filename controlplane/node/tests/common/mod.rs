@@ -323,6 +323,8 @@ from_kind! {
     UnregisterController UnregisterControllerResponse;
     AddRaftVoter AddRaftVoterResponse;
     RemoveRaftVoter RemoveRaftVoterResponse;
+    InitProducerId InitProducerIdResponse;
+    AddOffsetsToTxn AddOffsetsToTxnResponse;
     OffsetCommit OffsetCommitResponse;
     OffsetFetch OffsetFetchResponse;
     JoinGroup JoinGroupResponse;

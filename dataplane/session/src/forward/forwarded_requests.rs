@@ -24,7 +24,8 @@ use base::{CoreId, Monotonic, TimerToken};
 use bytes::Bytes;
 use link::{ForwardedRequest, ToControlPlane, WHOLE_REQUEST_BYTES_MAX};
 use net::StreamId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use wire::ApiKey;
 
 /// Requests of one core that are not answered, by their ids.
 #[derive(Debug)]
@@ -35,6 +36,8 @@ pub struct ForwardedRequests {
     /// Those that were not sent, because the link is down or has no credit.
     unsent: BTreeMap<u64, UnsentRequest>,
     unsent_bytes: usize,
+    /// The connections of transactional producers. A node that stops waits for these, unless they have closed.
+    of_producers: BTreeSet<StreamId>,
 }
 
 #[derive(Debug)]
@@ -81,6 +84,7 @@ impl ForwardedRequests {
             requests: BTreeMap::new(),
             unsent: BTreeMap::new(),
             unsent_bytes: 0,
+            of_producers: BTreeSet::new(),
         }
     }
 
@@ -97,6 +101,9 @@ impl ForwardedRequests {
         if is_telemetry(info.api) && !context.node.settings.receives_telemetry() {
             let reason = EndReason::UnsupportedVersion { api: info.api, version: info.version };
             return Some(Answer::new(slot, Err(reason)));
+        }
+        if matches!(info.api, ApiKey::EndTxn | ApiKey::AddOffsetsToTxn | ApiKey::TxnOffsetCommit) {
+            self.of_producers.insert(slot.stream);
         }
         let client = connection.client();
         let time_quota = connection.requester(context.node, info.api).quotas.request;
@@ -220,7 +227,7 @@ impl ForwardedRequests {
         self.requests.values().find(|request| request.slot.stream == stream).map(|request| request.began)
     }
 
-    /// Forgets the requests of a connection that has ended. Returns whether there were any.
+    /// Forgets the requests of a connection that has ended. Returns whether the control plane has to hear of that.
     pub fn on_connection_closed(&mut self, stream: StreamId) -> bool {
         let its = self.requests.iter().filter(|(_, request)| request.slot.stream == stream);
         let ids: Vec<u64> = its.map(|(id, _)| *id).collect();
@@ -230,7 +237,7 @@ impl ForwardedRequests {
                 self.unsent_bytes -= unsent.message.body.len();
             }
         }
-        !ids.is_empty()
+        self.of_producers.remove(&stream) || !ids.is_empty()
     }
 
     fn send(&mut self, effects: &mut Effects, credit: &mut LinkCredit, id: u64, request: Box<ForwardedRequest>) {

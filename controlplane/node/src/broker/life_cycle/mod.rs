@@ -2,6 +2,7 @@
 //! itself: it returns actions, and later gets their results.
 
 mod context;
+mod release;
 
 pub(crate) use context::BrokerContext;
 
@@ -10,6 +11,7 @@ use crate::broker::registration_decision::{Decision, decide};
 use crate::broker::requests::{BrokerIdentity, is_of_other_node, is_registered_as};
 use crate::broker::run_record::RunRecord;
 use crate::broker::unserved_tail::UnservedTail;
+use crate::coordination::transactional_clients::TransactionalClients;
 use crate::network::controller_client::describe_quorum;
 use base::{Monotonic, Offset, PartitionId, Random, Uuid};
 use bytes::Bytes;
@@ -299,6 +301,13 @@ impl LifeCycle {
         self.has_left |= !is_controlled;
         self.is_leaving = true;
         self.heartbeats.hasten();
+    }
+
+    /// Call this before each `advance`.
+    pub fn postpone_release(&mut self, producers: &TransactionalClients, controller: &controller::Controller) {
+        if self.is_leaving {
+            release::postpone(self.identity.node(), &mut self.heartbeats, producers, controller);
+        }
     }
 
     /// The broker may stop: the controller has released it, or it was not active.
