@@ -28,7 +28,7 @@ impl PortOptions {
     }
 
     pub(crate) fn speaks_lacp(&self) -> bool {
-        self.bond.as_ref().is_some_and(|bond| bond.mode == BondMode::Lacp)
+        self.bond.as_ref().is_some_and(|bond| matches!(bond.mode, BondMode::Lacp(_)))
     }
 }
 
@@ -40,7 +40,16 @@ pub enum BondMode {
     /// One member carries all frames.
     ActiveBackup,
     /// All members carry frames on which the switch has agreed (IEEE 802.1AX).
-    Lacp,
+    Lacp(LacpRate),
+}
+
+/// How often a bond asks the switch to send an LACPDU.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LacpRate {
+    /// Every 30 s, with the long timeout.
+    Slow,
+    /// Each second, with the short timeout.
+    Fast,
 }
 
 #[derive(Clone, Debug)]

@@ -21,7 +21,7 @@ pub use dpdk::cards::CardFamily;
 pub use dpdk::device::card_pool_bytes;
 pub use dpdk_sys::DpdkContents;
 pub use interface::{
-    BondMode, BondOptions, MEMBERS_MAX, MemberState, Port, PortCounts, PortFacts, PortLoss, PortOptions,
+    BondMode, BondOptions, LacpRate, MEMBERS_MAX, MemberState, Port, PortCounts, PortFacts, PortLoss, PortOptions,
 };
 pub use open::{OpenPorts, PortError, PortSeed};
 #[cfg(feature = "sim")]

@@ -2,7 +2,7 @@
 
 use crate::startup::options::{DataplaneError, DataplaneOptions};
 use base::DeviceName;
-use port::{BondMode, BondOptions, OpenPorts, PortOptions};
+use port::{BondMode, BondOptions, LacpRate, OpenPorts, PortOptions};
 use settings::{Bonding, PortSettings};
 
 /// Opens the devices of all ports. DPDK starts only once in a process, so it has to learn of SPDK's drives here, too.
@@ -15,7 +15,8 @@ pub(crate) fn open_ports(options: &DataplaneOptions, cores: usize) -> Result<Ope
         bond: port.bond.map(|bond| BondOptions {
             mode: match bond {
                 Bonding::ActiveBackup => BondMode::ActiveBackup,
-                Bonding::Lacp => BondMode::Lacp,
+                Bonding::Lacp if port.has_fast_lacp => BondMode::Lacp(LacpRate::Fast),
+                Bonding::Lacp => BondMode::Lacp(LacpRate::Slow),
             },
             second_device: port.second_device.as_ref().map(ToString::to_string),
             vlan: port.vlan,

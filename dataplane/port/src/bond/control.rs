@@ -73,8 +73,8 @@ impl BondControl {
         assert!((1..=MEMBERS_MAX).contains(&members));
         let policy = match mode {
             BondMode::ActiveBackup => Policy::ActiveBackup { active: None },
-            BondMode::Lacp => {
-                let links = (1..=members as u16).map(|port| LacpLink::new(mac, port)).collect();
+            BondMode::Lacp(rate) => {
+                let links = (1..=members as u16).map(|port| LacpLink::new(mac, port, rate)).collect();
                 Policy::Lacp { links, selection: Selection::default() }
             }
         };

@@ -1,8 +1,9 @@
 //! LACP on one link (IEEE 802.1AX, clause 6.4): the machines Receive, Periodic Transmission, Mux and Transmit.
 //!
 //! Messages and the time go in, and messages come out. `selection` decides which links form the group. The actor is
-//! always active, asks for the short timeout, and controls collecting and distributing independently.
+//! always active, and controls collecting and distributing independently.
 
+use crate::interface::LacpRate;
 use base::Monotonic;
 use packet::{LacpEnd, LacpState, Lacpdu, Mac};
 use std::time::Duration;
@@ -49,6 +50,7 @@ pub(super) struct PartnerGroup {
 pub(super) struct LacpLink {
     system: Mac,
     port: u16,
+    rate: LacpRate,
     reception: Reception,
     /// What the partner has last said about itself.
     partner: LacpEnd,
@@ -63,10 +65,11 @@ pub(super) struct LacpLink {
 
 impl LacpLink {
     /// The link is down at first. Ports are numbered from 1.
-    pub(super) fn new(system: Mac, port: u16) -> LacpLink {
+    pub(super) fn new(system: Mac, port: u16, rate: LacpRate) -> LacpLink {
         LacpLink {
             system,
             port,
+            rate,
             reception: Reception::Disabled,
             partner: LacpEnd::default(),
             is_known_to_partner: false,
@@ -79,7 +82,7 @@ impl LacpLink {
     pub(super) fn set_link(&mut self, now: Monotonic, is_up: bool) {
         if !is_up {
             // The cable may lead elsewhere when it returns.
-            *self = LacpLink { sent_at: self.sent_at, ..LacpLink::new(self.system, self.port) };
+            *self = LacpLink { sent_at: self.sent_at, ..LacpLink::new(self.system, self.port, self.rate) };
         } else if self.reception == Reception::Disabled {
             self.reception = Reception::Expired { until: now + SHORT_TIMEOUT };
         }
@@ -99,14 +102,22 @@ impl LacpLink {
             self.told = None;
         }
         self.partner = partner;
-        self.reception = Reception::Current { heard_at: now, until: now + SHORT_TIMEOUT };
+        self.reception = Reception::Current { heard_at: now, until: now + self.timeout() };
+    }
+
+    fn timeout(&self) -> Duration {
+        match self.rate {
+            LacpRate::Slow => LONG_TIMEOUT,
+            LacpRate::Fast => SHORT_TIMEOUT,
+        }
     }
 
     /// The card has dropped frames for want of room, and the partner's LACPDUs may be among them. A link that brings
     /// too many frames is not dead, so it gets up to the long timeout.
     pub(super) fn on_overflow(&mut self, now: Monotonic) {
+        let timeout = self.timeout();
         if let Reception::Current { heard_at, until } = &mut self.reception {
-            *until = (now + SHORT_TIMEOUT).min(*heard_at + LONG_TIMEOUT);
+            *until = (now + timeout).min(*heard_at + LONG_TIMEOUT);
         }
     }
 
@@ -141,7 +152,7 @@ impl LacpLink {
         self.is_selected
     }
 
-    /// The link is up, and nobody has answered on it for `SHORT_TIMEOUT`.
+    /// The link is up, and nobody has answered on it in time.
     pub(super) fn lacks_partner(&self) -> bool {
         match self.reception {
             Reception::Defaulted => true,
@@ -166,7 +177,7 @@ impl LacpLink {
 
     fn actor(&self) -> LacpEnd {
         let state = LacpState::ACTIVE
-            | LacpState::SHORT_TIMEOUT
+            | LacpState::SHORT_TIMEOUT.when(self.rate == LacpRate::Fast)
             | LacpState::AGGREGATION
             | LacpState::SYNCHRONIZATION.when(self.is_selected)
             | LacpState::COLLECTING.when(self.is_collecting())

@@ -33,6 +33,8 @@ pub struct PortSettings {
     /// Only with a `bond`. It is of the same kind as `device`.
     pub second_device: Option<PortDeviceName>,
     pub bond: Option<Bonding>,
+    /// `lacp_rate` is `fast`.
+    pub has_fast_lacp: bool,
     /// At least one.
     pub addresses: Vec<IpNetwork>,
     /// At most one for each IP version.
@@ -131,6 +133,7 @@ impl PortTable<'_> {
         let device = findings.keep(self.device());
         let second_device = findings.keep(self.second_device(device.as_ref()));
         let bond = findings.keep(self.bond());
+        let has_fast_lacp = findings.keep(self.has_fast_lacp());
         let addresses = findings.keep(self.addresses());
         let gateways = addresses.as_ref().and_then(|addresses| findings.keep(self.gateways(addresses)));
         let vlan = findings.keep(self.number("vlan", VLAN_IDS));
@@ -143,6 +146,7 @@ impl PortTable<'_> {
             device: device?,
             second_device: second_device?,
             bond: bond?,
+            has_fast_lacp: has_fast_lacp?,
             addresses: addresses?,
             gateways: gateways?,
             vlan: vlan?,
@@ -199,6 +203,17 @@ impl PortTable<'_> {
             }
             Some(_) if has_second => Ok(Some(Bonding::ActiveBackup)),
             Some(_) => self.refuse("bond", "active-backup needs a backup; add second_device, or remove bond"),
+        }
+    }
+
+    fn has_fast_lacp(&self) -> Result<bool, Finding> {
+        let has_lacp = self.item("bond").is_some_and(|item| item.value.is_word("lacp"));
+        match self.item("lacp_rate").map(|item| &item.value) {
+            None => Ok(false),
+            Some(value) if value.is_word("slow") => Ok(false),
+            Some(value) if !value.is_word("fast") => self.refuse("lacp_rate", "lacp_rate has to be one of slow, fast"),
+            Some(_) if has_lacp => Ok(true),
+            Some(_) => self.refuse("lacp_rate", r#"lacp_rate has no effect without bond = "lacp"; remove it"#),
         }
     }
 
@@ -324,6 +339,16 @@ mod tests {
             let more = format!("second_device = 'af_packet:veth1'\nbond = '{word}'");
             assert_eq!(bond_of(&more), (Some(bond), "af_packet:veth0 af_packet:veth1".to_owned()));
         }
+    }
+
+    #[test]
+    fn lacp_is_slow_unless_the_port_asks_for_the_fast_rate() {
+        let is_fast = |more: &str| read(more, &[]).ok().map(|config| config.ports[0].has_fast_lacp);
+        assert_eq!(is_fast("bond = 'lacp'"), Some(false));
+        assert_eq!(is_fast("bond = 'lacp'\nlacp_rate = 'slow'"), Some(false));
+        assert_eq!(is_fast("bond = 'lacp'\nlacp_rate = 'fast'"), Some(true));
+        assert_eq!(is_fast("bond = 'lacp'\nlacp_rate = 'quick'"), None);
+        assert_eq!(is_fast("lacp_rate = 'fast'"), None);
     }
 
     #[test]

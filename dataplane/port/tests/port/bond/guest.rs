@@ -4,8 +4,8 @@
 use super::bond_options;
 use super::kernel::Load;
 use crate::namespace::{is_in_namespace, shell};
-use pollux_port::BondMode;
 use pollux_port::MemberState::{Carrying, NoLink, NoPartner};
+use pollux_port::{BondMode, LacpRate};
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -90,7 +90,8 @@ fn lacp_against_linux_survives_each_pulled_cable() {
     }
     let mut guest = Guest::boot();
     shell("ip address add 10.0.0.1/24 dev kernel");
-    let mut load = Load::new(bond_options(BondMode::Lacp, &["af_packet:wire0", "af_packet:wire1"], 1500));
+    let mut load =
+        Load::new(bond_options(BondMode::Lacp(LacpRate::Fast), &["af_packet:wire0", "af_packet:wire1"], 1500));
     load.await_states(0, Carrying, Carrying);
     load.connect(CONNECTIONS);
     guest.await_agreement(&mut load);

@@ -7,7 +7,7 @@ use crate::frames::burst;
 use crate::namespace::{can_run, case_number, is_in_namespace, shell, wait_for};
 use base::{DmaAddresses, Monotonic};
 use pollux_port::MemberState::{Backup, Carrying, Lost, NoLink, NoPartner};
-use pollux_port::{BondMode, MemberState, OpenPorts, Port, PortLoss, PortOptions};
+use pollux_port::{BondMode, LacpRate, MemberState, OpenPorts, Port, PortLoss, PortOptions};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -141,7 +141,7 @@ fn lacp_is_negotiated_before_the_cores_start() {
     if is_in_namespace(true) {
         add_veths();
         let ends = [["af_packet:ours0", "af_packet:ours1"], ["af_packet:wire0", "af_packet:wire1"]];
-        let options = ends.map(|devices| bond_options(BondMode::Lacp, &devices, 1500));
+        let options = ends.map(|devices| bond_options(BondMode::Lacp(LacpRate::Slow), &devices, 1500));
         let seeds = OpenPorts::open(&options, 2, &[], DmaAddresses::Virtual).unwrap().into_seeds();
         let (mut early, late): (Vec<Box<dyn Port>>, Vec<_>) =
             seeds.into_iter().map(|mut seeds| (seeds.remove(0).start().unwrap(), seeds.remove(0))).unzip();
@@ -169,7 +169,8 @@ fn a_start_waits_until_it_knows_that_the_switch_is_silent_and_a_turn_allocates_n
             "echo 1 >/proc/sys/net/ipv6/conf/default/disable_ipv6
              for wire in wire0 wire1; do ip tuntap add $wire mode tap; ip link set $wire up; done",
         );
-        let (mut ports, _) = open(&[bond_options(BondMode::Lacp, &["tap:wire0", "tap:wire1"], 1500)], 1);
+        let (mut ports, _) =
+            open(&[bond_options(BondMode::Lacp(LacpRate::Slow), &["tap:wire0", "tap:wire1"], 1500)], 1);
         assert_eq!(states(&*ports[0]), [NoPartner; 2]);
         let allocations = allocation_counter::measure(|| {
             for turn in 0..1000 {

@@ -6,7 +6,7 @@ use arena::BufferRef;
 use base::Monotonic;
 use packet::{LacpEnd, LacpState, Lacpdu, Mac, OutgoingFrame, PayloadPiece, SlowMessage, TcpHeader, location_frame};
 use pollux_port::MemberState::{Backup, Carrying, Negotiating, NoLink, NoPartner, OtherPartner};
-use pollux_port::{BondMode, MemberState, Port, SegmentFaults, SimCard, SimSegment};
+use pollux_port::{BondMode, LacpRate, MemberState, Port, SegmentFaults, SimCard, SimSegment};
 use std::time::Duration;
 
 const OURS: Mac = Mac([2, 0, 0, 0, 0, 2]);
@@ -87,7 +87,7 @@ impl Rig {
 
     /// LACPDUs arrive on any of three queues.
     fn lacp() -> Rig {
-        Rig::new(BondMode::Lacp, SimCard { queues: 3, ..SimCard::plain(OURS) })
+        Rig::new(BondMode::Lacp(LacpRate::Fast), SimCard { queues: 3, ..SimCard::plain(OURS) })
     }
 
     fn negotiated(mut self) -> Rig {
@@ -185,6 +185,17 @@ fn a_silent_link_is_out_after_three_seconds_and_returns() {
 }
 
 #[test]
+fn at_the_slow_rate_the_links_outlast_a_switch_that_is_silent_for_ninety_seconds() {
+    let mut rig = Rig::new(BondMode::Lacp(LacpRate::Slow), SimCard::plain(OURS)).negotiated();
+    assert!(!rig.cables[0].told_state().has(LacpState::SHORT_TIMEOUT));
+    rig.run(500);
+    rig.cables.iter_mut().for_each(|cable| cable.says = None);
+    rig.expect_after(89_900, [Carrying; 2]);
+    rig.expect_after(200, [NoPartner; 2]);
+    rig.negotiated();
+}
+
+#[test]
 fn a_pause_of_the_core_is_not_held_against_the_switch() {
     let mut rig = Rig::lacp().negotiated();
     rig.now = rig.now + Duration::from_secs(10);
@@ -269,7 +280,7 @@ fn a_marker_is_answered_on_its_link() {
 #[test]
 fn lacpdus_pass_a_transmit_ring_that_the_stack_keeps_full() {
     let card = SimCard { transmit_ring: 2, release_delay: Duration::from_millis(35), ..SimCard::plain(OURS) };
-    let mut rig = Rig::new(BondMode::Lacp, card).negotiated();
+    let mut rig = Rig::new(BondMode::Lacp(LacpRate::Fast), card).negotiated();
     let before = rig.cables.each_ref().map(|cable| cable.lacpdus.len());
     let segments: Vec<Vec<u8>> = (1..=15).map(|port| segment(OURS, SWITCH, port)).collect();
     rig.run_with(4500, |rig| {
@@ -283,7 +294,8 @@ fn lacpdus_pass_a_transmit_ring_that_the_stack_keeps_full() {
 
 #[test]
 fn a_member_whose_receive_ring_overflows_is_not_taken_for_dead() {
-    let mut rig = Rig::new(BondMode::Lacp, SimCard { receive_ring: 2, ..SimCard::plain(OURS) }).negotiated();
+    let mut rig =
+        Rig::new(BondMode::Lacp(LacpRate::Fast), SimCard { receive_ring: 2, ..SimCard::plain(OURS) }).negotiated();
     let flood = segment(SWITCH, OURS, 1);
     rig.run_with(5000, |rig| (0..2 + rig.now.millis() / 10 % 2).for_each(|_| rig.cables[0].send(&flood)));
     rig.expect_after(0, [Carrying; 2]);

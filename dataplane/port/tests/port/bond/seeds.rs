@@ -6,7 +6,7 @@ use super::states;
 use crate::frames::burst;
 use base::{Monotonic, Random};
 use packet::{Mac, Offloads, OutgoingFrame};
-use pollux_port::{BondMode, MemberState, Port, SegmentFaults, SimCard, SimSegment};
+use pollux_port::{BondMode, LacpRate, MemberState, Port, SegmentFaults, SimCard, SimSegment};
 use std::time::Duration;
 
 const CLIENT_MAC: Mac = Mac([2, 0, 0, 0, 0, 1]);
@@ -90,7 +90,7 @@ impl World {
         let vlan = random.chance(1, 2).then_some(100);
         let server = bond(mode, vlan, SERVER_MAC, &cables, &mut random);
         let (client, switch) = match mode {
-            BondMode::Lacp => (bond(mode, vlan, CLIENT_MAC, &cables, &mut random), None),
+            BondMode::Lacp(_) => (bond(mode, vlan, CLIENT_MAC, &cables, &mut random), None),
             BondMode::ActiveBackup => {
                 // A card gets only the frames for its address. So the switch poses as the host behind it.
                 let near = SimSegment::new(seed, SegmentFaults::default());
@@ -159,7 +159,7 @@ impl World {
 #[test]
 fn with_lacp_no_connection_ends_when_a_cable_is_pulled_or_falls_silent() {
     for seed in seeds() {
-        let mut world = World::new(seed, BondMode::Lacp);
+        let mut world = World::new(seed, BondMode::Lacp(LacpRate::Fast));
         for cable in [0, 1] {
             world.await_states(3 * SECOND, cable, MemberState::Carrying, MemberState::Carrying);
             world.linger(SECOND / 2);

@@ -11,7 +11,7 @@ use arena::Arena;
 use base::{DmaAddresses, Monotonic};
 use packet::{Mac, PayloadPiece};
 use pollux_port::MemberState::{Backup, Carrying, Lost, NoLink};
-use pollux_port::{BondMode, MemberState, OpenPorts, Port, PortLoss};
+use pollux_port::{BondMode, LacpRate, MemberState, OpenPorts, Port, PortLoss};
 use std::time::Duration;
 
 fn on_each_pair(pairs: &[[&'static str; 2]], test: impl FnOnce([&str; 2], [FakeCard; 2])) {
@@ -161,7 +161,8 @@ fn a_second_card_with_a_fixed_address_is_refused() {
 fn lacp_passes_the_multicast_filter_of_a_card() {
     on_each_pair(&[["iavf", "ice"]], |_, cards| {
         shell("for wire in wire0 wire1; do ip link set $wire type bridge_slave group_fwd_mask 4; done");
-        let (ports, arena) = open(&cards.map(|card| bond_options(BondMode::Lacp, &[&card.address], 1500)), 1);
+        let (ports, arena) =
+            open(&cards.map(|card| bond_options(BondMode::Lacp(LacpRate::Slow), &[&card.address], 1500)), 1);
         let mut bench = Bench { ports, arena, now: NOW };
         wait_for("the agreement", || {
             bench.turn(Duration::from_millis(10));
