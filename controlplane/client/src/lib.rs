@@ -31,8 +31,8 @@ pub use admin::insight::loggers::{LoggerLevel, log_levels, set_log_level};
 pub use admin::insight::portraits::{NodeProduct, registered_controllers};
 pub use admin::insight::{node_log, node_metrics};
 pub use admin::maintenance::{
-    MaintenanceEnd, MaintenanceStart, StopCheck, StopObstacle, check_stop, end_maintenance, nodes_in_maintenance,
-    start_maintenance,
+    MaintenanceEnd, MaintenanceStart, StopCheck, StopObstacle, check_stop, end_maintenance, forget_maintenance,
+    nodes_in_maintenance, start_maintenance,
 };
 pub use admin::nodes::{Node, NodeState, is_allowed_on_cluster};
 pub use admin::quorum::{ControllerQuorum, ControllerVoter};

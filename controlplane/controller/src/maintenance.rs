@@ -4,7 +4,10 @@
 
 use crate::cluster_state::ClusterState;
 use crate::event_records::{EventRecords, next_chunk};
+use crate::records::config;
 use base::{Monotonic, NodeId, PartitionId};
+use image::{MetadataImage, MetadataRecord, Resource, resource_type};
+use settings::{maintenance_mark, reordering_mark};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -46,4 +49,12 @@ impl Demotions {
         pass.from = next.unwrap_or_default();
         pass.due = if next.is_some() { Monotonic::ZERO } else { now + PASS_PAUSE };
     }
+}
+
+/// The records that remove the marks of a node which leaves the cluster. A later node with its id must not inherit them.
+pub(crate) fn remove_marks(image: &MetadataImage, node: NodeId) -> impl Iterator<Item = MetadataRecord> {
+    let stored = image.overrides(&Resource::broker_default());
+    let marks = [maintenance_mark(node), reordering_mark(node)].into_iter();
+    let marks = marks.filter(move |name| stored.is_some_and(|defaults| defaults.contains_key(name)));
+    marks.map(|name| config(resource_type::BROKER, "", &name, None))
 }

@@ -16,10 +16,10 @@ pub(crate) struct OperatorRules {
 impl OperatorRules {
     /// `settings` are those that the image puts in force on this node.
     pub fn of(image: &MetadataImage, settings: &BrokerSettings) -> OperatorRules {
-        let stored = image.overrides(&Resource::broker_default()).into_iter().flat_map(|defaults| defaults.keys());
+        let stored = image.overrides(&Resource::broker_default()).into_iter().flat_map(|defaults| defaults.iter());
         OperatorRules {
             policy: TopicBounds::of(settings),
-            in_maintenance: stored.filter_map(|name| node_in_maintenance(name)).collect(),
+            in_maintenance: stored.filter_map(|(name, value)| node_in_maintenance(name, Some(value))).collect(),
         }
     }
 

@@ -6,7 +6,7 @@ use base::NodeId;
 use base::health::{IllNode, Illness};
 use image::resource_type::BROKER;
 use pollux_controller::SWEEP_MAX;
-use wire::messages::{AlterPartitionRequest, ElectLeadersRequest, alter_partition_request};
+use wire::messages::{AlterPartitionRequest, ElectLeadersRequest, UnregisterBrokerRequest, alter_partition_request};
 
 const PARTITIONS: usize = 600;
 
@@ -113,4 +113,31 @@ fn the_next_controller_goes_on() {
     assert!(bench.controller.claim(log_end, now(1_000)).unwrap().is_empty());
     bench.poll(1_000);
     assert_eq!(led(&bench, "wide")[0], 0);
+}
+
+fn marked(bench: &Bench) -> Vec<i32> {
+    bench.controller.state().nodes_in_maintenance().iter().map(|node| node.0).collect()
+}
+
+#[test]
+fn only_the_value_true_starts_a_maintenance() {
+    let mut bench = cluster();
+    for (value, is_taken, expected) in
+        [("false", true, &[][..]), ("no", false, &[]), ("TRUE", true, &[1]), ("False", true, &[])]
+    {
+        assert_eq!(bench.configure(BROKER, "", "maintenance.node.1", Some(value)).0 == 0, is_taken, "{value}");
+        assert_eq!(marked(&bench), expected, "{value}");
+    }
+}
+
+#[test]
+fn the_marks_of_a_broker_go_with_its_registration() {
+    let mut bench = cluster();
+    mark(&mut bench, 1, true);
+    mark(&mut bench, 2, true);
+    let reordered = settings::reordering_mark(NodeId(2));
+    assert_eq!(bench.configure(BROKER, "", &reordered, Some("true")).0, 0);
+    bench.ask(UnregisterBrokerRequest { broker_id: 2, ..Default::default() });
+    assert_eq!(marked(&bench), [1]);
+    assert!(!bench.controller.image().overrides(&image::Resource::broker_default()).unwrap().contains_key(&reordered));
 }

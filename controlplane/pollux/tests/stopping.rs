@@ -163,3 +163,15 @@ fn badly_behaved_clients_do_not_delay_a_stop() {
     assert!(next.log().contains("clean=true first=false"), "{}", next.log());
     next.stop();
 }
+
+#[test]
+fn may_stop_gives_up_on_a_cluster_that_stays_silent() {
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let line =
+        format!("cluster may-stop 1 --wait=24h --max-silence=1s --timeout=100ms -b {}", silent.local_addr().unwrap());
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_pollux"));
+    command.args(line.split(' '));
+    let began = Instant::now();
+    let finished = harness::process::run(command, &line, b"", PATIENCE).expect("it ends");
+    assert!(finished.code == Some(1) && began.elapsed() >= Duration::from_secs(1), "{finished:?}");
+}

@@ -55,6 +55,7 @@ pub use input::spelling::nearest_name;
 pub use input::text::read_settings_file;
 pub use input::written::without_quotes;
 pub use kind::{ConfigSource, ConfigType, Importance, Mutability, Scope};
+pub use node::applied_users::{applied_user, applied_user_setting};
 pub use node::balancing::BalanceSettings;
 pub use node::binding::BindAddresses;
 pub use node::budgets::NetworkOptions;
@@ -66,7 +67,7 @@ pub use node::data_directory::{
 pub use node::drives::{DRIVES_MAX, DriveNames, ensure_distinct_devices, ensure_distinct_drives, numbered_drive};
 pub use node::listener_list::{Listener, ListenerOnPort};
 pub use node::maintenance::{
-    MAINTENANCE_TAG, is_maintenance_setting, maintenance_mark, node_in_maintenance, reordering_mark,
+    DELETION_PAUSED, MAINTENANCE_TAG, is_maintenance_setting, maintenance_mark, node_in_maintenance, reordering_mark,
 };
 pub use node::options::{AuditLog, Cores, DataOptions, IoEngine, NodeOptions, SyncMethod};
 pub use node::port_device::PortDeviceName;

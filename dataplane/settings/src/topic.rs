@@ -3,6 +3,7 @@
 use crate::broker::BrokerSettings;
 use crate::catalog::Catalog;
 use crate::kind::Scope;
+use crate::node::maintenance::{DELETION_PAUSED, is_true};
 use crate::value::{IgnoredSetting, InvalidSetting, SettingTexts, Value};
 use base::{TimestampType, WallMillis};
 use std::sync::Arc;
@@ -88,6 +89,8 @@ pub struct TopicSettings {
     pub flush_ms: u64,
     pub follower_replication_throttled_replicas: ThrottledReplicas,
     pub index_interval_bytes: u32,
+    /// The broker's `maintenance.deletion.paused`. Local segments that have a remote copy may still go.
+    pub is_deletion_paused: bool,
     pub leader_replication_throttled_replicas: ThrottledReplicas,
     /// None means the value of `retention_bytes` (-2 in Kafka).
     pub local_retention_bytes: Option<RetentionLimit>,
@@ -128,7 +131,7 @@ impl TopicSettings {
         let (values, invalid) = effective(overrides, broker);
         let is_set = |name: &&str| overrides.contains_key(*name);
         let cleanup_allowed = invalid.is_none() && broker.invalid_topic_defaults().iter().all(is_set);
-        TopicSettings::from_values(&Values { values: &values }, cleanup_allowed)
+        TopicSettings::from_values(&Values { values: &values }, cleanup_allowed, broker)
     }
 
     pub fn effective_local_retention_ms(&self) -> RetentionLimit {
@@ -149,7 +152,7 @@ impl TopicSettings {
         self.remote_copy_lag_bytes.map_or(self.effective_local_retention_bytes(), RetentionLimit::At)
     }
 
-    fn from_values(from: &Values<'_>, cleanup_allowed: bool) -> TopicSettings {
+    fn from_values(from: &Values<'_>, cleanup_allowed: bool, broker: &BrokerSettings) -> TopicSettings {
         let policy = from.get("cleanup.policy").as_list().unwrap_or_default();
         let gzip = from.integer("compression.gzip.level");
         TopicSettings {
@@ -169,6 +172,7 @@ impl TopicSettings {
             flush_ms: from.positive("flush.ms"),
             follower_replication_throttled_replicas: throttled(from.get("follower.replication.throttled.replicas")),
             index_interval_bytes: from.bytes("index.interval.bytes"),
+            is_deletion_paused: broker.merged().get(DELETION_PAUSED).is_some_and(|text| is_true(text)),
             leader_replication_throttled_replicas: throttled(from.get("leader.replication.throttled.replicas")),
             local_retention_bytes: from.local_limit("local.retention.bytes"),
             local_retention_ms: from.local_limit("local.retention.ms"),

@@ -174,6 +174,13 @@ impl Health {
     }
 
     fn check_quorum(&mut self, survey: &Survey) {
+        if survey.is_deletion_paused {
+            self.warnings.push(format!(
+                "deletion is paused, as after `pollux recover-quorum`, so the drives fill; check the retention of the \
+                 topics, and run `pollux cluster settings reset {}`",
+                settings::DELETION_PAUSED
+            ));
+        }
         match &survey.quorum {
             Ok(quorum) => {
                 for id in quorum.in_maintenance.iter().flatten() {
@@ -250,6 +257,7 @@ mod tests {
             storage: [1, 2].map(|id| (id, Ok(vec![directory.clone()]))).into(),
             quorum: Ok(ControllerQuorum { leader: 1, epoch: 1, voters, ill_nodes: Vec::new(), in_maintenance: None }),
             default_replication_factor: Some(2),
+            is_deletion_paused: false,
             may_read_settings: true,
             portraits: Default::default(),
         }

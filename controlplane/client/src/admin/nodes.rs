@@ -77,6 +77,7 @@ pub(super) struct Survey {
     /// `None` without the right to read settings, or if the broker does not tell it in time.
     pub default_replication_factor: Option<usize>,
     pub may_read_settings: bool,
+    pub is_deletion_paused: bool,
     pub portraits: BTreeMap<i32, Portrait>,
 }
 
@@ -191,9 +192,9 @@ pub(super) fn outline(cluster: &mut Cluster) -> Result<Survey> {
     };
     // A request without the right would leave a denial in the audit log at each check.
     let may_read_settings = allows(&described, AclAction::DescribeConfigs);
-    let answering = storage.iter().find(|(_, answer)| may_read_settings && answer.is_ok());
+    let answering = storage.iter().find(|(_, answer)| may_read_settings && answer.is_ok()).map(|(node, _)| *node);
     let default_replication_factor =
-        answering.and_then(|(node, _)| node_setting(cluster, *node, "default.replication.factor")?.parse().ok());
+        answering.and_then(|node| node_setting(cluster, node, "default.replication.factor")?.parse().ok());
     let fenced = described.brokers.iter().filter(|broker| broker.is_fenced).map(|broker| Broker {
         id: broker.broker_id,
         rack: broker.rack.as_deref().map(str::to_owned),
@@ -206,6 +207,9 @@ pub(super) fn outline(cluster: &mut Cluster) -> Result<Survey> {
         quorum: cluster.within(cluster.detail_time(), describe_quorum),
         default_replication_factor,
         may_read_settings,
+        is_deletion_paused: answering
+            .and_then(|node| node_setting(cluster, node, settings::DELETION_PAUSED))
+            .is_some_and(|value| value.trim().eq_ignore_ascii_case("true")),
         portraits: BTreeMap::new(),
     })
 }

@@ -10,5 +10,6 @@ mod settings;
 pub(crate) mod topic;
 pub(crate) mod transaction;
 pub(crate) mod user;
+mod user_file;
 
 pub use settings::without_unit;

@@ -1,6 +1,7 @@
 //! `pollux user`: the users that log in with SCRAM.
 
 use super::context::{Context, Deletion, counted, distinct};
+use super::user_file::Apply;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::{Confirmation, Table, escape, joined, note};
 use base::Secret;
@@ -44,6 +45,9 @@ enum UserCommand {
     /// Delete users. Their ACLs and their open connections stay.
     #[command(after_help = "Example:\n  pollux user delete alice && pollux acl delete alice")]
     Delete(Delete),
+    /// Create the users and ACLs of a file, and delete those that only an earlier file had.
+    #[command(after_help = "Example:\n  pollux user apply users.json --yes")]
+    Apply(Apply),
 }
 
 #[derive(clap::Args, Debug)]
@@ -93,6 +97,7 @@ impl UserArgs {
             UserCommand::Create { account, if_not_exists } => account.create(&mut self.context, if_not_exists),
             UserCommand::Password(account) => account.change_password(&mut self.context),
             UserCommand::Delete(delete) => delete.run(&mut self.context),
+            UserCommand::Apply(apply) => apply.run(&mut self.context),
         }
     }
 }

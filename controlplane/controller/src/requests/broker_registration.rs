@@ -3,6 +3,7 @@
 use crate::cluster_state::ClusterState;
 use crate::error::{ApiError, ApiResult};
 use crate::event_records::{BrokerChange, EventRecords};
+use crate::maintenance::remove_marks;
 use crate::request_context::{ActiveController, Decision};
 use base::{NodeId, Uuid};
 use image::{BrokerRegistration, FEATURE_KRAFT, MetadataRecord, MetadataVersion};
@@ -160,6 +161,7 @@ pub(super) fn unregister(state: &ClusterState<'_>, request: &UnregisterBrokerReq
     if records.leave_elrs(id, BrokerChange::Removed(id)) || unfinished {
         return Ok(Decision { records: records.into_vec(), response: None });
     }
+    remove_marks(state.image, id).for_each(|record| records.push(record));
     records.push(MetadataRecord::v0(UnregisterBrokerRecord {
         broker_id: id.0,
         broker_epoch: broker.epoch.0,

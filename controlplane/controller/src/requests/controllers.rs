@@ -2,6 +2,7 @@
 
 use crate::cluster_state::ClusterState;
 use crate::error::{ApiError, ApiResult};
+use crate::maintenance::remove_marks;
 use crate::request_context::Decision;
 use base::NodeId;
 use image::MetadataRecord;
@@ -58,5 +59,6 @@ pub(super) fn unregister(state: &ClusterState<'_>, request: &UnregisterControlle
     }
     let record =
         MetadataRecord::v0(UnregisterControllerRecord { controller_id: id.0, unknown_tags: Default::default() });
-    Decision::atomic(vec![record], UnregisterControllerResponse::default())
+    let marks = remove_marks(state.image, id).filter(|_| state.image.cluster.broker(id).is_none());
+    Decision::atomic(marks.chain([record]).collect(), UnregisterControllerResponse::default())
 }

@@ -16,7 +16,6 @@ pub fn move_voters(cluster: &mut Cluster, change: &VoterPlan) -> ClientResult<()
 
 pub fn clean_up(cluster: &mut Cluster, clean_up: &CleanUp) -> ClientResult<()> {
     clean_up.voter.into_iter().try_for_each(|id| client::remove_voter(cluster, id).map(drop))?;
-    let in_maintenance = client::nodes_in_maintenance(cluster)?;
     for id in clean_up.unregister.iter().copied() {
         client::unregister_broker(cluster, id)?;
         client::unregister_controller(cluster, id)?;
@@ -31,9 +30,7 @@ pub fn clean_up(cluster: &mut Cluster, clean_up: &CleanUp) -> ClientResult<()> {
             None => Ok(()),
         }
     })?;
-    for id in clean_up.unregister.iter().filter(|id| in_maintenance.contains(id)) {
-        client::end_maintenance(cluster, *id)?;
-    }
+    clean_up.unregister.iter().try_for_each(|id| client::forget_maintenance(cluster, *id))?;
     client::remove_spent_throttles(cluster)
 }
 

@@ -1,5 +1,5 @@
 //! Makes the first state of a new quorum from a metadata log that has survived the loss of most voters
-//! (controlplane/README.md rules 30 to 33).
+//! (controlplane/README.md rules 30 to 35).
 
 mod min_isr;
 mod partitions;
@@ -85,6 +85,7 @@ pub fn recover_quorum(
     image.cluster.controllers = CowMap::default();
     fence_brokers(&mut image, start.offset);
     keep_remote_objects(&mut image);
+    pause_deletion(&mut image);
     let survivors = Survivors::of(&image, &request.lost_brokers);
     let lowered_min_isr =
         if request.lowers_min_isr { min_isr::lower(&mut image, &survivors, &request.settings) } else { Vec::new() };
@@ -166,6 +167,12 @@ fn keep_remote_objects(image: &mut MetadataImage) {
             Arc::make_mut(image.configs.get_or_default(resource)).remove(DISCARDS);
         }
     }
+}
+
+/// The lost quorum may have raised a retention or ended a compaction, so the operator has to confirm the settings.
+fn pause_deletion(image: &mut MetadataImage) {
+    let defaults = Arc::make_mut(image.configs.get_or_default(Resource::broker_default()));
+    defaults.insert(settings::DELETION_PAUSED.to_owned(), true.to_string());
 }
 
 type Partitions = BTreeMap<PartitionId, PartitionRegistration>;

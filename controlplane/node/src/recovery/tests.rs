@@ -150,7 +150,8 @@ fn the_minimum_isr_falls_only_where_it_has_to() {
         let request = RecoveryRequest { lowers_min_isr: true, ..request(lost) };
         let (plan, log) = recover(&log_with(partition(replicas, replicas, &[])), &request);
         assert_eq!(plan.partitions_at_risk, []);
-        let stored = [Resource::broker_default(), Resource::topic("t")].map(|it| log.image().overrides(&it).is_some());
+        let has_minimum = |it| log.image().overrides(&it).is_some_and(|own| own.contains_key("min.insync.replicas"));
+        let stored = [Resource::broker_default(), Resource::topic("t")].map(has_minimum);
         (plan.lowered_min_isr, stored)
     };
     let to_one = |topic: Option<&str>| vec![LoweredMinIsr { topic: topic.map(str::to_owned), before: None, value: 1 }];

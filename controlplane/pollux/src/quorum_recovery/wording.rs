@@ -2,7 +2,7 @@
 
 use commands::{counted, format_time, joined};
 use daemon::{LoweredMinIsr, PartitionFate, RecoveryPlan};
-use settings::NodeConfig;
+use settings::{DELETION_PAUSED, NodeConfig};
 use std::path::Path;
 
 /// A line names so many partitions. The JSON has all.
@@ -49,6 +49,7 @@ pub(super) fn plan(plan: &RecoveryPlan) -> Vec<String> {
     for LoweredMinIsr { topic, value, .. } in &plan.lowered_min_isr {
         lines.push(format!("min.insync.replicas becomes {value} for {}.", topic.as_deref().unwrap_or("the cluster")));
     }
+    lines.push("Retention and compaction delete nothing until you have confirmed the settings.".to_owned());
     lines.extend(warnings(plan).iter().map(|warning| format!("warning: {warning}")));
     lines
 }
@@ -57,8 +58,8 @@ pub(super) fn warnings(plan: &RecoveryPlan) -> Vec<String> {
     let end = plan.source.last_record_ms.map_or_else(|| "the end of this log".to_owned(), format_time);
     let mut warnings = vec![
         format!(
-            "changes of the metadata after {end} are lost. Newer topics are unknown, deleted ones return, and an older \
-             retention applies again. A replica that has left the ISR since then may lack acknowledged records"
+            "changes of the metadata after {end} are lost. Newer topics are unknown, deleted ones return, and settings \
+             have their older values. A replica that has left the ISR since then may lack acknowledged records"
         ),
         "rights that were revoked after that may return: ACLs, users, passwords and delegation tokens. Check them before \
          clients connect"
@@ -98,6 +99,8 @@ pub(super) fn next_steps(plan: &RecoveryPlan, config: &NodeConfig, kept: &Path) 
     lines.push("Start the node. On each other survivor, run this with the options of its start:".to_owned());
     lines.push(format!("  pollux recover-quorum join '{}'", plan.ticket.replace('\'', r"'\''")));
     lines.push("If you back up this cluster, start the backup again in a new directory or prefix, because the cluster id is new.".to_owned());
+    lines.push("Deletion is paused, so the drives fill. Check the retention and the cleanup.policy of the topics, and then run:".to_owned());
+    lines.push(format!("  pollux cluster settings reset {DELETION_PAUSED}"));
     if !plan.lowered_min_isr.is_empty() {
         lines.push("When all replicas are in sync again, raise the minimum ISR:".to_owned());
     }

@@ -34,8 +34,8 @@ struct Site {
 }
 
 impl Site {
-    fn new() -> Site {
-        let settings = SETTINGS.map(str::to_owned).to_vec();
+    fn new(more: &[&str]) -> Site {
+        let settings = SETTINGS.iter().chain(more).map(|setting| (*setting).to_owned()).collect();
         let options = ClusterOptions { settings, ..ClusterOptions::of(Product::Pollux) };
         let words = [("/var/lib/pollux", "data".to_owned()), ("ID", options.cluster_id.clone())].into();
         Site { cluster: Cluster::empty(&options).unwrap(), words }
@@ -186,7 +186,7 @@ const JOIN: &str = "recover-quorum join TICKET --config server.properties";
 #[test]
 fn the_last_of_three_nodes_serves_all_records_and_old_voters_cannot_disturb_it() {
     let all = [1, 2, 3];
-    let mut site = Site::new();
+    let mut site = Site::new(&[]);
     all.iter().for_each(|id| site.cluster.add(&Site::plan(*id, Roles::Both, Quorum::Initial)).unwrap());
     site.cluster.recover().unwrap();
     site.cluster.create_topic("orders", 3, &[]).unwrap();
@@ -272,18 +272,19 @@ fn grow_to_three(site: &mut Site, orders: &mut [Vec<String>]) {
 #[test]
 fn a_new_voter_recovers_from_an_old_copy_and_the_broker_keeps_what_that_lacks() {
     const STRAYS: &str = "recover-quorum strays --config server.properties";
-    let mut site = Site::new();
+    let mut site = Site::new(&["log.retention.check.interval.ms=50"]);
     site.cluster.add(&Site::plan(1, Roles::Controller, Quorum::Standalone)).unwrap();
     site.cluster.add(&Site::plan(4, Roles::Broker, Quorum::Joining)).unwrap();
     site.start(&[1, 4]);
-    site.cluster.create_topic("orders", 1, &[]).unwrap();
+    site.cluster.create_topic("orders", 1, &[("retention.ms", "1")]).unwrap();
     site.cluster.member(4).stop().unwrap();
     let copied = site.cluster.scratch.path().join("copy");
     let mut copy = Command::new("cp");
     copy.arg("-r").arg(site.cluster.member(4).data().join("controlplane"));
     assert!(copy.arg(&copied).status().unwrap().success());
     site.start(&[4]);
-    site.cluster.create_topic("late", 1, &[]).unwrap();
+    site.succeeds(4, "topic alter orders --set retention.ms=-1");
+    site.cluster.create_topic("late", 1, &[("retention.ms", "-1")]).unwrap();
     let mut orders = vec![Vec::new()];
     site.add_orders(&[4], &mut orders, 3);
     site.append(&[4], "late", 0, one_record(b"unknown to the copy"));
@@ -326,7 +327,19 @@ fn a_new_voter_recovers_from_an_old_copy_and_the_broker_keeps_what_that_lacks() 
     site.refuses(4, &format!("{STRAYS} --free --yes orders-0"), "no stray partition orders-0");
     site.as_printed(4, &format!("{STRAYS} --free"), "--yes");
     site.start(&[4]);
-    site.expect_orders(4, &orders);
+    the_older_retention_waits_for_consent(&mut site, &orders);
     site.cluster.member(4).stop().unwrap();
     assert!(!site.succeeds(4, "dump data partitions").contains(&site.words["PARTITION"][..22]));
+}
+
+/// The recovered metadata keeps the records of "orders" for 1 ms. Node 4 has started three times since.
+fn the_older_retention_waits_for_consent(site: &mut Site, orders: &[Vec<String>]) {
+    assert!(site.run(4, "cluster health --json").out.contains("deletion is paused"));
+    site.expect_orders(4, orders);
+    site.as_printed(4, "cluster settings reset maintenance.deletion.paused", "");
+    let client = &mut site.client(4);
+    until("the deletion", || {
+        read(client, "orders", 0, 0).err().filter(|code| *code == wire::ErrorCode::OffsetOutOfRange.code())
+    });
+    assert!(!site.run(4, "cluster health --json").out.contains("deletion is paused"));
 }

@@ -4,6 +4,7 @@ mod bundle;
 mod canaries;
 mod kerberos;
 mod starting;
+mod user_file;
 
 use crate::common::PATIENCE;
 use harness::secured_run::{texts_of, tls_file};

@@ -50,6 +50,18 @@ fn a_restore_stops_retention_and_ages_count_from_its_end() {
 }
 
 #[test]
+fn nothing_expires_while_deletion_is_paused() {
+    let mut rig = copied_rig(30);
+    for (is_paused, log_start) in [("true", 0), ("false", 30)] {
+        let defaults = [(settings::DELETION_PAUSED.to_owned(), is_paused.to_owned())].into();
+        rig.broker = rig.broker.with_dynamic(&defaults, &Default::default()).0;
+        rig.lead(&["retention.ms=1000", "retention.bytes=0"]);
+        rig.pass(600);
+        assert_eq!(rig.log().log_start, log_start);
+    }
+}
+
+#[test]
 fn retention_by_size_counts_each_record_once() {
     for local_start in [0, 20, 30] {
         for (limit, log_start) in [(2501, 0), (2500, 10), (1501, 10), (1500, 20), (0, 30)] {

@@ -51,7 +51,7 @@ pub struct Rig {
     pub settings: TierSettings,
     pub now: Now,
     pub models: Models,
-    broker: BrokerSettings,
+    pub broker: BrokerSettings,
 }
 
 pub fn partition(index: i32) -> PartitionId {

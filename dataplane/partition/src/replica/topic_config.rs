@@ -139,7 +139,7 @@ impl TopicConfig {
         let flush_messages = if self.is_tier_metadata { 1 } else { topic.flush_messages };
         // A tiered topic can inherit compaction from a later default. Its remote values would outlive their tombstones.
         let has_remote_part = self.is_of_users && topic.remote_storage_enable;
-        let may_lose_records = topic.cleanup_allowed && !self.is_being_restored();
+        let may_lose_records = topic.cleanup_allowed && !self.is_being_restored() && !topic.is_deletion_paused;
         let is_compacted = topic.cleanup_policy.compact && may_lose_records && !has_remote_part;
         LogConfig {
             tiering,

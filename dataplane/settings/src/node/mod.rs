@@ -1,5 +1,6 @@
 //! Turns the items of a configuration into the options of a node, and checks them.
 
+pub(crate) mod applied_users;
 pub(crate) mod balancing;
 pub(crate) mod binding;
 pub(crate) mod budgets;

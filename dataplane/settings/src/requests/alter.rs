@@ -5,6 +5,7 @@ use crate::broker::{BrokerSettings, Layer, LayerRefusal, check_dynamic_value, la
 use crate::catalog::Catalog;
 use crate::java::split_dropping_trailing;
 use crate::kind::{ConfigType, Scope};
+use crate::node::maintenance::ensure_valid_maintenance;
 use crate::requests::reconfigure::{ensure_reconfigurable, ensure_within_pollux};
 use crate::value::{ConfigRefusal, SettingTexts};
 use std::collections::BTreeSet;
@@ -206,6 +207,9 @@ fn ensure_allowed(layer: &SettingTexts, at: Layer) -> Result<(), ConfigRefusal> 
 pub fn controller_refusal(cluster: bool, name: &str, value: Option<&str>, elr_enabled: bool) -> Option<ConfigRefusal> {
     // An invalid value would be ignored, and its bound with it.
     if let Some(Err(error)) = value.map(|text| crate::policy::values::ensure_valid(name, text)) {
+        return Some(error.into());
+    }
+    if let Some(Err(error)) = value.map(|text| ensure_valid_maintenance(name, text)) {
         return Some(error.into());
     }
     if name != "min.insync.replicas" || !elr_enabled {

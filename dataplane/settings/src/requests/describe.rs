@@ -241,7 +241,8 @@ fn synonym_names(name: &str) -> Vec<Cow<'static, str>> {
 fn raw_entry(name: &str, value: &str, broker: &BrokerSettings, cluster_only: bool) -> ConfigEntry {
     let catalog = Catalog::get();
     let setting = catalog.find_broker_dynamic(name);
-    let sensitive = setting.is_none_or(|setting| setting.kind.is_sensitive());
+    let is_mark = crate::is_maintenance_setting(name) || crate::applied_user(name).is_some();
+    let sensitive = !is_mark && setting.is_none_or(|setting| setting.kind.is_sensitive());
     let mut synonyms = broker_synonyms(name, broker, sensitive);
     if cluster_only {
         synonyms.retain(|synonym| synonym.source == ConfigSource::DynamicDefaultBroker);

@@ -1,6 +1,7 @@
 //! All three nodes lose power under load. One founds a new quorum, as with `pollux recover-quorum create`. The others
 //! either join it with their drives, or are destroyed and replaced.
 
+use crate::conditions::operator::administer;
 use crate::multi_node::{
     CONTROLLER_LISTENER, CONTROLLER_PORT, ClusterScenario, Faults, Machine, Restart, World, index_of, node_ids,
 };
@@ -12,7 +13,7 @@ use nvme_log::Durability;
 use quorum::StateName;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use workloads::requests::{UNCLEAN_ELECTION, configure_topic, elect};
+use workloads::requests::{UNCLEAN_ELECTION, configure_brokers, configure_topic, elect};
 use workloads::{Checked, Operator, Participant, Violation, some_time};
 
 pub const REQUIRED: Required = Required { usual: &[WITH_DRIVES, WITHOUT_DRIVES], rare: &[WITH_CONSENT] };
@@ -152,6 +153,7 @@ impl Part for LostMajority {
         self.recover_quorum(world, founder, lost_brokers)?;
         elect_for_unwritten_partitions(world, &unwritten)?;
         world.run_until("ready nodes and full ISRs in the new quorum", World::is_healthy)?;
+        administer(world, "the consent to deletion", vec![configure_brokers(&[(settings::DELETION_PAUSED, "false")])])?;
         world.observer.situations().count(if keeps_drives { WITH_DRIVES } else { WITHOUT_DRIVES });
         Ok(())
     }

@@ -1,15 +1,31 @@
 //! The marks of the nodes in maintenance, which are stored settings of the cluster.
 
+use crate::admin::quorum::describe_quorum;
 use crate::admin::settings::{SettingChange, SettingsOwner, change_settings, describe_settings};
 use crate::cluster::Cluster;
 use crate::cluster::metadata::{Metadata, PartitionMetadata};
-use crate::error::Result;
-use settings::node_in_maintenance;
+use crate::error::{ErrorKind, Result};
+use base::NodeId;
+use settings::{maintenance_mark, node_in_maintenance, reordering_mark};
 use std::collections::BTreeSet;
 
 pub fn nodes_in_maintenance(cluster: &mut Cluster) -> Result<BTreeSet<i32>> {
     let defaults = describe_settings(cluster, SettingsOwner::Cluster)?;
-    Ok(defaults.iter().filter_map(|setting| node_in_maintenance(&setting.name)).map(|node| node.0).collect())
+    let nodes = defaults.iter().filter_map(|setting| node_in_maintenance(&setting.name, setting.value.as_deref()));
+    Ok(nodes.map(|node| node.0).collect())
+}
+
+/// Removes the marks of a node that was unregistered. A controller of Pollux has done that already, but Kafka's has not.
+/// A user without the rights for the cluster's settings leaves them.
+pub fn forget_maintenance(cluster: &mut Cluster, node: i32) -> Result<()> {
+    if describe_quorum(cluster).is_ok_and(|quorum| quorum.in_maintenance.is_some()) {
+        return Ok(());
+    }
+    let remove = |name: String| if has_mark(cluster, &name)? { set_mark(cluster, name, false) } else { Ok(()) };
+    match [maintenance_mark(NodeId(node)), reordering_mark(NodeId(node))].into_iter().try_for_each(remove) {
+        Err(error) if error.kind() == ErrorKind::Denied => Ok(()),
+        outcome => outcome,
+    }
 }
 
 pub(super) fn has_mark(cluster: &mut Cluster, name: &str) -> Result<bool> {

@@ -7,7 +7,7 @@ pub(crate) mod marks;
 mod reordering;
 mod stopping;
 
-pub use marks::nodes_in_maintenance;
+pub use marks::{forget_maintenance, nodes_in_maintenance};
 pub use stopping::{StopCheck, StopObstacle, check_stop};
 
 use super::elections::{LeaderElection, elect_leaders};

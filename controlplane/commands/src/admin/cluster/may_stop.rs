@@ -26,6 +26,9 @@ pub(super) struct MayStop {
     /// Check again until the answer is yes, or this time has passed [default: --timeout].
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     wait: Option<Option<Duration>>,
+    /// End the wait when the cluster has given no verdict for this long, as after a stop of the other nodes.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration, requires = "wait")]
+    max_silence: Option<Duration>,
     /// Accept the outage of what has too few replicas or voters to outlast the stop of one of them.
     #[arg(long)]
     accept_unavoidable: bool,
@@ -50,13 +53,15 @@ impl MayStop {
         let _progress = Progress::waiting(if self.wait.is_some() { "Waiting for the other nodes" } else { "Checking" });
         let patience = self.wait.map_or(Duration::ZERO, |time| time.unwrap_or(config.timeout()));
         let began = Instant::now();
+        let mut judged_at = began;
         loop {
             let outcome = self.judge(config);
             let may_improve = match &outcome {
                 Ok(StopVerdict { may_stop, check, .. }) => {
+                    judged_at = Instant::now();
                     !may_stop && check.obstacles.iter().all(|it| self.accepts(it) || !it.missing_nodes.is_empty())
                 }
-                Err(error) => error.is_retriable(),
+                Err(error) => error.is_retriable() && self.max_silence.is_none_or(|max| judged_at.elapsed() < max),
             };
             if !may_improve || began.elapsed() >= patience {
                 return outcome;

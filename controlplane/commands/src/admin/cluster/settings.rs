@@ -7,13 +7,14 @@ use client::{SettingChange, SettingEntry, SettingsOwner};
 
 const LISTING_ADVICE: &str = "see `pollux cluster settings show --all`";
 /// A broker lists settings that begin like this only while they are set.
-const UNLISTED: [&str; 14] = [
+const UNLISTED: [&str; 15] = [
     "balance.absence.ms",
     "balance.auto",
     "balance.throttle.bytes",
     "listener.name.",
     "leader.replication.throttled.rate",
     "follower.replication.throttled.rate",
+    "maintenance.deletion.paused",
     "replica.alter.log.dirs.io.max.bytes.per.second",
     "topic.policy.exempt.pattern",
     "topic.policy.name.pattern",

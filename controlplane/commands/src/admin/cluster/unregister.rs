@@ -77,6 +77,9 @@ impl Unregister {
             Some(Err(error)) if broker && error.kind() == ErrorKind::Unsupported => false,
             Some(outcome) => outcome?,
         };
+        if broker {
+            client::forget_maintenance(cluster, id)?;
+        }
         Ok(Unregistered { id, broker, controller })
     }
 }

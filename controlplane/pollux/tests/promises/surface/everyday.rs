@@ -63,6 +63,8 @@ const SUCCESSES: &[(&str, &str)] = &[
     ("user password", "u"),
     ("user list", ""),
     ("user delete", "u"),
+    ("user apply", "users.json"),
+    ("user apply", "nobody.json --yes"),
     ("acl create", "u --producer --topic t"),
     ("acl list", ""),
     ("acl delete", "u"),
@@ -96,6 +98,10 @@ pub fn results(facts: &mut Facts) {
     let pollux = Executable::current().with(&SETTINGS);
     let data = tempfile::tempdir().expect("a folder");
     let mut node = pollux.start(data.path(), 1);
+    let users = json!([{"name": "a", "password_file": "nobody.json", "acls": [{"producer": true, "topics": ["t"]}]}]);
+    for (name, content) in [("users.json", users), ("nobody.json", json!([]))] {
+        std::fs::write(data.path().join(name), content.to_string()).expect("a file");
+    }
     let run = |line: &str| {
         let mut command = pollux.command(&line.split_whitespace().collect::<Vec<_>>());
         command.env_clear().env("POLLUX_BOOTSTRAP_SERVER", node.address().to_string());

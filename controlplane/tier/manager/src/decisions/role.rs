@@ -52,7 +52,7 @@ impl TopicPolicy {
             RetentionLimit::Unlimited => None,
             RetentionLimit::At(value) => Some(value),
         };
-        let may_expire = topic.restore != RestoreState::Running;
+        let may_expire = topic.restore != RestoreState::Running && !topic.is_deletion_paused;
         TopicPolicy {
             is_tiered: topic.remote_storage_enable,
             // A topic can inherit compaction from a later default of the brokers.
