@@ -77,7 +77,8 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 30
+      # A day for the hook, and then up to 18 s for the node to hand over its partitions.
+      terminationGracePeriodSeconds: 86430
       securityContext:
         runAsNonRoot: true
         runAsUser: 1000
@@ -123,6 +124,9 @@ spec:
               value: "3"
             - name: KAFKA_MIN_INSYNC_REPLICAS
               value: "2"
+            # For the commands in a pod. These names go with the Service, which ends the wait of the hook.
+            - name: POLLUX_BOOTSTRAP_SERVER
+              value: pollux-0.$(DOMAIN):9092,pollux-1.$(DOMAIN):9092,pollux-2.$(DOMAIN):9092
             # Only `pollux format` reads this. Several clusters may use the same directory ids.
             - name: POLLUX_INITIAL_CONTROLLERS
               value: "\
@@ -142,11 +146,18 @@ spec:
             httpGet: {path: /caught-up, port: metrics}
             periodSeconds: 5
             timeoutSeconds: 5
+            # This gives the pause on those releases of Kubernetes whose rolling update ignores minReadySeconds.
+            successThreshold: 3
           # The supervisor answers this also during a recovery and without a quorum, when a restart would not help.
           livenessProbe:
             httpGet: {path: "/metrics?series=node", port: metrics}
             periodSeconds: 30
             timeoutSeconds: 10
+          lifecycle:
+            # A rolling update does not wait for a pod with a lower number that is down, so this node serves on meanwhile.
+            preStop:
+              exec:
+                command: [pollux, cluster, may-stop, --accept-unavoidable, --wait=86400s, --max-silence=30s, --timeout=5s]
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

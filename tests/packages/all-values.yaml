@@ -32,6 +32,13 @@ external:
   loadBalancerClass: example.com/balancer
   sourceRanges: [198.51.100.0/24]
   trafficPolicy: Local
+backup:
+  store: s3://backups/prod
+  secret: bucket
+  settings: {tier: {endpoint: "https://s3.example.com"}, tier.request_timeout_ms: 3600000}
+  keep: 30d
+  topics: ["shop.*"]
+  exclude: [shop.$(HOME)]
 networkPolicy:
   clients: [{namespaceSelector: {matchLabels: {team: shop}}}]
   external: [{ipBlock: {cidr: 198.51.100.0/24}}]

@@ -35,5 +35,5 @@ def compose() -> list[Definition]:
 def kubernetes() -> list[Definition]:
     validate(MANIFESTS)
     manifests = Manifests(MANIFESTS.read_text())
-    assert not manifests.of_kind("Job") and not manifests.nodes()[0].pre_stop, "this test runs none"
+    assert not manifests.of_kind("Job"), "this test runs none"
     return manifests.nodes()

@@ -18,7 +18,7 @@ KUBERNETES_VERSION = "v1.35.0"
 # The kinds that the server knows, by group and version.
 KINDS = {
     "v1": {"ConfigMap": "configmaps", "Service": "services"},
-    "apps/v1": {"StatefulSet": "statefulsets"},
+    "apps/v1": {"StatefulSet": "statefulsets", "Deployment": "deployments"},
     "batch/v1": {"Job": "jobs"},
     "policy/v1": {"PodDisruptionBudget": "poddisruptionbudgets"},
     "networking.k8s.io/v1": {"NetworkPolicy": "networkpolicies"},
@@ -30,10 +30,10 @@ class Refusal(Exception):
     """Helm has refused the values. The argument is its error."""
 
 
-def template(*options: Word, release: str = "pollux") -> str:
+def template(*options: Word, release: str = "pollux", chart: Path = CHART) -> str:
     """The manifests, as GitOps gets them: without a look at a cluster."""
     version = ["--kube-version", KUBERNETES_VERSION]
-    return output(attempt("helm", "template", release, CHART, "--namespace", NAMESPACE, *version, *options))
+    return output(attempt("helm", "template", release, chart, "--namespace", NAMESPACE, *version, *options))
 
 
 def render(installed: Object | None, *options: Word) -> tuple[str, str]:

@@ -59,11 +59,12 @@ class Manifests:
         assert selects(service["selector"], spec["template"]["metadata"]["labels"])
         return [self._node(index) for index in range(spec["replicas"])]
 
-    def steps(self, job: Object) -> list[Definition]:
-        """The containers of a Job, in the order in which they run."""
-        pod = job["spec"]["template"]["spec"]
-        (last,) = pod["containers"]
-        return [self._container(pod, each, each["name"], {}) for each in [*pod.get("initContainers", []), last]]
+    def command(self, owner: Object) -> Definition:
+        """The container of a Job or of a Deployment."""
+        pod = owner["spec"]["template"]["spec"]
+        (container,) = pod["containers"]
+        assert "initContainers" not in pod, "the tests run none"
+        return self._container(pod, container, container["name"], {})
 
     def _node(self, index: int) -> Definition:
         spec = self.workload["spec"]
@@ -106,7 +107,7 @@ class Manifests:
         volumes = {volume["name"]: volume for volume in pod.get("volumes", [])}
         (claim,) = self.workload["spec"]["volumeClaimTemplates"]
         for mount in container["volumeMounts"]:
-            if mount["name"] == claim["metadata"]["name"]:
+            if mount["name"] == claim["metadata"]["name"] or "persistentVolumeClaim" in volumes[mount["name"]]:
                 definition.volume = mount["mountPath"]
             else:
                 part = mount.get("subPath") or expand(mount.get("subPathExpr", ""), variables)

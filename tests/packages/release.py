@@ -31,7 +31,7 @@ class Release:
         text, self._notes = render(before.workload if before else None, *options)
         manifests = Manifests(text, self._secrets, self._folder)
         for job in jobs(manifests, "pre-upgrade"):
-            self._run(manifests.steps(job))
+            self._run(manifests.command(job))
         definitions = manifests.nodes()
         staying = len(self.nodes) if before else 0
         while len(self.nodes) > len(definitions):
@@ -51,7 +51,13 @@ class Release:
     def run_jobs(self) -> None:
         assert self._installed is not None
         for job in jobs(self._installed, None):
-            self._run(self._installed.steps(job))
+            self._run(self._installed.command(job))
+
+    def start_backup(self) -> Container:
+        assert self._installed is not None
+        container = self._create(self._installed.command(self._installed.named("Deployment", "pollux-backup")))
+        container.start()
+        return container
 
     def uninstall(self) -> None:
         """The volumes stay for the next `apply`."""
@@ -108,11 +114,10 @@ class Release:
             wait_until(f"pod {index} was ready", self.nodes[index].is_ready)
             self.restarted.append(index)
 
-    def _run(self, steps: list[Definition]) -> None:
-        for step in steps:
-            container = self._create(step)
-            container.start()
-            assert container.wait() == 0, container.log()
+    def _run(self, command: Definition) -> None:
+        container = self._create(command)
+        container.start()
+        assert container.wait() == 0, container.log()
 
 
 def jobs(manifests: Manifests, hook: str | None) -> list[Object]:

@@ -15,3 +15,6 @@ rackFromZone: true
 settings:
   data.size: 256MiB
   log.retention.ms: 2592000000
+backup:
+  claim: backups
+  interval: 1s

@@ -1,6 +1,7 @@
 """Containers run what the chart renders: its settings, Jobs, hooks and probes, and the commands of its notes."""
 
 import itertools
+import re
 import subprocess
 import time
 from collections.abc import Callable, Generator
@@ -13,7 +14,7 @@ from certificates import issue
 from containers import Container, Definition
 from helm import SECURED_VALUES, template
 from manifests import HOST_ADDRESS, NAMESPACE, Manifests, Secrets
-from programs import DEADLINE_SECONDS, Word, attempt, happens_within, run, succeeds, wait_until
+from programs import DEADLINE_SECONDS, Word, attempt, happens_within, page, run, succeeds, wait_until
 from release import Release
 
 PASSWORDS = {"admin": "the admin's", "shop": 'a "b" $(c) \\d'}
@@ -21,6 +22,7 @@ LOGINS = {
     "node-login": {"password": "8c1f0e5b7a9d"},
     "logins": {"admin": PASSWORDS["admin"] + "\n", "password": PASSWORDS["shop"]},
 }
+ONLY_ADMIN = '[{"name": "admin", "secret": "logins", "entry": "admin", "superUser": true}]'
 OUTSIDE = ",".join(f"{HOST_ADDRESS}:{port}" for port in range(30092, 30095))
 RECORDS = [f"record-{number}" for number in range(100)]
 # A hook that need not wait ends much sooner.
@@ -42,10 +44,16 @@ def test_a_secured_cluster_grows_restarts_and_shrinks(create: Callable[[Definiti
     assert nodes == [(index, index < 3, f"zone-{index}") for index in range(4)]
     release.ask("topic", "create", "shop.orders", "--partitions", "4")
 
+    backup = release.start_backup()
     with producing(*shop, "-t", "shop.orders") as sent:
         release.apply(*values, "--set", "nodes=4,settings.num.partitions=5")
     assert release.restarted == [3, 2, 1, 0]
     assert release.ask("topic", "create", "shop.later")[0]["partition_count"] == 5
+
+    listing = [*backup.pollux, "backup", "list", "/var/lib/pollux/backup", "--json"]
+    wait_until("the backup had all topics", lambda: re.search(r'"topics": ?3', attempt(*listing).stdout))
+    assert "pollux_backup_age_seconds" in (page(backup.address, "/metrics", 9681) or "")
+    backup.stop("KILL")
 
     replaces_the_volume_of_the_founder(release)
 
@@ -59,6 +67,11 @@ def test_a_secured_cluster_grows_restarts_and_shrinks(create: Callable[[Definiti
     release.follow_notes("cluster health")
     assert run(*shop, "-C", "-e", "-t", "shop.single").split() == RECORDS
     assert sorted(run(*shop, "-C", "-e", "-t", "shop.orders").split(), key=int) == sent
+
+    release.apply(*values, "--set", "settings.num.partitions=5", "--set-json", f"auth.users={ONLY_ADMIN}")
+    release.run_jobs()
+    assert [user["name"] for user in release.ask("user", "list")] == ["admin"]
+    assert release.ask("acl", "list") == []
 
 
 def test_campaign_one_node_becomes_five_and_gets_tls(create: Callable[[Definition], Container], folder: Path) -> None:

@@ -29,6 +29,7 @@ def test_a_node_with_an_emptied_volume_does_not_vote(
         serves_the_host(node)
 
     # Only two nodes know the second topic. With a vote from the emptied one, the third would lead and drop it.
+    assert may_stop(lagging)
     assert lagging.stop() == 0
     write(intact, "after")
     emptied.stop("KILL")
@@ -82,6 +83,11 @@ def found_cluster(nodes: list[Container], file: Path) -> list[str]:
 def start(node: Container) -> None:
     node.start()
     node.publish_name()
+
+
+def may_stop(node: Container) -> bool:
+    hook = node.definition.pre_stop
+    return hook is None or succeeds(*node.inside, *hook)
 
 
 def serves_the_host(node: Container) -> None:

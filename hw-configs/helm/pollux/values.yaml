@@ -1,5 +1,8 @@
 # controlplane/pollux/docs/kubernetes.md explains these values.
 
+# For a chart that has this one as a dependency, with `condition: pollux.enabled`.
+enabled: true
+
 # Each node is a broker. Its id is the number of its pod, from 0 on.
 nodes: 3
 # The first so many nodes are also controllers: 1, 3, 5, 7 or 9. auto is 3, or 1 with fewer than three nodes.
@@ -51,6 +54,7 @@ auth:
   # It switches on logins on all listeners, and ACLs.
   nodeSecret: ""
   # SCRAM users. Each has an existing Secret with the entry `password`, or with the one that `entry` names.
+  # A user or an ACL that you take out of this list is deleted.
   users: []
   # - {name: admin, secret: pollux-admin, superUser: true}
   # - name: shop
@@ -80,9 +84,33 @@ external:
   trafficPolicy: Cluster
   # Allows this listener although `auth` is off. Whoever reaches it may then do everything.
   withoutLogins: false
+  # Allows this listener with `auth` although `tls` is off. The network then sees all logins and records.
+  withoutTls: false
 
 # A pod that is told to stop first waits so long for the cluster to be able to spare it. 0 switches that off.
-stopWaitSeconds: 60
+stopWaitSeconds: 86400
+
+# A continuous backup. Either `store` or `claim` switches it on.
+backup:
+  # Such as s3://BUCKET/PREFIX.
+  store: ""
+  # An existing PersistentVolumeClaim, on storage that is not lost with that of the nodes.
+  claim: ""
+  # An existing Secret whose entries become variables, such as AWS_ACCESS_KEY_ID.
+  secret: ""
+  # The settings of the store: {tier.endpoint: "https://s3.example.com"}.
+  settings: {}
+  interval: 10s
+  # Older restore points are deleted, such as with 7d. The default deletes nothing.
+  keep: ""
+  # The most bytes in a second, such as 50MiB.
+  rate: ""
+  # Patterns of topics. The default is all.
+  topics: []
+  exclude: []
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+    limits: {cpu: "1", memory: 1Gi}
 
 networkPolicy:
   enabled: true

@@ -1,8 +1,12 @@
 {{/* The checks that values.schema.json cannot make, or whose errors it cannot explain. */}}
 
 {{- define "pollux.check" -}}
+{{- if eq (toString .Values.enabled) "false" }}
+  {{- fail "enabled=false works only in a dependency: give that `condition: pollux.enabled` in the Chart.yaml of your chart" }}
+{{- end }}
 {{- include "pollux.checkNodes" . }}
 {{- include "pollux.checkSecurity" . }}
+{{- include "pollux.checkBackup" . }}
 {{- if include "pollux.isExternal" . }}{{ include "pollux.checkExternal" . }}{{ end }}
 {{- with include "pollux.installed" . | fromJson }}{{ include "pollux.checkUpgrade" (list $ .) }}{{ end }}
 {{- end }}
@@ -61,11 +65,27 @@
 {{- end }}
 {{- end }}
 
+{{- define "pollux.checkBackup" -}}
+{{- $backup := .Values.backup }}
+{{- if and $backup.store $backup.claim }}
+  {{- fail "backup.store and backup.claim both name the place of the backup: set only one" }}
+{{- end }}
+{{- if and $backup.store (not (regexMatch "^(s3|gs|az)://[^@?]+$" $backup.store)) }}
+  {{- fail "backup.store has to be s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX: for a directory, set backup.claim" }}
+{{- end }}
+{{- if and (not (include "pollux.backupStore" .)) (or $backup.secret $backup.settings $backup.keep $backup.rate $backup.topics $backup.exclude) }}
+  {{- fail "no backup would run: set backup.store or backup.claim" }}
+{{- end }}
+{{- end }}
+
 {{- define "pollux.checkExternal" -}}
 {{- $external := .Values.external }}
 {{- $nodes := int .Values.nodes }}
 {{- if not (or .Values.auth.nodeSecret $external.withoutLogins) }}
   {{- fail "external would let everybody who reaches it do everything: set auth.nodeSecret, or external.withoutLogins=true" }}
+{{- end }}
+{{- if and .Values.auth.nodeSecret (not (or (include "pollux.tlsSecret" .) $external.withoutTls)) }}
+  {{- fail "external would send logins and records over the network in the clear: set tls, or external.withoutTls=true" }}
 {{- end }}
 {{- if and $external.host $external.hosts }}
   {{- fail "external.host and external.hosts both name the nodes: set only one" }}
@@ -108,6 +128,15 @@
     {{- fail (printf "node %d may have the only copy of some records: add --set 'drainNodes={%s}', which first moves the replicas away" . (join "," $leaving)) }}
   {{- end }}
 {{- end }}
+{{- $claim := (first $installed.spec.volumeClaimTemplates).spec }}
+{{- $size := toString $claim.resources.requests.storage }}
+{{- if ne (include "pollux.bytes" $size) (include "pollux.bytes" $root.Values.storage.size) }}
+  {{- fail (printf "Kubernetes cannot change storage.size in a StatefulSet: keep it at %s. kubernetes.md has the steps that enlarge the volumes" $size) }}
+{{- end }}
+{{- $class := $claim.storageClassName | default "" }}
+{{- if ne $class ($root.Values.storage.className | default "") }}
+  {{- fail (printf "Kubernetes cannot change storage.className in a StatefulSet: keep it at %q" $class) }}
+{{- end }}
 {{- $protocol := include "pollux.protocol" $root }}
 {{- $before := dig "metadata" "annotations" "pollux/protocol" $protocol $installed }}
 {{- if ne $before $protocol }}
@@ -126,8 +155,9 @@
 {{- end }}
 {{- $isSecret := regexMatch "(password|secret|secret\\.key|secret_access_key|session_token|keystore\\.key)$" $name }}
 {{- $hasSecret := regexMatch "(?i)(password|secret|user_\\S+)\\s*=\\s*\"?[^\"$\\s]" $text }}
-{{- if or (and $isSecret (not (hasPrefix "${" $text))) (and (hasSuffix "jaas.config" $name) $hasSecret) }}
-  {{- fail (printf "%s would put a secret into a ConfigMap: give it through a variable in extraEnv, or through a placeholder" $name) }}
+{{- $hasLogin := regexMatch "://[^/@:\\s]*:[^/@$\\s][^/@\\s]*@" $text }}
+{{- if or $hasLogin (and $isSecret (not (hasPrefix "${" $text))) (and (hasSuffix "jaas.config" $name) $hasSecret) }}
+  {{- fail (printf "%s would put a secret into a ConfigMap or an argument: give it through a variable in extraEnv or backup.secret, or through a placeholder" $name) }}
 {{- end }}
 {{- if and (kindIs "float64" $value) (or (ge $value 9007199254740992.0) (le $value -9007199254740992.0)) }}
   {{- fail (printf "Helm would round the large number of %s: put it in quotes" $name) }}

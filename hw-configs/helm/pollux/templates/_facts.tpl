@@ -9,7 +9,7 @@
 {{ include "pollux.name" . }}-nodes.{{ .Release.Namespace }}.svc
 {{- end }}
 
-{{/* Selects the pods of the nodes and of the Jobs. */}}
+{{/* Selects the pods of the nodes, of the Jobs and of the backup. */}}
 {{- define "pollux.releaseLabels" -}}
 app.kubernetes.io/name: pollux
 app.kubernetes.io/instance: {{ quote .Release.Name }}
@@ -18,6 +18,11 @@ app.kubernetes.io/instance: {{ quote .Release.Name }}
 {{- define "pollux.nodeLabels" -}}
 {{ include "pollux.releaseLabels" . }}
 app.kubernetes.io/component: node
+{{- end }}
+
+{{- define "pollux.backupLabels" -}}
+{{ include "pollux.releaseLabels" . }}
+app.kubernetes.io/component: backup
 {{- end }}
 
 {{/* The metadata of an object, but for its name. */}}
@@ -67,6 +72,18 @@ labels:
 {{- define "pollux.externalPort" -}}
 {{- $external := (index . 0).Values.external }}
 {{- if eq $external.type "NodePort" }}{{ add $external.firstNodePort (index . 1) }}{{ else }}{{ int $external.port }}{{ end }}
+{{- end }}
+
+{{/* Empty without a backup. */}}
+{{- define "pollux.backupStore" -}}
+{{ if .Values.backup.claim }}/var/lib/pollux/backup{{ else }}{{ .Values.backup.store | default "" }}{{ end }}
+{{- end }}
+
+{{/* The bytes of a quantity. Kubernetes respells one that it stores: 1.5Ti becomes 1536Gi. */}}
+{{- define "pollux.bytes" -}}
+{{- $factors := dict "" 1 "m" 0.001 "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "Ki" 1024 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 "Pi" 1125899906842624 }}
+{{- $number := regexFind "^[0-9.]+" . }}
+{{- mulf $number (get $factors (trimPrefix $number .)) | ceil | printf "%.0f" }}
 {{- end }}
 
 {{/* The StatefulSet before this upgrade, as JSON. It is empty with `helm template`, which asks no cluster. */}}

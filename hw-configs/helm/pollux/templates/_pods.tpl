@@ -1,4 +1,4 @@
-{{/* What the pods of the nodes and of the Jobs have in common. */}}
+{{/* What the pods of the nodes, of the Jobs and of the backup have in common. */}}
 
 {{- define "pollux.pod" -}}
 automountServiceAccountToken: false
@@ -15,6 +15,12 @@ imagePullSecrets:
   - name: {{ quote . }}
   {{- end }}
 {{- end }}
+{{- end }}
+
+{{/* As process 1, a command without a handler would ignore SIGTERM. */}}
+{{- define "pollux.commandPod" -}}
+shareProcessNamespace: true
+{{ include "pollux.pod" . }}
 {{- end }}
 
 {{- define "pollux.container" -}}
@@ -58,50 +64,33 @@ securityContext:
 {{- end }}
 {{- end }}
 
-{{/*
-The template of a Job's pod. It takes the root and a list of commands, each with `words` and perhaps the `user` whose password it reads.
-The image has no shell, so each command is a container. All but the last are init containers, which run in turn.
-*/}}
+{{/* It takes a list of words. Kubernetes would take $(NAME) for a variable. */}}
+{{- define "pollux.arguments" -}}
+args: {{ toJson . | replace "$" "$$" }}
+{{- end }}
+
+{{/* The template of a Job's pod. It takes a dictionary with the `root`, the command's `words`, and perhaps further `volumes` and `mounts`. */}}
 {{- define "pollux.jobPod" -}}
-{{- $root := index . 0 }}
-{{- $commands := index . 1 -}}
 metadata:
   labels:
-    {{- include "pollux.releaseLabels" $root | nindent 4 }}
+    {{- include "pollux.releaseLabels" .root | nindent 4 }}
     app.kubernetes.io/component: job
 spec:
   restartPolicy: Never
-  {{- include "pollux.pod" $root | nindent 2 }}
+  {{- include "pollux.commandPod" .root | nindent 2 }}
   volumes:
-    {{- include "pollux.volumes" $root | nindent 4 }}
-    {{- range $number, $command := $commands }}
-    {{- with .user }}
-    - name: password-{{ add1 $number }}
-      secret:
-        secretName: {{ quote .secret }}
-        defaultMode: 288
-        items: [{key: {{ .entry | default "password" | quote }}, path: password}]
-    {{- end }}
-    {{- end }}
-  {{- range $number, $command := $commands }}
-  {{- if eq (add1 $number) (len $commands) }}
+    {{- include "pollux.volumes" .root | nindent 4 }}
+    {{- with .volumes }}{{ toYaml . | nindent 4 }}{{ end }}
   containers:
-  {{- else if not $number }}
-  initContainers:
-  {{- end }}
-    - name: step-{{ add1 $number }}
-      {{- include "pollux.container" $root | nindent 6 }}
-      {{- /* Kubernetes would take $(NAME) for a variable. */}}
-      args: {{ toJson .words | replace "$" "$$" }}
+    - name: command
+      {{- include "pollux.container" .root | nindent 6 }}
+      {{- include "pollux.arguments" .words | nindent 6 }}
       env:
-        {{- include "pollux.commandVariable" $root | nindent 8 }}
+        {{- include "pollux.commandVariable" .root | nindent 8 }}
       resources:
         requests: {cpu: 100m, memory: 64Mi}
         limits: {cpu: "1", memory: 512Mi}
       volumeMounts:
-        {{- include "pollux.mounts" $root | nindent 8 }}
-        {{- if .user }}
-        - {name: password-{{ add1 $number }}, mountPath: /etc/kafka/secrets/user, readOnly: true}
-        {{- end }}
-  {{- end }}
+        {{- include "pollux.mounts" .root | nindent 8 }}
+        {{- with .mounts }}{{ toYaml . | nindent 8 }}{{ end }}
 {{- end }}

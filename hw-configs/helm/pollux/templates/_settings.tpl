@@ -29,6 +29,20 @@
 {{- include "pollux.properties" $settings }}
 {{- end }}
 
+{{/* The file of `pollux user apply`. The Job has the password of the Nth user in the folder N. */}}
+{{- define "pollux.usersFile" -}}
+{{- $users := list }}
+{{- range $number, $user := .Values.auth.users }}
+  {{- $acls := list }}
+  {{- range .acls }}
+    {{- $acls = append $acls (set (omit . "transactionalIds") "transactional_ids" (.transactionalIds | default list)) }}
+  {{- end }}
+  {{- $file := printf "/etc/kafka/secrets/user-%d/password" $number }}
+  {{- $users = append $users (dict "name" .name "password_file" $file "acls" $acls) }}
+{{- end }}
+{{- toPrettyJson $users }}
+{{- end }}
+
 {{/* What `settings` may override. */}}
 {{- define "pollux.defaultSettings" -}}
 {{- $replicas := min .Values.nodes 3 }}

@@ -13,5 +13,5 @@ metadata:
 spec:
   backoffLimit: 0
   template:
-    {{- include "pollux.jobPod" (list $ (list (dict "words" $words))) | nindent 4 }}
+    {{- include "pollux.jobPod" (dict "root" $ "words" $words) | nindent 4 }}
 {{- end }}

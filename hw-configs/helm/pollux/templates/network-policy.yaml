@@ -28,4 +28,21 @@ spec:
       from: {{ toJson . }}
       {{- end }}
     {{- end }}
+{{- if include "pollux.backupStore" . }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ include "pollux.name" . }}-backup
+  {{- include "pollux.metadata" . | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels:
+      {{- include "pollux.backupLabels" . | nindent 6 }}
+  ingress:
+    - ports: [{port: 9681}]
+      {{- with .Values.networkPolicy.metrics }}
+      from: {{ toJson . }}
+      {{- end }}
+{{- end }}
 {{- end }}

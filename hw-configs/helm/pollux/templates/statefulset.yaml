@@ -87,6 +87,8 @@ spec:
             httpGet: {path: /caught-up, port: metrics}
             periodSeconds: 5
             timeoutSeconds: 5
+            # This gives the pause on those releases of Kubernetes whose rolling update ignores minReadySeconds.
+            successThreshold: 3
           # The supervisor answers this also during a recovery and without a quorum, when a restart would not help.
           livenessProbe:
             httpGet: {path: "/metrics?series=node", port: metrics}
@@ -95,9 +97,10 @@ spec:
           {{- if $stopWait }}
           lifecycle:
             preStop:
+              # A rolling update does not wait for a pod with a lower number that is down, so this node serves on meanwhile.
               # Kubernetes replaces no variables in a hook. The command reads KAFKA_NODE_ID itself.
               exec:
-                command: [pollux, cluster, may-stop, --accept-unavoidable, --wait={{ $stopWait }}s, --timeout=5s]
+                command: [pollux, cluster, may-stop, --accept-unavoidable, --wait={{ $stopWait }}s, --max-silence=30s, --timeout=5s]
           {{- end }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/pollux}

@@ -1,28 +1,21 @@
-{{- if .Values.auth.users }}
-{{- $commands := list (dict "words" (list "cluster" "health" "--wait" "--timeout=24h")) }}
-{{- range $user := .Values.auth.users }}
-  {{- /* The ACLs come first, so that a new user never logs in before those that deny. */}}
-  {{- range $acl := .acls }}
-    {{- $words := list "acl" "create" (print "User:" $user.name) }}
-    {{- range list "producer" "consumer" "cluster" "prefixed" "deny" }}
-      {{- if get $acl . }}{{ $words = append $words (print "--" .) }}{{ end }}
-    {{- end }}
-    {{- range $field, $option := dict "operations" "operation" "topics" "topic" "groups" "group" "transactionalIds" "transactional-id" }}
-      {{- range get $acl $field | default list }}{{ $words = append $words (printf "--%s=%s" $option .) }}{{ end }}
-    {{- end }}
-    {{- $commands = append $commands (dict "words" $words) }}
-  {{- end }}
-  {{- $file := "--new-password-file=/etc/kafka/secrets/user/password" }}
-  {{- $commands = append $commands (dict "words" (list "user" "create" .name $file "--if-not-exists") "user" $user) }}
-  {{- $commands = append $commands (dict "words" (list "user" "password" .name $file) "user" $user) }}
+{{- if .Values.auth.nodeSecret }}
+{{- $volumes := list }}
+{{- $mounts := list (dict "name" "settings" "mountPath" "/etc/pollux/users.json" "subPath" "users.json" "readOnly" true) }}
+{{- range $number, $user := .Values.auth.users }}
+  {{- $name := print "user-" $number }}
+  {{- $items := list (dict "key" (.entry | default "password") "path" "password") }}
+  {{- $volumes = append $volumes (dict "name" $name "secret" (dict "secretName" .secret "defaultMode" 288 "items" $items)) }}
+  {{- $mounts = append $mounts (dict "name" $name "mountPath" (print "/etc/kafka/secrets/" $name) "readOnly" true) }}
 {{- end }}
-{{- $pod := include "pollux.jobPod" (list . $commands) -}}
-# Creates the users and their ACLs. It is no hook, because `helm install` would wait for it before the volumes are formatted.
+{{- $words := list "user" "apply" "/etc/pollux/users.json" "--yes" "--wait" "--timeout=24h" }}
+{{- $pod := include "pollux.jobPod" (dict "root" . "words" $words "volumes" $volumes "mounts" $mounts) -}}
+# Creates the users and their ACLs, and deletes those that the values no longer have. So it also runs without users.
+# It is no hook, because `helm install` would wait for it before the volumes are formatted.
 apiVersion: batch/v1
 kind: Job
 metadata:
   # A Job cannot be changed, so each upgrade makes another one.
-  name: {{ include "pollux.name" . }}-users-{{ print .Release.Revision $pod | sha256sum | trunc 8 }}
+  name: {{ include "pollux.name" . }}-users-{{ print .Release.Revision $pod (include "pollux.usersFile" .) | sha256sum | trunc 8 }}
   {{- include "pollux.metadata" . | nindent 2 }}
 spec:
   template:
