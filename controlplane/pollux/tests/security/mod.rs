@@ -5,6 +5,7 @@ mod canaries;
 mod kerberos;
 mod metrics_page;
 mod starting;
+mod user_file;
 
 use crate::common::PATIENCE;
 use harness::secured_run::{texts_of, tls_file};

@@ -3,6 +3,7 @@
 
 mod actions;
 mod context;
+mod release;
 
 pub use actions::BrokerPhase;
 pub(crate) use actions::{BrokerAction, BrokerStep};
@@ -15,6 +16,7 @@ use crate::broker::requests::{BrokerIdentity, is_of_other_node, is_registered_as
 use crate::broker::run_file::RunFile;
 use crate::broker::run_record::{RecordedDrive, RunRecord};
 use crate::broker::unserved_tail::UnservedTail;
+use crate::coordination::transactional_clients::TransactionalClients;
 use crate::network::controller_client::describe_quorum;
 use base::{Monotonic, Offset, PartitionId, Random, Uuid};
 use bytes::Bytes;
@@ -232,6 +234,13 @@ impl LifeCycle {
         self.has_left |= !is_controlled;
         self.is_leaving = true;
         self.heartbeats.hasten();
+    }
+
+    /// Call this before each `advance`.
+    pub fn postpone_release(&mut self, producers: &TransactionalClients, controller: &controller::Controller) {
+        if self.is_leaving {
+            release::postpone(self.identity.node(), &mut self.heartbeats, producers, controller);
+        }
     }
 
     /// The broker may stop: the controller has released it, or it was not active.
