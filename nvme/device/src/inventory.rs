@@ -17,6 +17,15 @@ const WITHOUT_IOMMU: &str = "vfio-noiommu";
 /// With a lower limit of locked memory, not even a tool can use a controller.
 const LOCKED_BYTES_MIN: u64 = 12 << 20;
 
+/// Linux gives the devices behind Intel's Volume Management Device the PCI domains that need more than 16 bits.
+pub fn vmd_obstacle(address: &str) -> Option<&'static str> {
+    let domain = u32::from_str_radix(address.split(':').next()?, 16).ok()?;
+    (domain > u32::from(u16::MAX)).then_some(
+        "it is behind Intel VMD, where vfio cannot open it; switch VMD off in the firmware, which changes its address, \
+         or use it through the kernel with data.device",
+    )
+}
+
 /// An NVMe controller on a PCI bus.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PciController {
@@ -40,6 +49,9 @@ impl PciController {
 
     /// Returns why SPDK cannot use the controller now, and what to do.
     pub fn obstacle(&self, addresses: DmaAddresses) -> Option<String> {
+        if let Some(text) = vmd_obstacle(&self.address()) {
+            return Some(text.to_owned());
+        }
         let group = self.folder.join("iommu_group");
         let has_iommu = group.exists() && attribute(&group, "name").as_deref() != Some(WITHOUT_IOMMU);
         match (has_iommu, addresses) {

@@ -46,7 +46,7 @@ pub use counts::Counts;
 pub use device::{Device, DeviceOpenOptions, DeviceQueue, Engine, QueueOptions, check_engine, open};
 pub use file::{free_bytes, has_room};
 pub use file_options::{Access, FileOptions};
-pub use inventory::{PciController, numa_node};
+pub use inventory::{PciController, numa_node, vmd_obstacle};
 pub use medium::Medium;
 pub use memory::{MemoryDisk, MemoryNamespace};
 pub use open_error::DeviceOpenError;

@@ -2,6 +2,7 @@
 
 use crate::host::files::{Capability, HostFiles, PciKind};
 use crate::host::finding::{Severity, Verdict};
+use crate::host::namespaces::{block_devices, format_obstacle};
 use base::DmaAddresses;
 
 pub(super) const VFIO: &str = "vfio-pci";
@@ -110,6 +111,14 @@ impl DmaChecks<'_> {
             return obstacle(format!(
                 "this device is no {kind}; leave it alone, and correct the address (see `lspci -D`)"
             ));
+        }
+        if let Some(text) = nvme_device::vmd_obstacle(address) {
+            return obstacle(text.to_owned());
+        }
+        // After the binding, nobody can format the drive.
+        let formats = block_devices(self.host, address).into_iter().map(|device| format_obstacle(self.host, &device));
+        if let Some(text) = formats.collect::<Option<Vec<String>>>().and_then(|all| all.into_iter().next()) {
+            return obstacle(text);
         }
         let driver = self.host.pci_link(address, "driver").unwrap_or_else(|| "none".to_owned());
         if driver != VFIO {

@@ -8,6 +8,7 @@ mod dma;
 mod files;
 mod finding;
 mod layout;
+mod namespaces;
 pub mod open_files;
 #[cfg(test)]
 mod tests;

@@ -268,7 +268,7 @@ fn ensure_usable(identity: &NvmeIdentity, options: &SpdkOptions) -> Result<(), N
     } else if ![512, 4096].contains(&identity.sector_bytes) || identity.metadata_bytes > 0 {
         Err(unusable(format!(
             "its blocks have {} bytes and {} bytes of metadata, and Pollux needs 512 or 4096 bytes without metadata; \
-             `nvme format` changes that, and erases the data",
+             `nvme format` changes that, and erases the data. It needs the drive on the kernel's driver",
             identity.sector_bytes, identity.metadata_bytes
         )))
     } else if identity.queue_pairs < options.queues.into() {

@@ -1,9 +1,10 @@
 //! Finds the PCI devices that the operator has named.
 
 use crate::host::configure::args::ConfigureArgs;
-use crate::host::configure::drives::block_devices;
 use crate::host::dma::needs_vfio;
 use crate::host::files::{HostFiles, PciKind};
+use crate::host::namespaces::{block_devices, format_obstacle};
+use nvme_device::vmd_obstacle;
 use settings::{DRIVES_MAX, PortDeviceName};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -116,6 +117,9 @@ fn find_drive(host: &HostFiles, name: &str, wanted: Option<u32>) -> Result<Drive
         Some(address) => ensure_kind(host, address, PciKind::Drive)?,
         None => return Err(why_no_drive(host, name, &kernel_name)),
     };
+    if let Some(text) = vmd_obstacle(&address) {
+        return Err(format!("SPDK cannot use {name}, because {text}"));
+    }
     let mut meant = block_devices(host, &address);
     if meant.contains(&kernel_name) {
         meant = vec![kernel_name];
@@ -131,7 +135,8 @@ fn find_drive(host: &HostFiles, name: &str, wanted: Option<u32>) -> Result<Drive
         (None, [only]) => *only,
         (None, _) => return Err(format!("{name} has the namespaces {ids:?}; choose one with --namespace")),
     };
-    Ok(Drive { address, namespace })
+    let chosen = meant.iter().find(|device| id_of(device) == Some(namespace));
+    chosen.and_then(|device| format_obstacle(host, device)).map_or(Ok(Drive { address, namespace }), Err)
 }
 
 /// Such as `nvme0n1`, for that name, its path in /dev, or a link to that path.

@@ -1,15 +1,8 @@
-//! The block devices of an NVMe drive, and who uses them.
+//! Who uses the block devices of an NVMe drive.
 
 use crate::host::files::HostFiles;
-use nvme_device::PciController;
+use crate::host::namespaces::block_devices;
 use std::path::Path;
-
-/// The kernel's names for the namespaces of a drive, such as `nvme0n1`.
-pub(super) fn block_devices(host: &HostFiles, address: &str) -> Vec<String> {
-    let controller = PciController::all(&host.root().join("sys")).into_iter().find(|found| found.address() == address);
-    let paths = controller.map(|controller| controller.block_devices()).unwrap_or_default();
-    paths.iter().filter_map(|path| Some(path.file_name()?.to_str()?.to_owned())).collect()
-}
 
 /// One phrase for each sign that the host uses a drive. SPDK takes the whole controller, so all namespaces count.
 pub(super) fn uses(host: &HostFiles, address: &str) -> Vec<String> {

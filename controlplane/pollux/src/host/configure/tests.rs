@@ -362,6 +362,29 @@ fn bad_input_is_refused_with_its_remedy() {
 }
 
 #[test]
+fn a_drive_that_no_node_could_open_gets_its_cure_and_no_binding() {
+    let host = server();
+    let line = "--drive nvme1n1 --listen 10.1.0.11:9092";
+    let usable = propose(&host, line);
+    for (attribute, wrong, right, cure) in [
+        ("metadata_bytes", "8", "0", "nvme format --lbaf=NUMBER /dev/nvme1n1"),
+        ("queue/logical_block_size", "16384", "4096", "blocks of 16384 bytes"),
+        ("queue/zoned", "host-managed", "none", "is zoned"),
+    ] {
+        let path = format!("sys/class/block/nvme1n1/{attribute}");
+        host.write(&path, wrong);
+        assert_has(&attempt_with(&host, line, &libraries()).unwrap_err(), &[cure]);
+        assert_has(&complaints(&host, &usable).join("\n"), &[cure]);
+        host.write(&path, right);
+        propose(&host, line);
+    }
+    host.add_drive("10000:01:00.0", "nvme2", 0);
+    assert_has(&attempt_with(&host, &line.replace("nvme1", "nvme2"), &libraries()).unwrap_err(), &["switch VMD off"]);
+    let by_hand = Proposal { text: usable.text.replace("0000:d8:00.0", "10000:01:00.0"), ..usable };
+    assert_has(&complaints(&host, &by_hand).join("\n"), &["switch VMD off"]);
+}
+
+#[test]
 fn a_file_is_replaced_only_if_asked_and_keeps_its_mode() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("pollux.toml");
