@@ -1,6 +1,7 @@
 //! What DescribeLogDirs tells about the drives of a broker.
 
 use crate::model::{DiskSpace, PartitionName};
+use crate::planning::draft::room_of;
 use std::collections::BTreeMap;
 use wire::EvictableBytes;
 use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
@@ -60,6 +61,11 @@ impl DriveContents {
 
     pub fn takes_replicas(&self) -> bool {
         !self.has_failed && !self.is_cordoned
+    }
+
+    /// It has less free space than balancing leaves.
+    pub fn is_short(&self) -> bool {
+        room_of(self.space, false) == 0
     }
 }
 

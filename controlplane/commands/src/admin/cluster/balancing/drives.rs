@@ -74,10 +74,14 @@ impl DriveProposal {
                         .push(format!("{place} is cordoned, and stays as it is; see `pollux cluster uncordon`"));
                 }
             }
-            let is_settled = |name: &PartitionName| {
-                state_of(survey, name).is_some_and(|state| !state.is_moving() && state.in_sync.contains(&node))
+            // A replica that is out of sync will grow, so it waits. But a full drive is what keeps its replicas out.
+            let is_cramped =
+                |name: &PartitionName| drives.iter().any(|it| it.is_short() && it.replicas.contains_key(name));
+            let may_move = |name: &PartitionName| {
+                state_of(survey, name)
+                    .is_some_and(|it| !it.is_moving() && (it.in_sync.contains(&node) || is_cramped(name)))
             };
-            let plan = plan_drive_moves(node, &drives, DriveGoal::Even(&is_settled));
+            let plan = plan_drive_moves(node, &drives, DriveGoal::Even(&may_move));
             proposal.add(survey, NodeDrivePlan { node, drives, plan });
         }
         proposal
@@ -138,5 +142,48 @@ impl DriveDrain {
         let plan = plan_drive_moves(node, &drives, DriveGoal::Empty(&emptied));
         proposal.add(survey, NodeDrivePlan { node, drives, plan });
         Ok(proposal)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use balancer::{BrokerFacts, DiskSpace, Inventory, PartitionFacts};
+
+    const MIB: u64 = 1 << 20;
+
+    /// Node 1 has two drives of 1,000 MiB. The first has two replicas of this size, which are out of sync.
+    fn planned_moves(bytes: u64) -> usize {
+        let names = [0, 1].map(|index| PartitionName { topic: "t".into(), index });
+        let state = ReplicaState { replicas: vec![1, 2], in_sync: vec![2], leader: Some(2), ..Default::default() };
+        let facts =
+            |name| PartitionFacts { name, state: state.clone(), bytes, evictable_bytes: 0, wanted_replicas: None };
+        let drive = |name: &str, used: u64| DriveContents {
+            name: name.to_owned(),
+            space: Some(DiskSpace { free: 1_000 * MIB - used, total: 1_000 * MIB }),
+            ..Default::default()
+        };
+        let first =
+            DriveContents { replicas: names.clone().map(|name| (name, bytes)).into(), ..drive("/a", 2 * bytes) };
+        let survey = PlacementSurvey {
+            inventory: Inventory {
+                brokers: vec![BrokerFacts { id: 1, role: BrokerRole::Open, ..Default::default() }],
+                partitions: names.map(facts).into(),
+                ..Default::default()
+            },
+            metadata: client::Metadata { cluster_id: None, brokers: Vec::new(), topics: Default::default() },
+            can_cordon: BTreeSet::new(),
+            own_rates: BTreeSet::new(),
+            own_drive_rates: BTreeSet::new(),
+            drives: [(1, vec![first, drive("/b", 0)])].into(),
+            hiding: BTreeSet::new(),
+        };
+        DriveProposal::of_balance(&survey, &[], &[]).moves().count()
+    }
+
+    #[test]
+    fn a_replica_that_is_out_of_sync_moves_only_off_a_full_drive() {
+        assert_eq!(planned_moves(100 * MIB), 0);
+        assert_eq!(planned_moves(495 * MIB), 1);
     }
 }
