@@ -525,6 +525,22 @@ tests:
           - {labels: '{job="pollux", group="has-gaps", topic="t", severity="warning"}', value: 1}
           - {labels: '{job="pollux", group="moves", topic="t", severity="warning"}', value: 1}
 
+  - name: PolluxGroupRecordsWait
+    interval: 1m
+    input_series:
+      - series: pollux_group_lag_seconds{job="pollux", instance="a", group="reads-nothing", topic="t"}
+        values: 0+60x56 stale 3480+60x2
+      - series: pollux_group_lag_seconds{job="pollux", instance="a", group="catches-up", topic="t"}
+        values: 9000-60x60
+      - series: pollux_group_lag_seconds{job="pollux", instance="a", group="reads", topic="t"}
+        values: 15x60
+    promql_expr_test:
+      - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxGroupRecordsWait"}', exp_samples: []}
+      - eval_time: 60m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxGroupRecordsWait", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux", group="reads-nothing", topic="t", severity="warning"}', value: 1}
+
   - name: PolluxGroupLagUnknown
     interval: 1m
     input_series:

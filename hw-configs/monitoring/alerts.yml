@@ -230,7 +230,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The drive {{ $labels.drive }} of {{ $labels.instance }} is {{ $value | humanizePercentage }} full."
-          description: "Even out the drives with `pollux cluster balance`, or lower the retention of topics."
+          description: "Even out the drives with `pollux cluster balance --execute`, or lower the retention of topics."
 
       - alert: PolluxDriveAlmostFull
         expr: |-
@@ -241,8 +241,8 @@ groups:
         annotations:
           summary: "The drive {{ $labels.drive }} of {{ $labels.instance }} is {{ $value | humanizePercentage }} full."
           description: >-
-            A full drive refuses the producers of its partitions. Run `pollux cluster balance`, or delete or trim
-            topics now.
+            A full drive refuses the producers of its partitions. Run `pollux cluster balance --execute`, or delete or
+            trim topics now.
 
       - alert: PolluxDriveFailed
         expr: pollux_drive_failed > 0
@@ -365,6 +365,22 @@ groups:
           description: >-
             `pollux group describe` shows its members and partitions. Repair or add consumers, or delete the group if
             nobody uses it.
+
+      # On a quiet topic, the lag in records stays small.
+      - alert: PolluxGroupRecordsWait
+        expr: |-
+          max by (job, group, topic) (last_over_time(pollux_group_lag_seconds[5m])) > 30 * 60
+          unless max by (job, group, topic) (last_over_time(pollux_group_lag_seconds[5m]))
+            < max by (job, group, topic) (last_over_time(pollux_group_lag_seconds[5m] offset 10m))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            A record of {{ $labels.topic }} has waited {{ $value | humanizeDuration }} for the group
+            {{ $labels.group }}.
+          description: >-
+            `pollux group describe` shows its members and partitions. Repair the consumers, or delete the group if
+            nobody uses it. Raise this threshold for a group that reads only now and then.
 
       - alert: PolluxGroupLagUnknown
         expr: |-

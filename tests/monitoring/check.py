@@ -58,6 +58,9 @@ def check_lag(prometheus: Prometheus, lags: dict[str, int], nodes: int) -> None:
         return values, len({labels["instance"] for labels, _ in series})
 
     until("the lag, once for each group", reported, (sorted((group, TOPIC, lag) for group, lag in lags.items()), nodes))
+    stuck = {group for group, lag in lags.items() if lag > 1}
+    waiting = "pollux_group_lag_seconds > 0"
+    until("the lag in seconds", lambda: stuck - {labels["group"] for labels, _ in prometheus.query(waiting)}, set())
     print(f"{nodes} nodes report the right lag of {len(lags)} groups")
 
 

@@ -45,6 +45,6 @@ pub use messages::{
 };
 pub use share::terms::{ShareEvent, ShareOutput, share_coordinator_key};
 pub use statistics::{
-    GroupCount, GroupStatistics, LagReport, LagSeries, LoadTimes, RebalanceCounts, ShareStatistics,
+    GroupCount, GroupLag, GroupStatistics, LagReport, LagSeries, LoadTimes, RebalanceCounts, ShareStatistics,
     TransactionStatistics,
 };

@@ -36,10 +36,17 @@ pub struct TransactionStatistics {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LagReport {
     pub began: Monotonic,
-    /// In records. `None` if the lag of a partition is unknown.
-    pub lags: BTreeMap<LagSeries, Option<u64>>,
+    /// `None` if the lag of a partition is unknown.
+    pub lags: BTreeMap<LagSeries, Option<GroupLag>>,
     /// The series that are missing because of a limit.
     pub omitted: usize,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct GroupLag {
+    pub records: u64,
+    /// Since a measurement first saw the oldest of those records.
+    pub time: Duration,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -36,7 +36,8 @@ fn measure(world: &mut World, series_max: usize) {
 fn lags(world: &World) -> Vec<String> {
     assert!(!world.coordinators.is_measuring_lag());
     let report = world.coordinators.lag_report(world.now.monotonic).expect("a report");
-    let lines = report.lags.iter().map(|(key, lag)| format!("{} {} {lag:?}", key.group, key.topic));
+    let lines =
+        report.lags.iter().map(|(key, lag)| format!("{} {} {:?}", key.group, key.topic, lag.map(|it| it.records)));
     lines.chain((report.omitted > 0).then(|| format!("{} omitted", report.omitted))).collect()
 }
 
@@ -67,6 +68,26 @@ fn classic_consumer_and_streams_groups_lag_by_their_committed_offsets() {
         assert_eq!(world.share_outputs, [], "only a scrape asks, and it creates no topic");
         assert_eq!(world.coordinators.lag_report(world.now.monotonic), None);
     }
+}
+
+#[test]
+fn the_lag_in_time_grows_while_a_record_waits() {
+    let mut world = World::new(&[]);
+    let seconds_later = |world: &mut World, seconds: u32| {
+        world.pass(seconds * SECOND);
+        measure(world, 9);
+        let report = world.coordinators.lag_report(world.now.monotonic).expect("a report");
+        Vec::from_iter(report.lags.values().map(|lag| lag.expect("a lag").time.as_secs()))
+    };
+    store(&mut world, commit("a", "orders", &[(0, END - 1), (1, END)]));
+    store(&mut world, commit("b", "orders", &[(0, END - 2)]));
+    store(&mut world, commit("c", "orders", &[(0, END)]));
+    assert_eq!(seconds_later(&mut world, 0), [0, 0, 0]);
+    assert_eq!(seconds_later(&mut world, 600), [600, 600, 0]);
+    world.topics.set(base::TRANSACTION_TOPIC, 1);
+    assert_eq!(seconds_later(&mut world, 1), [0, 601, 0], "the last offset may be a marker");
+    store(&mut world, commit("b", "orders", &[(0, END)]));
+    assert_eq!(seconds_later(&mut world, 1), [0, 0, 0]);
 }
 
 #[test]

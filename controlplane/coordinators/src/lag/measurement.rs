@@ -1,12 +1,13 @@
 //! One measurement of the lag of all groups, in small steps.
 
+use super::ends::Ends;
 use super::positions::{FoundTopic, GroupWalk, Positions};
 use super::questions::Questions;
 use crate::share::flows::ShareFlows;
 use crate::share::terms::{LagQuestion, TaskResult};
 use crate::statistics::{LagReport, LagSeries};
 use crate::turn::CoordinatorTurn;
-use base::{Monotonic, PartitionId, PartitionIndex};
+use base::{Monotonic, PartitionId, PartitionIndex, TRANSACTION_TOPIC};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A group with a longer id gets no series. Clients choose the ids, which may have 32 KiB each.
@@ -19,21 +20,23 @@ pub(super) struct Measurement {
     chosen: BTreeMap<LagSeries, FoundTopic>,
     series: Vec<Positions>,
     questions: Questions,
-    /// The high watermarks that the leaders have told.
-    ends: BTreeMap<PartitionId, i64>,
+    /// Those of the last measurement. Each moves to `ends` when its leader has answered or failed.
+    earlier_ends: Ends,
+    ends: Ends,
     series_max: usize,
     report: LagReport,
 }
 
 impl Measurement {
-    pub fn new(shards: BTreeSet<PartitionIndex>, series_max: usize, now: Monotonic) -> Measurement {
+    pub fn new(shards: BTreeSet<PartitionIndex>, series_max: usize, earlier_ends: Ends, now: Monotonic) -> Measurement {
         Measurement {
             walk: GroupWalk::new(shards.clone()),
             shards,
             chosen: BTreeMap::new(),
             series: Vec::new(),
             questions: Questions::new(now),
-            ends: BTreeMap::new(),
+            earlier_ends,
+            ends: Ends::new(),
             series_max,
             report: LagReport { began: now, ..LagReport::default() },
         }
@@ -41,6 +44,10 @@ impl Measurement {
 
     pub fn shards(&self) -> &BTreeSet<PartitionIndex> {
         &self.shards
+    }
+
+    pub fn take_ends(&mut self) -> Ends {
+        std::mem::take(&mut self.ends)
     }
 
     /// False while the measurement waits for answers.
@@ -58,7 +65,7 @@ impl Measurement {
             self.questions.ask_next(turn, flows);
         } else if let Some(positions) = self.series.pop() {
             turn.context.budget.spend_items(positions.partitions());
-            self.add_to_report(positions);
+            self.add_to_report(positions, turn.context.topics.id(TRANSACTION_TOPIC).is_some());
         } else {
             return Some(std::mem::take(&mut self.report));
         }
@@ -95,14 +102,18 @@ impl Measurement {
         self.questions.on_answer(question);
         match (question, result) {
             (LagQuestion::Summary { series }, summary) => self.series[series].add_summary(partition.index, summary),
-            (LagQuestion::End, Ok(end)) if end.start >= 0 => _ = self.ends.insert(partition, end.start),
-            (LagQuestion::End, _) => {}
+            (LagQuestion::End, end) => {
+                let mut history = self.earlier_ends.remove(&partition).unwrap_or_default();
+                history.update(end.ok().map(|it| it.start).filter(|end| *end >= 0), self.report.began);
+                self.ends.insert(partition, history);
+            }
         }
     }
 
-    fn add_to_report(&mut self, positions: Positions) {
+    fn add_to_report(&mut self, positions: Positions, has_markers: bool) {
         if positions.partitions() > 0 {
-            self.report.lags.insert(positions.series(), positions.lag(&self.ends));
+            let lag = positions.lag(&mut self.ends, has_markers, self.report.began);
+            self.report.lags.insert(positions.series(), lag);
         }
     }
 }

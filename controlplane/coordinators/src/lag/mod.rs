@@ -1,8 +1,10 @@
 //! The lag of this node's groups, for the metrics. Only a scrape begins a measurement.
 //!
 //! A measurement reads the committed offsets (`positions`), asks for high watermarks and share state (`questions`), and
-//! adds up the differences (`measurement`). Each event does as much of that as its budget allows.
+//! adds up the differences (`measurement`). Each event does as much of that as its budget allows. The earlier high
+//! watermarks (`ends`) give the lag in time.
 
+mod ends;
 mod measurement;
 mod positions;
 mod questions;
@@ -15,6 +17,7 @@ use crate::share::terms::{LagQuestion, TaskResult};
 use crate::statistics::LagReport;
 use crate::turn::CoordinatorTurn;
 use base::{Monotonic, PartitionId, PartitionIndex};
+use ends::Ends;
 use measurement::Measurement;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,6 +31,8 @@ pub(crate) struct LagMeter {
     running: Option<Measurement>,
     /// The last report, with the shards that it covers.
     last: Option<(Arc<LagReport>, BTreeSet<PartitionIndex>)>,
+    /// A running measurement has taken them.
+    ends: Ends,
 }
 
 impl LagMeter {
@@ -35,7 +40,7 @@ impl LagMeter {
     pub fn begin(&mut self, turn: &mut CoordinatorTurn<'_>, flows: &mut ShareFlows, series_max: usize) {
         let now = turn.context.now.monotonic;
         let shards = if series_max == 0 { BTreeSet::new() } else { active_shards(turn.groups) };
-        self.running.get_or_insert_with(|| Measurement::new(shards, series_max, now));
+        self.running.get_or_insert_with(|| Measurement::new(shards, series_max, std::mem::take(&mut self.ends), now));
         self.advance(turn, flows);
     }
 
@@ -53,6 +58,7 @@ impl LagMeter {
         {
             if let Some(report) = measurement.step(turn, flows) {
                 self.last = Some((Arc::new(report), measurement.shards().clone()));
+                self.ends = measurement.take_ends();
                 self.running = None;
             }
             // After the step, so that its call needs no timer to wait for the next budget.

@@ -1,12 +1,13 @@
 //! How far the groups have read their topics.
 
+use super::ends::Ends;
 use crate::group::{Groups, shared_partitions};
 use crate::messages::TopicLookup;
 use crate::share::terms::{NO_COUNT, NO_START, TaskResult};
-use crate::statistics::LagSeries;
+use crate::statistics::{GroupLag, LagSeries};
 use crate::turn::CoordinatorTurn;
-use base::{PartitionId, PartitionIndex, TopicId};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{Monotonic, PartitionId, PartitionIndex, TopicId};
+use std::collections::BTreeSet;
 use wire::KafkaString;
 
 /// Of one group in one topic.
@@ -37,12 +38,28 @@ impl Positions {
     }
 
     /// `None` if the lag of any partition is unknown. A sum without that partition would look like progress.
-    pub fn lag(&self, ends: &BTreeMap<PartitionId, i64>) -> Option<u64> {
-        self.reached.iter().try_fold(0, |sum: u64, &(index, reached)| {
-            let end = ends.get(&PartitionId { topic: self.topic_id, index })?;
+    ///
+    /// With `has_markers`, the last offset of a partition may be a transaction marker. Many consumers never commit
+    /// past that, so it does not count as a record that waits.
+    pub fn lag(&self, ends: &mut Ends, has_markers: bool, now: Monotonic) -> Option<GroupLag> {
+        let mut lag = GroupLag::default();
+        let mut is_known = true;
+        // Each history has to learn what this group awaits, also if the sum is unknown.
+        for &(index, reached) in &self.reached {
+            let history = ends.entry(PartitionId { topic: self.topic_id, index }).or_default();
+            let seen = history.first_seen(reached.unwrap_or(i64::MIN));
+            let Some((end, reached)) = history.end().zip(reached) else {
+                is_known = false;
+                continue;
+            };
             // A client may commit an offset after the end.
-            Some(sum.saturating_add(end.saturating_sub(reached?).try_into().unwrap_or(0)))
-        })
+            let records: u64 = end.saturating_sub(reached).try_into().unwrap_or(0);
+            lag.records = lag.records.saturating_add(records);
+            if let Some(seen) = seen.filter(|_| records > u64::from(has_markers)) {
+                lag.time = lag.time.max(now.since(seen));
+            }
+        }
+        is_known.then_some(lag)
     }
 }
 

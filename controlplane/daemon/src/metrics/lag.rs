@@ -38,11 +38,17 @@ impl LagMetrics {
         let mut page = Page::default();
         let help = "Records of a topic that a group has not finished, from its coordinator. No sample while unknown.";
         page.begin("group_lag_records", "gauge", help);
+        let mut times = Page::default();
+        let help = "Time for which the oldest of a group's unfinished records has waited, as far as scrapes have seen.";
+        times.begin("group_lag_seconds", "gauge", help);
         let mut unknown = 0;
         for (series, lag) in report.iter().flat_map(|report| &report.lags) {
             let labels = format!("group=\"{}\",topic=\"{}\"", escaped(&series.group), escaped(&series.topic));
             match lag {
-                Some(records) => page.sample("group_lag_records", &labels, records),
+                Some(lag) => {
+                    page.sample("group_lag_records", &labels, lag.records);
+                    times.sample("group_lag_seconds", &labels, lag.time.as_secs_f64());
+                }
                 None => unknown += 1,
             }
         }
@@ -58,6 +64,6 @@ impl LagMetrics {
         gauge("group_lag_omitted_series", help, report.map(|it| it.omitted as f64));
         let help = "Time since the measurement of group_lag_records began. No sample without a measurement.";
         gauge("group_lag_age_seconds", help, report.map(|it| self.now.since(it.began).as_secs_f64()));
-        page.into_text()
+        page.into_text() + &times.into_text()
     }
 }
