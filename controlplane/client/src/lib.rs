@@ -27,6 +27,7 @@ pub use admin::features::{ClusterFeature, FeatureDirection, change_features, des
 pub use admin::health::{Health, check_all_nodes, check_health};
 pub use admin::hidden_topics::{count_hidden_topics, ensure_none_hidden};
 pub use admin::insight::clients::{ClientSurvey, ConnectedClient, list_clients};
+pub use admin::insight::controllers::controller_settings;
 pub use admin::insight::loggers::{LoggerLevel, log_levels, set_log_level};
 pub use admin::insight::portraits::{NodeProduct, registered_controllers};
 pub use admin::insight::{node_log, node_metrics};
@@ -34,7 +35,7 @@ pub use admin::maintenance::{
     MaintenanceEnd, MaintenanceStart, StopCheck, StopObstacle, check_stop, end_maintenance, nodes_in_maintenance,
     start_maintenance,
 };
-pub use admin::nodes::{Node, NodeState, is_allowed_on_cluster};
+pub use admin::nodes::{Node, NodeState, is_allowed_on_cluster, list_nodes};
 pub use admin::quorum::{ControllerQuorum, ControllerVoter};
 pub use admin::quotas::{EntityQuota, QuotaOwner, change_quota, list_quotas, set_quotas};
 pub use admin::settings::{

@@ -234,7 +234,7 @@ impl Process {
         }
         let (pages, mut status_requests) =
             metrics_server::start(options.metrics.clone(), options.counters.clone(), &options.config).await?;
-        self.inquiries = Some(Inquiries::new(pages, options.build.clone(), options.log));
+        self.inquiries = Some(Inquiries::new(pages, options.build.clone(), options.directory.clone(), options.log));
         let mut terminate = signal(SignalKind::terminate()).map_err(system("a signal handler"))?;
         let mut interrupt = signal(SignalKind::interrupt()).map_err(system("a signal handler"))?;
         let mut was_ready = false;
@@ -359,9 +359,15 @@ impl Process {
             }
             StatusRequest::Facts(reply) => {
                 let copy_failure = self.node.observe().copy_failure().map(str::to_owned);
-                let store = config.tier.is_some().then(|| StoreFacts { probe: self.tier.probe_store(), copy_failure });
+                let store = self.node.tier_status(now).map(|status| StoreFacts {
+                    reads: self.tier.ask_for_statistics(),
+                    probe: self.tier.probe_store(),
+                    copy_failure,
+                    has_segments: status.topics.values().any(|topic| topic.remote_segments > 0),
+                });
+                let status = self.node.status(now);
                 let controllers = self.node.image().cluster.controllers.keys().map(|id| id.0).collect();
-                drop(reply.send(LoopFacts { settings: self.node.settings().clone(), store, controllers }));
+                drop(reply.send(LoopFacts { settings: self.node.settings().clone(), status, store, controllers }));
             }
             StatusRequest::Cores(reply) => _ = reply.send(self.node.observe().data_cores()),
             StatusRequest::Connections(request) => {

@@ -14,6 +14,6 @@ mod overrides;
 pub use log_levels::{LogLevel, LogLevels, ROOT_LOGGER};
 pub use messages::{
     CLIENT_WATCH_MAX, ClientIdentity, ClientList, ClientTraffic, Inquiry, InquiryAnswer, LISTED_CLIENTS_MAX,
-    ListenerCertificate, NodeReport, ProcessLog,
+    LISTED_DEFECTS_MAX, LeaderDefect, ListenerCertificate, NodeReport, ProcessLog,
 };
 pub use overrides::{OverriddenSetting, SettingLayer};

@@ -12,6 +12,8 @@ const INQUIRY_BYTES_MAX: usize = 1024;
 
 /// A node lists so many clients. It leaves out those with the least traffic.
 pub const LISTED_CLIENTS_MAX: usize = 10_000;
+/// A node names so many of its damaged or suspect partitions.
+pub const LISTED_DEFECTS_MAX: usize = 1_000;
 /// The longest time over which a node measures the traffic of its clients.
 pub const CLIENT_WATCH_MAX: Duration = Duration::from_secs(60);
 
@@ -51,9 +53,30 @@ pub struct NodeReport {
     pub build: String,
     /// Why tiered storage does not work.
     pub store_failure: Option<String>,
+    /// Consumers get no records from the object store, although it has some.
+    pub has_unreadable_segments: bool,
+    /// Of the partitions that the node leads, at most `LISTED_DEFECTS_MAX`.
+    pub defects: Vec<LeaderDefect>,
+    /// The names of the drives that refuse records.
+    pub full_drives: Vec<String>,
+    /// The names of the drives for which clients have waited for seconds.
+    pub hung_drives: Vec<String>,
+    /// What else the node finds wrong with itself, and what to do.
+    pub symptom: Option<String>,
+    /// The data directory, if its file system is full.
+    pub full_directory: Option<String>,
     pub certificates: Vec<ListenerCertificate>,
     /// The ids of all registered controllers, also of those that have stopped or have no vote.
     pub controllers: Vec<i32>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaderDefect {
+    /// Only a user who may describe the topic learns its name.
+    pub topic_id: String,
+    pub partition: i32,
+    /// It may have lost records, and refuses its clients. Otherwise only some of its records cannot be read.
+    pub is_suspect: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -562,6 +562,7 @@ impl ControlPlane {
         ControlPlaneStatus {
             broker: self.broker.life_cycle().phase(),
             repairs: self.broker.repair_statistics(),
+            leader_defects: self.broker.leader_defects(self.node, &self.image().topics),
             dead_letters: self.dead_letters.statistics(),
             held_back_topics: self.balancing.held_back_topics(),
             pending_responses: self.admin.held() + self.broker.held(),

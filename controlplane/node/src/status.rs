@@ -11,6 +11,7 @@ use crate::health::{Health, HealthStatus};
 use crate::metadata::pipeline::MetadataPipeline;
 use crate::surroundings::SharedParts;
 use base::Now;
+use inquiry::LeaderDefect;
 use quorum::StateName;
 use std::time::Duration;
 
@@ -39,6 +40,7 @@ pub struct ControlPlaneStatus {
     /// Empty while no data plane is connected.
     pub drives: Vec<DriveStatus>,
     pub repairs: RepairStatistics,
+    pub leader_defects: Vec<LeaderDefect>,
     pub dead_letters: DeadLetterStatistics,
     pub active_brokers: usize,
     pub fenced_brokers: usize,
@@ -113,6 +115,7 @@ impl ControlPlaneStatus {
             stray_partitions: link.strays(),
             drives: link.drives().status(own_replicas),
             repairs: RepairStatistics::default(),
+            leader_defects: Vec::new(),
             dead_letters: DeadLetterStatistics::default(),
             active_brokers: image.cluster.brokers.len() - fenced_brokers,
             fenced_brokers,

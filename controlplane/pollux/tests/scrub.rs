@@ -2,6 +2,7 @@
 
 use crate::common::records::{create_topic, is_final_response, one_record, read};
 use crate::common::{PATIENCE, Running, until};
+use crate::promises::executable::Executable;
 use perf::client::produce_request;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -54,6 +55,10 @@ fn a_decayed_record_is_reported_with_its_topic_and_offset() {
     let line =
         until("the log line", || node.log().lines().find(|line| line.contains("damaged records")).map(String::from));
     assert!([TOPIC, "first=7", "last=7"].iter().all(|part| line.contains(part)), "{line}");
+    let health = || Executable::current().run(&["cluster", "health", "-b", &node.address().to_string()]);
+    let named = format!("damaged records on their leader, node 1: {TOPIC}/0;");
+    let report = until("the problem", || Some(health()).filter(|report| report.out.contains(&named)));
+    assert_eq!(report.code, 1);
     let later = read(&mut node.client(), TOPIC, 0, i64::from(DAMAGED) + 1).expect("the later records can be read");
     assert!(later.into_iter().eq((DAMAGED + 1..RECORDS).map(|offset| (offset.into(), value(offset)))));
 }

@@ -28,6 +28,12 @@ pub fn run(cluster: &mut Cluster) -> Result<()> {
         expect_equal(column(&health["nodes"], "state"), json!(["down", "up", "up"]))?;
         expect_equal(&health["offline_partitions"], 1)
     })?;
+    pollux("topic alter triple --set min.insync.replicas=3").text()?;
+    eventually(|| {
+        let report = pollux("cluster health").run()?.out;
+        expect_text(report.lines().find(|line| line.contains("refuse acks=all")).unwrap_or_default(), "6 of triple")
+    })?;
+    pollux("topic alter triple --reset min.insync.replicas").text()?;
     expect_equal(&named(&pollux("topic list").json()?, "triple")["under_replicated_partitions"], 6)?;
     expect_text(&pollux("topic describe single").text()?, "STATE offline")?;
     eventually(|| pollux("topic trim single --before end --timeout 1s").fails(1, "LEADER_NOT_AVAILABLE"))?;

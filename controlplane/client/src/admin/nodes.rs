@@ -162,6 +162,13 @@ impl Survey {
     }
 }
 
+/// Also connects to the nodes that are only controllers, for their software.
+pub fn list_nodes(cluster: &mut Cluster) -> Result<Vec<Node>> {
+    let mut survey = survey(cluster)?;
+    survey.visit_controllers(cluster);
+    Ok(survey.nodes())
+}
+
 /// Whether the user has this right on the cluster itself.
 pub fn is_allowed_on_cluster(cluster: &mut Cluster, operation: AclAction) -> Result<bool> {
     Ok(allows(&describe_cluster(cluster)?, operation))

@@ -2,7 +2,7 @@
 
 use crate::admin::spreading::await_spreading;
 use crate::cluster::{Cluster, Target};
-use crate::error::{ClientError, Result, Subject, check, only_entry};
+use crate::error::{ClientError, ErrorKind, Result, Subject, check, only_entry};
 use crate::spelling::misspelt_setting;
 use serde::Serialize;
 use settings::Scope;
@@ -10,7 +10,9 @@ use std::collections::BTreeMap;
 use wire::messages::describe_configs_request::DescribeConfigsResource;
 use wire::messages::describe_configs_response::DescribeConfigsResourceResult;
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
-use wire::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest, ListConfigResourcesRequest};
+use wire::messages::{
+    DescribeConfigsRequest, DescribeConfigsResponse, IncrementalAlterConfigsRequest, ListConfigResourcesRequest,
+};
 use wire::{ErrorCode, KafkaString};
 
 const TOPIC_RESOURCE: i8 = 2;
@@ -19,6 +21,7 @@ const SUBSCRIPTION_RESOURCE: i8 = 16;
 const GROUP_RESOURCE: i8 = 32;
 /// A response has about 2 KiB for each owner.
 const OWNERS_PER_REQUEST_MAX: usize = 200;
+const MIN_ISR: &str = "min.insync.replicas";
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 
@@ -179,6 +182,22 @@ pub fn describe_many_settings(
     Ok(())
 }
 
+/// The `min.insync.replicas` of each topic. Leaves out the topics that have been deleted.
+pub(super) fn min_isrs<'a>(cluster: &mut Cluster, topics: &[&'a str]) -> Result<BTreeMap<&'a str, usize>> {
+    let owners: Vec<SettingsOwner<'_>> = topics.iter().map(|name| SettingsOwner::Topic(name)).collect();
+    let mut found = BTreeMap::new();
+    describe_many_settings(cluster, Target::Any, &owners, Some(&[MIN_ISR]), |index, settings| {
+        let settings = match settings {
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+            settings => settings?,
+        };
+        let value = settings.iter().find(|it| it.name == MIN_ISR).and_then(|it| it.value.as_ref()?.parse().ok());
+        found.insert(topics[index], value.ok_or_else(|| ClientError::unanswered(owners[index].subject()))?);
+        Ok(())
+    })?;
+    Ok(found)
+}
+
 /// The names of the groups that have settings.
 pub fn groups_with_settings(cluster: &mut Cluster) -> Result<Vec<String>> {
     owners_of_kind(cluster, GROUP_RESOURCE)
@@ -241,9 +260,16 @@ fn settings_from(
     owner: SettingsOwner<'_>,
     names: Option<&[&str]>,
 ) -> Result<Vec<SettingEntry>> {
+    settings_in(cluster.call(owner.target(broker), 4, &settings_request(owner, names))?, owner)
+}
+
+pub(super) fn settings_request(owner: SettingsOwner<'_>, names: Option<&[&str]>) -> DescribeConfigsRequest {
     let resources = vec![described_resource(owner, names)];
-    let request = DescribeConfigsRequest { resources, include_synonyms: true, ..Default::default() };
-    let result = only_entry(cluster.call(owner.target(broker), 4, &request)?.results, owner.subject())?;
+    DescribeConfigsRequest { resources, include_synonyms: true, ..Default::default() }
+}
+
+pub(super) fn settings_in(response: DescribeConfigsResponse, owner: SettingsOwner<'_>) -> Result<Vec<SettingEntry>> {
+    let result = only_entry(response.results, owner.subject())?;
     check(result.error_code, result.error_message.as_deref(), owner.subject())?;
     let mut settings: Vec<SettingEntry> = result.configs.iter().map(SettingEntry::read).collect();
     settings.sort_unstable_by(|one, other| one.name.cmp(&other.name));

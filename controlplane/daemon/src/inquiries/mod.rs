@@ -1,13 +1,16 @@
 //! Answers the inquiries that the control plane has admitted. Each is a task, which asks the main loop for what it needs.
 
 mod clients;
+mod file_system;
 pub(crate) mod sources;
 
 use crate::http::metrics_server::{Pages, StatusRequest};
 use crate::http::series::Series;
+use base::health::Illness;
 use inquiry::{Inquiry, InquiryAnswer, LogLevels, NodeReport, ProcessLog};
 use sources::LoopFacts;
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -25,14 +28,16 @@ pub struct LogAccess {
 pub(crate) struct Inquiries {
     pages: Arc<Pages>,
     build: String,
+    /// Of the control plane.
+    directory: PathBuf,
     log: LogAccess,
     /// The data cores list their connections for one inquiry at a time.
     listing: Mutex<()>,
 }
 
 impl Inquiries {
-    pub fn new(pages: Arc<Pages>, build: String, log: LogAccess) -> Arc<Inquiries> {
-        Arc::new(Inquiries { pages, build, log, listing: Mutex::default() })
+    pub fn new(pages: Arc<Pages>, build: String, directory: PathBuf, log: LogAccess) -> Arc<Inquiries> {
+        Arc::new(Inquiries { pages, build, directory, log, listing: Mutex::default() })
     }
 
     pub fn change_log_levels(&self, levels: LogLevels) {
@@ -66,16 +71,31 @@ impl Inquiries {
     }
 
     async fn status(&self) -> io::Result<NodeReport> {
-        let LoopFacts { settings, store, controllers } = self.pages.ask_loop(StatusRequest::Facts).await?;
+        let LoopFacts { settings, status, store, controllers } = self.pages.ask_loop(StatusRequest::Facts).await?;
+        let store_failure = match store {
+            Some(store) => store.failure().await,
+            None => None,
+        };
+        let drives_with = |illness: Illness| {
+            let drives = status.drives.iter().zip(&status.health.drive_symptoms);
+            let ill = drives.filter(|(drive, symptom)| !drive.has_failed && **symptom == Some(illness));
+            Vec::from_iter(ill.map(|(drive, _)| drive.name.clone()))
+        };
+        // The drives have their own lists, and a node with a hung core does not tell its space.
+        let symptom = status.health.symptom.filter(|it| matches!(it, Illness::LinkDown | Illness::HungMetadataDisk));
+        let is_full = file_system::is_full(self.directory.clone()).await;
         Ok(NodeReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             build: self.build.clone(),
             controllers,
             certificates: self.pages.certificates().first_to_expire(settings).await,
-            store_failure: match store {
-                Some(store) => store.failure().await,
-                None => None,
-            },
+            has_unreadable_segments: store_failure.as_ref().is_some_and(|failure| failure.stops_reads),
+            store_failure: store_failure.map(|failure| failure.reason),
+            full_drives: drives_with(Illness::Full),
+            hung_drives: drives_with(Illness::HungDrive),
+            symptom: symptom.map(|illness| illness.description().to_owned()),
+            full_directory: is_full.then(|| self.directory.display().to_string()),
+            defects: status.leader_defects,
         })
     }
 }

@@ -1,6 +1,7 @@
 //! The configuration of each new node. It follows that of one broker of Kafka, with the addresses of the new host.
 
-use super::source::{OldBroker, Source};
+use super::controller_settings::{is_among, take_all, take_decisions, take_missing};
+use super::source::{OldBroker, OldController, Source};
 use super::wishes::{NewNode, Wishes};
 use client::SettingEntry;
 use serde::Serialize;
@@ -44,6 +45,12 @@ pub struct NodeFile {
     pub model: i32,
     /// The settings that have `MISSING_VALUE` as their value.
     pub missing: Vec<String>,
+    /// The settings in which it follows its broker, and so differs from Kafka's controller.
+    #[serde(skip)]
+    pub(super) unlike_controller: Vec<String>,
+    /// It has the paths of its broker's log directories.
+    #[serde(skip)]
+    pub(super) has_old_directories: bool,
     /// They may have passwords.
     #[serde(skip)]
     pub(super) settings: SettingTexts,
@@ -84,6 +91,7 @@ pub(super) fn node_files(source: &Source, wishes: &Wishes) -> Vec<NodeFile> {
     let voters = source.voters.len().max(VOTERS_MIN).min(wishes.brokers.len());
     // An even number of voters outlasts no more failures than one fewer.
     let combined = if may_vote && wishes.controllers.is_empty() { voters.saturating_sub(1 - voters % 2) } else { 0 };
+    let takes_votes = combined > 0 || !wishes.controllers.is_empty();
     let mut files = Vec::new();
     for ((at, node), (model, old)) in wishes.nodes().enumerate().zip(source.brokers.iter().cycle()) {
         let broker = at < wishes.brokers.len();
@@ -94,9 +102,21 @@ pub(super) fn node_files(source: &Source, wishes: &Wishes) -> Vec<NodeFile> {
             controller: !broker || at < combined,
             model: *model,
             missing: Vec::new(),
-            settings: carried_over(source, old, node, &wishes.template),
+            unlike_controller: Vec::new(),
+            has_old_directories: false,
+            settings: carried_over(source, &old.settings, node, &wishes.template),
         };
         file.add_own_settings(source, old);
+        if wishes.settings_of(node.id).all(|it| it.name != "log.dirs") {
+            file.keep_directories(old);
+        }
+        if let Some(Ok(controller)) = source.controller.as_ref().filter(|_| takes_votes) {
+            let template =
+                if controller.is_separate { wishes.controller_template.as_ref() } else { Some(&wishes.template) };
+            let texts = carried_over(source, &controller.settings, node, template.unwrap_or(&SettingTexts::new()));
+            file.follow_controller(controller, &texts);
+        }
+        file.unlike_controller.retain(|name| wishes.settings_of(node.id).all(|it| it.name != *name));
         file.settings.extend(wishes.settings_of(node.id).map(|it| (it.name.clone(), it.value.clone())));
         file.missing =
             file.settings.iter().filter(|(_, it)| *it == MISSING_VALUE).map(|(name, _)| name.clone()).collect();
@@ -121,12 +141,12 @@ fn known_controllers(broker: &OldBroker) -> impl Iterator<Item = String> {
     entries.map(|entry| entry.split_once('@').map_or(entry, |(_, address)| address).trim().to_owned())
 }
 
-/// The broker's file, and its own dynamic settings, which belong to its node id. The cluster passes on its defaults.
-fn carried_over(source: &Source, old: &OldBroker, node: &NewNode, template: &SettingTexts) -> SettingTexts {
+/// The old node's file, and its own dynamic settings, which belong to its node id. The cluster passes on its defaults.
+fn carried_over(source: &Source, old: &[SettingEntry], node: &NewNode, template: &SettingTexts) -> SettingTexts {
     let is_own = |it: &SettingEntry| matches!(it.source, "static" | "node") || has_other_default(it);
     let old_hosts = old_hosts(source);
     let mut settings = SettingTexts::new();
-    for setting in old.settings.iter().filter(|it| is_own(it) && !is_of_old_node(&it.name)) {
+    for setting in old.iter().filter(|it| is_own(it) && !is_of_old_node(&it.name)) {
         // A dynamic value has replaced that of the file.
         let in_file = template.get(&setting.name).filter(|_| setting.source != "node");
         let hidden = || in_file.map_or(MISSING_VALUE, String::as_str);
@@ -144,7 +164,7 @@ fn carried_over(source: &Source, old: &OldBroker, node: &NewNode, template: &Set
 }
 
 fn is_of_old_node(name: &str) -> bool {
-    is_throttle(name) || OF_OLD_NODE.iter().any(|old| name == *old || (old.ends_with('.') && name.starts_with(old)))
+    is_throttle(name) || is_among(&OF_OLD_NODE, name)
 }
 
 pub(super) fn is_throttle(name: &str) -> bool {
@@ -175,7 +195,7 @@ impl NodeFile {
             format!("# Node {} of Pollux, with the settings of broker {} of Apache Kafka.\n", self.id, self.model);
         text.push_str("# log.dirs may list several drives. Each has to be an empty directory.\n");
         if !self.missing.is_empty() {
-            text.push_str("# The cluster hides some values. Copy them from the file of that broker.\n");
+            text.push_str("# The cluster hides some values. Copy them from the files of the old nodes.\n");
         }
         text + &properties(self.settings.iter())
     }
@@ -184,6 +204,29 @@ impl NodeFile {
     pub fn controller_address(&self) -> Option<String> {
         let endpoint = controller_endpoint(|name| self.settings.get(name).map(String::as_str));
         endpoint.filter(|_| self.controller).map(|endpoint| endpoint.address(&self.host))
+    }
+
+    /// One directory would put all records on one drive.
+    fn keep_directories(&mut self, old: &OldBroker) {
+        let given = |name: &str| old.value(name).filter(|value| !value.is_empty());
+        let several = given("log.dirs").or(given("log.dir")).filter(|list| self.broker && list.contains(','));
+        let Some(list) = several else { return };
+        self.has_old_directories = true;
+        self.settings.insert("log.dirs".to_owned(), list.to_owned());
+        self.settings.extend(given("metadata.log.dir").map(|path| ("metadata.log.dir".to_owned(), path.to_owned())));
+    }
+
+    /// `texts` are the settings of the old controller.
+    fn follow_controller(&mut self, old: &OldController, texts: &SettingTexts) {
+        take_decisions(&mut self.settings, texts);
+        if !self.broker {
+            take_all(&mut self.settings, texts);
+        } else if self.controller {
+            let listener = self.settings.get("controller.listener.names").cloned().unwrap_or_default();
+            let differing = take_missing(&mut self.settings, texts, &listener);
+            // One broker may differ from another in many ways.
+            self.unlike_controller = if old.is_separate { differing } else { Vec::new() };
+        }
     }
 
     fn add_own_settings(&mut self, source: &Source, old: &OldBroker) {

@@ -5,12 +5,15 @@ use super::source::Source;
 use crate::listed;
 use image::{FEATURE_KRAFT, KnownFeature, MetadataVersion};
 use serde::Serialize;
-use settings::{BrokerSettings, MISSING_VALUE, NodeConfig, SettingTexts};
+use settings::{BrokerSettings, Catalog, MISSING_VALUE, NodeConfig, Scope, SettingTexts};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A finding names so many of its topics.
 const NAMED_TOPICS_MAX: usize = 10;
 const FILE_NAME: &str = "server.properties";
+/// With `fast_failover=auto`, a higher value than the default switches the early steps off.
+const FAILOVER_TIMEOUTS: [&str; 3] =
+    ["broker.session.timeout.ms", "controller.quorum.fetch.timeout.ms", "replica.lag.time.max.ms"];
 /// No request tells these.
 const ALWAYS_UNSEEN: [&str; 5] = [
     "whether all brokers have the same passwords and JAAS entries in their files; a template gives each new node the same",
@@ -40,6 +43,8 @@ impl Findings {
         findings.check_size(source, files);
         files.iter().for_each(|file| findings.check_principals(file));
         findings.check_single_brokers(source);
+        findings.check_controllers(source, files);
+        findings.check_directories(files);
         let configs: Vec<_> = files.iter().filter_map(|file| Some((file, findings.check_file(file)?))).collect();
         // While a file is refused, the topics are judged by the defaults of Pollux.
         let broker = configs.into_iter().find(|(file, _)| file.broker).map(|(_, config)| config.broker);
@@ -171,6 +176,52 @@ impl Findings {
         }
     }
 
+    fn check_controllers(&mut self, source: &Source, files: &[NodeFile]) {
+        match &source.controller {
+            Some(Err(reasons)) if files.iter().any(|file| file.controller) => self.obstacles.push(format!(
+                "the new controllers need the settings of the old ones, such as delete.topic.enable, and none tells \
+                 them ({reasons}); give the file of one with --controller-template"
+            )),
+            Some(Ok(old)) => {
+                let names: BTreeSet<&String> = files.iter().flat_map(|file| &file.unlike_controller).collect();
+                self.warnings.extend((!names.is_empty()).then(|| {
+                    format!(
+                        "controller {} differs from the brokers in {}, and a new node with both roles follows its \
+                         broker; choose each value with --set, or keep the roles apart with --controller",
+                        old.id,
+                        listed(names)
+                    )
+                }));
+            }
+            _ => {}
+        }
+    }
+
+    fn check_directories(&mut self, files: &[NodeFile]) {
+        let nodes = listed(files.iter().filter(|file| file.has_old_directories).map(|file| file.id));
+        if !nodes.is_empty() {
+            self.warnings.push(format!(
+                "the nodes {nodes} have the paths of their brokers' log directories; mount an empty drive for each, or \
+                 name others with --set log.dirs=..."
+            ));
+        }
+    }
+
+    fn check_failover(&mut self, file: &NodeFile, settings: &BrokerSettings) {
+        if settings.has_fast_failover() || file.settings.keys().any(|name| name.ends_with("fast_failover")) {
+            return;
+        }
+        let is_raised = |(name, value): &(&String, &String)| {
+            let known = Catalog::get().find(Scope::Broker, name).filter(|_| FAILOVER_TIMEOUTS.contains(&name.as_str()));
+            known.is_some_and(|it| it.parse(value).is_ok_and(|own| own.as_integer() > it.default_value().as_integer()))
+        };
+        let raised = listed(file.settings.iter().filter(is_raised).map(|(name, value)| format!("{name}={value}")));
+        self.warnings.push(format!(
+            "fast failover is off, because a timeout is above its default ({raised}), so clients wait as long as with \
+             Kafka when a node fails; add --set fast_failover=true to have it all the same"
+        ));
+    }
+
     /// Reads a file as its node will. What depends on the new host is left out.
     fn check_file(&mut self, file: &NodeFile) -> Option<NodeConfig> {
         file.settings.iter().for_each(|(name, value)| self.check_login_setting(name, value));
@@ -178,6 +229,7 @@ impl Findings {
         match NodeConfig::read(FILE_NAME, &properties(portable), &[]) {
             Ok(config) => {
                 self.warnings.extend(config.warnings.iter().map(|line| without_place(line)));
+                self.check_failover(file, &config.broker);
                 Some(config)
             }
             Err(error) => {
@@ -222,7 +274,8 @@ impl Findings {
         let missing: BTreeSet<&String> = files.iter().flat_map(|file| &file.missing).collect();
         if !missing.is_empty() {
             self.unseen.push(format!(
-                "the values of {}, which brokers hide; give a broker's file with --template, or replace each {MISSING_VALUE}",
+                "the values of {}, which nodes hide; give a broker's file with --template and a controller's with \
+                 --controller-template, or replace each {MISSING_VALUE}",
                 listed(missing)
             ));
         }
@@ -235,8 +288,7 @@ impl Findings {
         let separate = listed(source.health.nodes.iter().filter(|node| !node.broker).map(|node| node.id));
         if !separate.is_empty() {
             self.unseen.push(format!(
-                "the release and the settings of the controllers {separate}, such as a policy class or num.partitions; \
-                 compare their files with those of the new controllers"
+                "the release of the controllers {separate}, and whether all of them have the same settings"
             ));
         }
         self.unseen.extend(ALWAYS_UNSEEN.map(str::to_owned));

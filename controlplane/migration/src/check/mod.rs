@@ -1,5 +1,6 @@
 //! Reads a cluster of Apache Kafka, says what stands in the way, and makes the configuration of each new node.
 
+mod controller_settings;
 pub(crate) mod files;
 mod findings;
 mod source;
@@ -40,7 +41,8 @@ pub struct Assessment {
 
 /// Changes nothing. If the wishes name no node, the check assumes a new broker for each old one.
 pub fn assess(cluster: &mut Cluster, wishes: Wishes) -> ClientResult<Assessment> {
-    let source = Source::read(cluster)?;
+    let mut source = Source::read(cluster)?;
+    wishes.controller_template.iter().for_each(|file| source.add_controller_file(file));
     if source.brokers.is_empty() {
         let text = "no broker of Apache Kafka runs in this cluster; `pollux migration step` shows what is left to do";
         return Err(ClientError::new(ErrorKind::Refused, text));

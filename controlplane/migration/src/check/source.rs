@@ -14,6 +14,8 @@ pub(super) struct Source {
     pub features: Vec<ClusterFeature>,
     /// The running brokers of Kafka.
     pub brokers: BTreeMap<i32, OldBroker>,
+    /// The voter whose settings the new controllers follow. The error says why each voter of Kafka hides them.
+    pub controller: Option<Result<OldController, String>>,
     /// Without the hidden ones.
     pub cluster_defaults: SettingTexts,
     /// What each topic sets itself.
@@ -30,6 +32,13 @@ pub(super) struct OldBroker {
     pub newest_level: i16,
 }
 
+pub(super) struct OldController {
+    pub id: i32,
+    /// It is no broker, so no broker's file tells its settings.
+    pub is_separate: bool,
+    pub settings: Vec<SettingEntry>,
+}
+
 impl OldBroker {
     pub fn value(&self, name: &str) -> Option<&str> {
         self.settings.iter().find(|setting| setting.name == name)?.value.as_deref()
@@ -37,6 +46,22 @@ impl OldBroker {
 }
 
 impl Source {
+    /// The file of a controller stands in for the settings that no controller has told.
+    pub fn add_controller_file(&mut self, file: &SettingTexts) {
+        let Some(Err(_)) = self.controller else { return };
+        let entry = |(name, value): (&String, &String)| SettingEntry {
+            name: name.clone(),
+            value: Some(value.clone()),
+            source: "static",
+            fallback: None,
+            read_only: true,
+            sensitive: false,
+        };
+        let id = file.get("node.id").and_then(|id| id.trim().parse().ok()).or(self.voters.keys().next().copied());
+        let settings = file.iter().map(entry).collect();
+        self.controller = Some(Ok(OldController { id: id.unwrap_or_default(), is_separate: true, settings }));
+    }
+
     pub fn read(cluster: &mut Cluster) -> ClientResult<Source> {
         let quorum = client::quorum_members(cluster).map_err(explain_missing_quorum)?;
         let health = client::check_health(cluster)?;
@@ -48,6 +73,7 @@ impl Source {
             let versions = features.iter().find(|feature| feature.name == image::MetadataVersion::FEATURE);
             brokers.insert(node.id, OldBroker { settings, newest_level: versions.map_or(0, |it| it.max_level) });
         }
+        let controller = read_controller(cluster, &health, &brokers);
         let metadata = cluster.metadata(None)?;
         let partitions = metadata.topics.values().flatten().flat_map(|topic| &topic.partitions);
         let mut source = Source {
@@ -56,6 +82,7 @@ impl Source {
             is_quorum_dynamic: quorum.kraft_version > 0,
             features: client::describe_features(cluster, Target::Any)?,
             brokers,
+            controller,
             cluster_defaults: set_for(
                 SettingsOwner::Cluster,
                 client::describe_settings(cluster, SettingsOwner::Cluster)?,
@@ -80,6 +107,29 @@ impl Source {
             Ok(())
         })
     }
+}
+
+/// The active controller comes first, because its settings hold now. `None` if all voters run Pollux.
+fn read_controller(
+    cluster: &mut Cluster,
+    health: &Health,
+    brokers: &BTreeMap<i32, OldBroker>,
+) -> Option<Result<OldController, String>> {
+    let any_broker = brokers.values().next()?;
+    let mut voters = Vec::from_iter(health.nodes.iter().filter(|node| node.controller && !node.runs_pollux()));
+    voters.sort_by_key(|node| !node.active_controller);
+    let mut reasons = Vec::new();
+    for node in voters {
+        let settings = match brokers.get(&node.id) {
+            Some(broker) => Ok(broker.settings.clone()),
+            None => client::controller_settings(cluster, node.id, &any_broker.settings),
+        };
+        match settings {
+            Ok(settings) => return Some(Ok(OldController { id: node.id, is_separate: !node.broker, settings })),
+            Err(error) => reasons.push(format!("controller {}: {error}", node.id)),
+        }
+    }
+    (!reasons.is_empty()).then(|| Err(reasons.join(", ")))
 }
 
 fn set_for(owner: SettingsOwner<'_>, settings: Vec<SettingEntry>) -> SettingTexts {

@@ -1,6 +1,6 @@
 //! The check of a described cluster. The campaign `cluster takeover` has real ones.
 
-use super::source::{OldBroker, Source};
+use super::source::{OldBroker, OldController, Source};
 use super::*;
 use client::{Address, ClusterFeature, Health, Node, NodeState, SettingEntry};
 
@@ -42,6 +42,7 @@ fn kafka() -> Source {
         is_quorum_dynamic: true,
         features: vec![ClusterFeature { name: MetadataVersion::FEATURE.into(), level, min_level: 7, max_level: level }],
         brokers: [1, 2, 3].map(|id| (id, old_broker(id))).into(),
+        controller: Some(Ok(OldController { id: 1, is_separate: false, settings: old_broker(1).settings })),
         cluster_defaults: Default::default(),
         topics: Default::default(),
         unreadable_topics: 0,
@@ -194,4 +195,76 @@ fn a_principal_of_another_host_and_a_smaller_cluster_are_warnings() {
     assert!(warnings("kafka/alias@REALM", &[4, 5, 6]).contains("does not name its host new-4"));
     let smaller = warnings("kafka", &[4, 5]);
     assert!(smaller.contains("2 new brokers would replace 3") && smaller.contains("1 new voters"), "{smaller}");
+}
+
+fn with_separate_controller(file: &[(&str, &str)]) -> Source {
+    let settings = file.iter().map(|(name, value)| entry(name, "static", Some(value))).collect();
+    Source { controller: Some(Ok(OldController { id: 0, is_separate: true, settings })), ..kafka() }
+}
+
+fn value<'a>(assessment: &'a Assessment, node: usize, name: &str) -> Option<&'a str> {
+    assessment.nodes[node].settings.get(name).map(String::as_str)
+}
+
+#[test]
+fn the_new_controllers_decide_as_the_old_ones_did() {
+    let names = ["delete.topic.enable", "num.partitions", "log.retention.ms", "unclean.leader.election.enable"];
+    let mut source =
+        with_separate_controller(&[(names[0], "false"), (names[1], "12"), (names[2], "1"), ("node.id", "0")]);
+    for broker in source.brokers.values_mut() {
+        broker.settings.push(entry(names[3], "static", Some("true")));
+        broker.settings.push(entry("default.replication.factor", "static", Some("3")));
+    }
+    let apart = Assessment::of(&source, Wishes { controllers: vec!["9=ctl".parse().unwrap()], ..brokers(&[4, 5, 6]) });
+    assert_eq!(names.map(|name| value(&apart, 3, name)), [Some("false"), Some("12"), Some("1"), None]);
+    assert_eq!([0, 3].map(|node| value(&apart, node, "default.replication.factor")), [Some("3"), None]);
+    assert_eq!([value(&apart, 3, "node.id"), value(&apart, 0, names[2])], [Some("9"), None]);
+
+    let combined = Assessment::of(&source, brokers(&[4, 5, 6]));
+    assert_eq!(names.map(|name| value(&combined, 0, name)), [Some("false"), Some("12"), None, None]);
+    let warning = combined.findings.warnings.join("\n");
+    assert!(warning.contains("differs from the brokers in default.replication.factor, log.retention.ms,"), "{warning}");
+
+    let source = with_separate_controller(&[("create.topic.policy.class.name", "com.example.Policy")]);
+    assert!(Assessment::of(&source, brokers(&[4, 5, 6])).findings.obstacles[0].contains("topic.policy.*"));
+}
+
+#[test]
+fn controllers_that_cannot_be_asked_need_their_file() {
+    let mut source = Source { controller: Some(Err("controller 0: no route".to_owned())), ..kafka() };
+    let obstacles = Assessment::of(&source, brokers(&[4, 5, 6])).findings.obstacles;
+    assert!(matches!(&obstacles[..], [only] if only.contains("no route); give the file of one")), "{obstacles:?}");
+    source.add_controller_file(&[("delete.topic.enable".to_owned(), "false".to_owned())].into());
+    let assessment = Assessment::of(&source, brokers(&[4, 5, 6]));
+    assert!(assessment.findings.obstacles.is_empty());
+    assert_eq!(value(&assessment, 0, "delete.topic.enable"), Some("false"));
+}
+
+#[test]
+fn several_log_directories_stay_several() {
+    let mut source = kafka();
+    source.brokers.get_mut(&2).unwrap().settings.retain(|setting| setting.name != "log.dirs");
+    set(&mut source, "log.dirs", "static", "/mnt/a,/mnt/b");
+    set(&mut source, "metadata.log.dir", "static", "/mnt/meta");
+    let assessment = Assessment::of(&source, brokers(&[4, 5, 6]));
+    assert_eq!(assessment.findings.obstacles, [""; 0]);
+    assert_eq!(
+        [0, 1].map(|node| value(&assessment, node, "log.dirs")),
+        [Some("/var/lib/pollux"), Some("/mnt/a,/mnt/b")]
+    );
+    assert_eq!(value(&assessment, 1, "metadata.log.dir"), Some("/mnt/meta"));
+    assert!(matches!(&assessment.findings.warnings[..], [only] if only.contains("the nodes 5 have the paths")));
+}
+
+#[test]
+fn a_timeout_that_switches_fast_failover_off_is_named_with_a_cure_that_works() {
+    let mut source = with_separate_controller(&[("broker.session.timeout.ms", "18000")]);
+    set(&mut source, "replica.lag.time.max.ms", "static", "10000");
+    let warnings = Assessment::of(&source, brokers(&[4, 5, 6])).findings.warnings;
+    assert!(matches!(&warnings[..], [only] if only.contains("(broker.session.timeout.ms=18000)")), "{warnings:?}");
+    let wishes = Wishes { settings: vec!["fast_failover=true".parse().unwrap()], ..brokers(&[4, 5, 6]) };
+    let cured = Assessment::of(&source, wishes);
+    assert_eq!([cured.findings.obstacles, cured.findings.warnings].concat(), [""; 0]);
+    let text = cured.nodes[0].text().replace(settings::MISSING_VALUE, "Module required;");
+    assert!(settings::NodeConfig::read("server.properties", &text, &[]).unwrap().broker.has_fast_failover());
 }

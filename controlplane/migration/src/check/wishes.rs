@@ -13,6 +13,8 @@ pub struct Wishes {
     pub controllers: Vec<NewNode>,
     /// The file of a broker of Kafka. It gives the values that the cluster hides.
     pub template: SettingTexts,
+    /// The same of a node that is only a controller. It gives all its settings if no controller tells them.
+    pub controller_template: Option<SettingTexts>,
     pub settings: Vec<NodeSetting>,
 }
 

@@ -23,6 +23,7 @@ use base::{Monotonic, Uuid};
 use bytes::Bytes;
 use custody::{Custody, RepairStatistics};
 use image::Publication;
+use inquiry::{LISTED_DEFECTS_MAX, LeaderDefect};
 use isr_proposals::IsrProposals;
 use life_cycle::{BrokerAction, BrokerContext, BrokerStep, LifeCycle};
 use link::{ForwardedRequest, IMAGE_ITEMS_MAX, IsrProposal, ReplicaReport, ToDataplane};
@@ -151,6 +152,18 @@ impl Broker {
 
     pub fn repair_statistics(&self) -> RepairStatistics {
         self.custody.statistics()
+    }
+
+    /// The defects of this node's replicas that keep clients from reading or writing.
+    pub fn leader_defects(&self, own: base::NodeId, topics: &image::TopicsImage) -> Vec<LeaderDefect> {
+        let leads = |id| topics.partition(id).is_some_and(|partition| partition.leader == Some(own));
+        let felt = self.custody.defects().filter(|(id, kind)| *kind != link::DefectKind::Stale && leads(*id));
+        let listed = felt.take(LISTED_DEFECTS_MAX).map(|(id, kind)| LeaderDefect {
+            topic_id: id.topic.0.to_string(),
+            partition: id.index.0,
+            is_suspect: kind == link::DefectKind::Suspect,
+        });
+        listed.collect()
     }
 
     /// The broker asks until it gets the blocks.

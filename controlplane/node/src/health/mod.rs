@@ -53,6 +53,8 @@ const FENCED_HANG_FACTOR: u32 = 8;
 pub struct HealthStatus {
     /// What this node finds wrong with itself.
     pub symptom: Option<Illness>,
+    /// In the order of the drives, also without early steps: `Full`, `HungDrive`, or nothing.
+    pub drive_symptoms: Vec<Option<Illness>>,
     /// From the last bulletin.
     pub ill_nodes: Vec<IllNode>,
     pub host_patience: Duration,
@@ -372,6 +374,7 @@ impl Health {
     pub fn status(&self, shared: &SharedParts) -> HealthStatus {
         HealthStatus {
             symptom: self.symptom.filter(|illness| *illness != Illness::SlowDrive),
+            drive_symptoms: self.symptoms.of_drives(),
             ill_nodes: self.pulses.bulletin().ill_nodes.clone(),
             host_patience: self.patience(),
             disk_patience: self.symptoms.disk_patience(),

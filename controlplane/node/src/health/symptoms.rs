@@ -20,6 +20,8 @@ pub(super) const STALL_MEMORY: Duration = Duration::from_secs(1);
 const IDLE_AFTER: Duration = Duration::from_secs(1);
 /// A healthy disk may take so many sessions for a snapshot.
 const SNAPSHOT_SESSIONS: u32 = 6;
+/// A check of health names a drive for which clients have waited so long.
+const NOTICED_HANG: Duration = Duration::from_secs(5);
 /// A link may be down for so long while it is negotiated anew.
 const LINK_DOWN_FOR: Duration = Duration::from_secs(1);
 
@@ -219,6 +221,19 @@ impl Symptoms {
     pub(super) fn judge_drives(&mut self, now: Monotonic) -> Vec<Option<Illness>> {
         let (patience, is_lenient) = (self.host_patience(), self.is_lenient || self.has_hung_drive());
         self.dataplane.drives.judge(self.period, patience, is_lenient, now)
+    }
+
+    /// What keeps the clients of each drive from writing.
+    pub(super) fn of_drives(&self) -> Vec<Option<Illness>> {
+        let symptom = |rounds: u32, is_full: bool| {
+            let hangs = self.period * rounds >= self.disk_patience().max(NOTICED_HANG);
+            hangs.then_some(Illness::HungDrive).or(is_full.then_some(Illness::Full))
+        };
+        let vitals = &self.dataplane.vitals;
+        match &vitals.drives[..] {
+            [] => vec![symptom(vitals.drive_rounds, vitals.is_full)],
+            several => several.iter().map(|drive| symptom(drive.rounds, drive.is_full)).collect(),
+        }
     }
 
     pub(super) fn strain(&self) -> Duration {

@@ -11,7 +11,7 @@ fn start(folder: &Path) -> Running {
     let line = format!(
         "start --data data --log-format json --listen 127.0.0.1:{port} --set metrics=127.0.0.1:{metrics} --set size=128MiB \
          --set lane_ring=8MiB --set remote.log.storage.system.enable=true --set tier.store=./store \
-         --set rlmm.config.remote.log.metadata.topic.num.partitions=1"
+         --set rlmm.config.remote.log.metadata.topic.num.partitions=1 --set remote.log.manager.task.interval.ms=100"
     );
     let mut command = Command::new(env!("CARGO_BIN_EXE_pollux"));
     command.args(line.split(' ')).env("POLLUX_LOG", "warn").current_dir(folder);
@@ -36,6 +36,17 @@ fn notices_a_dead_store(node: &Running, folder: &Path) {
     assert!(found.contains("the object store of tiered storage fails for node 1"), "{found}");
     std::fs::rename(folder.join("unmounted"), folder.join("store")).unwrap();
     until("its return", || (warnings(node) == "[]").then_some(()));
+
+    json(node, "topic create t --set remote.storage.enable=true --set segment.ms=1");
+    until("a remote segment", || {
+        json(node, "produce t");
+        json(node, "topic describe t")["remote_size_bytes"].as_u64().filter(|bytes| *bytes > 0)
+    });
+    std::fs::rename(folder.join("store"), folder.join("unmounted")).unwrap();
+    let report = until("a problem", || Some(pollux(node, "cluster health")).filter(|report| !report.success));
+    assert!(report.out.contains("consumers cannot read remote segments"), "{report:?}");
+    std::fs::rename(folder.join("unmounted"), folder.join("store")).unwrap();
+    json(node, "cluster health --wait");
 }
 
 #[test]

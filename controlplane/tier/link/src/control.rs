@@ -101,6 +101,8 @@ pub struct ReadStatistics {
     pub downloads: u64,
     pub downloaded_bytes: u64,
     pub waiting_reads: u64,
+    /// The partitions whose reads keep failing now.
+    pub failing_partitions: u64,
     pub cache_bytes: u64,
     pub index_cache_bytes: u64,
 }

@@ -16,7 +16,7 @@ pub use link::EpochOffset;
 pub use segment::*;
 
 /// The first message of each connection has this version. Raise it with every change of a message.
-pub const TIER_PROTOCOL_VERSION: u16 = 2;
+pub const TIER_PROTOCOL_VERSION: u16 = 3;
 
 /// The names of the sockets, which lie beside that of the link.
 pub const CONTROL_SOCKET: &str = "tier.sock";

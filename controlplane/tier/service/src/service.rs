@@ -110,6 +110,7 @@ impl TierService {
                 let waiting_reads = self.reads.count() as u64;
                 self.tell_control(TierToControl::Statistics(ReadStatistics {
                     waiting_reads,
+                    failing_partitions: self.readers.failing_partitions(),
                     ..self.store.statistics()
                 }));
             }

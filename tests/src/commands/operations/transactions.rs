@@ -57,6 +57,9 @@ fn views(operators: &Operators<'_>, live: &RawProducer) -> Result<()> {
     let open = producers.as_array().into_iter().flatten().filter_map(|it| it["start_offset"].as_i64());
     expect_equal(Vec::from_iter(open), [0, 2, 3, 1])?;
 
+    let health = operators.admin("cluster health").run()?;
+    expect_equal(health.code, Some(1))?;
+    expect_text(&health.out, "partitions with a hanging transaction: ledger/0;")?;
     let hanging = admin("hanging").json()?;
     expect_equal(column(&hanging, "start_offset"), json!([0, 1]))?;
     expect_equal(column(&hanging, "transactional_id"), json!(["careless", null]))?;
@@ -101,6 +104,8 @@ fn endings(operators: &Operators<'_>) -> Result<Value> {
         expect_equal(&admin(&format!("abort ledger -p 0 --start-offset {place}")).json()?["aborted"], true)?;
     }
     expect_equal(admin("hanging").json()?, json!([]))?;
+    // The transactions that are still open do not hang.
+    operators.admin("cluster health --wait").text()?;
     expect_equal(committed()?, "")?;
     expect_equal(&admin("terminate live").json()?["partitions"], &json!([]))?;
     wait::until_success("the record after the transactions", PATIENCE, || expect_equal(committed()?, "after\n"))?;

@@ -1,13 +1,15 @@
 //! Asks the nodes that are only controllers. No broker passes such a question on, so this connects to their listeners.
-//! It never logs in there: the listener may have other users, and would log the failure.
+//! A check of health never logs in there: the listener may have other users, and would log the failure.
 
-use super::portraits::{NodeProduct, Portrait, status_request};
+use super::portraits::{NodeProduct, Portrait, says_how_to_connect, status_request};
 use super::{INQUIRY_VERSION, voter_endpoints};
 use crate::admin::features::ALL_FEATURES_VERSION;
+use crate::admin::settings::{SettingEntry, SettingsOwner, settings_in, settings_request};
 use crate::cluster::Cluster;
 use crate::config::address::Address;
 use crate::connection::{CallError, ClientSecurity, Connection, api_versions_request};
-use names::{Resolver, dial};
+use crate::error::{ClientError, ErrorKind, Result as ClientResult};
+use names::{DialError, Resolver, dial};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use wire::ApiKey;
@@ -34,6 +36,35 @@ pub(in crate::admin) fn portray_controllers(
     })
 }
 
+/// The settings of a voter. `of_broker` are those of any broker. If the listener has the protocol of this client, the
+/// client logs in there.
+pub fn controller_settings(
+    cluster: &mut Cluster,
+    node: i32,
+    of_broker: &[SettingEntry],
+) -> ClientResult<Vec<SettingEntry>> {
+    let unreachable = |reason: String| ClientError::new(ErrorKind::Unreachable, reason);
+    let endpoint = voter_endpoints(cluster)?.remove(&node);
+    let (listener, address) =
+        endpoint.ok_or_else(|| unreachable("the cluster does not tell its address".to_owned()))?;
+    let security = of_broker.iter().filter(|it| says_how_to_connect(&it.name));
+    let security = security.filter_map(|it| Some((it.name.clone(), it.value.clone()?))).collect();
+    let own = cluster.config().security();
+    let way = WayIn::to(&listener, &security, own).and_then(|way| way.with_login(own));
+    let security = way.ok_or_else(|| unreachable(format!("its listener {listener} needs other security settings")))?;
+    let owner = SettingsOwner::Node(node);
+    let patience = cluster.detail_time();
+    let ask = |stream| {
+        let mut connection = Connection::over_secured(stream, &address.host, patience, &security)?;
+        connection.call(INQUIRY_VERSION, &settings_request(owner, None))
+    };
+    match dial(Resolver::system(), &address.host, address.port, patience, ask) {
+        Ok(response) => settings_in(response, owner),
+        Err(DialError::Connect(error)) => Err(unreachable(format!("cannot connect to {address}: {error}"))),
+        Err(DialError::Greeting(error)) => Err(unreachable(format!("cannot talk to {address}: {error}"))),
+    }
+}
+
 struct WayIn {
     security: ClientSecurity,
     /// Before a login, such a listener answers only ApiVersions.
@@ -57,6 +88,14 @@ impl WayIn {
             settings.get(&format!("listener.name.{}.ssl.client.auth", listener.to_lowercase())).or(general);
         let lacks_certificate = client_auth.is_some_and(|it| it == "required") && !own.has_certificate();
         (own.has_tls() && !lacks_certificate).then(|| WayIn { security: own.without_login(), has_sasl })
+    }
+
+    /// A password that is meant for TLS never travels without it.
+    fn with_login(self, own: &ClientSecurity) -> Option<ClientSecurity> {
+        match self.has_sasl {
+            true => (own.has_login() && own.has_tls() == self.security.has_tls()).then(|| own.clone()),
+            false => Some(self.security),
+        }
     }
 
     fn visit(&self, node: i32, address: &Address) -> Option<Portrait> {

@@ -1,7 +1,7 @@
 //! What single nodes tell about themselves: their software, clients, loggers, metrics and log.
 
 pub(crate) mod clients;
-pub(super) mod controllers;
+pub(crate) mod controllers;
 pub(crate) mod loggers;
 pub(crate) mod portraits;
 pub(super) mod warnings;

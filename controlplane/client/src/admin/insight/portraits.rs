@@ -74,7 +74,7 @@ impl Portrait {
         };
         for entry in of_kind(BROKER_RESOURCE).iter().flat_map(|result| &result.configs) {
             self.overridden.extend(overridden(entry));
-            if entry.name == "listener.security.protocol.map" || entry.name.ends_with("ssl.client.auth") {
+            if says_how_to_connect(&entry.name) {
                 self.security_settings.extend(entry.value.as_deref().map(|it| (entry.name.to_string(), it.to_owned())));
             }
         }
@@ -99,6 +99,10 @@ impl Portrait {
             expires_at: certificate.expires_at(),
         }));
     }
+}
+
+pub(super) fn says_how_to_connect(setting: &str) -> bool {
+    setting == "listener.security.protocol.map" || setting.ends_with("ssl.client.auth")
 }
 
 fn overridden(entry: &DescribeConfigsResourceResult) -> Option<OverriddenSetting> {

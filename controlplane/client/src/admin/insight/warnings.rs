@@ -1,4 +1,4 @@
-//! The warnings of a health check that follow from the portraits of the nodes. Nodes with the same finding share a line.
+//! What a health check concludes from the portraits of the nodes. Nodes with the same finding share a line.
 
 use super::portraits::Portrait;
 use inquiry::{ListenerCertificate, OverriddenSetting};
@@ -17,11 +17,9 @@ struct Holders<'a> {
 
 /// `now` is in seconds since 1970.
 pub(in crate::admin) fn of_portraits(portraits: &BTreeMap<i32, Portrait>, now: u64) -> Vec<String> {
-    let mut stores: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
     let mut certificates: BTreeMap<(u64, bool, &str), Holders<'_>> = BTreeMap::new();
     let mut settings: BTreeMap<&OverriddenSetting, BTreeSet<i32>> = BTreeMap::new();
     for (node, Portrait { report, overridden, .. }) in portraits {
-        report.store_failure.iter().for_each(|failure| _ = stores.entry(failure).or_default().insert(*node));
         overridden.iter().for_each(|setting| _ = settings.entry(setting).or_default().insert(*node));
         for found in report.certificates.iter().filter(|found| needs_attention(found, now)) {
             let Holders { nodes, listeners } =
@@ -33,16 +31,12 @@ pub(in crate::admin) fn of_portraits(portraits: &BTreeMap<i32, Portrait>, now: u
     let mut warnings = Vec::new();
     let silent: BTreeSet<i32> = portraits.iter().filter(|(_, it)| it.is_incomplete).map(|(node, _)| *node).collect();
     if !silent.is_empty() {
-        warnings
-            .push(format!("the object store and the certificates of {} were not checked; try again", named(&silent)));
-    }
-    for (failure, nodes) in stores {
         warnings.push(format!(
-            "the object store of tiered storage fails for {}: {failure}; segments stay local, and reads of remote ones \
-             may fail, until it works",
-            named(&nodes)
+            "the records, the object store and the certificates of {} were not checked; try again",
+            named(&silent)
         ));
     }
+    warnings.extend(of_stores(portraits, false));
     for ((expires_at, is_trusted, subject), Holders { nodes, listeners }) in certificates {
         let kind = if is_trusted { "trusted certificate" } else { "certificate" };
         let on =
@@ -62,6 +56,24 @@ pub(in crate::admin) fn of_portraits(portraits: &BTreeMap<i32, Portrait>, now: u
         ));
     }
     warnings
+}
+
+/// The failures of the object store that keep consumers from reading, or the others.
+pub(in crate::admin) fn of_stores(portraits: &BTreeMap<i32, Portrait>, stops_reads: bool) -> Vec<String> {
+    let mut failures: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
+    for (node, portrait) in portraits.iter().filter(|(_, it)| it.report.has_unreadable_segments == stops_reads) {
+        portrait.report.store_failure.iter().for_each(|failure| _ = failures.entry(failure).or_default().insert(*node));
+    }
+    let effect = match stops_reads {
+        true => {
+            "consumers cannot read remote segments until it works. See the log of the node, and `pollux tier check`"
+        }
+        false => "segments stay local until it works",
+    };
+    let line = |(failure, nodes)| {
+        format!("the object store of tiered storage fails for {}: {failure}; {effect}", named(&nodes))
+    };
+    failures.into_iter().map(line).collect()
 }
 
 /// A bundle of public authorities keeps some that ended long ago. Whoever needed one of them has noticed by now.

@@ -3,15 +3,13 @@
 
 use crate::admin::hidden_topics::{count_hidden_on, ensure_none_hidden};
 use crate::admin::nodes::{NodeState, Survey, outline, unknown_node};
-use crate::admin::settings::{SettingsOwner, describe_many_settings};
+use crate::admin::settings::min_isrs;
 use crate::admin::voters::following_voters;
+use crate::cluster::Cluster;
 use crate::cluster::metadata::{PartitionMetadata, TopicPartition};
-use crate::cluster::{Cluster, Target};
-use crate::error::{ClientError, ErrorKind, Result};
+use crate::error::Result;
 use serde::Serialize;
-use std::collections::{BTreeMap, BTreeSet};
-
-const MIN_ISR: &str = "min.insync.replicas";
+use std::collections::BTreeSet;
 
 type Nodes = BTreeSet<i32>;
 
@@ -64,22 +62,6 @@ pub fn check_stop(cluster: &mut Cluster, stopping: &Nodes) -> Result<StopCheck> 
     judge.quorum(&voters, &following);
     let leader_count = nodes.iter().filter(|node| stopping.contains(&node.id)).map(|node| node.leader_count).sum();
     Ok(StopCheck { obstacles: judge.obstacles, leader_count })
-}
-
-/// Leaves out the topics that have been deleted.
-fn min_isrs<'a>(cluster: &mut Cluster, topics: &[&'a str]) -> Result<BTreeMap<&'a str, usize>> {
-    let owners: Vec<SettingsOwner<'_>> = topics.iter().map(|name| SettingsOwner::Topic(name)).collect();
-    let mut found = BTreeMap::new();
-    describe_many_settings(cluster, Target::Any, &owners, Some(&[MIN_ISR]), |index, settings| {
-        let settings = match settings {
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-            settings => settings?,
-        };
-        let value = settings.iter().find(|it| it.name == MIN_ISR).and_then(|it| it.value.as_ref()?.parse().ok());
-        found.insert(topics[index], value.ok_or_else(|| ClientError::unanswered(owners[index].subject()))?);
-        Ok(())
-    })?;
-    Ok(found)
 }
 
 struct Judge<'a> {

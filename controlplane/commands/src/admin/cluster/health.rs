@@ -56,6 +56,7 @@ fn describe(health: &Health, page: &mut Page) {
         ("PARTITIONS", &health.partition_count),
         ("OFFLINE", &health.offline_partitions),
         ("UNDER-REPLICATED", &health.under_replicated_partitions),
+        ("UNDER-MIN-ISR", &optional(health.under_min_isr_partitions)),
     ]);
     if let Some(quorum) = &health.quorum {
         let mut table = Table::new(&["VOTER", "IN-CONTACT", "LAG"]);
@@ -67,7 +68,7 @@ fn describe(health: &Health, page: &mut Page) {
 }
 
 pub(super) fn list_nodes(context: &mut Context) -> CommandResult {
-    let nodes = context.work("Asking the nodes", client::check_all_nodes)?.nodes;
+    let nodes = context.work("Asking the nodes", client::list_nodes)?;
     context.output.show(&nodes, |page| page.table(nodes_table(&nodes)))
 }
 

@@ -26,6 +26,9 @@ pub(super) struct Check {
     /// The server.properties of one of Kafka's brokers. It gives the values that the cluster hides, such as passwords.
     #[arg(long, value_name = "FILE")]
     template: Option<PathBuf>,
+    /// The same file of a node that is only a controller. It stands in for controllers that this host cannot ask.
+    #[arg(long, value_name = "FILE")]
+    controller_template: Option<PathBuf>,
     /// A setting of all new nodes, or with ID: before it of one node. May be repeated.
     #[arg(long, value_name = "[ID:]NAME=VALUE")]
     set: Vec<String>,
@@ -61,6 +64,7 @@ impl Check {
             brokers: self.node.clone(),
             controllers: self.controller.clone(),
             template: self.template.as_deref().map(read_template).transpose()?.unwrap_or_default(),
+            controller_template: self.controller_template.as_deref().map(read_template).transpose()?,
             settings: settings.map_err(|form| CommandError::Usage(form.to_owned()))?,
         };
         wishes.ensure_consistent().map_err(CommandError::Usage)?;

@@ -20,7 +20,7 @@ use case::Case;
 use decision::{DriveTrouble, Situation, Verdict};
 use image::cluster::{DIRECTORY_REFILLING, DIRECTORY_WITHDRAWN};
 use image::{BrokerRegistration, MetadataImage, Publication};
-use link::{IMAGE_ITEMS_MAX, MoveOrder, RepairOrder, RepairStep, ReplicaReport, ToDataplane};
+use link::{DefectKind, IMAGE_ITEMS_MAX, MoveOrder, RepairOrder, RepairStep, ReplicaReport, ToDataplane};
 use placements::{Placement, Placements};
 use refills::Refills;
 use repair_log::RepairLog;
@@ -213,6 +213,10 @@ impl Custody {
             completed: self.completed,
             postponed: self.postponed,
         }
+    }
+
+    pub fn defects(&self) -> impl Iterator<Item = (PartitionId, DefectKind)> {
+        self.cases.iter().filter_map(|(id, case)| Some((*id, case.defect()?.kind)))
     }
 
     fn open(&mut self, id: PartitionId) -> &mut Case {

@@ -3,6 +3,7 @@
 mod aborted;
 mod copies;
 mod cursors;
+mod failures;
 mod leases;
 mod quota;
 mod records;

@@ -2,6 +2,7 @@
 
 use super::copies::RemoteLog;
 use super::cursors::Cursors;
+use super::failures::Failures;
 use super::leases::Leases;
 use super::quota::FetchQuota;
 use super::records::{FoundRecords, RecordsRead};
@@ -30,12 +31,13 @@ pub(crate) struct Readers {
     cursors: RefCell<Cursors>,
     leases: RefCell<Leases>,
     quota: RefCell<FetchQuota>,
+    failures: RefCell<Failures>,
 }
 
 impl Readers {
     pub fn new(store: Rc<Store>) -> Readers {
         let leases = RefCell::new(Leases::new(store.options.cache_bytes / 2));
-        Readers { store, cursors: RefCell::default(), leases, quota: RefCell::default() }
+        Readers { store, cursors: RefCell::default(), leases, quota: RefCell::default(), failures: RefCell::default() }
     }
 
     pub fn set_limits(&self, limits: TierLimits) {
@@ -49,6 +51,7 @@ impl Readers {
         let mut cursors = self.cursors.borrow_mut();
         cursors.expire(now);
         self.leases.borrow_mut().expire(now);
+        self.failures.borrow_mut().expire(now);
         self.store.set_readers(cursors.count());
         self.store.evict_idle() && cursors.count() == 0
     }
@@ -57,7 +60,19 @@ impl Readers {
         let time = self.store.options.request_timeout.saturating_mul(TIMEOUTS_PER_REQUEST);
         let answered = self.store.runtime.within(time, Box::pin(self.dispatch(partition, &request))).await;
         self.store.evict();
-        answered.unwrap_or(Err(RemoteError::Unavailable))
+        let answered = answered.unwrap_or(Err(RemoteError::Unavailable));
+        let now = self.store.runtime.now();
+        match &answered {
+            Ok((RemoteAnswer::Records(_), _)) => self.failures.borrow_mut().on_read(partition),
+            Err(RemoteError::Damaged) => self.failures.borrow_mut().on_damaged(partition, now),
+            Err(RemoteError::Unavailable) => self.failures.borrow_mut().on_unavailable(partition, now),
+            _ => {}
+        }
+        answered
+    }
+
+    pub fn failing_partitions(&self) -> u64 {
+        self.failures.borrow_mut().failing_partitions(self.store.runtime.now()) as u64
     }
 
     /// Counts an answer that is sent to its core, or a failure. Only payloads count, because a core leaves out the

@@ -173,4 +173,5 @@ fn a_read_that_fails_after_its_fetch_has_ended_counts_as_an_error() {
     rig.core(CoreToTier::Abandon { id });
     rig.settle();
     assert_eq!(rig.statistics().read_errors, 1);
+    assert_eq!(rig.statistics().failing_partitions, 0, "one failure is no reason for an alarm");
 }

@@ -88,7 +88,9 @@ fn damage_hides_only_its_own_records_until_a_repair_or_another_copy() {
         let (bytes, error) = rig.consume(0, 1 << 20);
         assert_eq!(error, Some(RemoteError::Damaged));
         assert!(draft.log[..DAMAGE].starts_with(&bytes) && bytes.len() > DAMAGE - BLOCK_BYTES as usize);
+        assert_eq!(rig.statistics().failing_partitions, 1);
         assert_eq!(rig.consume(57, 1 << 20).1, None);
+        assert_eq!(rig.statistics().failing_partitions, 0);
         assert_eq!(rig.statistics().damaged_objects, 1);
 
         let other = rig.add(&draft);

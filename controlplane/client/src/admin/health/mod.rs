@@ -1,18 +1,26 @@
 //! Judges whether a cluster is healthy.
 
+mod details;
+mod partition_list;
+#[cfg(test)]
+mod tests;
+
+use super::insight::portraits::Portrait;
 use super::insight::warnings;
 use super::nodes::{Node, NodeState, Survey};
 use super::quorum::ControllerQuorum;
 use crate::admin::nodes::survey;
 use crate::cluster::Cluster;
-use crate::cluster::metadata::PartitionMetadata;
 use crate::error::{ErrorKind, Result};
 use base::health::IllNode;
+use details::PartitionDetails;
+use partition_list::PartitionList;
 use serde::Serialize;
 use std::time::UNIX_EPOCH;
+use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
-/// A problem names so many of its partitions.
-const NAMED_PARTITIONS_MAX: usize = 5;
+/// A drive with so much free space can relieve another one. Balancing keeps 15% free.
+const ROOMY_PERCENT: i64 = 20;
 const LOW_SPACE_PERCENT: i64 = 10;
 /// A node that refuses records still reports a little free space.
 const FULL_PERCENT: i64 = 1;
@@ -33,6 +41,8 @@ pub struct Health {
     pub partition_count: usize,
     pub offline_partitions: usize,
     pub under_replicated_partitions: usize,
+    /// They have a leader, and refuse acks=all. `None` if the user may not read the settings that tell it.
+    pub under_min_isr_partitions: Option<usize>,
     pub ill_nodes: Vec<NamedIllness>,
 }
 
@@ -46,7 +56,8 @@ pub struct NamedIllness {
 
 /// Fails only if no broker answers.
 pub fn check_health(cluster: &mut Cluster) -> Result<Health> {
-    Ok(Health::of(&survey(cluster)?))
+    let survey = survey(cluster)?;
+    Ok(Health::of(&survey, &PartitionDetails::read(cluster, &survey)))
 }
 
 /// As `check_health`, but also connects to the nodes that are only controllers, for their software and certificates.
@@ -54,11 +65,11 @@ pub fn check_health(cluster: &mut Cluster) -> Result<Health> {
 pub fn check_all_nodes(cluster: &mut Cluster) -> Result<Health> {
     let mut survey = survey(cluster)?;
     survey.visit_controllers(cluster);
-    Ok(Health::of(&survey))
+    Ok(Health::of(&survey, &PartitionDetails::read(cluster, &survey)))
 }
 
 impl Health {
-    fn of(survey: &Survey) -> Health {
+    fn of(survey: &Survey, details: &PartitionDetails) -> Health {
         let topics = &survey.metadata.topics;
         let mut health = Health {
             cluster_id: survey.metadata.cluster_id.clone(),
@@ -73,9 +84,9 @@ impl Health {
         health.check_broker_count(survey);
         health.check_storage(survey);
         health.check_quorum(survey);
-        health.offline_partitions = health.check_partitions(survey, "without a leader", |found| found.leader.is_none());
-        health.under_replicated_partitions =
-            health.check_partitions(survey, "with a replica out of sync", PartitionMetadata::is_under_replicated);
+        health.check_reports(survey);
+        health.check_partitions(survey, details);
+        health.check_transactions(survey, details);
         health.check_repairs(survey);
         health.check_internal_topics(survey);
         let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
@@ -154,19 +165,23 @@ impl Health {
 
     fn check_storage(&mut self, survey: &Survey) {
         for (id, directories) in &survey.storage {
+            let refusing = survey.portraits.get(id).map_or(&[][..], |portrait| &portrait.report.full_drives);
+            let takes_replicas =
+                |it: &DescribeLogDirsResult| it.error_code == 0 && !it.is_cordoned && !has_less_free(it, ROOMY_PERCENT);
             for directory in directories.iter().flatten() {
                 let place = format!("{} of node {id}", directory.log_dir);
-                let cure = match directories.iter().flatten().count() {
-                    1 => "add space, or lower the retention of topics",
-                    _ => "run `pollux cluster balance`, add space, or lower the retention of topics",
+                let cure = match !directory.is_cordoned && directories.iter().flatten().any(takes_replicas) {
+                    true => "run `pollux cluster balance --execute`, add space, or lower the retention of topics",
+                    false => "add space, or lower the retention of topics",
                 };
-                let has_less = |percent| (0..directory.total_bytes / 100 * percent).contains(&directory.usable_bytes);
                 if directory.error_code != 0 {
                     self.problems
                         .push(format!("{place} is offline, because the drive has failed; see the log of the node"));
-                } else if has_less(FULL_PERCENT) {
+                } else if has_less_free(directory, FULL_PERCENT) {
                     self.problems.push(format!("{place} is full, with less than {FULL_PERCENT}% free; {cure}"));
-                } else if has_less(LOW_SPACE_PERCENT) {
+                } else if refusing.iter().any(|name| *name == *directory.log_dir) {
+                    self.problems.push(format!("{place} is full, and refuses records; {cure}"));
+                } else if has_less_free(directory, LOW_SPACE_PERCENT) {
                     self.warnings.push(format!("{place} has less than {LOW_SPACE_PERCENT}% free; {cure}"));
                 }
             }
@@ -199,117 +214,77 @@ impl Health {
         }
     }
 
-    /// Returns the number of partitions that have the fault.
-    fn check_partitions(&mut self, survey: &Survey, fault: &str, has_fault: fn(&PartitionMetadata) -> bool) -> usize {
-        let mut names = Vec::new();
-        for topic in survey.metadata.topics.values().flatten() {
-            let faulty = topic.partitions.iter().filter(|found| has_fault(found));
-            names.extend(faulty.map(|found| format!("{}/{}", topic.name, found.partition)));
+    fn check_partitions(&mut self, survey: &Survey, details: &PartitionDetails) {
+        let offline = PartitionList::of(survey, |_, found| found.leader.is_none());
+        self.offline_partitions = offline.count();
+        self.problems.extend(offline.problem("without a leader", ""));
+
+        // A leader demands no more replicas than its partition has.
+        let refusing = PartitionList::of(survey, |topic, found| {
+            let min_isr = details.min_isrs.get(&topic.name).map_or(0, |min_isr| found.replicas.len().min(*min_isr));
+            found.leader.is_some() && found.in_sync_replicas.len() < min_isr
+        });
+        self.under_min_isr_partitions = details.knows_min_isrs.then_some(refusing.count());
+        let cure = "; they refuse acks=all until further replicas are back";
+        self.problems.extend(refusing.problem("with fewer replicas in sync than min.insync.replicas", cure));
+
+        let lagging = PartitionList::of(survey, |_, found| found.is_under_replicated());
+        self.under_replicated_partitions = lagging.count();
+        self.problems.extend(lagging.problem("with a replica out of sync", ""));
+        if !details.knows_min_isrs {
+            let text = "min.insync.replicas was not checked; that needs the right to read the settings of the cluster \
+                        and its topics";
+            self.warnings.push(text.to_owned());
         }
-        let (named, others) = names.split_at(names.len().min(NAMED_PARTITIONS_MAX));
-        let rest = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
-        if !named.is_empty() {
-            self.problems.push(format!("partitions {fault}: {}{rest}", named.join(", ")));
+    }
+
+    fn check_transactions(&mut self, survey: &Survey, details: &PartitionDetails) {
+        let hanging = PartitionList::of(survey, |topic, found| {
+            details.hanging.get(&topic.name).is_some_and(|indexes| indexes.contains(&found.partition))
+        });
+        let cure = "; read_committed consumers stop there. `pollux transaction hanging` lists each, and `pollux \
+                    transaction abort` ends it";
+        self.problems.extend(hanging.problem("with a hanging transaction", cure));
+        let unchecked = details.unchecked_transactions.iter();
+        self.warnings.extend(unchecked.map(|reason| format!("open transactions were not checked: {reason}")));
+    }
+
+    /// What a node of Pollux knows of itself. The metadata shows none of it if no other node can take over.
+    fn check_reports(&mut self, survey: &Survey) {
+        for (id, Portrait { report, .. }) in &survey.portraits {
+            if let Some(path) = &report.full_directory {
+                self.problems.push(format!(
+                    "the file system with {path} of node {id} is full, so the node soon cannot store metadata; \
+                     make room there"
+                ));
+            }
+            if !self.is_ill(*id) {
+                let hung = report.hung_drives.iter();
+                self.problems
+                    .extend(hung.map(|it| format!("{it} of node {id} does not complete writes; check the drive")));
+                self.problems.extend(report.symptom.iter().map(|text| format!("node {id} is ill: {text}")));
+            }
+            let on_node = |is_suspect: bool| PartitionList::of_defects(survey, &report.defects, is_suspect);
+            let cure = |options: &str| {
+                format!(
+                    "; a replica in sync on another node repairs that. Without one, stop the node and give the records \
+                     up with `pollux repair DIR {options}`"
+                )
+            };
+            let fault = format!("with damaged records on their leader, node {id}");
+            self.problems.extend(on_node(false).problem(&fault, &cure("--extents --accept-loss")));
+            let fault = format!("that refuse clients, because their leader, node {id}, may have lost records");
+            self.problems.extend(on_node(true).problem(&fault, &cure("--accept-loss")));
         }
-        names.len()
+        self.problems.extend(warnings::of_stores(&survey.portraits, true));
+    }
+
+    fn is_ill(&self, node: i32) -> bool {
+        self.ill_nodes.iter().any(|case| case.id == node)
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::admin::quorum::ControllerVoter;
-    use crate::cluster::metadata::{Broker, Metadata, TopicMetadata};
-    use crate::config::address::Address;
-    use crate::error::ClientError;
-    use base::NodeId;
-    use base::health::Illness;
-    use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
-
-    fn broker(id: i32) -> Broker {
-        Broker { id, address: Address::advertised("localhost", 9092), rack: None }
-    }
-
-    /// The brokers 1 and 2, and the controllers 1 to 3.
-    fn healthy() -> Survey {
-        let partitions = vec![PartitionMetadata {
-            partition: 0,
-            leader: Some(1),
-            leader_epoch: 0,
-            replicas: vec![1, 2],
-            in_sync_replicas: vec![1, 2],
-            offline_replicas: Vec::new(),
-        }];
-        let topic = TopicMetadata { name: "t".to_owned(), id: Default::default(), is_internal: false, partitions };
-        let topics = [("t".to_owned(), Ok(topic))].into();
-        let directory = DescribeLogDirsResult { total_bytes: 1000, usable_bytes: 100, ..Default::default() };
-        let voters = [1, 2, 3].map(|id| ControllerVoter { id, lag: 0, in_contact: true }).into();
-        Survey {
-            metadata: Metadata { cluster_id: None, brokers: vec![broker(1), broker(2)], topics },
-            fenced: Vec::new(),
-            storage: [1, 2].map(|id| (id, Ok(vec![directory.clone()]))).into(),
-            quorum: Ok(ControllerQuorum { leader: 1, epoch: 1, voters, ill_nodes: Vec::new(), in_maintenance: None }),
-            default_replication_factor: Some(2),
-            may_read_settings: true,
-            portraits: Default::default(),
-        }
-    }
-
-    fn partition(survey: &mut Survey) -> &mut PartitionMetadata {
-        &mut survey.metadata.topics.values_mut().flatten().next().expect("a topic").partitions[0]
-    }
-
-    fn directory(survey: &mut Survey) -> &mut DescribeLogDirsResult {
-        survey.storage.values_mut().flatten().flatten().next().expect("a directory")
-    }
-
-    #[track_caller]
-    fn expect_finding(is_healthy: bool, text: &str, damage: fn(&mut Survey)) {
-        let mut survey = healthy();
-        damage(&mut survey);
-        let health = Health::of(&survey);
-        assert_eq!(health.healthy, is_healthy);
-        let findings = [health.problems, health.warnings].concat();
-        assert!(matches!(&findings[..], [only] if only.contains(text)), "{findings:?}");
-    }
-
-    #[test]
-    fn each_fault_gives_one_finding() {
-        fn failure<T>(kind: ErrorKind) -> Result<T> {
-            Err(ClientError::new(kind, "reason"))
-        }
-        fn silence(survey: &mut Survey, index: usize) {
-            survey.quorum.as_mut().expect("a quorum").voters[index].in_contact = false;
-        }
-        expect_finding(false, "node 4 is down", |survey| survey.fenced.push(broker(4)));
-        expect_finding(false, "node 4 is ill (hung_core)", |survey| {
-            let case = IllNode { node: NodeId(4), illness: Illness::HungCore, is_recovering: false };
-            survey.fenced.push(broker(4));
-            survey.quorum.as_mut().expect("a quorum").ill_nodes.push(case);
-        });
-        expect_finding(false, "needs 3 brokers", |survey| {
-            survey.default_replication_factor = Some(3);
-            survey.metadata.topics.clear();
-        });
-        expect_finding(false, "node 3 is down", |survey| silence(survey, 2));
-        expect_finding(false, "controller 2 does not follow", |survey| silence(survey, 1));
-        expect_finding(false, "2 is unreachable", |survey| survey.storage.extend([(2, failure(ErrorKind::Tls))]));
-        expect_finding(false, "no active controller", |survey| survey.quorum = failure(ErrorKind::NoResponse));
-        expect_finding(false, "without a leader: t/0", |survey| partition(survey).leader = None);
-        expect_finding(false, "out of sync: t/0", |survey| partition(survey).in_sync_replicas.truncate(1));
-        expect_finding(false, "is offline", |survey| directory(survey).error_code = 56);
-        expect_finding(false, "is full", |survey| directory(survey).usable_bytes = 9);
-        expect_finding(true, "node 2 that are under repair", |survey| partition(survey).offline_replicas.push(2));
-        expect_finding(true, "needs 3 brokers", |survey| survey.default_replication_factor = Some(3));
-        expect_finding(true, "replicate t --replicas 2", |survey| {
-            partition(survey).replicas.truncate(1);
-            partition(survey).in_sync_replicas.truncate(1);
-            survey.metadata.topics.values_mut().flatten().for_each(|topic| topic.is_internal = true);
-        });
-        expect_finding(true, "node 2 is in maintenance", |survey| {
-            survey.quorum.as_mut().expect("a quorum").in_maintenance = Some(vec![2]);
-        });
-        expect_finding(true, "less than 10% free", |survey| directory(survey).usable_bytes = 99);
-        expect_finding(true, "not checked", |survey| survey.quorum = failure(ErrorKind::Denied));
-    }
+/// False if the broker does not tell its space.
+fn has_less_free(directory: &DescribeLogDirsResult, percent: i64) -> bool {
+    (0..directory.total_bytes / 100 * percent).contains(&directory.usable_bytes)
 }
