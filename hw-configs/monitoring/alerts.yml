@@ -508,10 +508,14 @@ groups:
 
   - name: pollux-backup
     rules:
+      # Service discovery drops the target of a dead backup. That fires for a day.
       - alert: PolluxBackupDown
-        expr: up{job=~".*pollux.*", component="backup"} == 0
+        expr: >-
+          up{job=~".*pollux.*", component="backup"} == 0
+          or (last_over_time(up{job=~".*pollux.*", component="backup"}[1d])
+          unless on (job) up{job=~".*pollux.*", component="backup"})
         for: 5m
-        labels: {severity: warning}
+        labels: {severity: critical}
         annotations:
           summary: "Prometheus cannot scrape the backup at {{ $labels.instance }}."
           description: >-
@@ -528,15 +532,36 @@ groups:
             A disaster would lose all newer records. The log of the backup names a failure of the cluster or the store.
             If there is none, the backup is still copying: check `--rate` and `--interval`.
 
+      - alert: PolluxBackupIncomplete
+        expr: pollux_backup_missing > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "The restore points of the backup at {{ $labels.instance }} lack topics or partitions."
+          description: >-
+            `pollux backup verify` and the log of the backup name them. Bring back the leaders of the partitions, grant
+            the missing right, or correct `--topic`.
+
+      - alert: PolluxBackupRetentionFails
+        expr: pollux_backup_retention_failing > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The backup at {{ $labels.instance }} cannot delete old restore points, so its store grows."
+          description: >-
+            The log has the answer of the store. Grant the right to delete, or make `--keep` longer than the lock of
+            the bucket.
+
       # A backup that has been down for long counts its findings before the first scrape, so no increase shows them.
       - alert: PolluxBackupMissedRecords
         expr: >-
-          increase(pollux_backup_findings_total{kind=~"expired|truncated"}[1h]) > 0
-          or (pollux_backup_findings_total{kind=~"expired|truncated"} > 0
+          increase(pollux_backup_findings_total{kind=~"expired|truncated|damaged"}[1h]) > 0
+          or (pollux_backup_findings_total{kind=~"expired|truncated|damaged"} > 0
           unless last_over_time(pollux_backup_findings_total[30m] offset 30m))
         labels: {severity: warning}
         annotations:
           summary: "The backup at {{ $labels.instance }} has found {{ $labels.kind }} records."
           description: >-
             The log of the backup names the partitions. Expired records were deleted before their copy, so raise the
-            retention or the rate. Truncated ones are now only in older restore points. backup.md has the details.
+            retention or the rate. Truncated ones are now only in older restore points. Damaged ones were copied again,
+            so find out what changes the store. backup.md has the details.

@@ -11,13 +11,21 @@ tests:
         values: 1x29 0x30
       - series: up{job="pollux", instance="b"}
         values: 0x60
+      # This target is dropped, and the next one is replaced.
+      - series: up{job="pollux-gone", component="backup", instance="c"}
+        values: 1x29 stale
+      - series: up{job="pollux-moved", component="backup", instance="d"}
+        values: 1x29 stale
+      - series: up{job="pollux-moved", component="backup", instance="e"}
+        values: _x30 1x30
     promql_expr_test:
       - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxBackupDown"}', exp_samples: []}
       - {eval_time: 60m, expr: 'ALERTS{alertname="PolluxNodeDown", instance="a"}', exp_samples: []}
       - eval_time: 60m
         expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxBackupDown", alertstate="firing"})
         exp_samples:
-          - {labels: '{job="pollux-backup", component="backup", instance="a", severity="warning"}', value: 1}
+          - {labels: '{job="pollux-backup", component="backup", instance="a", severity="critical"}', value: 1}
+          - {labels: '{job="pollux-gone", component="backup", instance="c", severity="critical"}', value: 1}
 
   - name: PolluxBackupOld
     interval: 1m
@@ -30,6 +38,30 @@ tests:
         expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxBackupOld", alertstate="firing"})
         exp_samples:
           - {labels: '{job="pollux-backup", instance="a", severity="critical"}', value: 1}
+
+  - name: PolluxBackupIncomplete
+    interval: 1m
+    input_series:
+      - series: pollux_backup_missing{job="pollux-backup", instance="a"}
+        values: 0x29 2x30
+    promql_expr_test:
+      - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxBackupIncomplete"}', exp_samples: []}
+      - eval_time: 60m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxBackupIncomplete", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux-backup", instance="a", severity="critical"}', value: 1}
+
+  - name: PolluxBackupRetentionFails
+    interval: 1m
+    input_series:
+      - series: pollux_backup_retention_failing{job="pollux-backup", instance="a"}
+        values: 0x29 1x70
+    promql_expr_test:
+      - {eval_time: 28m, expr: 'ALERTS{alertname="PolluxBackupRetentionFails"}', exp_samples: []}
+      - eval_time: 100m
+        expr: sum without (alertname, alertstate) (ALERTS{alertname="PolluxBackupRetentionFails", alertstate="firing"})
+        exp_samples:
+          - {labels: '{job="pollux-backup", instance="a", severity="warning"}', value: 1}
 
   - name: PolluxBackupMissedRecords
     interval: 1m

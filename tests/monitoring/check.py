@@ -116,7 +116,7 @@ def check_names(cluster: Cluster) -> None:
 def check_backup(prometheus: Prometheus, backup: Backup) -> None:
     until("a restore point", lambda: bool(prometheus.query("pollux_backup_point > 0")))
     kinds = {labels["kind"] for labels, _ in prometheus.query("pollux_backup_findings_total")}
-    assert kinds >= {"expired", "truncated"}, "an alert needs these kinds before their first finding"
+    assert kinds >= {"expired", "truncated", "damaged"}, "an alert needs these kinds before their first finding"
     objections = promtool("check", "metrics", text=http_get(f"http://{backup.target}/metrics"))
     assert objections.returncode == 0, objections.stderr
 

@@ -1,6 +1,7 @@
 //! Finds the points of a backup.
 
 use crate::error::{BackupError, Result};
+use crate::format::encoding::{Base, decode_point};
 use crate::format::keys::{POINTS, point_key, point_number};
 use crate::format::point::Point;
 use crate::store::Store;
@@ -24,7 +25,11 @@ impl Points<'_> {
     }
 
     pub fn read(&self, number: u64) -> Result<Point> {
-        Point::decode(number, &self.store.read(&point_key(number), None)?)
+        Ok(self.read_with_base(number)?.0)
+    }
+
+    pub fn read_with_base(&self, number: u64) -> Result<(Point, Option<Base>)> {
+        decode_point(number, &self.store.read(&point_key(number), None)?, |key| self.store.read(key, None))
     }
 
     /// The restore point with this number, or else the newest.

@@ -3,7 +3,7 @@
 use crate::error::{BackupError, Result};
 use bytes::Bytes;
 use commands::{CommandError, CommandResult};
-use settings::StoreRoot;
+use settings::{StoreRoot, StoreSettings};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -33,6 +33,8 @@ pub(crate) struct Store {
     bucket: TierStore,
     /// Only waits. The bucket has its own threads.
     runtime: Runtime,
+    settings: StoreSettings,
+    access: StoreAccess,
     pub location: String,
 }
 
@@ -87,13 +89,24 @@ impl StoreArgs {
                 },
             )?;
         }
-        let bucket = TierStore::open(&settings, access).map_err(|error| CommandError::Failed(error.to_string()))?;
-        let runtime = Builder::new_current_thread().build().map_err(|error| CommandError::Failed(error.to_string()))?;
-        Ok(Store { bucket, runtime, location: settings.to_string() })
+        Ok(Store::open(settings, access)?)
     }
 }
 
 impl Store {
+    fn open(settings: StoreSettings, access: StoreAccess) -> Result<Store> {
+        let bucket = TierStore::open(&settings, access).map_err(|error| BackupError::Store(error.to_string()))?;
+        let runtime = Builder::new_current_thread().build().map_err(|error| BackupError::Store(error.to_string()))?;
+        Ok(Store { bucket, runtime, location: settings.to_string(), settings, access })
+    }
+
+    /// A store belongs to one thread. With this, another thread opens its own.
+    pub fn opener(&self) -> impl FnOnce() -> Result<Store> + Send + use<> {
+        let settings = self.settings.clone();
+        let access = self.access;
+        move || Store::open(settings, access)
+    }
+
     #[cfg(test)]
     pub fn in_directory(path: &std::path::Path) -> Store {
         let args = StoreArgs { store: path.display().to_string(), config: None, set: Vec::new() };
@@ -123,12 +136,22 @@ impl Store {
     }
 
     pub fn exists(&self, key: &str) -> Result<bool> {
-        let again = || self.bucket.get(key, Some(0..1));
-        match self.wait(again(), &again) {
-            Ok(_) | Err(BucketError::TooShort) => Ok(true),
-            Err(BucketError::NotFound) => Ok(false),
-            Err(error) => Err(self.failure("reading", key, &error)),
+        Ok(self.missing(&[key.to_owned()])?.is_empty())
+    }
+
+    /// Those of a few keys that have no object, in their order.
+    pub fn missing(&self, keys: &[String]) -> Result<Vec<String>> {
+        let probe = |key: &String| self.bucket.get(key, Some(0..1));
+        let replies: Vec<_> = keys.iter().map(probe).collect();
+        let mut missing = Vec::new();
+        for (key, reply) in keys.iter().zip(replies) {
+            match self.wait(reply, &|| probe(key)) {
+                Ok(_) | Err(BucketError::TooShort) => {}
+                Err(BucketError::NotFound) => missing.push(key.clone()),
+                Err(error) => return Err(self.failure("reading", key, &error)),
+            }
         }
+        Ok(missing)
     }
 
     pub fn start_writing(&self, key: String, pieces: Vec<Bytes>) -> Writing {

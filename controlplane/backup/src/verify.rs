@@ -12,7 +12,7 @@ use tier_process::StoreAccess;
 use tier_tools::LocalNode;
 
 #[derive(clap::Args, Debug)]
-#[command(after_help = "Exit codes: 0 the restore point is whole, 1 it is damaged or could not be read.")]
+#[command(after_help = "Exit codes: 0 the restore point is whole, 1 it is damaged, incomplete or could not be read.")]
 pub(crate) struct Verify {
     #[command(flatten)]
     store: StoreArgs,
@@ -31,6 +31,8 @@ struct Verdict<'a> {
     bytes: u64,
     batches: u64,
     damage: Vec<String>,
+    /// What the run was asked for and has not copied.
+    missing: Vec<&'a str>,
     broken_partitions: Vec<BrokenPartition<'a>>,
 }
 
@@ -71,7 +73,9 @@ impl Verify {
             let offset = first_bad_offsets.get(&index).copied().or((!cursor.is_done()).then_some(cursor.next));
             verdict.broken_partitions.extend(offset.map(|offset| BrokenPartition { topic, partition, offset }));
         }
-        verdict.whole = verdict.damage.is_empty() && verdict.broken_partitions.is_empty();
+        verdict.missing.extend(point.findings.missing());
+        verdict.missing.extend(point.topics.is_empty().then_some("it has no topic"));
+        verdict.whole = verdict.is_intact() && verdict.missing.is_empty();
         output.show(&verdict, |page| verdict.describe(page))?;
         if verdict.whole { Ok(()) } else { Err(CommandError::Reported) }
     }
@@ -85,10 +89,21 @@ fn count_batches(bytes: &[u8]) -> Option<u64> {
 }
 
 impl Verdict<'_> {
+    fn is_intact(&self) -> bool {
+        self.damage.is_empty() && self.broken_partitions.is_empty()
+    }
+
     fn describe(&self, page: &mut Page) {
         let point = format!("Restore point {} of {}", self.point, format_time(self.time_ms));
         if self.whole {
             return page.line(&format!("{point} is whole. It has {} of records.", format_size(self.bytes)));
+        }
+        if !self.missing.is_empty() {
+            page.line(&format!("{point} is incomplete."));
+            self.missing.iter().for_each(|missing| page.line(missing));
+        }
+        if self.is_intact() {
+            return;
         }
         page.line(&format!("{point} is damaged."));
         self.damage.iter().for_each(|damage| page.line(damage));

@@ -1,11 +1,11 @@
-//! The magic bytes, the version and the checksum around a point and around the index of a pack.
+//! The magic bytes, the version and the checksum around a point, a base and the index of a pack.
 
 use crate::error::{BackupError, Result};
 use checksum::{append_bytes, crc32c};
 
 pub(super) type Magic = [u8; 8];
 
-const VERSION: u32 = 1;
+const VERSION: u32 = 2;
 /// The magic bytes, the version, and the length of the content.
 const HEAD_BYTES: usize = 16;
 const CRC_BYTES: usize = 4;
@@ -34,12 +34,18 @@ pub(super) fn unseal<'a>(magic: &Magic, key: &str, bytes: &'a [u8]) -> Result<&'
     if crc_of(key, covered) != be_u32(crc) {
         return Err(BackupError::damaged(key, "its checksum is wrong"));
     }
-    match be_u32(&covered[8..]) {
-        VERSION => Ok(&covered[HEAD_BYTES..]),
+    match version_of(covered) {
+        1..=VERSION => Ok(&covered[HEAD_BYTES..]),
         version => Err(BackupError::Refused(format!(
-            "the object {key} has the backup format {version}, and this release reads {VERSION}; use a later Pollux"
+            "the object {key} has the backup format {version}, and this release reads up to {VERSION}; use a later \
+             Pollux"
         ))),
     }
+}
+
+/// The format of an envelope that `unseal` has accepted.
+pub(super) fn version_of(sealed: &[u8]) -> u32 {
+    be_u32(&sealed[size_of::<Magic>()..])
 }
 
 fn crc_of(key: &str, bytes: &[u8]) -> u32 {
@@ -72,9 +78,9 @@ mod tests {
     #[test]
     fn a_later_format_is_refused_and_is_no_damage() {
         let mut later = seal(MAGIC, "key", b"");
-        later[11] = 2;
+        later[11] = 3;
         let crc = crc_of("key", &later[..HEAD_BYTES]);
         later[HEAD_BYTES..].copy_from_slice(&crc.to_be_bytes());
-        assert!(matches!(unseal(MAGIC, "key", &later), Err(BackupError::Refused(text)) if text.contains("format 2")));
+        assert!(matches!(unseal(MAGIC, "key", &later), Err(BackupError::Refused(text)) if text.contains("format 3")));
     }
 }

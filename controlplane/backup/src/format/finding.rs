@@ -20,8 +20,10 @@ pub(crate) enum FindingKind {
     /// Compaction ran ahead of the copy.
     Compacted,
     PartialTransactions,
-    /// The backup's own newest point was damaged.
+    /// An object of the backup itself was damaged or missing.
     Damaged,
+    /// The point lacks records or offsets that were asked for. Each point repeats this.
+    Missing,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +36,7 @@ pub(crate) struct Finding {
 pub(crate) struct Findings(Vec<Finding>);
 
 impl FindingKind {
-    pub const NAMES: [(FindingKind, &str); 9] = [
+    pub const NAMES: [(FindingKind, &str); 10] = [
         (FindingKind::Unreadable, "unreadable"),
         (FindingKind::Deleted, "deleted"),
         (FindingKind::Recreated, "recreated"),
@@ -44,6 +46,7 @@ impl FindingKind {
         (FindingKind::Compacted, "compacted"),
         (FindingKind::PartialTransactions, "partial_transactions"),
         (FindingKind::Damaged, "damaged"),
+        (FindingKind::Missing, "missing"),
     ];
 }
 
@@ -64,6 +67,11 @@ impl Findings {
 
     pub fn forget(&mut self, kind: FindingKind) {
         self.0.retain(|finding| finding.kind != kind);
+    }
+
+    /// The messages about what was asked for and is not in the point.
+    pub fn missing(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().filter(|finding| finding.kind == FindingKind::Missing).map(|finding| finding.message.as_str())
     }
 
     pub fn all(&self) -> &[Finding] {

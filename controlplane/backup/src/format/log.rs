@@ -10,9 +10,18 @@ pub(crate) struct Log {
     pub end: i64,
     /// The leader epoch of that batch.
     pub epoch: Option<i32>,
+    /// What tells that batch from another one at its offsets, while the log has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last: Option<LastBatch>,
     /// In the order of their first offsets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<Part>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct LastBatch {
+    crc: u32,
+    max_timestamp: i64,
 }
 
 /// The batches of one transaction in one log. It is listed while it is open, or committed too late for the point.
@@ -113,6 +122,7 @@ impl Log {
     ) -> Option<Ended> {
         self.end = batch.next_offset().0;
         self.epoch = Some(batch.partition_leader_epoch().0).filter(|epoch| *epoch >= 0);
+        self.last = Some(LastBatch { crc: batch.crc(), max_timestamp: batch.max_timestamp().0 });
         if !batch.is_transactional() || batch.records_count() == 0 {
             return None;
         }
@@ -142,6 +152,28 @@ impl Log {
         let part = self.parts.remove(index);
         settled.add(&part);
         Some(Ended::Committed(part))
+    }
+
+    /// Whether the source no longer has the log that was read. `batch` is the first one from the last offset on.
+    ///
+    /// Compaction may remove the last batch or some of its records, and then nothing tells. It may also change the
+    /// header of a batch that it leaves whole, but not its timestamps.
+    pub fn differs(&self, batch: &BatchView<'_>, is_compacted: bool) -> bool {
+        let Some(last) = self.last else { return false };
+        if !is_compacted {
+            return batch.next_offset().0 != self.end || batch.crc() != last.crc;
+        }
+        let is_whole = batch.records_count() > batch.last_offset_delta();
+        batch.base_offset().0 < self.end
+            && (batch.next_offset().0 != self.end || is_whole && batch.max_timestamp().0 != last.max_timestamp)
+    }
+
+    /// Lets go of the offsets before `start`, which may lie beyond the end.
+    pub fn trim(&mut self, start: i64) {
+        if start >= self.end {
+            self.end = start;
+            self.last = None;
+        }
     }
 
     /// Settles the listed commits before `horizon`, and returns their parts.

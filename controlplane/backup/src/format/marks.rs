@@ -38,6 +38,13 @@ impl Marks {
         self.marks.drain(..self.index_of(start));
     }
 
+    /// Follows a merge of packs. `moved` keeps their order.
+    pub fn move_packs(&mut self, moved: impl Fn(u64) -> u64) {
+        self.marks.iter_mut().for_each(|mark| mark.1 = moved(mark.1));
+        self.marks.dedup_by_key(|mark| mark.1);
+        self.last_pack = moved(self.last_pack);
+    }
+
     pub fn clear(&mut self) {
         self.marks.clear();
     }

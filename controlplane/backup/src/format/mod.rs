@@ -1,5 +1,6 @@
 //! The objects of a backup (FORMAT.md). No code here does I/O.
 
+pub(crate) mod encoding;
 mod envelope;
 pub(crate) mod finding;
 pub(crate) mod keys;
@@ -7,3 +8,4 @@ pub(crate) mod log;
 pub(crate) mod marks;
 pub(crate) mod pack;
 pub(crate) mod point;
+pub(crate) mod series;

@@ -61,6 +61,23 @@ pub(crate) fn decode_index(key: &str, start: &[u8]) -> Result<Vec<Entry>> {
     Ok(entries.collect())
 }
 
+/// All chunks of a whole pack.
+pub(crate) fn decode_pack(key: &str, bytes: &Bytes) -> Result<Vec<Chunk>> {
+    decode_index(key, bytes)?.iter().map(|entry| entry.chunk(key, bytes, 0)).collect()
+}
+
+/// Makes one chunk of those that continue each other. The chunks of each partition keep their order.
+pub(crate) fn join_chunks(mut chunks: Vec<Chunk>) -> Vec<Chunk> {
+    chunks.sort_by_key(|chunk| chunk.copy);
+    let runs = chunks.chunk_by(|one, next| one.copy == next.copy && one.offsets.end == next.offsets.start);
+    let join = |run: &[Chunk]| Chunk {
+        copy: run[0].copy,
+        offsets: run[0].offsets.start..run[run.len() - 1].offsets.end,
+        batches: run.iter().map(|chunk| &chunk.batches[..]).collect::<Vec<_>>().concat().into(),
+    };
+    runs.map(join).collect()
+}
+
 impl Entry {
     /// `bytes` are those of the pack from `position` on.
     pub fn chunk(&self, key: &str, bytes: &Bytes, position: u64) -> Result<Chunk> {

@@ -1,19 +1,13 @@
 //! A point: all that a restore needs besides the packs, and all that the next run needs to go on.
 
-use super::envelope::{Magic, seal, unseal};
 use super::finding::Findings;
-use super::keys::{PackName, RunId, point_key};
+use super::keys::RunId;
 use super::log::{Aborted, Commit, CommitKey, GroupOffset, Log, Settled};
 use super::marks::Marks;
-use crate::error::{BackupError, Result};
-use batch::{Codec, Compression, inflate};
+use super::series::Series;
 use client::{Acl, EntityQuota};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-const MAGIC: &Magic = b"POLLUXPT";
-/// The most JSON in a point. A partition takes about 400 bytes.
-const JSON_BYTES_MAX: usize = 2 << 30;
 
 pub(crate) type SettingValues = BTreeMap<String, String>;
 /// By topic and partition.
@@ -73,6 +67,15 @@ pub(crate) struct Partition {
     /// Until a new copy has learnt the start of its log: the first offset that no earlier copy has.
     #[serde(skip)]
     pub due_from: Option<i64>,
+    /// While the partition cannot be read: the time of the last restore point for which it could.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub read_ms: Option<i64>,
+    /// A pack that this copy needs is lost.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_damaged: bool,
+    /// Until this copy is complete: the one that it replaces.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former: Option<Box<Partition>>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -108,48 +111,37 @@ pub(crate) struct Administration {
     pub quotas: Vec<EntityQuota>,
 }
 
-/// The packs of the partitions whose records live about equally long. They are numbered from 0.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Series {
-    pub next_pack: u64,
-    /// Each run has written the packs from its number on. Ascending.
-    pub runs: Vec<(u64, RunId)>,
-    /// Their offsets are the numbers of the packs.
-    pub marks: Marks,
-}
-
 impl Point {
     pub fn is_whole(&self) -> bool {
         self.whole == Some(self.number)
-    }
-
-    pub fn encode(&self) -> Vec<u8> {
-        let json = serde_json::to_vec(self).expect("all keys of a point are texts or numbers");
-        let mut compressed = Vec::new();
-        Compression::from(Codec::Zstd).compress(&json, &mut compressed);
-        seal(MAGIC, &point_key(self.number), &compressed)
-    }
-
-    pub fn decode(number: u64, bytes: &[u8]) -> Result<Point> {
-        let key = point_key(number);
-        let json = inflate(Codec::Zstd, unseal(MAGIC, &key, bytes)?, JSON_BYTES_MAX);
-        let json = json.map_err(|error| BackupError::damaged(&key, error))?;
-        let point: Point = serde_json::from_slice(&json).map_err(|error| BackupError::damaged(&key, error))?;
-        let has_offsets = |partition: &Partition| (0..=partition.log.end).contains(&partition.start);
-        if point.number != number || point.whole > Some(number) || !point.partitions().all(has_offsets) {
-            return Err(BackupError::damaged(&key, "its content contradicts itself"));
-        }
-        Ok(point)
     }
 
     pub fn partitions(&self) -> impl Iterator<Item = &Partition> {
         self.topics.values().flat_map(|topic| &topic.partitions)
     }
 
-    /// The first pack of each series that this point or a later one can need.
+    /// The partitions, and the copies that they are replacing.
+    pub fn copies(&self) -> impl Iterator<Item = &Partition> {
+        self.partitions().flat_map(|partition| std::iter::once(partition).chain(partition.former.as_deref()))
+    }
+
+    /// Visits those of `copies` whose packs are in this series.
+    pub fn for_each_copy(&mut self, series: &str, mut visit: impl FnMut(&mut Partition)) {
+        for partition in self.topics.values_mut().flat_map(|topic| &mut topic.partitions) {
+            if let Some(former) = partition.former.as_deref_mut().filter(|former| former.series == series) {
+                visit(former);
+            }
+            if partition.series == series {
+                visit(partition);
+            }
+        }
+    }
+
+    /// For each series, the first position that this point or a later one can need.
     pub fn first_packs(&self) -> BTreeMap<String, u64> {
-        let mut firsts: BTreeMap<_, _> = self.series.iter().map(|(name, it)| (name.clone(), it.next_pack)).collect();
-        for partition in self.partitions() {
+        let mut firsts: BTreeMap<_, _> =
+            self.series.iter().map(|(name, it)| (name.clone(), it.next_position())).collect();
+        for partition in self.copies() {
             if let Some((first, own)) = firsts.get_mut(&partition.series).zip(partition.marks.first_pack()) {
                 *first = own.min(*first);
             }
@@ -157,32 +149,8 @@ impl Point {
         firsts
     }
 
-    pub fn pack_key(&self, series: &str, number: u64) -> Option<String> {
-        Some(PackName { series, number, run: self.series.get(series)?.run_of(number)? }.key())
-    }
-}
-
-impl Series {
-    pub fn run_of(&self, pack: u64) -> Option<RunId> {
-        let index = self.runs.partition_point(|(first, _)| *first <= pack).checked_sub(1)?;
-        (pack < self.next_pack).then_some(self.runs[index].1)
-    }
-
-    /// Takes the next number for a pack of this run.
-    pub fn add_pack(&mut self, run: RunId, bytes: u64) -> u64 {
-        let number = self.next_pack;
-        if self.runs.last().is_none_or(|(_, last)| *last != run) {
-            self.runs.push((number, run));
-        }
-        self.marks.add(number as i64, number, bytes);
-        self.next_pack += 1;
-        number
-    }
-
-    /// Forgets the packs before this one.
-    pub fn trim(&mut self, first: u64) {
-        self.runs.drain(..self.runs.partition_point(|(number, _)| *number <= first).saturating_sub(1));
-        if first < self.next_pack { self.marks.trim(first as i64) } else { self.marks.clear() }
+    pub fn pack_key(&self, series: &str, position: u64) -> Option<String> {
+        self.series.get(series)?.key(series, position)
     }
 }
 
@@ -217,6 +185,7 @@ impl Partition {
         if start > self.log.end {
             self.log = Log::at(start);
         }
+        self.log.trim(start);
         self.start = self.start.max(start);
         if self.start < self.log.end {
             self.marks.trim(self.start)

@@ -202,6 +202,7 @@ fn add_notes(point: &Point, wishes: &Wishes, topics: &[TopicPlan<'_>], report: &
                 report.set_again.push(finding.message.clone())
             }
             FindingKind::PartialTransactions | FindingKind::Compacted => report.notes.push(finding.message.clone()),
+            FindingKind::Missing => report.notes.push(finding.message.clone()),
             _ => {}
         }
     }

@@ -5,7 +5,7 @@ use super::fetching::{Backlog, Fetched};
 use super::group_offsets::{forget_offsets, take_commits};
 use super::metrics::Metrics;
 use super::renewal::series_of;
-use super::sources::Source;
+use super::sources::{Obstacles, Source};
 use super::topics::{partition_of, replace_copy};
 use crate::error::{BackupError, Result};
 use crate::format::finding::FindingKind;
@@ -16,9 +16,9 @@ use crate::now_ms;
 use crate::pace::Pace;
 use batch::{BatchView, Batches, EndTransaction};
 use bytes::Bytes;
-use client::{ClientError, ClientResult, Cluster, ErrorKind, TopicPartition};
+use client::{ClientError, ClientResult, Cluster, ErrorKind};
 use commands::Progress;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::time::Instant;
 use wire::ErrorCode;
@@ -40,11 +40,29 @@ pub(super) struct Copying<'a, 's> {
 #[derive(Default)]
 pub(super) struct Outcome {
     pub has_advanced: bool,
-    /// The partition that has ended the attempt.
-    pub obstacle: Option<TopicPartition>,
+    /// The partitions that have ended the attempt.
+    pub obstacles: Obstacles,
     /// A topic in which compaction has removed something from what was read. It may have done so for a later record.
     pub compacted_topic: Option<String>,
     pub is_offsets_topic_denied: bool,
+}
+
+/// What a response has done for a source.
+enum Served {
+    /// The source has got further.
+    Well,
+    /// Its log has no more batches, although it has more offsets.
+    Ended,
+    /// It has to be among the first in the next request.
+    Not,
+}
+
+/// What is known about the sources between two responses, by their indexes.
+#[derive(Default)]
+struct Reading {
+    /// These are read from their last batch on. If that is another one now, the log has begun again.
+    unconfirmed: BTreeSet<usize>,
+    empty_responses: BTreeMap<usize, u32>,
 }
 
 /// The batches of a response that were checked.
@@ -63,54 +81,119 @@ impl Copying<'_, '_> {
     pub fn run(mut self, cluster: &mut Cluster, pace: &mut Pace, metrics: &Metrics) -> Result<()> {
         let sources = self.sources;
         let mut backlog = Backlog::default();
+        let mut reading = Reading::default();
         let mut total = 0;
-        for index in 0..sources.len() {
-            if self.left(index) > 0 {
-                total += self.left(index);
+        for (index, source) in sources.iter().enumerate() {
+            let left = self.left(index);
+            total += left;
+            // A log without new records is confirmed only once, so that an idle cluster is not read again and again.
+            if source.log(&mut self.chain.point).last.is_some() && (left > 0 || self.chain.is_new) {
+                reading.unconfirmed.insert(index);
+            }
+            if left > 0 || reading.unconfirmed.contains(&index) {
                 backlog.push_back(sources, index);
             }
         }
         let progress = Progress::counting("Copying records");
         progress.set(0, total);
-        let mut empty_responses: BTreeMap<usize, u32> = BTreeMap::new();
         let mut advanced_at = Instant::now();
         while !backlog.is_empty() {
-            let offset_of = |index: usize| sources[index].log(&mut self.chain.point).end;
+            let offset_of = |index: usize| {
+                sources[index].log(&mut self.chain.point).end - i64::from(reading.unconfirmed.contains(&index))
+            };
             let fetched = backlog.fetch(cluster, sources, offset_of, pace.step_bytes())?;
             let received = fetched.iter().flat_map(|it| &it.batches).map(Bytes::len).sum();
             let mut unserved = Vec::new();
-            let taken: Result<()> = fetched.into_iter().try_for_each(|Fetched { source, batches, had_room }| {
-                let batches = batches.map_err(|error| self.explain(source, error))?;
+            let mut failure = None;
+            // After a failure, a log may no longer be where the response begins. So only its errors count.
+            for fetched in fetched {
+                let source = fetched.source;
+                if failure.is_some() && fetched.batches.is_ok() {
+                    continue;
+                }
                 let before = self.left(source);
-                metrics.count_bytes(self.take(source, &batches)?);
-                progress.advance(before - self.left(source));
-                if self.left(source) < before {
-                    empty_responses.remove(&source);
-                    advanced_at = Instant::now();
-                    if self.left(source) > 0 {
-                        backlog.push_back(sources, source);
+                match self.serve(fetched, &mut reading, metrics) {
+                    Err(error) => failure = failure.or(Some(error)),
+                    Ok(Served::Ended) => {}
+                    Ok(Served::Not) => unserved.push(source),
+                    Ok(Served::Well) => {
+                        progress.advance(before - self.left(source));
+                        advanced_at = Instant::now();
+                        if self.left(source) > 0 {
+                            backlog.push_back(sources, source);
+                        }
                     }
-                    return Ok(());
                 }
-                let empty = empty_responses.entry(source).or_default();
-                *empty += u32::from(had_room);
-                if *empty < EMPTY_RESPONSES_MAX || !self.accepts_empty_end(source) {
-                    unserved.push(source);
-                }
-                Ok(())
-            });
+            }
             let waiting_began = Instant::now();
             self.chain.hold(received)?;
             pace.spend(received);
             advanced_at += waiting_began.elapsed();
-            taken?;
-            if let Some(stalled) = unserved.first().filter(|_| advanced_at.elapsed() > cluster.config().timeout()) {
-                let text = format!("the leader of {} sends no records; see its log", sources[*stalled].name.subject());
-                return Err(ClientError::new(ErrorKind::Refused, text).into());
+            failure.map_or(Ok(()), Err)?;
+            if advanced_at.elapsed() > cluster.config().timeout() {
+                self.fail_stalled(&unserved)?;
             }
             unserved.into_iter().rev().for_each(|source| backlog.push_front(sources, source));
         }
         Ok(())
+    }
+
+    fn serve(&mut self, fetched: Fetched, reading: &mut Reading, metrics: &Metrics) -> Result<Served> {
+        let Fetched { source, batches, had_room } = fetched;
+        let is_unconfirmed = reading.unconfirmed.remove(&source);
+        let batches = match batches {
+            // The last batch may be gone or unreadable. If the error is about more than that, the next fetch has it too.
+            Err(error) if is_unconfirmed && !is_of_another_leader(&error) => {
+                return Ok(Served::Well);
+            }
+            batches => batches.map_err(|error| self.explain(source, error))?,
+        };
+        let is_confirmed = is_unconfirmed && self.confirm(source, &batches)?;
+        let before = self.left(source);
+        metrics.count_bytes(self.take(source, &batches)?);
+        if is_confirmed || self.left(source) < before {
+            reading.empty_responses.remove(&source);
+            return Ok(Served::Well);
+        }
+        let empty = reading.empty_responses.entry(source).or_default();
+        *empty += u32::from(had_room);
+        if *empty < EMPTY_RESPONSES_MAX {
+            reading.unconfirmed.extend(is_unconfirmed.then_some(source));
+            return Ok(Served::Not);
+        }
+        if is_unconfirmed {
+            *empty = 0;
+            return Ok(Served::Well);
+        }
+        Ok(if self.accepts_empty_end(source) { Served::Ended } else { Served::Not })
+    }
+
+    /// Compares the first batch of a response with the last one that was read. Returns false if there is none.
+    fn confirm(&mut self, index: usize, bytes: &[u8]) -> ClientResult<bool> {
+        let source = &self.sources[index];
+        let is_compacted = self.is_compacted(index);
+        let log = source.log(&mut self.chain.point);
+        let mut batches = Batches::new(bytes).map_while(Result::ok);
+        let reaches_end = |batch: &BatchView<'_>| {
+            batch.base_offset().0.checked_add(i64::from(batch.last_offset_delta()) + 1) >= Some(log.end)
+        };
+        let Some(batch) = batches.find(reaches_end) else { return Ok(false) };
+        if !log.differs(&batch, is_compacted) {
+            return Ok(true);
+        }
+        let event = format!("has other records before offset {} than it had", log.end);
+        source.on_divergence(&mut self.chain.point, &event);
+        self.outcome.has_advanced = true;
+        Err(again(format!("{} keeps changing its records", source.name.subject())))
+    }
+
+    fn fail_stalled(&mut self, stalled: &[usize]) -> ClientResult<()> {
+        let mut outcome = Ok(());
+        for index in stalled {
+            let text = format!("the leader of {} sends no records; see its log", self.sources[*index].name.subject());
+            outcome = outcome.and(Err(self.blame(*index, ClientError::new(ErrorKind::Refused, text))));
+        }
+        outcome
     }
 
     fn left(&mut self, index: usize) -> u64 {
@@ -139,11 +222,10 @@ impl Copying<'_, '_> {
     }
 
     fn explain(&mut self, index: usize, error: ClientError) -> ClientError {
-        self.outcome.obstacle = Some(self.sources[index].name.clone());
-        match error.kind() {
+        let error = match error.kind() {
             ErrorKind::Denied if self.sources[index].has_group_offsets() => {
                 self.outcome.is_offsets_topic_denied = true;
-                error.retriable(true)
+                return error.retriable(true);
             }
             ErrorKind::Denied => error.with_advice("or leave the topic out with --exclude"),
             // The start of the log has moved, and the next attempt reports that.
@@ -153,14 +235,21 @@ impl Copying<'_, '_> {
                 self.sources[index].name.subject()
             )),
             _ => error,
-        }
+        };
+        self.blame(index, error)
+    }
+
+    fn blame(&mut self, index: usize, error: ClientError) -> ClientError {
+        self.outcome.obstacles.insert(self.sources[index].name.clone(), error.clone());
+        error
     }
 
     /// Takes what a response has before the end of a source. Returns the bytes that go into the backup.
     fn take(&mut self, index: usize, bytes: &Bytes) -> Result<usize> {
         let source = &self.sources[index];
         let from = source.log(&mut self.chain.point).end;
-        let checked = check_batches(bytes, from, self.ends[index]).map_err(|error| unreadable(source, from, &error))?;
+        let checked = check_batches(bytes, from, self.ends[index]);
+        let checked = checked.map_err(|error| self.blame(index, unreadable(source, from, &error)))?;
         let Some(((first, _), (last, _))) = checked.batches.first().zip(checked.batches.last()) else { return Ok(0) };
         if checked.has_holes && self.is_compacted(index) {
             self.on_compaction(source)?;
@@ -204,7 +293,7 @@ impl Copying<'_, '_> {
             }
             if let Err(error) = take_commits(batch, log, groups) {
                 forget_offsets(&mut self.chain.point);
-                return Err(unreadable(source, batch.base_offset().0, &error));
+                return Err(self.blame(index, unreadable(source, batch.base_offset().0, &error)));
             }
         }
         Ok(())
@@ -226,7 +315,8 @@ impl Copying<'_, '_> {
             let point_time_ms = point.time_ms;
             let partition = partition_of(point, &source.name);
             let is_complete = partition.first_bytes.is_some();
-            let Some(read_ms) = partition.began_ms.or(is_complete.then_some(point_time_ms)) else { return Ok(()) };
+            let complete_ms = is_complete.then_some(partition.read_ms.unwrap_or(point_time_ms));
+            let Some(read_ms) = partition.began_ms.or(complete_ms) else { return Ok(()) };
             if now_ms().saturating_sub(read_ms) < grace.unwrap_or(0) {
                 return Ok(());
             }
@@ -273,6 +363,11 @@ fn check_batches(bytes: &[u8], from: i64, end: i64) -> Result<Checked<'_>, Box<d
         checked.batches.push((batch, if is_marker { EndTransaction::from_batch(&batch)? } else { None }));
     }
     Ok(checked)
+}
+
+fn is_of_another_leader(error: &ClientError) -> bool {
+    use ErrorCode::{FencedLeaderEpoch, NotLeaderOrFollower, UnknownLeaderEpoch};
+    matches!(error.code(), Some(NotLeaderOrFollower | FencedLeaderEpoch | UnknownLeaderEpoch))
 }
 
 fn unreadable(source: &Source, offset: i64, error: &dyn Display) -> ClientError {

@@ -4,12 +4,17 @@
 use crate::format::finding::FindingKind;
 use crate::format::log::{Commit, CommitKey, GroupOffset, Log};
 use crate::format::point::{GroupOffsets, Groups, OffsetsTopic, Point};
+use base::GROUP_TOPIC;
 use batch::{BatchView, Codec, Records, inflate};
-use client::{ClientResult, Cluster, ErrorKind, GroupKind, StoredOffsets, TopicMetadata, list_groups, stored_offsets};
+use client::{
+    ClientResult, Cluster, ErrorKind, GroupKind, Metadata, StoredOffsets, TopicMetadata, list_groups, stored_offsets,
+};
 use std::borrow::Cow;
 use wire::{DecodeError, Decoder, GroupRecordKey, GroupRecordValue};
 
 const INFLATED_BYTES_MAX: usize = 128 << 20;
+/// While a partition has no leader, each round waits for the coordinators. So they get only a part of the timeout.
+const DEGRADED_TIMEOUT_DIVISOR: u32 = 4;
 
 type Unreadable = Box<dyn std::error::Error>;
 
@@ -81,29 +86,43 @@ fn commit_key(bytes: &[u8]) -> Result<Option<(i16, CommitKey)>, DecodeError> {
 }
 
 /// Asks for the offsets that the log does not have. Call it before the ends of the logs are taken.
-pub(super) fn ask_coordinators(cluster: &mut Cluster, point: &mut Point) -> ClientResult<()> {
+///
+/// While a partition has no leader, a coordinator may be absent or unable to answer. Its groups keep their offsets.
+pub(super) fn ask_coordinators(cluster: &mut Cluster, point: &mut Point, metadata: &Metadata) -> ClientResult<()> {
+    let lacks_leader = |topic: &TopicMetadata| topic.partitions.iter().any(|it| it.leader.is_none());
+    let is_degraded = metadata.topics.values().flatten().any(lacks_leader);
     let listed = list_groups(cluster)?;
     let has_log = point.offsets_topic.is_some();
     let asked = listed.iter().filter(|group| group.kind == GroupKind::Share || !has_log);
     let asked: Vec<(&str, GroupKind)> = asked.map(|group| (group.name.as_str(), group.kind)).collect();
-    let mut answers = stored_offsets(cluster, &asked);
-    point.share_groups.clear();
-    if !has_log {
-        point.groups = Groups::default();
+    let patience = cluster.config().timeout() / if is_degraded { DEGRADED_TIMEOUT_DIVISOR } else { 1 };
+    let mut answers = cluster.within(patience, |cluster| stored_offsets(cluster, &asked));
+    if !metadata.topic(GROUP_TOPIC).is_ok_and(lacks_leader) {
+        let kind_of = |name: &str| asked.binary_search_by_key(&name, |(name, _)| *name).ok().map(|at| asked[at].1);
+        point.share_groups.retain(|name, _| kind_of(name) == Some(GroupKind::Share));
+        point.groups.0.retain(|name, _| has_log || kind_of(name).is_some_and(|kind| kind != GroupKind::Share));
+    } else if !has_log {
+        let text = format!("the offsets of some groups are old or missing: a partition of {GROUP_TOPIC} has no leader");
+        point.findings.add(FindingKind::Missing, text);
     }
     for (name, kind) in asked {
         let offsets = match answers.remove(name).expect("each group has a result") {
             Ok(offsets) => by_topic(offsets),
-            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            Err(error) if error.kind() == ErrorKind::NotFound => GroupOffsets::new(),
             Err(error) if matches!(error.kind(), ErrorKind::Denied | ErrorKind::Unsupported) => {
-                point
-                    .findings
-                    .add(FindingKind::Unreadable, format!("the offsets of the group {name} are missing: {error}"));
+                let text = format!("the offsets of the group {name} are missing: {error}");
+                point.findings.add(FindingKind::Unreadable, text);
+                GroupOffsets::new()
+            }
+            Err(error) if is_degraded => {
+                let text = format!("the offsets of the group {name} are old or missing: {error}");
+                point.findings.add(FindingKind::Missing, text);
                 continue;
             }
             Err(error) => return Err(error),
         };
         let groups = if kind == GroupKind::Share { &mut point.share_groups } else { &mut point.groups.0 };
+        groups.remove(name);
         groups.extend((!offsets.is_empty()).then(|| (name.to_owned(), offsets)));
     }
     Ok(())

@@ -19,6 +19,8 @@ pub(super) struct Metrics {
     point: AtomicU64,
     copied_bytes: AtomicU64,
     failures: AtomicU64,
+    missing: AtomicU64,
+    retention_failing: AtomicU64,
     /// In the order of `FindingKind`.
     findings: [AtomicU64; FindingKind::NAMES.len()],
 }
@@ -41,6 +43,15 @@ impl Metrics {
             self.point.store(number, Relaxed);
             self.time_ms.store(time_ms, Relaxed);
         }
+    }
+
+    pub fn set_missing(&self, count: usize) {
+        self.missing.store(count as u64, Relaxed);
+    }
+
+    /// Returns the value before.
+    pub fn set_retention_failing(&self, is_failing: bool) -> bool {
+        self.retention_failing.swap(is_failing.into(), Relaxed) > 0
     }
 
     pub fn count_bytes(&self, bytes: usize) {
@@ -68,6 +79,8 @@ impl Metrics {
                 vec![format!(" {age}")],
             ),
             ("point", "gauge", "The number of the newest restore point, or 0.", plain(&self.point)),
+            ("missing", "gauge", "What was asked for and is not in the newest restore point.", plain(&self.missing)),
+            ("retention_failing", "gauge", "1 while --keep cannot be applied.", plain(&self.retention_failing)),
             ("copied_bytes_total", "counter", "The bytes of the batches that were copied.", plain(&self.copied_bytes)),
             ("failures_total", "counter", "The attempts that have ended in an error.", plain(&self.failures)),
             ("findings_total", "counter", "What the backup has noticed and reported.", findings.into()),

@@ -6,6 +6,7 @@ mod copying;
 mod cut;
 mod fetching;
 mod group_offsets;
+mod losses;
 mod metrics;
 mod pruning;
 mod renewal;
@@ -13,18 +14,19 @@ mod round;
 mod snapshots;
 mod sources;
 mod topics;
+mod upkeep;
 
 pub use metrics::ServeMetrics;
 
 use crate::error::{BackupError, Result};
-use crate::format::finding::Finding;
+use crate::format::finding::{Finding, FindingKind};
 use crate::list::PointSummary;
 use crate::pace::{Pace, RateOption};
 use crate::pattern::Pattern;
 use crate::store::{Store, StoreArgs};
 use chain::Chain;
 use client::{ClientConfig, Cluster, ErrorKind, parse_duration};
-use commands::{CommandResult, Context, OutputChoice, note};
+use commands::{CommandError, CommandResult, Context, OutputChoice, note};
 use metrics::Metrics;
 use round::Rounds;
 use std::net::SocketAddr;
@@ -33,13 +35,15 @@ use std::time::{Duration, Instant};
 use tier_process::StoreAccess;
 use tier_tools::LocalNode;
 use topics::Selection;
+use upkeep::{UPKEEP_INTERVAL_MAX, Upkeep};
 
-/// The retention lists all objects, so a continuous run applies it only so often.
-const PRUNING_INTERVAL_MAX: Duration = Duration::from_secs(600);
 /// A continuous run waits so long after a failure, or for its interval if that is shorter.
 const FAILURE_PAUSE: Duration = Duration::from_secs(5);
 
 #[derive(clap::Args, Debug)]
+#[command(
+    after_help = "Exit codes: 0 a restore point has all that was asked for, 1 it lacks something or was not made."
+)]
 pub(crate) struct Run {
     #[command(flatten)]
     store: StoreArgs,
@@ -49,9 +53,9 @@ pub(crate) struct Run {
     /// The time from one restore point to the next.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_duration, requires = "continuous")]
     interval: Duration,
-    /// Keep the restore points of this time, and the last one before it.
-    #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = parse_duration)]
-    keep: Duration,
+    /// Keep the restore points of this time and the last one before it, and delete the others. The default keeps all.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    keep: Option<Duration>,
     /// Copy only these topics. A `*` stands for any text. May be repeated.
     #[arg(long, value_name = "PATTERN")]
     topic: Vec<Pattern>,
@@ -73,13 +77,11 @@ struct Backup<'a> {
     store: &'a Store,
     config: ClientConfig,
     rounds: Rounds,
-    keep: Duration,
     /// The next chain copies all records again.
     starts_over: bool,
     /// `None` at first, and after a failure.
     chain: Option<Chain<'a>>,
     cluster: Option<Cluster>,
-    pruned_at: Option<Instant>,
     metrics: Arc<Metrics>,
     /// The findings of the last point. Each is printed once for as long as it lasts.
     printed: Vec<Finding>,
@@ -90,34 +92,28 @@ impl Run {
         let config = context.config()?;
         let store = self.store.open(StoreAccess::ReadWrite, local)?;
         let metrics = Metrics::start(self.metrics, serve_metrics)?;
-        let selection = Selection { chosen: self.topic, excluded: self.exclude };
+        let selection = Selection::new(self.topic, self.exclude);
+        let upkeep = Upkeep::new(self.keep, Arc::clone(&metrics));
         let mut backup = Backup {
             store: &store,
             config,
             rounds: Rounds::new(selection, Pace::new(self.rate), Arc::clone(&metrics)),
-            keep: self.keep,
             starts_over: self.full,
             chain: None,
             cluster: None,
-            pruned_at: None,
             metrics,
             printed: Vec::new(),
         };
-        loop {
-            let began = Instant::now();
-            let pause = match backup.advance(context.output) {
-                Ok(()) if !self.continuous => return Ok(()),
-                Ok(()) => self.interval.saturating_sub(began.elapsed()),
-                Err(error) if !self.continuous || is_final(&error) => return Err(error.into()),
-                Err(error) => {
-                    backup.metrics.count_failure();
-                    note(&format!("error: {error}; the backup tries again"));
-                    self.interval.clamp(FAILURE_PAUSE / 10, FAILURE_PAUSE)
-                }
-            };
-            std::thread::sleep(pause);
+        match self.continuous {
+            true => backup.run_continuously(self.interval, upkeep, context.output),
+            false => backup.run_once(&upkeep, context.output),
         }
     }
+}
+
+/// The retention may make room in a full store. After any other failure, the store may be that of another cluster.
+fn may_prune(outcome: &Result<()>) -> bool {
+    matches!(outcome, Ok(()) | Err(BackupError::Store(_)))
 }
 
 fn is_final(error: &BackupError) -> bool {
@@ -129,6 +125,40 @@ fn is_final(error: &BackupError) -> bool {
 }
 
 impl Backup<'_> {
+    fn run_once(&mut self, upkeep: &Upkeep, output: OutputChoice) -> CommandResult {
+        let outcome = self.advance(output);
+        if may_prune(&outcome) {
+            upkeep.prune_now(self.store);
+        }
+        outcome?;
+        if self.missing() > 0 { Err(CommandError::Reported) } else { Ok(()) }
+    }
+
+    fn run_continuously(&mut self, interval: Duration, mut upkeep: Upkeep, output: OutputChoice) -> CommandResult {
+        loop {
+            let began = Instant::now();
+            upkeep.collect(self.chain.as_mut());
+            let outcome = self.advance(output);
+            if may_prune(&outcome) {
+                upkeep.start(self.store, self.chain.as_ref());
+            }
+            let pause = match outcome {
+                Ok(()) => interval.saturating_sub(began.elapsed()),
+                Err(error) if is_final(&error) => return Err(error.into()),
+                Err(error) => {
+                    self.metrics.count_failure();
+                    note(&format!("error: {error}; the backup tries again"));
+                    interval.clamp(FAILURE_PAUSE / 10, FAILURE_PAUSE)
+                }
+            };
+            // After a long pause, what is known about the store and the logs is too old to build on.
+            if pause > UPKEEP_INTERVAL_MAX {
+                self.chain = None;
+            }
+            std::thread::sleep(pause);
+        }
+    }
+
     /// Writes one restore point, and prints it.
     fn advance(&mut self, output: OutputChoice) -> Result<()> {
         let mut chain = match self.chain.take() {
@@ -150,35 +180,29 @@ impl Backup<'_> {
         let summary = match outcome {
             Ok(summary) => summary,
             Err(error) => {
-                // The retention may make room in a full store. If this fails too, the first error is the one to show.
-                let _also_failed = chain.give_up(&error).and_then(|()| match error {
-                    BackupError::Store(_) => self.prune(&mut Chain::open(self.store)?),
-                    _ => Ok(()),
-                });
+                // If this fails too, the first error is the one to show.
+                let _also_failed = chain.give_up(&error);
                 return Err(error);
             }
         };
         self.metrics.set_point(chain.point.whole, chain.point.time_ms);
         self.print(summary, output);
-        let pruned = self.prune(&mut chain);
+        self.metrics.set_missing(self.missing());
         self.chain = Some(chain);
-        pruned
+        Ok(())
     }
 
-    fn prune(&mut self, chain: &mut Chain<'_>) -> Result<()> {
-        if self.pruned_at.is_some_and(|at| at.elapsed() < PRUNING_INTERVAL_MAX.min(self.keep / 10)) {
-            return Ok(());
-        }
-        pruning::prune(self.store, &mut chain.point, self.keep)?;
-        self.pruned_at = Some(Instant::now());
-        Ok(())
+    /// How much the last point lacks of what was asked for.
+    fn missing(&self) -> usize {
+        self.printed.iter().filter(|finding| finding.kind == FindingKind::Missing).count()
     }
 
     fn print(&mut self, summary: PointSummary, output: OutputChoice) {
         for finding in summary.findings.iter().filter(|finding| !self.printed.contains(finding)) {
             self.metrics.count_finding(finding.kind);
             if !output.json {
-                note(&format!("warning: {}", finding.message));
+                let severity = if finding.kind == FindingKind::Missing { "error" } else { "warning" };
+                note(&format!("{severity}: {}", finding.message));
             }
         }
         // A full log must not stop the backup.

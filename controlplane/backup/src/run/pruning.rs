@@ -1,73 +1,107 @@
-//! The retention of a backup: deletes old points, and then the packs that no kept point needs.
+//! The retention of a backup: deletes old points, and then the objects that no kept point needs. A run may write
+//! further points meanwhile.
 
 use crate::error::{BackupError, Result};
-use crate::format::keys::{PACKS, POINTS, PackName, point_key, point_number};
+use crate::format::keys::{BASES, BaseName, PACKS, POINTS, PackName, point_key, point_number};
 use crate::format::point::Point;
 use crate::now_ms;
 use crate::points::Points;
 use crate::store::Store;
-use std::collections::BTreeMap;
 use std::time::Duration;
+use tier_process::ListedObject;
 
 /// A store may list its times in whole seconds.
 const LISTED_TIME_ERROR_MS: i64 = 1000;
 
-/// `next` is the beginning of the point after the newest stored one.
-pub(super) fn prune(store: &Store, next: &mut Point, keep: Duration) -> Result<()> {
-    let points = Points::list(store)?;
-    if points.numbers.last().map(|newest| newest + 1) != Some(next.number) {
-        // Another run has gone ahead, so `next` does not tell which packs count.
-        return Ok(());
-    }
-    // One clock that runs ahead deletes nothing, and neither does a long time without new points.
-    let now = now_ms().min(points.written_ms.saturating_add(LISTED_TIME_ERROR_MS));
-    let limit = now.saturating_sub(keep.as_millis().try_into().unwrap_or(i64::MAX));
-    let mut first_packs = BTreeMap::new();
-    if let Some(oldest) = oldest_to_keep(&points, limit)? {
-        for number in points.numbers.iter().take_while(|number| **number < oldest.number) {
-            store.delete(&[point_key(*number)])?;
-        }
-        next.former_topics.retain(|former| former.point >= oldest.number);
-        first_packs = oldest.first_packs();
-    }
-    let mut useless = Vec::new();
-    for object in store.list(PACKS)? {
-        let Some(pack) = PackName::parse(object.staged_key().unwrap_or(&object.key)) else { continue };
-        let is_old = first_packs.get(pack.series).is_some_and(|first| pack.number < *first);
-        // A pack whose number is still free may be that of a run that will write the next point.
-        let winner = next.series.get(pack.series).and_then(|series| series.run_of(pack.number));
-        if is_old || winner.is_some_and(|run| run != pack.run || object.staged_key().is_some()) {
-            useless.push(object.key);
-        }
-    }
-    let is_left_over = |key: Option<&str>| key.and_then(point_number).is_some_and(|number| number < next.number);
-    useless.extend(store.list(POINTS)?.into_iter().filter(|it| is_left_over(it.staged_key())).map(|it| it.key));
-    store.delete(&useless)
+/// One application of the retention.
+pub(super) struct Pruning<'a> {
+    store: &'a Store,
+    /// The points before this one are gone, also after a failure.
+    pub first_kept: u64,
 }
 
-/// Returns the newest restore point from before `limit`. Keeping that one ensures that a point always stays.
-///
-/// A run whose clock was behind writes a point that looks old. So this reads each earlier point too, and stops before
-/// the first one that is younger than `limit`.
-fn oldest_to_keep(points: &Points<'_>, limit: i64) -> Result<Option<Point>> {
-    let Some(candidate) = points.at(limit)? else { return Ok(None) };
-    let mut oldest = None;
-    for number in points.numbers.iter().take_while(|number| **number < candidate.number) {
-        match points.read(*number) {
-            // A time in the future would stop the retention until then.
-            Ok(point) if point.time_ms > now_ms() => {}
-            Ok(point) if point.time_ms > limit => return Ok(oldest),
-            Ok(point) if point.is_whole() => oldest = Some(point),
-            Ok(_) | Err(BackupError::Damaged { .. }) => {}
-            Err(error) => return Err(error),
-        }
+impl<'a> Pruning<'a> {
+    pub fn new(store: &'a Store) -> Pruning<'a> {
+        Pruning { store, first_kept: 0 }
     }
-    Ok(Some(candidate))
+
+    /// A store that locks young objects refuses some points. The packs of the earlier ones still go.
+    pub fn run(&mut self, keep: Duration) -> Result<()> {
+        let points = Points::list(self.store)?;
+        // One clock that runs ahead deletes nothing, and neither does a long time without new points.
+        let now = now_ms().min(points.written_ms.saturating_add(LISTED_TIME_ERROR_MS));
+        let limit = now.saturating_sub(keep.as_millis().try_into().unwrap_or(i64::MAX));
+        let deleted = self.delete_points(&points, limit);
+        let swept = self.delete_unneeded(&points);
+        deleted.and(swept)
+    }
+
+    /// Deletes the points before the newest restore point from before `limit`. So a point always stays.
+    ///
+    /// A run whose clock was behind writes a point that looks old. So this reads each earlier point too, and stops
+    /// before the first one that is younger than `limit`.
+    fn delete_points(&mut self, points: &Points<'_>, limit: i64) -> Result<()> {
+        let Some(candidate) = points.at(limit)?.map(|point| point.number) else { return Ok(()) };
+        let mut remaining = points.numbers.iter().peekable();
+        for number in points.numbers.iter().take_while(|number| **number <= candidate) {
+            match points.read(*number) {
+                // A time in the future would stop the retention until then.
+                Ok(point) if point.time_ms > now_ms() => {}
+                Ok(point) if point.time_ms > limit => break,
+                Ok(point) if point.is_whole() => {
+                    // They go in their order, which a run relies on when it takes the next number.
+                    while let Some(earlier) = remaining.next_if(|earlier| *earlier < number) {
+                        self.store.delete(&[point_key(*earlier)])?;
+                    }
+                    self.first_kept = *number;
+                }
+                Ok(_) | Err(BackupError::Damaged { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    fn delete_unneeded(&self, points: &Points<'_>) -> Result<()> {
+        let Some(newest) = points.numbers.last() else { return Ok(()) };
+        let newest = points.read(*newest)?;
+        // Without an oldest point, nothing counts as old.
+        let (oldest, base) = match self.first_kept {
+            0 => (Point::default(), None),
+            number => points.read_with_base(number)?,
+        };
+        let first_base = base.map_or(oldest.number, |base| base.name.number);
+        let first_packs = oldest.first_packs();
+        let is_unneeded_pack = |object: &ListedObject| {
+            let Some(pack) = PackName::parse(object.staged_key().unwrap_or(&object.key)) else { return false };
+            if let Some(series) = pack.series_if_small() {
+                return oldest.series.get(series).is_some_and(|series| series.has_dropped_small(&pack));
+            }
+            let is_old = first_packs.get(pack.folder).is_some_and(|first| pack.number < *first);
+            // A pack whose number is still free may be that of a run that will write the next point.
+            let winner = newest.series.get(pack.folder).and_then(|series| series.run_of(pack.number));
+            is_old || winner.is_some_and(|run| run != pack.run || object.staged_key().is_some())
+        };
+        let is_old_base = |object: &ListedObject| {
+            BaseName::parse(object.staged_key().unwrap_or(&object.key)).is_some_and(|base| base.number < first_base)
+        };
+        let is_left_over = |object: &ListedObject| {
+            object.staged_key().and_then(point_number).is_some_and(|number| number <= newest.number)
+        };
+        let mut unneeded = Vec::new();
+        unneeded.extend(self.store.list(POINTS)?.into_iter().filter(is_left_over));
+        unneeded.extend(self.store.list(PACKS)?.into_iter().filter(is_unneeded_pack));
+        unneeded.extend(self.store.list(BASES)?.into_iter().filter(is_old_base));
+        // The oldest come first, because a store that locks young objects refuses the others.
+        unneeded.sort_by_key(|object| object.modified);
+        self.store.delete(&unneeded.into_iter().map(|object| object.key).collect::<Vec<_>>())
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::format::encoding::encode_point;
 
     const HOUR_MS: i64 = 3_600_000;
 
@@ -82,10 +116,9 @@ mod tests {
                 point.whole = Some(point.number);
                 point.time_ms = now_ms() - hours * HOUR_MS;
             }
-            assert!(store.write_new(&point_key(point.number), &point.encode().into()).unwrap());
+            assert!(store.write_new(&point_key(point.number), &encode_point(&point, None).unwrap().point).unwrap());
         }
-        point.number += 1;
-        prune(&store, &mut point, Duration::from_secs(10 * 3600)).unwrap();
+        Pruning::new(&store).run(Duration::from_secs(10 * 3600)).unwrap();
         Points::list(&store).unwrap().numbers
     }
 

@@ -8,12 +8,18 @@ use crate::format::point::{Partition, Point, Topic};
 const SLACK_BYTES: u64 = 256 << 20;
 /// One round copies about so much again, and at least one partition.
 const BYTES_PER_ROUND: u64 = 256 << 20;
+/// A series may have one final pack for so many of its bytes, and so many packs more. Merges keep it below that, but the
+/// packs of format 1 may have any size.
+const BYTES_PER_PACK_MIN: u64 = 128 << 10;
+const SLACK_PACKS: u64 = 64;
 const DAY_MS: u64 = 24 * 3600 * 1000;
 
-/// Earlier points keep the earlier copy.
+/// Earlier points keep the earlier copy. So does the next one, if the partition cannot be read.
 pub(super) fn copy_again(partition: &mut Partition, next_copy: &mut u64) {
     let due_from = partition.due_from.or(partition.copied_to());
-    *partition = Partition { copy: *next_copy, log: Log::at(0), due_from, ..Partition::default() };
+    let earlier = std::mem::take(partition);
+    let former = if earlier.first_bytes.is_some() { Some(Box::new(earlier)) } else { earlier.former };
+    *partition = Partition { copy: *next_copy, log: Log::at(0), due_from, former, ..Partition::default() };
     *next_copy += 1;
 }
 
@@ -29,7 +35,8 @@ pub(super) fn renew_wasteful(point: &mut Point) {
         let mut members = Vec::new();
         for topic in point.topics.values_mut() {
             let is_compacted = topic.is_compacted();
-            for partition in topic.partitions.iter_mut().filter(|partition| partition.series == *name) {
+            // Renewing the others would not free the packs of a partition that cannot be read.
+            for partition in topic.partitions.iter_mut().filter(|it| it.series == *name && it.read_ms.is_none()) {
                 // The size of a compacted log is known only from its last whole copy.
                 let bound = partition.first_bytes.filter(|_| is_compacted).unwrap_or(u64::MAX);
                 let bytes = partition.bytes().min(bound);
@@ -37,8 +44,10 @@ pub(super) fn renew_wasteful(point: &mut Point) {
             }
         }
         members.sort_unstable_by_key(|(first, ..)| *first);
-        let held = members.first().map_or(0, |(first, ..)| series.marks.bytes_from(*first as i64));
-        if held <= 2 * members.iter().map(|(_, bytes, _)| bytes).sum::<u64>() + SLACK_BYTES {
+        let Some(first) = members.first().map(|(first, ..)| *first) else { continue };
+        let held = series.marks.bytes_from(first as i64);
+        let is_scattered = series.next_pack.saturating_sub(first) > held / BYTES_PER_PACK_MIN + SLACK_PACKS;
+        if !is_scattered && held <= 2 * members.iter().map(|(_, bytes, _)| bytes).sum::<u64>() + SLACK_BYTES {
             continue;
         }
         let mut renewed = 0;
@@ -109,6 +118,21 @@ mod tests {
         point.topics.remove("large");
         assert_eq!(point.first_packs()["forever"], 0);
         renew_wasteful(&mut point);
+        assert_eq!(point.first_packs()["forever"], 0, "the earlier copy stays until the new one is complete");
+        point.topics.get_mut("small").unwrap().partitions[0].former = None;
         assert_eq!(point.first_packs()["forever"], 11);
+    }
+
+    #[test]
+    fn a_partition_in_many_tiny_packs_of_format_1_is_copied_again() {
+        let mut point = point_with(&[("slow", "delete")]);
+        let series = r#"{"next_pack":500,"runs":[[0,1]],"marks":{"marks":[[0,0,0]],"last_pack":499,"bytes":35000}}"#;
+        point.series.insert("forever".to_owned(), serde_json::from_str(series).unwrap());
+        let partition = &mut point.topics.get_mut("slow").unwrap().partitions[0];
+        partition.series = "forever".to_owned();
+        partition.marks.add(0, 0, 35_000);
+        partition.first_bytes = Some(70);
+        renew_wasteful(&mut point);
+        assert_eq!(point.topics["slow"].partitions[0].copy, 1);
     }
 }

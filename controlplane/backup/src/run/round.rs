@@ -8,8 +8,10 @@ use super::group_offsets::{ask_coordinators, follow_offsets_topic};
 use super::metrics::Metrics;
 use super::renewal::renew_wasteful;
 use super::snapshots::{Snapshots, final_ends};
-use super::sources::{Source, follow_logs};
-use super::topics::{Selection, ensure_same_cluster, follow_topics, without_unfinished_restores};
+use super::sources::{Obstacles, Source, follow_logs};
+use super::topics::{
+    Selection, ensure_same_cluster, follow_topics, keep_earlier_copy, partition_of, without_unfinished_restores,
+};
 use crate::error::{BackupError, Result};
 use crate::format::finding::FindingKind;
 use crate::format::log::{Part, Settled};
@@ -18,7 +20,8 @@ use crate::list::PointSummary;
 use crate::now_ms;
 use crate::pace::Pace;
 use base::GROUP_TOPIC;
-use client::{Cluster, ErrorKind, TopicMetadata};
+use client::{ClientError, Cluster, ErrorKind, Metadata, TopicMetadata, TopicPartition};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -31,12 +34,15 @@ pub(super) struct Rounds {
     pace: Pace,
     metrics: Arc<Metrics>,
     is_offsets_topic_denied: bool,
+    /// The partitions that were not readable a moment ago. No round waits for them.
+    unreadable: BTreeSet<TopicPartition>,
 }
 
-/// An attempt that has read all logs to their ends.
+/// An attempt that has read all readable logs to their ends.
 struct Copied {
     time_ms: i64,
     sources: Vec<Source>,
+    obstacles: Obstacles,
     snapshots: Snapshots,
     /// A topic or a partition was added before the last snapshot, and transactions may have written to it.
     has_missed_partitions: bool,
@@ -44,27 +50,29 @@ struct Copied {
 
 impl Rounds {
     pub fn new(selection: Selection, pace: Pace, metrics: Arc<Metrics>) -> Rounds {
-        Rounds { selection, pace, metrics, is_offsets_topic_denied: false }
+        Rounds { selection, pace, metrics, is_offsets_topic_denied: false, unreadable: BTreeSet::new() }
     }
 
     /// Each attempt keeps what the earlier ones have copied, and takes new ends.
     pub fn make_point(&mut self, cluster: &mut Cluster, chain: &mut Chain<'_>) -> Result<PointSummary> {
         chain.begin_round();
         renew_wasteful(&mut chain.point);
+        let timeout = cluster.config().timeout();
         let mut repeats = 0;
         let mut advanced_at = Instant::now();
-        let mut last_obstacle = None;
+        let mut last_obstacles = Obstacles::new();
+        let mut given_up = Obstacles::new();
         loop {
             let mut outcome = Outcome::default();
             let began = Instant::now();
-            let attempt = self.attempt(cluster, chain, &mut outcome);
+            let attempt = self.attempt(cluster, chain, &given_up, &mut outcome);
             self.is_offsets_topic_denied |= outcome.is_offsets_topic_denied;
             // The other partitions advance in each attempt, also while one stays unreadable.
-            let is_stuck = outcome.obstacle.is_some() && outcome.obstacle == last_obstacle;
-            if outcome.has_advanced && (!is_stuck || began.elapsed() > cluster.config().timeout()) {
+            let is_stuck = outcome.obstacles.keys().any(|name| last_obstacles.contains_key(name));
+            if outcome.has_advanced && (!is_stuck || began.elapsed() > timeout) {
                 advanced_at = Instant::now();
             }
-            last_obstacle = outcome.obstacle.take();
+            last_obstacles = std::mem::take(&mut outcome.obstacles);
             match attempt {
                 Ok(copied)
                     if repeats < REPEATS_MAX && (copied.has_missed_partitions || outcome.compacted_topic.is_some()) =>
@@ -72,12 +80,26 @@ impl Rounds {
                     repeats += 1;
                 }
                 Ok(copied) => {
+                    self.unreadable = copied.obstacles.keys().cloned().collect();
                     report_disturbances(&mut chain.point, &copied, &outcome);
                     settle_transactions(&mut chain.point, &copied);
+                    complete_copies(&mut chain.point, &copied);
                     return chain.conclude(copied.time_ms, PointSummary::of);
                 }
-                Err(BackupError::Cluster(error)) if error.is_retriable() || error.kind() == ErrorKind::NotFound => {
-                    if advanced_at.elapsed() >= cluster.config().timeout() {
+                // Before the first restore point, a missing right is a mistake in the setup, and shows at once.
+                Err(BackupError::Cluster(error))
+                    if error.kind() != ErrorKind::Denied || error.is_retriable() || chain.point.whole.is_some() =>
+                {
+                    let has_time = advanced_at.elapsed() < timeout;
+                    let may_pass =
+                        |error: &ClientError| has_time && (error.is_retriable() || error.kind() == ErrorKind::NotFound);
+                    let before = given_up.len();
+                    let lasting =
+                        last_obstacles.iter().filter(|(name, it)| !may_pass(it) || self.unreadable.contains(*name));
+                    given_up.extend(lasting.map(|(name, error)| (name.clone(), error.clone())));
+                    if given_up.len() > before {
+                        advanced_at = Instant::now();
+                    } else if !may_pass(&error) {
                         return Err(error.into());
                     }
                     cluster.forget_routes();
@@ -88,24 +110,47 @@ impl Rounds {
         }
     }
 
+    /// The metadata, and a time before it. Waits half the timeout for a partition that has just lost its leader.
+    fn metadata_after_elections(&mut self, cluster: &mut Cluster) -> Result<(Metadata, i64)> {
+        let began = Instant::now();
+        loop {
+            let time_ms = now_ms();
+            let metadata = cluster.metadata(None)?;
+            let leaderless: BTreeSet<TopicPartition> = self.selection.leaderless(&metadata).collect();
+            if leaderless.is_subset(&self.unreadable) || began.elapsed() >= cluster.config().timeout() / 2 {
+                self.unreadable.extend(leaderless);
+                return Ok((metadata, time_ms));
+            }
+            std::thread::sleep(RETRY_PAUSE);
+        }
+    }
+
     /// The order matters. The starts come before the offsets of groups, and those before the ends. So each offset lies
     /// within its log, also if an application deletes the records that it has processed.
-    fn attempt(&mut self, cluster: &mut Cluster, chain: &mut Chain<'_>, outcome: &mut Outcome) -> Result<Copied> {
+    fn attempt(
+        &mut self,
+        cluster: &mut Cluster,
+        chain: &mut Chain<'_>,
+        given_up: &Obstacles,
+        outcome: &mut Outcome,
+    ) -> Result<Copied> {
         let point = &mut chain.point;
-        let time_ms = now_ms();
-        let metadata = cluster.metadata(None)?;
+        let (metadata, time_ms) = self.metadata_after_elections(cluster)?;
         ensure_same_cluster(point, &metadata)?;
         point.findings.forget(FindingKind::Unreadable);
+        point.findings.forget(FindingKind::Missing);
         let chosen = self.selection.topics(&metadata)?;
         let topics = without_unfinished_restores(cluster, point, &chosen)?;
+        self.selection.ensure_any(&topics)?;
+        self.selection.warn_of_idle_exclusions(&metadata);
         follow_topics(point, &self.selection, &topics);
         read_topic_settings(cluster, point)?;
         let offsets_topic = metadata.topics.get(GROUP_TOPIC).filter(|_| !self.is_offsets_topic_denied);
         let offsets_topic = offsets_topic.map(|topic| topic.as_ref().map_err(Clone::clone)).transpose()?;
         follow_offsets_topic(point, offsets_topic);
-        let sources = Source::all(&[offsets_topic.as_slice(), &topics].concat())?;
+        let (sources, obstacles) = Source::readable(&[offsets_topic.as_slice(), &topics].concat(), given_up)?;
         follow_logs(cluster, point, &sources)?;
-        ask_coordinators(cluster, point)?;
+        ask_coordinators(cluster, point, &metadata)?;
         let snapshots = Snapshots::take(cluster, &sources)?;
         let has_missed_partitions = {
             let now = cluster.metadata(None)?;
@@ -124,7 +169,12 @@ impl Rounds {
         point.administration = read_administration(cluster, &mut point.findings)?;
         let copying = Copying { chain, sources: &sources, horizons: snapshots.horizon(), ends: &ends, outcome };
         copying.run(cluster, &mut self.pace, &self.metrics)?;
-        Ok(Copied { time_ms, sources, snapshots, has_missed_partitions })
+        chain.finish_packs()?;
+        if let Some(source) = sources.iter().find(|source| source.is_damaged(&mut chain.point)) {
+            outcome.has_advanced = true;
+            return Err(again(format!("the store keeps losing the packs of {}", source.name.subject())).into());
+        }
+        Ok(Copied { time_ms, sources, obstacles, snapshots, has_missed_partitions })
     }
 }
 
@@ -140,6 +190,10 @@ fn report_disturbances(point: &mut Point, copied: &Copied, outcome: &Outcome) {
     let has_transactions = has_open_parts || !copied.snapshots.visible.is_empty() || !point.settled.0.is_empty();
     if copied.has_missed_partitions && has_transactions {
         let text = "topics were created all the time, so this point may lack what its last transactions wrote to them";
+        point.findings.add(FindingKind::PartialTransactions, text.to_owned());
+    }
+    if !copied.obstacles.is_empty() && has_transactions {
+        let text = "some partitions could not be read, so transactions may lack what they wrote to those";
         point.findings.add(FindingKind::PartialTransactions, text.to_owned());
     }
     if point.offsets_topic.is_none() && !point.groups.0.is_empty() && has_transactions {
@@ -185,10 +239,17 @@ fn settle_transactions(point: &mut Point, Copied { sources, snapshots, .. }: &Co
         );
         point.findings.add(FindingKind::PartialTransactions, text);
     }
-    for partition in point.topics.values_mut().flat_map(|topic| &mut topic.partitions) {
+}
+
+fn complete_copies(point: &mut Point, Copied { sources, obstacles, .. }: &Copied) {
+    for source in sources.iter().filter(|source| !source.has_group_offsets()) {
+        let partition = partition_of(point, &source.name);
         partition.first_bytes = partition.first_bytes.or(Some(partition.bytes()));
         partition.began_ms = None;
+        partition.read_ms = None;
+        partition.former = None;
     }
+    obstacles.iter().for_each(|(name, reason)| keep_earlier_copy(point, name, reason));
     point.offsets_topic.iter_mut().for_each(|topic| topic.first_reader = None);
 }
 
@@ -198,7 +259,6 @@ mod tests {
     use crate::format::log::{Log, Marker};
     use crate::format::point::{Partition, Topic};
     use crate::run::snapshots::Window;
-    use client::TopicPartition;
 
     /// Settles a round in which both logs stand still, and returns whether its point reports a partial transaction.
     fn has_doubt(point: &mut Point) -> bool {
@@ -211,8 +271,13 @@ mod tests {
         let ends: Vec<i64> = point.partitions().map(|partition| partition.log.end).collect();
         let window = Window { before: ends.clone(), ending: Default::default(), after: ends };
         let snapshots = Snapshots { windows: vec![window], visible: Default::default() };
-        let copied =
-            Copied { time_ms: 0, sources: vec![source(0), source(1)], snapshots, has_missed_partitions: false };
+        let copied = Copied {
+            time_ms: 0,
+            sources: vec![source(0), source(1)],
+            obstacles: Obstacles::new(),
+            snapshots,
+            has_missed_partitions: false,
+        };
         settle_transactions(point, &copied);
         std::mem::take(&mut point.findings).all().iter().any(|it| it.kind == FindingKind::PartialTransactions)
     }

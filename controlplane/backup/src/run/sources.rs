@@ -1,7 +1,7 @@
 //! The logs that a round reads: those of the chosen topics, and those of `__consumer_offsets`.
 
 use super::group_offsets::forget_offsets;
-use super::topics::{follow_start, partition_of, replace_copy};
+use super::topics::{begin_copy, follow_start, partition_of, replace_copy};
 use crate::format::finding::FindingKind;
 use crate::format::log::Log;
 use crate::format::point::Point;
@@ -19,21 +19,33 @@ pub(super) struct Source {
     pub leader_epoch: i32,
 }
 
+/// Why partitions cannot be read.
+pub(super) type Obstacles = BTreeMap<TopicPartition, ClientError>;
+
 impl Source {
-    pub fn all(topics: &[&TopicMetadata]) -> ClientResult<Vec<Source>> {
+    /// The partitions that have a leader and are not given up, and what keeps the others from being read.
+    pub fn readable(topics: &[&TopicMetadata], given_up: &Obstacles) -> ClientResult<(Vec<Source>, Obstacles)> {
         let mut sources = Vec::new();
+        let mut obstacles = Obstacles::new();
         for topic in topics {
             for (index, partition) in (0..).zip(&topic.partitions) {
                 let name = TopicPartition::new(&topic.name, index);
                 if partition.partition != index {
                     return Err(ClientError::unanswered(name.subject()));
                 }
-                let leader =
-                    topic.leader(index).map_err(|error| error.with_advice("or leave the topic out with --exclude"))?;
-                sources.push(Source { name, topic_id: topic.id, leader, leader_epoch: partition.leader_epoch });
+                match given_up.get(&name).map_or_else(|| topic.leader(index), |error| Err(error.clone())) {
+                    Err(error) => _ = obstacles.insert(name, error),
+                    Ok(leader) => {
+                        sources.push(Source { name, topic_id: topic.id, leader, leader_epoch: partition.leader_epoch })
+                    }
+                }
             }
         }
-        Ok(sources)
+        // A point in which nothing is new would only make the backup look young.
+        match obstacles.iter().find(|(name, _)| name.topic != GROUP_TOPIC) {
+            Some((_, error)) if sources.iter().all(Source::has_group_offsets) => Err(error.clone()),
+            _ => Ok((sources, obstacles)),
+        }
     }
 
     pub fn has_group_offsets(&self) -> bool {
@@ -49,11 +61,21 @@ impl Source {
 
     /// The log has lost records that the backup had read.
     pub fn on_truncation(&self, point: &mut Point, offset: i64) {
-        if self.has_group_offsets() {
-            return forget_offsets(point);
-        }
         let event = format!("was truncated from offset {} to {offset}", self.log(point).end);
-        replace_copy(point, &self.name, FindingKind::Truncated, &event);
+        self.on_divergence(point, &event);
+    }
+
+    /// The log is not the one that the backup had read.
+    pub fn on_divergence(&self, point: &mut Point, event: &str) {
+        match self.has_group_offsets() {
+            true => forget_offsets(point),
+            false => replace_copy(point, &self.name, FindingKind::Truncated, event),
+        }
+    }
+
+    /// Whether its copy needs a pack that is lost.
+    pub fn is_damaged(&self, point: &mut Point) -> bool {
+        !self.has_group_offsets() && partition_of(point, &self.name).is_damaged
     }
 }
 
@@ -69,8 +91,13 @@ pub(super) fn offsets_of(cluster: &mut Cluster, sources: &[Source], which: Offse
     names.iter().map(offset_of).collect()
 }
 
-/// Notices the logs that were truncated, and moves the others to their starts.
+/// Begins a new copy of each log that was truncated or has lost a pack, and moves all logs to their starts.
 pub(super) fn follow_logs(cluster: &mut Cluster, point: &mut Point, sources: &[Source]) -> ClientResult<()> {
+    for source in sources {
+        if source.is_damaged(point) {
+            begin_copy(point, &source.name);
+        }
+    }
     let starts = offsets_of(cluster, sources, OffsetSpec::Start)?;
     let mut earlier_epochs = BTreeMap::new();
     for (source, start) in sources.iter().zip(&starts) {
@@ -97,8 +124,7 @@ pub(super) fn follow_logs(cluster: &mut Cluster, point: &mut Point, sources: &[S
     }
     for (source, start) in sources.iter().zip(starts) {
         if source.has_group_offsets() {
-            let log = source.log(point);
-            log.end = log.end.max(start);
+            source.log(point).trim(start);
         } else {
             follow_start(point, &source.name, start);
         }

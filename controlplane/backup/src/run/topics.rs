@@ -6,15 +6,32 @@ use crate::format::finding::FindingKind;
 use crate::format::point::{FormerTopic, Partition, Point};
 use crate::origin::read_origins;
 use crate::pattern::{Pattern, any_matches};
-use client::{ClientError, Cluster, Metadata, TopicMetadata, TopicPartition};
+use base::GROUP_TOPIC;
+use client::{ClientError, Cluster, ErrorKind, Metadata, TopicMetadata, TopicPartition};
+use commands::{format_time, note};
 
 pub(super) struct Selection {
     /// Empty for all topics.
-    pub chosen: Vec<Pattern>,
-    pub excluded: Vec<Pattern>,
+    chosen: Vec<Pattern>,
+    excluded: Vec<Pattern>,
+    has_warned: bool,
 }
 
 impl Selection {
+    pub fn new(chosen: Vec<Pattern>, excluded: Vec<Pattern>) -> Selection {
+        Selection { chosen, excluded, has_warned: false }
+    }
+
+    /// Such a pattern may be misspelt. It may also be meant for topics that come and go, so it is no error.
+    pub fn warn_of_idle_exclusions(&mut self, metadata: &Metadata) {
+        if std::mem::replace(&mut self.has_warned, true) {
+            return;
+        }
+        for pattern in self.excluded.iter().filter(|it| !metadata.topics.keys().any(|name| it.matches(name))) {
+            note(&format!("warning: --exclude {} matches no topic", pattern.0));
+        }
+    }
+
     /// Brokers rebuild their internal topics from what a restore brings back.
     pub fn topics<'a>(&self, metadata: &'a Metadata) -> Result<Vec<&'a TopicMetadata>> {
         let listed = metadata.topics.iter().filter(|(name, _)| self.has(name));
@@ -22,9 +39,35 @@ impl Selection {
         Ok(topics.filter(|topic| !topic.as_ref().is_ok_and(|topic| topic.is_internal)).collect::<Result<_, _>>()?)
     }
 
+    /// The partitions without a leader that a round would read.
+    pub fn leaderless<'a>(&'a self, metadata: &'a Metadata) -> impl Iterator<Item = TopicPartition> + 'a {
+        let topics = metadata.topics.values().flatten();
+        topics.filter(|it| it.name == GROUP_TOPIC || !it.is_internal && self.has(&it.name)).flat_map(|topic| {
+            let partitions = topic.partitions.iter().filter(|it| it.leader.is_none());
+            partitions.map(move |it| TopicPartition::new(&topic.name, it.partition))
+        })
+    }
+
+    /// A point without topics would hide the earlier ones, and let their retention run. Topics may appear later, so a
+    /// continuous run outlives this error.
+    pub fn ensure_any(&self, found: &[&TopicMetadata]) -> Result<()> {
+        let text = match self.chosen.first() {
+            _ if !found.is_empty() => return Ok(()),
+            Some(pattern) => unmatched(pattern),
+            None if self.excluded.is_empty() => "the cluster shows no topic that can be copied".to_owned(),
+            None => "--exclude leaves no topic that can be copied".to_owned(),
+        };
+        let advice = "`pollux topic list` shows what this user may see";
+        Err(ClientError::new(ErrorKind::Refused, format!("{text}, so no restore point was made; {advice}")).into())
+    }
+
     fn has(&self, name: &str) -> bool {
         (self.chosen.is_empty() || any_matches(&self.chosen, name)) && !any_matches(&self.excluded, name)
     }
+}
+
+fn unmatched(pattern: &Pattern) -> String {
+    format!("--topic {} matches no topic that is copied", pattern.0)
 }
 
 /// The points of another cluster would push those of this one out of the backup.
@@ -63,7 +106,7 @@ pub(super) fn without_unfinished_restores<'a>(
 
 pub(super) fn follow_topics(point: &mut Point, selection: &Selection, found: &[&TopicMetadata]) {
     for pattern in selection.chosen.iter().filter(|pattern| !found.iter().any(|topic| pattern.matches(&topic.name))) {
-        point.findings.add(FindingKind::Unreadable, format!("--topic {} matches no topic that is copied", pattern.0));
+        point.findings.add(FindingKind::Missing, unmatched(pattern));
     }
     let known: Vec<String> = point.topics.keys().cloned().collect();
     for name in known.iter().cloned() {
@@ -105,6 +148,12 @@ pub(super) fn follow_topics(point: &mut Point, selection: &Selection, found: &[&
 
 /// Follows the start of a log.
 pub(super) fn follow_start(point: &mut Point, name: &TopicPartition, start: i64) {
+    let Partition { start: earlier, log, .. } = partition_of(point, name);
+    // A new leader may have kept more of the same log. Only the last batch can tell that from a log that began again.
+    if start < *earlier && log.last.is_none() {
+        let event = format!("has begun again at offset {start}, after it had started at {earlier}");
+        replace_copy(point, name, FindingKind::Truncated, &event);
+    }
     let partition = partition_of(point, name);
     let due_from = partition.due_from.take().or(partition.copied_to());
     partition.trim(start);
@@ -121,9 +170,32 @@ pub(super) fn follow_start(point: &mut Point, name: &TopicPartition, start: i64)
 pub(super) fn replace_copy(point: &mut Point, name: &TopicPartition, kind: FindingKind, event: &str) {
     let text = format!("{} {event}, so it was copied again{}", name.subject(), earlier_records(point));
     point.findings.add(kind, text);
+    begin_copy(point, name);
+}
+
+pub(super) fn begin_copy(point: &mut Point, name: &TopicPartition) {
     let mut next_copy = point.next_copy;
     copy_again(partition_of(point, name), &mut next_copy);
     point.next_copy = next_copy;
+}
+
+/// Leaves a partition that cannot be read as it was last copied, and reports that.
+pub(super) fn keep_earlier_copy(point: &mut Point, name: &TopicPartition, reason: &ClientError) {
+    let subject = name.subject();
+    if name.topic == GROUP_TOPIC {
+        let text = format!("the offsets of the groups in {subject} are old or missing: {reason}");
+        return point.findings.add(FindingKind::Missing, text);
+    }
+    let time_ms = point.time_ms;
+    let partition = partition_of(point, name);
+    if let Some(former) = partition.former.take() {
+        *partition = *former;
+    }
+    let text = match partition.first_bytes {
+        Some(_) => format!("the records since {}", format_time(*partition.read_ms.get_or_insert(time_ms))),
+        None => format!("the records from offset {} on", partition.log.end),
+    };
+    point.findings.add(FindingKind::Missing, format!("{subject} lacks {text}: {reason}"));
 }
 
 pub(super) fn partition_of<'a>(point: &'a mut Point, name: &TopicPartition) -> &'a mut Partition {

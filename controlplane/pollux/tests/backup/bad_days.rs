@@ -8,10 +8,10 @@ use std::process::{Child, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// Kills the command when it is dropped.
-struct Background(Child);
+pub struct Background(Child);
 
 impl Background {
-    fn start(site: &Site, line: &str) -> Background {
+    pub fn start(site: &Site, line: &str) -> Background {
         Background(site.command(line).stdin(Stdio::null()).stdout(Stdio::null()).spawn().unwrap())
     }
 }
@@ -130,6 +130,7 @@ fn a_partition_that_stays_unreadable_fails_the_run_while_others_grow() {
         is_done.store(true, Relaxed);
         let run = run.unwrap();
         assert!(run.code == Some(1) && run.err.contains("of the topic txn"), "{run:?}");
+        assert!(run.out.starts_with("Restore point"), "the other topic has no backup: {run:?}");
     });
 }
 
@@ -154,10 +155,11 @@ fn a_continuous_run_outlives_its_node_and_yields_to_a_second_run() {
     site.start_again();
     site.produce("orders", 10..20);
     until("the new records", || metric("copied_bytes_total").filter(|bytes| *bytes > copied));
-    let status = until("the end of the first run", || {
-        site.run("backup run store", "");
-        continuous.0.try_wait().unwrap()
-    });
+    // On a slow machine, the second run would lose each race.
+    let paused = harness::usage::PausedProcesses::begin(vec![continuous.0.id()]).unwrap();
+    until("a point of the second run", || site.run("backup run store", "").success.then_some(()));
+    drop(paused);
+    let status = until("the end of the first run", || continuous.0.try_wait().unwrap());
     assert_eq!(status.code(), Some(1));
     site.text("backup restore store --topic orders=copy");
     assert_eq!(site.content("copy"), site.content("orders"));
@@ -173,7 +175,7 @@ fn wrong_arguments_say_what_to_do() {
     site.refuses("backup run ftp://host/path", 2, "error: the store has to be s3://");
     site.refuses("backup run store --rate 0", 2, "above 0");
     site.refuses("backup restore .", 1, "has no restore point");
-    assert_eq!(kinds(&site.json("backup run store --topic one --topic two --topic typo")), ["unreadable"]);
+    site.refuses("backup run store --topic one --topic two --topic typo", 1, "--topic typo matches no topic");
     site.refuses("backup restore store --point 7", 1, "has no restore point 7");
     site.refuses("backup restore store --at 2001-01-01", 1, "no restore point is as old");
     site.refuses("backup restore store --topic o*=x", 2, "one name on each side");

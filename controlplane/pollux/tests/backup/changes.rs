@@ -49,7 +49,7 @@ fn deleted_recreated_and_expired_records_are_reported_and_stay_in_the_backup() {
     assert_eq!(site.content("last"), site.content("replaced"));
 }
 
-fn copy_folder(from: &Path, to: &Path) {
+pub fn copy_folder(from: &Path, to: &Path) {
     std::fs::remove_dir_all(to).unwrap();
     let mut command = std::process::Command::new("cp");
     assert!(command.arg("-a").arg(from).arg(to).status().unwrap().success());

@@ -43,7 +43,7 @@ fn each_command_of_the_page_works() {
     let mut page = Page(0);
     let folder = tempfile::tempdir().unwrap();
     let site = Site::start(folder.path(), &[]);
-    site.text("topic create orders --partitions 2");
+    site.text("topic create orders other --partitions 2");
     site.produce("orders --partition 0", 0..10);
     site.text("group seek billing --topic orders --partition 0 --to 4 --create");
     let (orders, offsets) = (site.content("orders"), site.offsets("billing"));

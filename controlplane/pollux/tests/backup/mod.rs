@@ -2,7 +2,10 @@
 
 mod bad_days;
 mod changes;
+mod completeness;
 mod disasters_page;
+mod keeping;
+mod locked_bucket;
 mod producer;
 pub mod site;
 pub mod stored;

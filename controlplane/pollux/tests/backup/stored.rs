@@ -25,18 +25,31 @@ fn copy_backup(from: &Path, to: &Path) {
 
 /// Copies the stored backup into the folder `store` of a site.
 pub fn add_format_1(site: &Site) {
-    copy_backup(&golden_folder().join("backup/format-1"), &site.folder.join("store"));
+    add_stored(site, "format-1");
+}
+
+fn add_stored(site: &Site, name: &str) {
+    copy_backup(&golden_folder().join("backup").join(name), &site.folder.join("store"));
 }
 
 #[test]
 fn a_backup_of_format_1_comes_back() {
+    comes_back("format-1");
+}
+
+#[test]
+fn a_backup_of_format_2_comes_back() {
+    comes_back("format-2");
+}
+
+fn comes_back(name: &str) {
     let folder = tempfile::tempdir().unwrap();
     let site = Site::start(folder.path(), &AUTHORIZER);
-    add_format_1(&site);
+    add_stored(&site, name);
     site.text("backup verify store");
     site.text("backup restore store");
     check_restored(&site);
-    assert_eq!(records(&site), std::fs::read_to_string(golden_folder().join("backup/format-1.txt")).unwrap());
+    assert_eq!(records(&site), std::fs::read_to_string(golden_folder().join(format!("backup/{name}.txt"))).unwrap());
 }
 
 #[test]
@@ -47,14 +60,19 @@ fn write_a_backup_of_this_release() {
     assert!(!target.exists(), "a stored backup is never written again");
     let folder = tempfile::tempdir().unwrap();
     let site = Site::start(folder.path(), &AUTHORIZER);
-    site.text("topic create former");
-    site.produce("former", 0..3);
+    // So many ids of former topics give each point a base.
+    let former: Vec<String> = (0..250).map(|number| format!("former-{number}")).collect();
+    site.text(&format!("topic create {}", former.join(" ")));
+    site.produce("former-0", 0..3);
     site.text("backup run store");
-    site.text("topic delete former --yes");
+    site.text(&format!("topic delete {} --yes", former.join(" ")));
     let _open = fill(&site);
     site.text("backup run store");
-    site.produce("plain --partition 1", 0..5);
-    site.text("backup run store");
+    // Their packs are merged.
+    for number in 0..17 {
+        site.produce("plain --partition 1", number..number + 1);
+        site.text("backup run store");
+    }
     copy_backup(&folder.path().join("store"), &target);
     std::fs::write(target.with_extension("txt"), records(&site)).unwrap();
 }

@@ -29,12 +29,12 @@ pub(super) fn run(trials: &mut Trials, folder: &Path, rounds: usize) -> Result<(
     }
     let store = BackupStore::directory(folder);
     let numbers = (0..POINTS).map(|_| Ok(trials.back_up(&store)?.number)).collect::<Result<Vec<_>>>()?;
-    let packs = files_below(&folder.join("packs"))?;
+    let packs = without_merged(files_below(&folder.join("packs"))?)?;
     let mut points = files_below(&folder.join("points"))?;
     // A slow run also saves its progress in points.
     let number_of = |path: &PathBuf| path.file_name()?.to_str()?.parse().ok();
     points.retain(|path| number_of(path).is_some_and(|number| numbers.contains(&number)));
-    ensure(packs.len() >= POINTS && points.len() == POINTS, format!("the store has {packs:?} and {points:?}"))?;
+    ensure(packs.len() >= 2 && points.len() == POINTS, format!("the store has {packs:?} and {points:?}"))?;
     let last_pack = packs.len() - 1;
     let victims = [(&packs, last_pack), (&points, POINTS - 1), (&packs, 0), (&points, 0)];
     let mut failed_restores = 0;
@@ -43,7 +43,7 @@ pub(super) fn run(trials: &mut Trials, folder: &Path, rounds: usize) -> Result<(
         let damage = DAMAGES[(round + round / victims.len()) % DAMAGES.len()];
         let path = &objects[index];
         let whole = fs::read(path)?;
-        apply(damage, path, &objects[1], trials.random())?;
+        apply(damage, path, &objects[usize::from(index != 1)], trials.random())?;
         // The newest point needs no older one, and nothing tells that a store has had a newer one.
         let is_visible = objects == &packs || (index > 0 && damage != Damage::Removal);
         if objects == &points {
@@ -102,6 +102,15 @@ fn apply(damage: Damage, path: &Path, other: &Path, random: &mut Random) -> Resu
         Damage::Swap => bytes = fs::read(other)?,
     }
     Ok(fs::write(path, bytes)?)
+}
+
+/// A final pack has replaced the small packs that were written before it, so the newest point does not need those.
+fn without_merged(packs: Vec<PathBuf>) -> Result<Vec<PathBuf>> {
+    let is_small = |path: &Path| path.parent().is_some_and(|folder| folder.to_string_lossy().ends_with("-small"));
+    let times = packs.iter().map(|path| path.metadata()?.modified()).collect::<std::io::Result<Vec<_>>>()?;
+    let last_final = packs.iter().zip(&times).filter(|(path, _)| !is_small(path)).map(|(_, time)| *time).max();
+    let needed = packs.into_iter().zip(times).filter(|(path, time)| !is_small(path) || Some(*time) >= last_final);
+    Ok(needed.map(|(path, _)| path).collect())
 }
 
 /// In the order of their names, which is that of their age.
