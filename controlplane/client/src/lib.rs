@@ -38,12 +38,13 @@ pub use admin::nodes::{Node, NodeState, is_allowed_on_cluster};
 pub use admin::quorum::{ControllerQuorum, ControllerVoter};
 pub use admin::quotas::{EntityQuota, QuotaOwner, change_quota, list_quotas, set_quotas};
 pub use admin::settings::{
-    SettingChange, SettingEntry, SettingsOwner, change_settings, describe_many_settings, describe_settings,
-    groups_with_settings, list_subscriptions,
+    Effect, SettingChange, SettingEntry, SettingsOwner, change_many_settings, change_settings, describe_many_settings,
+    describe_settings, groups_with_settings, list_subscriptions,
 };
 pub use admin::tier::{RemoteSizes, TierHistory, read_tier_metadata};
 pub use admin::topic_changes::{
-    CreatedTopic, Effect, NewTopic, create_topic, raise_partition_count, remove_topic, trim_partitions, validate_topic,
+    CreatedTopic, NewTopic, create_many_topics, create_topic, raise_partition_count, remove_topic, trim_partitions,
+    validate_topic,
 };
 pub use admin::topics::{PartitionDescription, TopicDescription, TopicSummary, list_topics, topic_details};
 pub use admin::trimming::{TrimPlan, apply_cuts};

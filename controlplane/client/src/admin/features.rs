@@ -1,7 +1,7 @@
 //! Reads and changes the levels of a cluster's features (KIP-584, KIP-1022).
 
+use super::settings::Effect;
 use super::spreading::await_spreading;
-use super::topic_changes::Effect;
 use crate::cluster::{Cluster, Target};
 use crate::connection::api_versions_request;
 use crate::error::{ClientError, ErrorKind, Result, Subject, check};

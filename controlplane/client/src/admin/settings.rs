@@ -55,6 +55,13 @@ pub struct SettingChange {
     pub value: Option<String>,
 }
 
+/// Whether the cluster makes a change, or only checks it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    Apply,
+    Validate,
+}
+
 impl<'a> SettingsOwner<'a> {
     /// The `source` of the settings that were set for this owner.
     pub fn source(self) -> &'static str {
@@ -205,21 +212,32 @@ pub(super) fn node_setting(cluster: &mut Cluster, node: i32, name: &str) -> Opti
 
 /// Makes all changes or none. Other settings keep their values.
 pub fn change_settings(cluster: &mut Cluster, owner: SettingsOwner<'_>, changes: &[SettingChange]) -> Result<()> {
-    let (resource_type, resource_name) = owner.resource();
-    let configs = changes.iter().map(|change| AlterableConfig {
-        name: change.name.as_str().into(),
-        config_operation: if change.value.is_some() { SET } else { DELETE },
-        value: change.value.as_deref().map(KafkaString::from),
-        ..Default::default()
-    });
-    let configs = configs.collect();
-    let resources = vec![AlterConfigsResource { resource_type, resource_name, configs, ..Default::default() }];
-    let request = IncrementalAlterConfigsRequest { resources, ..Default::default() };
-    cluster.retry(|cluster| {
-        let result = only_entry(cluster.call(owner.target(Target::Any), 1, &request)?.responses, owner.subject())?;
-        check(result.error_code, result.error_message.as_deref(), owner.subject())
-            .map_err(|error| owner.suggest_setting(error, changes.iter().map(|change| change.name.as_str())))
-    })?;
+    change_many_settings(cluster, &[(owner, changes)], Effect::Apply)
+}
+
+/// Takes few requests for many owners. A node must be the only owner. After an error, other owners may have changed.
+pub fn change_many_settings(
+    cluster: &mut Cluster,
+    all: &[(SettingsOwner<'_>, &[SettingChange])],
+    effect: Effect,
+) -> Result<()> {
+    let validate_only = effect == Effect::Validate;
+    for part in all.chunks(OWNERS_PER_REQUEST_MAX) {
+        let resources = part.iter().map(|(owner, changes)| altered_resource(*owner, changes)).collect();
+        let request = IncrementalAlterConfigsRequest { resources, validate_only, ..Default::default() };
+        cluster.retry(|cluster| {
+            let results = cluster.call(part[0].0.target(Target::Any), 1, &request)?.responses;
+            part.iter().try_for_each(|(owner, changes)| {
+                let (kind, name) = owner.resource();
+                let result = results.iter().find(|it| it.resource_type == kind && it.resource_name == name);
+                let result = result.ok_or_else(|| ClientError::unanswered(owner.subject()))?;
+                check(result.error_code, result.error_message.as_deref(), owner.subject())
+                    .map_err(|error| owner.suggest_setting(error, changes.iter().map(|change| change.name.as_str())))
+            })
+        })?;
+    }
+    // A broker learns of the changes in their order.
+    let Some(&(owner, changes)) = all.last().filter(|_| !validate_only) else { return Ok(()) };
     // A broker shows some settings only to a request that names them.
     let names: Vec<&str> = changes.iter().map(|change| change.name.as_str()).collect();
     await_spreading(cluster, &|cluster, broker| {
@@ -227,6 +245,17 @@ pub fn change_settings(cluster: &mut Cluster, owner: SettingsOwner<'_>, changes:
         Ok(changes.iter().all(|change| change.shows_in(&settings, owner)))
     });
     Ok(())
+}
+
+fn altered_resource(owner: SettingsOwner<'_>, changes: &[SettingChange]) -> AlterConfigsResource {
+    let (resource_type, resource_name) = owner.resource();
+    let configs = changes.iter().map(|change| AlterableConfig {
+        name: change.name.as_str().into(),
+        config_operation: if change.value.is_some() { SET } else { DELETE },
+        value: change.value.as_deref().map(KafkaString::from),
+        ..Default::default()
+    });
+    AlterConfigsResource { resource_type, resource_name, configs: configs.collect(), ..Default::default() }
 }
 
 fn described_resource(owner: SettingsOwner<'_>, names: Option<&[&str]>) -> DescribeConfigsResource {

@@ -1,6 +1,6 @@
 //! Creates, enlarges, trims and deletes topics.
 
-use crate::admin::settings::SettingsOwner;
+use crate::admin::settings::{Effect, SettingsOwner};
 use crate::admin::spreading::await_spreading;
 use crate::cluster::metadata::TopicPartition;
 use crate::cluster::offsets::ask_leaders;
@@ -12,10 +12,14 @@ use std::collections::BTreeMap;
 use wire::ErrorCode;
 use wire::messages::create_partitions_request::CreatePartitionsTopic;
 use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
+use wire::messages::create_topics_response::CreatableTopicResult;
 use wire::messages::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
 use wire::messages::{
     CreatePartitionsRequest, CreateTopicsRequest, DeleteRecordsRequest, DeleteRecordsResponse, DeleteTopicsRequest,
 };
+
+/// A controller writes a record for each topic, partition and setting, and its other requests wait meanwhile.
+const RECORDS_PER_REQUEST_MAX: usize = 2000;
 
 /// `None` stands for the default of the cluster.
 #[derive(Clone, Debug, Default)]
@@ -33,13 +37,6 @@ pub struct CreatedTopic {
     pub replication_factor: Option<i16>,
 }
 
-/// Whether the cluster makes a change, or only checks it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Effect {
-    Apply,
-    Validate,
-}
-
 pub fn create_topic(cluster: &mut Cluster, topic: &NewTopic) -> Result<CreatedTopic> {
     let created = request_topic(cluster, topic, Effect::Apply)?;
     await_partitions(cluster, &topic.name, &|count| count > 0);
@@ -51,32 +48,88 @@ pub fn validate_topic(cluster: &mut Cluster, topic: &NewTopic) -> Result<()> {
     request_topic(cluster, topic, Effect::Validate).map(drop)
 }
 
+/// Takes few requests for many topics. Returns the outcome for each topic, in their order.
+pub fn create_many_topics(
+    cluster: &mut Cluster,
+    topics: &[&NewTopic],
+    effect: Effect,
+) -> Result<Vec<Result<CreatedTopic>>> {
+    let mut outcomes = Vec::new();
+    while outcomes.len() < topics.len() {
+        let rest = &topics[outcomes.len()..];
+        outcomes.extend(request_topics(cluster, &rest[..count_for_one_request(rest)], effect)?);
+    }
+    // A broker learns of the topics in their order.
+    let last = topics.iter().zip(&outcomes).rfind(|(_, outcome)| outcome.is_ok());
+    if let Some((topic, _)) = last.filter(|_| effect == Effect::Apply) {
+        await_partitions(cluster, &topic.name, &|count| count > 0);
+    }
+    Ok(outcomes)
+}
+
+fn count_for_one_request(topics: &[&NewTopic]) -> usize {
+    let mut records = 0;
+    let fits = |topic: &&&NewTopic| {
+        records += 1 + topic.partitions.unwrap_or(1).max(1) as usize + topic.settings.len();
+        records <= RECORDS_PER_REQUEST_MAX
+    };
+    topics.iter().take_while(fits).count().max(1)
+}
+
 fn request_topic(cluster: &mut Cluster, topic: &NewTopic, effect: Effect) -> Result<CreatedTopic> {
-    let subject = Subject::Topic(&topic.name);
-    let configs = topic.settings.iter().map(|(name, value)| CreatableTopicConfig {
-        name: name.as_str().into(),
-        value: Some(value.as_str().into()),
-        ..Default::default()
-    });
-    let topics = vec![CreatableTopic {
-        name: topic.name.as_str().into(),
-        num_partitions: topic.partitions.unwrap_or(-1),
-        replication_factor: topic.replication_factor.unwrap_or(-1),
-        configs: configs.collect(),
-        ..Default::default()
-    }];
+    only_entry(request_topics(cluster, &[topic], effect)?, Subject::Topic(&topic.name))?
+}
+
+/// A further attempt has only the topics that were refused for the moment.
+fn request_topics(cluster: &mut Cluster, topics: &[&NewTopic], effect: Effect) -> Result<Vec<Result<CreatedTopic>>> {
+    let timeout_ms = cluster.timeout_ms();
     let validate_only = effect == Effect::Validate;
-    let request = CreateTopicsRequest { topics, timeout_ms: cluster.timeout_ms(), validate_only, ..Default::default() };
-    let created = cluster.retry_change(|cluster| {
-        let result = only_entry(cluster.call(Target::Controller, 7, &request)?.topics, subject)?;
-        check(result.error_code, result.error_message.as_deref(), subject).map_err(advise_on_size).map(|()| result)
-    });
-    let names = topic.settings.iter().map(|(name, _)| name.as_str());
-    let created = created.map_err(|error| SettingsOwner::Topic(&topic.name).suggest_setting(error, names))?;
-    Ok(CreatedTopic {
-        partition_count: Some(created.num_partitions).filter(|count| *count > 0).or(topic.partitions),
-        replication_factor: Some(created.replication_factor).filter(|count| *count > 0).or(topic.replication_factor),
-    })
+    let mut outcomes: Vec<Option<Result<CreatedTopic>>> = vec![None; topics.len()];
+    cluster.retry_change(|cluster| {
+        let open: Vec<_> = topics.iter().zip(&mut outcomes).filter(|(_, outcome)| outcome.is_none()).collect();
+        let topics = open.iter().map(|(topic, _)| topic.creatable()).collect();
+        let request = CreateTopicsRequest { topics, timeout_ms, validate_only, ..Default::default() };
+        let results = cluster.call(Target::Controller, 7, &request)?.topics;
+        let results: BTreeMap<&str, _> = results.iter().map(|result| (&*result.name, result)).collect();
+        let mut attempt = Ok(());
+        for (topic, outcome) in open {
+            let result = results.get(topic.name.as_str());
+            match topic.outcome(result.ok_or_else(|| ClientError::unanswered(Subject::Topic(&topic.name)))?) {
+                Err(error) if error.is_outcome_unknown() => return Err(error),
+                Err(error) if error.is_retriable() => attempt = Err(error),
+                settled => *outcome = Some(settled),
+            }
+        }
+        attempt
+    })?;
+    Ok(outcomes.into_iter().flatten().collect())
+}
+
+impl NewTopic {
+    fn creatable(&self) -> CreatableTopic {
+        let configs = self.settings.iter().map(|(name, value)| CreatableTopicConfig {
+            name: name.as_str().into(),
+            value: Some(value.as_str().into()),
+            ..Default::default()
+        });
+        CreatableTopic {
+            name: self.name.as_str().into(),
+            num_partitions: self.partitions.unwrap_or(-1),
+            replication_factor: self.replication_factor.unwrap_or(-1),
+            configs: configs.collect(),
+            ..Default::default()
+        }
+    }
+
+    fn outcome(&self, result: &CreatableTopicResult) -> Result<CreatedTopic> {
+        let names = self.settings.iter().map(|(name, _)| name.as_str());
+        check(result.error_code, result.error_message.as_deref(), Subject::Topic(&self.name))
+            .map_err(|error| SettingsOwner::Topic(&self.name).suggest_setting(advise_on_size(error), names))?;
+        Ok(CreatedTopic {
+            partition_count: Some(result.num_partitions).filter(|count| *count > 0).or(self.partitions),
+            replication_factor: Some(result.replication_factor).filter(|count| *count > 0).or(self.replication_factor),
+        })
+    }
 }
 
 /// Adds partitions until the topic has `count`.
