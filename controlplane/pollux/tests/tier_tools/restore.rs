@@ -27,6 +27,7 @@ fn restored_topics_equal_their_originals() {
     a_transaction_without_a_marker_is_aborted(&node);
     overlaps_epochs_and_the_log_start_are_followed(&node);
     ambiguous_and_damaged_sources_need_a_choice(&node);
+    a_gap_needs_consent_and_costs_only_its_own_records(&node);
     a_second_cluster_gets_what_the_first_has_uploaded(&node);
 }
 
@@ -37,16 +38,15 @@ fn an_interrupted_restore_continues(node: &TieredNode) {
     // An aborted transaction spans the border at which the first run stops.
     let second = node.object("whole", 12, "log");
     flip_last_byte(&second);
-    node.refuses(
-        "tier restore txn --from whole",
-        1,
-        "delete the new topic and add --skip-segment=AnyJqHXiQdKha6iYxbIXJA",
-    );
+    node.refuses("tier restore txn --from whole", 1, "other records with --skip-segment=AnyJqHXiQdKha6iYxbIXJA");
     node.refuses("produce txn", 1, "max.message.bytes");
-    node.refuses("tier restore txn --from whole --skip-segment=AnyJqHXiQdKha6iYxbIXJA", 1, "has used other segments");
+    let first = node.object("whole", 0, "log");
+    let first_id = first.file_stem().unwrap().to_str().unwrap().split_once('-').unwrap().1;
+    node.refuses(&format!("tier restore txn --from whole --skip-segment={first_id}"), 1, "has used other segments");
     flip_last_byte(&second);
-    let restored =
-        json!({"partition": 0, "start": 0, "end": 40, "segments": 3, "bytes": 3050, "aborted_transactions": []});
+    let restored = json!({
+        "partition": 0, "start": 0, "end": 40, "segments": 3, "bytes": 3050, "aborted_transactions": [], "gaps": []
+    });
     assert_eq!(node.json("tier restore txn --from whole", 0)["partitions"], json!([restored]));
     assert_eq!(offsets(node, "txn"), COMMITTED);
     assert_eq!(contents(), original);
@@ -107,8 +107,26 @@ fn ambiguous_and_damaged_sources_need_a_choice(node: &TieredNode) {
     let line = "tier restore txn --as gap --from twice --skip-segment=AnyJqHXiQdKha6iYxbIXJA";
     node.refuses(line, 1, SAMPLE_ID);
     let text = node.text(&format!("{line} --topic-id {SAMPLE_ID}"));
-    assert!(text.contains("left out 1 segment from offset 0, because a gap follows"), "{text}");
-    assert_eq!(offsets(node, "gap"), COMMITTED[12..]);
+    assert!(text.contains("the source lacks the offsets 12 to 25"), "{text}");
+    assert_eq!(offsets(node, "gap"), [&COMMITTED[..3], &COMMITTED[12..]].concat());
+}
+
+fn a_gap_needs_consent_and_costs_only_its_own_records(node: &TieredNode) {
+    node.add_sample("holed");
+    fs::remove_file(node.object("holed", 12, "log")).unwrap();
+    let line = "tier restore txn --as holed --from holed";
+    node.refuses(line, 1, "lacks the offsets 12 to 25 of partition 0");
+    node.refuses("topic describe holed", 1, "does not exist");
+    // The first run ends after it has filled the gap.
+    let last = node.object("holed", 26, "log");
+    flip_last_byte(&last);
+    node.refuses(&format!("{line} --accept-gaps"), 1, "--skip-segment");
+    flip_last_byte(&last);
+    let gaps = node.json(&format!("{line} --accept-gaps"), 0)["partitions"][0]["gaps"].take();
+    assert_eq!(json!([gaps[0]["start"], gaps[0]["end"]]), json!([12, 26]));
+    assert_eq!(gaps[0]["aborted_transactions"].as_array().unwrap().len(), 1, "{gaps}");
+    assert_eq!(offsets(node, "holed"), offsets(node, "gap"));
+    node.text("tier check --verify");
 }
 
 fn a_second_cluster_gets_what_the_first_has_uploaded(first: &TieredNode) {

@@ -14,4 +14,7 @@ pub fn results(facts: &mut Facts) {
     let log = node.object("store", 0, "log");
     fs::rename(&log, log.with_extension("log#1")).expect("renamed");
     add("tier check ", &node.json("tier check --older-than 0s", 1), facts);
+    node.add_sample("gap");
+    fs::remove_file(node.object("gap", 12, "log")).expect("removed");
+    add("tier restore ", &node.json("tier restore txn --as gap --from gap --accept-gaps", 0), facts);
 }

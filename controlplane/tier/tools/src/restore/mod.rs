@@ -52,7 +52,10 @@ pub(crate) struct Restore {
     /// The id of the topic, if the source has several with this name.
     #[arg(long, value_name = "ID")]
     topic_id: Option<Uuid>,
-    /// Treat a damaged segment of the source as missing. May be repeated.
+    /// Restore all other records if the source lacks some offsets between two segments.
+    #[arg(long)]
+    accept_gaps: bool,
+    /// Treat a damaged segment of the source as missing, and accept gaps. May be repeated.
     #[arg(long, value_name = "ID")]
     skip_segment: Vec<Uuid>,
     /// The number of partitions [default: as many as the source shows]
@@ -88,6 +91,9 @@ impl Restore {
                 && !self.skip_segment.contains(&segment.id.0)
         };
         let found = SourceTopic::find(&mut source, &self.topic, &is_wanted).await?;
+        if !self.accept_gaps && self.skip_segment.is_empty() {
+            found.ensure_no_gaps()?;
+        }
         let count = self.partitions.unwrap_or(found.partition_count);
         if count < found.partition_count {
             let needed = found.partition_count;

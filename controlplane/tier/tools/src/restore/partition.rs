@@ -2,17 +2,20 @@
 
 use super::candidates::NO_BROKER;
 use super::plan::{Plan, Step};
-use super::report::{RestoredPartition, UnfinishedTransaction};
+use super::report::{Gap, RestoredPartition, UnfinishedTransaction};
 use super::rewriting::Rewriter;
 use super::source::source_error;
 use super::target::{START_AGAIN, TargetTopic};
 use crate::store::{OpenStore, failed};
 use base::{Offset, PartitionId, Uuid};
 use batch::Batches;
+use batch::restore::empty_batch_at;
 use bytes::Bytes;
 use commands::{CommandError, CommandResult, Progress};
 use futures_util::stream::{self, LocalBoxStream};
 use futures_util::{StreamExt, TryStreamExt};
+use std::collections::BTreeMap;
+use std::ops::Range;
 use tier_format::{IndexKind, ObjectKind, parse_producers};
 use tier_link::{EpochOffset, RESTORED_EPOCH, RemoteSegment, SegmentId, SegmentOrigin};
 use tier_service::SegmentError;
@@ -25,6 +28,8 @@ enum Role {
     Last = 1,
     /// Follows the last step, and aborts the transactions that are open there.
     Markers = 2,
+    /// Follows a step in place of the offsets that the source lacks, and aborts the transactions that are open there.
+    Gap = 3,
 }
 
 pub(super) struct PartitionCopy<'a> {
@@ -40,28 +45,57 @@ impl PartitionCopy<'_> {
         let mut copied = self.target.earlier_segments(self.partition);
         let is_done = copied.last().is_some_and(|newest| newest.origin == LAST);
         copied.pop_if(|newest| self.plan.steps.iter().any(|step| self.id(step, Role::Markers) == newest.id));
+        let fillers = self.take_fillers(&mut copied)?;
         let (done, mut rewriter) = self.resume(copied.last()).await?;
         self.progress.advance(copied.iter().map(|segment| u64::from(segment.bytes)).sum());
         let start = copied.first().and_then(|first| first.epochs.first()).map_or(self.plan.start, |it| it.offset);
-        if !is_done {
-            for step in &self.plan.steps[done..] {
+        let steps = if is_done { &self.plan.steps[..done] } else { &self.plan.steps[..] };
+        let mut gaps = Vec::new();
+        for (index, step) in steps.iter().enumerate() {
+            if index >= done {
                 copied.push(self.copy(step, start, &mut rewriter).await?);
             }
-            if let Some(step) = self.plan.steps.last().filter(|_| copied.last().is_some_and(|it| it.origin != LAST)) {
-                self.abort_open_transactions(step, start, rewriter.clone()).await?;
+            let Some(gap) = self.plan.gap_after(index).filter(|_| index + 1 < steps.len()) else { continue };
+            let before = copied.iter().rfind(|it| it.id == self.id(step, Role::Inner));
+            let state = self.state_after(before.ok_or_else(|| self.source_has_changed())?).await?;
+            gaps.push(Gap { start: gap.start.0, end: gap.end.0, aborted_transactions: unfinished(&state) });
+            if !fillers.contains(&self.id(step, Role::Gap)) {
+                // An earlier run that has gone beyond the gap has had its records.
+                if index + 1 < done {
+                    gaps.pop();
+                    continue;
+                }
+                self.fill_gap(step, gap, start, state).await?;
+            }
+            if index + 1 >= done {
+                rewriter = Rewriter::default();
             }
         }
-        let open = rewriter.open_transactions();
+        if let Some(step) = steps.last().filter(|_| !is_done && copied.last().is_some_and(|it| it.origin != LAST)) {
+            self.abort_open_transactions(step, start, rewriter.clone()).await?;
+        }
         Ok(RestoredPartition {
             partition: self.partition.index.0,
             start: start.0,
             end: copied.last().map_or(start, |newest| newest.end).0,
             segments: copied.len(),
             bytes: copied.iter().map(|segment| u64::from(segment.bytes)).sum(),
-            aborted_transactions: open
-                .map(|(id, first)| UnfinishedTransaction { producer_id: id.0, first_offset: first.0 })
-                .collect(),
+            aborted_transactions: unfinished(&rewriter),
+            gaps,
         })
+    }
+
+    /// Takes out the segments with which earlier runs have filled gaps. The source must still have those gaps.
+    fn take_fillers(&self, copied: &mut Vec<RemoteSegment>) -> CommandResult<Vec<SegmentId>> {
+        let places: BTreeMap<_, _> =
+            self.plan.steps.iter().zip(0..).map(|(it, at)| (self.id(it, Role::Gap), at)).collect();
+        let fillers = copied.extract_if(.., |segment| places.contains_key(&segment.id));
+        fillers
+            .map(|filler| match self.plan.gap_after(places[&filler.id]) {
+                Some(gap) if gap.end == filler.end => Ok(filler.id),
+                _ => Err(self.source_has_changed()),
+            })
+            .collect()
     }
 
     /// Returns the number of steps that earlier runs have done, and the state after them.
@@ -69,15 +103,19 @@ impl PartitionCopy<'_> {
         let Some(newest) = newest else { return Ok((0, Rewriter::default())) };
         let is_newest = |step| [Role::Inner, Role::Last].iter().any(|role| self.id(step, *role) == newest.id);
         let position = self.plan.steps.iter().position(is_newest).ok_or_else(|| self.source_has_changed())?;
+        Ok((position + 1, self.state_after(newest).await?))
+    }
+
+    async fn state_after(&self, restored: &RemoteSegment) -> CommandResult<Rewriter> {
         let snapshot =
-            self.target.store.reader(newest).index(IndexKind::Producers, |bytes| parse_producers(&bytes)).await;
+            self.target.store.reader(restored).index(IndexKind::Producers, |bytes| parse_producers(&bytes)).await;
         let producers = snapshot.map_err(|error| match error {
             SegmentError::Damaged { .. } => {
                 failed(format!("{error}; if an earlier run has used another store, {START_AGAIN}"))
             }
             _ => failed(format!("continuing the earlier restore: {error}")),
         })?;
-        Ok((position + 1, Rewriter::after(producers)))
+        Ok(Rewriter::after(producers))
     }
 
     fn source_has_changed(&self) -> CommandError {
@@ -93,7 +131,7 @@ impl PartitionCopy<'_> {
     }
 
     fn segment(&self, step: &Step, role: Role, start: Offset) -> RemoteSegment {
-        let base = if role == Role::Markers { step.end } else { step.source.base };
+        let base = if matches!(role, Role::Markers | Role::Gap) { step.end } else { step.source.base };
         RemoteSegment {
             id: self.id(step, role),
             topic_name: self.target.name().to_owned(),
@@ -102,7 +140,7 @@ impl PartitionCopy<'_> {
             end: step.end,
             epochs: vec![EpochOffset { epoch: RESTORED_EPOCH, offset: base.max(start) }],
             broker: NO_BROKER,
-            origin: SegmentOrigin::Restored { is_last: role != Role::Inner },
+            origin: SegmentOrigin::Restored { is_last: matches!(role, Role::Last | Role::Markers) },
             ..step.source
         }
     }
@@ -149,18 +187,44 @@ impl PartitionCopy<'_> {
             .boxed_local()
     }
 
-    async fn abort_open_transactions(&self, step: &Step, start: Offset, mut rewriter: Rewriter) -> CommandResult {
+    async fn abort_open_transactions(&self, step: &Step, start: Offset, rewriter: Rewriter) -> CommandResult {
         let count = rewriter.open_transactions().count() as i64;
         if count == 0 {
             // An earlier run has expected more steps, so it has marked no segment as the last.
             return Err(self.source_has_changed());
         }
         let end = Offset(step.end.0.checked_add(count).ok_or_else(|| failed("the source has impossible offsets"))?);
-        let markers = rewriter.abort_markers(step.end, step.source.largest_timestamp);
-        let log = rewriter.rewrite(&markers, end);
-        let bytes = markers.len() as u32;
-        let segment = RemoteSegment { end, bytes, may_have_aborts: true, ..self.segment(step, Role::Markers, start) };
+        self.write_markers(RemoteSegment { end, ..self.segment(step, Role::Markers, start) }, start, rewriter).await
+    }
+
+    /// A later marker of a producer must not commit records whose own marker is lost.
+    async fn fill_gap(&self, step: &Step, gap: Range<Offset>, start: Offset, rewriter: Rewriter) -> CommandResult {
+        if rewriter.open_transactions().count() as i64 > gap.end.0 - gap.start.0 {
+            return Err(failed(format!(
+                "the gap at offset {} of partition {} is too short for the markers that abort its open transactions; \
+                 add --skip-segment={}, {START_AGAIN}",
+                gap.start, self.partition.index, step.source.id.0
+            )));
+        }
+        self.write_markers(RemoteSegment { end: gap.end, ..self.segment(step, Role::Gap, start) }, start, rewriter)
+            .await
+    }
+
+    /// Writes a segment that aborts the open transactions. Without any, it has one empty batch.
+    async fn write_markers(&self, segment: RemoteSegment, start: Offset, mut rewriter: Rewriter) -> CommandResult {
+        let mut batches = rewriter.abort_markers(segment.base, segment.largest_timestamp);
+        let may_have_aborts = !batches.is_empty();
+        if batches.is_empty() {
+            batches.extend(empty_batch_at(segment.base));
+        }
+        let log = rewriter.rewrite(&batches, segment.end);
+        let segment = RemoteSegment { bytes: batches.len() as u32, may_have_aborts, ..segment };
         let upload = self.target.begin_segment(&segment, stream::iter([log]).boxed_local()).await?;
         self.target.finish_segment(&segment, upload, &rewriter.end_segment(start)).await
     }
+}
+
+fn unfinished(rewriter: &Rewriter) -> Vec<UnfinishedTransaction> {
+    let open = rewriter.open_transactions();
+    open.map(|(id, first)| UnfinishedTransaction { producer_id: id.0, first_offset: first.0 }).collect()
 }

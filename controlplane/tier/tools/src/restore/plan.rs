@@ -3,6 +3,7 @@
 
 use base::{LeaderEpoch, Offset};
 use std::cmp::Reverse;
+use std::ops::Range;
 use tier_link::{EpochOffset, RemoteSegment, SegmentOrigin};
 
 /// A segment of the source that has all its objects.
@@ -18,6 +19,14 @@ pub(super) struct Candidate {
 impl Candidate {
     fn epoch_before(&self, offset: Offset) -> Option<LeaderEpoch> {
         self.history.iter().rfind(|entry| entry.offset < offset).map(|entry| entry.epoch)
+    }
+
+    /// The highest offset up to `end` before which this segment has records of the log of `newest`.
+    fn shared_end(&self, newest: &Candidate, end: Offset) -> Option<Offset> {
+        let first = self.segment.base.max(newest.log_start());
+        let last = self.segment.end.min(end);
+        let borders = self.history.iter().chain(&newest.history).map(|entry| entry.offset).chain([last]);
+        borders.filter(|it| first < *it && *it <= last && self.epoch_before(*it) == newest.epoch_before(*it)).max()
     }
 
     fn log_start(&self) -> Offset {
@@ -36,14 +45,14 @@ pub(super) struct Step {
 pub(super) struct Plan {
     /// The log start of the restored partition. It lies in the first step.
     pub start: Offset,
-    /// Each begins where the one before it ends.
+    /// Each begins where the one before it ends, unless the source has a gap there.
     pub steps: Vec<Step>,
     /// The last known log start of the original. Records before it were deleted on purpose.
     pub deleted_before: Offset,
 }
 
 impl Plan {
-    /// Walks back from the newest segment, along its epochs, up to its log start or the first gap.
+    /// Walks back from the newest segment, along its epochs, up to its log start or the oldest segment.
     pub fn new(mut candidates: Vec<Candidate>) -> Plan {
         candidates.retain(|it| it.segment.base.max(it.log_start()) < it.segment.end);
         let newest =
@@ -60,7 +69,13 @@ impl Plan {
             let fitting = covering.iter().filter(|it| it.epoch_before(end) == newest.epoch_before(end));
             let merit =
                 |it: &&RemoteSegment| (it.end == end, it.origin != SegmentOrigin::Kafka, Reverse(it.base), it.id);
-            let Some(source) = fitting.map(|it| &it.segment).max_by_key(merit) else { break };
+            let Some(source) = fitting.map(|it| &it.segment).max_by_key(merit) else {
+                let earlier = covering.iter().chain(&candidates).filter_map(|it| it.shared_end(&newest, end));
+                let Some(before_gap) = earlier.max() else { break };
+                debug_assert!(before_gap < end);
+                end = before_gap;
+                continue;
+            };
             steps.push(Step { source: source.clone(), end });
             end = source.base;
         }
@@ -70,6 +85,16 @@ impl Plan {
 
     pub fn end(&self) -> Offset {
         self.steps.last().map_or(self.start, |last| last.end)
+    }
+
+    /// The offsets between a step and the next that the source lacks.
+    pub fn gap_after(&self, index: usize) -> Option<Range<Offset>> {
+        let gap = self.steps[index].end..self.steps.get(index + 1)?.source.base;
+        (!gap.is_empty()).then_some(gap)
+    }
+
+    pub fn gaps(&self) -> impl Iterator<Item = Range<Offset>> {
+        (0..self.steps.len()).filter_map(|index| self.gap_after(index))
     }
 
     /// An upper limit, because a step may take only the beginning of its segment.
@@ -82,7 +107,6 @@ impl Plan {
 mod tests {
     use super::*;
     use base::{NodeId, PartitionId, Uuid};
-    use std::ops::Range;
     use tier_link::SegmentId;
 
     /// The offsets of a segment, and the epochs of its history with their first offsets.
@@ -125,12 +149,13 @@ mod tests {
         let unclean: &[_] = &[(0, 0), (1, 12)];
         let stored = [(18..25, unclean), (11..18, unclean), (0..18, FIRST), (18..90, FIRST)];
         assert_eq!(planned(&stored), (0, vec![(2, 0..11), (1, 11..18), (0, 18..25)]));
-        assert_eq!(planned(&[(18..25, unclean), (0..18, FIRST)]), (18, vec![(0, 18..25)]));
+        assert_eq!(planned(&[(18..25, unclean), (0..18, FIRST)]), (0, vec![(1, 0..12), (0, 18..25)]));
     }
 
     #[test]
-    fn a_gap_and_the_log_start_end_the_history() {
-        assert_eq!(planned(&[(0..10, FIRST), (20..30, FIRST)]), (20, vec![(1, 20..30)]));
+    fn the_log_start_ends_the_history_and_a_gap_does_not() {
+        assert_eq!(planned(&[(0..10, FIRST), (20..30, FIRST)]), (0, vec![(0, 0..10), (1, 20..30)]));
+        assert_eq!(planned(&[(0..10, FIRST), (20..30, &[(0, 15)])]), (20, vec![(1, 20..30)]));
         let trimmed = [(0..10, FIRST), (10..20, FIRST), (20..30, &[(0, 15)])];
         assert_eq!(planned(&trimmed), (15, vec![(1, 10..20), (2, 20..30)]));
         assert_eq!(planned(&[]), (0, vec![]));

@@ -20,6 +20,16 @@ pub(super) struct RestoredPartition {
     pub segments: usize,
     pub bytes: u64,
     pub aborted_transactions: Vec<UnfinishedTransaction>,
+    pub gaps: Vec<Gap>,
+}
+
+/// Offsets between two segments that the source lacks.
+#[derive(Serialize)]
+pub(super) struct Gap {
+    pub start: i64,
+    pub end: i64,
+    /// They were open at its start, so their markers may have been in it.
+    pub aborted_transactions: Vec<UnfinishedTransaction>,
 }
 
 #[derive(Serialize)]
@@ -41,7 +51,6 @@ pub(super) struct LeftOut {
 #[serde(rename_all = "snake_case")]
 pub(super) enum Omission {
     Incomplete,
-    BeforeGap,
     Diverged,
 }
 
@@ -53,8 +62,12 @@ impl Report<'_> {
             table.row(&[&it.partition, &it.start, &it.end, &it.segments, &format_size(it.bytes)]);
         }
         page.table(table);
-        for RestoredPartition { partition, aborted_transactions, .. } in &self.partitions {
-            for UnfinishedTransaction { producer_id, first_offset } in aborted_transactions {
+        for RestoredPartition { partition, aborted_transactions, gaps, .. } in &self.partitions {
+            for Gap { start, end, .. } in gaps {
+                page.line(&format!("Partition {partition}: the source lacks the offsets {start} to {}.", end - 1));
+            }
+            let at_gaps = gaps.iter().flat_map(|gap| &gap.aborted_transactions);
+            for UnfinishedTransaction { producer_id, first_offset } in at_gaps.chain(aborted_transactions) {
                 page.line(&format!(
                     "Partition {partition}: aborted the transaction of producer {producer_id} from offset \
                      {first_offset}, because the source does not have its outcome."
@@ -65,7 +78,6 @@ impl Report<'_> {
             let LeftOut { partition, start, reason, .. } = alike[0];
             let why = match reason {
                 Omission::Incomplete => "objects are missing",
-                Omission::BeforeGap => "a gap follows",
                 Omission::Diverged => "a later leader has replaced these records",
             };
             let segments = counted(alike.len(), "segment");

@@ -6,7 +6,7 @@ use super::report::{LeftOut, Omission};
 use crate::inventory::{Inventory, StoredSegment};
 use crate::store::{OpenStore, REQUESTS_MAX, failed};
 use base::{PartitionIndex, TopicId};
-use commands::{CommandError, CommandResult, Progress, format_time};
+use commands::{CommandError, CommandResult, Progress, counted, format_time};
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use std::collections::BTreeMap;
 use tier_format::{Layout, ObjectKind, SegmentName};
@@ -44,6 +44,21 @@ impl SourceTopic {
         Err(failed(format!("{location} has no complete segment of the topic {topic_name}; {advice}")))
     }
 
+    pub fn ensure_no_gaps(&self) -> CommandResult {
+        let mut gaps = self.plans.iter().flat_map(|(index, plan)| plan.gaps().map(move |gap| (index, gap)));
+        let Some((index, gap)) = gaps.next() else { return Ok(()) };
+        let more = match gaps.count() {
+            0 => String::new(),
+            count => format!(", and has {}", counted(count, "more gap")),
+        };
+        Err(failed(format!(
+            "the source lacks the offsets {} to {} of partition {index}{more}; bring the objects back, or restore \
+             all other records with --accept-gaps",
+            gap.start,
+            gap.end.0 - 1
+        )))
+    }
+
     async fn plan(store: &OpenStore, segments: &Segments) -> CommandResult<SourceTopic> {
         let progress = Progress::counting("Reading the segments' epochs");
         progress.set(0, segments.len() as u64);
@@ -60,12 +75,14 @@ impl SourceTopic {
         let ends: BTreeMap<_, _> = candidates.values().flatten().map(|it| (it.segment.id, it.segment.end)).collect();
         let plans: BTreeMap<_, _> = candidates.into_iter().map(|(index, all)| (index, Plan::new(all))).collect();
         let no_plan = Plan::default();
+        let lacking = |plan: &Plan| Vec::from_iter(plan.gaps().chain(std::iter::once(plan.deleted_before..plan.start)));
+        let lacking: BTreeMap<_, _> = plans.iter().map(|(index, plan)| (*index, lacking(plan))).collect();
         let omission = |name: &SegmentName| {
             let plan = plans.get(&name.partition.index).unwrap_or(&no_plan);
-            let lost = plan.deleted_before..plan.start;
+            let mut lost = lacking.get(&name.partition.index).into_iter().flatten();
             let reason = match ends.get(&name.id) {
-                None if lost.contains(&name.base) || name.base >= plan.end() => Omission::Incomplete,
-                Some(end) if name.base.max(lost.start) < lost.end.min(*end) => Omission::BeforeGap,
+                None if lost.any(|it| it.contains(&name.base)) || name.base >= plan.end() => Omission::Incomplete,
+                Some(end) if lost.any(|it| name.base.max(it.start) < it.end.min(*end)) => Omission::Diverged,
                 Some(end) if *end > plan.end() => Omission::Diverged,
                 _ => return None,
             };
@@ -104,11 +121,9 @@ fn only_topic(layout: Layout, segments: &Segments) -> CommandResult<Option<Topic
 
 pub(super) fn source_error(id: SegmentId, error: SegmentError) -> CommandError {
     match error {
-        SegmentError::Damaged { .. } => failed(format!(
-            "{error}; repair it, or delete the new topic and add --skip-segment={}; the partition then starts after \
-             that segment, if others follow it",
-            id.0
-        )),
+        SegmentError::Damaged { .. } => {
+            failed(format!("{error}; repair it, or restore all other records with --skip-segment={}", id.0))
+        }
         _ => failed(error),
     }
 }
