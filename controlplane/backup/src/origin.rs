@@ -9,6 +9,8 @@ use std::fmt;
 
 pub(crate) const SOURCE: &str = "restore.source";
 pub(crate) const FINISHED: &str = "restore.finished.ms";
+/// Ends the value of `restore.source` if the restore was one of chosen topics, and not of the whole cluster.
+pub(crate) const CHOSEN: &str = "/chosen";
 
 /// The value of `restore.source`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,8 +30,14 @@ pub(crate) enum TopicState {
     Restored,
 }
 
-/// The topics of the cluster. A restored one has an origin and a state.
-pub(crate) struct Existing(BTreeMap<String, Option<(Origin, TopicState)>>);
+/// The topics of the cluster, each with the restore that has made it.
+pub(crate) struct Existing(BTreeMap<String, Option<Provenance>>);
+
+struct Provenance {
+    origin: Origin,
+    state: TopicState,
+    was_chosen: bool,
+}
 
 impl fmt::Display for Origin {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -56,8 +64,12 @@ pub(crate) fn read_origins(cluster: &mut Cluster, names: &[String]) -> ClientRes
         let entries = entries.unwrap_or_default();
         let is_finished = value_of(&entries, FINISHED).is_some_and(|time| time != "-1");
         let state = if is_finished { TopicState::Restored } else { TopicState::Interrupted };
-        let origin = value_of(&entries, SOURCE).and_then(Origin::parse);
-        existing.insert(names[index].clone(), origin.map(|origin| (origin, state)));
+        let source = value_of(&entries, SOURCE).unwrap_or_default();
+        // A topic may have the name of the suffix.
+        let chosen = source.strip_suffix(CHOSEN).and_then(Origin::parse);
+        let was_chosen = chosen.is_some();
+        let origin = chosen.or_else(|| Origin::parse(source));
+        existing.insert(names[index].clone(), origin.map(|origin| Provenance { origin, state, was_chosen }));
         Ok(())
     })?;
     Ok(Existing(existing))
@@ -69,15 +81,29 @@ pub(crate) fn value_of<'a>(entries: &'a [SettingEntry], name: &str) -> Option<&'
 
 impl Existing {
     pub fn unfinished(&self) -> impl Iterator<Item = (&str, &Origin)> {
+        self.in_state(TopicState::Interrupted)
+    }
+
+    pub fn in_state(&self, state: TopicState) -> impl Iterator<Item = (&str, &Origin)> {
         let restored = self.0.iter().filter_map(|(name, restore)| Some((name.as_str(), restore.as_ref()?)));
-        restored.filter(|(_, (_, state))| *state == TopicState::Interrupted).map(|(name, (origin, _))| (name, origin))
+        restored.filter(move |(_, it)| it.state == state).map(|(name, it)| (name, &it.origin))
+    }
+
+    /// Whether all topics are from this point, and no restore of the whole cluster has ended.
+    pub fn only_begin(&self, point: &Point) -> bool {
+        self.0.values().all(|restore| {
+            restore.as_ref().is_some_and(|it| {
+                it.origin == Origin::of(point, &it.origin.topic)
+                    && (it.was_chosen || it.state == TopicState::Interrupted)
+            })
+        })
     }
 
     /// How far the restore with this origin has got. `None` if another topic has the name.
     pub fn state_of(&self, name: &str, origin: &Origin) -> Option<TopicState> {
         match self.0.get(name) {
             None => Some(TopicState::New),
-            Some(Some((found, state))) if found == origin => Some(*state),
+            Some(Some(found)) if found.origin == *origin => Some(found.state),
             Some(_) => None,
         }
     }

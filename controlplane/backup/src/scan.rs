@@ -36,6 +36,15 @@ struct Scan<'a, 'p> {
     /// The index of the cursor for each copy.
     copies: BTreeMap<u64, usize>,
     records: VecDeque<Records>,
+    at_gap: AtGap,
+}
+
+/// What a cursor does at a chunk that is missing or damaged.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum AtGap {
+    Stop,
+    /// The visitor gets the next intact chunk, whose offsets show the gap.
+    GoOn,
 }
 
 impl Cursor<'_> {
@@ -52,10 +61,20 @@ pub(crate) fn scan(
     cursors: &mut [Cursor<'_>],
     visit: &mut Visitor<'_>,
 ) -> Result<Vec<BackupError>> {
+    scan_with(store, point, cursors, AtGap::Stop, visit)
+}
+
+pub(crate) fn scan_with(
+    store: &Store,
+    point: &Point,
+    cursors: &mut [Cursor<'_>],
+    at_gap: AtGap,
+    visit: &mut Visitor<'_>,
+) -> Result<Vec<BackupError>> {
     let ranges = pack_ranges(cursors);
     let mut packs = ranges.iter().flat_map(|(series, (first, last))| (*first..=*last).map(move |pack| (*series, pack)));
     let copies = cursors.iter().enumerate().map(|(index, cursor)| (cursor.partition.copy, index)).collect();
-    let mut scan = Scan { store, cursors, copies, records: VecDeque::new() };
+    let mut scan = Scan { store, cursors, copies, records: VecDeque::new(), at_gap };
     let mut indexes = VecDeque::new();
     let mut damages = Vec::new();
     loop {
@@ -121,7 +140,9 @@ impl Scan<'_, '_> {
         for entry in &entries {
             match (self.cursor_of(entry), entry.chunk(&key, &bytes, position)) {
                 (_, Err(damage)) => outcome = Err(damage),
-                (Some(index), Ok(chunk)) if chunk.offsets.start <= self.cursors[index].next => {
+                (Some(index), Ok(chunk))
+                    if chunk.offsets.start <= self.cursors[index].next || self.at_gap == AtGap::GoOn =>
+                {
                     self.cursors[index].next = chunk.offsets.end;
                     visit(index, chunk)?;
                 }

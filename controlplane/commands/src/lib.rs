@@ -21,7 +21,7 @@ pub use exit::exit_code;
 pub use records::json_line;
 pub use subcommand_tips::mend_subcommand_tips;
 pub use terminal::{Confirmation, Output as OutputChoice, Page, Progress, Table, escape_json, joined, note};
-pub use values::{format_size, format_time, parse_size, parse_time};
+pub use values::{format_size, format_time, parse_past_time, parse_size};
 pub use values::{parse_position, parse_time_at_offset, refuse_future};
 
 // `pollux --help` lists the commands in this order.

@@ -105,6 +105,9 @@ pub(crate) struct Administration {
     pub group_settings: BTreeMap<String, SettingValues>,
     pub subscriptions: BTreeMap<String, SettingValues>,
     pub acls: Vec<Acl>,
+    /// A point without this field shows an authorizer only by its ACLs.
+    #[serde(default)]
+    pub has_authorizer: bool,
     pub quotas: Vec<EntityQuota>,
 }
 

@@ -1,41 +1,35 @@
-//! Restores the ACLs, the quotas and the settings outside topics. What the cluster has already set stays.
+//! Restores the quotas and the settings outside topics, in a new cluster. What the cluster has already set stays.
 
+use super::brokers::Brokers;
 use super::report::Report;
+use super::trial::{Settings, accepted_settings};
 use crate::format::point::{Administration, SettingValues};
 use client::{
-    Acl, ClientError, ClientResult, Cluster, EntityQuota, ErrorKind, SettingChange, SettingsOwner, add_acls,
-    change_settings, describe_settings, list_acls, list_quotas, set_quotas,
+    ClientError, ClientResult, Cluster, Effect, EntityQuota, ErrorKind, SettingChange, SettingEntry, SettingsOwner,
+    Target, change_many_settings, describe_many_settings, list_quotas, set_quotas,
 };
 use settings::TopicBounds;
 use std::collections::BTreeMap;
-use wire::ErrorCode;
 
 /// A setting of brokers with one of these in its name is about the hosts of the source, and could cut the new ones off.
 const OF_HOSTS: [&str; 8] = ["listener", "ssl.", "sasl.", "principal.", "reporters", "dirs", "throttled", "providers"];
 
 #[derive(Default)]
 pub(super) struct AdministrationPlan<'a> {
-    acls: Vec<Acl>,
     quotas: Vec<EntityQuota>,
-    settings: Vec<(SettingsOwner<'a>, Vec<SettingChange>)>,
+    settings: Vec<(SettingsOwner<'a>, Settings)>,
 }
 
 impl<'a> AdministrationPlan<'a> {
+    /// Unless the cluster is new, the plan is empty, and the report lists what the cluster lacks.
     pub fn make(
         cluster: &mut Cluster,
         stored: &'a Administration,
+        brokers: &Brokers,
+        is_new: bool,
         report: &mut Report,
     ) -> ClientResult<AdministrationPlan<'a>> {
         let mut plan = AdministrationPlan::default();
-        match list_acls(cluster) {
-            _ if stored.acls.is_empty() => {}
-            Ok(existing) => plan.acls = stored.acls.iter().filter(|acl| !existing.contains(acl)).cloned().collect(),
-            Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => report.set_again.push(format!(
-                "{} ACLs, because this cluster has no authorizer and lets everybody read the restored records",
-                stored.acls.len()
-            )),
-            Err(error) => return Err(error),
-        }
         plan.add_quotas(cluster, &stored.quotas, report)?;
         // A policy would refuse the topics that are older than its bounds.
         let is_left_out = |name: &str| OF_HOSTS.iter().any(|it| name.contains(it)) || TopicBounds::has_setting(name);
@@ -45,17 +39,41 @@ impl<'a> AdministrationPlan<'a> {
         for (node, settings) in &stored.node_settings {
             report.set_again.extend(settings.iter().map(|(name, value)| format!("{name}={value} for node {node}")));
         }
-        plan.add_settings(cluster, SettingsOwner::Cluster, &of_cluster, report)?;
-        for (name, settings) in &stored.group_settings {
-            plan.add_settings(cluster, SettingsOwner::Group(name), settings, report)?;
+        let mut all = vec![(SettingsOwner::Cluster, &of_cluster)];
+        all.extend(stored.group_settings.iter().map(|(name, values)| (SettingsOwner::Group(name), values)));
+        all.extend(stored.subscriptions.iter().map(|(name, values)| (SettingsOwner::Subscription(name), values)));
+        let owners: Vec<_> = all.iter().map(|(owner, _)| *owner).collect();
+        describe_many_settings(cluster, Target::Any, &owners, None, |index, existing| {
+            let (owner, values) = all[index];
+            plan.settings.push((owner, missing_settings(owner, values, &existing?, brokers, report)));
+            Ok(())
+        })?;
+        if !is_new {
+            report.left_out.extend(plan.describe());
+            return Ok(AdministrationPlan::default());
         }
-        for (name, settings) in &stored.subscriptions {
-            plan.add_settings(cluster, SettingsOwner::Subscription(name), settings, report)?;
-        }
-        report.acls = plan.acls.len();
+        plan.drop_refused_settings(cluster, report)?;
+        report.changes.extend(plan.describe());
         report.quotas = plan.quotas.len();
-        report.settings = plan.settings.iter().map(|(_, changes)| changes.len()).sum();
+        report.settings = plan.settings.iter().map(|(_, settings)| settings.len()).sum();
         Ok(plan)
+    }
+
+    /// The settings that all brokers get.
+    pub fn of_cluster(&self) -> &[(String, String)] {
+        self.settings.iter().find(|(owner, _)| *owner == SettingsOwner::Cluster).map_or(&[], |(_, settings)| settings)
+    }
+
+    fn describe(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for quota in &self.quotas {
+            let entity = entity_of(quota);
+            lines.extend(quota.limits.iter().map(|(name, limit)| format!("the quota {name}={limit} for {entity}")));
+        }
+        for (owner, settings) in &self.settings {
+            lines.extend(settings.iter().map(|(name, value)| format!("{name}={value} for {}", name_of(*owner))));
+        }
+        lines
     }
 
     fn add_quotas(&mut self, cluster: &mut Cluster, stored: &[EntityQuota], report: &mut Report) -> ClientResult<()> {
@@ -71,46 +89,25 @@ impl<'a> AdministrationPlan<'a> {
         Ok(())
     }
 
-    fn add_settings(
-        &mut self,
-        cluster: &mut Cluster,
-        owner: SettingsOwner<'a>,
-        stored: &SettingValues,
-        report: &mut Report,
-    ) -> ClientResult<()> {
-        let existing = if stored.is_empty() { Vec::new() } else { describe_settings(cluster, owner)? };
-        let mut changes = Vec::new();
-        for (name, value) in stored {
-            match existing.iter().find(|entry| entry.name == *name && entry.source == owner.source()) {
-                None => changes.push(SettingChange { name: name.clone(), value: Some(value.clone()) }),
-                Some(entry) if entry.value.as_ref() == Some(value) => {}
-                Some(_) => report.notes.push(format!("{name} of {} keeps its value, and was {value}", owner.subject())),
-            }
+    /// A setting that the cluster refuses does not stop a restore.
+    fn drop_refused_settings(&mut self, cluster: &mut Cluster, report: &mut Report) -> ClientResult<()> {
+        if refusal(send(cluster, &self.settings, Effect::Validate))?.is_none() {
+            return Ok(());
         }
-        self.settings.extend((!changes.is_empty()).then_some((owner, changes)));
+        for (owner, settings) in &mut self.settings {
+            let verdict = accepted_settings(std::mem::take(settings), |tried| {
+                refusal(send(cluster, &[(*owner, tried.to_vec())], Effect::Validate))
+            })?;
+            for ((name, value), error) in verdict.refused {
+                report.set_again.push(format!("{name}={value} for {} ({error})", name_of(*owner)));
+            }
+            *settings = verdict.accepted;
+        }
         Ok(())
     }
 
-    /// A setting that the cluster refuses does not stop a restore. An ACL does.
-    pub fn restore_rules(&self, cluster: &mut Cluster, report: &mut Report) -> ClientResult<()> {
-        if !self.acls.is_empty() {
-            // The first ACL of a resource may shut out those who have none. A right to the cluster is needed until the end.
-            let (of_cluster, others): (Vec<Acl>, Vec<Acl>) =
-                self.acls.iter().cloned().partition(|acl| acl.resource_type == client::ResourceType::Cluster);
-            add_acls(cluster, &[others, of_cluster].concat())?;
-        }
-        for (owner, changes) in &self.settings {
-            if refusal(change_settings(cluster, *owner, changes))?.is_none() {
-                continue;
-            }
-            for change in changes {
-                if let Some(error) = refusal(change_settings(cluster, *owner, std::slice::from_ref(change)))? {
-                    let value = change.value.as_deref().unwrap_or_default();
-                    report.set_again.push(format!("{}={value} ({error})", change.name));
-                }
-            }
-        }
-        Ok(())
+    pub fn restore_settings(&self, cluster: &mut Cluster) -> ClientResult<()> {
+        send(cluster, &self.settings, Effect::Apply)
     }
 
     pub fn restore_quotas(&self, cluster: &mut Cluster, report: &mut Report) -> ClientResult<()> {
@@ -136,4 +133,43 @@ fn refusal(result: ClientResult<()>) -> ClientResult<Option<ClientError>> {
 fn entity_of(quota: &EntityQuota) -> String {
     let parts = quota.entity.iter().map(|(kind, name)| format!("{kind} {}", name.as_deref().unwrap_or("<default>")));
     parts.collect::<Vec<_>>().join(" and ")
+}
+
+fn name_of(owner: SettingsOwner<'_>) -> String {
+    match owner {
+        SettingsOwner::Cluster => "all brokers".to_owned(),
+        SettingsOwner::Subscription(name) => format!("the subscription {name}"),
+        owner => owner.subject().to_string(),
+    }
+}
+
+/// A setting of all brokers would override their files, so it is missing only if no broker has configured it.
+fn missing_settings(
+    owner: SettingsOwner<'_>,
+    stored: &SettingValues,
+    existing: &[SettingEntry],
+    brokers: &Brokers,
+    report: &mut Report,
+) -> Settings {
+    let mut missing = Vec::new();
+    for (name, value) in stored {
+        let own = existing.iter().find(|entry| entry.name == *name && entry.source == owner.source());
+        match own.or_else(|| brokers.configured(name).filter(|_| owner == SettingsOwner::Cluster)) {
+            None => missing.push((name.clone(), value.clone())),
+            Some(entry) if entry.name == *name && entry.value.as_ref() == Some(value) => {}
+            Some(entry) => report.notes.push(format!(
+                "{} of {} keeps its value, and the source had {name}={value}",
+                entry.name,
+                name_of(owner)
+            )),
+        }
+    }
+    missing
+}
+
+fn send(cluster: &mut Cluster, all: &[(SettingsOwner<'_>, Settings)], effect: Effect) -> ClientResult<()> {
+    let change = |(name, value): &(String, String)| SettingChange { name: name.clone(), value: Some(value.clone()) };
+    let changes: Vec<Vec<_>> = all.iter().map(|(_, settings)| settings.iter().map(change).collect()).collect();
+    let all = all.iter().zip(&changes).filter(|(_, changes)| !changes.is_empty());
+    change_many_settings(cluster, &Vec::from_iter(all.map(|((owner, _), changes)| (*owner, &changes[..]))), effect)
 }

@@ -1,17 +1,20 @@
 //! Creates the restored topics closed to producers, and opens them at the end.
 
-use super::report::{Report, some_names};
+use super::brokers::Defaults;
+use super::report::{Report, TopicReport, some_names};
+use super::trial::{Settings, Verdict, accepted_settings};
 use crate::error::{BackupError, Result};
 use crate::format::point::Topic;
 use crate::now_ms;
-use crate::origin::{FINISHED, Origin, SOURCE, TopicState, value_of};
+use crate::origin::{CHOSEN, FINISHED, Origin, SOURCE, TopicState, value_of};
 use client::{
-    ClientResult, Cluster, Effect, ErrorKind, NewTopic, SettingChange, SettingsOwner, Target, change_settings,
-    create_topic, describe_many_settings, describe_settings, raise_partition_count, validate_topic,
+    ClientResult, Cluster, Effect, ErrorKind, NewTopic, SettingChange, SettingsOwner, Target, change_many_settings,
+    create_many_topics, describe_many_settings, raise_partition_count, validate_topic,
 };
 use commands::Progress;
 use settings::{Catalog, Scope};
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use wire::ErrorCode;
 
 /// A controller writes at most 10,000 records for one request.
@@ -22,79 +25,132 @@ const THROTTLES: [&str; 2] = ["leader.replication.throttled.replicas", "follower
 pub(super) struct TopicPlan<'a> {
     pub origin: Origin,
     pub stored: &'a Topic,
+    /// Its first setting is `restore.source`.
     pub new: NewTopic,
     pub state: TopicState,
 }
 
 impl<'a> TopicPlan<'a> {
-    /// Lets the cluster check a new topic. Settings that it refuses are left out and reported.
-    pub fn make(
-        cluster: &mut Cluster,
+    /// `settle_settings` completes it.
+    pub fn new(
         name: &str,
         origin: Origin,
         stored: &'a Topic,
         replicas: i16,
         state: TopicState,
-        report: &mut Report,
-    ) -> Result<TopicPlan<'a>> {
-        let mut new = NewTopic {
+        is_of_whole_cluster: bool,
+    ) -> TopicPlan<'a> {
+        let suffix = if is_of_whole_cluster { "" } else { CHOSEN };
+        let new = NewTopic {
             name: name.to_owned(),
             partitions: Some(stored.partitions.len().min(PARTITIONS_PER_REQUEST_MAX) as i32),
             replication_factor: Some(replicas),
-            settings: vec![(SOURCE.to_owned(), origin.to_string())],
+            settings: vec![(SOURCE.to_owned(), format!("{origin}{suffix}"))],
         };
-        if state == TopicState::New {
-            let wanted = stored.settings.iter().filter(|(name, _)| ![SOURCE, FINISHED].contains(&name.as_str()));
-            let wanted = wanted.filter(|(name, _)| !THROTTLES.contains(&name.as_str()));
-            let wanted = wanted.map(|(name, value)| (name.clone(), value.clone())).collect();
-            add_accepted_settings(cluster, &mut new, wanted, report)?;
-        }
-        Ok(TopicPlan { origin, stored, new, state })
+        TopicPlan { origin, stored, new, state }
     }
 
     pub fn is_finished(&self) -> bool {
         self.state == TopicState::Restored
     }
+
+    pub fn replicas(&self) -> i16 {
+        self.new.replication_factor.unwrap_or(1)
+    }
+
+    /// Those that the restore gives it.
+    pub fn settings(&self) -> &[(String, String)] {
+        &self.new.settings[1..]
+    }
+
+    pub fn report(&self) -> TopicReport {
+        TopicReport {
+            name: self.new.name.clone(),
+            source: self.origin.topic.clone(),
+            partitions: self.stored.partitions.len(),
+            replication_factor: self.replicas(),
+            bytes: self.stored.bytes(),
+            state: self.state,
+            settings: self.settings().iter().map(|(name, value)| format!("{name}={value}")).collect(),
+        }
+    }
 }
 
-fn add_accepted_settings(
+/// Gives each new topic its own settings, and the source's defaults where this cluster has others. The cluster checks
+/// the topics. Settings that it refuses are left out and reported.
+pub(super) fn settle_settings(
     cluster: &mut Cluster,
-    topic: &mut NewTopic,
-    wanted: Vec<(String, String)>,
+    topics: &mut [TopicPlan<'_>],
+    defaults: &Defaults,
     report: &mut Report,
 ) -> Result<()> {
-    let mut refusal_of = |topic: &NewTopic, more: &[(String, String)]| {
+    let mut topics: Vec<_> = topics.iter_mut().filter(|topic| topic.state == TopicState::New).collect();
+    for topic in &mut topics {
+        let stored = topic.stored;
+        let own = stored.settings.iter().filter(|(name, _)| ![SOURCE, FINISHED].contains(&name.as_str()));
+        let own = own.filter(|(name, _)| !THROTTLES.contains(&name.as_str()));
+        let inherited = stored.inherited.iter().filter(|(name, value)| !defaults.give(name, value));
+        topic.new.settings.extend(own.chain(inherited).map(|(name, value)| (name.clone(), value.clone())));
+    }
+    let outcomes = create_many_topics(cluster, &Vec::from_iter(topics.iter().map(|it| &it.new)), Effect::Validate)?;
+    // Topics with equal settings share one trial.
+    let mut verdicts: BTreeMap<Settings, Verdict> = BTreeMap::new();
+    for (topic, outcome) in topics.iter_mut().zip(outcomes) {
+        match outcome {
+            Ok(_) => continue,
+            Err(error) if error.code() == Some(ErrorCode::InvalidConfig) => {}
+            Err(error) => return Err(error.into()),
+        }
+        let verdict = match verdicts.entry(topic.new.settings.split_off(1)) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(unknown) => {
+                let verdict = try_settings(cluster, &topic.new, unknown.key().clone())?;
+                unknown.insert(verdict)
+            }
+        };
+        topic.new.settings.extend(verdict.accepted.iter().cloned());
+        for ((name, value), error) in &verdict.refused {
+            let is_known = Catalog::get().find(Scope::Topic, name).is_some();
+            let reason = if is_known { error.to_string() } else { "Pollux has no such setting".to_owned() };
+            report.set_again.push(format!("{name}={value} of the topic {} ({reason})", topic.new.name));
+        }
+    }
+    report_settings(&topics, report);
+    Ok(())
+}
+
+fn try_settings(cluster: &mut Cluster, topic: &NewTopic, wanted: Settings) -> Result<Verdict> {
+    let mut refusal_of = |more: &[(String, String)]| {
         let settings = [&topic.settings[..], more].concat();
         match validate_topic(cluster, &NewTopic { settings, ..topic.clone() }) {
             Err(error) if error.code() == Some(ErrorCode::InvalidConfig) => Ok(Some(error)),
             result => result.map(|()| None),
         }
     };
-    if refusal_of(topic, &wanted)?.is_none() {
-        topic.settings.extend(wanted);
-        return Ok(());
-    }
-    if refusal_of(topic, &[])?.is_some() {
+    if refusal_of(&[])?.is_some() {
         return Err(no_restoring_broker("the controller"));
     }
-    // A setting may be valid only together with a later one, so those that fail get a second turn.
-    let mut open = wanted;
-    for is_last_turn in [false, true] {
-        for setting in std::mem::take(&mut open) {
-            match refusal_of(topic, std::slice::from_ref(&setting))? {
-                None => topic.settings.push(setting),
-                Some(_) if !is_last_turn => open.push(setting),
-                Some(error) => {
-                    let is_known = Catalog::get().find(Scope::Topic, &setting.0).is_some();
-                    let reason = if is_known { error.to_string() } else { "Pollux has no such setting".to_owned() };
-                    report
-                        .set_again
-                        .push(format!("{}={} of the topic {} ({reason})", setting.0, setting.1, topic.name));
-                }
-            }
+    Ok(accepted_settings(wanted, refusal_of)?)
+}
+
+fn report_settings(topics: &[&mut TopicPlan<'_>], report: &mut Report) {
+    let mut own: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    let mut inherited = own.clone();
+    for topic in topics {
+        for (name, value) in topic.settings() {
+            let list = if topic.stored.settings.contains_key(name) { &mut own } else { &mut inherited };
+            list.entry(format!("{name}={value}")).or_default().push(&topic.new.name);
         }
     }
-    Ok(())
+    report
+        .changes
+        .extend(own.iter().map(|(setting, names)| format!("{setting} for these topics: {}", some_names(names))));
+    for (setting, names) in inherited {
+        let names = some_names(&names);
+        report
+            .notes
+            .push(format!("{setting} was the source's default, and becomes a setting of these topics: {names}"));
+    }
 }
 
 fn no_restoring_broker(which: &str) -> BackupError {
@@ -103,21 +159,22 @@ fn no_restoring_broker(which: &str) -> BackupError {
 }
 
 pub(super) fn create_closed(cluster: &mut Cluster, topics: &[&TopicPlan<'_>]) -> Result<()> {
-    let progress = Progress::counting("Creating topics");
-    for (done, topic) in topics.iter().enumerate() {
-        progress.set(done as u64, topics.len() as u64);
-        if topic.state == TopicState::New {
-            create_topic(cluster, &topic.new)?;
-        }
+    let _progress = Progress::waiting("Creating topics");
+    let new: Vec<&NewTopic> = topics.iter().filter(|it| it.state == TopicState::New).map(|it| &it.new).collect();
+    create_many_topics(cluster, &new, Effect::Apply)?.into_iter().try_for_each(|outcome| outcome.map(drop))?;
+    // A broker that knows the newest topic knows all.
+    if let Some(newest) = new.last().copied().or(topics.last().map(|topic| &topic.new)) {
+        ensure_brokers_restore(cluster, &newest.name)?;
+    }
+    for topic in topics.iter().filter(|topic| topic.stored.partitions.len() > PARTITIONS_PER_REQUEST_MAX) {
         let wanted = topic.stored.partitions.len();
-        let mut count =
-            if wanted > PARTITIONS_PER_REQUEST_MAX { cluster.topic(&topic.new.name)?.partitions.len() } else { wanted };
+        let mut count = cluster.topic(&topic.new.name)?.partitions.len();
         while count < wanted {
             count = wanted.min(count + PARTITIONS_PER_REQUEST_MAX);
             raise_partition_count(cluster, &topic.new.name, count as i32, Effect::Apply)?;
         }
     }
-    topics.first().map_or(Ok(()), |topic| ensure_brokers_restore(cluster, &topic.new.name))
+    Ok(())
 }
 
 /// Any other broker would give the records new offsets, or let them expire.
@@ -137,26 +194,9 @@ fn ensure_brokers_restore(cluster: &mut Cluster, topic: &str) -> Result<()> {
     Ok(())
 }
 
-/// Where this cluster has other defaults than the source, the topic gets those of the source as its own settings.
-pub(super) fn open(cluster: &mut Cluster, topics: &[&TopicPlan<'_>], report: &mut Report) -> ClientResult<()> {
-    let progress = Progress::counting("Opening topics");
-    let mut pinned: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    for (done, topic) in topics.iter().enumerate() {
-        progress.set(done as u64, topics.len() as u64);
-        let owner = SettingsOwner::Topic(&topic.new.name);
-        let entries = describe_settings(cluster, owner)?;
-        let mut changes = vec![SettingChange { name: FINISHED.to_owned(), value: Some(now_ms().to_string()) }];
-        for (name, value) in
-            topic.stored.inherited.iter().filter(|(name, value)| value_of(&entries, name) != Some(value))
-        {
-            pinned.entry(format!("{name}={value}")).or_default().push(&topic.new.name);
-            changes.push(SettingChange { name: name.clone(), value: Some(value.clone()) });
-        }
-        change_settings(cluster, owner, &changes)?;
-    }
-    for (setting, names) in pinned {
-        let names = some_names(&names);
-        report.notes.push(format!("{setting} was the source's default, and is now a setting of these topics: {names}"));
-    }
-    Ok(())
+pub(super) fn open(cluster: &mut Cluster, topics: &[&TopicPlan<'_>]) -> ClientResult<()> {
+    let _progress = Progress::waiting("Opening topics");
+    let finished = [SettingChange { name: FINISHED.to_owned(), value: Some(now_ms().to_string()) }];
+    let all: Vec<_> = topics.iter().map(|topic| (SettingsOwner::Topic(&topic.new.name), &finished[..])).collect();
+    change_many_settings(cluster, &all, Effect::Apply)
 }

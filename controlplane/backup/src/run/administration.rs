@@ -8,16 +8,30 @@ use client::{
 };
 use std::collections::BTreeMap;
 
-/// A new cluster may have other defaults. These decide which records a topic takes and keeps.
-const INHERITED: [&str; 8] = [
+/// A new cluster may have other defaults. These are about retention, compaction, compression, timestamps and sizes.
+const INHERITED: [&str; 22] = [
     "cleanup.policy",
+    "compression.gzip.level",
+    "compression.lz4.level",
     "compression.type",
+    "compression.zstd.level",
     "delete.retention.ms",
+    "local.retention.bytes",
+    "local.retention.ms",
+    "max.compaction.lag.ms",
+    "max.decompressed.message.bytes",
     "max.message.bytes",
+    "message.timestamp.after.max.ms",
+    "message.timestamp.before.max.ms",
     "message.timestamp.type",
+    "min.cleanable.dirty.ratio",
     "min.compaction.lag.ms",
     "retention.bytes",
     "retention.ms",
+    "segment.bytes",
+    "segment.index.bytes",
+    "segment.jitter.ms",
+    "segment.ms",
 ];
 /// So many names of users stand in a finding.
 const USERS_NAMED_MAX: usize = 1000;
@@ -55,10 +69,11 @@ pub(super) fn read_administration(cluster: &mut Cluster, findings: &mut Findings
     let subscriptions = readable(list_subscriptions(cluster), "the subscriptions to clients' metrics", findings)?;
     read.subscriptions =
         settings_of(cluster, &subscriptions.unwrap_or_default(), |name| SettingsOwner::Subscription(name), findings)?;
-    read.acls = match list_acls(cluster) {
-        Err(error) if error.code() == Some(wire::ErrorCode::SecurityDisabled) => Vec::new(),
-        acls => readable(acls, "the ACLs", findings)?.into_iter().flatten().collect(),
-    };
+    let acls = list_acls(cluster);
+    read.has_authorizer = !acls.as_ref().is_err_and(|error| error.code() == Some(wire::ErrorCode::SecurityDisabled));
+    if read.has_authorizer {
+        read.acls = readable(acls, "the ACLs", findings)?.into_iter().flatten().collect();
+    }
     read.quotas = readable(list_quotas(cluster), "the quotas", findings)?.unwrap_or_default();
     let users = readable(list_users(cluster), "the names of the users", findings)?.unwrap_or_default();
     if !users.is_empty() {

@@ -7,4 +7,4 @@ mod time;
 pub use client::parse_duration;
 pub use position::{POSITION_HELP, parse_past_position, parse_position, refuse_future};
 pub use size::{format_size, parse_size};
-pub use time::{format_time, parse_time, parse_time_at_offset};
+pub use time::{format_time, parse_past_time, parse_time_at_offset};

@@ -10,6 +10,20 @@ pub fn parse_time(text: &str) -> Option<i64> {
     time_at(text, &ZonedDateTime::now())
 }
 
+/// As `parse_time`, but a time of day that is still to come today is that of yesterday.
+pub fn parse_past_time(text: &str) -> Option<i64> {
+    past_time_at(text, &ZonedDateTime::now())
+}
+
+fn past_time_at(text: &str, now: &ZonedDateTime) -> Option<i64> {
+    let time = time_at(text, now)?;
+    let is_time_of_day = text.contains(':') && !text.contains(['-', '[']) && text.parse::<Time>().is_ok();
+    if is_time_of_day && time > now.timestamp().as_millisecond() {
+        return time_at(text, &now.yesterday().ok()?);
+    }
+    Some(time)
+}
+
 /// For a user elsewhere, whose local time is so many minutes ahead of UTC.
 pub fn parse_time_at_offset(text: &str, utc_offset_minutes: i16) -> Option<i64> {
     let zone = TimeZone::fixed(Offset::from_seconds(i32::from(utc_offset_minutes) * 60).ok()?);
@@ -68,6 +82,18 @@ mod tests {
             assert_eq!(time_at(text, &now), None, "{text}");
         }
         assert_eq!(format_time(i64::MAX), "@9223372036854775807");
+    }
+
+    #[test]
+    fn a_past_time_of_day_may_be_that_of_yesterday() {
+        let now: ZonedDateTime = "2026-05-01T00:10+02:00[+02:00]".parse().unwrap();
+        for (text, expected) in [
+            ("23:50", "2026-04-30T21:50:00.000Z"),
+            ("00:10", "2026-04-30T22:10:00.000Z"),
+            ("2026-05-01 23:50", "2026-05-01T21:50:00.000Z"),
+        ] {
+            assert_eq!(past_time_at(text, &now).map(format_time).as_deref(), Some(expected), "{text}");
+        }
     }
 
     #[test]

@@ -4,6 +4,7 @@ mod bad_days;
 mod changes;
 mod disasters_page;
 mod producer;
+mod restoring;
 pub mod site;
 pub mod stored;
 mod whole_cluster;

@@ -15,9 +15,10 @@ pub fn results(facts: &mut Facts) {
     };
     run("list", "list store");
     run("list --point", "list store --point 3");
-    run("restore", "restore store --dry-run");
-    run("restore", "restore store");
+    run("restore", "restore store --dry-run --accept-new-readers");
+    run("restore", "restore store --accept-new-readers");
     run("run", "run other --topic plain --topic missing");
     files(&folder.path().join("store/packs")).iter().for_each(|pack| flip_last_byte(pack));
     run("verify", "verify store");
+    run("restore", "restore store --topic state=damaged --accept-new-readers --accept-gaps");
 }
