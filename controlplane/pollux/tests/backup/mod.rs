@@ -7,6 +7,7 @@ mod disasters_page;
 mod keeping;
 mod locked_bucket;
 mod producer;
+mod restoring;
 pub mod site;
 pub mod stored;
 mod whole_cluster;
