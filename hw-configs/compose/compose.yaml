@@ -14,7 +14,7 @@
 name: pollux
 
 x-node: &node
-  image: localhost/pollux:0.3.0
+  image: localhost/pollux:0.4.0
   pull_policy: never
   command: [start, --wait-for-format]
   restart: unless-stopped

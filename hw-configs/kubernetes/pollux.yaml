@@ -101,7 +101,7 @@ spec:
             matchLabels: {app.kubernetes.io/name: pollux}
       containers:
         - name: pollux
-          image: localhost/pollux:0.3.0
+          image: localhost/pollux:0.4.0
           args: [start, --wait-for-format]
           env:
             - name: NAMESPACE

@@ -129,7 +129,7 @@ metrics! {
     UnderMinIsr "under_min_isr_leader_partitions" "Partitions this core leads with fewer replicas in sync than min.insync.replicas. They refuse acks=all.",
     CutOffLeaders "cut_off_leader_partitions" "Partitions this core leads that refuse clients, because neither the controller nor an in-sync follower is in contact.",
     IsrShrinks "isr_shrinks_total" "Times that the controller removed lagging followers from an ISR at this leader's request.",
-    EarlyIsrShrinks "early_isr_shrinks_total" "Times that this leader asked to remove a silent follower from an ISR before replica.lag.time.max.ms.",
+    EarlyIsrShrinks "early_isr_shrinks_total" "Times that this leader asked to remove a follower that held producers up from an ISR before replica.lag.time.max.ms.",
     IsrExpansions "isr_expansions_total" "Times that the controller added a follower to an ISR at this leader's request.",
     IsrUpdatesFailed "isr_updates_failed_total" "ISR changes of this leader that the controller refused.",
     ProduceWaiting "produce_waiting_batches" "Batches that are in the log and wait for followers: those with acks=all, and those of coordinators.",

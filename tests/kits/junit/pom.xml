@@ -3,7 +3,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>pollux</groupId>
   <artifactId>pollux-junit</artifactId>
-  <version>0.3.0</version>
+  <version>0.4.0</version>
   <description>A JUnit extension that starts a broker that is compatible with Apache Kafka, in memory</description>
   <licenses><license><name>Apache-2.0</name></license></licenses>
   <properties>

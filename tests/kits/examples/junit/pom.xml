@@ -11,7 +11,7 @@
   </properties>
   <dependencies>
     <dependency>
-      <groupId>pollux</groupId><artifactId>pollux-junit</artifactId><version>0.3.0</version>
+      <groupId>pollux</groupId><artifactId>pollux-junit</artifactId><version>0.4.0</version>
       <scope>test</scope>
     </dependency>
     <dependency>
