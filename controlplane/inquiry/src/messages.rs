@@ -32,7 +32,7 @@ pub enum Inquiry {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum InquiryAnswer {
-    Status(NodeReport),
+    Status(Box<NodeReport>),
     Clients(ClientList),
     /// The page `/metrics?series=node`.
     Metrics(String),
@@ -197,6 +197,7 @@ mod tests {
         }
         assert_eq!(Inquiry::from_tags(&tagged(TAG + 1, r#""status""#)), None);
         let answer = InquiryAnswer::from_tags(&tagged(TAG, r#"{"status":{"version":"9.0.0","later":[]}}"#));
-        assert_eq!(answer, Some(InquiryAnswer::Status(NodeReport { version: "9.0.0".into(), ..Default::default() })));
+        let report = NodeReport { version: "9.0.0".into(), ..Default::default() };
+        assert_eq!(answer, Some(InquiryAnswer::Status(Box::new(report))));
     }
 }

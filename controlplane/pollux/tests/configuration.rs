@@ -331,10 +331,11 @@ fn a_start_that_forgets_its_security_is_refused_also_in_the_directory_of_an_olde
         "format",
         "--set=authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "--set=listeners=SSL://127.0.0.1:0",
+        "--set=listener.name.ssl.ssl.client.auth=required",
     ];
     assert!(pollux(folder.path(), &secured).output().expect("it runs").status.success());
     let mut command = pollux(folder.path(), &["start", "--listen=0"]);
-    assert!(refusal(&mut command).contains("--set authorizer.class.name; --set listeners"));
+    assert!(refusal(&mut command).contains("--set authorizer.class.name; --set listeners; --set ssl.client.auth"));
 
     let data = folder.path().join("pollux-data");
     fs::write(data.join("last-start"), "{").expect("written");

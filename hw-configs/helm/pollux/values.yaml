@@ -119,7 +119,7 @@ networkPolicy:
   external: []
   metrics: []
 
-# For the Prometheus Operator.
+# For the Prometheus Operator. With `auth`, alerts on lag need the setting metrics_names=true. Restrict networkPolicy.metrics first.
 podMonitor:
   enabled: false
   interval: 15s

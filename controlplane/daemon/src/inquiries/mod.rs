@@ -60,7 +60,7 @@ impl Inquiries {
 
     async fn answer(&self, inquiry: Inquiry) -> io::Result<InquiryAnswer> {
         Ok(match inquiry {
-            Inquiry::Status => InquiryAnswer::Status(self.status().await?),
+            Inquiry::Status => InquiryAnswer::Status(Box::new(self.status().await?)),
             Inquiry::Clients { during_ms } => {
                 let during = during_ms.map(Duration::from_millis);
                 InquiryAnswer::Clients(clients::list(&self.pages, &self.listing, during).await?)

@@ -19,6 +19,8 @@ const FILE: &str = "last-start";
 
 const LISTENERS: &str = "listeners";
 const AUTHORIZER: &str = "authorizer.class.name";
+const CLIENT_AUTH: &str = "ssl.client.auth";
+const REVOCATION_LISTS: &str = "ssl.crl.location";
 const CLEANUP_POLICY: &str = "log.cleanup.policy";
 /// The names of the retention time, with the default of seven days in the unit of each.
 const RETENTION_TIMES: [(&str, i64); 3] =
@@ -48,7 +50,7 @@ impl Sources {
                 .config_file()
                 .map(|path| SettingsFile { path: real_path(&path).display().to_string(), is_named }),
             variables: config.variables.clone(),
-            protections: protections(config).filter(|key| args.sets(key)).map(str::to_owned).collect(),
+            protections: protections(config).filter(|key| is_option(key, args, config)).map(str::to_owned).collect(),
         }
     }
 
@@ -86,8 +88,24 @@ fn protections(config: &NodeConfig) -> impl Iterator<Item = &'static str> {
         (CLEANUP_POLICY, settings.list(CLEANUP_POLICY).iter().all(|policy| policy != "delete")),
         (AUTHORIZER, settings.authorizer().is_some()),
         (LISTENERS, has_secured_listener(config)),
+        (CLIENT_AUTH, listener_values(CLIENT_AUTH, config).any(|value| value.eq_ignore_ascii_case("required"))),
+        (REVOCATION_LISTS, listener_values(REVOCATION_LISTS, config).any(|value| !value.is_empty())),
     ];
     retention.into_iter().chain(others).filter(|(_, protects)| *protects).map(|(key, _)| key)
+}
+
+/// Whether `name` is that of this setting, with or without the prefix of a listener.
+fn names_setting(name: &str, key: &str) -> bool {
+    name == key || (name.starts_with("listener.name.") && name.ends_with(key))
+}
+
+fn listener_values<'a>(key: &'a str, config: &'a NodeConfig) -> impl Iterator<Item = &'a str> {
+    config.broker.file().iter().filter(move |(name, _)| names_setting(name, key)).map(|(_, value)| value.trim())
+}
+
+/// Whether `--set` gives this setting.
+fn is_option(key: &str, args: &NodeArgs, config: &NodeConfig) -> bool {
+    args.sets(key) || config.broker.file().keys().any(|name| names_setting(name, key) && args.sets(name))
 }
 
 /// Whether any source decides on this protection.
@@ -95,6 +113,7 @@ fn is_decided(key: &str, args: &NodeArgs, config: &NodeConfig) -> bool {
     let is_given = |key: &str| config.broker.file().contains_key(key);
     match key {
         LISTENERS => args.sets(LISTENERS) || has_secured_listener(config),
+        CLIENT_AUTH | REVOCATION_LISTS => listener_values(key, config).next().is_some(),
         AUTHORIZER | CLEANUP_POLICY => is_given(key),
         _ => RETENTION_TIMES.iter().any(|(key, _)| is_given(key)),
     }

@@ -61,7 +61,7 @@ impl Portrait {
         let loggers = of_kind(LOGGER_RESOURCE);
         self.product = match InquiryAnswer::from_tags(&response.unknown_tags) {
             Some(InquiryAnswer::Status(report)) => {
-                self.report = report;
+                self.report = *report;
                 Some(NodeProduct::Pollux)
             }
             Some(answer) => {
