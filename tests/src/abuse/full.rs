@@ -213,14 +213,18 @@ impl FilledTopic {
 
     /// The same for the records that retention has left, after it has deleted some.
     fn verify_newest(&self) -> Result<()> {
-        let start = wait::until("retention to move the log's start", PATIENCE, || {
-            let start = self.read(self.acknowledged)?.1;
-            Ok((start > 0).then_some(start))
-        })?;
-        if start >= self.acknowledged {
-            return Err(format!("the log of {} records starts at {start}", self.acknowledged).into());
-        }
-        self.verify_from(start)
+        let log_start = || self.read(self.acknowledged).map(|(_, start)| start);
+        wait::until("retention to move the log's start", PATIENCE, || {
+            let start = log_start()?;
+            if start >= self.acknowledged {
+                return Err(format!("the log of {} records starts at {start}", self.acknowledged).into());
+            }
+            match self.verify_from(start) {
+                // Retention has deleted further records during the read.
+                Err(_) if log_start()? > start => Ok(None),
+                verified => verified.map(|()| (start > 0).then_some(())),
+            }
+        })
     }
 }
 
