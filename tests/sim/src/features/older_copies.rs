@@ -4,7 +4,7 @@ use crate::feature::Feature;
 use crate::multi_node::{ClusterScenario, Faults, World, index_of};
 use crate::part::{Part, Required, WORKLOAD_WEIGHT};
 use crate::scenario::fork;
-use base::{Monotonic, NodeId, Random, Uuid};
+use base::{Monotonic, NodeId, PartitionEpoch, Random, Uuid};
 use nvme_device::Medium;
 use nvme_device::sim::SimDisk;
 use quorum::MemoryDirectory;
@@ -61,6 +61,15 @@ fn recorded_epoch(world: &World, node: NodeId, drive: Uuid) -> Option<u64> {
     text.split_once(&format!("drive={drive} "))?.1.split(' ').next()?.parse().ok()
 }
 
+/// Whether a partition was created while its other brokers were away, and none of them has caught up since.
+fn has_only_replica_in_sync(world: &World, node: NodeId) -> bool {
+    let metadata = world.observer.metadata();
+    metadata.newest_states().any(|(id, state)| {
+        let began_alone = metadata.state_at(id, PartitionEpoch(0)).is_some_and(|first| first.isr == [node]);
+        began_alone && state.isr.iter().chain(&state.eligible_leader_replicas).all(|member| *member == node)
+    })
+}
+
 struct OlderCopies {
     snapshot: Option<Snapshot>,
     random: Random,
@@ -87,7 +96,7 @@ impl OlderCopies {
     fn put_back(&mut self, world: &mut World, snapshot: Snapshot, drive: usize, absence: Duration) {
         let node = snapshot.node;
         let age = snapshot.age(world, drive);
-        if age == 0 || !world.survives_loss(node) {
+        if age == 0 || !world.survives_loss(node) || has_only_replica_in_sync(world, node) {
             return;
         }
         let may_be_volume = age > 1 && !NEED_NO_STRAYS.iter().any(|feature| world.scenario.has(*feature));
