@@ -4,10 +4,8 @@
 use crate::admin::AdminRequests;
 use crate::admin::config_changes::StoreCheck;
 use crate::balancing::Balancing;
-use crate::broker::life_cycle::LifeCycle;
+use crate::broker::loading::load_life_cycle;
 use crate::broker::requests::{BrokerIdentity, missing_producer_id_blocks};
-use crate::broker::run_record::RunRecord;
-use crate::broker::unserved_tail::UnservedTail;
 use crate::broker::{Broker, BrokerOutput, ProducerIdUser};
 use crate::client_telemetry::ClientTelemetry;
 use crate::coordination::Coordination;
@@ -71,15 +69,11 @@ impl ControlPlane {
         mut random: Random,
     ) -> Result<(ControlPlane, LoadReport), ControlPlaneStartError> {
         let (metadata, report) = load_metadata(&options, directory, now, &mut random)?;
-        let record = run_file.map(RunRecord::read);
         let (node, settings) = (options.node, &options.settings);
         let mut seed = || Random::from_seed(random.next_u64());
-        let stored = record.as_ref().and_then(|record| record.unserved);
-        let log_end = metadata.quorum().log_end().offset;
-        let unserved = UnservedTail::at_load(stored, log_end, &report, now.wall);
-        let unserved = metadata.is_sole_voter().then_some(unserved);
         let identity = BrokerIdentity::new(node, metadata.cluster_id(), settings);
-        let mut life_cycle = LifeCycle::new(identity, record, unserved, seed());
+        let mut life_cycle = load_life_cycle(identity, run_file, &metadata, &report, now, seed());
+        let log_end = metadata.quorum().log_end().offset;
         // The disk does its work in order, so this write precedes those of the quorum.
         let disk = life_cycle.record_load(log_end).map(DiskWork::StoreRun).into_iter().collect();
         let control_plane = ControlPlane {

@@ -7,6 +7,7 @@ mod heartbeats;
 mod isr_proposals;
 pub(crate) mod life_cycle;
 mod lineage;
+pub(crate) mod loading;
 mod older_copies;
 mod registration_decision;
 pub(crate) mod requests;

@@ -9,6 +9,7 @@ use image::MetadataImage;
 use link::{DataplaneHello, DriveState};
 use settings::BrokerSettings;
 use std::time::Duration;
+use wire::messages::DescribeQuorumResponse;
 
 /// The state of other components that the broker's decisions depend on.
 #[derive(Clone, Copy)]
@@ -66,5 +67,17 @@ impl BrokerContext<'_> {
         let known = self.image.cluster.broker(node);
         let has_last_registration = known.zip(last).is_some_and(|(known, last)| known.incarnation == last.incarnation);
         Some(Lineage::check(lineage, &Evidence { node, image: self.image, stored, applied, has_last_registration }))
+    }
+
+    /// Static voters have no directory ids, so the leader cannot tell a voter from another node with its id.
+    pub(super) fn poses_as_voter(&self, quorum: &DescribeQuorumResponse) -> bool {
+        let cluster = self.settings.cluster();
+        let node = self.hello.node_id;
+        let voters = || quorum.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|one| &one.current_voters);
+        let are_static = voters().any(|voter| voter.replica_directory_id == Uuid::ZERO);
+        are_static
+            && cluster.has_peers
+            && cluster.voter(node).is_none()
+            && voters().any(|voter| voter.replica_id == node.0)
     }
 }

@@ -26,9 +26,7 @@ use mistakes::Mistake;
 use settings::BrokerSettings;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use wire::messages::{
-    BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationResponse, DescribeQuorumResponse,
-};
+use wire::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationResponse};
 use wire::{ErrorCode, RequestKind, ResponseKind};
 
 /// The pause after the controller has refused a request.
@@ -155,7 +153,7 @@ impl LifeCycle {
                 self.heartbeats.hasten();
             }
             (_, None) => self.start_over(),
-            (BrokerStep::CatchUp, Some(ResponseKind::DescribeQuorum(quorum))) if poses_as_voter(quorum, context) => {
+            (BrokerStep::CatchUp, Some(ResponseKind::DescribeQuorum(quorum))) if context.poses_as_voter(quorum) => {
                 let node = self.identity.node();
                 return vec![BrokerAction::Refuse(format!(
                     "node {node} is a voter of this cluster, but controller.quorum.voters does not say so here; give this \
@@ -579,15 +577,6 @@ impl LifeCycle {
     fn amend_and_wait(&mut self, change: impl FnOnce(&mut RunRecord)) -> Option<Bytes> {
         self.run_file.amend(change).inspect(|_| self.state = State::StoringRun)
     }
-}
-
-/// Static voters have no directory ids, so the leader cannot tell a voter from another node with its id.
-fn poses_as_voter(quorum: &DescribeQuorumResponse, context: &BrokerContext<'_>) -> bool {
-    let cluster = context.settings.cluster();
-    let node = context.hello.node_id;
-    let voters = || quorum.topics.iter().flat_map(|topic| &topic.partitions).flat_map(|one| &one.current_voters);
-    let are_static = voters().any(|voter| voter.replica_directory_id == Uuid::ZERO);
-    are_static && cluster.has_peers && cluster.voter(node).is_none() && voters().any(|voter| voter.replica_id == node.0)
 }
 
 fn ask(step: BrokerStep, request: impl Into<RequestKind>) -> Vec<BrokerAction> {

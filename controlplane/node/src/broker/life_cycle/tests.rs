@@ -24,7 +24,7 @@ fn with_broker(test: impl FnOnce(&mut LifeCycle, BrokerContext<'_>)) {
     };
     let mut broker = LifeCycle::new(identity, None, None, Random::from_seed(1));
     assert_eq!(requested(&broker.advance(&context)), [BrokerStep::CatchUp]);
-    broker.on_result(BrokerStep::CatchUp, Some(&DescribeQuorumResponse::default().into()), &context);
+    broker.on_result(BrokerStep::CatchUp, Some(&wire::messages::DescribeQuorumResponse::default().into()), &context);
     assert!(matches!(broker.advance(&context)[..], [BrokerAction::StoreRun(_)]));
     assert_eq!(broker.advance(&context), [], "the file is being written");
     broker.on_run_stored();
