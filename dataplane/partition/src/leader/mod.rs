@@ -271,7 +271,9 @@ impl Leader {
         let leadership = partition.replica.leadership_mut();
         let followers = leadership.followers_mut().into_iter().flat_map(Followers::all_mut);
         let late = followers.filter_map(|follower| {
-            follower.on_batch_waiting(batch.end, waited, self.session_timeout, &self.peers).then(|| follower.node())
+            follower
+                .on_batch_waiting(now, batch.end, waited, self.session_timeout, &self.peers)
+                .then(|| follower.node())
         });
         for follower in Vec::from_iter(late).into_iter().filter(|node| leadership.isr().contains(node)) {
             self.metrics.early_shrinks += 1;

@@ -42,6 +42,10 @@ pub(crate) struct FollowerProgress {
     /// The high watermark waits for this follower.
     holds_watermark: bool,
     delay: Delay,
+    /// Kafka would not fence a late follower before this time.
+    session_end: Monotonic,
+    /// Only `acks=1` has taken the follower out of an ISR that is now too small, so `acks=all` goes on waiting for it.
+    is_missed: bool,
 }
 
 impl FollowerProgress {
@@ -57,6 +61,8 @@ impl FollowerProgress {
             is_watching: false,
             holds_watermark: true,
             delay: Delay::InTime,
+            session_end: Monotonic::ZERO,
+            is_missed: false,
         }
     }
 
@@ -95,17 +101,18 @@ impl FollowerProgress {
 
     /// The offset that the high watermark must not pass because of this follower.
     pub(crate) fn watermark_limit(&self) -> Option<Offset> {
-        self.holds_watermark.then(|| self.end.unwrap_or(Offset::ZERO))
+        (self.holds_watermark || self.is_missed).then(|| self.end.unwrap_or(Offset::ZERO))
     }
 
     /// The offset that no answer to `acks=1` may pass because of this follower.
     pub(crate) fn acknowledgement_limit(&self) -> Option<Offset> {
-        self.watermark_limit().filter(|_| self.delay != Delay::GivenUp)
+        self.watermark_limit().filter(|_| self.holds_watermark && self.delay != Delay::GivenUp)
     }
 
     /// A batch with `acks=1` that ends at `end` has waited for so long. Returns whether that makes the follower late.
     pub(crate) fn on_batch_waiting(
         &mut self,
+        now: Monotonic,
         end: Offset,
         waited: Duration,
         session_timeout: Duration,
@@ -116,7 +123,11 @@ impl FollowerProgress {
             return false;
         }
         let delay = if waited < LEADER_ACK_WAIT + session_timeout { Delay::Late } else { Delay::GivenUp };
-        std::mem::replace(&mut self.delay, delay) == Delay::InTime
+        let becomes_late = std::mem::replace(&mut self.delay, delay) == Delay::InTime;
+        if becomes_late {
+            self.session_end = now + session_timeout.saturating_sub(waited);
+        }
+        becomes_late
     }
 
     /// Whether the fetch comes from an earlier run of the broker, or a later request has been counted. An earlier one may
@@ -196,11 +207,15 @@ impl FollowerProgress {
         }
         let is_fetching = self.last_fetch.is_some() && !self.is_silent(now, peers);
         self.holds_watermark = is_eligible && is_fetching && self.is_caught_up(now, leader_end, peers);
+        let would_be_member =
+            || now < self.session_end || self.caught_up_at.is_some_and(|at| now.since(at) <= peers.lag_max());
+        self.is_missed = self.delay != Delay::InTime && isr.len() < facts.in_sync_to_keep() && would_be_member();
     }
 
     /// The mistake of a leader that has no maximal ISR.
     pub(crate) fn ignore_for_watermark(&mut self) {
         self.holds_watermark = false;
+        self.is_missed = false;
     }
 
     /// Each request of a session also fetches the partitions that it only watches.

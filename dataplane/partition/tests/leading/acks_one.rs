@@ -91,6 +91,32 @@ fn a_follower_that_holds_a_batch_up_leaves_even_the_smallest_isr_and_returns() {
 }
 
 #[test]
+fn acks_all_waits_as_long_as_in_kafka_for_a_follower_that_acks_one_has_removed() {
+    for returns in [true, false] {
+        let mut node = leader_with_early_steps(&[1, 2]);
+        node.assign(ReplicaAssignment { config: Default::default(), ..state(0, 1, &[1, 2]) });
+        node.copy(2, 0);
+        let first = node.send_one();
+        (0..50).for_each(|_| node.pass(Duration::from_millis(100)));
+        let shrink = node.proposal().unwrap();
+        node.accept(&shrink);
+        assert_eq!(node.base_offset(first), 0);
+
+        let command = node.produce_command(Acks::All, vec![(P, Some(batch(1, 10)))]);
+        let request = command.request_id;
+        node.send(Command::Produce(Produce { deadline: node.now.monotonic + Duration::from_secs(60), ..command }));
+        node.seconds(20);
+        assert!(!node.has_answered(), "only the leader has the batch");
+        if returns {
+            drop(node.copy(2, 2))
+        } else {
+            node.seconds(10)
+        }
+        assert_eq!(node.base_offset(request), 1);
+    }
+}
+
+#[test]
 fn acks_all_alone_keeps_the_smallest_isr() {
     let mut node = leader_with_early_steps(&[1, 2]);
     node.produce_async(Acks::All, P, batch(1, 10));
