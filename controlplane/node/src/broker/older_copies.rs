@@ -1,8 +1,8 @@
 //! Finds the drives that are older copies of those which the broker used last (dataplane/DRIVES.md#older-copies).
 
 use crate::broker::run_record::{RecordedDrive, RunRecord};
-use base::Uuid;
-use image::BrokerRegistration;
+use base::{NodeId, Uuid};
+use image::{BrokerRegistration, MetadataImage};
 use link::{DataplaneHello, Drive, DriveState};
 use mistakes::Mistake;
 use std::collections::BTreeMap;
@@ -59,6 +59,23 @@ impl LastRun<'_> {
             Some(_) => recorded,
         }
     }
+}
+
+/// Whether the whole node has crashed, and shares the right to lead a partition with a broker that has stopped cleanly.
+/// A rollback in place to a snapshot of the crashed run looks like the crash itself, so the other broker is the safer choice.
+/// A broker that has crashed too is no safer, and may never return.
+pub(crate) fn may_be_rolled_back(inherited: Option<&RunRecord>, hello: &DataplaneHello, image: &MetadataImage) -> bool {
+    let has_crashed =
+        inherited.is_some_and(|last| last.run != hello.run_id && !last.is_stopping && !last.is_first_start);
+    let has_stopped = |node: &NodeId| {
+        *node != hello.node_id && image.cluster.broker(*node).is_some_and(|it| it.in_controlled_shutdown)
+    };
+    let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
+    has_crashed
+        && partitions.any(|it| {
+            let eligible = &it.eligible_leader_replicas;
+            eligible.iter().any(has_stopped) && (it.isr.contains(&hello.node_id) || eligible.contains(&hello.node_id))
+        })
 }
 
 /// The older copies among the drives. `chosen` is the record of the run that has sent this hello.

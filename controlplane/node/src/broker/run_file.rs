@@ -8,19 +8,31 @@ pub(super) struct RunFile {
     /// It includes the writes that have not ended.
     record: Option<RunRecord>,
     open_writes: usize,
+    /// This control plane has not chosen a registration yet.
+    is_inherited: bool,
 }
 
 impl RunFile {
     pub fn new(record: Option<RunRecord>) -> RunFile {
-        RunFile { record, open_writes: 0 }
+        RunFile { record, open_writes: 0, is_inherited: true }
     }
 
     pub fn record(&self) -> Option<&RunRecord> {
         self.record.as_ref()
     }
 
+    /// The record, if an earlier control plane has chosen it.
+    pub fn inherited_record(&self) -> Option<&RunRecord> {
+        self.record().filter(|_| self.is_inherited)
+    }
+
     /// Returns the content that the caller has to write, if it is new.
     pub fn replace(&mut self, record: RunRecord) -> Option<Bytes> {
+        self.is_inherited = false;
+        self.write(record)
+    }
+
+    fn write(&mut self, record: RunRecord) -> Option<Bytes> {
         if self.record.as_ref() == Some(&record) {
             return None;
         }
@@ -32,7 +44,7 @@ impl RunFile {
     pub fn amend(&mut self, change: impl FnOnce(&mut RunRecord)) -> Option<Bytes> {
         let mut record = self.record.clone()?;
         change(&mut record);
-        self.replace(record)
+        self.write(record)
     }
 
     pub fn on_stored(&mut self) {

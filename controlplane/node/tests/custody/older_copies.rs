@@ -128,6 +128,27 @@ fn another_file_or_device_is_eligible_only_after_a_clean_stop() {
 }
 
 #[test]
+fn a_crashed_node_leaves_the_lead_to_one_that_has_stopped_cleanly() {
+    for (has_other_stopped, has_node_crashed) in [(true, true), (true, false), (false, true)] {
+        let mut scene = Scene::with_epochs("2");
+        scene.create("led-by-5", 1, &[5, 6]);
+        let other = if has_other_stopped { scene.shut_down(5) } else { scene.stop(5) };
+        if has_node_crashed {
+            let (disk, plane) = scene.stop(4);
+            scene.start(4, disk, plane);
+        } else {
+            let plane = scene.cluster.node(4).disconnect().restarted(scene.cluster.now.monotonic.0.into());
+            scene.cluster.node(4).connect(plane);
+            scene.cluster.pass(SECOND);
+        }
+        let waits = has_other_stopped && has_node_crashed;
+        assert_eq!(scene.leader(), (!waits).then_some(4), "{has_other_stopped} {has_node_crashed}");
+        scene.start(5, other.0, other.1);
+        assert_eq!(scene.leader(), Some(if waits { 5 } else { 4 }));
+    }
+}
+
+#[test]
 fn the_last_leader_is_not_elected_with_an_older_copy_after_an_interrupted_start() {
     let mut scene = Scene::with_epochs("1");
     let snapshot = scene.snapshot(4);

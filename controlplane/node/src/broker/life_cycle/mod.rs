@@ -10,7 +10,7 @@ pub(crate) use actions::{BrokerAction, BrokerStep};
 pub(crate) use context::BrokerContext;
 
 use crate::broker::heartbeats::Heartbeats;
-use crate::broker::older_copies::{LastRun, older_drives};
+use crate::broker::older_copies::{LastRun, may_be_rolled_back, older_drives};
 use crate::broker::registration_decision::{Decision, decide};
 use crate::broker::requests::{BrokerIdentity, is_of_other_node, is_registered_as};
 use crate::broker::run_file::RunFile;
@@ -321,7 +321,8 @@ impl LifeCycle {
         let (run, boot_id) = (context.hello.run_id, context.hello.boot_id.clone());
         let known = context.image.cluster.broker(self.identity.node());
         let last = self.run_file.record();
-        let decision = match self.is_unclean {
+        let inherited = self.run_file.inherited_record();
+        let decision = match self.is_unclean || may_be_rolled_back(inherited, context.hello, context.image) {
             true => Decision::Register { chosen: None, previous_epoch: None },
             false => decide(known, last, context.hello),
         };
