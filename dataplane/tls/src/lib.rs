@@ -33,4 +33,4 @@ pub use session::records::{RecordContent, RecordLayer};
 pub use session::{CONTENT_MAX, HEADER_LEN, OVERHEAD_MAX, RECORD_MAX, record_len};
 pub use stores::contents::{KeyStore, Passwords};
 pub use stores::pem::private_key_from_pem;
-pub use stores::read_key_store;
+pub use stores::{read_key_store, trusted_by_java};

@@ -1,7 +1,8 @@
 //! Revocation lists from a file.
 
 use crate::common::{connect_to, expect, golden, outcome, properties};
-use pollux_tls::rustls::pki_types::UnixTime;
+use pollux_tls::rustls::pki_types::pem::PemObject;
+use pollux_tls::rustls::pki_types::{CertificateRevocationListDer, UnixTime};
 use pollux_tls::{ListExpiry, ServerTls, Side, date_warnings};
 use std::path::Path;
 
@@ -77,6 +78,17 @@ fn a_file_that_cannot_tell_is_refused() {
         std::fs::write(&file, &whole[..len]).unwrap();
         assert_eq!(ServerTls::new(&server).is_ok(), len == whole.len(), "{len}");
     }
+}
+
+#[test]
+fn a_list_in_der_behind_one_in_pem_is_not_overlooked() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().join("lists");
+    let pem = std::fs::read(golden("revocation/root.crl")).unwrap();
+    let der = CertificateRevocationListDer::from_pem_slice(&pem).unwrap();
+    std::fs::write(&path, [&pem[..], &der[..]].concat()).unwrap();
+    let outcome = outcome(&format!("key=node.pem|crl.location={}", path.display()), "trust=ca.pem");
+    assert!(outcome.contains("or a damaged one"), "{outcome}");
 }
 
 #[test]

@@ -69,6 +69,10 @@ impl JavaOptions {
         self.property("javax.net.ssl.trustStore")
     }
 
+    pub fn trust_store_password(&self) -> Option<&str> {
+        self.property("javax.net.ssl.trustStorePassword").filter(|password| !password.is_empty())
+    }
+
     /// The file with the login modules that no `sasl.jaas.config` gives.
     pub fn jaas_file(&self) -> Option<&Path> {
         self.jaas_file.as_deref()

@@ -65,7 +65,7 @@ impl SecurityProperties {
     /// Without a trust store in its settings, Kafka has that of its JVM.
     fn with_default_trust(mut self) -> SecurityProperties {
         if let Some(path) = self.java.trust_store().filter(|_| self.trust_source() == [None; 2]) {
-            let password = self.java.property("javax.net.ssl.trustStorePassword").unwrap_or_default();
+            let password = self.java.trust_store_password().unwrap_or_default();
             self.values.insert(TRUST_STORE.to_owned(), path.to_owned());
             self.values.insert("ssl.truststore.password".to_owned(), password.to_owned());
         }

@@ -12,13 +12,14 @@ use crate::error::TlsError;
 use crate::identity::certificate::Certificate;
 use contents::{KeyEntry, KeyStore, Passwords, damaged_list};
 use der::{Reader, SliceReader};
-use settings::SecurityProperties;
+use settings::{JavaOptions, SecurityProperties};
 use std::io::{self, Read};
 
 /// The largest store. The authorities of a whole operating system take 200 KiB.
 const STORE_BYTES_MAX: u64 = 64 << 20;
 
 pub(crate) const KEY_STORE_LOCATION: &str = "ssl.keystore.location";
+const OF_JAVA: &str = "-Djavax.net.ssl.trustStore";
 pub(crate) const TRUST_STORE_LOCATION: &str = "ssl.truststore.location";
 pub(crate) const CRL_LOCATION: &str = "ssl.crl.location";
 
@@ -66,13 +67,21 @@ pub(crate) fn trusted(properties: &SecurityProperties) -> Result<Option<Vec<Cert
         [None, None] => return Ok(None),
         [Some(path), None] => {
             let is_of_java = properties.java_options().trust_store() == Some(path);
-            let source = if is_of_java { "-Djavax.net.ssl.trustStore" } else { TRUST_STORE_LOCATION };
+            let source = if is_of_java { OF_JAVA } else { TRUST_STORE_LOCATION };
             from_file(path, passwords).map_err(|error| error.within(format_args!("{source} {path:?}")))
         }
         [None, Some(text)] => pem::read(text, None).map_err(|error| error.within("ssl.truststore.certificates")),
         [Some(_), Some(_)] => Err(TlsError::new("set either ssl.truststore.location or ssl.truststore.certificates")),
     };
     Ok(Some(store?.trusted))
+}
+
+/// The encoded certificates of `-Djavax.net.ssl.trustStore`, for connections that do not use `ClientTls`.
+pub fn trusted_by_java(java: &JavaOptions) -> Result<Option<Vec<Vec<u8>>>, TlsError> {
+    let Some(path) = java.trust_store() else { return Ok(None) };
+    let passwords = Passwords { store: java.trust_store_password(), key: None };
+    let store = from_file(path, passwords).map_err(|error| error.within(format_args!("{OF_JAVA} {path:?}")))?;
+    Ok(Some(store.trusted.iter().map(|certificate| certificate.der().to_vec()).collect()))
 }
 
 /// The authorities of the operating system, which stand in for the JDK's `cacerts`.
@@ -84,7 +93,9 @@ pub(crate) fn trusted_by_host() -> Vec<Certificate> {
 pub(crate) fn revocation_lists(path: &str) -> Result<Vec<Vec<u8>>, TlsError> {
     let bytes = bytes_of(path)?;
     if !matches!(bytes[..], [0x30, 0x80..=0x84, ..] | [0x30, _, 0x30, ..]) {
-        return pem::revocation_lists(&String::from_utf8_lossy(&bytes));
+        // Text around the blocks is ignored, and so would be a list in DER or UTF-16.
+        let is_text = bytes.iter().all(|byte| !byte.is_ascii_control() || byte.is_ascii_whitespace());
+        return if is_text { pem::revocation_lists(&String::from_utf8_lossy(&bytes)) } else { Err(damaged_list()) };
     }
     let mut reader = SliceReader::new(&bytes)?;
     let mut lists = Vec::new();

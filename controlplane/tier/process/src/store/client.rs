@@ -10,7 +10,7 @@ use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::list::PaginatedListStore;
 use object_store::{ClientOptions, ObjectStore, RetryConfig};
 use reqwest::Certificate;
-use settings::{Cloud, StoreSettings, read_settings_file};
+use settings::{Cloud, JavaOptions, StoreSettings, read_settings_file};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -177,16 +177,27 @@ impl Target {
         }
     }
 
-    /// A client that needs no TLS also works on a system without certificates.
+    /// Java's trust store replaces that of the system, as for Kafka's plugins. A client that needs no TLS also works on a
+    /// system without certificates.
     fn trust(&self, endpoint: Option<&str>, login: &Login) -> Result<Trust, String> {
-        let trust = if is_plain(endpoint) && !login.asks_for_tokens() { Trust::Only } else { Trust::SystemAnd };
-        let Some(path) = &self.settings.ca_file else { return Ok(trust(Vec::new())) };
+        let mut own = self.own_authorities()?;
+        if is_plain(endpoint) && !login.asks_for_tokens() {
+            return Ok(Trust::Only(own));
+        }
+        let of_java = tls::trusted_by_java(&JavaOptions::new(&self.variables.0, None));
+        let Some(of_java) = of_java.map_err(|error| error.to_string())? else { return Ok(Trust::SystemAnd(own)) };
+        own.extend(of_java.iter().filter_map(|der| Certificate::from_der(der).ok()));
+        Ok(Trust::Only(own))
+    }
+
+    fn own_authorities(&self) -> Result<Vec<Certificate>, String> {
+        let Some(path) = &self.settings.ca_file else { return Ok(Vec::new()) };
         let text = read_settings_file("reading tier.ca_file", path).map_err(|error| error.to_string())?;
         let certificates = Certificate::from_pem_bundle(text.as_bytes()).unwrap_or_default();
         if certificates.is_empty() {
             return Err(format!("tier.ca_file: {} has no valid certificate in PEM", path.display()));
         }
-        Ok(trust(certificates))
+        Ok(certificates)
     }
 }
 
@@ -230,6 +241,21 @@ mod tests {
             }
             assert_eq!(&start, expected);
         }
+    }
+
+    #[test]
+    fn the_trust_store_of_java_replaces_that_of_the_system() {
+        let trust = |java: &str| {
+            let overrides = ["store=s3://b", "access_key_id=i", "secret_access_key=s"].map(|set| format!("tier.{set}"));
+            let settings = ConfigSources { overrides: &overrides, ..ConfigSources::default() }.store().unwrap();
+            let variables = Variables([("KAFKA_OPTS".to_owned(), java.to_owned())].into());
+            let target = Target { cloud: Cloud::S3, bucket: "b".to_owned(), settings, variables };
+            target.trust(None, &target.login().unwrap())
+        };
+        let option = concat!("-Djavax.net.ssl.trustStore=", env!("CARGO_MANIFEST_DIR"), "/../../../tests/golden/tls");
+        assert!(matches!(trust(""), Ok(Trust::SystemAnd(own)) if own.is_empty()));
+        assert!(matches!(trust(&format!("{option}/trust.jks")), Ok(Trust::Only(own)) if !own.is_empty()));
+        assert!(trust(&format!("{option}/missing.jks")).unwrap_err().contains("trustStore"));
     }
 
     /// This builds no client, so it cannot open a connection.
