@@ -10,6 +10,7 @@ use crate::input::findings::{ConfigError, Findings, Place};
 use crate::input::item::{Item, kafka_item, overlay, written_texts};
 use crate::input::placeholders::{check_providers_exist, resolved};
 use crate::input::written::Written;
+use crate::is_loopback;
 use crate::node::binding::choose_families;
 use crate::node::budgets::{NetworkOptions, UnsetBudgets};
 use crate::node::cluster_id::GivenClusterId;
@@ -162,12 +163,11 @@ impl NodeConfig {
 
     /// Whether the metrics page may name topics, groups and clients. By default, only if a stranger could list them too.
     pub fn shows_names_in_metrics(&self) -> bool {
-        let is_open = |Listener { name, controller, .. }: &Listener| {
-            !controller && !self.broker.security_properties(name).requires_authentication()
-        };
-        self.node
-            .metrics_names
-            .unwrap_or_else(|| self.broker.authorizer().is_none() && self.listeners.iter().any(is_open))
+        let (guarded, open): (Vec<&Listener>, Vec<&Listener>) = (self.listeners.iter().filter(|it| !it.controller))
+            .partition(|it| self.broker.security_properties(&it.name).requires_authentication());
+        let is_page_local = self.node.metrics.is_none_or(|address| address.ip().is_loopback());
+        let is_as_open = |listener: &&Listener| guarded.is_empty() || is_page_local || !is_loopback(&listener.host);
+        self.node.metrics_names.unwrap_or_else(|| self.broker.authorizer().is_none() && open.iter().any(is_as_open))
     }
 
     /// The built-in configuration, with settings of the command line in the form `KEY=VALUE`.

@@ -204,6 +204,16 @@ fn the_variables_of_the_image_name_stores_and_the_jaas_file() {
 }
 
 #[test]
+fn a_missing_file_with_a_password_stops_only_a_node_with_tls() {
+    let read = |listeners| {
+        read_with("", &[("KAFKA_ADVERTISED_LISTENERS", listeners), ("KAFKA_SSL_TRUSTSTORE_CREDENTIALS", CANARY)])
+    };
+    let refusal = read("SSL://a:1").unwrap_err().to_string();
+    assert!(refusal.contains("names no readable file") && !refusal.contains(CANARY), "{refusal}");
+    assert_eq!(read("PLAINTEXT://a:1").unwrap().warnings.len(), 1);
+}
+
+#[test]
 fn a_client_needs_no_prefixes() {
     let pairs = [("security.protocol", "sasl_ssl"), ("sasl.mechanism", "PLAIN"), ("sasl.jaas.config", CANARY)];
     let client = SecurityProperties::of_client(texts(&pairs)).unwrap();
@@ -307,6 +317,9 @@ fn the_metrics_name_topics_only_if_a_stranger_could_list_them() {
         ("", true),
         ("listeners=SSL://:1", true),
         ("listeners=SASL_SSL://:1,PLAINTEXT://:2", true),
+        ("listeners=SASL_SSL://:1,PLAINTEXT://127.0.0.1:2", true),
+        ("listeners=SASL_SSL://:1,PLAINTEXT://127.0.0.1:2\nmetrics=0.0.0.0:3", false),
+        ("metrics=0.0.0.0:3", true),
         ("listeners=SASL_SSL://:1", false),
         ("listeners=SSL://:1\nssl.client.auth=required", false),
         (AUTHORIZER, false),

@@ -44,14 +44,20 @@ pub(crate) fn file_named_by(variable: &str, variables: &BTreeMap<String, String>
 
 /// The settings that the variables in `SECRET_FILES` give. They override other variables, as in the image.
 pub(crate) fn read_secret_files(variables: &BTreeMap<String, String>, findings: &mut Findings) -> Vec<Item> {
+    // The image looks at the files only then.
+    let has_tls = variables.get("KAFKA_ADVERTISED_LISTENERS").is_some_and(|listeners| listeners.contains("SSL://"));
     let item = |(variable, setting): (&str, &str)| {
         let path = file_named_by(variable, variables)?;
         let key = Key::of_kafka(setting)?;
         let place = Place::Variable { name: variable.to_owned() };
         let text = if key.is_secret() { read_secret_file(&path).ok() } else { Some(path.display().to_string()) };
-        if text.is_none() {
-            // The variable may hold the password itself by mistake. A node without TLS does not need it.
-            findings.warn(place.says(format!("this is ignored, because it names no readable file in {SECRETS}")));
+        // The variable may hold the password itself by mistake, so no message has its value.
+        match text {
+            Some(_) => {}
+            None if has_tls => findings.refuse(place.says(format!("this names no readable file in {SECRETS}"))),
+            None => {
+                findings.warn(place.says(format!("this is ignored, because it names no readable file in {SECRETS}")))
+            }
         }
         Some(Item { key, value: Written::Text(text?), place })
     };
