@@ -43,7 +43,7 @@ struct Scan<'a, 'p> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AtGap {
     Stop,
-    /// The visitor gets the next intact chunk, whose offsets show the gap.
+    /// The visitor gets the next intact batches, whose offsets show the gap.
     GoOn,
 }
 
@@ -138,15 +138,18 @@ impl Scan<'_, '_> {
         };
         let mut outcome = Ok(());
         for entry in &entries {
-            match (self.cursor_of(entry), entry.chunk(&key, &bytes, position)) {
-                (_, Err(damage)) => outcome = Err(damage),
-                (Some(index), Ok(chunk))
-                    if chunk.offsets.start <= self.cursors[index].next || self.at_gap == AtGap::GoOn =>
-                {
-                    self.cursors[index].next = chunk.offsets.end;
+            let goes_on = self.at_gap == AtGap::GoOn;
+            let chunks = entry.chunk(&key, &bytes, position).map(|chunk| vec![chunk]).unwrap_or_else(|damage| {
+                outcome = Err(damage);
+                if goes_on { entry.intact_parts(&bytes, position) } else { Vec::new() }
+            });
+            let Some(index) = self.cursor_of(entry) else { continue };
+            for chunk in chunks {
+                let next = &mut self.cursors[index].next;
+                if *next < chunk.offsets.end && (goes_on || chunk.offsets.start <= *next) {
+                    *next = chunk.offsets.end;
                     visit(index, chunk)?;
                 }
-                (_, Ok(_)) => {}
             }
         }
         Ok(outcome)

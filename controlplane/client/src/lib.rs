@@ -25,7 +25,7 @@ pub use admin::drives::{DriveList, IncomingReplica, NodeDrive, NodeDriveState, l
 pub use admin::elections::{LeaderElection, elect_leaders};
 pub use admin::features::{ClusterFeature, FeatureDirection, change_features, describe_features};
 pub use admin::health::{Health, check_all_nodes, check_health};
-pub use admin::hidden_topics::{count_hidden_topics, ensure_none_hidden};
+pub use admin::hidden_topics::{count_hidden_topics, ensure_none_hidden, hidden_topics};
 pub use admin::insight::clients::{ClientSurvey, ConnectedClient, list_clients};
 pub use admin::insight::controllers::controller_settings;
 pub use admin::insight::loggers::{LoggerLevel, log_levels, set_log_level};
@@ -43,6 +43,7 @@ pub use admin::settings::{
     describe_settings, groups_with_settings, list_subscriptions,
 };
 pub use admin::tier::{RemoteSizes, TierHistory, read_tier_metadata};
+pub use admin::topic_acls::{TopicAcls, new_readers};
 pub use admin::topic_changes::{
     CreatedTopic, NewTopic, create_many_topics, create_topic, raise_partition_count, remove_topic, trim_partitions,
     validate_topic,

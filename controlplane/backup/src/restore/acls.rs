@@ -5,12 +5,9 @@ use super::report::{Doubt, Report, some_names};
 use super::topics::TopicPlan;
 use crate::format::point::Administration;
 use crate::origin::{Existing, TopicState};
-use client::{Acl, AclAction, ClientResult, Cluster, Pattern, Permission, ResourceType, add_acls, list_acls};
-use std::collections::{BTreeMap, BTreeSet};
+use client::{Acl, ClientResult, Cluster, Permission, ResourceType, TopicAcls, add_acls, list_acls, new_readers};
+use std::collections::BTreeSet;
 use wire::ErrorCode;
-
-const ANY_NAME: &str = "*";
-const ANY_USER: &str = "User:*";
 
 /// How the cluster and the restore relate to the backup.
 pub(super) struct Standing<'a> {
@@ -39,9 +36,6 @@ struct NewReaders {
     if_open: Vec<String>,
 }
 
-/// The ACLs of topics, by their patterns and names.
-struct TopicAcls<'a>(BTreeMap<(Pattern, &'a str), Vec<&'a Acl>>);
-
 impl AclPlan {
     pub fn make(
         cluster: &mut Cluster,
@@ -56,7 +50,7 @@ impl AclPlan {
         let present = match list_acls(cluster) {
             Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {
                 let lacks_authorizer = source.has_authorizer || !source.acls.is_empty();
-                report.set_again.extend(source.acls.iter().filter(|_| standing.is_whole_cluster).map(describe));
+                report.set_again.extend(source.acls.iter().filter(|_| standing.is_whole_cluster).map(Acl::phrase));
                 return Ok(AclPlan { lacks_authorizer, ..AclPlan::default() });
             }
             present => present?,
@@ -69,9 +63,9 @@ impl AclPlan {
             .collect();
         let plan = AclPlan::of(&stored, &present, &names, standing);
         report.acls = plan.created.len();
-        report.changes.extend(plan.created.iter().map(describe));
+        report.changes.extend(plan.created.iter().map(Acl::phrase));
         let left_out = stored.iter().filter(|acl| !present.contains(acl) && !plan.created.contains(acl));
-        report.left_out.extend(left_out.filter(|_| standing.is_whole_cluster).map(describe));
+        report.left_out.extend(left_out.filter(|_| standing.is_whole_cluster).map(Acl::phrase));
         Ok(plan)
     }
 
@@ -81,7 +75,7 @@ impl AclPlan {
         let in_cluster = TopicAcls::of(present);
         let finished = standing.earlier.into_iter().flat_map(|existing| existing.in_state(TopicState::Restored));
         let restored_before: BTreeSet<&Acl> = finished
-            .flat_map(|(name, origin)| in_backup.covering(&origin.topic).into_iter().filter(move |it| covers(it, name)))
+            .flat_map(|(name, origin)| in_backup.covering(&origin.topic).into_iter().filter(move |it| it.covers(name)))
             .collect();
         let comes_back = |acl: &&Acl| standing.is_new && !restored_before.contains(acl);
         let mut created: BTreeSet<Acl> = BTreeSet::new();
@@ -93,10 +87,7 @@ impl AclPlan {
             let holds = |acl: &&Acl| standing.is_source || stored.contains(acl);
             let returning = in_backup.covering(source).into_iter().filter(comes_back);
             for acl in returning.chain(in_cluster.covering(source).into_iter().filter(holds)) {
-                created.insert(match covers(acl, name) {
-                    true => acl.clone(),
-                    false => Acl { resource_name: (*name).to_owned(), pattern: Pattern::Literal, ..acl.clone() },
-                });
+                created.insert(acl.for_topic(name));
             }
         }
         created.retain(|acl| !present.contains(acl));
@@ -142,63 +133,10 @@ impl AclPlan {
     }
 }
 
-impl<'a> TopicAcls<'a> {
-    fn of(acls: impl IntoIterator<Item = &'a Acl>) -> TopicAcls<'a> {
-        let mut by_name: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for acl in acls.into_iter().filter(|acl| acl.resource_type == ResourceType::Topic) {
-            by_name.entry((acl.pattern, acl.resource_name.as_str())).or_default().push(acl);
-        }
-        TopicAcls(by_name)
-    }
-
-    fn covering(&self, topic: &'a str) -> Vec<&'a Acl> {
-        let prefixes = (1..=topic.len()).filter_map(|length| Some((Pattern::Prefixed, topic.get(..length)?)));
-        let keys = prefixes.chain([(Pattern::Literal, topic), (Pattern::Literal, ANY_NAME)]);
-        keys.filter_map(|key| self.0.get(&key)).flatten().copied().collect()
-    }
-}
-
-fn covers(acl: &Acl, topic: &str) -> bool {
-    match acl.pattern {
-        Pattern::Literal => acl.resource_name == topic || acl.resource_name == ANY_NAME,
-        Pattern::Prefixed => topic.starts_with(&acl.resource_name),
-    }
-}
-
-/// The principals who get a grant to read a topic, or lose a denial that has limited one.
-fn new_readers<'a>(before: &[&'a Acl], after: &[&'a Acl]) -> BTreeSet<&'a str> {
-    if before == after {
-        return BTreeSet::new();
-    }
-    let about_reading = |acls: &[&'a Acl], permission| -> Vec<&'a Acl> {
-        let reads = |acl: &&Acl| matches!(acl.operation, AclAction::Read | AclAction::All);
-        acls.iter().copied().filter(reads).filter(|acl| acl.permission == permission).collect()
-    };
-    let names = |wide: &Acl, narrow: &Acl| wide.principal == ANY_USER || wide.principal == narrow.principal;
-    let is_within = |acls: &[&Acl], narrow: &Acl| {
-        acls.iter().any(|wide| names(wide, narrow) && (wide.host == ANY_NAME || wide.host == narrow.host))
-    };
-    let old_grants = about_reading(before, Permission::Allow);
-    let denials = about_reading(after, Permission::Deny);
-    let mut grants = about_reading(after, Permission::Allow);
-    grants.retain(|grant| !is_within(&denials, grant));
-    let mut lifted = about_reading(before, Permission::Deny);
-    lifted.retain(|denial| !is_within(&denials, denial));
-    lifted.retain(|denial| grants.iter().any(|grant| names(grant, denial) || names(denial, grant)));
-    grants.retain(|grant| !is_within(&old_grants, grant));
-    grants.into_iter().chain(lifted).map(|acl| acl.principal.as_str()).collect()
-}
-
-fn describe(acl: &Acl) -> String {
-    let Acl { principal, resource_name, host, .. } = acl;
-    let permission = acl.permission.name();
-    let resource = format!("{} {} {resource_name}", acl.pattern.name(), acl.resource_type.name());
-    format!("the ACL {permission} {principal} {} on the {resource}, from the host {host}", acl.operation.name())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use client::{AclAction, Pattern};
 
     const SOURCE: Standing<'_> = Standing { is_source: true, is_new: false, is_whole_cluster: false, earlier: None };
     const OTHER: Standing<'_> = Standing { is_source: false, ..SOURCE };
@@ -216,7 +154,7 @@ mod tests {
                 pattern: if prefix.is_some() { Pattern::Prefixed } else { Pattern::Literal },
                 operation: AclAction::Read,
                 permission: if word.starts_with('+') { Permission::Allow } else { Permission::Deny },
-                host: ANY_NAME.to_owned(),
+                host: "*".to_owned(),
             }
         };
         words.split_whitespace().map(acl).collect()

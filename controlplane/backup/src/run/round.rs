@@ -167,6 +167,7 @@ impl Rounds {
             }
         }
         point.administration = read_administration(cluster, &mut point.findings)?;
+        self.selection.report_hidden(cluster, &metadata, point)?;
         let copying = Copying { chain, sources: &sources, horizons: snapshots.horizon(), ends: &ends, outcome };
         copying.run(cluster, &mut self.pace, &self.metrics)?;
         chain.finish_packs()?;

@@ -6,8 +6,8 @@ use crate::format::finding::FindingKind;
 use crate::format::point::{FormerTopic, Partition, Point};
 use crate::origin::read_origins;
 use crate::pattern::{Pattern, any_matches};
-use base::GROUP_TOPIC;
-use client::{ClientError, Cluster, ErrorKind, Metadata, TopicMetadata, TopicPartition};
+use base::{GROUP_TOPIC, is_internal_topic};
+use client::{ClientError, Cluster, ErrorKind, Metadata, TopicMetadata, TopicPartition, hidden_topics};
 use commands::{format_time, note};
 
 pub(super) struct Selection {
@@ -59,6 +59,18 @@ impl Selection {
         };
         let advice = "`pollux topic list` shows what this user may see";
         Err(ClientError::new(ErrorKind::Refused, format!("{text}, so no restore point was made; {advice}")).into())
+    }
+
+    /// Brokers leave a topic out of their metadata if the user may not describe it.
+    pub fn report_hidden(&self, cluster: &mut Cluster, metadata: &Metadata, point: &mut Point) -> Result<()> {
+        if !point.administration.has_authorizer {
+            return Ok(());
+        }
+        for name in hidden_topics(cluster, metadata)?.iter().filter(|name| self.has(name) && !is_internal_topic(name)) {
+            let text = format!("this user may not describe the topic {name}; grant that, or add --exclude {name}");
+            point.findings.add(FindingKind::Missing, text);
+        }
+        Ok(())
     }
 
     fn has(&self, name: &str) -> bool {

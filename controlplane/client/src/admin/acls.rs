@@ -98,6 +98,29 @@ pub struct Acl {
 }
 
 impl Acl {
+    /// Whether its resource name matches this one.
+    pub fn covers(&self, name: &str) -> bool {
+        match self.pattern {
+            Pattern::Literal => self.resource_name == name || self.resource_name == "*",
+            Pattern::Prefixed => name.starts_with(&self.resource_name),
+        }
+    }
+
+    /// This ACL if it holds for the topic, or else a copy that does.
+    pub fn for_topic(&self, name: &str) -> Acl {
+        match self.covers(name) {
+            true => self.clone(),
+            false => Acl { resource_name: name.to_owned(), pattern: Pattern::Literal, ..self.clone() },
+        }
+    }
+
+    pub fn phrase(&self) -> String {
+        let Acl { principal, resource_name, host, .. } = self;
+        let permission = self.permission.name();
+        let resource = format!("{} {} {resource_name}", self.pattern.name(), self.resource_type.name());
+        format!("the ACL {permission} {principal} {} on the {resource}, from the host {host}", self.operation.name())
+    }
+
     fn creation(&self) -> AclCreation {
         AclCreation {
             resource_type: self.resource_type as i8,

@@ -7,26 +7,32 @@ use crate::error::{ClientError, ErrorKind, Result};
 use std::collections::BTreeSet;
 
 /// Those that have a replica on a running broker.
-pub fn count_hidden_topics(cluster: &mut Cluster) -> Result<usize> {
-    let metadata = cluster.metadata(None)?;
+pub fn hidden_topics(cluster: &mut Cluster, metadata: &Metadata) -> Result<Vec<String>> {
     let storage = describe_storage(cluster, &metadata.brokers, None);
-    count_hidden_on(cluster, &metadata, &storage, |_| true)
+    hidden_on(cluster, metadata, &storage, |_| true)
 }
 
-pub(super) fn count_hidden_on(
+pub fn count_hidden_topics(cluster: &mut Cluster) -> Result<usize> {
+    let metadata = cluster.metadata(None)?;
+    Ok(hidden_topics(cluster, &metadata)?.len())
+}
+
+pub(super) fn hidden_on(
     cluster: &mut Cluster,
     metadata: &Metadata,
     storage: &Storage,
     is_wanted: impl Fn(i32) -> bool,
-) -> Result<usize> {
+) -> Result<Vec<String>> {
     let drives = storage.iter().filter(|(id, _)| is_wanted(**id)).flat_map(|(_, answer)| answer).flatten();
     let stored = drives.flat_map(|drive| &drive.topics).map(|topic| topic.name.as_str());
     let unlisted: BTreeSet<&str> = stored.filter(|name| !metadata.topics.contains_key(*name)).collect();
     if unlisted.is_empty() {
-        return Ok(0);
+        return Ok(Vec::new());
     }
     let answers = cluster.metadata(Some(&Vec::from_iter(unlisted)))?.topics;
-    Ok(answers.values().filter(|answer| answer.as_ref().is_err_and(|it| it.kind() == ErrorKind::Denied)).count())
+    let denied =
+        answers.into_iter().filter(|(_, answer)| answer.as_ref().is_err_and(|it| it.kind() == ErrorKind::Denied));
+    Ok(denied.map(|(name, _)| name).collect())
 }
 
 /// For work that would overlook the replicas of such topics.

@@ -18,6 +18,7 @@ pub(crate) mod settings;
 mod spreading;
 mod storage;
 pub(crate) mod tier;
+pub(crate) mod topic_acls;
 pub(crate) mod topic_changes;
 pub(crate) mod topics;
 pub(crate) mod trimming;

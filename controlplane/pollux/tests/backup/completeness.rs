@@ -29,6 +29,11 @@ fn a_run_fails_if_it_lacks_a_topic_that_was_asked_for() {
     site.refuses("backup run store", 1, "of the topic secret lacks the records from offset 0 on");
     site.text("backup restore store --topic orders=copy");
     assert_eq!(site.content("copy"), site.content("orders"));
+
+    site.produce("hidden", 0..10);
+    site.text("acl create User:alice --operation read --topic hidden");
+    site.refuses("backup run store --exclude secret", 1, "may not describe the topic hidden");
+    site.text("backup run store --exclude secret --exclude hid*");
 }
 
 /// The node goes back to a copy of its data twice, so its leader epochs repeat themselves.

@@ -10,4 +10,4 @@ mod producer;
 mod restoring;
 pub mod site;
 pub mod stored;
-mod whole_cluster;
+pub mod whole_cluster;

@@ -18,6 +18,10 @@ pub struct TieredNode {
 
 impl TieredNode {
     pub fn start(layout: &str) -> TieredNode {
+        TieredNode::start_with(layout, &[])
+    }
+
+    pub fn start_with(layout: &str, more: &[&str]) -> TieredNode {
         let folder = tempfile::tempdir().unwrap();
         let store = format!("tier.store={}", folder.path().join("store").display());
         let settings = [
@@ -29,6 +33,7 @@ impl TieredNode {
             "log.retention.check.interval.ms=50",
             "log.initial.task.delay.ms=0",
         ];
+        let settings = [&settings[..], more].concat();
         fs::write(folder.path().join("server.properties"), settings.join("\n")).unwrap();
         let node = TieredNode { running: Running::start(&folder.path().join("data"), &settings).ready(), folder };
         until("the topic of the metadata", || node.run("tier check", "").success.then_some(()));

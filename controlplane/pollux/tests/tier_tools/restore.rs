@@ -1,6 +1,7 @@
 //! Restores segments that Kafka and Pollux have written.
 
 use super::node::{TieredNode, copy, files, flip_last_byte};
+use crate::backup::whole_cluster::AUTHORIZER;
 use crate::common::until;
 use base::LeaderEpoch;
 use serde_json::{Value, json};
@@ -22,13 +23,28 @@ fn offsets(node: &TieredNode, topic: &str) -> Vec<i64> {
 
 #[test]
 fn restored_topics_equal_their_originals() {
-    let node = TieredNode::start("aiven");
+    let node = TieredNode::start_with("aiven", &AUTHORIZER);
     an_interrupted_restore_continues(&node);
     a_transaction_without_a_marker_is_aborted(&node);
     overlaps_epochs_and_the_log_start_are_followed(&node);
     ambiguous_and_damaged_sources_need_a_choice(&node);
     a_gap_needs_consent_and_costs_only_its_own_records(&node);
     a_second_cluster_gets_what_the_first_has_uploaded(&node);
+    another_name_has_the_same_readers(&node);
+}
+
+fn another_name_has_the_same_readers(node: &TieredNode) {
+    node.text("acl create User:al --operation read --topic *");
+    node.text("acl create User:al --operation read --topic txn --deny");
+    node.text("acl create User:bo --operation read --topic public");
+    node.refuses("tier restore txn --from whole --as public", 1, "User:bo may read public, but not txn");
+    node.refuses("topic describe public", 1, "public");
+    for line in ["private", "public --accept-new-readers"] {
+        node.text(&format!("tier restore txn --from whole --as {line}"));
+    }
+    let acls = client::list_acls(&mut node.cluster()).unwrap();
+    let denied = acls.iter().filter(|acl| acl.permission == client::Permission::Deny);
+    assert_eq!(Vec::from_iter(denied.map(|acl| &acl.resource_name)), ["private", "public", "txn"]);
 }
 
 fn an_interrupted_restore_continues(node: &TieredNode) {

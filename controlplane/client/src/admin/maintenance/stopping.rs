@@ -1,7 +1,7 @@
 //! Judges whether nodes may stop now: all partitions must go on taking writes with acks=all, and the quorum must keep
 //! its majority.
 
-use crate::admin::hidden_topics::{count_hidden_on, ensure_none_hidden};
+use crate::admin::hidden_topics::{ensure_none_hidden, hidden_on};
 use crate::admin::nodes::{NodeState, Survey, outline, unknown_node};
 use crate::admin::settings::min_isrs;
 use crate::admin::voters::following_voters;
@@ -47,7 +47,7 @@ pub fn check_stop(cluster: &mut Cluster, stopping: &Nodes) -> Result<StopCheck> 
     if let Some(id) = stopping.iter().find(|id| nodes.iter().all(|node| node.id != **id)) {
         return Err(unknown_node(*id));
     }
-    ensure_none_hidden(count_hidden_on(cluster, &seen.metadata, &seen.storage, |id| stopping.contains(&id))?)?;
+    ensure_none_hidden(hidden_on(cluster, &seen.metadata, &seen.storage, |id| stopping.contains(&id))?.len())?;
     let is_ill = |id: i32| seen.quorum.iter().flat_map(|it| &it.ill_nodes).any(|case| case.node.0 == id);
     let serving = nodes.iter().filter(|node| node.state == NodeState::Up && !is_ill(node.id)).map(|node| node.id);
     let mut judge = Judge { stopping, serving: serving.collect(), obstacles: Vec::new() };

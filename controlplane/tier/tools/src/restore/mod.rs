@@ -1,5 +1,6 @@
 //! `pollux tier restore`.
 
+mod acls;
 mod candidates;
 mod partition;
 mod plan;
@@ -12,7 +13,7 @@ mod topic;
 use crate::store::{LOGS_MAX, LocalNode, OpenStore, StoreSources, failed};
 use base::{Uuid, is_internal_topic, is_valid_topic_name};
 use clap::value_parser;
-use client::{NewTopic, TopicMetadata};
+use client::{NewTopic, TopicMetadata, add_acls};
 use commands::{CommandError, CommandResult, Context, Progress, note};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use partition::PartitionCopy;
@@ -49,6 +50,9 @@ pub(crate) struct Restore {
     /// The name of the new topic [default: TOPIC]
     #[arg(long = "as", value_name = "NAME")]
     new_name: Option<String>,
+    /// Restore also if users may read the new name who may not read the old one.
+    #[arg(long, requires = "new_name")]
+    accept_new_readers: bool,
     /// The id of the topic, if the source has several with this name.
     #[arg(long, value_name = "ID")]
     topic_id: Option<Uuid>,
@@ -99,6 +103,11 @@ impl Restore {
             let needed = found.partition_count;
             return Err(CommandError::Usage(format!("the source has {needed} partitions; raise --partitions")));
         }
+        let acls = context.work("Copying the ACLs", |cluster| {
+            let acls = acls::missing_acls(cluster, &self.topic, name, self.accept_new_readers)?;
+            if acls.is_empty() { Ok(acls) } else { add_acls(cluster, &acls).map(|()| acls) }
+        })?;
+        acls.iter().for_each(|acl| note(&format!("Created {}.", acl.phrase())));
         let topic = match unfinished {
             Some(topic) if topic.partitions.len() >= count as usize => topic,
             Some(_) => return Err(failed(format!("an earlier restore has made too few partitions; {START_AGAIN}"))),
