@@ -5,7 +5,7 @@
 
 use super::context::{Context, counted};
 use crate::error::{CommandError, CommandResult};
-use crate::terminal::Confirmation;
+use crate::terminal::{Confirmation, note};
 use base::{FileError, Secret};
 use clap::ValueEnum;
 use client::{
@@ -136,7 +136,10 @@ impl Apply {
             counted(applied.deleted_acls.len(), "ACL")
         );
         if !applied.deleted_users.is_empty() || !applied.deleted_acls.is_empty() {
-            context.confirm(self.confirmation, &format!("Delete {deletions} that the file no longer has?"))?;
+            let users = applied.deleted_users.iter().map(|name| format!("the user {name}"));
+            let all = Vec::from_iter(users.chain(applied.deleted_acls.iter().map(Acl::phrase)));
+            note(&format!("The file no longer has {}.", all.join("; ")));
+            self.confirmation.insist(&format!("Delete {deletions}?"))?;
         }
         context.work("Changing the users", |cluster| change(cluster, &wanted, &before, &applied))?;
         let sentence = format!("Applied {}. Deleted {deletions}.", counted(applied.users.len(), "user"));

@@ -62,6 +62,8 @@ fn what_was_taken_out_of_the_file_is_deleted() {
     site.write_file(&[("shop", &["orders"]), ("new", &["orders*"])]);
     assert!(site.run("admin", "user apply users.json --yes").err.contains("an ACL of new is wrong"));
     site.write_file(&[("shop", &["orders", "stock"])]);
+    let unconfirmed = site.run("admin", "user apply users.json");
+    assert!(!unconfirmed.success && unconfirmed.err.contains("the user temp"), "{unconfirmed:?}");
     assert_eq!(site.ask("user apply users.json --yes")["deleted_users"], json!(["temp"]));
     assert_eq!(site.rights(), ["User:shop by-hand", "User:shop orders", "User:shop stock"]);
     assert!(site.run("shop", "topic list").success && !site.run("temp", "topic list").success);
