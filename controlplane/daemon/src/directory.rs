@@ -95,6 +95,14 @@ pub fn may_have_several_drives(directory: &Path) -> Result<bool, DaemonError> {
     Ok(image.features.metadata_version.is_none_or(|version| version.has_directories()))
 }
 
+/// The hosts that the broker of a stopped node has advertised last.
+pub fn registered_hosts(directory: &Path) -> Result<Vec<String>, DaemonError> {
+    let Some(node) = formatted_node(directory)? else { return Ok(Vec::new()) };
+    let image = read_image(directory)?;
+    let endpoints = image.cluster.broker(node).into_iter().flat_map(|broker| &broker.endpoints);
+    Ok(endpoints.map(|endpoint| endpoint.host.to_string()).collect())
+}
+
 /// Whether the metadata log names this node as the only voter.
 pub fn is_sole_voter(directory: &Path) -> Result<bool, DaemonError> {
     if read_meta(directory)?.is_none() {

@@ -27,7 +27,7 @@ mod tier_client;
 
 pub use directory::{
     AssignedReplica, LoggedTopics, assigned_replicas, formatted_ids, formatted_node, is_sole_voter, logged_topics,
-    may_have_several_drives, reserved_bytes,
+    may_have_several_drives, registered_hosts, reserved_bytes,
 };
 pub use disk_thread::{forget_run, has_run, run_file};
 pub use error::DaemonError;

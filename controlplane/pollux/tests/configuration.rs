@@ -335,7 +335,8 @@ fn a_start_that_forgets_its_security_is_refused_also_in_the_directory_of_an_olde
     ];
     assert!(pollux(folder.path(), &secured).output().expect("it runs").status.success());
     let mut command = pollux(folder.path(), &["start", "--listen=0"]);
-    assert!(refusal(&mut command).contains("--set authorizer.class.name; --set listeners; --set ssl.client.auth"));
+    let keys = "--set authorizer.class.name; --set listener.name.ssl.ssl.client.auth; --set listeners";
+    assert!(refusal(&mut command).contains(keys));
 
     let data = folder.path().join("pollux-data");
     fs::write(data.join("last-start"), "{").expect("written");
@@ -344,6 +345,39 @@ fn a_start_that_forgets_its_security_is_refused_also_in_the_directory_of_an_olde
     fs::create_dir(data.join("audit")).expect("created");
     fs::write(data.join("tier-store"), "s3://a").expect("written");
     assert!(refusal(&mut command).contains("as its audit log shows; tiered storage"));
+}
+
+#[test]
+fn neither_a_related_key_in_the_file_nor_an_empty_file_replaces_what_is_forgotten() {
+    let port = ports().0;
+    let listen = format!("--listen={port}");
+    let text = "log.retention.hours=720\nlistener.name.other.ssl.client.auth=required\n";
+    let options = ["--set=log.retention.hours=-1", "--set=listener.name.plaintext.ssl.client.auth=required"];
+    let folder = folder_with("server.properties", text);
+    let node = |options: &[&str]| {
+        pollux(folder.path(), &[&["start", &listen, "--config=server.properties"], options].concat())
+    };
+    let write = |text: &str| fs::write(folder.path().join("server.properties"), text).expect("written");
+    start(&mut node(&options), port).stop();
+    assert!(refusal(&mut node(&options[1..])).contains("--set log.retention.hours"));
+    assert!(refusal(&mut node(&options[..1])).contains("--set listener.name.plaintext.ssl.client.auth"));
+    write("# generated\n\n");
+    assert!(refusal(&mut node(&options)).contains("server.properties, which has none"));
+    write("log.retention.ms=-1\nssl.client.auth=required\n");
+    start(&mut node(&[]), port).stop();
+}
+
+#[test]
+fn a_server_of_an_older_release_does_not_start_with_the_defaults() {
+    let port = ports().0;
+    let listen = format!("--listen={port}");
+    let text = format!("advertised.listeners=PLAINTEXT://broker.example:{port}\nlog.retention.ms=-1\n");
+    let folder = folder_with("server.properties", &text);
+    let configured = ["start", &listen, "--config=server.properties"];
+    start(&mut pollux(folder.path(), &configured), port).stop();
+    fs::remove_file(folder.path().join("pollux-data/last-start")).expect("removed");
+    assert!(refusal(&mut pollux(folder.path(), &["start", &listen])).contains("broker.example"));
+    start(&mut pollux(folder.path(), &configured), port).stop();
 }
 
 #[test]

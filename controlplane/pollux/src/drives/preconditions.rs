@@ -6,10 +6,12 @@ use super::list::Drive;
 use super::namespace_id::NamespaceId;
 use crate::cluster::marks::ensure_no_local_cluster;
 use crate::device::{is_formatted, refuse};
-use crate::directories::controlplane_path;
+use crate::directories::{controlplane_path, real_path};
+use crate::host::HostFiles;
 use crate::start_error::StartError;
 use base::{NodeId, Uuid};
 use settings::NodeConfig;
+use std::path::Path;
 
 /// Refuses a first start on a raw device. It does so before the control plane formats the data directory, since
 /// `pollux format` would refuse that directory afterwards.
@@ -26,6 +28,24 @@ pub fn ensure_startable(config: &NodeConfig) -> Result<(), StartError> {
              format` with the same options; otherwise put the node's controlplane directory back",
             config.data.directory.display()
         )));
+    }
+    if !is_formatted(config)? {
+        ensure_mounted(config, &HostFiles::new(Path::new("/")))?;
+    }
+    Ok(())
+}
+
+/// Without its volume, a node would found a new cluster, whose records the next mount hides.
+fn ensure_mounted(config: &NodeConfig, host: &HostFiles) -> Result<(), StartError> {
+    for directory in std::iter::once(&config.data.directory).chain(&config.data.drives.used) {
+        if let Some(place) = host.missing_mount(&real_path(directory)) {
+            return Err(StartError::Invalid(format!(
+                "/etc/fstab puts {} on the volume {}, which is not mounted; mount it. For a new node without that volume, \
+                 run `pollux format` with the same options",
+                directory.display(),
+                place.display()
+            )));
+        }
     }
     Ok(())
 }
@@ -55,4 +75,27 @@ pub fn ensure_formattable(config: &NodeConfig, serials: &[String]) -> Result<(),
         drives[0].id = Uuid::ZERO;
     }
     blanks(config, &drives, &drives, serials).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+
+    #[test]
+    fn a_start_formats_nothing_in_place_of_a_volume_that_is_not_mounted() {
+        let root = tempfile::tempdir().unwrap();
+        ["etc", "proc/self"].iter().for_each(|folder| fs::create_dir_all(root.path().join(folder)).unwrap());
+        let fstab = "/dev/a / ext4\n# /dev/b /pollux-old xfs\n/dev/c none swap\n/dev/d\t/pollux\\040logs/ xfs nofail\n";
+        fs::write(root.path().join("etc/fstab"), fstab).unwrap();
+        let check = |data: &str, mounts: &str| {
+            fs::write(root.path().join("proc/self/mountinfo"), mounts).unwrap();
+            let mut config = NodeConfig::laptop(&[]).unwrap();
+            config.data.directory = data.into();
+            ensure_mounted(&config, &HostFiles::new(root.path())).map_err(|error| error.to_string())
+        };
+        assert!(check("/pollux logs/data", "").unwrap_err().contains("the volume /pollux logs, which is not mounted"));
+        assert_eq!(check("/pollux logs/data", "30 1 8:1 / /pollux\\040logs rw - xfs /dev/d rw"), Ok(()));
+        assert_eq!((check("/pollux logs2", ""), check("/pollux-old/data", "")), (Ok(()), Ok(())));
+    }
 }

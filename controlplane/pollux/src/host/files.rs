@@ -1,6 +1,7 @@
 //! What Linux tells about CPUs, PCI devices and network interfaces in /sys and /proc. A missing file means that the
 //! host lacks the feature.
 
+use crate::directories::real_path;
 use port::CardFamily;
 use settings::Cores;
 use std::fs;
@@ -59,6 +60,23 @@ impl HostFiles {
 
     pub fn root(&self) -> &Path {
         &self.root
+    }
+
+    /// The mount point of /etc/fstab that would have this real path, if nothing is mounted there.
+    pub fn missing_mount(&self, path: &Path) -> Option<PathBuf> {
+        let places = |file: &str, column: usize| -> Option<Vec<PathBuf>> {
+            let text = self.text(file)?;
+            let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
+            Some(
+                lines
+                    .filter_map(|line| Some(line.split_whitespace().nth(column)?.replace("\\040", " ").into()))
+                    .collect(),
+            )
+        };
+        let mounted = places("proc/self/mountinfo", 4)?;
+        let planned =
+            places("etc/fstab", 1)?.into_iter().filter(|place| place.is_absolute() && place.parent().is_some());
+        planned.map(|place| real_path(&place)).find(|place| path.starts_with(place) && !mounted.contains(place))
     }
 
     /// The CPUs that a node could use: those of this process, and those that `cores` names.

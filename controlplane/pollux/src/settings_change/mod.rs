@@ -11,6 +11,9 @@ use crate::directories::controlplane_path;
 use crate::start_error::StartError;
 use last_start::Sources;
 use settings::NodeConfig;
+use std::time::Duration;
+
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// Changes nothing.
 pub fn ensure_settings_are_meant(
@@ -51,14 +54,22 @@ pub fn note_sources(args: &NodeArgs, config: &NodeConfig, consent: SettingsConse
     let data = &config.data.directory;
     crate::directories::create(data)?;
     let metadata = controlplane_path(data);
-    let mut noted = Sources::of(args, config).store(data);
-    if consent.accept_new_settings && metadata.is_dir() {
-        noted = noted.and_then(|()| daemon::write_reading_mark(&metadata));
-    }
-    match noted {
+    let sources = Sources::of(args, config);
+    let marks_reading = consent.accept_new_settings && metadata.is_dir();
+    let data = data.clone();
+    let note = move || {
+        sources.store(&data)?;
+        if marks_reading { daemon::write_reading_mark(&metadata) } else { Ok(()) }
+    };
+    match note() {
         // A node also starts on a full file system.
         Err(error) if base::is_full(error.kind()) => {
-            tracing::warn!(%error, "cannot note the sources of the settings, so the next start is checked against older ones");
+            tracing::warn!(%error, "cannot note the sources of the settings, so the node tries that again when there is room");
+            std::thread::spawn(move || {
+                while note().is_err() {
+                    std::thread::sleep(RETRY_PAUSE);
+                }
+            });
             Ok(())
         }
         other => Ok(other?),
