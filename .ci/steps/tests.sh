@@ -104,9 +104,9 @@ spdk() {
         echo "skipped: SPDK is not installed, so nothing runs over NVMe/TCP (nvme/SPDK.md)"
         return
     fi
-    local -x CARGO_TARGET_DIR="$PWD/target/spdk" POLLUX_BIN="$PWD/target/spdk/release/pollux"
-    cargo build --quiet --release -p pollux --features spdk
-    cargo test --release -p pollux -p pollux-nvme-device --features spdk --test main -- --show-output spdk_ devices::
+    # The test build compiles only the crates that the feature changes. The campaign `appliance` has a release with SPDK.
+    local -x POLLUX_BIN="$PWD/target/ci/pollux"
+    test-workspace --quiet --features pollux/spdk --test main -- --show-output spdk_ devices::
     compare --against both --nvme-tcp
     target/ci/crash --nvme-tcp --rounds 6 --check
     target/ci/crash --nvme-tcp --kill target --rounds 5 --set cores=2

@@ -1,4 +1,4 @@
-//! Measures replicated writes of 1 KiB with acks=all: records per second, the CPU time of all nodes, and latencies.
+//! Measures replicated writes of 1 KiB: records per second, the CPU time of all nodes, and latencies.
 
 use super::side_by_side::SideBySide;
 use crate::Result;
@@ -23,6 +23,9 @@ pub struct Throughput {
     /// Use durability=flush and Kafka's flush.messages=1, instead of durability=cache and Kafka's default
     #[arg(long)]
     pub flush: bool,
+    /// Produce with acks=1 instead of acks=all. No figure is required then
+    #[arg(long)]
+    acks_one: bool,
     /// Windows of each cluster for each workload
     #[arg(long, default_value_t = 5)]
     pairs: usize,
@@ -45,8 +48,12 @@ impl Throughput {
         }
         let mut holds = true;
         let mut compare = |title: &str, arguments: &str| -> Result<Vec<Comparison>> {
+            let arguments = format!("--acks {} {arguments}", if self.acks_one { "1" } else { "all" });
             let rows =
-                clusters.compare(title, FIGURES, self.pairs, |cluster| window(cluster, self.seconds, arguments))?;
+                clusters.compare(title, FIGURES, self.pairs, |cluster| window(cluster, self.seconds, &arguments))?;
+            if self.acks_one {
+                return Ok(rows);
+            }
             if !arguments.contains("--throughput") {
                 holds &= judge("Kafka's rate as a ratio to that of Pollux", 1.0 / rows[0].ratio.median, 1.0);
             }
