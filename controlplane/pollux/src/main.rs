@@ -15,7 +15,6 @@ mod device;
 mod directories;
 mod doctor;
 mod drives;
-mod hangs;
 mod host;
 mod host_paths;
 mod log_output;

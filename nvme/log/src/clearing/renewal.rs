@@ -61,8 +61,7 @@ impl Renewal {
             Stage::Planned { at } if now < *at => {}
             Stage::Planned { at } if is_early => *at = now + delay,
             Stage::Planned { .. } => {
-                let (last, cut) = (checkpointer.renew(), work.take_noted());
-                self.stage = Stage::Checkpoints { last, cut, next_look: now };
+                self.stage = Stage::Checkpoints { last: checkpointer.renew(), cut: work.take_noted(), next_look: now };
                 self.last_began = Some(now);
             }
             Stage::Checkpoints { last, next_look, .. } if checkpointer.newest().checkpoint < *last => {

@@ -17,7 +17,8 @@ pub fn retained_extents_from(log: &Partition, now: WallMillis) -> Option<(Offset
     let part = log.parts().iter().next().filter(|_| is_local(log))?.part;
     let extents = part.bytes().extents();
     let limit = log.high_watermark().min(log.durable_end());
-    let (mut by_age, mut found) = (true, None);
+    let mut by_age = true;
+    let mut found = None;
     for (count, (extent, next)) in (1..=DELETED_AT_ONCE).zip(extents.iter().zip(extents.iter().skip(1))) {
         let segment = log.parts().segment_at(next.state().base_offset);
         by_age &= is_too_old(&Segment { largest_timestamp: extent.largest().0, ..*segment }, log.config(), now);

@@ -43,8 +43,8 @@ impl Snapshot {
             return None;
         }
         let drives = drives.iter().map(|drive| (drive.id, drive.disk.seen())).collect();
-        let (metadata, run_file) = (machine.metadata_files().clone(), machine.run_file()?.to_vec());
-        Some(Snapshot { node, epoch, drives, metadata, run_file })
+        let run_file = machine.run_file()?.to_vec();
+        Some(Snapshot { node, epoch, drives, metadata: machine.metadata_files().clone(), run_file })
     }
 
     /// By how much the epoch of the drive has risen since. A clean stop adds 1, and a later run more. At 0, nothing

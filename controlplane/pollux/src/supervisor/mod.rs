@@ -2,14 +2,16 @@
 //! them when it ends. A node that is only a controller has no data plane. A broker with tiered storage also has a tier
 //! process. The node neither waits for that one nor ends with it, because producers do not need it.
 
+pub mod hangs;
+
 use crate::announcement::Announcement;
 use crate::cli::NodeArgs;
 use crate::directories::controlplane_path;
-use crate::hangs::{self, LifeWatch};
 use crate::own_executable::own_executable;
 use crate::security::hidden_arguments::add_arguments;
 use crate::start_error::{EXIT_CONFIG, EXIT_CORRUPTION, EXIT_DEVICE_LOST, EXIT_FAILURE, StartError, system};
 use base::FileError;
+use hangs::LifeWatch;
 use settings::NodeConfig;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGKILL, SIGTERM};
 use std::io::IsTerminal;
