@@ -93,11 +93,19 @@ impl OlderCopies {
     }
 
     /// Does nothing unless the drive is newer than its copy, and the cluster can do without the node's data.
-    fn put_back(&mut self, world: &mut World, snapshot: Snapshot, drive: usize, absence: Duration) {
+    fn put_back(&mut self, world: &mut World, snapshot: Snapshot, drive: usize, absence: Duration) -> Checked<()> {
         let node = snapshot.node;
         let age = snapshot.age(world, drive);
-        if age == 0 || !world.survives_loss(node) || has_only_replica_in_sync(world, node) {
-            return;
+        if age == 0 || !world.survives_loss(node) {
+            return Ok(());
+        }
+        // While others are away, a partition that begins with this broker alone may be on its way. The fence follows it.
+        if world.scenario.brokers.iter().any(|other| *other != node && !world.machines[index_of(*other)].is_ready()) {
+            world.kill_data_plane(node, 2 * SHORT_TIME);
+            world.run_for(SHORT_TIME)?;
+        }
+        if has_only_replica_in_sync(world, node) {
+            return Ok(());
         }
         let may_be_volume = age > 1 && !NEED_NO_STRAYS.iter().any(|feature| world.scenario.has(*feature));
         let is_volume = may_be_volume && self.random.chance(1, 2);
@@ -125,6 +133,7 @@ impl OlderCopies {
         situations.count_if(is_volume, VOLUMES);
         situations.count_if(snapshot.drives.len() > 1, BESIDE_OTHERS);
         situations.count_if(age == 1, OF_LAST_RUN);
+        Ok(())
     }
 }
 
@@ -143,7 +152,7 @@ impl Part for OlderCopies {
         let absence = 3 * SHORT_TIME + some_time(&mut self.random, world.scenario.session_timeout);
         brokers.iter().filter(|other| **other != node).for_each(|other| world.kill_data_plane(*other, absence));
         world.run_for(SHORT_TIME)?;
-        self.put_back(world, snapshot, drive, Duration::ZERO);
+        self.put_back(world, snapshot, drive, Duration::ZERO)?;
         if world.step_until(absence + STEP_TIME_MAX, World::is_healthy)? {
             // No part has damaged a block yet.
             world.on_repaired();
@@ -168,7 +177,7 @@ impl Part for OlderCopies {
                     world.step_until(world.scenario.session_timeout, |world| snapshot.age(world, drive) > 0)?;
                 }
                 let absence = faults.some_end(world, world.scenario.session_timeout).since(world.time());
-                self.put_back(world, snapshot, drive, absence);
+                self.put_back(world, snapshot, drive, absence)?;
             }
         }
         let node = faults.aim(world)?;

@@ -207,7 +207,8 @@ impl ModelClient for Consumer {
             }
             self.rewind();
         }
-        self.pace.pause().unwrap_or_else(|| {
+        // A backlog in the object store comes one small segment at a time, so pauses could outlast the end of a run.
+        self.pace.pause().filter(|_| !history.is_ending()).unwrap_or_else(|| {
             let validations = self.doubted.iter().map(|batch| batch.validation());
             ClientAction::Send([self.fetch()].into_iter().chain(validations).collect())
         })
