@@ -1,13 +1,15 @@
 //! An operator takes a snapshot of a running broker, and later puts one of its drives back, or its whole volume.
 
 use crate::feature::Feature;
-use crate::multi_node::{ClusterScenario, Faults, World, index_of};
+use crate::multi_node::{ClusterScenario, Faults, Machine, World, index_of};
 use crate::part::{Part, Required, WORKLOAD_WEIGHT};
 use crate::scenario::fork;
-use base::{Monotonic, NodeId, PartitionEpoch, Random, Uuid};
+use base::{Monotonic, NodeId, PartitionEpoch, PartitionId, Random, Uuid};
+use image::TopicImage;
 use nvme_device::Medium;
 use nvme_device::sim::SimDisk;
 use quorum::MemoryDirectory;
+use std::sync::Arc;
 use std::time::Duration;
 use workloads::{Checked, pick, some_time};
 
@@ -61,13 +63,23 @@ fn recorded_epoch(world: &World, node: NodeId, drive: Uuid) -> Option<u64> {
     text.split_once(&format!("drive={drive} "))?.1.split(' ').next()?.parse().ok()
 }
 
-/// Whether a partition was created while its other brokers were away, and none of them has caught up since.
+/// Whether a partition was created while its other brokers were away, and none of them has caught up since. The observer
+/// knows only the partitions of which a data plane has heard.
 fn has_only_replica_in_sync(world: &World, node: NodeId) -> bool {
     let metadata = world.observer.metadata();
-    metadata.newest_states().any(|(id, state)| {
-        let began_alone = metadata.state_at(id, PartitionEpoch(0)).is_some_and(|first| first.isr == [node]);
-        began_alone && state.isr.iter().chain(&state.eligible_leader_replicas).all(|member| *member == node)
-    })
+    let is_alone = |isr: &[NodeId], elr: &[NodeId]| isr.iter().chain(elr).all(|member| *member == node);
+    let is_unseen_and_alone = |topic: &Arc<TopicImage>| {
+        topic.partitions.iter().any(|(index, state)| {
+            metadata.newest_state(PartitionId { topic: topic.id, index: *index }).is_none()
+                && is_alone(&state.isr, &state.eligible_leader_replicas)
+        })
+    };
+    let mut planes = world.machines.iter().filter_map(Machine::control_plane);
+    planes.any(|plane| plane.image().topics.iter().any(is_unseen_and_alone))
+        || metadata.newest_states().any(|(id, state)| {
+            let began_alone = metadata.state_at(id, PartitionEpoch(0)).is_some_and(|first| first.isr == [node]);
+            began_alone && is_alone(&state.isr, &state.eligible_leader_replicas)
+        })
 }
 
 struct OlderCopies {
