@@ -76,7 +76,8 @@ fn is_runnable(pid: u32) -> bool {
     std::fs::read_to_string(format!("/proc/{pid}/status")).map_or(true, |status| status.contains("State:\tR"))
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests {
     use super::*;
 
