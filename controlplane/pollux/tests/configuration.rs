@@ -361,6 +361,10 @@ fn neither_a_related_key_in_the_file_nor_an_empty_file_replaces_what_is_forgotte
     start(&mut node(&options), port).stop();
     assert!(refusal(&mut node(&options[1..])).contains("--set log.retention.hours"));
     assert!(refusal(&mut node(&options[..1])).contains("--set listener.name.plaintext.ssl.client.auth"));
+    let shorter = ["--set=log.retention.hours=200", options[1]];
+    start(&mut node(&[shorter[0], shorter[1], "--set=log.retention.ms=-1"]), port).stop();
+    assert!(refusal(&mut node(&shorter)).contains("--set log.retention.ms"));
+    start(&mut node(&[&options[..], &[ACCEPT]].concat()), port).stop();
     write("# generated\n\n");
     assert!(refusal(&mut node(&options)).contains("server.properties, which has none"));
     write("log.retention.ms=-1\nssl.client.auth=required\n");

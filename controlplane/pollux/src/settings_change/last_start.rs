@@ -78,7 +78,9 @@ impl Sources {
         };
         match is_retention_time(key) {
             true => {
-                RETENTION_TIMES.iter().any(|(key, _)| is_new(key))
+                RETENTION_TIMES
+                    .iter()
+                    .any(|(name, _)| is_new(name) && (*name == key || !last.protections.contains(*name)))
                     || (protects(key, config) && self.retention_ms >= last.retention_ms)
             }
             false => is_new(key) || protects(key, config),
