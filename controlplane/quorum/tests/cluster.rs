@@ -561,6 +561,21 @@ fn a_leader_that_shuts_down_is_replaced_at_once() {
 }
 
 #[test]
+fn a_leader_that_shuts_down_sleeps_while_its_disk_hangs() {
+    let mut cluster = Cluster::new(7, &[1, 2, 3], &[]);
+    cluster.faults = false;
+    cluster.run_until(10_000, |c| c.acknowledged > 20);
+    let leader = cluster.leader().expect("there is a leader");
+    let mut now = cluster.now();
+    let replica = cluster.members[leader].replica.as_mut().unwrap();
+    replica.append(&[Bytes::from("never written")], now).unwrap();
+    replica.handle(QuorumEvent::Stop, now);
+    now.monotonic = now.monotonic + std::time::Duration::from_secs(5);
+    replica.quorum.poll(now);
+    assert!(replica.quorum.next_deadline().is_none_or(|at| at > now.monotonic));
+}
+
+#[test]
 fn a_leader_that_is_cut_off_resigns() {
     let mut cluster = Cluster::new(8, &[1, 2, 3], &[]);
     cluster.faults = false;

@@ -81,6 +81,8 @@ impl Participant {
                 let has_servers = !self.peers.servers(log.voters()).is_empty();
                 unattached.next_deadline(has_servers, may_lead)
             }
+            // It only waits for the end of its write.
+            Role::Leader(_) if self.is_stopping && log.is_writing() => None,
             Role::Leader(leader) => leader.next_deadline(),
             Role::Follower(follower) => follower.next_deadline(log, may_lead),
             // A node that is stopping stays in this role.
