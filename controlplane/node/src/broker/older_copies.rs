@@ -61,21 +61,30 @@ impl LastRun<'_> {
     }
 }
 
-/// Whether the whole node has crashed, and shares the right to lead a partition with a broker that has stopped cleanly.
-/// A rollback in place to a snapshot of the crashed run looks like the crash itself, so the other broker is the safer choice.
-/// A broker that has crashed too is no safer, and may never return.
+/// Whether the whole node has crashed, and can leave its partitions to brokers that have stopped cleanly. A rollback in place
+/// to a snapshot of the crashed run looks like the crash itself, so those brokers are the safer choice.
+///
+/// The answer holds for all partitions. So the node has to be the last leader of each, which the controller elects if the
+/// others lose their copies. And none may have to wait for a broker that has crashed too, and may never return.
 pub(crate) fn may_be_rolled_back(inherited: Option<&RunRecord>, hello: &DataplaneHello, image: &MetadataImage) -> bool {
-    let has_crashed =
-        inherited.is_some_and(|last| last.run != hello.run_id && !last.is_stopping && !last.is_first_start);
-    let has_stopped = |node: &NodeId| {
-        *node != hello.node_id && image.cluster.broker(*node).is_some_and(|it| it.in_controlled_shutdown)
-    };
-    let mut partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
-    has_crashed
-        && partitions.any(|it| {
-            let eligible = &it.eligible_leader_replicas;
-            eligible.iter().any(has_stopped) && (it.isr.contains(&hello.node_id) || eligible.contains(&hello.node_id))
-        })
+    if inherited.is_none_or(|last| last.run == hello.run_id || last.is_stopping || last.is_first_start) {
+        return false;
+    }
+    let own = hello.node_id;
+    let has_stopped = |node: &NodeId| image.cluster.broker(*node).is_some_and(|it| it.in_controlled_shutdown);
+    let mut has_safer_choice = false;
+    let partitions = image.topics.iter().flat_map(|topic| topic.partitions.values());
+    for partition in partitions.filter(|it| it.isr.contains(&own) || it.eligible_leader_replicas.contains(&own)) {
+        let is_last_leader =
+            *partition.isr == [own] || (partition.isr.is_empty() && *partition.last_known_elr == [own]);
+        let others = || partition.eligible_leader_replicas.iter().filter(|node| **node != own);
+        let has_stopped_peer = others().any(has_stopped);
+        if !is_last_leader || (!has_stopped_peer && others().next().is_some()) {
+            return false;
+        }
+        has_safer_choice |= has_stopped_peer;
+    }
+    has_safer_choice
 }
 
 /// The older copies among the drives. `chosen` is the record of the run that has sent this hello.

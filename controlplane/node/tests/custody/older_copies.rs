@@ -149,6 +149,18 @@ fn a_crashed_node_leaves_the_lead_to_one_that_has_stopped_cleanly() {
 }
 
 #[test]
+fn a_crashed_node_stays_eligible_if_another_partition_may_need_it() {
+    let mut scene = Scene::with_epochs("2");
+    scene.create("led-by-5", 1, &[5, 6]);
+    scene.create("led-by-6", 1, &[6, 4]);
+    scene.shut_down(5);
+    let mut killed = scene.cluster.kill(4);
+    let plane = killed.plane.take().unwrap().restarted(scene.cluster.now.monotonic.0.into());
+    scene.start(4, killed.disk, plane);
+    assert_eq!(scene.leader(), Some(4));
+}
+
+#[test]
 fn the_last_leader_is_not_elected_with_an_older_copy_after_an_interrupted_start() {
     let mut scene = Scene::with_epochs("1");
     let snapshot = scene.snapshot(4);
