@@ -12,6 +12,8 @@ use wire::{ApiKey, ErrorCode, RequestKind, ResponseKind};
 
 /// The manager applies about a thousand records in one event.
 pub(super) const READ_BYTES: u32 = 128 << 10;
+/// A broker sends at least one batch, so asking for less than this changes little.
+const THROTTLED_BYTES_MIN: u32 = 512;
 const CONSUMER: i32 = -1;
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
@@ -20,9 +22,15 @@ const EARLIEST: i64 = -2;
 pub(super) enum RemoteReadStep {
     /// A new leader answers a Fetch with a high watermark that may be stale, but it refuses ListOffsets (KIP-207).
     ConfirmWatermark,
-    Fetch,
+    Fetch {
+        bytes: u32,
+    },
     /// The answer to a Fetch that is out of range lacks the log start.
     FindLogStart,
+}
+
+impl RemoteReadStep {
+    pub const FETCH: RemoteReadStep = RemoteReadStep::Fetch { bytes: READ_BYTES };
 }
 
 pub(super) struct RemoteRead {
@@ -40,13 +48,13 @@ impl PeerRequest for RemoteRead {
     const PEER: PeerKind = PeerKind::Broker;
 
     fn api(&self) -> ApiKey {
-        if self.step == RemoteReadStep::Fetch { ApiKey::Fetch } else { ApiKey::ListOffsets }
+        if matches!(self.step, RemoteReadStep::Fetch { .. }) { ApiKey::Fetch } else { ApiKey::ListOffsets }
     }
 
     fn in_version(&self, _: i16) -> Result<RequestKind, String> {
         Ok(match self.step {
             RemoteReadStep::ConfirmWatermark => self.list_offsets(LATEST).into(),
-            RemoteReadStep::Fetch => self.fetch().into(),
+            RemoteReadStep::Fetch { bytes } => self.fetch(bytes).into(),
             RemoteReadStep::FindLogStart => self.list_offsets(EARLIEST).into(),
         })
     }
@@ -68,9 +76,19 @@ impl RemoteRead {
             ResponseKind::ListOffsets(response) => {
                 let partition = response.topics.first()?.partitions.first()?;
                 Some(match (partition.error_code, self.step) {
-                    (0, RemoteReadStep::ConfirmWatermark) => Ok(Next(RemoteReadStep::Fetch)),
+                    (0, RemoteReadStep::ConfirmWatermark) => Ok(Next(RemoteReadStep::FETCH)),
                     (0, _) => Ok(Done(TopicReadResult::OutOfRange { log_start: Offset(partition.offset) })),
                     (code, _) => Err(code),
+                })
+            }
+            // A broker withholds the whole response if it exceeds a quota. One that is as large as the quota of all
+            // windows would never pass while another partition is read.
+            ResponseKind::Fetch(response) if response.throttle_time_ms > 0 && response.responses.is_empty() => {
+                Some(match self.step {
+                    RemoteReadStep::Fetch { bytes } if bytes > THROTTLED_BYTES_MIN => {
+                        Ok(Next(RemoteReadStep::Fetch { bytes: bytes / 4 }))
+                    }
+                    _ => Err(ErrorCode::ThrottlingQuotaExceeded.code()),
                 })
             }
             ResponseKind::Fetch(response) => {
@@ -99,16 +117,43 @@ impl RemoteRead {
         ListOffsetsRequest { replica_id: CONSUMER, topics, ..Default::default() }
     }
 
-    fn fetch(&self) -> FetchRequest {
+    fn fetch(&self, bytes: u32) -> FetchRequest {
         let partitions = vec![FetchPartition {
             partition: self.read.index.0,
             current_leader_epoch: self.leader.epoch.0,
             fetch_offset: self.read.offset.0,
-            partition_max_bytes: READ_BYTES as i32,
+            partition_max_bytes: bytes as i32,
             ..Default::default()
         }];
         let topic_id = self.leader.partition.topic.0;
         let topics = vec![FetchTopic { topic: self.leader.topic.clone(), topic_id, partitions, ..Default::default() }];
         FetchRequest { topics, ..Default::default() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::{LeaderEpoch, NodeId, PartitionId, PartitionIndex, TopicId, Uuid};
+    use wire::messages::FetchResponse;
+
+    #[test]
+    fn a_throttled_read_asks_for_less_and_at_last_names_the_quota() {
+        let index = PartitionIndex(0);
+        let partition = PartitionId { topic: TopicId(Uuid::ZERO), index };
+        let leader = PartitionLeader { topic: "topic".into(), partition, node: NodeId(3), epoch: LeaderEpoch(1) };
+        let read = TopicRead { id: 1, index, offset: Offset::ZERO };
+        let mut remote = RemoteRead { read, leader, step: RemoteReadStep::FETCH };
+        let mut asked = Vec::new();
+        let result = loop {
+            let Ok(RequestKind::Fetch(request)) = remote.in_version(0) else { panic!("no Fetch") };
+            asked.push(request.topics[0].partitions[0].partition_max_bytes);
+            match remote.on_response(Some(FetchResponse { throttle_time_ms: 5, ..Default::default() }.into())) {
+                RemoteReadProgress::Next(step) => remote.step = step,
+                RemoteReadProgress::Done(result) => break result,
+            }
+        };
+        assert_eq!(asked, [128 << 10, 32 << 10, 8 << 10, 2 << 10, 512]);
+        assert!(matches!(result, TopicReadResult::Failed(problem) if problem.contains("THROTTLING_QUOTA_EXCEEDED")));
     }
 }

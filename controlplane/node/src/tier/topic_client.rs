@@ -75,7 +75,7 @@ impl TopicClient {
             });
         }
         let is_confirmed = self.confirmed.get(&read.index) == Some(&leader);
-        let step = if is_confirmed { RemoteReadStep::Fetch } else { RemoteReadStep::ConfirmWatermark };
+        let step = if is_confirmed { RemoteReadStep::FETCH } else { RemoteReadStep::ConfirmWatermark };
         self.ask_peer(RemoteRead { read, leader, step }, node);
     }
 
