@@ -70,7 +70,7 @@ pub(super) fn read_administration(cluster: &mut Cluster, findings: &mut Findings
     read.subscriptions =
         settings_of(cluster, &subscriptions.unwrap_or_default(), |name| SettingsOwner::Subscription(name), findings)?;
     let acls = list_acls(cluster);
-    read.has_authorizer = !acls.as_ref().is_err_and(|error| error.code() == Some(wire::ErrorCode::SecurityDisabled));
+    read.has_authorizer = shows_authorizer(&acls);
     if read.has_authorizer {
         read.acls = readable(acls, "the ACLs", findings)?.into_iter().flatten().collect();
     }
@@ -86,6 +86,10 @@ pub(super) fn read_administration(cluster: &mut Cluster, findings: &mut Findings
         findings.add(FindingKind::Unreadable, text);
     }
     Ok(read)
+}
+
+pub(super) fn shows_authorizer<T>(acls: &ClientResult<T>) -> bool {
+    !acls.as_ref().is_err_and(|error| error.code() == Some(wire::ErrorCode::SecurityDisabled))
 }
 
 fn settings_of(

@@ -120,7 +120,7 @@ fn is_final(error: &BackupError) -> bool {
     match error {
         BackupError::Refused(_) => true,
         BackupError::Cluster(error) => error.kind() == ErrorKind::Usage,
-        BackupError::Store(_) | BackupError::Damaged { .. } => false,
+        BackupError::Store(_) | BackupError::Damaged { .. } | BackupError::AllTopicsDeleted => false,
     }
 }
 
@@ -130,7 +130,10 @@ impl Backup<'_> {
         if may_prune(&outcome) {
             upkeep.prune_now(self.store);
         }
-        outcome?;
+        match outcome {
+            Err(reason @ BackupError::AllTopicsDeleted) => note(&format!("warning: {reason}")),
+            outcome => outcome?,
+        }
         if self.missing() > 0 { Err(CommandError::Reported) } else { Ok(()) }
     }
 

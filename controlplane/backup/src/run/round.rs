@@ -139,6 +139,7 @@ impl Rounds {
         ensure_same_cluster(point, &metadata)?;
         point.findings.forget(FindingKind::Unreadable);
         point.findings.forget(FindingKind::Missing);
+        self.selection.ensure_not_all_deleted(cluster, &metadata, point)?;
         let chosen = self.selection.topics(&metadata)?;
         let topics = without_unfinished_restores(cluster, point, &chosen)?;
         self.selection.ensure_any(&topics)?;

@@ -1,5 +1,6 @@
 //! Brings the topics of the next point in line with the cluster's, and reports what was deleted, cut or lost.
 
+use super::administration::shows_authorizer;
 use super::renewal::copy_again;
 use crate::error::{BackupError, Result};
 use crate::format::finding::FindingKind;
@@ -7,7 +8,7 @@ use crate::format::point::{FormerTopic, Partition, Point};
 use crate::origin::read_origins;
 use crate::pattern::{Pattern, any_matches};
 use base::{GROUP_TOPIC, is_internal_topic};
-use client::{ClientError, Cluster, ErrorKind, Metadata, TopicMetadata, TopicPartition, hidden_topics};
+use client::{ClientError, Cluster, ErrorKind, Metadata, TopicMetadata, TopicPartition, hidden_topics, list_acls};
 use commands::{format_time, note};
 
 pub(super) struct Selection {
@@ -46,6 +47,16 @@ impl Selection {
             let partitions = topic.partitions.iter().filter(|it| it.leader.is_none());
             partitions.map(move |it| TopicPartition::new(&topic.name, it.partition))
         })
+    }
+
+    /// With an authorizer, the user may only have lost the right to see the topics.
+    pub fn ensure_not_all_deleted(&self, cluster: &mut Cluster, metadata: &Metadata, point: &Point) -> Result<()> {
+        let had_topics = point.whole.is_some() && !point.topics.is_empty();
+        let shows_none = metadata.topics.values().all(|topic| topic.as_ref().is_ok_and(|it| it.is_internal));
+        if self.chosen.is_empty() && had_topics && shows_none && !shows_authorizer(&list_acls(cluster)) {
+            return Err(BackupError::AllTopicsDeleted);
+        }
+        Ok(())
     }
 
     /// A point without topics would hide the earlier ones, and let their retention run. Topics may appear later, so a

@@ -34,6 +34,24 @@ fn a_run_fails_if_it_lacks_a_topic_that_was_asked_for() {
     site.text("acl create User:alice --operation read --topic hidden");
     site.refuses("backup run store --exclude secret", 1, "may not describe the topic hidden");
     site.text("backup run store --exclude secret --exclude hid*");
+
+    site.text("acl create User:ANONYMOUS --deny --operation all --topic *");
+    site.refuses("backup run store", 1, "shows no topic");
+}
+
+#[test]
+fn a_run_after_the_deletion_of_all_topics_keeps_the_last_point() {
+    let folder = tempfile::tempdir().unwrap();
+    let site = Site::start(folder.path(), &[]);
+    site.refuses("backup run store", 1, "shows no topic");
+    site.produce("orders", 0..10);
+    let content = site.content("orders");
+    site.text("backup run store");
+    site.text("topic delete orders");
+    site.refuses("backup run store --topic orders", 1, "--topic orders matches no topic");
+    site.refuses("backup run store --keep 1ms", 0, "warning: all topics of the cluster are deleted");
+    site.text("backup restore store");
+    assert_eq!(site.content("orders"), content);
 }
 
 /// The node goes back to a copy of its data twice, so its leader epochs repeat themselves.
