@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 mod backlog;
+mod clearing;
 mod cold_read;
 mod compacted;
 mod fill;
@@ -29,6 +30,8 @@ enum Case {
     Backlog(backlog::BacklogOptions),
     /// A consumer of a backlog that no cache holds, beside a plain direct reader of the same file
     ColdRead(cold_read::ColdReadOptions),
+    /// The latency of a producer while the node clears a deleted topic
+    Clearing(clearing::ClearingOptions),
     /// Store, compact and read a very large record, beside Apache Kafka
     Large(large::LargeOptions),
 }
@@ -40,6 +43,7 @@ fn main() -> Result<ExitCode> {
         Case::Partitions(options) => options.run()?,
         Case::Backlog(options) => options.run()?,
         Case::ColdRead(options) => options.run()?,
+        Case::Clearing(options) => options.run()?,
         Case::Large(options) => options.run()?,
     };
     println!("{}", if holds { "all requirements hold" } else { "MISSED: see above" });
