@@ -7,7 +7,7 @@ use base::Offset;
 use tier_manager::{TopicRead, TopicReadResult};
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
-use wire::messages::{FetchRequest, ListOffsetsRequest};
+use wire::messages::{FetchRequest, FetchResponse, ListOffsetsRequest};
 use wire::{ApiKey, ErrorCode, RequestKind, ResponseKind};
 
 /// The manager applies about a thousand records in one event.
@@ -22,21 +22,16 @@ const EARLIEST: i64 = -2;
 pub(super) enum RemoteReadStep {
     /// A new leader answers a Fetch with a high watermark that may be stale, but it refuses ListOffsets (KIP-207).
     ConfirmWatermark,
-    Fetch {
-        bytes: u32,
-    },
+    Fetch,
     /// The answer to a Fetch that is out of range lacks the log start.
     FindLogStart,
-}
-
-impl RemoteReadStep {
-    pub const FETCH: RemoteReadStep = RemoteReadStep::Fetch { bytes: READ_BYTES };
 }
 
 pub(super) struct RemoteRead {
     pub read: TopicRead,
     pub leader: PartitionLeader,
     pub step: RemoteReadStep,
+    pub bytes: u32,
 }
 
 pub(super) enum RemoteReadProgress {
@@ -48,19 +43,34 @@ impl PeerRequest for RemoteRead {
     const PEER: PeerKind = PeerKind::Broker;
 
     fn api(&self) -> ApiKey {
-        if matches!(self.step, RemoteReadStep::Fetch { .. }) { ApiKey::Fetch } else { ApiKey::ListOffsets }
+        if self.step == RemoteReadStep::Fetch { ApiKey::Fetch } else { ApiKey::ListOffsets }
     }
 
     fn in_version(&self, _: i16) -> Result<RequestKind, String> {
         Ok(match self.step {
             RemoteReadStep::ConfirmWatermark => self.list_offsets(LATEST).into(),
-            RemoteReadStep::Fetch { bytes } => self.fetch(bytes).into(),
+            RemoteReadStep::Fetch => self.fetch().into(),
             RemoteReadStep::FindLogStart => self.list_offsets(EARLIEST).into(),
         })
     }
 }
 
+/// A broker withholds the whole response if it exceeds a quota.
+fn is_withheld(response: &FetchResponse) -> bool {
+    response.throttle_time_ms > 0 && response.responses.is_empty()
+}
+
 impl RemoteRead {
+    /// How much the next read of the partition asks for. One that is as large as a quota of bytes over all its windows would
+    /// never pass. That read comes after the manager's pause, or it would use up a quota of request time.
+    pub fn next_bytes(&self, response: Option<&ResponseKind>) -> u32 {
+        match response {
+            Some(ResponseKind::Fetch(it)) if is_withheld(it) => (self.bytes / 4).max(THROTTLED_BYTES_MIN),
+            Some(ResponseKind::Fetch(_)) => (self.bytes * 4).min(READ_BYTES),
+            _ => self.bytes,
+        }
+    }
+
     pub fn on_response(&self, response: Option<ResponseKind>) -> RemoteReadProgress {
         let failed = |problem| RemoteReadProgress::Done(TopicReadResult::Failed(problem));
         match response.and_then(|response| self.progress(response)) {
@@ -76,20 +86,13 @@ impl RemoteRead {
             ResponseKind::ListOffsets(response) => {
                 let partition = response.topics.first()?.partitions.first()?;
                 Some(match (partition.error_code, self.step) {
-                    (0, RemoteReadStep::ConfirmWatermark) => Ok(Next(RemoteReadStep::FETCH)),
+                    (0, RemoteReadStep::ConfirmWatermark) => Ok(Next(RemoteReadStep::Fetch)),
                     (0, _) => Ok(Done(TopicReadResult::OutOfRange { log_start: Offset(partition.offset) })),
                     (code, _) => Err(code),
                 })
             }
-            // A broker withholds the whole response if it exceeds a quota. One that is as large as the quota of all
-            // windows would never pass while another partition is read.
-            ResponseKind::Fetch(response) if response.throttle_time_ms > 0 && response.responses.is_empty() => {
-                Some(match self.step {
-                    RemoteReadStep::Fetch { bytes } if bytes > THROTTLED_BYTES_MIN => {
-                        Ok(Next(RemoteReadStep::Fetch { bytes: bytes / 4 }))
-                    }
-                    _ => Err(ErrorCode::ThrottlingQuotaExceeded.code()),
-                })
+            ResponseKind::Fetch(response) if is_withheld(&response) => {
+                Some(Err(ErrorCode::ThrottlingQuotaExceeded.code()))
             }
             ResponseKind::Fetch(response) => {
                 let partition = response.responses.first()?.partitions.first()?;
@@ -117,12 +120,12 @@ impl RemoteRead {
         ListOffsetsRequest { replica_id: CONSUMER, topics, ..Default::default() }
     }
 
-    fn fetch(&self, bytes: u32) -> FetchRequest {
+    fn fetch(&self) -> FetchRequest {
         let partitions = vec![FetchPartition {
             partition: self.read.index.0,
             current_leader_epoch: self.leader.epoch.0,
             fetch_offset: self.read.offset.0,
-            partition_max_bytes: bytes as i32,
+            partition_max_bytes: self.bytes as i32,
             ..Default::default()
         }];
         let topic_id = self.leader.partition.topic.0;
@@ -135,25 +138,21 @@ impl RemoteRead {
 mod tests {
     use super::*;
     use base::{LeaderEpoch, NodeId, PartitionId, PartitionIndex, TopicId, Uuid};
-    use wire::messages::FetchResponse;
 
     #[test]
-    fn a_throttled_read_asks_for_less_and_at_last_names_the_quota() {
+    fn a_throttled_read_names_the_quota_and_the_next_asks_for_less() {
         let index = PartitionIndex(0);
         let partition = PartitionId { topic: TopicId(Uuid::ZERO), index };
         let leader = PartitionLeader { topic: "topic".into(), partition, node: NodeId(3), epoch: LeaderEpoch(1) };
         let read = TopicRead { id: 1, index, offset: Offset::ZERO };
-        let mut remote = RemoteRead { read, leader, step: RemoteReadStep::FETCH };
-        let mut asked = Vec::new();
-        let result = loop {
-            let Ok(RequestKind::Fetch(request)) = remote.in_version(0) else { panic!("no Fetch") };
-            asked.push(request.topics[0].partitions[0].partition_max_bytes);
-            match remote.on_response(Some(FetchResponse { throttle_time_ms: 5, ..Default::default() }.into())) {
-                RemoteReadProgress::Next(step) => remote.step = step,
-                RemoteReadProgress::Done(result) => break result,
-            }
-        };
-        assert_eq!(asked, [128 << 10, 32 << 10, 8 << 10, 2 << 10, 512]);
+        let mut remote = RemoteRead { read, leader, step: RemoteReadStep::Fetch, bytes: READ_BYTES };
+        let response = |throttle_time_ms| ResponseKind::from(FetchResponse { throttle_time_ms, ..Default::default() });
+        let RemoteReadProgress::Done(result) = remote.on_response(Some(response(5))) else { panic!("it asks at once") };
         assert!(matches!(result, TopicReadResult::Failed(problem) if problem.contains("THROTTLING_QUOTA_EXCEEDED")));
+        let asked = [5, 5, 5, 5, 5, 0, 0, 0, 0, 0].map(|throttle| {
+            remote.bytes = remote.next_bytes(Some(&response(throttle)));
+            remote.fetch().topics[0].partitions[0].partition_max_bytes >> 9
+        });
+        assert_eq!(asked, [64, 16, 4, 1, 1, 4, 16, 64, 256, 256]);
     }
 }

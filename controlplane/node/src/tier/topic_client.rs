@@ -30,6 +30,8 @@ pub(super) struct TopicClient {
     peers: PeerClient<RemoteRead>,
     /// The leaders whose high watermark is not stale.
     confirmed: BTreeMap<PartitionIndex, PartitionLeader>,
+    /// How much the next read at another broker asks for.
+    read_bytes: BTreeMap<PartitionIndex, u32>,
     link_appends: BTreeSet<u64>,
     /// With the parts that have arrived.
     link_reads: BTreeMap<u64, Vec<u8>>,
@@ -46,6 +48,7 @@ impl TopicClient {
             sender: BatchSender::new(node, "tier", settings),
             peers: PeerClient::new(format!("broker-{node}-tier"), READ_TIMEOUT),
             confirmed: BTreeMap::new(),
+            read_bytes: BTreeMap::new(),
             link_appends: BTreeSet::new(),
             link_reads: BTreeMap::new(),
             waiting_reads: VecDeque::new(),
@@ -75,8 +78,9 @@ impl TopicClient {
             });
         }
         let is_confirmed = self.confirmed.get(&read.index) == Some(&leader);
-        let step = if is_confirmed { RemoteReadStep::FETCH } else { RemoteReadStep::ConfirmWatermark };
-        self.ask_peer(RemoteRead { read, leader, step }, node);
+        let step = if is_confirmed { RemoteReadStep::Fetch } else { RemoteReadStep::ConfirmWatermark };
+        let bytes = self.read_bytes.get(&read.index).copied().unwrap_or(READ_BYTES);
+        self.ask_peer(RemoteRead { read, leader, step, bytes }, node);
     }
 
     /// Returns the message if it belongs to another component.
@@ -132,6 +136,7 @@ impl TopicClient {
     fn advance_peers(&mut self, node: &mut Surroundings<'_>) -> bool {
         let mut has_more = false;
         for (remote, response) in self.peers.advance(node.sockets, node.now.monotonic) {
+            self.read_bytes.insert(remote.read.index, remote.next_bytes(response.as_ref()));
             match remote.on_response(response) {
                 RemoteReadProgress::Next(step) => {
                     self.confirmed.insert(remote.read.index, remote.leader.clone());
