@@ -18,7 +18,7 @@ pub(crate) enum BackupError {
     /// Another attempt would fail in the same way.
     #[error("{0}")]
     Refused(String),
-    /// The backup lacks nothing. A point without topics would hide the earlier ones.
+    /// Nothing is left to copy. A point without topics would hide the earlier ones.
     #[error("all topics of the cluster are deleted, so no restore point was made, and the earlier ones stay")]
     AllTopicsDeleted,
 }

@@ -49,7 +49,8 @@ impl Selection {
         })
     }
 
-    /// With an authorizer, the user may only have lost the right to see the topics.
+    /// Fails if the backup has topics, and the cluster has none left. A cluster with an authorizer passes, because it may
+    /// be hiding its topics from this user. `ensure_any` reports that case.
     pub fn ensure_not_all_deleted(&self, cluster: &mut Cluster, metadata: &Metadata, point: &Point) -> Result<()> {
         let had_topics = point.whole.is_some() && !point.topics.is_empty();
         let shows_none = metadata.topics.values().all(|topic| topic.as_ref().is_ok_and(|it| it.is_internal));

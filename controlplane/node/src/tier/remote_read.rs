@@ -61,8 +61,8 @@ fn is_withheld(response: &FetchResponse) -> bool {
 }
 
 impl RemoteRead {
-    /// How much the next read of the partition asks for. One that is as large as a quota of bytes over all its windows would
-    /// never pass. That read comes after the manager's pause, or it would use up a quota of request time.
+    /// How many bytes the next read of this partition asks for. A withheld read shrinks that number, because a large
+    /// response may never fit into a quota of bytes.
     pub fn next_bytes(&self, response: Option<&ResponseKind>) -> u32 {
         match response {
             Some(ResponseKind::Fetch(it)) if is_withheld(it) => (self.bytes / 4).max(THROTTLED_BYTES_MIN),
@@ -91,6 +91,7 @@ impl RemoteRead {
                     (code, _) => Err(code),
                 })
             }
+            // The manager pauses after an error. Asking again at once would use up a quota of request time.
             ResponseKind::Fetch(response) if is_withheld(&response) => {
                 Some(Err(ErrorCode::ThrottlingQuotaExceeded.code()))
             }

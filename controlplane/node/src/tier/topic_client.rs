@@ -30,7 +30,7 @@ pub(super) struct TopicClient {
     peers: PeerClient<RemoteRead>,
     /// The leaders whose high watermark is not stale.
     confirmed: BTreeMap<PartitionIndex, PartitionLeader>,
-    /// How much the next read at another broker asks for.
+    /// For each partition, the bytes that the next Fetch asks for.
     read_bytes: BTreeMap<PartitionIndex, u32>,
     link_appends: BTreeSet<u64>,
     /// With the parts that have arrived.

@@ -21,7 +21,7 @@ pub struct ClearingOptions {
     /// Records of 1 KiB that the producer sends in a second
     #[arg(long, default_value = "2000")]
     rate: NonZeroU32,
-    /// The length of a window. The clearing begins 20 s after the deletion
+    /// How long the producer sends. The clearing begins only 20 s after the deletion, so give more than that
     #[arg(long, default_value = "45", default_value_if("quick", "true", "25"))]
     seconds: NonZeroU16,
     #[arg(long, default_value = "3", default_value_if("quick", "true", "1"))]
