@@ -1,9 +1,9 @@
 //! Reads a topic as a consumer with `isolation.level=read_committed` does.
 
 use crate::client::{Connection, fetch_request};
+use base::SortedSet;
 use batch::{BatchView, Batches, RecordView};
 use harness::{NODE_PATIENCE, Result, succeeded};
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 use wire::messages::FetchRequest;
@@ -75,13 +75,13 @@ pub struct Aborts {
     /// Those that have not begun at the current batch, the earliest last.
     later: Vec<AbortedTransaction>,
     /// The producers of those that have begun and have not ended.
-    producers: BTreeSet<i64>,
+    producers: SortedSet<i64>,
 }
 
 impl Aborts {
     pub fn new(mut listed: Vec<AbortedTransaction>) -> Aborts {
         listed.sort_by_key(|transaction| -transaction.first_offset);
-        Aborts { later: listed, producers: BTreeSet::new() }
+        Aborts { later: listed, producers: SortedSet::new() }
     }
 
     /// Takes the next batch of the response. Returns whether it has records of an aborted transaction.

@@ -2,9 +2,9 @@
 
 use crate::awake_cores::AwakeCores;
 use crate::producer_test::ProduceSummary;
+use base::SortedSet;
 use harness::usage::{self, PausedProcesses, Usage};
 use harness::{BrokerProcess, Result};
-use std::collections::BTreeSet;
 use std::fmt;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -55,7 +55,7 @@ struct UsageSample {
     others: Duration,
 }
 
-fn read(broker: &[u32], ours: &BTreeSet<u32>, core: usize, idlers: &[u32]) -> std::io::Result<UsageSample> {
+fn read(broker: &[u32], ours: &SortedSet<u32>, core: usize, idlers: &[u32]) -> std::io::Result<UsageSample> {
     let time = usage::core_time(core)?;
     Ok(UsageSample {
         at: Instant::now(),
@@ -77,7 +77,7 @@ pub fn window(
     client: impl FnOnce(SocketAddr) -> Result<ProduceSummary>,
 ) -> Result<MeasuredWindow> {
     let (pids, idlers) = (broker.pids()?, steady.on(core));
-    let ours: BTreeSet<u32> = brokers.iter().copied().chain(steady.pids()).chain([std::process::id()]).collect();
+    let ours: SortedSet<u32> = brokers.iter().copied().chain(steady.pids()).chain([std::process::id()]).collect();
     let _others = PausedProcesses::begin(brokers.iter().copied().filter(|pid| !pids.contains(pid)).collect())?;
     // Writes the page cache to the device first, so that the data of earlier windows does not disturb this one.
     rustix::fs::sync();

@@ -3,13 +3,13 @@
 //! The scheduler counts nanoseconds for each thread, but /proc forgets a thread when it ends. The counter of a process
 //! includes such threads, but is in clock ticks. So it counts only for a process in which a thread has ended.
 
+use base::SortedMap;
 use harness::usage::{cpu_in_ticks, odd};
-use std::collections::BTreeMap;
 use std::time::Duration;
 use std::{fs, io};
 
 /// The counters of some processes at one moment.
-pub struct CpuSample(BTreeMap<u32, ProcessSample>);
+pub struct CpuSample(SortedMap<u32, ProcessSample>);
 
 impl CpuSample {
     pub fn take(pids: &[u32]) -> io::Result<CpuSample> {
@@ -36,12 +36,12 @@ fn parse_schedstat(text: &str) -> io::Result<Duration> {
 struct ProcessSample {
     in_ticks: Duration,
     /// By thread id.
-    threads: BTreeMap<u32, Duration>,
+    threads: SortedMap<u32, Duration>,
 }
 
 impl ProcessSample {
     fn take(pid: u32) -> io::Result<ProcessSample> {
-        let mut threads = BTreeMap::new();
+        let mut threads = SortedMap::new();
         for task in fs::read_dir(format!("/proc/{pid}/task"))? {
             let task = task?;
             let id = task.file_name().to_str().and_then(|name| name.parse().ok()).ok_or_else(|| odd("task"))?;

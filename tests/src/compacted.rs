@@ -2,10 +2,9 @@
 //! the consumer knows exactly what it must have seen when it reaches the end of the log.
 
 use crate::Result;
-use base::{ProducerEpoch, ProducerId, Random, Sequence, WallMillis};
+use base::{ProducerEpoch, ProducerId, Random, Sequence, SortedMap, WallMillis};
 use batch::{BatchBuilder, BatchProducer, Batches};
 use perf::client::{CallError, Connection, fetch_request, produce_request};
-use std::collections::BTreeMap;
 use std::time::Duration;
 use wire::ErrorCode;
 
@@ -39,10 +38,10 @@ pub(crate) struct CompactedPartition {
     /// The end of the acknowledged records.
     end: i64,
     /// The offset of the newest record of each key.
-    newest: BTreeMap<Vec<u8>, i64>,
+    newest: SortedMap<Vec<u8>, i64>,
     /// The consumer's position, and the same map of the records that it has seen since it began at offset 0.
     position: i64,
-    seen: BTreeMap<Vec<u8>, i64>,
+    seen: SortedMap<Vec<u8>, i64>,
     complete_reads: u64,
     /// Offsets without a record that the consumer has passed.
     gaps: u64,

@@ -7,8 +7,8 @@ use crate::node::secured_run::{SecuredRun, properties_text};
 use crate::process::FinishedProcess;
 use crate::tools::{CONFIGS, CONSUMER, GROUPS, OFFSETS, TOPICS, need, placement, tool};
 use crate::{Result, topics, wait};
+use base::SortedSet;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 type Run = fn(&mut CaseContext<'_>) -> Result<Value>;
@@ -77,7 +77,7 @@ fn words(line: &str) -> String {
     made.join(" ")
 }
 
-fn exceptions(finished: &FinishedProcess) -> BTreeSet<String> {
+fn exceptions(finished: &FinishedProcess) -> SortedSet<String> {
     let both = format!("{}\n{}", finished.out, finished.err);
     let words = both.split(|c: char| !c.is_alphanumeric());
     words.filter(|word| word.len() > "Exception".len() && word.ends_with("Exception")).map(str::to_owned).collect()
@@ -411,7 +411,7 @@ fn every_api_version(context: &mut CaseContext<'_>) -> Result<Value> {
         let code = line.split('(').nth(1).and_then(|rest| rest.split(')').next()).and_then(|code| code.parse().ok());
         code.is_some_and(|code: i16| context.served.iter().any(|api| api.code() == code))
     };
-    let told: BTreeSet<String> = finished.out.lines().filter(served).map(words).collect();
+    let told: SortedSet<String> = finished.out.lines().filter(served).map(words).collect();
     let told: Vec<String> = told.iter().map(|line| line.trim_end_matches(',').to_owned()).collect();
     Ok(json!({ "code": finished.code, "versions": told }))
 }

@@ -1,9 +1,8 @@
 //! The assignors of consumer groups.
 
-use base::{PartitionId, PartitionIndex, Random, TopicId, Uuid};
+use base::{PartitionId, PartitionIndex, Random, SortedMap, SortedSet, TopicId, Uuid};
 use pollux_assignors::PartitionAssignor::{self, Range, Uniform};
 use pollux_assignors::Subscriber;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 fn topic(number: u64) -> TopicId {
@@ -15,7 +14,7 @@ fn partition(topic: TopicId, index: i32) -> PartitionId {
 }
 
 struct Group {
-    counts: BTreeMap<TopicId, u32>,
+    counts: SortedMap<TopicId, u32>,
     members: Vec<Subscriber>,
 }
 
@@ -96,7 +95,7 @@ impl Group {
 
     /// The cost of the best of all assignments, from the fewest moves for each possible list of loads.
     fn least_cost(&self) -> Cost {
-        let mut moves_by_loads = BTreeMap::from([(vec![0; self.members.len()], 0)]);
+        let mut moves_by_loads = SortedMap::from([(vec![0; self.members.len()], 0)]);
         for partition in self.subscribed_partitions() {
             for (loads, moves) in std::mem::take(&mut moves_by_loads) {
                 for member in self.subscribers(partition.topic) {
@@ -168,7 +167,7 @@ fn uniform_stays_balanced_and_stable_while_members_leave() {
         while group.members.pop().is_some() {
             group.rebalance(Uniform);
             for Subscriber { previous, .. } in &group.members {
-                let topics: BTreeSet<TopicId> = previous.iter().map(|partition| partition.topic).collect();
+                let topics: SortedSet<TopicId> = previous.iter().map(|partition| partition.topic).collect();
                 let mut rivals = topics.into_iter().flat_map(|topic| group.subscribers(topic));
                 assert!(rivals.all(|rival| previous.len() <= group.members[rival].previous.len() + 1), "seed {seed}");
             }

@@ -1,8 +1,7 @@
 //! The task assignor of streams groups.
 
-use base::Random;
+use base::{Random, SortedMap, SortedSet};
 use pollux_assignors::{AssignedTasks, StreamsWorker, SubtopologyTasks, TaskId, assign_tasks};
-use std::collections::{BTreeMap, BTreeSet};
 
 fn subtopology(id: u64, tasks: u32) -> SubtopologyTasks {
     SubtopologyTasks { id: id.to_string().into(), tasks, is_stateful: true }
@@ -29,15 +28,15 @@ fn rebalance(subtopologies: &[SubtopologyTasks], members: &mut [StreamsWorker], 
         member.active = tasks.active;
         member.standby = tasks.standby;
     }
-    let mut active = BTreeSet::new();
-    let mut homes: BTreeMap<&TaskId, BTreeSet<&str>> = BTreeMap::new();
+    let mut active = SortedSet::new();
+    let mut homes: SortedMap<&TaskId, SortedSet<&str>> = SortedMap::new();
     for member in members.iter() {
         assert!(member.active.iter().all(|task| active.insert(task)), "a task has two owners");
         for task in member.active.iter().chain(&member.standby) {
             assert!(homes.entry(task).or_default().insert(&member.process), "a process has two copies");
         }
     }
-    let processes = members.iter().map(|member| &member.process).collect::<BTreeSet<_>>().len();
+    let processes = members.iter().map(|member| &member.process).collect::<SortedSet<_>>().len();
     for SubtopologyTasks { id, tasks, is_stateful } in subtopologies {
         for task in (0..*tasks as i32).map(|partition| TaskId { subtopology: id.clone(), partition }) {
             assert!(active.remove(&task));

@@ -2,9 +2,9 @@
 //! restore point, and the other tells when the restore ended.
 
 use crate::format::point::Point;
+use base::SortedMap;
 use client::{ClientResult, Cluster, SettingEntry, SettingsOwner, Target, describe_many_settings};
 use serde::Serialize;
-use std::collections::BTreeMap;
 use std::fmt;
 
 pub(crate) const SOURCE: &str = "restore.source";
@@ -31,7 +31,7 @@ pub(crate) enum TopicState {
 }
 
 /// The topics of the cluster, each with the restore that has made it.
-pub(crate) struct Existing(BTreeMap<String, Option<Provenance>>);
+pub(crate) struct Existing(SortedMap<String, Option<Provenance>>);
 
 struct Provenance {
     origin: Origin,
@@ -59,7 +59,7 @@ impl Origin {
 
 pub(crate) fn read_origins(cluster: &mut Cluster, names: &[String]) -> ClientResult<Existing> {
     let owners: Vec<SettingsOwner<'_>> = names.iter().map(|name| SettingsOwner::Topic(name)).collect();
-    let mut existing = BTreeMap::new();
+    let mut existing = SortedMap::new();
     describe_many_settings(cluster, Target::Any, &owners, Some(&[SOURCE, FINISHED]), |index, entries| {
         let entries = entries.unwrap_or_default();
         let is_finished = value_of(&entries, FINISHED).is_some_and(|time| time != "-1");

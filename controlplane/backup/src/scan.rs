@@ -5,7 +5,8 @@ use crate::format::keys::point_key;
 use crate::format::pack::{Chunk, Entry, decode_index, index_size};
 use crate::format::point::{Partition, Point};
 use crate::store::{Reading, Store};
-use std::collections::{BTreeMap, VecDeque};
+use base::SortedMap;
+use std::collections::VecDeque;
 
 /// The first read of a pack. It has the index of up to 2,000 chunks.
 const FIRST_READ_BYTES: u64 = 64 << 10;
@@ -34,7 +35,7 @@ struct Scan<'a, 'p> {
     store: &'a Store,
     cursors: &'a mut [Cursor<'p>],
     /// The index of the cursor for each copy.
-    copies: BTreeMap<u64, usize>,
+    copies: SortedMap<u64, usize>,
     records: VecDeque<Records>,
     at_gap: AtGap,
 }
@@ -98,8 +99,8 @@ pub(crate) fn scan_with(
 }
 
 /// The first and the last pack to read, for each series.
-fn pack_ranges<'p>(cursors: &[Cursor<'p>]) -> BTreeMap<&'p str, (u64, u64)> {
-    let mut ranges = BTreeMap::new();
+fn pack_ranges<'p>(cursors: &[Cursor<'p>]) -> SortedMap<&'p str, (u64, u64)> {
+    let mut ranges = SortedMap::new();
     for cursor in cursors.iter().filter(|cursor| !cursor.is_done()) {
         if let Some((first, last)) = cursor.partition.marks.packs_from(cursor.next) {
             let range = ranges.entry(cursor.partition.series.as_str()).or_insert((first, last));

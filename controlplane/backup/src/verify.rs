@@ -4,10 +4,10 @@ use crate::pace::{Pace, RateOption};
 use crate::points::Points;
 use crate::scan::{Cursor, scan};
 use crate::store::StoreArgs;
+use base::SortedMap;
 use batch::Batches;
 use commands::{CommandError, CommandResult, OutputChoice, Page, Progress, Table, format_size, format_time};
 use serde::Serialize;
-use std::collections::BTreeMap;
 use tier_process::StoreAccess;
 use tier_tools::LocalNode;
 
@@ -51,7 +51,7 @@ impl Verify {
         let mut cursors: Vec<_> =
             point.partitions().map(|partition| Cursor { partition, next: partition.start }).collect();
         let mut verdict = Verdict { point: point.number, time_ms: point.time_ms, ..Verdict::default() };
-        let mut first_bad_offsets = BTreeMap::new();
+        let mut first_bad_offsets = SortedMap::new();
         let mut pace = Pace::new(self.rate);
         let total = point.topics.values().map(|topic| topic.bytes()).sum();
         let progress = Progress::bytes("Verifying");

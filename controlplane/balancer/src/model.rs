@@ -1,8 +1,7 @@
 //! What the planner knows about a cluster.
 
 use crate::rules::RecordRules;
-use base::Uuid;
-use std::collections::BTreeMap;
+use base::{SortedMap, Uuid};
 use std::fmt;
 use wire::KafkaString;
 
@@ -116,7 +115,7 @@ pub struct Inventory {
     /// Sorted by name.
     pub partitions: Vec<PartitionFacts>,
     /// What topics set themselves. It does not matter while all brokers have the same defaults.
-    pub topic_rules: BTreeMap<KafkaString, RecordRules>,
+    pub topic_rules: SortedMap<KafkaString, RecordRules>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,8 +1,7 @@
 //! The settings by which a broker deletes or refuses records. A topic that does not set one of them obeys another
 //! value on each broker that has another default.
 
-use base::{GROUP_TOPIC, TRANSACTION_TOPIC};
-use std::collections::BTreeMap;
+use base::{GROUP_TOPIC, SortedMap, TRANSACTION_TOPIC};
 use std::fmt;
 
 const POLICY: &str = "cleanup.policy";
@@ -59,7 +58,7 @@ pub(crate) fn expiry_setting(topic: &str) -> Option<&'static str> {
 
 /// The defaults of a broker, or what a topic sets itself. The keys are the names that topics use.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct RecordRules(BTreeMap<&'static str, String>);
+pub struct RecordRules(SortedMap<&'static str, String>);
 
 /// Why a broker may delete or refuse records that another one keeps or takes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -106,7 +105,7 @@ impl RecordRules {
             let count: i64 = value(name)?.trim().parse().ok()?;
             Some((RETENTION_MS, count.saturating_mul(*unit).max(-1).to_string()))
         });
-        let mut values = BTreeMap::from_iter(coarse);
+        let mut values = SortedMap::from_iter(coarse);
         values.extend(RULES.iter().filter_map(|rule| Some((rule.of_topic, value(rule.of_broker)?))));
         values.extend(EXPIRIES.iter().filter_map(|(_, name)| Some((*name, value(name)?))));
         RecordRules(values)

@@ -4,8 +4,7 @@ use balancer::{
     BalanceGoal, BalancePlan, BrokerFacts, BrokerRole, BrokerShare, DiskSpace, Inventory, Move, Obstacle,
     PartitionFacts, PartitionName, ReplicaSizes, ReplicaState, plan_moves,
 };
-use base::Random;
-use std::collections::BTreeSet;
+use base::{Random, SortedSet};
 use wire::EvictableBytes;
 use wire::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
@@ -60,7 +59,7 @@ fn set_racks(inventory: &mut Inventory, racks: i32) {
 }
 
 fn racks_of(inventory: &Inventory, replicas: &[i32]) -> usize {
-    replicas.iter().map(|id| &inventory.brokers[*id as usize].rack).collect::<BTreeSet<_>>().len()
+    replicas.iter().map(|id| &inventory.brokers[*id as usize].rack).collect::<SortedSet<_>>().len()
 }
 
 fn position(inventory: &Inventory, name: &PartitionName) -> usize {
@@ -126,7 +125,7 @@ fn new_replicas_spread_the_leaders_of_each_topic() {
         partition.wanted_replicas = Some(3);
     }
     for topic in carried_out(&inventory, &plan_moves(&inventory, REQUIRED)).partitions.chunks(3) {
-        assert_eq!(topic.iter().map(|partition| partition.state.leader).collect::<BTreeSet<_>>().len(), 3);
+        assert_eq!(topic.iter().map(|partition| partition.state.leader).collect::<SortedSet<_>>().len(), 3);
     }
 }
 
@@ -178,7 +177,7 @@ fn no_plan_breaks_a_rule() {
             let wanted = old.wanted_replicas.unwrap_or(from.len());
             let is_blocked = plan.blocked.iter().any(|(name, _)| *name == old.name);
             assert_eq!(is_blocked, to.len() != wanted || has(to, BrokerRole::Emptied), "{context}");
-            assert!(to.len() >= wanted.min(from.len()) && BTreeSet::from_iter(to).len() == to.len(), "{context}");
+            assert!(to.len() >= wanted.min(from.len()) && SortedSet::from_iter(to).len() == to.len(), "{context}");
             if from == to {
                 continue;
             }

@@ -2,9 +2,8 @@
 //! not in the metadata log: a new controller starts with a fresh session for every broker that is not fenced.
 
 use crate::placement::UsableBroker;
-use base::{BrokerEpoch, Monotonic, NodeId};
+use base::{BrokerEpoch, Monotonic, NodeId, SortedMap, SortedSet};
 use image::ClusterImage;
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use wire::MetadataRecordKind;
 use wire::messages::BrokerHeartbeatRequest;
@@ -27,12 +26,12 @@ impl BrokerControlState {
 #[derive(Debug)]
 pub struct BrokerSessions {
     session_timeout: Duration,
-    brokers: BTreeMap<NodeId, BrokerActivity>,
-    last_heartbeats: BTreeMap<(NodeId, BrokerEpoch), Monotonic>,
+    brokers: SortedMap<NodeId, BrokerActivity>,
+    last_heartbeats: SortedMap<(NodeId, BrokerEpoch), Monotonic>,
     /// Brokers whose leaderships were too many to move in one event. Their fence is finished even if nobody asks again.
-    unfinished_fences: BTreeMap<NodeId, BrokerEpoch>,
+    unfinished_fences: SortedMap<NodeId, BrokerEpoch>,
     /// Brokers that are leaving their ISRs in several events, for a shutdown or because their directories have failed.
-    unfinished_removals: BTreeSet<NodeId>,
+    unfinished_removals: SortedSet<NodeId>,
 }
 
 #[derive(Clone, Debug)]
@@ -50,10 +49,10 @@ impl BrokerSessions {
     pub fn new(session_timeout: Duration, cluster: &ClusterImage, now: Monotonic) -> BrokerSessions {
         let mut sessions = BrokerSessions {
             session_timeout,
-            brokers: BTreeMap::new(),
-            last_heartbeats: BTreeMap::new(),
-            unfinished_fences: BTreeMap::new(),
-            unfinished_removals: BTreeSet::new(),
+            brokers: SortedMap::new(),
+            last_heartbeats: SortedMap::new(),
+            unfinished_fences: SortedMap::new(),
+            unfinished_removals: SortedSet::new(),
         };
         for broker in cluster.brokers.values() {
             sessions.registered(broker.id, broker.fenced);

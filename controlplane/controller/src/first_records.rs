@@ -3,14 +3,14 @@
 use crate::error::ApiError;
 use crate::options::ControllerOptions;
 use crate::records::{config, feature_level};
+use base::SortedMap;
 use image::{FEATURE_ELR, MetadataImage, MetadataRecord, MetadataVersion, resource_type};
-use std::collections::BTreeMap;
 use wire::messages::{AbortTransactionRecord, BeginTransactionRecord, EndTransactionRecord};
 use wire::{ErrorCode, MetadataRecordKind};
 
 /// The records of a bootstrap snapshot, in Kafka's order: metadata.version first, then the other features above level 0
 /// by name.
-pub fn bootstrap_records(version: MetadataVersion, features: &BTreeMap<String, i16>) -> Vec<MetadataRecord> {
+pub fn bootstrap_records(version: MetadataVersion, features: &SortedMap<String, i16>) -> Vec<MetadataRecord> {
     let others = features.iter().filter(|(_, level)| **level > 0);
     let others = others.map(|(name, level)| feature_level(name, *level));
     std::iter::once(feature_level(MetadataVersion::FEATURE, version.0)).chain(others).collect()

@@ -4,10 +4,9 @@
 use crate::cluster_state::ClusterState;
 use crate::event_records::{EventRecords, next_chunk};
 use base::health::{IllNode, Illness, in_sync_to_keep};
-use base::{Monotonic, NodeId, PartitionId};
+use base::{Monotonic, NodeId, PartitionId, SortedMap};
 use image::MetadataRecord;
 use mistakes::Mistake;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The pause between two passes over the partitions that an ill broker has kept. Their ISRs may have grown.
@@ -25,7 +24,7 @@ struct Handover {
 
 #[derive(Debug, Default)]
 pub(crate) struct Handovers {
-    brokers: BTreeMap<NodeId, Handover>,
+    brokers: SortedMap<NodeId, Handover>,
 }
 
 impl Handovers {

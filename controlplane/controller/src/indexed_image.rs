@@ -4,10 +4,9 @@ use crate::effective_settings::{effective_broker_settings, min_isr};
 use crate::index::MetadataIndex;
 use crate::operator_rules::OperatorRules;
 use base::health::in_sync_to_keep;
-use base::{NodeId, PartitionId, PartitionIndex, TopicId, Uuid};
+use base::{NodeId, PartitionId, PartitionIndex, SortedMap, SortedSet, TopicId, Uuid};
 use image::{MetadataDelta, MetadataImage, ReplayError, replay};
 use settings::BrokerSettings;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wire::MetadataRecordKind;
 
@@ -60,7 +59,7 @@ impl IndexedImage {
         &self.rules
     }
 
-    pub fn nodes_in_maintenance(&self) -> &BTreeSet<NodeId> {
+    pub fn nodes_in_maintenance(&self) -> &SortedSet<NodeId> {
         self.rules.in_maintenance()
     }
 
@@ -76,7 +75,7 @@ impl IndexedImage {
     /// Whether an early step may take the broker out of all its ISRs. This may visit each of them.
     pub fn can_spare(&self, node: NodeId) -> bool {
         let mut partitions = self.index.in_isr(node).into_iter().flat_map(|partitions| partitions.keys());
-        let mut keeps = BTreeMap::new();
+        let mut keeps = SortedMap::new();
         self.index.in_elr(node).is_none()
             && partitions.all(|id| {
                 let keep = *keeps.entry(id.topic).or_insert_with(|| in_sync_to_keep(self.min_isr(id.topic)));

@@ -5,10 +5,9 @@
 use crate::cluster_state::ClusterState;
 use crate::event_records::{EventRecords, next_chunk};
 use crate::records::config;
-use base::{Monotonic, NodeId, PartitionId};
+use base::{Monotonic, NodeId, PartitionId, SortedMap, SortedSet};
 use image::{MetadataImage, MetadataRecord, Resource, resource_type};
 use settings::{maintenance_mark, reordering_mark};
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The pause between two passes over the partitions of a broker. A successor may have recovered from an illness.
@@ -23,12 +22,12 @@ struct Pass {
 
 #[derive(Debug, Default)]
 pub(crate) struct Demotions {
-    brokers: BTreeMap<NodeId, Pass>,
+    brokers: SortedMap<NodeId, Pass>,
 }
 
 impl Demotions {
     /// Any change starts all passes again, because a broker that has left its maintenance can take partitions.
-    pub fn set(&mut self, in_maintenance: &BTreeSet<NodeId>) {
+    pub fn set(&mut self, in_maintenance: &SortedSet<NodeId>) {
         if !self.brokers.keys().eq(in_maintenance) {
             let first = Pass { from: PartitionId::default(), due: Monotonic::ZERO };
             self.brokers = in_maintenance.iter().map(|node| (*node, first)).collect();

@@ -1,16 +1,15 @@
 //! What the operator demands of the controller through settings that Kafka lacks.
 
 use crate::error::{ApiError, ApiResult};
-use base::NodeId;
+use base::{NodeId, SortedSet};
 use image::{MetadataImage, Resource};
 use settings::{BrokerSettings, PolicyViolation, TopicBounds, node_in_maintenance};
-use std::collections::BTreeSet;
 use wire::ErrorCode;
 
 #[derive(Debug)]
 pub(crate) struct OperatorRules {
     policy: TopicBounds,
-    in_maintenance: BTreeSet<NodeId>,
+    in_maintenance: SortedSet<NodeId>,
 }
 
 impl OperatorRules {
@@ -23,7 +22,7 @@ impl OperatorRules {
         }
     }
 
-    pub fn in_maintenance(&self) -> &BTreeSet<NodeId> {
+    pub fn in_maintenance(&self) -> &SortedSet<NodeId> {
         &self.in_maintenance
     }
 

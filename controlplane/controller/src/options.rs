@@ -1,9 +1,8 @@
 //! How a controller is set up, and how much one event may do.
 
-use base::NodeId;
+use base::{NodeId, SortedMap};
 use image::{FeatureRange, MetadataRecord};
 use settings::BrokerSettings;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The most records in one batch of the metadata log. Also the most partitions that one request may create.
@@ -24,7 +23,7 @@ pub struct ControllerOptions {
     pub quorum_nodes: Vec<NodeId>,
     pub settings: BrokerSettings,
     /// The feature levels that this node supports.
-    pub supported_features: BTreeMap<String, FeatureRange>,
+    pub supported_features: SortedMap<String, FeatureRange>,
     /// The first records of a new cluster, from the bootstrap snapshot that `pollux format` wrote. See
     /// `bootstrap_records`.
     pub bootstrap: Vec<MetadataRecord>,

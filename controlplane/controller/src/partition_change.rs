@@ -2,10 +2,9 @@
 //! leader, maintains the eligible leader replicas (ELR, KIP-966), and completes reassignments.
 
 use crate::replica_moves;
-use base::{NodeId, PartitionId, Uuid};
+use base::{NodeId, PartitionId, SortedSet, Uuid};
 use image::topics::{NO_LEADER, NO_LEADER_CHANGE, NO_RECOVERY_CHANGE, ids};
 use image::{MetadataRecord, MetadataVersion, PartitionRegistration};
-use std::collections::BTreeSet;
 use wire::messages::PartitionChangeRecord;
 
 /// Which replica an election chooses. Each kind prefers the first of its candidates that is electable.
@@ -152,7 +151,8 @@ impl Change<'_> {
         if self.target.isr.len() >= self.context.min_isr {
             return Vec::new();
         }
-        let candidates: BTreeSet<NodeId> = before.eligible_leader_replicas.iter().chain(&before.isr).copied().collect();
+        let candidates: SortedSet<NodeId> =
+            before.eligible_leader_replicas.iter().chain(&before.isr).copied().collect();
         let stays = |node: &NodeId| !self.target.isr.contains(node) && self.target.unclean_shutdown != Some(*node);
         candidates.into_iter().filter(stays).filter(|node| self.target.replicas.contains(node)).collect()
     }

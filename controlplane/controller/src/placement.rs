@@ -4,8 +4,7 @@
 //! results.
 
 use crate::error::ApiError;
-use base::{NodeId, Random, Uuid};
-use std::collections::BTreeMap;
+use base::{NodeId, Random, SortedMap, Uuid};
 use wire::{ErrorCode, KafkaString};
 
 /// The random choices of an event. Tests repeat those that Kafka's controller made.
@@ -83,7 +82,7 @@ struct Rack {
 }
 
 struct Racks {
-    racks: BTreeMap<Option<KafkaString>, Rack>,
+    racks: SortedMap<Option<KafkaString>, Rack>,
     names: Vec<Option<KafkaString>>,
     brokers: usize,
     unfenced: usize,
@@ -100,7 +99,7 @@ fn shuffle<T>(items: &mut [T], choices: &mut dyn Choices) {
 
 impl Racks {
     fn new(brokers: &[UsableBroker], choices: &mut dyn Choices) -> Racks {
-        let mut racks: BTreeMap<Option<KafkaString>, Rack> = BTreeMap::new();
+        let mut racks: SortedMap<Option<KafkaString>, Rack> = SortedMap::new();
         for broker in brokers {
             let rack = racks.entry(broker.rack.clone()).or_default();
             let list = if broker.fenced { &mut rack.fenced } else { &mut rack.unfenced };
@@ -202,7 +201,7 @@ mod tests {
             (0..9).map(|id| broker(id, ["a", "b", "c"][id as usize % 3], id == 4)).collect();
         let mut leads = [0; 9];
         for placed in place_replicas(&brokers, 900, 3, &mut random).unwrap() {
-            let racks: std::collections::BTreeSet<i32> = placed.iter().map(|node| node.0 % 3).collect();
+            let racks: base::SortedSet<i32> = placed.iter().map(|node| node.0 % 3).collect();
             assert_eq!((placed.len(), racks.len()), (3, 3), "{placed:?}");
             leads[placed[0].0 as usize] += 1;
         }

@@ -9,10 +9,9 @@ use crate::options::{ControllerOptions, SWEEP_MAX};
 use crate::security::token_expiry;
 use crate::security::token_hmacs::token_secret;
 use base::health::IllNode;
-use base::{Monotonic, NodeId, Now, PartitionId};
+use base::{Monotonic, NodeId, Now, PartitionId, SortedSet};
 use image::MetadataRecord;
 use settings::Value;
-use std::collections::BTreeSet;
 use std::time::Duration;
 use wire::messages::NoOpRecord;
 
@@ -128,7 +127,7 @@ impl Schedule {
         self.handovers.set(ill);
     }
 
-    pub fn set_maintenance(&mut self, nodes: &BTreeSet<NodeId>) {
+    pub fn set_maintenance(&mut self, nodes: &SortedSet<NodeId>) {
         self.demotions.set(nodes);
     }
 

@@ -87,7 +87,7 @@ fn configured_resources_are_listed_by_kind() {
     assert_eq!(list(1, &[2]).config_resources.len(), image.topics.len());
     assert_eq!(list(1, &[4]).config_resources.len(), image.cluster.brokers.len());
     assert_eq!(list(0, &[]).config_resources, list(1, &[16]).config_resources);
-    let kinds: std::collections::BTreeSet<i8> = list(1, &[]).config_resources.iter().map(|r| r.resource_type).collect();
+    let kinds: base::SortedSet<i8> = list(1, &[]).config_resources.iter().map(|r| r.resource_type).collect();
     assert!(kinds.contains(&2) && kinds.contains(&4) && kinds.contains(&8));
     assert_eq!((list(0, &[2]).error_code, list(1, &[99]).error_code), (35, 35));
     let elsewhere = ReadContext { listener: "NOWHERE", ..reading };

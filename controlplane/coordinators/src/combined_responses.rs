@@ -5,8 +5,7 @@ use crate::messages::{Output, TopicLookup};
 use crate::response::{CombinedId, ResponsePart, WaitingClient};
 use crate::transaction_terms::PartitionName;
 use access::{AclOperation, AclResource, Rights};
-use base::Uuid;
-use std::collections::BTreeMap;
+use base::{SortedMap, Uuid};
 use wire::messages::add_partitions_to_txn_response::AddPartitionsToTxnResult;
 use wire::messages::delete_groups_response::DeletableGroupResult;
 use wire::messages::describe_groups_response::DescribedGroup;
@@ -73,7 +72,7 @@ pub(crate) fn in_version(response: ResponseKind, version: i16) -> ResponseKind {
 /// Responses that wait for parts from several shards.
 #[derive(Debug, Default)]
 pub(crate) struct CombinedResponses {
-    waiting: BTreeMap<CombinedId, CombinedResponse>,
+    waiting: SortedMap<CombinedId, CombinedResponse>,
     last_id: u64,
 }
 
@@ -93,15 +92,15 @@ pub(crate) enum Parts {
         /// Set if the client asks for its authorized operations.
         rights: Option<Rights>,
     },
-    DescribeConsumers(BTreeMap<usize, consumer_group_describe_response::DescribedGroup>),
-    DescribeStreams(BTreeMap<usize, streams_group_describe_response::DescribedGroup>),
-    DescribeShare(BTreeMap<usize, share_group_describe_response::DescribedGroup>),
-    ShareOffsets(BTreeMap<usize, DescribeShareGroupOffsetsResponseGroup>),
+    DescribeConsumers(SortedMap<usize, consumer_group_describe_response::DescribedGroup>),
+    DescribeStreams(SortedMap<usize, streams_group_describe_response::DescribedGroup>),
+    DescribeShare(SortedMap<usize, share_group_describe_response::DescribedGroup>),
+    ShareOffsets(SortedMap<usize, DescribeShareGroupOffsetsResponseGroup>),
     Delete(Vec<Option<DeletableGroupResult>>),
     List(Result<Vec<ListedGroup>, ErrorCode>),
     Add(Vec<Option<AddPartitionsToTxnResult>>),
     /// By producer id.
-    Markers(BTreeMap<i64, BTreeMap<PartitionName, ErrorCode>>),
+    Markers(SortedMap<i64, SortedMap<PartitionName, ErrorCode>>),
     DescribeTransactions(Vec<Option<TransactionState>>),
     ListTransactions(ListTransactionsResponse),
 }
@@ -248,7 +247,7 @@ fn add_response(results: Vec<AddPartitionsToTxnResult>, version: i16) -> AddPart
     AddPartitionsToTxnResponse { results_by_topic_v3_and_below, ..Default::default() }
 }
 
-fn marker_result((producer_id, results): (i64, BTreeMap<PartitionName, ErrorCode>)) -> WritableTxnMarkerResult {
+fn marker_result((producer_id, results): (i64, SortedMap<PartitionName, ErrorCode>)) -> WritableTxnMarkerResult {
     let mut topics: Vec<WritableTxnMarkerTopicResult> = Vec::new();
     for (PartitionName { topic: name, index }, error) in results {
         let (partition_index, error_code) = (index.0, error.code());

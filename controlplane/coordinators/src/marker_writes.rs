@@ -7,9 +7,8 @@ use crate::messages::{BrokerQuestion, CoordinatorKind, Output};
 use crate::response::{CombinedId, Reply, ResponsePart};
 use crate::transaction_terms::{MarkerResults, MarkersId, MarkersOrder, PartitionName, PartitionNames};
 use crate::turn::CoordinatorTurn;
-use base::{NodeId, PartitionId, PartitionIndex};
+use base::{NodeId, PartitionId, PartitionIndex, SortedMap};
 use link::{MarkersMessage, TRANSACTION_PARTITIONS_MAX, TransactionMarker};
-use std::collections::BTreeMap;
 use wire::{ErrorCode, KafkaString};
 
 /// WriteTxnMarkers is refused for further partitions while this many markers are under way. A request could otherwise
@@ -18,7 +17,7 @@ const MARKERS_UNDER_WAY_MAX: usize = 16_384;
 
 #[derive(Debug, Default)]
 pub(crate) struct MarkerWrites {
-    writes: BTreeMap<MarkersId, MarkerWrite>,
+    writes: SortedMap<MarkersId, MarkerWrite>,
     /// The partitions that all writes wait for.
     under_way: usize,
 }
@@ -27,7 +26,7 @@ pub(crate) struct MarkerWrites {
 #[derive(Debug)]
 struct MarkerWrite {
     writer: MarkerWriter,
-    waiting: BTreeMap<PartitionId, PartitionName>,
+    waiting: SortedMap<PartitionId, PartitionName>,
     results: MarkerResults,
 }
 
@@ -84,7 +83,7 @@ impl MarkerWrites {
         let has_current_epoch = matches!(write.writer, MarkerWriter::Coordinator { is_repeated: false, .. });
         // The sender of a request has chosen this node. If that was wrong, the sender has to learn it.
         let may_pass_on = matches!(write.writer, MarkerWriter::Coordinator { .. });
-        let mut by_leader: BTreeMap<Option<NodeId>, Vec<PartitionId>> = BTreeMap::new();
+        let mut by_leader: SortedMap<Option<NodeId>, Vec<PartitionId>> = SortedMap::new();
         for (partition, name) in &write.waiting {
             let other_leader = turn.context.topics.other_leader(*partition).filter(|_| may_pass_on);
             if other_leader.is_some() || name.topic != CoordinatorKind::Group.topic() {
@@ -158,7 +157,7 @@ impl MarkerWrites {
 impl MarkerWrite {
     /// Partitions that do not exist get the result `if_unknown`.
     fn new(turn: &CoordinatorTurn<'_>, writer: MarkerWriter, names: PartitionNames, if_unknown: ErrorCode) -> Self {
-        let mut write = MarkerWrite { writer, waiting: BTreeMap::new(), results: Vec::new() };
+        let mut write = MarkerWrite { writer, waiting: SortedMap::new(), results: Vec::new() };
         for name in names {
             match turn
                 .context

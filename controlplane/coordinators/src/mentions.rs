@@ -1,6 +1,6 @@
 //! Limits how often one request asks about the same group or transactional id.
 
-use std::collections::BTreeMap;
+use base::SortedMap;
 use wire::{ErrorCode, KafkaString};
 
 /// Kafka answers every mention. Without a limit, a short request could name a large group so often that the response
@@ -9,7 +9,7 @@ const MENTIONS_MAX: usize = 3;
 
 /// The ids that a request has named so far.
 #[derive(Default)]
-pub(crate) struct Mentions(BTreeMap<KafkaString, usize>);
+pub(crate) struct Mentions(SortedMap<KafkaString, usize>);
 
 impl Mentions {
     /// Counts one mention, and refuses it if it exceeds the limit.

@@ -12,8 +12,7 @@ use crate::response::{ModernDescription, Reply, WaitingClient};
 use crate::stepped_requests::SteppedRequests;
 use crate::turn::CoordinatorTurn;
 use access::{AclOperation, AclResource, Rights};
-use base::PartitionIndex;
-use std::collections::BTreeMap;
+use base::{PartitionIndex, SortedMap};
 use wire::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupHeartbeatRequest, ShareGroupDescribeRequest, ShareGroupHeartbeatRequest,
     StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, StreamsGroupTopologyDescriptionUpdateResponse,
@@ -160,7 +159,7 @@ impl ModernHandler<'_, '_> {
     }
 
     fn describe_consumer_groups(&mut self, body: ConsumerGroupDescribeRequest) {
-        let parts = Parts::DescribeConsumers(BTreeMap::new());
+        let parts = Parts::DescribeConsumers(SortedMap::new());
         self.describe(body.group_ids, parts, move |context, groups, id, rights| {
             let mut group = describe_consumer_group(context, groups, id, rights)?;
             group.members.iter().for_each(|_| context.budget.spend_step());
@@ -172,7 +171,7 @@ impl ModernHandler<'_, '_> {
     }
 
     fn describe_streams_groups(&mut self, body: StreamsGroupDescribeRequest) {
-        let parts = Parts::DescribeStreams(BTreeMap::new());
+        let parts = Parts::DescribeStreams(SortedMap::new());
         self.describe(body.group_ids, parts, move |context, groups, id, rights| {
             let mut group = describe_streams_group(groups, id, rights)?;
             group.members.iter().for_each(|_| context.budget.spend_step());
@@ -187,7 +186,7 @@ impl ModernHandler<'_, '_> {
     }
 
     fn describe_share_groups(&mut self, body: ShareGroupDescribeRequest) {
-        self.describe(body.group_ids, Parts::DescribeShare(BTreeMap::new()), move |context, groups, id, rights| {
+        self.describe(body.group_ids, Parts::DescribeShare(SortedMap::new()), move |context, groups, id, rights| {
             let mut group = describe_share_group(context, groups, id, rights)?;
             group.members.iter().for_each(|_| context.budget.spend_step());
             if body.include_authorized_operations {

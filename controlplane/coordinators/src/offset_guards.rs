@@ -6,10 +6,9 @@
 
 use crate::messages::{CoordinatorKind, TopicEvent};
 use crate::transaction_terms::{CallId, PartitionName, PartitionNames, ProducerIdentity};
-use base::{PartitionIndex, ProducerEpoch, ProducerId};
+use base::{PartitionIndex, ProducerEpoch, ProducerId, SortedMap};
 use mistakes::Mistake;
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
 use wire::ErrorCode;
 
 #[derive(Debug)]
@@ -38,7 +37,7 @@ impl Guard {
 
 /// Has one guard for each TxnOffsetCommit that waits for a coordinator.
 #[derive(Debug, Default)]
-pub(crate) struct OffsetGuards(BTreeMap<(ProducerId, CallId), Guard>);
+pub(crate) struct OffsetGuards(SortedMap<(ProducerId, CallId), Guard>);
 
 impl OffsetGuards {
     pub fn begin(&mut self, call: CallId, producer: ProducerIdentity, partition: PartitionIndex, is_version_2: bool) {

@@ -16,8 +16,7 @@ use crate::share::life_cycle::delete_share_group;
 use crate::stepped_requests::SteppedRequests;
 use crate::turn::CoordinatorTurn;
 use access::{AclOperation, AclResource, Rights};
-use base::{PartitionIndex, TopicId};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{PartitionIndex, SortedMap, SortedSet, TopicId};
 use wire::messages::delete_groups_response::DeletableGroupResult;
 use wire::messages::describe_groups_response::DescribedGroup;
 use wire::messages::leave_group_request::MemberIdentity;
@@ -261,8 +260,8 @@ impl RequestHandler<'_, '_> {
         operation: AclOperation,
         groups: &[KafkaString],
         refuse: impl Fn(KafkaString, i16) -> T,
-    ) -> (BTreeMap<PartitionIndex, PositionedGroups>, Vec<Option<T>>) {
-        let mut served: BTreeMap<PartitionIndex, PositionedGroups> = BTreeMap::new();
+    ) -> (SortedMap<PartitionIndex, PositionedGroups>, Vec<Option<T>>) {
+        let mut served: SortedMap<PartitionIndex, PositionedGroups> = SortedMap::new();
         let mut mentions = Mentions::default();
         let refusal =
             |(position, group): (usize, &KafkaString)| match self.shard_of_listed(&mut mentions, operation, group) {
@@ -289,7 +288,7 @@ impl RequestHandler<'_, '_> {
 
     fn delete_groups(&mut self, flows: &mut ShareFlows, body: DeleteGroupsRequest) {
         let mut groups = body.groups_names;
-        let mut seen = BTreeSet::new();
+        let mut seen = SortedSet::new();
         groups.retain(|group| seen.insert(group.clone()));
         let refuse = |group_id, error_code| DeletableGroupResult { group_id, error_code, ..Default::default() };
         let (served, results) = self.by_shard(AclOperation::Delete, &groups, refuse);

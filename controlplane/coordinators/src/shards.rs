@@ -4,8 +4,9 @@ use crate::job::JobId;
 use crate::messages::{AppendId, AppendResult, Output, ReadId, ReadResult, TopicEvent};
 use crate::runtime::{Shard, ShardContext, SharedByShards, StateMachine, Timers};
 use crate::statistics::LoadTimes;
-use base::{LeaderEpoch, Monotonic, Now, PartitionId, PartitionIndex, TopicId, coordinator_partition};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{
+    LeaderEpoch, Monotonic, Now, PartitionId, PartitionIndex, SortedMap, SortedSet, TopicId, coordinator_partition,
+};
 use wire::ErrorCode;
 
 pub(crate) struct Shards<M: StateMachine> {
@@ -15,9 +16,9 @@ pub(crate) struct Shards<M: StateMachine> {
     batch_bytes_max: usize,
     /// Id and number of partitions of the topic.
     topic: Option<(TopicId, u32)>,
-    shards: BTreeMap<PartitionIndex, Shard<M>>,
+    shards: SortedMap<PartitionIndex, Shard<M>>,
     /// The shards that may have changed since `end_turn`. A request touches one, so a turn need not visit the others.
-    touched: BTreeSet<PartitionIndex>,
+    touched: SortedSet<PartitionIndex>,
     /// The deadlines that the shards had at `end_turn`.
     deadlines: Timers<PartitionIndex>,
     loads: LoadTimes,
@@ -30,8 +31,8 @@ impl<M: StateMachine> Shards<M> {
             settings,
             batch_bytes_max,
             topic: None,
-            shards: BTreeMap::new(),
-            touched: BTreeSet::new(),
+            shards: SortedMap::new(),
+            touched: SortedSet::new(),
             deadlines: Timers::new(),
             loads: LoadTimes::default(),
         }

@@ -1,7 +1,6 @@
 //! What the coordinators count for the metrics.
 
-use base::Monotonic;
-use std::collections::BTreeMap;
+use base::{Monotonic, SortedMap};
 use std::time::Duration;
 use wire::KafkaString;
 
@@ -37,7 +36,7 @@ pub struct TransactionStatistics {
 pub struct LagReport {
     pub began: Monotonic,
     /// `None` if the lag of a partition is unknown.
-    pub lags: BTreeMap<LagSeries, Option<GroupLag>>,
+    pub lags: SortedMap<LagSeries, Option<GroupLag>>,
     /// The series that are missing because of a limit.
     pub omitted: usize,
 }

@@ -10,9 +10,8 @@ use crate::runtime::{ShardContext, Timers};
 use crate::transaction::TransactionCall;
 use crate::transaction_terms::{CallAnswer, CallId, PartitionName, PartitionNames, ProducerIdentity};
 use crate::turn::CoordinatorTurn;
-use base::{Monotonic, PartitionId, PartitionIndex, ProducerId};
+use base::{Monotonic, PartitionId, PartitionIndex, ProducerId, SortedMap, SortedSet};
 use link::VerificationMessage;
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
 use wire::messages::add_partitions_to_txn_response::{
@@ -65,23 +64,23 @@ pub(crate) struct PartitionsQuestion {
 
 #[derive(Debug)]
 pub(crate) struct TransactionCalls {
-    callers: BTreeMap<CallId, TransactionCaller>,
+    callers: SortedMap<CallId, TransactionCaller>,
     /// A partition's call waits while the markers of the last transaction are written. This says when it is repeated.
     retries: Timers<CallId>,
     /// The calls in `retries`, each with its transactional id.
-    waiting: BTreeSet<(KafkaString, CallId)>,
+    waiting: SortedSet<(KafkaString, CallId)>,
     /// The TxnOffsetCommit requests that wait for a coordinator.
-    commits: BTreeMap<CallId, TransactionalCommit>,
+    commits: SortedMap<CallId, TransactionalCommit>,
     guards: OffsetGuards,
 }
 
 impl TransactionCalls {
     pub fn new() -> TransactionCalls {
         TransactionCalls {
-            callers: BTreeMap::new(),
+            callers: SortedMap::new(),
             retries: Timers::new(),
-            waiting: BTreeSet::new(),
-            commits: BTreeMap::new(),
+            waiting: SortedSet::new(),
+            commits: SortedMap::new(),
             guards: OffsetGuards::default(),
         }
     }

@@ -12,9 +12,10 @@ use crate::transaction_listings::TransactionListings;
 use crate::transaction_terms::{CallAnswer, PartitionName, PartitionNames, ProducerIdentity, TRANSACTION_VERSION_2};
 use crate::turn::CoordinatorTurn;
 use access::{AclOperation, AclResource, Rights};
-use base::{PartitionIndex, ProducerEpoch, ProducerId, TopicId, coordinator_partition, is_internal_topic};
+use base::{
+    PartitionIndex, ProducerEpoch, ProducerId, SortedMap, SortedSet, TopicId, coordinator_partition, is_internal_topic,
+};
 use link::TransactionMarker;
-use std::collections::{BTreeMap, BTreeSet};
 use wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTransaction;
 use wire::messages::describe_transactions_response::TransactionState;
 use wire::messages::txn_offset_commit_request::TxnOffsetCommitRequestTopic;
@@ -164,7 +165,7 @@ impl TransactionHandler<'_, '_> {
         let response = self.turn.combine(self.client, count, Parts::Add(vec![None; count]));
         let topics = transactions.iter().flat_map(|request| &request.topics);
         let is_valid = is_within_limit(topics.map(|topic| (&topic.name, &topic.partitions)));
-        let mut added = BTreeSet::new();
+        let mut added = SortedSet::new();
         for (position, request) in transactions.into_iter().enumerate() {
             // Each addition writes all partitions of its transaction, so a request may have one for each id.
             if is_valid && (request.verify_only || added.insert(request.transactional_id.clone())) {
@@ -183,7 +184,7 @@ impl TransactionHandler<'_, '_> {
         if is_of_client && let Err(error) = self.check_id(&request.transactional_id) {
             return add_result(&mut self.turn.context, (response, position), &request, |_| error);
         }
-        let (mut partitions, mut refused) = (PartitionNames::new(), BTreeMap::new());
+        let (mut partitions, mut refused) = (PartitionNames::new(), SortedMap::new());
         for topic in &request.topics {
             let name = topic.name.detached();
             let may_write = || !is_internal_topic(&name) && self.may(AclOperation::Write, AclResource::Topic(&name));
@@ -286,7 +287,7 @@ impl TransactionHandler<'_, '_> {
         // As in Kafka, the response does not name a marker without partitions.
         let entries =
             || body.markers.iter().filter(|entry| entry.topics.iter().any(|one| !one.partition_indexes.is_empty()));
-        let response = self.turn.combine(self.client, entries().count(), Parts::Markers(BTreeMap::new()));
+        let response = self.turn.combine(self.client, entries().count(), Parts::Markers(SortedMap::new()));
         for entry in entries() {
             let topics = entry.topics.iter();
             let names =
@@ -306,7 +307,7 @@ impl TransactionHandler<'_, '_> {
     }
 
     fn describe(&mut self, body: DescribeTransactionsRequest) {
-        let mut served: BTreeMap<PartitionIndex, Vec<(usize, KafkaString)>> = BTreeMap::new();
+        let mut served: SortedMap<PartitionIndex, Vec<(usize, KafkaString)>> = SortedMap::new();
         let mut refused = Vec::new();
         let mut mentions = Mentions::default();
         for (position, id) in body.transactional_ids.into_iter().enumerate() {

@@ -1,7 +1,6 @@
 //! The values that the parts of this crate pass to each other about transactions.
 
-use base::{PartitionIndex, ProducerEpoch, ProducerId};
-use std::collections::BTreeSet;
+use base::{PartitionIndex, ProducerEpoch, ProducerId, SortedSet};
 use wire::{ErrorCode, KafkaString};
 
 /// The transaction version from which the end of a transaction raises the epoch (KIP-890).
@@ -33,7 +32,7 @@ impl PartitionName {
     }
 }
 
-pub(crate) type PartitionNames = BTreeSet<PartitionName>;
+pub(crate) type PartitionNames = SortedSet<PartitionName>;
 
 /// Each topic with the indexes of its partitions.
 pub(crate) fn by_topic(partitions: &PartitionNames) -> Vec<(KafkaString, Vec<i32>)> {

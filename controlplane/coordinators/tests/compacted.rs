@@ -5,11 +5,10 @@
 use crate::common::groups::{commit, fetch};
 use crate::common::{EPOCH, Log, ORDERS, World};
 use crate::replay::{GROUPS, played};
-use base::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Random, Sequence, WallMillis};
+use base::{Offset, PartitionIndex, ProducerEpoch, ProducerId, Random, Sequence, SortedMap, SortedSet, WallMillis};
 use batch::{BatchBuilder, BatchProducer, BatchView, Batches, Codec, EndTransaction, RecordView};
 use bytes::BytesMut;
 use pollux_coordinators::{CoordinatorEvent, LogSlice, ReadResult};
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use wire::messages::*;
 use wire::{GroupRecordKey, GroupRecordValue};
@@ -31,14 +30,14 @@ fn records<'a>(view: &BatchView<'a>) -> impl Iterator<Item = (Offset, RecordView
 #[derive(Default)]
 struct Transactions {
     /// The base offsets of aborted batches.
-    aborted: BTreeSet<Offset>,
+    aborted: SortedSet<Offset>,
     /// Cleaning ends before the first batch of an open transaction.
     first_open: Option<Offset>,
 }
 
 impl Transactions {
     fn of(log: &Log) -> Transactions {
-        let (mut open, mut aborted) = (BTreeMap::<ProducerId, Vec<Offset>>::new(), BTreeSet::new());
+        let (mut open, mut aborted) = (SortedMap::<ProducerId, Vec<Offset>>::new(), SortedSet::new());
         for view in batches(log).filter(|view| view.is_transactional()) {
             if !view.is_control() {
                 open.entry(view.producer_id()).or_default().push(view.base_offset());
@@ -57,9 +56,9 @@ fn cleaned(log: &Log, end: Offset, expires: bool, random: &mut Random) -> Log {
     let is_cleaned = |view: &BatchView<'_>| view.base_offset() < first_open.map_or(end, |open| open.min(end));
     let has_data = |view: &BatchView<'_>| !view.is_control() && !aborted.contains(&view.base_offset());
     let data = batches(log).filter(|view| is_cleaned(view) && has_data(view)).flat_map(|view| records(&view));
-    let newest: BTreeMap<_, _> = data.map(|(offset, record)| (record.key.expect("a key"), offset)).collect();
+    let newest: SortedMap<_, _> = data.map(|(offset, record)| (record.key.expect("a key"), offset)).collect();
     // The producers whose current transaction has left records. Their markers must stay.
-    let mut with_records = BTreeSet::new();
+    let mut with_records = SortedSet::new();
     let mut bytes = Vec::new();
     for view in batches(log) {
         if !is_cleaned(&view) {
@@ -166,7 +165,7 @@ fn loaded_at_once(original: &World, log: &Log) -> World {
 fn responses(mut world: World) -> impl PartialEq + std::fmt::Debug + use<> {
     let listed = world.call(5, ListGroupsRequest::default());
     assert_eq!(listed.error_code, 0, "the log is loaded");
-    let mut groups: BTreeSet<&str> = listed.groups.iter().map(|group| group.group_id.as_str()).collect();
+    let mut groups: SortedSet<&str> = listed.groups.iter().map(|group| group.group_id.as_str()).collect();
     groups.extend(GROUPS.into_iter().chain(["modern"]));
     let request =
         DescribeGroupsRequest { groups: groups.iter().map(|id| (*id).into()).collect(), ..Default::default() };
@@ -220,7 +219,7 @@ fn every_compaction_of_a_log_of_kafka_loads_the_same_state() {
 
 /// The keys whose last record is no tombstone. Compaction never removes these records.
 pub fn lasting_keys(world: &World) -> Vec<bytes::Bytes> {
-    let last: BTreeMap<_, _> = world.logs[&ONLY].records().into_iter().collect();
+    let last: SortedMap<_, _> = world.logs[&ONLY].records().into_iter().collect();
     last.into_iter().filter(|(_, value)| value.is_some()).map(|(key, _)| key).collect()
 }
 

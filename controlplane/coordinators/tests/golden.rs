@@ -3,9 +3,8 @@
 
 use crate::common;
 
-use base::{PartitionIndex, TopicId};
+use base::{PartitionIndex, SortedSet, TopicId};
 use common::World;
-use std::collections::BTreeSet;
 use wire::KafkaString;
 use wire::messages::*;
 
@@ -99,8 +98,8 @@ fn tell(world: &mut World) -> Vec<String> {
 #[test]
 fn the_log_of_kafka_gives_the_responses_of_kafka() {
     let mut world = replayed();
-    let ours: BTreeSet<String> = tell(&mut world).into_iter().collect();
-    let kafkas: BTreeSet<String> = ANSWERS.lines().skip(1).map(str::to_owned).collect();
+    let ours: SortedSet<String> = tell(&mut world).into_iter().collect();
+    let kafkas: SortedSet<String> = ANSWERS.lines().skip(1).map(str::to_owned).collect();
     assert!(kafkas.len() > 60);
     assert_eq!(ours, kafkas);
 }

@@ -3,11 +3,10 @@
 
 use crate::common;
 
-use base::{PartitionIndex, Random};
+use base::{PartitionIndex, Random, SortedMap};
 use common::groups::{commit, commit_as, fetch, heartbeat, join, join_static, leave, sync};
 use common::{World, error};
 use pollux_coordinators::{AppendResult, CoordinatorEvent, RequestToken};
-use std::collections::BTreeMap;
 use std::time::Duration;
 use wire::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use wire::messages::*;
@@ -33,7 +32,7 @@ struct Play {
     /// Offsets of commits that have no response yet.
     commits: Vec<(RequestToken, &'static str, i32, i64)>,
     /// The last acknowledged offset of each partition, followed by those that may have been committed since.
-    offsets: BTreeMap<(&'static str, i32), Vec<i64>>,
+    offsets: SortedMap<(&'static str, i32), Vec<i64>>,
     counter: i64,
 }
 
@@ -53,7 +52,7 @@ impl Play {
             random: Random::from_seed(seed),
             players,
             commits: Vec::new(),
-            offsets: BTreeMap::new(),
+            offsets: SortedMap::new(),
             counter: 0,
         }
     }

@@ -3,12 +3,11 @@
 
 use crate::common;
 
-use base::Uuid;
+use base::{SortedMap, SortedSet, Uuid};
 use bytes::Bytes;
 use common::World;
 use common::groups::protocol;
 use pollux_coordinators::RequestToken;
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::time::Duration;
 use wire::messages::leave_group_request::MemberIdentity;
@@ -46,11 +45,11 @@ fn topic(name: &str, id: Uuid, version: i16) -> String {
 struct Player {
     world: World,
     /// Member ids by the name of the request that returned them.
-    ids: BTreeMap<String, KafkaString>,
-    asked: BTreeMap<String, RequestToken>,
+    ids: SortedMap<String, KafkaString>,
+    asked: SortedMap<String, RequestToken>,
 }
 
-struct Options<'a>(BTreeMap<&'a str, &'a str>);
+struct Options<'a>(SortedMap<&'a str, &'a str>);
 
 impl<'a> Options<'a> {
     fn get(&self, name: &str) -> Option<&'a str> {
@@ -217,7 +216,7 @@ impl Player {
         if matches!(response.error_code, 0 | 79) && !self.ids.values().any(|known| known == id) {
             self.ids.insert(name.to_owned(), id.clone());
         }
-        let members: BTreeSet<String> = response
+        let members: SortedSet<String> = response
             .members
             .iter()
             .map(|one| {
@@ -238,7 +237,7 @@ impl Player {
     }
 
     fn described(&self, group: &describe_groups_response::DescribedGroup) -> String {
-        let members: BTreeSet<String> = group
+        let members: SortedSet<String> = group
             .members
             .iter()
             .map(|one| {
@@ -355,9 +354,9 @@ fn text(bytes: &[u8]) -> String {
 fn the_script_gives_the_responses_of_kafka() {
     let mut world = World::new(&[("group.initial.rebalance.delay.ms", "500")]);
     world.topics.named.insert("orders".into(), (common::ORDERS, 2));
-    let mut player = Player { world, ids: BTreeMap::new(), asked: BTreeMap::new() };
+    let mut player = Player { world, ids: SortedMap::new(), asked: SortedMap::new() };
     let mut answers = ANSWERS.lines();
-    let mut versions: BTreeMap<String, i16> = BTreeMap::new();
+    let mut versions: SortedMap<String, i16> = SortedMap::new();
     for line in SCRIPT.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let words: Vec<&str> = line.split_whitespace().collect();
         match words[0] {

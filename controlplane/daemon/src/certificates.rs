@@ -2,9 +2,9 @@
 //! look for renewed stores when they are asked.
 
 use crate::prometheus::{Page, escaped};
+use base::SortedMap;
 use inquiry::ListenerCertificate;
 use settings::{BrokerSettings, NodeConfig, SecurityProperties};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use tls::{CertificateExpiry, ListExpiry, Renewing, ServerTls};
 use tokio::sync::Mutex;
@@ -16,7 +16,7 @@ const LIST_METRIC: &str = "revocation_list_expiry_timestamp_seconds";
 const REPORTED_TRUSTED_MAX: usize = 200;
 
 /// By listener. None as long as its stores could never be read.
-type Stores = BTreeMap<String, Option<Renewing<ServerTls>>>;
+type Stores = SortedMap<String, Option<Renewing<ServerTls>>>;
 
 #[derive(Clone)]
 pub(crate) struct Certificates(Arc<Mutex<Stores>>);

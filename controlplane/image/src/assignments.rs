@@ -6,9 +6,8 @@ use crate::loader::Publication;
 use crate::parts::{ImageOrigin, Parts, entries_bytes};
 use crate::replica_settings::ReplicaSettings;
 use crate::topics::{PartitionRegistration, TopicImage};
-use base::{NodeId, PartitionId, PartitionIndex, TopicId};
+use base::{NodeId, PartitionId, PartitionIndex, SortedSet, TopicId};
 use link::{AssignmentsPart, PartitionAssignment, PartitionRemoval, Provenance};
-use std::collections::BTreeSet;
 
 /// All assignments of a node. A node without any still gets one message, which is empty.
 pub fn all_assignments<'a>(
@@ -37,12 +36,12 @@ pub fn changed_assignments<'a>(
         // too. A topic that the same delta created needs no removal.
         let old = before.topics.get(topic.id);
         let replicas = old.into_iter().flat_map(|old| [old, topic]).flat_map(|topic| replicas_on(topic, node));
-        let unique: BTreeSet<PartitionId> = replicas.collect();
+        let unique: SortedSet<PartitionId> = replicas.collect();
         unique.into_iter().map(|partition| Item::Removal(PartitionRemoval { partition, removed_at: *removed_at }))
     });
     let named = delta.configs.iter().filter(|resource| resource.resource_type == resource_type::TOPIC);
     let configured = named.filter_map(|resource| image.topics.id(&resource.name));
-    let topics: BTreeSet<TopicId> = configured.chain(delta.partitions.keys().copied()).collect();
+    let topics: SortedSet<TopicId> = configured.chain(delta.partitions.keys().copied()).collect();
     let changed = topics.into_iter().filter_map(|id| image.topics.get(id));
     let changed = changed.flat_map(move |topic| changes_of_topic(publication, topic, node));
     let parts = assignments_parts(removed.chain(changed), origin.provenance(image), false);

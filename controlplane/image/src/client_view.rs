@@ -8,9 +8,8 @@ use crate::parts::{ImageOrigin, Parts, config_entries, entries_bytes};
 use crate::record::MetadataVersion;
 use crate::security::{changed_security, security_bytes, whole_security};
 use crate::topics::{PartitionRegistration, TopicImage};
-use base::{NodeId, PartitionId, PartitionIndex, Uuid};
+use base::{NodeId, PartitionId, PartitionIndex, SortedSet, Uuid};
 use link::{ConfigResource, IMAGE_ITEMS_MAX, Provenance, ViewBroker, ViewChange, ViewPart, ViewPartition, ViewTopic};
-use std::collections::BTreeSet;
 
 /// The whole view.
 pub fn whole_view<'a>(image: &'a MetadataImage, origin: &ImageOrigin) -> impl Iterator<Item = ViewPart> + use<'a> {
@@ -47,7 +46,7 @@ pub fn changed_view<'a>(
 /// The changed partitions of topics that existed before, in groups of at most `IMAGE_ITEMS_MAX`.
 fn changed_partitions(publication: &Publication) -> Vec<ViewChange> {
     let Publication { before, image, delta } = publication;
-    let mut changed: BTreeSet<PartitionId> = BTreeSet::new();
+    let mut changed: SortedSet<PartitionId> = SortedSet::new();
     for (topic, partitions) in &delta.partitions {
         changed.extend(partitions.keys().map(|index| PartitionId { topic: *topic, index: *index }));
     }

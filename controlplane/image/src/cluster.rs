@@ -2,8 +2,7 @@
 
 use crate::cow_map::CowMap;
 use crate::record::{MetadataRecord, MetadataVersion};
-use base::{BrokerEpoch, NodeId, Uuid};
-use std::collections::BTreeMap;
+use base::{BrokerEpoch, NodeId, SortedMap, Uuid};
 use std::sync::Arc;
 use wire::KafkaString;
 use wire::messages::broker_registration_change_record::BrokerRegistrationChangeRecord;
@@ -63,7 +62,7 @@ pub struct BrokerRegistration {
     pub incarnation: Uuid,
     /// In the order of the record. Each name occurs once.
     pub endpoints: Vec<RegisteredEndpoint>,
-    pub features: BTreeMap<KafkaString, FeatureRange>,
+    pub features: SortedMap<KafkaString, FeatureRange>,
     pub rack: Option<KafkaString>,
     pub fenced: bool,
     pub in_controlled_shutdown: bool,

@@ -362,14 +362,13 @@ impl<K: fmt::Debug, V: fmt::Debug> fmt::Debug for CowMap<K, V> {
 #[cfg(test)]
 mod tests {
     use super::CowMap;
-    use base::Random;
-    use std::collections::BTreeMap;
+    use base::{Random, SortedMap};
 
     #[test]
     fn behaves_like_a_sorted_map_and_leaves_its_clones_alone() {
         let mut random = Random::from_seed(1);
         let mut map = CowMap::default();
-        let mut model = BTreeMap::new();
+        let mut model = SortedMap::new();
         let mut kept = Vec::new();
         for step in 0..30_000u64 {
             // The map grows, then stays about as large, then shrinks until it is empty.

@@ -3,8 +3,7 @@
 use crate::cow_map::CowMap;
 use crate::image::{MetadataImage, QuotaEntity, Resource, ScramUser};
 use crate::topics::TopicImage;
-use base::{NodeId, PartitionIndex, TopicId, Uuid};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{NodeId, PartitionIndex, SortedMap, SortedSet, TopicId, Uuid};
 use std::sync::Arc;
 use wire::KafkaString;
 
@@ -20,19 +19,19 @@ pub struct RemovedTopic {
 pub struct MetadataDelta {
     pub features: bool,
     pub producer_ids: bool,
-    pub brokers: BTreeSet<NodeId>,
-    pub controllers: BTreeSet<NodeId>,
+    pub brokers: SortedSet<NodeId>,
+    pub controllers: SortedSet<NodeId>,
     /// New topics, each with the metadata offset of its creation. Topics that were removed again are not included.
-    pub created_topics: BTreeMap<TopicId, i64>,
+    pub created_topics: SortedMap<TopicId, i64>,
     /// New and changed partitions, each with the metadata offset of its last change.
-    pub partitions: BTreeMap<TopicId, BTreeMap<PartitionIndex, i64>>,
+    pub partitions: SortedMap<TopicId, SortedMap<PartitionIndex, i64>>,
     /// Removed topics in the order of their removal, including those that the same delta created.
     pub removed_topics: Vec<RemovedTopic>,
-    pub configs: BTreeSet<Resource>,
-    pub quotas: BTreeSet<QuotaEntity>,
-    pub acls: BTreeSet<Uuid>,
-    pub scram: BTreeSet<ScramUser>,
-    pub tokens: BTreeSet<KafkaString>,
+    pub configs: SortedSet<Resource>,
+    pub quotas: SortedSet<QuotaEntity>,
+    pub acls: SortedSet<Uuid>,
+    pub scram: SortedSet<ScramUser>,
+    pub tokens: SortedSet<KafkaString>,
 }
 
 impl MetadataDelta {
@@ -77,9 +76,9 @@ impl MetadataDelta {
     }
 }
 
-fn changed<K: Ord + Clone, V: PartialEq>(before: &CowMap<K, V>, after: &CowMap<K, V>) -> BTreeSet<K> {
+fn changed<K: Ord + Clone, V: PartialEq>(before: &CowMap<K, V>, after: &CowMap<K, V>) -> SortedSet<K> {
     if before.is_same(after) {
-        return BTreeSet::new();
+        return SortedSet::new();
     }
     let gone = before.keys().filter(|key| !after.contains(key));
     let new = after.iter().filter(|(key, value)| before.get(key) != Some(value)).map(|(key, _)| key);

@@ -4,8 +4,7 @@ use crate::cluster::ClusterImage;
 use crate::cow_map::CowMap;
 use crate::record::MetadataVersion;
 use crate::topics::TopicsImage;
-use base::Uuid;
-use std::collections::BTreeMap;
+use base::{SortedMap, Uuid};
 use std::sync::Arc;
 use wire::KafkaString;
 use wire::messages::{AccessControlEntryRecord, DelegationTokenRecord, UserScramCredentialRecord};
@@ -31,7 +30,7 @@ impl Default for MetadataProvenance {
 pub struct Features {
     pub metadata_version: Option<MetadataVersion>,
     /// The finalized levels above 0 of all other features. The quorum keeps kraft.version in its control records.
-    pub levels: BTreeMap<KafkaString, i16>,
+    pub levels: SortedMap<KafkaString, i16>,
 }
 
 pub const FEATURE_KRAFT: &str = "kraft.version";
@@ -100,7 +99,7 @@ impl Resource {
 }
 
 /// The configuration stored for one resource. An image has no empty ones.
-pub type Overrides = BTreeMap<String, String>;
+pub type Overrides = SortedMap<String, String>;
 
 /// The users, client ids or addresses that a quota applies to, as types and names, sorted by type. `None` means the
 /// default of the type.
@@ -116,7 +115,7 @@ pub struct MetadataImage {
     pub cluster: ClusterImage,
     pub topics: TopicsImage,
     pub configs: CowMap<Resource, Arc<Overrides>>,
-    pub quotas: CowMap<QuotaEntity, Arc<BTreeMap<KafkaString, f64>>>,
+    pub quotas: CowMap<QuotaEntity, Arc<SortedMap<KafkaString, f64>>>,
     pub next_producer_id: Option<i64>,
     pub acls: CowMap<Uuid, Arc<AccessControlEntryRecord>>,
     pub scram: CowMap<ScramUser, Arc<UserScramCredentialRecord>>,

@@ -148,7 +148,7 @@ fn decode(value: &[u8], offset: i64) -> Result<MetadataRecordKind, MetadataLoadE
 /// Takes the created and removed topics of `published` out of a delta. Other changes may be repeated, because a delta
 /// only says which values to read again.
 fn subtract(mut delta: MetadataDelta, published: &MetadataDelta) -> MetadataDelta {
-    let known: std::collections::BTreeSet<i64> = published.removed_topics.iter().map(|r| r.removed_at).collect();
+    let known: base::SortedSet<i64> = published.removed_topics.iter().map(|r| r.removed_at).collect();
     delta.removed_topics.retain(|removed| !known.contains(&removed.removed_at));
     for id in published.created_topics.keys() {
         delta.created_topics.remove(id);

@@ -6,8 +6,7 @@
 use crate::image::{MetadataImage, Resource};
 use crate::parts::config_entries;
 use crate::topics::TopicImage;
-use base::{NodeId, PartitionIndex};
-use std::collections::BTreeSet;
+use base::{NodeId, PartitionIndex, SortedSet};
 
 const LISTS: [&str; 2] = ["leader.replication.throttled.replicas", "follower.replication.throttled.replicas"];
 
@@ -15,12 +14,12 @@ pub(crate) struct ReplicaSettings {
     node: NodeId,
     common: Vec<(String, String)>,
     /// The partitions that a list names together with this node.
-    listed: BTreeSet<(PartitionIndex, &'static str)>,
+    listed: SortedSet<(PartitionIndex, &'static str)>,
 }
 
 impl ReplicaSettings {
     pub(crate) fn of(image: &MetadataImage, topic: &TopicImage, node: NodeId) -> ReplicaSettings {
-        let mut settings = ReplicaSettings { node, common: Vec::new(), listed: BTreeSet::new() };
+        let mut settings = ReplicaSettings { node, common: Vec::new(), listed: SortedSet::new() };
         for (name, value) in config_entries(image, &Resource::topic(topic.name.clone())) {
             let list = LISTS.into_iter().find(|list| *list == name);
             match list.and_then(|list| Some((list, listed_partitions(&value, node)?))) {
@@ -42,7 +41,8 @@ impl ReplicaSettings {
         if self.common != before.common {
             return topic.partitions.keys().copied().collect();
         }
-        self.listed.symmetric_difference(&before.listed).map(|(index, _)| *index).collect()
+        let changed = self.listed.difference(&before.listed).chain(before.listed.difference(&self.listed));
+        SortedSet::from_iter(changed).iter().map(|(index, _)| *index).collect()
     }
 }
 

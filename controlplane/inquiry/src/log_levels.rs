@@ -1,7 +1,7 @@
 //! The loggers of a node and their levels. A logger covers the modules whose names begin with its own name.
 
+use base::SortedMap;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 /// It covers all modules, and always has a level.
 pub const ROOT_LOGGER: &str = "root";
@@ -45,7 +45,7 @@ pub struct LogLevels {
     changes: u64,
     root: LogLevel,
     /// A logger without a level has that of the next logger that covers it.
-    loggers: BTreeMap<String, Option<LogLevel>>,
+    loggers: SortedMap<String, Option<LogLevel>>,
 }
 
 impl Default for LogLevels {

@@ -2,9 +2,8 @@
 //! are counted in rounds, so a pause of the whole process does not add to them.
 
 use crate::DriveVitals;
-use base::NodeId;
+use base::{NodeId, SortedSet};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,7 +23,7 @@ pub struct Vitals {
     /// That port has the inter-broker listener.
     pub is_cut_from_brokers: bool,
     /// The brokers that fetch from this one.
-    pub followers: BTreeSet<NodeId>,
+    pub followers: SortedSet<NodeId>,
     /// One for each drive, if the node has several. The fields above then tell only what all working drives share.
     pub drives: Vec<DriveVitals>,
 }

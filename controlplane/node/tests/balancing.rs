@@ -5,11 +5,11 @@ use crate::common::peer::decode_request;
 use crate::log::{change, logged, setting};
 use crate::security::{AUTHORIZER, acls, allow, topic};
 use access::{AclOperation, AclResource};
+use base::SortedSet;
 use bytes::{Bytes, BytesMut};
 use image::resource_type;
 use pollux_node::{ControlPlaneEvent, NetworkEvent, SocketId};
 use std::cell::RefCell;
-use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 use wire::messages::api_versions_response::ApiVersion;
@@ -33,18 +33,18 @@ const RELAY_TAG: u32 = 20_002;
 struct Brokers {
     controller_has_route: bool,
     /// Their heartbeats offer no relay, and they know only older versions, like a release of Apache Kafka.
-    foreign: BTreeSet<i32>,
+    foreign: SortedSet<i32>,
     /// These nodes may not describe a broker.
-    denied: BTreeSet<i32>,
+    denied: SortedSet<i32>,
     /// The first broker has so many replicas of a deleted topic.
     strays: i32,
     second_has_short_retention: bool,
     /// The controller does not understand the parts of answers. They are kept here.
     lost_parts: Option<Vec<Bytes>>,
     /// Who has tried to connect to whom.
-    dials: BTreeSet<(i32, i32)>,
+    dials: SortedSet<(i32, i32)>,
     /// Who has asked whom for its sizes.
-    asked: BTreeSet<(i32, i32)>,
+    asked: SortedSet<(i32, i32)>,
     parts: usize,
     largest_request: usize,
 }

@@ -3,10 +3,9 @@
 
 use crate::common;
 
-use base::{LeaderEpoch, PartitionId, Random};
+use base::{LeaderEpoch, PartitionId, Random, SortedMap, SortedSet};
 use common::World;
 use common::plane::Plane;
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use wire::messages::create_topics_request::CreatableTopic;
 use wire::messages::delete_topics_request::DeleteTopicState;
@@ -19,12 +18,12 @@ const STEPS: u32 = 120;
 /// What clients know from the responses that they got.
 #[derive(Default)]
 struct Model {
-    asked: BTreeMap<u64, (ApiKey, String)>,
+    asked: SortedMap<u64, (ApiKey, String)>,
     /// Topics that were created, and that nobody has asked to delete.
-    there: BTreeSet<String>,
+    there: SortedSet<String>,
     /// Topics that were deleted.
-    gone: BTreeSet<String>,
-    epochs: BTreeMap<PartitionId, LeaderEpoch>,
+    gone: SortedSet<String>,
+    epochs: SortedMap<PartitionId, LeaderEpoch>,
     run: u128,
     names: u32,
 }
@@ -161,7 +160,7 @@ fn acknowledged_changes_survive_all_failures() {
         for name in &model.gone {
             assert!(!world.plane().topics.contains_key(name), "seed {seed}: {name} is back");
         }
-        let held: BTreeSet<&str> =
+        let held: SortedSet<&str> =
             world.plane().assignments.values().map(|assignment| assignment.topic_name.as_str()).collect();
         assert_eq!(
             held.len(),

@@ -13,7 +13,7 @@ use crate::node_ids::ensure_same_cluster;
 use crate::port_tools::{CaptureArgs, ConnectionsArgs};
 use crate::quorum_recovery::args::RecoverQuorumArgs;
 use crate::start_error::StartError;
-use base::{DeviceName, Uuid};
+use base::{DeviceName, SortedMap, Uuid};
 use clap::{Args, Parser, Subcommand};
 use commands::{Deferred, EverydayCommand};
 use perf_tool::PerfCommand;
@@ -21,7 +21,6 @@ use settings::{
     ConfigFile, ConfigSources, DEFAULT_DATA_DIRECTORY, GivenClusterId, HostPaths, NodeConfig, PathContents,
     StoredDrives, read_settings_file,
 };
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// A log broker that is compatible with Apache Kafka 4.4.
@@ -350,7 +349,7 @@ impl NodeArgs {
     }
 
     /// As `written_config`, in another environment than that of this process.
-    pub fn config_with_variables(&self, variables: BTreeMap<String, String>) -> Result<NodeConfig, StartError> {
+    pub fn config_with_variables(&self, variables: SortedMap<String, String>) -> Result<NodeConfig, StartError> {
         let home = std::env::home_dir();
         let mut host = HostPaths {
             home: home.as_deref(),

@@ -5,10 +5,9 @@
 use crate::directories::controlplane_path;
 use crate::drives::for_tools::ToolDrive;
 use crate::start_error::StartError;
-use base::{DeviceName, PartitionId, PartitionIndex, TopicId};
+use base::{DeviceName, PartitionId, PartitionIndex, SortedMap, TopicId};
 use daemon::LoggedTopics;
 use nvme_tools::{StoredTopics, ToolError};
-use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 use view::View;
@@ -48,9 +47,9 @@ impl fmt::Display for PartitionName {
 
 #[derive(Default)]
 pub struct TopicNames {
-    names: BTreeMap<TopicId, String>,
+    names: SortedMap<TopicId, String>,
     /// The devices that have each partition. During a move, these are two.
-    stored: BTreeMap<PartitionId, Vec<DeviceName>>,
+    stored: SortedMap<PartitionId, Vec<DeviceName>>,
     /// The drives that cannot be read, of a node that has several.
     unreadable: Vec<String>,
     source: NameSource,
@@ -69,7 +68,7 @@ impl TopicNames {
     /// `data` is a data directory, or a namespace itself. A namespace that cannot be recovered has no names. The tools still
     /// work on it with ids.
     pub fn read(data: &DeviceName, drives: &[ToolDrive]) -> Result<TopicNames, StartError> {
-        let mut stored: BTreeMap<PartitionId, Vec<DeviceName>> = BTreeMap::new();
+        let mut stored: SortedMap<PartitionId, Vec<DeviceName>> = SortedMap::new();
         let mut unreadable = Vec::new();
         let mut views = Vec::new();
         for drive in drives {
@@ -100,7 +99,7 @@ impl TopicNames {
             (None, Ok(view)) => {
                 (view.topics().map(|topic| (topic.id, topic.name.to_string())).collect(), NameSource::SavedView)
             }
-            (None, Err(reason)) => (BTreeMap::new(), NameSource::None(reason)),
+            (None, Err(reason)) => (SortedMap::new(), NameSource::None(reason)),
         };
         Ok(TopicNames { names, stored, unreadable, source })
     }

@@ -2,7 +2,7 @@
 
 use crate::common::Running;
 use crate::promises::executable::{Executable, Outcome};
-use std::collections::BTreeMap;
+use base::SortedMap;
 use std::path::Path;
 use wire::messages::ApiVersionsRequest;
 
@@ -12,7 +12,7 @@ fn format(drives: &[&Path], flags: &str) -> Outcome {
     Executable::current().run(&Vec::from_iter(words))
 }
 
-fn finalized_levels(node: &Running) -> BTreeMap<String, i16> {
+fn finalized_levels(node: &Running) -> SortedMap<String, i16> {
     let request = ApiVersionsRequest {
         client_software_name: "test".into(),
         client_software_version: "1".into(),

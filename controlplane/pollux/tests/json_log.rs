@@ -1,8 +1,8 @@
 //! The log as JSON. The step `monitoring` of CI also reads that of `start --nodes`.
 
 use crate::common::{PATIENCE, Running, until};
+use base::SortedSet;
 use serde_json::Value;
-use std::collections::BTreeSet;
 use std::process::Command;
 
 fn objects(log: &str) -> Vec<Value> {
@@ -28,7 +28,7 @@ fn all_processes_write_objects_and_plain_text_becomes_one() {
     let lines = objects(&node.log());
     // The console may stop before it has written a line of its own.
     let own = lines.iter().filter(|line| line["target"] != "stderr" && line["process"] != "console");
-    let processes: BTreeSet<_> = own.map(|line| line["process"].as_str().unwrap()).collect();
+    let processes: SortedSet<_> = own.map(|line| line["process"].as_str().unwrap()).collect();
     assert_eq!(processes, ["controlplane", "dataplane", "supervisor"].into());
     for message in ["EAL: plain", "from the console", "the control plane has stopped"] {
         assert!(lines.iter().any(|line| line["message"] == message), "{message}");

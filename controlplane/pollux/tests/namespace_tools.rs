@@ -3,13 +3,12 @@
 
 use crate::common;
 
-use base::{BLOCK_SIZE, Random, ShardId};
+use base::{BLOCK_SIZE, Random, ShardId, SortedSet};
 use common::records::*;
 use common::*;
 use nvme_format::directory::Directory;
 use perf::client::{Connection, produce_request};
 use serde_json::Value;
-use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write;
 use std::os::unix::fs::FileExt;
@@ -203,7 +202,7 @@ fn an_intact_partition_can_be_moved_to_a_new_node() {
         (&moved, &["batch"]),
     ] {
         let dumped = site.dump(what);
-        let found: BTreeSet<&str> = dumped.iter().filter_map(|line| line["kind"].as_str()).collect();
+        let found: SortedSet<&str> = dumped.iter().filter_map(|line| line["kind"].as_str()).collect();
         assert!(kinds.iter().all(|kind| found.contains(kind)), "{what}: {found:?}");
     }
     let partitions = site.dump("partitions");
@@ -281,7 +280,7 @@ fn a_damaged_blob_in_both_checkpoints_affects_only_its_partition() {
     let mut running = site.start();
     site.fill(&mut running.client(), &[400]);
     running.stop();
-    let mut places = BTreeSet::new();
+    let mut places = SortedSet::new();
     for root in site.dump("roots").iter().filter(|root| root["state"] == "whole") {
         let len = number(root, "directory_bytes") as usize;
         if len == 0 {

@@ -1,7 +1,6 @@
 //! What the quorum's messages and files name: log positions, replicas, their endpoints, and voter sets.
 
-use base::{LeaderEpoch, NodeId, Offset, Uuid};
-use std::collections::BTreeMap;
+use base::{LeaderEpoch, NodeId, Offset, SortedMap, Uuid};
 use std::fmt;
 use wire::KafkaString;
 
@@ -103,7 +102,7 @@ impl Voter {
 /// The replicas that elect the leader and whose copies count for a commit.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VoterSet {
-    voters: BTreeMap<NodeId, Voter>,
+    voters: SortedMap<NodeId, Voter>,
 }
 
 impl VoterSet {

@@ -5,8 +5,7 @@ use crate::context::Context;
 use crate::event::SentRequest;
 use crate::ids::{ReplicaKey, VoterEndpoint, VoterSet};
 use crate::message::{Destination, QuorumRequest, RequestId};
-use base::{Monotonic, NodeId, Now};
-use std::collections::BTreeMap;
+use base::{Monotonic, NodeId, Now, SortedMap};
 use std::time::Duration;
 
 /// What a request is for.
@@ -29,7 +28,7 @@ pub(crate) struct Peers {
     timeout: Duration,
     requests_sent: u64,
     /// Requests without an answer, and when they time out.
-    pending: BTreeMap<RequestId, (RequestPurpose, Monotonic)>,
+    pending: SortedMap<RequestId, (RequestPurpose, Monotonic)>,
     /// The leader that this replica followed last, and where that leader listens.
     last_leader: Option<(NodeId, Vec<VoterEndpoint>)>,
 }
@@ -42,7 +41,7 @@ impl Peers {
             bootstrap_servers: config.bootstrap_servers.clone(),
             timeout: config.timing.request_timeout,
             requests_sent: 0,
-            pending: BTreeMap::new(),
+            pending: SortedMap::new(),
             last_leader: None,
         }
     }

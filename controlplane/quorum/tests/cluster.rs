@@ -4,7 +4,7 @@
 
 use crate::common;
 
-use base::{LeaderEpoch, Now, Random};
+use base::{LeaderEpoch, Now, Random, SortedMap, SortedSet};
 use bytes::Bytes;
 use common::disk::SimDisk;
 use common::{Replica, at, config, endpoint, formatted, key};
@@ -13,7 +13,6 @@ use pollux_quorum::{
     Config, DiskFailed, DiskLane, IncomingRequestId, QuorumEvent, QuorumRequest, Reply, RequestId, StateName,
     VoterChange,
 };
-use std::collections::{BTreeMap, BTreeSet};
 
 /// A replica that may be down. Then only its disk is left.
 struct Member {
@@ -42,14 +41,14 @@ struct Cluster {
     /// The members that may vote.
     voters: Vec<i32>,
     members: Vec<Member>,
-    packets: BTreeMap<(u64, u64), Packet>,
+    packets: SortedMap<(u64, u64), Packet>,
     sequence: u64,
-    requests: BTreeMap<(i32, IncomingRequestId), (i32, u64, RequestId)>,
+    requests: SortedMap<(i32, IncomingRequestId), (i32, u64, RequestId)>,
     next_request: u64,
     clock: u64,
     /// Connections that are cut: sender and receiver.
-    cut: BTreeSet<(i32, i32)>,
-    leaders: BTreeMap<LeaderEpoch, i32>,
+    cut: SortedSet<(i32, i32)>,
+    leaders: SortedMap<LeaderEpoch, i32>,
     /// All records that any replica has delivered.
     history: Vec<Bytes>,
     /// Number of records that a leader has delivered. Their clients have got a response.
@@ -83,13 +82,13 @@ impl Cluster {
             random: Random::from_seed(seed),
             voters: voters.to_vec(),
             members: Vec::new(),
-            packets: BTreeMap::new(),
+            packets: SortedMap::new(),
             sequence: 0,
-            requests: BTreeMap::new(),
+            requests: SortedMap::new(),
             next_request: 0,
             clock: 0,
-            cut: BTreeSet::new(),
-            leaders: BTreeMap::new(),
+            cut: SortedSet::new(),
+            leaders: SortedMap::new(),
             history: Vec::new(),
             acknowledged: 0,
             faults: true,

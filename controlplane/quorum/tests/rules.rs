@@ -491,7 +491,7 @@ impl Nonsense {
 
 #[test]
 fn random_messages_never_cause_a_panic() {
-    let mut states = std::collections::BTreeMap::new();
+    let mut states = base::SortedMap::new();
     for seed in 0..300 {
         let mut nonsense = Nonsense(Random::from_seed(seed), LeaderEpoch(0));
         let mut replica = voter();

@@ -1,9 +1,9 @@
 //! A registry on loopback that answers what a test says.
 
 use crate::common::GOLDEN;
+use base::SortedMap;
 use serde_json::Value;
 use settings::SecurityProperties;
-use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
@@ -12,7 +12,7 @@ use tls::rustls::{ServerConnection, StreamOwned};
 #[derive(Default)]
 struct State {
     /// The whole response for each path.
-    responses: BTreeMap<String, String>,
+    responses: SortedMap<String, String>,
     /// The head of each request.
     requests: Vec<String>,
     is_dropped: bool,

@@ -4,8 +4,7 @@ use crate::client::TelemetryClient;
 use crate::instance::Instance;
 use crate::limits::{CONNECTION_INSTANCES_MAX, EXPIRY_MIN, INSTANCES_MAX, SILENT_INTERVALS_MAX};
 use crate::values::SeriesUsage;
-use base::{ConnectionId, Monotonic, Uuid};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{ConnectionId, Monotonic, SortedMap, SortedSet, Uuid};
 
 struct Entry {
     instance: Instance,
@@ -16,9 +15,9 @@ struct Entry {
 
 #[derive(Default)]
 pub(crate) struct Instances {
-    by_id: BTreeMap<Uuid, Entry>,
-    by_connection: BTreeSet<(ConnectionId, Uuid)>,
-    by_expiry: BTreeSet<(Monotonic, Uuid)>,
+    by_id: SortedMap<Uuid, Entry>,
+    by_connection: SortedSet<(ConnectionId, Uuid)>,
+    by_expiry: SortedSet<(Monotonic, Uuid)>,
     usage: SeriesUsage,
 }
 

@@ -3,8 +3,7 @@
 use crate::client::TelemetryClient;
 use crate::limits::{ATTRIBUTES_MAX, IDENTITY_BYTES_MAX, POINT_BYTES_MAX};
 use crate::otlp::DataPoint;
-use base::Uuid;
-use std::collections::BTreeMap;
+use base::{SortedMap, Uuid};
 
 /// No metric of the node itself begins with this.
 const PREFIX: &str = "pollux_client_";
@@ -43,7 +42,7 @@ impl SeriesKey {
         if point.name.len() + attribute_bytes > POINT_BYTES_MAX {
             return None;
         }
-        let by_name: BTreeMap<String, &str> = attributes().map(|(key, value)| (label_name(key), &**value)).collect();
+        let by_name: SortedMap<String, &str> = attributes().map(|(key, value)| (label_name(key), &**value)).collect();
         let mut labels = String::new();
         for (name, value) in by_name.iter().filter(|(name, _)| !IDENTITY_LABELS.contains(&name.as_str())) {
             put_label(&mut labels, name, value);

@@ -1,7 +1,7 @@
 //! What a receiver has at one moment, for the metrics page.
 
 use crate::values::{ClientValues, Sample};
-use std::collections::BTreeMap;
+use base::SortedMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -46,7 +46,7 @@ struct Line<'a> {
 impl fmt::Display for TelemetrySnapshot {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         // The format wants all series of a name together.
-        let mut by_name: BTreeMap<&str, Vec<Line<'_>>> = BTreeMap::new();
+        let mut by_name: SortedMap<&str, Vec<Line<'_>>> = SortedMap::new();
         for client in &self.clients {
             for (key, sample) in client.samples() {
                 let line = Line { identity: client.identity(), labels: key.labels(), sample: *sample };

@@ -2,9 +2,8 @@
 
 use crate::client::TelemetryClient;
 use crate::limits::INTERVAL_MAX;
-use base::Uuid;
+use base::{SortedMap, SortedSet, Uuid};
 use settings::{MetricsSubscription, SettingTexts};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ const ALL_METRICS: &str = "*";
 
 #[derive(Default)]
 pub(crate) struct Subscriptions {
-    by_name: BTreeMap<String, Arc<MetricsSubscription>>,
+    by_name: SortedMap<String, Arc<MetricsSubscription>>,
     /// Rises with each change.
     version: u64,
 }
@@ -58,7 +57,7 @@ impl ClientSubscription {
     }
 
     pub fn requested_metrics(&self) -> Vec<&str> {
-        let prefixes: BTreeSet<&str> = self.prefixes().collect();
+        let prefixes: SortedSet<&str> = self.prefixes().collect();
         if prefixes.contains(ALL_METRICS) { vec![ALL_METRICS] } else { prefixes.into_iter().collect() }
     }
 

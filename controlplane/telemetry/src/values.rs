@@ -3,7 +3,7 @@
 use crate::limits::{CLIENT_SERIES_MAX, NODE_BYTES_MAX, NODE_SERIES_MAX};
 use crate::otlp::DataPoint;
 use crate::series::SeriesKey;
-use std::collections::BTreeMap;
+use base::SortedMap;
 
 /// What series take of the node's limits.
 #[derive(Clone, Copy, Debug, Default)]
@@ -40,7 +40,7 @@ pub(crate) struct Sample {
 pub(crate) struct ClientValues {
     /// The labels that all series begin with.
     identity: String,
-    samples: BTreeMap<SeriesKey, Sample>,
+    samples: SortedMap<SeriesKey, Sample>,
     usage: SeriesUsage,
 }
 
@@ -76,7 +76,7 @@ impl ClientValues {
         &self.identity
     }
 
-    pub fn samples(&self) -> &BTreeMap<SeriesKey, Sample> {
+    pub fn samples(&self) -> &SortedMap<SeriesKey, Sample> {
         &self.samples
     }
 

@@ -6,9 +6,8 @@ use crate::acl::terms::{AclOperation, AclResource, AclResourceType};
 use crate::audit;
 use crate::caller::Caller;
 use crate::checks::checks_of;
-use base::Principal;
+use base::{Principal, SortedSet};
 use settings::BrokerSettings;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use wire::ApiKey;
 
@@ -21,7 +20,7 @@ pub struct Authorizer(Option<Arc<Policy>>);
 
 #[derive(Clone, Debug)]
 struct Policy {
-    super_users: Arc<BTreeSet<String>>,
+    super_users: Arc<SortedSet<String>>,
     allows_without_acl: bool,
     /// `None` until the node knows the current ACLs.
     acls: Option<Acls>,

@@ -1,10 +1,9 @@
 //! Compares decisions with Kafka's StandardAuthorizer, and throttle times with its ClientQuotaManager. Needs Java, and a
 //! folder with Kafka's jars: `KAFKA_LIBS=... cargo test -p pollux-access kafka -- --nocapture`.
 
-use base::{Monotonic, Principal, Random, Uuid};
+use base::{Monotonic, Principal, Random, SortedMap, Uuid};
 use link::ViewAcl;
 use pollux_access::*;
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 use wire::ApiKey;
@@ -188,7 +187,7 @@ fn random_acls_and_quotas_have_the_same_effect_as_in_kafka() {
     let answers = String::from_utf8(run.stdout).unwrap();
     assert_eq!(answers.lines().count(), lines.len());
     let mut set_begins = 0;
-    let mut counts: BTreeMap<&str, [usize; 2]> = BTreeMap::new();
+    let mut counts: SortedMap<&str, [usize; 2]> = SortedMap::new();
     for (at, ((command, ours), theirs)) in lines.iter().zip(answers.lines()).enumerate() {
         let kind = command.split('|').next().unwrap();
         if ["authorizer", "windows", "network"].contains(&kind) {

@@ -21,6 +21,8 @@ pub mod units;
 pub use collections::core_set::{CORES_MAX, CoreSet, SharedCoreSet, serving_cores};
 pub use collections::maps::{IdHasher, IdMap, IdSet};
 pub use collections::slots::{SlotToken, Slots};
+pub use collections::sorted_map::{self, SortedMap};
+pub use collections::sorted_set::SortedSet;
 pub use files::device_name::{DeviceName, DmaAddresses, TransportId};
 pub use files::directory_lock::{DirectoryLock, LockError};
 pub use files::file_error::{FileError, is_full};

@@ -2,23 +2,22 @@
 //! marker has to remain as long as a batch of its transaction does.
 
 use crate::plan::AbortedTransaction;
-use base::{Offset, ProducerId};
+use base::{Offset, ProducerId, SortedMap, SortedSet};
 use batch::BatchHeader;
-use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) struct TransactionTracker {
     /// The first offset of each aborted transaction, by its producer and the offset of its marker.
-    aborted: BTreeMap<(ProducerId, Offset), Offset>,
+    aborted: SortedMap<(ProducerId, Offset), Offset>,
     /// Producers whose present transaction has a batch in the log, each with whether that batch is aborted.
-    with_batches: BTreeSet<(ProducerId, bool)>,
+    with_batches: SortedSet<(ProducerId, bool)>,
     /// The markers of the aborted transactions of which a batch remains.
-    aborted_kept: BTreeSet<Offset>,
+    aborted_kept: SortedSet<Offset>,
 }
 
 impl TransactionTracker {
     pub(crate) fn new(aborted: &[AbortedTransaction]) -> TransactionTracker {
         let aborted = aborted.iter().map(|aborted| ((aborted.producer, aborted.marker), aborted.first)).collect();
-        TransactionTracker { aborted, with_batches: BTreeSet::new(), aborted_kept: BTreeSet::new() }
+        TransactionTracker { aborted, with_batches: SortedSet::new(), aborted_kept: SortedSet::new() }
     }
 
     /// Returns the offset of the marker that has aborted the batch's transaction, if one has.

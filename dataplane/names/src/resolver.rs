@@ -1,8 +1,7 @@
 //! Looks names up on threads of their own, so that a lookup outlives the connection that has asked for it.
 
 use crate::known_name::KnownName;
-use base::Monotonic;
-use std::collections::BTreeMap;
+use base::{Monotonic, SortedMap};
 use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
@@ -17,7 +16,7 @@ const NAMES_MAX: usize = 4096;
 pub const FIRST_ANSWER_WAIT: Duration = Duration::from_secs(30);
 
 type LookUp = dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync;
-type Entries = BTreeMap<String, Entry>;
+type Entries = SortedMap<String, Entry>;
 
 /// The address, if the host needs no lookup.
 pub fn ip_literal(host: &str) -> Option<IpAddr> {

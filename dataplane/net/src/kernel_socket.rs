@@ -12,7 +12,7 @@ use crate::send_queue::SendQueue;
 use crate::socket::Socket;
 use crate::{StreamId, WaitingStreams};
 use arena::Arena;
-use base::{ListenerId, Monotonic, Now, SlotToken};
+use base::{ListenerId, Monotonic, Now, SlotToken, SortedMap};
 use listener::Listener;
 pub use listener::{SharedListener, SocketOptions};
 use lookout::Alarm;
@@ -22,7 +22,6 @@ use mio::{Events, Interest, Poll, Token};
 use rustix::io::Errno;
 use rustix::net::{RecvFlags, SendFlags, Shutdown};
 use socket2::{Domain, Protocol, Type};
-use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
@@ -58,7 +57,7 @@ pub type KernelStreams = Net<KernelHost>;
 pub struct KernelHost {
     poller: Poller,
     ready: Events,
-    listeners: BTreeMap<ListenerId, Listener>,
+    listeners: SortedMap<ListenerId, Listener>,
     /// Clients may wait in the system's queue of a listener.
     clients_wait: bool,
     options: SocketOptions,
@@ -101,7 +100,7 @@ impl KernelStreams {
         let host = KernelHost {
             poller,
             ready: Events::with_capacity(EVENTS),
-            listeners: BTreeMap::new(),
+            listeners: SortedMap::new(),
             clients_wait: false,
             options,
             asked: false,

@@ -11,9 +11,9 @@ use crate::readiness::Readiness;
 use crate::send_queue::SendQueue;
 use crate::socket::Socket;
 use arena::Arena;
-use base::{ListenerId, Monotonic, Now, Random, SlotToken, Slots};
+use base::{ListenerId, Monotonic, Now, Random, SlotToken, Slots, SortedMap};
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io::{self, Read};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -98,11 +98,11 @@ struct NetworkState {
     injector: FaultInjector,
     connections: Slots<Connection>,
     /// Connections that wait to be accepted, by address. Each core that listens there has a queue.
-    waiting: BTreeMap<Address, Vec<VecDeque<SlotToken>>>,
+    waiting: SortedMap<Address, Vec<VecDeque<SlotToken>>>,
     /// Connections that a node has opened, until the test takes their other ends.
     dialed: VecDeque<(SocketAddr, SlotToken)>,
     /// The same for the Unix sockets on which the test listens.
-    dialed_local: BTreeMap<PathBuf, VecDeque<SlotToken>>,
+    dialed_local: SortedMap<PathBuf, VecDeque<SlotToken>>,
     has_node_acted: bool,
     /// Whether a connection can leave the core that has accepted it.
     movable: bool,
@@ -153,13 +153,13 @@ pub struct SimNetwork(Rc<RefCell<NetworkState>>);
 impl SimNetwork {
     pub fn new(random: Random, faults: SimFaults) -> SimNetwork {
         let injector = FaultInjector { random, faults };
-        let (connections, waiting) = (Slots::default(), BTreeMap::new());
+        let (connections, waiting) = (Slots::default(), SortedMap::new());
         let net = NetworkState {
             injector,
             connections,
             waiting,
             dialed: VecDeque::new(),
-            dialed_local: BTreeMap::new(),
+            dialed_local: SortedMap::new(),
             has_node_acted: false,
             movable: true,
             next_port: 40_000,
@@ -396,7 +396,7 @@ pub type SimStreams = Net<SimHost>;
 
 pub struct SimHost {
     network: SimNetwork,
-    listeners: BTreeMap<ListenerId, SimListener>,
+    listeners: SortedMap<ListenerId, SimListener>,
     /// The connections of this core's streams, sorted by stream. Each turn visits all, which is fastest in a list.
     registered: Vec<(StreamId, SlotToken)>,
 }
@@ -410,7 +410,7 @@ struct SimListener {
 
 impl SimStreams {
     pub fn new(network: SimNetwork, arena: Arena, now: Now) -> SimStreams {
-        Net::with_host(SimHost { network, listeners: BTreeMap::new(), registered: Vec::new() }, arena, now)
+        Net::with_host(SimHost { network, listeners: SortedMap::new(), registered: Vec::new() }, arena, now)
     }
 
     /// Accepts clients at an address where another core listens, too. The seed chooses the core of each new client.

@@ -8,9 +8,8 @@ use crate::ports::{PortSocket, Ports};
 use crate::socket::Socket;
 use crate::stream_table::StreamTable;
 use crate::{Close, CloseReason, StreamEvent, StreamId};
-use base::ListenerId;
+use base::{ListenerId, SortedMap, SortedSet};
 use names::tunnel::{QUESTION_BYTES, TunnelAnswer, decode_question};
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 /// Beside the listener of the link. Those for clients are numbered from 0.
@@ -36,9 +35,9 @@ enum End {
 pub(crate) struct Tunnels {
     /// The inter-broker listener.
     listener: ListenerId,
-    ends: BTreeMap<StreamId, End>,
+    ends: SortedMap<StreamId, End>,
     /// Streams that are connecting or paused. No event tells when they can go on.
-    waiting: BTreeSet<StreamId>,
+    waiting: SortedSet<StreamId>,
     buffer: Vec<u8>,
     events: Vec<StreamEvent>,
 }
@@ -46,7 +45,7 @@ pub(crate) struct Tunnels {
 impl Tunnels {
     pub(crate) fn new(listener: ListenerId) -> Tunnels {
         let buffer = vec![0; RECEIVED_AT_ONCE];
-        Tunnels { listener, ends: BTreeMap::new(), waiting: BTreeSet::new(), buffer, events: Vec::new() }
+        Tunnels { listener, ends: SortedMap::new(), waiting: SortedSet::new(), buffer, events: Vec::new() }
     }
 
     fn takes(&self, event: &StreamEvent) -> bool {
@@ -207,7 +206,7 @@ impl Tunnels {
 
 fn pass_on<S: Socket>(
     table: &mut StreamTable<S>,
-    waiting: &mut BTreeSet<StreamId>,
+    waiting: &mut SortedSet<StreamId>,
     [from, to]: [StreamId; 2],
     bytes: &[u8],
 ) {

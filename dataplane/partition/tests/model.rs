@@ -4,11 +4,12 @@
 
 use crate::common;
 
+use base::SortedMap;
 use base::*;
 use batch::{BatchBuilder, BatchProducer, Batches, Codec};
 use common::*;
 use handoff::*;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
 const PARTITIONS: usize = 3;
 const PRODUCERS: usize = 4;
@@ -42,7 +43,7 @@ struct World {
     /// The client and the batch of each request.
     asked: HashMap<PendingRequestId, (usize, usize)>,
     /// The batches that were fetched, by their base offset.
-    shown: Vec<BTreeMap<i64, Vec<u8>>>,
+    shown: Vec<SortedMap<i64, Vec<u8>>>,
     epoch: i32,
     acknowledged: usize,
     duplicates: usize,
@@ -59,7 +60,7 @@ impl World {
             random: Random::from_seed(seed),
             clients: (0..PARTITIONS * PRODUCERS).map(|_| Client::default()).collect(),
             asked: HashMap::new(),
-            shown: vec![BTreeMap::new(); PARTITIONS],
+            shown: vec![SortedMap::new(); PARTITIONS],
             epoch: 0,
             acknowledged: 0,
             duplicates: 0,
@@ -134,7 +135,7 @@ impl World {
         }
     }
 
-    fn read(&mut self, number: usize) -> BTreeMap<i64, Vec<u8>> {
+    fn read(&mut self, number: usize) -> SortedMap<i64, Vec<u8>> {
         let pending = std::mem::take(&mut self.node().outcomes);
         let limit = [3000, 30_000, 100_000, 1 << 20][self.random.below(4) as usize];
         let bytes = self.node().consume(partition(number as u128), 0, limit);
@@ -156,7 +157,7 @@ impl World {
     }
 
     /// A fetch from any offset returns the log from the batch of that offset on.
-    fn look_from_the_middle(&mut self, number: usize, found: &BTreeMap<i64, Vec<u8>>) {
+    fn look_from_the_middle(&mut self, number: usize, found: &SortedMap<i64, Vec<u8>>) {
         let Some((base, bytes)) = found.last_key_value() else { return };
         let end =
             base + Batches::new(bytes).next().expect("a batch").expect("a good one").header().records_count as i64;
@@ -171,7 +172,7 @@ impl World {
 
     /// Checks that all acknowledged batches are in the log, and that the sequences of each producer have no gaps and no
     /// repetitions.
-    fn check(&self, number: usize, found: &BTreeMap<i64, Vec<u8>>) {
+    fn check(&self, number: usize, found: &SortedMap<i64, Vec<u8>>) {
         let mut next = [0; PRODUCERS];
         let mut end = 0;
         for (base, bytes) in found {

@@ -1,8 +1,7 @@
 //! The follower's end of an incremental fetch session (KIP-227). A request names only the partitions that changed.
 
-use base::{IdMap, PartitionId};
+use base::{IdMap, PartitionId, SortedSet};
 use partition::FetchPosition;
-use std::collections::BTreeSet;
 
 /// The session id of a leader that keeps no session for this follower.
 const NO_SESSION: i32 = 0;
@@ -33,7 +32,7 @@ pub(crate) struct FetchSession {
     /// Partitions that have joined or moved since the last request. Some may have left again.
     changed: Vec<PartitionId>,
     /// Partitions that have left, and that the leader still has.
-    forgotten: BTreeSet<PartitionId>,
+    forgotten: SortedSet<PartitionId>,
     /// The last partition that got records. A full request begins after it, so that none starves without a session.
     last_served: Option<PartitionId>,
     /// The emptied list of the last request.
@@ -46,7 +45,7 @@ pub(crate) struct SessionRequest {
     pub id: i32,
     pub epoch: i32,
     pub partitions: Vec<(PartitionId, Wanted)>,
-    pub forgotten: BTreeSet<PartitionId>,
+    pub forgotten: SortedSet<PartitionId>,
 }
 
 impl FetchSession {

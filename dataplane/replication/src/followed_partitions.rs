@@ -12,12 +12,11 @@ use crate::tiered::state_load::{Next, StateLoad};
 use crate::tiered::tier_requests::TierRequests;
 use crate::turn::{Budget, FollowerTurn};
 use crate::withdrawn::offer_answer;
-use base::{IdMap, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, RepeatedEvents};
+use base::{IdMap, LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, RepeatedEvents, SortedMap, SortedSet};
 use bytes::Buf;
 use counters::{CoreCounters, Counter};
 use nvme_log::Store;
 use partition::{Cut, FollowError, FollowedLog};
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use tier_link::{RemoteAnswer, RemoteError};
 use wire::ErrorCode;
@@ -61,13 +60,13 @@ pub(crate) struct FollowedPartitions {
     unsettled: Vec<PartitionId>,
     /// Those of them that were not durable when they were looked at.
     not_durable: Vec<PartitionId>,
-    paused: BTreeSet<(Monotonic, PartitionId)>,
+    paused: SortedSet<(Monotonic, PartitionId)>,
     /// What partitions outside the session ask the leader.
-    questions: BTreeMap<PartitionId, Question>,
+    questions: SortedMap<PartitionId, Question>,
     tier_requests: TierRequests,
-    failed: BTreeSet<PartitionId>,
+    failed: SortedSet<PartitionId>,
     /// The lag of each partition that has one.
-    lags: BTreeMap<PartitionId, u64>,
+    lags: SortedMap<PartitionId, u64>,
     /// A leader often gives one error for all its partitions. Only the first is logged.
     warnings: RepeatedEvents<Setback>,
 }
@@ -83,11 +82,11 @@ impl FollowedPartitions {
             session: FetchSession::default(),
             unsettled: Vec::new(),
             not_durable: Vec::new(),
-            paused: BTreeSet::new(),
-            questions: BTreeMap::new(),
+            paused: SortedSet::new(),
+            questions: SortedMap::new(),
             tier_requests: TierRequests::default(),
-            failed: BTreeSet::new(),
-            lags: BTreeMap::new(),
+            failed: SortedSet::new(),
+            lags: SortedMap::new(),
             warnings: RepeatedEvents::default(),
         }
     }

@@ -5,10 +5,10 @@
 
 use crate::options::Options;
 use crate::turn::FollowerTurn;
-use base::{IdMap, Monotonic, Offset, PartitionId};
+use base::{IdMap, Monotonic, Offset, PartitionId, SortedMap};
 use counters::Counter;
 use partition::{FollowedLog, FollowerStanding, GIVE_WAY_BYTES, LogEnds, ThrottlePortion, ThrottleTicket};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ struct CatchUp {
 pub(crate) struct Pace {
     options: Rc<Options>,
     catch_ups: IdMap<PartitionId, CatchUp>,
-    held: BTreeMap<ThrottleTicket, PartitionId>,
+    held: SortedMap<ThrottleTicket, PartitionId>,
     /// May name partitions that have left this stage.
     giving_way: VecDeque<PartitionId>,
     /// Partitions that have begun to wait since the last request.
@@ -60,7 +60,7 @@ impl Pace {
         Pace {
             options,
             catch_ups: IdMap::default(),
-            held: BTreeMap::new(),
+            held: SortedMap::new(),
             giving_way: VecDeque::new(),
             newly_waiting: Vec::new(),
             seen_releases: 0,

@@ -4,15 +4,14 @@ use crate::SaslError;
 use crate::jaas::{Jaas, PLAIN_MODULE};
 use crate::secrets::secrets_are_equal;
 use crate::server::cause::Cause;
-use base::{Principal, Secret};
-use std::collections::BTreeMap;
+use base::{Principal, Secret, SortedMap};
 
 pub(crate) fn client_message(user: &str, password: &str) -> Vec<u8> {
     format!("\0{user}\0{password}").into_bytes()
 }
 
 #[derive(Debug)]
-pub(crate) struct PlainUsers(BTreeMap<String, Secret>);
+pub(crate) struct PlainUsers(SortedMap<String, Secret>);
 
 impl PlainUsers {
     pub fn new(jaas: &Jaas) -> Result<PlainUsers, SaslError> {
@@ -20,7 +19,7 @@ impl PlainUsers {
         if jaas.is_empty() {
             return Err(missing());
         }
-        let mut users = BTreeMap::new();
+        let mut users = SortedMap::new();
         for (option, password) in jaas.options(&[PLAIN_MODULE]) {
             if let Some(user) = option.strip_prefix("user_") {
                 users.entry(user.to_owned()).or_insert_with(|| Secret::new(password.to_owned()));

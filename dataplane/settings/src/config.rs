@@ -34,8 +34,7 @@ use crate::security::providers::ConfigProviders;
 use crate::tier::rules::store_of_node;
 use crate::tier::store::StoreSettings;
 use crate::tier::texts::TierTexts;
-use base::NodeId;
-use std::collections::{BTreeMap, BTreeSet};
+use base::{NodeId, SortedMap, SortedSet};
 use std::path::{Path, PathBuf};
 
 /// The configuration of a node without a file.
@@ -55,7 +54,7 @@ pub struct ConfigSources<'a> {
     /// None for the built-in configuration.
     pub file: Option<ConfigFile<'a>>,
     /// The environment of the process.
-    pub variables: BTreeMap<String, String>,
+    pub variables: SortedMap<String, String>,
     /// If false, variables that are settings of Kafka only cause a warning.
     pub uses_variables: bool,
     /// The defaults of the container image apply.
@@ -145,7 +144,7 @@ pub struct NodeConfig {
     /// The files from which the configuration has taken passwords.
     pub secret_files: Vec<PathBuf>,
     /// The names of the variables that give a setting.
-    pub variables: BTreeSet<String>,
+    pub variables: SortedSet<String>,
     /// What the user should know about this configuration. Each is one line for the log.
     pub warnings: Vec<String>,
 }
@@ -274,7 +273,7 @@ impl NodeConfig {
             broker,
             tier,
             secret_files: Vec::new(),
-            variables: BTreeSet::new(),
+            variables: SortedSet::new(),
             warnings: Vec::new(),
         })
     }
@@ -292,7 +291,7 @@ impl ConfigSources<'_> {
     }
 }
 
-fn secret_files(items: &[Item], providers: &ConfigProviders, variables: &BTreeMap<String, String>) -> Vec<PathBuf> {
+fn secret_files(items: &[Item], providers: &ConfigProviders, variables: &SortedMap<String, String>) -> Vec<PathBuf> {
     let files = |item: &Item| {
         let text = match &item.value {
             Written::Text(text) => text.clone(),

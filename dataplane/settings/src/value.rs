@@ -2,10 +2,10 @@
 
 use crate::java;
 use crate::kind::ConfigType;
-use std::collections::BTreeMap;
+use base::SortedMap;
 
 /// Settings as they are written: names, and values that are not parsed.
-pub type SettingTexts = BTreeMap<String, String>;
+pub type SettingTexts = SortedMap<String, String>;
 
 /// A stored setting that is ignored because it is invalid. All others apply.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -1,13 +1,13 @@
 //! Compares the answers to DescribeConfigs and IncrementalAlterConfigs with those of a running Apache Kafka 4.4, which
 //! `compare/Describe.java` has recorded.
 
+use base::SortedMap;
 use settings::{
     AlterOperation, BrokerSettings, ConfigChange, ConfigEntry, ConfigRefusal, RefusalKind, Scope, SettingTexts,
     apply_changes, check_broker_change, controller_refusal, describe_broker, describe_client_metrics,
     describe_cluster_default, describe_created_topic, describe_group, describe_topic, validate_client_metrics,
     validate_group_overrides, validate_topic_overrides,
 };
-use std::collections::BTreeMap;
 
 const DESCRIBE: &str = include_str!("../golden/describe.txt");
 const ERRORS: &str = include_str!("../golden/errors.txt");
@@ -16,7 +16,7 @@ const ERRORS: &str = include_str!("../golden/errors.txt");
 struct Node {
     broker: BrokerSettings,
     /// The settings in the metadata log, by kind and name of the resource.
-    stored: BTreeMap<(String, String), SettingTexts>,
+    stored: SortedMap<(String, String), SettingTexts>,
 }
 
 fn texts(pairs: &[(&str, &str)]) -> SettingTexts {
@@ -29,7 +29,7 @@ impl Node {
     fn reference() -> Node {
         let lines = DESCRIBE.lines().filter_map(|line| line.strip_prefix("P|")?.split_once('|'));
         let file = lines.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        let mut stored = BTreeMap::new();
+        let mut stored = SortedMap::new();
         stored.insert(("BROKER".to_owned(), String::new()), texts(&[("min.insync.replicas", "1")]));
         let mut node = Node { broker: BrokerSettings::from_file(&file).unwrap(), stored };
         node.publish();

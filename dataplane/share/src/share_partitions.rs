@@ -5,13 +5,13 @@ use crate::limits::{STATE_BATCHES_A_TURN, TIMERS_A_TURN};
 use crate::logs::{ReadBatch, SharedLogs};
 use crate::outputs::{ShareCounts, ShareOutputs, ShareToken};
 use crate::share_partition::{Context, SharePartition, error_of_log};
-use base::{IdMap, Monotonic, Offset, PartitionId, RepeatedEvents, Slots};
+use base::{IdMap, Monotonic, Offset, PartitionId, RepeatedEvents, Slots, SortedMap, SortedSet};
 use handoff::{
     AcquiredRange, AcquiredRecords, EntryIndex, PartitionError, ShareAcquire, ShareCommand, ShareConsumer, ShareError,
     ShareOutcome, ShareSupply,
 };
 use link::{SHARE_ITEMS_MAX, ShareAnswer, ShareResult, ShareTask};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 use wire::ErrorCode;
@@ -37,12 +37,12 @@ struct Entry {
 #[derive(Debug, Default)]
 pub struct SharePartitions {
     entries: Slots<Box<Entry>>,
-    by_group: BTreeMap<Arc<str>, BTreeMap<PartitionId, ShareToken>>,
+    by_group: SortedMap<Arc<str>, SortedMap<PartitionId, ShareToken>>,
     by_log: IdMap<PartitionId, Vec<ShareToken>>,
-    timers: BTreeSet<(Monotonic, ShareToken)>,
+    timers: SortedSet<(Monotonic, ShareToken)>,
     /// They have a call for the next `begin_calls`.
     calling: VecDeque<ShareToken>,
-    open_calls: BTreeMap<u64, ShareToken>,
+    open_calls: SortedMap<u64, ShareToken>,
     last_call: u64,
     budget: usize,
     used_bytes: usize,
@@ -274,7 +274,7 @@ impl SharePartitions {
     }
 
     fn of_group(&self, group: &str) -> Vec<ShareToken> {
-        self.by_group.get(group).into_iter().flat_map(BTreeMap::values).copied().collect()
+        self.by_group.get(group).into_iter().flat_map(SortedMap::values).copied().collect()
     }
 
     fn find_for_request(

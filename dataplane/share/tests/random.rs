@@ -1,9 +1,8 @@
 //! Random inputs with failed writes and elections. A confirmed record never comes again, and no record is left out.
 
 use crate::queue::*;
-use base::Random;
+use base::{Random, SortedMap, SortedSet};
 use handoff::AcknowledgeKind::*;
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use wire::ErrorCode;
 
@@ -12,10 +11,10 @@ struct Run {
     random: Random,
     held: Vec<(u32, Range<i64>)>,
     /// By member: the offsets that the acknowledgement under way would finish.
-    unconfirmed: BTreeMap<u32, Range<i64>>,
-    confirmed: BTreeSet<i64>,
+    unconfirmed: SortedMap<u32, Range<i64>>,
+    confirmed: SortedSet<i64>,
     /// Offsets that a consumer has accepted or rejected, or has got for the last time.
-    may_be_finished: BTreeSet<i64>,
+    may_be_finished: SortedSet<i64>,
 }
 
 impl Run {
@@ -112,9 +111,9 @@ fn no_confirmed_record_comes_again_and_none_is_left_out() {
             queue: Queue::of(&[]),
             random: Random::from_seed(seed),
             held: Vec::new(),
-            unconfirmed: BTreeMap::new(),
-            confirmed: BTreeSet::new(),
-            may_be_finished: BTreeSet::new(),
+            unconfirmed: SortedMap::new(),
+            confirmed: SortedSet::new(),
+            may_be_finished: SortedSet::new(),
         };
         run.queue.settings.record_locks_max = 5 + run.below(60) as u32;
         run.queue.settings.delivery_limit = 2 + run.below(5) as i16;

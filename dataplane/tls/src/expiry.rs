@@ -4,9 +4,9 @@ use crate::identity::certificate::Certificate;
 use crate::identity::revocation::RevocationFile;
 use crate::stores;
 use crate::stores::contents::KeyEntry;
+use base::SortedMap;
 use rustls::pki_types::UnixTime;
 use settings::SecurityProperties;
-use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CertificateExpiry {
@@ -29,7 +29,7 @@ pub struct ListExpiry {
 /// Has each issuer once, with its revocation list that expires first. May read the file.
 pub(crate) fn list_expiries(file: &RevocationFile) -> Vec<ListExpiry> {
     let lists = file.newest();
-    let mut first = BTreeMap::new();
+    let mut first = SortedMap::new();
     for (issuer, expires_at) in lists.expiries() {
         first.entry(issuer).and_modify(|known: &mut u64| *known = expires_at.min(*known)).or_insert(expires_at);
     }

@@ -4,9 +4,8 @@ use crate::deleted_topics::DeletedTopics;
 use crate::partition_list::PartitionList;
 use crate::security::Security;
 use access::{Acls, Quotas, SharedMap};
-use base::{CoreId, IdHasher, NodeId, PartitionId, PartitionIndex, TopicId};
+use base::{CoreId, IdHasher, NodeId, PartitionId, PartitionIndex, SortedMap, TopicId};
 use link::{ConfigResource, Provenance, ScramCredential, ViewBroker, ViewChange, ViewPartition, ViewToken, ViewTopic};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A topic with all its partitions, in the order of their indexes.
@@ -39,7 +38,7 @@ pub struct View {
     /// The control plane has sent an image during this run. A view that was stored by an earlier run may be out of
     /// date.
     pub(crate) confirmed: bool,
-    pub(crate) brokers: Arc<BTreeMap<NodeId, Arc<ViewBroker>>>,
+    pub(crate) brokers: Arc<SortedMap<NodeId, Arc<ViewBroker>>>,
     pub(crate) topics: SharedMap<Arc<str>, Arc<Topic>>,
     pub(crate) names: SharedMap<TopicId, Arc<str>, IdHasher>,
     /// Not stored, so it has only topics that were deleted during this run.

@@ -1,12 +1,12 @@
 //! What the DPDK of this executable contains. Finding that out does not start the EAL.
 
-use std::collections::BTreeSet;
+use base::SortedSet;
 use std::ffi::CStr;
 
 #[derive(Clone, Debug)]
 pub struct DpdkContents {
     /// The network drivers, such as `ice`.
-    pub drivers: BTreeSet<String>,
+    pub drivers: SortedSet<String>,
     /// The drivers are linked into the executable. Otherwise they are shared libraries of the host.
     pub is_static: bool,
     /// DPDK can read a firmware file that is compressed.

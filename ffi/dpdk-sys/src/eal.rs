@@ -85,7 +85,7 @@ fn arguments(devices: &[&str], addresses: DmaAddresses, cpu: usize) -> Vec<Strin
     let mode = if addresses == DmaAddresses::Physical && !devices.is_empty() { "pa" } else { "va" };
     let line = format!("pollux --lcores=0@{cpu} --no-telemetry --log-level=error --iova-mode={mode} {memory}");
     // Two namespaces of one controller have the same address.
-    let devices: std::collections::BTreeSet<_> = devices.iter().collect();
+    let devices: base::SortedSet<_> = devices.iter().collect();
     line.split(' ').map(str::to_owned).chain(devices.iter().map(|device| format!("--allow={device}"))).collect()
 }
 

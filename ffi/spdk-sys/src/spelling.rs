@@ -4,15 +4,15 @@
 //! each namespace needs its own host id for its reservation. SPDK compares the TCP port as text, and has no option
 //! against sharing. So each further connection writes the same port in another way, such as 04420.
 
-use std::collections::BTreeSet;
+use base::SortedSet;
 use std::sync::{Mutex, MutexGuard};
 
 const PORT_KEY: &str = "trsvcid:";
 /// SPDK's limit for the text of a port.
 const PORT_DIGITS_MAX: usize = 32;
 
-fn in_use() -> MutexGuard<'static, BTreeSet<String>> {
-    static IN_USE: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+fn in_use() -> MutexGuard<'static, SortedSet<String>> {
+    static IN_USE: Mutex<SortedSet<String>> = Mutex::new(SortedSet::new());
     IN_USE.lock().expect("nothing panics under this lock")
 }
 

@@ -4,9 +4,8 @@
 use crate::medium::{BlockBytes, Contents, Medium};
 use crate::sim::faults::InjectedFault;
 use crate::sim::options::Tear;
-use base::{BLOCK_SIZE, Block, BlockRange, Random};
+use base::{BLOCK_SIZE, Block, BlockRange, Random, SortedMap};
 use nvme_plan::Promise;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const SECTOR: usize = 512;
@@ -41,14 +40,14 @@ pub(crate) struct Cache {
     durable: Medium,
     /// The device has a volatile cache. The kernel has one in any case.
     volatile_write_cache: bool,
-    volatile: BTreeMap<u64, Vec<Version>>,
+    volatile: SortedMap<u64, Vec<Version>>,
     /// The last operation that wrote each block, for trims that take effect late.
-    last_writer: BTreeMap<u64, u64>,
+    last_writer: SortedMap<u64, u64>,
 }
 
 impl Cache {
     pub(crate) fn new(durable: Medium, volatile_write_cache: bool) -> Cache {
-        Cache { durable, volatile_write_cache, volatile: BTreeMap::new(), last_writer: BTreeMap::new() }
+        Cache { durable, volatile_write_cache, volatile: SortedMap::new(), last_writer: SortedMap::new() }
     }
 
     pub(crate) fn durable(&self) -> &Medium {

@@ -1,10 +1,9 @@
 //! The contents of a simulated or recorded device. Blocks of zeroes take no memory. Copies share their blocks, so a
 //! thousand crash images of one run are cheap.
 
-use base::{BLOCK_SIZE, Block, BlockRange};
+use base::{BLOCK_SIZE, Block, BlockRange, SortedMap};
 #[cfg(feature = "sim")]
 use nvme_plan::Operation;
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -39,12 +38,12 @@ pub(crate) fn written(operation: &Operation) -> Vec<Contents> {
 #[derive(Clone, PartialEq)]
 pub struct Medium {
     blocks: u64,
-    written: BTreeMap<u64, Arc<BlockBytes>>,
+    written: SortedMap<u64, Arc<BlockBytes>>,
 }
 
 impl Medium {
     pub fn new(blocks: u64) -> Medium {
-        Medium { blocks, written: BTreeMap::new() }
+        Medium { blocks, written: SortedMap::new() }
     }
 
     pub fn blocks(&self) -> u64 {

@@ -5,8 +5,7 @@ use crate::blob::*;
 use crate::block_map::{BLOCKS_MAX, BlockMap};
 use crate::codec::{FieldReader, Malformed, Sink, Stored, encode_count, stored};
 use crate::place::BlobPlace;
-use base::{BLOCK_SIZE, Block, BlockRange, Offset, Position, WallMillis};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{BLOCK_SIZE, Block, BlockRange, Offset, Position, SortedMap, SortedSet, WallMillis};
 
 /// The layouts of a blob. Each has what those before it have.
 pub(crate) const BLOB_PLAIN: u16 = 1;
@@ -148,7 +147,7 @@ pub(crate) fn blob(layout: u16, reader: &mut FieldReader<'_>) -> Result<Partitio
     let has_cleaned = layout == BLOB_CLEANED || (layout == BLOB_BEGUN && reader.read()?);
     let cleaned = has_cleaned.then(|| cleaned_log(reader)).transpose()?;
     let begun: Vec<(Offset, WallMillis)> = if layout == BLOB_BEGUN { reader.read()? } else { Vec::new() };
-    let begun: BTreeMap<Offset, WallMillis> = begun.into_iter().collect();
+    let begun: SortedMap<Offset, WallMillis> = begun.into_iter().collect();
     let stored = |state: ProducerState| StoredProducer {
         began: state.transaction.and_then(|first| begun.get(&first).copied()),
         state,
@@ -200,7 +199,7 @@ fn history(snapshots: &[Snapshot], present: &[ProducerState]) -> Vec<EarlierStat
 
 /// Returns the offset of the first snapshot after which every segment's base has one too.
 fn complete_from(snapshots: &[Snapshot], segments: &[Segment]) -> Option<Offset> {
-    let offsets: BTreeSet<Offset> = snapshots.iter().map(|snapshot| snapshot.mark.offset).collect();
+    let offsets: SortedSet<Offset> = snapshots.iter().map(|snapshot| snapshot.mark.offset).collect();
     let missing = segments.iter().rev().find(|segment| !offsets.contains(&segment.base));
     offsets.into_iter().find(|offset| missing.is_none_or(|segment| *offset > segment.base))
 }

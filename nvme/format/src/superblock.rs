@@ -257,7 +257,7 @@ pub fn choose(
 mod tests {
     use super::*;
     use crate::region::{FormatPlan, RING_DEFAULT, superblock_candidates};
-    use std::collections::BTreeMap;
+    use base::SortedMap;
 
     fn superblock(sequence: u64) -> Superblock {
         let plan =
@@ -356,7 +356,7 @@ mod tests {
     }
 
     /// Reads the superblock from `stored` as an opening does when the namespace has `blocks` now.
-    fn found(blocks: u64, stored: &BTreeMap<u64, Vec<u8>>) -> SuperblockReading {
+    fn found(blocks: u64, stored: &SortedMap<u64, Vec<u8>>) -> SuperblockReading {
         let zeroes = vec![0; BLOCK_SIZE];
         let block = |at: Block| stored.get(&at.0).unwrap_or(&zeroes).as_slice();
         let mut places = copies_named_at_start([block(Block(0)), block(Block(1))]);
@@ -365,7 +365,7 @@ mod tests {
         choose(blocks, places.into_iter().map(|places| (places, read(places.map(block))))).1
     }
 
-    fn stored(superblock: &Superblock, copies: &[usize]) -> BTreeMap<u64, Vec<u8>> {
+    fn stored(superblock: &Superblock, copies: &[usize]) -> SortedMap<u64, Vec<u8>> {
         let places = superblock.map.superblock_copies();
         copies.iter().map(|copy| (places[*copy].0, superblock.encode(*copy))).collect()
     }
@@ -402,7 +402,7 @@ mod tests {
             Superblock { sequence: 99, map: RegionMap::compute(small).expect("large enough"), ..superblock(3) };
         let mut medium = stored(&real, &[0, 1, 2, 3]);
         medium.extend(stored(&forged, &[1, 3]));
-        let chosen = |medium: &BTreeMap<u64, Vec<u8>>| match found(1 << 16, medium) {
+        let chosen = |medium: &SortedMap<u64, Vec<u8>>| match found(1 << 16, medium) {
             SuperblockReading::Present { superblock, .. } => superblock.sequence,
             other => panic!("{other:?}"),
         };

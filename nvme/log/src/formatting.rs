@@ -4,13 +4,12 @@
 use crate::device::io_batch::IoBatch;
 use crate::device::superblocks::{SuperblockSearch, write_superblock};
 use arena::Arena;
-use base::{Block, BlockRange, NodeId, Random, Uuid};
+use base::{Block, BlockRange, NodeId, Random, SortedSet, Uuid};
 use nvme_format::contents::END_BLOCKS;
 use nvme_format::region::{FormatPlan, RING_DEFAULT, RegionError, RegionMap, superblock_candidates};
 use nvme_format::superblock::{CLUSTER_ID_MAX, FlushMethod, Generation, NewerFormat, Superblock, SuperblockReading};
 use nvme_format::zeroes::is_zeroes;
 use nvme_plan::{Completion, DeviceError, Geometry, Plan};
-use std::collections::BTreeSet;
 
 #[derive(Clone, Debug)]
 pub struct FormatOptions {
@@ -159,7 +158,7 @@ impl Formatting {
 fn erase(blocks: u64, io: &mut IoBatch) {
     let end = u64::from(END_BLOCKS);
     let copies = superblock_candidates(blocks).into_iter().flatten();
-    let between: BTreeSet<Block> = copies.filter(|block| (end..blocks - end).contains(&block.0)).collect();
+    let between: SortedSet<Block> = copies.filter(|block| (end..blocks - end).contains(&block.0)).collect();
     between.into_iter().for_each(|block| io.zero(block, 1));
     // The ends come last. If this is interrupted, they still show that the device is not empty.
     io.flush();

@@ -2,15 +2,15 @@
 
 use crate::api::LogSlot;
 use crate::partition::Partition;
-use base::{IdMap, Offset, PartitionId, Slots};
-use std::collections::{BTreeSet, VecDeque};
+use base::{IdMap, Offset, PartitionId, Slots, SortedSet};
+use std::collections::VecDeque;
 use std::ops::Bound;
 
 #[derive(Default)]
 pub struct PartitionTable {
     partitions: Slots<Box<Partition>>,
     by_id: IdMap<PartitionId, LogSlot>,
-    ordered: BTreeSet<PartitionId>,
+    ordered: SortedSet<PartitionId>,
 }
 
 impl PartitionTable {

@@ -2,12 +2,12 @@
 
 use crate::cleaning::harness::{EAGER, UNLIMITED, finish_pass};
 use crate::common::*;
+use base::SortedSet;
 use base::*;
 use batch::BatchBuilder;
 use nvme_device::sim::{SimDisk, SimOptions};
 use nvme_format::zeroes::is_zeroes;
 use pollux_nvme_log::*;
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The time that the manual states for a quiet node.
@@ -56,13 +56,13 @@ impl Bench {
     }
 
     /// The kinds of values of which a power cut would leave bytes.
-    fn readable(&self) -> BTreeSet<u8> {
+    fn readable(&self) -> SortedSet<u8> {
         Bench::kinds_in(&self.node.disk.durable())
     }
 
-    fn kinds_in(medium: &nvme_device::Medium) -> BTreeSet<u8> {
+    fn kinds_in(medium: &nvme_device::Medium) -> SortedSet<u8> {
         let blocks = (0..medium.blocks()).map(|block| medium.read_range(BlockRange::new(Block(block), 1)));
-        let mut found = BTreeSet::new();
+        let mut found = SortedSet::new();
         for block in blocks.filter(|block| !is_zeroes(block)) {
             let values = block.as_chunks::<16>().0.iter().filter(|chunk| **chunk == [chunk[0]; 16]);
             found.extend(values.map(|chunk| chunk[0]).filter(|byte| (KEPT..=RESTARTED).contains(byte)));
@@ -106,7 +106,7 @@ impl Bench {
         self.write(truncated, KEPT, &[100, BLOCK_SIZE], hours(0));
         self.write(truncated, TRUNCATED, &SIZES, hours(0));
         let moved = self.create(MOVED, LogConfig::default());
-        assert_eq!(self.readable(), BTreeSet::from_iter(KEPT..=RESTARTED));
+        assert_eq!(self.readable(), SortedSet::from_iter(KEPT..=RESTARTED));
 
         let (now, store) = (self.node.now, self.node.store());
         store.delete(dropped).unwrap();
@@ -174,13 +174,13 @@ fn each_kind_of_deleted_record_is_cleared_in_time_and_the_node_is_idle_afterward
         bench.node.pass_time(STATED);
         // The simulated drive may undo a trim with a power cut, also after a flush. The next run clears those blocks.
         let copy = if trims { bench.node.disk.seen() } else { bench.node.disk.durable() };
-        assert_eq!(Bench::kinds_in(&copy), BTreeSet::from([KEPT]), "{driver:?}, {durability:?}");
+        assert_eq!(Bench::kinds_in(&copy), SortedSet::from([KEPT]), "{driver:?}, {durability:?}");
         let moved_bytes = bench.node.moved_bytes;
         bench.node.pass_time(STATED);
         assert_eq!(bench.node.moved_bytes, moved_bytes);
         let mut bench = bench.cut_power(options);
         bench.node.pass_time(STATED);
-        assert_eq!(bench.readable(), BTreeSet::from([KEPT]), "{driver:?}, {durability:?}");
+        assert_eq!(bench.readable(), SortedSet::from([KEPT]), "{driver:?}, {durability:?}");
         assert!(bench.logs() == logs);
     }
 }
@@ -192,7 +192,7 @@ fn a_start_clears_what_a_run_without_clearing_has_left() {
     let mut bench = Bench::new(Driver::Direct, false, options, 2);
     bench.delete_each_kind();
     bench.node.pass_time(STATED);
-    assert_eq!(bench.readable(), BTreeSet::from_iter(KEPT..=RESTARTED));
+    assert_eq!(bench.readable(), SortedSet::from_iter(KEPT..=RESTARTED));
     // These logs take freed blocks, and never write them.
     for number in 0..20 {
         let slot = bench.node.create(number, LogConfig::default());
@@ -201,7 +201,7 @@ fn a_start_clears_what_a_run_without_clearing_has_left() {
     let logs = bench.logs();
     let mut bench = bench.cut_power(OpenOptions { cores: 1, ..two_cores() });
     bench.node.pass_time(STATED);
-    assert_eq!(bench.readable(), BTreeSet::from([KEPT]));
+    assert_eq!(bench.readable(), SortedSet::from([KEPT]));
     assert!(bench.cut_power(two_cores()).logs() == logs);
 }
 
@@ -260,7 +260,7 @@ fn a_power_cut_during_the_clearing_loses_nothing_and_the_next_run_ends_it() {
         assert!(next.logs() == logs && next.node.report.suspects.is_empty(), "cut {cuts}");
         if cuts.is_multiple_of(8) {
             next.node.pass_time(STATED);
-            assert_eq!(next.readable(), BTreeSet::from([KEPT]), "cut {cuts}");
+            assert_eq!(next.readable(), SortedSet::from([KEPT]), "cut {cuts}");
         }
         cuts += 1;
     }
@@ -283,5 +283,5 @@ fn beside_appends_the_clearing_is_slow_and_still_ends() {
         // The ring, the core and the slab pool may each take 1 MiB in a second, and a piece more.
         assert!(bench.node.read_bytes - before <= 4 << 20);
     }
-    assert_eq!(bench.readable(), BTreeSet::from([KEPT]));
+    assert_eq!(bench.readable(), SortedSet::from([KEPT]));
 }

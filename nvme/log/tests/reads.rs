@@ -233,7 +233,7 @@ fn one_bad_block_in_a_place_of_the_superblock_does_not_keep_the_namespace_from_o
     let (node, _) = filled(1, 3, &options(1));
     let places = nvme_format::region::superblock_candidates(node.superblock.blocks);
     let ((disk, mut now), mut random) = (node.kill(), Random::from_seed(1));
-    for block in places.into_iter().flatten().collect::<std::collections::BTreeSet<_>>() {
+    for block in places.into_iter().flatten().collect::<base::SortedSet<_>>() {
         disk.set_faults(FaultPlan { bad_blocks: vec![block], ..FaultPlan::none() });
         let Node { report, superblock, .. } = open(&disk, &options(1), &mut random, &mut now);
         let copy = superblock.map.superblock_copies().iter().position(|place| *place == block);

@@ -10,6 +10,7 @@ use crate::model;
 
 use arena::Arena;
 use base::*;
+use base::{SortedMap, SortedSet};
 use common::*;
 use model::{History, Op};
 use nvme_device::recording::EventKind;
@@ -19,7 +20,6 @@ use nvme_device::{
 };
 use nvme_plan::{Completion, Namespace, Plan};
 use pollux_nvme_log::*;
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -47,7 +47,7 @@ enum Change {
 
 #[derive(Default)]
 struct Model {
-    histories: BTreeMap<PartitionId, History>,
+    histories: SortedMap<PartitionId, History>,
 }
 
 impl Model {
@@ -101,10 +101,10 @@ struct Load {
     changes: Vec<Change>,
     marked: usize,
     /// The log start of each partition in the model. Retention also moves it.
-    starts: BTreeMap<PartitionId, i64>,
+    starts: SortedMap<PartitionId, i64>,
     /// Partitions whose truncation is not complete.
-    truncating: BTreeSet<PartitionId>,
-    sequences: BTreeMap<(PartitionId, i64), i32>,
+    truncating: SortedSet<PartitionId>,
+    sequences: SortedMap<(PartitionId, i64), i32>,
     epoch: i32,
     counts: Counts,
 }
@@ -209,9 +209,9 @@ impl Load {
             began,
             changes: Vec::new(),
             marked: 0,
-            starts: BTreeMap::new(),
-            truncating: BTreeSet::new(),
-            sequences: BTreeMap::new(),
+            starts: SortedMap::new(),
+            truncating: SortedSet::new(),
+            sequences: SortedMap::new(),
             epoch: 1,
             counts: Counts::default(),
         }

@@ -8,11 +8,11 @@ use crate::common;
 use crate::model;
 
 use base::*;
+use base::{SortedMap, SortedSet};
 use common::*;
 use model::{History, Op};
 use nvme_device::sim::{FaultPlan, InjectedFault, Latency, PerMillion, SimDisk, SimOptions, Tear};
 use pollux_nvme_log::*;
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ const CRASH_IN_RECOVERY: u64 = 2;
 const RECOVERY_TURNS_MAX: u64 = 120;
 
 /// Number of events by kind.
-pub type Counts = BTreeMap<&'static str, u64>;
+pub type Counts = SortedMap<&'static str, u64>;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Crash {
@@ -40,17 +40,17 @@ struct Simulation {
     random: Random,
     node: Option<Node>,
     options: OpenOptions,
-    histories: BTreeMap<PartitionId, History>,
-    producers: BTreeMap<(PartitionId, i64), i32>,
+    histories: SortedMap<PartitionId, History>,
+    producers: SortedMap<(PartitionId, i64), i32>,
     view: Option<SavedView>,
     views: Vec<SavedView>,
     crash: Crash,
     epoch: i32,
     /// Partitions whose truncation is not complete.
-    truncating: BTreeSet<PartitionId>,
+    truncating: SortedSet<PartitionId>,
     counts: Counts,
     /// Partitions with at least one operation.
-    touched: BTreeSet<PartitionId>,
+    touched: SortedSet<PartitionId>,
 }
 
 impl Simulation {
@@ -93,10 +93,10 @@ impl Simulation {
             options.store.durability = Durability::Cache;
         }
         let node = try_open_through(driver, &disk, &options, &mut random, &mut now, 1_000_000);
-        let (histories, producers) = (BTreeMap::new(), BTreeMap::new());
-        let (view, views, truncating) = (None, Vec::new(), BTreeSet::new());
+        let (histories, producers) = (SortedMap::new(), SortedMap::new());
+        let (view, views, truncating) = (None, Vec::new(), SortedSet::new());
         let node = Some(node.expect("the opening ends").expect("the namespace opens"));
-        let (epoch, counts, touched) = (0, Counts::new(), BTreeSet::new());
+        let (epoch, counts, touched) = (0, Counts::new(), SortedSet::new());
         Simulation {
             seed,
             driver,

@@ -1,10 +1,10 @@
 //! The blocks that small commits take in the journal.
 
 use crate::common::*;
+use base::SortedSet;
 use base::*;
 use nvme_device::sim::{SimDisk, SimOptions};
 use pollux_nvme_log::*;
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 const RECORDS: u32 = 1000;
@@ -44,7 +44,7 @@ fn journal_bytes(durability: Durability, wear_budget: Option<u64>) -> (f64, Dura
     let commits = node.writes.iter().filter(|(class, _)| *class == nvme_plan::Class::Commit);
     let blocks = Vec::from_iter(commits.flat_map(|(_, range)| range.start.0..range.end().0));
     // The page cache takes the repeated writes of a block.
-    let count = if durability == Durability::Cache { BTreeSet::from_iter(&blocks).len() } else { blocks.len() };
+    let count = if durability == Durability::Cache { SortedSet::from_iter(&blocks).len() } else { blocks.len() };
     let (disk, mut now) = node.kill();
     let node = open(&disk, &options, random, &mut now);
     let (core, slot) = node.find(partition(1)).expect("recovered");

@@ -2,7 +2,8 @@
 
 use crate::profile::{Call, FunctionId, Profile, Site};
 use crate::source_lines::Place;
-use std::collections::{BTreeMap, HashMap};
+use base::SortedMap;
+use std::collections::HashMap;
 use std::rc::Rc;
 
 /// What has passed through so many functions without finding a place went round in a recursion, and stays without.
@@ -14,7 +15,7 @@ pub struct Charge {
     pub amount: f64,
     /// The part of `amount` that functions without a place did for this one, by the name of the function that it
     /// called.
-    pub helpers: BTreeMap<String, f64>,
+    pub helpers: SortedMap<String, f64>,
 }
 
 /// Charges by place. Under `None` is what no known function caused.
@@ -36,7 +37,7 @@ pub fn charge(
 ) -> Bill {
     let mut bill = Bill::new();
     // What each function has to pass on to its callers.
-    let mut open: BTreeMap<FunctionId, f64> = BTreeMap::new();
+    let mut open: SortedMap<FunctionId, f64> = SortedMap::new();
     for (site, amount) in amounts {
         match place(*site) {
             Some(place) => bill.entry(Some(place)).or_default().amount += *amount as f64,
@@ -126,7 +127,7 @@ totals: 132
         }
     }
 
-    fn amounts(bill: &Bill) -> BTreeMap<&str, f64> {
+    fn amounts(bill: &Bill) -> SortedMap<&str, f64> {
         bill.iter()
             .map(|(place, charge)| (place.as_ref().map_or("nobody", |place| &*place.name), charge.amount))
             .collect()
@@ -137,11 +138,11 @@ totals: 132
         let profile = Profile::parse(DUMP).expect("it follows the format");
         let bill = charge(&profile, &profile.counts, |call| call.cost, &mut place);
         // `copy` took 90: 60 for `append` and 30 for `grow`, which took 20 more, all for `receive`.
-        assert_eq!(amounts(&bill), BTreeMap::from([("receive", 55.0), ("append", 70.0), ("nobody", 7.0)]));
+        assert_eq!(amounts(&bill), SortedMap::from([("receive", 55.0), ("append", 70.0), ("nobody", 7.0)]));
         let receive = bill.iter().find(|(place, _)| place.as_ref().is_some_and(|place| place.stage == 0));
         assert_eq!(
             receive.map(|(_, charge)| charge.helpers.clone()),
-            Some(BTreeMap::from([("grow".to_owned(), 50.0)]))
+            Some(SortedMap::from([("grow".to_owned(), 50.0)]))
         );
     }
 
@@ -151,7 +152,7 @@ totals: 132
         let copies: Vec<(Site, u64)> =
             profile.calls.iter().filter(|call| call.to == 3).map(|call| (call.from, call.count)).collect();
         let bill = charge(&profile, &copies, |call| call.count, &mut place);
-        assert_eq!(amounts(&bill), BTreeMap::from([("receive", 1.0), ("append", 3.0)]));
+        assert_eq!(amounts(&bill), SortedMap::from([("receive", 1.0), ("append", 3.0)]));
     }
 
     #[test]
@@ -159,6 +160,6 @@ totals: 132
         let text = "fn=(1) a\n0x1 1 4\ncfn=(2) b\ncalls=1 0x2 1\n0x1 1 3\nfn=(2)\n0x2 1 2\ncfn=(1)\ncalls=1 0x1 1\n0x2 1 1\ntotals: 6\n";
         let profile = Profile::parse(text).expect("it follows the format");
         let bill = charge(&profile, &profile.counts, |call| call.cost, &mut |_| None);
-        assert_eq!(amounts(&bill), BTreeMap::from([("nobody", 6.0)]));
+        assert_eq!(amounts(&bill), SortedMap::from([("nobody", 6.0)]));
     }
 }

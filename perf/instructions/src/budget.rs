@@ -1,7 +1,7 @@
 //! The budget file: what each case may cost, by the names of its costs.
 
 use crate::costs::{ALL, Cost, Costs, is_stage, names};
-use std::collections::BTreeMap;
+use base::SortedMap;
 use std::fmt::Write;
 
 /// A cost may exceed its budget by this share.
@@ -29,13 +29,13 @@ const HEADER: &str = "\
 
 #[derive(Debug, Default, PartialEq)]
 pub struct Budget {
-    cases: BTreeMap<String, BTreeMap<String, f64>>,
+    cases: SortedMap<String, SortedMap<String, f64>>,
 }
 
 impl Budget {
     pub fn parse(text: &str) -> harness::Result<Budget> {
         let budget = Budget { cases: toml::from_str(text)? };
-        let mut limits = budget.cases.values().flat_map(BTreeMap::keys).filter(|key| key.starts_with("limit"));
+        let mut limits = budget.cases.values().flat_map(SortedMap::keys).filter(|key| key.starts_with("limit"));
         match limits.find(|key| !limit_keys().any(|known| known == **key)) {
             Some(key) => Err(format!("`{key}` is no limit: write `{LIMIT}{ALL}`, or the name of a cost").into()),
             None => Ok(budget),

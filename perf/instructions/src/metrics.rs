@@ -1,12 +1,12 @@
 //! The metrics of a node, with one sample for each core.
 
+use base::SortedMap;
 use harness::{Result, metric};
-use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpStream};
 
 pub struct Metrics {
     /// Values by the name of their metric with its labels.
-    samples: BTreeMap<String, f64>,
+    samples: SortedMap<String, f64>,
 }
 
 impl Metrics {

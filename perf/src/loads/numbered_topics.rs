@@ -2,12 +2,12 @@
 
 use super::produce::{PRODUCE_VERSION, before_now, is_stored};
 use crate::client::Connection;
-use base::{Random, WallMillis};
+use base::{Random, SortedMap, SortedSet, WallMillis};
 use batch::{BatchBuilder, BatchView, Batches};
 use harness::produce::{request_for_topics, topic_data};
 use harness::topics::{LIST_OFFSETS_VERSION, TOPIC_PARTITIONS_MAX, end_offsets, prepare_topic};
 use harness::{NODE_PATIENCE, Result, succeeded};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
@@ -40,7 +40,7 @@ struct SentBatch {
 struct SentRequest {
     correlation: i32,
     /// By partition.
-    batches: BTreeMap<usize, SentBatch>,
+    batches: SortedMap<usize, SentBatch>,
     bytes: usize,
 }
 
@@ -74,18 +74,18 @@ impl NumberedTopics {
     }
 
     /// Sends a batch to each of `partitions`, which may repeat. Returns those that refused one for lack of space.
-    pub fn send(&mut self, partitions: impl Iterator<Item = usize>, batch_bytes: usize) -> Result<BTreeSet<usize>> {
+    pub fn send(&mut self, partitions: impl Iterator<Item = usize>, batch_bytes: usize) -> Result<SortedSet<usize>> {
         let mut connection = Connection::open(self.broker, NODE_PATIENCE)?;
         let mut value = value_for(batch_bytes)?;
         let mut partitions = partitions.peekable();
         let mut in_flight = VecDeque::<SentRequest>::new();
-        let mut refused = BTreeSet::new();
+        let mut refused = SortedSet::new();
         loop {
             let bytes_in_flight: usize = in_flight.iter().map(|request| request.bytes).sum();
             if partitions.peek().is_some() && in_flight.len() < REQUESTS_IN_FLIGHT && bytes_in_flight < BYTES_IN_FLIGHT
             {
                 // A request has at most one batch for each partition.
-                let mut chosen = BTreeSet::new();
+                let mut chosen = SortedSet::new();
                 while chosen.len() < (REQUEST_BYTES / batch_bytes).max(1)
                     && let Some(partition) = partitions.next_if(|partition| !chosen.contains(partition))
                 {
@@ -113,13 +113,13 @@ impl NumberedTopics {
     fn send_request(
         &mut self,
         connection: &mut Connection,
-        partitions: &BTreeSet<usize>,
+        partitions: &SortedSet<usize>,
         value: &mut [u8],
     ) -> Result<SentRequest> {
         let now = before_now(Duration::ZERO)?;
         let mut builder = BatchBuilder::new();
-        let mut topics = BTreeMap::<usize, Vec<_>>::new();
-        let mut batches = BTreeMap::new();
+        let mut topics = SortedMap::<usize, Vec<_>>::new();
+        let mut batches = SortedMap::new();
         for partition in partitions {
             let number = self.next_number;
             self.next_number = number.checked_add(1).ok_or("too many batches: choose larger ones")?;
@@ -140,7 +140,7 @@ impl NumberedTopics {
         &mut self,
         connection: &mut Connection,
         mut request: SentRequest,
-        refused: &mut BTreeSet<usize>,
+        refused: &mut SortedSet<usize>,
     ) -> Result<()> {
         for topic in connection.receive::<ProduceRequest>(PRODUCE_VERSION, request.correlation)?.responses {
             let first = first_partition(&topic.name)?;
@@ -187,7 +187,7 @@ impl NumberedTopics {
         let mut bytes = 0;
         for (topic, logs) in self.logs.chunks(TOPIC_PARTITIONS_MAX).enumerate() {
             let of_log = |(index, log): (usize, &Vec<SentBatch>)| (index, offsets.start..offsets.end.min(log.len()));
-            let mut unread: BTreeMap<usize, Range<usize>> = logs.iter().enumerate().map(of_log).collect();
+            let mut unread: SortedMap<usize, Range<usize>> = logs.iter().enumerate().map(of_log).collect();
             unread.retain(|_, offsets| offsets.start < offsets.end);
             while !unread.is_empty() {
                 bytes += fetch(&mut connection, &topic_name(topic), logs, &mut unread)?;
@@ -203,7 +203,7 @@ fn fetch(
     connection: &mut Connection,
     topic: &KafkaString,
     logs: &[Vec<SentBatch>],
-    unread: &mut BTreeMap<usize, Range<usize>>,
+    unread: &mut SortedMap<usize, Range<usize>>,
 ) -> Result<u64> {
     let wanted = unread.iter().take(FETCH_PARTITIONS_MAX).map(|(index, offsets)| {
         // The last fetch asks for no more than the range has.

@@ -3,10 +3,10 @@
 use super::connection::Connection;
 use super::log_file::LogFile;
 use super::topic::Topic;
+use base::SortedMap;
 use harness::Result;
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
-use std::collections::BTreeMap;
 use std::io::{self, IoSlice};
 use std::net::TcpListener;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd, RawFd};
@@ -18,7 +18,7 @@ pub(super) struct Server {
     epoll: OwnedFd,
     listener: TcpListener,
     lifeline: UnixStream,
-    connections: BTreeMap<RawFd, Connection>,
+    connections: SortedMap<RawFd, Connection>,
     topic: Topic,
     log: LogFile,
 }
@@ -28,7 +28,7 @@ impl Server {
         let epoll = epoll::create(CreateFlags::CLOEXEC)?;
         watch(&epoll, &listener)?;
         watch(&epoll, &lifeline)?;
-        Ok(Server { epoll, listener, lifeline, connections: BTreeMap::new(), topic, log })
+        Ok(Server { epoll, listener, lifeline, connections: SortedMap::new(), topic, log })
     }
 
     /// Serves until the lifeline closes. A bad request ends the broker, because the measurement would be wrong.

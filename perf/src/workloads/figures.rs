@@ -1,8 +1,8 @@
 //! What a window of a workload measures, and what is required of it.
 
 use crate::perf_report::PerfReport;
+use base::SortedMap;
 use harness::Result;
-use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -74,7 +74,7 @@ impl Figure {
 }
 
 /// The values of one window.
-pub(super) type Figures = BTreeMap<Figure, f64>;
+pub(super) type Figures = SortedMap<Figure, f64>;
 
 /// A limit for the median of the ratios to Kafka.
 #[derive(Clone, Copy, Debug, PartialEq)]

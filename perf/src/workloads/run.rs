@@ -5,9 +5,9 @@ use super::catalog::{self, Load, Workload};
 use super::clients::Clients;
 use super::figures::{Figures, Side};
 use super::table::{COUNTERS_HEADER, MINIMAL_HEADER, OLD_HEADER, RATIOS_HEADER, Rounds, number};
+use base::SortedSet;
 use harness::secured_run::{Protection, SecuredRun};
 use harness::{BaseSettings, BrokerOptions, Result, java, usage};
-use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::thread::sleep;
@@ -155,7 +155,7 @@ impl WorkloadsArguments {
 
     /// Starts a minimal broker for each durability that has a main requirement.
     fn start_minimal(&self, workload: &Workload) -> Result<Vec<MinimalContender>> {
-        let sides: BTreeSet<Side> = workload.limits.iter().map(|(side, ..)| side.minimal()).collect();
+        let sides: SortedSet<Side> = workload.limits.iter().map(|(side, ..)| side.minimal()).collect();
         sides.into_iter().map(|side| MinimalContender::start(side, workload, self.broker_core)).collect()
     }
 

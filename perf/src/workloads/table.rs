@@ -3,7 +3,7 @@
 use super::catalog::Workload;
 use super::figures::{Figure, Figures, Limit, Side};
 use crate::compare::{Spread, spread};
-use std::collections::BTreeMap;
+use base::SortedMap;
 
 pub(super) const RATIOS_HEADER: &str = "\
     | workload | figure | of Kafka | ratio of `cache` | ratio of `flush` | required of `cache` |\n\
@@ -20,7 +20,7 @@ pub(super) const OLD_HEADER: &str = "\
 
 /// The windows of one workload. Those with the same index belong to one round.
 #[derive(Default)]
-pub(super) struct Rounds(BTreeMap<Side, Vec<Figures>>);
+pub(super) struct Rounds(SortedMap<Side, Vec<Figures>>);
 
 /// One figure against Kafka.
 pub(super) struct RatioRow {

@@ -1,8 +1,8 @@
 //! The metadata of the simulated cluster, and the link's messages about it.
 
+use base::SortedMap;
 use base::*;
 use link::*;
-use std::collections::BTreeMap;
 
 pub const CLUSTER: &str = "AAAAAAAAAAAAAAAAAAAAAQ";
 pub const NODE: NodeId = NodeId(1);
@@ -23,8 +23,8 @@ pub struct Topic {
 #[derive(Clone, Debug, Default)]
 pub struct Cluster {
     pub offset: i64,
-    pub topics: BTreeMap<TopicId, Topic>,
-    pub deleted: BTreeMap<TopicId, (Topic, i64)>,
+    pub topics: SortedMap<TopicId, Topic>,
+    pub deleted: SortedMap<TopicId, (Topic, i64)>,
 }
 
 impl Cluster {

@@ -1,12 +1,11 @@
 //! The addresses of the nodes, their name server, and what a process remembers of its answers.
 
-use base::{Monotonic, NodeId, Work};
+use base::{Monotonic, NodeId, SortedMap, Work};
 use names::{KnownName, ip_literal};
 use offload::{InlineOffload, Job, JobClass, JobToken, Offload};
 use replication::LookupJob;
 use std::any::Any;
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::rc::Rc;
@@ -37,8 +36,8 @@ struct WrongAnswer {
 #[derive(Default)]
 struct Zone {
     time: Monotonic,
-    moved: BTreeMap<NodeId, IpAddr>,
-    wrong_answers: BTreeMap<NodeId, WrongAnswer>,
+    moved: SortedMap<NodeId, IpAddr>,
+    wrong_answers: SortedMap<NodeId, WrongAnswer>,
     situations: Situations,
 }
 
@@ -94,7 +93,7 @@ impl NameServer {
 #[derive(Clone)]
 pub struct SimResolver {
     server: NameServer,
-    known: Rc<RefCell<BTreeMap<String, KnownName>>>,
+    known: Rc<RefCell<SortedMap<String, KnownName>>>,
 }
 
 impl SimResolver {

@@ -1,10 +1,10 @@
 //! The features that a seed can have, and the proof that one was at work.
 
+use base::SortedSet;
 use clap::ValueEnum;
-use std::collections::BTreeSet;
 use workloads::Situations;
 
-pub type FeatureSet = BTreeSet<Feature>;
+pub type FeatureSet = SortedSet<Feature>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub enum Feature {

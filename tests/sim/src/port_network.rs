@@ -3,12 +3,12 @@
 
 use crate::node_card::{CoreQueue, NodeCard};
 use arena::Arena;
-use base::{CongestionControl, CoreId, Monotonic, Random};
+use base::{CongestionControl, CoreId, Monotonic, Random, SortedMap};
 use net::sim::PeerState;
 use packet::{EthernetFrame, EthernetPayload, Flow, Mac, Offloads, TcpSegment};
 use port::{Port, SegmentFaults, SimCard, SimSegment};
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
@@ -152,9 +152,9 @@ struct HostState {
     port: Box<dyn Port>,
     stack: Stack,
     /// What clients have written and the stack has not taken, by the index of the connection.
-    unsent: BTreeMap<usize, (ConnectionId, VecDeque<u8>)>,
+    unsent: SortedMap<usize, (ConnectionId, VecDeque<u8>)>,
     /// Whether a connection may have something to read, by its index.
-    is_readable: BTreeMap<usize, bool>,
+    is_readable: SortedMap<usize, bool>,
     node_starts: u64,
     events: PortEvents,
 }
@@ -168,8 +168,8 @@ impl ClientHost {
         ClientHost(Rc::new(RefCell::new(HostState {
             stack: Stack::new(options, Arena::heap(CoreId(0), 64 * MIB), now),
             port: segment.attach(card).remove(0),
-            unsent: BTreeMap::new(),
-            is_readable: BTreeMap::new(),
+            unsent: SortedMap::new(),
+            is_readable: SortedMap::new(),
             node_starts: 0,
             events: PortEvents::default(),
         })))

@@ -1,8 +1,8 @@
 //! Plays the lists in `seeds`: the seeds that have failed before, and those that find the deliberate mistakes.
 
+use base::SortedSet;
 use clap::ValueEnum;
 use pollux_sim::{Feature, MISTAKES, MistakeSearch, Preset, run_cluster_seed, run_seed, without_panic};
-use std::collections::BTreeSet;
 
 /// The words of each line that is no comment.
 fn rows(list: &str) -> impl Iterator<Item = Vec<&str>> {
@@ -48,7 +48,7 @@ fn seeds_that_failed_before() {
 #[test]
 fn each_deliberate_mistake_is_found() {
     let mut missed = Vec::from_iter(MISTAKES.iter().map(|search| search.mistake));
-    let mut proven = BTreeSet::new();
+    let mut proven = SortedSet::new();
     // The list is read at run time, so that a better seed needs no build.
     let list = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/seeds/mistakes.txt")).unwrap();
     for row in rows(&list) {

@@ -1,11 +1,10 @@
 //! Counts that must not grow with the partitions of a consumer, or faster than the cores of a node. And the
 //! bytes that a node takes, which must grow with its drives.
 
-use base::{NodeId, Random};
+use base::{NodeId, Random, SortedSet};
 use counters::Counter;
 use nvme_device::sim::OneQueue;
 use pollux_sim::cluster_parts::*;
-use std::collections::BTreeSet;
 use std::time::Duration;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::produce_request::PartitionProduceData;
@@ -183,7 +182,7 @@ fn each_core_gives_out_producer_ids() -> Checked<()> {
     }
     let mut world = start(lone(), 48, 1, Some(NODE))?;
     let clients = Vec::from_iter((0..47).map(|_| world.add_probe(Newcomer(None))));
-    let ids = || BTreeSet::from_iter(clients.iter().filter_map(|client| client.borrow().0));
+    let ids = || SortedSet::from_iter(clients.iter().filter_map(|client| client.borrow().0));
     world.run_until("an id for each client", |_| ids().len() == clients.len())
 }
 

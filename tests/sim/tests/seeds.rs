@@ -3,8 +3,8 @@
 //! the length of each. Half as many seeds run over a port, and as many with compacted topics. A run counts what it is
 //! there to show, and a count of zero fails it.
 
+use base::SortedMap;
 use pollux_sim::{COMPACTION_SEEDS, PORT_SEEDS, PortEvents, Stats};
-use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
@@ -34,8 +34,8 @@ pub fn number(name: &str, default: u64) -> u64 {
 }
 
 /// Runs the seeds. Returns how often each kind of event occurred.
-fn run_all(seeds: impl Iterator<Item = (u64, u64)>) -> BTreeMap<&'static str, u64> {
-    let (mut failed, mut counts) = (Vec::new(), BTreeMap::new());
+fn run_all(seeds: impl Iterator<Item = (u64, u64)>) -> SortedMap<&'static str, u64> {
+    let (mut failed, mut counts) = (Vec::new(), SortedMap::new());
     for (seed, steps) in seeds {
         let Ok(outcome) = catch_unwind(AssertUnwindSafe(|| pollux_sim::run_seed(seed, steps))) else {
             failed.push((seed, steps));
@@ -54,7 +54,7 @@ fn run_all(seeds: impl Iterator<Item = (u64, u64)>) -> BTreeMap<&'static str, u6
 }
 
 /// Runs new seeds, whose numbers are higher by `offset`. Returns how many have run, and how often each event occurred.
-fn run_new(offset: u64, least: u64) -> (u64, BTreeMap<&'static str, u64>) {
+fn run_new(offset: u64, least: u64) -> (u64, SortedMap<&'static str, u64>) {
     let first = offset + number("POLLUX_SIM_FIRST", 1);
     let (steps, budget) = (number("POLLUX_SIM_STEPS", 4000), Duration::from_secs(number("POLLUX_SIM_SECONDS", 0)));
     let (began, mut count) = (Instant::now(), 0);

@@ -2,11 +2,10 @@
 //! them.
 
 use crate::Result;
-use base::WallMillis;
+use base::{SortedMap, WallMillis};
 use batch::{BatchBuilder, Codec, Compression};
 use bytes::Bytes;
 use perf::client::{CallError, Connection, produce_request};
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -85,7 +84,7 @@ fn around(content: &[u8], codec: u8) -> Bytes {
 }
 
 /// How often each batch got each answer.
-pub type Answers = BTreeMap<(&'static str, String), u64>;
+pub type Answers = SortedMap<(&'static str, String), u64>;
 
 fn request(topic: &str, records: &Bytes, acks: i16) -> ProduceRequest {
     produce_request(topic, 0, records.clone(), acks, Duration::from_secs(30))

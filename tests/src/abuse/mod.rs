@@ -21,9 +21,9 @@ mod transactions;
 pub mod tricklers;
 
 use crate::Result;
+use base::SortedSet;
 use harness::{BrokerProcess, usage};
 use perf::client::{CallError, Connection};
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 use wire::KafkaString;
@@ -36,7 +36,7 @@ pub const MIB: u64 = 1 << 20;
 /// Memory and file descriptors that the processes of a node use at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Held {
-    pub pids: BTreeSet<u32>,
+    pub pids: SortedSet<u32>,
     pub resident: u64,
     /// Open file descriptors of all processes. A connection on a port counts as one, so that its leak shows too.
     pub descriptors: usize,

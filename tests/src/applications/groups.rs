@@ -5,12 +5,12 @@ use crate::Result;
 use crate::raw::RawConnection;
 use crate::topics::brokers;
 use crate::transactional::insist;
-use std::collections::BTreeMap;
+use base::SortedMap;
 use std::net::SocketAddr;
 use wire::messages::ListGroupsRequest;
 
 /// With Kafka's defaults, each step of a rebalance waits 5 s for a heartbeat.
-pub(crate) fn quick_rebalances() -> BTreeMap<String, String> {
+pub(crate) fn quick_rebalances() -> SortedMap<String, String> {
     let settings = [
         ("group.consumer.heartbeat.interval.ms", "100"),
         ("group.consumer.min.heartbeat.interval.ms", "100"),
@@ -25,7 +25,7 @@ pub(crate) fn quick_rebalances() -> BTreeMap<String, String> {
 }
 
 /// What the applications need in addition to the common settings.
-pub fn broker_settings() -> BTreeMap<String, String> {
+pub fn broker_settings() -> SortedMap<String, String> {
     let own = [
         // The tasks of a killed instance wait for the end of its session.
         ("group.streams.session.timeout.ms", "6000"),

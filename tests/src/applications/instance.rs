@@ -3,12 +3,12 @@
 use super::records::{Output, now};
 use crate::Result;
 use crate::jvm;
+use base::SortedSet;
 use harness::NODE_PATIENCE;
 use harness::java::{compile, java_with_classes};
 use harness::process::Process;
 use harness::usage::PausedProcesses;
 use perf::client::Connection;
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -52,13 +52,13 @@ pub(super) struct Instance {
     process: Process,
     started_ms: i64,
     /// The start times of the transactions in which this process was seen.
-    transactions: BTreeSet<i64>,
+    transactions: SortedSet<i64>,
 }
 
 impl Instance {
     pub(super) fn start(command: Command, log: &Path) -> Result<Instance> {
         let (started_ms, process) = (now()?.0, Process::start(command, "the application", log, false)?);
-        Ok(Instance { process, started_ms, transactions: BTreeSet::new() })
+        Ok(Instance { process, started_ms, transactions: SortedSet::new() })
     }
 
     /// Returns whether the process has ended by itself. Fails if it has failed.
@@ -118,7 +118,7 @@ fn ongoing(connection: &mut Connection, id: &str) -> Result<Option<TransactionSt
 }
 
 /// The producer ids that have records of an open transaction in the output.
-fn open_writers(connection: &mut Connection, outputs: &[Output]) -> Result<BTreeSet<i64>> {
+fn open_writers(connection: &mut Connection, outputs: &[Output]) -> Result<SortedSet<i64>> {
     let topics = outputs.iter().map(|output| TopicRequest {
         name: output.topic().into(),
         partition_indexes: (0..output.partitions()).collect(),

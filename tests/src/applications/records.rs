@@ -3,12 +3,11 @@
 use crate::Result;
 use crate::cases::case::CaseContext;
 use crate::topics::create;
-use base::WallMillis;
+use base::{SortedMap, WallMillis};
 use batch::BatchBuilder;
 use harness::{NODE_PATIENCE, succeeded};
 use perf::client::{Connection, produce_request};
 use perf::committed::CommittedReader;
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::SystemTime;
 
@@ -16,7 +15,7 @@ use std::time::SystemTime;
 const PRODUCE_VERSION: i16 = 12;
 
 /// The values of each key.
-pub(super) type Values = BTreeMap<String, Vec<String>>;
+pub(super) type Values = SortedMap<String, Vec<String>>;
 
 pub(super) fn now() -> Result<WallMillis> {
     Ok(WallMillis(i64::try_from(SystemTime::UNIX_EPOCH.elapsed()?.as_millis())?))
@@ -48,7 +47,7 @@ impl Input {
 
     /// Writes records of key and value. The key decides the partition.
     pub(super) fn write(&mut self, records: impl Iterator<Item = (u64, String)>) -> Result<()> {
-        let (mut batches, time) = (BTreeMap::new(), now()?);
+        let (mut batches, time) = (SortedMap::new(), now()?);
         for (key, value) in records {
             let batch = batches.entry((key % self.partitions as u64) as i32).or_insert_with(BatchBuilder::new);
             batch.append(time, Some(key.to_string().as_bytes()), Some(value.as_bytes()), &[]);

@@ -7,9 +7,9 @@ use super::isolation;
 use super::verdict::BrokerResult;
 use crate::node::common_settings;
 use crate::{Result, differential, jvm};
+use base::SortedMap;
 use crc32c::{crc32c, crc32c_append};
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -25,11 +25,11 @@ const OUTDATED_SHOWN_MAX: usize = 5;
 pub struct KafkaAnswers {
     file: PathBuf,
     /// Today's hash of each case whose answer can be stored.
-    hashes: BTreeMap<String, String>,
+    hashes: SortedMap<String, String>,
     /// The answers of the file that have today's hash.
-    stored: BTreeMap<String, String>,
+    stored: SortedMap<String, String>,
     /// What Kafka has answered in this run.
-    renewed: Mutex<BTreeMap<String, String>>,
+    renewed: Mutex<SortedMap<String, String>>,
 }
 
 impl KafkaAnswers {
@@ -42,12 +42,12 @@ impl KafkaAnswers {
         })
     }
 
-    fn with_hashes(file: &Path, hashes: BTreeMap<String, String>) -> Result<KafkaAnswers> {
+    fn with_hashes(file: &Path, hashes: SortedMap<String, String>) -> Result<KafkaAnswers> {
         let text = match fs::File::open(file) {
             Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
             opened => String::from_utf8(zstd::decode_all(opened?)?)?,
         };
-        let mut stored = BTreeMap::new();
+        let mut stored = SortedMap::new();
         for line in text.lines() {
             let [case, hash, answer] = line.splitn(3, '\t').collect::<Vec<_>>()[..] else {
                 return Err("a line lacks its hash or its answer".into());
@@ -122,9 +122,9 @@ fn can_be_stored(case: &Case) -> bool {
 }
 
 /// `kafka` is the hash of the jars and the settings. The sources lie below `folder`.
-fn hashes(kafka: u32, folder: &Path, cases: &[Case]) -> Result<BTreeMap<String, String>> {
-    let mut by_sources = BTreeMap::new();
-    let mut by_case = BTreeMap::new();
+fn hashes(kafka: u32, folder: &Path, cases: &[Case]) -> Result<SortedMap<String, String>> {
+    let mut by_sources = SortedMap::new();
+    let mut by_case = SortedMap::new();
     for case in cases.iter().filter(|case| can_be_stored(case)) {
         if !by_sources.contains_key(&case.sources) {
             by_sources.insert(&case.sources, hash_of_all(case.sources.iter().map(|source| folder.join(source)))?);

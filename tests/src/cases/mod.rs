@@ -16,7 +16,7 @@ mod verdict;
 pub use case::{Case, CaseContext, KafkaCannotRun, Skip, skipped};
 
 use crate::{cluster, commands, differential, tools, tools_edges, tools_transactions};
-use std::collections::BTreeMap;
+use base::SortedMap;
 use wire::{ApiKey, VersionRange};
 
 const JAVA: &str = "conformance/java";
@@ -29,7 +29,7 @@ const TELEMETRY: [&str; 3] = ["src/cases/telemetry.rs", "src/cases/telemetry_nod
 
 /// Returns all cases in the order in which they run. `advertised` lists the APIs of Pollux. Each API and version is a
 /// case, and one without a script fails.
-pub fn all(java: &[String], advertised: &BTreeMap<ApiKey, VersionRange>) -> Vec<Case> {
+pub fn all(java: &[String], advertised: &SortedMap<ApiKey, VersionRange>) -> Vec<Case> {
     // The longest case comes first, so that the others run beside it.
     let mut cases = vec![Case::new("raw/secured", differential::secured::run).defined_in(&SECURED)];
     cases.extend(differential::scenarios::cases().map(|case| case.defined_in(&SCENARIOS)));

@@ -8,9 +8,9 @@ use super::stand::ComparedBrokers;
 use super::verdict::{BrokerResult, Verdict, judge};
 use crate::node::BrokerProcess;
 use crate::{Fault, Result};
+use base::SortedMap;
 use perf::client::{Connection, api_versions_request};
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -33,7 +33,7 @@ pub struct Detail {
 }
 
 /// The verdicts by the numbers of their cases.
-type Verdicts = BTreeMap<usize, Verdict>;
+type Verdicts = SortedMap<usize, Verdict>;
 
 /// Names of the cases by result.
 #[derive(Debug, Default)]

@@ -4,7 +4,7 @@ use super::case::CaseContext;
 use crate::Result;
 use crate::node::{BrokerOptions, BrokerProcess, java, scratch_folder};
 use crate::tools::need;
-use std::collections::BTreeMap;
+use base::SortedMap;
 use std::net::SocketAddr;
 
 pub(crate) const PUSH_BYTES_MAX: usize = 200_000;
@@ -52,13 +52,13 @@ impl TelemetryNode {
     }
 
     /// The sum of each metric of a client. Kafka's plugin has all pushes, so its gauges count once for each push.
-    pub fn received(&self, client_id: &str) -> Result<BTreeMap<String, f64>> {
+    pub fn received(&self, client_id: &str) -> Result<SortedMap<String, f64>> {
         let page = match &self.plugin {
             Some(folder) => std::fs::read_to_string(folder.path().join("points"))?,
             None => self.broker.metrics_page()?,
         };
         let label = format!("client_id=\"{client_id}\"");
-        let mut sums = BTreeMap::new();
+        let mut sums = SortedMap::new();
         for line in page.split_inclusive('\n').filter(|line| line.ends_with('\n') && line.contains(&label)) {
             let (name, rest) = line.split_once('{').ok_or("a series has labels")?;
             let (_, value) = rest.rsplit_once(' ').ok_or("a series has a value")?;

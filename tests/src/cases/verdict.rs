@@ -6,8 +6,8 @@ use crate::differential::MAY_CLOSE;
 use crate::raw::SILENT;
 use crate::wait::is_timeout;
 use crate::{Fault, Result};
+use base::SortedSet;
 use serde_json::Value;
-use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
@@ -17,7 +17,7 @@ pub(super) enum Verdict {
     /// A deadline has passed, and nothing was wrong.
     TimedOut {
         text: String,
-        late_brokers: BTreeSet<String>,
+        late_brokers: SortedSet<String>,
     },
     Skipped(String),
 }

@@ -2,13 +2,12 @@
 
 use super::tier::client::{END, LOG_START};
 use crate::Result;
-use base::{DeviceName, Offset, PartitionId, PartitionIndex, TopicId};
+use base::{DeviceName, Offset, PartitionId, PartitionIndex, SortedMap, TopicId};
 use batch::{BatchView, Batches};
 use client::connection::Connection;
 use harness::cluster::{Cluster, Member, Product, eventually};
 use harness::{NODE_PATIENCE, succeeded};
 use nvme_tools::DeviceSource;
-use std::collections::BTreeMap;
 use wire::messages::describe_configs_request::DescribeConfigsResource;
 use wire::messages::{DescribeConfigsRequest, MetadataRequest};
 
@@ -17,12 +16,12 @@ const TOPIC_RESOURCE: i8 = 2;
 /// The replicas of a stopped node. One recovery in memory serves all of them.
 struct Device<'a> {
     member: &'a Member,
-    exported: BTreeMap<PartitionId, Vec<u8>>,
+    exported: SortedMap<PartitionId, Vec<u8>>,
 }
 
 impl Device<'_> {
     fn of(member: &Member) -> Result<Device<'_>> {
-        let mut exported = BTreeMap::new();
+        let mut exported = SortedMap::new();
         for file in member.namespace_files().into_iter().filter(|_| member.product == Product::Pollux) {
             for (id, batches) in nvme_tools::export_all(DeviceSource::open(&DeviceName::Path(file))?)? {
                 if exported.insert(id, batches).is_some() {
@@ -43,7 +42,7 @@ pub(super) fn ensure_identical(cluster: &mut Cluster, names: &[&str]) -> Result<
     cluster.recover()?;
     let topics = cluster.connect()?.call(12, &MetadataRequest { topics: None, ..Default::default() })?.topics;
     cluster.kill_all()?;
-    let mut first_copies = BTreeMap::new();
+    let mut first_copies = SortedMap::new();
     for member in cluster.brokers() {
         let mut device = Device::of(member)?;
         for name in names {
@@ -85,7 +84,7 @@ pub(super) struct StoredPartition {
     /// Coordinators write until their node ends, so later batches may be on only some replicas.
     high_watermark: Offset,
     /// The batches of each node before the high watermark.
-    pub copies: BTreeMap<i32, Vec<u8>>,
+    pub copies: SortedMap<i32, Vec<u8>>,
 }
 
 /// All partitions of a running cluster, still without their batches.
@@ -113,7 +112,7 @@ impl ListedPartitions {
 }
 
 fn list(cluster: &Cluster) -> Result<Vec<StoredPartition>> {
-    let mut brokers = BTreeMap::new();
+    let mut brokers = SortedMap::new();
     for broker in cluster.brokers() {
         brokers.insert(broker.id, Connection::open(broker.address, NODE_PATIENCE)?);
     }

@@ -8,9 +8,9 @@ use crate::node::BrokerProcess;
 use crate::node::tier_directory::TierDirectory;
 use crate::raw::RawConnection;
 use crate::{Result, topics, transactional};
+use base::SortedMap;
 use harness::cluster::{Cluster, ClusterOptions, Member, Product};
 use serde_json::Value;
-use std::collections::BTreeMap;
 
 const SETTINGS: [&str; 5] = [
     "remote.fetch.max.wait.ms=10000",
@@ -72,7 +72,7 @@ fn play_stage(cluster: &Cluster, directory: &TierDirectory, files: &[&str]) -> R
                 running.push((file, roles, scope.spawn(move || play_tiered(file, setup))));
             }
         }
-        let mut first = BTreeMap::new();
+        let mut first = SortedMap::new();
         for (file, roles, thread) in running {
             let played = thread.join().expect("no scenario panics");
             match played.and_then(|answers| ensure_equal(first.entry(file).or_insert(answers.clone()), &answers)) {

@@ -2,10 +2,9 @@
 //! `__transaction_state` have a timestamp on either side of the kill.
 
 use crate::{Result, wait};
-use base::{TRANSACTION_TOPIC, WallMillis};
+use base::{SortedMap, TRANSACTION_TOPIC, WallMillis};
 use batch::Batches;
 use client::connection::{Connection, fetch_request};
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 use workloads::{StateRecord, StoredState};
@@ -19,12 +18,12 @@ pub(super) struct StateLogReader {
     /// The next offset of each partition.
     positions: Vec<i64>,
     /// The transactional ids whose last record is a PREPARE, with its timestamp.
-    prepared: BTreeMap<String, WallMillis>,
+    prepared: SortedMap<String, WallMillis>,
 }
 
 impl StateLogReader {
     pub fn new(address: SocketAddr, partitions: i32) -> StateLogReader {
-        StateLogReader { address, positions: vec![0; partitions as usize], prepared: BTreeMap::new() }
+        StateLogReader { address, positions: vec![0; partitions as usize], prepared: SortedMap::new() }
     }
 
     /// Reads the new records, and counts the transactions that were prepared at the time of the last kill. They must be

@@ -2,11 +2,10 @@
 
 use crate::Result;
 use crate::raw::schema;
-use base::{ProducerEpoch, ProducerId, Sequence, Uuid, WallMillis};
+use base::{ProducerEpoch, ProducerId, Sequence, SortedMap, Uuid, WallMillis};
 use batch::{BatchBuilder, BatchProducer};
 use bytes::{BufMut, BytesMut};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use wire::ApiKey;
 use wire_codegen::{Field, FieldType, MessageSchema, Primitive};
 
@@ -17,7 +16,7 @@ const TIME: WallMillis = WallMillis(1_700_000_000_000);
 /// The random values that a broker has chosen.
 #[derive(Default)]
 pub(crate) struct Chosen {
-    pub topic_ids: BTreeMap<String, Uuid>,
+    pub topic_ids: SortedMap<String, Uuid>,
     /// Of the newest delegation token, in hexadecimal digits.
     pub hmac: String,
 }
@@ -46,7 +45,7 @@ impl Encoder<'_> {
         if let Some(unknown) = names.find(|name| fields.iter().all(|field| field.name != **name)) {
             return Err(format!("there is no field {unknown}").into());
         }
-        let mut tagged = BTreeMap::new();
+        let mut tagged = SortedMap::new();
         for (at, field) in fields.iter().enumerate().filter(|(_, field)| field.versions.contains(self.version)) {
             match (field.tag, given.get(&field.name).or(given.get(at))) {
                 (Some(tag), Some(value)) => self.value(&field.kind, value, tagged.entry(tag).or_default())?,

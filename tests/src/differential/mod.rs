@@ -16,10 +16,10 @@ pub(crate) mod tier;
 
 use crate::Result;
 use crate::raw::RawConnection;
+use base::SortedMap;
 use perf::client::{Connection, api_versions_request};
 pub(crate) use script::Script;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 use wire::{ApiKey, ErrorCode, VersionRange};
@@ -29,7 +29,7 @@ pub const MAY_CLOSE: &str = "may close";
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The settings of the nodes that most cases use.
-pub fn broker_settings() -> BTreeMap<String, String> {
+pub fn broker_settings() -> SortedMap<String, String> {
     let settings = [
         ("share.coordinator.state.topic.num.partitions", "8"),
         // Cases wait for the cleaner, and for the end of acquisition locks.
@@ -81,7 +81,7 @@ pub(crate) fn transcript(
 }
 
 /// Asks a broker for its APIs and versions.
-pub fn advertised_apis(address: SocketAddr) -> Result<BTreeMap<ApiKey, VersionRange>> {
+pub fn advertised_apis(address: SocketAddr) -> Result<SortedMap<ApiKey, VersionRange>> {
     let mut connection = Connection::open(address, PATIENCE)?;
     let answer = connection.call(3, &api_versions_request())?;
     if answer.error_code != ErrorCode::None.code() {
@@ -94,7 +94,7 @@ pub fn advertised_apis(address: SocketAddr) -> Result<BTreeMap<ApiKey, VersionRa
         }
         Ok((api, VersionRange { min: entry.min_version, max: entry.max_version }))
     });
-    let found: std::result::Result<BTreeMap<_, _>, String> = entries.collect();
+    let found: std::result::Result<SortedMap<_, _>, String> = entries.collect();
     Ok(found?)
 }
 

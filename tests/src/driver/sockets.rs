@@ -1,12 +1,11 @@
 //! The connections of model clients: TCP, with TLS in a secured run. No call but `wait` blocks.
 
 use crate::Result;
-use base::NodeId;
+use base::{NodeId, SortedMap};
 use bytes::{Buf, Bytes, BytesMut};
 use client::connection::{ClientSecurity, Transport};
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token, Waker};
-use std::collections::BTreeMap;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -52,7 +51,7 @@ pub(super) struct Sockets {
     poll: Poll,
     events: Events,
     security: ClientSecurity,
-    open: BTreeMap<u64, Socket>,
+    open: SortedMap<u64, Socket>,
     last_connection: u64,
     /// Connections that could not begin. Their clients do not know it yet.
     refused: Vec<Arrival>,
@@ -64,7 +63,7 @@ impl Sockets {
         let poll = Poll::new()?;
         let waker = Waker::new(poll.registry(), WAKER)?;
         let events = Events::with_capacity(EVENTS_MAX);
-        Ok((Sockets { poll, events, security, open: BTreeMap::new(), last_connection: 0, refused: Vec::new() }, waker))
+        Ok((Sockets { poll, events, security, open: SortedMap::new(), last_connection: 0, refused: Vec::new() }, waker))
     }
 
     fn dial(&self, connection: u64, host: &str, port: u16) -> Result<Transport<TcpStream>> {

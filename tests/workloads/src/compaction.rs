@@ -9,9 +9,8 @@ use crate::{
     Checked, ClientAction, ClientProgress, Excuse, History, ModelClient, Operator, Pace, Participant, Shared,
     Violation, Workload, WorkloadSite, all_succeed, error_codes,
 };
-use base::Random;
+use base::{Random, SortedSet};
 use batch::{BatchBuilder, Batches};
-use std::collections::BTreeSet;
 use std::time::Duration;
 use wire::{ErrorCode, ResponseKind};
 
@@ -32,7 +31,7 @@ pub struct CompactionWorkload {
 
 impl CompactionWorkload {
     pub fn new(site: &WorkloadSite, random: Random) -> CompactionWorkload {
-        let keys = Shared::new(Keys { next: LIFE, unanswered: BTreeSet::new() });
+        let keys = Shared::new(Keys { next: LIFE, unanswered: SortedSet::new() });
         CompactionWorkload { site: site.clone(), keys, random }
     }
 }
@@ -83,11 +82,11 @@ struct Keys {
     /// The batches of all earlier keys are acknowledged.
     next: u32,
     /// An attempt to write each of these has got no response.
-    unanswered: BTreeSet<u32>,
+    unanswered: SortedSet<u32>,
 }
 
 impl Keys {
-    fn audit(&self, mut live: BTreeSet<Vec<u8>>, history: &mut History) -> Checked<()> {
+    fn audit(&self, mut live: SortedSet<Vec<u8>>, history: &mut History) -> Checked<()> {
         for key in LIFE..self.next {
             let is_alive = live.remove(&key.to_be_bytes()[..]);
             let is_deleted = key + LIFE < self.next;
@@ -103,8 +102,8 @@ impl Keys {
 }
 
 /// The keys whose last record in these batches is no tombstone.
-pub fn live_keys(log: &[u8]) -> BTreeSet<Vec<u8>> {
-    let mut keys = BTreeSet::new();
+pub fn live_keys(log: &[u8]) -> SortedSet<Vec<u8>> {
+    let mut keys = SortedSet::new();
     for batch in Batches::new(log).map_while(Result::ok) {
         for record in batch.records().into_iter().flatten().flatten() {
             let key = record.key.unwrap_or_default();

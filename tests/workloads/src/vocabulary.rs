@@ -1,8 +1,7 @@
 //! Small types that all modules use.
 
 use crate::excuses::Excuse;
-use base::Random;
-use std::collections::BTreeMap;
+use base::{Random, SortedMap};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 use wire::{ErrorCode, RequestKind};
@@ -28,7 +27,7 @@ impl VersionedRequest {
 
 /// How often each situation has occurred. A run that misses one proves nothing about it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Situations(BTreeMap<String, u64>);
+pub struct Situations(SortedMap<String, u64>);
 
 impl Situations {
     pub fn count(&mut self, name: &str) {

@@ -6,8 +6,7 @@ mod range;
 mod subscriptions;
 mod uniform;
 
-use base::{PartitionId, TopicId};
-use std::collections::BTreeMap;
+use base::{PartitionId, SortedMap, TopicId};
 pub use subscriptions::Subscriber;
 
 /// An assignor that a consumer can name in `group.remote.assignor`.
@@ -33,7 +32,7 @@ impl PartitionAssignor {
     }
 
     /// The sorted partitions of each member, in the order of `members`.
-    pub fn assign(self, partition_counts: &BTreeMap<TopicId, u32>, members: &[Subscriber]) -> Vec<Vec<PartitionId>> {
+    pub fn assign(self, partition_counts: &SortedMap<TopicId, u32>, members: &[Subscriber]) -> Vec<Vec<PartitionId>> {
         let pools = subscriptions::pools(partition_counts, members);
         let mut assignment = match self {
             Self::Uniform => uniform::assign(&pools, members),

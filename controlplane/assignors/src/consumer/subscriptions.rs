@@ -1,7 +1,6 @@
 //! Groups topics by their subscribers, so that members with equal subscriptions cost little however many topics they read.
 
-use base::{PartitionId, TopicId};
-use std::collections::BTreeMap;
+use base::{PartitionId, SortedMap, TopicId};
 use std::sync::Arc;
 use wire::KafkaString;
 
@@ -20,14 +19,14 @@ pub struct Subscriber {
 /// All topics that have the same subscribers.
 pub(super) struct Pool {
     /// The number of partitions of each topic.
-    pub topics: BTreeMap<TopicId, u32>,
+    pub topics: SortedMap<TopicId, u32>,
     /// Indexes of members, ascending. There is at least one.
     pub subscribers: Vec<usize>,
 }
 
-pub(super) fn pools(partition_counts: &BTreeMap<TopicId, u32>, members: &[Subscriber]) -> Vec<Pool> {
+pub(super) fn pools(partition_counts: &SortedMap<TopicId, u32>, members: &[Subscriber]) -> Vec<Pool> {
     let subscriptions = members_by_subscription(members);
-    let mut subscriptions_by_topic: BTreeMap<TopicId, Vec<usize>> = BTreeMap::new();
+    let mut subscriptions_by_topic: SortedMap<TopicId, Vec<usize>> = SortedMap::new();
     for (subscription, subscribers) in subscriptions.iter().enumerate() {
         let topics = &members[subscribers[0]].topics;
         debug_assert!(topics.is_sorted_by(|left, right| left < right));
@@ -35,7 +34,7 @@ pub(super) fn pools(partition_counts: &BTreeMap<TopicId, u32>, members: &[Subscr
             subscriptions_by_topic.entry(*topic).or_default().push(subscription);
         }
     }
-    let mut topics_by_subscriptions: BTreeMap<Vec<usize>, BTreeMap<TopicId, u32>> = BTreeMap::new();
+    let mut topics_by_subscriptions: SortedMap<Vec<usize>, SortedMap<TopicId, u32>> = SortedMap::new();
     for (topic, subscriptions) in subscriptions_by_topic {
         if let Some(&count) = partition_counts.get(&topic) {
             topics_by_subscriptions.entry(subscriptions).or_default().insert(topic, count);
@@ -52,8 +51,8 @@ pub(super) fn pools(partition_counts: &BTreeMap<TopicId, u32>, members: &[Subscr
 /// The indexes of the members, in one list for each distinct subscription.
 fn members_by_subscription(members: &[Subscriber]) -> Vec<Vec<usize>> {
     let mut lists: Vec<Vec<usize>> = Vec::new();
-    let mut by_address = BTreeMap::new();
-    let mut by_topics = BTreeMap::new();
+    let mut by_address = SortedMap::new();
+    let mut by_topics = SortedMap::new();
     for (member, Subscriber { topics, .. }) in members.iter().enumerate() {
         let list =
             *by_address.entry(topics.as_ptr()).or_insert_with(|| *by_topics.entry(topics).or_insert(lists.len()));

@@ -4,8 +4,7 @@
 use super::balance::balance;
 use super::flow::Share;
 use super::subscriptions::{Pool, Subscriber};
-use base::{PartitionId, PartitionIndex, TopicId};
-use std::collections::BTreeMap;
+use base::{PartitionId, PartitionIndex, SortedMap, TopicId};
 
 /// The previous owners of one topic's partitions.
 struct TopicOwners {
@@ -53,8 +52,8 @@ pub(super) fn assign(pools: &[Pool], members: &[Subscriber]) -> Vec<Vec<Partitio
 }
 
 /// A partition belongs to the first subscriber of its topic that names it.
-fn previous_owners(pools: &[Pool], members: &[Subscriber]) -> BTreeMap<TopicId, TopicOwners> {
-    let mut owners = BTreeMap::new();
+fn previous_owners(pools: &[Pool], members: &[Subscriber]) -> SortedMap<TopicId, TopicOwners> {
+    let mut owners = SortedMap::new();
     for (pool, Pool { topics, .. }) in pools.iter().enumerate() {
         for (&topic, &count) in topics {
             owners.insert(topic, TopicOwners { pool, places: vec![None; count as usize] });

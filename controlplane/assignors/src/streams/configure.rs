@@ -4,7 +4,7 @@ use super::partition_counts::PartitionCounts;
 use super::problems::{Problem, TopologyError, missing_internal_topics};
 use super::topology::{ConfiguredSubtopology, ConfiguredTopology, distinct, signed_count, topics_required_by};
 use crate::java_order::in_hash_order;
-use std::collections::{BTreeMap, BTreeSet};
+use base::{SortedMap, SortedSet};
 use wire::KafkaString;
 use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use wire::messages::streams_group_topology_value::{StreamsGroupTopologyValue, Subtopology, TopicInfo};
@@ -40,12 +40,12 @@ fn configure(
     let subtopologies = as_map(&topology.subtopologies, |subtopology| &subtopology.subtopology_id)?;
     let copartition_groups = copartition_groups(&subtopologies).ok_or_else(Problem::malformed)?;
     let sources = subtopologies.iter().flat_map(|subtopology| &subtopology.source_topics);
-    let missing: BTreeSet<&str> = sources.map(KafkaString::as_str).filter(|topic| existing(topic).is_none()).collect();
+    let missing: SortedSet<&str> = sources.map(KafkaString::as_str).filter(|topic| existing(topic).is_none()).collect();
     if !missing.is_empty() {
         return Err(Problem::missing_sources(&Vec::from_iter(missing)));
     }
     let counts = PartitionCounts::decide(&subtopologies, &copartition_groups, existing)?;
-    let mut configured = BTreeMap::new();
+    let mut configured = SortedMap::new();
     for subtopology in &subtopologies {
         configured.insert(subtopology.subtopology_id.clone(), configure_subtopology(subtopology, &counts)?);
     }
@@ -53,7 +53,7 @@ fn configure(
     let internal = configured.values().flat_map(|ConfiguredSubtopology { topics, .. }| {
         topics.repartition_source_topics.iter().chain(&topics.state_changelog_topics)
     });
-    let by_name: BTreeMap<&str, &TopicInfo> = internal.clone().map(|topic| (topic.name.as_str(), topic)).collect();
+    let by_name: SortedMap<&str, &TopicInfo> = internal.clone().map(|topic| (topic.name.as_str(), topic)).collect();
     for name in in_hash_order(distinct(subtopologies.iter().copied().flat_map(topics_required_by)), |name| name) {
         if let Some(TopicInfo { partitions: expected, .. }) = by_name.get(name.as_str())
             && let Some(found) = existing(name).filter(|found| found != expected)

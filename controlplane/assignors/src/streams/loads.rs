@@ -1,7 +1,7 @@
 //! Counts the tasks of members and of processes, and finds the members that have the fewest.
 
 use super::tasks::StreamsWorker;
-use std::collections::{BTreeMap, BTreeSet};
+use base::{SortedMap, SortedSet};
 
 /// The average load of a process is a fixed-point number with this many bits after the point.
 const FRACTION_BITS: u32 = 20;
@@ -18,7 +18,7 @@ pub(super) struct Rank {
 struct Process {
     tasks: usize,
     /// The load and the index of each member.
-    members: BTreeSet<(usize, usize)>,
+    members: SortedSet<(usize, usize)>,
 }
 
 pub(super) struct Loads {
@@ -26,12 +26,12 @@ pub(super) struct Loads {
     process_of_members: Vec<usize>,
     processes: Vec<Process>,
     /// The lightest member of each process.
-    lightest: BTreeSet<Rank>,
+    lightest: SortedSet<Rank>,
 }
 
 impl Loads {
     pub fn new(members: &[StreamsWorker]) -> Loads {
-        let mut by_id: BTreeMap<&str, Process> = BTreeMap::new();
+        let mut by_id: SortedMap<&str, Process> = SortedMap::new();
         for (member, worker) in members.iter().enumerate() {
             by_id.entry(&worker.process).or_default().members.insert((0, member));
         }
@@ -39,7 +39,7 @@ impl Loads {
             tasks_of_members: vec![0; members.len()],
             process_of_members: vec![0; members.len()],
             processes: by_id.into_values().collect(),
-            lightest: BTreeSet::new(),
+            lightest: SortedSet::new(),
         };
         for (index, process) in loads.processes.iter().enumerate() {
             process.members.iter().for_each(|&(_, member)| loads.process_of_members[member] = index);

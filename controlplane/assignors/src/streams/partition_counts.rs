@@ -6,7 +6,7 @@
 use super::problems::Problem;
 use super::topology::input_topics;
 use crate::java_order::in_hash_order;
-use std::collections::{BTreeMap, BTreeSet};
+use base::{SortedMap, SortedSet};
 use wire::messages::streams_group_topology_value::{Subtopology, TopicInfo};
 
 /// In a topology, this number of partitions leaves the choice to the broker.
@@ -14,10 +14,10 @@ const UNSPECIFIED: i32 = 0;
 
 pub(super) struct PartitionCounts<'a> {
     existing: &'a dyn Fn(&str) -> Option<i32>,
-    decided: BTreeMap<&'a str, i32>,
-    repartition_topics: BTreeSet<&'a str>,
+    decided: SortedMap<&'a str, i32>,
+    repartition_topics: SortedSet<&'a str>,
     /// The repartition topics whose number of partitions the application has set.
-    fixed: BTreeSet<&'a str>,
+    fixed: SortedSet<&'a str>,
 }
 
 impl<'a> PartitionCounts<'a> {
@@ -70,9 +70,9 @@ impl<'a> PartitionCounts<'a> {
     /// Gives each sink topic as many partitions as the largest input of its writer that is known by then. Kafka makes
     /// rounds over all subtopologies. This keeps the order of those rounds, and visits each subtopology at most twice.
     fn propagate(&mut self, subtopologies: &[&'a Subtopology]) {
-        let mut visits: BTreeSet<(usize, usize)> = (0..subtopologies.len()).map(|index| (0, index)).collect();
-        let mut waiting_readers: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
-        let mut woken = BTreeSet::new();
+        let mut visits: SortedSet<(usize, usize)> = (0..subtopologies.len()).map(|index| (0, index)).collect();
+        let mut waiting_readers: SortedMap<&str, Vec<usize>> = SortedMap::new();
+        let mut woken = SortedSet::new();
         while let Some((round, index)) = visits.pop_first() {
             let subtopology = subtopologies[index];
             let repartitioned = subtopology.repartition_source_topics.iter().map(|topic| topic.name.as_str());
@@ -107,7 +107,7 @@ impl<'a> PartitionCounts<'a> {
 
     /// Gives the repartition topics of a copartition group one number of partitions. The group's source topics set it.
     /// Without them, the fixed topics of the whole topology set it, as in Kafka, or else the group's largest topic.
-    fn copartition(&mut self, group: &[&'a str], fixed_counts: &BTreeSet<i32>) -> Result<(), Problem> {
+    fn copartition(&mut self, group: &[&'a str], fixed_counts: &SortedSet<i32>) -> Result<(), Problem> {
         let (internal, sources): (Vec<&str>, Vec<&str>) =
             group.iter().partition(|topic| self.repartition_topics.contains(*topic));
         let count = if !sources.is_empty() {
@@ -131,10 +131,10 @@ impl<'a> PartitionCounts<'a> {
     }
 
     /// The only element of `counts`, or a problem that names `topics`.
-    fn only_count(&self, counts: &BTreeSet<i32>, topics: &[&str]) -> Result<i32, Problem> {
+    fn only_count(&self, counts: &SortedSet<i32>, topics: &[&str]) -> Result<i32, Problem> {
         counts.first().copied().filter(|_| counts.len() == 1).ok_or_else(|| {
             let entries =
-                BTreeSet::from_iter(topics).into_iter().map(|topic| format!("{topic}={}", self.current(topic)));
+                SortedSet::from_iter(topics).into_iter().map(|topic| format!("{topic}={}", self.current(topic)));
             let list = entries.collect::<Vec<_>>().join(", ");
             Problem::wrong_partitions(&format!(
                 "Following topics do not have the same number of partitions: [{{{list}}}]"

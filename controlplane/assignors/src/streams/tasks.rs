@@ -1,7 +1,7 @@
 //! The input and the output of the task assignor, and which members have the state of each task.
 
+use base::SortedMap;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use wire::KafkaString;
 
 /// A task processes the partitions with one index in all input topics of a subtopology.
@@ -64,9 +64,9 @@ pub(super) struct Task {
 
 /// All tasks, sorted by id.
 pub(super) fn list_tasks(subtopologies: &[SubtopologyTasks], members: &[StreamsWorker]) -> Vec<Task> {
-    let by_id: BTreeMap<_, _> = subtopologies.iter().map(|subtopology| (&subtopology.id, subtopology)).collect();
+    let by_id: SortedMap<_, _> = subtopologies.iter().map(|subtopology| (&subtopology.id, subtopology)).collect();
     let mut tasks = Vec::new();
-    let mut ranges = BTreeMap::new();
+    let mut ranges = SortedMap::new();
     for (id, subtopology) in by_id {
         ranges.insert(id, tasks.len()..tasks.len() + subtopology.tasks as usize);
         tasks.extend((0..subtopology.tasks).map(|partition| Task {
@@ -77,7 +77,7 @@ pub(super) fn list_tasks(subtopologies: &[SubtopologyTasks], members: &[StreamsW
     }
     let index_of = |id: &TaskId| ranges.get(&id.subtopology)?.clone().nth(usize::try_from(id.partition).ok()?);
     for (member, worker) in members.iter().enumerate() {
-        let mut held = BTreeMap::new();
+        let mut held = SortedMap::new();
         for (ids, role) in
             [(&worker.active, Role::Active), (&worker.standby, Role::Standby), (&worker.warmup, Role::Stored)]
         {

@@ -2,7 +2,7 @@
 
 use super::tasks::{SubtopologyTasks, TaskId};
 use crate::java_order::{self, in_hash_order};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{SortedMap, SortedSet};
 use wire::KafkaString;
 use wire::messages::create_topics_request::CreatableTopic;
 use wire::messages::streams_group_describe_response as described;
@@ -13,7 +13,7 @@ use wire::messages::streams_group_topology_value::{StreamsGroupTopologyValue, Su
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConfiguredTopology {
     /// `None` while source topics are missing or numbers of partitions do not fit.
-    pub subtopologies: Option<BTreeMap<KafkaString, ConfiguredSubtopology>>,
+    pub subtopologies: Option<SortedMap<KafkaString, ConfiguredSubtopology>>,
     pub topics_to_create: Vec<CreatableTopic>,
     /// The topology is ready if it has no problem.
     pub problem: Option<Status>,
@@ -49,7 +49,7 @@ impl ConfiguredTopology {
         partitions: &dyn Fn(&str) -> Option<u32>,
     ) -> Vec<TopicPartition> {
         let Some(subtopologies) = &self.subtopologies else { return Vec::new() };
-        let mut indexes_by_subtopology: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
+        let mut indexes_by_subtopology: SortedMap<&str, SortedSet<i32>> = SortedMap::new();
         for task in tasks {
             indexes_by_subtopology.entry(&task.subtopology).or_default().insert(task.partition);
         }
@@ -69,7 +69,7 @@ impl ConfiguredTopology {
 }
 
 /// The source topics, repartition topics and changelog topics, which must all exist before tasks are assigned.
-pub fn required_topics(topology: &StreamsGroupTopologyValue) -> BTreeSet<KafkaString> {
+pub fn required_topics(topology: &StreamsGroupTopologyValue) -> SortedSet<KafkaString> {
     topology.subtopologies.iter().flat_map(topics_required_by).cloned().collect()
 }
 
@@ -88,7 +88,7 @@ pub(super) fn topics_required_by(subtopology: &Subtopology) -> impl Iterator<Ite
 
 /// The first occurrence of each name.
 pub(super) fn distinct<'a>(names: impl IntoIterator<Item = &'a KafkaString>) -> impl Iterator<Item = &'a KafkaString> {
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     names.into_iter().filter(move |name| seen.insert(*name))
 }
 

@@ -140,7 +140,7 @@ fn inflate(key: &str, frame: &[u8], prefix: &[u8]) -> Result<Vec<u8>> {
 mod tests {
     use super::*;
     use crate::format::point::{Partition, Topic};
-    use std::collections::BTreeMap;
+    use base::SortedMap;
 
     #[test]
     fn a_point_that_no_restore_could_read_is_refused() {
@@ -160,7 +160,7 @@ mod tests {
             point.topics.insert(format!("topic-{copy}"), Topic { id, partitions, ..Topic::default() });
         }
         let mut base = None;
-        let mut objects = BTreeMap::new();
+        let mut objects = SortedMap::new();
         for number in 1..=4 {
             point.number = number;
             point.topics.get_mut("topic-1500").unwrap().partitions[0].log.end += 1;

@@ -1,8 +1,8 @@
 //! How far a log of the source was read, and its transactions that are not settled.
 
+use base::SortedMap;
 use batch::{BatchView, EndTransaction};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Log {
@@ -74,7 +74,7 @@ pub(crate) struct Aborted(pub i64, pub i64, pub i64);
 
 /// The producers with commits that were settled since the last restore point.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Settled(pub BTreeMap<i64, SettledProducer>);
+pub(crate) struct Settled(pub SortedMap<i64, SettledProducer>);
 
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct SettledProducer {

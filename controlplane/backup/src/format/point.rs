@@ -5,13 +5,13 @@ use super::keys::RunId;
 use super::log::{Aborted, Commit, CommitKey, GroupOffset, Log, Settled};
 use super::marks::Marks;
 use super::series::Series;
+use base::SortedMap;
 use client::{Acl, EntityQuota};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
-pub(crate) type SettingValues = BTreeMap<String, String>;
+pub(crate) type SettingValues = SortedMap<String, String>;
 /// By topic and partition.
-pub(crate) type GroupOffsets = BTreeMap<String, BTreeMap<i32, GroupOffset>>;
+pub(crate) type GroupOffsets = SortedMap<String, SortedMap<i32, GroupOffset>>;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Point {
@@ -25,13 +25,13 @@ pub(crate) struct Point {
     /// The bytes that were copied since the restore point before.
     pub new_bytes: u64,
     pub findings: Findings,
-    pub topics: BTreeMap<String, Topic>,
+    pub topics: SortedMap<String, Topic>,
     /// The topics that were deleted or replaced, while a kept restore point has them. The latest is the last.
     pub former_topics: Vec<FormerTopic>,
     pub groups: Groups,
-    pub share_groups: BTreeMap<String, GroupOffsets>,
+    pub share_groups: SortedMap<String, GroupOffsets>,
     pub administration: Administration,
-    pub series: BTreeMap<String, Series>,
+    pub series: SortedMap<String, Series>,
     pub next_copy: u64,
     /// `None` if the offsets of the groups were not read from that topic.
     pub offsets_topic: Option<OffsetsTopic>,
@@ -89,7 +89,7 @@ pub(crate) struct FormerTopic {
 
 /// The offsets of classic, consumer and streams groups, by group.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Groups(pub BTreeMap<String, GroupOffsets>);
+pub(crate) struct Groups(pub SortedMap<String, GroupOffsets>);
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct OffsetsTopic {
@@ -104,9 +104,9 @@ pub(crate) struct Administration {
     /// The defaults of all brokers that were set while the cluster ran.
     pub cluster_settings: SettingValues,
     /// By node id.
-    pub node_settings: BTreeMap<String, SettingValues>,
-    pub group_settings: BTreeMap<String, SettingValues>,
-    pub subscriptions: BTreeMap<String, SettingValues>,
+    pub node_settings: SortedMap<String, SettingValues>,
+    pub group_settings: SortedMap<String, SettingValues>,
+    pub subscriptions: SortedMap<String, SettingValues>,
     pub acls: Vec<Acl>,
     /// A point without this field shows an authorizer only by its ACLs.
     #[serde(default)]
@@ -141,8 +141,8 @@ impl Point {
     }
 
     /// For each series, the first position that this point or a later one can need.
-    pub fn first_packs(&self) -> BTreeMap<String, u64> {
-        let mut firsts: BTreeMap<_, _> =
+    pub fn first_packs(&self) -> SortedMap<String, u64> {
+        let mut firsts: SortedMap<_, _> =
             self.series.iter().map(|(name, it)| (name.clone(), it.next_position())).collect();
         for partition in self.copies() {
             if let Some((first, own)) = firsts.get_mut(&partition.series).zip(partition.marks.first_pack()) {

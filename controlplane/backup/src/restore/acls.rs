@@ -5,8 +5,8 @@ use super::report::{Doubt, Report, some_names};
 use super::topics::TopicPlan;
 use crate::format::point::Administration;
 use crate::origin::{Existing, TopicState};
+use base::SortedSet;
 use client::{Acl, ClientResult, Cluster, Permission, ResourceType, TopicAcls, add_acls, list_acls, new_readers};
-use std::collections::BTreeSet;
 use wire::ErrorCode;
 
 /// How the cluster and the restore relate to the backup.
@@ -22,7 +22,7 @@ pub(super) struct Standing<'a> {
 
 #[derive(Default)]
 pub(super) struct AclPlan {
-    created: BTreeSet<Acl>,
+    created: SortedSet<Acl>,
     lacks_authorizer: bool,
     readers: NewReaders,
 }
@@ -55,7 +55,7 @@ impl AclPlan {
             }
             present => present?,
         };
-        let stored: BTreeSet<Acl> = source.acls.iter().cloned().collect();
+        let stored: SortedSet<Acl> = source.acls.iter().cloned().collect();
         let names: Vec<(&str, &str)> = topics
             .iter()
             .filter(|topic| !topic.is_finished() || standing.earlier.is_none())
@@ -70,15 +70,20 @@ impl AclPlan {
     }
 
     /// `names` has the name in the backup and the new name of each topic.
-    fn of(stored: &BTreeSet<Acl>, present: &BTreeSet<Acl>, names: &[(&str, &str)], standing: &Standing<'_>) -> AclPlan {
+    fn of(
+        stored: &SortedSet<Acl>,
+        present: &SortedSet<Acl>,
+        names: &[(&str, &str)],
+        standing: &Standing<'_>,
+    ) -> AclPlan {
         let in_backup = TopicAcls::of(stored);
         let in_cluster = TopicAcls::of(present);
         let finished = standing.earlier.into_iter().flat_map(|existing| existing.in_state(TopicState::Restored));
-        let restored_before: BTreeSet<&Acl> = finished
+        let restored_before: SortedSet<&Acl> = finished
             .flat_map(|(name, origin)| in_backup.covering(&origin.topic).into_iter().filter(move |it| it.covers(name)))
             .collect();
         let comes_back = |acl: &&Acl| standing.is_new && !restored_before.contains(acl);
-        let mut created: BTreeSet<Acl> = BTreeSet::new();
+        let mut created: SortedSet<Acl> = SortedSet::new();
         if standing.is_whole_cluster {
             created.extend(stored.iter().filter(comes_back).cloned());
         }
@@ -143,7 +148,7 @@ mod tests {
     const NEW: Standing<'_> = Standing { is_new: true, ..OTHER };
 
     /// `+al:pay*` lets al read the topics that begin with pay, and `-al:*` denies al all topics.
-    fn acls(words: &str) -> BTreeSet<Acl> {
+    fn acls(words: &str) -> SortedSet<Acl> {
         let acl = |word: &str| {
             let (user, topic) = word[1..].split_once(':').unwrap();
             let prefix = topic.strip_suffix('*').filter(|prefix| !prefix.is_empty());

@@ -4,12 +4,12 @@ use super::brokers::Brokers;
 use super::report::Report;
 use super::trial::{Settings, accepted_settings};
 use crate::format::point::{Administration, SettingValues};
+use base::SortedMap;
 use client::{
     ClientError, ClientResult, Cluster, Effect, EntityQuota, ErrorKind, SettingChange, SettingEntry, SettingsOwner,
     Target, change_many_settings, describe_many_settings, list_quotas, set_quotas,
 };
 use settings::TopicBounds;
-use std::collections::BTreeMap;
 
 /// A setting of brokers with one of these in its name is about the hosts of the source, and could cut the new ones off.
 const OF_HOSTS: [&str; 8] = ["listener", "ssl.", "sasl.", "principal.", "reporters", "dirs", "throttled", "providers"];
@@ -77,7 +77,7 @@ impl<'a> AdministrationPlan<'a> {
     }
 
     fn add_quotas(&mut self, cluster: &mut Cluster, stored: &[EntityQuota], report: &mut Report) -> ClientResult<()> {
-        let existing: BTreeMap<_, _> = list_quotas(cluster)?.into_iter().map(|it| (it.entity, it.limits)).collect();
+        let existing: SortedMap<_, _> = list_quotas(cluster)?.into_iter().map(|it| (it.entity, it.limits)).collect();
         for mut quota in stored.iter().cloned() {
             for (name, limit) in existing.get(&quota.entity).into_iter().flatten() {
                 if quota.limits.remove(name).is_some_and(|stored| stored != *limit) {

@@ -3,14 +3,14 @@
 //! Each piece names the offset at which its log must end before it. So a piece that is sent twice or too early changes
 //! nothing, and after any failure the ends of the logs tell what is left to send.
 
-use base::Uuid;
+use base::{SortedMap, Uuid};
 use batch::Batches;
 use bytes::{Buf, Bytes};
 use client::{
     ClientError, ClientResult, Cluster, ErrorKind, OffsetSpec, Sent, Session, Subject, Target, TopicPartition, check,
     partition_offsets,
 };
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 use wire::ErrorCode;
@@ -40,7 +40,7 @@ pub(super) struct Appender<'a> {
     /// A topic that is deleted and created again meanwhile has another id, and gets nothing.
     topic_ids: Vec<Uuid>,
     leaders: Vec<Option<i32>>,
-    links: BTreeMap<i32, Link>,
+    links: SortedMap<i32, Link>,
     failed: Vec<Piece>,
     /// Why the first of those has failed. An error that is final replaces any other.
     error: Option<ClientError>,
@@ -51,7 +51,7 @@ pub(super) struct Appender<'a> {
 struct Link {
     session: Option<Session>,
     /// The next request, by partition.
-    next: BTreeMap<usize, Vec<Piece>>,
+    next: SortedMap<usize, Vec<Piece>>,
     next_bytes: usize,
     in_flight: VecDeque<(Sent, Vec<Piece>)>,
 }
@@ -61,7 +61,7 @@ impl<'a> Appender<'a> {
         let metadata = cluster.metadata(None)?;
         let topic_ids = names.iter().map(|name| Ok(metadata.topic(&name.topic)?.id)).collect::<ClientResult<_>>()?;
         let leaders = names.iter().map(|name| metadata.topic(&name.topic).ok()?.leader(name.partition).ok()).collect();
-        Ok(Appender { cluster, names, topic_ids, leaders, links: BTreeMap::new(), failed: Vec::new(), error: None })
+        Ok(Appender { cluster, names, topic_ids, leaders, links: SortedMap::new(), failed: Vec::new(), error: None })
     }
 
     /// The pieces of a partition must come in their order.
@@ -137,7 +137,7 @@ impl<'a> Appender<'a> {
     }
 
     fn settle(&mut self, pieces: Vec<Piece>, response: &ProduceResponse) {
-        let mut answers = BTreeMap::new();
+        let mut answers = SortedMap::new();
         for topic in &response.responses {
             answers.extend(topic.partition_responses.iter().map(|answer| ((topic.topic_id, answer.index), answer)));
         }

@@ -6,12 +6,11 @@
 
 use crate::format::log::Aborted;
 use crate::format::point::Partition;
-use base::{ProducerEpoch, ProducerId, Sequence};
+use base::{ProducerEpoch, ProducerId, Sequence, SortedMap};
 use batch::{BATCH_HEADER_SIZE, BatchHeader, BatchView, update_crc};
-use std::collections::BTreeMap;
 
 /// The last offset of each dropped part, by its producer and its first offset.
-pub(super) struct Dropped(BTreeMap<(i64, i64), i64>);
+pub(super) struct Dropped(SortedMap<(i64, i64), i64>);
 
 impl Dropped {
     pub fn of(partition: &Partition) -> Dropped {

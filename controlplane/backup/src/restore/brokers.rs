@@ -1,14 +1,14 @@
 //! What the brokers of the cluster have configured, and the defaults that follow from that for a topic.
 
 use crate::format::point::SettingValues;
+use base::SortedMap;
 use client::{ClientResult, Cluster, SettingEntry, SettingsOwner, describe_settings};
 use settings::{Catalog, Scope};
-use std::collections::BTreeMap;
 
 const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
 
 /// The settings of each running broker, by name.
-pub(super) struct Brokers(Vec<BTreeMap<String, SettingEntry>>);
+pub(super) struct Brokers(Vec<SortedMap<String, SettingEntry>>);
 
 /// The values that each broker will have.
 pub(super) struct Defaults(Vec<SettingValues>);

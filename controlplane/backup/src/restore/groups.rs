@@ -5,9 +5,9 @@ use super::topics::TopicPlan;
 use crate::error::{BackupError, Result};
 use crate::format::point::{GroupOffsets, Point};
 use crate::pattern::{Pattern, any_matches};
+use base::SortedMap;
 use client::{ClientResult, Cluster, GroupKind, NewOffset, list_groups, store_offsets};
 use commands::Progress;
-use std::collections::BTreeMap;
 
 /// A coordinator writes the offsets of a request as one batch, which must not exceed its limit of 1 MiB.
 const BYTES_PER_REQUEST_MAX: usize = 512 << 10;
@@ -29,7 +29,7 @@ pub(super) fn plan_groups<'a>(
     report: &mut Report,
 ) -> Result<Vec<GroupPlan<'a>>> {
     // The offsets in an open topic were restored, and its groups may have gone on since.
-    let mut by_source: BTreeMap<&str, Vec<&TopicPlan<'_>>> = BTreeMap::new();
+    let mut by_source: SortedMap<&str, Vec<&TopicPlan<'_>>> = SortedMap::new();
     for topic in topics.iter().filter(|topic| !topic.is_finished()) {
         by_source.entry(&topic.origin.topic).or_default().push(topic);
     }
@@ -50,7 +50,7 @@ impl<'a> GroupPlan<'a> {
         name: &'a str,
         kind: GroupKind,
         stored: &'a GroupOffsets,
-        by_source: &BTreeMap<&str, Vec<&TopicPlan<'_>>>,
+        by_source: &SortedMap<&str, Vec<&TopicPlan<'_>>>,
         report: &mut Report,
     ) -> GroupPlan<'a> {
         let mut offsets = Vec::new();

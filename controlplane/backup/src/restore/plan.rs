@@ -12,10 +12,9 @@ use crate::error::{BackupError, Result};
 use crate::format::finding::FindingKind;
 use crate::format::point::Point;
 use crate::origin::{Existing, Origin};
-use base::GROUP_TOPIC;
+use base::{GROUP_TOPIC, SortedMap};
 use client::{ClientResult, Cluster, count_hidden_topics};
 use commands::format_time;
-use std::collections::BTreeMap;
 
 pub(super) struct Plan<'a> {
     pub point: &'a Point,
@@ -34,7 +33,7 @@ impl<'a> Plan<'a> {
     pub fn make(
         cluster: &mut Cluster,
         point: &'a Point,
-        sources: &BTreeMap<&str, &str>,
+        sources: &SortedMap<&str, &str>,
         wishes: &Wishes,
         existing: &Existing,
     ) -> Result<(Plan<'a>, Report)> {
@@ -78,7 +77,7 @@ impl<'a> Plan<'a> {
 
 fn plan_topics<'a>(
     point: &'a Point,
-    sources: &BTreeMap<&str, &str>,
+    sources: &SortedMap<&str, &str>,
     wishes: &Wishes,
     existing: &Existing,
     brokers: &Brokers,

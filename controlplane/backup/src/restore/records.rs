@@ -11,12 +11,11 @@ use crate::format::point::{Partition, Point};
 use crate::pace::Pace;
 use crate::scan::{AtGap, Cursor, scan_with};
 use crate::store::Store;
-use base::Offset;
+use base::{Offset, SortedMap};
 use batch::Batches;
 use batch::restore::empty_batch_at;
 use client::{ClientError, Cluster, ErrorKind, OffsetSpec, TopicPartition, partition_offsets, trim_partitions};
 use commands::{Progress, note};
-use std::collections::BTreeMap;
 
 /// A partition that is being filled.
 struct Filling {
@@ -85,7 +84,7 @@ pub(super) fn restore_records(
 
 /// A scan reads each partition of the backup once. One that is restored under two names needs a second scan.
 fn passes(partitions: &[&Partition]) -> Vec<Vec<usize>> {
-    let mut seen: BTreeMap<u64, usize> = BTreeMap::new();
+    let mut seen: SortedMap<u64, usize> = SortedMap::new();
     let mut passes: Vec<Vec<usize>> = Vec::new();
     for (index, partition) in partitions.iter().enumerate() {
         let pass = seen.entry(partition.copy).or_default();

@@ -3,9 +3,9 @@
 use super::report::{Doubt, Report};
 use super::topics::TopicPlan;
 use crate::origin::TopicState;
+use base::SortedMap;
 use client::{ClientResult, Cluster, list_drives, list_topics};
 use commands::format_size;
-use std::collections::BTreeMap;
 
 const TIERED: &str = "remote.storage.enable";
 
@@ -17,7 +17,7 @@ struct Need {
 }
 
 /// The free bytes of each drive that takes new replicas, by node.
-struct Space(BTreeMap<i32, Vec<u64>>);
+struct Space(SortedMap<i32, Vec<u64>>);
 
 pub(super) fn check_space(
     cluster: &mut Cluster,
@@ -31,7 +31,7 @@ pub(super) fn check_space(
         let fact = format!("node {node} does not tell its free space ({error})");
         return Ok((report.needed_bytes > 0).then_some(Doubt { fact, cure: "try again" }));
     }
-    let mut space = Space(BTreeMap::new());
+    let mut space = Space(SortedMap::new());
     for drive in list.drives.iter().filter(|drive| drive.cordoned == Some(false)) {
         space.0.entry(drive.node).or_default().extend(drive.free_bytes);
     }
@@ -47,7 +47,7 @@ pub(super) fn check_space(
 fn needs(cluster: &mut Cluster, topics: &[TopicPlan<'_>]) -> ClientResult<Vec<Need>> {
     let is_resumed = topics.iter().any(|topic| topic.state == TopicState::Interrupted);
     let existing = if is_resumed { list_topics(cluster)? } else { Vec::new() };
-    let sizes: BTreeMap<_, _> = existing.iter().filter_map(|it| Some((it.name.as_str(), it.size_bytes?))).collect();
+    let sizes: SortedMap<_, _> = existing.iter().filter_map(|it| Some((it.name.as_str(), it.size_bytes?))).collect();
     let mut needs = Vec::new();
     for topic in topics.iter().filter(|topic| !topic.is_finished()) {
         let is_kept = topic.state == TopicState::Interrupted || topic.settings().iter().any(|(name, _)| name == TIERED);

@@ -7,14 +7,14 @@ use crate::error::{BackupError, Result};
 use crate::format::point::Topic;
 use crate::now_ms;
 use crate::origin::{CHOSEN, FINISHED, Origin, SOURCE, TopicState, value_of};
+use base::SortedMap;
+use base::sorted_map::Entry;
 use client::{
     ClientResult, Cluster, Effect, ErrorKind, NewTopic, SettingChange, SettingsOwner, Target, change_many_settings,
     create_many_topics, describe_many_settings, raise_partition_count, validate_topic,
 };
 use commands::Progress;
 use settings::{Catalog, Scope};
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use wire::ErrorCode;
 
 /// A controller writes at most 10,000 records for one request.
@@ -94,7 +94,7 @@ pub(super) fn settle_settings(
     }
     let outcomes = create_many_topics(cluster, &Vec::from_iter(topics.iter().map(|it| &it.new)), Effect::Validate)?;
     // Topics with equal settings share one trial.
-    let mut verdicts: BTreeMap<Settings, Verdict> = BTreeMap::new();
+    let mut verdicts: SortedMap<Settings, Verdict> = SortedMap::new();
     for (topic, outcome) in topics.iter_mut().zip(outcomes) {
         match outcome {
             Ok(_) => continue,
@@ -134,7 +134,7 @@ fn try_settings(cluster: &mut Cluster, topic: &NewTopic, wanted: Settings) -> Re
 }
 
 fn report_settings(topics: &[&mut TopicPlan<'_>], report: &mut Report) {
-    let mut own: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    let mut own: SortedMap<String, Vec<&str>> = SortedMap::new();
     let mut inherited = own.clone();
     for topic in topics {
         for (name, value) in topic.settings() {

@@ -7,8 +7,8 @@ use crate::now_ms;
 use crate::origin::{Existing, Origin};
 use crate::pattern::{Pattern, any_matches};
 use crate::points::Points;
+use base::SortedMap;
 use commands::{format_time, parse_past_time};
-use std::collections::BTreeMap;
 use std::str::FromStr;
 
 /// Besides the topics of the coordinators.
@@ -158,13 +158,13 @@ impl Wishes {
     }
 
     /// The name in the backup, for each new name.
-    pub fn sources<'a>(&'a self, point: &'a Point, points: &Points<'_>) -> Result<BTreeMap<&'a str, &'a str>> {
+    pub fn sources<'a>(&'a self, point: &'a Point, points: &Points<'_>) -> Result<SortedMap<&'a str, &'a str>> {
         if let Some(what) = self.missing_in(point, points)? {
             let number = point.number;
             let advice = format!("`pollux backup list --point {number}` shows what it has");
             return Err(BackupError::Refused(format!("the restore point {number} has no {what}; {advice}")));
         }
-        let mut sources = BTreeMap::new();
+        let mut sources = SortedMap::new();
         for source in point.topics.keys() {
             for name in self.new_names(source) {
                 if let Some(other) = sources.insert(name, source.as_str()).filter(|other| other != source) {
@@ -174,7 +174,7 @@ impl Wishes {
                 }
             }
         }
-        let mut in_metrics = BTreeMap::new();
+        let mut in_metrics = SortedMap::new();
         for name in sources.keys() {
             if base::is_internal_topic(name) || RESERVED_NAMES.contains(name) {
                 return Err(BackupError::Refused(format!(

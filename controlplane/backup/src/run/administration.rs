@@ -2,11 +2,11 @@
 
 use crate::format::finding::{FindingKind, Findings};
 use crate::format::point::{Administration, Point, SettingValues};
+use base::SortedMap;
 use client::{
     ClientResult, Cluster, ErrorKind, SettingEntry, SettingsOwner, Target, describe_many_settings, describe_settings,
     groups_with_settings, list_acls, list_quotas, list_subscriptions, list_users,
 };
-use std::collections::BTreeMap;
 
 /// A new cluster may have other defaults. These are about retention, compaction, compression, timestamps and sizes.
 const INHERITED: [&str; 22] = [
@@ -97,9 +97,9 @@ fn settings_of(
     names: &[String],
     owner: fn(&str) -> SettingsOwner<'_>,
     findings: &mut Findings,
-) -> ClientResult<BTreeMap<String, SettingValues>> {
+) -> ClientResult<SortedMap<String, SettingValues>> {
     let owners: Vec<SettingsOwner<'_>> = names.iter().map(|name| owner(name)).collect();
-    let mut settings = BTreeMap::new();
+    let mut settings = SortedMap::new();
     describe_many_settings(cluster, Target::Any, &owners, None, |index, result| {
         let entries = readable(result, &format!("the settings of {}", names[index]), findings)?;
         let values = own_values(&entries.unwrap_or_default(), owners[index], findings);

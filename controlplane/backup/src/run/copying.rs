@@ -14,11 +14,11 @@ use crate::format::pack::Chunk;
 use crate::format::point::Point;
 use crate::now_ms;
 use crate::pace::Pace;
+use base::{SortedMap, SortedSet};
 use batch::{BatchView, Batches, EndTransaction};
 use bytes::Bytes;
 use client::{ClientError, ClientResult, Cluster, ErrorKind};
 use commands::Progress;
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::time::Instant;
 use wire::ErrorCode;
@@ -61,8 +61,8 @@ enum Served {
 #[derive(Default)]
 struct Reading {
     /// These are read from their last batch on. If that is another one now, the log has begun again.
-    unconfirmed: BTreeSet<usize>,
-    empty_responses: BTreeMap<usize, u32>,
+    unconfirmed: SortedSet<usize>,
+    empty_responses: SortedMap<usize, u32>,
 }
 
 /// The batches of a response that were checked.

@@ -1,9 +1,10 @@
 //! Fetches the next batches of many partitions from all their leaders at once.
 
 use super::sources::Source;
+use base::SortedMap;
 use bytes::Bytes;
 use client::{ClientResult, Cluster, Subject, check};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 use wire::messages::FetchRequest;
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
@@ -19,7 +20,7 @@ const THROTTLE_MAX: Duration = Duration::from_secs(30);
 
 /// The partitions that have more to read, by leader. Those that have waited longest come first.
 #[derive(Default)]
-pub(super) struct Backlog(BTreeMap<i32, VecDeque<usize>>);
+pub(super) struct Backlog(SortedMap<i32, VecDeque<usize>>);
 
 pub(super) struct Fetched {
     /// The index of the source. It has left the backlog.
@@ -53,8 +54,8 @@ impl Backlog {
         self.0.retain(|_, waiting| !waiting.is_empty());
         let share = bytes_max.min(ALL_RESPONSES_BYTES_MAX) / self.0.len().max(1) as u64;
         let max_bytes = share.clamp(1, RESPONSE_BYTES_MAX) as i32;
-        let mut asked = BTreeMap::new();
-        let mut requests = BTreeMap::new();
+        let mut asked = SortedMap::new();
+        let mut requests = SortedMap::new();
         for (leader, waiting) in &mut self.0 {
             let indexes: Vec<usize> = waiting.drain(..waiting.len().min(PARTITIONS_PER_REQUEST_MAX)).collect();
             requests.insert(*leader, request(sources, &indexes, &mut offset_of, max_bytes));
@@ -66,7 +67,7 @@ impl Backlog {
             let response = response?;
             check(response.error_code, None, Subject::Node(leader))?;
             throttle = throttle.max(Duration::from_millis(response.throttle_time_ms.max(0) as u64));
-            let mut answers = BTreeMap::new();
+            let mut answers = SortedMap::new();
             for topic in &response.responses {
                 for partition in &topic.partitions {
                     answers.insert((&*topic.topic, topic.topic_id, partition.partition_index), partition);

@@ -6,12 +6,12 @@ use crate::format::keys::{PACKS, PackName};
 use crate::format::point::Point;
 use crate::format::series::Series;
 use crate::store::Store;
-use std::collections::{BTreeMap, BTreeSet};
+use base::{SortedMap, SortedSet};
 
 /// The packs that a stored point needs.
 pub(super) struct NeededPacks {
-    series: BTreeMap<String, Series>,
-    firsts: BTreeMap<String, u64>,
+    series: SortedMap<String, Series>,
+    firsts: SortedMap<String, u64>,
 }
 
 impl NeededPacks {
@@ -30,7 +30,7 @@ impl NeededPacks {
             let mut last = store.missing(&small)?.pop();
             if last.is_none() && first < series.next_pack {
                 let listed = store.list(&format!("{PACKS}{name}/"))?;
-                let listed: BTreeSet<String> = listed.into_iter().map(|object| object.key).collect();
+                let listed: SortedSet<String> = listed.into_iter().map(|object| object.key).collect();
                 last = keys(first..series.next_pack).rfind(|key| !listed.contains(key));
             }
             missing.extend(last);

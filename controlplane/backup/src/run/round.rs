@@ -19,9 +19,8 @@ use crate::format::point::Point;
 use crate::list::PointSummary;
 use crate::now_ms;
 use crate::pace::Pace;
-use base::GROUP_TOPIC;
+use base::{GROUP_TOPIC, SortedSet};
 use client::{ClientError, Cluster, ErrorKind, Metadata, TopicMetadata, TopicPartition};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -35,7 +34,7 @@ pub(super) struct Rounds {
     metrics: Arc<Metrics>,
     is_offsets_topic_denied: bool,
     /// The partitions that were not readable a moment ago. No round waits for them.
-    unreadable: BTreeSet<TopicPartition>,
+    unreadable: SortedSet<TopicPartition>,
 }
 
 /// An attempt that has read all readable logs to their ends.
@@ -50,7 +49,7 @@ struct Copied {
 
 impl Rounds {
     pub fn new(selection: Selection, pace: Pace, metrics: Arc<Metrics>) -> Rounds {
-        Rounds { selection, pace, metrics, is_offsets_topic_denied: false, unreadable: BTreeSet::new() }
+        Rounds { selection, pace, metrics, is_offsets_topic_denied: false, unreadable: SortedSet::new() }
     }
 
     /// Each attempt keeps what the earlier ones have copied, and takes new ends.
@@ -116,7 +115,7 @@ impl Rounds {
         loop {
             let time_ms = now_ms();
             let metadata = cluster.metadata(None)?;
-            let leaderless: BTreeSet<TopicPartition> = self.selection.leaderless(&metadata).collect();
+            let leaderless: SortedSet<TopicPartition> = self.selection.leaderless(&metadata).collect();
             if leaderless.is_subset(&self.unreadable) || began.elapsed() >= cluster.config().timeout() / 2 {
                 self.unreadable.extend(leaderless);
                 return Ok((metadata, time_ms));

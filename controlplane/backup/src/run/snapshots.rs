@@ -1,8 +1,8 @@
 //! Takes the ends of all logs several times. `cut` needs them to find whole transactions (README.md, "Transactions").
 
 use super::sources::{Source, offsets_of};
+use base::SortedSet;
 use client::{ClientResult, Cluster, ErrorKind, OffsetSpec, transactional_producers};
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// A producer that commits ten times in a second is busy in about one window of four.
@@ -18,7 +18,7 @@ const ENDING_STATES: [&str; 3] = ["PrepareCommit", "PrepareAbort", "PrepareEpoch
 pub(super) struct Window {
     pub before: Vec<i64>,
     /// The producers whose transactions were just ending.
-    pub ending: BTreeSet<i64>,
+    pub ending: SortedSet<i64>,
     pub after: Vec<i64>,
 }
 
@@ -26,13 +26,13 @@ pub(super) struct Snapshots {
     /// At least one, in the order of time.
     pub windows: Vec<Window>,
     /// The producers that the coordinators show to this user.
-    pub visible: BTreeSet<i64>,
+    pub visible: SortedSet<i64>,
 }
 
 impl Snapshots {
     pub fn take(cluster: &mut Cluster, sources: &[Source]) -> ClientResult<Snapshots> {
         let visible = match transactional_producers(cluster, &[]) {
-            Err(error) if matches!(error.kind(), ErrorKind::Unsupported | ErrorKind::Denied) => BTreeSet::new(),
+            Err(error) if matches!(error.kind(), ErrorKind::Unsupported | ErrorKind::Denied) => SortedSet::new(),
             visible => visible?,
         };
         let mut windows = Vec::new();
@@ -40,7 +40,7 @@ impl Snapshots {
         loop {
             let before = offsets_of(cluster, sources, OffsetSpec::End)?;
             let ending =
-                if visible.is_empty() { BTreeSet::new() } else { transactional_producers(cluster, &ENDING_STATES)? };
+                if visible.is_empty() { SortedSet::new() } else { transactional_producers(cluster, &ENDING_STATES)? };
             let after = offsets_of(cluster, sources, OffsetSpec::End)?;
             let is_quiet = ending.is_empty() && before == after;
             windows.push(Window { before, ending, after });

@@ -5,11 +5,10 @@ use super::topics::{begin_copy, follow_start, partition_of, replace_copy};
 use crate::format::finding::FindingKind;
 use crate::format::log::Log;
 use crate::format::point::Point;
-use base::{GROUP_TOPIC, Uuid};
+use base::{GROUP_TOPIC, SortedMap, Uuid};
 use client::{
     ClientError, ClientResult, Cluster, OffsetSpec, TopicMetadata, TopicPartition, epoch_ends, partition_offsets,
 };
-use std::collections::BTreeMap;
 
 pub(super) struct Source {
     pub name: TopicPartition,
@@ -20,7 +19,7 @@ pub(super) struct Source {
 }
 
 /// Why partitions cannot be read.
-pub(super) type Obstacles = BTreeMap<TopicPartition, ClientError>;
+pub(super) type Obstacles = SortedMap<TopicPartition, ClientError>;
 
 impl Source {
     /// The partitions that have a leader and are not given up, and what keeps the others from being read.
@@ -99,7 +98,7 @@ pub(super) fn follow_logs(cluster: &mut Cluster, point: &mut Point, sources: &[S
         }
     }
     let starts = offsets_of(cluster, sources, OffsetSpec::Start)?;
-    let mut earlier_epochs = BTreeMap::new();
+    let mut earlier_epochs = SortedMap::new();
     for (source, start) in sources.iter().zip(&starts) {
         let log = source.log(point);
         if let Some(epoch) = log.epoch.filter(|epoch| *epoch != source.leader_epoch && log.end > *start) {

@@ -2,7 +2,7 @@
 
 use crate::model::{DiskSpace, PartitionName};
 use crate::planning::draft::room_of;
-use std::collections::BTreeMap;
+use base::SortedMap;
 use wire::EvictableBytes;
 use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
@@ -16,9 +16,9 @@ pub struct DriveContents {
     /// `None` if the broker does not tell it.
     pub space: Option<DiskSpace>,
     /// The bytes of each replica that serves.
-    pub replicas: BTreeMap<PartitionName, u64>,
+    pub replicas: SortedMap<PartitionName, u64>,
     /// The bytes that the moves to this drive have copied.
-    pub future_replicas: BTreeMap<PartitionName, u64>,
+    pub future_replicas: SortedMap<PartitionName, u64>,
 }
 
 /// Takes a replica to another drive of its broker. If `from` equals `to`, it takes a running move back.

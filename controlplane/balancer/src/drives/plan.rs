@@ -7,8 +7,8 @@ use super::facts::{DriveContents, DriveMove};
 use crate::model::PartitionName;
 use crate::planning::draft::{Measure, room_of};
 use crate::planning::levelling::{AIM_PERCENT, COST_PER_GAIN_MAX, TOLERANCE_PERCENT};
+use base::{SortedMap, SortedSet};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Copy)]
 pub enum DriveGoal<'a> {
@@ -114,7 +114,7 @@ impl<'a> Layout<'a> {
             loads: vec![[0; 2]; drives.len()],
             room: drives.iter().map(|drive| room_of(drive.space, uses_reserve)).collect(),
         };
-        let mut futures = BTreeMap::new();
+        let mut futures = SortedMap::new();
         for (target, drive) in drives.iter().enumerate() {
             futures.extend(drive.future_replicas.iter().map(|(name, copied)| (name, (target, *copied))));
         }
@@ -173,7 +173,7 @@ impl<'a> Layout<'a> {
 
     /// Each move lowers the sum of load² / size over the drives, so this ends.
     fn even_out(&mut self, measure: Measure, may_move: &dyn Fn(&PartitionName) -> bool) {
-        let mut movable: Vec<BTreeSet<(u64, usize)>> = vec![BTreeSet::new(); self.sizes.len()];
+        let mut movable: Vec<SortedSet<(u64, usize)>> = vec![SortedSet::new(); self.sizes.len()];
         for (index, replica) in self.replicas.iter().enumerate() {
             if replica.measure() == measure && replica.bound_for == replica.source && may_move(replica.name) {
                 movable[replica.planned].insert((replica.weight(), index));
@@ -190,7 +190,7 @@ impl<'a> Layout<'a> {
     }
 
     /// A replica and its target, for the most unequal two drives that differ by more than `percent` and can be helped.
-    fn best_move(&self, measure: Measure, movable: &[BTreeSet<(u64, usize)>], percent: i64) -> Option<(usize, usize)> {
+    fn best_move(&self, measure: Measure, movable: &[SortedSet<(u64, usize)>], percent: i64) -> Option<(usize, usize)> {
         let fraction = |drive: usize| self.fraction(drive, measure, 0);
         let mut ranking = self.open.clone();
         ranking.sort_by(|one, other| fraction(*one).total_cmp(&fraction(*other)));
@@ -210,7 +210,7 @@ impl<'a> Layout<'a> {
     }
 
     /// The replica whose weight is nearest to the one that would make two drives equal, if it is worth its copy.
-    fn nearest(&self, movable: &BTreeSet<(u64, usize)>, ideal: f64, target: usize) -> Option<usize> {
+    fn nearest(&self, movable: &SortedSet<(u64, usize)>, ideal: f64, target: usize) -> Option<usize> {
         let split = ((ideal as u64).min(self.room[target].saturating_sub(1)), usize::MAX);
         let neighbours = movable.range(..split).next_back().into_iter().chain(movable.range(split..).next());
         let gain = |weight: u64| ideal - (ideal - weight as f64).abs();

@@ -5,8 +5,8 @@
 use super::standstill::{STANDSTILL_MAX, Standstill};
 use crate::model::{Move, PartitionName, ReplicaState, without};
 use crate::planning::sizes::ReplicaSizes;
-use base::Monotonic;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use base::{Monotonic, SortedMap, SortedSet};
+use std::collections::VecDeque;
 use std::fmt;
 use std::time::Duration;
 use wire::ErrorCode;
@@ -26,11 +26,11 @@ const METADATA_LAG: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, Default)]
 pub struct Observation {
     /// At least those of `Mover::watched` that exist.
-    pub partitions: BTreeMap<PartitionName, ReplicaState>,
+    pub partitions: SortedMap<PartitionName, ReplicaState>,
     /// The brokers that are not fenced.
-    pub up: BTreeSet<i32>,
+    pub up: SortedSet<i32>,
     /// A move does not wait for the election of these brokers.
-    pub in_maintenance: BTreeSet<i32>,
+    pub in_maintenance: SortedSet<i32>,
     /// Only the reassignments come from the controller. The rest comes from brokers, and may be older.
     pub may_lag: bool,
 }
@@ -140,9 +140,9 @@ struct Running {
 
 pub struct Mover {
     waiting: VecDeque<Move>,
-    running: BTreeMap<PartitionName, Running>,
+    running: SortedMap<PartitionName, Running>,
     /// Every broker that gains a replica, and since when it is down.
-    targets: BTreeMap<i32, Option<Monotonic>>,
+    targets: SortedMap<i32, Option<Monotonic>>,
     busy_bytes: u64,
     patience: Duration,
     standstill: Standstill,
@@ -155,7 +155,7 @@ impl Mover {
         Mover {
             targets: moves.iter().flat_map(Move::added).map(|node| (node, None)).collect(),
             waiting: moves.into(),
-            running: BTreeMap::new(),
+            running: SortedMap::new(),
             busy_bytes: rate.saturating_mul(BUSY_SECONDS).min(BUSY_BYTES_MAX),
             patience,
             standstill: Standstill::default(),
@@ -181,7 +181,7 @@ impl Mover {
 
     /// The partitions that do not look as their moves expect, each with the expected replicas. Another broker may have
     /// newer metadata about them.
-    pub fn in_doubt(&self, seen: &Observation) -> BTreeMap<PartitionName, Vec<i32>> {
+    pub fn in_doubt(&self, seen: &Observation) -> SortedMap<PartitionName, Vec<i32>> {
         let waiting = self.waiting.iter().take(CANDIDATES_MAX).map(|planned| (planned, &Phase::Starting));
         let moves = self.running.values().map(|running| (&running.planned, &running.phase)).chain(waiting);
         let doubts = moves.filter_map(|(planned, phase)| {
@@ -301,7 +301,7 @@ impl Mover {
     }
 
     fn admit(&mut self, seen: &Observation, step: &mut MoveStep, now: Monotonic) {
-        let mut copies: BTreeMap<i32, Vec<u64>> = BTreeMap::new();
+        let mut copies: SortedMap<i32, Vec<u64>> = SortedMap::new();
         for running in self.running.values().filter(|running| running.phase != Phase::Electing) {
             running.brokers().for_each(|node| copies.entry(node).or_default().push(running.planned.bytes));
         }

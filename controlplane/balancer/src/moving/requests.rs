@@ -2,7 +2,7 @@
 
 use super::mover::MoveStep;
 use super::throttles::ThrottleEdit;
-use std::collections::BTreeMap;
+use base::SortedMap;
 use wire::KafkaString;
 use wire::messages::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
 use wire::messages::elect_leaders_request::TopicPartitions;
@@ -13,7 +13,7 @@ use wire::messages::{AlterPartitionReassignmentsRequest, ElectLeadersRequest, In
 const PARTITIONS_PER_REQUEST: usize = 2_000;
 
 pub fn reassignment_request(step: &MoveStep) -> Option<AlterPartitionReassignmentsRequest> {
-    let mut topics: BTreeMap<KafkaString, Vec<ReassignablePartition>> = BTreeMap::new();
+    let mut topics: SortedMap<KafkaString, Vec<ReassignablePartition>> = SortedMap::new();
     for (name, target) in step.reassign.iter().take(PARTITIONS_PER_REQUEST) {
         let partition =
             ReassignablePartition { partition_index: name.index, replicas: target.clone(), ..Default::default() };
@@ -27,7 +27,7 @@ pub fn reassignment_request(step: &MoveStep) -> Option<AlterPartitionReassignmen
 
 /// Asks for the preferred leaders.
 pub fn election_request(step: &MoveStep) -> Option<ElectLeadersRequest> {
-    let mut topics: BTreeMap<KafkaString, Vec<i32>> = BTreeMap::new();
+    let mut topics: SortedMap<KafkaString, Vec<i32>> = SortedMap::new();
     for name in step.elect.iter().take(PARTITIONS_PER_REQUEST) {
         topics.entry(name.topic.clone()).or_default().push(name.index);
     }

@@ -4,7 +4,7 @@
 //! brokers ignore. They tell a later process which throttles and reassignments are its own, and which the operator's.
 
 use crate::model::{Move, PartitionName};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{SortedMap, SortedSet};
 use wire::KafkaString;
 
 const LEADER: usize = 0;
@@ -25,7 +25,7 @@ pub enum ThrottleHolder {
 
 /// The leader and follower throttles of each topic or node. A node without its own rate inherits the cluster's default.
 /// The throttler edits only the holders in this map.
-pub type StoredThrottles = BTreeMap<ThrottleHolder, [Option<String>; 2]>;
+pub type StoredThrottles = SortedMap<ThrottleHolder, [Option<String>; 2]>;
 
 /// The operations of IncrementalAlterConfigs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,8 +73,8 @@ impl Initiator {
     }
 
     /// The partitions for which this initiator has throttled new replicas, with the brokers of those replicas.
-    pub fn marked_replicas(self, stored: &StoredThrottles) -> BTreeMap<PartitionName, Vec<i32>> {
-        let mut marked: BTreeMap<PartitionName, Vec<i32>> = BTreeMap::new();
+    pub fn marked_replicas(self, stored: &StoredThrottles) -> SortedMap<PartitionName, Vec<i32>> {
+        let mut marked: SortedMap<PartitionName, Vec<i32>> = SortedMap::new();
         for (holder, values) in stored {
             let ThrottleHolder::Topic(topic) = holder else { continue };
             for (index, node) in entries(&values[FOLLOWER]).filter_map(|entry| self.own_replica(entry)) {
@@ -108,15 +108,15 @@ pub struct Throttler {
     initiator: Initiator,
     rate: String,
     /// The entries that each topic needs, and the nodes that need a rate. A topic stays until its entries are gone.
-    wanted: BTreeMap<ThrottleHolder, [BTreeSet<String>; 2]>,
+    wanted: SortedMap<ThrottleHolder, [SortedSet<String>; 2]>,
     /// The nodes that have shown this rate. If they show another later, a newer command has set it.
-    rated: BTreeSet<ThrottleHolder>,
+    rated: SortedSet<ThrottleHolder>,
 }
 
 impl Throttler {
     pub fn new(initiator: Initiator, rate: u64) -> Throttler {
         let mut throttler =
-            Throttler { initiator, rate: String::new(), wanted: BTreeMap::new(), rated: BTreeSet::new() };
+            Throttler { initiator, rate: String::new(), wanted: SortedMap::new(), rated: SortedSet::new() };
         throttler.set_rate(rate);
         throttler
     }
@@ -129,7 +129,7 @@ impl Throttler {
     /// Notes what the moves need. Returns the holders to read for `additions` and `removals`.
     pub fn cover(&mut self, running: &mut dyn Iterator<Item = &Move>) -> Vec<ThrottleHolder> {
         self.wanted.retain(|holder, _| matches!(holder, ThrottleHolder::Topic(_)));
-        self.wanted.values_mut().flatten().for_each(BTreeSet::clear);
+        self.wanted.values_mut().flatten().for_each(SortedSet::clear);
         for planned in running.filter(|planned| planned.added().next().is_some()) {
             let entry = |node: i32| format!("{}{}:{node}", self.initiator.zeros(), planned.name.index);
             let lists = self.wanted.entry(ThrottleHolder::Topic(planned.name.topic.clone())).or_default();
@@ -211,8 +211,8 @@ impl Throttler {
     }
 }
 
-fn missing_entries(wanted: &BTreeSet<String>, stored: &Option<String>) -> Option<String> {
-    let stored: BTreeSet<&str> = entries(stored).collect();
+fn missing_entries(wanted: &SortedSet<String>, stored: &Option<String>) -> Option<String> {
+    let stored: SortedSet<&str> = entries(stored).collect();
     let missing: Vec<&str> = wanted.iter().map(String::as_str).filter(|entry| !stored.contains(entry)).collect();
     (!missing.is_empty() && !stored.contains("*")).then(|| missing.join(","))
 }

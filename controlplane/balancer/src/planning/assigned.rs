@@ -3,12 +3,12 @@
 use super::draft::Draft;
 use super::required::Obstacle;
 use crate::model::PartitionName;
-use std::collections::BTreeMap;
+use base::SortedMap;
 
 /// Returns the partitions that cannot get their replicas. Those stay as they are.
 pub(super) fn place(
     draft: &mut Draft<'_>,
-    assignments: &BTreeMap<PartitionName, Vec<i32>>,
+    assignments: &SortedMap<PartitionName, Vec<i32>>,
 ) -> Vec<(PartitionName, Obstacle)> {
     let mut blocked = Vec::new();
     for (partition, facts) in draft.partitions.iter().enumerate() {

@@ -4,7 +4,8 @@
 
 use super::draft::Draft;
 use super::levelling::TOLERANCE_PERCENT;
-use std::collections::{BTreeMap, VecDeque};
+use base::SortedMap;
+use std::collections::VecDeque;
 use std::ops::Range;
 
 /// 2^32 divided by the golden ratio. Sorting by multiples of it takes evenly from all topics.
@@ -13,13 +14,13 @@ const SCATTER: u32 = 0x9E37_79B9;
 struct Handovers {
     counts: Vec<i64>,
     /// For each broker, the partitions that it could hand to each other broker. It may no longer lead some of them.
-    offers: Vec<BTreeMap<usize, Vec<usize>>>,
+    offers: Vec<SortedMap<usize, Vec<usize>>>,
 }
 
 pub(super) fn even_out(draft: &mut Draft<'_>) {
     spread_within_topics(draft);
     let brokers = draft.brokers.len();
-    let mut handovers = Handovers { counts: vec![0; brokers], offers: vec![BTreeMap::new(); brokers] };
+    let mut handovers = Handovers { counts: vec![0; brokers], offers: vec![SortedMap::new(); brokers] };
     let mut order: Vec<usize> = (0..draft.partitions.len()).collect();
     order.sort_by_cached_key(|partition| (*partition as u32).wrapping_mul(SCATTER));
     order.into_iter().for_each(|partition| handovers.enter(draft, partition));

@@ -5,7 +5,7 @@
 //! part of the partitions of every size. Each step lowers the sum of the squared loads, so the search ends.
 
 use super::draft::{Draft, Measure};
-use std::collections::BTreeSet;
+use base::SortedSet;
 
 /// Brokers that differ by at most this much are balanced.
 pub(crate) const TOLERANCE_PERCENT: i64 = 5;
@@ -78,7 +78,7 @@ struct Levelling<'a> {
     draft: Draft<'a>,
     measure: Measure,
     /// The replicas of each broker that may move.
-    pieces: Vec<BTreeSet<Piece>>,
+    pieces: Vec<SortedSet<Piece>>,
     mean: i64,
 }
 
@@ -91,7 +91,7 @@ impl<'a> Levelling<'a> {
         }
         let total: i64 = draft.open_brokers().map(|broker| draft.load(broker, measure)).sum();
         let mean = total / draft.open_brokers().count().max(1) as i64;
-        Levelling { draft, measure, pieces: pieces.into_iter().map(BTreeSet::from_iter).collect(), mean }
+        Levelling { draft, measure, pieces: pieces.into_iter().map(SortedSet::from_iter).collect(), mean }
     }
 
     fn load(&self, broker: usize) -> i64 {

@@ -10,10 +10,10 @@ pub(crate) mod risks;
 pub(crate) mod sizes;
 
 use crate::model::{BalanceGoal, BrokerFacts, Inventory, Move, PartitionName};
+use base::{SortedMap, SortedSet};
 use draft::{Draft, Measure};
 pub use required::Obstacle;
 use risks::{Risks, TopicRisk};
-use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct BrokerShare {
@@ -26,8 +26,8 @@ pub struct BrokerShare {
 pub struct BalancePlan {
     pub moves: Vec<Move>,
     /// By the id of the broker.
-    pub before: BTreeMap<i32, BrokerShare>,
-    pub after: BTreeMap<i32, BrokerShare>,
+    pub before: SortedMap<i32, BrokerShare>,
+    pub after: SortedMap<i32, BrokerShare>,
     /// The required changes that the plan lacks, wholly or in part.
     pub blocked: Vec<(PartitionName, Obstacle)>,
     /// Partitions that balancing has left alone, because they are moving or have a replica that is not in sync.
@@ -35,7 +35,7 @@ pub struct BalancePlan {
     /// Partitions that end in fewer racks although they keep their number of replicas.
     pub losing_racks: usize,
     /// What the plan risks with `BalanceGoal::takes_risks`. Without that, the plan has avoided these risks.
-    pub risks: BTreeSet<TopicRisk>,
+    pub risks: SortedSet<TopicRisk>,
 }
 
 /// Changes a draft, and returns the partitions that cannot get what they need.
@@ -48,7 +48,7 @@ pub fn plan_moves(inventory: &Inventory, goal: BalanceGoal) -> BalancePlan {
 /// Gives partitions exactly these replicas, and changes no other partition. Each list has distinct open brokers.
 pub fn plan_assignments(
     inventory: &Inventory,
-    assignments: &BTreeMap<PartitionName, Vec<i32>>,
+    assignments: &SortedMap<PartitionName, Vec<i32>>,
     takes_risks: bool,
 ) -> BalancePlan {
     let goal = BalanceGoal { evens_out: false, uses_reserve: true, takes_risks };
@@ -113,14 +113,14 @@ fn summarize(draft: &Draft<'_>, goal: BalanceGoal) -> BalancePlan {
 
 /// Sorted by id.
 fn all_brokers(inventory: &Inventory) -> Vec<BrokerFacts> {
-    let mut brokers: BTreeMap<i32, BrokerFacts> = inventory.brokers.iter().map(|it| (it.id, it.clone())).collect();
+    let mut brokers: SortedMap<i32, BrokerFacts> = inventory.brokers.iter().map(|it| (it.id, it.clone())).collect();
     for &id in inventory.partitions.iter().flat_map(|partition| &partition.state.replicas) {
         brokers.entry(id).or_insert_with(|| BrokerFacts { id, ..BrokerFacts::default() });
     }
     brokers.into_values().collect()
 }
 
-fn add_shares(shares: &mut BTreeMap<i32, BrokerShare>, replicas: &[i32], leader: Option<i32>, bytes: u64) {
+fn add_shares(shares: &mut SortedMap<i32, BrokerShare>, replicas: &[i32], leader: Option<i32>, bytes: u64) {
     for id in replicas {
         let share = shares.entry(*id).or_default();
         share.bytes += bytes;

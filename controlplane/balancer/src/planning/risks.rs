@@ -5,7 +5,7 @@
 
 use crate::model::{BrokerFacts, Inventory, Move, PartitionFacts};
 use crate::rules::{Hazard, RecordRules, expiry_setting};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{SortedMap, SortedSet};
 use wire::KafkaString;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,7 +17,7 @@ pub struct TopicRisk {
 }
 
 /// By the position of the target. Safe targets have no entry.
-type HazardsByTarget = BTreeMap<usize, Vec<Hazard>>;
+type HazardsByTarget = SortedMap<usize, Vec<Hazard>>;
 
 pub(super) struct Risks<'a> {
     brokers: &'a [BrokerFacts],
@@ -34,7 +34,7 @@ impl<'a> Risks<'a> {
         let partitions = &inventory.partitions;
         let mut risks = Risks { brokers, partitions, comparisons: Vec::new(), of_partitions: Vec::new() };
         let sets_nothing = RecordRules::default();
-        let mut known = BTreeMap::new();
+        let mut known = SortedMap::new();
         for PartitionFacts { name, state, .. } in partitions {
             let own = inventory.topic_rules.get(&name.topic).unwrap_or(&sets_nothing);
             let expiry = expiry_setting(&name.topic);
@@ -79,8 +79,8 @@ impl<'a> Risks<'a> {
         self.hazards(partition, broker).next().is_some()
     }
 
-    pub fn of_moves(&self, moves: &[Move]) -> BTreeSet<TopicRisk> {
-        let mut found = BTreeSet::new();
+    pub fn of_moves(&self, moves: &[Move]) -> SortedSet<TopicRisk> {
+        let mut found = SortedSet::new();
         let mut moves = moves.iter().peekable();
         for (partition, facts) in self.partitions.iter().enumerate() {
             let Some(planned) = moves.next_if(|planned| planned.name == facts.name) else { continue };

@@ -2,7 +2,7 @@
 
 use crate::drives::facts::space_of;
 use crate::model::{DiskSpace, PartitionFacts, PartitionName, ReplicaState};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{SortedMap, SortedSet};
 use wire::messages::DescribeLogDirsRequest;
 use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 use wire::{EvictableBytes, KafkaString};
@@ -19,10 +19,10 @@ struct Size {
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaSizes {
     /// By topic, and then by partition and broker.
-    replicas: BTreeMap<KafkaString, BTreeMap<(i32, i32), Size>>,
-    space: BTreeMap<i32, Option<DiskSpace>>,
-    roomiest_drives: BTreeMap<i32, DiskSpace>,
-    evicting: BTreeSet<i32>,
+    replicas: SortedMap<KafkaString, SortedMap<(i32, i32), Size>>,
+    space: SortedMap<i32, Option<DiskSpace>>,
+    roomiest_drives: SortedMap<i32, DiskSpace>,
+    evicting: SortedSet<i32>,
 }
 
 impl ReplicaSizes {

@@ -1,7 +1,7 @@
 //! ACLs as users name them: by principals, resources and roles.
 
 use super::acls::{Acl, AclAction, Pattern, Permission, ResourceType};
-use std::collections::BTreeSet;
+use base::SortedSet;
 use std::net::IpAddr;
 
 const WILDCARD: &str = "*";
@@ -124,7 +124,7 @@ impl AclSelection {
         if hosts.is_empty() {
             hosts.push(WILDCARD.to_owned());
         }
-        let mut acls = BTreeSet::new();
+        let mut acls = SortedSet::new();
         for &(resource_type, ref name) in &self.resources {
             let mut operations = self.operations_on(resource_type);
             operations.retain(|operation| operation.applies_to(resource_type));

@@ -3,8 +3,8 @@
 use crate::admin::spreading::await_spreading;
 use crate::cluster::{Cluster, Target};
 use crate::error::{ClientError, ErrorKind, Result, Subject, check};
+use base::SortedSet;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
 use wire::messages::create_acls_request::AclCreation;
 use wire::messages::delete_acls_request::DeleteAclsFilter;
 use wire::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
@@ -150,7 +150,7 @@ impl Acl {
     }
 }
 
-pub fn list_acls(cluster: &mut Cluster) -> Result<BTreeSet<Acl>> {
+pub fn list_acls(cluster: &mut Cluster) -> Result<SortedSet<Acl>> {
     cluster.retry(|cluster| acls_from(cluster, Target::Any))
 }
 
@@ -195,7 +195,7 @@ fn await_acls(cluster: &mut Cluster, acls: &[Acl], shall_exist: bool) {
     });
 }
 
-fn acls_from(cluster: &mut Cluster, broker: Target<'_>) -> Result<BTreeSet<Acl>> {
+fn acls_from(cluster: &mut Cluster, broker: Target<'_>) -> Result<SortedSet<Acl>> {
     let request = DescribeAclsRequest {
         resource_type_filter: ANY,
         pattern_type_filter: ANY,
@@ -208,7 +208,7 @@ fn acls_from(cluster: &mut Cluster, broker: Target<'_>) -> Result<BTreeSet<Acl>>
     };
     let response = cluster.call(broker, 3, &request)?;
     check(response.error_code, response.error_message.as_deref(), Subject::Cluster)?;
-    let mut acls = BTreeSet::new();
+    let mut acls = SortedSet::new();
     for resource in response.resources {
         for found in resource.acls {
             acls.insert(Acl {

@@ -5,7 +5,7 @@ use crate::cluster::metadata::{PartitionMetadata, TopicPartition};
 use crate::cluster::offsets::PerPartition;
 use crate::cluster::{Cluster, Target};
 use crate::error::{ClientError, ErrorKind, Result, Subject, check};
-use std::collections::BTreeSet;
+use base::SortedSet;
 use wire::ErrorCode;
 use wire::messages::ElectLeadersRequest;
 use wire::messages::elect_leaders_request::TopicPartitions;
@@ -39,7 +39,7 @@ pub fn elect_leaders(
     election: LeaderElection,
     partitions: &[TopicPartition],
 ) -> Result<PerPartition<bool>> {
-    let partitions = Vec::from_iter(BTreeSet::from_iter(partitions));
+    let partitions = Vec::from_iter(SortedSet::from_iter(partitions));
     let mut results = PerPartition::new();
     for part in partitions.chunks(PARTITIONS_PER_REQUEST_MAX) {
         let answers = match cluster.retry(|cluster| ask_controller(cluster, election, part)) {
@@ -100,9 +100,9 @@ fn outcome_of(result: &PartitionResult, subject: Subject<'_>) -> Result<bool> {
 }
 
 fn await_leaders(cluster: &mut Cluster, election: LeaderElection, results: &PerPartition<bool>) {
-    let elected: BTreeSet<(&str, i32)> =
+    let elected: SortedSet<(&str, i32)> =
         results.iter().filter(|(_, result)| **result == Ok(true)).map(|(it, _)| (&*it.topic, it.partition)).collect();
-    let names = Vec::from_iter(elected.iter().map(|(topic, _)| *topic).collect::<BTreeSet<_>>());
+    let names = Vec::from_iter(elected.iter().map(|(topic, _)| *topic).collect::<SortedSet<_>>());
     if names.is_empty() {
         return;
     }

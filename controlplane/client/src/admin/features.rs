@@ -5,8 +5,8 @@ use super::spreading::await_spreading;
 use crate::cluster::{Cluster, Target};
 use crate::connection::api_versions_request;
 use crate::error::{ClientError, ErrorKind, Result, Subject, check};
+use base::SortedMap;
 use serde::Serialize;
-use std::collections::BTreeMap;
 use wire::ApiKey;
 use wire::messages::UpdateFeaturesRequest;
 use wire::messages::update_features_request::FeatureUpdateKey;
@@ -59,7 +59,7 @@ fn features_of(cluster: &mut Cluster, broker: Target<'_>) -> Result<Vec<ClusterF
 /// A controller of Kafka 4 makes all changes or none. An older one may make some.
 pub fn change_features(
     cluster: &mut Cluster,
-    levels: &BTreeMap<String, i16>,
+    levels: &SortedMap<String, i16>,
     direction: FeatureDirection,
     effect: Effect,
 ) -> Result<()> {

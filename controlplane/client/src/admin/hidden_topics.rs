@@ -4,7 +4,7 @@ use super::storage::{Storage, describe_storage};
 use crate::cluster::Cluster;
 use crate::cluster::metadata::Metadata;
 use crate::error::{ClientError, ErrorKind, Result};
-use std::collections::BTreeSet;
+use base::SortedSet;
 
 /// Those that have a replica on a running broker.
 pub fn hidden_topics(cluster: &mut Cluster, metadata: &Metadata) -> Result<Vec<String>> {
@@ -25,7 +25,7 @@ pub(super) fn hidden_on(
 ) -> Result<Vec<String>> {
     let drives = storage.iter().filter(|(id, _)| is_wanted(**id)).flat_map(|(_, answer)| answer).flatten();
     let stored = drives.flat_map(|drive| &drive.topics).map(|topic| topic.name.as_str());
-    let unlisted: BTreeSet<&str> = stored.filter(|name| !metadata.topics.contains_key(*name)).collect();
+    let unlisted: SortedSet<&str> = stored.filter(|name| !metadata.topics.contains_key(*name)).collect();
     if unlisted.is_empty() {
         return Ok(Vec::new());
     }

@@ -11,8 +11,8 @@ use crate::cluster::metadata::{Broker, Metadata};
 use crate::cluster::{Cluster, Target};
 use crate::config::address::Address;
 use crate::error::{ClientError, ErrorKind, Result, Subject, check};
+use base::SortedMap;
 use serde::Serialize;
-use std::collections::BTreeMap;
 use wire::ApiKey;
 use wire::messages::{DescribeClusterRequest, DescribeClusterResponse};
 
@@ -78,7 +78,7 @@ pub(super) struct Survey {
     pub default_replication_factor: Option<usize>,
     pub may_read_settings: bool,
     pub is_deletion_paused: bool,
-    pub portraits: BTreeMap<i32, Portrait>,
+    pub portraits: SortedMap<i32, Portrait>,
 }
 
 impl Node {
@@ -106,7 +106,7 @@ impl Node {
 impl Survey {
     /// Sorted by id.
     pub fn nodes(&self) -> Vec<Node> {
-        let mut nodes: BTreeMap<i32, Node> = BTreeMap::new();
+        let mut nodes: SortedMap<i32, Node> = SortedMap::new();
         for broker in self.fenced.iter().chain(&self.metadata.brokers) {
             let node = nodes.entry(broker.id).or_default();
             node.broker = true;
@@ -217,7 +217,7 @@ pub(super) fn outline(cluster: &mut Cluster) -> Result<Survey> {
         is_deletion_paused: answering
             .and_then(|node| node_setting(cluster, node, settings::DELETION_PAUSED))
             .is_some_and(|value| value.trim().eq_ignore_ascii_case("true")),
-        portraits: BTreeMap::new(),
+        portraits: SortedMap::new(),
     })
 }
 

@@ -3,8 +3,8 @@
 use super::spreading::await_spreading;
 use crate::cluster::{Cluster, Target};
 use crate::error::{Result, Subject, check};
+use base::SortedMap;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use wire::KafkaString;
 use wire::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use wire::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
@@ -13,15 +13,15 @@ use wire::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 const QUOTAS_PER_REQUEST_MAX: usize = 1000;
 
 /// The name for each of `user`, `client-id` and `ip` that a quota is about. `None` stands for the default.
-pub type QuotaOwner = BTreeMap<String, Option<String>>;
+pub type QuotaOwner = SortedMap<String, Option<String>>;
 /// The new value of each named limit. `None` removes it.
-type LimitChanges = BTreeMap<String, Option<f64>>;
+type LimitChanges = SortedMap<String, Option<f64>>;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct EntityQuota {
     pub entity: QuotaOwner,
     /// Such as `producer_byte_rate`.
-    pub limits: BTreeMap<String, f64>,
+    pub limits: SortedMap<String, f64>,
 }
 
 /// Sorted by entity.

@@ -4,9 +4,9 @@ use crate::admin::spreading::await_spreading;
 use crate::cluster::{Cluster, Target};
 use crate::error::{ClientError, ErrorKind, Result, Subject, check, only_entry};
 use crate::spelling::misspelt_setting;
+use base::SortedMap;
 use serde::Serialize;
 use settings::Scope;
-use std::collections::BTreeMap;
 use wire::messages::describe_configs_request::DescribeConfigsResource;
 use wire::messages::describe_configs_response::DescribeConfigsResourceResult;
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -178,7 +178,7 @@ pub fn describe_many_settings(
         let resources = part.iter().map(|owner| described_resource(*owner, names)).collect();
         let request = DescribeConfigsRequest { resources, ..Default::default() };
         let results = cluster.retry(|cluster| cluster.call(broker, 4, &request))?.results;
-        let results: BTreeMap<_, _> = results.iter().map(|it| ((it.resource_type, &*it.resource_name), it)).collect();
+        let results: SortedMap<_, _> = results.iter().map(|it| ((it.resource_type, &*it.resource_name), it)).collect();
         for (index, owner) in (first..).zip(part) {
             let (kind, name) = owner.resource();
             let result = results.get(&(kind, &*name)).ok_or_else(|| ClientError::unanswered(owner.subject()))?;
@@ -190,9 +190,9 @@ pub fn describe_many_settings(
 }
 
 /// The `min.insync.replicas` of each topic. Leaves out the topics that have been deleted.
-pub(super) fn min_isrs<'a>(cluster: &mut Cluster, topics: &[&'a str]) -> Result<BTreeMap<&'a str, usize>> {
+pub(super) fn min_isrs<'a>(cluster: &mut Cluster, topics: &[&'a str]) -> Result<SortedMap<&'a str, usize>> {
     let owners: Vec<SettingsOwner<'_>> = topics.iter().map(|name| SettingsOwner::Topic(name)).collect();
-    let mut found = BTreeMap::new();
+    let mut found = SortedMap::new();
     describe_many_settings(cluster, Target::Any, &owners, Some(&[MIN_ISR]), |index, settings| {
         let settings = match settings {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),

@@ -3,17 +3,17 @@
 use crate::cluster::Cluster;
 use crate::cluster::metadata::{Broker, TopicMetadata};
 use crate::error::{Result, Subject, check};
-use std::collections::BTreeMap;
+use base::SortedMap;
 use wire::messages::DescribeLogDirsRequest;
 use wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
 /// The log directories of each broker, by its id.
-pub(super) type Storage = BTreeMap<i32, Result<Vec<DescribeLogDirsResult>>>;
+pub(super) type Storage = SortedMap<i32, Result<Vec<DescribeLogDirsResult>>>;
 
 /// The bytes of the largest replica of each partition.
-pub(super) fn partition_sizes(storage: &Storage) -> BTreeMap<(&str, i32), u64> {
-    let mut sizes = BTreeMap::new();
+pub(super) fn partition_sizes(storage: &Storage) -> SortedMap<(&str, i32), u64> {
+    let mut sizes = SortedMap::new();
     for topic in storage.values().flatten().flatten().flat_map(|directory| &directory.topics) {
         for replica in &topic.partitions {
             let size = sizes.entry((topic.name.as_str(), replica.partition_index)).or_insert(0);

@@ -6,8 +6,7 @@ use crate::cluster::metadata::{TopicMetadata, TopicPartition};
 use crate::cluster::offsets::{OffsetSpec, available_offsets, partition_offsets};
 use crate::error::{ErrorKind, Result};
 use crate::records::{Reader, ReaderOptions};
-use base::{PartitionId, PartitionIndex, TopicId, Uuid};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{PartitionId, PartitionIndex, SortedMap, SortedSet, TopicId, Uuid};
 use std::time::{Duration, Instant};
 use tier_manager::{TIER_TOPIC, TierCatalog, TierRecord, metadata_partition};
 
@@ -15,7 +14,7 @@ const FETCH_WAIT: Duration = Duration::from_millis(100);
 /// `RemoteSizes` remembers so many topics.
 const TOPICS_MAX: usize = 4;
 
-type Offsets = BTreeMap<TopicPartition, i64>;
+type Offsets = SortedMap<TopicPartition, i64>;
 
 /// How much of its records `__remote_log_metadata` still has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +51,7 @@ fn home(metadata: &TopicMetadata, partition: PartitionId) -> TopicPartition {
 }
 
 fn homes(metadata: &TopicMetadata, partitions: &[PartitionId]) -> Vec<TopicPartition> {
-    Vec::from_iter(partitions.iter().map(|partition| home(metadata, *partition)).collect::<BTreeSet<_>>())
+    Vec::from_iter(partitions.iter().map(|partition| home(metadata, *partition)).collect::<SortedSet<_>>())
 }
 
 /// Moves `positions` towards `ends`, also if it fails or reaches the deadline.

@@ -1,17 +1,17 @@
 //! Finds the ACLs that hold for a topic, and the users who may read more under other ones.
 
 use super::acls::{Acl, AclAction, Pattern, Permission, ResourceType};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{SortedMap, SortedSet};
 
 const ANY_NAME: &str = "*";
 const ANY_USER: &str = "User:*";
 
 /// The ACLs of topics, by their patterns and names.
-pub struct TopicAcls<'a>(BTreeMap<(Pattern, &'a str), Vec<&'a Acl>>);
+pub struct TopicAcls<'a>(SortedMap<(Pattern, &'a str), Vec<&'a Acl>>);
 
 impl<'a> TopicAcls<'a> {
     pub fn of(acls: impl IntoIterator<Item = &'a Acl>) -> TopicAcls<'a> {
-        let mut by_name: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut by_name: SortedMap<_, Vec<_>> = SortedMap::new();
         for acl in acls.into_iter().filter(|acl| acl.resource_type == ResourceType::Topic) {
             by_name.entry((acl.pattern, acl.resource_name.as_str())).or_default().push(acl);
         }
@@ -26,9 +26,9 @@ impl<'a> TopicAcls<'a> {
 }
 
 /// The principals who get a grant to read a topic, or lose a denial that has limited one.
-pub fn new_readers<'a>(before: &[&'a Acl], after: &[&'a Acl]) -> BTreeSet<&'a str> {
+pub fn new_readers<'a>(before: &[&'a Acl], after: &[&'a Acl]) -> SortedSet<&'a str> {
     if before == after {
-        return BTreeSet::new();
+        return SortedSet::new();
     }
     let about_reading = |acls: &[&'a Acl], permission| -> Vec<&'a Acl> {
         let reads = |acl: &&Acl| matches!(acl.operation, AclAction::Read | AclAction::All);

@@ -7,8 +7,8 @@ use crate::cluster::offsets::ask_leaders;
 use crate::cluster::offsets::{LedPartitions, PerPartition};
 use crate::cluster::{Cluster, Target};
 use crate::error::{ClientError, ErrorKind, Result, Subject, check, only_entry};
+use base::SortedMap;
 use serde::Serialize;
-use std::collections::BTreeMap;
 use wire::ErrorCode;
 use wire::messages::create_partitions_request::CreatePartitionsTopic;
 use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -90,7 +90,7 @@ fn request_topics(cluster: &mut Cluster, topics: &[&NewTopic], effect: Effect) -
         let topics = open.iter().map(|(topic, _)| topic.creatable()).collect();
         let request = CreateTopicsRequest { topics, timeout_ms, validate_only, ..Default::default() };
         let results = cluster.call(Target::Controller, 7, &request)?.topics;
-        let results: BTreeMap<&str, _> = results.iter().map(|result| (&*result.name, result)).collect();
+        let results: SortedMap<&str, _> = results.iter().map(|result| (&*result.name, result)).collect();
         let mut attempt = Ok(());
         for (topic, outcome) in open {
             let result = results.get(topic.name.as_str());
@@ -162,7 +162,7 @@ pub fn remove_topic(cluster: &mut Cluster, topic: &str) -> Result<()> {
 }
 
 /// Deletes the records before each offset. Returns the new start offsets.
-pub fn trim_partitions(cluster: &mut Cluster, offsets: &BTreeMap<TopicPartition, i64>) -> PerPartition<i64> {
+pub fn trim_partitions(cluster: &mut Cluster, offsets: &SortedMap<TopicPartition, i64>) -> PerPartition<i64> {
     let timeout_ms = cluster.timeout_ms();
     let request = |led: &LedPartitions<'_>| {
         let topics = led.iter().map(|(name, indexes)| {

@@ -9,9 +9,8 @@ use crate::cluster::metadata::{PartitionMetadata, TopicMetadata};
 use crate::cluster::offsets::OffsetSpec;
 use crate::cluster::offsets::available_offsets;
 use crate::error::{ErrorKind, Result};
-use base::Uuid;
+use base::{SortedMap, Uuid};
 use serde::Serialize;
-use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Serialize)]
 pub struct TopicSummary {
@@ -51,7 +50,7 @@ pub struct PartitionDescription {
 }
 
 impl TopicSummary {
-    fn new(topic: &TopicMetadata, sizes: &BTreeMap<(&str, i32), u64>) -> TopicSummary {
+    fn new(topic: &TopicMetadata, sizes: &SortedMap<(&str, i32), u64>) -> TopicSummary {
         let partitions = || topic.partitions.iter();
         TopicSummary {
             name: topic.name.clone(),

@@ -6,11 +6,11 @@ use crate::cluster::metadata::TopicPartition;
 use crate::cluster::offsets::{Location, OffsetSpec, PerPartition, locate_position};
 use crate::error::{ClientError, Result};
 use crate::position::SeekPosition;
-use std::collections::BTreeMap;
+use base::SortedMap;
 
 pub struct TrimPlan {
     /// The `nearest` offset of each is its new start.
-    pub partitions: BTreeMap<TopicPartition, Location>,
+    pub partitions: SortedMap<TopicPartition, Location>,
 }
 
 impl TrimPlan {
@@ -24,7 +24,7 @@ impl TrimPlan {
     }
 
     /// The new start of each partition that loses offsets.
-    pub fn cuts(&self) -> BTreeMap<TopicPartition, i64> {
+    pub fn cuts(&self) -> SortedMap<TopicPartition, i64> {
         let moved = self.partitions.iter().filter(|(_, place)| place.nearest() > place.start);
         moved.map(|(key, place)| (key.clone(), place.nearest())).collect()
     }
@@ -36,7 +36,7 @@ impl TrimPlan {
 }
 
 /// As `trim_partitions`, with errors for a user.
-pub fn apply_cuts(cluster: &mut Cluster, cuts: &BTreeMap<TopicPartition, i64>) -> PerPartition<i64> {
+pub fn apply_cuts(cluster: &mut Cluster, cuts: &SortedMap<TopicPartition, i64>) -> PerPartition<i64> {
     trim_partitions(cluster, cuts).into_iter().map(|(key, result)| (key, result.map_err(with_doubt))).collect()
 }
 

@@ -9,16 +9,15 @@ use crate::admin::settings::{SettingChange, SettingsOwner, change_settings};
 use crate::cluster::Cluster;
 use crate::error::{Result, Subject, check};
 use balancer::{DriveContents, DriveMove, DriveMover, Initiator, MoveTally, PartitionName};
-use base::Monotonic;
-use std::collections::{BTreeMap, BTreeSet};
+use base::{Monotonic, SortedMap, SortedSet};
 use std::time::Instant;
 use wire::ErrorCode;
 
 pub struct DriveExecution {
-    movers: BTreeMap<i32, DriveMover>,
+    movers: SortedMap<i32, DriveMover>,
     /// The throttle to write, until a broker has got it. A newer command may change it afterwards.
     rate: Option<String>,
-    rated: BTreeSet<i32>,
+    rated: SortedSet<i32>,
     began: Instant,
 }
 
@@ -56,13 +55,13 @@ impl DriveExecution {
     /// `rate` is in bytes per second for each broker. Without it, the throttles stay as they are. The moves of a
     /// broker fail if it is silent for the timeout of the cluster.
     pub fn of_plan(cluster: &Cluster, moves: Vec<DriveMove>, rate: Option<u64>) -> DriveExecution {
-        let mut by_node: BTreeMap<i32, Vec<DriveMove>> = BTreeMap::new();
+        let mut by_node: SortedMap<i32, Vec<DriveMove>> = SortedMap::new();
         moves.into_iter().for_each(|change| by_node.entry(change.node).or_default().push(change));
         let mover = |(node, moves)| (node, DriveMover::new(node, moves, cluster.config().timeout(), Monotonic::ZERO));
         DriveExecution {
             movers: by_node.into_iter().map(mover).collect(),
             rate: rate.map(|rate| Initiator::Command.marked_rate(rate)),
-            rated: BTreeSet::new(),
+            rated: SortedSet::new(),
             began: Instant::now(),
         }
     }

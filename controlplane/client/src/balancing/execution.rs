@@ -14,8 +14,7 @@ use balancer::{
     Initiator, Move, MoveStep, Mover, Observation, ReplicaSizes, ReplicaState, ThrottleHolder, Throttler,
     election_request, reassignment_request,
 };
-use base::Monotonic;
-use std::collections::BTreeSet;
+use base::{Monotonic, SortedSet};
 use std::time::Instant;
 
 /// A reassignment that the cluster is carrying out.
@@ -35,7 +34,7 @@ pub struct Execution {
 }
 
 pub fn ongoing_moves(cluster: &mut Cluster) -> Result<Vec<OngoingMove>> {
-    let (mut seen, metadata) = observe(cluster, Some(BTreeSet::new()))?;
+    let (mut seen, metadata) = observe(cluster, Some(SortedSet::new()))?;
     seen.partitions.retain(|_, state| state.is_moving());
     let topics: Vec<_> = metadata.topics.keys().map(|name| ThrottleHolder::Topic(name.as_str().into())).collect();
     let stored = cluster.retry(|cluster| read_throttles(cluster, &topics))?;

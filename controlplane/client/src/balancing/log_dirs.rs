@@ -3,14 +3,14 @@
 use crate::cluster::{Cluster, Target};
 use crate::error::{Result, Subject, check};
 use balancer::{DriveContents, PartitionName};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{SortedMap, SortedSet};
 use wire::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use wire::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
 use wire::{ErrorCode, KafkaString};
 
-fn by_topic<'a>(names: impl Iterator<Item = &'a PartitionName>) -> BTreeMap<KafkaString, Vec<i32>> {
-    let mut topics: BTreeMap<KafkaString, Vec<i32>> = BTreeMap::new();
+fn by_topic<'a>(names: impl Iterator<Item = &'a PartitionName>) -> SortedMap<KafkaString, Vec<i32>> {
+    let mut topics: SortedMap<KafkaString, Vec<i32>> = SortedMap::new();
     names.for_each(|name| topics.entry(name.topic.clone()).or_default().push(name.index));
     topics
 }
@@ -34,7 +34,7 @@ pub(super) fn alter_drives(
     node: i32,
     targets: &[(PartitionName, String)],
 ) -> Result<Vec<(PartitionName, i16)>> {
-    let paths: BTreeSet<&str> = targets.iter().map(|(_, path)| path.as_str()).collect();
+    let paths: SortedSet<&str> = targets.iter().map(|(_, path)| path.as_str()).collect();
     let dirs = paths.into_iter().map(|path| {
         let topics = by_topic(targets.iter().filter(|(_, target)| target == path).map(|(name, _)| name)).into_iter();
         let topics =

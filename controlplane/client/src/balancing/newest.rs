@@ -3,7 +3,7 @@
 use crate::cluster::Cluster;
 use crate::cluster::metadata::{Metadata, PartitionMetadata};
 use balancer::{Observation, PartitionName};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{SortedMap, SortedSet};
 use wire::KafkaString;
 use wire::messages::MetadataRequest;
 use wire::messages::metadata_request::MetadataRequestTopic;
@@ -29,23 +29,23 @@ pub(super) fn take_newest(
     cluster: &mut Cluster,
     seen: &mut Observation,
     first: &Metadata,
-    expected: &BTreeMap<PartitionName, Vec<i32>>,
+    expected: &SortedMap<PartitionName, Vec<i32>>,
 ) {
     if expected.is_empty() {
         return;
     }
-    let names: BTreeSet<&KafkaString> = expected.keys().map(|name| &name.topic).collect();
+    let names: SortedSet<&KafkaString> = expected.keys().map(|name| &name.topic).collect();
     let topics = names.into_iter().map(|name| MetadataRequestTopic { name: Some(name.clone()), ..Default::default() });
     let request =
         MetadataRequest { topics: Some(topics.collect()), allow_auto_topic_creation: false, ..Default::default() };
-    let requests: BTreeMap<i32, MetadataRequest> = seen.up.iter().map(|node| (*node, request.clone())).collect();
+    let requests: SortedMap<i32, MetadataRequest> = seen.up.iter().map(|node| (*node, request.clone())).collect();
     let responses = cluster.within(cluster.detail_time(), |cluster| cluster.call_each(12, &requests));
     let others: Vec<Metadata> = responses.into_values().flatten().map(Metadata::read).collect();
     merge(seen, &Vec::from_iter(others.iter().chain([first])), expected);
 }
 
 /// Among views that seem equally new, the last one wins.
-fn merge(seen: &mut Observation, views: &[&Metadata], expected: &BTreeMap<PartitionName, Vec<i32>>) {
+fn merge(seen: &mut Observation, views: &[&Metadata], expected: &SortedMap<PartitionName, Vec<i32>>) {
     for (name, replicas) in expected {
         let Some(state) = seen.partitions.get_mut(name).filter(|state| !state.is_moving()) else { continue };
         let views = views.iter().filter_map(|metadata| {

@@ -4,14 +4,14 @@ use crate::cluster::metadata::Metadata;
 use crate::cluster::{Cluster, Target};
 use crate::error::{ErrorKind, Result, Subject, check};
 use balancer::{Move, Observation, PartitionName, ReplicaSizes, ReplicaState};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{SortedMap, SortedSet};
 use wire::KafkaString;
 use wire::messages::describe_log_dirs_request::DescribableLogDirTopic;
 use wire::messages::list_partition_reassignments_response::OngoingTopicReassignment;
 use wire::messages::{DescribeLogDirsRequest, ListPartitionReassignmentsRequest};
 
 /// Looks at the named topics and those that are moving, or at all.
-pub(super) fn observe(cluster: &mut Cluster, topics: Option<BTreeSet<&str>>) -> Result<(Observation, Metadata)> {
+pub(super) fn observe(cluster: &mut Cluster, topics: Option<SortedSet<&str>>) -> Result<(Observation, Metadata)> {
     let moving = list_reassignments(cluster)?;
     let topics = topics.map(|named| Vec::from_iter(&named | &moving.iter().map(|topic| topic.name.as_str()).collect()));
     let metadata = cluster.metadata(topics.as_deref())?;
@@ -63,9 +63,9 @@ fn list_reassignments(cluster: &mut Cluster) -> Result<Vec<OngoingTopicReassignm
 pub(super) fn measure(
     cluster: &mut Cluster,
     moves: &mut dyn Iterator<Item = &Move>,
-    up: &BTreeSet<i32>,
+    up: &SortedSet<i32>,
 ) -> ReplicaSizes {
-    let mut requests: BTreeMap<i32, DescribeLogDirsRequest> = BTreeMap::new();
+    let mut requests: SortedMap<i32, DescribeLogDirsRequest> = SortedMap::new();
     for planned in moves {
         for node in planned.from.iter().copied().chain(planned.added()).filter(|node| up.contains(node)) {
             let topics = requests.entry(node).or_default().topics.get_or_insert_default();

@@ -4,7 +4,7 @@ use crate::admin::settings::SettingEntry;
 use crate::cluster::{Cluster, Target};
 use crate::error::{ErrorKind, Result, Subject, check};
 use balancer::{RecordRules, StoredThrottles, ThrottleEdit, ThrottleHolder, throttle_request};
-use std::collections::BTreeMap;
+use base::SortedMap;
 use wire::KafkaString;
 use wire::messages::DescribeConfigsRequest;
 use wire::messages::describe_configs_request::DescribeConfigsResource;
@@ -90,8 +90,8 @@ pub(super) fn read_drive_rate(cluster: &mut Cluster, node: i32) -> Result<Option
 pub(super) fn read_topic_rules(
     cluster: &mut Cluster,
     topics: &[ThrottleHolder],
-) -> Result<BTreeMap<KafkaString, RecordRules>> {
-    let mut rules = BTreeMap::new();
+) -> Result<SortedMap<KafkaString, RecordRules>> {
+    let mut rules = SortedMap::new();
     for topics in topics.chunks(ITEMS_PER_REQUEST) {
         for (_, result) in describe(cluster, topics, &Vec::from_iter(RecordRules::topic_settings()))? {
             let own = |name: &str| entry(&result, name).filter(|entry| entry.source == "topic")?.value;

@@ -12,7 +12,7 @@ use crate::error::{ErrorKind, Result, Subject, check};
 use balancer::{
     BrokerFacts, BrokerRole, DriveContents, Initiator, Inventory, RecordRules, ReplicaSizes, ThrottleHolder,
 };
-use std::collections::{BTreeMap, BTreeSet};
+use base::{SortedMap, SortedSet};
 use wire::ApiKey;
 
 pub struct PlacementSurvey {
@@ -20,15 +20,15 @@ pub struct PlacementSurvey {
     pub inventory: Inventory,
     pub metadata: Metadata,
     /// The running brokers that know the setting `cordoned.log.dirs`.
-    pub can_cordon: BTreeSet<i32>,
+    pub can_cordon: SortedSet<i32>,
     /// The brokers for which an operator has set a rate of replication.
-    pub own_rates: BTreeSet<i32>,
+    pub own_rates: SortedSet<i32>,
     /// The same for the moves between their drives.
-    pub own_drive_rates: BTreeSet<i32>,
+    pub own_drive_rates: SortedSet<i32>,
     /// The drives of each running broker.
-    pub drives: BTreeMap<i32, Vec<DriveContents>>,
+    pub drives: SortedMap<i32, Vec<DriveContents>>,
     /// The brokers that have topics which this user may not describe.
-    pub hiding: BTreeSet<i32>,
+    pub hiding: SortedSet<i32>,
 }
 
 /// Fails unless every running broker answers.
@@ -40,13 +40,13 @@ pub fn survey_placement(cluster: &mut Cluster) -> Result<PlacementSurvey> {
         let mut survey = PlacementSurvey {
             inventory: Inventory::default(),
             metadata,
-            can_cordon: BTreeSet::new(),
-            own_rates: BTreeSet::new(),
-            own_drive_rates: BTreeSet::new(),
-            drives: BTreeMap::new(),
-            hiding: BTreeSet::new(),
+            can_cordon: SortedSet::new(),
+            own_rates: SortedSet::new(),
+            own_drive_rates: SortedSet::new(),
+            drives: SortedMap::new(),
+            hiding: SortedSet::new(),
         };
-        let mut racks: BTreeMap<i32, Option<String>> = BTreeMap::new();
+        let mut racks: SortedMap<i32, Option<String>> = SortedMap::new();
         racks.extend(seen.partitions.values().flat_map(|state| &state.replicas).map(|id| (*id, None)));
         for broker in describe_cluster(cluster)?.brokers {
             racks.insert(broker.broker_id, broker.rack.as_deref().map(str::to_owned));
@@ -61,7 +61,7 @@ pub fn survey_placement(cluster: &mut Cluster) -> Result<PlacementSurvey> {
         }
         survey.inventory.partitions =
             seen.partitions.into_iter().map(|(name, state)| sizes.facts(name, state)).collect();
-        let defaults: BTreeSet<&RecordRules> = survey.inventory.brokers.iter().flat_map(|it| &it.defaults).collect();
+        let defaults: SortedSet<&RecordRules> = survey.inventory.brokers.iter().flat_map(|it| &it.defaults).collect();
         if defaults.len() > 1 {
             let topics = survey.metadata.topics.keys().map(|name| ThrottleHolder::Topic(name.as_str().into()));
             survey.inventory.topic_rules = read_topic_rules(cluster, &Vec::from_iter(topics))?;

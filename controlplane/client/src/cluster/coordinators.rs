@@ -2,7 +2,7 @@
 
 use super::session::Session;
 use crate::error::{Result, Subject, check};
-use std::collections::BTreeMap;
+use base::SortedMap;
 use wire::ApiKey;
 use wire::messages::FindCoordinatorRequest;
 
@@ -31,8 +31,8 @@ pub(super) fn find_coordinators(
     session: &mut Session,
     kind: CoordinatorType,
     keys: &[&str],
-) -> Result<BTreeMap<String, Result<i32>>> {
-    let mut nodes = BTreeMap::new();
+) -> Result<SortedMap<String, Result<i32>>> {
+    let mut nodes = SortedMap::new();
     let mut note = |key: &str, code, message: Option<&str>, node| {
         nodes.insert(key.to_owned(), check(code, message, kind.subject(key)).map(|()| node));
     };

@@ -4,14 +4,14 @@ use super::coordinators::find_coordinators;
 use super::session::Session;
 use super::{Cluster, CoordinatorType, Target};
 use crate::error::{ClientError, Result, Subject, check};
-use std::collections::BTreeMap;
+use base::SortedMap;
 use wire::Request;
 
 /// The most keys in one request, so that a response stays small and a coordinator is not held up.
 const KEYS_PER_REQUEST: usize = 100;
 
 /// A result for each group id or transactional id.
-pub type PerKey<T> = BTreeMap<String, Result<T>>;
+pub type PerKey<T> = SortedMap<String, Result<T>>;
 /// Asks one coordinator about its keys, and changes nothing.
 pub(crate) type Question<T> = fn(&mut Session, &[&str]) -> Result<PerKey<T>>;
 
@@ -70,7 +70,7 @@ fn ask_coordinators_once<T>(
         nodes.extend(find_coordinators(cluster.session(Target::Any)?, kind, keys)?);
     }
     let mut results = PerKey::new();
-    let mut by_node: BTreeMap<i32, Vec<&str>> = BTreeMap::new();
+    let mut by_node: SortedMap<i32, Vec<&str>> = SortedMap::new();
     for (key, node) in &nodes {
         match node {
             Ok(node) => by_node.entry(*node).or_default().push(key),

@@ -2,9 +2,8 @@
 
 use crate::config::address::Address;
 use crate::error::{ClientError, Result, Subject, check};
-use base::Uuid;
+use base::{SortedMap, Uuid};
 use serde::Serialize;
-use std::collections::BTreeMap;
 use wire::ErrorCode;
 use wire::messages::MetadataResponse;
 use wire::messages::metadata_response::MetadataResponseTopic;
@@ -27,7 +26,7 @@ pub struct Metadata {
     pub cluster_id: Option<String>,
     /// The running brokers, sorted by id.
     pub brokers: Vec<Broker>,
-    pub topics: BTreeMap<String, Result<TopicMetadata>>,
+    pub topics: SortedMap<String, Result<TopicMetadata>>,
 }
 
 #[derive(Clone, Debug)]

@@ -13,12 +13,11 @@ pub use coordinators::CoordinatorType;
 use crate::config::ClientConfig;
 use crate::config::address::Address;
 use crate::error::{ClientError, ErrorKind, NameKind, Result};
-use base::NodeId;
+use base::{NodeId, SortedMap};
 use coordinators::find_coordinators;
 use metadata::{Metadata, TopicMetadata};
 use names::ExpectedBroker;
 use session::Session;
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use wire::messages::metadata_request::MetadataRequestTopic;
 use wire::messages::{ListGroupsRequest, MetadataRequest};
@@ -49,13 +48,13 @@ pub enum Target<'a> {
 /// It stays usable after any error. Another thread gets a handle of its own from `Cluster::connect(cluster.config())`.
 pub struct Cluster {
     config: ClientConfig,
-    sessions: BTreeMap<Address, Session>,
+    sessions: SortedMap<Address, Session>,
     /// The broker that serves `Target::Any`.
     contact: Option<Address>,
     cluster_id: Option<KafkaString>,
-    brokers: BTreeMap<i32, Address>,
+    brokers: SortedMap<i32, Address>,
     controller: Option<i32>,
-    coordinators: BTreeMap<(CoordinatorType, String), i32>,
+    coordinators: SortedMap<(CoordinatorType, String), i32>,
     /// A connection has failed, so a broker may have moved.
     are_brokers_stale: bool,
     /// The end of the running operation. Operations inside it share it.
@@ -67,12 +66,12 @@ impl Cluster {
     pub fn connect(config: &ClientConfig) -> Result<Cluster> {
         let mut cluster = Cluster {
             config: config.clone(),
-            sessions: BTreeMap::new(),
+            sessions: SortedMap::new(),
             contact: None,
             cluster_id: None,
-            brokers: BTreeMap::new(),
+            brokers: SortedMap::new(),
             controller: None,
-            coordinators: BTreeMap::new(),
+            coordinators: SortedMap::new(),
             are_brokers_stale: true,
             deadline: None,
         };
@@ -104,8 +103,8 @@ impl Cluster {
     pub fn call_each<R: Request>(
         &mut self,
         newest: i16,
-        requests: &BTreeMap<i32, R>,
-    ) -> BTreeMap<i32, Result<R::Response>> {
+        requests: &SortedMap<i32, R>,
+    ) -> SortedMap<i32, Result<R::Response>> {
         self.call_each_with(newest, requests, |_, _, _| Ok(()))
     }
 
@@ -113,9 +112,9 @@ impl Cluster {
     pub(crate) fn call_leaders<R: Request>(
         &mut self,
         newest: i16,
-        requests: &BTreeMap<i32, R>,
+        requests: &SortedMap<i32, R>,
         is_superseded: impl Fn(&mut Cluster, i32) -> bool,
-    ) -> BTreeMap<i32, Result<R::Response>> {
+    ) -> SortedMap<i32, Result<R::Response>> {
         self.call_each_with(newest, requests, |cluster, node, session| {
             while cluster.time_left() > SILENCE + LAST_CALL_TIME && session.stays_silent(SILENCE) {
                 if cluster.within(LAST_CALL_TIME, |cluster| is_superseded(cluster, node)) {
@@ -131,15 +130,15 @@ impl Cluster {
     fn call_each_with<R: Request>(
         &mut self,
         newest: i16,
-        requests: &BTreeMap<i32, R>,
+        requests: &SortedMap<i32, R>,
         watch: impl Fn(&mut Cluster, i32, &Session) -> Result<()>,
-    ) -> BTreeMap<i32, Result<R::Response>> {
+    ) -> SortedMap<i32, Result<R::Response>> {
         let mut pending = Vec::new();
         for (node, request) in requests {
             let sent = self.take_session(Target::Node(*node));
             pending.push((*node, sent.and_then(|mut session| Ok((session.send(newest, request)?, session)))));
         }
-        let mut responses = BTreeMap::new();
+        let mut responses = SortedMap::new();
         for (node, sent) in pending {
             let response = sent.and_then(|(sent, session)| {
                 watch(self, node, &session)?;

@@ -4,7 +4,7 @@ use super::Cluster;
 use super::metadata::TopicPartition;
 use crate::error::{ClientError, Result, check};
 use crate::position::SeekPosition;
-use std::collections::BTreeMap;
+use base::SortedMap;
 use wire::Request;
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use wire::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
@@ -13,9 +13,9 @@ use wire::messages::{
 };
 
 /// Has an entry for each partition that was asked for.
-pub type PerPartition<T> = BTreeMap<TopicPartition, Result<T>>;
+pub type PerPartition<T> = SortedMap<TopicPartition, Result<T>>;
 /// The partitions of one leader, by topic.
-pub(crate) type LedPartitions<'a> = BTreeMap<&'a str, Vec<i32>>;
+pub(crate) type LedPartitions<'a> = SortedMap<&'a str, Vec<i32>>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetSpec {
@@ -59,7 +59,7 @@ pub fn offsets_at(
     partitions: &[TopicPartition],
     position: SeekPosition,
     end: OffsetSpec,
-) -> Result<BTreeMap<TopicPartition, i64>> {
+) -> Result<SortedMap<TopicPartition, i64>> {
     if position == SeekPosition::Start {
         return partition_offsets(cluster, partitions, OffsetSpec::Start);
     }
@@ -72,9 +72,9 @@ pub fn locate_position(
     partitions: &[TopicPartition],
     position: SeekPosition,
     end: OffsetSpec,
-) -> Result<BTreeMap<TopicPartition, Location>> {
+) -> Result<SortedMap<TopicPartition, Location>> {
     let starts = partition_offsets(cluster, partitions, OffsetSpec::Start)?;
-    let mut at_time = BTreeMap::new();
+    let mut at_time = SortedMap::new();
     if let SeekPosition::Time(time) = position {
         at_time = partition_offsets(cluster, partitions, OffsetSpec::Time(time))?;
     }
@@ -91,7 +91,7 @@ pub fn partition_offsets(
     cluster: &mut Cluster,
     partitions: &[TopicPartition],
     query: OffsetSpec,
-) -> Result<BTreeMap<TopicPartition, i64>> {
+) -> Result<SortedMap<TopicPartition, i64>> {
     list_offsets(cluster, partitions, query).into_iter().map(|(partition, offset)| Ok((partition, offset?))).collect()
 }
 
@@ -100,7 +100,7 @@ pub fn available_offsets(
     cluster: &mut Cluster,
     partitions: &[TopicPartition],
     query: OffsetSpec,
-) -> Result<BTreeMap<TopicPartition, i64>> {
+) -> Result<SortedMap<TopicPartition, i64>> {
     let metadata = cluster.metadata(Some(&topic_names(partitions.iter())))?;
     let mut led = partitions.to_vec();
     led.retain(|asked| metadata.topic(&asked.topic).is_ok_and(|topic| topic.leader(asked.partition).is_ok()));
@@ -112,7 +112,7 @@ pub fn available_offsets(
 /// earlier one.
 pub fn epoch_ends(
     cluster: &mut Cluster,
-    epochs: &BTreeMap<TopicPartition, i32>,
+    epochs: &SortedMap<TopicPartition, i32>,
 ) -> PerPartition<Option<LeaderEpochEnd>> {
     let request = |led: &LedPartitions<'_>| {
         let topics = led.iter().map(|(name, indexes)| {
@@ -174,7 +174,7 @@ pub(crate) fn ask_leaders<R: Request, T>(
         }
         let metadata = cluster.metadata(Some(&topic_names(open.iter().copied())))?;
         let leader = |asked: &TopicPartition| metadata.topic(&asked.topic)?.leader(asked.partition);
-        let mut by_leader: BTreeMap<i32, LedPartitions<'_>> = BTreeMap::new();
+        let mut by_leader: SortedMap<i32, LedPartitions<'_>> = SortedMap::new();
         for asked in &open {
             if let Ok(node) = leader(asked) {
                 by_leader.entry(node).or_default().entry(&asked.topic).or_default().push(asked.partition);
@@ -182,7 +182,7 @@ pub(crate) fn ask_leaders<R: Request, T>(
         }
         let requests = by_leader.iter().map(|(node, led)| (*node, request(led))).collect();
         let responses = cluster.call_each(newest, &requests).into_iter();
-        let mut answers: BTreeMap<_, _> = responses.map(|(node, response)| (node, response.map(read))).collect();
+        let mut answers: SortedMap<_, _> = responses.map(|(node, response)| (node, response.map(read))).collect();
         let mut outcome = Ok(());
         for asked in std::mem::take(&mut open) {
             let result = leader(asked).and_then(|node| match answers.get_mut(&node).expect("it was asked") {

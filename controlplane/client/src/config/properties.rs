@@ -3,8 +3,8 @@
 use super::librdkafka;
 use crate::connection::ClientSecurity;
 use crate::error::ClientError;
+use base::SortedMap;
 use settings::{SecurityProperties, is_security_setting, java_properties, read_settings_file, without_quotes};
-use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 use std::path::Path;
 use std::str::FromStr;
@@ -31,7 +31,7 @@ const COMMAND_PREFIXES: &[&str] = &["config.providers.", "sasl.oauthbearer."];
 
 /// Properties that were set. A client takes those that it knows.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Properties(BTreeMap<String, String>);
+pub struct Properties(SortedMap<String, String>);
 
 /// Hides the values, which may be passwords.
 impl fmt::Debug for Properties {

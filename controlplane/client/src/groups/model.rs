@@ -1,12 +1,12 @@
 //! One description for groups of all kinds.
 
 use crate::error::{ClientError, ErrorKind, Result, Subject};
+use base::{SortedMap, SortedSet};
 use serde::Serialize;
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// The partitions of each topic, or the tasks of each subtopology.
-pub type PartitionsByName = BTreeMap<String, BTreeSet<i32>>;
+pub type PartitionsByName = SortedMap<String, SortedSet<i32>>;
 
 /// The protocol between a group's members and its coordinator.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, clap::ValueEnum)]
@@ -34,7 +34,7 @@ pub struct GroupSummary {
     /// As in `Group`. `add_lags` fills it.
     pub lag: Option<i64>,
     /// The topics in which the group has offsets. `add_lags` fills them, unless it cannot read the offsets.
-    pub topics: Option<BTreeSet<String>>,
+    pub topics: Option<SortedSet<String>>,
 }
 
 #[derive(Clone, Debug, Default, Serialize)]

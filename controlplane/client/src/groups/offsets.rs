@@ -7,7 +7,7 @@ use crate::cluster::metadata::TopicPartition;
 use crate::cluster::session::Session;
 use crate::cluster::{Cluster, CoordinatorType};
 use crate::error::{ErrorKind, Result, Subject, check};
-use std::collections::BTreeMap;
+use base::SortedMap;
 use wire::ApiKey;
 use wire::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup;
 use wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
@@ -28,7 +28,7 @@ pub struct StoredOffset {
     pub metadata: String,
 }
 
-pub type StoredOffsets = BTreeMap<TopicPartition, StoredOffset>;
+pub type StoredOffsets = SortedMap<TopicPartition, StoredOffset>;
 
 /// What a response says about one partition.
 struct Entry {

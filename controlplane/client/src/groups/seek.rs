@@ -8,8 +8,8 @@ use crate::cluster::offsets::{OffsetSpec, locate_position};
 use crate::error::{ClientError, ErrorKind, Result, Subject};
 use crate::groups::views::describe_group;
 use crate::position::SeekPosition;
+use base::{SortedMap, SortedSet};
 use serde::Serialize;
-use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Copy, Debug)]
 pub enum SeekTarget {
@@ -58,7 +58,7 @@ pub fn plan_seek(cluster: &mut Cluster, seek: &Seek) -> Result<SeekPlan> {
         (group, _) => group.map_err(|error| cluster.suggest(error))?,
     };
     let old = group.offsets.iter().filter_map(|it| Some((TopicPartition::new(&it.topic, it.partition), it.offset?)));
-    let old: BTreeMap<TopicPartition, i64> = old.collect();
+    let old: SortedMap<TopicPartition, i64> = old.collect();
     let mut partitions = partitions_to_seek(cluster, seek, &group)?;
     partitions.retain(|partition| matches!(seek.target, SeekTarget::To(_)) || old.contains_key(partition));
     if partitions.is_empty() {
@@ -90,7 +90,7 @@ pub fn plan_seek(cluster: &mut Cluster, seek: &Seek) -> Result<SeekPlan> {
 
 /// A partition that does not exist stays in the list. It fails the seek when its offsets are read.
 fn partitions_to_seek(cluster: &mut Cluster, seek: &Seek, group: &Group) -> Result<Vec<TopicPartition>> {
-    let own: PartitionsByName = group.offsets.iter().map(|it| (it.topic.clone(), BTreeSet::new())).collect();
+    let own: PartitionsByName = group.offsets.iter().map(|it| (it.topic.clone(), SortedSet::new())).collect();
     let topics = if seek.topics.is_empty() { &own } else { &seek.topics };
     let metadata = cluster.metadata(Some(&topics.keys().map(String::as_str).collect::<Vec<_>>()))?;
     let mut partitions = Vec::new();

@@ -6,7 +6,7 @@ use crate::cluster::offsets::PerPartition;
 use crate::cluster::session::Session;
 use crate::cluster::{Cluster, CoordinatorType, Target};
 use crate::error::{ClientError, Result, Subject, check};
-use std::collections::BTreeSet;
+use base::SortedSet;
 use wire::ErrorCode;
 use wire::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
@@ -28,7 +28,7 @@ pub struct NewOffset<'a> {
 /// A broker may refuse some topics and accept others. The error then names those that have moved.
 pub fn store_offsets(cluster: &mut Cluster, group: &str, kind: GroupKind, offsets: &[NewOffset<'_>]) -> Result<()> {
     let store = if kind == GroupKind::Share { alter_share_offsets } else { commit_offsets };
-    let mut moved = BTreeSet::new();
+    let mut moved = SortedSet::new();
     let outcome = cluster.retry(|cluster| {
         let mut results = store(cluster.session(Target::Coordinator(CoordinatorType::Group, group))?, group, offsets)?;
         moved.extend(results.iter().filter(|(_, result)| result.is_ok()).map(|(key, _)| key.topic.clone()));

@@ -11,11 +11,11 @@ use crate::cluster::offsets::available_offsets;
 use crate::error::{ClientError, Result};
 use crate::groups::members::describe_memberships;
 use crate::groups::offsets::stored_offsets;
+use base::{SortedMap, SortedSet};
 use clap::ValueEnum;
-use std::collections::{BTreeMap, BTreeSet};
 use wire::messages::ListGroupsRequest;
 
-type EndOffsets = BTreeMap<TopicPartition, i64>;
+type EndOffsets = SortedMap<TopicPartition, i64>;
 
 /// The groups that the user may see, sorted by name, and without their lag.
 pub fn list_groups(cluster: &mut Cluster) -> Result<Vec<GroupSummary>> {
@@ -89,7 +89,7 @@ fn remove_missing_inputs(cluster: &mut Cluster, groups: &mut PerKey<Group>) -> R
     if inputs.is_empty() {
         return Ok(());
     }
-    let topics: BTreeSet<&str> = inputs.iter().map(|(topic, _)| topic.as_str()).collect();
+    let topics: SortedSet<&str> = inputs.iter().map(|(topic, _)| topic.as_str()).collect();
     let metadata = cluster.metadata(Some(&Vec::from_iter(topics)))?;
     for (topic, partitions) in inputs {
         let count = metadata.topic(topic).map_or(usize::MAX, |topic| topic.partitions.len());
@@ -100,7 +100,7 @@ fn remove_missing_inputs(cluster: &mut Cluster, groups: &mut PerKey<Group>) -> R
 
 /// Asks for each partition once, however many groups read it.
 fn ends_of(cluster: &mut Cluster, stored: &PerKey<StoredOffsets>) -> Result<EndOffsets> {
-    let partitions: BTreeSet<&TopicPartition> = stored.values().flatten().flat_map(BTreeMap::keys).collect();
+    let partitions: SortedSet<&TopicPartition> = stored.values().flatten().flat_map(SortedMap::keys).collect();
     available_offsets(cluster, &partitions.into_iter().cloned().collect::<Vec<_>>(), OffsetSpec::End)
 }
 
@@ -109,7 +109,7 @@ fn assigned(member: &Member) -> impl Iterator<Item = TopicPartition> {
 }
 
 fn group_offsets(kind: GroupKind, stored: &StoredOffsets, ends: &EndOffsets, members: &[Member]) -> Vec<GroupOffset> {
-    let mut readers: BTreeMap<TopicPartition, Vec<String>> = BTreeMap::new();
+    let mut readers: SortedMap<TopicPartition, Vec<String>> = SortedMap::new();
     for member in members {
         assigned(member).for_each(|partition| readers.entry(partition).or_default().push(member.member_id.clone()));
     }

@@ -7,8 +7,8 @@ use crate::cluster::metadata::TopicPartition;
 use crate::cluster::session::Session;
 use crate::cluster::{Cluster, CoordinatorType, Target};
 use crate::error::{ErrorKind, Result, Subject, check};
+use base::SortedSet;
 use serde::Serialize;
-use std::collections::BTreeSet;
 use wire::ErrorCode;
 use wire::messages::{DescribeTransactionsRequest, InitProducerIdRequest, ListTransactionsRequest};
 
@@ -27,7 +27,7 @@ pub struct Transaction {
     pub start_time: Option<i64>,
     pub timeout_ms: i32,
     /// Only those that the user may describe.
-    pub partitions: BTreeSet<TopicPartition>,
+    pub partitions: SortedSet<TopicPartition>,
 }
 
 /// The open transactions that the user may see. The oldest comes first.
@@ -84,7 +84,7 @@ pub fn fence_producer(cluster: &mut Cluster, transaction: &Transaction) -> Resul
 }
 
 /// The producer ids of the transactional ids that the user may see and that are in one of these states, or in any.
-pub fn transactional_producers(cluster: &mut Cluster, states: &[&str]) -> Result<BTreeSet<i64>> {
+pub fn transactional_producers(cluster: &mut Cluster, states: &[&str]) -> Result<SortedSet<i64>> {
     let state_filters = states.iter().map(|state| (*state).into()).collect();
     let request = ListTransactionsRequest { state_filters, ..Default::default() };
     let responses = ask_all_brokers(cluster, 1, &request, |response| response.error_code)?;

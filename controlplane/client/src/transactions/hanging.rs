@@ -8,9 +8,8 @@ use super::producers::{PartitionProducer, describe_producers};
 use crate::cluster::metadata::TopicPartition;
 use crate::cluster::{Cluster, Target};
 use crate::error::{ClientError, ErrorKind, Result, check, only_entry};
-use base::TRANSACTION_TOPIC;
+use base::{SortedMap, SortedSet, TRANSACTION_TOPIC};
 use serde::Serialize;
-use std::collections::{BTreeMap, BTreeSet};
 use wire::messages::WriteTxnMarkersRequest;
 use wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
 
@@ -38,9 +37,9 @@ pub fn match_with_coordinators(
     if producers.is_empty() {
         return Ok(Vec::new());
     }
-    let ids = Vec::from_iter(producers.iter().map(|it| it.producer_id).collect::<BTreeSet<_>>());
+    let ids = Vec::from_iter(producers.iter().map(|it| it.producer_id).collect::<SortedSet<_>>());
     let known = cluster.retry(|cluster| transactions_of(cluster, &ids))?;
-    let partitions = Vec::from_iter(producers.iter().map(|it| it.partition.clone()).collect::<BTreeSet<_>>());
+    let partitions = Vec::from_iter(producers.iter().map(|it| it.partition.clone()).collect::<SortedSet<_>>());
     let later = describe_producers(cluster, &partitions);
     let mut open = Vec::new();
     for earlier in producers {
@@ -62,8 +61,8 @@ fn same_transaction<'a>(now: &'a [PartitionProducer], earlier: &PartitionProduce
 
 /// By producer id. A list silently lacks what the user may not see, and what has no coordinator at the moment. So an
 /// id counts as unknown only if all coordinators have served throughout.
-fn transactions_of(cluster: &mut Cluster, ids: &[i64]) -> Result<BTreeMap<i64, Transaction>> {
-    let list = |cluster: &mut Cluster| -> Result<BTreeMap<i64, Transaction>> {
+fn transactions_of(cluster: &mut Cluster, ids: &[i64]) -> Result<SortedMap<i64, Transaction>> {
+    let list = |cluster: &mut Cluster| -> Result<SortedMap<i64, Transaction>> {
         Ok(list_transactions(cluster, &[], ids)?.into_iter().map(|it| (it.producer_id, it)).collect())
     };
     let known = list(cluster)?;

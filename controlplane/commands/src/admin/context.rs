@@ -111,7 +111,7 @@ impl Deletion {
 
 /// The names in their order, each once.
 pub(super) fn distinct(names: &[String]) -> Vec<&str> {
-    let mut seen = std::collections::BTreeSet::new();
+    let mut seen = base::SortedSet::new();
     names.iter().map(String::as_str).filter(|name| seen.insert(*name)).collect()
 }
 

@@ -4,11 +4,11 @@ use super::context::Context;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::{Confirmation, Table, note, optional};
 use crate::values::{format_size, parse_size};
+use base::SortedMap;
 use clap::ArgGroup;
 use clap::builder::NonEmptyStringValueParser;
 use client::{EntityQuota, QuotaOwner};
 use serde::Serialize;
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 const USER: &str = "user";
@@ -219,7 +219,7 @@ impl Set {
             (MUTATION_RATE, self.controller_mutation_rate),
             (CONNECTION_RATE, self.connection_creation_rate.map(f64::from)),
         ];
-        let limits: BTreeMap<String, f64> =
+        let limits: SortedMap<String, f64> =
             given.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect();
         if limits.keys().any(|name| (name == CONNECTION_RATE) != entity.contains_key(IP)) {
             let text = "--connection-creation-rate is only for addresses, and they have no other limit";

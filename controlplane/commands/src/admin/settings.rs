@@ -3,8 +3,8 @@
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::{Table, optional};
 use crate::values::{parse_duration, parse_size};
+use base::SortedSet;
 use client::{SettingChange, SettingEntry};
-use std::collections::BTreeSet;
 
 /// Reads `NAME=VALUE` pairs and the names to reset. No error quotes a value, which may be a password.
 pub(super) fn read_changes(pairs: &[String], resets: &[String]) -> CommandResult<Vec<SettingChange>> {
@@ -19,7 +19,7 @@ pub(super) fn read_changes(pairs: &[String], resets: &[String]) -> CommandResult
         return Err(CommandError::Usage("to reset a setting, write only its name".to_owned()));
     }
     changes.extend(resets.iter().map(|name| SettingChange { name: name.clone(), value: None }));
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     match changes.iter().find(|change| !seen.insert(&change.name)) {
         Some(twice) => Err(CommandError::Usage(format!("the setting {} is named twice; name it once", twice.name))),
         None => Ok(changes),

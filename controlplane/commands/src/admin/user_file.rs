@@ -6,14 +6,13 @@
 use super::context::{Context, counted};
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::{Confirmation, note};
-use base::{FileError, Secret};
+use base::{FileError, Secret, SortedMap, SortedSet};
 use clap::ValueEnum;
 use client::{
     Acl, AclAction, AclSelection, CLUSTER_ACL_NAME, ClientError, ClientResult, Cluster, ErrorKind, ResourceType,
     SettingChange, SettingsOwner, User, read_password_file,
 };
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -37,7 +36,7 @@ struct ListedUser {
     name: String,
     password_file: PathBuf,
     #[serde(default)]
-    acls: BTreeSet<Rule>,
+    acls: SortedSet<Rule>,
 }
 
 /// The options of one `pollux acl create`.
@@ -66,8 +65,8 @@ struct Rule {
 
 /// The rules of a user, and the ACLs that they stand for.
 struct Rights {
-    rules: BTreeSet<Rule>,
-    acls: BTreeSet<Acl>,
+    rules: SortedSet<Rule>,
+    acls: SortedSet<Acl>,
 }
 
 struct WantedUser {
@@ -110,8 +109,8 @@ impl Rule {
 }
 
 impl Rights {
-    fn of(user: &str, rules: BTreeSet<Rule>) -> Result<Rights, String> {
-        let mut acls = BTreeSet::new();
+    fn of(user: &str, rules: SortedSet<Rule>) -> Result<Rights, String> {
+        let mut acls = SortedSet::new();
         for rule in &rules {
             acls.extend(rule.acls(user).map_err(|reason| format!("an ACL of {user} is wrong: {reason}"))?);
         }
@@ -146,11 +145,11 @@ impl Apply {
         context.output.show(&applied, |page| page.line(&sentence))
     }
 
-    fn read_file(&self) -> CommandResult<BTreeMap<String, WantedUser>> {
+    fn read_file(&self) -> CommandResult<SortedMap<String, WantedUser>> {
         let wrong = |reason: String| CommandError::Usage(format!("{}: {reason}", self.file.display()));
         let text = std::fs::read(&self.file).map_err(FileError::on("reading", &self.file))?;
         let listed: Vec<ListedUser> = serde_json::from_slice(&text).map_err(|error| wrong(error.to_string()))?;
-        let mut wanted = BTreeMap::new();
+        let mut wanted = SortedMap::new();
         for ListedUser { name, password_file, acls } in listed {
             User::check_new_name(&name)?;
             let rights = Rights::of(&name, acls).map_err(wrong)?;
@@ -162,7 +161,7 @@ impl Apply {
         Ok(wanted)
     }
 
-    fn await_applied(&self, context: &mut Context) -> ClientResult<BTreeMap<String, Rights>> {
+    fn await_applied(&self, context: &mut Context) -> ClientResult<SortedMap<String, Rights>> {
         let patience = if self.wait { context.config()?.timeout() } else { Duration::ZERO };
         let began = Instant::now();
         loop {
@@ -176,8 +175,8 @@ impl Apply {
     }
 }
 
-fn read_applied(cluster: &mut Cluster) -> ClientResult<BTreeMap<String, Rights>> {
-    let mut applied = BTreeMap::new();
+fn read_applied(cluster: &mut Cluster) -> ClientResult<SortedMap<String, Rights>> {
+    let mut applied = SortedMap::new();
     for setting in client::describe_settings(cluster, SettingsOwner::Cluster)? {
         let Some(user) = settings::applied_user(&setting.name) else { continue };
         let Some(text) = &setting.value else {
@@ -201,8 +200,8 @@ fn read_applied(cluster: &mut Cluster) -> ClientResult<BTreeMap<String, Rights>>
 /// without the ACLs that deny.
 fn change(
     cluster: &mut Cluster,
-    wanted: &BTreeMap<String, WantedUser>,
-    before: &BTreeMap<String, Rights>,
+    wanted: &SortedMap<String, WantedUser>,
+    before: &SortedMap<String, Rights>,
     applied: &Applied<'_>,
 ) -> ClientResult<()> {
     for name in &applied.deleted_users {
@@ -211,7 +210,7 @@ fn change(
     }
     for (name, WantedUser { rights, .. }) in wanted {
         let old = before.get(name).map(|old| &old.rules);
-        if old.is_none_or(|old| !old.is_superset(&rights.rules)) {
+        if old.is_none_or(|old| !rights.rules.is_subset(old)) {
             remember(cluster, name, Some(old.into_iter().flatten().chain(&rights.rules).collect()))?;
         }
     }
@@ -220,8 +219,8 @@ fn change(
     client::remove_acls(cluster, &applied.deleted_acls)?;
     for (name, old) in before {
         let rules = wanted.get(name).map(|user| &user.rights.rules);
-        if rules.is_none_or(|rules| !rules.is_superset(&old.rules)) {
-            remember(cluster, name, rules.map(BTreeSet::from_iter))?;
+        if rules.is_none_or(|rules| !old.rules.is_subset(rules)) {
+            remember(cluster, name, rules.map(SortedSet::from_iter))?;
         }
     }
     for (name, WantedUser { password, .. }) in wanted {
@@ -242,7 +241,7 @@ fn find(cluster: &mut Cluster, name: &str) -> ClientResult<User> {
 }
 
 /// `None` forgets the user.
-fn remember(cluster: &mut Cluster, user: &str, rules: Option<BTreeSet<&Rule>>) -> ClientResult<()> {
+fn remember(cluster: &mut Cluster, user: &str, rules: Option<SortedSet<&Rule>>) -> ClientResult<()> {
     let value = rules.map(|rules| serde_json::to_string(&rules).expect("rules have only texts and booleans"));
     let change = SettingChange { name: settings::applied_user_setting(user), value };
     client::change_settings(cluster, SettingsOwner::Cluster, &[change])

@@ -3,13 +3,13 @@
 use super::call::{Answer, Call, parse_json};
 use super::list::{Item, ListQuery, SortKey};
 use crate::failure::Failure;
+use base::SortedSet;
 use clap::ValueEnum;
 use client::{
     Acl, AclAction, AclMistake, AclSelection, CLUSTER_ACL_NAME, ClientError, Cluster, ErrorKind, ResourceType,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
 
 /// Each resource becomes an ACL for each operation.
 const RESOURCES_MAX: usize = 1000;
@@ -22,7 +22,7 @@ struct Grant {
     prefixed: bool,
     producer: bool,
     consumer: bool,
-    operations: BTreeSet<AclAction>,
+    operations: SortedSet<AclAction>,
     deny: bool,
     host: Option<String>,
 }

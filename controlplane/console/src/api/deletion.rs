@@ -4,11 +4,10 @@ use super::call::{Answer, Call, parse_json};
 use super::list::ITEMS_MAX;
 use super::place::{PartitionOffset, Place, Time, chosen_partitions, time_of};
 use crate::failure::Failure;
-use base::Uuid;
+use base::{SortedMap, Uuid};
 use client::{Cluster, SeekPosition, TopicMetadata, TopicPartition, TrimPlan};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -99,7 +98,7 @@ pub(super) fn plan_trim(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
 pub(super) fn trim(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
     let Trimming { topic, id, cuts } = parse_json(call.body)?;
     let cuts = cuts.iter().map(|cut| Ok((TopicPartition::new(&topic, cut.partition), cut.offset()?)));
-    let cuts = cuts.collect::<Result<BTreeMap<_, _>, Failure>>()?;
+    let cuts = cuts.collect::<Result<SortedMap<_, _>, Failure>>()?;
     ensure_same_topic(cluster, &topic, Some(&id))?;
     let results = client::apply_cuts(cluster, &cuts);
     let trimmed = results.values().filter(|result| result.is_ok()).count();

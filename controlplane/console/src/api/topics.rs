@@ -2,10 +2,10 @@
 
 use super::call::{Answer, Call, exact, parse_json};
 use super::list::{Item, ListQuery, SortKey};
+use base::SortedMap;
 use client::{Cluster, NewTopic, PartitionDescription, TopicSummary};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 
 #[derive(Deserialize)]
 struct Scope {
@@ -18,7 +18,7 @@ struct Creation {
     name: String,
     partitions: Option<i32>,
     replication_factor: Option<i16>,
-    settings: Option<BTreeMap<String, String>>,
+    settings: Option<SortedMap<String, String>>,
 }
 
 pub(super) fn list(cluster: &mut Cluster, call: &Call<'_>) -> Answer {

@@ -2,8 +2,9 @@
 
 use super::scrape::{TIMEOUT, scrape};
 use super::totals::Totals;
+use base::SortedMap;
 use serde_json::Value;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -26,7 +27,7 @@ struct Scrape {
 pub(crate) struct History {
     updated: Option<Instant>,
     /// By address.
-    latest: BTreeMap<String, io::Result<Scrape>>,
+    latest: SortedMap<String, io::Result<Scrape>>,
     points: VecDeque<(Instant, Value)>,
 }
 

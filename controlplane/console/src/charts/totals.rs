@@ -1,7 +1,7 @@
 //! The few counters of a metrics page that the charts need, and the rates and percentiles that follow from them.
 
+use base::SortedMap;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A node has 72. This bounds the memory that another server at its address can take.
@@ -21,7 +21,7 @@ enum Series {
 }
 
 #[derive(Default)]
-pub(super) struct Totals(BTreeMap<Series, f64>);
+pub(super) struct Totals(SortedMap<Series, f64>);
 
 impl Totals {
     /// Takes one line of a page. The values of all cores add up.

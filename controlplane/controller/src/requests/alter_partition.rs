@@ -4,10 +4,9 @@ use crate::cluster_state::ClusterState;
 use crate::error::ApiResult;
 use crate::request_context::{ActiveController, Decision};
 use base::health::in_sync_to_keep;
-use base::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionId, PartitionIndex, TopicId};
+use base::{BrokerEpoch, LeaderEpoch, NodeId, PartitionEpoch, PartitionId, PartitionIndex, SortedSet, TopicId};
 use image::topics::ids;
 use image::{MetadataRecord, PartitionRegistration, TopicImage};
-use std::collections::BTreeSet;
 use wire::messages::alter_partition_request::{PartitionData, TopicData};
 use wire::messages::{AlterPartitionRequest, AlterPartitionResponse, alter_partition_response as response};
 use wire::{ErrorCode, MetadataRecordKind};
@@ -117,7 +116,7 @@ fn check_proposal(
     if partition_epoch < partition.partition_epoch {
         return Err(ErrorCode::InvalidUpdateVersion);
     }
-    let unique: BTreeSet<NodeId> = isr.iter().map(|(node, _)| *node).collect();
+    let unique: SortedSet<NodeId> = isr.iter().map(|(node, _)| *node).collect();
     let are_replicas = unique.len() == isr.len() && unique.iter().all(|node| partition.replicas.contains(node));
     if isr.is_empty() || !are_replicas || !unique.contains(&broker) {
         return Err(ErrorCode::InvalidRequest);

@@ -4,8 +4,7 @@ use crate::cluster_state::ClusterState;
 use crate::error::{ApiError, ApiResult};
 use crate::event_records::{BrokerChange, EventRecords};
 use crate::request_context::Decision;
-use base::{PartitionId, PartitionIndex, TopicId, Uuid};
-use std::collections::BTreeSet;
+use base::{PartitionId, PartitionIndex, SortedSet, TopicId, Uuid};
 use wire::ErrorCode;
 use wire::messages::assign_replicas_to_dirs_request as request;
 use wire::messages::assign_replicas_to_dirs_response::{DirectoryData, PartitionData, TopicData};
@@ -17,7 +16,7 @@ pub(super) fn decide(state: &ClusterState<'_>, request: &AssignReplicasToDirsReq
         return Err(ApiError::new(ErrorCode::UnsupportedVersion, message));
     }
     let broker = state.requesting_broker(request.broker_id, request.broker_epoch)?;
-    let (mut records, mut offline) = (EventRecords::new(*state), BTreeSet::new());
+    let (mut records, mut offline) = (EventRecords::new(*state), SortedSet::new());
     let mut assign = |id: PartitionId, directory: Uuid| {
         let topic = state.image.topics.get(id.topic).ok_or(ErrorCode::UnknownTopicId)?;
         let partition = topic.partition(id.index).ok_or(ErrorCode::UnknownTopicOrPartition)?;

@@ -7,9 +7,8 @@ use crate::event_records::{BrokerChange, EventRecords};
 use crate::options::SWEEP_MAX;
 use crate::records::registration_change;
 use crate::request_context::{ActiveController, Decision};
-use base::{BrokerEpoch, NodeId, PartitionId, Uuid};
+use base::{BrokerEpoch, NodeId, PartitionId, SortedSet, Uuid};
 use image::{BrokerRegistration, CowSet, MetadataRecord};
-use std::collections::BTreeSet;
 use wire::ErrorCode;
 use wire::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationChangeRecord};
 
@@ -114,7 +113,7 @@ fn report_directories(
     if state.level().has_cordoned_directories()
         && let Some(cordoned) = &request.cordoned_log_dirs
     {
-        let set = |directories: &[Uuid]| directories.iter().copied().collect::<BTreeSet<Uuid>>();
+        let set = |directories: &[Uuid]| directories.iter().copied().collect::<SortedSet<Uuid>>();
         if broker.cordoned_directories.as_ref().is_none_or(|known| set(known) != set(cordoned)) {
             let cordoned_log_dirs = Some(cordoned.clone());
             let change = BrokerRegistrationChangeRecord { cordoned_log_dirs, ..registration_change(broker) };

@@ -5,9 +5,8 @@ use crate::error::{ApiError, ApiResult};
 use crate::event_records::{BrokerChange, EventRecords};
 use crate::maintenance::remove_marks;
 use crate::request_context::{ActiveController, Decision};
-use base::{NodeId, Uuid};
+use base::{NodeId, SortedSet, Uuid};
 use image::{BrokerRegistration, FEATURE_KRAFT, MetadataRecord, MetadataVersion};
-use std::collections::BTreeSet;
 use wire::ErrorCode;
 use wire::messages::broker_registration_request::{Feature, Listener};
 use wire::messages::register_broker_record::{BrokerEndpoint, BrokerFeature, RegisterBrokerRecord};
@@ -71,7 +70,7 @@ fn check_directories(state: &ClusterState<'_>, id: NodeId, directories: &[Uuid])
     if directories.iter().any(|directory| image::cluster::directory_is_reserved(*directory)) {
         return invalid("Reserved directory ID in request".to_owned());
     }
-    let unique: BTreeSet<&Uuid> = directories.iter().collect();
+    let unique: SortedSet<&Uuid> = directories.iter().collect();
     if unique.len() != directories.len() {
         return invalid("Duplicate directory ID in request".to_owned());
     }

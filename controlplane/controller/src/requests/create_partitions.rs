@@ -6,18 +6,18 @@ use super::new_partitions::{
 use crate::error::{ApiError, ApiResult};
 use crate::request_context::{ActiveController, Decision};
 use access::{AclOperation, AclResource};
-use base::PartitionIndex;
+use base::{PartitionIndex, SortedMap, SortedSet};
 use image::MetadataRecord;
-use std::collections::{BTreeMap, BTreeSet};
 use wire::ErrorCode;
 use wire::messages::create_partitions_request::{CreatePartitionsAssignment, CreatePartitionsTopic};
 use wire::messages::create_partitions_response::CreatePartitionsTopicResult;
 use wire::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 
 pub(super) fn decide(controller: &mut ActiveController<'_>, request: &CreatePartitionsRequest) -> ApiResult<Decision> {
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     let repeated = request.topics.iter().filter(|topic| !seen.insert(topic.name.as_str()));
-    let repeated: BTreeMap<&str, &CreatePartitionsTopic> = repeated.map(|topic| (topic.name.as_str(), topic)).collect();
+    let repeated: SortedMap<&str, &CreatePartitionsTopic> =
+        repeated.map(|topic| (topic.name.as_str(), topic)).collect();
     let duplicate = ApiError::new(ErrorCode::InvalidRequest, "Duplicate topic name.");
     let mut results: Vec<CreatePartitionsTopicResult> =
         repeated.values().map(|topic| result(topic, &duplicate)).collect();

@@ -11,10 +11,9 @@ use crate::records::{clear_elr, config};
 use crate::request_context::{ActiveController, Decision};
 use crate::topic_names::check_topic_name;
 use access::{AclOperation, AclResource};
-use base::TopicId;
+use base::{SortedMap, TopicId};
 use image::{MetadataRecord, PartitionRegistration, Resource, resource_type};
 use settings::{AlterOperation, ConfigChange, ConfigEntry, SettingTexts};
-use std::collections::BTreeMap;
 use wire::messages::create_topics_request::{CreatableReplicaAssignment, CreatableTopic};
 use wire::messages::create_topics_response::{CreatableTopicConfigs, CreatableTopicResult};
 use wire::messages::{CreateTopicsRequest, CreateTopicsResponse, TopicRecord};
@@ -24,7 +23,7 @@ use wire::{ErrorCode, KafkaString};
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
 pub(super) fn decide(controller: &mut ActiveController<'_>, request: &CreateTopicsRequest) -> ApiResult<Decision> {
-    let mut counts: BTreeMap<&KafkaString, usize> = BTreeMap::new();
+    let mut counts: SortedMap<&KafkaString, usize> = SortedMap::new();
     for topic in &request.topics {
         *counts.entry(&topic.name).or_default() += 1;
     }
@@ -148,7 +147,7 @@ fn requested_configs(state: &ClusterState<'_>, topic: &CreatableTopic) -> ApiRes
         return Err(ApiError::new(ErrorCode::InvalidConfig, message));
     }
     // Kafka reads the list into a map, so the last value of a name counts.
-    let given: BTreeMap<&str, &str> =
+    let given: SortedMap<&str, &str> =
         topic.configs.iter().filter_map(|c| Some((c.name.as_str(), c.value.as_deref()?))).collect();
     let changes: Vec<ConfigChange<'_>> = given
         .iter()
@@ -208,7 +207,7 @@ fn chosen_partitions(state: &ClusterState<'_>, topic: &CreatableTopic) -> ApiRes
         let message = format!("A manual partition assignment was specified, but {what} was not set to -1.");
         return Err(ApiError::new(ErrorCode::InvalidRequest, message));
     }
-    let mut partitions: BTreeMap<i32, PartitionRegistration> = BTreeMap::new();
+    let mut partitions: SortedMap<i32, PartitionRegistration> = SortedMap::new();
     let mut factor = None;
     for CreatableReplicaAssignment { partition_index, broker_ids, .. } in &topic.assignments {
         if partitions.contains_key(partition_index) {

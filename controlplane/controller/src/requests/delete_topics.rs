@@ -4,9 +4,8 @@ use crate::cluster_state::ClusterState;
 use crate::error::{ApiError, ApiResult};
 use crate::request_context::{ActiveController, Decision};
 use access::{AclOperation, AclResource, Rights};
-use base::{TopicId, Uuid};
+use base::{SortedMap, TopicId, Uuid};
 use image::MetadataRecord;
-use std::collections::BTreeMap;
 use wire::messages::delete_topics_response::DeletableTopicResult;
 use wire::messages::{DeleteTopicsRequest, DeleteTopicsResponse, RemoveTopicRecord};
 use wire::{ErrorCode, KafkaString};
@@ -53,11 +52,11 @@ fn find_topics(
     state: &ClusterState<'_>,
     rights: &Rights,
     request: &DeleteTopicsRequest,
-) -> (BTreeMap<TopicId, KafkaString>, Vec<DeletableTopicResult>) {
+) -> (SortedMap<TopicId, KafkaString>, Vec<DeletableTopicResult>) {
     let invalid = |message: &str| ApiError::new(ErrorCode::InvalidRequest, message);
     let mut responses = Vec::new();
     // How often the request names each topic.
-    let (mut names, mut ids) = (BTreeMap::<&KafkaString, usize>::new(), BTreeMap::<TopicId, usize>::new());
+    let (mut names, mut ids) = (SortedMap::<&KafkaString, usize>::new(), SortedMap::<TopicId, usize>::new());
     request.topic_names.iter().for_each(|name| *names.entry(name).or_default() += 1);
     for topic in &request.topics {
         match (&topic.name, topic.topic_id) {
@@ -80,7 +79,7 @@ fn find_topics(
     let may_delete_all = rights.allows_quietly(AclOperation::Delete, AclResource::Cluster);
     let may = |operation, name: &str| may_delete_all || rights.allows(operation, AclResource::Topic(name));
     let denial = ApiError::with_default_message(ErrorCode::TopicAuthorizationFailed);
-    let mut found: BTreeMap<TopicId, KafkaString> = BTreeMap::new();
+    let mut found: SortedMap<TopicId, KafkaString> = SortedMap::new();
     for (id, _) in ids.iter().filter(|(_, count)| **count == 1) {
         match state.image.topics.get(*id) {
             None => responses.push(result(None, id.0, &ApiError::with_default_message(ErrorCode::UnknownTopicId))),

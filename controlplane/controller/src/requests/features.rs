@@ -4,11 +4,10 @@ use crate::cluster_state::ClusterState;
 use crate::error::{ApiError, ApiResult};
 use crate::records::{config, feature_level};
 use crate::request_context::{ActiveController, Decision};
-use base::NodeId;
+use base::{NodeId, SortedMap};
 use image::{
     FEATURE_ELR, FEATURE_KRAFT, FeatureRange, KnownFeature, MetadataRecord, MetadataVersion, Resource, resource_type,
 };
-use std::collections::BTreeMap;
 use wire::messages::update_features_request::FeatureUpdateKey;
 use wire::messages::update_features_response::UpdatableFeatureResult;
 use wire::messages::{NoOpRecord, UpdateFeaturesRequest, UpdateFeaturesResponse};
@@ -45,7 +44,7 @@ fn feature_records(
     request: &UpdateFeaturesRequest,
 ) -> ApiResult<Vec<MetadataRecord>> {
     let (state, updates) = (&controller.state, &request.feature_updates);
-    let mut proposed: BTreeMap<&str, i16> =
+    let mut proposed: SortedMap<&str, i16> =
         state.image.features.levels.iter().map(|(name, level)| (name.as_str(), *level)).collect();
     proposed.insert(MetadataVersion::FEATURE, state.level().0);
     proposed.extend(updates.iter().map(|update| (update.feature.as_str(), update.max_version_level)));
@@ -62,7 +61,7 @@ fn feature_records(
 fn update_feature(
     controller: &ActiveController<'_>,
     update: &FeatureUpdateKey,
-    proposed: &BTreeMap<&str, i16>,
+    proposed: &SortedMap<&str, i16>,
 ) -> ApiResult<Option<MetadataRecord>> {
     let state = &controller.state;
     let (name, level) = (update.feature.as_str(), update.max_version_level);
@@ -111,7 +110,7 @@ fn unsupporting_node(state: &ClusterState<'_>, name: &str, level: i16) -> Option
     let (local, cluster) = (state.options.node, &state.image.cluster);
     let own = state.options.supported_features.get(name).copied().unwrap_or(FeatureRange::DISABLED);
     let range =
-        |features: &BTreeMap<KafkaString, FeatureRange>| features.get(name).copied().unwrap_or(FeatureRange::DISABLED);
+        |features: &SortedMap<KafkaString, FeatureRange>| features.get(name).copied().unwrap_or(FeatureRange::DISABLED);
     let brokers = cluster.brokers.values().map(|broker| (format!("Broker {}", broker.id), range(&broker.features)));
     let controllers_register = state.level().has_controller_registration();
     let others = cluster.controllers.iter().filter(|(id, _)| controllers_register && **id != local);
@@ -173,7 +172,7 @@ fn min_isr_records(state: &ClusterState<'_>) -> Vec<MetadataRecord> {
     records
 }
 
-fn check_dependencies(name: &str, level: i16, proposed: &BTreeMap<&str, i16>) -> ApiResult<()> {
+fn check_dependencies(name: &str, level: i16, proposed: &SortedMap<&str, i16>) -> ApiResult<()> {
     let Some(feature) = KnownFeature::named(name) else {
         return Err(invalid_level(name, level, format!("Feature {name} not found.")));
     };

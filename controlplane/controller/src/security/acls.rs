@@ -7,9 +7,9 @@ use crate::index::AclContent;
 use crate::options::RECORDS_MAX;
 use crate::request_context::{ActiveController, Decision};
 use access::{AclResource, AclResourceType, check_acl_host};
+use base::{SortedMap, SortedSet};
 use image::{MetadataImage, MetadataRecord, MetadataVersion};
 use settings::BrokerSettings;
-use std::collections::{BTreeMap, BTreeSet};
 use wire::ErrorCode;
 use wire::messages::create_acls_request::AclCreation;
 use wire::messages::create_acls_response::AclCreationResult;
@@ -38,7 +38,7 @@ pub(crate) fn describe(
 ) -> ApiResult<DescribeAclsResponse> {
     check_enabled(settings)?;
     let filter = filter_of(request);
-    let mut by_pattern = BTreeMap::new();
+    let mut by_pattern = SortedMap::new();
     for acl in image.acls.values().filter(|acl| matches(&filter, acl)) {
         let resource = by_pattern.entry((acl.resource_type, &acl.resource_name, acl.pattern_type));
         let resource = resource.or_insert_with(|| DescribeAclsResource {
@@ -68,7 +68,7 @@ pub(crate) fn create(controller: &mut ActiveController<'_>, request: &CreateAcls
     }
     let mut results = Vec::new();
     let mut records = Vec::new();
-    let mut created = BTreeSet::new();
+    let mut created = SortedSet::new();
     for creation in &request.creations {
         if let Err(error) = check_creation(creation, state.level()) {
             results.push(creation_result(&error));
@@ -149,7 +149,7 @@ pub(crate) fn creation_refusal(request: &CreateAclsRequest, error: &ApiError) ->
 pub(crate) fn delete(state: &ClusterState<'_>, request: &DeleteAclsRequest) -> ApiResult<Decision> {
     check_enabled(state.settings)?;
     let mut filter_results = Vec::new();
-    let mut removed = BTreeSet::new();
+    let mut removed = SortedSet::new();
     let mut comparisons = 0;
     let mut listed = 0;
     for filter in &request.filters {

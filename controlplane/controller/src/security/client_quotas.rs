@@ -2,8 +2,8 @@
 
 use crate::error::{ApiError, ApiResult};
 use crate::request_context::Decision;
+use base::{SortedMap, SortedSet};
 use image::{MetadataImage, MetadataRecord, QuotaEntity};
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use wire::messages::alter_client_quotas_request::{EntryData, OpData};
 use wire::messages::describe_client_quotas_request::ComponentData;
@@ -28,7 +28,7 @@ pub(crate) fn describe(
     request: &DescribeClientQuotasRequest,
 ) -> ApiResult<DescribeClientQuotasResponse> {
     let components = &request.components;
-    let mut types = BTreeSet::new();
+    let mut types = SortedSet::new();
     components.iter().try_for_each(|one| check_component(one, types.insert(one.entity_type.as_str())))?;
     if types.contains(IP) && types.len() > 1 {
         return Err(ApiError::invalid("A filter for ip cannot be combined with one for user or client-id."));
@@ -75,7 +75,7 @@ fn check_component(component: &ComponentData, is_first_of_type: bool) -> ApiResu
 
 /// An entity that is named twice stays unchanged.
 pub(crate) fn alter(image: &MetadataImage, request: &AlterClientQuotasRequest) -> ApiResult<Decision> {
-    let mut outcomes = BTreeMap::new();
+    let mut outcomes = SortedMap::new();
     for entry in &request.entries {
         let entity = entity_of(entry);
         let outcome = match outcomes.contains_key(&entity) {
@@ -93,7 +93,7 @@ pub(crate) fn alter(image: &MetadataImage, request: &AlterClientQuotasRequest) -
 /// Kafka reads the parts into a map, so the last name of a type counts.
 fn entity_of(entry: &EntryData) -> QuotaEntity {
     let parts = entry.entity.iter().map(|part| (part.entity_type.clone(), part.entity_name.clone()));
-    parts.collect::<BTreeMap<_, _>>().into_iter().collect()
+    parts.collect::<SortedMap<_, _>>().into_iter().collect()
 }
 
 fn alter_entity(image: &MetadataImage, entity: &QuotaEntity, changes: &[OpData]) -> ApiResult<Vec<MetadataRecord>> {
@@ -101,7 +101,7 @@ fn alter_entity(image: &MetadataImage, entity: &QuotaEntity, changes: &[OpData])
     let is_address = entity.iter().any(|(kind, _)| *kind == IP);
     let part =
         |(entity_type, entity_name)| client_quota_record::EntityData { entity_type, entity_name, ..Default::default() };
-    let mut keys = BTreeSet::new();
+    let mut keys = SortedSet::new();
     let mut records = Vec::new();
     for OpData { key, value, remove, .. } in changes {
         if !keys.insert(key) {

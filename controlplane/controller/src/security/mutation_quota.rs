@@ -4,9 +4,8 @@
 use super::requester::Requester;
 use crate::error::{ApiError, ApiResult};
 use access::{Quota, QuotaKey};
-use base::Monotonic;
+use base::{Monotonic, SortedMap};
 use settings::{BrokerSettings, Value};
-use std::collections::BTreeMap;
 use std::time::Duration;
 use wire::{ApiKey, ErrorCode};
 
@@ -19,7 +18,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct MutationBuckets {
     /// A bucket holds the quota of so many seconds.
     burst_seconds: f64,
-    buckets: BTreeMap<BucketKey, Bucket>,
+    buckets: SortedMap<BucketKey, Bucket>,
     next_sweep: Monotonic,
 }
 
@@ -48,7 +47,7 @@ impl MutationBuckets {
     pub fn new(settings: &BrokerSettings) -> MutationBuckets {
         let number = |name| settings.value(name).and_then(Value::as_integer).unwrap_or(1) as f64;
         let burst_seconds = number("controller.quota.window.num") * number("controller.quota.window.size.seconds");
-        MutationBuckets { burst_seconds, buckets: BTreeMap::new(), next_sweep: Monotonic::ZERO }
+        MutationBuckets { burst_seconds, buckets: SortedMap::new(), next_sweep: Monotonic::ZERO }
     }
 
     /// The account of one request.

@@ -4,9 +4,9 @@ use crate::cluster_state::ClusterState;
 use crate::error::{ApiError, ApiResult};
 use crate::options::RECORDS_MAX;
 use crate::request_context::{Decision, too_many_records};
+use base::{SortedMap, SortedSet};
 use image::{MetadataImage, MetadataRecord, scram_record};
 use sasl::{ScramMechanism, scram_credential};
-use std::collections::{BTreeMap, BTreeSet};
 use wire::messages::alter_user_scram_credentials_request::{ScramCredentialDeletion, ScramCredentialUpsertion};
 use wire::messages::alter_user_scram_credentials_response::AlterUserScramCredentialsResult;
 use wire::messages::describe_user_scram_credentials_response::{CredentialInfo, DescribeUserScramCredentialsResult};
@@ -23,7 +23,7 @@ pub(crate) fn describe(
     image: &MetadataImage,
     request: &DescribeUserScramCredentialsRequest,
 ) -> DescribeUserScramCredentialsResponse {
-    let mut counts: BTreeMap<&KafkaString, usize> = BTreeMap::new();
+    let mut counts: SortedMap<&KafkaString, usize> = SortedMap::new();
     request.users.iter().flatten().for_each(|user| *counts.entry(&user.name).or_default() += 1);
     if counts.is_empty() {
         counts.extend(image.scram.keys().map(|(_, name)| (name, 1)));
@@ -86,7 +86,7 @@ pub(crate) fn alter(state: &ClusterState<'_>, request: &AlterUserScramCredential
     let twice = "A user credential cannot be altered twice in the same request";
     let deletions = request.deletions.iter().map(|deletion| (&deletion.name, delete(state.image, deletion)));
     let upsertions = request.upsertions.iter().map(|upsertion| (&upsertion.name, upsert(upsertion)));
-    let mut by_user: BTreeMap<&KafkaString, ApiResult<MetadataRecord>> = BTreeMap::new();
+    let mut by_user: SortedMap<&KafkaString, ApiResult<MetadataRecord>> = SortedMap::new();
     for (user, change) in deletions.chain(upsertions) {
         let outcome = match by_user.remove(user) {
             Some(earlier) => earlier.and(Err(ApiError::new(ErrorCode::DuplicateResource, twice))),
@@ -151,7 +151,7 @@ pub(crate) fn refusal(
     error: &ApiError,
 ) -> AlterUserScramCredentialsResponse {
     let deleted = request.deletions.iter().map(|deletion| &deletion.name);
-    let users: BTreeSet<_> = deleted.chain(request.upsertions.iter().map(|upsertion| &upsertion.name)).collect();
+    let users: SortedSet<_> = deleted.chain(request.upsertions.iter().map(|upsertion| &upsertion.name)).collect();
     let results = users.into_iter().map(|user| result(user, error)).collect();
     AlterUserScramCredentialsResponse { results, ..Default::default() }
 }

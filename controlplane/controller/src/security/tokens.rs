@@ -6,10 +6,9 @@ use super::token_hmacs::{TokenHmacs, token_secret};
 use crate::error::{ApiError, ApiResult};
 use crate::request_context::{ActiveController, Decision};
 use access::{AclOperation, AclResource};
-use base::{Principal, Uuid};
+use base::{Principal, SortedSet, Uuid};
 use image::{MetadataImage, MetadataRecord};
 use settings::{BrokerSettings, Value};
-use std::collections::BTreeSet;
 use wire::messages::describe_delegation_token_response::{DescribedDelegationToken, DescribedDelegationTokenRenewer};
 use wire::messages::{
     CreateDelegationTokenRequest, CreateDelegationTokenResponse, DelegationTokenRecord, DescribeDelegationTokenRequest,
@@ -242,7 +241,7 @@ pub(crate) fn describe(
     }
     let secret = token_secret(settings).ok_or(ApiError::code_only(ErrorCode::DelegationTokenAuthDisabled))?;
     let named = request.owners.iter().flatten();
-    let named: BTreeSet<String> = named.map(|one| format!("{}:{}", one.principal_type, one.principal_name)).collect();
+    let named: SortedSet<String> = named.map(|one| format!("{}:{}", one.principal_type, one.principal_name)).collect();
     let is_shown = |token: &DelegationTokenRecord| {
         let parties = || token.renewers.iter().chain([&token.owner, &token.requester]);
         let may_see = || {

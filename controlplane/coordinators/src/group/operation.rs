@@ -10,9 +10,8 @@ use crate::response::{Reply, WaitingClient};
 use crate::runtime::{OperationContext, OperationOutcome};
 use crate::share::terms::Initialization;
 use access::Rights;
-use base::PartitionId;
+use base::{PartitionId, SortedMap};
 use bytes::Bytes;
-use std::collections::BTreeMap;
 use wire::messages::{JoinGroupResponse, SyncGroupResponse};
 use wire::{ErrorCode, KafkaString, ResponseKind};
 
@@ -63,7 +62,7 @@ pub(crate) enum GroupEffect {
     Assigned {
         group: KafkaString,
         generation: i32,
-        assignment: BTreeMap<KafkaString, Bytes>,
+        assignment: SortedMap<KafkaString, Bytes>,
         reservation: MemoryReservation,
     },
     /// A static member of a stable group joined again and got a new member id.

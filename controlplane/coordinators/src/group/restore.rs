@@ -12,7 +12,7 @@ use super::state::groups::Groups;
 use super::state::modern::{Assigning, Consumer, ModernGroup, Share, Streams};
 use super::streams::assignment::streams_settings;
 use crate::runtime::AT_ONCE;
-use std::collections::BTreeSet;
+use base::SortedSet;
 use std::time::Duration;
 use wire::{ErrorCode, KafkaString};
 
@@ -116,7 +116,7 @@ fn restore_members<K: StoredKind>(
     context: &mut GroupContext<'_>,
     groups: &mut Groups,
     id: &KafkaString,
-    members: &BTreeSet<KafkaString>,
+    members: &SortedSet<KafkaString>,
     session_timeout: Duration,
 ) {
     *groups.modern_mut::<K>(id).expect("the caller has found the group").assigning() = Assigning::Idle;

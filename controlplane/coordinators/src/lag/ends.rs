@@ -1,13 +1,12 @@
 //! When the measurements first saw each high watermark of a partition. That tells for how long a record has waited,
 //! without a read of the log, and whatever timestamp its producer gave it.
 
-use base::{Monotonic, PartitionId};
-use std::collections::BTreeMap;
+use base::{Monotonic, PartitionId, SortedMap};
 
 /// Beyond this, older samples lie further apart.
 const SAMPLES_MAX: usize = 32;
 
-pub(super) type Ends = BTreeMap<PartitionId, EndHistory>;
+pub(super) type Ends = SortedMap<PartitionId, EndHistory>;
 
 #[derive(Clone, Copy)]
 struct Sample {

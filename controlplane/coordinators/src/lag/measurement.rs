@@ -7,17 +7,16 @@ use crate::share::flows::ShareFlows;
 use crate::share::terms::{LagQuestion, TaskResult};
 use crate::statistics::{LagReport, LagSeries};
 use crate::turn::CoordinatorTurn;
-use base::{Monotonic, PartitionId, PartitionIndex, TRANSACTION_TOPIC};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{Monotonic, PartitionId, PartitionIndex, SortedMap, SortedSet, TRANSACTION_TOPIC};
 
 /// A group with a longer id gets no series. Clients choose the ids, which may have 32 KiB each.
 const GROUP_ID_BYTES_MAX: usize = 1024;
 
 pub(super) struct Measurement {
-    shards: BTreeSet<PartitionIndex>,
+    shards: SortedSet<PartitionIndex>,
     walk: GroupWalk,
     /// The first `series_max` names that the walk has found. After the walk, they move to `series`.
-    chosen: BTreeMap<LagSeries, FoundTopic>,
+    chosen: SortedMap<LagSeries, FoundTopic>,
     series: Vec<Positions>,
     questions: Questions,
     /// Those of the last measurement. Each moves to `ends` when its leader has answered or failed.
@@ -28,11 +27,16 @@ pub(super) struct Measurement {
 }
 
 impl Measurement {
-    pub fn new(shards: BTreeSet<PartitionIndex>, series_max: usize, earlier_ends: Ends, now: Monotonic) -> Measurement {
+    pub fn new(
+        shards: SortedSet<PartitionIndex>,
+        series_max: usize,
+        earlier_ends: Ends,
+        now: Monotonic,
+    ) -> Measurement {
         Measurement {
             walk: GroupWalk::new(shards.clone()),
             shards,
-            chosen: BTreeMap::new(),
+            chosen: SortedMap::new(),
             series: Vec::new(),
             questions: Questions::new(now),
             earlier_ends,
@@ -42,7 +46,7 @@ impl Measurement {
         }
     }
 
-    pub fn shards(&self) -> &BTreeSet<PartitionIndex> {
+    pub fn shards(&self) -> &SortedSet<PartitionIndex> {
         &self.shards
     }
 

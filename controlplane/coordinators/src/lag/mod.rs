@@ -16,10 +16,9 @@ use crate::share::flows::ShareFlows;
 use crate::share::terms::{LagQuestion, TaskResult};
 use crate::statistics::LagReport;
 use crate::turn::CoordinatorTurn;
-use base::{Monotonic, PartitionId, PartitionIndex};
+use base::{Monotonic, PartitionId, PartitionIndex, SortedSet};
 use ends::Ends;
 use measurement::Measurement;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,7 +29,7 @@ const REPORT_AGE_MAX: Duration = Duration::from_secs(120);
 pub(crate) struct LagMeter {
     running: Option<Measurement>,
     /// The last report, with the shards that it covers.
-    last: Option<(Arc<LagReport>, BTreeSet<PartitionIndex>)>,
+    last: Option<(Arc<LagReport>, SortedSet<PartitionIndex>)>,
     /// A running measurement has taken them.
     ends: Ends,
 }
@@ -39,7 +38,7 @@ impl LagMeter {
     /// Scrapes that overlap share a measurement. With a `series_max` of 0, it visits no group.
     pub fn begin(&mut self, turn: &mut CoordinatorTurn<'_>, flows: &mut ShareFlows, series_max: usize) {
         let now = turn.context.now.monotonic;
-        let shards = if series_max == 0 { BTreeSet::new() } else { active_shards(turn.groups) };
+        let shards = if series_max == 0 { SortedSet::new() } else { active_shards(turn.groups) };
         self.running.get_or_insert_with(|| Measurement::new(shards, series_max, std::mem::take(&mut self.ends), now));
         self.advance(turn, flows);
     }
@@ -78,6 +77,6 @@ impl LagMeter {
     }
 }
 
-fn active_shards(groups: &Shards<Groups>) -> BTreeSet<PartitionIndex> {
+fn active_shards(groups: &Shards<Groups>) -> SortedSet<PartitionIndex> {
     groups.refusals().filter(|(_, refusal)| refusal.is_none()).map(|(at, _)| at).collect()
 }

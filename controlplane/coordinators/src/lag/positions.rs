@@ -6,8 +6,7 @@ use crate::messages::TopicLookup;
 use crate::share::terms::{NO_COUNT, NO_START, TaskResult};
 use crate::statistics::{GroupLag, LagSeries};
 use crate::turn::CoordinatorTurn;
-use base::{Monotonic, PartitionId, PartitionIndex, TopicId};
-use std::collections::BTreeSet;
+use base::{Monotonic, PartitionId, PartitionIndex, SortedSet, TopicId};
 use wire::KafkaString;
 
 /// Of one group in one topic.
@@ -68,13 +67,13 @@ pub(super) type FoundTopic = (Positions, Vec<i32>);
 
 /// Visits each group once. Groups may come and go between its steps.
 pub(super) struct GroupWalk {
-    shards: BTreeSet<PartitionIndex>,
+    shards: SortedSet<PartitionIndex>,
     /// The walk goes on at this id in the first shard.
     next: KafkaString,
 }
 
 impl GroupWalk {
-    pub fn new(shards: BTreeSet<PartitionIndex>) -> GroupWalk {
+    pub fn new(shards: SortedSet<PartitionIndex>) -> GroupWalk {
         GroupWalk { shards, next: KafkaString::default() }
     }
 

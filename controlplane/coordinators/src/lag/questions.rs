@@ -5,8 +5,8 @@ use super::positions::Positions;
 use crate::share::flows::ShareFlows;
 use crate::share::terms::{LagQuestion, ShareKey, StateTask, partition_id};
 use crate::turn::CoordinatorTurn;
-use base::{Monotonic, TopicId};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use base::{Monotonic, SortedMap, SortedSet, TopicId};
+use std::collections::VecDeque;
 use std::time::Duration;
 use wire::KafkaString;
 
@@ -30,16 +30,16 @@ struct TopicCalls {
 pub(super) struct Questions {
     deadline: Monotonic,
     /// The ends of a topic are listed once, however many groups read it.
-    listed: BTreeSet<TopicId>,
+    listed: SortedSet<TopicId>,
     waiting: VecDeque<TopicCalls>,
     /// The number of calls without an answer.
-    open: BTreeMap<LagQuestion, usize>,
+    open: SortedMap<LagQuestion, usize>,
 }
 
 impl Questions {
     pub fn new(now: Monotonic) -> Questions {
         let deadline = now + MEASUREMENT_TIMEOUT;
-        Questions { deadline, listed: BTreeSet::new(), waiting: VecDeque::new(), open: BTreeMap::new() }
+        Questions { deadline, listed: SortedSet::new(), waiting: VecDeque::new(), open: SortedMap::new() }
     }
 
     /// Ends come first, so that a slow share coordinator does not make the lag of other groups unknown.

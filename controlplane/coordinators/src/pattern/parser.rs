@@ -7,8 +7,8 @@ use super::ascii_set::AsciiSet;
 use super::classes::{bracketed_class, escaped_class};
 use super::expression::Expression;
 use super::scanner::{Parsed, RepeatCount, Scanner};
+use base::SortedSet;
 use regex_syntax::hir::Look;
-use std::collections::BTreeSet;
 use std::mem;
 
 /// The longest string of the protocol.
@@ -25,7 +25,7 @@ pub(super) fn parse(text: &str) -> Parsed<Expression> {
         text: Scanner::new(text),
         group: Group::default(),
         outer_groups: Vec::new(),
-        capture_names: BTreeSet::new(),
+        capture_names: SortedSet::new(),
         follows_repetition: false,
     };
     while let Some(character) = parser.text.take_char() {
@@ -71,7 +71,7 @@ struct Parser<'a> {
     text: Scanner<'a>,
     group: Group,
     outer_groups: Vec<Group>,
-    capture_names: BTreeSet<&'a str>,
+    capture_names: SortedSet<&'a str>,
     follows_repetition: bool,
 }
 

@@ -9,8 +9,7 @@ use super::timers::Timers;
 use super::write_queue::{BatchLimits, PendingOperation, Placement, WriteQueue};
 use crate::job::JobId;
 use crate::messages::{AppendId, AppendResult, Output, ReadId, ReadResult};
-use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionId};
-use std::collections::BTreeSet;
+use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionId, SortedSet};
 use std::task::Poll;
 use std::time::Duration;
 use wire::{EncodeError, ErrorCode};
@@ -63,7 +62,7 @@ pub(crate) struct Shard<M: StateMachine> {
     /// See `DOUBT_TIME`.
     doubts_until: Monotonic,
     /// The jobs whose results have not arrived.
-    jobs: BTreeSet<JobId>,
+    jobs: SortedSet<JobId>,
     /// The start of the load, until `take_load_time` has reported its end.
     load_began: Option<Monotonic>,
 }
@@ -90,7 +89,7 @@ impl<M: StateMachine> Shard<M> {
             writes: WriteQueue::new(Offset::ZERO),
             lag_pauses: 0,
             doubts_until: Monotonic::ZERO,
-            jobs: BTreeSet::new(),
+            jobs: SortedSet::new(),
             load_began: Some(context.now.monotonic),
         };
         shard.read(context, Offset::ZERO);

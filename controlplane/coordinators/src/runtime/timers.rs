@@ -1,12 +1,11 @@
 //! The timers of a shard. Each has a name. Setting a timer again moves it.
 
-use base::Monotonic;
-use std::collections::{BTreeMap, BTreeSet};
+use base::{Monotonic, SortedMap, SortedSet};
 
 #[derive(Debug)]
 pub(crate) struct Timers<K> {
-    deadlines: BTreeMap<K, Monotonic>,
-    order: BTreeSet<(Monotonic, K)>,
+    deadlines: SortedMap<K, Monotonic>,
+    order: SortedSet<(Monotonic, K)>,
 }
 
 impl<K: Clone + Ord> Default for Timers<K> {
@@ -17,7 +16,7 @@ impl<K: Clone + Ord> Default for Timers<K> {
 
 impl<K: Clone + Ord> Timers<K> {
     pub fn new() -> Timers<K> {
-        Timers { deadlines: BTreeMap::new(), order: BTreeSet::new() }
+        Timers { deadlines: SortedMap::new(), order: SortedSet::new() }
     }
 
     pub fn set(&mut self, timer: K, deadline: Monotonic) {

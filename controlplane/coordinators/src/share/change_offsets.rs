@@ -8,8 +8,7 @@ use crate::group::{begin_offsets_change, begin_offsets_deletion, end_offsets_del
 use crate::modern_requests::Access;
 use crate::response::WaitingClient;
 use access::{AclOperation, AclResource};
-use base::{TopicId, Uuid};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{SortedMap, SortedSet, TopicId, Uuid};
 use wire::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition as AlteredPartition, AlterShareGroupOffsetsResponseTopic as AlteredTopic,
 };
@@ -41,7 +40,7 @@ pub(super) fn alter_offsets(
         return flow.turn().respond(client, altered(Vec::new(), Err(error)));
     }
     let topics = flow.turn().context.topics;
-    let mut starts = BTreeMap::new();
+    let mut starts = SortedMap::new();
     let mut refused = Vec::new();
     let mut accepted = Vec::new();
     for topic in &request.topics {
@@ -143,7 +142,7 @@ impl OffsetsDeletion {
     fn delete_state(mut self, flow: &mut Flow<'_, '_>, tasks: StateTasks) {
         let id = self.group.clone();
         flow.call(&id.clone(), tasks, move |flow, results| {
-            let mut deleted: BTreeSet<TopicId> = results.keys().map(|partition| partition.topic).collect();
+            let mut deleted: SortedSet<TopicId> = results.keys().map(|partition| partition.topic).collect();
             let failures = undeleted(results);
             deleted.retain(|topic| !failures.contains_key(topic));
             let unknown = ErrorCode::UnknownTopicOrPartition;

@@ -11,8 +11,7 @@ use crate::mentions::Mentions;
 use crate::modern_requests::Access;
 use crate::response::{CombinedId, Reply, ResponsePart, WaitingClient};
 use access::{AclOperation, AclResource, Rights};
-use base::{PartitionId, TopicId};
-use std::collections::BTreeMap;
+use base::{PartitionId, SortedMap, TopicId};
 use wire::messages::DescribeShareGroupOffsetsRequest;
 use wire::messages::describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestTopic as WantedTopic;
 use wire::messages::describe_share_group_offsets_response::{
@@ -33,7 +32,7 @@ pub(super) fn describe_offsets(
     if size.is_err() {
         request.groups.truncate(1);
     }
-    let response = flow.turn().combine(client, request.groups.len(), Parts::ShareOffsets(BTreeMap::new()));
+    let response = flow.turn().combine(client, request.groups.len(), Parts::ShareOffsets(SortedMap::new()));
     let mut mentions = Mentions::default();
     for (position, wanted) in request.groups.into_iter().enumerate() {
         let id = wanted.group_id;
@@ -112,7 +111,7 @@ impl OffsetsPart {
         let id = self.group.group_id.clone();
         let topics = flow.turn().context.topics;
         let name = |it: &PartitionId| (it.topic, topics.name(it.topic).unwrap_or_default());
-        let names: BTreeMap<TopicId, KafkaString> = partitions.iter().map(name).collect();
+        let names: SortedMap<TopicId, KafkaString> = partitions.iter().map(name).collect();
         let tasks = partitions.into_iter().map(|partition| (partition, StateTask::Summarize)).collect();
         flow.call(&id.clone(), tasks, move |flow, summaries| {
             let has_lag =

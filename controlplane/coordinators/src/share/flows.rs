@@ -5,8 +5,7 @@ use super::terms::{GROUP_CALL_TIMEOUT, ShareError, ShareKey, ShareReply, StateTa
 use crate::group::{GroupContext, GroupOutcome, Groups, Refusal, all_or_nothing};
 use crate::response::Reply;
 use crate::turn::CoordinatorTurn;
-use base::{Monotonic, PartitionId};
-use std::collections::BTreeMap;
+use base::{Monotonic, PartitionId, SortedMap};
 use wire::{ErrorCode, KafkaString};
 
 type NextStep<T> = Box<dyn FnOnce(&mut Flow<'_, '_>, T) + Send>;
@@ -20,8 +19,8 @@ struct OpenCalls {
 #[derive(Default)]
 pub(crate) struct ShareFlows {
     router: CallRouter,
-    calling: BTreeMap<u64, OpenCalls>,
-    storing: BTreeMap<u64, NextStep<Result<(), ErrorCode>>>,
+    calling: SortedMap<u64, OpenCalls>,
+    storing: SortedMap<u64, NextStep<Result<(), ErrorCode>>>,
 }
 
 impl ShareFlows {

@@ -5,8 +5,7 @@ use super::flows::Flow;
 use super::terms::{GROUP_CALL_TIMEOUT, Initialization, ShareError, TaskResults};
 use crate::group::{begin_group_deletion, end_group_deletion, end_initialization};
 use crate::response::{CombinedId, Reply, ResponsePart};
-use base::TopicId;
-use std::collections::BTreeMap;
+use base::{SortedMap, TopicId};
 use wire::messages::delete_groups_response::DeletableGroupResult;
 use wire::{ErrorCode, KafkaString};
 
@@ -48,7 +47,7 @@ pub(crate) fn delete_share_group(flow: &mut Flow<'_, '_>, response: CombinedId, 
 }
 
 /// The topics that may still have state. The share coordinator removes that of a deleted topic by itself.
-pub(super) fn undeleted(results: TaskResults) -> BTreeMap<TopicId, ShareError> {
+pub(super) fn undeleted(results: TaskResults) -> SortedMap<TopicId, ShareError> {
     let failures = results.into_iter().filter_map(|(partition, result)| Some((partition.topic, result.err()?)));
     failures.filter(|(_, failure)| failure.error != ErrorCode::UnknownTopicOrPartition).collect()
 }

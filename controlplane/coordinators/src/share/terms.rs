@@ -1,8 +1,7 @@
 //! What the share coordinator and its callers tell each other.
 
-use base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, PartitionIndex, TopicId, Uuid};
+use base::{LeaderEpoch, Monotonic, NodeId, Offset, PartitionId, PartitionIndex, SortedMap, TopicId, Uuid};
 use link::{ShareAnswer, ShareCall, ShareStateBatch};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use wire::{ApiKey, ErrorCode, KafkaString, RequestKind, ResponseKind};
@@ -83,7 +82,7 @@ pub(crate) fn partition_id(topic: Uuid, index: i32) -> PartitionId {
 
 /// Puts the values of each topic together, as messages have them.
 pub(crate) fn per_topic<T>(values: impl Iterator<Item = (PartitionId, T)>) -> impl Iterator<Item = (Uuid, Vec<T>)> {
-    let mut topics: BTreeMap<Uuid, Vec<T>> = BTreeMap::new();
+    let mut topics: SortedMap<Uuid, Vec<T>> = SortedMap::new();
     values.for_each(|(partition, value)| topics.entry(partition.topic.0).or_default().push(value));
     topics.into_iter()
 }
@@ -132,7 +131,7 @@ impl StateTask {
 
 pub(crate) type StateTasks = Vec<(PartitionId, StateTask)>;
 pub(crate) type TaskResult = Result<Progress, ShareError>;
-pub(crate) type TaskResults = BTreeMap<PartitionId, TaskResult>;
+pub(crate) type TaskResults = SortedMap<PartitionId, TaskResult>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ShareError {

@@ -9,7 +9,7 @@ use crate::response::Reply;
 use crate::transaction_terms::{
     CallAnswer, CallId, MarkerResults, MarkersId, MarkersOrder, PartitionNames, ProducerIdentity,
 };
-use std::collections::BTreeMap;
+use base::SortedMap;
 use std::time::Duration;
 use wire::{ErrorCode, KafkaString};
 
@@ -25,8 +25,8 @@ const FAILURES_TO_REPORT: u32 = 25;
 #[derive(Debug, Default)]
 pub(super) struct Endings {
     /// The transactions whose result is stored.
-    markers: BTreeMap<KafkaString, MissingMarkers>,
-    clients: BTreeMap<KafkaString, EndingClient>,
+    markers: SortedMap<KafkaString, MissingMarkers>,
+    clients: SortedMap<KafkaString, EndingClient>,
 }
 
 #[derive(Debug)]

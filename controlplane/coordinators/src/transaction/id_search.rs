@@ -5,8 +5,7 @@ use super::metadata::TransactionMetadata;
 use super::table::TransactionState;
 use super::transactional_ids::TransactionalIds;
 use crate::pattern::{IdPattern, InvalidPattern, WorkBudget};
-use base::WallMillis;
-use std::collections::BTreeSet;
+use base::{SortedSet, WallMillis};
 use std::task::Poll;
 use wire::messages::ListTransactionsRequest;
 use wire::messages::list_transactions_response::TransactionState as ListedTransaction;
@@ -21,14 +20,14 @@ const ID_STEPS: usize = 100;
 pub(crate) fn unknown_states(request: &ListTransactionsRequest) -> Vec<KafkaString> {
     let known = || TransactionState::ALL.into_iter().map(TransactionState::name).chain(PASSING_STATES);
     let unknown = request.state_filters.iter().filter(|name| !known().any(|known| **name == known));
-    unknown.cloned().collect::<BTreeSet<_>>().into_iter().collect()
+    unknown.cloned().collect::<SortedSet<_>>().into_iter().collect()
 }
 
 pub(crate) struct IdSearch {
     /// The states that pass.
     states: Vec<TransactionState>,
     /// If this is empty, every producer id passes.
-    producer_ids: BTreeSet<i64>,
+    producer_ids: SortedSet<i64>,
     started_before: Option<WallMillis>,
     /// The pattern before `compile`.
     pattern_text: Option<KafkaString>,

@@ -16,9 +16,8 @@ use super::table::{TransactionEvent, TransactionState, Transition, transition};
 use crate::response::Reply;
 use crate::runtime::{EncodedRecord, RecordPosition, StateMachine, millis};
 use crate::transaction_terms::{CallAnswer, CallId, MarkerResults, MarkersId, PartitionNames};
-use base::{Monotonic, Now, Offset, ProducerId, RepeatedEvents, WallMillis};
+use base::{Monotonic, Now, Offset, ProducerId, RepeatedEvents, SortedMap, WallMillis};
 use mistakes::Mistake;
-use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::time::Duration;
 use wire::{DecodeError, EncodeError, ErrorCode, KafkaString};
@@ -28,7 +27,7 @@ const HASTY_WITHIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(crate) struct TransactionalIds {
-    entries: BTreeMap<KafkaString, IdEntry>,
+    entries: SortedMap<KafkaString, IdEntry>,
     endings: Endings,
     /// Results of transactions that were too large to be stored.
     oversized: RepeatedEvents,

@@ -3,8 +3,8 @@
 
 use access::{AclOperation, AclResource, Acls, Authorizer, Caller};
 use base::{
-    LeaderEpoch, Monotonic, NodeId, Now, Offset, PartitionId, PartitionIndex, Principal, Random, TopicId, Uuid,
-    WallMillis,
+    LeaderEpoch, Monotonic, NodeId, Now, Offset, PartitionId, PartitionIndex, Principal, Random, SortedMap, TopicId,
+    Uuid, WallMillis,
 };
 use batch::{BatchView, Batches, Records};
 use bytes::{Bytes, BytesMut};
@@ -15,7 +15,7 @@ use pollux_coordinators::{
     RequestToken, ShareOutput, TopicEvent,
 };
 use settings::BrokerSettings;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 use topics::FakeTopics;
 use wire::messages::create_topics_request::CreatableTopic;
@@ -68,7 +68,7 @@ pub struct World {
     pub now: Now,
     pub topics: FakeTopics,
     /// The log of each partition of the offsets topic.
-    pub logs: BTreeMap<PartitionIndex, Log>,
+    pub logs: SortedMap<PartitionIndex, Log>,
     /// The only partition of `__transaction_state`.
     pub transaction_log: Log,
     /// The only partition of `__share_group_state`.
@@ -78,7 +78,7 @@ pub struct World {
     pub markers: VecDeque<MarkersMessage>,
     pub holding_markers: bool,
     pub written_markers: Vec<(PartitionId, TransactionMarker)>,
-    pub verified: BTreeMap<RequestToken, Vec<ErrorCode>>,
+    pub verified: SortedMap<RequestToken, Vec<ErrorCode>>,
     /// What other brokers were asked, oldest first.
     pub questions: VecDeque<(NodeId, BrokerQuestion)>,
     pub authorizer: Authorizer,
@@ -91,8 +91,8 @@ pub struct World {
     pub holding_jobs: bool,
     /// The internal topics that the last streams heartbeat has missed.
     pub topics_to_create: Vec<CreatableTopic>,
-    answers: BTreeMap<RequestToken, ResponseKind>,
-    asked: BTreeMap<RequestToken, i16>,
+    answers: SortedMap<RequestToken, ResponseKind>,
+    asked: SortedMap<RequestToken, i16>,
     tokens: u64,
 }
 
@@ -158,14 +158,14 @@ impl World {
             coordinators: Coordinators::new(options),
             now: Now { monotonic: Monotonic(1_000_000_000), wall: WallMillis(1_700_000_000_000) },
             topics: FakeTopics::default(),
-            logs: BTreeMap::new(),
+            logs: SortedMap::new(),
             transaction_log: Log::default(),
             share_log: Log::default(),
             share_outputs: Vec::new(),
             markers: VecDeque::new(),
             holding_markers: false,
             written_markers: Vec::new(),
-            verified: BTreeMap::new(),
+            verified: SortedMap::new(),
             questions: VecDeque::new(),
             authorizer: Authorizer::default(),
             appends: VecDeque::new(),
@@ -174,8 +174,8 @@ impl World {
             jobs: VecDeque::new(),
             holding_jobs: false,
             topics_to_create: Vec::new(),
-            answers: BTreeMap::new(),
-            asked: BTreeMap::new(),
+            answers: SortedMap::new(),
+            asked: SortedMap::new(),
             tokens: 0,
         };
         world.topics.named.insert("orders".into(), (ORDERS, 3));

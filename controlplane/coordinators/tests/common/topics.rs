@@ -1,19 +1,18 @@
 //! The metadata of the simulated node.
 
-use base::{NodeId, PartitionId, TopicId, Uuid};
+use base::{NodeId, PartitionId, SortedMap, SortedSet, TopicId, Uuid};
 use pollux_coordinators::{TopicLookup, TopicSnapshot};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use wire::KafkaString;
 
 #[derive(Clone, Debug, Default)]
 pub struct FakeTopics {
     /// The id and the number of partitions of each topic.
-    pub named: BTreeMap<KafkaString, (TopicId, u32)>,
-    pub other_leaders: BTreeMap<PartitionId, NodeId>,
+    pub named: SortedMap<KafkaString, (TopicId, u32)>,
+    pub other_leaders: SortedMap<PartitionId, NodeId>,
     /// By group and name.
-    pub group_settings: BTreeMap<(&'static str, &'static str), &'static str>,
-    pub disabled_features: BTreeSet<&'static str>,
+    pub group_settings: SortedMap<(&'static str, &'static str), &'static str>,
+    pub disabled_features: SortedSet<&'static str>,
     revision: i64,
 }
 

@@ -4,8 +4,7 @@ use super::members::{Consumer, WITHOUT_DELAYS, described, listed, member_ids, st
 use crate::common::groups::{commit, commit_as};
 use crate::common::{World, denying};
 use access::{AclOperation, AclResource};
-use base::PartitionIndex;
-use std::collections::BTreeSet;
+use base::{PartitionIndex, SortedSet};
 use std::time::Duration;
 use wire::{Decoder, ErrorCode, GroupRecordKey};
 
@@ -92,7 +91,7 @@ fn a_join_writes_targets_only_for_the_members_whose_target_changes() {
         GroupRecordKey::ConsumerGroupTargetAssignmentMember(key) => Some(key.member_id),
         _ => None,
     });
-    let targets: BTreeSet<_> = targets.collect();
+    let targets: SortedSet<_> = targets.collect();
     let changed = described(&mut world).members.into_iter().filter(|it| it.assignment != it.target_assignment);
     assert_eq!(targets, changed.map(|member| member.member_id).collect());
     assert_eq!(targets.len(), 3);

@@ -2,9 +2,8 @@
 
 use super::members::{Consumer, WITHOUT_DELAYS, described, listed, member_ids, stabilize};
 use crate::common::{World, error};
-use base::PartitionIndex;
+use base::{PartitionIndex, SortedSet};
 use pollux_coordinators::{AppendResult, CoordinatorEvent, CoordinatorKind, RequestToken, TopicEvent};
-use std::collections::BTreeSet;
 use std::time::Duration;
 use wire::ErrorCode;
 use wire::messages::ConsumerGroupHeartbeatResponse;
@@ -110,7 +109,7 @@ fn a_target_of_several_batches_never_names_a_partition_twice() {
         let targets =
             described(&mut successor).members.into_iter().flat_map(|it| it.target_assignment.topic_partitions);
         let partitions: Vec<i32> = targets.flat_map(|topic| topic.partitions).collect();
-        assert_eq!(partitions.len(), BTreeSet::from_iter(&partitions).len());
+        assert_eq!(partitions.len(), SortedSet::from_iter(&partitions).len());
     }
     assert!(appends > 2, "{appends}");
     world.holding = false;

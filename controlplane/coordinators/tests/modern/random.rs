@@ -5,9 +5,8 @@ use super::migration::classic_assignment;
 use crate::common::World;
 use crate::common::groups::{commit, join_static, leave, sync};
 use crate::compacted::{compare, lasting_keys};
-use base::{PartitionIndex, Random};
+use base::{PartitionIndex, Random, SortedSet};
 use pollux_coordinators::{AppendResult, RequestToken};
-use std::collections::BTreeSet;
 use std::time::Duration;
 use wire::messages::*;
 use wire::{ErrorCode, ResponseKind};
@@ -89,7 +88,7 @@ pub fn descriptions(world: &mut World) -> impl PartialEq + std::fmt::Debug + use
         let topics = group.members.iter().flat_map(|member| &member.assignment.topic_partitions);
         let held: Vec<_> =
             topics.flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, index))).collect();
-        assert_eq!(held.len(), BTreeSet::from_iter(&held).len(), "{group:?}");
+        assert_eq!(held.len(), SortedSet::from_iter(&held).len(), "{group:?}");
     }
     (consumers, streams)
 }
@@ -115,13 +114,13 @@ fn disturb(world: &mut World, random: &mut Random) {
 }
 
 /// Also collects the changes of kind that groups went through.
-fn played(seed: u64, conversions: &mut BTreeSet<(&str, &str)>) -> World {
+fn played(seed: u64, conversions: &mut SortedSet<(&str, &str)>) -> World {
     let mut random = Random::from_seed(seed);
     let mut world = World::new(&[WITHOUT_DELAYS, &[("group.streams.num.standby.replicas", "1")]].concat());
     world.topics.set("counts", 3);
     world.holding = true;
     let mut actors: Vec<(Actor, Option<RequestToken>)> = (0..5).map(|_| (Actor::new(&mut random), None)).collect();
-    let kinds = |world: &World| -> BTreeSet<&str> {
+    let kinds = |world: &World| -> SortedSet<&str> {
         world.coordinators.group_statistics().groups.iter().filter(|it| it.count > 0).map(|it| it.kind).collect()
     };
     for _ in 0..250 {
@@ -143,7 +142,7 @@ fn played(seed: u64, conversions: &mut BTreeSet<(&str, &str)>) -> World {
 
 #[test]
 fn the_state_equals_the_log_and_nothing_outlasts_the_members() {
-    let mut conversions = BTreeSet::new();
+    let mut conversions = SortedSet::new();
     for seed in 0..60 {
         let mut world = played(seed, &mut conversions);
         assert_eq!(descriptions(&mut world), descriptions(&mut world.replayed()), "seed {seed}");
@@ -161,7 +160,7 @@ fn the_state_equals_the_log_and_nothing_outlasts_the_members() {
 fn every_compaction_loads_the_same_state_across_conversions() {
     let mut removed = 0;
     for seed in 0..20 {
-        let world = played(seed, &mut BTreeSet::new());
+        let world = played(seed, &mut SortedSet::new());
         removed += compare(&world, &world.logs[&PartitionIndex(0)], seed);
     }
     assert!(removed > 2_000, "only {removed} records were removed");

@@ -2,11 +2,10 @@
 
 use super::sources::PageRequest;
 use crate::http::metrics_server::{Pages, StatusRequest};
-use base::{ConnectionId, CoreId};
+use base::{ConnectionId, CoreId, SortedMap, SortedSet};
 use inquiry::{CLIENT_WATCH_MAX, ClientIdentity, ClientList, ClientTraffic, LISTED_CLIENTS_MAX};
 use link::{ConnectionUsage, UsageCursor};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -46,10 +45,10 @@ async fn visit_connections(pages: &Pages, turn: &Mutex<()>, mut visit: impl FnMu
 /// Its maps grow in small steps, because the main loop waits meanwhile.
 #[derive(Default)]
 struct Tally {
-    before: BTreeMap<ConnectionId, ClientTraffic>,
+    before: SortedMap<ConnectionId, ClientTraffic>,
     /// A connection that moves to another core may come twice.
-    counted: BTreeSet<ConnectionId>,
-    clients: BTreeMap<ClientIdentity, ClientTraffic>,
+    counted: SortedSet<ConnectionId>,
+    clients: SortedMap<ClientIdentity, ClientTraffic>,
 }
 
 impl Tally {

@@ -1,14 +1,14 @@
 //! The errors of each API, and the requests of controller listeners.
 
 use crate::prometheus::{Durations, Page};
+use base::SortedMap;
 use counters::CoreReadings;
 use node::ControllerAnswer;
-use std::collections::BTreeMap;
 use std::time::Duration;
 use wire::{ApiKey, ErrorCode};
 
 /// The number of responses by API and error code.
-type ErrorCounts = BTreeMap<(ApiKey, i16), u64>;
+type ErrorCounts = SortedMap<(ApiKey, i16), u64>;
 
 /// The errors on the broker's listeners, of all cores together.
 pub(super) fn put_broker_errors(page: &mut Page, cores: &[CoreReadings]) {
@@ -31,7 +31,7 @@ fn put_errors(page: &mut Page, name: &str, help: &str, counts: &ErrorCounts) {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct ControllerRequests {
-    durations: BTreeMap<ApiKey, Durations>,
+    durations: SortedMap<ApiKey, Durations>,
     errors: ErrorCounts,
 }
 

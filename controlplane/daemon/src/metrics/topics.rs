@@ -2,10 +2,10 @@
 //! core at a time. Nothing is sent while nobody scrapes.
 
 use crate::prometheus::{Page, escaped};
-use base::{CoreId, TopicId};
+use base::{CoreId, SortedMap, TopicId};
 use link::{ToDataplane, TopicUsage, UsageCursor, UsagePage};
 use node::TopicsImage;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -29,7 +29,7 @@ pub(crate) struct TopicReader {
 struct Reading {
     deadline: Instant,
     /// The page that each unfinished core has been asked for.
-    awaited: BTreeMap<CoreId, UsageCursor>,
+    awaited: SortedMap<CoreId, UsageCursor>,
     pages: Pages,
 }
 

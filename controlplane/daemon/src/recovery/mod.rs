@@ -6,11 +6,10 @@ use crate::clock::Clock;
 use crate::directory::{open, read_image, read_meta};
 use crate::disk_thread::{read_run, store_run};
 use crate::error::DaemonError;
-use base::{FileError, PartitionId, TopicId};
+use base::{FileError, PartitionId, SortedMap, SortedSet, TopicId};
 use exchange::{Exchange, FORMER_IDS_FILE, REPORT_FILE};
 use node::{RUN_FILE, RecoveryPlan, RecoveryRequest, SurvivingLog};
 use quorum::{MetadataDirectory, Step};
-use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
@@ -107,7 +106,7 @@ impl StoppedMetadata {
 
     /// The partitions that the broker kept at its last start, although the metadata does not assign them to it. Each has
     /// the name of its topic, if a log in this directory knows it. `None` if no start has looked for them yet.
-    pub fn kept_strays(&self) -> Result<Option<BTreeMap<PartitionId, Option<String>>>, DaemonError> {
+    pub fn kept_strays(&self) -> Result<Option<SortedMap<PartitionId, Option<String>>>, DaemonError> {
         let Some(strays) = read_run(&self.path)?.and_then(|run| node::kept_strays(&run)) else { return Ok(None) };
         let folders = Exchange::of(&self.path).kept_folders()?.into_iter().chain([self.path.clone()]);
         // A damaged log only costs names.
@@ -117,7 +116,7 @@ impl StoppedMetadata {
     }
 
     /// Lets the next start delete these stray partitions.
-    pub fn release_strays(&self, partitions: &BTreeSet<PartitionId>) -> Result<(), DaemonError> {
+    pub fn release_strays(&self, partitions: &SortedSet<PartitionId>) -> Result<(), DaemonError> {
         let Some(run) = read_run(&self.path)? else { return Ok(()) };
         Ok(store_run(&self.path, &node::run_file_without_strays(&run, partitions))?)
     }

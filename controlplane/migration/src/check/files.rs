@@ -3,10 +3,10 @@
 use super::controller_settings::{is_among, take_all, take_decisions, take_missing};
 use super::source::{OldBroker, OldController, Source};
 use super::wishes::{NewNode, Wishes};
+use base::SortedSet;
 use client::SettingEntry;
 use serde::Serialize;
 use settings::{Catalog, MISSING_VALUE, Scope, SettingTexts};
-use std::collections::BTreeSet;
 use std::fmt::Write;
 
 const DATA_DIRECTORY: &str = "/var/lib/pollux";
@@ -183,7 +183,7 @@ fn has_other_default(setting: &SettingEntry) -> bool {
     differs && is_inherited()
 }
 
-fn old_hosts(source: &Source) -> BTreeSet<&str> {
+fn old_hosts(source: &Source) -> SortedSet<&str> {
     let lists = source.brokers.values().flat_map(|it| [it.value("listeners"), it.value("advertised.listeners")]);
     lists.flatten().flat_map(endpoints).map(|endpoint| endpoint.host).filter(|host| !host.is_empty()).collect()
 }

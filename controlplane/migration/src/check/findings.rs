@@ -3,10 +3,10 @@
 use super::files::{NodeFile, VOTING_LEVEL, endpoints, is_throttle, properties};
 use super::source::Source;
 use crate::listed;
+use base::{SortedMap, SortedSet};
 use image::{FEATURE_KRAFT, KnownFeature, MetadataVersion};
 use serde::Serialize;
 use settings::{BrokerSettings, Catalog, MISSING_VALUE, NodeConfig, Scope, SettingTexts};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// A finding names so many of its topics.
 const NAMED_TOPICS_MAX: usize = 10;
@@ -51,7 +51,7 @@ impl Findings {
         findings.check_stored_settings(source, &broker.unwrap_or_else(|| stand_in(files)));
         findings.note_unseen(source, files);
         for list in [&mut findings.obstacles, &mut findings.warnings] {
-            let mut seen = BTreeSet::new();
+            let mut seen = SortedSet::new();
             list.retain(|text| seen.insert(text.clone()));
         }
         findings
@@ -111,7 +111,7 @@ impl Findings {
                 source.replicas_max
             ));
         }
-        let mut owners: BTreeMap<String, i32> = BTreeMap::new();
+        let mut owners: SortedMap<String, i32> = SortedMap::new();
         for file in files {
             let listeners = file.settings.get("listeners").into_iter().flat_map(|list| endpoints(list));
             for address in listeners.map(|endpoint| endpoint.address(&file.host)) {
@@ -168,7 +168,7 @@ impl Findings {
                     .push(format!("broker {id} has its own dynamic {name}, which passes to no other id; {cure}"));
             }
             let hosts = broker.value("advertised.listeners").into_iter().flat_map(endpoints).map(|it| it.host);
-            if hosts.collect::<BTreeSet<_>>().len() > 1 {
+            if hosts.collect::<SortedSet<_>>().len() > 1 {
                 self.warnings.push(format!(
                     "broker {id} advertises several hosts, and the new files have one; correct advertised.listeners there"
                 ));
@@ -183,7 +183,7 @@ impl Findings {
                  them ({reasons}); give the file of one with --controller-template"
             )),
             Some(Ok(old)) => {
-                let names: BTreeSet<&String> = files.iter().flat_map(|file| &file.unlike_controller).collect();
+                let names: SortedSet<&String> = files.iter().flat_map(|file| &file.unlike_controller).collect();
                 self.warnings.extend((!names.is_empty()).then(|| {
                     format!(
                         "controller {} differs from the brokers in {}, and a new node with both roles follows its \
@@ -257,7 +257,7 @@ impl Findings {
     fn check_stored_settings(&mut self, source: &Source, broker: &BrokerSettings) {
         let of_cluster = settings::unserved_dynamic_settings(broker, &source.cluster_defaults, &SettingTexts::new());
         self.obstacles.extend(of_cluster.iter().map(|why| format!("dynamic broker settings: {why}")));
-        let mut topics: BTreeMap<String, Vec<&String>> = BTreeMap::new();
+        let mut topics: SortedMap<String, Vec<&String>> = SortedMap::new();
         for (topic, overrides) in &source.topics {
             for why in settings::unserved_topic_settings(broker, overrides) {
                 topics.entry(why).or_default().push(topic);
@@ -271,7 +271,7 @@ impl Findings {
     }
 
     fn note_unseen(&mut self, source: &Source, files: &[NodeFile]) {
-        let missing: BTreeSet<&String> = files.iter().flat_map(|file| &file.missing).collect();
+        let missing: SortedSet<&String> = files.iter().flat_map(|file| &file.missing).collect();
         if !missing.is_empty() {
             self.unseen.push(format!(
                 "the values of {}, which nodes hide; give a broker's file with --template and a controller's with \

@@ -1,25 +1,25 @@
 //! What a client can read of the cluster that is to be taken over.
 
+use base::SortedMap;
 use client::{
     Address, ClientError, ClientResult, Cluster, ClusterFeature, ErrorKind, Health, SettingEntry, SettingsOwner, Target,
 };
 use settings::SettingTexts;
-use std::collections::BTreeMap;
 
 pub(super) struct Source {
     pub health: Health,
     /// The first controller listener of each voter, if the cluster tells it.
-    pub voters: BTreeMap<i32, Option<Address>>,
+    pub voters: SortedMap<i32, Option<Address>>,
     pub is_quorum_dynamic: bool,
     pub features: Vec<ClusterFeature>,
     /// The running brokers of Kafka.
-    pub brokers: BTreeMap<i32, OldBroker>,
+    pub brokers: SortedMap<i32, OldBroker>,
     /// The voter whose settings the new controllers follow. The error says why each voter of Kafka hides them.
     pub controller: Option<Result<OldController, String>>,
     /// Without the hidden ones.
     pub cluster_defaults: SettingTexts,
     /// What each topic sets itself.
-    pub topics: BTreeMap<String, SettingTexts>,
+    pub topics: SortedMap<String, SettingTexts>,
     /// The topics whose settings the user may not read.
     pub unreadable_topics: usize,
     /// The most replicas of any partition.
@@ -65,7 +65,7 @@ impl Source {
     pub fn read(cluster: &mut Cluster) -> ClientResult<Source> {
         let quorum = client::quorum_members(cluster).map_err(explain_missing_quorum)?;
         let health = client::check_health(cluster)?;
-        let mut brokers = BTreeMap::new();
+        let mut brokers = SortedMap::new();
         let running = health.nodes.iter().filter(|node| node.broker && node.state == client::NodeState::Up);
         for node in running.filter(|node| !node.runs_pollux()) {
             let settings = client::describe_settings(cluster, SettingsOwner::Node(node.id))?;
@@ -87,7 +87,7 @@ impl Source {
                 SettingsOwner::Cluster,
                 client::describe_settings(cluster, SettingsOwner::Cluster)?,
             ),
-            topics: BTreeMap::new(),
+            topics: SortedMap::new(),
             unreadable_topics: client::count_hidden_topics(cluster)?,
             replicas_max: partitions.map(|partition| partition.replicas.len()).max().unwrap_or(0),
         };
@@ -113,7 +113,7 @@ impl Source {
 fn read_controller(
     cluster: &mut Cluster,
     health: &Health,
-    brokers: &BTreeMap<i32, OldBroker>,
+    brokers: &SortedMap<i32, OldBroker>,
 ) -> Option<Result<OldController, String>> {
     let any_broker = brokers.values().next()?;
     let mut voters = Vec::from_iter(health.nodes.iter().filter(|node| node.controller && !node.runs_pollux()));

@@ -1,7 +1,7 @@
 //! What the operator says about the new nodes.
 
+use base::SortedSet;
 use settings::SettingTexts;
-use std::collections::BTreeSet;
 use std::str::FromStr;
 
 /// It has no `Debug`, because the values may be passwords.
@@ -37,7 +37,7 @@ pub struct NodeSetting {
 impl Wishes {
     /// The error says what to change.
     pub fn ensure_consistent(&self) -> Result<(), String> {
-        let mut ids = BTreeSet::new();
+        let mut ids = SortedSet::new();
         if let Some(node) = self.nodes().find(|node| !ids.insert(node.id)) {
             return Err(format!("two new nodes have the id {}; give each its own", node.id));
         }

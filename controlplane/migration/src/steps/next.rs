@@ -4,9 +4,9 @@
 //! nodes of Kafka have stopped. Then none of them needs the new addresses, or a restart.
 
 use crate::listed;
+use base::SortedMap;
 use client::ControllerEndpoint;
 use serde::Serialize;
-use std::collections::BTreeMap;
 
 const FEWER: &str = "or add --accept-fewer-nodes";
 
@@ -34,7 +34,7 @@ pub enum MigrationStep {
 /// All additions come before the removals.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct VoterPlan {
-    pub add: BTreeMap<i32, ControllerEndpoint>,
+    pub add: SortedMap<i32, ControllerEndpoint>,
     pub remove: Vec<i32>,
 }
 
@@ -66,7 +66,7 @@ pub(super) struct Member {
 
 #[derive(Clone, Debug, Default)]
 pub struct MigrationProgress {
-    pub(super) members: BTreeMap<i32, Member>,
+    pub(super) members: SortedMap<i32, Member>,
     pub(super) active_controller: i32,
     pub(super) is_quorum_dynamic: bool,
     /// What `pollux cluster health` says.
@@ -146,7 +146,7 @@ impl MigrationProgress {
             return Ok(Some(MigrationStep::StartControllers));
         }
         let waiting = self.members.iter().filter(|(_, it)| it.is_new && !it.is_voter);
-        let add: BTreeMap<_, _> = waiting.filter_map(|(id, it)| Some((*id, it.listener.clone()?))).collect();
+        let add: SortedMap<_, _> = waiting.filter_map(|(id, it)| Some((*id, it.listener.clone()?))).collect();
         let old_count = old.len();
         // The active controller leaves last, so that there is only one election.
         old.sort_by_key(|id| *id == self.active_controller);

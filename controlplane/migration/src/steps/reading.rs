@@ -2,11 +2,11 @@
 
 use super::next::{Member, MigrationProgress};
 use crate::check::files::controller_endpoint;
+use base::SortedMap;
 use client::{
     ClientError, ClientResult, Cluster, ControllerEndpoint, ErrorKind, Health, Node, NodeProduct, NodeState,
     QuorumMembers, SettingsOwner,
 };
-use std::collections::BTreeMap;
 use std::str::FromStr;
 
 /// `ID=HOST:PORT`: a node of Pollux that is only a controller. No broker knows its address before it votes.
@@ -45,7 +45,7 @@ pub fn read_progress(cluster: &mut Cluster, named: &[NamedController]) -> Client
     client::ensure_none_hidden(client::count_hidden_topics(cluster)?)?;
     named.iter().try_for_each(|controller| controller.ensure_new(&health))?;
     let mut progress = MigrationProgress {
-        members: BTreeMap::new(),
+        members: SortedMap::new(),
         active_controller: quorum.leader,
         is_quorum_dynamic: quorum.kraft_version > 0,
         problems: health.problems,

@@ -4,10 +4,9 @@
 //! A line has only what the client was told, and no answer quotes a password. Texts are fields of the line, which the
 //! log prints in quotes and with their control characters escaped.
 
-use base::{Monotonic, is_internal_topic};
+use base::{Monotonic, SortedSet, is_internal_topic};
 use image::resource_type;
 use link::ForwardedRequest;
-use std::collections::BTreeSet;
 use std::time::Duration;
 use wire::messages::CreateTopicsResponse;
 use wire::{ErrorCode, KafkaString, RequestKind, ResponseKind};
@@ -37,7 +36,7 @@ struct Outcome<'a> {
 pub(crate) struct RefusalLog {
     period_ends: Monotonic,
     /// The refusals that were warnings in this period.
-    warned: BTreeSet<String>,
+    warned: SortedSet<String>,
     /// The log has said that this period has more refusals than warnings.
     has_overflowed: bool,
 }

@@ -1,9 +1,8 @@
 //! Topics that are created on use: those that a client has named in a Metadata request, and the node's own.
 
-use base::{GROUP_TOPIC, SHARE_TOPIC, TRANSACTION_TOPIC};
+use base::{GROUP_TOPIC, SHARE_TOPIC, SortedSet, TRANSACTION_TOPIC};
 use image::MetadataImage;
 use settings::{BrokerSettings, TierSettings};
-use std::collections::BTreeSet;
 use std::fmt::Display;
 use wire::ErrorCode;
 use wire::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -15,7 +14,7 @@ const CONTROLLERS_DEFAULT: i32 = -1;
 #[derive(Debug, Default)]
 pub(crate) struct TopicCreation {
     /// Topics whose creation is under way. Clients repeat their requests until the topic exists.
-    pending: BTreeSet<String>,
+    pending: SortedSet<String>,
 }
 
 impl TopicCreation {

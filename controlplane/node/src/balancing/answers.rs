@@ -1,16 +1,15 @@
 //! What a survey of the brokers has found.
 
 use balancer::{RecordRules, ReplicaSizes};
-use base::NodeId;
-use std::collections::BTreeMap;
+use base::{NodeId, SortedMap};
 use wire::messages::describe_configs_response::DescribeConfigsResourceResult;
 use wire::messages::describe_log_dirs_response::DescribeLogDirsResult;
 
 /// It has only the brokers that have answered.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SurveyAnswers {
-    directories: BTreeMap<NodeId, Vec<DescribeLogDirsResult>>,
-    defaults: BTreeMap<NodeId, RecordRules>,
+    directories: SortedMap<NodeId, Vec<DescribeLogDirsResult>>,
+    defaults: SortedMap<NodeId, RecordRules>,
 }
 
 impl SurveyAnswers {

@@ -5,16 +5,15 @@ use balancer::{
     BalanceGoal, BalancePlan, BrokerFacts, BrokerRole, Inventory, Obstacle, PartitionName, RecordRules, ReplicaState,
     plan_moves,
 };
-use base::NodeId;
+use base::{NodeId, SortedMap, SortedSet};
 use image::topics::ids;
 use image::{MetadataImage, PartitionRegistration, Resource, TopicImage};
-use std::collections::{BTreeMap, BTreeSet};
 use wire::KafkaString;
 
 #[derive(Clone, Debug)]
 pub struct PlanJob {
     pub(super) image: MetadataImage,
-    pub(super) roles: BTreeMap<i32, BrokerRole>,
+    pub(super) roles: SortedMap<i32, BrokerRole>,
     pub(super) answers: SurveyAnswers,
     pub(super) evens_out: bool,
 }
@@ -25,7 +24,7 @@ pub struct FinishedPlan {
     /// Every open broker and every partition has taken part in evening out.
     pub(super) is_even: bool,
     /// The topics that would move if a broker with safe settings could take them.
-    pub(super) held_back: BTreeSet<KafkaString>,
+    pub(super) held_back: SortedSet<KafkaString>,
 }
 
 pub(super) fn replica_state(topic: &TopicImage, partition: &PartitionRegistration) -> ReplicaState {
@@ -74,7 +73,7 @@ impl PlanJob {
         }
         let plan = plan_moves(&inventory, BalanceGoal { evens_out, uses_reserve: false, takes_risks: false });
         let blocked = plan.blocked.iter().filter(|(_, obstacle)| *obstacle == Obstacle::StricterSettings);
-        let mut held_back: BTreeSet<KafkaString> = blocked.map(|(name, _)| name.topic.clone()).collect();
+        let mut held_back: SortedSet<KafkaString> = blocked.map(|(name, _)| name.topic.clone()).collect();
         if evens_out {
             held_back.extend(plan.risks.iter().map(|risk| risk.topic.clone()));
         }

@@ -8,8 +8,7 @@ use super::survey::BrokerSurvey;
 use crate::network::sockets::Sockets;
 use crate::surroundings::Surroundings;
 use balancer::BrokerRole;
-use base::Monotonic;
-use std::collections::BTreeMap;
+use base::{Monotonic, SortedMap};
 
 #[derive(Default)]
 enum Stage {
@@ -33,7 +32,7 @@ impl Planner {
         matches!(self.stage, Stage::Idle)
     }
 
-    pub fn begin(&mut self, roles: BTreeMap<i32, BrokerRole>, evens_out: bool, node: &Surroundings<'_>) {
+    pub fn begin(&mut self, roles: SortedMap<i32, BrokerRole>, evens_out: bool, node: &Surroundings<'_>) {
         debug_assert!(self.is_idle());
         let image = node.metadata.controller().image().clone();
         self.survey.begin(&[Subject::Sizes, Subject::settings()], node);

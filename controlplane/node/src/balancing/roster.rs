@@ -1,19 +1,18 @@
 //! Which brokers are there, and which have stayed away.
 
 use balancer::BrokerRole;
-use base::{BrokerEpoch, Monotonic, NodeId};
+use base::{BrokerEpoch, Monotonic, NodeId, SortedMap, SortedSet};
 use controller::IndexedImage;
 use image::Resource;
 use settings::BalanceSettings;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// A new controller counts each absence from zero, so it never acts too early.
 #[derive(Default)]
 pub(super) struct Roster {
     /// `Kept` is a broker that may be restarting or is in maintenance, and `Emptied` one that has stayed away.
-    roles: BTreeMap<i32, BrokerRole>,
+    roles: SortedMap<i32, BrokerRole>,
     /// Since when each run of a broker is away. An unregistered broker has no epoch.
-    away: BTreeMap<(i32, Option<BrokerEpoch>), Monotonic>,
+    away: SortedMap<(i32, Option<BrokerEpoch>), Monotonic>,
 }
 
 impl Roster {
@@ -44,11 +43,11 @@ impl Roster {
         self.roles != before.roles
     }
 
-    pub fn roles(&self) -> &BTreeMap<i32, BrokerRole> {
+    pub fn roles(&self) -> &SortedMap<i32, BrokerRole> {
         &self.roles
     }
 
-    pub fn with_role(&self, role: BrokerRole) -> BTreeSet<i32> {
+    pub fn with_role(&self, role: BrokerRole) -> SortedSet<i32> {
         self.roles.iter().filter(|(_, other)| **other == role).map(|(id, _)| *id).collect()
     }
 }

@@ -7,8 +7,7 @@ use super::relay::orders::RelayOrders;
 use crate::network::peer_client::PeerClient;
 use crate::network::sockets::{PeerAddress, Sockets};
 use crate::surroundings::Surroundings;
-use base::Monotonic;
-use std::collections::BTreeMap;
+use base::{Monotonic, SortedMap};
 use std::time::Duration;
 use wire::{ErrorCode, ResponseKind};
 
@@ -50,7 +49,7 @@ struct RelayedQuestion {
 pub(super) struct BrokerSurvey {
     unsent: Vec<Question>,
     direct: PeerClient<InquiryCall<Question>>,
-    relayed: BTreeMap<OrderId, RelayedQuestion>,
+    relayed: SortedMap<OrderId, RelayedQuestion>,
     /// `None` between two surveys.
     answers: Option<SurveyAnswers>,
     unanswered: usize,
@@ -61,7 +60,7 @@ impl Default for BrokerSurvey {
         BrokerSurvey {
             unsent: Vec::new(),
             direct: new_client(),
-            relayed: BTreeMap::new(),
+            relayed: SortedMap::new(),
             answers: None,
             unanswered: 0,
         }

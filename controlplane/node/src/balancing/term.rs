@@ -7,10 +7,9 @@ use super::run::{Run, decide};
 use super::survey::BrokerSurvey;
 use crate::surroundings::Surroundings;
 use balancer::{BrokerRole, Move, MoveFailure, MoveTally};
-use base::{Monotonic, NodeId};
+use base::{Monotonic, NodeId, SortedSet};
 use image::resource_type;
 use settings::BalanceSettings;
-use std::collections::BTreeSet;
 use std::time::Duration;
 use wire::messages::IncrementalAlterConfigsRequest;
 use wire::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
@@ -108,7 +107,7 @@ impl Term {
         settings.is_automatic || self.run.is_some()
     }
 
-    fn plan_if_needed(&mut self, balanced: &BTreeSet<i32>, planner: &mut Planner, node: &Surroundings<'_>) {
+    fn plan_if_needed(&mut self, balanced: &SortedSet<i32>, planner: &mut Planner, node: &Surroundings<'_>) {
         let open = self.roster.with_role(BrokerRole::Open);
         let is_calm =
             self.roster.with_role(BrokerRole::Kept).is_empty() && !node.metadata.controller().state().is_reassigning();
@@ -145,7 +144,7 @@ impl Term {
         self.run = Some(Run::new(plan.moves, settings, now));
     }
 
-    fn finish(&mut self, tally: &MoveTally, balanced: &mut BTreeSet<i32>, now: Monotonic) {
+    fn finish(&mut self, tally: &MoveTally, balanced: &mut SortedSet<i32>, now: Monotonic) {
         if let Some((first, reason)) = tally.failures.first() {
             tracing::info!(moved = tally.moved, left = tally.failures.len(), %first, %reason, "balancing has stopped");
         } else if tally.moved > 0 {
@@ -163,7 +162,7 @@ impl Term {
     }
 }
 
-fn store_balanced(brokers: &BTreeSet<i32>, node: &mut Surroundings<'_>) {
+fn store_balanced(brokers: &SortedSet<i32>, node: &mut Surroundings<'_>) {
     let value = Some(brokers.iter().map(i32::to_string).collect::<Vec<_>>().join(",").into());
     let configs = vec![AlterableConfig { name: BalanceSettings::BALANCED_BROKERS.into(), value, ..Default::default() }];
     let resources = vec![AlterConfigsResource { resource_type: resource_type::BROKER, configs, ..Default::default() }];

@@ -1,9 +1,8 @@
 //! The ISR changes that the data plane's leaders have proposed. One AlterPartition request is open at a time, and the
 //! proposals that arrive meanwhile share the next.
 
-use base::{Monotonic, NodeId, PartitionEpoch, PartitionId, PartitionIndex, TopicId};
+use base::{Monotonic, NodeId, PartitionEpoch, PartitionId, PartitionIndex, SortedMap, TopicId};
 use link::{IsrAnswer, IsrMember, IsrOutcome, IsrProposal};
-use std::collections::BTreeMap;
 use std::time::Duration;
 use wire::ErrorCode;
 use wire::messages::alter_partition_request::{BrokerState, PartitionData, TopicData};
@@ -16,9 +15,9 @@ const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 #[derive(Debug, Default)]
 pub(super) struct IsrProposals {
-    unsent: BTreeMap<PartitionId, IsrProposal>,
+    unsent: SortedMap<PartitionId, IsrProposal>,
     /// Those of the open request.
-    sent: BTreeMap<PartitionId, IsrProposal>,
+    sent: SortedMap<PartitionId, IsrProposal>,
     paused_until: Option<Monotonic>,
 }
 

@@ -5,10 +5,9 @@
 //! before the log grows, and a partition that was once in doubt stays so.
 
 use crate::dataplane::stored_partitions::StoredPartitions;
-use base::{NodeId, PartitionId, PartitionIndex, TopicId};
+use base::{NodeId, PartitionId, PartitionIndex, SortedSet, TopicId};
 use image::MetadataImage;
 use link::StoredPartition;
-use std::collections::BTreeSet;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Lineage {
@@ -17,7 +16,7 @@ pub(crate) struct Lineage {
     /// The end of this node's metadata log at the first start after that check.
     loaded_end: Option<i64>,
     /// The stray partitions that are in doubt.
-    kept: BTreeSet<PartitionId>,
+    kept: SortedSet<PartitionId>,
 }
 
 /// What the broker knows when it has caught up with the quorum, and has not registered yet.
@@ -57,12 +56,12 @@ impl Lineage {
         self.loaded_end.is_none_or(|end| applied < end) && (evidence.has_last_registration || was_interrupted)
     }
 
-    pub fn kept(&self) -> &BTreeSet<PartitionId> {
+    pub fn kept(&self) -> &SortedSet<PartitionId> {
         &self.kept
     }
 
     /// The next check may find these partitions obsolete.
-    pub fn release(&mut self, partitions: &BTreeSet<PartitionId>) {
+    pub fn release(&mut self, partitions: &SortedSet<PartitionId>) {
         self.kept.retain(|id| !partitions.contains(id));
     }
 
@@ -81,7 +80,7 @@ impl Lineage {
             let (index, topic) = word.split_once(':')?;
             Some(PartitionId { topic: TopicId(topic.parse().ok()?), index: PartitionIndex(index.parse().ok()?) })
         };
-        let kept: BTreeSet<PartitionId> = words.map(partition).collect::<Option<_>>()?;
+        let kept: SortedSet<PartitionId> = words.map(partition).collect::<Option<_>>()?;
         (kept.len() == count).then_some(Lineage { checked_at, loaded_end, kept })
     }
 }

@@ -1,11 +1,10 @@
 //! Finds the drives that are older copies of those which the broker used last (dataplane/DRIVES.md#older-copies).
 
 use crate::broker::run_record::{RecordedDrive, RunRecord};
-use base::{NodeId, Uuid};
+use base::{NodeId, SortedMap, Uuid};
 use image::{BrokerRegistration, MetadataImage};
 use link::{DataplaneHello, Drive, DriveState};
 use mistakes::Mistake;
-use std::collections::BTreeMap;
 
 /// What is known of the broker's last run.
 #[derive(Clone, Copy)]
@@ -16,7 +15,7 @@ pub(crate) struct LastRun<'a> {
 
 impl LastRun<'_> {
     /// The drives for the next run file. An older copy stays below its epoch there until it has served.
-    pub fn recorded_drives(&self, hello: &DataplaneHello) -> BTreeMap<Uuid, RecordedDrive> {
+    pub fn recorded_drives(&self, hello: &DataplaneHello) -> SortedMap<Uuid, RecordedDrive> {
         let has_served = hello.assignments_offset.is_some();
         let record = |drive: &Drive| {
             if drive.state == DriveState::Absent {

@@ -5,11 +5,10 @@
 
 use crate::broker::lineage::Lineage;
 use crate::broker::unserved_tail::UnservedTail;
-use base::{Offset, PartitionId, Uuid, WallMillis};
+use base::{Offset, PartitionId, SortedMap, SortedSet, Uuid, WallMillis};
 use bytes::Bytes;
 use image::BrokerRegistration;
 use link::Drive;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The file remembers so many earlier incarnation ids.
 const FORMER_MAX: usize = 16;
@@ -37,7 +36,7 @@ pub(crate) struct RunRecord {
     /// This run has begun a clean stop. That is durable before the broker asks for a controlled shutdown.
     pub is_stopping: bool,
     /// By directory id. Only drives that have served in a cluster.
-    pub drives: BTreeMap<Uuid, RecordedDrive>,
+    pub drives: SortedMap<Uuid, RecordedDrive>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -152,12 +151,12 @@ pub fn run_file_for_new_quorum(content: &[u8]) -> Bytes {
 }
 
 /// The stray partitions that the broker kept at its last start. `None` if no start has looked for them yet.
-pub fn kept_strays(run_file: &[u8]) -> Option<BTreeSet<PartitionId>> {
+pub fn kept_strays(run_file: &[u8]) -> Option<SortedSet<PartitionId>> {
     RunRecord::read(run_file).lineage.map(|lineage| lineage.kept().clone())
 }
 
 /// The run file with which the next start deletes these partitions, if they are still stray.
-pub fn run_file_without_strays(content: &[u8], partitions: &BTreeSet<PartitionId>) -> Bytes {
+pub fn run_file_without_strays(content: &[u8], partitions: &SortedSet<PartitionId>) -> Bytes {
     let mut record = RunRecord::read(content);
     record.lineage.iter_mut().for_each(|lineage| lineage.release(partitions));
     record.encode()

@@ -1,11 +1,11 @@
 //! Follows the topic of one kind of coordinator in the metadata, and tells the coordinators which of its partitions this
 //! node leads.
 
-use base::{LeaderEpoch, NodeId, PartitionIndex, TopicId};
+use base::{LeaderEpoch, NodeId, PartitionIndex, SortedMap, TopicId};
 use coordinators::{CoordinatorEvent, CoordinatorKind, TopicEvent};
 use image::{MetadataImage, Publication, Resource};
 use settings::BrokerSettings;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 pub(crate) struct CoordinatorTopic {
     kind: CoordinatorKind,
@@ -15,7 +15,7 @@ pub(crate) struct CoordinatorTopic {
     /// The limit for one batch that the coordinators know.
     batch_bytes_max: Option<u32>,
     /// The partitions that this node coordinates, with the epoch under which they were loaded.
-    leading: BTreeMap<PartitionIndex, LeaderEpoch>,
+    leading: SortedMap<PartitionIndex, LeaderEpoch>,
     /// `leading` may be out of date.
     is_stale: bool,
 }
@@ -24,7 +24,7 @@ type Events = VecDeque<CoordinatorEvent>;
 
 impl CoordinatorTopic {
     pub fn new(kind: CoordinatorKind, node: NodeId) -> CoordinatorTopic {
-        let leading = BTreeMap::new();
+        let leading = SortedMap::new();
         CoordinatorTopic { kind, node, topic: None, batch_bytes_max: None, leading, is_stale: false }
     }
 
@@ -56,7 +56,7 @@ impl CoordinatorTopic {
         let topic = self.topic.and_then(|(id, _)| image.topics.get(id));
         let partitions = topic.into_iter().flat_map(|topic| topic.partitions.iter());
         let led = partitions.filter(|(_, partition)| partition.leader == Some(self.node));
-        let led: BTreeMap<PartitionIndex, LeaderEpoch> =
+        let led: SortedMap<PartitionIndex, LeaderEpoch> =
             led.map(|(index, partition)| (*index, partition.leader_epoch)).collect();
         let lost = self.leading.iter().filter(|(at, epoch)| led.get(at) != Some(epoch)).map(|(at, _)| *at);
         for partition in lost.collect::<Vec<_>>() {

@@ -1,7 +1,6 @@
 //! Remembers for a time why internal topics of streams groups could not be created.
 
-use base::Monotonic;
-use std::collections::{BTreeMap, BTreeSet};
+use base::{Monotonic, SortedMap, SortedSet};
 
 /// As in Kafka. Beyond this number, the failure that ends first is forgotten, and its topic is requested again.
 const FAILURES_MAX: usize = 1000;
@@ -15,8 +14,8 @@ struct Failure {
 
 #[derive(Default)]
 pub(super) struct CreationFailures {
-    by_topic: BTreeMap<String, Failure>,
-    by_end: BTreeSet<(Monotonic, String)>,
+    by_topic: SortedMap<String, Failure>,
+    by_end: SortedSet<(Monotonic, String)>,
 }
 
 impl CreationFailures {

@@ -16,7 +16,7 @@ use crate::dataplane::link_end::{Caller, DataplaneLink};
 use crate::security::sender::Sender;
 use crate::surroundings::Surroundings;
 use access::Authorizer;
-use base::{ConnectionId, Monotonic, NodeId, Offset, PartitionId, Random, RepeatedEvents};
+use base::{ConnectionId, Monotonic, NodeId, Offset, PartitionId, Random, RepeatedEvents, SortedMap};
 use coordinator_topic::CoordinatorTopic;
 use coordinators::{
     AppendId, AppendResult, Client, CoordinatorEvent, CoordinatorJob, CoordinatorKind, CoordinatorRequest,
@@ -32,7 +32,7 @@ use other_brokers::OtherBrokers;
 use request_barrier::{RequestBarrier, TimerStep};
 use settings::BrokerSettings;
 use share_traffic::ShareTraffic;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use streams_topics::StreamsTopics;
 use topic_hashes::TopicHashes;
 use transactional_clients::TransactionalClients;
@@ -55,16 +55,16 @@ struct InFlight {
     /// Requests wait here while it is unknown which partitions this node leads. After a restart of the control plane,
     /// clients would otherwise get the error that this node is not their coordinator.
     requests: VecDeque<CoordinatorEvent>,
-    callers: BTreeMap<u64, WaitingClient>,
+    callers: SortedMap<u64, WaitingClient>,
     /// The data plane's ids of its questions about transactions, by their tokens.
-    verifications: BTreeMap<u64, u64>,
+    verifications: SortedMap<u64, u64>,
     /// Timers that were due by this time fire after the waiting requests.
     fire_until: Option<Monotonic>,
     /// Reads that the data plane has not answered, and those that have to wait.
     reads: usize,
     waiting_reads: VecDeque<InternalReadMessage>,
     /// The parts of slices that have arrived, by the id of the read.
-    slices: BTreeMap<u64, Vec<u8>>,
+    slices: SortedMap<u64, Vec<u8>>,
     producers: TransactionalClients,
 }
 

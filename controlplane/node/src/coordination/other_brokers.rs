@@ -8,11 +8,11 @@ use crate::network::cluster_tag::with_cluster_id;
 use crate::network::events::PeerKind;
 use crate::network::peer_client::{PeerClient, PeerRequest};
 use crate::network::sockets::{PeerAddress, Sockets};
-use base::{Monotonic, NodeId, PartitionId, PartitionIndex, RepeatedEvents};
+use base::{Monotonic, NodeId, PartitionId, PartitionIndex, RepeatedEvents, SortedMap, SortedSet};
 use coordinators::{BrokerQuestion, CoordinatorEvent};
 use image::MetadataImage;
 use settings::BrokerSettings;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 use wire::messages::add_partitions_to_txn_request::{AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction};
 use wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
@@ -31,7 +31,7 @@ enum QuestionKey {
     Transaction(KafkaString),
 }
 
-type ErrorCodes = BTreeMap<(QuestionKey, PartitionId), i16>;
+type ErrorCodes = SortedMap<(QuestionKey, PartitionId), i16>;
 
 struct BrokerCall {
     to: NodeId,
@@ -53,7 +53,7 @@ impl PeerRequest for BrokerCall {
 
 /// The questions of one API. Markers may wait long for a partition, so they must not occupy all connections.
 struct Channel {
-    waiting: BTreeMap<NodeId, VecDeque<BrokerQuestion>>,
+    waiting: SortedMap<NodeId, VecDeque<BrokerQuestion>>,
     peers: PeerClient<BrokerCall>,
 }
 
@@ -68,7 +68,7 @@ impl OtherBrokers {
     pub fn new(node: NodeId, settings: &BrokerSettings) -> OtherBrokers {
         let timeout = Duration::from_millis(u64::try_from(settings.typed().request_timeout_ms).unwrap_or(0).max(1));
         let channel = |name: &str| Channel {
-            waiting: BTreeMap::new(),
+            waiting: SortedMap::new(),
             peers: PeerClient::new(format!("broker-{node}-{name}"), timeout),
         };
         OtherBrokers {
@@ -141,7 +141,7 @@ fn next_call(
     image: &MetadataImage,
     cluster_id: &str,
 ) -> BrokerCall {
-    let mut keys = BTreeSet::new();
+    let mut keys = SortedSet::new();
     let mut partitions = 0;
     let mut questions = Vec::new();
     let mut markers = Vec::new();
@@ -189,8 +189,8 @@ fn next_call(
 }
 
 /// Leaves out topics that were deleted meanwhile.
-fn by_topic(partitions: &[PartitionId], image: &MetadataImage) -> BTreeMap<KafkaString, Vec<i32>> {
-    let mut topics: BTreeMap<KafkaString, Vec<i32>> = BTreeMap::new();
+fn by_topic(partitions: &[PartitionId], image: &MetadataImage) -> SortedMap<KafkaString, Vec<i32>> {
+    let mut topics: SortedMap<KafkaString, Vec<i32>> = SortedMap::new();
     for partition in partitions {
         if let Some(topic) = image.topics.get(partition.topic) {
             topics.entry(topic.name.clone()).or_default().push(partition.index.0);

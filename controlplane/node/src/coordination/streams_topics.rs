@@ -8,8 +8,7 @@ use crate::security::sender::Sender;
 use crate::surroundings::Surroundings;
 use access::{AclOperation, AclResource, Rights};
 use assignors::MISSING_INTERNAL_TOPICS;
-use base::{Monotonic, NodeId, RepeatedEvents};
-use std::collections::BTreeSet;
+use base::{Monotonic, NodeId, RepeatedEvents, SortedSet};
 use std::time::Duration;
 use wire::messages::create_topics_request::CreatableTopic;
 use wire::messages::streams_group_heartbeat_response::Status;
@@ -46,7 +45,7 @@ impl ControllerCall for Creation {
 
 pub(super) struct StreamsTopics {
     controller: ControllerClient<Creation>,
-    pending: BTreeSet<KafkaString>,
+    pending: SortedSet<KafkaString>,
     failures: CreationFailures,
     /// By error code. Members repeat a failing creation for as long as they run.
     warnings: RepeatedEvents<i16>,
@@ -56,7 +55,7 @@ impl StreamsTopics {
     pub fn new(node: NodeId) -> StreamsTopics {
         StreamsTopics {
             controller: ControllerClient::new(format!("broker-{node}-streams-topics"), CLIENT_CALL_TIMEOUT),
-            pending: BTreeSet::new(),
+            pending: SortedSet::new(),
             failures: CreationFailures::default(),
             warnings: RepeatedEvents::default(),
         }

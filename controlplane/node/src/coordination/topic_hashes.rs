@@ -1,17 +1,16 @@
 //! The hashes by which groups notice a change of their topics (KIP-1101). A hash is computed when a group first asks for
 //! it, and kept until the topic's partitions, their replicas, or the rack of a broker change.
 
-use base::{NodeId, PartitionId, TopicId};
+use base::{NodeId, PartitionId, SortedMap, TopicId};
 use image::{MetadataImage, PartitionRegistration, Publication, TopicImage};
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 
 #[derive(Default)]
 pub(super) struct TopicHashes {
     /// The offset of the last image in which a hash may have changed. `None` before the first image.
     revision: Option<i64>,
     /// The coordinators look up hashes through a shared reference.
-    known: RefCell<BTreeMap<TopicId, i64>>,
+    known: RefCell<SortedMap<TopicId, i64>>,
 }
 
 impl TopicHashes {

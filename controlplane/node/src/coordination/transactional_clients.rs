@@ -3,8 +3,7 @@
 //! Such a producer caches its coordinators. Some look for new ones only after an error from the old one, and hang if
 //! that broker vanishes from the metadata first (librdkafka's issue 5511). So a broker that stops waits for them.
 
-use base::{ConnectionId, Monotonic};
-use std::collections::BTreeMap;
+use base::{ConnectionId, Monotonic, SortedMap};
 use std::time::Duration;
 use wire::{ErrorCode, ResponseKind};
 
@@ -14,7 +13,7 @@ const PATIENCE: Duration = Duration::from_secs(6);
 
 #[derive(Debug, Default)]
 pub(crate) struct TransactionalClients {
-    expected_until: BTreeMap<ConnectionId, Monotonic>,
+    expected_until: SortedMap<ConnectionId, Monotonic>,
     /// The data plane does not report every closed connection, so old entries are dropped at this time.
     next_sweep: Monotonic,
 }

@@ -2,9 +2,10 @@
 //! plane asks for the bodies in the order of the announcements, as far as it has memory for them. Small requests can
 //! overtake them.
 
+use base::SortedMap;
 use bytes::Bytes;
 use link::{ForwardedRequest, LARGE_REQUESTS_BYTES_MAX};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 #[derive(Debug)]
 struct LargeRequest {
@@ -23,7 +24,7 @@ pub(crate) struct LargeRequests {
     count: u64,
     waiting: VecDeque<LargeRequest>,
     /// Requests whose bodies were asked for.
-    incoming: BTreeMap<u64, LargeRequest>,
+    incoming: SortedMap<u64, LargeRequest>,
     /// Total length of the bodies in `incoming`.
     bytes: usize,
 }

@@ -4,7 +4,7 @@ use crate::dataplane::large_requests::LargeRequests;
 use crate::dataplane::stored_partitions::StoredPartitions;
 use crate::drives::Drives;
 use base::health::FailoverState;
-use base::{Monotonic, NodeId, PartitionId, Uuid};
+use base::{Monotonic, NodeId, PartitionId, SortedSet, Uuid};
 use bytes::{Bytes, BytesMut};
 use image::assignments::{all_assignments, assignment_of, changed_assignments, removed_replicas};
 use image::client_view::{changed_view, whole_view};
@@ -13,7 +13,6 @@ use link::{
     AssignmentsPart, DataplaneHello, DriveState, ForwardedRequest, IMAGE_ITEMS_MAX, InternalAppendMessage, PART_BYTES,
     PROTOCOL_VERSION, PartitionRemoval, Provenance, StoredPartition, ToDataplane,
 };
-use std::collections::BTreeSet;
 use std::time::Duration;
 use wire::{ApiKey, ErrorSet, ResponseKind};
 
@@ -247,12 +246,12 @@ impl DataplaneLink {
         &mut self,
         image: &MetadataImage,
         removed: impl Iterator<Item = &'a RemovedTopic>,
-        mut in_doubt: BTreeSet<PartitionId>,
+        mut in_doubt: SortedSet<PartitionId>,
         node: NodeId,
         origin: &ImageOrigin,
     ) {
         let mut removals: Vec<PartitionRemoval> = removed.flat_map(|topic| removed_replicas(topic, node)).collect();
-        let recorded: BTreeSet<PartitionId> = removals.iter().map(|removal| removal.partition).collect();
+        let recorded: SortedSet<PartitionId> = removals.iter().map(|removal| removal.partition).collect();
         in_doubt.retain(|id| !recorded.contains(id));
         let (obsolete, kept) = std::mem::take(&mut self.connection.stored).sort_out(&image.topics, node, &in_doubt);
         self.connection.strays = kept;

@@ -1,10 +1,9 @@
 //! The partitions that the data plane stored when it connected. One that the metadata does not assign to this node is
 //! *stray* (controlplane/README.md rule 2).
 
-use base::{NodeId, PartitionId};
+use base::{NodeId, PartitionId, SortedSet};
 use image::TopicsImage;
 use link::StoredPartition;
-use std::collections::BTreeSet;
 
 /// How many kept partitions of a connection are named in the log.
 const LOGGED_MAX: usize = 10;
@@ -43,7 +42,7 @@ impl StoredPartitions {
         &self,
         topics: &TopicsImage,
         node: NodeId,
-        to_keep: &BTreeSet<PartitionId>,
+        to_keep: &SortedSet<PartitionId>,
     ) -> (Vec<PartitionId>, usize) {
         let (kept, obsolete): (Vec<_>, Vec<_>) =
             self.strays(topics, node).partition(|it| to_keep.contains(&it.partition));

@@ -21,7 +21,7 @@ use crate::network::batch_sender::BatchSender;
 use crate::network::controller_client::{CLIENT_CALL_TIMEOUT, ControllerClient};
 use crate::network::partition_leader::CodedError;
 use crate::surroundings::Surroundings;
-use base::{Monotonic, NodeId, Now};
+use base::{Monotonic, NodeId, Now, SortedMap};
 use call::LetterCall;
 use creation::{LetterTopicCreation, creation_result};
 use letter_job::{BuiltLetters, LetterJob, LetterSummary, SourceRecords};
@@ -34,7 +34,7 @@ use progress::FailedCalls;
 use report::LetterReport;
 use route::{LetterRoute, LetterSource, Routing, find_route};
 use settings::BrokerSettings;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use wire::ErrorCode;
 
 /// The most rounds under way. Each holds one slice of records or one batch of letters.
@@ -53,7 +53,7 @@ enum RoundStep {
 pub(crate) struct DeadLetters {
     waiting: VecDeque<LetterCall>,
     /// No number is used twice, so a late result for a lost link finds no round.
-    rounds: BTreeMap<u64, (LetterCall, RoundStep)>,
+    rounds: SortedMap<u64, (LetterCall, RoundStep)>,
     next_round: u64,
     failed: FailedCalls,
     controller: ControllerClient<LetterTopicCreation>,
@@ -67,7 +67,7 @@ impl DeadLetters {
     pub fn new(node: NodeId, settings: &BrokerSettings) -> DeadLetters {
         DeadLetters {
             waiting: VecDeque::new(),
-            rounds: BTreeMap::new(),
+            rounds: SortedMap::new(),
             next_round: FIRST_ROUND,
             failed: FailedCalls::default(),
             controller: ControllerClient::new(format!("broker-{node}-dead-letter-topics"), CLIENT_CALL_TIMEOUT),

@@ -1,9 +1,9 @@
 //! Remembers what failed calls have achieved, so that their repetitions write no letter twice.
 
 use super::route::LetterSource;
-use base::{Monotonic, Offset};
+use base::{Monotonic, Offset, SortedMap, SortedSet};
 use link::DeadLetterRange;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -59,8 +59,8 @@ impl CallProgress {
 
 #[derive(Default)]
 pub(super) struct FailedCalls {
-    by_source: BTreeMap<LetterSource, (Monotonic, CallProgress)>,
-    by_end: BTreeSet<(Monotonic, LetterSource)>,
+    by_source: SortedMap<LetterSource, (Monotonic, CallProgress)>,
+    by_end: SortedSet<(Monotonic, LetterSource)>,
 }
 
 impl FailedCalls {

@@ -1,9 +1,8 @@
 //! AlterReplicaLogDirs: a client asks for the drives of replicas (KIP-113). The checks have Kafka's order.
 
 use super::Drives;
-use base::{PartitionId, PartitionIndex};
+use base::{PartitionId, PartitionIndex, SortedMap};
 use image::MetadataImage;
-use std::collections::BTreeMap;
 use wire::messages::alter_replica_log_dirs_response::{
     AlterReplicaLogDirPartitionResult, AlterReplicaLogDirTopicResult,
 };
@@ -20,7 +19,7 @@ pub(crate) fn alter(
     image: &MetadataImage,
 ) -> AlterReplicaLogDirsResponse {
     // The last mention of a partition counts.
-    let mut asked: BTreeMap<&KafkaString, BTreeMap<i32, &str>> = BTreeMap::new();
+    let mut asked: SortedMap<&KafkaString, SortedMap<i32, &str>> = SortedMap::new();
     for directory in &request.dirs {
         for topic in directory.topics.iter().filter(|topic| !topic.partitions.is_empty()) {
             asked

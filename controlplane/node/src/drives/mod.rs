@@ -7,14 +7,13 @@ mod moves;
 mod state;
 
 use base::health::Illness;
-use base::{CoreId, Monotonic, NodeId, PartitionId, TopicId, Uuid};
+use base::{CoreId, Monotonic, NodeId, PartitionId, SortedMap, SortedSet, TopicId, Uuid};
 use finding::{Evidence, Finding};
 use image::MetadataImage;
 use link::{AssignmentsPart, DataplaneHello, DriveState, DriveVitals, MoveOrder, MoveReport, StoredPartition};
 use moves::Moves;
 use settings::BrokerSettings;
 use state::KnownDrive;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// With this setting, a replica obeys the throttle of followers.
 const THROTTLED: (&str, &str) = ("follower.replication.throttled.replicas", "*");
@@ -63,15 +62,15 @@ pub(crate) struct Drives {
     node: NodeId,
     all: Vec<KnownDrive>,
     /// What the data plane has reported of the replicas that have no entry in `replicas` yet.
-    copies: BTreeMap<PartitionId, Vec<StoredPartition>>,
-    replicas: BTreeMap<PartitionId, Replica>,
+    copies: SortedMap<PartitionId, Vec<StoredPartition>>,
+    replicas: SortedMap<PartitionId, Replica>,
     /// The number of replicas of each topic on each drive.
-    spread: BTreeMap<(TopicId, usize), u32>,
+    spread: SortedMap<(TopicId, usize), u32>,
     moves: Moves,
     /// No drive has a replica that was created after this metadata offset, unless the data plane has reported it.
     known_until: Option<i64>,
     /// Replicas whose drive or whose move has changed.
-    changed: BTreeSet<PartitionId>,
+    changed: SortedSet<PartitionId>,
 }
 
 /// The drives.
@@ -142,7 +141,7 @@ impl Drives {
         self.changed.extend(self.replicas.iter().filter(|(_, replica)| replica.drive == drive).map(|(id, _)| *id));
     }
 
-    pub fn take_changed(&mut self) -> BTreeSet<PartitionId> {
+    pub fn take_changed(&mut self) -> SortedSet<PartitionId> {
         std::mem::take(&mut self.changed)
     }
 

@@ -1,17 +1,16 @@
 //! The moves between drives that clients have asked for, and what the data plane was told about them. A drive is named
 //! by its index.
 
-use base::{PartitionId, PartitionIndex};
-use std::collections::BTreeMap;
+use base::{PartitionId, PartitionIndex, SortedMap};
 
 /// The most partitions without a replica here whose drive the node remembers. A further one replaces the first by name.
 pub(super) const WISHES_MAX: usize = 100_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Moves {
-    all: BTreeMap<PartitionId, Move>,
+    all: SortedMap<PartitionId, Move>,
     /// The drives for replicas that do not exist yet, by the name of their topic.
-    wishes: BTreeMap<(String, PartitionIndex), usize>,
+    wishes: SortedMap<(String, PartitionIndex), usize>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]

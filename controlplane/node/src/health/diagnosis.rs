@@ -7,8 +7,7 @@ use super::pace::REST;
 use super::patience::{PATIENCE_MAX, PATIENCE_MIN, TICK};
 use crate::metadata::pipeline::MetadataPipeline;
 use base::health::Illness;
-use base::{Monotonic, NodeId};
-use std::collections::BTreeMap;
+use base::{Monotonic, NodeId, SortedMap};
 use std::time::Duration;
 
 /// A broker that sends no pulse for so long, and is not ill, is left to Kafka's timeouts.
@@ -18,11 +17,11 @@ const FORGET_AFTER: Duration = Duration::from_secs(15);
 pub(crate) struct Diagnosis {
     /// This node leads the quorum.
     is_active: bool,
-    members: BTreeMap<NodeId, Member>,
+    members: SortedMap<NodeId, Member>,
     bulletin: Bulletin,
     /// Something has come that should not wait for the next tick.
     has_news: bool,
-    handovers: BTreeMap<Illness, u64>,
+    handovers: SortedMap<Illness, u64>,
 }
 
 impl Diagnosis {
@@ -92,7 +91,7 @@ impl Diagnosis {
         &self.bulletin
     }
 
-    pub(super) fn handovers(&self) -> &BTreeMap<Illness, u64> {
+    pub(super) fn handovers(&self) -> &SortedMap<Illness, u64> {
         &self.handovers
     }
 

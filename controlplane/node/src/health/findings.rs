@@ -5,8 +5,7 @@ use super::messages::{Condition, Reach};
 use super::patience::TICK;
 use super::probation::Probation;
 use base::health::Illness;
-use base::{Monotonic, NodeId};
-use std::collections::BTreeMap;
+use base::{Monotonic, NodeId, SortedMap};
 use std::time::Duration;
 
 /// Two ticks without a pulse are rare, and mean that the broker has to be probed.
@@ -74,7 +73,7 @@ impl Member {
 }
 
 /// Whether half of the healthy brokers have stalled lately, and at least two.
-pub(super) fn has_common_trouble(members: &BTreeMap<NodeId, Member>) -> bool {
+pub(super) fn has_common_trouble(members: &SortedMap<NodeId, Member>) -> bool {
     let serving = || members.values().filter(|member| !member.is_fenced && !member.probation.is_out());
     let stalled = serving().filter(|member| member.condition.has_stalled).count();
     stalled > 1 && 2 * stalled >= serving().count()
@@ -87,14 +86,14 @@ pub(super) fn has_failed(probe: Reach, patience: Duration) -> bool {
 pub(super) struct Evidence<'a> {
     own: NodeId,
     patience: Duration,
-    members: &'a BTreeMap<NodeId, Member>,
+    members: &'a SortedMap<NodeId, Member>,
     /// For each broker, its witnesses with their probes.
-    witnesses: BTreeMap<NodeId, Vec<(NodeId, Reach)>>,
+    witnesses: SortedMap<NodeId, Vec<(NodeId, Reach)>>,
 }
 
 impl<'a> Evidence<'a> {
-    pub fn new(own: NodeId, patience: Duration, members: &'a BTreeMap<NodeId, Member>) -> Evidence<'a> {
-        let mut witnesses: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
+    pub fn new(own: NodeId, patience: Duration, members: &'a SortedMap<NodeId, Member>) -> Evidence<'a> {
+        let mut witnesses: SortedMap<NodeId, Vec<_>> = SortedMap::new();
         for (witness, member) in members.iter().filter(|(_, member)| member.is_heard()) {
             member
                 .condition

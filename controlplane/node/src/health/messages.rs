@@ -1,11 +1,10 @@
 //! The *pulse* that each node sends to the leader of the quorum, and the *bulletin* that it gets back. Both travel in a
 //! tagged field of ApiVersions, which Apache Kafka and older releases ignore.
 
-use base::NodeId;
 use base::health::{IllNode, Illness};
+use base::{NodeId, SortedMap, SortedSet};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use wire::UnknownTags;
 
@@ -40,9 +39,9 @@ pub(crate) struct Condition {
     /// The limit that the delays of its host and its network call for.
     pub patience: Duration,
     /// The brokers that fetch from it.
-    pub followers: BTreeSet<NodeId>,
+    pub followers: SortedSet<NodeId>,
     /// The data planes that it probes.
-    pub probes: BTreeMap<NodeId, Reach>,
+    pub probes: SortedMap<NodeId, Reach>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,7 +54,7 @@ pub(crate) struct Pulse {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Bulletin {
     /// The brokers that send pulses, and are unfenced or ill.
-    pub brokers: BTreeSet<NodeId>,
+    pub brokers: SortedSet<NodeId>,
     /// Those whose pulses are missing. They are probed in each tick.
     pub suspects: Vec<NodeId>,
     pub ill_nodes: Vec<IllNode>,

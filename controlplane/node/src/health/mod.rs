@@ -22,7 +22,7 @@ use crate::broker::session_timeout;
 use crate::dataplane::link_end::DataplaneLink;
 use crate::surroundings::{SharedParts, Surroundings};
 use base::health::{FailoverState, IllNode, Illness, Succession};
-use base::{Monotonic, NodeId, PartitionId, RepeatedEvents};
+use base::{Monotonic, NodeId, PartitionId, RepeatedEvents, SortedMap};
 use doubt::{Doubt, Verdict};
 use image::Publication;
 use messages::Condition;
@@ -34,7 +34,6 @@ use quorum::{QuorumEvent, StateName};
 use readiness::Unready;
 use self_fence::SelfFence;
 use settings::BrokerSettings;
-use std::collections::BTreeMap;
 use std::time::Duration;
 use symptoms::Symptoms;
 
@@ -60,7 +59,7 @@ pub struct HealthStatus {
     pub host_patience: Duration,
     pub disk_patience: Duration,
     /// The early steps that this process has taken.
-    pub handovers: BTreeMap<Illness, u64>,
+    pub handovers: SortedMap<Illness, u64>,
     pub early_elections: u64,
     pub resignations: u64,
     pub self_fences: u64,

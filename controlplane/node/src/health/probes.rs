@@ -5,8 +5,7 @@ use super::messages::{Bulletin, Reach};
 use super::watch::Watch;
 use crate::network::sockets::PeerAddress;
 use crate::surroundings::Surroundings;
-use base::NodeId;
-use std::collections::BTreeMap;
+use base::{NodeId, SortedMap};
 use std::time::Duration;
 use wire::UnknownTags;
 
@@ -26,12 +25,12 @@ struct Probe {
 pub(super) struct Probes {
     own: NodeId,
     listener: String,
-    probes: BTreeMap<NodeId, Probe>,
+    probes: SortedMap<NodeId, Probe>,
 }
 
 impl Probes {
     pub fn new(own: NodeId, listener: String) -> Probes {
-        Probes { own, listener, probes: BTreeMap::new() }
+        Probes { own, listener, probes: SortedMap::new() }
     }
 
     /// Chooses the brokers to watch.
@@ -42,7 +41,7 @@ impl Probes {
             .chain(leader.filter(|id| brokers.contains(id)))
             .filter(|id| *id != self.own && brokers.contains(&self.own));
         let address = |id: NodeId| PeerAddress::of_broker(node.metadata.image().cluster.broker(id)?, &self.listener);
-        let addresses: BTreeMap<NodeId, PeerAddress> = wanted.filter_map(|id| Some((id, address(id)?))).collect();
+        let addresses: SortedMap<NodeId, PeerAddress> = wanted.filter_map(|id| Some((id, address(id)?))).collect();
         let is_absent =
             |id: NodeId| bulletin.case(id).is_some_and(|case| case.illness.is_absence() && !case.is_recovering);
         // A broker that is back starts with a clean record, and with a connection that waits for no retransmission.
@@ -90,7 +89,7 @@ impl Probes {
         !self.probes.is_empty() && self.probes.values().all(|probe| has_failed(probe.watch.reach(), patience))
     }
 
-    pub fn reaches(&self) -> BTreeMap<NodeId, Reach> {
+    pub fn reaches(&self) -> SortedMap<NodeId, Reach> {
         self.probes.iter().map(|(id, probe)| (*id, probe.watch.reach())).collect()
     }
 }

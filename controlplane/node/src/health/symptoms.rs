@@ -6,10 +6,10 @@ use super::patience::{COMMIT_MEMORY, PATIENCE_MIN, Patience, SLOW_COMMIT, SLOW_F
 use crate::dataplane::link_end::DataplaneLink;
 use crate::events::DiskWork;
 use base::health::Illness;
-use base::{Monotonic, NodeId};
+use base::{Monotonic, NodeId, SortedSet};
 use link::Vitals;
 use quorum::DiskLane;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 /// A wait of this length is a stall. Other nodes may have it too, and then it is nobody's illness.
@@ -36,7 +36,7 @@ struct DataplaneSigns {
     vitals: Vitals,
     drives: DriveSigns,
     /// The brokers that fetch from this one.
-    followers: BTreeSet<NodeId>,
+    followers: SortedSet<NodeId>,
     /// The node rested for so long during the first round of the waits in `vitals`.
     rest: Duration,
     /// The drive began to hang while all cores still answered. A core that hangs later probably waits for it.

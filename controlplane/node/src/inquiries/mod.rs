@@ -6,8 +6,8 @@ pub(crate) mod loggers;
 
 use crate::dataplane::link_end::Caller;
 use access::{AclOperation, AclResource, Rights};
+use base::SortedMap;
 use inquiry::{Inquiry, InquiryAnswer};
-use std::collections::BTreeMap;
 use wire::messages::DescribeConfigsResponse;
 use wire::{RequestKind, ResponseKind, UnknownTags};
 
@@ -26,7 +26,7 @@ pub(crate) enum Asker {
 #[derive(Default)]
 pub(crate) struct Inquiries {
     last_id: u64,
-    open: BTreeMap<u64, (Asker, DescribeConfigsResponse)>,
+    open: SortedMap<u64, (Asker, DescribeConfigsResponse)>,
     /// Not yet taken by `take_new`.
     new: Vec<(u64, Inquiry)>,
 }

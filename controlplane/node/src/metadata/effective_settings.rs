@@ -2,11 +2,10 @@
 //! Invalid stored settings, which an older version may have left, are ignored, and the log names each once. It
 //! also names each setting of the file that a stored one overrides.
 
-use base::NodeId;
+use base::{NodeId, SortedMap, SortedSet};
 use image::{MetadataImage, Publication, Resource, resource_type};
 use inquiry::{OverriddenSetting, SettingLayer};
 use settings::{BrokerSettings, ConfigEntry, IgnoredSetting};
-use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug)]
 pub(crate) struct EffectiveSettings {
@@ -14,9 +13,9 @@ pub(crate) struct EffectiveSettings {
     file: BrokerSettings,
     current: BrokerSettings,
     /// The invalid settings that the log has named.
-    reported: BTreeMap<Resource, Vec<IgnoredSetting>>,
+    reported: SortedMap<Resource, Vec<IgnoredSetting>>,
     /// The overridden settings that the log has named, and whether the settings have changed since.
-    overridden: BTreeSet<OverriddenSetting>,
+    overridden: SortedSet<OverriddenSetting>,
     has_changed: bool,
 }
 
@@ -26,8 +25,8 @@ impl EffectiveSettings {
             node,
             current: file.clone(),
             file,
-            reported: BTreeMap::new(),
-            overridden: BTreeSet::new(),
+            reported: SortedMap::new(),
+            overridden: SortedSet::new(),
             has_changed: false,
         }
     }
@@ -51,7 +50,7 @@ impl EffectiveSettings {
         if !std::mem::take(&mut self.has_changed) {
             return;
         }
-        let found: BTreeSet<_> = settings::describe_broker(&self.current).iter().filter_map(overridden).collect();
+        let found: SortedSet<_> = settings::describe_broker(&self.current).iter().filter_map(overridden).collect();
         for setting in found.difference(&self.overridden) {
             let OverriddenSetting { in_file, stored, .. } = setting;
             tracing::warn!(

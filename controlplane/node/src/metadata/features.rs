@@ -1,14 +1,14 @@
 //! Kafka's feature levels (KIP-584) that this version supports.
 
+use base::SortedMap;
 use bytes::Bytes;
 use image::{FEATURE_KRAFT, FeatureRange, KnownFeature, MetadataRecord, MetadataVersion};
-use std::collections::BTreeMap;
 use wire::MetadataRecordKind;
 
 const KRAFT_MAX: i16 = 1;
 
 /// The features that this version supports. All others are supported at level 0 only.
-pub(crate) fn supported_features() -> BTreeMap<String, FeatureRange> {
+pub(crate) fn supported_features() -> SortedMap<String, FeatureRange> {
     let (min, max) = (MetadataVersion::MINIMUM.0, MetadataVersion::LATEST.0);
     let others = KnownFeature::ALL.map(|feature| (feature.name, feature.highest_level())).into_iter();
     let others = others.chain([(FEATURE_KRAFT, KRAFT_MAX)]);

@@ -1,9 +1,9 @@
 //! What a new cluster starts with: its feature levels and its users.
 
+use base::SortedMap;
 use image::{FEATURE_KRAFT, KnownFeature, MetadataRecord, MetadataVersion};
 use link::ScramCredential;
 use sasl::ScramMechanism;
-use std::collections::BTreeMap;
 
 /// The default has the newest levels and no user.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub struct InitialUser {
 pub struct InitialFeatures {
     release: MetadataVersion,
     /// The other features, without kraft.version, which the quorum keeps.
-    levels: BTreeMap<String, i16>,
+    levels: SortedMap<String, i16>,
 }
 
 impl InitialMetadata {
@@ -58,7 +58,7 @@ impl InitialFeatures {
         features: &[String],
         is_quorum_dynamic: bool,
     ) -> Result<InitialFeatures, String> {
-        let mut wanted = features.iter().map(|text| name_and_level(text)).collect::<Result<BTreeMap<_, _>, _>>()?;
+        let mut wanted = features.iter().map(|text| name_and_level(text)).collect::<Result<SortedMap<_, _>, _>>()?;
         let mut chosen = InitialFeatures::of_release(chosen_release(release, wanted.remove(MetadataVersion::FEATURE))?);
         match (wanted.remove(FEATURE_KRAFT), is_quorum_dynamic) {
             (None, _) | (Some(0), false) | (Some(1), true) => {}

@@ -4,9 +4,9 @@ use crate::metadata::features::supported_features;
 use crate::metadata::pipeline::MetadataPipeline;
 use crate::network::voters::request::VOTER_APIS;
 use access::{AclOperation, AclResource, Rights};
+use base::SortedMap;
 use controller::CONTROLLER_APIS;
 use image::FEATURE_KRAFT;
-use std::collections::BTreeMap;
 use wire::messages::api_versions_response::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use wire::messages::describe_cluster_response::DescribeClusterBroker;
 use wire::messages::{ApiVersionsResponse, DescribeClusterRequest, DescribeClusterResponse};
@@ -93,7 +93,7 @@ pub(crate) fn describe_cluster(
         let endpoint = registration.end_points.iter().find(|endpoint| endpoint.name == listener)?;
         Some((*id, (&endpoint.host, endpoint.port)))
     });
-    let mut addresses: BTreeMap<_, _> = registered.collect();
+    let mut addresses: SortedMap<_, _> = registered.collect();
     for voter in metadata.quorum().voters().iter() {
         addresses.extend(voter.endpoint(listener).map(|endpoint| (voter.key.id, (&endpoint.host, endpoint.port))));
     }

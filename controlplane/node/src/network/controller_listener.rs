@@ -18,12 +18,12 @@ use crate::network::voters::request::{VOTER_APIS, VoterRequest, name_leader, say
 use crate::security::sender::Sender;
 use crate::surroundings::Surroundings;
 use access::{AclOperation, AclResource, Caller};
-use base::{Monotonic, Principal, RepeatedEvents};
+use base::{Monotonic, Principal, RepeatedEvents, SortedMap};
 use bytes::Bytes;
 use controller::{ApiError, ReadContext, Requester};
 use quorum::{IncomingRequestId, QuorumEvent, protocol};
 use settings::{BrokerSettings, SecurityProtocol};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 use wire::messages::incremental_alter_configs_response::AlterConfigsResourceResponse;
@@ -82,13 +82,13 @@ type Handled = Result<Option<ResponseKind>, String>;
 #[derive(Default)]
 pub(crate) struct ControllerListener {
     /// By the numbers of `SocketId::Accepted`. The quorum knows a connection's open request by the same number.
-    connections: BTreeMap<u64, Connection>,
+    connections: SortedMap<u64, Connection>,
     /// In the order of their offsets.
     decided: VecDeque<DecidedRequest>,
     unfinished: VecDeque<UnfinishedRequest>,
     voter_requests: Vec<OpenVoterRequest>,
     /// The requests of muted connections, by the end of the throttle time and the connection.
-    muted: BTreeMap<(Monotonic, u64), Bytes>,
+    muted: SortedMap<(Monotonic, u64), Bytes>,
     bad_requests: RepeatedEvents,
     answers: Vec<ControllerAnswer>,
 }

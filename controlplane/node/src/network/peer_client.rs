@@ -7,10 +7,10 @@ use crate::network::denials::missing_right;
 use crate::network::events::{PeerKind, SocketId};
 use crate::network::frames::FrameHead;
 use crate::network::sockets::{PeerAddress, Sockets};
-use base::Monotonic;
+use base::{Monotonic, SortedMap};
 use bytes::Bytes;
 use names::{ExpectedBroker, PeerSuspicion, WRONG_PEER, ip_literal};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 use wire::messages::ApiVersionsRequest;
 use wire::messages::api_versions_response::ApiVersion;
@@ -46,7 +46,7 @@ pub(crate) type PeerResult<T> = (T, Option<ResponseKind>);
 pub(crate) struct PeerClient<T> {
     client_id: String,
     timeout: Duration,
-    peers: BTreeMap<PeerAddress, Peer<T>>,
+    peers: SortedMap<PeerAddress, Peer<T>>,
 }
 
 struct Peer<T> {
@@ -74,7 +74,7 @@ struct Connection<T> {
 
 impl<T: PeerRequest> PeerClient<T> {
     pub fn new(client_id: String, timeout: Duration) -> PeerClient<T> {
-        PeerClient { client_id, timeout, peers: BTreeMap::new() }
+        PeerClient { client_id, timeout, peers: SortedMap::new() }
     }
 
     /// The request leaves in `advance`.

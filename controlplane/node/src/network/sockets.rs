@@ -3,11 +3,11 @@
 
 use crate::network::controller_software::ControllerSoftware;
 use crate::network::events::{NetworkWork, PeerKind, SocketId};
-use base::{BrokerEpoch, NodeId};
+use base::{BrokerEpoch, NodeId, SortedMap};
 use bytes::Bytes;
 use image::BrokerRegistration;
 use names::ExpectedBroker;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::fmt;
 use wire::KafkaString;
 use wire::messages::api_versions_response::ApiVersion;
@@ -64,10 +64,10 @@ pub(crate) struct Sockets {
     cluster_id: KafkaString,
     dialed: u64,
     /// Has an entry for each open socket that this node has dialed.
-    arrivals: BTreeMap<SocketId, VecDeque<Arrival>>,
+    arrivals: SortedMap<SocketId, VecDeque<Arrival>>,
     /// The sockets that carry requests for the partitions of a broker.
-    to_leaders: BTreeMap<SocketId, NodeId>,
-    to_brokers: BTreeMap<SocketId, BrokerSocket>,
+    to_leaders: SortedMap<SocketId, NodeId>,
+    to_brokers: SortedMap<SocketId, BrokerSocket>,
     work: Vec<NetworkWork>,
     controller_software: ControllerSoftware,
 }

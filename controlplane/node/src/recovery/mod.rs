@@ -10,7 +10,9 @@ mod tests;
 pub(crate) mod ticket;
 
 use crate::metadata::startup::InitialVoter;
-use base::{BrokerEpoch, LeaderEpoch, NodeId, Now, Offset, PartitionId, PartitionIndex, TopicId, Uuid};
+use base::{
+    BrokerEpoch, LeaderEpoch, NodeId, Now, Offset, PartitionId, PartitionIndex, SortedMap, SortedSet, TopicId, Uuid,
+};
 use bytes::Bytes;
 use image::{
     BrokerRegistration, CowMap, MetadataImage, MetadataRecord, MetadataVersion, PartitionRegistration, Resource,
@@ -19,7 +21,6 @@ use partitions::Survivors;
 use plan::{PartitionAtRisk, RecoveryPlan};
 use quorum::{MetaProperties, SnapshotId, Step};
 use settings::BrokerSettings;
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use surviving_log::SurvivingLog;
 use ticket::RecoveryTicket;
@@ -40,7 +41,7 @@ pub struct RecoveryRequest {
     /// The only voter of the new quorum.
     pub voter: InitialVoter,
     /// The brokers whose records are gone. All others are expected to join.
-    pub lost_brokers: BTreeSet<NodeId>,
+    pub lost_brokers: SortedSet<NodeId>,
     pub allows_unclean_elections: bool,
     pub lowers_min_isr: bool,
     /// The ticket of the last recovery in which the new voter took part.
@@ -175,7 +176,7 @@ fn pause_deletion(image: &mut MetadataImage) {
     defaults.insert(settings::DELETION_PAUSED.to_owned(), true.to_string());
 }
 
-type Partitions = BTreeMap<PartitionId, PartitionRegistration>;
+type Partitions = SortedMap<PartitionId, PartitionRegistration>;
 
 fn recover_partitions(
     image: &MetadataImage,

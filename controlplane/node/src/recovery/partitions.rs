@@ -1,16 +1,15 @@
 //! Decides which replicas may lead a partition after a recovery.
 
 use super::plan::PartitionFate;
-use base::NodeId;
+use base::{NodeId, SortedSet};
 use image::cluster::DIRECTORY_REFILLING;
 use image::{MetadataImage, PartitionRegistration};
-use std::collections::BTreeSet;
 
 /// The registered brokers that still have their records.
-pub(super) struct Survivors(BTreeSet<NodeId>);
+pub(super) struct Survivors(SortedSet<NodeId>);
 
 impl Survivors {
-    pub fn of(image: &MetadataImage, lost: &BTreeSet<NodeId>) -> Survivors {
+    pub fn of(image: &MetadataImage, lost: &SortedSet<NodeId>) -> Survivors {
         Survivors(image.cluster.brokers.keys().copied().filter(|id| !lost.contains(id)).collect())
     }
 

@@ -105,7 +105,7 @@ fn all_numbers_continue_above_those_of_the_lost_quorum_and_of_an_earlier_recover
         assert_eq!(partition_in(after).partition_epoch.0, partition_in(before).partition_epoch.0 + EPOCH_GAP);
         let unused = before.end().offset.0 + OFFSET_GAP..after.end().offset.0;
         let brokers = after.image().cluster.brokers.values();
-        let epochs: BTreeSet<i64> = brokers.filter(|it| it.fenced).map(|it| it.epoch.0).collect();
+        let epochs: SortedSet<i64> = brokers.filter(|it| it.fenced).map(|it| it.epoch.0).collect();
         assert!(epochs.len() == 4 && epochs.iter().all(|epoch| unused.contains(epoch)), "{epochs:?}");
     }
 }

@@ -2,9 +2,8 @@
 //! commit. They are made from the records, and name no password, key or HMAC.
 
 use access::{Caller, audit};
-use base::{Monotonic, TopicId, Uuid};
+use base::{Monotonic, SortedSet, TopicId, Uuid};
 use image::{MetadataImage, MetadataRecord, resource_type};
-use std::collections::BTreeSet;
 use std::time::Duration;
 use wire::messages::{AccessControlEntryRecord, ClientQuotaRecord, ConfigRecord};
 use wire::{ApiKey, ErrorCode, MetadataRecordKind, ResponseKind};
@@ -148,7 +147,7 @@ impl RefusalAudit {
 }
 
 /// Empty unless the response is that to an admin change.
-fn error_codes(response: &ResponseKind) -> BTreeSet<i16> {
+fn error_codes(response: &ResponseKind) -> SortedSet<i16> {
     use ResponseKind as Kind;
     match response {
         Kind::CreateTopics(r) => r.topics.iter().map(|it| it.error_code).collect(),
@@ -176,6 +175,6 @@ fn error_codes(response: &ResponseKind) -> BTreeSet<i16> {
         Kind::CreateDelegationToken(r) => [r.error_code].into(),
         Kind::RenewDelegationToken(r) => [r.error_code].into(),
         Kind::ExpireDelegationToken(r) => [r.error_code].into(),
-        _ => BTreeSet::new(),
+        _ => SortedSet::new(),
     }
 }

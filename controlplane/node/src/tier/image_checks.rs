@@ -3,8 +3,7 @@
 
 use crate::network::controller_client::{CLIENT_CALL_TIMEOUT, ControllerCall, ControllerClient, describe_quorum};
 use crate::surroundings::Surroundings;
-use base::{Monotonic, NodeId, TopicId};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{Monotonic, NodeId, SortedMap, SortedSet, TopicId};
 use std::time::Duration;
 use tier_link::TIER_TOPIC;
 use tier_manager::{RoleCheck, TierManager};
@@ -38,17 +37,17 @@ struct MissingTopic {
 pub(super) struct ImageChecks {
     controller: ControllerClient<ImageCheck>,
     is_checking: bool,
-    topics: BTreeMap<TopicId, MissingTopic>,
+    topics: SortedMap<TopicId, MissingTopic>,
     roles: Vec<RoleCheck>,
 }
 
 impl ImageChecks {
     pub fn new(node: NodeId) -> ImageChecks {
         let controller = ControllerClient::new(format!("broker-{node}-tier"), CLIENT_CALL_TIMEOUT);
-        ImageChecks { controller, is_checking: false, topics: BTreeMap::new(), roles: Vec::new() }
+        ImageChecks { controller, is_checking: false, topics: SortedMap::new(), roles: Vec::new() }
     }
 
-    pub fn add(&mut self, named_topics: BTreeSet<TopicId>, roles: Vec<RoleCheck>, node: &Surroundings<'_>) {
+    pub fn add(&mut self, named_topics: SortedSet<TopicId>, roles: Vec<RoleCheck>, node: &Surroundings<'_>) {
         for topic in named_topics.into_iter().filter(|topic| node.metadata.image().topics.get(*topic).is_none()) {
             let missing = MissingTopic { check_at: node.now.monotonic, is_last_check: node.metadata.is_sole_voter() };
             self.topics.entry(topic).or_insert(missing);

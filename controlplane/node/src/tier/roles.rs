@@ -1,9 +1,8 @@
 //! Tells the manager what the image says about this node's replicas, and about `__remote_log_metadata`.
 
-use base::{NodeId, Now, PartitionId, PartitionIndex};
+use base::{NodeId, Now, PartitionId, PartitionIndex, SortedMap};
 use image::{MetadataImage, Overrides, Publication, Resource, TopicImage, resource_type};
 use settings::{BrokerSettings, TierSettings, TopicSettings};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use tier_link::TIER_TOPIC;
 use tier_manager::{ReplicaRole, TierManager, TopicPolicy};
@@ -22,7 +21,7 @@ impl RoleFeed {
     /// Only the first call does anything.
     pub fn begin(&mut self, image: &MetadataImage, settings: &BrokerSettings, manager: &mut TierManager, now: Now) {
         if !std::mem::replace(&mut self.has_begun, true) {
-            let mut update = RoleUpdate { node: self.node, image, settings, manager, now, policies: BTreeMap::new() };
+            let mut update = RoleUpdate { node: self.node, image, settings, manager, now, policies: SortedMap::new() };
             update.metadata_topic();
             update.all_topics();
         }
@@ -39,7 +38,7 @@ impl RoleFeed {
         if !self.has_begun {
             return;
         }
-        let mut update = RoleUpdate { node: self.node, image, settings, manager, now, policies: BTreeMap::new() };
+        let mut update = RoleUpdate { node: self.node, image, settings, manager, now, policies: SortedMap::new() };
         let id = image.topics.id(TIER_TOPIC);
         if id != before.topics.id(TIER_TOPIC) || id.is_some_and(|id| delta.partitions.contains_key(&id)) {
             update.metadata_topic();
@@ -68,7 +67,7 @@ struct RoleUpdate<'a> {
     manager: &'a mut TierManager,
     now: Now,
     /// Most topics have the same settings as others, and resolving them takes long.
-    policies: BTreeMap<&'a Overrides, Arc<TopicPolicy>>,
+    policies: SortedMap<&'a Overrides, Arc<TopicPolicy>>,
 }
 
 impl RoleUpdate<'_> {

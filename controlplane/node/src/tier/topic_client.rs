@@ -6,12 +6,12 @@ use crate::network::batch_sender::BatchSender;
 use crate::network::partition_leader::PartitionLeader;
 use crate::network::peer_client::PeerClient;
 use crate::surroundings::Surroundings;
-use base::{Monotonic, NodeId, PartitionIndex};
+use base::{Monotonic, NodeId, PartitionIndex, SortedMap, SortedSet};
 use link::{
     InternalAppendRefusal, InternalReadMessage, InternalReadRefusal, InternalSliceMessage, ToControlPlane, ToDataplane,
 };
 use settings::BrokerSettings;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 use tier_link::TIER_TOPIC;
 use tier_manager::{TierManager, TopicAppend, TopicRead, TopicReadResult};
@@ -29,12 +29,12 @@ pub(super) struct TopicClient {
     sender: BatchSender,
     peers: PeerClient<RemoteRead>,
     /// The leaders whose high watermark is not stale.
-    confirmed: BTreeMap<PartitionIndex, PartitionLeader>,
+    confirmed: SortedMap<PartitionIndex, PartitionLeader>,
     /// For each partition, the bytes that the next Fetch asks for.
-    read_bytes: BTreeMap<PartitionIndex, u32>,
-    link_appends: BTreeSet<u64>,
+    read_bytes: SortedMap<PartitionIndex, u32>,
+    link_appends: SortedSet<u64>,
     /// With the parts that have arrived.
-    link_reads: BTreeMap<u64, Vec<u8>>,
+    link_reads: SortedMap<u64, Vec<u8>>,
     waiting_reads: VecDeque<InternalReadMessage>,
     leaderless_appends: Vec<u64>,
     results: Vec<(u64, TopicReadResult)>,
@@ -47,10 +47,10 @@ impl TopicClient {
             listener: settings.cluster().inter_broker_listener,
             sender: BatchSender::new(node, "tier", settings),
             peers: PeerClient::new(format!("broker-{node}-tier"), READ_TIMEOUT),
-            confirmed: BTreeMap::new(),
-            read_bytes: BTreeMap::new(),
-            link_appends: BTreeSet::new(),
-            link_reads: BTreeMap::new(),
+            confirmed: SortedMap::new(),
+            read_bytes: SortedMap::new(),
+            link_appends: SortedSet::new(),
+            link_reads: SortedMap::new(),
             waiting_reads: VecDeque::new(),
             leaderless_appends: Vec::new(),
             results: Vec::new(),

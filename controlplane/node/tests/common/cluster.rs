@@ -4,13 +4,12 @@ use super::disk::MemoryDisk;
 use super::peer::{decode_request, response_frame};
 use super::plane::Plane;
 use super::{CLUSTER, TryFromKind, World, options};
-use base::{NodeId, Now, Principal, Uuid};
+use base::{NodeId, Now, Principal, SortedMap, SortedSet, Uuid};
 use bytes::Bytes;
 use pollux_node::{
     ControlPlaneEvent, ControlPlaneOptions, InitialVoter, NetworkEvent, NetworkWork, PeerKind, SocketId,
     format_member_steps,
 };
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use wire::messages::CreateTopicsRequest;
 use wire::messages::create_topics_request::CreatableTopic;
@@ -30,16 +29,16 @@ pub trait BrokerListeners {
 
 #[derive(Default)]
 pub struct Cluster {
-    pub nodes: BTreeMap<i32, World>,
+    pub nodes: SortedMap<i32, World>,
     /// Frames from and to these nodes are lost.
-    pub cut_off: BTreeSet<i32>,
+    pub cut_off: SortedSet<i32>,
     pub now: Now,
     /// Without this, the data planes have no listeners.
     pub brokers: Option<Box<dyn BrokerListeners>>,
     /// The broker to which each such socket leads.
-    broker_ends: BTreeMap<(i32, SocketId), i32>,
+    broker_ends: SortedMap<(i32, SocketId), i32>,
     /// The other end of each socket.
-    ends: BTreeMap<(i32, SocketId), (i32, SocketId)>,
+    ends: SortedMap<(i32, SocketId), (i32, SocketId)>,
     accepted: u64,
 }
 

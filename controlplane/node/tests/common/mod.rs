@@ -5,7 +5,7 @@ pub mod disk;
 pub mod peer;
 pub mod plane;
 
-use base::{Monotonic, NodeId, Now, Principal, Random, Uuid, WallMillis};
+use base::{Monotonic, NodeId, Now, Principal, Random, SortedMap, Uuid, WallMillis};
 use bytes::{Bytes, BytesMut};
 use disk::MemoryDisk;
 use link::{ForwardedRequest, ToControlPlane, ToDataplane};
@@ -15,7 +15,7 @@ use pollux_node::{
     ControlPlaneStatus, DiskWork, ExitReason, NetworkWork, format_steps,
 };
 use settings::NodeConfig;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 use wire::{ApiKey, Decoder, Request, ResponseKind};
 
@@ -343,8 +343,8 @@ from_kind! {
 }
 
 /// Counts messages by their kind.
-pub fn count_downs(downs: &[ToDataplane]) -> BTreeMap<&'static str, usize> {
-    let mut counts = BTreeMap::new();
+pub fn count_downs(downs: &[ToDataplane]) -> SortedMap<&'static str, usize> {
+    let mut counts = SortedMap::new();
     for down in downs {
         let name = match down {
             ToDataplane::Hello(_) => "hello",

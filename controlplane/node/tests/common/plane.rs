@@ -1,14 +1,14 @@
 //! A simulated data plane that follows the rules of the link and keeps its logs in memory.
 
 use super::{CLUSTER, LISTENER, NODE};
-use base::{LeaderEpoch, ListenerId, Offset, PartitionId, Uuid};
+use base::{LeaderEpoch, ListenerId, Offset, PartitionId, SortedMap, Uuid};
 use batch::{BatchView, Batches};
 use bytes::{Bytes, BytesMut};
 use link::{
     BoundListener, DataplaneHello, InternalAppendRefusal, InternalReadRefusal, InternalSliceMessage,
     PartitionAssignment, PartitionRemoval, Provenance, ToControlPlane, ToDataplane, ViewBroker, ViewChange, ViewTopic,
 };
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 /// Splits bytes into parts that fit into one message.
 fn cut(bytes: &Bytes) -> impl Iterator<Item = Bytes> {
@@ -25,17 +25,17 @@ pub struct Log {
 pub struct Plane {
     pub hello: DataplaneHello,
     pub incarnation: Option<Uuid>,
-    pub assignments: BTreeMap<PartitionId, PartitionAssignment>,
+    pub assignments: SortedMap<PartitionId, PartitionAssignment>,
     /// Also those that are no longer assigned, each with its last leader epoch.
-    pub stored: BTreeMap<PartitionId, LeaderEpoch>,
+    pub stored: SortedMap<PartitionId, LeaderEpoch>,
     /// Reported on each new connection.
-    pub defects: BTreeMap<PartitionId, link::Defect>,
+    pub defects: SortedMap<PartitionId, link::Defect>,
     pub removed: Vec<PartitionRemoval>,
-    pub topics: BTreeMap<String, ViewTopic>,
+    pub topics: SortedMap<String, ViewTopic>,
     pub brokers: Vec<ViewBroker>,
     pub configs: Vec<ViewChange>,
-    pub logs: BTreeMap<PartitionId, Log>,
-    pub answers: BTreeMap<u64, Option<Bytes>>,
+    pub logs: SortedMap<PartitionId, Log>,
+    pub answers: SortedMap<u64, Option<Bytes>>,
     pub producer_ids: Vec<(i64, u32)>,
     /// All messages from the control plane on this connection.
     pub heard: Vec<ToDataplane>,
@@ -50,14 +50,14 @@ pub struct Plane {
     pub reads_stall: bool,
     pub stalled_reads: Vec<link::InternalReadMessage>,
     /// Bodies of large requests that the control plane has not asked for.
-    pub bodies: BTreeMap<u64, Bytes>,
+    pub bodies: SortedMap<u64, Bytes>,
     /// While this is set, the data plane does not send bodies.
     pub bodies_stall: bool,
     /// The log of each tiered replica.
     pub survey: Option<link::LogSurvey>,
-    parts: BTreeMap<u64, BytesMut>,
+    parts: SortedMap<u64, BytesMut>,
     /// The parts of appends that have come.
-    appends: BTreeMap<u64, BytesMut>,
+    appends: SortedMap<u64, BytesMut>,
     ups: VecDeque<ToControlPlane>,
     unsaid: VecDeque<ToControlPlane>,
 }
@@ -90,28 +90,28 @@ impl Plane {
         Plane {
             hello,
             incarnation: None,
-            assignments: BTreeMap::new(),
-            stored: BTreeMap::new(),
-            defects: BTreeMap::new(),
+            assignments: SortedMap::new(),
+            stored: SortedMap::new(),
+            defects: SortedMap::new(),
             removed: Vec::new(),
-            topics: BTreeMap::new(),
+            topics: SortedMap::new(),
             brokers: Vec::new(),
             configs: Vec::new(),
-            logs: BTreeMap::new(),
-            answers: BTreeMap::new(),
+            logs: SortedMap::new(),
+            answers: SortedMap::new(),
             producer_ids: Vec::new(),
             heard: Vec::new(),
             stop_asked: false,
             silent: false,
             never_done_reading: false,
             appends_stall: false,
-            bodies: BTreeMap::new(),
+            bodies: SortedMap::new(),
             bodies_stall: false,
             reads_stall: false,
             stalled_reads: Vec::new(),
             survey: None,
-            parts: BTreeMap::new(),
-            appends: BTreeMap::new(),
+            parts: SortedMap::new(),
+            appends: SortedMap::new(),
             ups: VecDeque::new(),
             unsaid: VecDeque::new(),
         }

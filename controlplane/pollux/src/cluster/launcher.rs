@@ -14,8 +14,7 @@ use crate::settings_change::ensure_no_node_is_left_behind;
 use crate::start_error::{EXIT_FAILURE, StartError, system};
 use crate::starter::end_with_starter;
 use crate::supervisor::{StopSignals, terminate};
-use base::FileError;
-use std::collections::BTreeMap;
+use base::{FileError, SortedMap};
 use std::io;
 use std::net::SocketAddr;
 use std::process::{ExitCode, Stdio};
@@ -87,7 +86,7 @@ async fn follow(
     mut console: Option<NodeConsole>,
 ) -> ExitCode {
     let count = usize::from(args.nodes);
-    let mut addresses = BTreeMap::new();
+    let mut addresses = SortedMap::new();
     let mut all_metrics = Vec::new();
     while let Some(event) = inbox.recv().await {
         match event {

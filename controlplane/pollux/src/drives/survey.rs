@@ -5,11 +5,10 @@ use super::list::Drive;
 use crate::device;
 use crate::directories::controlplane_path;
 use crate::start_error::StartError;
-use base::{DeviceName, NodeId, PartitionId, Uuid};
+use base::{DeviceName, NodeId, PartitionId, SortedSet, Uuid};
 use daemon::AssignedReplica;
 use nvme_format::contents::DeviceContents;
 use settings::NodeConfig;
-use std::collections::BTreeSet;
 
 pub struct Survey {
     pub drives: Vec<SurveyedDrive>,
@@ -21,7 +20,7 @@ pub struct SurveyedDrive {
     pub drive: Drive,
     /// Why the node would start without it.
     pub failure: Option<String>,
-    stored: BTreeSet<PartitionId>,
+    stored: SortedSet<PartitionId>,
 }
 
 impl Survey {
@@ -82,7 +81,7 @@ pub fn locate(configured: &ConfiguredDrives) -> Vec<SurveyedDrive> {
     nvme_tools::expect_devices(&devices);
     let ids: Vec<Result<Uuid, String>> = devices.iter().map(id_on).collect();
     let locate = |(drive, on_own_device): (&Drive, &Result<Uuid, String>)| {
-        let mut found = SurveyedDrive { drive: drive.clone(), failure: None, stored: BTreeSet::new() };
+        let mut found = SurveyedDrive { drive: drive.clone(), failure: None, stored: SortedSet::new() };
         match (ids.iter().position(|id| *id == Ok(drive.id)), on_own_device) {
             (Some(at), _) => found.drive.device = devices[at].clone(),
             (None, _) if drive.is_new => {}

@@ -2,9 +2,9 @@
 
 use crate::host::files::HostFiles;
 use crate::host::finding::{Severity, Verdict};
+use base::SortedMap;
 use data_core::{CpuPlan, Topology};
 use settings::{Cores, NetworkOptions};
-use std::collections::BTreeMap;
 
 /// Budgets that are not set may add this part of the memory that the node may use.
 pub(super) const MEMORY_PART: u64 = 8;
@@ -24,7 +24,7 @@ impl Layout {
     }
 
     pub(super) fn describe_cpus(&self) -> Verdict {
-        let mut by_node: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
+        let mut by_node: SortedMap<usize, Vec<usize>> = SortedMap::new();
         self.plan.data.iter().for_each(|cpu| by_node.entry(self.topology.numa_node(*cpu)).or_default().push(*cpu));
         let on_node = |(node, cpus): (usize, Vec<usize>)| format!("{} of NUMA node {node}", ranges(cpus));
         let data = by_node.into_iter().map(on_node).collect::<Vec<_>>().join(" and ");

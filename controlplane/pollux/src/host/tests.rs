@@ -71,7 +71,7 @@ fn dpdk() -> DpdkContents {
 /// Runs `check` on a ready host with these changes. The last entry for a path counts.
 fn on_host<T>(files: &Files, check: impl FnOnce(&HostFiles) -> T) -> T {
     let root = scratch_folder("host").unwrap();
-    let files: std::collections::BTreeMap<&str, &str> = READY.iter().chain(files).copied().collect();
+    let files: base::SortedMap<&str, &str> = READY.iter().chain(files).copied().collect();
     for (path, text) in files.into_iter().filter(|(_, text)| *text != "-") {
         let path = root.path().join(path.replace("CARD", CARD));
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();

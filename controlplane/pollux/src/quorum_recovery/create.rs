@@ -4,11 +4,10 @@ use super::args::CreateArgs;
 use super::node::{Survivor, failed, log_in, refused};
 use super::wording;
 use crate::directories::random;
-use base::{NodeId, Uuid};
+use base::{NodeId, SortedSet, Uuid};
 use commands::{CommandResult, OutputChoice, note};
 use daemon::{InitialVoter, NewQuorumFiles, RecoveryPlan, RecoveryRequest, SurvivingLog};
 use serde::Serialize;
-use std::collections::BTreeSet;
 use std::path::Path;
 
 #[derive(Serialize)]
@@ -104,9 +103,9 @@ fn voter(node: &Survivor) -> CommandResult<InitialVoter> {
 }
 
 /// A new node with the id of an old broker has none of its records.
-fn lost_brokers(node: &Survivor, source: &SurvivingLog, args: &CreateArgs) -> CommandResult<BTreeSet<NodeId>> {
+fn lost_brokers(node: &Survivor, source: &SurvivingLog, args: &CreateArgs) -> CommandResult<SortedSet<NodeId>> {
     let own = NodeId(node.config().node.id);
-    let mut lost: BTreeSet<NodeId> = args.lost_brokers.iter().copied().map(NodeId).collect();
+    let mut lost: SortedSet<NodeId> = args.lost_brokers.iter().copied().map(NodeId).collect();
     if node.has_run_as_broker() && lost.contains(&own) {
         return Err(refused(format!("--lost-brokers names this node, {own}; list only the brokers that are gone")));
     }

@@ -7,9 +7,8 @@ use crate::security::audit_log::audit_directory;
 use crate::security::initial_users::initial_users;
 use crate::security::listeners::{open_controller, open_listener, public_authorities, unprotected_url};
 use crate::start_error::StartError;
-use base::DeviceName;
+use base::{DeviceName, SortedSet};
 use settings::{Listener, NodeConfig, StoreRoot};
-use std::collections::BTreeSet;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use tls::rustls::pki_types::UnixTime;
@@ -81,7 +80,7 @@ pub fn security_warnings(config: &NodeConfig) -> Vec<String> {
 
 /// The node starts with them, because it takes a renewed store without a restart.
 fn outdated_certificates(config: &NodeConfig) -> Vec<String> {
-    let mut names: BTreeSet<String> = config.listeners.iter().map(|listener| listener.name.clone()).collect();
+    let mut names: SortedSet<String> = config.listeners.iter().map(|listener| listener.name.clone()).collect();
     names.extend(is_member(config).then(|| config.broker.cluster().controller_listener_name));
     let mut warnings = Vec::new();
     for name in names.iter().filter(|name| config.broker.security_protocol(name).has_tls()) {
@@ -99,16 +98,16 @@ pub fn warn_of_readable_passwords(config: &NodeConfig, add_scram: &[String]) {
     }
 }
 
-fn readable(paths: BTreeSet<PathBuf>) -> Option<String> {
+fn readable(paths: SortedSet<PathBuf>) -> Option<String> {
     let paths: String = paths.iter().filter(|path| others_can_read(path)).map(|path| format!(" {path:?}")).collect();
     let warning = format!("other users can read data or secrets of this node; to end that, run: chmod go={paths}");
     (!paths.is_empty()).then_some(warning)
 }
 
 /// The files and directories with records or secrets.
-fn private_paths(config: &NodeConfig) -> BTreeSet<PathBuf> {
+fn private_paths(config: &NodeConfig) -> SortedSet<PathBuf> {
     let data = &config.data.directory;
-    let mut paths = BTreeSet::from([controlplane_path(data), run_path(data)]);
+    let mut paths = SortedSet::from([controlplane_path(data), run_path(data)]);
     paths.extend(audit_directory(config));
     paths.extend(config.secret_files.iter().cloned());
     paths.extend(config.tier.iter().filter_map(|store| store.credentials.file.clone()));

@@ -3,11 +3,11 @@
 
 use crate::device::is_formatted;
 use crate::start_error::StartError;
+use base::SortedMap;
 use base64::prelude::{BASE64_STANDARD_NO_PAD, Engine};
 use daemon::InitialUser;
 use sasl::ScramMechanism;
 use settings::{ConfigProviders, NodeConfig};
-use std::collections::BTreeMap;
 
 const SYNTAX: &str = "write SCRAM-SHA-256=[name=NAME,password=PASSWORD], with double quotes around a value that has a \
                       comma; the other fields are iterations, salt and saltedpassword";
@@ -45,7 +45,7 @@ fn read_user(argument: &str, providers: &ConfigProviders) -> Result<InitialUser,
     let (mechanism, list) = argument.split_once('=').ok_or(SYNTAX)?;
     let mechanism = ScramMechanism::from_name(mechanism.trim());
     let mechanism = mechanism.ok_or("it has to begin with SCRAM-SHA-256 or SCRAM-SHA-512")?;
-    let mut fields = BTreeMap::new();
+    let mut fields = SortedMap::new();
     for (field, value) in split_fields(list).ok_or(SYNTAX)? {
         if providers.lacks_provider_for(value) {
             return Err(format!("{field} has a placeholder whose provider is missing in config.providers"));
@@ -83,9 +83,9 @@ fn read_user(argument: &str, providers: &ConfigProviders) -> Result<InitialUser,
 }
 
 /// Reads `[FIELD=VALUE,...]`. None if a field is unknown or repeated.
-fn split_fields(list: &str) -> Option<BTreeMap<&str, &str>> {
+fn split_fields(list: &str) -> Option<SortedMap<&str, &str>> {
     let mut rest = list.trim().strip_prefix('[')?.strip_suffix(']')?;
-    let mut fields = BTreeMap::new();
+    let mut fields = SortedMap::new();
     while !rest.is_empty() {
         let (field, text) = rest.split_once('=')?;
         let (value, after) = match text.strip_prefix('"') {

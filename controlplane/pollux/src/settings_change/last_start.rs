@@ -7,10 +7,9 @@ use crate::security::audit_log::audit_directory;
 use crate::security::listeners::has_secured_listener;
 use crate::start_error::StartError;
 use crate::tier_store::has_used_store;
-use base::FileError;
+use base::{FileError, SortedSet};
 use serde::{Deserialize, Serialize};
 use settings::{NodeConfig, is_loopback, read_settings_file};
-use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -31,9 +30,9 @@ const DEFAULT_RETENTION_MS: i64 = 7 * 24 * 3_600_000;
 pub(super) struct Sources {
     file: Option<SettingsFile>,
     /// The variables that gave a setting.
-    variables: BTreeSet<String>,
+    variables: SortedSet<String>,
     /// The keys of `--set` that kept records or kept strangers out, where the defaults would not.
-    protections: BTreeSet<String>,
+    protections: SortedSet<String>,
     #[serde(default)]
     retention_ms: i64,
 }

@@ -1,13 +1,13 @@
 //! An S3 bucket in memory that takes new objects and deletes none.
 
-use std::collections::BTreeMap;
+use base::SortedMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 #[derive(Default)]
 struct State {
-    objects: Mutex<BTreeMap<String, Vec<u8>>>,
+    objects: Mutex<SortedMap<String, Vec<u8>>>,
     /// A delete waits for this lock before it is refused.
     deletes: Mutex<()>,
 }
@@ -85,7 +85,7 @@ impl State {
     }
 }
 
-fn listing(objects: &BTreeMap<String, Vec<u8>>, query: &str) -> String {
+fn listing(objects: &SortedMap<String, Vec<u8>>, query: &str) -> String {
     let prefix = query.split(['?', '&']).find_map(|part| part.strip_prefix("prefix=")).unwrap_or_default();
     let time = "<LastModified>2099-01-01T00:00:00.000Z</LastModified>";
     let rows = objects.iter().filter(|(key, _)| key.starts_with(prefix));

@@ -5,10 +5,9 @@ use super::replication::{Voter, format_voters, reassign, stored_topics};
 use super::{TOPIC, create_topic, partition, values, write};
 use crate::common::records::{is_final_response, read};
 use crate::common::{PATIENCE, Running, until};
-use base::{ProducerEpoch, ProducerId, Sequence, WallMillis};
+use base::{ProducerEpoch, ProducerId, Sequence, SortedSet, WallMillis};
 use batch::{BatchBuilder, BatchProducer, Batches, Records};
 use perf::client::{Connection, fetch_request, produce_request};
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 use wire::messages::WriteTxnMarkersRequest;
 use wire::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
@@ -52,7 +51,7 @@ fn append(leader: &mut Connection, batch: &BatchBuilder) {
 
 /// The keys of all records, also of tombstones and markers. No transaction may be open.
 fn keys(leader: &mut Connection) -> Vec<String> {
-    let mut keys = BTreeSet::new();
+    let mut keys = SortedSet::new();
     let mut next = 0;
     until("the end of the log", || {
         let request = fetch_request(TOPIC, 0, next, 1 << 20, Duration::ZERO);

@@ -3,13 +3,12 @@
 use super::{describe_quorum, metadata};
 use crate::common::records::{one_record, read};
 use crate::common::{PATIENCE, until};
-use base::{ProducerEpoch, ProducerId, Sequence, WallMillis};
+use base::{ProducerEpoch, ProducerId, Sequence, SortedMap, WallMillis};
 use batch::{BatchBuilder, BatchProducer};
 use harness::cluster::{Cluster, ClusterOptions, NodePlan, Product, Quorum, Roles};
 use harness::process::{FinishedProcess, run};
 use perf::client::{Connection, produce_request};
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::process::Command;
 use wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use wire::messages::{AddPartitionsToTxnRequest, EndTxnRequest, FindCoordinatorRequest, InitProducerIdRequest};
@@ -30,7 +29,7 @@ const SETTINGS: [&str; 8] = [
 struct Site {
     cluster: Cluster,
     /// What the words of the manual stand for.
-    words: BTreeMap<&'static str, String>,
+    words: SortedMap<&'static str, String>,
 }
 
 impl Site {

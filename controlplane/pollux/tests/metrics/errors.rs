@@ -3,9 +3,9 @@
 use super::{parse, series};
 use crate::common::records::{create_topic, one_record};
 use crate::common::{PATIENCE, Running, until};
+use base::SortedMap;
 use harness::topics::{creation, end_offsets};
 use perf::client::{Connection, fetch_request, produce_request};
-use std::collections::BTreeMap;
 use std::time::Duration;
 use wire::messages::metadata_request::MetadataRequestTopic;
 use wire::messages::{MetadataRequest, SaslHandshakeRequest, ShareFetchRequest};
@@ -53,7 +53,7 @@ fn errors_are_counted_by_api_and_outlive_the_control_plane() {
     let node = Running::start(&folder.path().join("data"), &["cores=2", "metrics_series_max=0"]).ready();
     create_topic(&mut node.client(), "secret", 2);
     [node.client(), node.client()].into_iter().for_each(cause_errors);
-    let expected = BTreeMap::from(EXPECTED.map(|(labels, count)| (labels.to_owned(), 2 * count)));
+    let expected = SortedMap::from(EXPECTED.map(|(labels, count)| (labels.to_owned(), 2 * count)));
     until("the last error", || (node.metric("api_errors_total") as usize >= expected.values().sum()).then_some(()));
     let page = node.metrics();
     let samples = parse(&page);

@@ -5,16 +5,16 @@ mod topics;
 
 use crate::common;
 
+use base::{SortedMap, SortedSet};
 use common::*;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The values by name and labels.
-type Samples = BTreeMap<String, f64>;
+type Samples = SortedMap<String, f64>;
 
 /// Parses the text, and checks that each metric has one HELP and one TYPE line right before all its samples.
 fn parse(text: &str) -> Samples {
-    let (mut kinds, mut samples) = (BTreeMap::new(), Samples::new());
-    let (mut helped, mut current) = (BTreeSet::new(), String::new());
+    let (mut kinds, mut samples) = (SortedMap::new(), Samples::new());
+    let (mut helped, mut current) = (SortedSet::new(), String::new());
     for line in text.lines() {
         if let Some(rest) = line.strip_prefix("# HELP ") {
             let (name, help) = rest.split_once(' ').expect("a help text");
@@ -51,7 +51,7 @@ fn sum(samples: &Samples, name: &str) -> f64 {
 }
 
 /// The values of one metric, by the values of their labels. Spaces separate those.
-fn series(samples: &Samples, name: &str) -> BTreeMap<String, usize> {
+fn series(samples: &Samples, name: &str) -> SortedMap<String, usize> {
     let start = format!("pollux_{name}{{");
     let values = |labels: &str| labels.split('"').skip(1).step_by(2).collect::<Vec<_>>().join(" ");
     samples.iter().filter_map(|(sample, value)| Some((values(sample.strip_prefix(&start)?), *value as usize))).collect()

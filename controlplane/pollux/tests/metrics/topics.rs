@@ -3,18 +3,17 @@
 use super::{parse, series};
 use crate::common::records::{create_topic, one_record};
 use crate::common::{PATIENCE, Running, signal, until};
-use base::WallMillis;
+use base::{SortedMap, WallMillis};
 use batch::BatchBuilder;
 use harness::topics::{creation, delete_topic, prepare_topic};
 use perf::client::{Connection, fetch_request, produce_request};
 use rustix::process::Signal;
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 use wire::messages::share_fetch_request::FetchTopic;
 use wire::messages::{ShareFetchRequest, ShareGroupHeartbeatRequest};
 
 /// For each topic: produced bytes, produced records, fetched bytes, and its size.
-type Usage = BTreeMap<String, [usize; 4]>;
+type Usage = SortedMap<String, [usize; 4]>;
 
 fn usage(node: &Running) -> Usage {
     let samples = parse(&node.metrics());

@@ -136,7 +136,7 @@ fn keeps_earlier_results(nodes: &Nodes) {
     let folder = nodes.folder.path();
     let files = || {
         let paths = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
-        paths.map(|path| (path.clone(), std::fs::read(path).unwrap())).collect::<std::collections::BTreeMap<_, _>>()
+        paths.map(|path| (path.clone(), std::fs::read(path).unwrap())).collect::<base::SortedMap<_, _>>()
     };
     let before = files();
     let run = format!("acceptance --bootstrap-server {} --p99 30000 --json run.json", nodes.bootstrap);

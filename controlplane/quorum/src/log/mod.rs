@@ -13,11 +13,10 @@ use crate::records::BatchInfo;
 use crate::storage::batch_reader::BatchReader;
 use crate::storage::disk::{FileName, Folder, StateFile, Step, replace};
 use crate::storage::state_files::encode_epochs;
-use base::{LeaderEpoch, Offset, WallMillis};
+use base::{LeaderEpoch, Offset, SortedMap, WallMillis};
 use bytes::Bytes;
 use epochs::EpochStarts;
 use segment::Segment;
-use std::collections::BTreeMap;
 use tail::{Tail, TailBatch};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,7 +51,7 @@ pub(crate) struct StoredLog {
     segments: Vec<Segment>,
     epochs: EpochStarts,
     tail: Tail,
-    snapshots: BTreeMap<SnapshotId, SnapshotInfo>,
+    snapshots: SortedMap<SnapshotId, SnapshotInfo>,
     start: Offset,
     end: Offset,
     limits: LogLimits,
@@ -63,7 +62,7 @@ pub(crate) struct StoredLog {
 
 impl StoredLog {
     /// An empty log that begins at `start`. It needs `create_segment` or `open_segment` before the first append.
-    pub(crate) fn new(start: Offset, snapshots: BTreeMap<SnapshotId, SnapshotInfo>, limits: LogLimits) -> StoredLog {
+    pub(crate) fn new(start: Offset, snapshots: SortedMap<SnapshotId, SnapshotInfo>, limits: LogLimits) -> StoredLog {
         StoredLog {
             segments: Vec::new(),
             epochs: EpochStarts::default(),

@@ -2,8 +2,7 @@
 
 use crate::config::Timing;
 use crate::ids::ReplicaKey;
-use base::{Monotonic, NodeId, Now, Random};
-use std::collections::BTreeMap;
+use base::{Monotonic, NodeId, Now, Random, SortedMap};
 use std::time::Duration;
 
 /// What a voter has answered.
@@ -20,7 +19,7 @@ enum Answer {
 /// resigned. Each voter is asked until it answers, or until the deadline.
 #[derive(Debug)]
 pub(crate) struct VoterPoll {
-    answers: BTreeMap<ReplicaKey, Answer>,
+    answers: SortedMap<ReplicaKey, Answer>,
     deadline: Monotonic,
     /// The election is lost. The candidate asks nobody until the deadline, and then tries again.
     is_backing_off: bool,

@@ -17,9 +17,8 @@ use crate::replicated_log::ReplicatedLog;
 use crate::roles::leader::Leader;
 use crate::storage::batch_reader::BatchReader;
 use crate::storage::disk::{FileName, Ticket};
-use base::{Monotonic, Offset};
+use base::{Monotonic, Offset, SortedMap};
 use bytes::Bytes;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The answer to a request. The caller adds the epoch and the leader.
@@ -54,7 +53,7 @@ enum PendingRead {
 #[derive(Debug, Default)]
 pub(crate) struct FetchServer {
     waiting: Vec<WaitingFetch>,
-    reading: BTreeMap<Ticket, PendingRead>,
+    reading: SortedMap<Ticket, PendingRead>,
 }
 
 impl FetchServer {

@@ -6,8 +6,7 @@ use crate::message::{QuorumDescription, ReplicaDescription};
 use crate::records::ControlRecord;
 use crate::replicated_log::ReplicatedLog;
 use crate::voters::changes::{VoterChange, VoterChangeError, VoterChanges};
-use base::{LeaderEpoch, Monotonic, NodeId, Now, Offset, WallMillis};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{LeaderEpoch, Monotonic, NodeId, Now, Offset, SortedMap, SortedSet, WallMillis};
 use std::time::Duration;
 
 /// How long after its last fetch a replica outside the voter set is still listed as an observer, as in Kafka.
@@ -35,12 +34,12 @@ pub(crate) struct Leader {
     fetch_timeout: Duration,
     epoch_start: Offset,
     /// All other voters, and observers that fetch.
-    replicas: BTreeMap<ReplicaKey, Progress>,
+    replicas: SortedMap<ReplicaKey, Progress>,
     /// When BeginQuorumEpoch is next sent to voters that do not fetch.
     tell_at: Monotonic,
     /// The voters that have fetched in the current check period. If they are no majority at the deadline, this leader
     /// is cut off and resigns.
-    fetched: BTreeSet<ReplicaKey>,
+    fetched: SortedSet<ReplicaKey>,
     check_deadline: Monotonic,
     changes: VoterChanges,
 }
@@ -52,9 +51,9 @@ impl Leader {
             local: local.key,
             fetch_timeout: timing.fetch_timeout,
             epoch_start: log.end().offset,
-            replicas: BTreeMap::new(),
+            replicas: SortedMap::new(),
             tell_at: now.monotonic,
-            fetched: BTreeSet::new(),
+            fetched: SortedSet::new(),
             check_deadline: now.monotonic,
             changes: VoterChanges::new(local, log.end().offset),
         };

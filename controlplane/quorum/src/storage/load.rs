@@ -15,10 +15,9 @@ use crate::storage::state_files::{
     ElectionState, MetaProperties, StoredFileError, decode_static_voters, encode_epochs, encode_partition_metadata,
 };
 use crate::voters::history::VoterHistory;
-use base::{FileError, LeaderEpoch, Offset, WallMillis};
+use base::{FileError, LeaderEpoch, Offset, SortedMap, WallMillis};
 use batch::{BATCH_HEADER_SIZE, BatchError, BatchView};
 use bytes::Bytes;
-use std::collections::BTreeMap;
 use std::fmt::Display;
 
 /// How much of the log after the latest snapshot stays in memory until it is delivered. The rest is read again then.
@@ -68,7 +67,7 @@ pub struct LoadReport {
     pub indexes_rebuilt: u32,
     pub snapshots: u32,
     /// Maps the first offset of each epoch to the time at which its batch was appended.
-    pub epoch_starts: BTreeMap<Offset, WallMillis>,
+    pub epoch_starts: SortedMap<Offset, WallMillis>,
 }
 
 /// A directory that was loaded.
@@ -139,7 +138,7 @@ fn check_identity(config: &Config, meta: &MetaProperties) -> Result<(), QuorumLo
 /// The files of the directory, with their sizes.
 struct Files<'a> {
     source: &'a dyn DirectoryReader,
-    sizes: BTreeMap<FileName, u64>,
+    sizes: SortedMap<FileName, u64>,
 }
 
 impl<'a> Files<'a> {
@@ -165,7 +164,7 @@ impl<'a> Files<'a> {
     }
 }
 
-type Snapshots = BTreeMap<SnapshotId, SnapshotInfo>;
+type Snapshots = SortedMap<SnapshotId, SnapshotInfo>;
 
 /// Lists the snapshots. Takes the voters from the latest one, and the bootstrap records from the one that formatting
 /// wrote. Removes incomplete snapshots.

@@ -3,15 +3,14 @@
 
 use crate::event::{DiskFailed, QuorumEvent};
 use crate::storage::disk::{DirectoryReader, DiskRead, FileName, Step};
-use base::FileError;
+use base::{FileError, SortedMap};
 use bytes::Bytes;
-use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
 #[derive(Clone, Debug, Default)]
 pub struct MemoryDirectory {
-    files: BTreeMap<FileName, Vec<u8>>,
+    files: SortedMap<FileName, Vec<u8>>,
 }
 
 impl MemoryDirectory {
@@ -44,7 +43,7 @@ impl MemoryDirectory {
         QuorumEvent::ReadDone { ticket: read.ticket, result }
     }
 
-    pub fn files(&self) -> &BTreeMap<FileName, Vec<u8>> {
+    pub fn files(&self) -> &SortedMap<FileName, Vec<u8>> {
         &self.files
     }
 

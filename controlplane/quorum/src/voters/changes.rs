@@ -7,9 +7,8 @@
 use crate::ids::{ReplicaKey, Voter, VoterSet};
 use crate::records::ControlRecord;
 use crate::replicated_log::ReplicatedLog;
-use base::{NodeId, Now, Offset};
+use base::{NodeId, Now, Offset, SortedMap};
 use mistakes::Mistake;
-use std::collections::BTreeMap;
 
 /// From this level of kraft.version on, the voters are in the log.
 pub const DYNAMIC_KRAFT_VERSION: i16 = 1;
@@ -61,12 +60,12 @@ pub(crate) struct VoterChanges {
     /// The offset of the last change, or else of the epoch's first record.
     last_offset: Offset,
     /// What static voters have said about themselves. The settings name neither directories nor levels.
-    announced: BTreeMap<NodeId, Voter>,
+    announced: SortedMap<NodeId, Voter>,
 }
 
 impl VoterChanges {
     pub(crate) fn new(local: Voter, epoch_start: Offset) -> VoterChanges {
-        VoterChanges { local, last_offset: epoch_start, announced: BTreeMap::new() }
+        VoterChanges { local, last_offset: epoch_start, announced: SortedMap::new() }
     }
 
     pub(crate) fn are_committed(&self, log: &ReplicatedLog) -> bool {

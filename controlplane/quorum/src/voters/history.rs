@@ -3,8 +3,7 @@
 
 use crate::ids::{SnapshotId, VoterSet};
 use crate::records::ControlRecord;
-use base::Offset;
-use std::collections::BTreeMap;
+use base::{Offset, SortedMap};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Membership {
@@ -17,13 +16,13 @@ pub(crate) struct VoterHistory {
     /// Valid for a log that names no voters.
     configured: Membership,
     /// Each control record that changed the membership, by its offset, with the membership after it.
-    changes: BTreeMap<Offset, Membership>,
+    changes: SortedMap<Offset, Membership>,
 }
 
 impl VoterHistory {
     pub(crate) fn new(configured: VoterSet) -> VoterHistory {
         let configured = Membership { kraft_version: 0, voters: configured };
-        VoterHistory { configured, changes: BTreeMap::new() }
+        VoterHistory { configured, changes: SortedMap::new() }
     }
 
     /// Takes over the value of a control record of the log.

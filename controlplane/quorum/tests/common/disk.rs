@@ -1,10 +1,9 @@
 //! A simulated disk. After a power cut it has everything that was synced. Each write that was not synced is there in
 //! full, in part, or not at all. The same is true for changes of the folders.
 
-use base::{FileError, Random};
+use base::{FileError, Random, SortedMap};
 use bytes::Bytes;
 use pollux_quorum::{DirectoryReader, DiskRead, FileName, Folder, Step};
-use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -31,8 +30,8 @@ enum Entry {
 #[derive(Clone, Debug, Default)]
 pub struct SimDisk {
     inodes: Vec<Inode>,
-    names: BTreeMap<FileName, usize>,
-    durable_names: BTreeMap<FileName, usize>,
+    names: SortedMap<FileName, usize>,
+    durable_names: SortedMap<FileName, usize>,
     unsynced: Vec<(Folder, Entry)>,
     pub syncs: u64,
 }
@@ -50,7 +49,7 @@ fn apply(content: &mut Vec<u8>, change: &Change) {
     }
 }
 
-fn apply_entry(names: &mut BTreeMap<FileName, usize>, entry: &Entry) {
+fn apply_entry(names: &mut SortedMap<FileName, usize>, entry: &Entry) {
     match entry {
         Entry::Link(file, inode) => {
             names.insert(*file, *inode);

@@ -1,18 +1,17 @@
 //! Compares our objects with those in `tests/golden/tier`, and gives the parsers damaged ones.
 
 use crate::*;
-use base::{LeaderEpoch, NodeId, Offset, WallMillis};
+use base::{LeaderEpoch, NodeId, Offset, SortedMap, WallMillis};
 use batch::{BatchBuilder, Batches};
 use bytes::Bytes;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use tier_link::{EpochOffset, RemoteSegment, SegmentOrigin};
 
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/golden/tier");
 const FOLDER: &str = "kafka-tiered-storage/txn-0-I72ji2wpQD6L7RtdnPz0MA";
 const INTERVAL: u32 = 200;
 
-type Objects = BTreeMap<ObjectKind, Bytes>;
+type Objects = SortedMap<ObjectKind, Bytes>;
 
 struct Sample {
     segment: RemoteSegment,
@@ -20,7 +19,7 @@ struct Sample {
 }
 
 fn samples() -> Vec<Sample> {
-    let mut segments: BTreeMap<SegmentName, Objects> = BTreeMap::new();
+    let mut segments: SortedMap<SegmentName, Objects> = SortedMap::new();
     for file in std::fs::read_dir(format!("{GOLDEN}/kafka/{FOLDER}")).unwrap().map(Result::unwrap) {
         let (name, kind) = Layout::Local.parse_key(&format!("{FOLDER}/{}", file.file_name().display())).unwrap();
         segments.entry(name).or_default().insert(kind, std::fs::read(file.path()).unwrap().into());

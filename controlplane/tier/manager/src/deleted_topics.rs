@@ -4,8 +4,7 @@
 use crate::metadata::catalog::PartitionCatalog;
 use crate::metadata::topic::MetadataTopic;
 use crate::schedule::PartitionSchedule;
-use base::{Monotonic, PartitionId, TopicId};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{Monotonic, PartitionId, SortedMap, SortedSet, TopicId};
 use std::time::Duration;
 
 /// After this time without a record, the leader of the partition's records takes over from its last leader.
@@ -22,8 +21,8 @@ enum Remover {
 #[derive(Debug, Default)]
 pub(crate) struct DeletedTopics {
     /// A record about a topic may be read long after its deletion.
-    topics: BTreeSet<TopicId>,
-    partitions: BTreeMap<PartitionId, Remover>,
+    topics: SortedSet<TopicId>,
+    partitions: SortedMap<PartitionId, Remover>,
     schedule: PartitionSchedule,
 }
 

@@ -4,8 +4,7 @@
 use crate::metadata::catalog::ListChange;
 use crate::metadata::segment_list::SegmentKey;
 use crate::tasks::context::TierContext;
-use base::PartitionId;
-use std::collections::BTreeSet;
+use base::{PartitionId, SortedSet};
 use tier_link::{ControlToTier, PAGE_ITEMS_MAX, SegmentsPart};
 
 /// One event sends about this many segments and parts.
@@ -24,11 +23,11 @@ struct OpenList {
 #[derive(Default)]
 pub(crate) struct SegmentLists {
     /// These wait for their catalog.
-    loading: BTreeSet<PartitionId>,
-    unsent: BTreeSet<PartitionId>,
+    loading: SortedSet<PartitionId>,
+    unsent: SortedSet<PartitionId>,
     open: Option<OpenList>,
     /// The tier process has their lists, and gets each change.
-    listed: BTreeSet<PartitionId>,
+    listed: SortedSet<PartitionId>,
     has_listed_all: bool,
 }
 

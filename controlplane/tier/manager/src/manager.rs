@@ -13,10 +13,11 @@ use crate::status::{TaskCounts, TierStatus};
 use crate::tasks::context::TierContext;
 use crate::tasks::copies::Copies;
 use crate::tasks::deletions::{Deletions, first_to_delete};
-use base::{DeletionClock, LeaderEpoch, Monotonic, NodeId, Now, PartitionId, PartitionIndex, Random, TopicId};
+use base::{
+    DeletionClock, LeaderEpoch, Monotonic, NodeId, Now, PartitionId, PartitionIndex, Random, SortedMap, TopicId,
+};
 use link::{LogSurvey, TierStep};
 use settings::TierSettings;
-use std::collections::BTreeMap;
 use tier_link::{ControlToTier, TIER_PROTOCOL_VERSION, TierLimits, TierToControl};
 
 /// The most partitions of deleted topics that one event looks at.
@@ -34,7 +35,7 @@ pub struct TierManager {
     cluster_id: String,
     context: TierContext,
     /// All replicas of this node. One that is not tiered may still have objects.
-    replicas: BTreeMap<PartitionId, TieredReplica>,
+    replicas: SortedMap<PartitionId, TieredReplica>,
     surveys: Surveys,
     copies: Copies,
     deletions: Deletions,
@@ -58,7 +59,7 @@ impl TierManager {
         TierManager {
             cluster_id: cluster_id.to_owned(),
             context,
-            replicas: BTreeMap::new(),
+            replicas: SortedMap::new(),
             surveys: Surveys::default(),
             copies: Copies::new(random),
             deletions: Deletions::default(),

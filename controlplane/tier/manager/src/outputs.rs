@@ -1,9 +1,8 @@
 //! What the manager asks the node to do.
 
-use base::{Offset, PartitionId, PartitionIndex, TopicId};
+use base::{Offset, PartitionId, PartitionIndex, SortedSet, TopicId};
 use bytes::Bytes;
 use link::TierCall;
-use std::collections::BTreeSet;
 use tier_link::ControlToTier;
 
 #[derive(Debug, Default)]
@@ -14,7 +13,7 @@ pub struct TierOutputs {
     pub appends: Vec<TopicAppend>,
     pub reads: Vec<TopicRead>,
     /// New records have named these topics. The node finds out whether they are deleted.
-    pub named_topics: BTreeSet<TopicId>,
+    pub named_topics: SortedSet<TopicId>,
     pub role_checks: Vec<RoleCheck>,
 }
 

@@ -1,12 +1,11 @@
 //! Partitions that wait for a time. Those with the same time leave in the order in which they came.
 
-use base::{Monotonic, PartitionId};
-use std::collections::BTreeMap;
+use base::{Monotonic, PartitionId, SortedMap};
 
 #[derive(Debug, Default)]
 pub(crate) struct PartitionSchedule {
-    by_time: BTreeMap<(Monotonic, u64), PartitionId>,
-    places: BTreeMap<PartitionId, (Monotonic, u64)>,
+    by_time: SortedMap<(Monotonic, u64), PartitionId>,
+    places: SortedMap<PartitionId, (Monotonic, u64)>,
     arrivals: u64,
 }
 

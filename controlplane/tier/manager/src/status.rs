@@ -1,7 +1,6 @@
 //! The manager's numbers for the metrics.
 
-use base::TopicId;
-use std::collections::BTreeMap;
+use base::{SortedMap, TopicId};
 use std::time::Duration;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -19,7 +18,7 @@ pub struct TierStatus {
     pub oldest_pending_age: Duration,
     /// The sums for all topics, also for those whose leaders have moved to other nodes.
     pub totals: TierCounters,
-    pub topics: BTreeMap<String, TopicTierStatus>,
+    pub topics: SortedMap<String, TopicTierStatus>,
 }
 
 /// Totals since the control plane started. `copies` and `deletions` count attempts.
@@ -55,7 +54,7 @@ pub struct TopicTierStatus {
 pub(crate) struct TaskCounts {
     pub totals: TierCounters,
     /// Has an entry for each living topic that was tiered on this node.
-    pub topics: BTreeMap<TopicId, TierCounters>,
+    pub topics: SortedMap<TopicId, TierCounters>,
 }
 
 impl TaskCounts {

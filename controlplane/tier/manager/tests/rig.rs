@@ -3,12 +3,12 @@
 use crate::model_log::{ModelLog, RECORD_BYTES};
 use crate::records::{ORDERS, epochs, sample};
 use base::{
-    LeaderEpoch, Monotonic, NodeId, Now, Offset, PartitionId, PartitionIndex, Random, TopicId, Uuid, WallMillis,
+    LeaderEpoch, Monotonic, NodeId, Now, Offset, PartitionId, PartitionIndex, Random, SortedMap, SortedSet, TopicId,
+    Uuid, WallMillis,
 };
 use batch::{BatchBuilder, BatchView};
 use pollux_tier_manager::*;
 use settings::{BrokerSettings, NodeConfig, TierSettings, TopicSettings};
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 use tier_link::{ControlToTier, RemoteSegment, SegmentId, TierToControl};
@@ -26,7 +26,7 @@ pub enum Health {
 
 #[derive(Default)]
 pub struct Models {
-    pub logs: BTreeMap<PartitionId, ModelLog>,
+    pub logs: SortedMap<PartitionId, ModelLog>,
     pub values: Vec<Vec<u8>>,
     pub catalog: TierCatalog,
     pub store: Health,
@@ -38,8 +38,8 @@ pub struct Models {
     pub copies: Vec<RemoteSegment>,
     pub unanswered: Vec<u64>,
     pub cancelled: Vec<u64>,
-    pub lists: BTreeMap<PartitionId, BTreeSet<SegmentId>>,
-    open_list: BTreeSet<SegmentId>,
+    pub lists: SortedMap<PartitionId, SortedSet<SegmentId>>,
+    open_list: SortedSet<SegmentId>,
     pub is_all_listed: bool,
     pub role_checks: Vec<RoleCheck>,
     pub surveys: usize,

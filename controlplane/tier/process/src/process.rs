@@ -4,11 +4,10 @@ use crate::buffers::BufferPool;
 use crate::connection::{Connection, Frame, Received};
 use crate::store::errors::is_access_denied;
 use crate::store::opening::{StoreAccess, StoreOpenError, TierStore, layout_of};
-use base::{ConnectionId, FileError, Monotonic, Now, WallMillis};
+use base::{ConnectionId, FileError, Monotonic, Now, SortedMap, WallMillis};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use settings::{Cloud, StoreRoot, StoreSettings};
-use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -78,7 +77,7 @@ pub fn run_tier_process(
         service: TierService::new(options, Buckets { copy, delete, read }),
         start: Instant::now(),
         buffers,
-        connections: BTreeMap::new(),
+        connections: SortedMap::new(),
         next_connection: 0,
         control: None,
         frames,
@@ -155,7 +154,7 @@ struct Process {
     probe: Option<BucketReply<Bytes>>,
     start: Instant,
     buffers: BufferPool,
-    connections: BTreeMap<u64, Connection>,
+    connections: SortedMap<u64, Connection>,
     next_connection: u64,
     /// The connection of the control plane. All others are those of cores.
     control: Option<u64>,

@@ -3,14 +3,14 @@
 use crate::copy::Source;
 use crate::output::{Outbox, ServiceOutput};
 use crate::runtime::Runtime;
-use base::ConnectionId;
+use base::{ConnectionId, SortedMap};
 use bytes::Bytes;
 use futures_channel::oneshot;
 use futures_util::StreamExt;
 use futures_util::future::LocalBoxFuture;
 use futures_util::stream::FuturesUnordered;
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 use tier_link::{CopySource, LOCAL_READS_MAX, LocalAnswer, LocalError, LocalRequest, TierToCore};
@@ -36,7 +36,7 @@ struct Core {
     outbox: Outbox,
     last_id: u64,
     /// A request stays here until the core has answered, even if its copy has ended.
-    open: BTreeMap<u64, Request>,
+    open: SortedMap<u64, Request>,
     queued_reads: VecDeque<Request>,
 }
 
@@ -76,7 +76,7 @@ pub(crate) struct Cores {
     runtime: Rc<Runtime>,
     outbox: Outbox,
     timeout: Duration,
-    connected: RefCell<BTreeMap<ConnectionId, Core>>,
+    connected: RefCell<SortedMap<ConnectionId, Core>>,
 }
 
 /// One segment at the core that has it.
@@ -113,7 +113,7 @@ impl Cores {
 
     pub fn open(&self, connection: ConnectionId) {
         let outbox = self.outbox.clone();
-        let core = Core { connection, outbox, last_id: 0, open: BTreeMap::new(), queued_reads: VecDeque::new() };
+        let core = Core { connection, outbox, last_id: 0, open: SortedMap::new(), queued_reads: VecDeque::new() };
         self.connected.borrow_mut().insert(connection, core);
     }
 

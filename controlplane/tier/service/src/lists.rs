@@ -1,9 +1,8 @@
 //! The finished segments of each partition, as the control plane has listed them.
 
 use crate::epochs::common_end;
-use base::{Offset, PartitionId, Uuid};
+use base::{Offset, PartitionId, SortedMap, Uuid};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use tier_link::{Lineage, RemoteError, RemoteSegment, SegmentId, SegmentsPart};
 
@@ -15,13 +14,13 @@ pub(crate) struct Span {
     pub end: Offset,
 }
 
-type ByEnd = BTreeMap<(Offset, SegmentId), Rc<RemoteSegment>>;
+type ByEnd = SortedMap<(Offset, SegmentId), Rc<RemoteSegment>>;
 
 #[derive(Default)]
 struct List {
-    by_id: BTreeMap<SegmentId, Rc<RemoteSegment>>,
+    by_id: SortedMap<SegmentId, Rc<RemoteSegment>>,
     /// Segments may overlap. Within a class of similar lengths, only a few can reach back to a given offset.
-    by_length: BTreeMap<u64, ByEnd>,
+    by_length: SortedMap<u64, ByEnd>,
     /// The present connection of the control plane has sent this list.
     is_current: bool,
 }
@@ -64,9 +63,9 @@ impl List {
 
 #[derive(Default)]
 pub(crate) struct SegmentLists {
-    lists: BTreeMap<PartitionId, List>,
+    lists: SortedMap<PartitionId, List>,
     /// Whole lists whose last part has not come.
-    incomplete: BTreeMap<PartitionId, List>,
+    incomplete: SortedMap<PartitionId, List>,
 }
 
 impl SegmentLists {

@@ -3,10 +3,9 @@
 use crate::output::{Outbox, ServiceOutput};
 use crate::read::{Answered, Readers};
 use crate::runtime::Runtime;
-use base::{ConnectionId, Offset, PartitionId};
+use base::{ConnectionId, Offset, PartitionId, SortedMap};
 use futures_util::future::AbortHandle;
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use tier_link::{RemoteRequest, TierToCore};
 
@@ -25,10 +24,10 @@ struct OpenRead {
 pub(crate) struct OpenReads {
     readers: Rc<Readers>,
     outbox: Outbox,
-    awaited: RefCell<BTreeMap<RequestKey, OpenRead>>,
+    awaited: RefCell<SortedMap<RequestKey, OpenRead>>,
     /// One abandoned read of each offset goes on. So a consumer gets its records in the end, even if they take longer
     /// than any of its fetches waits.
-    abandoned: RefCell<BTreeMap<Target, RequestKey>>,
+    abandoned: RefCell<SortedMap<Target, RequestKey>>,
 }
 
 impl OpenReads {

@@ -9,11 +9,10 @@ use crate::output::{Outbox, ServiceOutput};
 use crate::read::Readers;
 use crate::runtime::{Budget, Executor};
 use crate::store::Store;
-use base::{ConnectionId, Monotonic, Now};
+use base::{ConnectionId, Monotonic, Now, SortedMap};
 use bytes::Bytes;
 use futures_util::future::{AbortHandle, LocalBoxFuture};
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::task::Context;
 use std::time::Duration;
@@ -54,7 +53,7 @@ pub struct TierService {
     /// `None` while the control plane is not connected.
     cluster_id: Option<Rc<str>>,
     /// Copies and deletions.
-    orders: Rc<RefCell<BTreeMap<u64, AbortHandle>>>,
+    orders: Rc<RefCell<SortedMap<u64, AbortHandle>>>,
     sweep_at: Option<Monotonic>,
 }
 

@@ -1,12 +1,12 @@
 //! The listing of a store, grouped by segment.
 
-use std::collections::BTreeMap;
+use base::SortedMap;
 use tier_format::{Layout, ObjectKind, SegmentName};
 use tier_process::ListedObject;
 
 #[derive(Default)]
 pub(crate) struct Inventory {
-    pub segments: BTreeMap<SegmentName, StoredSegment>,
+    pub segments: SortedMap<SegmentName, StoredSegment>,
     /// Objects whose keys do not follow the layout.
     pub unknown_objects: usize,
 }

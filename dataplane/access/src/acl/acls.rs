@@ -5,10 +5,9 @@ use crate::acl::rule::{ALL_OPERATIONS, Pattern, Rule};
 use crate::acl::terms::{AclOperation, AclResourceType};
 use crate::caller::Caller;
 use crate::shared_map::SharedMap;
-use base::Uuid;
+use base::{SortedMap, Uuid};
 use link::ViewAcl;
 use rpds::RedBlackTreeMapSync;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const ANY_NAME: &str = "*";
@@ -27,10 +26,10 @@ pub struct Acls(Arc<Index>);
 #[derive(Clone, Debug, Default)]
 struct Index {
     by_id: SharedMap<Uuid, Arc<Rule>>,
-    by_name: SharedMap<Arc<str>, Arc<BTreeMap<Pattern, ByPrincipal>>>,
+    by_name: SharedMap<Arc<str>, Arc<SortedMap<Pattern, ByPrincipal>>>,
     by_principal: SharedMap<Arc<str>, Arc<ByOperation>>,
     /// The number of prefixed ACLs, by resource type and length of the prefix.
-    prefix_lengths: BTreeMap<(i8, usize), usize>,
+    prefix_lengths: SortedMap<(i8, usize), usize>,
 }
 
 impl PartialEq for Acls {

@@ -4,8 +4,8 @@
 use crate::quota::debt::Debt;
 use crate::quota::quotas::{Quota, QuotaKey, QuotaKind};
 use crate::quota::sampled_rate::{QuotaWindows, SampledRate};
-use base::Monotonic;
-use std::collections::{BTreeMap, VecDeque};
+use base::{Monotonic, SortedMap};
+use std::collections::VecDeque;
 
 /// An account takes about 0.5 KiB with the default windows. With more accounts, the further client ids of each user
 /// share one. With twice as many, all further users share one. So many names neither take memory nor escape a quota.
@@ -24,7 +24,7 @@ pub struct QuotaUse {
 #[derive(Debug, Default)]
 pub struct QuotaLedger {
     windows: QuotaWindows,
-    accounts: BTreeMap<QuotaKey, Account>,
+    accounts: SortedMap<QuotaKey, Account>,
     /// The keys of all accounts, in the order in which they are looked at.
     sweep: VecDeque<QuotaKey>,
 }

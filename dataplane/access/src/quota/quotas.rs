@@ -1,7 +1,7 @@
 //! The quotas of a cluster, and which of them applies to a client.
 
 use crate::shared_map::SharedMap;
-use std::collections::BTreeMap;
+use base::SortedMap;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -70,12 +70,12 @@ struct Entities {
     /// Entities that name only a client id.
     without_user: Arc<UserRates>,
     /// `None` is the default.
-    addresses: Arc<BTreeMap<Option<IpAddr>, f64>>,
+    addresses: Arc<SortedMap<Option<IpAddr>, f64>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
 struct UserRates {
-    clients: BTreeMap<Arc<str>, Rates>,
+    clients: SortedMap<Arc<str>, Rates>,
     default_client: Rates,
     /// For all clients of the user together.
     whole: Rates,

@@ -1,5 +1,7 @@
-//! Containers for the data path.
+//! Containers.
 
 pub mod core_set;
 pub mod maps;
 pub mod slots;
+pub mod sorted_map;
+pub mod sorted_set;

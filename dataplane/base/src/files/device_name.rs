@@ -1,7 +1,7 @@
 //! The name of the device that holds a node's namespace: the setting `data.device`.
 
 use crate::NodeId;
-use std::collections::BTreeMap;
+use crate::SortedMap;
 use std::fmt;
 use std::net::IpAddr;
 use std::os::unix::fs::FileTypeExt;
@@ -157,7 +157,7 @@ fn nqn(text: &str) -> Result<String, String> {
 }
 
 fn parse_transport(text: &str) -> Result<TransportId, String> {
-    let mut values = BTreeMap::new();
+    let mut values = SortedMap::new();
     for word in text.split_whitespace() {
         let (key, value) = word.split_once([':', '=']).ok_or(format!("{word} is not KEY:VALUE"))?;
         if values.insert(key.to_lowercase(), value).is_some() {

@@ -209,8 +209,8 @@ const _: () = assert!(u64::MAX / NANOS_PER_TICK + 1 < 1 << (8 * LEVELS), "every 
 mod tests {
     use super::*;
     use crate::Random;
+    use crate::SortedSet;
     use proptest::prelude::*;
-    use std::collections::BTreeSet;
     use std::time::Duration;
 
     fn at(millis: u64) -> Monotonic {
@@ -300,7 +300,7 @@ mod tests {
             let mut random = Random::from_seed(seed);
             let mut now = Monotonic(random.below(1 << 50));
             let mut wheel = TimerWheel::new(now);
-            let mut model = BTreeSet::new();
+            let mut model = SortedSet::new();
             let mut tokens = Vec::new();
             for id in 0..400u64 {
                 match random.below(4) {

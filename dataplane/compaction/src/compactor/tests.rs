@@ -2,9 +2,8 @@
 
 use super::*;
 use crate::plan::KeyBudget;
-use base::Random;
+use base::{Random, SortedMap};
 use batch::Batches;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The offset of a record, its key, and whether it has a value.
@@ -71,7 +70,7 @@ fn random_entries(count: i64, keys: u64) -> Vec<Entry> {
 }
 
 fn newest(entries: &[Entry]) -> Vec<Entry> {
-    let by_key: BTreeMap<u16, Entry> = entries.iter().map(|entry| (entry.1, *entry)).collect();
+    let by_key: SortedMap<u16, Entry> = entries.iter().map(|entry| (entry.1, *entry)).collect();
     let mut newest: Vec<Entry> = by_key.into_values().collect();
     newest.sort();
     newest

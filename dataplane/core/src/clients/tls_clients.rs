@@ -3,12 +3,11 @@
 use crate::context::CoreContext;
 use crate::mesh::jobs::JobOwner;
 use crate::mesh::message::NewClient;
-use base::{IdMap, ListenerId, Principal, RepeatedEvents, Work};
+use base::{IdMap, ListenerId, Principal, RepeatedEvents, SortedSet, Work};
 use counters::Counter;
 use net::{Close, HandshakeStep, StreamId, Streams, TlsNews};
 use offload::Offload;
 use std::any::Any;
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use tls::{Side, TlsError};
 
@@ -19,7 +18,7 @@ const AUDITED_MECHANISM: &str = "SSL";
 pub(crate) struct TlsClients {
     clients: IdMap<StreamId, NewClient>,
     /// Paused until the first view of this run, because the cluster's settings may replace the stores.
-    awaiting_view: BTreeSet<StreamId>,
+    awaiting_view: SortedSet<StreamId>,
     /// By host and cause. Each is logged once.
     failures: RepeatedEvents<(String, TlsError)>,
 }

@@ -1,9 +1,8 @@
 //! The traffic of each topic on one core: what producers have appended to its partitions, and what consumers have
 //! fetched over its connections. A total stays as long as its topic exists, also when the partitions move away.
 
-use base::TopicId;
+use base::{SortedMap, TopicId};
 use link::{TopicUsage, USAGE_PAGE_ITEMS};
-use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
 /// For each new topic, so many old ones are checked. Deleted topics thus go faster than new ones come, without a timer.
@@ -11,7 +10,7 @@ const CHECKS_A_NEW_TOPIC: usize = 3;
 
 #[derive(Debug, Default)]
 pub(crate) struct TopicTraffic {
-    totals: BTreeMap<TopicId, TopicUsage>,
+    totals: SortedMap<TopicId, TopicUsage>,
     last_checked: TopicId,
 }
 

@@ -3,10 +3,9 @@
 
 use crate::context::CoreContext;
 use crate::mesh::message::{Arrival, CoreMessage, NewClient, NodeMessage, Verdict};
-use base::ListenerId;
+use base::{ListenerId, SortedMap};
 use net::{Close, StreamId, Streams};
 use offload::Offload;
-use std::collections::BTreeMap;
 
 /// A core stops accepting at a listener while so many of its clients wait. Otherwise a core 0 that answers late would
 /// let the other cores accept any number of clients above `max.connections`.
@@ -14,8 +13,8 @@ const WAITING_MAX: usize = 32;
 
 #[derive(Debug, Default)]
 pub(crate) struct WaitingRoom {
-    clients: BTreeMap<StreamId, ListenerId>,
-    listeners: BTreeMap<ListenerId, ListenerState>,
+    clients: SortedMap<StreamId, ListenerId>,
+    listeners: SortedMap<ListenerId, ListenerState>,
 }
 
 #[derive(Debug, Default)]

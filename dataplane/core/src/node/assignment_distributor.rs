@@ -5,9 +5,9 @@ use crate::mesh::message::CoreAssignments;
 use crate::node::drives::spare_copies::SpareCopies;
 use crate::node::drives::states::DriveStates;
 use crate::node::placements::Placements;
-use base::{CoreId, DriveIndex, IdSet, NodeId, PartitionId};
+use base::{CoreId, DriveIndex, IdSet, NodeId, PartitionId, SortedSet};
 use link::{AssignmentsPart, Drive, PartitionAssignment};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use view::{AssignmentSetId, MetadataError, View};
 
 /// The core of each partition that a set adds, and `None` for each partition that it removes.
@@ -20,7 +20,7 @@ struct AssignmentSet {
     by_core: Vec<CoreAssignments>,
     placements: PlacementChanges,
     /// The cores that have not applied their share.
-    missing: BTreeSet<CoreId>,
+    missing: SortedSet<CoreId>,
 }
 
 #[derive(Debug)]

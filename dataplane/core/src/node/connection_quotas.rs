@@ -10,9 +10,9 @@ use crate::mesh::message::NewClient;
 use crate::node::address_rates::AddressRates;
 use crate::node::host_limits::HostLimits;
 use access::{QuotaWindows, Quotas};
-use base::{ListenerId, Monotonic};
+use base::{ListenerId, Monotonic, SortedMap};
 use settings::BrokerSettings;
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ pub(crate) struct ConnectionLimits {
     node: Limits,
     per_ip: Option<usize>,
     per_ip_overrides: HashMap<IpAddr, usize>,
-    per_host_overrides: BTreeMap<String, usize>,
+    per_host_overrides: SortedMap<String, usize>,
     /// By listener id.
     listeners: Vec<Limits>,
     /// The listener between the brokers, unless it is the only one.
@@ -68,7 +68,7 @@ impl ConnectionLimits {
             limits(own("max.connections"), own("max.connection.creation.rate"))
         };
         let mut per_ip_overrides = HashMap::new();
-        let mut per_host_overrides = BTreeMap::new();
+        let mut per_host_overrides = SortedMap::new();
         for (host, count) in settings.connections_per_ip() {
             let count = count.max(0) as usize;
             match names::ip_literal(&host) {

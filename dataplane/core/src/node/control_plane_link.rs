@@ -1,14 +1,14 @@
 //! Core 0's connection to the control plane. The control plane opens it.
 
 use arena::{Arena, BufferRef};
-use base::Monotonic;
+use base::{Monotonic, SortedMap};
 use bytes::Bytes;
 use link::{
     Framer, InternalAppendMessage, InternalSliceMessage, LINK_BACKLOG_BYTES_MAX, LinkFrameError, PART_BYTES,
     ToControlPlane, ToDataplane, frame,
 };
 use net::{Close, StreamId, Streams};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 /// Staged messages go to the network in pieces of at most this many bytes.
@@ -48,7 +48,7 @@ pub(crate) struct ControlPlaneLink {
     long: VecDeque<LongMessage>,
     copying: VecDeque<SliceCopy>,
     /// The parts of incomplete appends, by their ids.
-    appends: BTreeMap<u64, Vec<u8>>,
+    appends: SortedMap<u64, Vec<u8>>,
 }
 
 impl ControlPlaneLink {

@@ -8,7 +8,7 @@ use crate::context::CoreContext;
 use crate::mesh::message::CoreMessage;
 use crate::node::control_plane_link::ControlPlaneLink;
 use arena::{Arena, BufferRef};
-use base::{CoreId, IdMap, Monotonic, Offset, PartitionId};
+use base::{CoreId, IdMap, Monotonic, Offset, PartitionId, SortedMap};
 use bytes::Bytes;
 use handoff::{
     Command, FetchError, Internal, InternalAppend, InternalAppendError, InternalRead, InternalReadError, InternalSlice,
@@ -22,7 +22,6 @@ use net::Streams;
 use offload::Offload;
 use session::ErrorCode;
 use session::limits::ENTRIES_A_COMMAND;
-use std::collections::BTreeMap;
 use std::time::Duration;
 use view::View;
 
@@ -96,7 +95,7 @@ impl CoordinatorRequests {
         view: &View,
         message: MarkersMessage,
     ) -> (Vec<(CoreId, Command)>, Option<ToControlPlane>) {
-        let (mut by_core, mut error_codes) = (BTreeMap::<CoreId, Vec<PartitionId>>::new(), Vec::new());
+        let (mut by_core, mut error_codes) = (SortedMap::<CoreId, Vec<PartitionId>>::new(), Vec::new());
         for partition in message.partitions {
             match view.core_of(partition) {
                 Some(core) => by_core.entry(core).or_default().push(partition),
@@ -132,7 +131,7 @@ impl CoordinatorRequests {
         id: u64,
         partitions: Vec<PartitionId>,
     ) -> Vec<(CoreId, Command)> {
-        let mut by_core = BTreeMap::<CoreId, Vec<PartitionId>>::new();
+        let mut by_core = SortedMap::<CoreId, Vec<PartitionId>>::new();
         for partition in partitions {
             by_core.entry(view.core_of(partition).unwrap_or(CoreId(0))).or_default().push(partition);
         }

@@ -103,8 +103,7 @@ mod tests {
     use super::*;
     use crate::drives::layout::DriveLayout;
     use crate::node::assignment_distributor::tests::id;
-    use base::DriveIndex;
-    use std::collections::BTreeSet;
+    use base::{DriveIndex, SortedSet};
 
     /// Runs surveys of three cores. `units` has the work of each partition in each survey, in a second. All begin on
     /// core 0. Returns the surveys after which one has moved, and the cores at the end.
@@ -149,7 +148,7 @@ mod tests {
         // Core 0 has all 6 leaders, which are idle. Core 1 has two busy followers.
         (0..8).for_each(|index| placements.set(id(index), CoreId(u16::from(index >= 6)), index < 6));
         let (moves, cores) = run_from(placements, 5000, |_| vec![0, 0, 0, 0, 0, 0, 40_000, 40_000]);
-        assert_eq!((moves.len(), BTreeSet::from_iter(&cores[..6]).len()), (6, 6));
+        assert_eq!((moves.len(), SortedSet::from_iter(&cores[..6]).len()), (6, 6));
     }
 
     #[test]

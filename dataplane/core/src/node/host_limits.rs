@@ -1,10 +1,9 @@
 //! The entries of `max.connections.per.ip.overrides` that name a host. A helper thread looks the names up, because that
 //! could hold the loop for seconds.
 
-use base::{Monotonic, Work};
+use base::{Monotonic, SortedMap, Work};
 use names::{FRESH_ANSWER_WAIT, Resolver};
 use std::any::Any;
-use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -25,7 +24,7 @@ struct Host {
 
 #[derive(Debug, Default)]
 pub(crate) struct HostLimits {
-    hosts: BTreeMap<String, Host>,
+    hosts: SortedMap<String, Host>,
     /// None while no name is set, and while a lookup of the present names runs.
     next_lookup_at: Option<Monotonic>,
 }
@@ -44,7 +43,7 @@ impl Work for Lookup {
 
 impl HostLimits {
     /// A name that stays keeps its addresses.
-    pub(crate) fn set(&mut self, limits: &BTreeMap<String, usize>) {
+    pub(crate) fn set(&mut self, limits: &SortedMap<String, usize>) {
         self.hosts.retain(|name, _| limits.contains_key(name));
         for (name, limit) in limits {
             self.hosts.entry(name.clone()).or_default().limit = *limit;
@@ -119,7 +118,7 @@ mod tests {
         answer(limits, now, Some("10.0.0.2:0"));
         assert_eq!([limits.limit_of(first), limits.limit_of(second)], [None, Some(6)]);
 
-        limits.set(&BTreeMap::new());
+        limits.set(&SortedMap::new());
         assert!(limits.limit_of(second).is_none() && limits.next_deadline().is_none());
     }
 }

@@ -4,12 +4,11 @@
 use crate::context::CoreContext;
 use crate::mesh::message::{CoreMessage, StorageMessage};
 use crate::node::assignment_distributor::AssignmentDistributor;
-use base::CoreId;
+use base::{CoreId, SortedMap};
 use handoff::{BrokerStanding, ClusterNews, FetchTimes, IsrDecision, IsrVerdict, ProposedIsr};
 use link::{IsrAnswer, IsrMember, IsrOutcome, IsrProposal, ToControlPlane};
 use net::Streams;
 use offload::Offload;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use view::View;
 use wire::ErrorCode;
@@ -37,7 +36,7 @@ impl LeaderLink {
         });
         let brokers: Vec<BrokerStanding> = brokers.collect();
         if brokers.iter().ne(self.brokers.iter().map(|(standing, _)| standing)) {
-            let known: BTreeMap<_, _> = self.brokers.iter().map(|(standing, times)| (standing.node, times)).collect();
+            let known: SortedMap<_, _> = self.brokers.iter().map(|(standing, times)| (standing.node, times)).collect();
             let times = |node| known.get(&node).map_or_else(Arc::default, |times| Arc::clone(times));
             self.brokers = brokers.into_iter().map(|standing| (standing, times(standing.node))).collect();
             tell_all(core, &ClusterNews::Brokers(Arc::clone(&self.brokers)));
@@ -65,7 +64,7 @@ pub(crate) fn send_answers(
     assignments: &AssignmentDistributor,
     answers: Vec<IsrAnswer>,
 ) {
-    let mut by_core: BTreeMap<CoreId, Vec<IsrDecision>> = BTreeMap::new();
+    let mut by_core: SortedMap<CoreId, Vec<IsrDecision>> = SortedMap::new();
     for IsrAnswer { partition, leader_epoch, partition_epoch, outcome } in answers {
         let Some(owner) = assignments.core_of(partition) else { continue };
         let decision = IsrDecision { partition, leader_epoch, partition_epoch, verdict: verdict(outcome) };

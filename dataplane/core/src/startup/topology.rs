@@ -1,7 +1,7 @@
 //! Which CPUs share a physical core, and which NUMA node has them, as Linux tells in /sys. On a large host, that decides
 //! which CPUs the data cores get.
 
-use std::collections::{BTreeMap, BTreeSet};
+use base::{SortedMap, SortedSet};
 use std::path::Path;
 
 /// A host with fewer physical cores counts each CPU as one.
@@ -12,7 +12,7 @@ const FREE_PART: usize = 8;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Topology {
     /// By CPU: its NUMA node, and the first CPU of its physical core.
-    places: BTreeMap<usize, (usize, usize)>,
+    places: SortedMap<usize, (usize, usize)>,
 }
 
 impl Topology {
@@ -43,19 +43,19 @@ impl Topology {
 
     /// As `one_for_each_core`. `None` if the CPUs are too few for a large host.
     pub fn data_cpus(&self, cpus: &[usize]) -> Option<Vec<usize>> {
-        let cores: BTreeSet<(usize, usize)> = cpus.iter().map(|cpu| self.place(*cpu)).collect();
+        let cores: SortedSet<(usize, usize)> = cpus.iter().map(|cpu| self.place(*cpu)).collect();
         (cores.len() >= LARGE_FROM).then(|| self.one_for_each_core(cpus))
     }
 
     /// The CPUs among these that should have a data core, in the order in which they get one: one CPU of each physical
     /// core, NUMA node by NUMA node. The first cores of each node stay free, because they serve more interrupts.
     pub fn one_for_each_core(&self, cpus: &[usize]) -> Vec<usize> {
-        let mut by_node: BTreeMap<usize, BTreeMap<usize, usize>> = BTreeMap::new();
+        let mut by_node: SortedMap<usize, SortedMap<usize, usize>> = SortedMap::new();
         for cpu in cpus {
             let (node, core) = self.place(*cpu);
             by_node.entry(node).or_default().entry(core).or_insert(*cpu);
         }
-        let of_node = |cores: &BTreeMap<usize, usize>| {
+        let of_node = |cores: &SortedMap<usize, usize>| {
             cores.values().skip(cores.len().div_ceil(FREE_PART)).copied().collect::<Vec<_>>()
         };
         by_node.values().flat_map(of_node).rev().collect()

@@ -3,13 +3,12 @@
 
 use crate::context::CoreContext;
 use crate::mesh::message::NodeMessage;
-use base::{CoreId, Uuid};
+use base::{CoreId, SortedSet, Uuid};
 use link::{IMAGE_ITEMS_MAX, ReplicaReport, StoredPartition};
 use net::Streams;
 use nvme_log::{LogSlot, Store};
 use offload::Offload;
 use partition::Partitions;
-use std::collections::BTreeSet;
 
 /// The part of a core's report that is still to be sent.
 #[derive(Clone, Copy, Debug)]
@@ -65,7 +64,7 @@ pub(crate) fn send_replica_reports(
 /// On core 0: the cores whose reports are not complete.
 #[derive(Debug, Default)]
 pub(crate) struct PartitionReportCollector {
-    missing: BTreeSet<CoreId>,
+    missing: SortedSet<CoreId>,
     /// The number of the last request for reports.
     number: u64,
     is_unsent: bool,

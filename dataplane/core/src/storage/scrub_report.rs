@@ -1,9 +1,8 @@
 //! Turns what the scrub finds into log lines and metrics (nvme/DECAY.md#the-scrub).
 
-use base::{Offset, PartitionId, WallMillis};
+use base::{Offset, PartitionId, SortedMap, SortedSet, WallMillis};
 use counters::{CoreCounters, Counter};
 use nvme_log::{BlockClass, LogSlot, Store};
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// Most ranges that one cycle logs and remembers.
@@ -12,9 +11,9 @@ const RANGES_MAX: usize = 10_000;
 #[derive(Default)]
 pub(crate) struct ScrubReport {
     /// The first offsets of the damaged ranges that this cycle has found.
-    found: BTreeSet<(PartitionId, Offset)>,
+    found: SortedSet<(PartitionId, Offset)>,
     /// The number of damaged offsets in each log that has some.
-    offsets: BTreeMap<PartitionId, u64>,
+    offsets: SortedMap<PartitionId, u64>,
     total: u64,
 }
 

@@ -1,12 +1,12 @@
 //! A real data plane as broker 1, whose leader, broker 2, is played by the test.
 
 use crate::common::*;
+use base::SortedMap;
 use base::*;
 use batch::BatchBuilder;
 use bytes::{Bytes, BytesMut};
 use counters::Counter;
 use link::*;
-use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
@@ -36,7 +36,7 @@ pub struct Script {
     pub version: i16,
     correlation_id: i32,
     /// The fetch session, as a leader keeps it.
-    pub session: BTreeMap<i32, FetchPartition>,
+    pub session: SortedMap<i32, FetchPartition>,
     pub directory: TempDir,
 }
 
@@ -80,7 +80,7 @@ impl Script {
             socket: None,
             version: 0,
             correlation_id: 0,
-            session: BTreeMap::new(),
+            session: SortedMap::new(),
             directory,
         };
         script.change_view(vec![ViewChange::Broker(leader), metadata_version(33)]);

@@ -1,9 +1,8 @@
 //! The open handshakes of one core: their limits, and the order in which their steps run.
 
 use crate::StreamId;
-use base::Work;
+use base::{SortedMap, SortedSet, Work};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tls::{Established, Handshake, TlsError};
 
@@ -61,10 +60,10 @@ struct OpenHandshake {
 #[derive(Default)]
 pub(crate) struct Handshakes {
     /// The oldest has the lowest number.
-    open: BTreeMap<u64, OpenHandshake>,
-    waiting: BTreeMap<Place, (StreamId, Handshake)>,
+    open: SortedMap<u64, OpenHandshake>,
+    waiting: SortedMap<Place, (StreamId, Handshake)>,
     /// The size classes and numbers of the clients' handshakes that hold memory.
-    by_size: BTreeSet<(Reverse<usize>, u64)>,
+    by_size: SortedSet<(Reverse<usize>, u64)>,
     last_number: u64,
     running: usize,
     held_bytes: usize,

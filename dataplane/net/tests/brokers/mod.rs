@@ -7,12 +7,11 @@ mod tunnels;
 
 use crate::common::LISTENER;
 use arena::{Arena, BufferRef};
-use base::{CongestionControl, CoreId, Monotonic, Now, Random, WallMillis};
+use base::{CongestionControl, CoreId, Monotonic, Now, Random, SortedMap, WallMillis};
 use packet::Mac;
 use pollux_net::sim::{SimFaults, SimNetwork, SimStreams};
 use pollux_net::{CloseReason, StreamEvent, StreamId, Streams};
 use port::{SegmentFaults, SimCard, SimSegment};
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tcp::{PeerOptions, PortTransfers, StackCounts, StackOptions};
@@ -43,10 +42,10 @@ struct Core {
     /// Operations of one poll.
     budget: usize,
     clients: Vec<(StreamId, SocketAddr)>,
-    requests: BTreeMap<StreamId, Vec<u8>>,
+    requests: SortedMap<StreamId, Vec<u8>>,
     /// Bytes that each outgoing stream still expects.
-    expected: BTreeMap<StreamId, usize>,
-    closed: BTreeMap<StreamId, CloseReason>,
+    expected: SortedMap<StreamId, usize>,
+    closed: SortedMap<StreamId, CloseReason>,
 }
 
 impl Core {
@@ -144,9 +143,9 @@ impl Rack {
                 serves_brokers: true,
                 budget: 64,
                 clients: Vec::new(),
-                requests: BTreeMap::new(),
-                expected: BTreeMap::new(),
-                closed: BTreeMap::new(),
+                requests: SortedMap::new(),
+                expected: SortedMap::new(),
+                closed: SortedMap::new(),
             }
         };
         self.segment.attach(card).into_iter().enumerate().map(start).collect()

@@ -1,10 +1,9 @@
 //! A loop around `Streams` for tests. It collects events, and waits for conditions with a time limit.
 
 use arena::Arena;
-use base::{CoreId, ListenerId, Monotonic, Now, WallMillis, Work};
+use base::{CoreId, ListenerId, Monotonic, Now, SortedMap, SortedSet, WallMillis, Work};
 use pollux_net::kernel_socket::{KernelStreams, Poller, SocketOptions, Waker};
 use pollux_net::{CloseReason, StreamEvent, StreamId, Streams, TlsNews, WaitingStreams};
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
@@ -18,18 +17,18 @@ pub struct Node<S> {
     start: Instant,
     pub opened: Vec<(StreamId, SocketAddr)>,
     pub local: Vec<StreamId>,
-    pub received: BTreeMap<StreamId, Vec<u8>>,
+    pub received: SortedMap<StreamId, Vec<u8>>,
     pub filled: Vec<(StreamId, arena::Buffer)>,
-    pub finished: BTreeSet<StreamId>,
-    pub finishing: BTreeSet<StreamId>,
+    pub finished: SortedSet<StreamId>,
+    pub finishing: SortedSet<StreamId>,
     pub writable: Vec<(StreamId, usize)>,
-    pub closed: BTreeMap<StreamId, CloseReason>,
+    pub closed: SortedMap<StreamId, CloseReason>,
     pub accept_failures: usize,
     pub turns: usize,
     /// Each new client gets a handshake with this. Its steps run at once.
     pub tls: Option<tls::Side>,
-    pub secured: BTreeMap<StreamId, base::Principal>,
-    pub tls_failures: BTreeMap<StreamId, String>,
+    pub secured: SortedMap<StreamId, base::Principal>,
+    pub tls_failures: SortedMap<StreamId, String>,
 }
 
 pub fn kernel_streams(arena: &Arena) -> (KernelStreams, Waker) {
@@ -53,17 +52,17 @@ impl<S: Streams> Node<S> {
             start: Instant::now(),
             opened: Vec::new(),
             local: Vec::new(),
-            received: BTreeMap::new(),
+            received: SortedMap::new(),
             filled: Vec::new(),
-            finished: BTreeSet::new(),
-            finishing: BTreeSet::new(),
+            finished: SortedSet::new(),
+            finishing: SortedSet::new(),
             writable: Vec::new(),
-            closed: BTreeMap::new(),
+            closed: SortedMap::new(),
             accept_failures: 0,
             turns: 0,
             tls: None,
-            secured: BTreeMap::new(),
-            tls_failures: BTreeMap::new(),
+            secured: SortedMap::new(),
+            tls_failures: SortedMap::new(),
         }
     }
 

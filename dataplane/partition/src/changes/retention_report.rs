@@ -2,9 +2,8 @@
 
 use crate::effects::{Effects, Timer};
 use crate::replica::Replica;
-use base::{Now, PartitionId};
+use base::{Now, PartitionId, SortedSet};
 use nvme_log::ExpiredRecords;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,7 +26,7 @@ struct Tally {
     named: Vec<PartitionId>,
     further_deletions: u64,
     further_bytes: u64,
-    further_topics: BTreeSet<Arc<str>>,
+    further_topics: SortedSet<Arc<str>>,
 }
 
 impl RetentionReport {

@@ -2,8 +2,8 @@
 
 use crate::changes::assignments::{ReplicaAssignment, ReplicaRemoval};
 use crate::tokens::{PartitionToken, RequestToken};
-use base::PartitionId;
-use std::collections::{BTreeMap, VecDeque};
+use base::{PartitionId, SortedMap};
+use std::collections::VecDeque;
 
 /// Retries of one turn. An assignment takes up to 20 us.
 const RETRIES_PER_TURN: usize = 8;
@@ -25,7 +25,7 @@ pub(crate) struct RetryQueue {
     due: usize,
     /// New partitions for which the whole namespace was full. Space may become free only by a removal, so nothing else
     /// waits for these. After the other retries, they are tried up to the first refusal.
-    unplaced: BTreeMap<PartitionId, ReplicaAssignment>,
+    unplaced: SortedMap<PartitionId, ReplicaAssignment>,
     is_placing: bool,
 }
 

@@ -4,14 +4,14 @@
 use super::outputs::{Alarm, send, tell};
 use super::{Content, CopyAnswer, CopyId, CopyMessage, CopyNews, FutureState, SourceState};
 use crate::effects::{Context, Effects, Timer};
-use base::{CoreId, Monotonic, Offset, PartitionId};
+use base::{CoreId, Monotonic, Offset, PartitionId, SortedMap};
 use batch::CheckedBatch;
 use handoff::LogFacts;
 use nvme_log::{
     AppendError, AppendMode, AwaitedFlush, ChangeError, LogConfig, LogCopies, LogSlot, ProducerState, RestartState,
     Store,
 };
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 /// Future replicas that one turn works for.
@@ -28,7 +28,7 @@ const READ_PAUSES_MAX: u32 = 120;
 
 #[derive(Debug, Default)]
 pub(crate) struct FutureReplicas {
-    all: BTreeMap<PartitionId, Future>,
+    all: SortedMap<PartitionId, Future>,
     /// Those that wait for no answer, each with the time of its next step.
     busy: VecDeque<(PartitionId, Monotonic)>,
     alarm: Alarm,

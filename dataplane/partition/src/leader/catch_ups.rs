@@ -2,9 +2,8 @@
 
 use crate::pace::give_way::LogEnds;
 use crate::pace::throttle::{Throttle, ThrottlePortion, ThrottleTicket};
-use base::{Monotonic, NodeId, Offset, PartitionId, TimerToken};
+use base::{Monotonic, NodeId, Offset, PartitionId, SortedMap, TimerToken};
 use handoff::{EntryIndex, FollowerRound, PendingRequestId};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The replica of a partition on another broker.
@@ -35,9 +34,9 @@ enum Turn {
 pub(crate) struct CatchUps {
     throttle: Arc<Throttle>,
     /// The ends of the logs when each follower began to catch up.
-    starts: BTreeMap<FollowerKey, LogEnds>,
-    turns: BTreeMap<FollowerKey, Turn>,
-    held: BTreeMap<ThrottleTicket, FollowerKey>,
+    starts: SortedMap<FollowerKey, LogEnds>,
+    turns: SortedMap<FollowerKey, Turn>,
+    held: SortedMap<ThrottleTicket, FollowerKey>,
     timer: Option<TimerToken>,
 }
 

@@ -7,9 +7,8 @@ use crate::effects::{Effects, LeaderMetrics, Timer};
 use crate::partition_table::{Partition, PartitionTable};
 use crate::replica::peers::Peers;
 use crate::tokens::PartitionToken;
-use base::{Monotonic, TimerToken};
+use base::{Monotonic, SortedMap, TimerToken};
 use nvme_log::Store;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The longest pause between two passes, unless very many partitions are unsettled.
@@ -30,8 +29,8 @@ pub(crate) struct Review {
     /// Something has changed that the running pass may have missed.
     repeats: bool,
     /// By their slot in the table.
-    unsettled: BTreeMap<usize, PartitionToken>,
-    parked: BTreeMap<usize, PartitionToken>,
+    unsettled: SortedMap<usize, PartitionToken>,
+    parked: SortedMap<usize, PartitionToken>,
     /// The next pass also looks at the parked partitions.
     includes_parked: bool,
     /// The gauges of the running pass.
@@ -46,8 +45,8 @@ impl Review {
             turn_due: Monotonic::ZERO,
             next_slot: 0,
             repeats: false,
-            unsettled: BTreeMap::new(),
-            parked: BTreeMap::new(),
+            unsettled: SortedMap::new(),
+            parked: SortedMap::new(),
             includes_parked: false,
             counted: LeaderMetrics::default(),
         }

@@ -41,7 +41,7 @@ use crate::tiering::copy_source::CopyReads;
 use crate::tiering::steps::TierSteps;
 use crate::tokens::{PartitionToken, ReadOwner, RequestToken};
 use crate::transactions::markers::{on_markers_deadline, on_write_markers};
-use base::{CoreId, Monotonic, NodeId, Now, PartitionId, TopicId, Work};
+use base::{CoreId, Monotonic, NodeId, Now, PartitionId, SortedMap, TopicId, Work};
 use batch::long_check::LongCheck;
 use handoff::{
     Command, DirectAnswer, DirectAppend, DirectRequestId, DriveFacts, Fetch, Internal, ReaderKind, RefusedBatch,
@@ -51,7 +51,6 @@ use nvme_log::{LogEvent, LogSlot, Store};
 use settings::BrokerSettings;
 use share::{ShareCounts, SharePartitions};
 use std::any::Any;
-use std::collections::BTreeMap;
 use std::ops::Range;
 use tier_link::{RemoteAnswer, RemoteError};
 use usage::UsageCollector;
@@ -87,7 +86,7 @@ pub struct Partitions {
     shares: Shares,
     followed: FollowedLeaders,
     /// The replicas that have a defect or are withdrawn.
-    repairs: BTreeMap<PartitionId, ReplicaRepair>,
+    repairs: SortedMap<PartitionId, ReplicaRepair>,
     leader: Leader,
     throttles: ReplicationThrottles,
     throttle_releases: u64,
@@ -98,7 +97,7 @@ pub struct Partitions {
     sources: CopySources,
     drive: DriveFacts,
     /// Orders for replicas that have no log yet.
-    early_orders: BTreeMap<PartitionId, RepairOrder>,
+    early_orders: SortedMap<PartitionId, RepairOrder>,
     /// The number of the last image of assignments.
     image: u64,
     /// Removals that are not durable. If the namespace stops, they never will be.
@@ -131,7 +130,7 @@ impl Partitions {
             tier_steps: TierSteps::default(),
             copy_reads: CopyReads::default(),
             followed: FollowedLeaders::default(),
-            repairs: BTreeMap::new(),
+            repairs: SortedMap::new(),
             leader: Leader::new(&broker),
             throttles: options.throttles,
             throttle_releases: 0,
@@ -141,7 +140,7 @@ impl Partitions {
             futures: FutureReplicas::default(),
             sources: CopySources::default(),
             drive: DriveFacts::default(),
-            early_orders: BTreeMap::new(),
+            early_orders: SortedMap::new(),
             image: 0,
             unrecorded_removals: 0,
             leaders: 0,

@@ -18,10 +18,9 @@ use crate::repair::replica_repair::ReplicaRepair;
 use crate::replica::{MovingReplica, Replica};
 use crate::sharing::shares::Shares;
 use crate::tiering::steps::TierSteps;
-use base::{Now, Offset, PartitionId, SlotToken, is_internal_topic};
+use base::{Now, Offset, PartitionId, SlotToken, SortedMap, is_internal_topic};
 use handoff::PartitionError;
 use nvme_log::{LogCopies, LogSlot, Store};
-use std::collections::BTreeMap;
 
 /// Partitions whose load one turn takes.
 const SURVEYED_A_TURN: usize = 1024;
@@ -50,7 +49,7 @@ pub struct PartitionMoves<'a> {
     leader: &'a mut Leader,
     shares: &'a mut Shares,
     futures: &'a mut FutureReplicas,
-    repairs: &'a BTreeMap<PartitionId, ReplicaRepair>,
+    repairs: &'a SortedMap<PartitionId, ReplicaRepair>,
     tier_steps: &'a mut TierSteps,
     settings: &'a SettingsUpdates,
     effects: &'a mut Effects,

@@ -3,11 +3,10 @@
 
 use crate::effects::Effects;
 use crate::replica::Replica;
-use base::{Monotonic, PartitionId, ProducerEpoch, ProducerId, Sequence};
+use base::{Monotonic, PartitionId, ProducerEpoch, ProducerId, Sequence, SortedMap};
 use batch::header::ProducerStamp;
 use handoff::{PartitionNotice, REFUSED_BATCHES_A_MESSAGE, REFUSED_BATCHES_MAX, RefusedBatch, RefusedTopic};
 use nvme_log::ProducerTable;
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,8 +20,8 @@ type Refusal = (Monotonic, u64);
 
 #[derive(Debug, Default)]
 pub(crate) struct RefusedBatches {
-    batches: BTreeMap<RefusedBatch, Refusal>,
-    by_age: BTreeMap<Refusal, RefusedBatch>,
+    batches: SortedMap<RefusedBatch, Refusal>,
+    by_age: SortedMap<Refusal, RefusedBatch>,
     refusals: u64,
 }
 

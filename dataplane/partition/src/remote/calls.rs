@@ -5,8 +5,8 @@
 
 use crate::tokens::ReadOwner;
 use arena::BufferRef;
-use base::{Monotonic, PartitionId};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use base::{Monotonic, PartitionId, SortedMap, SortedSet};
+use std::collections::VecDeque;
 use std::time::Duration;
 use tier_link::{CoreToTier, LocalAnswer, LocalError, RemoteAnswer, RemoteError, RemoteRequest};
 
@@ -95,8 +95,8 @@ pub(crate) struct TierCalls {
     /// Changes with each connection.
     connection: u64,
     last_id: u64,
-    open: BTreeMap<u64, OpenCall>,
-    by_due: BTreeSet<(Monotonic, u64)>,
+    open: SortedMap<u64, OpenCall>,
+    by_due: SortedSet<(Monotonic, u64)>,
     frames: VecDeque<TierFrame>,
 }
 

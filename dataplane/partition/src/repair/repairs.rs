@@ -6,17 +6,16 @@ use crate::follower::{FetchPosition, FollowError, FollowedLeaders, FollowedLog};
 use crate::partition_table::PartitionTable;
 use crate::repair::replica_repair::{ReplicaRepair, SourceAnswer};
 use crate::replica::Condition;
-use base::{NodeId, Now, PartitionId};
+use base::{NodeId, Now, PartitionId, SortedMap};
 use counters::CoreCounters;
 use link::{RepairOrder, RepairStep};
 use mistakes::Mistake;
 use nvme_log::{LogSlot, Store};
-use std::collections::BTreeMap;
 
 /// The repairs of one core, with the parts of `Partitions` that they change.
 pub struct Repairs<'a> {
     node: NodeId,
-    all: &'a mut BTreeMap<PartitionId, ReplicaRepair>,
+    all: &'a mut SortedMap<PartitionId, ReplicaRepair>,
     table: &'a mut PartitionTable,
     followed: &'a mut FollowedLeaders,
     effects: &'a mut Effects,
@@ -25,7 +24,7 @@ pub struct Repairs<'a> {
 impl<'a> Repairs<'a> {
     pub(crate) fn new(
         node: NodeId,
-        all: &'a mut BTreeMap<PartitionId, ReplicaRepair>,
+        all: &'a mut SortedMap<PartitionId, ReplicaRepair>,
         table: &'a mut PartitionTable,
         followed: &'a mut FollowedLeaders,
         effects: &'a mut Effects,

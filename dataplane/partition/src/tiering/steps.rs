@@ -5,10 +5,9 @@ use crate::changes::retention_report::RetentionReport;
 use crate::effects::{Context, Effects};
 use crate::replica::Replica;
 use crate::tiering::survey::survey;
-use base::{LeaderEpoch, Offset, PartitionId};
+use base::{LeaderEpoch, Offset, PartitionId, SortedMap};
 use link::{LogSurvey, TierCall, TierStep, TierToControlPlane};
 use nvme_log::{EpochStart, ExpiredRecords, RestartState, Store, bound_active_segment};
-use std::collections::BTreeMap;
 use tier_link::RESTORED_EPOCH;
 
 /// A call whose change is not durable yet.
@@ -21,7 +20,7 @@ struct WaitingCall {
 
 #[derive(Debug, Default)]
 pub(crate) struct TierSteps {
-    waiting: BTreeMap<PartitionId, Vec<WaitingCall>>,
+    waiting: SortedMap<PartitionId, Vec<WaitingCall>>,
 }
 
 impl TierSteps {

@@ -2,9 +2,8 @@
 //! before the transaction coordinator is asked, and ends with the first batch or with a marker. So an answer that comes
 //! after the end of its transaction finds no guard, and lets no batch pass.
 
-use base::{Monotonic, PartitionId, ProducerEpoch, ProducerId, Sequence};
+use base::{Monotonic, PartitionId, ProducerEpoch, ProducerId, Sequence, SortedMap};
 use batch::header::ProducerStamp;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Guards of one core, of about 150 bytes each. A producer that is refused leaves its guard behind. With more, the
@@ -44,8 +43,8 @@ impl Guard {
 
 #[derive(Debug, Default)]
 pub(crate) struct Guards {
-    guards: BTreeMap<(PartitionId, ProducerId), Guard>,
-    by_last_use: BTreeMap<Use, (PartitionId, ProducerId)>,
+    guards: SortedMap<(PartitionId, ProducerId), Guard>,
+    by_last_use: SortedMap<Use, (PartitionId, ProducerId)>,
     uses: u64,
 }
 

@@ -5,10 +5,9 @@
 use crate::effects::{Effects, Timer};
 use crate::produce::append_queue::{AppendOwner, BatchBytes, ProduceId};
 use arena::BufferRef;
-use base::{Monotonic, PartitionId, ProducerEpoch, ProducerId, TimerToken};
+use base::{Monotonic, PartitionId, ProducerEpoch, ProducerId, SortedMap, SortedSet, TimerToken};
 use batch::header::ProducerStamp;
 use handoff::{PartitionNotice, VERIFIED_PARTITIONS_MAX, Verification};
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -81,11 +80,11 @@ pub(crate) struct Released {
 
 #[derive(Debug, Default)]
 pub(crate) struct ParkedBatches {
-    queues: BTreeMap<(PartitionId, ProducerId), ParkedQueue>,
+    queues: SortedMap<(PartitionId, ProducerId), ParkedQueue>,
     /// The queues in which a request has batches.
-    by_request: BTreeSet<(PartitionId, ProduceId, ProducerId)>,
+    by_request: SortedSet<(PartitionId, ProduceId, ProducerId)>,
     /// The questions without an answer, by their numbers.
-    questions: BTreeMap<u64, Question>,
+    questions: SortedMap<u64, Question>,
     last_question: u64,
     bytes: usize,
 }

@@ -4,9 +4,8 @@
 use crate::effects::{Context, Effects, Timer, TransactionGauges};
 use crate::partition_table::PartitionTable;
 use crate::replica::Replica;
-use base::{Monotonic, PartitionId};
+use base::{Monotonic, PartitionId, SortedSet};
 use nvme_log::Store;
-use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::time::Duration;
 
@@ -19,7 +18,7 @@ const LATE_AFTER_MS: i64 = 5 * 60 * 1000;
 
 #[derive(Debug, Default)]
 pub(crate) struct TransactionWatch {
-    watched: BTreeSet<PartitionId>,
+    watched: SortedSet<PartitionId>,
     /// The last partition that the present round has looked at, and what the round has found.
     round: Option<(PartitionId, TransactionGauges)>,
     has_timer: bool,

@@ -2,9 +2,9 @@
 
 use crate::interface::PortOptions;
 use crate::owners::{Owners, RSS_KEY_MIN, mix};
+use base::SortedSet;
 use dpdk_sys::{DeviceControl, DpdkError};
 use packet::{Mac, SLOW_PROTOCOLS, solicited_node};
-use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::IpAddr;
 
@@ -59,7 +59,7 @@ fn groups_of(addresses: &[IpAddr]) -> Vec<Mac> {
         IpAddr::V6(address) => Some([ALL_NODES, Mac::of_group(solicited_node(*address))]),
         IpAddr::V4(_) => None,
     };
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     addresses.iter().filter_map(of_address).flatten().filter(|group| seen.insert(group.0)).collect()
 }
 

@@ -2,9 +2,8 @@
 
 use super::switch::{SimSwitch, SwitchQueue};
 use crate::owners::{Owners, RSS_KEY_MIN};
-use base::{Monotonic, Random};
+use base::{Monotonic, Random, SortedMap};
 use packet::{ETHERNET_HEADER, EthernetFrame, EthernetPayload, Mac, Offloads, Recipient, VLAN_TAG};
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Entries of a card's RSS table.
@@ -108,7 +107,7 @@ struct Attachment {
     /// For `take_first_arrival`.
     first_arrival: Option<Monotonic>,
     /// For each queue, by the time of arrival and a serial number.
-    arrivals: Vec<BTreeMap<(Monotonic, u64), Arrival>>,
+    arrivals: Vec<SortedMap<(Monotonic, u64), Arrival>>,
 }
 
 pub(super) struct Wire {
@@ -141,13 +140,13 @@ impl Wire {
     pub(super) fn attach(&mut self, card: SimCard) -> (usize, Option<Owners>) {
         for earlier in self.cards.iter_mut().filter(|earlier| earlier.card.mac == card.mac) {
             earlier.is_plugged = false;
-            earlier.arrivals.iter_mut().for_each(BTreeMap::clear);
+            earlier.arrivals.iter_mut().for_each(SortedMap::clear);
         }
         let mut key = [0; RSS_KEY_MIN];
         self.random.fill(&mut key);
         let table = || (0..TABLE_LEN).map(|entry| (entry % card.queues) as u16).collect();
         let owners = || Owners::of_card(&key, table(), card.queues).expect("the key and the table are valid");
-        let arrivals = (0..card.queues).map(|_| BTreeMap::new()).collect();
+        let arrivals = (0..card.queues).map(|_| SortedMap::new()).collect();
         let idle_at = Monotonic::ZERO;
         self.cards.push(Attachment {
             card,

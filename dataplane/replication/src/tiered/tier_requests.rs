@@ -1,8 +1,7 @@
 //! The requests that the followers of one leader have for this node's tier process.
 
-use base::{Now, PartitionId};
+use base::{Now, PartitionId, SortedMap};
 use partition::Partitions;
-use std::collections::BTreeMap;
 use tier_link::RemoteRequest;
 
 /// Open requests for each thread of `remote.log.manager.follower.thread.pool.size`. Further ones wait here, so that a new
@@ -12,11 +11,11 @@ const OPEN_A_THREAD: usize = 4;
 #[derive(Default)]
 pub(crate) struct TierRequests {
     /// By the order of their arrival, so that partitions which fail again and again starve no others.
-    unsent: BTreeMap<u64, (PartitionId, RemoteRequest)>,
-    arrivals: BTreeMap<PartitionId, u64>,
+    unsent: SortedMap<u64, (PartitionId, RemoteRequest)>,
+    arrivals: SortedMap<PartitionId, u64>,
     last_arrival: u64,
     /// The partition of each unanswered request, by the request's id. `None` if the request was cancelled.
-    open: BTreeMap<u64, Option<PartitionId>>,
+    open: SortedMap<u64, Option<PartitionId>>,
 }
 
 impl TierRequests {

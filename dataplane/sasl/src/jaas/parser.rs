@@ -2,8 +2,7 @@
 //! and what was expected, and never what was found.
 
 use crate::SaslError;
-use base::Secret;
-use std::collections::BTreeMap;
+use base::{Secret, SortedMap};
 
 const CONTROL_FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "optional"];
 
@@ -11,7 +10,7 @@ const CONTROL_FLAGS: [&str; 4] = ["required", "requisite", "sufficient", "option
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoginModule {
     pub class: String,
-    pub options: BTreeMap<String, Secret>,
+    pub options: SortedMap<String, Secret>,
 }
 
 /// Reads a value of `sasl.jaas.config`, which has exactly one module.
@@ -22,9 +21,9 @@ pub fn parse_jaas_config(text: &str) -> Result<LoginModule, SaslError> {
 }
 
 /// Reads the sections of a file: `NAME { MODULE ... };`.
-pub fn parse_jaas_file(text: &str) -> Result<BTreeMap<String, Vec<LoginModule>>, SaslError> {
+pub fn parse_jaas_file(text: &str) -> Result<SortedMap<String, Vec<LoginModule>>, SaslError> {
     let mut parser = Parser { text, rest: text };
-    let mut sections = BTreeMap::new();
+    let mut sections = SortedMap::new();
     while !parser.is_at_end() {
         let name = parser.word("the name of a section, such as KafkaServer")?;
         if sections.contains_key(&name) {
@@ -53,7 +52,7 @@ impl Parser<'_> {
         if !CONTROL_FLAGS.contains(&self.word(FLAG)?.to_ascii_lowercase().as_str()) {
             return Err(self.expected(FLAG));
         }
-        let mut options = BTreeMap::new();
+        let mut options = SortedMap::new();
         while !self.take(';') {
             let name = self.word("an option such as name=\"value\", or the ; that ends the module")?;
             self.require('=')?;

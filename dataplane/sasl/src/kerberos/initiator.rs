@@ -8,9 +8,9 @@ use crate::durations::millis;
 use crate::error::printable;
 use crate::jaas::{Jaas, KERBEROS_MODULE};
 use crate::refreshed::{Backoff, Fetched, Refreshed, Subject};
+use base::SortedSet;
 use gssapi_sys::{GssCredentials, Keytab, MemoryCache, SavedContext, Service, name_of_address};
 use settings::SecurityProperties;
-use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -31,7 +31,7 @@ pub(crate) struct Initiator {
     keytab: Option<(Keytab, Refreshed<MemoryCache>)>,
     attempts: Attempts,
     /// The hosts that the KDC knows only under their canonical name.
-    aliases: Mutex<BTreeSet<String>>,
+    aliases: Mutex<SortedSet<String>>,
     was_refused: AtomicBool,
 }
 
@@ -137,7 +137,7 @@ impl Initiator {
         })
     }
 
-    fn aliases(&self) -> MutexGuard<'_, BTreeSet<String>> {
+    fn aliases(&self) -> MutexGuard<'_, SortedSet<String>> {
         self.aliases.lock().expect("no holder of the lock panics")
     }
 }

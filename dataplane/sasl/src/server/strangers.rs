@@ -1,17 +1,17 @@
 //! Connections that have not authenticated yet. If they weigh too much together, the heaviest address loses its oldest
 //! one. So a flood displaces itself, and not the clients at other addresses.
 
+use base::SortedMap;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 /// `K` names a connection. Each call takes logarithmic time.
 #[derive(Debug)]
 pub struct Strangers<K> {
-    entries: BTreeMap<K, Entry>,
-    addresses: BTreeMap<IpAddr, Address<K>>,
+    entries: SortedMap<K, Entry>,
+    addresses: SortedMap<IpAddr, Address<K>>,
     /// The oldest connection of each address. The last one has to go first.
-    ranking: BTreeMap<Rank, K>,
+    ranking: SortedMap<Rank, K>,
     weight: usize,
     arrivals: u64,
 }
@@ -26,7 +26,7 @@ struct Entry {
 #[derive(Debug)]
 struct Address<K> {
     weight: usize,
-    by_arrival: BTreeMap<u64, K>,
+    by_arrival: SortedMap<u64, K>,
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,9 +45,9 @@ impl<K: Copy> Address<K> {
 impl<K> Default for Strangers<K> {
     fn default() -> Strangers<K> {
         Strangers {
-            entries: BTreeMap::new(),
-            addresses: BTreeMap::new(),
-            ranking: BTreeMap::new(),
+            entries: SortedMap::new(),
+            addresses: SortedMap::new(),
+            ranking: SortedMap::new(),
             weight: 0,
             arrivals: 0,
         }
@@ -89,7 +89,7 @@ impl<K: Copy + Ord> Strangers<K> {
     }
 
     fn change(&mut self, address: IpAddr, change: impl FnOnce(&mut Address<K>)) {
-        let mut own = self.addresses.remove(&address).unwrap_or(Address { weight: 0, by_arrival: BTreeMap::new() });
+        let mut own = self.addresses.remove(&address).unwrap_or(Address { weight: 0, by_arrival: SortedMap::new() });
         if let Some((rank, _)) = own.oldest() {
             self.ranking.remove(&rank);
         }

@@ -2,9 +2,9 @@
 //! names only the partitions that it asks something new of, and a response only those that have changed.
 
 use crate::fetch::read_rights::ReadableTopics;
-use base::{LeaderEpoch, Monotonic, Offset, PartitionIndex, TopicId};
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, HashMap};
+use base::sorted_map::Entry;
+use base::{LeaderEpoch, Monotonic, Offset, PartitionIndex, SortedMap, TopicId};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use view::{Topic, View};
@@ -103,7 +103,7 @@ pub struct FetchSession {
     last_used: Monotonic,
     /// By rank, the order in which partitions are read. One that had records gets the last rank, so that every
     /// partition has its turn.
-    partitions: BTreeMap<u64, (PartitionKey, CachedPartition)>,
+    partitions: SortedMap<u64, (PartitionKey, CachedPartition)>,
     ranks: HashMap<PartitionKey, u64>,
     next_rank: u64,
     /// The memory of the partitions.
@@ -125,7 +125,7 @@ impl FetchSession {
             epoch: 1,
             created: now,
             last_used: now,
-            partitions: BTreeMap::new(),
+            partitions: SortedMap::new(),
             ranks: HashMap::new(),
             next_rank: 0,
             bytes: 0,

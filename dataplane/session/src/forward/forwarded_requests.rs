@@ -20,11 +20,10 @@ use crate::request::{Request, RequestInfo, open_frame};
 use crate::route::is_telemetry;
 use access::Quota;
 use arena::BufferRef;
-use base::{CoreId, Monotonic, TimerToken};
+use base::{CoreId, Monotonic, SortedMap, SortedSet, TimerToken};
 use bytes::Bytes;
 use link::{ForwardedRequest, ToControlPlane, WHOLE_REQUEST_BYTES_MAX};
 use net::StreamId;
-use std::collections::{BTreeMap, BTreeSet};
 use wire::ApiKey;
 
 /// Requests of one core that are not answered, by their ids.
@@ -32,12 +31,12 @@ use wire::ApiKey;
 pub struct ForwardedRequests {
     /// The last id that was given out. The core is in its upper 16 bits.
     last_id: u64,
-    requests: BTreeMap<u64, PendingForward>,
+    requests: SortedMap<u64, PendingForward>,
     /// Those that were not sent, because the link is down or has no credit.
-    unsent: BTreeMap<u64, UnsentRequest>,
+    unsent: SortedMap<u64, UnsentRequest>,
     unsent_bytes: usize,
     /// The connections of transactional producers. A node that stops waits for these, unless they have closed.
-    of_producers: BTreeSet<StreamId>,
+    of_producers: SortedSet<StreamId>,
 }
 
 #[derive(Debug)]
@@ -81,10 +80,10 @@ impl ForwardedRequests {
     pub fn new(core: CoreId) -> ForwardedRequests {
         ForwardedRequests {
             last_id: first_id_of(core),
-            requests: BTreeMap::new(),
-            unsent: BTreeMap::new(),
+            requests: SortedMap::new(),
+            unsent: SortedMap::new(),
             unsent_bytes: 0,
-            of_producers: BTreeSet::new(),
+            of_producers: SortedSet::new(),
         }
     }
 

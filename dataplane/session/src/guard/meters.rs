@@ -3,8 +3,7 @@
 
 use crate::limits::{BYTES_LIKE_A_REQUEST, QUOTA_REPORT_INTERVAL, QUOTA_USES_A_REPORT, REQUEST_SHARE_MAX};
 use access::{Quota, QuotaKey, QuotaLedger, QuotaUse, QuotaWindows};
-use base::Monotonic;
-use std::collections::BTreeMap;
+use base::{Monotonic, SortedMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use std::time::Duration;
 pub struct Meters {
     ledger: QuotaLedger,
     has_other_cores: bool,
-    unreported: BTreeMap<QuotaKey, QuotaUse>,
+    unreported: SortedMap<QuotaKey, QuotaUse>,
     /// Set while something is unreported.
     report_at: Option<Monotonic>,
     /// The requests of this turn that have a quota on their time, each with its weight.

@@ -6,10 +6,9 @@ use crate::login::job_queue::JobQueue;
 use crate::login::open_request::OpenRequest;
 use crate::outputs::Timer;
 use arena::BufferRef;
-use base::{IdMap, ListenerId, Monotonic, TimerToken, TimerWheel};
+use base::{IdMap, ListenerId, Monotonic, SortedMap, TimerToken, TimerWheel};
 use net::StreamId;
 use sasl::{Refusal, ServerJob, ServerStep, Strangers};
-use std::collections::BTreeMap;
 
 /// What a login waits for.
 #[derive(Debug, Default)]
@@ -63,8 +62,8 @@ pub struct Exchanges {
     by_stream: IdMap<StreamId, Box<Exchange>>,
     /// The first logins, so a flood displaces neither a re-authentication nor a follower on another listener. Frames
     /// that were read still count towards their weight, because a login keeps parts of them.
-    strangers: BTreeMap<ListenerId, Strangers<StreamId>>,
-    queued_jobs: BTreeMap<(JobQueue, u64), (StreamId, ServerJob)>,
+    strangers: SortedMap<ListenerId, Strangers<StreamId>>,
+    queued_jobs: SortedMap<(JobQueue, u64), (StreamId, ServerJob)>,
     last_job: u64,
 }
 

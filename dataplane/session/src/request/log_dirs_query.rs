@@ -3,9 +3,9 @@
 use crate::context::NodeContext;
 use crate::request::entry_queue::{EntryQueue, send_batch};
 use access::{AclOperation, AclResource, Rights};
-use base::{CoreId, Offset, PartitionId, PartitionIndex};
+use base::{CoreId, Offset, PartitionId, PartitionIndex, SortedMap};
 use handoff::{Command, DescribeLogs, DriveFacts, LogFacts, PendingRequestId};
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use wire::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
 };
@@ -138,7 +138,7 @@ impl LogDirsQuery {
         }
         let tells_evictable = self.asks_for_evictable && node.settings.typed().remote_log_storage_system_enable;
         let evictable = |bytes: u64| if tells_evictable { EvictableBytes(bytes).to_tags() } else { UnknownTags::NONE };
-        let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
+        let mut topics: SortedMap<&str, Vec<DescribeLogDirsPartition>> = SortedMap::new();
         for log in &drive.logs {
             if self.partitions.as_ref().is_some_and(|partitions| !partitions.contains(&log.partition)) {
                 continue;

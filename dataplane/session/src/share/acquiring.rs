@@ -6,12 +6,11 @@ use crate::guard::requester::ClientQuotas;
 use crate::limits::ENTRIES_A_COMMAND;
 use crate::outputs::Effects;
 use crate::request::entry_queue::{group_by_core, send_batch};
-use base::{CoreId, Monotonic, PartitionId};
+use base::{CoreId, Monotonic, PartitionId, SortedSet};
 use handoff::{
     AcquireLimits, AcquiredRange, AcquiredRecords, Command, EntryIndex, ShareAcquire, ShareCommand, ShareConsumer,
     ShareError, ShareOutcome, ShareSupply,
 };
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 #[derive(Debug)]
@@ -40,7 +39,7 @@ pub(super) struct Acquiring {
     /// Commands whose outcome has not come.
     outstanding: usize,
     /// The entries that have bytes, and the sum of these.
-    supplied: BTreeSet<EntryIndex>,
+    supplied: SortedSet<EntryIndex>,
     supplied_bytes: u64,
     bytes_min: u32,
     limits: AcquireLimits,
@@ -64,7 +63,7 @@ impl Acquiring {
             entries,
             phase: Phase::New,
             outstanding: 0,
-            supplied: BTreeSet::new(),
+            supplied: SortedSet::new(),
             supplied_bytes: 0,
             bytes_min: bytes_min.min(limits.bytes_max),
             limits,

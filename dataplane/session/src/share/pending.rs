@@ -11,11 +11,10 @@ use crate::share::request::{CLOSING_EPOCH, OPENING_EPOCH, ShareRequest};
 use crate::share::response::{ShareAnswers, error_of_share};
 use crate::share::sending::tell_registry;
 use crate::share::session_partitions::SessionPartitions;
-use base::{CoreId, PartitionId};
+use base::{CoreId, PartitionId, SortedMap};
 use handoff::{
     AcknowledgedRange, Command, Isolation, ReaderKind, ShareCommand, ShareConsumer, ShareOutcome, ShareSupply,
 };
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use wire::ErrorCode;
 
@@ -88,7 +87,7 @@ impl PendingShare {
         &mut self,
         cluster: ClientView<'_>,
         rights: &mut ReadRights<'_>,
-        named: BTreeMap<PartitionId, Option<Vec<AcknowledgedRange>>>,
+        named: SortedMap<PartitionId, Option<Vec<AcknowledgedRange>>>,
     ) {
         let mut without_ranges = Vec::new();
         for (partition, ranges) in named {

@@ -7,9 +7,9 @@ use crate::share::notes::{SessionKey, ToConnection, ToRegistry, Verdict};
 use crate::share::request::{CLOSING_EPOCH, OPENING_EPOCH};
 use crate::share::sending::{tell_all_cores, tell_connection, tell_verdict};
 use crate::share::session_partitions::SessionPartitions;
-use base::IdMap;
+use base::{IdMap, SortedMap, SortedSet};
 use handoff::{PendingRequestId, ShareCommand, ShareSessionNumber};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 use wire::ErrorCode;
 
@@ -30,8 +30,8 @@ struct Session {
 #[derive(Debug)]
 pub(super) struct SessionRegistry {
     cores: u16,
-    sessions: BTreeMap<SessionKey, Session>,
-    by_opener: IdMap<PendingRequestId, BTreeSet<SessionKey>>,
+    sessions: SortedMap<SessionKey, Session>,
+    by_opener: IdMap<PendingRequestId, SortedSet<SessionKey>>,
     /// The first borrower of each session.
     loans: IdMap<PendingRequestId, SessionKey>,
     /// For each core, the partitions of the sessions that its connections have opened.
@@ -44,7 +44,7 @@ impl SessionRegistry {
     pub(super) fn new(cores: u16) -> SessionRegistry {
         SessionRegistry {
             cores,
-            sessions: BTreeMap::new(),
+            sessions: SortedMap::new(),
             by_opener: IdMap::default(),
             loans: IdMap::default(),
             partition_counts: vec![0; cores.into()],

@@ -6,9 +6,8 @@ use crate::limits::{ACKNOWLEDGED_RANGES_A_REQUEST, ACKNOWLEDGED_RANGES_MAX, WIND
 use crate::request::{RequestInfo, open_frame};
 use crate::share::notes::SessionKey;
 use access::{AclOperation, AclResource};
-use base::{PartitionId, PartitionIndex, TopicId, Uuid};
+use base::{PartitionId, PartitionIndex, SortedMap, TopicId, Uuid};
 use handoff::{AcknowledgeKind, AcknowledgedRange, AcquireLimits};
-use std::collections::BTreeMap;
 use std::time::Duration;
 use view::View;
 use wire::messages::{ShareAcknowledgeRequest, ShareFetchRequest};
@@ -26,7 +25,7 @@ pub(super) struct ShareRequest {
     pub key: SessionKey,
     pub epoch: i32,
     /// The partitions that the request names, with their acknowledgements. These are `None` if they are invalid.
-    pub named: BTreeMap<PartitionId, Option<Vec<AcknowledgedRange>>>,
+    pub named: SortedMap<PartitionId, Option<Vec<AcknowledgedRange>>>,
     pub has_acknowledgements: bool,
     /// `None` for ShareAcknowledge.
     pub fetch: Option<ShareFetchPart>,
@@ -88,7 +87,7 @@ pub(super) fn is_switched_off(view: &View) -> bool {
 /// The two requests have the same fields for their partitions, in structs of different types.
 macro_rules! named_partitions {
     ($body:expr) => {{
-        let mut named = BTreeMap::new();
+        let mut named = SortedMap::new();
         let mut room = ACKNOWLEDGED_RANGES_A_REQUEST;
         for topic in &$body.topics {
             for partition in &topic.partitions {

@@ -5,11 +5,10 @@ use crate::cluster::client_view::{BrokerEndpoint, ClientView};
 use crate::fetch::fetch_response::FetchResponse;
 use crate::fetch::partition_response::Records;
 use crate::request::{RequestInfo, errors};
-use base::{NodeId, PartitionId};
+use base::{NodeId, PartitionId, SortedMap};
 use bytes::{BufMut, BytesMut};
 use codec::{put_length, put_string};
 use handoff::{AcquiredRecords, ShareError};
-use std::collections::BTreeMap;
 use std::time::Duration;
 use wire::{ApiKey, EncodeError, ErrorCode, ErrorSet, put_response_header};
 
@@ -71,12 +70,12 @@ struct PartitionAnswer {
 pub(super) struct ShareAnswers {
     /// The error of the whole request.
     error: i16,
-    partitions: BTreeMap<PartitionId, PartitionAnswer>,
+    partitions: SortedMap<PartitionId, PartitionAnswer>,
 }
 
 impl ShareAnswers {
     pub(super) fn refusal(error: ErrorCode) -> ShareAnswers {
-        ShareAnswers { error: error.code(), partitions: BTreeMap::new() }
+        ShareAnswers { error: error.code(), partitions: SortedMap::new() }
     }
 
     pub(super) fn len(&self) -> usize {

@@ -1,8 +1,7 @@
 //! The partitions of one share session. A request names only those that it adds, forgets or acknowledges.
 
 use crate::fetch::read_rights::ReadableTopics;
-use base::PartitionId;
-use std::collections::BTreeMap;
+use base::{PartitionId, SortedMap};
 use wire::ErrorCode;
 
 #[derive(Clone, Copy, Debug)]
@@ -17,7 +16,7 @@ struct SessionPartition {
 
 #[derive(Debug, Default)]
 pub(super) struct SessionPartitions {
-    partitions: BTreeMap<PartitionId, SessionPartition>,
+    partitions: SortedMap<PartitionId, SessionPartition>,
     last_served: u64,
     readable: Option<Box<ReadableTopics>>,
 }

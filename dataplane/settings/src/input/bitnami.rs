@@ -5,7 +5,7 @@ use crate::input::findings::{Finding, Place};
 use crate::input::item::{Item, kafka_item};
 use crate::input::keys::Key;
 use crate::input::written::without_quotes;
-use std::collections::BTreeMap;
+use base::SortedMap;
 
 pub const BITNAMI_PREFIX: &str = "KAFKA_CFG_";
 
@@ -31,7 +31,7 @@ const FOR_LISTENERS: [&str; 3] =
 pub(crate) fn ensure_client_auth_is_chosen(
     listener: &str,
     items: &[Item],
-    variables: &BTreeMap<String, String>,
+    variables: &SortedMap<String, String>,
 ) -> Result<(), Finding> {
     let value = |variable: &str| variables.get(variable).map_or("", |value| without_quotes(value));
     let names_listener = |variable: &&str| {

@@ -8,7 +8,7 @@ use crate::input::keys::{Key, advice, kafka_names};
 use crate::input::written::Written;
 use crate::node::cluster_id::CLUSTER_ID_VARIABLES;
 use crate::security::providers::read_secret_file;
-use std::collections::BTreeMap;
+use base::SortedMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
@@ -30,20 +30,20 @@ const SECRET_FILES: [(&str, &str); 5] = [
 ];
 
 /// The environment of this process.
-pub fn process_variables() -> BTreeMap<String, String> {
+pub fn process_variables() -> SortedMap<String, String> {
     let lossy = |text: OsString| text.to_string_lossy().into_owned();
     std::env::vars_os().map(|(name, value)| (lossy(name), lossy(value))).collect()
 }
 
 /// The file that one of the variables in `SECRET_FILES` names.
-pub(crate) fn file_named_by(variable: &str, variables: &BTreeMap<String, String>) -> Option<PathBuf> {
+pub(crate) fn file_named_by(variable: &str, variables: &SortedMap<String, String>) -> Option<PathBuf> {
     SECRET_FILES.iter().find(|(known, _)| *known == variable)?;
     let file = variables.get(variable).filter(|file| !file.is_empty())?;
     Some(Path::new(SECRETS).join(file.trim().trim_matches(['"', '\''])))
 }
 
 /// The settings that the variables in `SECRET_FILES` give. They override other variables, as in the image.
-pub(crate) fn read_secret_files(variables: &BTreeMap<String, String>, findings: &mut Findings) -> Vec<Item> {
+pub(crate) fn read_secret_files(variables: &SortedMap<String, String>, findings: &mut Findings) -> Vec<Item> {
     // The image looks at the files only then.
     let has_tls = variables.get("KAFKA_ADVERTISED_LISTENERS").is_some_and(|listeners| listeners.contains("SSL://"));
     let item = |(variable, setting): (&str, &str)| {
@@ -88,7 +88,7 @@ fn is_for_others(variable: &str, value: &str) -> bool {
 }
 
 /// The settings in the variables. `KAFKA_NAME` overrides `KAFKA_CFG_NAME`.
-pub(crate) fn read_variables(variables: &BTreeMap<String, String>, findings: &mut Findings) -> Vec<Item> {
+pub(crate) fn read_variables(variables: &SortedMap<String, String>, findings: &mut Findings) -> Vec<Item> {
     let mut items = Vec::new();
     for is_bitnamis in [true, false] {
         let layer = variables.iter().filter(|(variable, _)| variable.starts_with(BITNAMI_PREFIX) == is_bitnamis);
@@ -122,7 +122,7 @@ fn read_variable(variable: &str, value: &str, findings: &mut Findings) -> Option
 }
 
 /// Warns about the variables that `read_variables` would take.
-pub(crate) fn warn_of_unused(variables: &BTreeMap<String, String>, findings: &mut Findings) {
+pub(crate) fn warn_of_unused(variables: &SortedMap<String, String>, findings: &mut Findings) {
     let is_setting = |variable: &&str| setting_name(variable).is_some_and(|name| Key::of_kafka(&name).is_some());
     let unused: Vec<&str> = variables.keys().map(String::as_str).filter(is_setting).collect();
     if !unused.is_empty() {

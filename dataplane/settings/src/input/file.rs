@@ -9,7 +9,7 @@ use crate::input::tier_names::PREFIX_SETTINGS;
 use crate::input::toml_file::read_toml;
 use crate::input::written::Written;
 use crate::kind::Scope;
-use std::collections::BTreeMap;
+use base::SortedMap;
 
 pub(crate) fn read_file(file: &str, text: &str, findings: &mut Findings) -> Vec<Item> {
     if is_toml(file, text) { read_toml(file, text, findings) } else { read_properties(file, text, findings) }
@@ -31,7 +31,7 @@ fn is_toml(file: &str, text: &str) -> bool {
 }
 
 fn read_properties(file: &str, text: &str, findings: &mut Findings) -> Vec<Item> {
-    let mut last: BTreeMap<String, JavaProperty> = BTreeMap::new();
+    let mut last: SortedMap<String, JavaProperty> = SortedMap::new();
     for property in java_properties(text) {
         match property {
             Ok(property) => drop(last.insert(property.name.clone(), property)),
@@ -83,7 +83,7 @@ fn read_properties(file: &str, text: &str, findings: &mut Findings) -> Vec<Item>
 }
 
 /// Renames the settings of a plugin for tiered storage, if the file gives them a prefix of its own.
-fn use_usual_prefixes(properties: &mut BTreeMap<String, JavaProperty>) {
+fn use_usual_prefixes(properties: &mut SortedMap<String, JavaProperty>) {
     for (setting, usual) in PREFIX_SETTINGS {
         let Some(prefix) = properties.get(setting).map(|property| property.value.trim().to_owned()) else { continue };
         let is_renamed = |name: &String| name.starts_with(&prefix) && Key::named(name).is_none();

@@ -4,7 +4,7 @@ use crate::input::findings::{Finding, Findings, Place};
 use crate::input::keys::Key;
 use crate::input::written::Written;
 use crate::value::SettingTexts;
-use std::collections::{BTreeMap, BTreeSet};
+use base::{SortedMap, SortedSet};
 
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Item {
@@ -38,9 +38,9 @@ impl Item {
 /// Adds the items of a source, which replace earlier ones for the same setting. If the source itself has a setting
 /// twice, the values have to be equal.
 pub(crate) fn overlay(items: &mut Vec<Item>, source: Vec<Item>, findings: &mut Findings) {
-    let replaced: BTreeSet<String> = source.iter().map(|item| item.key.identity()).collect();
+    let replaced: SortedSet<String> = source.iter().map(|item| item.key.identity()).collect();
     items.retain(|item| !replaced.contains(&item.key.identity()));
-    let mut first: BTreeMap<String, &Item> = BTreeMap::new();
+    let mut first: SortedMap<String, &Item> = SortedMap::new();
     for item in &source {
         let earlier = *first.entry(item.key.identity()).or_insert(item);
         if earlier.meaning() == item.meaning() {

@@ -6,8 +6,8 @@ use crate::input::item::Item;
 use crate::input::keys::{Key, kafka_names, unknown};
 use crate::input::written::Written;
 use crate::pollux_settings::{POLLUX_SETTINGS, PORT_SETTINGS};
+use base::SortedSet;
 use std::borrow::Cow;
-use std::collections::BTreeSet;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
@@ -17,7 +17,7 @@ pub(crate) fn read_toml(file: &str, text: &str, findings: &mut Findings) -> Vec<
     let text = if DeTable::parse(text).is_ok() { Cow::Borrowed(text) } else { with_missing_quotes(text) };
     let (root, errors) = DeTable::parse_recoverable(&text);
     let line_ends = text.match_indices('\n').map(|(position, _)| position).collect();
-    let mut reader = Reader { file, line_ends, refused: BTreeSet::new(), items: Vec::new(), findings };
+    let mut reader = Reader { file, line_ends, refused: SortedSet::new(), items: Vec::new(), findings };
     for error in errors {
         reader.refuse(error.span().map_or(0, |span| span.start), error.message());
     }
@@ -102,7 +102,7 @@ struct Reader<'a> {
     /// The position of each line feed.
     line_ends: Vec<usize>,
     /// The lines with an error. A further error in such a line mostly follows from the first.
-    refused: BTreeSet<usize>,
+    refused: SortedSet<usize>,
     items: Vec<Item>,
     findings: &'a mut Findings,
 }
@@ -169,7 +169,7 @@ impl Reader<'_> {
         let Some(list) = tables.get_ref().as_array() else {
             return self.refuse(tables.span().start, "begin each port with [[port]], in double brackets");
         };
-        let mut names = BTreeSet::new();
+        let mut names = SortedSet::new();
         for whole in list.iter() {
             let table = whole.get_ref().as_table();
             let Some((table, port)) = table.and_then(|table| Some((table, table.get("name")?.get_ref().as_str()?)))

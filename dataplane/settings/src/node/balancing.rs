@@ -2,7 +2,7 @@
 
 use crate::broker::BrokerSettings;
 use crate::catalog::Catalog;
-use std::collections::BTreeSet;
+use base::SortedSet;
 use std::time::Duration;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,7 +13,7 @@ pub struct BalanceSettings {
     /// Bytes per second.
     pub throttle: u64,
     /// The brokers that have got their share. The controller stores them, so that the next one knows which are new.
-    pub balanced_brokers: BTreeSet<i32>,
+    pub balanced_brokers: SortedSet<i32>,
 }
 
 impl BalanceSettings {

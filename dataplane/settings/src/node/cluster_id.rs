@@ -1,7 +1,7 @@
 //! The cluster id that a flag or a variable gives. As in Kafka, it is any text.
 
 use crate::input::findings::{Findings, Place};
-use std::collections::BTreeMap;
+use base::SortedMap;
 use std::fmt;
 use std::str::FromStr;
 
@@ -20,7 +20,7 @@ pub struct GivenClusterId {
 
 impl GivenClusterId {
     pub(crate) fn of_variables(
-        variables: &BTreeMap<String, String>,
+        variables: &SortedMap<String, String>,
         findings: &mut Findings,
     ) -> Option<GivenClusterId> {
         let is_set = |name: &&str| variables.get(*name).is_some_and(|value| !unquoted(value).is_empty());

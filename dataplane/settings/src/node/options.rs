@@ -12,8 +12,7 @@ use crate::node::drives::{DRIVES_MAX, DriveNames, ensure_distinct_devices};
 use crate::node::refill::Refill;
 use crate::pollux_settings::{POLLUX_SETTINGS, PolluxSetting};
 use crate::value::SettingTexts;
-use base::{CORES_MAX, DeviceName, DmaAddresses, Durability};
-use std::collections::BTreeSet;
+use base::{CORES_MAX, DeviceName, DmaAddresses, Durability, SortedSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
@@ -301,7 +300,7 @@ impl OwnSettings {
             value if value.is_word("auto") => Some(Cores::Auto),
             Written::List(values) => {
                 let cpus: Option<Vec<u16>> = values.iter().map(small).collect();
-                let is_valid = |cpus: &Vec<u16>| !cpus.is_empty() && BTreeSet::from_iter(cpus).len() == cpus.len();
+                let is_valid = |cpus: &Vec<u16>| !cpus.is_empty() && SortedSet::from_iter(cpus).len() == cpus.len();
                 cpus.filter(is_valid).map(Cores::Cpus)
             }
             value => small(value).filter(|count| *count > 0).map(Cores::Count),

@@ -8,7 +8,7 @@ use crate::kind::{ConfigType, Scope};
 use crate::node::maintenance::ensure_valid_maintenance;
 use crate::requests::reconfigure::{ensure_reconfigurable, ensure_within_pollux};
 use crate::value::{ConfigRefusal, SettingTexts};
-use std::collections::BTreeSet;
+use base::SortedSet;
 
 /// The longest value that a record of the metadata log can hold, counted in Java's characters.
 const VALUE_LENGTH_MAX: usize = 32_767;
@@ -103,7 +103,7 @@ pub fn replacement<'a>(stored: &'a SettingTexts, given: &[(&'a str, Option<&'a s
 
 /// Checks that apply to all resources.
 pub fn ensure_well_formed(changes: &[ConfigChange<'_>]) -> Result<(), ConfigRefusal> {
-    let names: BTreeSet<&str> = changes.iter().map(|change| change.name).collect();
+    let names: SortedSet<&str> = changes.iter().map(|change| change.name).collect();
     if names.len() != changes.len() {
         return Err(ConfigRefusal::request("Error due to duplicate config keys"));
     }
@@ -156,7 +156,7 @@ pub fn check_broker_change(
 fn ensure_distinct_cordons(change: &ConfigChange<'_>) -> Result<(), ConfigRefusal> {
     let entries =
         crate::java::split_list(change.value.filter(|_| change.name == "cordoned.log.dirs").unwrap_or_default());
-    if entries.iter().collect::<std::collections::BTreeSet<_>>().len() < entries.len() {
+    if entries.iter().collect::<base::SortedSet<_>>().len() < entries.len() {
         return Err(ConfigRefusal::request("Configuration 'cordoned.log.dirs' values must not be duplicated."));
     }
     Ok(())

@@ -5,7 +5,7 @@ use crate::java;
 use crate::kind::Scope;
 use crate::security::java_pattern::JavaPattern;
 use crate::value::{ConfigRefusal, SettingTexts, Value};
-use std::collections::BTreeMap;
+use base::SortedMap;
 use std::time::Duration;
 
 const INTERVAL_MS: std::ops::RangeInclusive<i64> = 100..=3_600_000;
@@ -28,7 +28,7 @@ pub struct MetricsSubscription {
     pub metrics: Vec<String>,
     pub interval: Duration,
     /// A client has to match all of them.
-    pub patterns: BTreeMap<ClientSelector, JavaPattern>,
+    pub patterns: SortedMap<ClientSelector, JavaPattern>,
 }
 
 impl MetricsSubscription {
@@ -50,7 +50,7 @@ impl MetricsSubscription {
                 format!("Invalid value {interval} for interval.ms, interval must be between 100 and 3600000 (1 hour)");
             return Err(ConfigRefusal::request(why));
         }
-        let mut patterns = BTreeMap::new();
+        let mut patterns = SortedMap::new();
         for entry in entries {
             let illegal = || ConfigRefusal::config(format!("Illegal client matching pattern: {entry}"));
             let (selector, pattern) = parse_match(&entry).ok_or_else(illegal)?;

@@ -1,8 +1,7 @@
 //! The system properties that Kafka's scripts would give their JVM. Operators keep the JAAS file, its passwords, a
 //! proxy and a default trust store there.
 
-use base::Secret;
-use std::collections::BTreeMap;
+use base::{Secret, SortedMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -25,14 +24,14 @@ const BUILT_IN: [(&str, &str); 3] = [("user.home", "HOME"), ("user.name", "USER"
 /// The options `-DNAME=VALUE` in the `VARIABLES`. A clone is cheap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct JavaOptions {
-    properties: Arc<Secret<BTreeMap<String, String>>>,
+    properties: Arc<Secret<SortedMap<String, String>>>,
     jaas_file: Option<PathBuf>,
     options_file: Option<String>,
 }
 
 impl JavaOptions {
     /// `jaas_file` overrides the file that the options name.
-    pub fn new(variables: &BTreeMap<String, String>, jaas_file: Option<PathBuf>) -> JavaOptions {
+    pub fn new(variables: &SortedMap<String, String>, jaas_file: Option<PathBuf>) -> JavaOptions {
         let built_in = BUILT_IN.iter().filter_map(|(name, variable)| Some((*name, variables.get(*variable)?.as_str())));
         let lists = VARIABLES.iter().filter_map(|name| variables.get(*name));
         let words = lists.flat_map(|list| unquoted(list.trim()).split_whitespace()).map(unquoted);
@@ -40,7 +39,7 @@ impl JavaOptions {
         let options_file = options_file.map(str::to_owned);
         let options = words.filter_map(|word| word.strip_prefix("-D"));
         let given = options.map(|option| option.split_once('=').unwrap_or((option, "")));
-        let properties: BTreeMap<String, String> =
+        let properties: SortedMap<String, String> =
             built_in.chain(given).map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         let jaas_file = jaas_file.or_else(|| properties.get(JAAS_FILE).map(|value| jaas_path(value)));
         JavaOptions { properties: Arc::new(Secret::new(properties)), jaas_file, options_file }

@@ -10,7 +10,7 @@ use crate::security::names::{SecurityName, concerns_security, needs_mechanism};
 use crate::security::protocol::SecurityProtocol;
 use crate::security::providers::ConfigProviders;
 use crate::value::SettingTexts;
-use std::collections::BTreeMap;
+use base::SortedMap;
 use std::fmt;
 
 const TRUST_STORE: &str = "ssl.truststore.location";
@@ -22,7 +22,7 @@ pub struct SecurityProperties {
     protocol: SecurityProtocol,
     values: SettingTexts,
     /// The values that have the prefix of a mechanism, by that mechanism in lower case.
-    by_mechanism: BTreeMap<String, SettingTexts>,
+    by_mechanism: SortedMap<String, SettingTexts>,
     java: JavaOptions,
 }
 
@@ -31,7 +31,7 @@ impl SecurityProperties {
         let settings = Catalog::get().settings(Scope::Broker).iter().filter(|setting| concerns_security(setting));
         let default = |setting: &Setting| Some((setting.name.to_owned(), setting.default_text?.to_owned()));
         let values = settings.filter_map(default).collect();
-        SecurityProperties { listener: listener.to_owned(), protocol, values, by_mechanism: BTreeMap::new(), java }
+        SecurityProperties { listener: listener.to_owned(), protocol, values, by_mechanism: SortedMap::new(), java }
     }
 
     /// Applies Kafka's rules for prefixes to the settings of a broker. Of two with the same name, the later one holds.

@@ -7,8 +7,7 @@ use crate::input::text::read_settings_file;
 use crate::java;
 use crate::security::java_pattern::JavaPattern;
 use crate::value::SettingTexts;
-use base::{FileError, Secret};
-use std::collections::BTreeMap;
+use base::{FileError, Secret, SortedMap};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -19,10 +18,10 @@ const VALUE_BYTES_MAX: usize = 1 << 20;
 
 /// The providers that a configuration declares, by their names.
 #[derive(Clone, Default, Debug)]
-pub struct ConfigProviders(BTreeMap<String, Provider>);
+pub struct ConfigProviders(SortedMap<String, Provider>);
 
 impl ConfigProviders {
-    pub(crate) fn new(texts: &SettingTexts, variables: &BTreeMap<String, String>) -> Result<ConfigProviders, String> {
+    pub(crate) fn new(texts: &SettingTexts, variables: &SortedMap<String, String>) -> Result<ConfigProviders, String> {
         let names = texts.get(PROVIDERS).map(|list| java::split_list(list)).unwrap_or_default();
         let provider = |name: String| Provider::new(&name, texts, variables).map(|provider| (name, provider));
         names.into_iter().map(provider).collect::<Result<_, _>>().map(ConfigProviders)
@@ -74,7 +73,7 @@ impl ConfigProviders {
 }
 
 /// The files that one value has named so far. A login module may have thousands of placeholders.
-type PropertyFiles = BTreeMap<PathBuf, SettingTexts>;
+type PropertyFiles = SortedMap<PathBuf, SettingTexts>;
 
 /// Whether a `${` begins no placeholder, because a colon or the closing brace is missing.
 pub(crate) fn has_broken_placeholder(text: &str) -> bool {
@@ -107,11 +106,11 @@ enum Provider {
     /// The path is a directory with one file for each key.
     Directory(AllowedPaths),
     /// The variables that the allow list matches.
-    Variables(Secret<BTreeMap<String, String>>),
+    Variables(Secret<SortedMap<String, String>>),
 }
 
 impl Provider {
-    fn new(name: &str, texts: &SettingTexts, variables: &BTreeMap<String, String>) -> Result<Provider, String> {
+    fn new(name: &str, texts: &SettingTexts, variables: &SortedMap<String, String>) -> Result<Provider, String> {
         let setting = |suffix: &str| format!("{PROVIDERS}.{name}.{suffix}");
         let text = |suffix: &str| texts.get(&setting(suffix)).map(|text| java::trim(text));
         let allowed_paths = || {

@@ -11,7 +11,7 @@ use crate::pollux_settings::TIER_SETTINGS;
 use crate::security::providers::{ConfigProviders, PROVIDERS};
 use crate::tier::budgets::{METADATA_TOPIC_SETTINGS, UPLOAD_RATE};
 use crate::value::SettingTexts;
-use std::collections::BTreeMap;
+use base::SortedMap;
 use std::ops::RangeInclusive;
 
 /// One setting, under the name that the user wrote.
@@ -43,11 +43,11 @@ impl Given {
 }
 
 /// An empty value counts as not set. Taking a setting removes it, so those that remain have no effect.
-pub(crate) struct TierTexts(BTreeMap<String, Given>);
+pub(crate) struct TierTexts(SortedMap<String, Given>);
 
 impl TierTexts {
     pub(crate) fn new(items: &[Item], providers: &ConfigProviders, findings: &mut Findings) -> TierTexts {
-        let mut texts = BTreeMap::new();
+        let mut texts = SortedMap::new();
         for item in items {
             let (name, text) = match &item.key {
                 Key::Tier(name) => (name, findings.keep(provided_text(name, item, providers))),

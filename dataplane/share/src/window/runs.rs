@@ -2,10 +2,9 @@
 //! offsets costs as little as one record. Indexes find the runs that something has to be done with.
 
 use crate::limits::{OVERSHOOT_RECORDS_MAX, RUN_BYTES};
-use base::Monotonic;
+use base::{Monotonic, SortedMap, SortedSet};
 use handoff::ShareConsumer;
 use link::DeadLetterCause;
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -104,8 +103,8 @@ pub(super) enum Index {
 #[derive(Debug)]
 pub(super) struct Runs {
     offsets: Range<i64>,
-    by_start: BTreeMap<i64, Run>,
-    indexes: BTreeSet<(Index, i64)>,
+    by_start: SortedMap<i64, Run>,
+    indexes: SortedSet<(Index, i64)>,
     finished: i64,
     skipped: i64,
     parts_max: i64,
@@ -115,8 +114,8 @@ impl Runs {
     pub(super) fn new(start: i64) -> Runs {
         Runs {
             offsets: start..start,
-            by_start: BTreeMap::new(),
-            indexes: BTreeSet::new(),
+            by_start: SortedMap::new(),
+            indexes: SortedSet::new(),
             finished: 0,
             skipped: 0,
             parts_max: 0,

@@ -5,7 +5,7 @@ use super::peer::{Peer, distance};
 use super::subject::Subject;
 use super::text::{Fields, Outcome};
 use super::wire::{self, SUBJECT_PORT, is_tcp, stream_bytes};
-use std::collections::BTreeMap;
+use base::SortedMap;
 
 pub struct Link<'a> {
     subject: &'a mut dyn Subject,
@@ -13,7 +13,7 @@ pub struct Link<'a> {
     /// What the frames of the script have unless they say otherwise.
     defaults: Fields,
     /// By port.
-    peers: BTreeMap<i64, Peer>,
+    peers: SortedMap<i64, Peer>,
     /// A frame that no step has taken yet, and when it came.
     waiting: Option<(i64, Fields)>,
     /// The application has read since the last frame of the script, so the subject may send a window update.
@@ -27,7 +27,7 @@ pub struct Link<'a> {
 impl<'a> Link<'a> {
     pub fn new(subject: &'a mut dyn Subject, settings: &'a Fields) -> Link<'a> {
         let defaults = Fields::parse("from=peer from_mac=peer to=subject to_mac=subject port=40000");
-        let (peers, start, trace) = (BTreeMap::new(), subject.now(), Vec::new());
+        let (peers, start, trace) = (SortedMap::new(), subject.now(), Vec::new());
         Link { subject, settings, defaults, peers, waiting: None, may_update_window: false, last_isn: 0, start, trace }
     }
 

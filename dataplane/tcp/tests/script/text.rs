@@ -1,6 +1,6 @@
 //! The text of scripts: files, steps and fields.
 
-use std::collections::BTreeMap;
+use base::SortedMap;
 use std::path::Path;
 use std::{fmt, fs};
 
@@ -56,7 +56,7 @@ pub fn parse(file: &str, text: &str) -> Vec<Script> {
 
 /// Names with values. They describe a frame, or what a script expects of one. A field without a value is empty.
 #[derive(Clone, Default)]
-pub struct Fields(BTreeMap<String, String>);
+pub struct Fields(SortedMap<String, String>);
 
 /// The value of a field that is written as `!name`.
 const ABSENT: &str = "!";

@@ -2,11 +2,10 @@
 
 use super::stream::{CALL_MAX, Direction, Stream};
 use arena::Arena;
-use base::{CongestionControl, CoreId, Monotonic, Random};
+use base::{CongestionControl, CoreId, Monotonic, Random, SortedMap, SortedSet};
 use packet::{Flow, Mac};
 use pollux_tcp::{Stack, StackCounts, StackEvent, StackOptions};
 use port::{Port, SimCard, SimSegment};
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 pub const MIB: usize = 1 << 20;
@@ -59,10 +58,10 @@ pub struct Host {
     random: Random,
     listener: Option<SocketAddr>,
     /// What the listener's next connections send and receive, by the client's port.
-    expected: BTreeMap<u16, (Direction, Direction)>,
+    expected: SortedMap<u16, (Direction, Direction)>,
     /// By the index of their connection.
-    streams: BTreeMap<usize, Stream>,
-    due: BTreeSet<(Monotonic, usize)>,
+    streams: SortedMap<usize, Stream>,
+    due: SortedSet<(Monotonic, usize)>,
 }
 
 impl Host {
@@ -78,9 +77,9 @@ impl Host {
             space: vec![0; CALL_MAX],
             random: Random::from_seed(seed),
             listener: None,
-            expected: BTreeMap::new(),
-            streams: BTreeMap::new(),
-            due: BTreeSet::new(),
+            expected: SortedMap::new(),
+            streams: SortedMap::new(),
+            due: SortedSet::new(),
         }
     }
 
@@ -125,8 +124,8 @@ impl Host {
         ready.len()
     }
 
-    fn ready_streams(&mut self, now: Monotonic) -> BTreeSet<usize> {
-        let mut ready = BTreeSet::new();
+    fn ready_streams(&mut self, now: Monotonic) -> SortedSet<usize> {
+        let mut ready = SortedSet::new();
         while let Some((id, flow)) = self.listener.and_then(|address| self.stack.accept(address)) {
             let (outgoing, incoming) = self.expected.remove(&flow.remote.port()).expect("a client connects once");
             self.streams.insert(id.index(), Stream::new(id, outgoing, incoming, true));

@@ -4,10 +4,9 @@
 use super::host::{Equipment, MIB};
 use super::pair::{CLIENT, Pair, SERVER};
 use super::stream::{Direction, Pace};
-use base::{CongestionControl, Monotonic, Random};
+use base::{CongestionControl, Monotonic, Random, SortedMap};
 use packet::Offloads;
 use port::{SegmentFaults, SimCard};
-use std::collections::BTreeMap;
 use std::panic::catch_unwind;
 use std::time::Duration;
 
@@ -109,7 +108,7 @@ fn run_seed(seed: u64) -> [(&'static str, u64); 10] {
 fn every_byte_arrives_and_nothing_is_left() {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().expect(name));
     let (first, count) = (number("POLLUX_TCP_FIRST", 1), number("POLLUX_TCP_SEEDS", SEEDS));
-    let (mut failed, mut totals) = (Vec::new(), BTreeMap::<_, u64>::new());
+    let (mut failed, mut totals) = (Vec::new(), SortedMap::<_, u64>::new());
     for seed in first..first + count {
         match catch_unwind(|| run_seed(seed)) {
             Ok(counts) => counts.into_iter().for_each(|(name, count)| *totals.entry(name).or_default() += count),

@@ -149,12 +149,13 @@ impl Default for TextView<'_> {
 #[cfg(test)]
 mod tests {
     use super::{KafkaString, TextView};
-    use std::collections::{BTreeMap, HashMap};
+    use base::SortedMap;
+    use std::collections::HashMap;
 
     #[test]
     fn maps_of_strings_answer_to_str() {
         let hashed: HashMap<KafkaString, u8> = [(KafkaString::from("a"), 1)].into();
-        let ordered: BTreeMap<KafkaString, u8> = [(KafkaString::from_static("b"), 2)].into();
+        let ordered: SortedMap<KafkaString, u8> = [(KafkaString::from_static("b"), 2)].into();
         assert_eq!((hashed.get("a"), ordered.get("b")), (Some(&1), Some(&2)));
     }
 

@@ -43,7 +43,7 @@ pub fn messages() -> Vec<Golden> {
 #[test]
 fn apaches_bytes_come_back() {
     let rows = rows();
-    let mut seen = std::collections::BTreeSet::new();
+    let mut seen = base::SortedSet::new();
     for golden in messages().iter().filter(|g| g.flavour != 'p') {
         let row = find(&rows, &golden.name);
         let place = format!("{} {}{}", golden.name, golden.version, golden.flavour);

@@ -6,8 +6,8 @@ use super::queue::{Action, Queue};
 use super::reservations::HostId;
 use crate::bindings::{PX_ERROR_FAILED, PX_ERROR_NO_NAMESPACE, PX_ERROR_TIMED_OUT, PX_EVENT_HEALTH, PX_EVENT_REMOVED};
 use crate::bindings::{px_completion, px_controller, px_health, px_identity, px_queue};
+use base::SortedMap;
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::ffi::{CStr, c_char, c_int};
 use std::rc::Rc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -34,8 +34,8 @@ impl Controller {
 
 // A handle is a key of these maps. So a stale handle, or one of another thread, fails an assertion.
 thread_local! {
-    static CONTROLLERS: RefCell<BTreeMap<usize, Controller>> = RefCell::default();
-    static QUEUES: RefCell<BTreeMap<usize, Queue>> = RefCell::default();
+    static CONTROLLERS: RefCell<SortedMap<usize, Controller>> = RefCell::default();
+    static QUEUES: RefCell<SortedMap<usize, Queue>> = RefCell::default();
 }
 
 const VALID: &str = "the handle is alive, and belongs to this thread";

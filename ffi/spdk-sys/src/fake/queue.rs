@@ -4,7 +4,8 @@ use super::drive::{FakeDrive, FakeFault, FakeMedium, MediumCommand};
 use super::iommu::is_mapped;
 use super::reservations::HostId;
 use crate::bindings::{PX_ERROR_FAILED, PX_ERROR_FULL, px_completion};
-use std::collections::{BTreeMap, VecDeque};
+use base::SortedMap;
+use std::collections::VecDeque;
 use std::ffi::c_int;
 use std::rc::Rc;
 
@@ -47,9 +48,9 @@ pub(super) struct Queue {
     ignores_fua: bool,
     medium: Option<Box<dyn FakeMedium>>,
     free_requests: u32,
-    commands: BTreeMap<u32, Command>,
+    commands: SortedMap<u32, Command>,
     unsent: VecDeque<Part>,
-    sent: BTreeMap<u64, Part>,
+    sent: SortedMap<u64, Part>,
     next_id: u64,
 }
 

@@ -5,9 +5,8 @@ use super::events::{EventKind, RecordedOperation, RecordedRun};
 use crate::cache::Cache;
 use crate::medium::Medium;
 use crate::sim::options::Tear;
-use base::{Monotonic, Random};
+use base::{Monotonic, Random, SortedMap};
 use nvme_plan::Promise;
-use std::collections::BTreeMap;
 
 /// Assumptions about the device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,13 +35,13 @@ struct Replay<'a> {
     cache: Cache,
     /// Operations that were submitted and are not complete. The key is the index of the event, and the value the number
     /// of completions before it. A flush covers those.
-    in_flight: BTreeMap<usize, u64>,
+    in_flight: SortedMap<usize, u64>,
     reported: u64,
 }
 
 impl<'a> Replay<'a> {
     fn new(run: &'a RecordedRun, base: Medium, volatile_write_cache: bool) -> Replay<'a> {
-        Replay { run, at: 0, cache: Cache::new(base, volatile_write_cache), in_flight: BTreeMap::new(), reported: 0 }
+        Replay { run, at: 0, cache: Cache::new(base, volatile_write_cache), in_flight: SortedMap::new(), reported: 0 }
     }
 
     fn advance_to(&mut self, cut: usize) {

@@ -2,9 +2,8 @@ use super::images::every_image;
 use super::*;
 use crate::{Latency, Medium, MemoryDisk, Overlap, SimDisk, SimOptions, Tear};
 use arena::Arena;
-use base::{BLOCK_SIZE, Block, BlockRange, CoreId, Random, WallMillis};
+use base::{BLOCK_SIZE, Block, BlockRange, CoreId, Random, SortedSet, WallMillis};
 use nvme_plan::{Class, Promise};
-use std::collections::BTreeSet;
 
 struct Rig<N> {
     queue: Recording<N>,
@@ -75,12 +74,12 @@ fn every_legal_state_of_a_small_run_and_no_other() {
     let rig = sample(recorder.clone());
     let run = recorder.recorded();
     let base = || Medium::new(16);
-    let states = |cut: usize| -> BTreeSet<Vec<u8>> {
+    let states = |cut: usize| -> SortedSet<Vec<u8>> {
         let images = every_image(&run, base(), cut, true, 1000).unwrap();
         images.iter().map(|image| shades(image, range(0, 5))).collect()
     };
-    let all = |choices: [&[u8]; 5]| -> BTreeSet<Vec<u8>> {
-        let mut states = BTreeSet::from([vec![]]);
+    let all = |choices: [&[u8]; 5]| -> SortedSet<Vec<u8>> {
+        let mut states = SortedSet::from([vec![]]);
         for choice in choices {
             states = states
                 .iter()
@@ -114,7 +113,7 @@ fn the_flush_of_a_write_covers_no_other_write_in_flight() {
     rig.start_write(9, range(3, 1), 4, Promise::Accepted);
     rig.drain();
     let run = recorder.recorded();
-    let states = |cut: usize| -> BTreeSet<Vec<u8>> {
+    let states = |cut: usize| -> SortedSet<Vec<u8>> {
         let images = every_image(&run, Medium::new(16), cut, true, 1000).unwrap();
         images.iter().map(|image| shades(image, range(0, 4))).collect()
     };
@@ -131,7 +130,7 @@ fn drawn_images_are_legal_repeatable_and_cover_all_states() {
     let run = recorder.recorded();
     let options = ImageOptions { volatile_write_cache: true, tear: Tear::Blocks };
     let draw = |seed| CrashImages::new(&run, Medium::new(16), options, 1000, Random::from_seed(seed));
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     let mut last = 0;
     for image in draw(1) {
         assert!(image.cut >= last);
@@ -141,7 +140,7 @@ fn drawn_images_are_legal_repeatable_and_cover_all_states() {
         assert!(legal.contains(&image.medium), "cut {}", image.cut);
         seen.insert((image.cut, shades(&image.medium, range(0, 5))));
     }
-    let mut possible = BTreeSet::new();
+    let mut possible = SortedSet::new();
     for cut in 0..=run.events.len() {
         let images = every_image(&run, Medium::new(16), cut, true, 1000).unwrap();
         possible.extend(images.iter().map(|image| (cut, shades(image, range(0, 5)))));

@@ -7,9 +7,8 @@ use super::options::{Overlap, SimOptions};
 use crate::cache::Cache;
 use crate::check::{EIO, check, range_of, writes};
 use crate::medium::{Contents, Medium, written};
-use base::{Block, BlockRange, Monotonic, Now, Random};
+use base::{Block, BlockRange, Monotonic, Now, Random, SortedSet};
 use nvme_plan::{Completion, DeviceError, DeviceRequest, Geometry, Operation, Promise, Token};
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 pub(super) type QueueId = u64;
@@ -70,7 +69,7 @@ pub(super) struct State {
     reported: u64,
     /// Queues whose next flush fails because a flush of another queue failed. The kernel reports a failed write once
     /// per open file, and each queue has its own.
-    untold: BTreeSet<QueueId>,
+    untold: SortedSet<QueueId>,
     /// Number of power losses. Queues from before a loss are dead.
     power: u64,
     /// When `SimOptions::one_queue` has transferred all requests so far.
@@ -104,7 +103,7 @@ impl State {
             next_operation: 0,
             next_queue: 0,
             reported: 0,
-            untold: BTreeSet::new(),
+            untold: SortedSet::new(),
             power: 0,
             queue_free_at: Monotonic::ZERO,
         }

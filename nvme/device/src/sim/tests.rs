@@ -1,8 +1,7 @@
 use super::*;
 use arena::Arena;
-use base::{BLOCK_SIZE, CoreId, WallMillis};
+use base::{BLOCK_SIZE, CoreId, SortedSet, WallMillis};
 use nvme_plan::{Class, DeviceError, Operation, Promise, Token};
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 struct Rig {
@@ -109,13 +108,13 @@ fn the_same_seed_gives_the_same_run() {
         (order, disk.injected(), shades(&disk.durable(), range(0, 10)))
     };
     assert_eq!(run(1), run(1));
-    let orders: BTreeSet<Vec<u64>> = (0..10).map(|seed| run(seed).0).collect();
+    let orders: SortedSet<Vec<u64>> = (0..10).map(|seed| run(seed).0).collect();
     assert!(orders.len() > 5, "completions come in many orders: {orders:?}");
 }
 
 #[test]
 fn power_loss_keeps_what_was_flushed_and_any_subset_of_the_rest() {
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     for seed in 0..200 {
         let disk = disk(options(), seed);
         let mut rig = Rig::new(&disk);
@@ -162,7 +161,7 @@ fn a_flush_covers_only_completions_delivered_before_it_was_submitted() {
 
 #[test]
 fn the_flush_of_a_write_covers_that_write_and_what_was_complete_before() {
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     for seed in 0..100 {
         let disk = disk(options(), seed);
         let mut rig = Rig::new(&disk);
@@ -185,7 +184,7 @@ fn the_flush_of_a_write_covers_that_write_and_what_was_complete_before() {
 
 #[test]
 fn until_its_flush_is_complete_a_flushed_write_can_be_lost() {
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     for seed in 0..100 {
         let disk = disk(options(), seed);
         let mut rig = Rig::new(&disk);
@@ -202,7 +201,7 @@ fn until_its_flush_is_complete_a_flushed_write_can_be_lost() {
 
 #[test]
 fn a_flushed_write_fails_with_its_write_or_its_flush() {
-    let (mut lost, mut parts) = (false, BTreeSet::new());
+    let (mut lost, mut parts) = (false, SortedSet::new());
     for seed in 0..50 {
         let disk = disk(options(), seed);
         let mut rig = Rig::new(&disk);
@@ -260,7 +259,7 @@ fn a_failed_flush_is_reported_once_to_every_queue() {
 
 #[test]
 fn overlapping_writes_land_in_either_order() {
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     for seed in 0..50 {
         let disk = disk(SimOptions { overlap: Overlap::Allowed, ..options() }, seed);
         let mut rig = Rig::new(&disk);
@@ -304,7 +303,7 @@ fn torn_sectors_mix_and_garbage_strikes_only_rewritten_blocks() {
 
 #[test]
 fn an_error_happens_once_and_a_failed_write_may_be_partial() {
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     for seed in 0..50 {
         let disk = disk(options(), seed);
         let mut rig = Rig::new(&disk);
@@ -434,7 +433,7 @@ fn a_late_trim_spares_what_was_written_after_it_completed() {
 
 #[test]
 fn a_killed_process_leaves_its_completed_writes_and_perhaps_those_in_flight() {
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     for seed in 0..50 {
         let disk = disk(options(), seed);
         let mut rig = Rig::new(&disk);
@@ -450,7 +449,7 @@ fn a_killed_process_leaves_its_completed_writes_and_perhaps_those_in_flight() {
         assert_eq!(next.read(range(1, 1)).unwrap()[0], landed, "nothing lands after the open");
         seen.insert(landed);
     }
-    assert_eq!(seen, BTreeSet::from([0, 2]));
+    assert_eq!(seen, SortedSet::from([0, 2]));
 }
 
 #[test]

@@ -3,10 +3,9 @@
 //! A controller on PCIe serves all its namespaces that the process opens. Over TCP, each namespace has its own.
 
 use crate::spdk_options::NvmeOpenError;
-use base::TransportId;
+use base::{SortedMap, TransportId};
 use nvme_plan::DeviceError;
 use spdk_sys::{NvmeController, NvmeHealth};
-use std::collections::BTreeMap;
 use std::fmt;
 use std::os::unix::net::UnixDatagram;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, Weak};
@@ -20,7 +19,7 @@ pub(super) struct SharedController {
     failure: OnceLock<DeviceError>,
     health: Mutex<HealthAnswers>,
     /// For each open namespace, the queue pairs that it will use.
-    queues: Mutex<BTreeMap<u32, u16>>,
+    queues: Mutex<SortedMap<u32, u16>>,
     /// The last field, so that the next user finds the controller shut down.
     _locks: Vec<UnixDatagram>,
 }
@@ -53,7 +52,7 @@ impl SharedController {
         address: &str,
         connect: impl FnOnce() -> Result<Arc<Self>, NvmeOpenError>,
     ) -> Result<Arc<Self>, NvmeOpenError> {
-        static OPEN: Mutex<BTreeMap<String, Arc<Mutex<Weak<SharedController>>>>> = Mutex::new(BTreeMap::new());
+        static OPEN: Mutex<SortedMap<String, Arc<Mutex<Weak<SharedController>>>>> = Mutex::new(SortedMap::new());
         let entry = Arc::clone(locked(&OPEN).entry(address.to_owned()).or_default());
         let mut entry = locked(&entry);
         let shared = entry.upgrade().map_or_else(connect, Ok)?;

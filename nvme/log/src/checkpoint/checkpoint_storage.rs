@@ -5,10 +5,9 @@
 
 use crate::api::LogSlot;
 use crate::space::reserves::CheckpointBlocks;
-use base::{Block, BlockRange, PartitionId};
+use base::sorted_map::Entry;
+use base::{Block, BlockRange, PartitionId, SortedMap};
 use nvme_format::place::{BlobPlace, PagePlace};
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 /// Where the state of a partition is.
@@ -29,11 +28,11 @@ struct Retired {
 
 #[derive(Default)]
 pub struct CheckpointStorage {
-    states: BTreeMap<LogSlot, StoredState>,
+    states: SortedMap<LogSlot, StoredState>,
     /// The directory of the newest checkpoint and its parts.
     directory: Vec<BlobPlace>,
     /// The number of blobs and directories that begin or end in a block. Other blocks belong to one of them alone.
-    ends: BTreeMap<Block, u32>,
+    ends: SortedMap<Block, u32>,
     /// The blocks and the bytes of those blobs and directories.
     blocks: u64,
     bytes: u64,

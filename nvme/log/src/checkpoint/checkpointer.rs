@@ -11,11 +11,10 @@ use crate::partition::stored::release_pages;
 use crate::resources::Resources;
 use crate::space::core_space::SPACE_RETRY;
 use crate::space::reserves::CheckpointBlocks;
-use base::{BlockRange, Monotonic, Now, ShardId, Uuid};
+use base::{BlockRange, Monotonic, Now, ShardId, SortedSet, Uuid};
 use nvme_format::record::{JournalRecord, JournalRecordView};
 use nvme_format::region::RegionMap;
 use nvme_format::root::Root;
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// A round begins when this part of the ring was written since the last one.
@@ -74,7 +73,7 @@ pub struct Checkpointer {
     /// No round begins, because a partition is leaving this core.
     awaits_move: bool,
     /// What the scrub has found damaged, and the rounds with all blobs that have to end until it is replaced.
-    damaged: BTreeSet<BlockClass>,
+    damaged: SortedSet<BlockClass>,
     rewrites: u8,
 }
 
@@ -101,7 +100,7 @@ impl Checkpointer {
             next_reclaim: Monotonic::ZERO,
             is_held_off: false,
             awaits_move: false,
-            damaged: BTreeSet::new(),
+            damaged: SortedSet::new(),
             rewrites: 0,
         }
     }

@@ -15,13 +15,13 @@ use crate::journal::ring::JournalMark;
 use crate::resources::Resources;
 use crate::space::core_space::NoSpace;
 use crate::space::reserves::Claimant;
-use base::{BLOCK_SIZE, Block, BlockRange, Monotonic, Now, PartitionId, Tenancy};
+use base::{BLOCK_SIZE, Block, BlockRange, Monotonic, Now, PartitionId, SortedMap, Tenancy};
 use nvme_format::crc;
 use nvme_format::directory::{Directory, DirectoryEntry};
 use nvme_format::pages::encode_page;
 use nvme_format::place::BlobPlace;
 use nvme_format::root::Root;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 
 /// What a look at a partition, a blob and a replaced page count for in the budget of a turn beside their bytes.
@@ -103,7 +103,7 @@ pub struct Round {
     visit: Option<Visit>,
     chunk: Chunk,
     /// For each partition, the bytes of its extents that must be on the device before its blob is valid.
-    waits: BTreeMap<LogSlot, Vec<(Tenancy, u64)>>,
+    waits: SortedMap<LogSlot, Vec<(Tenancy, u64)>>,
     /// Partitions with pages, which may leave the memory when they are written.
     paged: Vec<LogSlot>,
     directory: Directory,
@@ -140,7 +140,7 @@ impl Round {
             again: VecDeque::new(),
             visit: None,
             chunk: Chunk::default(),
-            waits: BTreeMap::new(),
+            waits: SortedMap::new(),
             paged: Vec::new(),
             listed: None,
             blocks: 0,

@@ -8,9 +8,8 @@ use crate::partition::cleanable::{RATIO_WHEN_SHORT, WORTHWHILE_BYTES};
 use crate::resources::Resources;
 use crate::space::reserves::CompactedBytes;
 use crate::write::changes::change;
-use base::{Monotonic, Now};
+use base::{Monotonic, Now, SortedMap};
 use nvme_format::record::JournalChange;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// A turn looks at no further log after so many logs and segments (dataplane/README.md rule 1).
@@ -34,9 +33,9 @@ pub struct Surveyor {
     /// Most bytes of old copies on this core. With more, a log that has an old copy gets no pass.
     old_copies_max: u64,
     running: Option<Progress>,
-    uncleanable: BTreeMap<LogSlot, Retry>,
+    uncleanable: SortedMap<LogSlot, Retry>,
     /// The logs that rest, and until when.
-    resting: BTreeMap<LogSlot, Monotonic>,
+    resting: SortedMap<LogSlot, Monotonic>,
 }
 
 #[derive(Default)]
@@ -55,7 +54,7 @@ struct Retry {
 
 impl Surveyor {
     pub fn new(old_copies_max: u64) -> Surveyor {
-        Surveyor { old_copies_max, running: None, uncleanable: BTreeMap::new(), resting: BTreeMap::new() }
+        Surveyor { old_copies_max, running: None, uncleanable: SortedMap::new(), resting: SortedMap::new() }
     }
 
     /// Ends the survey without a result. Returns whether one was under way.

@@ -8,12 +8,12 @@ pub mod unknown_loss;
 use crate::api::{LogEvent, LogSlot, Remedy};
 use crate::partition::Partition;
 use crate::partition_table::PartitionTable;
-use base::{Block, Offset, Tenancy};
+use base::{Block, Offset, SortedMap, Tenancy};
 use batch::{BatchView, Batches};
 use nvme_format::directory::ScrubPlace;
 use nvme_format::record::JournalChange;
 use place::{DamagedPlace, ProvenBytes};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 
 /// A log remembers at most this many damaged places for patches. The last place also covers all further damage.
@@ -37,7 +37,7 @@ pub struct KnownDamage {
     /// How far the cycle of the scrub has searched.
     scrub_place: Option<ScrubPlace>,
     /// The places of each log, in the order of their offsets.
-    logs: BTreeMap<LogSlot, Vec<DamagedPlace>>,
+    logs: SortedMap<LogSlot, Vec<DamagedPlace>>,
     failed_reads: VecDeque<FailedRead>,
     proven: VecDeque<(LogSlot, ProvenBytes)>,
 }

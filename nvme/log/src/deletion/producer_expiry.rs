@@ -6,13 +6,12 @@ use crate::partition::producer_state::producer_pages::REMOVAL_BYTES_MAX;
 use crate::resources::Resources;
 use crate::space::core_space::NoSpace;
 use crate::space::reserves::{Claimant, with_overhead};
-use base::{Monotonic, Now, ProducerId, WallMillis};
-use std::collections::BTreeMap;
+use base::{Monotonic, Now, ProducerId, SortedMap, WallMillis};
 
 #[derive(Default)]
 pub struct ProducerExpiry {
     /// For each partition under way, the time before which a producer has to have written last, and the next id.
-    running: BTreeMap<LogSlot, (WallMillis, ProducerId)>,
+    running: SortedMap<LogSlot, (WallMillis, ProducerId)>,
 }
 
 impl ProducerExpiry {

@@ -8,14 +8,13 @@ use crate::partition::restart_state::RestartState;
 use crate::read::read_scheduler::ReadScheduler;
 use crate::resources::Resources;
 use crate::write::changes::change;
-use base::{Monotonic, Offset};
+use base::{Monotonic, Offset, SortedMap};
 use mistakes::Mistake;
 use nvme_format::record::JournalChange;
-use std::collections::BTreeMap;
 
 #[derive(Default)]
 pub struct Truncations {
-    running: BTreeMap<LogSlot, Truncation>,
+    running: SortedMap<LogSlot, Truncation>,
 }
 
 impl Truncations {

@@ -3,12 +3,11 @@
 
 use super::recovered_shard::{RecoveredShards, remove_partition, suspect_from_end};
 use crate::partition::Partition;
-use base::{PartitionId, ShardId};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{PartitionId, ShardId, SortedMap, SortedSet};
 
 /// Leaves one copy of each partition, and returns where the others were. `is_damaged`: some journal lacks commits.
 pub fn remove_older_copies(shards: &mut RecoveredShards, is_damaged: bool) -> Vec<(ShardId, PartitionId)> {
-    let mut newest: BTreeMap<PartitionId, &Partition> = BTreeMap::new();
+    let mut newest: SortedMap<PartitionId, &Partition> = SortedMap::new();
     let (mut older, mut doubtful) = (Vec::new(), Vec::new());
     for partition in shards.values().flat_map(|shard| shard.partitions()) {
         let Some(other) = newest.insert(partition.id(), partition) else { continue };
@@ -42,7 +41,7 @@ fn may_be_later(dropped: &Partition, kept: &Partition) -> bool {
 /// A move raises the version. Of two suspect copies that no move relates, the deleted one may stay
 /// (nvme/DECAY.md#the-journal).
 fn is_newer(one: &Partition, other: &Partition, is_damaged: bool) -> bool {
-    let tenancies = |partition: &Partition| BTreeSet::from_iter(partition.extents().map(|it| it.state().tenancy));
+    let tenancies = |partition: &Partition| SortedSet::from_iter(partition.extents().map(|it| it.state().tenancy));
     let lower = if one.version() < other.version() { one } else { other };
     let may_have_moved = || tenancies(lower).is_empty() || !tenancies(one).is_disjoint(&tenancies(other));
     if one.created_at() == other.created_at() && (!is_damaged || may_have_moved()) {

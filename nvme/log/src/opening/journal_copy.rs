@@ -6,10 +6,10 @@ use super::report::OpenError;
 use crate::device::io_batch::IoBatch;
 use crate::partition::extent::Extent;
 use crate::partition::layout::log_bytes::LogBytes;
-use base::{BLOCK_SIZE, PartitionId, Tenancy};
+use base::{BLOCK_SIZE, PartitionId, SortedMap, Tenancy};
 use nvme_format::BlockMap;
 use nvme_format::record::{JournalChange, JournalRecord};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 
 /// The whole blocks of all extents are written when so many bytes have come together.
@@ -90,7 +90,7 @@ impl UnwrittenExtent {
 pub struct JournalCopy {
     scan: JournalScan,
     /// Those that still need bytes.
-    extents: BTreeMap<(PartitionId, Tenancy), UnwrittenExtent>,
+    extents: SortedMap<(PartitionId, Tenancy), UnwrittenExtent>,
     /// The bytes that they have taken since all were last written.
     buffered: usize,
     /// The result of the read in flight.

@@ -12,10 +12,9 @@ use super::root_check::RootCheck;
 use super::write_check::WriteCheck;
 use crate::device::io_batch::IoBatch;
 use crate::partition::parcel::PartitionParcel;
-use base::{Block, LaneId};
+use base::{Block, LaneId, SortedMap};
 use nvme_format::Superblock;
 use nvme_format::root::Root;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// What all lanes of an opening start from.
@@ -158,7 +157,7 @@ impl LaneReplay {
     /// A block that the device cannot read matters only in the place of a commit. Another attempt may be able to read it.
     fn judge_unread_blocks(&mut self, scan: &JournalScan, io: &IoBatch) -> Result<(), OpenError> {
         // A scan may have tried a block twice.
-        let unread: BTreeMap<Block, _> = io.unread().iter().copied().collect();
+        let unread: SortedMap<Block, _> = io.unread().iter().copied().collect();
         let (needed, unused): (Vec<_>, Vec<_>) = unread.into_iter().partition(|(block, _)| scan.has_missed(*block));
         if let Some(&(block, error)) = needed.first().filter(|_| !self.input.accept_loss) {
             return Err(OpenError::CommitUnreadable { block, error });

@@ -32,7 +32,7 @@ use crate::device::io_batch::IoBatch;
 use crate::device::superblocks::{SuperblockSearch, write_superblock};
 use crate::journal::ring_zeroes::{FirstZeroes, was_written};
 use arena::Arena;
-use base::{Block, BlockRange, LaneId, Monotonic, Now, Random, Uuid};
+use base::{Block, BlockRange, LaneId, Monotonic, Now, Random, SortedMap, Uuid};
 use journal_copy::JournalCopy;
 use lane_replay::ReplayInput;
 use nvme_format::region::RegionMap;
@@ -41,7 +41,7 @@ use nvme_format::{Generation, Superblock};
 use nvme_plan::{Completion, Geometry, Plan};
 use publishing::Publishing;
 use recovered_shard::RecoveredShards;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 const CHOSEN: &str = "the superblock was chosen in an earlier step";
@@ -80,7 +80,7 @@ pub struct Opening {
     /// The job that the opening runs itself. `None` also if the caller runs the jobs.
     run: Option<LaneRun>,
     lends_jobs: bool,
-    results: BTreeMap<LaneId, LaneResult>,
+    results: SortedMap<LaneId, LaneResult>,
     publishing: Option<Publishing>,
     report: RecoveryReport,
     substitutes: Vec<PageSubstitute>,
@@ -151,7 +151,7 @@ impl Opening {
             unfinished: 0,
             run: None,
             lends_jobs: false,
-            results: BTreeMap::new(),
+            results: SortedMap::new(),
             publishing: None,
             report: RecoveryReport::default(),
             substitutes: Vec::new(),
@@ -407,7 +407,7 @@ impl Opening {
             self.io.zero(next.map.roots, 2 * u64::from(next.map.shards));
         }
         let partitions = placement.cores.iter().flat_map(|(_, partitions)| partitions);
-        let partitions: BTreeMap<_, _> = partitions.map(|(partition, _)| (partition.id(), partition)).collect();
+        let partitions: SortedMap<_, _> = partitions.map(|(partition, _)| (partition.id(), partition)).collect();
         let exists =
             |id, tenancy| partitions.get(&id).is_some_and(|partition| partition.parts().extent(tenancy).is_some());
         copies.iter_mut().for_each(|(_, copy)| copy.retain(exists));

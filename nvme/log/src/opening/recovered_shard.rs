@@ -7,13 +7,12 @@ use crate::damage::unknown_loss::loss_guard;
 use crate::numbers::Numbers;
 use crate::partition::parcel::PartitionParcel;
 use crate::partition::{Partition, changes, recovery};
-use base::{BlockRange, Offset, PartitionId, ShardId};
+use base::{BlockRange, Offset, PartitionId, ShardId, SortedMap};
 use nvme_format::decisions::Continuity;
 use nvme_format::directory::{ScrubPlace, ViewPlace};
 use nvme_format::record::JournalChange;
-use std::collections::BTreeMap;
 
-pub type RecoveredShards = BTreeMap<ShardId, RecoveredShard>;
+pub type RecoveredShards = SortedMap<ShardId, RecoveredShard>;
 
 /// `P` is a partition, or its parcel from the thread that has replayed it.
 pub struct RecoveredShard<P = Partition> {
@@ -21,7 +20,7 @@ pub struct RecoveredShard<P = Partition> {
     pub numbers: Numbers,
     /// `None` if the shard has no readable checkpoint.
     pub newest: Option<NewestRoot>,
-    pub partitions: BTreeMap<PartitionId, (P, StoredState)>,
+    pub partitions: SortedMap<PartitionId, (P, StoredState)>,
     /// The blocks that the checkpoint takes.
     pub storage: Vec<BlockRange>,
     /// Blocks that keep their contents until the opening is complete.

@@ -19,19 +19,18 @@ use crate::partition::stored::from_blob;
 use crate::partition::{Partition, changes};
 use crate::write::sum::Sum;
 use arena::BufferRef;
-use base::{BlockRange, IdMap, Offset, PartitionId, ShardId, Tenancy};
+use base::{BlockRange, IdMap, Offset, PartitionId, ShardId, SortedMap, SortedSet, Tenancy};
 use batch::{BatchHeader, Batches};
 use nvme_format::checkpoint::Checkpoint;
 use nvme_format::decisions::*;
 use nvme_format::directory::{ScrubPlace, ViewPlace};
 use nvme_format::record::*;
 use nvme_format::root::Root;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// First version and tenancy of a shard whose root is lost. They are far above any that the shard can have used.
 const NUMBERS_AFTER_LOSS: u64 = 1 << 44;
 
-pub type ReplayedShards = BTreeMap<ShardId, ReplayedShard>;
+pub type ReplayedShards = SortedMap<ShardId, ReplayedShard>;
 
 #[derive(Default)]
 pub struct ReplayedShard {
@@ -41,11 +40,11 @@ pub struct ReplayedShard {
     /// The root of the checkpoint before it, if that could be used instead.
     previous_root: Option<Root>,
     numbers: Numbers,
-    partitions: BTreeMap<PartitionId, ReplayedPartition>,
+    partitions: SortedMap<PartitionId, ReplayedPartition>,
     /// Partitions whose blobs cannot be read, and the highest offset that the journal mentions for each.
-    unreadable: BTreeMap<PartitionId, Offset>,
+    unreadable: SortedMap<PartitionId, Offset>,
     /// The same for partitions that the journal changes, although neither the checkpoint nor a creation has made them.
-    uncreated: BTreeMap<PartitionId, Offset>,
+    uncreated: SortedMap<PartitionId, Offset>,
     /// The blocks that the checkpoint takes.
     storage: Vec<BlockRange>,
     /// Blocks that the replayed changes freed, and those of the previous checkpoint while it may still be needed. They keep
@@ -60,7 +59,7 @@ pub struct ReplayedShard {
     /// The journal confirms that the checkpoint up to this sequence was flushed.
     flushed: Option<u64>,
     /// Partitions that have changed since the last `drop_batches`.
-    with_batches: BTreeSet<PartitionId>,
+    with_batches: SortedSet<PartitionId>,
     /// What each extent had when the replay first met it.
     starts: IdMap<Tenancy, ExtentStart>,
 }
@@ -230,7 +229,7 @@ impl ReplayedShard {
 
     /// Returns what the new run takes over, and the bytes that have to be copied from the journal to extents.
     pub fn finish(mut self) -> (RecoveredShard<PartitionParcel>, Vec<UnwrittenExtent>) {
-        let (mut partitions, mut unwritten) = (BTreeMap::new(), Vec::new());
+        let (mut partitions, mut unwritten) = (SortedMap::new(), Vec::new());
         for (id, ReplayedPartition { partition, stored, .. }) in self.partitions {
             for extent in partition.extents().filter(|extent| extent.write_wanted().is_some()) {
                 let start = self.starts.remove(&extent.state().tenancy).expect("the journal has changed the extent");

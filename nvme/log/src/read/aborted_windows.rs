@@ -6,11 +6,11 @@
 use crate::api::LogSlot;
 use crate::lists::archived_list::Section;
 use crate::partition::producer_state::transactions::{Transactions, overlapping};
-use base::Offset;
+use base::{Offset, SortedMap};
 use nvme_format::Malformed;
 use nvme_format::blob::AbortedRange;
 use nvme_format::place::PagePlace;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 
 /// A window ends with so many sections of its log.
@@ -35,7 +35,7 @@ struct Window {
 #[derive(Default)]
 pub struct AbortedWindows {
     bytes_max: usize,
-    windows: BTreeMap<Key, Window>,
+    windows: SortedMap<Key, Window>,
     /// The oldest first.
     order: VecDeque<Key>,
     bytes: usize,

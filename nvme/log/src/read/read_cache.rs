@@ -5,10 +5,10 @@ use crate::api::Stretch;
 use crate::read::aborted_windows::AbortedWindows;
 use crate::read::block_cache::BlockCache;
 use arena::BufferRef;
-use base::{IdMap, Monotonic, Tenancy};
+use base::{IdMap, Monotonic, SortedMap, Tenancy};
 use nvme_format::index::IndexEntry;
 use std::cell::Cell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 /// Number of unreadable stretches that are remembered. One more, and all are forgotten and found again.
 const UNREADABLE_MAX: usize = 4096;
@@ -35,7 +35,7 @@ pub struct ReadCache {
     index_bytes: usize,
     /// The indexes in the order of their uses. An index that was used since keeps its place until `evict_indexes` finds
     /// it.
-    by_use: BTreeMap<u64, Tenancy>,
+    by_use: SortedMap<u64, Tenancy>,
     uses: Cell<u64>,
     aborted: AbortedWindows,
     blocks: BlockCache,

@@ -9,10 +9,10 @@ use crate::damage::FailedRead;
 use crate::device::device_requests::{BlockSpan, Purpose, READ_BLOCKS, ReadTarget};
 use crate::resources::Resources;
 use arena::BufferRef;
-use base::{BLOCK_SIZE, BlockRange, IdMap, Monotonic, Now, Offset};
+use base::{BLOCK_SIZE, BlockRange, IdMap, Monotonic, Now, Offset, SortedSet};
 use nvme_format::place::PagePlace;
 use nvme_plan::{Class, Completion, DeviceError, Geometry, Operation};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 /// Reads in flight in the whole namespace while a commit is. Each core has its share, but at least one.
@@ -67,7 +67,7 @@ pub struct ReadScheduler {
     new: Vec<ReadTarget>,
     queues: Queues,
     /// Damaged stretches, by the time of their next attempt.
-    delayed: BTreeSet<(Monotonic, ReadTarget)>,
+    delayed: SortedSet<(Monotonic, ReadTarget)>,
     in_flight: usize,
     ahead: ReadAhead,
     /// Stretches that wait for blocks which are being read ahead.

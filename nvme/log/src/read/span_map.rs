@@ -4,8 +4,8 @@
 //! Other changes move a part of the list. The size of an extent limits that work, however large the cache is.
 
 use arena::BufferRef;
-use base::{BLOCK_SIZE, Tenancy};
-use std::collections::{BTreeMap, VecDeque};
+use base::{BLOCK_SIZE, SortedMap, Tenancy};
+use std::collections::VecDeque;
 use std::ops::Range;
 
 /// The tenancy of a span's extent, and the number of its first block there.
@@ -52,7 +52,7 @@ impl Span {
 
 /// Each list is sorted and not empty, and its spans do not overlap.
 #[derive(Default)]
-pub struct SpanMap(BTreeMap<Tenancy, VecDeque<Span>>);
+pub struct SpanMap(SortedMap<Tenancy, VecDeque<Span>>);
 
 impl SpanMap {
     /// Returns false, and drops the span, if the map has some of its blocks already.

@@ -23,7 +23,7 @@ use crate::damage::{FailedRead, KnownDamage};
 use crate::deletion::truncations::Truncations;
 use crate::numbers::Numbers;
 use crate::resources::Resources;
-use base::{BLOCK_SIZE, Monotonic, Now, Offset, PartitionId, Tenancy, Uuid};
+use base::{BLOCK_SIZE, Monotonic, Now, Offset, PartitionId, SortedMap, Tenancy, Uuid};
 use extent_check::{ExtentCheck, PlacedExtent};
 use journal_renewal::JournalRenewal;
 use nvme_format::directory::ScrubPlace;
@@ -32,7 +32,6 @@ use nvme_plan::Completion;
 use pace::Pace;
 use patch::Patch;
 use state_check::{StateCheck, StatePlace};
-use std::collections::BTreeMap;
 use std::time::Duration;
 use transfer::{Step, Transfer};
 
@@ -106,7 +105,7 @@ pub struct Scrub {
     /// Failed reads that had a check, and when they may have the next one.
     checked: Vec<(FailedRead, Monotonic)>,
     /// Extents whose indexes could not be replaced, and when readers may cause the next attempt.
-    lost_indexes: BTreeMap<Tenancy, Monotonic>,
+    lost_indexes: SortedMap<Tenancy, Monotonic>,
 }
 
 impl Scrub {
@@ -129,7 +128,7 @@ impl Scrub {
             check: None,
             transfer: None,
             checked: Vec::new(),
-            lost_indexes: BTreeMap::new(),
+            lost_indexes: SortedMap::new(),
         }
     }
 

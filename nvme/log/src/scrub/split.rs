@@ -4,12 +4,11 @@
 //! image of a batch. So a batch counts as intact only in an unbroken chain of batches and offsets from the start of the
 //! stretch, or in such a chain to its end. Each batch of a chain has the epoch that the log lists for its offset.
 
-use base::{BLOCK_SIZE, Offset};
+use base::{BLOCK_SIZE, Offset, SortedMap};
 use batch::{BATCH_HEADER_SIZE, BatchHeader, CRC_COVERS_FROM};
 use nvme_format::blob::EpochStart;
 use nvme_format::crc;
 use nvme_format::index::IndexEntry;
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// The search for intact batches checks at most so many times the bytes of the stretch, however many images it has.
@@ -175,8 +174,8 @@ impl DamagedStretch<'_> {
     }
 
     /// Returns the batches from which an unbroken chain leads to the end of the stretch, by their positions.
-    fn chains_to_end(&self, from: usize, floor: Offset) -> BTreeMap<usize, Found> {
-        let mut chains = BTreeMap::<usize, Found>::new();
+    fn chains_to_end(&self, from: usize, floor: Offset) -> SortedMap<usize, Found> {
+        let mut chains = SortedMap::<usize, Found>::new();
         let mut effort = SEARCH_EFFORT * self.bytes.len();
         for at in (from..self.bytes.len()).rev() {
             let Some(header) = header_at(self.bytes, at).filter(|it| (floor..self.next).contains(&it.base_offset))

@@ -1,16 +1,15 @@
 //! A set of free blocks. The slab pool has one, and each core has one.
 
-use base::{Block, BlockRange};
+use base::{Block, BlockRange, SortedMap, SortedSet};
 use nvme_format::BlockMap;
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 #[derive(Clone, Debug, Default)]
 pub struct FreeBlocks {
     /// The end of each range, by its start. No two ranges touch.
-    by_start: BTreeMap<u64, u64>,
+    by_start: SortedMap<u64, u64>,
     /// The length and the start of each range.
-    by_len: BTreeSet<(u64, u64)>,
+    by_len: SortedSet<(u64, u64)>,
     count: u64,
 }
 

@@ -7,17 +7,16 @@
 use crate::api::{LogPart, LogSlot};
 use crate::partition::extent::Extent;
 use crate::read::read_cache::ReadCache;
-use base::{Monotonic, Tenancy};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{Monotonic, SortedMap, SortedSet, Tenancy};
 
 /// A partition, a part of its log, and the position at which an extent ends there.
 type Place = (LogSlot, LogPart, u64);
 
 #[derive(Default)]
 pub struct ReplacedExtents {
-    extents: BTreeMap<Place, Extent>,
-    places: BTreeMap<Tenancy, Place>,
-    expiries: BTreeSet<(Monotonic, Place)>,
+    extents: SortedMap<Place, Extent>,
+    places: SortedMap<Tenancy, Place>,
+    expiries: SortedSet<(Monotonic, Place)>,
     old_copy_bytes: u64,
 }
 

@@ -4,8 +4,7 @@
 //! result and however late. Before that, the trim could erase what their next owner writes.
 
 use crate::device::drive_budget::DriveBudget;
-use base::{BLOCK_SIZE, Block, BlockRange, Monotonic};
-use std::collections::BTreeMap;
+use base::{BLOCK_SIZE, Block, BlockRange, Monotonic, SortedMap};
 use std::time::Duration;
 
 /// Most bytes of one trim. Some drives delay other commands while they trim.
@@ -22,7 +21,7 @@ const UNTRIMMED_A_TURN: usize = 256;
 pub struct Trims {
     bytes_per_second: u64,
     /// Ranges whose trim has not begun, by their first block.
-    waiting: BTreeMap<Block, BlockRange>,
+    waiting: SortedMap<Block, BlockRange>,
     waiting_bytes: u64,
     /// No more bytes wait for the budget of the drive. Beside commits, slow trims may fall behind retention.
     held_max: u64,
@@ -42,7 +41,7 @@ impl Trims {
     pub fn new(cores: u16, held_max: u64) -> Trims {
         Trims {
             bytes_per_second: BYTES_PER_SECOND / u64::from(cores),
-            waiting: BTreeMap::new(),
+            waiting: SortedMap::new(),
             waiting_bytes: 0,
             held_max,
             is_held: false,

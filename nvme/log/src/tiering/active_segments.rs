@@ -4,12 +4,12 @@
 //! short of space. So all replicas roll long before that.
 
 use crate::api::LogSlot;
-use std::collections::BTreeMap;
+use base::SortedMap;
 
 #[derive(Default)]
 pub struct ActiveSegments {
     /// As they were last noted.
-    sizes: BTreeMap<LogSlot, u64>,
+    sizes: SortedMap<LogSlot, u64>,
     total: u64,
 }
 

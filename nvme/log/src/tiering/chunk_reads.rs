@@ -5,11 +5,11 @@ use crate::api::ReadError;
 use crate::device::device_requests::{CopyRead, DeviceRequests, Purpose};
 use crate::read::chunks::ReadChunk;
 use arena::{Buffer, BufferRef};
-use base::{Monotonic, Offset, Tenancy};
+use base::{Monotonic, Offset, SortedMap, Tenancy};
 use nvme_format::{BlockMap, crc};
 use nvme_plan::{Class, Completion, DeviceError, Operation};
 use std::cell::RefCell;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -31,7 +31,7 @@ pub struct ChunkBytes {
 
 #[derive(Default)]
 pub struct ChunkReads {
-    in_flight: BTreeMap<u64, Rc<Chunk>>,
+    in_flight: SortedMap<u64, Rc<Chunk>>,
     next_number: u64,
     /// The bytes of chunks that nobody has asked for, by their extent and their position in it.
     unfinished: VecDeque<((Tenancy, u64), ChunkBytes)>,

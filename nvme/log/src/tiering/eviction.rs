@@ -5,9 +5,8 @@ use crate::deletion::truncations::Truncations;
 use crate::partition::Partition;
 use crate::resources::Resources;
 use crate::write::changes::change;
-use base::{Monotonic, Now, WallMillis};
+use base::{Monotonic, Now, SortedMap, SortedSet, WallMillis};
 use nvme_format::record::JournalChange;
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The time between two rounds. It lets the freed blocks reach the pool, whose level says whether more are needed.
@@ -17,8 +16,8 @@ const SEGMENTS_A_TURN: usize = 16;
 #[derive(Default)]
 pub struct Eviction {
     /// The logs with copied local records, by the last append to their first segment when they were noted.
-    by_age: BTreeSet<(WallMillis, LogSlot)>,
-    ages: BTreeMap<LogSlot, WallMillis>,
+    by_age: SortedSet<(WallMillis, LogSlot)>,
+    ages: SortedMap<LogSlot, WallMillis>,
     /// The present round has passed all of `by_age` before this key.
     cursor: Option<(WallMillis, LogSlot)>,
     /// The bytes that the present round has deleted.

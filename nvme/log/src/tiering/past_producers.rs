@@ -4,9 +4,8 @@
 use crate::api::SegmentAnswer;
 use crate::lists::archived_list::Section;
 use crate::partition::Partition;
-use base::{Offset, ProducerId};
+use base::{Offset, ProducerId, SortedMap};
 use nvme_format::blob::{EarlierState, ProducerState};
-use std::collections::BTreeMap;
 
 /// The states that one call of `drop_some` frees.
 const DROPPED_AT_ONCE: usize = 512;
@@ -14,14 +13,14 @@ const DROPPED_AT_ONCE: usize = 512;
 pub struct PastProducers {
     at: Offset,
     /// The states at that offset of the producers that have written since.
-    replaced: BTreeMap<ProducerId, ProducerState>,
+    replaced: SortedMap<ProducerId, ProducerState>,
     /// The sections of the history from `at` on that were looked at, and that cannot grow.
     sections_done: usize,
 }
 
 impl PastProducers {
     pub fn new(at: Offset) -> PastProducers {
-        PastProducers { at, replaced: BTreeMap::new(), sections_done: 0 }
+        PastProducers { at, replaced: SortedMap::new(), sections_done: 0 }
     }
 
     /// The section of the history that `add` needs next. `None` if `page` can follow.

@@ -16,11 +16,11 @@ use crate::read::read_scheduler::ReadScheduler;
 use crate::read::wanted_read::{LEFT_TO_APPENDS, Reader};
 use crate::resources::Resources;
 use arena::BufferRef;
-use base::{BLOCK_SIZE, Monotonic, Now, Offset, ProducerId};
+use base::{BLOCK_SIZE, Monotonic, Now, Offset, ProducerId, SortedMap};
 use nvme_format::place::PagePlace;
 use nvme_plan::Completion;
 use std::borrow::Cow;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ pub struct SegmentReads {
     jobs: VecDeque<Job>,
     chunks: ChunkReads,
     /// The producers of which further pages will be asked for, with the time of their last use.
-    snapshots: BTreeMap<SnapshotKey, (Monotonic, PastProducers)>,
+    snapshots: SortedMap<SnapshotKey, (Monotonic, PastProducers)>,
     /// These leave the memory in slices.
     retired: Vec<PastProducers>,
     /// What is left of `BYTES_A_TURN`.

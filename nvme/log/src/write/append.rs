@@ -17,12 +17,11 @@ use crate::write::extent_bytes::ExtentBytes;
 use crate::write::lent_buffers::LentBuffers;
 use crate::write::sum::Sum;
 use arena::{Buffer, BufferRef};
-use base::{BLOCK_SIZE, LeaderEpoch, Now, Position, Random};
+use base::{BLOCK_SIZE, LeaderEpoch, Now, Position, Random, SortedSet};
 use batch::{BatchHeader, BatchView, EndTransaction};
 use nvme_format::index::IndexEntry;
 use nvme_format::record::*;
 use nvme_plan::{Class, Promise};
-use std::collections::BTreeSet;
 use std::ops::Range;
 
 const BLOCK: u64 = BLOCK_SIZE as u64;
@@ -47,7 +46,7 @@ pub struct Appender {
     /// Batches that were written from the buffer in which they arrived, since `take_in_place_count`.
     in_place: u64,
     /// Partitions whose records are ready, but found no room in the journal.
-    stalled: BTreeSet<LogSlot>,
+    stalled: SortedSet<LogSlot>,
 }
 
 /// Where the bytes of a checked batch are.
@@ -121,7 +120,7 @@ impl Appender {
             spare_entries: Vec::new(),
             lent: LentBuffers::default(),
             in_place: 0,
-            stalled: BTreeSet::new(),
+            stalled: SortedSet::new(),
         }
     }
 

@@ -1,11 +1,11 @@
 //! What all tests of the cleaner need: a node, passes, reads, and counts of what has happened.
 
 use crate::common::*;
+use base::SortedMap;
 use base::*;
 use batch::Batches;
 use nvme_device::sim::{SimDisk, SimOptions};
 use pollux_nvme_log::*;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub const MIB: u64 = 1 << 20;
@@ -22,7 +22,7 @@ pub const EAGER: CompactionConfig =
 
 /// Number of events by kind.
 #[derive(Debug, Default)]
-pub struct Tally(BTreeMap<&'static str, u64>);
+pub struct Tally(SortedMap<&'static str, u64>);
 
 impl Tally {
     pub fn count(&mut self, kind: &'static str) {

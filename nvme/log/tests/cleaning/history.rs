@@ -2,9 +2,8 @@
 
 use super::harness::violation;
 use super::model::{ModelLog, decode, difference};
-use base::Offset;
+use base::{Offset, SortedSet};
 use pollux_nvme_log::Partition;
-use std::collections::BTreeSet;
 use std::rc::Rc;
 
 /// What has led to a state.
@@ -68,7 +67,7 @@ impl History {
         let (offsets, batches) = ([log.log_start(), log.dirty_offset(), log.end()], decode(bytes));
         let models = self.states.iter().filter_map(|(_, model)| model.as_ref());
         let equal = models.filter(|model| model.offsets() == offsets && model.visible() == batches);
-        BTreeSet::from_iter(equal.map(|model| model.hidden_transactional_data())).len() > 1
+        SortedSet::from_iter(equal.map(|model| model.hidden_transactional_data())).len() > 1
     }
 
     /// Goes on from the state that a recovery has brought back. `bytes` are its batches. Returns whether the recovery

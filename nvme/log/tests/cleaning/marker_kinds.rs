@@ -1,15 +1,14 @@
 //! Tells for each marker of a log which kind of transaction it ends, so that a test can count the kinds.
 
-use base::{Offset, ProducerEpoch, ProducerId};
+use base::{Offset, ProducerEpoch, ProducerId, SortedMap};
 use batch::{BatchView, EndTransaction};
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 #[derive(Default)]
 pub struct MarkerKinds {
     /// The epoch of each producer's last batch. If that is a marker, also whether it commits.
-    last: BTreeMap<ProducerId, (ProducerEpoch, Option<bool>)>,
-    kinds: BTreeMap<Offset, &'static str>,
+    last: SortedMap<ProducerId, (ProducerEpoch, Option<bool>)>,
+    kinds: SortedMap<Offset, &'static str>,
 }
 
 impl MarkerKinds {

@@ -3,9 +3,9 @@
 
 use super::harness::Tally;
 use base::*;
+use base::{SortedMap, SortedSet};
 use batch::{Attributes, BatchHeader, BatchView, Batches, Codec, ControlKind, NO_TIMESTAMP, Records, inflate};
 use pollux_nvme_log::{CleanableRange, LogSlot, Partition, Store};
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -120,7 +120,7 @@ pub struct PassInputs {
     delete_retention: Duration,
     high_watermark: Offset,
     /// For each producer its epoch, and the last offset of its last batch of data in that epoch.
-    producers: BTreeMap<ProducerId, (ProducerEpoch, Option<Offset>)>,
+    producers: SortedMap<ProducerId, (ProducerEpoch, Option<Offset>)>,
 }
 
 impl PassInputs {
@@ -203,7 +203,7 @@ impl ModelLog {
     }
 
     /// The base offsets of the batches whose transaction was aborted by a marker at `start` or later.
-    fn aborted(&self, start: Offset) -> BTreeSet<Offset> {
+    fn aborted(&self, start: Offset) -> SortedSet<Offset> {
         let is_aborted = |header: &&BatchHeader| {
             let mut later = self.markers.iter().filter(|marker| marker.header.base_offset > header.base_offset);
             let marker = later.find(|marker| marker.header.producer_id == header.producer_id);
@@ -225,7 +225,7 @@ impl ModelLog {
     }
 
     /// The newest record of each key among these offsets. Markers and aborted records do not count.
-    fn newest(&self, offsets: std::ops::Range<Offset>) -> BTreeMap<&[u8], &Record> {
+    fn newest(&self, offsets: std::ops::Range<Offset>) -> SortedMap<&[u8], &Record> {
         let aborted = self.aborted(offsets.start);
         let counts = |batch: &&Rc<Batch>| !batch.is_control() && !aborted.contains(&batch.header.base_offset);
         let records = self.batches.iter().filter(counts).flat_map(|batch| &batch.records);
@@ -245,7 +245,7 @@ impl ModelLog {
             mapped_end,
             newest: self.newest(inputs.first_dirty..mapped_end),
             aborted: self.aborted(inputs.log_start),
-            with_data: BTreeSet::new(),
+            with_data: SortedSet::new(),
             tally,
         };
         let batches = self.batches_from(inputs.first_kept).iter().filter_map(|batch| pass.clean(batch)).collect();
@@ -267,10 +267,10 @@ impl ModelLog {
 struct Pass<'a> {
     inputs: &'a PassInputs,
     mapped_end: Offset,
-    newest: BTreeMap<&'a [u8], &'a Record>,
-    aborted: BTreeSet<Offset>,
+    newest: SortedMap<&'a [u8], &'a Record>,
+    aborted: SortedSet<Offset>,
     /// The producers that have a batch since their last marker, each with whether the batch is aborted.
-    with_data: BTreeSet<(ProducerId, bool)>,
+    with_data: SortedSet<(ProducerId, bool)>,
     tally: &'a mut Tally,
 }
 

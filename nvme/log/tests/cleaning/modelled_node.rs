@@ -6,8 +6,8 @@ use super::history::{History, Step};
 use super::model::{ModelLog, PassInputs};
 use crate::common::*;
 use base::*;
+use base::{SortedMap, SortedSet};
 use pollux_nvme_log::*;
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 struct Log {
@@ -32,11 +32,11 @@ struct Pass {
 
 pub struct ModelledNode {
     node: Node,
-    logs: BTreeMap<PartitionId, Log>,
-    truncating: BTreeSet<PartitionId>,
+    logs: SortedMap<PartitionId, Log>,
+    truncating: SortedSet<PartitionId>,
     pass: Option<Pass>,
     /// The job that each core has given out, and the half turns until it is done.
-    jobs: BTreeMap<usize, (Box<dyn Work>, u64)>,
+    jobs: SortedMap<usize, (Box<dyn Work>, u64)>,
     job_delay_max: u64,
     /// What a store acknowledges survives the next crash.
     are_promises_durable: bool,
@@ -51,10 +51,10 @@ impl ModelledNode {
     pub fn new(node: Node, are_promises_durable: bool, mut random: Random) -> ModelledNode {
         ModelledNode {
             node,
-            logs: BTreeMap::new(),
-            truncating: BTreeSet::new(),
+            logs: SortedMap::new(),
+            truncating: SortedSet::new(),
             pass: None,
-            jobs: BTreeMap::new(),
+            jobs: SortedMap::new(),
             job_delay_max: pick(&mut random, &[0, 3, 20]),
             are_promises_durable,
             has_submitted: false,

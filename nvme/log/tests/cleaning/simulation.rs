@@ -7,11 +7,11 @@ use super::modelled_node::{BALLAST, ModelledNode};
 use super::readers::{Fetch, LEASE_TIME, compare_lookups, consume};
 use super::workload::Workload;
 use crate::common::*;
+use base::SortedMap;
 use base::*;
 use batch::{BatchBuilder, Codec};
 use nvme_device::sim::{FaultPlan, Latency, PerMillion, SimDisk, SimOptions, Tear};
 use pollux_nvme_log::*;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 const CRASHES: usize = 3;
@@ -46,7 +46,7 @@ struct Simulation {
     /// Gaps in the offsets are multiples of this. With wide gaps, a tiny map has no room for a mark for each offset.
     gap_unit: i64,
     node: ModelledNode,
-    workloads: BTreeMap<PartitionId, Workload>,
+    workloads: SortedMap<PartitionId, Workload>,
     fetches: Vec<Fetch>,
 }
 
@@ -110,7 +110,7 @@ impl Simulation {
             has_many_segments: seed % 16 == 4,
             gap_unit,
             node,
-            workloads: BTreeMap::new(),
+            workloads: SortedMap::new(),
             fetches: Vec::new(),
         }
     }

@@ -2,12 +2,12 @@
 
 use crate::common::*;
 use crate::model::{Op, State};
+use base::SortedMap;
 use base::*;
 use batch::Batches;
 use nvme_device::Medium;
 use nvme_device::sim::{SimDisk, SimOptions};
 use pollux_nvme_log::*;
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 use std::rc::Rc;
@@ -28,7 +28,7 @@ pub struct Golden {
 
 #[derive(PartialEq)]
 struct Contents {
-    logs: BTreeMap<PartitionId, LogContents>,
+    logs: SortedMap<PartitionId, LogContents>,
     view: Option<SavedView>,
 }
 
@@ -85,7 +85,7 @@ impl Golden {
 
 impl Contents {
     fn read(node: &mut Node) -> Contents {
-        let mut logs = BTreeMap::new();
+        let mut logs = SortedMap::new();
         for core in 0..node.cores.len() {
             for (slot, id) in node.cores[core].store.slots().collect::<Vec<_>>() {
                 let end = node.cores[core].store.partition(slot).end();

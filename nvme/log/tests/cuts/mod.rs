@@ -7,17 +7,16 @@ mod checkpoint;
 mod golden;
 mod upgrade;
 
-use base::{BLOCK_SIZE, Random};
+use base::{BLOCK_SIZE, Random, SortedMap};
 use mistakes::Mistake;
 use nvme_device::sim::{Latency, SimOptions, Tear};
-use std::collections::BTreeMap;
 
 /// The ordinary test run has so many seeds. They reach every phase.
 const SEEDS: u64 = 40;
 
 /// Number of events by kind.
 #[derive(Debug, Default)]
-struct Counts(BTreeMap<String, u64>);
+struct Counts(SortedMap<String, u64>);
 
 impl Counts {
     fn add(&mut self, kind: impl Into<String>) {

@@ -1,9 +1,9 @@
 //! A model of the log: it applies the same operations to plain lists.
 
 use base::*;
+use base::{SortedMap, SortedSet};
 use batch::{BatchView, EndTransaction};
 use pollux_nvme_log::{AbortedRange, ProducerBatch, ProducerState, Store};
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 #[derive(Clone)]
@@ -108,11 +108,11 @@ impl State {
     }
 
     /// Producers and aborted ranges.
-    pub fn producers(&self) -> (BTreeMap<i64, ProducerState>, Vec<AbortedRange>) {
-        let mut producers: BTreeMap<i64, ProducerState> =
+    pub fn producers(&self) -> (SortedMap<i64, ProducerState>, Vec<AbortedRange>) {
+        let mut producers: SortedMap<i64, ProducerState> =
             self.inherited.iter().map(|state| (state.id.0, state.clone())).collect();
         let mut aborted = Vec::new();
-        let mut open: BTreeSet<Offset> = self.inherited.iter().filter_map(|state| state.transaction).collect();
+        let mut open: SortedSet<Offset> = self.inherited.iter().filter_map(|state| state.transaction).collect();
         for entry in &self.entries {
             let Entry { base, last, bytes } = entry;
             let view = BatchView::parse(bytes).expect("good").0;
@@ -178,7 +178,7 @@ impl State {
             return Some(format!("epochs are {epochs:?}, not {:?}", self.epochs));
         }
         let (producers, aborted) = self.producers();
-        let found: BTreeMap<i64, ProducerState> =
+        let found: SortedMap<i64, ProducerState> =
             store.partition(slot).producers().iter().map(|state| (state.id.0, state.clone())).collect();
         if found != producers {
             return Some(format!("producers are {found:?}, not {producers:?}"));

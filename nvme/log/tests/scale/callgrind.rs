@@ -1,7 +1,7 @@
 //! Counts the instructions of chosen turns with Valgrind's tool callgrind. A workload makes the same turns in every run,
 //! so an earlier run can choose them. Callgrind counts only around those turns, because counting is slow.
 
-use std::collections::BTreeSet;
+use base::SortedSet;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -24,7 +24,7 @@ enum Request {
 pub struct Callgrind {
     workload: &'static str,
     turns: usize,
-    chosen: BTreeSet<usize>,
+    chosen: SortedSet<usize>,
     /// Callgrind numbers its files.
     dumps: u64,
 }

@@ -6,10 +6,9 @@ use crate::access::trial;
 use crate::checking::check::BytesRead;
 use crate::checking::partition_check::{self, Indexes, Remedy};
 use crate::error::ToolError;
-use base::{DeviceName, Offset, PartitionId};
+use base::{DeviceName, Offset, PartitionId, SortedMap};
 use batch::BatchHeader;
 use nvme_format::blob::PartitionBlob;
-use std::collections::BTreeMap;
 use std::io::Write;
 use std::ops::Range;
 
@@ -49,9 +48,9 @@ pub fn export(
 }
 
 /// Exports every partition of a namespace into memory.
-pub fn export_all(source: impl BlockSource + 'static) -> Result<BTreeMap<PartitionId, Vec<u8>>, ToolError> {
+pub fn export_all(source: impl BlockSource + 'static) -> Result<SortedMap<PartitionId, Vec<u8>>, ToolError> {
     let mut overlay = Overlay::new(source);
-    let mut logs: BTreeMap<PartitionId, Vec<u8>> = BTreeMap::new();
+    let mut logs: SortedMap<PartitionId, Vec<u8>> = SortedMap::new();
     for blob in trial::opened_partitions(&mut overlay)? {
         let log = logs.entry(blob.id).or_default();
         export_opened(&mut overlay, &blob, Offset(0)..Offset(i64::MAX), log, &mut |_| {})?;

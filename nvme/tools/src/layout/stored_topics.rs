@@ -4,14 +4,13 @@ use crate::access::overlay::Overlay;
 use crate::access::source::DeviceSource;
 use crate::access::trial;
 use crate::error::ToolError;
-use base::{DeviceName, LeaderEpoch, Offset, PartitionId};
+use base::{DeviceName, LeaderEpoch, Offset, PartitionId, SortedSet};
 use nvme_log::{SavedView, StoreSeed};
-use std::collections::BTreeSet;
 
 /// What the next start would find in a namespace.
 #[derive(Clone, Debug, Default)]
 pub struct StoredTopics {
-    pub partitions: BTreeSet<PartitionId>,
+    pub partitions: SortedSet<PartitionId>,
     /// The node's last view of the cluster, as `dataplane/view` encodes it.
     pub view: Option<SavedView>,
 }

@@ -1,20 +1,19 @@
 //! Finds what can take the place of a page of which both copies are lost.
 
 use crate::checking::copies::LostPage;
-use base::{Offset, ProducerId};
+use base::{Offset, ProducerId, SortedMap, SortedSet};
 use batch::{BatchView, EndTransaction};
 use nvme_format::blob::AbortedRange;
 use nvme_format::pages::{PageItems, StateList};
 use nvme_format::place::PagePlace;
 use nvme_log::PageSubstitute;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// Follows the transactions of a log through its batches.
 #[derive(Default)]
 pub(crate) struct AbortedSearch {
     /// The first offset of each open transaction, by producer and in order.
-    open: BTreeMap<ProducerId, Offset>,
-    first_offsets: BTreeSet<Offset>,
+    open: SortedMap<ProducerId, Offset>,
+    first_offsets: SortedSet<Offset>,
     aborted: Vec<AbortedRange>,
 }
 

@@ -15,14 +15,13 @@ use crate::layout::image;
 use crate::layout::journal_walk;
 use crate::repairing::unreadable::{self, Search, UnreadableRecords};
 use crate::report::{Loss, REBUILT, RepairReport};
-use base::{DeviceName, LaneId, Offset, PartitionId, ShardId};
+use base::{DeviceName, LaneId, Offset, PartitionId, ShardId, SortedSet};
 use nvme_device::QueueOptions;
 use nvme_format::Generation;
 use nvme_format::journal::JournalRecords;
 use nvme_format::record::JournalRecord;
 use nvme_log::{ChangeError, OpenError, RecoveryReport};
 use nvme_plan::Namespace;
-use std::collections::BTreeSet;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RepairOptions {
@@ -133,7 +132,7 @@ pub fn repair_device<N: Namespace>(
     Ok(report)
 }
 
-fn try_giving_up(overlay: &mut Overlay, search: &Search) -> Result<(Vec<Loss>, BTreeSet<PartitionId>), ToolError> {
+fn try_giving_up(overlay: &mut Overlay, search: &Search) -> Result<(Vec<Loss>, SortedSet<PartitionId>), ToolError> {
     trial::catch(|| {
         let mut clock = trial_clock();
         let (session, opened) =
@@ -148,7 +147,7 @@ fn give_up<N: Namespace>(
     mut session: Session<'_, N>,
     opened: &RecoveryReport,
     unreadable: &[UnreadableRecords],
-) -> Result<(Vec<Loss>, BTreeSet<PartitionId>), ToolError> {
+) -> Result<(Vec<Loss>, SortedSet<PartitionId>), ToolError> {
     let mut losses: Vec<Loss> = opened.unreadable_shards.iter().map(|shard| Loss::Shard { shard: shard.0 }).collect();
     losses.extend(opened.unread_commits.iter().map(|block| Loss::Commit { block: block.0 }));
     let mut suspects: Vec<(PartitionId, Offset)> = session.store().suspects();
@@ -169,9 +168,9 @@ fn give_up<N: Namespace>(
 }
 
 /// Returns all partitions that a checkpoint or the journal names, with their shards.
-fn named_partitions(source: &mut Overlay) -> Result<BTreeSet<(ShardId, PartitionId)>, ToolError> {
+fn named_partitions(source: &mut Overlay) -> Result<SortedSet<(ShardId, PartitionId)>, ToolError> {
     let (superblock, shards) = image::load(source)?;
-    let mut named = BTreeSet::new();
+    let mut named = SortedSet::new();
     for image in &shards {
         let entries = image.current().into_iter().flat_map(|(_, checkpoint)| checkpoint.entries());
         named.extend(entries.map(|(entry, _)| (image.shard, entry.id)));

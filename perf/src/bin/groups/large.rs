@@ -3,10 +3,10 @@
 use crate::figures::Required;
 use crate::setup::Setup;
 use crate::side::{Side, report};
+use base::{SortedMap, SortedSet};
 use harness::Result;
 use perf::committed::CommittedReader;
 use perf::loads::group_members::{GROUP_LOG, GROUP_LOG_PARTITIONS, GroupMembers, SubscribedTopics};
-use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 use std::rc::Rc;
 use std::time::Duration;
@@ -87,9 +87,9 @@ fn join_one_more(side: &mut Side, members: &mut GroupMembers) -> Result<()> {
 }
 
 fn count_new_records(side: &mut Side, log: &mut CommittedReader) -> Result<()> {
-    let mut by_type = BTreeMap::<&str, u32>::new();
+    let mut by_type = SortedMap::<&str, u32>::new();
     let mut bytes = 0;
-    let mut with_new_target = BTreeSet::new();
+    let mut with_new_target = SortedSet::new();
     let mut updated_members = Vec::new();
     log.read(|record| {
         let key = record.key.unwrap_or_default();

@@ -3,11 +3,11 @@
 use crate::figures::Required;
 use crate::setup::Setup;
 use crate::side::{Side, report};
+use base::SortedMap;
 use clap::value_parser;
 use harness::Result;
 use perf::cpu_time::CpuSample;
 use perf::loads::share_consumers::{ShareConsumers, ShareTraffic};
-use std::collections::BTreeMap;
 use std::num::{NonZeroU32, NonZeroUsize};
 use std::time::{Duration, Instant};
 
@@ -55,7 +55,7 @@ pub struct ShareOptions {
 struct Group {
     consumers: ShareConsumers,
     /// The records per second of the last backlog, by the records in a fetch.
-    last_rates: BTreeMap<i32, f64>,
+    last_rates: SortedMap<i32, f64>,
 }
 
 impl ShareOptions {
@@ -101,7 +101,7 @@ impl ShareOptions {
         for size in sizes {
             let name = format!("queue-{}", groups.len());
             let consumers = ShareConsumers::join(side.address(), &name, *size, setup.heartbeat_interval(), fetch_wait)?;
-            groups.push(Group { consumers, last_rates: BTreeMap::new() });
+            groups.push(Group { consumers, last_rates: SortedMap::new() });
         }
         Ok(groups)
     }

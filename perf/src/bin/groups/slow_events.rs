@@ -1,7 +1,7 @@
 //! Counts the events of Pollux's control plane that took too much CPU time, by phase of a scenario.
 
+use base::SortedMap;
 use harness::Result;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 const BUCKET_METRIC: &str = "pollux_controlplane_event_cpu_seconds_bucket";
@@ -12,11 +12,11 @@ const UNBOUNDED: Duration = Duration::MAX;
 
 /// For each bound, the events that took at most so long.
 #[derive(Default)]
-pub struct EventCounts(BTreeMap<Duration, u64>);
+pub struct EventCounts(SortedMap<Duration, u64>);
 
 impl EventCounts {
     pub fn parse(metrics_page: &str) -> Result<EventCounts> {
-        let mut counts = BTreeMap::new();
+        let mut counts = SortedMap::new();
         for line in metrics_page.lines().filter(|line| line.starts_with(BUCKET_METRIC)) {
             let sample = line.split_once("le=\"").and_then(|(_, rest)| rest.split_once("\"} "));
             let (bound, count) = sample.ok_or_else(|| format!("the metrics have a malformed bucket: {line}"))?;
@@ -35,7 +35,7 @@ impl EventCounts {
 }
 
 #[derive(Default)]
-pub struct SlowEvents(BTreeMap<&'static str, EventCounts>);
+pub struct SlowEvents(SortedMap<&'static str, EventCounts>);
 
 impl SlowEvents {
     /// Adds the events between two readings to a phase.

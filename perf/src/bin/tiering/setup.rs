@@ -1,8 +1,8 @@
 //! The sizes of a measurement, and the options of its nodes.
 
+use base::SortedMap;
 use harness::secured_run::texts_of;
 use harness::{BrokerOptions, java};
-use std::collections::BTreeMap;
 use std::num::NonZeroU16;
 
 /// The namespace of Pollux has so many MiB beside one and a half times the topic.
@@ -38,7 +38,7 @@ impl Setup {
     }
 
     /// `settings` are for both brokers, and `own` only for Pollux.
-    pub fn broker_options(&self, mut settings: BTreeMap<String, String>, mut own: Vec<String>) -> BrokerOptions {
+    pub fn broker_options(&self, mut settings: SortedMap<String, String>, mut own: Vec<String>) -> BrokerOptions {
         settings.extend(texts_of(&[
             // A copy may wait so long before it begins, and that time is measured.
             ("remote.log.manager.task.interval.ms", "20"),

@@ -3,6 +3,7 @@
 use crate::load_client::{Commits, Library, LoadClient, PARTITIONS, TOPIC};
 use crate::setup::{Setup, on_cores};
 use crate::state_topic::STATE_TOPIC;
+use base::SortedMap;
 use harness::reference::Kafka;
 use harness::subject::Pollux;
 use harness::topics::{change_setting, prepare_topic};
@@ -10,7 +11,6 @@ use harness::usage::{self, PausedProcesses};
 use harness::{BrokerProcess, NODE_PATIENCE, Result, wait};
 use perf::committed::CommittedReader;
 use perf::compare::{Comparison, spread};
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The brokers are a node of Pollux for each of these, and then Apache Kafka.
@@ -155,7 +155,7 @@ impl CommitOptions {
             for producers in &self.producers {
                 let load = format!("{:?}, {producers} producers", client.library());
                 println!("commit: {load}");
-                let mut results: BTreeMap<Side, Vec<Commits>> = BTreeMap::new();
+                let mut results: SortedMap<Side, Vec<Commits>> = SortedMap::new();
                 for round in 0..usize::from(setup.pairs()) {
                     for side in SIDES.into_iter().cycle().skip(round).take(SIDES.len()) {
                         let Some(broker) = brokers.get_mut(side.broker_index) else { continue };
@@ -206,7 +206,7 @@ impl CommitOptions {
 }
 
 /// Prints the medians of one load. Returns the figures that miss.
-fn report(results: &BTreeMap<Side, Vec<Commits>>) -> Vec<String> {
+fn report(results: &SortedMap<Side, Vec<Commits>>) -> Vec<String> {
     let mut missed = Vec::new();
     for (pollux, kafka, is_judged) in COMPARISONS {
         let sides = format!("{} against {}", pollux.name, kafka.name);

@@ -1,9 +1,8 @@
 //! The members of one group, without I/O: their requests, and the checks of what the broker answers.
 
 use super::subscription::{Partition, SubscribedTopics, by_topic, flatten};
-use base::Uuid;
+use base::{SortedMap, SortedSet, Uuid};
 use harness::{Result, succeeded};
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 use wire::messages::consumer_group_describe_response::DescribedGroup;
@@ -44,7 +43,7 @@ pub(super) struct Group {
     topics: Rc<SubscribedTopics>,
     members: Vec<Member>,
     /// The partitions that have an owner.
-    owned: BTreeSet<Partition>,
+    owned: SortedSet<Partition>,
     /// The highest epoch of a member.
     epoch: i32,
     revocations: usize,
@@ -52,7 +51,7 @@ pub(super) struct Group {
 
 impl Group {
     pub fn new(id: KafkaString, topics: Rc<SubscribedTopics>) -> Group {
-        Group { id, topics, members: Vec::new(), owned: BTreeSet::new(), epoch: 0, revocations: 0 }
+        Group { id, topics, members: Vec::new(), owned: SortedSet::new(), epoch: 0, revocations: 0 }
     }
 
     pub fn id(&self) -> &KafkaString {
@@ -197,7 +196,7 @@ impl Group {
         if &*described.group_state != "Stable" || count != self.members.len() {
             return Err(format!("{} is described as {} with {count} members", self.id, described.group_state).into());
         }
-        let by_id: BTreeMap<_, _> = described.members.iter().map(|member| (&member.member_id, member)).collect();
+        let by_id: SortedMap<_, _> = described.members.iter().map(|member| (&member.member_id, member)).collect();
         for (index, member) in self.members.iter().enumerate() {
             let found = by_id.get(&member.id);
             let agrees = found.is_some_and(|found| {
@@ -214,11 +213,11 @@ impl Group {
     /// Fails unless the broker has exactly the offsets of the last commits. No partition may have moved since then.
     pub fn check_offsets(&self, fetched: &OffsetFetchResponseGroup) -> Result<()> {
         succeeded("OffsetFetch", Some(fetched.error_code))?;
-        let mut found = BTreeMap::new();
+        let mut found = SortedMap::new();
         for topic in &fetched.topics {
             found.extend(topic.partitions.iter().map(|it| ((topic.topic_id, it.partition_index), it.committed_offset)));
         }
-        let mut committed = BTreeMap::new();
+        let mut committed = SortedMap::new();
         for member in self.members.iter().filter(|member| member.offset > 0) {
             committed.extend(member.owned.iter().map(|partition| (*partition, member.offset)));
         }

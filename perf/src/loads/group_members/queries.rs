@@ -2,8 +2,8 @@
 
 use super::group::Group;
 use crate::client::Connection;
+use base::SortedSet;
 use harness::{NODE_PATIENCE, Result, succeeded, wait};
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 use wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
@@ -93,7 +93,7 @@ pub(super) fn check_list(broker: SocketAddr, groups: &[Group]) -> Result<Duratio
     let waited = began.elapsed();
     succeeded("ListGroups", Some(response.error_code))?;
     let stable = response.groups.iter().filter(|it| &*it.group_state == "Stable" && &*it.group_type == "consumer");
-    let stable: BTreeSet<_> = stable.map(|listed| &listed.group_id).collect();
+    let stable: SortedSet<_> = stable.map(|listed| &listed.group_id).collect();
     match groups.iter().find(|group| !stable.contains(group.id())) {
         Some(missing) => Err(format!("ListGroups does not name {} as a stable consumer group", missing.id()).into()),
         None => Ok(waited),

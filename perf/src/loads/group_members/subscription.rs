@@ -1,9 +1,8 @@
 //! The topics that all members subscribe to.
 
-use base::Uuid;
+use base::{SortedMap, Uuid};
 use harness::Result;
 use harness::topics::{TOPIC_PARTITIONS_MAX, prepare_topic, topic_id};
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use wire::KafkaString;
 
@@ -13,7 +12,7 @@ pub(super) type Partition = (Uuid, i32);
 #[derive(Debug, Default)]
 pub struct SubscribedTopics {
     names: Vec<KafkaString>,
-    partition_counts: BTreeMap<Uuid, i32>,
+    partition_counts: SortedMap<Uuid, i32>,
     partitions: usize,
 }
 

@@ -1,7 +1,7 @@
 //! Checks that each record of a partition is acknowledged once.
 
+use base::SortedMap;
 use harness::Result;
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 #[derive(Default)]
@@ -9,7 +9,7 @@ pub(super) struct Ledger {
     /// All lower offsets are acknowledged.
     first_missing: i64,
     /// The start and the end of each acknowledged range after it.
-    later: BTreeMap<i64, i64>,
+    later: SortedMap<i64, i64>,
 }
 
 impl Ledger {

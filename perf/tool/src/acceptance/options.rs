@@ -11,9 +11,9 @@ use crate::error::PerfError;
 use crate::fetchers::FetchSettings;
 use crate::measurements::options::{ClusterArgs, socket_buffers};
 use crate::producer::{ProducerSettings, record_size_max};
+use base::SortedMap;
 use clap::{Args, value_parser};
 use client::connection::ClientSecurity;
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -230,7 +230,7 @@ impl AcceptanceArgs {
             ("max.in.flight.requests.per.connection", producer.in_flight_max.to_string()),
         ];
         let defaults = TOPIC_CONFIGS.map(|(name, value)| (name.to_owned(), value.to_owned()));
-        let mut topic_configs = BTreeMap::from(defaults);
+        let mut topic_configs = SortedMap::from(defaults);
         topic_configs.extend(self.topic_config.iter().cloned());
         Settings {
             p99_ms: self.p99,

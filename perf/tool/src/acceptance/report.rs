@@ -4,9 +4,9 @@
 use crate::error::PerfError;
 use crate::results::latencies::Latencies;
 use crate::results::plot::{decades_of, percent_at};
+use base::SortedMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::collections::BTreeMap;
 
 pub(super) const FORMAT: &str = "pollux-acceptance";
 /// It rises only if a key changes its meaning.
@@ -48,8 +48,8 @@ pub(super) struct Settings {
     pub spin: bool,
     pub tls: bool,
     pub sasl: bool,
-    pub client_properties: BTreeMap<String, String>,
-    pub topic_configs: BTreeMap<String, String>,
+    pub client_properties: SortedMap<String, String>,
+    pub topic_configs: SortedMap<String, String>,
 }
 
 /// What has kept the run from a higher rate.

@@ -2,7 +2,7 @@
 
 use super::report::{NodeStages, Stage, Stages};
 use crate::error::PerfError;
-use std::collections::BTreeMap;
+use base::SortedMap;
 use std::time::Duration;
 use ureq::http::Uri;
 
@@ -59,7 +59,7 @@ impl Histogram {
 
 /// The series of each stage, by their labels.
 #[derive(Debug, Default)]
-struct Page([BTreeMap<String, Histogram>; 3]);
+struct Page([SortedMap<String, Histogram>; 3]);
 
 impl Page {
     fn parse(text: &str) -> Page {
@@ -163,7 +163,7 @@ fn scrape(url: &str) -> Result<Page, ureq::Error> {
 pub(super) fn check_metrics(urls: &[String]) -> Result<(), PerfError> {
     for url in urls {
         let wrong = |error| PerfError::Usage(format!("the metrics at {url} cannot be read ({error}): check --metrics"));
-        if scrape(url).map_err(wrong)?.0.iter().all(BTreeMap::is_empty) {
+        if scrape(url).map_err(wrong)?.0.iter().all(SortedMap::is_empty) {
             tracing::warn!("{url} has no histogram {}, so it may not show where the time goes", HISTOGRAMS[0]);
         }
     }

@@ -2,7 +2,8 @@
 
 use super::report::Verification;
 use super::values::Values;
-use std::collections::{BTreeSet, VecDeque};
+use base::SortedSet;
+use std::collections::VecDeque;
 
 /// A consumer may read a record before the producer hears its acknowledgement.
 #[derive(Clone, Copy, Debug, Default)]
@@ -19,7 +20,7 @@ pub(super) struct Verifier {
     open: VecDeque<Fate>,
     first_open: u64,
     /// Records that have failed and were not read. The cluster may have each of them once, at any offset.
-    uncertain: BTreeSet<u64>,
+    uncertain: SortedSet<u64>,
     /// The highest number that was read, by partition.
     newest: Vec<Option<u64>>,
     /// Records that were acknowledged and not yet read.

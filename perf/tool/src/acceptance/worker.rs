@@ -14,10 +14,9 @@ use crate::fetcher::RecordSink;
 use crate::fetchers::Fetchers;
 use crate::producer::{DeliverySink, NewRecord, RecordMark};
 use crate::producers::Producers;
-use base::Monotonic;
+use base::{Monotonic, SortedSet};
 use batch::RecordView;
 use rustix::time::{ClockId, clock_gettime};
-use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -313,7 +312,7 @@ impl<'a> Worker<'a> {
     fn silence(&self) -> String {
         let now = self.now();
         let of_consumers = self.consumers.iter().flat_map(|consumer| consumer.silent_brokers(now));
-        let brokers: BTreeSet<i32> = self.producers.silent_brokers(now).chain(of_consumers).collect();
+        let brokers: SortedSet<i32> = self.producers.silent_brokers(now).chain(of_consumers).collect();
         brokers.iter().map(|broker| format!(", and broker {broker} does not answer")).collect()
     }
 

@@ -3,11 +3,10 @@
 use crate::brokers::cluster::{Broker, Cluster};
 use crate::brokers::routes::SILENCE;
 use crate::error::PerfError;
-use base::{NodeId, ProducerEpoch, ProducerId};
+use base::{NodeId, ProducerEpoch, ProducerId, SortedMap};
 use client::Address;
 use client::connection::{CallError, ClientSecurity, Connection, api_versions_request};
 use names::{DialError, ExpectedBroker, FIRST_ANSWER_WAIT, Resolver, WRONG_PEER, dial};
-use std::collections::BTreeMap;
 use std::io;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
@@ -44,7 +43,7 @@ pub(crate) struct NewTopic<'a> {
 /// A connection, and the versions that its broker supports.
 pub(crate) struct Session {
     connection: Connection,
-    versions: BTreeMap<i16, VersionRange>,
+    versions: SortedMap<i16, VersionRange>,
     /// A call was answered. Without a login, listeners with SASL answer nothing but ApiVersions.
     has_worked: bool,
 }

@@ -1,12 +1,11 @@
 use super::*;
 use crate::model_broker::{ModelBroker, split_frame};
-use base::WallMillis;
-use std::collections::BTreeMap;
+use base::{SortedMap, WallMillis};
 
 #[derive(Debug, Default)]
 struct Outcome {
     delivered: usize,
-    failed: BTreeMap<String, usize>,
+    failed: SortedMap<String, usize>,
 }
 
 impl DeliverySink for Outcome {
@@ -103,7 +102,7 @@ fn a_refused_batch_fails_alone_and_the_next_ones_get_a_new_producer_id() {
         producer.answered(0, &answer, at(1).monotonic, &mut outcome).expect("a good answer");
         rest = after;
     }
-    assert_eq!(outcome.failed, BTreeMap::from([("MESSAGE_TOO_LARGE".to_owned(), 1)]));
+    assert_eq!(outcome.failed, SortedMap::from([("MESSAGE_TOO_LARGE".to_owned(), 1)]));
     assert_eq!(exchange(&mut producer, &mut model, at(2), &mut outcome), 0, "no id, no requests");
     assert!(producer.asks_for_identity() && !producer.asks_for_identity());
     producer.set_identity(ProducerId(2), ProducerEpoch(0), at(3).monotonic);
@@ -185,7 +184,7 @@ fn run_with_faults(seed: u64) {
             break;
         }
     }
-    assert_eq!((outcome.delivered as u64, outcome.failed), (RECORDS, BTreeMap::new()), "seed {seed}");
+    assert_eq!((outcome.delivered as u64, outcome.failed), (RECORDS, SortedMap::new()), "seed {seed}");
     let mut all: Vec<u64> = model.logs().iter().flatten().copied().collect();
     all.sort_unstable();
     assert_eq!(all, (0..RECORDS).collect::<Vec<_>>(), "seed {seed}: every record once");

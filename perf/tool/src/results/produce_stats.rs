@@ -2,8 +2,7 @@
 
 use crate::producer::{DeliverySink, RecordMark};
 use crate::results::latencies::{Latencies, micros_between};
-use base::Monotonic;
-use std::collections::BTreeMap;
+use base::{Monotonic, SortedMap};
 
 const MIB: f64 = 1_048_576.0;
 
@@ -105,7 +104,7 @@ pub(crate) struct ProduceStats {
     pub steady: Option<Delivered>,
     pub intervals: Vec<Interval>,
     /// How many records have failed, by reason.
-    pub failures: BTreeMap<String, u64>,
+    pub failures: SortedMap<String, u64>,
     /// The delay between due time and sending. It is large if this client cannot keep up.
     pub lateness: Latencies,
     interval: Interval,
@@ -117,7 +116,7 @@ impl ProduceStats {
             total: Delivered::new(started),
             steady: None,
             intervals: Vec::new(),
-            failures: BTreeMap::new(),
+            failures: SortedMap::new(),
             lateness: Latencies::new(),
             interval: Interval::new(started),
         }

@@ -3,10 +3,9 @@
 
 use crate::batches::{mended, record_batch_seeds};
 use crate::memory::bounded;
-use base::{Offset, ProducerEpoch, ProducerId, Sequence, WallMillis};
+use base::{Offset, ProducerEpoch, ProducerId, Sequence, SortedMap, WallMillis};
 use batch::{BatchBuilder, BatchProducer, BatchView, Batches, Codec, EndTransaction, Records, inflate, stamp_offset};
 use compaction::{AbortedTransaction, CompactionPlan, Compactor, KeyBudget, LastOfProducer, Scan};
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// How far a batch may inflate, and how much memory a pass may use: the codecs, and some copies of one batch.
@@ -107,8 +106,8 @@ fn pass(log: &[BatchView<'_>], plan: CompactionPlan) -> Option<(Vec<u8>, Offset)
 
 /// The records that are neither control records nor aborted, each with whether its batch's delete horizon has passed.
 /// `None` if a batch cannot be read, or the offsets of its records do not rise within it.
-fn records(log: &[BatchView<'_>]) -> Option<BTreeMap<Offset, (Record, bool)>> {
-    let mut all = BTreeMap::new();
+fn records(log: &[BatchView<'_>]) -> Option<SortedMap<Offset, (Record, bool)>> {
+    let mut all = SortedMap::new();
     let is_aborted = |view: &BatchView<'_>| view.is_transactional() && view.producer_id() == ABORTING;
     for view in log.iter().filter(|view| !view.is_control() && !is_aborted(view)) {
         // A batch that is compressed again may grow, because its timestamps count from the delete horizon.
@@ -131,11 +130,11 @@ fn records(log: &[BatchView<'_>]) -> Option<BTreeMap<Offset, (Record, bool)>> {
 /// Exactly those records are gone that have no key, are expired tombstones, or have a newer record among the dirty
 /// ones.
 fn compare(
-    before: &BTreeMap<Offset, (Record, bool)>,
-    after: &BTreeMap<Offset, (Record, bool)>,
+    before: &SortedMap<Offset, (Record, bool)>,
+    after: &SortedMap<Offset, (Record, bool)>,
     dirty: std::ops::Range<Offset>,
 ) {
-    let newest: BTreeMap<_, _> = before.range(dirty.clone()).map(|(at, (record, _))| (&record.key, at)).collect();
+    let newest: SortedMap<_, _> = before.range(dirty.clone()).map(|(at, (record, _))| (&record.key, at)).collect();
     let expected = before.iter().filter(|(offset, (record, has_expired))| {
         let is_superseded = newest.get(&record.key).is_some_and(|newest| newest > offset);
         **offset >= dirty.end || !(record.key.is_none() || is_superseded || (record.value.is_none() && *has_expired))

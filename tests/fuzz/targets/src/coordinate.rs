@@ -8,7 +8,7 @@ use crate::batches::mended;
 use crate::golden;
 use crate::memory::bounded;
 use crate::messages::{api_and_version, api_messages};
-use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionIndex, Random, TopicId, Uuid, WallMillis};
+use base::{LeaderEpoch, Monotonic, Now, Offset, PartitionIndex, Random, SortedMap, TopicId, Uuid, WallMillis};
 use batch::{BatchBuilder, BatchView, Batches};
 use bytes::{Bytes, BytesMut};
 use coordinators::{
@@ -16,7 +16,7 @@ use coordinators::{
     Coordinators, LogSlice, Output, ReadId, ReadResult, RequestToken, ShareEvent, ShareOutput, TopicEvent,
 };
 use heartbeats::Members;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 use topics::SomeTopics;
 use wire::messages::{DescribeGroupsRequest, ListGroupsRequest, ListTransactionsRequest, OffsetFetchRequest};
@@ -47,8 +47,8 @@ struct CoordinatorFixture {
     /// A share group needs several appends before its first assignment, so some inputs run without failures.
     fails_appends: bool,
     /// The end of the log of each topic.
-    ends: BTreeMap<TopicId, i64>,
-    asked: BTreeMap<RequestToken, i16>,
+    ends: SortedMap<TopicId, i64>,
+    asked: SortedMap<RequestToken, i16>,
     answered: usize,
     tokens: u64,
     /// The records that a read returns.
@@ -71,7 +71,7 @@ impl CoordinatorFixture {
             random: Random::from_seed(seed as u64),
             fails_appends: !seed.is_multiple_of(3),
             ends: TOPICS.into_iter().map(|(_, topic)| (topic, end)).collect(),
-            asked: BTreeMap::new(),
+            asked: SortedMap::new(),
             answered: 0,
             tokens: 0,
             content,

@@ -1,8 +1,7 @@
 //! The metrics that a client pushes (KIP-714), from OTLP to the page for Prometheus.
 
 use crate::{depth, golden, memory};
-use base::{ConnectionId, Monotonic, Random};
-use std::collections::BTreeSet;
+use base::{ConnectionId, Monotonic, Random, SortedSet};
 use telemetry::{TelemetryClient, TelemetryReceiver};
 use wire::ErrorCode;
 use wire::messages::PushTelemetryRequest;
@@ -32,7 +31,7 @@ pub fn client_metrics(data: &[u8]) {
     let response = memory::bounded(data, MEMORY_FACTOR, 16 << 10, || receiver.push(&client, &request, Monotonic::ZERO));
     let snapshot = receiver.snapshot();
     let page = snapshot.to_string();
-    let series: BTreeSet<&str> = page.lines().filter(|line| !line.starts_with("# TYPE ")).map(series_of).collect();
+    let series: SortedSet<&str> = page.lines().filter(|line| !line.starts_with("# TYPE ")).map(series_of).collect();
     assert_eq!(series.len(), snapshot.counts().series, "{page}");
     if !series.is_empty() {
         assert_eq!(response.error_code, ErrorCode::None.code());
@@ -58,7 +57,7 @@ fn series_of(line: &str) -> &str {
     let without_escapes = format!(",{labels}").replace(r"\\", "_").replace("\\\"", "_");
     assert!(!without_escapes.contains(|one: char| one == '\\' || one.is_control()), "{line}");
     let parts: Vec<&str> = without_escapes.split('"').collect();
-    let mut names = BTreeSet::new();
+    let mut names = SortedSet::new();
     for label in parts.chunks(2) {
         let name = label[0].strip_prefix(',').and_then(|rest| rest.strip_suffix('=')).expect("the name of a label");
         assert!(is_name(name) && names.insert(name) && !label[1].is_empty(), "{line}");

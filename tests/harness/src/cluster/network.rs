@@ -4,7 +4,7 @@
 use crate::Result;
 use crate::host::wiring::port_settings;
 use crate::network_namespace::NetworkNamespace;
-use std::collections::BTreeSet;
+use base::SortedSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::unix::fs::FileExt;
 use tempfile::NamedTempFile;
@@ -246,7 +246,8 @@ impl Network {
 
     fn change_rules(&self, verb: &str, links: &[Link]) -> Result<()> {
         for link in links {
-            let [from, to] = [link.from, link.to].map(|id| BTreeSet::from([self.address(id), self.broker_address(id)]));
+            let [from, to] =
+                [link.from, link.to].map(|id| SortedSet::from([self.address(id), self.broker_address(id)]));
             let family = if self.addressing.is_ipv6() { "-6" } else { "-4" };
             for (from, to) in from.iter().flat_map(|from| to.iter().map(move |to| (from, to))) {
                 self.router.run(&format!("ip {family} rule {verb} from {from} to {to} blackhole"))?;

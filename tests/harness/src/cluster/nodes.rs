@@ -9,9 +9,8 @@ use crate::{
     BrokerOptions, BrokerProcess, Fault, NODE_PATIENCE, ProcessesToKill, Result, Skip, common_settings, free_ports,
     java, scratch_folder, secured_run, topics, wait,
 };
-use base::{Random, Uuid};
+use base::{Random, SortedMap, Uuid};
 use client::connection::Connection;
-use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -102,7 +101,7 @@ pub struct Cluster {
     /// The `client.rack` of a load that starts later.
     pub client_rack: Option<&'static str>,
     options: ClusterOptions,
-    listeners: BTreeMap<i32, Listeners>,
+    listeners: SortedMap<i32, Listeners>,
 }
 
 impl Cluster {
@@ -120,7 +119,7 @@ impl Cluster {
             scratch: scratch_folder("cluster")?,
             client_rack: None,
             options: options.clone(),
-            listeners: BTreeMap::new(),
+            listeners: SortedMap::new(),
         })
     }
 

@@ -1,7 +1,7 @@
 //! Finds free TCP ports, also while other test programs run.
 
 use crate::Result;
-use std::collections::BTreeMap;
+use base::SortedMap;
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::sync::Mutex;
 
@@ -10,7 +10,7 @@ const PORT_BLOCK: u16 = 50;
 
 /// The port of a killed node looks free to other test programs. So each holds its blocks by a UDP socket until it ends.
 fn reserve_block_of(port: u16) -> bool {
-    static RESERVED: Mutex<BTreeMap<u16, UdpSocket>> = Mutex::new(BTreeMap::new());
+    static RESERVED: Mutex<SortedMap<u16, UdpSocket>> = Mutex::new(SortedMap::new());
     let first = port - port % PORT_BLOCK;
     let mut reserved = RESERVED.lock().expect("no holder panics");
     reserved.extend(UdpSocket::bind((Ipv4Addr::LOCALHOST, first)).map(|socket| (first, socket)));

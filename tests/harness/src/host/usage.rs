@@ -1,7 +1,7 @@
 //! Reads from /proc what processes and cores have used: CPU time, memory, and waiting time.
 
+use base::SortedSet;
 use rustix::process::{Pid, Signal};
-use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::time::Duration;
@@ -136,7 +136,7 @@ pub fn tree(root: u32) -> io::Result<Vec<u32>> {
 
 /// CPU time of all other processes, without kernel threads, whose work belongs to the measurement. Processes that end
 /// between two calls are missed.
-pub fn cpu_of_others(ours: &BTreeSet<u32>) -> io::Result<Duration> {
+pub fn cpu_of_others(ours: &SortedSet<u32>) -> io::Result<Duration> {
     const KERNEL_THREADS: u32 = 2;
     let mut sum = Duration::ZERO;
     for entry in fs::read_dir("/proc")? {

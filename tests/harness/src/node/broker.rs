@@ -3,7 +3,7 @@
 use crate::error::Result;
 use crate::secured_run::{SecuredRun, texts_of};
 use crate::wiring::WiringOptions;
-use std::collections::BTreeMap;
+use base::SortedMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use std::time::Duration;
 pub const NODE_PATIENCE: Duration = Duration::from_secs(60);
 
 /// Settings for both brokers. They make responses comparable and avoid long waits.
-pub fn common_settings() -> BTreeMap<String, String> {
+pub fn common_settings() -> SortedMap<String, String> {
     let settings = [
         ("offsets.topic.replication.factor", "1"),
         ("offsets.topic.num.partitions", "8"),
@@ -73,7 +73,7 @@ pub enum BaseSettings {
 #[derive(Clone, Debug, Default)]
 pub struct BrokerOptions {
     /// Kafka settings in addition to the common ones.
-    pub settings: BTreeMap<String, String>,
+    pub settings: SortedMap<String, String>,
     /// Words before the command, for example `taskset -c 0`.
     pub prefix: Vec<String>,
     /// JVM options for Apache Kafka. By default, the options give a short start time.

@@ -1,6 +1,6 @@
 //! The log directories of a node. Pollux calls each of them a drive.
 
-use std::collections::BTreeMap;
+use base::SortedMap;
 use std::path::{Path, PathBuf};
 
 /// A single drive is the data directory itself. Several lie beside it, so that the metadata outlives each of them.
@@ -12,9 +12,9 @@ pub(crate) fn paths(data: &Path, drives: usize) -> Vec<PathBuf> {
 }
 
 /// Kafka's settings for these directories.
-pub(crate) fn settings(data: &Path, log_dirs: &[PathBuf]) -> BTreeMap<String, String> {
+pub(crate) fn settings(data: &Path, log_dirs: &[PathBuf]) -> SortedMap<String, String> {
     let names: Vec<String> = log_dirs.iter().map(|path| path.display().to_string()).collect();
-    let mut settings = BTreeMap::from([("log.dirs".to_owned(), names.join(","))]);
+    let mut settings = SortedMap::from([("log.dirs".to_owned(), names.join(","))]);
     if log_dirs != [data] {
         settings.insert("metadata.log.dir".to_owned(), data.display().to_string());
     }

@@ -7,7 +7,7 @@ use crate::error::Result;
 use crate::java;
 use crate::process::{self, need};
 use crate::{BrokerOptions, BrokerProcess, NodeProcess, ProcessesToKill, common_settings, free_ports, scratch_folder};
-use std::collections::BTreeMap;
+use base::SortedMap;
 use std::fmt::Write;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -89,7 +89,7 @@ impl Kafka {
 fn write_settings(
     folder: &Path,
     (port, controller, second): (u16, u16, Option<u16>),
-    common: &BTreeMap<String, String>,
+    common: &SortedMap<String, String>,
 ) -> Result<()> {
     let mut text = String::new();
     // Writing to a string cannot fail.

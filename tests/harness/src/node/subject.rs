@@ -14,8 +14,8 @@ use crate::{
     BaseSettings, BrokerOptions, BrokerProcess, EXIT_DEVICE_LOST, EXIT_FAILURE, NODE_PATIENCE, NodeProcess,
     ProcessesToKill, TargetFault, common_settings, free_ports, scratch_folder,
 };
+use base::SortedMap;
 use settings::{Cores, NodeConfig};
-use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
@@ -236,7 +236,12 @@ fn data_cores(own: &[String]) -> Result<usize> {
 /// The built-in configuration, to which the settings of the test are added.
 const BUILT_IN: &str = include_str!("laptop.toml");
 
-fn write_settings(folder: &Path, base: BaseSettings, settings: &BTreeMap<String, String>, listens: bool) -> Result<()> {
+fn write_settings(
+    folder: &Path,
+    base: BaseSettings,
+    settings: &SortedMap<String, String>,
+    listens: bool,
+) -> Result<()> {
     const KAFKA: &str = "[kafka]\n";
     let ours = match base {
         BaseSettings::Laptop => BUILT_IN.split_once(KAFKA).map_or(BUILT_IN, |(ours, _)| ours),

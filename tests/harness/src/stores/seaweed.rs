@@ -4,8 +4,8 @@ use crate::error::Result;
 use crate::process::{self, Process, prefixed};
 use crate::{NODE_PATIENCE, free_ports, scratch_folder};
 use crate::{java, wait};
+use base::SortedMap;
 use serde_json::json;
-use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::PathBuf;
 
@@ -121,8 +121,8 @@ impl Seaweed {
     }
 
     /// The sizes of all objects, by their keys.
-    pub fn objects(&self) -> Result<BTreeMap<String, u64>> {
-        let mut objects = BTreeMap::new();
+    pub fn objects(&self) -> Result<SortedMap<String, u64>> {
+        let mut objects = SortedMap::new();
         let mut marker = String::new();
         loop {
             let page = self.curl(&[&self.url(&format!("?marker={marker}"))])?;

@@ -3,7 +3,7 @@
 use crate::error::Result;
 use crate::scratch_folder;
 use crate::secured_run::texts_of;
-use std::collections::BTreeMap;
+use base::SortedMap;
 use std::fs;
 use std::path::PathBuf;
 
@@ -26,7 +26,7 @@ impl TierDirectory {
     }
 
     /// The settings with which Apache Kafka and Pollux use this directory, and do not wait long between their steps.
-    pub fn broker_settings(&self) -> BTreeMap<String, String> {
+    pub fn broker_settings(&self) -> SortedMap<String, String> {
         let plugin = "org.apache.kafka.server.log.remote.storage.LocalTieredStorage";
         let directory = self.0.path().to_string_lossy();
         let mut settings = tiering_settings();
@@ -60,7 +60,7 @@ impl TierDirectory {
 }
 
 /// The settings that switch tiered storage on, without those of a store.
-pub fn tiering_settings() -> BTreeMap<String, String> {
+pub fn tiering_settings() -> SortedMap<String, String> {
     texts_of(&[
         ("remote.log.storage.system.enable", "true"),
         ("remote.log.metadata.manager.listener.name", "PLAINTEXT"),

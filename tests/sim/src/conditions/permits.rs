@@ -5,9 +5,8 @@
 
 use crate::multi_node::fabric::BROKER_PORT;
 use crate::multi_node::probe::Outcome;
-use base::NodeId;
+use base::{NodeId, SortedSet};
 use sasl::SaslClient;
-use std::collections::BTreeSet;
 use wire::{ApiKey, ErrorCode};
 use workloads::{Checked, VersionedRequest, Violation};
 
@@ -33,7 +32,7 @@ pub struct Permit {
     at_first: Verdict,
     is_changed: bool,
     /// The nodes that have shown the change.
-    informed: BTreeSet<NodeId>,
+    informed: SortedSet<NodeId>,
 }
 
 impl Permit {
@@ -45,7 +44,7 @@ impl Permit {
             port: BROKER_PORT,
             at_first,
             is_changed: false,
-            informed: BTreeSet::new(),
+            informed: SortedSet::new(),
         }
     }
 

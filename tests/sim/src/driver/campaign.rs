@@ -4,7 +4,7 @@
 use super::preset::Preset;
 use super::run::ClusterOutcome;
 use crate::feature::Feature;
-use std::collections::{BTreeMap, BTreeSet};
+use base::{SortedMap, SortedSet};
 use std::fmt;
 use std::num::NonZeroUsize;
 use std::ops::Range;
@@ -35,10 +35,10 @@ pub struct Campaign {
     preset: Preset,
     began: Instant,
     seeds: u64,
-    failed: BTreeSet<u64>,
+    failed: SortedSet<u64>,
     situations: Situations,
     /// In how many of the seeds that have passed both features were active.
-    meetings: BTreeMap<[Feature; 2], u64>,
+    meetings: SortedMap<[Feature; 2], u64>,
 }
 
 impl Campaign {
@@ -47,7 +47,7 @@ impl Campaign {
             preset,
             began: Instant::now(),
             seeds: 0,
-            failed: BTreeSet::new(),
+            failed: SortedSet::new(),
             situations: Situations::default(),
             meetings: Feature::pairs().map(|pair| (pair, 0)).collect(),
         }

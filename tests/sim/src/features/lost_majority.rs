@@ -7,11 +7,10 @@ use crate::multi_node::{
 };
 use crate::part::{Part, Required};
 use crate::scenario::pick;
-use base::{NodeId, Offset, PartitionId, Random, Uuid};
+use base::{NodeId, Offset, PartitionId, Random, SortedSet, Uuid};
 use node::{ControlPlaneStatus, InitialVoter, RecoveryRequest, SurvivingLog};
 use nvme_log::Durability;
 use quorum::StateName;
-use std::collections::BTreeSet;
 use std::time::Duration;
 use workloads::requests::{UNCLEAN_ELECTION, configure_brokers, configure_topic, elect};
 use workloads::{Checked, Operator, Participant, Violation, some_time};
@@ -91,7 +90,7 @@ fn unwritten_partitions(world: &World) -> Vec<PartitionId> {
 }
 
 impl LostMajority {
-    fn request(&mut self, world: &World, founder: NodeId, lost_brokers: BTreeSet<NodeId>) -> RecoveryRequest {
+    fn request(&mut self, world: &World, founder: NodeId, lost_brokers: SortedSet<NodeId>) -> RecoveryRequest {
         RecoveryRequest {
             cluster_id: Uuid::random(&mut self.random),
             voter: InitialVoter {
@@ -110,7 +109,7 @@ impl LostMajority {
     }
 
     /// Each node returns at a time of its own. A lost broker returns with new drives.
-    fn recover_quorum(&mut self, world: &mut World, founder: NodeId, lost_brokers: BTreeSet<NodeId>) -> Checked<()> {
+    fn recover_quorum(&mut self, world: &mut World, founder: NodeId, lost_brokers: SortedSet<NodeId>) -> Checked<()> {
         let time = world.time();
         for node in node_ids(&NODES) {
             world.cut_power(node, time + some_time(&mut self.random, ABSENCE_MAX));

@@ -5,11 +5,11 @@ use super::cuts::{Cut, Cuts, Scope, Way, begins_request};
 pub use super::host::Host;
 use crate::dns::{NameServer, node_named};
 use crate::scenario::pick;
-use base::{Monotonic, NodeId, Random};
+use base::{Monotonic, NodeId, Random, SortedMap};
 use bytes::Bytes;
 use std::cell::RefCell;
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap, VecDeque};
+use std::collections::{BinaryHeap, VecDeque};
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
@@ -117,7 +117,7 @@ pub struct Fabric {
     weather: Weather,
     now: Monotonic,
     /// By their sending ends.
-    directions: BTreeMap<End, Direction>,
+    directions: SortedMap<End, Direction>,
     /// When the first packet of each direction arrives.
     arrivals: BinaryHeap<Reverse<(Monotonic, End)>>,
     resets: VecDeque<Delivery>,
@@ -136,7 +136,7 @@ impl Fabric {
             random,
             weather,
             now: Monotonic::ZERO,
-            directions: BTreeMap::new(),
+            directions: SortedMap::new(),
             arrivals: BinaryHeap::new(),
             resets: VecDeque::new(),
             cuts: Rc::default(),

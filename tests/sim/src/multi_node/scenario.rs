@@ -8,13 +8,12 @@ use crate::dns::{first_address, host_name};
 use crate::feature::{Feature, FeatureSet};
 use crate::node::{MOVE_POLICIES, NodeIdentity, NodeOptions};
 use crate::scenario::{pick, small_store};
-use base::{BLOCK_SIZE, NodeId, Now, Random, Uuid};
+use base::{BLOCK_SIZE, NodeId, Now, Random, SortedMap, Uuid};
 use net::sim::SimFaults;
 use node::InitialVoter;
 use nvme_device::sim::{FaultPlan, Latency, SimOptions};
 use nvme_log::{Durability, OpenOptions, StoreOptions};
 use settings::{BrokerSettings, NodeConfig};
-use std::collections::BTreeMap;
 use std::time::Duration;
 use workloads::{TransactionProtocol, TransactionalIdOptions, WorkloadOptions, WorkloadSite};
 
@@ -84,7 +83,7 @@ pub struct ClusterScenario {
     pub has_restless_partitions: bool,
     pub disk: SimOptions,
     /// The size of each drive, in percent of `disk`. A broker without an entry has one drive.
-    pub drives: BTreeMap<NodeId, Vec<u64>>,
+    pub drives: SortedMap<NodeId, Vec<u64>>,
     pub store: StoreOptions,
     pub sockets: SimFaults,
     /// These two last as long as the other faults.
@@ -133,7 +132,7 @@ impl ClusterScenario {
             only_large: None,
             has_restless_partitions: true,
             disk: SimOptions { latency: Latency::SSD, ..SimOptions::new(DISK_BYTES / BLOCK_SIZE as u64) },
-            drives: BTreeMap::new(),
+            drives: SortedMap::new(),
             store: StoreOptions { zero_ahead: false, ..small_store() },
             sockets: SimFaults::none(),
             weather: Weather { delay: Duration::from_micros(100), jitter: Duration::ZERO, loss: None },
@@ -322,7 +321,7 @@ impl ClusterScenario {
             format!("broker.session.timeout.ms={}", self.session_timeout.as_millis()),
         ];
         settings.extend(self.site().broker_settings());
-        let by_key: BTreeMap<_, _> =
+        let by_key: SortedMap<_, _> =
             settings.iter().chain(&self.settings).map(|line| (line.split('=').next(), line)).collect();
         let settings: Vec<String> = by_key.into_values().cloned().collect();
         NodeConfig::laptop(&settings).unwrap_or_else(|error| panic!("the settings are invalid: {error}")).broker

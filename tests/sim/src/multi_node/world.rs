@@ -14,10 +14,9 @@ use crate::node::{Node, drive_name};
 use crate::processes::{LinkWatcher, Objects};
 use crate::scenario::stream;
 use crate::trace::Trace;
-use base::{Monotonic, NodeId, Now, PartitionId, Random, Uuid};
+use base::{Monotonic, NodeId, Now, PartitionId, Random, SortedMap, SortedSet, Uuid};
 use counters::Counter;
 use nvme_log::Durability;
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::rc::Rc;
 use std::sync::LazyLock;
@@ -41,7 +40,7 @@ static CLIENT_IDS: LazyLock<[String; CLIENTS_MAX]> =
     LazyLock::new(|| std::array::from_fn(|index| format!("client-{index}")));
 
 /// The present id of each controller's metadata directory.
-pub type Roster = Shared<BTreeMap<NodeId, Uuid>>;
+pub type Roster = Shared<SortedMap<NodeId, Uuid>>;
 
 pub struct World {
     pub scenario: Rc<ClusterScenario>,
@@ -72,7 +71,7 @@ pub struct World {
     /// The node that has lost its page cache since the cluster was last healthy.
     lossy: Option<NodeId>,
     /// The nodes whose devices may have damage. Full ISRs do not prove that it is repaired.
-    damaged: BTreeSet<NodeId>,
+    damaged: SortedSet<NodeId>,
     trace: Trace,
 }
 
@@ -128,7 +127,7 @@ impl World {
             clock_advance: Duration::ZERO,
             calm_since: scenario.answers_every_request.then_some(Monotonic::ZERO),
             lossy: None,
-            damaged: BTreeSet::new(),
+            damaged: SortedSet::new(),
             trace: Trace::default(),
         }
     }
@@ -195,7 +194,7 @@ impl World {
     }
 
     /// Reads all logs from the devices of a broker.
-    pub fn export(&self, node: NodeId) -> Checked<BTreeMap<PartitionId, Vec<u8>>> {
+    pub fn export(&self, node: NodeId) -> Checked<SortedMap<PartitionId, Vec<u8>>> {
         self.broker(node).export()
     }
 

@@ -15,7 +15,7 @@ use crate::node_card::NodeCard;
 use crate::polling::{CountedWork, PollingCores};
 use crate::turn_meter::TurnMeter;
 use arena::Arena;
-use base::{CoreId, ListenerId, Monotonic, Now, PartitionId, Random, Sleeper, Uuid};
+use base::{CoreId, ListenerId, Monotonic, Now, PartitionId, Random, Sleeper, SortedMap, Uuid};
 use counters::{CoreCounters, CoreReadings, Counter, HistogramSnapshot, heap_words, readings};
 use data_core::{
     Core, CoreParts, LINK_LISTENER, NodeServices, NodeServicesOptions, Recovered, SwitchStep, WatchdogClocks, meshes,
@@ -31,7 +31,6 @@ use openings::Openings;
 use options::MIB;
 use session::{NodeFacts, Sessions};
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -444,10 +443,10 @@ impl<D: Disk> Node<D> {
 
 impl Node {
     /// Reads the current logs from the devices.
-    pub fn export(&self) -> Checked<BTreeMap<PartitionId, Vec<u8>>> {
+    pub fn export(&self) -> Checked<SortedMap<PartitionId, Vec<u8>>> {
         let node = self.options.identity.id;
         let unreadable = |error| Violation(format!("a device of node {node} cannot be read: {error}"));
-        let mut all = BTreeMap::new();
+        let mut all = SortedMap::new();
         for (index, drive) in self.drives.iter().enumerate().filter(|(index, _)| !self.lacks(*index)) {
             let mut logs = nvme_tools::export_all(drive.disk.seen()).map_err(unreadable)?;
             logs.retain(|id, _| self.drive_of(*id, LogRole::Current).is_none_or(|current| current == index));

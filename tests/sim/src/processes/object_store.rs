@@ -2,11 +2,10 @@
 //! troubles with it.
 
 use super::delayed::Delayed;
-use base::{Monotonic, Random};
+use base::{Monotonic, Random, SortedMap};
 use bytes::Bytes;
 use futures_channel::oneshot;
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
@@ -18,7 +17,7 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const WAY_MAX: Duration = Duration::from_millis(15);
 const PART_BYTES: usize = 256 << 10;
 
-pub type Objects = Rc<RefCell<BTreeMap<String, Bytes>>>;
+pub type Objects = Rc<RefCell<SortedMap<String, Bytes>>>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StoreTrouble {
@@ -119,7 +118,7 @@ impl StoreClient {
 
     fn request<T: 'static>(
         &self,
-        effect: impl FnOnce(&mut BTreeMap<String, Bytes>) -> Result<T, BucketError> + 'static,
+        effect: impl FnOnce(&mut SortedMap<String, Bytes>) -> Result<T, BucketError> + 'static,
     ) -> BucketReply<T> {
         let state = &mut *self.state.borrow_mut();
         let fate = state.draw_fate();

@@ -2,11 +2,11 @@
 
 use super::object_store::StoreClient;
 use crate::node::TIER_SOCKET;
-use base::{ConnectionId, Monotonic, Now};
+use base::{ConnectionId, Monotonic, Now, SortedMap};
 use bytes::{Buf, Bytes, BytesMut};
 use net::sim::{PeerState, SimNetwork, SimPeer};
 use node::TierEvent;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -51,7 +51,7 @@ pub struct TierProcess {
     woken: Arc<Woken>,
     /// The process is dead or stands still until this time.
     runs_from: Monotonic,
-    cores: BTreeMap<ConnectionId, CoreSocket>,
+    cores: SortedMap<ConnectionId, CoreSocket>,
     connections: u64,
     has_control_plane: bool,
     orders: Vec<ControlToTier>,
@@ -67,7 +67,7 @@ impl TierProcess {
             service: None,
             woken: Arc::default(),
             runs_from: Monotonic::ZERO,
-            cores: BTreeMap::new(),
+            cores: SortedMap::new(),
             connections: 0,
             has_control_plane: false,
             orders: Vec::new(),

@@ -1,14 +1,13 @@
 //! What the model demands of a compacted topic: a record may be missing only if a later one has its key.
 
-use base::PartitionId;
-use std::collections::{BTreeMap, BTreeSet};
+use base::{PartitionId, SortedMap, SortedSet};
 use std::ops::Range;
 use workloads::pattern;
 
 /// The offsets of a log at which a consumer has found no record.
 #[derive(Clone, Debug, Default)]
 pub struct MissingRecords {
-    offsets: BTreeSet<i64>,
+    offsets: SortedSet<i64>,
 }
 
 impl MissingRecords {
@@ -23,7 +22,7 @@ impl MissingRecords {
         let records = batches.flat_map(|(offsets, batch)| {
             offsets.zip(0..).map(move |(offset, record)| (pattern::key(batch, record), offset))
         });
-        let mut newest = BTreeMap::new();
+        let mut newest = SortedMap::new();
         for (key, offset) in records.filter(|(_, offset)| *offset >= start) {
             newest.insert(key, offset);
         }

@@ -6,10 +6,11 @@ use crate::cluster::{CLUSTER, Cluster, DIRECTORY, NODE, Topic};
 use crate::single_node::model::{KnownOffsets, Model, TopicRules};
 use crate::trace::Trace;
 use base::*;
+use base::{SortedMap, SortedSet};
 use bytes::{Bytes, BytesMut};
 use link::*;
 use net::sim::{PeerState, SimNetwork, SimPeer};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 use wire::{ApiKey, ResponseKind};
 
@@ -25,13 +26,13 @@ pub struct SimulatedControlPlane {
     next_producer_id: i64,
     answers: VecDeque<(Monotonic, ToDataplane)>,
     /// Large requests, with the number of bytes that are still missing.
-    large: BTreeMap<u64, (Box<ForwardedRequest>, usize)>,
+    large: SortedMap<u64, (Box<ForwardedRequest>, usize)>,
     /// Partitions that the data plane has confirmed. Its next run must still have them.
-    in_force: BTreeSet<PartitionId>,
+    in_force: SortedSet<PartitionId>,
     assignments_sent: VecDeque<(i64, Vec<PartitionId>)>,
-    held: BTreeSet<PartitionId>,
+    held: SortedSet<PartitionId>,
     /// What clients had seen when the link was opened. The data plane must report at least this.
-    floors: BTreeMap<PartitionId, KnownOffsets>,
+    floors: SortedMap<PartitionId, KnownOffsets>,
     pub retry_at: Monotonic,
     ping: u64,
     pings: VecDeque<(u64, Monotonic)>,
@@ -57,11 +58,11 @@ impl SimulatedControlPlane {
             next_topic: 1 << 64,
             next_producer_id: 1000,
             answers: VecDeque::new(),
-            large: BTreeMap::new(),
-            in_force: BTreeSet::new(),
+            large: SortedMap::new(),
+            in_force: SortedSet::new(),
             assignments_sent: VecDeque::new(),
-            held: BTreeSet::new(),
-            floors: BTreeMap::new(),
+            held: SortedSet::new(),
+            floors: SortedMap::new(),
             retry_at: Monotonic::ZERO,
             ping: 0,
             pings: VecDeque::new(),
@@ -286,7 +287,7 @@ impl SimulatedControlPlane {
             let part = AssignmentsPart { provenance, is_whole: image, last: false, assignments, removals: vec![] };
             self.say(&ToDataplane::Assignments(Box::new(part)));
         }
-        let gone: BTreeSet<TopicId> = removals.iter().map(|removal| removal.partition.topic).collect();
+        let gone: SortedSet<TopicId> = removals.iter().map(|removal| removal.partition.topic).collect();
         let assignments = std::mem::take(&mut rest);
         let part =
             AssignmentsPart { provenance: provenance.clone(), is_whole: image, last: true, assignments, removals };

@@ -5,9 +5,9 @@ use crate::cluster::Cluster;
 use crate::single_node::compacted::MissingRecords;
 use crate::single_node::stats::Stats;
 use crate::single_node::wall_clock::WallClock;
-use base::{Monotonic, PartitionId};
+use base::{Monotonic, PartitionId, SortedMap, SortedSet};
 use batch::{BatchView, Records, TimestampType};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 use workloads::pattern;
 
@@ -62,7 +62,7 @@ pub struct TopicRules {
 /// What is known of the log of a partition.
 #[derive(Clone, Debug, Default)]
 pub struct Log {
-    pub placed: BTreeMap<i64, LoggedBatch>,
+    pub placed: SortedMap<i64, LoggedBatch>,
     /// The highest high watermark that a client has seen. It never falls.
     pub watermark: i64,
     /// The highest log start that a client has seen. After a crash, it may fall to the value that DeleteRecords has
@@ -140,12 +140,12 @@ pub enum ModelEvent {
 #[derive(Clone, Debug, Default)]
 pub struct Model {
     pub sent: Vec<SentBatch>,
-    pub logs: BTreeMap<PartitionId, Log>,
+    pub logs: SortedMap<PartitionId, Log>,
     /// How often a power loss was allowed to take acknowledged records (`durability = "cache"`).
     pub losses: u64,
     /// The wall clock of the node, which stamps append times.
     pub clock: WallClock,
-    granted: BTreeSet<i64>,
+    granted: SortedSet<i64>,
     /// How often the process has died.
     run: u64,
     /// Everything that the model learns, if it is recorded.
@@ -525,7 +525,7 @@ impl Model {
 
     /// Checks that the sequences of each idempotent producer are continuous.
     fn audit_sequences(&self, partition: PartitionId, log: &Log) -> u64 {
-        let (mut next, mut compared): (BTreeMap<i64, i32>, u64) = (BTreeMap::new(), 0);
+        let (mut next, mut compared): (SortedMap<i64, i32>, u64) = (SortedMap::new(), 0);
         for placed in log.placed.values() {
             let sent = &self.sent[placed.batch as usize];
             let Some((id, sequence)) = sent.producer else { continue };

@@ -1,6 +1,6 @@
 //! Counts what a run has compared and what its clients received.
 
-use std::collections::BTreeMap;
+use base::SortedMap;
 
 /// Counts what a run did. A run that did nothing must fail.
 #[derive(Clone, Debug, Default)]
@@ -11,9 +11,9 @@ pub struct Stats {
     pub retries: u64,
     pub duplicates: u64,
     pub reconnects: u64,
-    pub refused: BTreeMap<i16, u64>,
+    pub refused: SortedMap<i16, u64>,
     pub fetches: u64,
-    pub fetch_errors: BTreeMap<i16, u64>,
+    pub fetch_errors: SortedMap<i16, u64>,
     pub deleted_records: u64,
     pub forwarded: u64,
     /// Answers to offset requests by time that were checked.

@@ -1,8 +1,7 @@
 //! Clients that know the leaders at once and give a request up quickly. So they measure the cluster's own time.
 
-use base::{GROUP_TOPIC, Monotonic, NodeId, TRANSACTION_TOPIC, coordinator_partition};
+use base::{GROUP_TOPIC, Monotonic, NodeId, SortedSet, TRANSACTION_TOPIC, coordinator_partition};
 use pollux_sim::cluster_parts::{Call, Outcome, Probe, Sight, append, true_wall};
-use std::collections::BTreeSet;
 use std::time::Duration;
 use wire::messages::add_partitions_to_txn_request::AddPartitionsToTxnTopic;
 use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -26,7 +25,7 @@ fn hasty(node: NodeId, request: VersionedRequest) -> Option<Call> {
 /// Writes with acks=all to those of the unserved partitions that one node leads.
 pub struct Writer {
     pub node: NodeId,
-    pub unserved: Shared<BTreeSet<i32>>,
+    pub unserved: Shared<SortedSet<i32>>,
     pub failures: usize,
 }
 

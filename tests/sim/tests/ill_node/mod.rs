@@ -7,11 +7,10 @@ mod false_alarms;
 mod goals;
 
 use base::health::Illness;
-use base::{GROUP_TOPIC, NodeId, PartitionIndex, Random, TRANSACTION_TOPIC};
+use base::{GROUP_TOPIC, NodeId, PartitionIndex, Random, SortedSet, TRANSACTION_TOPIC};
 use clients::{COORDINATORS, Committer, TOPIC, Writer};
 use counters::Counter;
 use pollux_sim::cluster_parts::{ClusterScenario, Fault, Faults, Steered, World, administer, creation, index_of};
-use std::collections::BTreeSet;
 use std::time::Duration;
 use wire::messages::FindCoordinatorRequest;
 use workloads::{Checked, Shared, VersionedRequest};
@@ -23,7 +22,7 @@ struct Ward {
     world: World,
     faults: Faults,
     partitions: i32,
-    unserved: Shared<BTreeSet<i32>>,
+    unserved: Shared<SortedSet<i32>>,
     _writers: Vec<Steered<Writer>>,
 }
 
@@ -46,7 +45,7 @@ impl Ward {
         for topic in [GROUP_TOPIC, TRANSACTION_TOPIC] {
             assert!(world.observer.metadata().find(topic, PartitionIndex(2)).is_some());
         }
-        let unserved = Shared::<BTreeSet<i32>>::default();
+        let unserved = Shared::<SortedSet<i32>>::default();
         let writers = scenario
             .brokers
             .iter()

@@ -6,9 +6,9 @@ use super::queue::Queue;
 use crate::applications::records::Input;
 use crate::cases::case::CaseContext;
 use crate::{Result, wait};
+use base::SortedSet;
 use harness::NODE_PATIENCE;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
@@ -44,7 +44,7 @@ pub(super) fn run(context: &CaseContext<'_>, program: &Program) -> Result<Value>
 }
 
 fn accept_each_once(consumers: &[Consumer<'_>], numbers: Range<u64>) -> Result<()> {
-    let mut missing: BTreeSet<String> = numbers.map(|number| number.to_string()).collect();
+    let mut missing: SortedSet<String> = numbers.map(|number| number.to_string()).collect();
     let mut in_turn = consumers.iter().cycle();
     while !missing.is_empty() {
         let records = wait::until(&format!("{} more records", missing.len()), NODE_PATIENCE, || {

@@ -8,10 +8,10 @@ use crate::node::BrokerOptions;
 use crate::raw::RawConnection;
 use crate::topics::create;
 use crate::{Result, wait};
+use base::SortedMap;
 use bytes::Bytes;
 use perf::client::Connection;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use std::time::Duration;
 use wire::messages::join_group_request::JoinGroupRequestProtocol;
 use wire::messages::sync_group_request::SyncGroupRequestAssignment;
@@ -36,7 +36,7 @@ fn names(context: &CaseContext<'_>) -> Vec<KafkaString> {
 
 /// Counts each error code in a response. Returns other results as they are.
 fn errors(answer: &Value) -> Value {
-    fn count(value: &Value, counts: &mut BTreeMap<String, usize>) {
+    fn count(value: &Value, counts: &mut SortedMap<String, usize>) {
         match value {
             Value::Array(values) => values.iter().for_each(|value| count(value, counts)),
             Value::Object(fields) => {
@@ -50,7 +50,7 @@ fn errors(answer: &Value) -> Value {
             _ => {}
         }
     }
-    let mut counts = BTreeMap::new();
+    let mut counts = SortedMap::new();
     count(answer, &mut counts);
     if answer["answer"].is_null() { answer.clone() } else { json!(counts) }
 }
@@ -126,7 +126,7 @@ fn large_requests(context: &mut CaseContext<'_>) -> Result<Value> {
     let (mut raw, group) = (context.raw(), context.name("large-group"));
     coordinated(&mut raw, &group)?;
     let (names, group) = (names(context), KafkaString::from(group));
-    let mut found = BTreeMap::new();
+    let mut found = SortedMap::new();
     for (version, request) in [of_groups(&group, &names), of_topics(&names)].concat() {
         found.insert(request.api().name().to_owned(), errors(&raw.ask(version, &request)?));
     }

@@ -9,11 +9,11 @@ use crate::process;
 use crate::raw::RawConnection;
 use crate::topics::create;
 use crate::{Result, wait};
+use base::{SortedMap, SortedSet};
 use batch::BatchView;
 use bytes::{Buf, Bytes};
 use perf::client::{Connection, fetch_request};
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::process::Command;
 use std::time::Duration;
@@ -202,10 +202,10 @@ fn leader_epochs(context: &mut CaseContext<'_>) -> Result<Value> {
     }
     node.stop()?;
     let above = told.pop();
-    let by_epoch: BTreeMap<usize, BTreeSet<String>> = told.iter().fold(BTreeMap::new(), |mut found, entry| {
+    let by_epoch: SortedMap<usize, SortedSet<String>> = told.iter().fold(SortedMap::new(), |mut found, entry| {
         if let (Some(known), of, end, error, _) = entry {
             let told = json!([*of == Some(*known), end, error]).to_string();
-            found.entry(*known).or_insert_with(BTreeSet::new).insert(told);
+            found.entry(*known).or_insert_with(SortedSet::new).insert(told);
         }
         found
     });
@@ -223,7 +223,7 @@ fn leader_epochs(context: &mut CaseContext<'_>) -> Result<Value> {
 fn first_coordinator_answers(node: &dyn BrokerProcess) -> Result<Value> {
     const NOT_AVAILABLE: i64 = 15;
     let mut raw = RawConnection::new(node.address());
-    let mut others = BTreeSet::new();
+    let mut others = SortedSet::new();
     wait::until("a coordinator", PATIENCE, || {
         let find = FindCoordinatorRequest { coordinator_keys: vec![text("anyone")], ..Default::default() };
         let code = raw.ask(4, &find.into())?["answer"]["Coordinators"][0]["ErrorCode"].as_i64().unwrap_or(i64::MIN);

@@ -4,9 +4,9 @@ use super::logs::Restored;
 use super::store::{Point, SETTLING_MS};
 use crate::Result;
 use crate::cluster::tier::setup::ensure;
+use base::SortedMap;
 use client::TopicPartition;
 use client::records::Record;
-use std::collections::BTreeMap;
 
 /// Has one partition for each producer, and no transactions.
 pub(super) const INPUT: &str = "requests";
@@ -28,7 +28,7 @@ pub(super) struct Transaction {
 
 /// The transactions of each producer, in their order. A record is here before its transaction ends.
 #[derive(Default)]
-pub(super) struct Ledger(BTreeMap<i32, Vec<Transaction>>);
+pub(super) struct Ledger(SortedMap<i32, Vec<Transaction>>);
 
 fn partition_of(record: &Record) -> TopicPartition {
     TopicPartition::new(&record.topic, record.partition)
@@ -53,8 +53,8 @@ impl Ledger {
         let transactions = self.0.values().flatten();
         let committed = transactions.clone().filter(|it| it.commits).flat_map(|it| &it.records);
         let visible = committed.chain(transactions.map(|it| &it.input));
-        let known = BTreeMap::from_iter(visible.map(|it| ((&*it.topic, it.partition, it.offset), it)));
-        restored.logs.values().flat_map(BTreeMap::values).try_for_each(|record| {
+        let known = SortedMap::from_iter(visible.map(|it| ((&*it.topic, it.partition, it.offset), it)));
+        restored.logs.values().flat_map(SortedMap::values).try_for_each(|record| {
             match known.get(&(&*record.topic, record.partition, record.offset)) {
                 Some(written) if *written == record => Ok(()),
                 written => Err(format!("the restore has {record:?} instead of {written:?}").into()),

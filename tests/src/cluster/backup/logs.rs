@@ -2,16 +2,16 @@
 
 use crate::cluster::tier::setup::wall_millis;
 use crate::{Result, wait};
+use base::SortedMap;
 use client::records::{Reader, ReaderOptions, Record};
 use client::{ClientConfig, Cluster as Client, OffsetSpec, Properties, SettingsOwner, TopicPartition};
 use harness::cluster::{RECOVERY, eventually};
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
+pub(super) type Offsets = SortedMap<TopicPartition, i64>;
 /// By offset.
-pub(super) type Records = BTreeMap<i64, Record>;
+pub(super) type Records = SortedMap<i64, Record>;
 
 pub(super) fn connect(broker: SocketAddr) -> Result<Client> {
     let properties = Properties::read(None, &[format!("bootstrap.servers={broker}")])?;
@@ -30,8 +30,8 @@ pub(super) fn offsets(client: &mut Client, which: OffsetSpec) -> Result<Offsets>
 }
 
 /// The offsets of each group, by its name.
-pub(super) fn group_offsets(client: &mut Client) -> Result<BTreeMap<String, Offsets>> {
-    let mut groups = BTreeMap::new();
+pub(super) fn group_offsets(client: &mut Client) -> Result<SortedMap<String, Offsets>> {
+    let mut groups = SortedMap::new();
     for listed in client::list_groups(client)? {
         let offsets = client::group_details(client, &listed.name)?.offsets.into_iter();
         let known = offsets.filter_map(|it| Some((TopicPartition::new(&it.topic, it.partition), it.offset?)));
@@ -41,16 +41,16 @@ pub(super) fn group_offsets(client: &mut Client) -> Result<BTreeMap<String, Offs
 }
 
 /// The settings that were set for this owner.
-pub(super) fn own_settings(client: &mut Client, owner: SettingsOwner<'_>) -> Result<BTreeMap<String, Option<String>>> {
+pub(super) fn own_settings(client: &mut Client, owner: SettingsOwner<'_>) -> Result<SortedMap<String, Option<String>>> {
     let own = client::describe_settings(client, owner)?.into_iter().filter(|entry| entry.source == owner.source());
     Ok(own.map(|entry| (entry.name, entry.value)).collect())
 }
 
 /// Reads the committed records of each partition before its offset in `ends`. Waits for open transactions.
-pub(super) fn read_committed(client: &mut Client, ends: &Offsets) -> Result<BTreeMap<TopicPartition, Records>> {
+pub(super) fn read_committed(client: &mut Client, ends: &Offsets) -> Result<SortedMap<TopicPartition, Records>> {
     let wait_max = Duration::from_millis(50);
     let mut reader = Reader::new(ReaderOptions { read_committed: true, wait_max, ..Default::default() });
-    let mut logs = BTreeMap::new();
+    let mut logs = SortedMap::new();
     for (partition, start) in
         client::partition_offsets(client, &Vec::from_iter(ends.keys().cloned()), OffsetSpec::Start)?
     {
@@ -74,7 +74,7 @@ pub(super) fn read_committed(client: &mut Client, ends: &Offsets) -> Result<BTre
 pub(super) struct Progress {
     pub time_ms: i64,
     pub stable_ends: Offsets,
-    pub groups: BTreeMap<String, Offsets>,
+    pub groups: SortedMap<String, Offsets>,
 }
 
 impl Progress {
@@ -90,8 +90,8 @@ impl Progress {
 /// A cluster after a restore, before any client has used it.
 pub(super) struct Restored {
     pub ends: Offsets,
-    pub logs: BTreeMap<TopicPartition, Records>,
-    pub groups: BTreeMap<String, Offsets>,
+    pub logs: SortedMap<TopicPartition, Records>,
+    pub groups: SortedMap<String, Offsets>,
 }
 
 impl Restored {

@@ -5,12 +5,11 @@ use super::logs;
 use crate::cluster::tier::setup::wall_millis;
 use crate::transactional::{LONGEST_TIMEOUT_MS, NamedTopic, RawProducer, TransactionProtocol};
 use crate::{Result, wait};
-use base::{ProducerEpoch, ProducerId, Random, Sequence, WallMillis};
+use base::{ProducerEpoch, ProducerId, Random, Sequence, SortedMap, WallMillis};
 use batch::{BatchBuilder, BatchProducer};
 use client::records::{NewRecord, Producer, ProducerOptions, Record};
 use client::{Cluster as Client, CoordinatorType, Subject, Target, check};
 use harness::cluster::{Cluster, RECOVERY};
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -92,7 +91,7 @@ struct Teller {
     input: Producer,
     raw: RawProducer,
     protocol: TransactionProtocol,
-    sequences: BTreeMap<(&'static str, i32), i32>,
+    sequences: SortedMap<(&'static str, i32), i32>,
     random: Random,
     ledger: Arc<Mutex<Ledger>>,
 }
@@ -125,7 +124,7 @@ impl Teller {
             client,
             raw: RawProducer::claiming(&name, told.producer_id, told.producer_epoch),
             protocol: TransactionProtocol::BOTH[number as usize % 2],
-            sequences: BTreeMap::new(),
+            sequences: SortedMap::new(),
             random: Random::from_seed(seed * PRODUCERS as u64 + number as u64),
             ledger,
         })

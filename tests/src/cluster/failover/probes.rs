@@ -3,10 +3,10 @@
 use super::routes::{LOOK, REQUEST_TIMEOUT, Routes};
 use crate::Result;
 use crate::transactional::RawProducer;
+use base::SortedSet;
 use bytes::Bytes;
 use harness::cluster::{Cluster, VOTERS, eventually};
 use harness::{produce, succeeded, topics};
-use std::collections::BTreeSet;
 use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -39,7 +39,7 @@ fn at_once<I: Send, T: Send>(items: impl Iterator<Item = I>, act: impl Fn(I) -> 
 
 /// Writes a record with acks=all to each of some partitions of `TOPIC`.
 pub(super) struct RecordProbe {
-    waiting: Mutex<BTreeSet<i32>>,
+    waiting: Mutex<SortedSet<i32>>,
     first: OnceLock<Duration>,
     last: OnceLock<Duration>,
 }

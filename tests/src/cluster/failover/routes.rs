@@ -2,9 +2,9 @@
 //! So the measured times have no timeout of a client in them.
 
 use crate::Result;
+use base::SortedMap;
 use client::connection::Connection;
 use harness::NODE_PATIENCE;
-use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::mpsc::{RecvTimeoutError, channel};
@@ -47,7 +47,7 @@ pub(super) struct RoutePlan {
 
 pub(super) struct Routes {
     plan: RoutePlan,
-    leaders: Mutex<BTreeMap<String, Arc<[i32]>>>,
+    leaders: Mutex<SortedMap<String, Arc<[i32]>>>,
 }
 
 impl Routes {

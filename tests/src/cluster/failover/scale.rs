@@ -7,10 +7,10 @@ use super::callgrind;
 use super::nodes::{Equipment, Nodes, Scrape};
 use super::routes::{metadata, pause_since};
 use crate::Result;
+use base::SortedMap;
 use client::connection::Connection;
 use harness::cluster::{ClusterOptions, VOTERS};
 use harness::{produce, succeeded, topics, usage};
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use wire::messages::DescribeTopicPartitionsRequest;
 use wire::messages::describe_topic_partitions_request::{Cursor, TopicRequest};
@@ -59,7 +59,7 @@ struct Topic {
 }
 
 /// A connection to each running node, by its id.
-type Running = BTreeMap<i32, Connection>;
+type Running = SortedMap<i32, Connection>;
 
 impl FailoverScale {
     pub fn measure(&self, mut options: ClusterOptions) -> Result<()> {
@@ -88,7 +88,7 @@ impl FailoverScale {
         let victim = nodes.victim(self.controller)?;
         let mut running = self.connect(nodes)?;
         running.remove(&victim);
-        let mut processes = BTreeMap::new();
+        let mut processes = SortedMap::new();
         for &id in running.keys() {
             for role in ["controlplane", "dataplane"] {
                 processes.insert(format!("node {id} {role}"), nodes.cluster().member(id).running()?.child(role)?);

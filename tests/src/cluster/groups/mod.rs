@@ -8,11 +8,10 @@ use crate::node::ProcessesToKill;
 use crate::raw::RawConnection;
 use crate::transactional::insist;
 use crate::{Result, applications};
-use base::Random;
+use base::{Random, SortedMap};
 use harness::cluster::{Cluster, KILLED, Product, VOTERS, eventually};
 use members::{Group, Members};
 use serde_json::json;
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use wire::messages::{ConsumerGroupHeartbeatRequest, StreamsGroupHeartbeatRequest};
 
@@ -52,7 +51,7 @@ impl GroupRounds {
     pub fn run(self, cluster: &mut Cluster, seed: u64) -> Result<()> {
         leaders::create(cluster, OFFSETS_TOPIC, "compact")?;
         let members = Members::start(cluster)?;
-        let mut run = Run { cluster, members, random: Random::from_seed(seed), counts: BTreeMap::new() };
+        let mut run = Run { cluster, members, random: Random::from_seed(seed), counts: SortedMap::new() };
         let mut groups = REBALANCING.to_vec();
         if self.migrations > 0 {
             groups.extend(MIGRATING);
@@ -79,7 +78,7 @@ struct Run<'a> {
     members: Members,
     random: Random,
     /// The rounds of each kind.
-    counts: BTreeMap<String, usize>,
+    counts: SortedMap<String, usize>,
 }
 
 impl Run<'_> {

@@ -10,11 +10,10 @@ use super::as_broker::QUICK_FOLLOWERS;
 use super::leaders::{self, OFFSETS_TOPIC};
 use crate::Result;
 use crate::applications::share::BROKER_SETTINGS;
-use base::SHARE_TOPIC;
+use base::{SHARE_TOPIC, SortedMap};
 use harness::cluster::Cluster;
 use kills::Kills;
 use moves::Moves;
-use std::collections::BTreeMap;
 use std::time::Instant;
 
 const SETTINGS: [&str; 8] = [
@@ -73,8 +72,8 @@ impl ShareRounds {
 }
 
 /// A round returns its kind. This returns the number of rounds of each kind.
-fn rounds(count: usize, mut round: impl FnMut(usize) -> Result<String>) -> Result<BTreeMap<String, usize>> {
-    let mut kinds = BTreeMap::new();
+fn rounds(count: usize, mut round: impl FnMut(usize) -> Result<String>) -> Result<SortedMap<String, usize>> {
+    let mut kinds = SortedMap::new();
     for number in 0..count {
         let began = Instant::now();
         let kind = round(number)?;

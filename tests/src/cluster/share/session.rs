@@ -5,9 +5,9 @@ use crate::Result;
 use crate::applications::share::delivery::{Acknowledgement, Delivery};
 use crate::applications::share::place::Place;
 use crate::node::succeeded;
+use base::SortedMap;
 use batch::Batches;
 use client::connection::Connection;
-use std::collections::BTreeMap;
 use wire::KafkaString;
 use wire::messages::share_acknowledge_request::{self, AcknowledgePartition, AcknowledgeTopic};
 use wire::messages::share_fetch_request::{FetchPartition, FetchTopic};
@@ -102,7 +102,7 @@ impl Session {
 
 fn acquired(partition: &PartitionData) -> Result<Vec<Acquired>> {
     succeeded("ShareFetch", Some(partition.error_code))?;
-    let mut values = BTreeMap::new();
+    let mut values = SortedMap::new();
     for batch in Batches::new(&partition.records).map_while(|batch| batch.ok()) {
         for record in batch.records().into_iter().flatten().map_while(|record| record.ok()) {
             let value = String::from_utf8_lossy(record.value.unwrap_or_default()).into_owned();

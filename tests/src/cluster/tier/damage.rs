@@ -7,10 +7,9 @@ use super::writer::Writer;
 use crate::Result;
 use crate::node::{BrokerProcess, scratch_folder};
 use crate::subject::Pollux;
-use base::Random;
+use base::{Random, SortedMap, SortedSet};
 use batch::BatchView;
 use harness::cluster::eventually;
-use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use wire::ErrorCode;
@@ -90,7 +89,7 @@ fn damage_layout(
 }
 
 /// Adds the objects below a folder, by their suffix and the base offset of their segment.
-fn list_objects(folder: &Path, objects: &mut BTreeMap<String, BTreeMap<i64, PathBuf>>) -> Result<()> {
+fn list_objects(folder: &Path, objects: &mut SortedMap<String, SortedMap<i64, PathBuf>>) -> Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
@@ -104,9 +103,9 @@ fn list_objects(folder: &Path, objects: &mut BTreeMap<String, BTreeMap<i64, Path
 }
 
 fn choose_victims(client: &mut TopicClient, folder: &Path, suffixes: &[&'static str]) -> Result<Vec<Victim>> {
-    let mut objects = BTreeMap::new();
+    let mut objects = SortedMap::new();
     list_objects(folder, &mut objects)?;
-    let mut taken = BTreeSet::new();
+    let mut taken = SortedSet::new();
     let mut victims = Vec::new();
     for suffix in suffixes {
         let mut free = objects.remove(*suffix).into_iter().flatten().filter(|(base, _)| taken.insert(*base));

@@ -3,9 +3,9 @@
 use super::client::{Isolation, TopicClient};
 use crate::Result;
 use crate::node::succeeded;
+use base::SortedMap;
 use batch::Batches;
 use perf::committed::Aborts;
-use std::collections::BTreeMap;
 use std::ops::Range;
 use wire::messages::fetch_response::PartitionData;
 
@@ -14,7 +14,7 @@ const UNCHANGED_FROM: usize = 16;
 
 /// Each batch has one record.
 #[derive(Default)]
-pub struct Ledger(BTreeMap<i64, Acknowledged>);
+pub struct Ledger(SortedMap<i64, Acknowledged>);
 
 struct Acknowledged {
     crc: u32,

@@ -3,9 +3,8 @@
 use super::client::{END, Isolation, TopicClient};
 use crate::Result;
 use crate::node::succeeded;
-use base::Uuid;
+use base::{SortedMap, Uuid};
 use batch::Batches;
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use tier_manager::{SegmentState, TIER_TOPIC, TierRecord};
 
@@ -29,13 +28,13 @@ pub struct Operations {
     client: TopicClient,
     next_offset: i64,
     started: Vec<Operation>,
-    finished_at: BTreeMap<(OperationKind, Uuid), i64>,
+    finished_at: SortedMap<(OperationKind, Uuid), i64>,
 }
 
 impl Operations {
     pub fn new(nodes: &[SocketAddr]) -> Operations {
         let client = TopicClient::new(nodes, TIER_TOPIC);
-        Operations { client, next_offset: 0, started: Vec::new(), finished_at: BTreeMap::new() }
+        Operations { client, next_offset: 0, started: Vec::new(), finished_at: SortedMap::new() }
     }
 
     /// Reads the topic up to its end.

@@ -158,10 +158,7 @@ impl TakingOver<'_> {
         expect_equal(&report["next"]["name"], "finished")?;
         expect_text(&report["notes"].to_string(), "still name old controllers")?;
         let voters = self.cluster.quorum()?.current_voters;
-        expect_equal(
-            voters.iter().map(|voter| voter.replica_id).collect::<std::collections::BTreeSet<_>>(),
-            NEW.into(),
-        )?;
+        expect_equal(voters.iter().map(|voter| voter.replica_id).collect::<base::SortedSet<_>>(), NEW.into())?;
         expect_no_throttle(self.cluster.brokers(), TOPIC, |line| output_of(self.cluster, line))?;
         self.check("only Pollux is left")
     }

@@ -1,8 +1,8 @@
 //! Reads the lines of a scenario.
 
 use crate::Result;
+use base::SortedMap;
 use serde_json::{Map, Value};
-use std::collections::BTreeMap;
 use wire::ApiKey;
 
 pub(super) enum Line {
@@ -67,7 +67,7 @@ pub(super) fn read(file: &str) -> Result<Vec<Line>> {
 #[derive(Default)]
 struct Reader {
     /// The requests that `define` has named.
-    defined: BTreeMap<String, (ApiKey, Map<String, Value>)>,
+    defined: SortedMap<String, (ApiKey, Map<String, Value>)>,
     lines: Vec<Line>,
 }
 

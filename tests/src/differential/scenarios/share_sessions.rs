@@ -2,8 +2,8 @@
 
 use crate::Result;
 use crate::raw::{RawConnection, describe_response};
+use base::SortedMap;
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use wire::ApiKey;
 
@@ -17,13 +17,13 @@ struct Unanswered {
 
 pub(super) struct ShareSessions {
     address: SocketAddr,
-    connections: BTreeMap<String, RawConnection>,
-    unanswered: BTreeMap<String, Unanswered>,
+    connections: SortedMap<String, RawConnection>,
+    unanswered: SortedMap<String, Unanswered>,
 }
 
 impl ShareSessions {
     pub fn new(address: SocketAddr) -> ShareSessions {
-        ShareSessions { address, connections: BTreeMap::new(), unanswered: BTreeMap::new() }
+        ShareSessions { address, connections: SortedMap::new(), unanswered: SortedMap::new() }
     }
 
     pub fn connection_of(&mut self, member: &str) -> &mut RawConnection {

@@ -1,8 +1,8 @@
 //! The variables of a scenario: those that `let` sets, and those that each member learns from its responses.
 
 use crate::Result;
+use base::SortedMap;
 use serde_json::{Map, Value, json};
-use std::collections::BTreeMap;
 
 /// Where a successful response has the new value of a member's variable.
 const LEARNED: [(&str, &str); 8] = [
@@ -19,7 +19,7 @@ const LEARNED: [(&str, &str); 8] = [
 #[derive(Default)]
 pub(super) struct Variables {
     shared: Map<String, Value>,
-    members: BTreeMap<String, Map<String, Value>>,
+    members: SortedMap<String, Map<String, Value>>,
 }
 
 impl Variables {

@@ -5,10 +5,10 @@ use crate::differential::encoder::{Chosen, encode};
 use crate::node::BrokerOptions;
 use crate::raw::RawConnection;
 use crate::{Result, wait};
+use base::SortedMap;
+use base::sorted_map::Entry;
 use harness::secured_run::SecuredRun;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::net::SocketAddr;
 use std::time::Duration;
 use wire::ApiKey;
@@ -60,14 +60,14 @@ pub(super) struct Clients {
     broker: SocketAddr,
     controller: SocketAddr,
     /// By user and listener.
-    connections: BTreeMap<(String, SocketAddr), RawConnection>,
+    connections: SortedMap<(String, SocketAddr), RawConnection>,
     chosen: Chosen,
     barriers: u32,
 }
 
 impl Clients {
     pub fn new(broker: SocketAddr, controller: SocketAddr, chosen: Chosen) -> Clients {
-        Clients { broker, controller, connections: BTreeMap::new(), chosen, barriers: 0 }
+        Clients { broker, controller, connections: SortedMap::new(), chosen, barriers: 0 }
     }
 
     pub fn served(&mut self, listener: &str) -> Result<Vec<ApiKey>> {

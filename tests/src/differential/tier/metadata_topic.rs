@@ -5,13 +5,12 @@ use crate::node::{NODE_PATIENCE, java, scratch_folder, succeeded};
 use crate::raw::RawConnection;
 use crate::tools::need;
 use crate::{Result, process};
-use base::Uuid;
+use base::{SortedMap, Uuid};
 use batch::{BatchBuilder, Records};
 use bytes::Bytes;
 use perf::client::{fetch_request, produce_request};
 use perf::loads::produce::{PRODUCE_VERSION, before_now, check_produced};
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 use wire::messages::{RemoteLogSegmentMetadataRecord, RemoteLogSegmentMetadataUpdateRecord};
@@ -100,7 +99,7 @@ fn write(raw: &mut RawConnection, segment: &RemoteLogSegmentMetadataRecord, valu
 /// The records of each segment whose copy has finished, as `kafka-dump-log` decodes them. Fails while a deletion runs,
 /// and if a record lies in the wrong partition.
 pub(crate) fn decoded_by_kafka(raw: &mut RawConnection) -> Result<Value> {
-    let mut segments: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    let mut segments: SortedMap<String, Vec<String>> = SortedMap::new();
     for (partition, text) in (0..).zip(dump(raw)?) {
         for line in text.lines().filter(|line| line.starts_with('|')) {
             let (topic_id, name) = field(line, "topicIdPartition=")?.split_once(':').ok_or(line)?;
@@ -113,7 +112,7 @@ pub(crate) fn decoded_by_kafka(raw: &mut RawConnection) -> Result<Value> {
             segments.entry(id.to_owned()).or_default().push(record);
         }
     }
-    let mut decoded = BTreeMap::<String, Vec<Value>>::new();
+    let mut decoded = SortedMap::<String, Vec<Value>>::new();
     for mut records in segments.into_values().filter(|records| records.concat().contains("COPY_SEGMENT_FINISHED")) {
         // A broker may repeat a step.
         records.dedup();

@@ -5,8 +5,7 @@ use super::splitting::Part;
 use super::transport::{Address, CarrierOptions, Surroundings};
 use crate::Checked;
 use crate::dialect::{Dialect, Purpose};
-use base::{Monotonic, NodeId};
-use std::collections::BTreeMap;
+use base::{Monotonic, NodeId, SortedMap};
 use wire::{ApiKey, ResponseKind};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,8 +18,8 @@ struct Key {
 pub struct Connections {
     dialect: Dialect,
     options: CarrierOptions,
-    advertised: BTreeMap<NodeId, Address>,
-    open: BTreeMap<Key, Connection>,
+    advertised: SortedMap<NodeId, Address>,
+    open: SortedMap<Key, Connection>,
     responses: Vec<Option<ResponseKind>>,
     /// The requests of closed connections that may still arrive, each with the latest time for that.
     strays: Vec<(ApiKey, Monotonic)>,
@@ -31,8 +30,8 @@ impl Connections {
         Connections {
             dialect,
             options,
-            advertised: BTreeMap::new(),
-            open: BTreeMap::new(),
+            advertised: SortedMap::new(),
+            open: SortedMap::new(),
             responses: Vec::new(),
             strays: Vec::new(),
         }

@@ -2,8 +2,7 @@
 
 use crate::requests::{find_group_coordinator, find_transaction_coordinator, metadata_of};
 use crate::{Checked, VersionedRequest, Violation};
-use base::{GROUP_TOPIC, NodeId, PartitionIndex, TRANSACTION_TOPIC, coordinator_partition};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{GROUP_TOPIC, NodeId, PartitionIndex, SortedMap, SortedSet, TRANSACTION_TOPIC, coordinator_partition};
 use wire::{ErrorCode, ResponseKind};
 
 /// Something whose broker a client has to look up.
@@ -41,12 +40,12 @@ pub struct Leader {
 
 #[derive(Debug, Default)]
 pub struct Routes {
-    leaders: BTreeMap<(String, i32), Leader>,
-    coordinators: BTreeMap<Subject, NodeId>,
+    leaders: SortedMap<(String, i32), Leader>,
+    coordinators: SortedMap<Subject, NodeId>,
     /// What was looked up since the last failure.
-    fresh: BTreeSet<Subject>,
+    fresh: SortedSet<Subject>,
     /// What was asked for, and is not fresh.
-    wanted: BTreeSet<Subject>,
+    wanted: SortedSet<Subject>,
 }
 
 impl Routes {

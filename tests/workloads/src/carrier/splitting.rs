@@ -2,8 +2,7 @@
 
 use super::routes::{Routes, Subject};
 use crate::{History, VersionedRequest};
-use base::NodeId;
-use std::collections::BTreeMap;
+use base::{NodeId, SortedMap};
 use wire::messages::produce_request::TopicProduceData;
 use wire::messages::produce_response::{PartitionProduceResponse, TopicProduceResponse};
 use wire::messages::{FetchRequest, FetchResponse, OffsetFetchRequest, ProduceRequest, ProduceResponse};
@@ -23,7 +22,7 @@ pub struct Part {
 /// Copies a request for each leader, with only the partitions of that leader.
 macro_rules! by_leader {
     ($request:expr, $topics:ident, $partitions:ident, |$topic:ident, $partition:ident| $leader:expr) => {{
-        let mut parts = BTreeMap::new();
+        let mut parts = SortedMap::new();
         for $topic in &$request.$topics {
             for $partition in &$topic.$partitions {
                 parts.entry($leader.node).or_insert_with(|| $request.clone());

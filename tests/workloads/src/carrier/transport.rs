@@ -1,10 +1,9 @@
 //! What a carrier needs from its driver.
 
 use crate::History;
-use base::{Monotonic, NodeId};
+use base::{Monotonic, NodeId, SortedMap};
 use bytes::Bytes;
 use sasl::SaslClient;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The network of one client. No call blocks or fails. The driver reports to `Carrier::receive` and `Carrier::on_closed`.
@@ -45,7 +44,7 @@ pub(super) type Address = (String, u16);
 #[derive(Clone, Debug)]
 pub struct CarrierOptions {
     /// All brokers. A client uses such an address while it knows no advertised one that works.
-    pub bootstrap: BTreeMap<NodeId, Address>,
+    pub bootstrap: SortedMap<NodeId, Address>,
     pub coordinator_partitions: u32,
     pub login: Option<SaslClient>,
     /// Replaces the client id of the dialect.
@@ -62,7 +61,7 @@ pub struct CarrierOptions {
 }
 
 impl CarrierOptions {
-    pub fn new(bootstrap: BTreeMap<NodeId, Address>, coordinator_partitions: u32) -> CarrierOptions {
+    pub fn new(bootstrap: SortedMap<NodeId, Address>, coordinator_partitions: u32) -> CarrierOptions {
         CarrierOptions {
             bootstrap,
             coordinator_partitions,

@@ -1,6 +1,6 @@
 //! The words that members and checks share.
 
-use std::collections::BTreeMap;
+use base::SortedMap;
 use std::fmt;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,7 +64,7 @@ pub enum Role {
     Standby,
 }
 
-pub type Holdings = BTreeMap<Partition, Role>;
+pub type Holdings = SortedMap<Partition, Role>;
 
 pub fn holdings_of(topic: &'static str, indexes: &[i32], role: Role) -> impl Iterator<Item = (Partition, Role)> {
     indexes.iter().map(move |index| (Partition { topic, index: *index }, role))
@@ -72,7 +72,7 @@ pub fn holdings_of(topic: &'static str, indexes: &[i32], role: Role) -> impl Ite
 
 /// The indexes of the partitions that have this role.
 pub fn by_topic(holdings: &Holdings, role: Role) -> impl Iterator<Item = (&'static str, Vec<i32>)> {
-    let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+    let mut topics: SortedMap<&str, Vec<i32>> = SortedMap::new();
     for (partition, _) in holdings.iter().filter(|(_, held_as)| **held_as == role) {
         topics.entry(partition.topic).or_default().push(partition.index);
     }

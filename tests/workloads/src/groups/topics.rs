@@ -2,8 +2,7 @@
 
 use super::terms::Partition;
 use crate::{Checked, Violation, pick};
-use base::{Random, Uuid};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{Random, SortedMap, SortedSet, Uuid};
 
 pub const ORDERS: &str = "orders";
 const EVENTS_A: &str = "events-a";
@@ -49,7 +48,7 @@ impl Subscription {
     }
 
     /// The topics that the subscription covers, whether they exist or not.
-    pub fn topics(&self) -> BTreeSet<&'static str> {
+    pub fn topics(&self) -> SortedSet<&'static str> {
         let matches = PATTERNS.iter().filter(|(pattern, _)| *pattern == self.pattern).flat_map(|(_, topics)| *topics);
         self.names.iter().chain(matches).copied().collect()
     }
@@ -58,8 +57,8 @@ impl Subscription {
 /// The newest metadata that any node has shown. All members share it.
 #[derive(Debug, Default)]
 pub struct Catalog {
-    ids: BTreeMap<String, Uuid>,
-    partition_counts: BTreeMap<Uuid, i32>,
+    ids: SortedMap<String, Uuid>,
+    partition_counts: SortedMap<Uuid, i32>,
 }
 
 impl Catalog {

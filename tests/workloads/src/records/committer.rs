@@ -4,8 +4,7 @@ use super::ledger::RecordTopic;
 use crate::{
     Checked, ClientAction, ClientProgress, Excuse, History, ModelClient, Pace, VersionedRequest, Violation, all_succeed,
 };
-use base::Monotonic;
-use std::collections::BTreeSet;
+use base::{Monotonic, SortedSet};
 use wire::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
 use wire::messages::offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopics};
 use wire::messages::{OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse};
@@ -21,7 +20,7 @@ pub struct Committer {
     /// The highest offset that was acknowledged or read back.
     committed: i64,
     /// The offsets of the commits that may arrive late.
-    strays: BTreeSet<i64>,
+    strays: SortedSet<i64>,
     commits_next: bool,
     has_last_commit: bool,
 }
@@ -32,7 +31,7 @@ impl Committer {
             pace,
             sent: NO_OFFSET,
             committed: NO_OFFSET,
-            strays: BTreeSet::new(),
+            strays: SortedSet::new(),
             commits_next: true,
             has_last_commit: false,
         }

@@ -4,8 +4,8 @@ use super::ledger::{Log, RecordTopic, SharedLedger};
 use crate::{
     Checked, ClientAction, ClientProgress, Excuse, History, ModelClient, Pace, VersionedRequest, Violation, all_succeed,
 };
+use base::{SortedMap, SortedSet};
 use batch::Batches;
-use std::collections::{BTreeMap, BTreeSet};
 use wire::messages::fetch_request::{FetchPartition, FetchTopic};
 use wire::messages::fetch_response::PartitionData;
 use wire::messages::offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic};
@@ -62,15 +62,15 @@ impl LastBatch {
 pub struct Consumer {
     ledger: SharedLedger,
     pace: Pace,
-    positions: BTreeMap<Log, i64>,
-    last_batches: BTreeMap<Log, LastBatch>,
+    positions: SortedMap<Log, i64>,
+    last_batches: SortedMap<Log, LastBatch>,
     /// The leaders of these may have changed. Their validations follow each Fetch until they are answered.
     doubted: Vec<LastBatch>,
     rewinds: bool,
     has_rack: bool,
     skips_deletions: bool,
     /// If set, the consumer ends at these offsets. Each comes from the first response for its log.
-    goals: Option<BTreeMap<Log, i64>>,
+    goals: Option<SortedMap<Log, i64>>,
 }
 
 impl Consumer {
@@ -79,12 +79,12 @@ impl Consumer {
         Consumer::at(positions, ledger, pace)
     }
 
-    pub fn at(positions: BTreeMap<Log, i64>, ledger: SharedLedger, pace: Pace) -> Consumer {
+    pub fn at(positions: SortedMap<Log, i64>, ledger: SharedLedger, pace: Pace) -> Consumer {
         Consumer {
             ledger,
             pace,
             positions,
-            last_batches: BTreeMap::new(),
+            last_batches: SortedMap::new(),
             doubted: Vec::new(),
             rewinds: false,
             has_rack: false,
@@ -110,7 +110,7 @@ impl Consumer {
 
     /// The consumer ends at the first high watermark that it sees in each log, or at the ledger's end if that is higher.
     pub fn up_to_present_ends(self) -> Consumer {
-        Consumer { goals: Some(BTreeMap::new()), ..self }
+        Consumer { goals: Some(SortedMap::new()), ..self }
     }
 
     fn has_read_all(&self, history: &History) -> bool {
@@ -140,7 +140,7 @@ impl Consumer {
             partitions: self.positions.iter().filter(|(log, _)| log.topic == topic).map(partition).collect(),
             ..Default::default()
         };
-        let topics = BTreeSet::from_iter(self.positions.keys().map(|log| log.topic)).into_iter().map(topic).collect();
+        let topics = SortedSet::from_iter(self.positions.keys().map(|log| log.topic)).into_iter().map(topic).collect();
         let rack_id = if self.has_rack { "rack" } else { "" }.into();
         VersionedRequest::new(
             12,

@@ -3,9 +3,8 @@
 
 use crate::pattern::checked_body;
 use crate::{Checked, Shared, Violation};
-use base::Random;
+use base::{Random, SortedMap, SortedSet};
 use batch::{BatchView, Batches, Records};
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// The key of a record is its number modulo this.
@@ -93,9 +92,9 @@ impl fmt::Display for Log {
 struct KnownLog {
     /// The offset of each record that was sent, by its number.
     offsets: Vec<Option<i64>>,
-    numbers: BTreeMap<i64, u64>,
+    numbers: SortedMap<i64, u64>,
     /// The offsets that DeleteRecords has asked for.
-    log_starts: BTreeSet<i64>,
+    log_starts: SortedSet<i64>,
 }
 
 pub struct NewRecord {
@@ -106,7 +105,7 @@ pub struct NewRecord {
 
 #[derive(Default)]
 pub struct Ledger {
-    logs: BTreeMap<Log, KnownLog>,
+    logs: SortedMap<Log, KnownLog>,
     has_administration_ended: bool,
 }
 

@@ -9,9 +9,8 @@ use crate::requests::topic_creation_with;
 use crate::tools::{LogAudit, ReadLog};
 use crate::vocabulary::fork;
 use crate::{Checked, Operator, Pace, Participant, Situations, Violation, Workload};
-use base::Random;
+use base::{Random, SortedMap};
 use batch::{Batches, Codec};
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 const PADDING_BYTES_MAX: u64 = 3000;
@@ -48,7 +47,7 @@ pub struct SteadyRecords {
     options: SteadyOptions,
     ledger: SharedLedger,
     /// Where the next audit of recent records begins.
-    unaudited: BTreeMap<Log, i64>,
+    unaudited: SortedMap<Log, i64>,
     random: Random,
 }
 
@@ -80,15 +79,15 @@ impl SteadyRecords {
         self.audit_from(positions, usize::MAX)
     }
 
-    fn ends(&self) -> BTreeMap<Log, i64> {
+    fn ends(&self) -> SortedMap<Log, i64> {
         self.unaudited.keys().map(|log| (*log, self.ledger.lock().known_end(*log))).collect()
     }
 
-    fn consumer(&mut self, positions: BTreeMap<Log, i64>) -> Consumer {
+    fn consumer(&mut self, positions: SortedMap<Log, i64>) -> Consumer {
         Consumer::at(positions, self.ledger.clone(), Pace::new(Duration::ZERO, fork(&mut self.random)))
     }
 
-    fn audit_from(&mut self, positions: BTreeMap<Log, i64>, bytes_max: usize) -> Participant {
+    fn audit_from(&mut self, positions: SortedMap<Log, i64>, bytes_max: usize) -> Participant {
         let name = "the audit of the steady records";
         let Some(SizeRetention { retention_bytes, .. }) = self.options.retention else {
             return Participant::new(name, self.consumer(positions).up_to_present_ends());
@@ -148,7 +147,7 @@ impl Workload for SteadyRecords {
 struct RetentionCheck {
     ledger: SharedLedger,
     /// The committed end offset of each log when the audit began.
-    ends: BTreeMap<Log, i64>,
+    ends: SortedMap<Log, i64>,
     retention_bytes: usize,
     bytes_max: usize,
 }

@@ -3,9 +3,8 @@
 
 use crate::requests::{ACKS_ALL, produce_to};
 use crate::{Checked, ClientAction, ClientProgress, History, ModelClient, Pace, Shared, Violation, all_succeed};
-use base::{Random, WallMillis};
+use base::{Random, SortedMap, WallMillis};
 use batch::BatchBuilder;
-use std::collections::BTreeMap;
 use std::time::Duration;
 use wire::ResponseKind;
 
@@ -27,7 +26,7 @@ pub struct Feeder {
     sent_at: WallMillis,
     batch_bytes: i64,
     /// The timestamps of the acknowledged records, by offset.
-    timestamps: BTreeMap<i64, WallMillis>,
+    timestamps: SortedMap<i64, WallMillis>,
     /// A batch without an acknowledgement may be appended at any later time.
     sent: i64,
 }
@@ -40,7 +39,7 @@ impl Feeder {
             skew_ms,
             sent_at: WallMillis(0),
             batch_bytes: 0,
-            timestamps: BTreeMap::new(),
+            timestamps: SortedMap::new(),
             sent: 0,
         }
     }

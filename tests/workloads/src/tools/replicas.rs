@@ -1,14 +1,13 @@
 //! Compares the stored batches of two replicas.
 
 use crate::{Checked, Violation};
-use base::Offset;
+use base::{Offset, SortedMap};
 use batch::{BatchView, Batches};
-use std::collections::BTreeMap;
 
 /// Fails unless `other` has each batch of `one` from `start` on. In a compacted log, the cleaner may have removed that
 /// batch or some of its records. Returns the number of these batches.
 pub fn compare_replicas(one: &[u8], other: &[u8], start: Offset, is_compacted: bool) -> Checked<u64> {
-    let twins: BTreeMap<_, _> = batches_from(start, other).map(|batch| (batch.base_offset(), batch)).collect();
+    let twins: SortedMap<_, _> = batches_from(start, other).map(|batch| (batch.base_offset(), batch)).collect();
     let mut compared = 0;
     for batch in batches_from(start, one) {
         let is_equal = twins.get(&batch.base_offset()).map_or(is_compacted, |twin| {

@@ -6,9 +6,8 @@ use crate::history::History;
 use crate::transactions::layout::{OUTPUTS, output_name, outputs_by_topic};
 use crate::transactions::ledger::{BatchNumber, TransactionNumber};
 use crate::vocabulary::{Checked, VersionedRequest, Violation, all_succeed, some_time, some_version};
-use base::{ProducerId, Random};
+use base::{ProducerId, Random, SortedMap, SortedSet};
 use batch::{BatchView, Batches, EndTransaction};
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use wire::ResponseKind;
 use wire::messages::FetchRequest;
@@ -25,7 +24,7 @@ const SMALL_FETCH_BYTES: i32 = 500;
 struct ReadOutput {
     position: i64,
     /// The transactions whose markers have not been read, each with its first offset.
-    open: BTreeMap<ProducerId, (TransactionNumber, i64)>,
+    open: SortedMap<ProducerId, (TransactionNumber, i64)>,
     /// The last response has brought the consumer to the high watermark.
     is_at_end: bool,
 }
@@ -78,7 +77,7 @@ impl Consumer {
     fn on_partition(&mut self, output: usize, data: &PartitionData, history: &mut History) -> Checked<()> {
         let (read, stable) = (&mut self.outputs[output], data.last_stable_offset);
         let mut listed: Vec<_> = data.aborted_transactions.iter().flatten().collect();
-        let mut aborted = BTreeSet::new();
+        let mut aborted = SortedSet::new();
         // Kafka may cut the last batch.
         for batch in Batches::new(data.records.as_deref().unwrap_or_default()).map_while(Result::ok) {
             let begun = listed.extract_if(.., |one| one.first_offset <= batch.last_offset().0);

@@ -2,8 +2,7 @@
 
 use super::layout::{COMPACTED_TOPIC, INPUTS_PER_ID, OUTPUTS, output_name};
 use crate::vocabulary::{Checked, Violation};
-use base::{Monotonic, Uuid};
-use std::collections::BTreeMap;
+use base::{Monotonic, SortedMap, Uuid};
 use std::ops::Range;
 
 /// Transactions are numbered in the order in which they begin. A transaction commits its number as its offset.
@@ -54,11 +53,11 @@ pub(crate) struct OffsetFloors {
 
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
-    topic_ids: BTreeMap<String, Uuid>,
+    topic_ids: SortedMap<String, Uuid>,
     transactions: Vec<Transaction>,
     batches: Vec<Batch>,
     /// For each output, the batches whose offsets are known.
-    logs: [BTreeMap<i64, BatchNumber>; OUTPUTS.len()],
+    logs: [SortedMap<i64, BatchNumber>; OUTPUTS.len()],
     floors: Vec<OffsetFloors>,
     owners: Vec<Ownership>,
     commits: Vec<u64>,

@@ -12,8 +12,9 @@ use crate::format::series::{Merge, Series};
 use crate::now_ms;
 use crate::points::Points;
 use crate::store::{Store, Writing};
+use base::{SortedMap, SortedSet};
 use bytes::Bytes;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 /// The open packs are written when their responses take so much memory.
@@ -32,7 +33,7 @@ pub(super) struct Chain<'a> {
     /// That of the last point.
     base: Option<Base>,
     /// The chunks of the next pack of each series.
-    open: BTreeMap<String, Vec<Chunk>>,
+    open: SortedMap<String, Vec<Chunk>>,
     open_bytes: usize,
     flushes: VecDeque<Vec<Writing>>,
     /// The objects that were written after the last attempt to write a point. No point can name them.
@@ -71,7 +72,7 @@ impl<'a> Chain<'a> {
             store,
             point,
             base,
-            open: BTreeMap::new(),
+            open: SortedMap::new(),
             open_bytes: 0,
             flushes: VecDeque::new(),
             unnamed: Vec::new(),
@@ -187,7 +188,7 @@ impl<'a> Chain<'a> {
                 Err(error) => return Err(error),
             }
         }
-        let copies: BTreeSet<u64> = self.point.copies().map(|partition| partition.copy).collect();
+        let copies: SortedSet<u64> = self.point.copies().map(|partition| partition.copy).collect();
         chunks.retain(|chunk| copies.contains(&chunk.copy));
         self.point.series.get_mut(series).expect("it has packs").merge(merge, self.point.run);
         self.point.for_each_copy(series, |copy| copy.marks.move_packs(|position| merge.moved(position)));

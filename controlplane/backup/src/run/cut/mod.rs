@@ -6,8 +6,8 @@
 
 use super::snapshots::Snapshots;
 use crate::format::log::{CommitKey, Part, Settled};
+use base::{SortedMap, SortedSet};
 use client::TopicPartition;
-use std::collections::{BTreeMap, BTreeSet};
 
 /// The listed parts of a log. Its index is that in the snapshots.
 pub(super) struct LogParts<'a> {
@@ -17,9 +17,9 @@ pub(super) struct LogParts<'a> {
 
 pub(super) struct Cut<'a> {
     snapshots: &'a Snapshots,
-    producers: BTreeMap<i64, Producer>,
+    producers: SortedMap<i64, Producer>,
     /// The producers whose last transactions may be restored in part.
-    pub doubtful: BTreeSet<i64>,
+    pub doubtful: SortedSet<i64>,
 }
 
 struct Producer {
@@ -37,7 +37,7 @@ impl<'a> Cut<'a> {
     /// All commits before the horizon of the snapshots must have moved from the parts to `settled`.
     pub fn find(logs: &[LogParts<'_>], snapshots: &'a Snapshots, settled: &Settled) -> Cut<'a> {
         let parts = || logs.iter().enumerate().flat_map(|(log, it)| it.parts.iter().map(move |part| (log, part)));
-        let mut producers: BTreeMap<i64, Producer> = BTreeMap::new();
+        let mut producers: SortedMap<i64, Producer> = SortedMap::new();
         for (_, part) in parts() {
             producers.entry(part.producer).or_insert_with(|| {
                 let known = settled.0.get(&part.producer).copied().unwrap_or_default();
@@ -68,7 +68,7 @@ impl<'a> Cut<'a> {
                 producer.epoch = producer.whole_epoch;
             }
         }
-        let mut cut = Cut { snapshots, producers, doubtful: BTreeSet::new() };
+        let mut cut = Cut { snapshots, producers, doubtful: SortedSet::new() };
         while cut.take_out_dependents(logs) {}
         for (log, part) in parts() {
             let producer = &cut.producers[&part.producer];
@@ -93,8 +93,8 @@ impl<'a> Cut<'a> {
 
     /// Returns whether it has taken a transaction out.
     fn take_out_dependents(&mut self, logs: &[LogParts<'_>]) -> bool {
-        let mut first_offsets_left_out: BTreeMap<(&str, i32), i64> = BTreeMap::new();
-        let mut first_records_left_out: BTreeMap<&CommitKey, i64> = BTreeMap::new();
+        let mut first_offsets_left_out: SortedMap<(&str, i32), i64> = SortedMap::new();
+        let mut first_records_left_out: SortedMap<&CommitKey, i64> = SortedMap::new();
         for (log, LogParts { name, parts }) in logs.iter().enumerate() {
             for part in parts.iter().filter(|part| part.marker.is_some() && !self.includes(log, part)) {
                 first_offsets_left_out.entry((&name.topic, name.partition)).or_insert(part.first);

@@ -122,7 +122,7 @@ fn judge(seed: u64) -> (bool, bool) {
     let snapshots = Snapshots { windows, visible: (0..PRODUCERS as i64).collect() };
     let ends = world.ends(steps_max);
     let mut settled = Settled::default();
-    let mut included = BTreeSet::new();
+    let mut included = SortedSet::new();
     for (index, log) in world.logs.iter_mut().enumerate() {
         log.parts.retain(|part| part.first < ends[index]);
         log.parts.iter_mut().for_each(|part| part.marker = part.marker.filter(|marker| marker.offset < ends[index]));

@@ -10,8 +10,7 @@ use crate::cluster::offsets::{OffsetSpec, available_offsets};
 use crate::cluster::{Cluster, Target};
 use crate::error::{ClientError, ErrorKind, Result};
 use crate::transactions::{PartitionProducer, describe_producers, match_with_coordinators};
-use base::TRANSACTION_TOPIC;
-use std::collections::{BTreeMap, BTreeSet};
+use base::{SortedMap, SortedSet, TRANSACTION_TOPIC};
 use std::time::Duration;
 use wire::messages::MetadataRequest;
 use wire::messages::metadata_request::MetadataRequestTopic;
@@ -24,11 +23,11 @@ const RIGHTS_ADVICE: &str = "that needs the rights to read their topics, and to 
 #[derive(Default)]
 pub(super) struct PartitionDetails {
     /// Of the topics that have a replica out of sync.
-    pub min_isrs: BTreeMap<String, usize>,
+    pub min_isrs: SortedMap<String, usize>,
     /// None of those topics is missing.
     pub knows_min_isrs: bool,
     /// The partitions of each topic in which a transaction hangs.
-    pub hanging: BTreeMap<String, BTreeSet<i32>>,
+    pub hanging: SortedMap<String, SortedSet<i32>>,
     /// Why some open transactions may hang unnoticed.
     pub unchecked_transactions: Option<String>,
 }
@@ -48,7 +47,7 @@ impl PartitionDetails {
     fn read_min_isrs(&mut self, cluster: &mut Cluster, survey: &Survey) -> Result<bool> {
         let may_refuse = |found: &PartitionMetadata| found.leader.is_some() && found.is_under_replicated();
         let topics = survey.metadata.topics.values().flatten().filter(|it| it.partitions.iter().any(may_refuse));
-        let names: BTreeSet<&str> = topics.map(|topic| topic.name.as_str()).collect();
+        let names: SortedSet<&str> = topics.map(|topic| topic.name.as_str()).collect();
         let readable = permitted(cluster, &names, AclAction::DescribeConfigs)?;
         let found = min_isrs(cluster, &Vec::from_iter(readable.iter().copied()))?;
         self.min_isrs = found.into_iter().map(|(name, min_isr)| (name.to_owned(), min_isr)).collect();
@@ -65,7 +64,7 @@ impl PartitionDetails {
         if !survey.metadata.topics.contains_key(TRANSACTION_TOPIC) && !survey.may_read_settings {
             return Err(denied);
         }
-        let names: BTreeSet<String> = open.iter().map(|it| it.topic.clone()).collect();
+        let names: SortedSet<String> = open.iter().map(|it| it.topic.clone()).collect();
         let readable = permitted(cluster, &names.iter().map(String::as_str).collect(), AclAction::Read)?;
         open.retain(|it| readable.contains(it.topic.as_str()));
         let mut outcome = if readable.len() == names.len() { Ok(()) } else { Err(denied) };
@@ -93,7 +92,7 @@ impl PartitionDetails {
         let has_suspect =
             |id| survey.portraits.get(&id).is_some_and(|it| it.report.defects.iter().any(|it| it.is_suspect));
         let running = survey.nodes().into_iter().filter(|node| node.state == NodeState::Up).map(|node| node.id);
-        let serving: BTreeSet<i32> = running.filter(|id| !has_suspect(*id)).collect();
+        let serving: SortedSet<i32> = running.filter(|id| !has_suspect(*id)).collect();
         let mut partitions = Vec::new();
         for topic in survey.metadata.topics.values().flatten() {
             let led = topic.partitions.iter().filter(|found| found.leader.is_some_and(|id| serving.contains(&id)));
@@ -118,7 +117,7 @@ fn keep_hanging(cluster: &mut Cluster, producers: Vec<PartitionProducer>) -> Res
 }
 
 /// The topics on which the user has this right. A topic that has just been deleted counts as one of them.
-fn permitted<'a>(cluster: &mut Cluster, topics: &BTreeSet<&'a str>, action: AclAction) -> Result<BTreeSet<&'a str>> {
+fn permitted<'a>(cluster: &mut Cluster, topics: &SortedSet<&'a str>, action: AclAction) -> Result<SortedSet<&'a str>> {
     let mut permitted = topics.clone();
     if topics.is_empty() {
         return Ok(permitted);

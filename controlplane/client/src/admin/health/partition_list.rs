@@ -2,8 +2,8 @@
 
 use crate::admin::nodes::Survey;
 use crate::cluster::metadata::{PartitionMetadata, TopicMetadata};
+use base::{SortedMap, SortedSet};
 use inquiry::LeaderDefect;
-use std::collections::{BTreeMap, BTreeSet};
 
 const NAMED_TOPICS_MAX: usize = 10;
 /// A topic with more partitions gets only their number.
@@ -31,14 +31,14 @@ impl<'a> PartitionList<'a> {
     }
 
     pub fn of_defects(survey: &'a Survey, defects: &[LeaderDefect], is_suspect: bool) -> PartitionList<'a> {
-        let mut by_topic: BTreeMap<base::Uuid, BTreeSet<i32>> = BTreeMap::new();
+        let mut by_topic: SortedMap<base::Uuid, SortedSet<i32>> = SortedMap::new();
         for defect in defects.iter().filter(|defect| defect.is_suspect == is_suspect) {
             by_topic.entry(defect.topic_id.parse().unwrap_or_default()).or_default().insert(defect.partition);
         }
         let mut list = PartitionList::of(survey, |topic, found| {
             by_topic.get(&topic.id).is_some_and(|indexes| indexes.contains(&found.partition))
         });
-        list.hidden = by_topic.values().map(BTreeSet::len).sum::<usize>().saturating_sub(list.count());
+        list.hidden = by_topic.values().map(SortedSet::len).sum::<usize>().saturating_sub(list.count());
         list
     }
 

@@ -3,10 +3,10 @@
 use super::{INQUIRY_VERSION, answer_in, request_of};
 use crate::cluster::Cluster;
 use crate::error::{ClientError, ErrorKind, Result};
+use base::SortedMap;
 use inquiry::{CLIENT_WATCH_MAX, ClientIdentity, ClientList, ClientTraffic, Inquiry, InquiryAnswer};
 use serde::Serialize;
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The connections that have the same identity.
@@ -41,9 +41,9 @@ pub fn list_clients(cluster: &mut Cluster, node: Option<i32>, during: Option<Dur
     let brokers = cluster.metadata(Some(&[]))?.brokers;
     let ids = brokers.iter().map(|broker| broker.id).filter(|id| node.is_none_or(|node| node == *id));
     let request = request_of(Inquiry::Clients { during_ms: during.map(|time| time.as_millis() as u64) });
-    let requests: BTreeMap<_, _> = ids.map(|id| (id, request.clone())).collect();
+    let requests: SortedMap<_, _> = ids.map(|id| (id, request.clone())).collect();
     let mut survey = ClientSurvey::default();
-    let mut sums: BTreeMap<ClientIdentity, (ClientTraffic, Vec<i32>)> = BTreeMap::new();
+    let mut sums: SortedMap<ClientIdentity, (ClientTraffic, Vec<i32>)> = SortedMap::new();
     for (node, response) in cluster.call_each(INQUIRY_VERSION, &requests) {
         let pick = |answer| if let InquiryAnswer::Clients(list) = answer { Some(list) } else { None };
         let ClientList { clients, omitted } = match response.and_then(|it| answer_in(&it, node, "clients", pick)) {

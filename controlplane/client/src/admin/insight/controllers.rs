@@ -9,8 +9,8 @@ use crate::cluster::Cluster;
 use crate::config::address::Address;
 use crate::connection::{CallError, ClientSecurity, Connection, api_versions_request};
 use crate::error::{ClientError, ErrorKind, Result as ClientResult};
+use base::SortedMap;
 use names::{DialError, Resolver, dial};
-use std::collections::BTreeMap;
 use std::time::Duration;
 use wire::ApiKey;
 
@@ -21,8 +21,8 @@ const PATIENCE: Duration = Duration::from_secs(2);
 pub(in crate::admin) fn portray_controllers(
     cluster: &mut Cluster,
     nodes: &[i32],
-    settings: &BTreeMap<String, String>,
-) -> BTreeMap<i32, Portrait> {
+    settings: &SortedMap<String, String>,
+) -> SortedMap<i32, Portrait> {
     let endpoints = cluster.within(cluster.detail_time(), voter_endpoints).unwrap_or_default();
     let own = cluster.config().security();
     std::thread::scope(|scope| {
@@ -73,7 +73,7 @@ struct WayIn {
 
 impl WayIn {
     /// `None` if the handshake would fail, or if the listener's protocol is unknown.
-    fn to(listener: &str, settings: &BTreeMap<String, String>, own: &ClientSecurity) -> Option<WayIn> {
+    fn to(listener: &str, settings: &SortedMap<String, String>, own: &ClientSecurity) -> Option<WayIn> {
         let mut protocols =
             settings.get("listener.security.protocol.map")?.split(',').filter_map(|it| it.split_once(':'));
         let named = protocols.find(|(name, _)| name.trim().eq_ignore_ascii_case(listener));

@@ -10,8 +10,8 @@ use crate::admin::quorum::quorum_state;
 use crate::cluster::{Cluster, Target};
 use crate::config::address::Address;
 use crate::error::{ClientError, ErrorKind, Result};
+use base::SortedMap;
 use inquiry::{Inquiry, InquiryAnswer, ProcessLog};
-use std::collections::BTreeMap;
 use wire::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
 /// The first version of DescribeConfigs that has tagged fields.
@@ -49,7 +49,7 @@ fn answer_in<T>(
 }
 
 /// The name and the address of each voter's first listener.
-fn voter_endpoints(cluster: &mut Cluster) -> Result<BTreeMap<i32, (String, Address)>> {
+fn voter_endpoints(cluster: &mut Cluster) -> Result<SortedMap<i32, (String, Address)>> {
     let (_, voters) = quorum_state(cluster)?;
     let endpoints = voters.iter().filter_map(|voter| {
         let listener = voter.listeners.first()?;

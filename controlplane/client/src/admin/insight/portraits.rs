@@ -6,9 +6,9 @@ use crate::admin::features::ALL_FEATURES_VERSION;
 use crate::cluster::{Cluster, Target};
 use crate::connection::{Connection, api_versions_request};
 use crate::error::{ErrorKind, Result};
+use base::SortedMap;
 use inquiry::{Inquiry, InquiryAnswer, ListenerCertificate, NodeReport, OverriddenSetting, ROOT_LOGGER, SettingLayer};
 use serde::Serialize;
-use std::collections::BTreeMap;
 use wire::messages::describe_configs_request::DescribeConfigsResource;
 use wire::messages::describe_configs_response::DescribeConfigsResourceResult;
 use wire::messages::{ApiVersionsResponse, DescribeConfigsRequest, DescribeConfigsResponse};
@@ -51,7 +51,7 @@ pub(in crate::admin) struct Portrait {
     pub is_incomplete: bool,
     pub overridden: Vec<OverriddenSetting>,
     /// The settings that say how to connect to the controllers.
-    pub security_settings: BTreeMap<String, String>,
+    pub security_settings: SortedMap<String, String>,
 }
 
 impl Portrait {
@@ -132,9 +132,9 @@ pub(in crate::admin) fn portray_brokers(
     cluster: &mut Cluster,
     nodes: &[i32],
     may_read_settings: bool,
-) -> BTreeMap<i32, Portrait> {
+) -> SortedMap<i32, Portrait> {
     let requests = nodes.iter().map(|node| (*node, status_request(*node, may_read_settings))).collect();
-    let mut portraits: BTreeMap<i32, Portrait> = BTreeMap::new();
+    let mut portraits: SortedMap<i32, Portrait> = SortedMap::new();
     for (node, response) in cluster.call_each(INQUIRY_VERSION, &requests) {
         let portrait = portraits.entry(node).or_default();
         portrait.is_incomplete = response.as_ref().is_err_and(|error| error.kind() != ErrorKind::Unsupported);

@@ -1,8 +1,8 @@
 //! What a health check concludes from the portraits of the nodes. Nodes with the same finding share a line.
 
 use super::portraits::Portrait;
+use base::{SortedMap, SortedSet};
 use inquiry::{ListenerCertificate, OverriddenSetting};
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The alert PolluxCertificateExpires has the same limit.
@@ -11,14 +11,14 @@ const CERTIFICATE_NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
 /// Where a certificate is in use.
 #[derive(Default)]
 struct Holders<'a> {
-    nodes: BTreeSet<i32>,
-    listeners: BTreeSet<&'a str>,
+    nodes: SortedSet<i32>,
+    listeners: SortedSet<&'a str>,
 }
 
 /// `now` is in seconds since 1970.
-pub(in crate::admin) fn of_portraits(portraits: &BTreeMap<i32, Portrait>, now: u64) -> Vec<String> {
-    let mut certificates: BTreeMap<(u64, bool, &str), Holders<'_>> = BTreeMap::new();
-    let mut settings: BTreeMap<&OverriddenSetting, BTreeSet<i32>> = BTreeMap::new();
+pub(in crate::admin) fn of_portraits(portraits: &SortedMap<i32, Portrait>, now: u64) -> Vec<String> {
+    let mut certificates: SortedMap<(u64, bool, &str), Holders<'_>> = SortedMap::new();
+    let mut settings: SortedMap<&OverriddenSetting, SortedSet<i32>> = SortedMap::new();
     for (node, Portrait { report, overridden, .. }) in portraits {
         overridden.iter().for_each(|setting| _ = settings.entry(setting).or_default().insert(*node));
         for found in report.certificates.iter().filter(|found| needs_attention(found, now)) {
@@ -29,7 +29,7 @@ pub(in crate::admin) fn of_portraits(portraits: &BTreeMap<i32, Portrait>, now: u
         }
     }
     let mut warnings = Vec::new();
-    let silent: BTreeSet<i32> = portraits.iter().filter(|(_, it)| it.is_incomplete).map(|(node, _)| *node).collect();
+    let silent: SortedSet<i32> = portraits.iter().filter(|(_, it)| it.is_incomplete).map(|(node, _)| *node).collect();
     if !silent.is_empty() {
         warnings.push(format!(
             "the records, the object store and the certificates of {} were not checked; try again",
@@ -59,8 +59,8 @@ pub(in crate::admin) fn of_portraits(portraits: &BTreeMap<i32, Portrait>, now: u
 }
 
 /// The failures of the object store that keep consumers from reading, or the others.
-pub(in crate::admin) fn of_stores(portraits: &BTreeMap<i32, Portrait>, stops_reads: bool) -> Vec<String> {
-    let mut failures: BTreeMap<&str, BTreeSet<i32>> = BTreeMap::new();
+pub(in crate::admin) fn of_stores(portraits: &SortedMap<i32, Portrait>, stops_reads: bool) -> Vec<String> {
+    let mut failures: SortedMap<&str, SortedSet<i32>> = SortedMap::new();
     for (node, portrait) in portraits.iter().filter(|(_, it)| it.report.has_unreadable_segments == stops_reads) {
         portrait.report.store_failure.iter().for_each(|failure| _ = failures.entry(failure).or_default().insert(*node));
     }
@@ -82,7 +82,7 @@ fn needs_attention(certificate: &ListenerCertificate, now: u64) -> bool {
     is_near || (certificate.expires_at < now && !certificate.trusted)
 }
 
-fn named(nodes: &BTreeSet<i32>) -> String {
+fn named(nodes: &SortedSet<i32>) -> String {
     let ids: Vec<String> = nodes.iter().map(i32::to_string).collect();
     format!("{} {}", if ids.len() == 1 { "node" } else { "the nodes" }, ids.join(", "))
 }

@@ -5,11 +5,10 @@ use crate::admin::settings::{SettingChange, SettingsOwner, change_settings, desc
 use crate::cluster::Cluster;
 use crate::cluster::metadata::{Metadata, PartitionMetadata};
 use crate::error::{ErrorKind, Result};
-use base::NodeId;
+use base::{NodeId, SortedSet};
 use settings::{maintenance_mark, node_in_maintenance, reordering_mark};
-use std::collections::BTreeSet;
 
-pub fn nodes_in_maintenance(cluster: &mut Cluster) -> Result<BTreeSet<i32>> {
+pub fn nodes_in_maintenance(cluster: &mut Cluster) -> Result<SortedSet<i32>> {
     let defaults = describe_settings(cluster, SettingsOwner::Cluster)?;
     let nodes = defaults.iter().filter_map(|setting| node_in_maintenance(&setting.name, setting.value.as_deref()));
     Ok(nodes.map(|node| node.0).collect())
@@ -38,7 +37,7 @@ pub(super) fn set_mark(cluster: &mut Cluster, name: String, is_set: bool) -> Res
 }
 
 /// The first replica that could lead, and is none of the `unfit` nodes.
-pub(super) fn successor(partition: &PartitionMetadata, metadata: &Metadata, unfit: &BTreeSet<i32>) -> Option<i32> {
+pub(super) fn successor(partition: &PartitionMetadata, metadata: &Metadata, unfit: &SortedSet<i32>) -> Option<i32> {
     let runs = |id: i32| metadata.brokers.iter().any(|broker| broker.id == id);
     let may_lead = |id: &i32| partition.in_sync_replicas.contains(id) && !unfit.contains(id) && runs(*id);
     partition.replicas.iter().copied().find(may_lead)

@@ -7,15 +7,15 @@ use crate::cluster::metadata::{Metadata, PartitionMetadata, TopicMetadata, Topic
 use crate::cluster::{Cluster, Target};
 use crate::error::{ClientError, ErrorKind, Result, Subject, check};
 use balancer::{Move, PartitionName};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{SortedMap, SortedSet};
 use std::time::Duration;
 use wire::messages::ListPartitionReassignmentsRequest;
 
 const BETWEEN_STEPS: Duration = Duration::from_millis(50);
 
-type Partitions = BTreeSet<TopicPartition>;
+type Partitions = SortedSet<TopicPartition>;
 
-pub(super) fn put_last(cluster: &mut Cluster, node: i32, marked: &BTreeSet<i32>) -> Result<()> {
+pub(super) fn put_last(cluster: &mut Cluster, node: i32, marked: &SortedSet<i32>) -> Result<()> {
     let moving = moving_partitions(cluster)?;
     let moves = demotions(&cluster.metadata(None)?, &moving, node, marked);
     carry_out(cluster, moves)
@@ -74,7 +74,7 @@ fn reorder(topic: &TopicMetadata, partition: &PartitionMetadata, to: Vec<i32>) -
     Move { name, topic_id: topic.id, bytes: 0, from: partition.replicas.clone(), to }
 }
 
-fn demotions(metadata: &Metadata, moving: &Partitions, node: i32, marked: &BTreeSet<i32>) -> Vec<Move> {
+fn demotions(metadata: &Metadata, moving: &Partitions, node: i32, marked: &SortedSet<i32>) -> Vec<Move> {
     let mut moves = Vec::new();
     for topic in metadata.topics.values().flatten() {
         for partition in settled(topic, moving, node) {
@@ -92,7 +92,7 @@ fn demotions(metadata: &Metadata, moving: &Partitions, node: i32, marked: &BTree
 /// Takes partitions from brokers that come first in at least two more: within each topic, and then among all topics.
 fn promotions(metadata: &Metadata, moving: &Partitions, node: i32) -> Vec<Move> {
     let topics: Vec<&TopicMetadata> = metadata.topics.values().flatten().collect();
-    let mut firsts: BTreeMap<(&str, i32), i32> = BTreeMap::new();
+    let mut firsts: SortedMap<(&str, i32), i32> = SortedMap::new();
     for topic in &topics {
         firsts.extend(
             topic.partitions.iter().filter_map(|it| Some(((&*topic.name, it.partition), *it.replicas.first()?))),
@@ -100,7 +100,7 @@ fn promotions(metadata: &Metadata, moving: &Partitions, node: i32) -> Vec<Move> 
     }
     let mut moves = Vec::new();
     for group in topics.chunks(1).chain([&topics[..]]) {
-        let mut counts: BTreeMap<i32, usize> = BTreeMap::new();
+        let mut counts: SortedMap<i32, usize> = SortedMap::new();
         for topic in group {
             let of_topic = firsts.range((&*topic.name, 0)..=(&*topic.name, i32::MAX));
             of_topic.for_each(|(_, first)| *counts.entry(*first).or_default() += 1);

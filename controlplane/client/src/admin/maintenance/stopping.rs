@@ -8,10 +8,10 @@ use crate::admin::voters::following_voters;
 use crate::cluster::Cluster;
 use crate::cluster::metadata::{PartitionMetadata, TopicPartition};
 use crate::error::Result;
+use base::SortedSet;
 use serde::Serialize;
-use std::collections::BTreeSet;
 
-type Nodes = BTreeSet<i32>;
+type Nodes = SortedSet<i32>;
 
 #[derive(Clone, Debug, Serialize)]
 pub struct StopCheck {

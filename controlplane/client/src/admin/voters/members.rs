@@ -4,9 +4,8 @@ use crate::admin::quorum::quorum_state;
 use crate::cluster::Cluster;
 use crate::config::address::Address;
 use crate::error::Result;
-use base::Uuid;
+use base::{SortedSet, Uuid};
 use serde::{Serialize, Serializer};
-use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 use std::time::{Duration, Instant};
@@ -132,12 +131,12 @@ pub fn quorum_members(cluster: &mut Cluster) -> Result<QuorumMembers> {
 }
 
 /// The voters that certainly run now, and have all committed metadata. It takes a moment to find that out.
-pub(crate) fn following_voters(cluster: &mut Cluster) -> Result<BTreeSet<i32>> {
+pub(crate) fn following_voters(cluster: &mut Cluster) -> Result<SortedSet<i32>> {
     watch_fetches(cluster, |quorum| quorum.voters.iter().collect(), |voter| voter.lag == 0)
 }
 
 /// The voters and observers that certainly run now. It takes a moment to find that out.
-pub fn fetching_nodes(cluster: &mut Cluster) -> Result<BTreeSet<i32>> {
+pub fn fetching_nodes(cluster: &mut Cluster) -> Result<SortedSet<i32>> {
     watch_fetches(cluster, |quorum| quorum.voters.iter().chain(&quorum.observers).collect(), |_| true)
 }
 
@@ -146,9 +145,9 @@ fn watch_fetches(
     cluster: &mut Cluster,
     watched: fn(&QuorumMembers) -> Vec<&QuorumMember>,
     is_fit: fn(&QuorumMember) -> bool,
-) -> Result<BTreeSet<i32>> {
+) -> Result<SortedSet<i32>> {
     let began = Instant::now();
-    let mut found = BTreeSet::new();
+    let mut found = SortedSet::new();
     loop {
         let quorum = quorum_members(cluster)?;
         let members = watched(&quorum);

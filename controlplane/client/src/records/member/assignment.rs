@@ -2,8 +2,8 @@
 
 use crate::cluster::metadata::TopicPartition;
 use crate::error::{ClientError, ErrorKind, Result};
+use base::{SortedMap, SortedSet};
 use bytes::{BufMut, Bytes, BytesMut};
-use std::collections::{BTreeMap, BTreeSet};
 use wire::messages::consumer_protocol_assignment::TopicPartition as AssignedTopic;
 use wire::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 use wire::{Decoder, KafkaString, Message};
@@ -14,8 +14,8 @@ pub(super) const ASSIGNORS: [&str; 2] = [RANGE, "roundrobin"];
 /// Later versions only append fields, which these assignors do not use.
 const VERSION: i16 = 0;
 
-pub(super) type Topics = BTreeSet<String>;
-pub(super) type PartitionCounts = BTreeMap<String, usize>;
+pub(super) type Topics = SortedSet<String>;
+pub(super) type PartitionCounts = SortedMap<String, usize>;
 
 pub(super) fn encode_subscription(topics: &Topics) -> Result<Bytes> {
     let topics = topics.iter().map(|topic| topic.as_str().into()).collect();
@@ -35,7 +35,7 @@ pub(super) fn encode_assignment(partitions: &[TopicPartition]) -> Result<Bytes> 
 }
 
 pub(super) fn decode_assignment(bytes: &[u8]) -> Result<Vec<TopicPartition>> {
-    let mut partitions = BTreeSet::new();
+    let mut partitions = SortedSet::new();
     for topic in decode::<ConsumerProtocolAssignment>(bytes)?.assigned_partitions {
         partitions.extend(topic.partitions.iter().map(|index| TopicPartition::new(&topic.topic, *index)));
     }

@@ -12,7 +12,7 @@ use crate::config::properties::Properties;
 use crate::error::{ClientError, ErrorKind, Result, Subject, check};
 use crate::groups::check_in_group;
 use assignment::{ASSIGNORS, PartitionCounts, Topics};
-use std::collections::BTreeMap;
+use base::SortedMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
@@ -225,7 +225,7 @@ impl GroupMember {
         &self,
         cluster: &mut Cluster,
         partitions: &[TopicPartition],
-    ) -> Result<BTreeMap<TopicPartition, i64>> {
+    ) -> Result<SortedMap<TopicPartition, i64>> {
         let topics = partitions.chunk_by(|a, b| a.topic == b.topic).map(|run| OffsetFetchRequestTopic {
             name: run[0].topic.as_str().into(),
             partition_indexes: run.iter().map(|it| it.partition).collect(),
@@ -238,7 +238,7 @@ impl GroupMember {
             request.require_stable = version == STABLE_OFFSETS_VERSION;
             let response = self.call(cluster, version, &request)?;
             self.check(response.error_code)?;
-            let mut offsets = BTreeMap::new();
+            let mut offsets = SortedMap::new();
             for topic in &response.topics {
                 for found in &topic.partitions {
                     check_in_group(found.error_code, None, &self.group, &topic.name)?;
@@ -251,7 +251,7 @@ impl GroupMember {
     }
 
     /// Returns false if the group has gone on without this member, and has refused the offsets.
-    pub fn commit(&mut self, cluster: &mut Cluster, offsets: &BTreeMap<TopicPartition, i64>) -> Result<bool> {
+    pub fn commit(&mut self, cluster: &mut Cluster, offsets: &SortedMap<TopicPartition, i64>) -> Result<bool> {
         let offsets = Vec::from_iter(offsets);
         let partition = |(key, offset): &(&TopicPartition, &i64)| OffsetCommitRequestPartition {
             partition_index: key.partition,

@@ -10,11 +10,10 @@ use super::record::{NewRecord, RECORD_BYTES_MAX};
 use crate::cluster::metadata::TopicMetadata;
 use crate::cluster::{Cluster, Target};
 use crate::error::{ClientError, ErrorKind, Result, Subject, check};
-use base::{ProducerEpoch, ProducerId};
+use base::{ProducerEpoch, ProducerId, SortedMap};
 use batch::BatchProducer;
 use batch::partition_of_key;
 use queue::{BATCH_BYTES_MAX, Queue};
-use std::collections::BTreeMap;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::{InitProducerIdRequest, ProduceRequest, ProduceResponse};
@@ -31,7 +30,7 @@ pub struct Producer {
     topic: TopicMetadata,
     refresh_at: Instant,
     identity: Option<BatchProducer>,
-    queues: BTreeMap<i32, Queue>,
+    queues: SortedMap<i32, Queue>,
     /// One for each record since the last flush.
     outcomes: Vec<SendOutcome>,
     waiting_bytes: usize,
@@ -56,7 +55,7 @@ impl Producer {
             topic: with_partitions(cluster.topic(topic)?)?,
             refresh_at: Instant::now() + METADATA_AGE_MAX,
             identity: None,
-            queues: BTreeMap::new(),
+            queues: SortedMap::new(),
             outcomes: Vec::new(),
             waiting_bytes: 0,
             sticky_index: getrandom::u32().unwrap_or(0) as usize,
@@ -152,7 +151,7 @@ impl Producer {
             self.identity = Some(new_identity(cluster, &self.topic.name)?);
         }
         let requests = self.requests(cluster.timeout_ms());
-        let mut answers = BTreeMap::new();
+        let mut answers = SortedMap::new();
         let is_superseded = |cluster: &mut Cluster, node| has_successors(cluster, node, &requests[&node]);
         for (node, response) in cluster.call_leaders(PRODUCE_VERSION, &requests, is_superseded) {
             answers.insert(node, response.map(|response| base_offsets(&response)));
@@ -168,10 +167,10 @@ impl Producer {
         result.inspect_err(|_| self.refresh_at = Instant::now())
     }
 
-    fn requests(&mut self, timeout_ms: i32) -> BTreeMap<i32, ProduceRequest> {
+    fn requests(&mut self, timeout_ms: i32) -> SortedMap<i32, ProduceRequest> {
         let topic_data = vec![TopicProduceData { name: self.topic.name.as_str().into(), ..Default::default() }];
         let empty = ProduceRequest { acks: self.options.acks, timeout_ms, topic_data, ..Default::default() };
-        let mut requests = BTreeMap::new();
+        let mut requests = SortedMap::new();
         for (partition, queue) in self.queues.iter_mut().filter(|(_, queue)| !queue.is_empty()) {
             let records = Some(queue.batch(self.identity, self.options.codec));
             if let Ok(node) = self.topic.leader(*partition) {
@@ -209,8 +208,8 @@ fn new_identity(cluster: &mut Cluster, topic: &str) -> Result<BatchProducer> {
     Ok(BatchProducer { id: ProducerId(response.producer_id), epoch, base_sequence: None })
 }
 
-fn base_offsets(response: &ProduceResponse) -> BTreeMap<i32, Result<i64>> {
-    let mut offsets = BTreeMap::new();
+fn base_offsets(response: &ProduceResponse) -> SortedMap<i32, Result<i64>> {
+    let mut offsets = SortedMap::new();
     for topic in &response.responses {
         for found in &topic.partition_responses {
             let detail = found.record_errors.first().and_then(|error| error.batch_index_error_message.as_deref());

@@ -2,10 +2,10 @@
 
 use super::cursor::Cursor;
 use crate::records::record::{Header, Record};
+use base::SortedSet;
 use batch::{BatchHeader, BatchView, Batches, Codec, EndTransaction, RecordError, RecordView, inflate};
 use bytes::{Buf, Bytes};
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 use wire::messages::fetch_response::AbortedTransaction;
 
 type Unreadable = Box<dyn std::error::Error>;
@@ -17,7 +17,7 @@ pub(super) struct Fetched {
     /// The aborted transactions that begin in later batches. The first to begin is the last here.
     later_aborts: Vec<AbortedTransaction>,
     /// The producers whose present transaction was aborted.
-    aborting: BTreeSet<i64>,
+    aborting: SortedSet<i64>,
     batch_bytes_max: usize,
 }
 
@@ -30,7 +30,7 @@ struct OpenBatch {
 impl Fetched {
     pub fn new(batches: Bytes, mut aborted: Vec<AbortedTransaction>, batch_bytes_max: usize) -> Fetched {
         aborted.sort_unstable_by_key(|transaction| Reverse(transaction.first_offset));
-        Fetched { batches, open: None, later_aborts: aborted, aborting: BTreeSet::new(), batch_bytes_max }
+        Fetched { batches, open: None, later_aborts: aborted, aborting: SortedSet::new(), batch_bytes_max }
     }
 
     /// The first record from the cursor on. The cursor also moves over offsets that have no record to show.

@@ -19,12 +19,12 @@ use crate::cluster::session::Session;
 use crate::cluster::{Cluster, Target};
 use crate::config::address::Address;
 use crate::error::{ClientError, ErrorKind, Result, Subject, check};
-use base::Uuid;
+use base::sorted_map::Entry;
+use base::{SortedMap, SortedSet, Uuid};
 use batch::Batches;
 use fetched::Fetched;
 use source::Source;
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::{Duration, Instant};
 use wire::ErrorCode;
@@ -93,7 +93,7 @@ pub struct Reader {
     options: ReaderOptions,
     sources: Vec<Source>,
     /// By leader.
-    in_flight: BTreeMap<Address, Flight>,
+    in_flight: SortedMap<Address, Flight>,
     flight_count: u64,
     answer_sender: Sender<Answer>,
     answers: Receiver<Answer>,
@@ -110,7 +110,7 @@ impl Reader {
         Reader {
             options,
             sources: Vec::new(),
-            in_flight: BTreeMap::new(),
+            in_flight: SortedMap::new(),
             flight_count: 0,
             answer_sender,
             answers,
@@ -191,7 +191,7 @@ impl Reader {
 
     fn find_leaders(&mut self, cluster: &mut Cluster) -> Result<()> {
         let lost = self.sources.iter().filter(|source| source.needs_leader());
-        let topics = Vec::from_iter(lost.map(|source| &*source.cursor.topic).collect::<BTreeSet<_>>());
+        let topics = Vec::from_iter(lost.map(|source| &*source.cursor.topic).collect::<SortedSet<_>>());
         if topics.is_empty() || Instant::now() < self.lookup_at {
             return Ok(());
         }
@@ -208,7 +208,7 @@ impl Reader {
     fn leave_replaced_leaders(&mut self, cluster: &mut Cluster) {
         let now = Instant::now();
         let silent = self.in_flight.values().filter(|flight| flight.check_at <= now).flat_map(|flight| &flight.indexes);
-        let topics = Vec::from_iter(silent.map(|index| &*self.sources[*index].cursor.topic).collect::<BTreeSet<_>>());
+        let topics = Vec::from_iter(silent.map(|index| &*self.sources[*index].cursor.topic).collect::<SortedSet<_>>());
         if topics.is_empty() {
             return;
         }
@@ -228,7 +228,7 @@ impl Reader {
     }
 
     fn ask_leaders(&mut self, cluster: &mut Cluster) -> Result<()> {
-        let mut by_leader: BTreeMap<&Address, Vec<usize>> = BTreeMap::new();
+        let mut by_leader: SortedMap<&Address, Vec<usize>> = SortedMap::new();
         for (index, source) in self.sources.iter().enumerate() {
             if let Some(leader) = source.leader().filter(|leader| !self.in_flight.contains_key(&leader.address)) {
                 by_leader.entry(&leader.address).or_default().push(index);
@@ -302,7 +302,7 @@ impl Reader {
         };
         cluster.keep(session);
         // A response has either the name or the id of each topic.
-        let mut parts = BTreeMap::new();
+        let mut parts = SortedMap::new();
         for topic in &response.responses {
             parts.extend(topic.partitions.iter().map(|it| ((it.partition_index, topic.topic_id, &*topic.topic), it)));
         }

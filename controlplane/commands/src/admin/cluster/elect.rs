@@ -3,12 +3,12 @@
 use crate::admin::context::{Context, counted, distinct};
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::{Confirmation, Page, Table, joined, note, optional};
+use base::SortedMap;
 use clap::ArgGroup;
 use client::{ClientResult, Cluster, LeaderElection, Metadata, PartitionMetadata, TopicPartition};
 use serde::Serialize;
-use std::collections::BTreeMap;
 
-type Partitions = BTreeMap<TopicPartition, PartitionMetadata>;
+type Partitions = SortedMap<TopicPartition, PartitionMetadata>;
 
 #[derive(clap::Args, Debug)]
 #[command(group = ArgGroup::new("scope").required(true), after_help = "Examples:

@@ -5,11 +5,11 @@ use crate::admin::context::Context;
 use crate::admin::settings::did_you_mean;
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::{Confirmation, Page, Table};
+use base::SortedMap;
 use clap::ArgGroup;
 use client::{ClusterFeature, Effect, FeatureDirection, Target};
 use image::{FEATURE_KRAFT, MetadataVersion};
 use serde::Serialize;
-use std::collections::BTreeMap;
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = "Examples:
@@ -175,7 +175,7 @@ fn change(context: &mut Context, levels: &Levels, direction: FeatureDirection, c
     let wanted = levels.wanted()?;
     let present = context.work("Reading the features", |cluster| client::describe_features(cluster, Target::Any))?;
     let changes = Changes { dry_run: caution.dry_run, features: levels.changes(wanted, &present, direction)? };
-    let new: BTreeMap<String, i16> = changes.features.iter().map(|it| (it.name.clone(), it.new_level)).collect();
+    let new: SortedMap<String, i16> = changes.features.iter().map(|it| (it.name.clone(), it.new_level)).collect();
     if !new.is_empty() {
         let ask = |context: &mut Context, effect| {
             context.work("Changing the features", |cluster| client::change_features(cluster, &new, direction, effect))
@@ -190,7 +190,7 @@ fn change(context: &mut Context, levels: &Levels, direction: FeatureDirection, c
 }
 
 impl Levels {
-    fn wanted(&self) -> CommandResult<BTreeMap<String, i16>> {
+    fn wanted(&self) -> CommandResult<SortedMap<String, i16>> {
         let mut wanted = self.release_version.map(levels_of).unwrap_or_default();
         match self.pairs.iter().find(|(name, level)| wanted.insert(name.clone(), *level).is_some()) {
             Some((name, _)) => Err(CommandError::Usage(format!("the feature {name} is named twice; name it once"))),
@@ -200,7 +200,7 @@ impl Levels {
 
     fn changes(
         &self,
-        wanted: BTreeMap<String, i16>,
+        wanted: SortedMap<String, i16>,
         present: &[ClusterFeature],
         direction: FeatureDirection,
     ) -> CommandResult<Vec<Change>> {

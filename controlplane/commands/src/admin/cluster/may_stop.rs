@@ -4,9 +4,9 @@ use crate::admin::context::{Context, counted};
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::{Page, Progress, joined};
 use crate::values::parse_duration;
+use base::SortedSet;
 use client::{ClientConfig, ClientResult, Cluster, StopCheck, StopObstacle, TopicPartition};
 use serde::Serialize;
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 const BETWEEN_CHECKS: Duration = Duration::from_millis(500);
@@ -36,7 +36,7 @@ pub(super) struct MayStop {
 
 #[derive(Serialize)]
 struct StopVerdict {
-    nodes: BTreeSet<i32>,
+    nodes: SortedSet<i32>,
     may_stop: bool,
     #[serde(flatten)]
     check: StopCheck,

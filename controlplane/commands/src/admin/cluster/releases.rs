@@ -1,7 +1,7 @@
 //! The releases of Apache Kafka, and the levels of the features with which each of them begins.
 
+use base::SortedMap;
 use image::{FEATURE_KRAFT, KnownFeature, MetadataVersion};
-use std::collections::BTreeMap;
 
 /// 3.9-IV0 is the first release whose voters can change.
 const KRAFT_DEFAULT_FROM: MetadataVersion = MetadataVersion(21);
@@ -14,7 +14,7 @@ pub(super) fn parse_release(text: &str) -> Result<MetadataVersion, String> {
 }
 
 /// The level of each feature in a cluster that was formatted for this release.
-pub(super) fn levels_of(release: MetadataVersion) -> BTreeMap<String, i16> {
+pub(super) fn levels_of(release: MetadataVersion) -> SortedMap<String, i16> {
     let others = KnownFeature::ALL.map(|feature| (feature.name, feature.default_level(release)));
     let own = [(MetadataVersion::FEATURE, release.0), (FEATURE_KRAFT, (release >= KRAFT_DEFAULT_FROM).into())];
     others.into_iter().chain(own).map(|(name, level)| (name.to_owned(), level)).collect()

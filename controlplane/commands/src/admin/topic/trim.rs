@@ -4,9 +4,9 @@ use crate::admin::context::{Context, counted};
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::{Confirmation, Page, Table};
 use crate::values::{POSITION_HELP, format_time, parse_past_position};
+use base::SortedMap;
 use client::{SeekPosition, TopicPartition, TrimPlan};
 use serde::Serialize;
-use std::collections::BTreeMap;
 
 const EXAMPLES: &str = "Examples:
   pollux topic trim orders --before '7d ago' --dry-run
@@ -52,7 +52,7 @@ impl Trim {
     pub fn run(self, context: &mut Context) -> CommandResult {
         let plan = self.plan(context)?;
         let cuts = plan.cuts();
-        let mut results = BTreeMap::new();
+        let mut results = SortedMap::new();
         if !self.dry_run && !cuts.is_empty() {
             let records = counted(plan.records_max(), "record");
             let amount = format!("up to {records} in {}", counted(cuts.len(), "partition"));

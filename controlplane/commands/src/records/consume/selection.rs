@@ -3,11 +3,11 @@
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::note;
 use crate::values::parse_position;
+use base::{SortedMap, SortedSet};
 use client::records::{Reader, ReaderOptions};
 use client::{ClientError, Cluster, OffsetSpec, SeekPosition, TopicPartition};
-use std::collections::{BTreeMap, BTreeSet};
 
-pub(super) type Offsets = BTreeMap<TopicPartition, i64>;
+pub(super) type Offsets = SortedMap<TopicPartition, i64>;
 
 #[derive(clap::Args, Debug)]
 pub(super) struct SelectionArgs {
@@ -79,7 +79,7 @@ impl SelectionArgs {
     }
 
     fn partitions(&self, cluster: &mut Cluster) -> client::ClientResult<Vec<TopicPartition>> {
-        let mut partitions = BTreeSet::new();
+        let mut partitions = SortedSet::new();
         for name in &self.topics {
             let topic = cluster.topic(name)?;
             if self.partition.is_empty() {

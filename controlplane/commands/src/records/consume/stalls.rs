@@ -2,9 +2,9 @@
 
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::note;
+use base::SortedSet;
 use client::TopicPartition;
 use client::records::Reader;
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The first read from an object store may take a few seconds.
@@ -15,16 +15,16 @@ const ADVICE: &str = "if the topic has tiered storage, the broker may be unable 
 pub(super) struct StallWatch {
     /// A command that should come to an end fails after `--timeout`. Any other one keeps waiting.
     fails: bool,
-    reported: BTreeSet<TopicPartition>,
+    reported: SortedSet<TopicPartition>,
 }
 
 impl StallWatch {
     pub fn new(fails: bool) -> StallWatch {
-        StallWatch { fails, reported: BTreeSet::new() }
+        StallWatch { fails, reported: SortedSet::new() }
     }
 
     pub fn check(&mut self, reader: &Reader, timeout: Duration) -> CommandResult {
-        let mut reported = BTreeSet::new();
+        let mut reported = SortedSet::new();
         for (cursor, time) in reader.stalls().filter(|(_, time)| *time >= WARNING_TIME.min(timeout)) {
             let partition = cursor.topic_partition();
             let text = format!(

@@ -1,11 +1,11 @@
 //! Where the next page begins in each partition, also in those whose leader does not answer.
 
+use base::SortedMap;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 /// By partition.
-pub(super) type Offsets = BTreeMap<i32, i64>;
+pub(super) type Offsets = SortedMap<i32, i64>;
 
 /// These two stand for offsets that only the leader knows.
 pub(super) const AT_END: i64 = i64::MAX;
@@ -36,7 +36,7 @@ impl Bookmark {
     }
 
     /// Leaves out the partitions whose position or end is unknown.
-    pub fn unread(&self, ends: &Offsets) -> BTreeMap<i32, Range<i64>> {
+    pub fn unread(&self, ends: &Offsets) -> SortedMap<i32, Range<i64>> {
         let known = ends.iter().filter(|(index, _)| !self.is_at_time(**index));
         known.map(|(index, end)| (*index, self.next.get(index).map_or(0, |next| *next.min(end))..*end)).collect()
     }

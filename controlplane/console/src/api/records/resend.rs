@@ -4,12 +4,12 @@ use super::walk::Walk;
 use crate::api::call::{Answer, Call, parse_json};
 use crate::api::place::PartitionOffset;
 use crate::failure::Failure;
+use base::SortedSet;
 use bytes::Bytes;
 use client::records::{Header, NewRecord, Producer, ProducerOptions, Record, RecordDelivery, SendOutcome};
 use client::{Cluster, OffsetSpec, SeekPosition, TopicPartition};
 use serde::Deserialize;
 use serde_json::json;
-use std::collections::BTreeSet;
 use std::ops::Range;
 
 /// As many as a page lists.
@@ -30,7 +30,7 @@ struct Resending {
 }
 
 /// Partitions and offsets.
-type Wanted = BTreeSet<(i32, i64)>;
+type Wanted = SortedSet<(i32, i64)>;
 
 struct Sender {
     producer: Producer,
@@ -66,7 +66,7 @@ impl Resending {
         let source = cluster.topic(&self.topic)?;
         let target_partitions = cluster.topic(&self.to)?.partitions.len() as i32;
         let mut partitions = Vec::new();
-        for index in named.iter().map(|(index, _)| *index).collect::<BTreeSet<_>>() {
+        for index in named.iter().map(|(index, _)| *index).collect::<SortedSet<_>>() {
             source.leader(index)?;
             if self.keep_partition && index >= target_partitions {
                 let text = format!("The topic {} has no partition {index}. Do not keep the partition.", self.to);

@@ -4,9 +4,9 @@
 //! all that are kept, because its further records would too. So a page needs few records of each partition.
 
 use super::data::Decoders;
+use base::SortedMap;
 use client::records::Record;
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -45,15 +45,15 @@ struct Lane {
 
 pub(super) struct Selection {
     wish: Wish,
-    lanes: BTreeMap<i32, Lane>,
-    kept: BTreeMap<Rank, Value>,
+    lanes: SortedMap<i32, Lane>,
+    kept: SortedMap<Rank, Value>,
 }
 
 impl Selection {
-    pub fn new(wish: Wish, ranges: BTreeMap<i32, Range<i64>>) -> Selection {
+    pub fn new(wish: Wish, ranges: SortedMap<i32, Range<i64>>) -> Selection {
         let lane = |unread| Lane { unread, dropped: None, time_min: i64::MIN, time_max: i64::MAX, first_time: None };
         let lanes = ranges.into_iter().map(|(partition, range)| (partition, lane(range))).collect();
-        Selection { wish, lanes, kept: BTreeMap::new() }
+        Selection { wish, lanes, kept: SortedMap::new() }
     }
 
     /// What the next pass reads: at most `width` offsets of each partition that has not dropped out.

@@ -7,8 +7,8 @@ use crate::group::state::group_state::GroupState;
 use crate::group::state::groups::Groups;
 use crate::group::state::records::GroupRecord;
 use crate::response::WaitingClient;
+use base::SortedMap;
 use bytes::Bytes;
-use std::collections::BTreeMap;
 use wire::messages::SyncGroupRequest;
 use wire::{ErrorCode, KafkaString};
 
@@ -75,7 +75,7 @@ fn validate(group: &ClassicGroup, request: &SyncGroupRequest) -> Result<(), Erro
 /// Writes the assignment. Members that the leader left out get an empty one. `bytes` is the memory that the assignment
 /// needs until it is appended.
 fn write_assignment(group: &ClassicGroup, request: &SyncGroupRequest, bytes: usize) -> GroupOutcome {
-    let assignment: BTreeMap<KafkaString, Bytes> = request
+    let assignment: SortedMap<KafkaString, Bytes> = request
         .assignments
         .iter()
         .filter(|one| group.member(&one.member_id).is_some())
@@ -99,7 +99,7 @@ pub(crate) fn settle_assignment(
     groups: &mut Groups,
     group: &KafkaString,
     generation: i32,
-    assignment: &BTreeMap<KafkaString, Bytes>,
+    assignment: &SortedMap<KafkaString, Bytes>,
     result: Result<(), ErrorCode>,
 ) -> GroupOutcome {
     let Some(group) = groups.classic_mut(group) else { return GroupOutcome::nothing() };

@@ -12,9 +12,8 @@ use crate::group::state::waiting::ConsumerInput;
 use crate::job::{JobId, JobKind};
 use crate::messages::{TopicLookup, TopicSnapshot};
 use assignors::{PartitionAssignor, Subscriber};
-use base::{PartitionId, TopicId};
+use base::{PartitionId, SortedMap, TopicId};
 use settings::ConsumerGroupSettings;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use wire::KafkaString;
 
@@ -58,14 +57,14 @@ fn assign(
     subscriptions: &[Subscription],
     old: &OldTarget<PartitionId>,
 ) -> Vec<Vec<PartitionId>> {
-    let mut counts = BTreeMap::new();
+    let mut counts = SortedMap::new();
     // Most members have the same subscription, so its topics are looked up once.
-    let mut known: BTreeMap<_, Arc<[TopicId]>> = BTreeMap::new();
+    let mut known: SortedMap<_, Arc<[TopicId]>> = SortedMap::new();
     let mut subscribers = Vec::with_capacity(subscriptions.len());
     for (Subscription { profile, matched }, old) in subscriptions.iter().zip(&old.members) {
         let ids = known.entry((&profile.subscribed_topic_names, pattern_of(profile))).or_insert_with(|| {
             let names = profile.subscribed_topic_names.iter().chain(matched.iter().flat_map(|it| &it.topics));
-            let found: BTreeMap<TopicId, u32> = names.filter_map(|name| topics.topic(name)).collect();
+            let found: SortedMap<TopicId, u32> = names.filter_map(|name| topics.topic(name)).collect();
             counts.extend(&found);
             found.into_keys().collect()
         });

@@ -19,9 +19,8 @@ use crate::group::state::modern::{
 use crate::group::state::records::GroupRecord;
 use crate::messages::TopicLookup;
 use crate::runtime::batch_bytes;
-use base::PartitionId;
+use base::{PartitionId, SortedSet};
 use settings::ConsumerGroupSettings;
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use wire::messages::{ConsumerGroupMetadataValue, ConsumerProtocolAssignment, ConsumerProtocolSubscription};
 use wire::{ErrorCode, KafkaString};
@@ -92,7 +91,7 @@ fn read_members(
     }
     let migrants = classic.members().map(|member| read_member(context.topics, member, classic.protocol()));
     let mut migrants = migrants.collect::<Result<Vec<Migrant>, _>>()?;
-    let mut taken = BTreeSet::new();
+    let mut taken = SortedSet::new();
     migrants.iter_mut().for_each(|migrant| migrant.assigned.retain(|partition| taken.insert(*partition)));
     migrants.iter_mut().for_each(|migrant| migrant.owned.retain(|partition| taken.insert(*partition)));
     Ok(migrants)

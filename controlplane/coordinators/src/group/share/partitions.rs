@@ -11,13 +11,12 @@ use crate::group::state::records::GroupRecord;
 use crate::share::terms::{
     GROUP_CALL_TIMEOUT, Initialization, NO_START, StateTask, StateTasks, TaskResults, partition_id,
 };
-use base::{PartitionId, TopicId};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{PartitionId, SortedMap, SortedSet, TopicId};
 use std::sync::Arc;
 use std::time::Duration;
 use wire::{ErrorCode, KafkaString};
 
-type StartOffsets = BTreeMap<PartitionId, i64>;
+type StartOffsets = SortedMap<PartitionId, i64>;
 
 /// Writes the changed list, without deleted topics.
 fn change_list(context: &GroupContext<'_>, editor: &mut ShareEditor<'_>, change: impl FnOnce(&mut SharedTopics)) {
@@ -109,7 +108,7 @@ pub(crate) fn end_initialization(
     mut results: TaskResults,
 ) -> TaskResults {
     let Some(mut editor) = ShareEditor::find(groups, id) else { return results };
-    let failures: BTreeMap<_, _> = results.iter().filter_map(|(at, it)| Some((at.topic, it.clone().err()?))).collect();
+    let failures: SortedMap<_, _> = results.iter().filter_map(|(at, it)| Some((at.topic, it.clone().err()?))).collect();
     change_list(context, &mut editor, |topics| {
         for (partition, result) in &mut results {
             let topic = topics.entry(partition.topic).or_default();
@@ -164,7 +163,7 @@ pub(crate) fn begin_offsets_deletion(
     context: &GroupContext<'_>,
     groups: &mut Groups,
     id: &str,
-    topics: BTreeSet<TopicId>,
+    topics: SortedSet<TopicId>,
 ) -> Result<Option<StateTasks>, Refusal> {
     Ok(begin_deletion(context, &mut open_empty(groups, id)?, |topic| topics.contains(topic)))
 }
@@ -200,7 +199,7 @@ pub(crate) fn end_offsets_deletion(
     context: &GroupContext<'_>,
     groups: &mut Groups,
     id: &str,
-    deleted: &BTreeSet<TopicId>,
+    deleted: &SortedSet<TopicId>,
 ) -> Result<(), Refusal> {
     change_list(context, &mut ShareEditor::open(groups, id)?, |topics| {
         deleted.iter().for_each(|topic| topics.entry(*topic).or_default().is_deleting = false);

@@ -5,9 +5,8 @@ use super::member::{Member, PENDING_BYTES, Protocol};
 use super::member_totals::MemberTotals;
 use super::members_memory::MembersMemory;
 use crate::response::WaitingClient;
-use base::{WallMillis, java_hash_bucket};
+use base::{SortedMap, SortedSet, WallMillis, java_hash_bucket};
 use bytes::Bytes;
-use std::collections::{BTreeMap, BTreeSet};
 use wire::messages::join_group_request::JoinGroupRequestProtocol;
 use wire::messages::join_group_response::JoinGroupResponseMember;
 use wire::messages::{ConsumerProtocolSubscription, GroupMetadataValue};
@@ -28,17 +27,17 @@ pub(crate) struct ClassicGroup {
     protocol: Option<KafkaString>,
     generation: i32,
     leader: Option<KafkaString>,
-    members: BTreeMap<KafkaString, Member>,
+    members: SortedMap<KafkaString, Member>,
     /// The member ids of static members by group.instance.id.
-    instances: BTreeMap<KafkaString, KafkaString>,
+    instances: SortedMap<KafkaString, KafkaString>,
     /// Member ids that were given out, and with which no member has joined yet (KIP-394).
-    pending_joins: BTreeSet<KafkaString>,
+    pending_joins: SortedSet<KafkaString>,
     /// Members of this generation that have not sent SyncGroup yet.
-    pending_syncs: BTreeSet<KafkaString>,
+    pending_syncs: SortedSet<KafkaString>,
     totals: MemberTotals,
     /// The topics of all members. `None` if the group has no consumers, if their metadata cannot be read, or if there
     /// is no memory for the topics.
-    subscribed: Option<BTreeSet<KafkaString>>,
+    subscribed: Option<SortedSet<KafkaString>>,
     needs_rebalance: bool,
 }
 
@@ -52,10 +51,10 @@ impl ClassicGroup {
             protocol: None,
             generation: 0,
             leader: None,
-            members: BTreeMap::new(),
-            instances: BTreeMap::new(),
-            pending_joins: BTreeSet::new(),
-            pending_syncs: BTreeSet::new(),
+            members: SortedMap::new(),
+            instances: SortedMap::new(),
+            pending_joins: SortedSet::new(),
+            pending_syncs: SortedSet::new(),
             totals: MemberTotals::new(memory),
             subscribed: None,
             needs_rebalance: false,
@@ -205,7 +204,7 @@ impl ClassicGroup {
         self.totals.memory()
     }
 
-    pub fn pending_joins(&self) -> &BTreeSet<KafkaString> {
+    pub fn pending_joins(&self) -> &SortedSet<KafkaString> {
         &self.pending_joins
     }
 
@@ -228,7 +227,7 @@ impl ClassicGroup {
     }
 
     /// Removes and returns the members that have not sent SyncGroup yet.
-    pub fn take_pending_syncs(&mut self) -> BTreeSet<KafkaString> {
+    pub fn take_pending_syncs(&mut self) -> SortedSet<KafkaString> {
         std::mem::take(&mut self.pending_syncs)
     }
 
@@ -404,15 +403,15 @@ impl ClassicGroup {
     }
 
     /// Reads the topics in the members' metadata. All versions begin with the fields of version 0.
-    fn subscriptions(&self) -> Option<BTreeSet<KafkaString>> {
+    fn subscriptions(&self) -> Option<SortedSet<KafkaString>> {
         if !self.has_consumers() {
             return None;
         }
         if self.members.is_empty() {
-            return Some(BTreeSet::new());
+            return Some(SortedSet::new());
         }
         let protocol = self.protocol.as_ref()?;
-        let mut topics = BTreeSet::new();
+        let mut topics = SortedSet::new();
         for member in self.members.values() {
             let metadata = member.metadata(protocol)?;
             let mut decoder = Decoder::new(metadata);
@@ -426,7 +425,7 @@ impl ClassicGroup {
     }
 
     fn read_subscriptions(&mut self) {
-        let bytes = |topics: &BTreeSet<KafkaString>| topics.iter().map(|topic| TOPIC_BYTES + topic.len()).sum();
+        let bytes = |topics: &SortedSet<KafkaString>| topics.iter().map(|topic| TOPIC_BYTES + topic.len()).sum();
         self.totals.reservation().shrink(self.subscribed.take().as_ref().map_or(0, bytes));
         self.subscribed = self.subscriptions().filter(|topics| bytes(topics) <= self.memory().available());
         self.totals.reservation().grow(self.subscribed.as_ref().map_or(0, bytes));
@@ -547,7 +546,7 @@ mod tests {
         let metadata =
             Bytes::from_static(b"\x00\x05\x00\x00\x00\x01\x00\x01t\xff\xff\xff\xff and what is new in version 5");
         group.update("a", vec![Protocol { name: "x".into(), metadata }], 1, 1);
-        assert_eq!(group.subscriptions(), Some(BTreeSet::from(["t".into()])));
+        assert_eq!(group.subscriptions(), Some(SortedSet::from(["t".into()])));
         group.subscribed = None;
         assert!(group.is_subscribed_to("anything"), "the consumers may read any topic");
     }

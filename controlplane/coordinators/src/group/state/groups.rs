@@ -8,9 +8,8 @@ use super::offsets::{CommittedOffsets, EndedTransaction, ReplacedOffsets, Replac
 use super::records::{Commit, GroupRecord};
 use super::waiting::Waiting;
 use crate::runtime::{AppliedRecord, EncodedRecord};
-use base::{DeletionClock, Now, Offset, WallMillis};
+use base::{DeletionClock, Now, Offset, SortedMap, SortedSet, WallMillis};
 use mistakes::Mistake;
-use std::collections::{BTreeMap, BTreeSet};
 use wire::KafkaString;
 use wire::messages::GroupMetadataValue;
 
@@ -32,7 +31,7 @@ pub(crate) enum GroupUndo {
 #[derive(Debug, Default)]
 pub(crate) struct Undone {
     /// Each group with the members whose records were undone.
-    pub groups: BTreeMap<KafkaString, BTreeSet<KafkaString>>,
+    pub groups: SortedMap<KafkaString, SortedSet<KafkaString>>,
     /// Classic groups that an undo has removed.
     pub displaced: Vec<ClassicGroup>,
 }
@@ -40,7 +39,7 @@ pub(crate) struct Undone {
 #[derive(Debug)]
 pub(crate) struct Groups {
     memory: MembersMemory,
-    groups: BTreeMap<KafkaString, Group>,
+    groups: SortedMap<KafkaString, Group>,
     offsets: CommittedOffsets,
     /// Decides when offsets expire, even if the clock of the node is set forward.
     clock: DeletionClock,
@@ -54,7 +53,7 @@ impl Groups {
     pub fn new(memory: MembersMemory) -> Groups {
         Groups {
             memory,
-            groups: BTreeMap::new(),
+            groups: SortedMap::new(),
             offsets: CommittedOffsets::default(),
             clock: DeletionClock::default(),
             waiting: Waiting::default(),

@@ -2,13 +2,13 @@
 
 use super::member::Member;
 use super::members_memory::{MembersMemory, MemoryReservation};
-use std::collections::BTreeMap;
+use base::SortedMap;
 use wire::KafkaString;
 
 #[derive(Debug)]
 pub(crate) struct MemberTotals {
     /// The number of members that support each protocol.
-    supported: BTreeMap<KafkaString, usize>,
+    supported: SortedMap<KafkaString, usize>,
     awaiting_join: usize,
     /// The least metadata that the members who wait to join will have in the group's record.
     awaiting_metadata: usize,
@@ -18,7 +18,7 @@ pub(crate) struct MemberTotals {
 impl MemberTotals {
     pub fn new(memory: &MembersMemory) -> MemberTotals {
         let reservation = memory.reserve(0);
-        MemberTotals { supported: BTreeMap::new(), awaiting_join: 0, awaiting_metadata: 0, reservation }
+        MemberTotals { supported: SortedMap::new(), awaiting_join: 0, awaiting_metadata: 0, reservation }
     }
 
     /// Adds a new member, or a member that has just changed.

@@ -2,24 +2,23 @@
 
 use super::records::{Commit, CommitKey};
 use crate::transaction_terms::ProducerIdentity;
-use base::{PartitionIndex, ProducerEpoch, ProducerId};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{PartitionIndex, ProducerEpoch, ProducerId, SortedMap, SortedSet};
 use wire::KafkaString;
 
-pub(crate) type TopicOffsets<V = Commit> = BTreeMap<PartitionIndex, V>;
-pub(crate) type GroupOffsets<V = Commit> = BTreeMap<KafkaString, TopicOffsets<V>>;
+pub(crate) type TopicOffsets<V = Commit> = SortedMap<PartitionIndex, V>;
+pub(crate) type GroupOffsets<V = Commit> = SortedMap<KafkaString, TopicOffsets<V>>;
 
 /// Offsets, or other values, by group, topic and partition. No inner map is empty.
 #[derive(Clone, Debug, PartialEq)]
 struct OffsetTable<V = Commit> {
-    groups: BTreeMap<KafkaString, GroupOffsets<V>>,
+    groups: SortedMap<KafkaString, GroupOffsets<V>>,
     /// Each topic with each group that has values for it, so that deleting a topic does not visit all groups.
-    groups_by_topic: BTreeSet<(KafkaString, KafkaString)>,
+    groups_by_topic: SortedSet<(KafkaString, KafkaString)>,
 }
 
 impl<V> Default for OffsetTable<V> {
     fn default() -> Self {
-        OffsetTable { groups: BTreeMap::new(), groups_by_topic: BTreeSet::new() }
+        OffsetTable { groups: SortedMap::new(), groups_by_topic: SortedSet::new() }
     }
 }
 
@@ -87,7 +86,7 @@ fn entries_of<'a, V>(group: &'a KafkaString, topics: &'a GroupOffsets<V>) -> imp
 }
 
 /// The producers whose open transactions will commit an offset for a partition. No set is empty.
-impl OffsetTable<BTreeSet<ProducerId>> {
+impl OffsetTable<SortedSet<ProducerId>> {
     fn add_producer(&mut self, key: &CommitKey, producer: ProducerId) {
         self.partitions_for(key).entry(key.partition).or_default().insert(producer);
     }
@@ -105,11 +104,11 @@ impl OffsetTable<BTreeSet<ProducerId>> {
 pub(crate) struct CommittedOffsets {
     committed: OffsetTable,
     /// The offsets that open transactions will commit, by the producer of the transaction.
-    pending: BTreeMap<ProducerId, OffsetTable>,
+    pending: SortedMap<ProducerId, OffsetTable>,
     /// The same by partition, so that no request has to look into every open transaction.
-    producers: OffsetTable<BTreeSet<ProducerId>>,
+    producers: OffsetTable<SortedSet<ProducerId>>,
     /// The epoch of each open transaction.
-    epochs: BTreeMap<ProducerId, ProducerEpoch>,
+    epochs: SortedMap<ProducerId, ProducerEpoch>,
 }
 
 /// What a commit inside a transaction has replaced. `undo_pending` restores it.
@@ -267,7 +266,7 @@ impl CommittedOffsets {
     pub fn keys_of_topic(&self, topic: &KafkaString, filter: impl Fn(&Commit) -> bool) -> Vec<CommitKey> {
         let tables = std::iter::once(&self.committed).chain(self.pending.values());
         let found = tables.flat_map(|table| table.of_topic(topic)).filter(|(_, commit)| filter(commit));
-        let keys: BTreeSet<CommitKey> = found.map(|(key, _)| key).collect();
+        let keys: SortedSet<CommitKey> = found.map(|(key, _)| key).collect();
         keys.into_iter().collect()
     }
 }

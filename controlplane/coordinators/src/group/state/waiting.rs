@@ -2,8 +2,7 @@
 
 use super::modern::Task;
 use crate::response::WaitingClient;
-use base::{Monotonic, PartitionId};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{Monotonic, PartitionId, SortedMap, SortedSet};
 use wire::KafkaString;
 
 /// The patterns of a shard that are resolved at the same time. Others start with a later heartbeat.
@@ -57,8 +56,8 @@ pub(crate) struct StreamsInput {
 #[derive(Debug, Default)]
 pub(crate) struct Waiting {
     /// A member has at most one.
-    requests: BTreeMap<(KafkaString, KafkaString), AdmittedRequest>,
-    patterns: BTreeSet<(KafkaString, KafkaString)>,
+    requests: SortedMap<(KafkaString, KafkaString), AdmittedRequest>,
+    patterns: SortedSet<(KafkaString, KafkaString)>,
 }
 
 impl Waiting {

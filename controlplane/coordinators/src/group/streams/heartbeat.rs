@@ -15,8 +15,8 @@ use crate::group::state::modern::{AWAY_EPOCH, Change, JOIN_EPOCH, Streams, Topol
 use crate::group::state::waiting::{Claim, ReplyInput, StreamsInput};
 use crate::response::Reply;
 use crate::runtime::batch_bytes;
+use base::SortedMap;
 use settings::StreamsGroupSettings;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use wire::messages::streams_group_metadata_value::LastAssignmentConfig;
 use wire::messages::streams_group_topology_value::Subtopology;
@@ -132,7 +132,7 @@ fn store_profile(
 
 /// The first member's topology becomes that of the group. Returns its epoch.
 fn store_topology(editor: &mut StreamsEditor<'_>, sent: Option<Topology>) -> Result<i32, Refusal> {
-    fn by_id(topology: &Topology) -> BTreeMap<&KafkaString, &Subtopology> {
+    fn by_id(topology: &Topology) -> SortedMap<&KafkaString, &Subtopology> {
         topology.subtopologies.iter().map(|part| (&part.subtopology_id, part)).collect()
     }
     if let Some(known) = editor.group().kind().topology() {

@@ -6,8 +6,7 @@ use crate::group::state::modern::{AWAY_EPOCH, JOIN_EPOCH, Role, StreamsProfile, 
 use crate::messages::Client;
 use access::{AclOperation, AclResource, Rights};
 use assignors::{ConfiguredTopology, TaskId};
-use base::{is_internal_topic, is_valid_topic_name};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{SortedMap, SortedSet, is_internal_topic, is_valid_topic_name};
 use std::sync::Arc;
 use wire::messages::StreamsGroupHeartbeatRequest;
 use wire::messages::streams_group_heartbeat_request as sent;
@@ -86,7 +85,7 @@ fn check_topics(parts: &[sent::Subtopology], rights: &Rights) -> Result<(), Refu
         let internal = part.repartition_source_topics.iter().chain(&part.state_changelog_topics);
         part.source_topics.iter().chain(&part.repartition_sink_topics).chain(internal.map(|topic| &topic.name))
     });
-    let mut seen = BTreeSet::new();
+    let mut seen = SortedSet::new();
     let names: Vec<&str> = all.map(KafkaString::as_str).filter(|name| seen.insert(*name)).collect();
     let list = |is_wrong: fn(&str) -> bool| {
         let wrong: Vec<&str> = names.iter().copied().filter(|name| is_wrong(name)).collect();
@@ -135,7 +134,7 @@ pub(super) fn check_tasks(
 }
 
 pub(super) fn task_offsets(list: &[sent::TaskOffset]) -> Result<Arc<[(TaskId, i64)]>, Refusal> {
-    let mut offsets = BTreeMap::new();
+    let mut offsets = SortedMap::new();
     for sent::TaskOffset { subtopology_id: id, partition, offset, .. } in list {
         if offsets.insert(TaskId { subtopology: id.detached(), partition: *partition }, *offset).is_some() {
             let text =
@@ -182,7 +181,7 @@ pub(super) fn profile_of(
 
 /// The last value of a key counts.
 fn tags_of(tags: &[sent::KeyValue]) -> Vec<KeyValue> {
-    let tags: BTreeMap<_, _> = tags.iter().map(|tag| (tag.key.detached(), tag.value.detached())).collect();
+    let tags: SortedMap<_, _> = tags.iter().map(|tag| (tag.key.detached(), tag.value.detached())).collect();
     tags.into_iter().map(|(key, value)| KeyValue { key, value, ..Default::default() }).collect()
 }
 

@@ -7,8 +7,7 @@
 use crate::runtime::Timers;
 use crate::share::batches::combine;
 use crate::share::terms::{NO_COUNT, NO_START, Progress, ShareKey};
-use base::Monotonic;
-use std::collections::BTreeMap;
+use base::{Monotonic, SortedMap};
 use std::time::Duration;
 
 /// How long a request may still be carried out after its connection was closed.
@@ -18,7 +17,7 @@ const AVAILABLE: i8 = 0;
 
 #[derive(Default)]
 pub(super) struct LateWrites {
-    counts: BTreeMap<ShareKey, Progress>,
+    counts: SortedMap<ShareKey, Progress>,
     expiry: Timers<ShareKey>,
 }
 

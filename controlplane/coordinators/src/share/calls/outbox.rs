@@ -3,8 +3,7 @@
 use super::remote_messages::request_for;
 use crate::messages::Output;
 use crate::share::terms::{ShareKey, ShareOutput, StateTask};
-use base::{NodeId, PartitionId};
-use std::collections::BTreeMap;
+use base::{NodeId, PartitionId, SortedMap};
 
 /// The requests under way to one broker. Each has its own connection.
 const REQUESTS_MAX: usize = 8;
@@ -29,14 +28,14 @@ struct SentRequest {
     to: NodeId,
     purpose: CallPurpose,
     /// A response names only partitions, so a request has each partition once.
-    calls: BTreeMap<PartitionId, u64>,
+    calls: SortedMap<PartitionId, u64>,
 }
 
 #[derive(Default)]
 pub(super) struct Outbox {
     /// By the ids of their calls, so the oldest comes first.
-    waiting: BTreeMap<(NodeId, CallPurpose), BTreeMap<u64, Attempt>>,
-    sent: BTreeMap<u64, SentRequest>,
+    waiting: SortedMap<(NodeId, CallPurpose), SortedMap<u64, Attempt>>,
+    sent: SortedMap<u64, SentRequest>,
     last_id: u64,
 }
 
@@ -51,7 +50,7 @@ impl Outbox {
     }
 
     /// Returns the calls of a request.
-    pub fn end_request(&mut self, id: u64) -> BTreeMap<PartitionId, u64> {
+    pub fn end_request(&mut self, id: u64) -> SortedMap<PartitionId, u64> {
         self.sent.remove(&id).expect("a request has one result").calls
     }
 
@@ -71,16 +70,16 @@ impl Outbox {
     }
 }
 
-fn has_room(sent: &BTreeMap<u64, SentRequest>, to: NodeId, purpose: CallPurpose) -> bool {
+fn has_room(sent: &SortedMap<u64, SentRequest>, to: NodeId, purpose: CallPurpose) -> bool {
     let open = sent.values().filter(|request| request.to == to);
     let for_lag = open.clone().filter(|request| request.purpose == CallPurpose::Lag);
     open.count() < REQUESTS_MAX && (purpose == CallPurpose::Client || for_lag.count() < LAG_REQUESTS_MAX)
 }
 
 /// The oldest call, and others with its group and its API.
-fn next_calls(waiting: &BTreeMap<u64, Attempt>) -> BTreeMap<PartitionId, u64> {
+fn next_calls(waiting: &SortedMap<u64, Attempt>) -> SortedMap<PartitionId, u64> {
     let first = waiting.values().next().expect("an attempt waits");
-    let mut calls = BTreeMap::new();
+    let mut calls = SortedMap::new();
     let mut entries = 0;
     for (call, Attempt { key, task }) in waiting.iter().take(ENTRIES_MAX) {
         if entries < ENTRIES_MAX && task.api() == first.task.api() && key.group == first.key.group {

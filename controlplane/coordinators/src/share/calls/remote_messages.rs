@@ -5,7 +5,7 @@ use crate::share::batches::WireBatch;
 use crate::share::terms::{
     Progress, ShareError, StateTask, StateTasks, TaskResult, TaskResults, partition_id, per_topic,
 };
-use std::collections::BTreeMap;
+use base::SortedMap;
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
 use wire::messages::*;
 use wire::{KafkaString, RequestKind, ResponseKind};
@@ -64,7 +64,7 @@ pub(super) fn request_for(group_id: KafkaString, tasks: StateTasks) -> RequestKi
 }
 
 fn list_offsets(tasks: StateTasks) -> ListOffsetsRequest {
-    let mut topics: BTreeMap<KafkaString, Vec<ListOffsetsPartition>> = BTreeMap::new();
+    let mut topics: SortedMap<KafkaString, Vec<ListOffsetsPartition>> = SortedMap::new();
     for (id, task) in tasks {
         let StateTask::ListEnd { topic } = task else { unreachable!("a request has tasks of one kind") };
         let partition = ListOffsetsPartition { partition_index: id.index.0, timestamp: LATEST, ..Default::default() };

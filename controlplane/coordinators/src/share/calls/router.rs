@@ -12,9 +12,8 @@ use crate::share::terms::{
     LagQuestion, NO_START, Progress, ShareError, ShareEvent, ShareKey, ShareOutput, ShareReply, StateTask, TaskResult,
 };
 use crate::turn::CoordinatorTurn;
-use base::{Monotonic, Offset, PartitionId, SHARE_TOPIC};
+use base::{Monotonic, Offset, PartitionId, SHARE_TOPIC, SortedMap};
 use link::{ShareAnswer, ShareCall, ShareResult, ShareState, ShareTask};
-use std::collections::BTreeMap;
 use std::time::Duration;
 use wire::{ErrorCode, ResponseKind};
 
@@ -55,7 +54,7 @@ struct OpenCall {
 
 #[derive(Default)]
 pub(crate) struct CallRouter {
-    open: BTreeMap<u64, OpenCall>,
+    open: SortedMap<u64, OpenCall>,
     /// During an attempt, the deadline of the call. Otherwise the time of its next attempt.
     timers: Timers<u64>,
     outbox: Outbox,

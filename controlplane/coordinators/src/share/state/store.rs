@@ -4,8 +4,7 @@ use super::records::{Snapshot, StateChange, StateRecord};
 use crate::group::{MembersMemory, MemoryReservation};
 use crate::share::batches::combine;
 use crate::share::terms::{NO_START, Progress, ShareKey};
-use base::Offset;
-use std::collections::BTreeMap;
+use base::{Offset, SortedMap};
 
 /// The estimated memory of a share partition without its group id and its batches.
 const PARTITION_BYTES: usize = 256;
@@ -30,14 +29,14 @@ pub(crate) struct StateUndo {
 
 #[derive(Debug)]
 pub(crate) struct ShareStates {
-    partitions: BTreeMap<ShareKey, StoredPartition>,
+    partitions: SortedMap<ShareKey, StoredPartition>,
     last_offset: Offset,
     reservation: MemoryReservation,
 }
 
 impl ShareStates {
     pub fn new(memory: &MembersMemory) -> ShareStates {
-        ShareStates { partitions: BTreeMap::new(), last_offset: Offset::ZERO, reservation: memory.reserve(0) }
+        ShareStates { partitions: SortedMap::new(), last_offset: Offset::ZERO, reservation: memory.reserve(0) }
     }
 
     pub fn memory(&self) -> &MembersMemory {

@@ -2,10 +2,9 @@
 
 use super::messages::{ORDERS_MAX, Order, OrderId, Part, decode_answer, has_mark, orders_to_tags};
 use crate::balancing::inquiry::Inquiry;
-use base::{BrokerEpoch, LeaderEpoch, NodeId};
+use base::{BrokerEpoch, LeaderEpoch, NodeId, SortedMap};
 use bytes::{Bytes, BytesMut};
 use image::MetadataImage;
-use std::collections::BTreeMap;
 use wire::ResponseKind;
 use wire::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse};
 
@@ -32,8 +31,8 @@ struct OpenOrder {
 #[derive(Debug, Default)]
 pub(crate) struct RelayOrders {
     /// The brokers whose last heartbeat has offered to relay.
-    offers: BTreeMap<NodeId, BrokerEpoch>,
-    open: BTreeMap<OrderId, OpenOrder>,
+    offers: SortedMap<NodeId, BrokerEpoch>,
+    open: SortedMap<OrderId, OpenOrder>,
     placed: u64,
 }
 

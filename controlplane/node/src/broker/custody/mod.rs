@@ -15,7 +15,7 @@ mod survey;
 use crate::drives::Drives;
 use crate::surroundings::Surroundings;
 use base::health::{Illness, in_sync_to_keep};
-use base::{BrokerEpoch, Monotonic, NodeId, PartitionId, Uuid};
+use base::{BrokerEpoch, Monotonic, NodeId, PartitionId, SortedMap, SortedSet, Uuid};
 use case::Case;
 use decision::{DriveTrouble, Situation, Verdict};
 use image::cluster::{DIRECTORY_REFILLING, DIRECTORY_WITHDRAWN};
@@ -26,7 +26,6 @@ use refills::Refills;
 use repair_log::RepairLog;
 use standing::{Place, Standing, replicas, standing};
 use std::cell::LazyCell;
-use std::collections::{BTreeMap, BTreeSet};
 use wire::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -43,13 +42,13 @@ pub struct RepairStatistics {
 
 #[derive(Debug, Default)]
 pub(super) struct Custody {
-    cases: BTreeMap<PartitionId, Case>,
-    undecided: BTreeSet<PartitionId>,
-    timers: BTreeSet<(Monotonic, PartitionId)>,
-    withheld: BTreeSet<PartitionId>,
+    cases: SortedMap<PartitionId, Case>,
+    undecided: SortedSet<PartitionId>,
+    timers: SortedSet<(Monotonic, PartitionId)>,
+    withheld: SortedSet<PartitionId>,
     placements: Placements,
     /// They wait until the data plane has its assignments.
-    orders: BTreeMap<PartitionId, RepairOrder>,
+    orders: SortedMap<PartitionId, RepairOrder>,
     moves: Vec<MoveOrder>,
     /// Each with its drive. They wait until the current copies are known.
     reports: Vec<(Uuid, ReplicaReport)>,

@@ -1,8 +1,7 @@
 //! The directories that the broker wants for its replicas. One AssignReplicasToDirs request is open at a time.
 
-use base::{Monotonic, PartitionEpoch, PartitionId, PartitionIndex, TopicId, Uuid};
+use base::{Monotonic, PartitionEpoch, PartitionId, PartitionIndex, SortedMap, SortedSet, TopicId, Uuid};
 use image::{BrokerRegistration, TopicsImage};
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use wire::messages::assign_replicas_to_dirs_request::{DirectoryData, PartitionData, TopicData};
 use wire::messages::{AssignReplicasToDirsRequest, AssignReplicasToDirsResponse};
@@ -23,8 +22,8 @@ pub(super) struct Placement {
 
 #[derive(Debug, Default)]
 pub(super) struct Placements {
-    unsent: BTreeMap<PartitionId, Placement>,
-    sent: BTreeMap<PartitionId, Placement>,
+    unsent: SortedMap<PartitionId, Placement>,
+    sent: SortedMap<PartitionId, Placement>,
     paused_until: Option<Monotonic>,
 }
 
@@ -52,7 +51,7 @@ impl Placements {
             return None;
         }
         self.sent.extend(std::iter::from_fn(|| self.unsent.pop_first()).take(PARTITIONS_MAX));
-        let mut grouped: BTreeMap<Uuid, BTreeMap<Uuid, Vec<PartitionData>>> = BTreeMap::new();
+        let mut grouped: SortedMap<Uuid, SortedMap<Uuid, Vec<PartitionData>>> = SortedMap::new();
         for (id, placement) in &self.sent {
             let partitions = grouped.entry(placement.directory).or_default().entry(id.topic.0).or_default();
             partitions.push(PartitionData { partition_index: id.index.0, ..Default::default() });
@@ -81,7 +80,7 @@ impl Placements {
         if let Some(error_code) = response.map(|response| response.error_code).filter(|code| *code != 0) {
             tracing::warn!(error_code, "the controller refused to assign replicas to directories; trying again");
         }
-        let mut accepted = BTreeSet::new();
+        let mut accepted = SortedSet::new();
         for topic in response.iter().flat_map(|response| &response.directories).flat_map(|it| &it.topics) {
             let indexes = topic.partitions.iter().filter(|it| it.error_code == 0).map(|it| it.partition_index);
             accepted

@@ -1,8 +1,7 @@
 //! Says which replicas of failed drives may fill again. Few do so at a time, so that each ends soon, and so that the
 //! room of the drives is measured in between.
 
-use base::{Monotonic, PartitionId};
-use std::collections::BTreeSet;
+use base::{Monotonic, PartitionId, SortedSet};
 use std::time::Duration;
 
 const RUNNING_MAX: usize = 16;
@@ -14,9 +13,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(6 * 3600);
 
 #[derive(Debug, Default)]
 pub(super) struct Refills {
-    running: BTreeSet<PartitionId>,
+    running: SortedSet<PartitionId>,
     /// They are due, but have found no room or no turn.
-    waiting: BTreeSet<PartitionId>,
+    waiting: SortedSet<PartitionId>,
     next_look: Monotonic,
     paused_until: Monotonic,
     pause: Duration,

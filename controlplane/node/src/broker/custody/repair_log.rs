@@ -2,8 +2,7 @@
 
 use super::decision::{Situation, Verdict};
 use super::standing::Place;
-use base::{Monotonic, PartitionId};
-use std::collections::BTreeMap;
+use base::{Monotonic, PartitionId, SortedMap};
 use std::time::Duration;
 
 const LINES_MAX: usize = 300;
@@ -17,7 +16,7 @@ enum Line {
 
 #[derive(Debug, Default)]
 pub(super) struct RepairLog {
-    last_lines: BTreeMap<PartitionId, Line>,
+    last_lines: SortedMap<PartitionId, Line>,
     period_end: Monotonic,
     count: usize,
 }

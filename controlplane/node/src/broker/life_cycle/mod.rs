@@ -18,13 +18,12 @@ use crate::broker::run_record::{RecordedDrive, RunRecord};
 use crate::broker::unserved_tail::UnservedTail;
 use crate::coordination::transactional_clients::TransactionalClients;
 use crate::network::controller_client::describe_quorum;
-use base::{Monotonic, Offset, PartitionId, Random, Uuid};
+use base::{Monotonic, Offset, PartitionId, Random, SortedMap, SortedSet, Uuid};
 use bytes::Bytes;
 use image::{BrokerRegistration, MetadataImage};
 use link::{DataplaneHello, Drive};
 use mistakes::Mistake;
 use settings::BrokerSettings;
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use wire::messages::{BrokerHeartbeatRequest, BrokerHeartbeatResponse, BrokerRegistrationResponse};
 use wire::{ErrorCode, RequestKind, ResponseKind};
@@ -212,7 +211,7 @@ impl LifeCycle {
     }
 
     /// The stray partitions that must not be deleted. Call this when the broker has registered.
-    pub fn strays_in_doubt(&self) -> BTreeSet<PartitionId> {
+    pub fn strays_in_doubt(&self) -> SortedSet<PartitionId> {
         self.registration.as_ref().and_then(|it| it.lineage.as_ref()).expect("the lineage was checked").kept().clone()
     }
 
@@ -417,7 +416,7 @@ impl LifeCycle {
         context: &BrokerContext<'_>,
     ) -> Vec<BrokerAction> {
         if response.error_code == ErrorCode::UnsupportedVersion.code() {
-            let levels: BTreeMap<_, _> = context.image.features.all_levels().collect();
+            let levels: SortedMap<_, _> = context.image.features.all_levels().collect();
             let error = format!("this version does not support the cluster's feature levels: {levels:?}");
             return vec![BrokerAction::Fail(error)];
         }

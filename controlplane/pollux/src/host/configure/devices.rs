@@ -4,9 +4,9 @@ use crate::host::configure::args::ConfigureArgs;
 use crate::host::dma::needs_vfio;
 use crate::host::files::{HostFiles, PciKind};
 use crate::host::namespaces::{block_devices, format_obstacle};
+use base::SortedSet;
 use nvme_device::vmd_obstacle;
 use settings::{DRIVES_MAX, PortDeviceName};
-use std::collections::BTreeSet;
 use std::path::Path;
 
 /// A port has a `device` and a `second_device`.
@@ -60,7 +60,7 @@ impl Devices {
     pub(super) fn all(&self) -> impl Iterator<Item = (&str, PciKind)> {
         let cards = self.cards.iter().map(|address| (address.as_str(), PciKind::NetworkCard));
         // Two namespaces may share a controller.
-        let controllers: BTreeSet<&str> = self.drives.iter().map(|drive| drive.address.as_str()).collect();
+        let controllers: SortedSet<&str> = self.drives.iter().map(|drive| drive.address.as_str()).collect();
         cards.chain(controllers.into_iter().map(|address| (address, PciKind::Drive)))
     }
 

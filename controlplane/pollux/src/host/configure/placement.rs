@@ -4,10 +4,9 @@ use crate::host::checks::{HUGEPAGE, hugepages_to_reserve};
 use crate::host::configure::devices::Devices;
 use crate::host::files::HostFiles;
 use crate::host::layout::MEMORY_PART;
-use base::CORES_MAX;
+use base::{CORES_MAX, SortedMap, SortedSet};
 use data_core::Topology;
 use settings::{NetworkOptions, NodeConfig};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// Hugepages take at most this part of a NUMA node's memory. The control plane and the kernel cannot use them.
 const HUGEPAGE_PART: u64 = 2;
@@ -21,7 +20,7 @@ pub(super) struct Placement {
     pub(super) affinity: Vec<usize>,
     pub(super) budgets: NetworkOptions,
     /// By NUMA node.
-    pub(super) hugepages: BTreeMap<usize, u64>,
+    pub(super) hugepages: SortedMap<usize, u64>,
 }
 
 impl Placement {
@@ -35,7 +34,7 @@ impl Placement {
         // The affinity mask of this process does not count, because it lacks the CPUs that are isolated already.
         let online = host.online_cpus();
         let placer = Placer { host, draft, topology: Topology::read(host.root(), &online), online };
-        let near: BTreeSet<usize> = devices.all().filter_map(|(address, _)| host.pci_numa_node(address)).collect();
+        let near: SortedSet<usize> = devices.all().filter_map(|(address, _)| host.pci_numa_node(address)).collect();
         let is_near = |cpu: &usize| near.contains(&placer.topology.numa_node(*cpu));
         let mut candidates = placer.candidates()?;
         candidates.sort_by_key(|cpu| !is_near(cpu));
@@ -107,7 +106,7 @@ impl Placer<'_> {
     fn on(&self, cpus: &[usize]) -> Placement {
         let mut cores = cpus.to_vec();
         cores.sort_unstable();
-        let mut cores_by_node: BTreeMap<usize, u64> = BTreeMap::new();
+        let mut cores_by_node: SortedMap<usize, u64> = SortedMap::new();
         for cpu in &cores {
             *cores_by_node.entry(self.topology.numa_node(*cpu)).or_default() += 1;
         }

@@ -177,7 +177,7 @@ impl SampleHost {
     fn reserve(&self, file: &str, count: &str) {
         let folder = file[1..].strip_suffix(&format!("/{HUGEPAGE_COUNTS}/nr_hugepages")).unwrap();
         let more = count.parse::<u64>().unwrap() - self.files().hugepages(folder, "nr_hugepages");
-        for folder in std::collections::BTreeSet::from([folder, "sys/kernel/mm"]) {
+        for folder in base::SortedSet::from([folder, "sys/kernel/mm"]) {
             for name in ["nr_hugepages", "free_hugepages"] {
                 let count = self.files().hugepages(folder, name) + more;
                 self.write(&format!("{folder}/{HUGEPAGE_COUNTS}/{name}"), &count.to_string());

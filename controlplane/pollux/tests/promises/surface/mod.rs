@@ -12,10 +12,10 @@ mod tier_tools;
 
 use super::executable::Executable;
 use super::stored::golden_folder;
-use std::collections::BTreeSet;
+use base::SortedSet;
 use std::path::{Path, PathBuf};
 
-type Facts = BTreeSet<String>;
+type Facts = SortedSet<String>;
 
 const UPDATE: &str = "UPDATE_SURFACE=1 cargo test -p pollux --test main surface";
 

@@ -180,5 +180,5 @@ fn transactions(node: &mut Connection) -> Vec<String> {
 }
 
 fn sorted(lines: impl Iterator<Item = String>) -> Vec<String> {
-    lines.collect::<std::collections::BTreeSet<_>>().into_iter().collect()
+    lines.collect::<base::SortedSet<_>>().into_iter().collect()
 }

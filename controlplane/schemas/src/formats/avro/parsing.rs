@@ -12,8 +12,8 @@ use apache_avro::validator::{
     self, EnumSymbolNameValidator, RecordFieldNameValidator, SchemaNameValidator, SchemaNamespaceValidator,
 };
 use apache_avro::{AvroResult, Schema, util};
+use base::SortedSet;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
 use std::sync::Once;
 
 const KEYWORDS: [&str; 11] =
@@ -26,14 +26,14 @@ const LIBRARY_LEVELS: usize = 3;
 struct Simplified {
     json: Value,
     /// Names without their namespaces. They only decide the order of the references.
-    defined: BTreeSet<String>,
-    used: BTreeSet<String>,
+    defined: SortedSet<String>,
+    used: SortedSet<String>,
 }
 
 /// Returns the references, each after those that it needs, and the root.
 pub fn parse(documents: &Documents) -> Result<(Vec<Schema>, Schema)> {
     configure_library();
-    let mut texts = BTreeSet::new();
+    let mut texts = SortedSet::new();
     let distinct = documents.references().iter().filter(|document| texts.insert(&document.text));
     let mut waiting = distinct.map(|document| document.json().map(Simplified::new)).collect::<Result<Vec<_>>>()?;
     let mut ordered = Vec::new();

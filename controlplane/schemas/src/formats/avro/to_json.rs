@@ -5,10 +5,10 @@ use super::types::{branch_name, definition, is_plain_union};
 use apache_avro::Schema;
 use apache_avro::schema::Names;
 use apache_avro::types::Value;
+use base::SortedMap;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::ser::Error;
 use serde::{Serialize, Serializer};
-use std::collections::BTreeMap;
 
 pub struct Shown<'a> {
     names: &'a Names,
@@ -34,7 +34,7 @@ impl Serialize for Shown<'_> {
                 out.collect_seq(items.iter().map(|item| shown(&array.items, item)))
             }
             (Schema::Map(map), Value::Map(entries)) => {
-                let sorted = BTreeMap::from_iter(entries);
+                let sorted = SortedMap::from_iter(entries);
                 out.collect_map(sorted.into_iter().map(|(key, value)| (key, shown(&map.types, value))))
             }
             (Schema::Union(union), Value::Union(index, value)) => {

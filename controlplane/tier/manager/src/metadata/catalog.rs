@@ -5,8 +5,7 @@
 
 use super::records::{SegmentState, TierRecord};
 use super::segment_list::{ListedSegment, SegmentKey, SegmentList};
-use base::{Offset, PartitionId, PartitionIndex, TopicId};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{Offset, PartitionId, PartitionIndex, SortedMap, SortedSet, TopicId};
 use tier_link::{RemoteSegment, SegmentId, SegmentOrigin};
 
 /// Kafka's DELETE_PARTITION_FINISHED.
@@ -14,7 +13,7 @@ const PARTITION_DELETED: i8 = 2;
 
 #[derive(Debug, Default)]
 pub struct TierCatalog {
-    partitions: BTreeMap<PartitionId, PartitionCatalog>,
+    partitions: SortedMap<PartitionId, PartitionCatalog>,
 }
 
 /// What a record has done to the list of a partition's readable segments.
@@ -80,9 +79,9 @@ pub struct PartitionCatalog {
     finished: SegmentList,
     deleting: SegmentList,
     /// The end of each segment in the three lists.
-    ends: BTreeMap<SegmentId, Offset>,
+    ends: SortedMap<SegmentId, Offset>,
     /// These ids stay, so that a late duplicate brings no segment back.
-    deleted: BTreeSet<SegmentId>,
+    deleted: SortedSet<SegmentId>,
     /// The largest end of a finished segment whose deletion has started.
     deleted_end: Offset,
     /// The largest end of a restored segment, and the smallest base of any other.

@@ -1,7 +1,7 @@
 //! The segments of one partition that have the same state, in the order of their ends.
 
-use base::{LeaderEpoch, NodeId, Offset, PartitionId};
-use std::collections::{BTreeMap, VecDeque, vec_deque};
+use base::{LeaderEpoch, NodeId, Offset, PartitionId, SortedMap};
+use std::collections::{VecDeque, vec_deque};
 use tier_link::{EpochOffset, RemoteSegment, SegmentId, SegmentOrigin};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -76,7 +76,7 @@ pub(crate) struct SegmentList {
     segments: VecDeque<ListedSegment>,
     bytes: u64,
     /// How many segments end in each epoch.
-    last_epochs: BTreeMap<LeaderEpoch, usize>,
+    last_epochs: SortedMap<LeaderEpoch, usize>,
 }
 
 impl SegmentList {

@@ -7,8 +7,7 @@ use super::topic_reader::TopicReader;
 use super::topic_writer::TopicWriter;
 use super::waiter::{TopicNews, TopicWaiter, WaitPurpose};
 use crate::outputs::{Outbox, TopicAppend, TopicRead, TopicReadResult};
-use base::{LeaderEpoch, Monotonic, Now, PartitionId, PartitionIndex, RepeatedEvents, TopicId};
-use std::collections::BTreeMap;
+use base::{LeaderEpoch, Monotonic, Now, PartitionId, PartitionIndex, RepeatedEvents, SortedMap, TopicId};
 use std::time::Duration;
 
 /// The log names failures that have lasted this long. Shorter ones are normal while leaders change.
@@ -28,7 +27,7 @@ pub(crate) struct MetadataTopic {
     /// `None` while the topic does not exist.
     id: Option<TopicId>,
     count: usize,
-    partitions: BTreeMap<PartitionIndex, MetadataPartition>,
+    partitions: SortedMap<PartitionIndex, MetadataPartition>,
     /// The catalog of each partition that no record has named.
     empty: PartitionCatalog,
     failures: RepeatedEvents,

@@ -4,9 +4,8 @@ use super::catalog::{ListChange, TierCatalog};
 use super::records::TierRecord;
 use super::waiter::{TopicNews, TopicWaiter};
 use crate::outputs::TopicReadResult;
-use base::{LeaderEpoch, Monotonic, Offset, TopicId};
+use base::{LeaderEpoch, Monotonic, Offset, SortedMap, TopicId};
 use batch::{BatchView, Batches, InflateLimits, Walk, walk_records};
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The pause after a read with records. It doubles with each read that brings none.
@@ -18,7 +17,7 @@ const INFLATE_LIMITS: InflateLimits = InflateLimits { batch_bytes_max: 16 << 20,
 pub(super) struct TopicReader {
     catalog: TierCatalog,
     /// For each topic, the leader epoch of the last batch that changed its catalog.
-    last_epochs: BTreeMap<TopicId, LeaderEpoch>,
+    last_epochs: SortedMap<TopicId, LeaderEpoch>,
     next: Offset,
     /// The catalog has once had every committed record.
     is_loaded: bool,

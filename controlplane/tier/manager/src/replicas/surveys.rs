@@ -5,9 +5,8 @@
 
 use crate::outputs::Outbox;
 use crate::schedule::PartitionSchedule;
-use base::{LeaderEpoch, Monotonic, PartitionId};
+use base::{LeaderEpoch, Monotonic, PartitionId, SortedMap};
 use link::{TierCall, TierStep};
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 const CALLS_MAX: usize = 64;
@@ -21,8 +20,8 @@ const IDLE_FACTOR: u32 = 20;
 pub(crate) struct Surveys {
     schedule: PartitionSchedule,
     /// The calls without an answer, and the id of the one that counts for each replica.
-    calls: BTreeMap<u64, (PartitionId, TierStep)>,
-    current: BTreeMap<PartitionId, u64>,
+    calls: SortedMap<u64, (PartitionId, TierStep)>,
+    current: SortedMap<PartitionId, u64>,
 }
 
 impl Surveys {

@@ -6,8 +6,7 @@ use super::copy_quota::CopyQuota;
 use super::queue::TaskQueue;
 use crate::metadata::records::{SegmentState, TierRecord};
 use crate::metadata::waiter::WaitPurpose;
-use base::{Monotonic, Now, PartitionId, Random, RepeatedEvents, Uuid};
-use std::collections::BTreeMap;
+use base::{Monotonic, Now, PartitionId, Random, RepeatedEvents, SortedMap, Uuid};
 use std::time::Duration;
 use tier_link::{ControlToTier, CopyOrder, RemoteSegment, SegmentId};
 
@@ -20,11 +19,11 @@ struct RunningCopy {
 
 /// A partition is in at most one of the three maps.
 pub(crate) struct Copies {
-    waiting: BTreeMap<PartitionId, Box<CopyOrder>>,
+    waiting: SortedMap<PartitionId, Box<CopyOrder>>,
     /// These use the budget.
-    running: BTreeMap<PartitionId, RunningCopy>,
+    running: SortedMap<PartitionId, RunningCopy>,
     /// These wait for their last record.
-    finishing: BTreeMap<PartitionId, SegmentId>,
+    finishing: SortedMap<PartitionId, SegmentId>,
     queue: TaskQueue,
     quota: CopyQuota,
     throttled_since: Option<Monotonic>,
@@ -38,9 +37,9 @@ pub(crate) struct Copies {
 impl Copies {
     pub fn new(random: Random) -> Copies {
         Copies {
-            waiting: BTreeMap::new(),
-            running: BTreeMap::new(),
-            finishing: BTreeMap::new(),
+            waiting: SortedMap::new(),
+            running: SortedMap::new(),
+            finishing: SortedMap::new(),
             queue: TaskQueue::default(),
             quota: CopyQuota::default(),
             throttled_since: None,

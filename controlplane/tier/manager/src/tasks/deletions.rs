@@ -10,8 +10,7 @@ use crate::metadata::catalog::PartitionCatalog;
 use crate::metadata::records::SegmentState;
 use crate::metadata::segment_list::{ListedSegment, SegmentKey};
 use crate::metadata::waiter::WaitPurpose;
-use base::{Monotonic, Now, PartitionId, RepeatedEvents};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{Monotonic, Now, PartitionId, RepeatedEvents, SortedMap, SortedSet};
 use tier_link::{ControlToTier, RemoteSegment, SegmentId};
 
 /// The most deletions that one decision starts.
@@ -20,13 +19,13 @@ const STARTS_MAX: usize = 64;
 #[derive(Default)]
 pub(crate) struct Deletions {
     /// These wait for their first records.
-    starting: BTreeSet<PartitionId>,
+    starting: SortedSet<PartitionId>,
     /// By task. These use the budget.
-    running: BTreeMap<u64, RemoteSegment>,
+    running: SortedMap<u64, RemoteSegment>,
     /// These have a running task, or wait for its last record.
-    busy: BTreeSet<PartitionId>,
+    busy: SortedSet<PartitionId>,
     /// The next attempt takes another segment, so that one protected object keeps no others.
-    last_failed: BTreeMap<PartitionId, SegmentKey>,
+    last_failed: SortedMap<PartitionId, SegmentKey>,
     queue: TaskQueue,
     failures: RepeatedEvents,
 }

@@ -5,9 +5,8 @@
 //! never waits for a pause, so one damaged segment holds up no other partition.
 
 use crate::schedule::PartitionSchedule;
-use base::{Monotonic, PartitionId};
+use base::{Monotonic, PartitionId, SortedMap};
 use settings::TierSettings;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -27,7 +26,7 @@ impl RetryPause {
 pub(super) struct TaskQueue {
     first_attempts: PartitionSchedule,
     retries: PartitionSchedule,
-    pauses: BTreeMap<PartitionId, RetryPause>,
+    pauses: SortedMap<PartitionId, RetryPause>,
     /// `None` if the last task has succeeded.
     shared_pause: Option<RetryPause>,
 }

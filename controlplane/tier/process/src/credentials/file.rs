@@ -2,9 +2,9 @@
 //! JSON, and Azure's connection string. No error quotes the text.
 
 use crate::credentials::login::{Keys, Login};
+use base::SortedMap;
 use serde_json::Value;
 use settings::Cloud;
-use std::collections::BTreeMap;
 
 /// Names with their values. A name has only its letters, in lower case, so that all its spellings are equal.
 #[derive(Default)]
@@ -64,7 +64,7 @@ fn azure_login(fields: &Fields, keys: Keys<'_>) -> Result<Login, String> {
 
 /// The fields of a profile. Without a name, that is `default` or the only one.
 fn section(text: &str, profile: Option<&str>) -> Result<Fields, String> {
-    let mut sections: BTreeMap<Option<&str>, Fields> = BTreeMap::new();
+    let mut sections: SortedMap<Option<&str>, Fields> = SortedMap::new();
     let mut current = None;
     for line in text.lines().map(str::trim).filter(|line| !is_comment(line)) {
         match line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {

@@ -3,11 +3,11 @@
 //! A builder that lacks credentials turns to the cloud's metadata service. So each constructor here gives a complete
 //! login or none, and only `Login::of_machine` leaves the credentials out.
 
+use base::SortedMap;
 use settings::Cloud;
-use std::collections::BTreeMap;
 
 /// The environment. An empty variable counts as not set.
-pub(crate) struct Variables(pub BTreeMap<String, String>);
+pub(crate) struct Variables(pub SortedMap<String, String>);
 
 impl Variables {
     pub fn get(&self, name: &str) -> Option<&str> {
@@ -28,7 +28,7 @@ pub(super) struct Keys<'a> {
 }
 
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Login(BTreeMap<&'static str, String>);
+pub(crate) struct Login(SortedMap<&'static str, String>);
 
 impl Login {
     pub fn options(&self) -> impl Iterator<Item = (&'static str, &str)> {

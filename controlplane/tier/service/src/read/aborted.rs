@@ -4,9 +4,8 @@ use super::copies::{RemoteLog, SEGMENTS_PER_TURN};
 use crate::lists::Span;
 use crate::runtime::give_turn;
 use crate::store::{self, BatchWalk, SegmentView, unless_damaged};
-use base::{Offset, ProducerId};
+use base::{Offset, ProducerId, SortedMap};
 use batch::{BatchHeader, BatchView, EndTransaction};
-use std::collections::BTreeMap;
 use tier_format::IndexKind;
 use tier_link::{IndexedAbort, RemoteError};
 
@@ -22,10 +21,10 @@ struct SeenAbort {
 pub(super) struct Transactions {
     has_any: bool,
     /// Those whose outcome is not known yet, each with its first offset in the answer.
-    open: BTreeMap<ProducerId, Offset>,
+    open: SortedMap<ProducerId, Offset>,
     /// Only in Kafka's objects, whose index has no checksum: what the markers of the answer say.
     seen_aborts: Vec<SeenAbort>,
-    last_commits: BTreeMap<ProducerId, Offset>,
+    last_commits: SortedMap<ProducerId, Offset>,
     aborted: Vec<IndexedAbort>,
 }
 

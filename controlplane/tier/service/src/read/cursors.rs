@@ -2,8 +2,7 @@
 //! ask for next.
 
 use crate::store::Place;
-use base::{Monotonic, Offset, PartitionId};
-use std::collections::BTreeMap;
+use base::{Monotonic, Offset, PartitionId, SortedMap};
 use std::time::Duration;
 use tier_link::SegmentId;
 
@@ -26,7 +25,7 @@ struct Cursor {
 }
 
 #[derive(Default)]
-pub(super) struct Cursors(BTreeMap<(PartitionId, Offset), Cursor>);
+pub(super) struct Cursors(SortedMap<(PartitionId, Offset), Cursor>);
 
 impl Cursors {
     pub fn count(&self) -> usize {

@@ -1,8 +1,7 @@
 //! Remembers the partitions whose remote reads keep failing. A probe of the store does not notice a missing object, or a
 //! withdrawn right to read.
 
-use base::{Monotonic, PartitionId};
-use std::collections::BTreeMap;
+use base::{Monotonic, PartitionId, SortedMap};
 use std::time::Duration;
 
 /// A consumer gets over fewer failures in a row.
@@ -14,7 +13,7 @@ const DAMAGE_MEMORY: Duration = Duration::from_secs(600);
 
 #[derive(Default)]
 pub(super) struct Failures {
-    partitions: BTreeMap<PartitionId, InARow>,
+    partitions: SortedMap<PartitionId, InARow>,
 }
 
 struct InARow {

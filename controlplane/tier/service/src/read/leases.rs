@@ -1,9 +1,8 @@
 //! Holds the verified bytes of an answer until the core has fetched all of them.
 
 use crate::store::Run;
-use base::Monotonic;
+use base::{Monotonic, SortedMap};
 use bytes::Bytes;
-use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 use tier_link::SegmentId;
@@ -29,7 +28,7 @@ struct Lease {
 
 #[derive(Default)]
 pub(super) struct Leases {
-    leases: BTreeMap<Key, Lease>,
+    leases: SortedMap<Key, Lease>,
     last_number: u64,
     bytes: u64,
     bytes_max: u64,

@@ -1,8 +1,8 @@
 //! A semaphore with weights, which serves its waiters in order.
 
+use base::SortedMap;
 use futures_channel::oneshot;
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 pub(crate) struct Budget(Rc<RefCell<State>>);
@@ -12,7 +12,7 @@ struct State {
     limit: u64,
     used: u64,
     last_ticket: u64,
-    waiters: BTreeMap<u64, Waiter>,
+    waiters: SortedMap<u64, Waiter>,
 }
 
 struct Waiter {

@@ -1,13 +1,12 @@
 //! Tasks and timers.
 
-use base::Monotonic;
+use base::{Monotonic, SortedMap};
 use futures_channel::oneshot;
 use futures_util::future::{AbortHandle, Either, LocalBoxFuture, abortable, select};
 use futures_util::stream::FuturesUnordered;
 use futures_util::task::AtomicWaker;
 use futures_util::{FutureExt, StreamExt};
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::rc::Rc;
@@ -25,7 +24,7 @@ type Task = LocalBoxFuture<'static, ()>;
 #[derive(Default)]
 pub(crate) struct Runtime {
     now: Cell<Monotonic>,
-    timers: RefCell<BTreeMap<(Monotonic, u64), oneshot::Sender<()>>>,
+    timers: RefCell<SortedMap<(Monotonic, u64), oneshot::Sender<()>>>,
     last_timer: Cell<u64>,
     spawned: RefCell<Vec<Task>>,
 }

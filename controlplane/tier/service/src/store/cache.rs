@@ -1,11 +1,10 @@
 //! Downloads that are under way or done, within a number of bytes. An entry that someone else holds is not evicted.
 
 use super::error::{Result, SegmentError};
-use base::Monotonic;
+use base::{Monotonic, SortedMap, SortedSet};
 use futures_channel::oneshot;
 use futures_util::FutureExt;
 use futures_util::future::Shared;
-use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;
 use std::rc::Rc;
 use std::time::Duration;
@@ -46,15 +45,15 @@ struct Entry<V> {
 }
 
 pub(super) struct Cache<K, V> {
-    entries: BTreeMap<K, Entry<V>>,
-    order: BTreeSet<(Rank, Monotonic, K)>,
+    entries: SortedMap<K, Entry<V>>,
+    order: SortedSet<(Rank, Monotonic, K)>,
     /// By rank.
     bytes: [u64; 3],
 }
 
 impl<K: Ord + Copy, V> Cache<K, V> {
     pub fn new() -> Cache<K, V> {
-        Cache { entries: BTreeMap::new(), order: BTreeSet::new(), bytes: [0; 3] }
+        Cache { entries: SortedMap::new(), order: SortedSet::new(), bytes: [0; 3] }
     }
 
     pub fn bytes(&self) -> u64 {

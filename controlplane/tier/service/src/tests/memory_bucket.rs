@@ -1,16 +1,16 @@
 //! A bucket that records its downloads, and can hold them back.
 
 use crate::bucket::{Bucket, BucketError, BucketReply, Upload};
+use base::SortedMap;
 use bytes::Bytes;
 use futures_channel::oneshot;
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::future::ready;
 use std::ops::Range;
 
 #[derive(Default)]
 pub struct MemoryBucket {
-    pub objects: RefCell<BTreeMap<String, Bytes>>,
+    pub objects: RefCell<SortedMap<String, Bytes>>,
     pub gets: RefCell<Vec<String>>,
     pub is_slow: Cell<bool>,
     pub is_down: Cell<bool>,

@@ -2,20 +2,19 @@
 
 use super::report::{Problem, ProblemKind};
 use crate::metadata::SegmentRecords;
-use base::{PartitionId, PartitionIndex, TopicId};
+use base::{PartitionId, PartitionIndex, SortedMap, SortedSet, TopicId};
 use client::{ClientResult, Cluster, ErrorKind, OffsetSpec, TopicPartition, partition_offsets};
-use std::collections::{BTreeMap, BTreeSet};
 use tier_manager::SegmentState;
 
 /// They are read before the metadata, and the log starts after it. Then no running copy or deletion looks like a gap.
 pub(super) struct LocalStarts {
-    topics: BTreeMap<String, TopicId>,
-    offsets: BTreeMap<TopicPartition, i64>,
+    topics: SortedMap<String, TopicId>,
+    offsets: SortedMap<TopicPartition, i64>,
 }
 
 impl LocalStarts {
-    pub fn read(cluster: &mut Cluster, topic_names: &BTreeSet<&str>) -> ClientResult<LocalStarts> {
-        let mut topics = BTreeMap::new();
+    pub fn read(cluster: &mut Cluster, topic_names: &SortedSet<&str>) -> ClientResult<LocalStarts> {
+        let mut topics = SortedMap::new();
         let mut partitions = Vec::new();
         for (name, topic) in cluster.metadata(Some(&Vec::from_iter(topic_names.iter().copied())))?.topics {
             match topic {

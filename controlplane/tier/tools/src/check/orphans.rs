@@ -3,12 +3,11 @@
 use crate::inventory::Inventory;
 use crate::metadata::SegmentRecords;
 use crate::store::{OpenStore, REQUESTS_MAX, failed};
-use base::TopicId;
+use base::{SortedSet, TopicId};
 use client::Metadata;
 use commands::{CommandResult, Progress};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use std::cell::Cell;
-use std::collections::BTreeSet;
 use tier_format::SegmentName;
 use tier_manager::SegmentState;
 use tier_process::ListedObject;
@@ -34,7 +33,7 @@ impl<'a> Orphans<'a> {
     ) -> CommandResult<Orphans<'a>> {
         let _progress = Progress::waiting("Looking for orphans");
         let living = cluster.topics.values().flatten().map(|topic| TopicId(topic.id));
-        let topics: BTreeSet<_> = living.chain(records.catalog.partitions().map(|(id, _)| id.topic)).collect();
+        let topics: SortedSet<_> = living.chain(records.catalog.partitions().map(|(id, _)| id.topic)).collect();
         let mut orphans = Orphans::default();
         for (name, stored) in &inventory.segments {
             let all = stored.all(store.layout);

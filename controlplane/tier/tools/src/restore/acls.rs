@@ -1,7 +1,7 @@
 //! Gives a topic that is restored under another name the ACLs that the cluster has for its old one.
 
+use base::SortedSet;
 use client::{Acl, ClientError, ClientResult, Cluster, ErrorKind, TopicAcls, list_acls, new_readers};
-use std::collections::BTreeSet;
 use wire::ErrorCode;
 
 const CONSENT: &str = "or add --accept-new-readers";
@@ -20,7 +20,7 @@ pub(super) fn missing_acls(cluster: &mut Cluster, old: &str, new: &str, is_accep
         present => present?,
     };
     let before = TopicAcls::of(&present).covering(old);
-    let copies: BTreeSet<Acl> =
+    let copies: SortedSet<Acl> =
         before.iter().map(|acl| acl.for_topic(new)).filter(|it| !present.contains(it)).collect();
     let readers = new_readers(&before, &TopicAcls::of(present.iter().chain(&copies)).covering(new));
     if !readers.is_empty() && !is_accepted {

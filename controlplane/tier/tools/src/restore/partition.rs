@@ -7,14 +7,13 @@ use super::rewriting::Rewriter;
 use super::source::source_error;
 use super::target::{START_AGAIN, TargetTopic};
 use crate::store::{OpenStore, failed};
-use base::{Offset, PartitionId, Uuid};
+use base::{Offset, PartitionId, SortedMap, Uuid};
 use batch::Batches;
 use batch::restore::empty_batch_at;
 use bytes::Bytes;
 use commands::{CommandError, CommandResult, Progress};
 use futures_util::stream::{self, LocalBoxStream};
 use futures_util::{StreamExt, TryStreamExt};
-use std::collections::BTreeMap;
 use std::ops::Range;
 use tier_format::{IndexKind, ObjectKind, parse_producers};
 use tier_link::{EpochOffset, RESTORED_EPOCH, RemoteSegment, SegmentId, SegmentOrigin};
@@ -87,7 +86,7 @@ impl PartitionCopy<'_> {
 
     /// Takes out the segments with which earlier runs have filled gaps. The source must still have those gaps.
     fn take_fillers(&self, copied: &mut Vec<RemoteSegment>) -> CommandResult<Vec<SegmentId>> {
-        let places: BTreeMap<_, _> =
+        let places: SortedMap<_, _> =
             self.plan.steps.iter().zip(0..).map(|(it, at)| (self.id(it, Role::Gap), at)).collect();
         let fillers = copied.extract_if(.., |segment| places.contains_key(&segment.id));
         fillers

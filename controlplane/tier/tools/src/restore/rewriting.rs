@@ -3,16 +3,15 @@
 //! The new cluster hands out the same producer ids again. So the snapshots have only producers with an open
 //! transaction, and the last one, which followers load, is empty.
 
-use base::{Offset, ProducerId, WallMillis};
+use base::{Offset, ProducerId, SortedMap, WallMillis};
 use batch::{BatchView, Batches, EndTransaction, stamp_offset};
 use bytes::Bytes;
-use std::collections::BTreeMap;
 use tier_format::PartitionHistory;
 use tier_link::{EpochOffset, IndexedAbort, RESTORED_EPOCH, SnapshotProducer};
 
 #[derive(Clone, Default)]
 pub(super) struct Rewriter {
-    open: BTreeMap<ProducerId, SnapshotProducer>,
+    open: SortedMap<ProducerId, SnapshotProducer>,
     /// Those with a marker in the present segment.
     aborted: Vec<IndexedAbort>,
 }

@@ -5,20 +5,19 @@ use super::plan::{Candidate, Plan};
 use super::report::{LeftOut, Omission};
 use crate::inventory::{Inventory, StoredSegment};
 use crate::store::{OpenStore, REQUESTS_MAX, failed};
-use base::{PartitionIndex, TopicId};
+use base::{PartitionIndex, SortedMap, TopicId};
 use commands::{CommandError, CommandResult, Progress, counted, format_time};
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
-use std::collections::BTreeMap;
 use tier_format::{Layout, ObjectKind, SegmentName};
 use tier_link::SegmentId;
 use tier_service::SegmentError;
 
-type Segments = BTreeMap<SegmentName, StoredSegment>;
+type Segments = SortedMap<SegmentName, StoredSegment>;
 
 pub(super) struct SourceTopic {
     pub partition_count: i32,
     /// Only for partitions with a complete segment.
-    pub plans: BTreeMap<PartitionIndex, Plan>,
+    pub plans: SortedMap<PartitionIndex, Plan>,
     pub left_out: Vec<LeftOut>,
 }
 
@@ -66,17 +65,17 @@ impl SourceTopic {
             .map(|(name, stored)| read_candidate(store, name, stored).map_err(|error| source_error(name.id, error)))
             .buffered(REQUESTS_MAX);
         let mut partition_count = segments.keys().map(|name| name.partition.index.0.saturating_add(1)).max();
-        let mut candidates: BTreeMap<_, Vec<Candidate>> = BTreeMap::new();
+        let mut candidates: SortedMap<_, Vec<Candidate>> = SortedMap::new();
         while let Some(candidate) = reading.try_next().await? {
             progress.advance(1);
             partition_count = partition_count.max(candidate.partition_count.and_then(|count| count.try_into().ok()));
             candidates.entry(candidate.segment.partition.index).or_default().push(candidate);
         }
-        let ends: BTreeMap<_, _> = candidates.values().flatten().map(|it| (it.segment.id, it.segment.end)).collect();
-        let plans: BTreeMap<_, _> = candidates.into_iter().map(|(index, all)| (index, Plan::new(all))).collect();
+        let ends: SortedMap<_, _> = candidates.values().flatten().map(|it| (it.segment.id, it.segment.end)).collect();
+        let plans: SortedMap<_, _> = candidates.into_iter().map(|(index, all)| (index, Plan::new(all))).collect();
         let no_plan = Plan::default();
         let lacking = |plan: &Plan| Vec::from_iter(plan.gaps().chain(std::iter::once(plan.deleted_before..plan.start)));
-        let lacking: BTreeMap<_, _> = plans.iter().map(|(index, plan)| (*index, lacking(plan))).collect();
+        let lacking: SortedMap<_, _> = plans.iter().map(|(index, plan)| (*index, lacking(plan))).collect();
         let omission = |name: &SegmentName| {
             let plan = plans.get(&name.partition.index).unwrap_or(&no_plan);
             let mut lost = lacking.get(&name.partition.index).into_iter().flatten();
@@ -106,7 +105,7 @@ async fn list_segments(store: &OpenStore, topic_name: &str) -> CommandResult<Seg
 
 /// A name has several ids if its topic was created again, or if clusters share the store.
 fn only_topic(layout: Layout, segments: &Segments) -> CommandResult<Option<TopicId>> {
-    let mut last_writes = BTreeMap::new();
+    let mut last_writes = SortedMap::new();
     for (name, stored) in segments.iter().filter(|(_, stored)| stored.is_complete(layout)) {
         let last_write = last_writes.entry(name.partition.topic).or_insert(0);
         *last_write = stored.all(layout).iter().map(|object| object.modified).fold(*last_write, i64::max);

@@ -4,12 +4,11 @@
 use crate::context::CoreContext;
 use crate::mesh::message::{CoreMessage, StorageMessage};
 use crate::node::assignment_distributor::AssignmentDistributor;
-use base::{CoreId, Monotonic, PartitionId, Uuid};
+use base::{CoreId, Monotonic, PartitionId, SortedMap, SortedSet, Uuid};
 use link::{MoveOrder, MoveReport};
 use net::Streams;
 use offload::Offload;
 use partition::{CopyId, CopyMessage, CopyNews};
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The pause after a partition was held in vain. It doubles each time.
@@ -18,9 +17,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(16);
 
 #[derive(Debug, Default)]
 pub(crate) struct DriveMoves {
-    all: BTreeMap<PartitionId, DriveMove>,
+    all: SortedMap<PartitionId, DriveMove>,
     /// Those that have caught up, each with the time from which on it may switch.
-    due: BTreeSet<(Monotonic, PartitionId)>,
+    due: SortedSet<(Monotonic, PartitionId)>,
     last_number: u64,
     /// For the control plane.
     reports: Vec<MoveReport>,

@@ -3,23 +3,22 @@
 use crate::context::CoreContext;
 use crate::drives::layout::DriveLayout;
 use crate::mesh::message::{CoreMessage, StorageMessage};
-use base::{CoreId, DriveIndex, Uuid};
+use base::{CoreId, DriveIndex, SortedSet, Uuid};
 use link::{Drive, DriveSpace, DriveState, ToControlPlane};
 use net::Streams;
 use offload::Offload;
-use std::collections::BTreeSet;
 
 #[derive(Debug)]
 pub(crate) struct DriveStates {
     layout: DriveLayout,
     drives: Vec<Drive>,
-    short_of_space: BTreeSet<DriveIndex>,
+    short_of_space: SortedSet<DriveIndex>,
 }
 
 impl DriveStates {
     pub(crate) fn new(drives: Vec<Drive>) -> DriveStates {
         let layout = DriveLayout::of(drives.iter().map(|drive| drive.cores[..].into()).collect());
-        DriveStates { layout, drives, short_of_space: BTreeSet::new() }
+        DriveStates { layout, drives, short_of_space: SortedSet::new() }
     }
 
     pub(crate) fn layout(&self) -> &DriveLayout {

@@ -3,10 +3,10 @@
 use crate::lists::paged_list::PagedList;
 use crate::lists::{Listing, PageSink, Paging};
 use crate::partition::extent::Extent;
-use base::{PartitionId, Tenancy};
+use base::{PartitionId, SortedMap, Tenancy};
 use nvme_format::blob::ExtentState;
 use nvme_format::pages::{StateList, StatePage, encode_page};
-use std::collections::{BTreeMap, VecDeque, vec_deque};
+use std::collections::{VecDeque, vec_deque};
 use std::ops::{Deref, Range};
 
 const EXTENTS_PER_PAGE: u64 = 256;
@@ -15,7 +15,7 @@ const EXTENTS_PER_PAGE: u64 = 256;
 pub struct ExtentList {
     extents: PagedList<VecDeque<Extent>>,
     /// The number in `extents` of each extent but the last, which most searches ask for.
-    numbers: BTreeMap<Tenancy, u64>,
+    numbers: SortedMap<Tenancy, u64>,
 }
 
 impl Deref for ExtentList {

@@ -3,12 +3,11 @@
 use crate::partition::producer_state::earlier_states::EarlierStates;
 use crate::partition::producer_state::producer_pages::{ProducerPages, Removal};
 use crate::partition::producer_state::rollback::{OpenTransaction, Remains, Rollback};
-use base::{Offset, ProducerEpoch, ProducerId, WallMillis};
+use base::{Offset, ProducerEpoch, ProducerId, SortedSet, WallMillis};
 use batch::header::ProducerStamp;
 use batch::{BatchHeader, EndTransaction, NO_TIMESTAMP};
 use nvme_format::blob::{ProducerBatch, ProducerState};
 use nvme_format::record::TransactionEnded;
-use std::collections::BTreeSet;
 
 /// Coordinator epoch of a producer without any transaction marker, as in Kafka.
 pub const NO_COORDINATOR: i32 = -1;
@@ -16,7 +15,7 @@ pub const NO_COORDINATOR: i32 = -1;
 #[derive(Debug, Default)]
 pub struct ProducerTable {
     pages: ProducerPages,
-    open: BTreeSet<OpenTransaction>,
+    open: SortedSet<OpenTransaction>,
 }
 
 impl ProducerTable {

@@ -3,8 +3,7 @@
 
 use crate::partition::producer_state::earlier_states::EarlierStates;
 use crate::partition::producer_state::producer_pages::{PAGE_STATES, ProducerPage, ProducerPages};
-use base::{Offset, ProducerId, WallMillis};
-use std::collections::{BTreeMap, BTreeSet, btree_map, btree_set};
+use base::{Offset, ProducerId, SortedMap, SortedSet, WallMillis, sorted_map};
 use std::ops::Bound;
 use std::rc::Rc;
 
@@ -22,7 +21,7 @@ pub struct Rollback {
     next: usize,
     pages: Vec<Rc<ProducerPage>>,
     /// The open transactions of the changed producers after the truncation. A new set also gets those of the others.
-    open_after: BTreeSet<OpenTransaction>,
+    open_after: SortedSet<OpenTransaction>,
     open_change: OpenChange,
 }
 
@@ -37,14 +36,14 @@ enum OpenChange {
 pub struct Remains {
     pages: Vec<Rc<ProducerPage>>,
     earlier: EarlierStates,
-    open: btree_set::IntoIter<OpenTransaction>,
-    begun: btree_map::IntoIter<Offset, WallMillis>,
+    open: sorted_map::IntoKeys<OpenTransaction, ()>,
+    begun: sorted_map::IntoIter<Offset, WallMillis>,
 }
 
 impl Rollback {
     pub fn new(earlier: EarlierStates) -> Rollback {
         let open_change = OpenChange::Few(Vec::new());
-        Rollback { earlier, next: 0, pages: Vec::new(), open_after: BTreeSet::new(), open_change }
+        Rollback { earlier, next: 0, pages: Vec::new(), open_after: SortedSet::new(), open_change }
     }
 
     pub fn to(&self) -> Offset {
@@ -53,7 +52,7 @@ impl Rollback {
 
     /// Builds the successor of the next page that changes, or copies as many open transactions. Returns false if nothing
     /// was left to do.
-    pub fn step(&mut self, table: &ProducerPages, open: &BTreeSet<OpenTransaction>) -> bool {
+    pub fn step(&mut self, table: &ProducerPages, open: &SortedSet<OpenTransaction>) -> bool {
         while let Some(page) = table.all().get(self.next) {
             self.next += 1;
             if page.is_written_from(self.to()) {
@@ -97,7 +96,7 @@ impl Rollback {
     }
 
     /// Copies the next open transactions of unchanged producers into a new set. Returns false if none was left.
-    fn copy_open(&mut self, table: &ProducerPages, open: &BTreeSet<OpenTransaction>) -> bool {
+    fn copy_open(&mut self, table: &ProducerPages, open: &SortedSet<OpenTransaction>) -> bool {
         let to = self.to();
         let OpenChange::NewSet(from) = &mut self.open_change else { return false };
         let began_at = *from;
@@ -111,14 +110,14 @@ impl Rollback {
     }
 
     /// Changes the pages of the table, and its open transactions.
-    pub fn finish(self, table: &mut ProducerPages, open: &mut BTreeSet<OpenTransaction>) -> Remains {
+    pub fn finish(self, table: &mut ProducerPages, open: &mut SortedSet<OpenTransaction>) -> Remains {
         assert_eq!(self.next, table.all().len(), "the rollback has seen each page");
         let former_open = match self.open_change {
             OpenChange::NewSet(_) => std::mem::replace(open, self.open_after),
             OpenChange::Few(open_before) => {
                 open_before.iter().for_each(|transaction| _ = open.remove(transaction));
                 open.extend(self.open_after);
-                BTreeSet::new()
+                SortedSet::new()
             }
         };
         debug_assert!(open.last().is_none_or(|(first, _)| *first < self.earlier.to()));
@@ -126,14 +125,14 @@ impl Rollback {
             pages: table.replace(self.earlier.to(), self.pages),
             earlier: self.earlier,
             open: former_open.into_iter(),
-            begun: BTreeMap::new().into_iter(),
+            begun: SortedMap::new().into_iter(),
         }
     }
 }
 
 impl Remains {
     /// Adds the times at which the removed transactions began.
-    pub fn with_begun(self, begun: BTreeMap<Offset, WallMillis>) -> Remains {
+    pub fn with_begun(self, begun: SortedMap<Offset, WallMillis>) -> Remains {
         Remains { begun: begun.into_iter(), ..self }
     }
 

@@ -4,12 +4,12 @@ use crate::lists::archived_list::{Archived, ArchivedList, Section};
 use crate::lists::paged_list::PagedList;
 use crate::lists::{Listing, PageSink, Paging};
 use crate::partition::producer_state::producers::ProducerTable;
-use base::{Offset, WallMillis};
+use base::{Offset, SortedMap, WallMillis};
 use mistakes::Mistake;
 use nvme_format::blob::{AbortedRange, EndedTransaction, StoredProducer};
 use nvme_format::pages::{PageKeys, StateList, StatePage, encode_page};
 use nvme_format::record::TransactionEnded;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::ops::Range;
 
 const ENDED_PER_PAGE: u64 = 4096;
@@ -32,7 +32,7 @@ pub struct Transactions {
     /// first offsets and their markers rise.
     ended: PagedList<VecDeque<EndedTransaction>>,
     /// When the open ones began, by their first offsets. One that a truncation has opened again is missing.
-    begun: BTreeMap<Offset, WallMillis>,
+    begun: SortedMap<Offset, WallMillis>,
 }
 
 /// Those of a section's transactions that overlap `offsets`, and whose markers lie at `markers_from` or after it.
@@ -158,7 +158,7 @@ impl Transactions {
     }
 
     /// Removes the start times of the open transactions that begin at this offset or later, and returns them.
-    pub(crate) fn take_begun_from(&mut self, from: Offset) -> BTreeMap<Offset, WallMillis> {
+    pub(crate) fn take_begun_from(&mut self, from: Offset) -> SortedMap<Offset, WallMillis> {
         self.begun.split_off(&from)
     }
 

@@ -124,7 +124,7 @@ pub(super) fn settings_table(reports: &[Report]) -> (String, bool) {
     rows += &fact("version of the client", |report| report.client_version.clone());
     rows += &fact("warm-up", |report| format!("{} s", report.settings.warm_up_seconds));
     let lists: Vec<Vec<(String, String)>> = reports.iter().map(settings).collect();
-    let mut seen = std::collections::BTreeSet::new();
+    let mut seen = base::SortedSet::new();
     let mut any_differs = false;
     for (name, _) in lists.iter().flatten().filter(|(name, _)| seen.insert(name)) {
         let value = |list: &Vec<(String, String)>| {

@@ -1,8 +1,8 @@
 //! Conversations in the consumer and the streams protocol.
 
 use super::topics::ORDERS;
+use base::SortedMap;
 use bytes::{BufMut, BytesMut};
-use std::collections::BTreeMap;
 use wire::messages::consumer_group_heartbeat_request::TopicPartitions;
 use wire::messages::join_group_request::JoinGroupRequestProtocol;
 use wire::messages::streams_group_heartbeat_request::{
@@ -21,7 +21,7 @@ pub const GROUP: &str = "g";
 /// What the members have been told.
 #[derive(Default)]
 pub struct Members {
-    epochs: BTreeMap<KafkaString, i32>,
+    epochs: SortedMap<KafkaString, i32>,
     /// The API of each response that has assigned something.
     assignments: Vec<ApiKey>,
 }

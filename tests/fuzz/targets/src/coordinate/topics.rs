@@ -1,8 +1,7 @@
 //! The metadata that the coordinators see.
 
-use base::{NodeId, PartitionId, TopicId, Uuid};
+use base::{NodeId, PartitionId, SortedMap, TopicId, Uuid};
 use coordinators::{TopicLookup, TopicSnapshot};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use wire::KafkaString;
 use wire::messages::create_topics_request::CreatableTopic;
@@ -13,7 +12,7 @@ const CREATED_PARTITIONS_MAX: i32 = 64;
 
 /// Each topic with its id and its number of partitions.
 #[derive(Clone)]
-pub struct SomeTopics(BTreeMap<KafkaString, (TopicId, u32)>);
+pub struct SomeTopics(SortedMap<KafkaString, (TopicId, u32)>);
 
 impl SomeTopics {
     pub fn new(group_topic: TopicId) -> SomeTopics {

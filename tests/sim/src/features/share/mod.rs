@@ -5,9 +5,8 @@ mod watcher;
 use crate::multi_node::{ClusterScenario, Faults, World};
 use crate::part::{Part, Required, WORKLOAD_WEIGHT};
 use crate::scenario::fork;
-use base::{NodeId, PartitionId, PartitionIndex, Random};
+use base::{NodeId, PartitionId, PartitionIndex, Random, SortedMap};
 use counters::Counter;
-use std::collections::BTreeMap;
 use std::time::Duration;
 use watcher::ShareWatcher;
 use workloads::share::{DEAD_LETTER_TOPIC, PARTITIONS, SharedLedger, TOPIC, Tick};
@@ -95,7 +94,7 @@ impl Share {
 
     fn audit_devices(&mut self, world: &World) -> Checked<()> {
         let devices = world.scenario.brokers.iter().map(|node| Ok((*node, world.export(*node)?)));
-        let devices = devices.collect::<Checked<BTreeMap<_, _>>>()?;
+        let devices = devices.collect::<Checked<SortedMap<_, _>>>()?;
         let replicas = |id| {
             let log = |node| devices[node].get(&id).map_or(&[][..], Vec::as_slice);
             world.replicas_of(id).iter().map(log).collect::<Vec<_>>()

@@ -1,11 +1,10 @@
 //! Reads the link of one node, and tells the ledger what the share partitions load and store.
 
 use crate::processes::LinkWatcher;
-use base::NodeId;
+use base::{NodeId, SortedMap};
 use link::{
     ShareAnswer, ShareCall, ShareResult, ShareTask, ShareToControlPlane, ShareToDataplane, ToControlPlane, ToDataplane,
 };
-use std::collections::BTreeMap;
 use wire::ErrorCode;
 use workloads::share::{ARCHIVING, QueueId, SharedLedger};
 use workloads::{Checked, Violation};
@@ -15,7 +14,7 @@ pub struct ShareWatcher {
     node: NodeId,
     ledger: SharedLedger,
     /// The calls without an answer, by their ids.
-    calls: BTreeMap<u64, ShareCall>,
+    calls: SortedMap<u64, ShareCall>,
 }
 
 fn queue_of(call: &ShareCall) -> QueueId {
@@ -24,7 +23,7 @@ fn queue_of(call: &ShareCall) -> QueueId {
 
 impl ShareWatcher {
     pub fn new(node: NodeId, ledger: SharedLedger) -> ShareWatcher {
-        ShareWatcher { node, ledger, calls: BTreeMap::new() }
+        ShareWatcher { node, ledger, calls: SortedMap::new() }
     }
 
     fn on_call(&mut self, call: &ShareCall) {

@@ -1,9 +1,8 @@
 //! Compares `__remote_log_metadata` with the logs and with the store, when the cluster is at rest.
 
 use crate::multi_node::{LogMarks, World};
-use base::PartitionId;
+use base::{PartitionId, SortedSet};
 use batch::Batches;
-use std::collections::BTreeSet;
 use tier_format::{Layout, ObjectKind};
 use tier_manager::{SegmentState, TIER_TOPIC, TierCatalog};
 use workloads::records::RecordTopic;
@@ -62,7 +61,7 @@ pub fn unfinished_work(world: &World, topics: &[&str], catalog: &TierCatalog) ->
 /// so `pollux tier check` can remove it.
 pub fn audit_store(world: &mut World, catalog: &TierCatalog) -> Checked<()> {
     let situations = world.observer.situations();
-    let mut stored = BTreeSet::new();
+    let mut stored = SortedSet::new();
     for (key, bytes) in world.objects.borrow().iter() {
         let stranger = || Violation(format!("the metadata does not know the object {key}"));
         let (name, kind) =

@@ -7,10 +7,9 @@
 //! A record counts as durable once the data plane has confirmed its append, or has returned it to a load.
 
 use crate::processes::LinkWatcher;
-use base::{GROUP_TOPIC, Offset, PartitionId, ProducerId, TRANSACTION_TOPIC, TopicId};
+use base::{GROUP_TOPIC, Offset, PartitionId, ProducerId, SortedMap, SortedSet, TRANSACTION_TOPIC, TopicId};
 use batch::{BatchView, Batches, EndTransaction};
 use link::{InternalAppendRefusal, ToControlPlane, ToDataplane};
-use std::collections::{BTreeMap, BTreeSet};
 use wire::messages::{OffsetCommitValue, OffsetFetchResponse};
 use wire::{ApiKey, Decoder, ErrorCode, Message};
 use workloads::{Checked, Situations, StateRecord, StoredState, Violation};
@@ -27,7 +26,7 @@ enum Pending {
 struct DurableState {
     record: StateRecord,
     /// After PREPARE: the partitions whose markers are not known to be written.
-    unmarked: BTreeSet<(String, i32)>,
+    unmarked: SortedSet<(String, i32)>,
 }
 
 /// A durable batch in `__consumer_offsets`.
@@ -42,17 +41,17 @@ enum GroupBatch {
 
 #[derive(Debug, Default)]
 pub struct LinkObserver {
-    topics: BTreeMap<TopicId, String>,
+    topics: SortedMap<TopicId, String>,
     /// By id. Reads have `true` in their key, because their ids may be those of appends, too.
-    pending: BTreeMap<(bool, u64), Pending>,
-    markers: BTreeMap<u64, ProducerId>,
-    verifications: BTreeSet<u64>,
+    pending: SortedMap<(bool, u64), Pending>,
+    markers: SortedMap<u64, ProducerId>,
+    verifications: SortedSet<u64>,
     /// The versions of the OffsetFetch requests.
-    offset_fetches: BTreeMap<u64, i16>,
-    states: BTreeMap<String, DurableState>,
-    group_batches: BTreeMap<(PartitionId, ProducerId, Offset), GroupBatch>,
+    offset_fetches: SortedMap<u64, i16>,
+    states: SortedMap<String, DurableState>,
+    group_batches: SortedMap<(PartitionId, ProducerId, Offset), GroupBatch>,
     /// Where each offset value is in `group_batches`.
-    offset_values: BTreeMap<i64, (PartitionId, ProducerId, Offset)>,
+    offset_values: SortedMap<i64, (PartitionId, ProducerId, Offset)>,
     situations: Situations,
 }
 

@@ -1,10 +1,9 @@
 //! Reads the link of one broker, and notes the steps of transactions at which faults aim.
 
 use crate::processes::LinkWatcher;
-use base::{NodeId, TRANSACTION_TOPIC, TopicId};
+use base::{NodeId, SortedMap, TRANSACTION_TOPIC, TopicId};
 use batch::{BatchView, Batches};
 use link::{ToControlPlane, ToDataplane};
-use std::collections::BTreeMap;
 use workloads::{Checked, Shared, StateRecord, StoredState};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,7 +32,7 @@ impl Step {
 }
 
 /// The last node that has had each step.
-pub type Sightings = Shared<BTreeMap<Step, NodeId>>;
+pub type Sightings = Shared<SortedMap<Step, NodeId>>;
 
 #[derive(Debug)]
 pub struct StepWatcher {

@@ -3,8 +3,7 @@
 use crate::cluster::CLUSTER;
 use crate::multi_node::{CONTROLLER_LISTENER, CONTROLLER_PORT, ClusterScenario, Roster, host_name};
 use crate::scenario::pick;
-use base::{NodeId, Uuid};
-use std::collections::BTreeMap;
+use base::{NodeId, SortedMap, Uuid};
 use wire::messages::add_raft_voter_request::Listener;
 use wire::messages::describe_quorum_request::TopicData;
 use wire::messages::describe_quorum_response::PartitionData;
@@ -60,7 +59,7 @@ impl VoterOperator {
     }
 
     fn on_description(&mut self, quorum: &PartitionData) -> Checked<()> {
-        let voters: BTreeMap<NodeId, Uuid> =
+        let voters: SortedMap<NodeId, Uuid> =
             quorum.current_voters.iter().map(|voter| (NodeId(voter.replica_id), voter.replica_directory_id)).collect();
         let lacks_steady = self.steady.iter().any(|id| !voters.contains_key(id));
         if voters.is_empty() || voters.len() < quorum.current_voters.len() || lacks_steady {

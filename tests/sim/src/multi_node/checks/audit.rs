@@ -2,14 +2,13 @@
 
 use super::observer::Observer;
 use crate::node::Node;
-use base::Offset;
-use std::collections::BTreeMap;
+use base::{Offset, SortedMap};
 use workloads::records::{Ledger, Log, RecordTopic};
 use workloads::{Checked, Situations, Violation, compare_replicas};
 
 /// Checks that each replica has all records of the ledger, and that the replicas of each partition are equal.
 pub fn audit_replicas(brokers: &[&Node], observer: &mut Observer, ledger: &mut Ledger) -> Checked<()> {
-    let mut devices = BTreeMap::new();
+    let mut devices = SortedMap::new();
     for node in brokers {
         devices.insert(node.options.identity.id, node.export()?);
     }

@@ -1,8 +1,7 @@
 //! The copies in tiered storage. Each record that a replica has given up locally must be in a finished copy, under the
 //! same leader epoch, until some replica's log start has passed it.
 
-use base::{LeaderEpoch, NodeId, Offset, PartitionId, TopicId};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{LeaderEpoch, NodeId, Offset, PartitionId, SortedMap, SortedSet, TopicId};
 use std::ops::Range;
 use tier_link::{ControlToTier, RemoteSegment, SegmentId, TierToControl};
 use workloads::{Checked, Situations, Violation};
@@ -28,9 +27,9 @@ struct CopiedLog {
     /// The latest epoch of a committed record at a log start. If a replica has an older epoch after that offset, an
     /// unclean election has replaced those records.
     first_epoch: Option<LeaderEpoch>,
-    finished: BTreeMap<SegmentId, Vec<EpochRange>>,
+    finished: SortedMap<SegmentId, Vec<EpochRange>>,
     /// What each replica has only in the store.
-    needed: BTreeMap<NodeId, Vec<EpochRange>>,
+    needed: SortedMap<NodeId, Vec<EpochRange>>,
 }
 
 impl CopiedLog {
@@ -50,11 +49,11 @@ impl CopiedLog {
 
 #[derive(Debug, Default)]
 pub struct Copies {
-    logs: BTreeMap<PartitionId, CopiedLog>,
-    tasks: BTreeMap<(NodeId, u64), (TierTask, RemoteSegment)>,
+    logs: SortedMap<PartitionId, CopiedLog>,
+    tasks: SortedMap<(NodeId, u64), (TierTask, RemoteSegment)>,
     /// A deposed leader may finish a copy after its successor has ordered the deletion.
-    deleted: BTreeSet<SegmentId>,
-    given_up: BTreeSet<TopicId>,
+    deleted: SortedSet<SegmentId>,
+    given_up: SortedSet<TopicId>,
     situations: Situations,
 }
 

@@ -5,10 +5,10 @@
 
 use crate::multi_node::scenario::REPLICAS;
 use base::{
-    GROUP_TOPIC, LeaderEpoch, NodeId, PartitionEpoch, PartitionId, PartitionIndex, TRANSACTION_TOPIC, TopicId, Uuid,
+    GROUP_TOPIC, LeaderEpoch, NodeId, PartitionEpoch, PartitionId, PartitionIndex, SortedMap, TRANSACTION_TOPIC,
+    TopicId, Uuid,
 };
 use link::{PartitionAssignment, ViewPartition};
-use std::collections::BTreeMap;
 use workloads::compaction::FLEETING;
 use workloads::records::RecordTopic;
 use workloads::tier::DOOMED;
@@ -19,21 +19,21 @@ pub const BALLAST: &str = "ballast";
 
 #[derive(Debug, Default)]
 struct PartitionHistory {
-    states: BTreeMap<PartitionEpoch, ViewPartition>,
+    states: SortedMap<PartitionEpoch, ViewPartition>,
     /// The newest ISR, with the eligible leader replicas if they are known. An answer to AlterPartition and an
     /// assignment may bring it before any view does.
     electable: Option<(PartitionEpoch, Vec<NodeId>)>,
-    leaders: BTreeMap<LeaderEpoch, Option<NodeId>>,
-    runs: BTreeMap<LeaderEpoch, Uuid>,
+    leaders: SortedMap<LeaderEpoch, Option<NodeId>>,
+    runs: SortedMap<LeaderEpoch, Uuid>,
     /// The nodes whose last assignment makes them the leader.
-    believers: BTreeMap<NodeId, LeaderEpoch>,
+    believers: SortedMap<NodeId, LeaderEpoch>,
 }
 
 #[derive(Debug, Default)]
 pub struct CommittedMetadata {
-    topics: BTreeMap<TopicId, String>,
+    topics: SortedMap<TopicId, String>,
     further_compacted: Vec<&'static str>,
-    partitions: BTreeMap<PartitionId, PartitionHistory>,
+    partitions: SortedMap<PartitionId, PartitionHistory>,
 }
 
 impl CommittedMetadata {

@@ -9,8 +9,8 @@ use super::replicas::{LogMarks, Replicas};
 use crate::node::{LogRole, Node, NodeLog};
 use crate::processes::LinkWatcher;
 use base::{
-    GROUP_TOPIC, LeaderEpoch, NodeId, Offset, PartitionEpoch, PartitionId, SHARE_TOPIC, TRANSACTION_TOPIC, TopicId,
-    Uuid,
+    GROUP_TOPIC, LeaderEpoch, NodeId, Offset, PartitionEpoch, PartitionId, SHARE_TOPIC, SortedMap, SortedSet,
+    TRANSACTION_TOPIC, TopicId, Uuid,
 };
 use counters::Counter;
 use image::MetadataImage;
@@ -19,7 +19,6 @@ use link::{
     ReplicaReport, ToControlPlane, ToDataplane, ViewChange, ViewPartition,
 };
 use node::ControlPlaneStatus;
-use std::collections::{BTreeMap, BTreeSet};
 use workloads::{Checked, Situations, Violation};
 
 /// The events at which the simulation aims its faults.
@@ -71,10 +70,10 @@ struct WatchedNode {
     /// The logs in the order of the stores. Most turns change none, and this finds that out quickly.
     logs: Vec<SeenLog>,
     /// The logs that are in no store, but on their way to another core, or perhaps on an absent drive.
-    unseen: BTreeSet<PartitionId>,
-    open_proposals: BTreeMap<PartitionId, IsrProposal>,
+    unseen: SortedSet<PartitionId>,
+    open_proposals: SortedMap<PartitionId, IsrProposal>,
     /// The coordinators' reads without an answer, by their ids.
-    reads: BTreeMap<u64, (PartitionId, LeaderEpoch)>,
+    reads: SortedMap<u64, (PartitionId, LeaderEpoch)>,
     metadata_log_end: i64,
     early_steps: EarlySteps,
 }
@@ -82,22 +81,22 @@ struct WatchedNode {
 #[derive(Debug, Default)]
 pub struct Observer {
     metadata: CommittedMetadata,
-    partitions: BTreeMap<PartitionId, Replicas>,
+    partitions: SortedMap<PartitionId, Replicas>,
     copies: Copies,
-    nodes: BTreeMap<NodeId, WatchedNode>,
+    nodes: SortedMap<NodeId, WatchedNode>,
     /// Nodes that have lost data, until they have told the controller.
-    lossy: BTreeSet<NodeId>,
+    lossy: SortedSet<NodeId>,
     refills: Refills,
     /// What was committed when each coordinator was elected.
-    inherited: BTreeMap<(PartitionId, LeaderEpoch), Offset>,
+    inherited: SortedMap<(PartitionId, LeaderEpoch), Offset>,
     /// Proposals that got an error, or whose link ended.
     unconfirmed: Vec<IsrProposal>,
     /// By quorum epoch.
-    controllers: BTreeMap<i32, NodeId>,
+    controllers: SortedMap<i32, NodeId>,
     /// The highest high watermark of the metadata log, by quorum epoch.
-    metadata_commits: BTreeMap<i32, i64>,
+    metadata_commits: SortedMap<i32, i64>,
     /// They see the links of their nodes, too.
-    watchers: BTreeMap<NodeId, Vec<Box<dyn LinkWatcher>>>,
+    watchers: SortedMap<NodeId, Vec<Box<dyn LinkWatcher>>>,
     has_coordinator_changed: bool,
     wanted: Option<Moment>,
     sighting: Option<NodeId>,
@@ -306,8 +305,8 @@ impl Observer {
     fn on_missing_logs(
         &mut self,
         turn: &Turn<'_>,
-        mut unseen: BTreeSet<PartitionId>,
-    ) -> Checked<BTreeSet<PartitionId>> {
+        mut unseen: SortedSet<PartitionId>,
+    ) -> Checked<SortedSet<PartitionId>> {
         let Turn { node, data_plane, ref before, ref after, .. } = *turn;
         unseen.extend(before.iter().enumerate().filter(|(at, it)| after.get(*at) != Some(it)).map(|(_, it)| it.0));
         unseen.retain(|id| after.iter().all(|it| it.0 != *id));

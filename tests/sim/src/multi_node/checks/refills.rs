@@ -2,10 +2,9 @@
 //! still be an eligible leader replica. No controller elects it, because its directory in the metadata is offline.
 
 use crate::node::{LogRole, Node, NodeLog};
-use base::{NodeId, PartitionId, Uuid};
+use base::{NodeId, PartitionId, SortedMap, Uuid};
 use image::MetadataImage;
 use image::cluster::DIRECTORY_REFILLING;
-use std::collections::BTreeMap;
 
 /// What the control plane of a node knows about one of its replicas.
 #[derive(Clone, Copy, Debug)]
@@ -25,7 +24,7 @@ impl NamedDirectory {
 #[derive(Debug, Default)]
 pub struct Refills {
     /// The offline directory of each replica: `DIRECTORY_REFILLING`, or the failed drive with the old copy.
-    directories: BTreeMap<(PartitionId, NodeId), Uuid>,
+    directories: SortedMap<(PartitionId, NodeId), Uuid>,
 }
 
 impl Refills {

@@ -1,14 +1,13 @@
 //! The logs of all replicas of one partition, by their offsets and leader epochs. Only one run of one node appends in
 //! an epoch, so two records with the same offset and epoch are equal. The audit confirms that byte for byte.
 
-use base::{LeaderEpoch, NodeId, Offset};
+use base::{LeaderEpoch, NodeId, Offset, SortedMap};
 use nvme_log::Partition;
-use std::collections::BTreeMap;
 use std::fmt;
 
 /// The leader epochs of a log, by their first offsets.
 #[derive(Debug, Default)]
-struct Epochs(BTreeMap<Offset, LeaderEpoch>);
+struct Epochs(SortedMap<Offset, LeaderEpoch>);
 
 impl Epochs {
     /// The epoch of the last record below `end`.
@@ -59,7 +58,7 @@ struct Replica {
 #[derive(Debug)]
 pub struct Replicas {
     /// As they were last seen.
-    replicas: BTreeMap<NodeId, Replica>,
+    replicas: SortedMap<NodeId, Replica>,
     /// The highest high watermark that any replica has had.
     committed_end: Offset,
     committed: Epochs,
@@ -69,7 +68,7 @@ pub struct Replicas {
 impl Default for Replicas {
     fn default() -> Replicas {
         Replicas {
-            replicas: BTreeMap::new(),
+            replicas: SortedMap::new(),
             committed_end: Offset(0),
             committed: Epochs::default(),
             is_compacted: false,

@@ -4,9 +4,8 @@ use super::addresses::node_with;
 use crate::multi_node::cuts::{Cuts, Way, begins_request};
 use crate::multi_node::fabric::{BROKER_PORT, Host};
 use crate::port_network::segment_in;
-use base::Monotonic;
+use base::{Monotonic, SortedMap};
 use packet::{EthernetFrame, Seq, TcpFlags, TcpSegment};
-use std::collections::BTreeMap;
 use workloads::Situations;
 
 pub const FRAMES: &str = "frames between the ports of brokers";
@@ -16,7 +15,7 @@ pub const RETRANSMISSIONS: &str = "segments that a broker has sent again";
 #[derive(Default)]
 pub(super) struct Inspector {
     /// The end of what each direction of a connection has sent, by its hosts and TCP ports.
-    ends: BTreeMap<([Host; 2], [u16; 2]), Seq>,
+    ends: SortedMap<([Host; 2], [u16; 2]), Seq>,
     frames: u64,
     cut_frames: u64,
     retransmissions: u64,

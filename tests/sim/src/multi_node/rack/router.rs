@@ -4,11 +4,10 @@
 use super::addresses::{CLIENT_HOSTS, client_address, mac};
 use crate::multi_node::fabric::{BROKER_PORT, End, Fabric, Packet};
 use crate::port_network::{ClientHost, PortPeer};
-use base::{Monotonic, NodeId};
+use base::{Monotonic, NodeId, SortedMap};
 use net::sim::PeerState;
 use packet::Flow;
 use port::SimSegment;
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 
@@ -19,7 +18,7 @@ pub struct Router {
     node: NodeId,
     host: ClientHost,
     segment: SimSegment,
-    peers: BTreeMap<End, PortPeer>,
+    peers: SortedMap<End, PortPeer>,
     source_ports: std::iter::Cycle<RangeInclusive<u16>>,
     wakes_at: Option<Monotonic>,
 }
@@ -27,7 +26,7 @@ pub struct Router {
 impl Router {
     pub(super) fn new(node: NodeId, host: ClientHost, segment: SimSegment) -> Router {
         let source_ports = SOURCE_PORTS.cycle();
-        Router { node, host, segment, peers: BTreeMap::new(), source_ports, wakes_at: Some(Monotonic::ZERO) }
+        Router { node, host, segment, peers: SortedMap::new(), source_ports, wakes_at: Some(Monotonic::ZERO) }
     }
 
     /// Returns false if no connection takes the packet.

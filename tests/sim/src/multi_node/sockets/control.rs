@@ -5,13 +5,13 @@ use super::tunnels::Tunnels;
 use crate::dns::{NameServer, SimResolver};
 use crate::multi_node::fabric::{End, Fabric, Host, Packet};
 use crate::multi_node::scenario::CONTROLLER_LISTENER;
-use base::{Monotonic, Now};
+use base::{Monotonic, Now, SortedMap};
 use bytes::{Bytes, BytesMut};
 use net::sim::SimNetwork;
 use node::{ControlPlane, NetworkEvent, NetworkWork, PeerKind, SocketId};
 use sasl::{Credential, CredentialQuery, SaslClient, SaslServer, ServerLogin, ServerStep};
 use settings::BrokerSettings;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use workloads::Situations;
 
@@ -32,7 +32,7 @@ pub struct ControlSockets {
     listener: Option<SaslServer>,
     at_controllers: Option<SaslClient>,
     at_brokers: Option<SaslClient>,
-    sockets: BTreeMap<End, ControlSocket>,
+    sockets: SortedMap<End, ControlSocket>,
     tunnels: Tunnels,
     /// These still include the frames of logins.
     events: VecDeque<NetworkEvent>,
@@ -52,7 +52,7 @@ impl ControlSockets {
             listener: sasl::listener_server(settings, CONTROLLER_LISTENER).expect("the settings are valid"),
             at_controllers: sasl::controller_client(settings).expect("the settings are valid"),
             at_brokers: sasl::broker_client(settings).expect("the settings are valid"),
-            sockets: BTreeMap::new(),
+            sockets: SortedMap::new(),
             tunnels: Tunnels::new(host, tunnels),
             events: VecDeque::new(),
         }

@@ -3,9 +3,9 @@
 use super::dialed::Outlet;
 use crate::multi_node::fabric::{End, Fabric, Host, Packet};
 use crate::multi_node::rack::{TUNNELS, TUNNELS_WITHOUT_ROUTE};
+use base::SortedMap;
 use names::tunnel::{TUNNEL_SOCKET, TunnelAnswer, encode_question};
 use net::sim::{PeerState, SimNetwork, SimPeer};
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use workloads::Situations;
@@ -22,14 +22,14 @@ pub struct Tunnels {
     host: Host,
     /// None on a node without a port.
     network: Option<SimNetwork>,
-    questions: BTreeMap<End, Question>,
-    connected: BTreeMap<End, SimPeer>,
+    questions: SortedMap<End, Question>,
+    connected: SortedMap<End, SimPeer>,
     has_acted: bool,
 }
 
 impl Tunnels {
     pub fn new(host: Host, network: Option<SimNetwork>) -> Tunnels {
-        Tunnels { host, network, questions: BTreeMap::new(), connected: BTreeMap::new(), has_acted: false }
+        Tunnels { host, network, questions: SortedMap::new(), connected: SortedMap::new(), has_acted: false }
     }
 
     /// Returns false if the node has no port.

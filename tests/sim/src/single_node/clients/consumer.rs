@@ -4,8 +4,7 @@
 use crate::single_node::clients::caller::{Arrival, Caller, ReadSpeed};
 use crate::single_node::clients::context::Context;
 use crate::single_node::model::KnownOffsets;
-use base::{PartitionId, PartitionIndex, Random, TopicId};
-use std::collections::BTreeMap;
+use base::{PartitionId, PartitionIndex, Random, SortedMap, TopicId};
 use wire::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use wire::messages::fetch_response::PartitionData;
 use wire::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
@@ -91,8 +90,8 @@ struct FetchedFrom {
 #[derive(Debug)]
 enum PendingCall {
     Nothing,
-    Fetch { id: i32, partitions: BTreeMap<PartitionId, FetchedFrom> },
-    Offsets { id: i32, floors: BTreeMap<PartitionId, KnownOffsets> },
+    Fetch { id: i32, partitions: SortedMap<PartitionId, FetchedFrom> },
+    Offsets { id: i32, floors: SortedMap<PartitionId, KnownOffsets> },
 }
 
 #[derive(Debug)]
@@ -100,12 +99,12 @@ pub struct Consumer {
     name: String,
     pub caller: Caller,
     options: ConsumerOptions,
-    followed: BTreeMap<PartitionId, ConsumedPartition>,
+    followed: SortedMap<PartitionId, ConsumedPartition>,
     asked: PendingCall,
     session_id: i32,
     session_epoch: i32,
     /// The partitions in the fetch session, with the offsets that the node knows.
-    in_session: BTreeMap<PartitionId, FetchedFrom>,
+    in_session: SortedMap<PartitionId, FetchedFrom>,
 }
 
 impl Consumer {
@@ -116,11 +115,11 @@ impl Consumer {
             name,
             caller,
             options,
-            followed: BTreeMap::new(),
+            followed: SortedMap::new(),
             asked: PendingCall::Nothing,
             session_id: 0,
             session_epoch: 0,
-            in_session: BTreeMap::new(),
+            in_session: SortedMap::new(),
         }
     }
 
@@ -216,7 +215,7 @@ impl Consumer {
     }
 
     fn ask_offsets(&mut self, context: &mut Context<'_>) {
-        let mut floors = BTreeMap::new();
+        let mut floors = SortedMap::new();
         let mut topics = Vec::new();
         for (partition, followed) in self.followed.iter().filter(|(_, followed)| followed.position.is_none()) {
             floors.insert(*partition, context.model.floor(*partition));
@@ -290,7 +289,7 @@ impl Consumer {
             let position = followed.position.expect("it was asked before");
             (*partition, FetchedFrom { position, floor: context.model.floor(*partition) })
         };
-        let partitions: BTreeMap<PartitionId, FetchedFrom> = self.followed.iter().map(question).collect();
+        let partitions: SortedMap<PartitionId, FetchedFrom> = self.followed.iter().map(question).collect();
         let told = |partition, question: &FetchedFrom| {
             let known: Option<&FetchedFrom> = self.in_session.get(partition);
             incremental && known.is_some_and(|known| known.position == question.position)

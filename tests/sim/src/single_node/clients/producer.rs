@@ -4,10 +4,10 @@
 use crate::single_node::clients::caller::{Arrival, Caller};
 use crate::single_node::clients::context::Context;
 use crate::single_node::model::sequence_after;
-use base::{Monotonic, PartitionId, ProducerEpoch, ProducerId, Random, Sequence, WallMillis};
+use base::{Monotonic, PartitionId, ProducerEpoch, ProducerId, Random, Sequence, SortedMap, WallMillis};
 use batch::{BatchBuilder, BatchProducer, Codec};
 use bytes::Bytes;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 use wire::messages::produce_request::{PartitionProduceData, TopicProduceData};
 use wire::messages::produce_response::PartitionProduceResponse;
@@ -103,7 +103,7 @@ pub struct Producer {
     /// Nothing is sent before this time, after an error.
     rest_until: Monotonic,
     lines: Vec<Line>,
-    requests: BTreeMap<i32, Vec<u64>>,
+    requests: SortedMap<i32, Vec<u64>>,
 }
 
 impl Producer {
@@ -115,7 +115,7 @@ impl Producer {
             asking_id: false,
             rest_until: Monotonic::ZERO,
             lines: Vec::new(),
-            requests: BTreeMap::new(),
+            requests: SortedMap::new(),
         }
     }
 

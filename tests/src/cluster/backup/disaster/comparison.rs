@@ -5,15 +5,15 @@ use crate::Result;
 use crate::cluster::backup::logs::{self, Progress, Records, Restored};
 use crate::cluster::backup::store::{Point, SETTLING_MS};
 use crate::cluster::tier::setup::ensure;
+use base::SortedMap;
 use client::{Cluster as Client, SettingsOwner, TopicPartition};
-use std::collections::BTreeMap;
 
 /// The settings of each topic and group.
-pub(super) type Settings = BTreeMap<String, BTreeMap<String, Option<String>>>;
+pub(super) type Settings = SortedMap<String, SortedMap<String, Option<String>>>;
 
 pub(super) struct Source {
     /// The committed records. Streams has deleted most of those in its repartition topic.
-    pub records: BTreeMap<TopicPartition, Records>,
+    pub records: SortedMap<TopicPartition, Records>,
     /// The last entry is newer than all restore points.
     pub history: Vec<Progress>,
     pub settings: Settings,
@@ -128,7 +128,7 @@ fn compare_log(
         return Err(format!("it has {record:?} instead of {:?}", source.get(offset)).into());
     }
     let successors = if cleaner == Cleaner::Overtook { source } else { restored };
-    let newest = BTreeMap::from_iter(successors.values().map(|record| (&record.key, record.offset)));
+    let newest = SortedMap::from_iter(successors.values().map(|record| (&record.key, record.offset)));
     let is_compacted = partition.topic == profiles::TOPIC;
     let missing = source.range(..end).filter(|(offset, record)| {
         let is_replaced = is_compacted && newest.get(&record.key) > Some(offset);

@@ -3,11 +3,10 @@
 use crate::Result;
 use crate::cluster::backup::logs::{self, Offsets, Records};
 use crate::cluster::tier::setup::wall_millis;
-use base::Random;
+use base::{Random, SortedMap};
 use client::records::{Header, NewRecord, Producer, ProducerOptions, Record, SendOutcome};
 use client::{Cluster as Client, OffsetSpec, Properties, TopicPartition};
 use harness::cluster::Cluster;
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -26,17 +25,17 @@ const RECORDS_A_WRITE: usize = 60;
 const BETWEEN_WRITES: Duration = Duration::from_millis(250);
 
 pub(super) struct Profiles {
-    written: BTreeMap<TopicPartition, Records>,
+    written: SortedMap<TopicPartition, Records>,
     random: Random,
 }
 
 impl Profiles {
     pub(super) fn create(cluster: &mut Cluster) -> Result<Profiles> {
         cluster.create_topic(TOPIC, PARTITIONS, &SETTINGS)?;
-        Ok(Profiles { written: BTreeMap::new(), random: Random::from_seed(23) })
+        Ok(Profiles { written: SortedMap::new(), random: Random::from_seed(23) })
     }
 
-    pub(super) fn written(&self) -> BTreeMap<TopicPartition, Records> {
+    pub(super) fn written(&self) -> SortedMap<TopicPartition, Records> {
         self.written.clone()
     }
 

@@ -1,11 +1,10 @@
 //! Chooses and damages blocks in the file of a node, which may run.
 
 use crate::Result;
-use base::{BLOCK_SIZE, BlockRange, Random, TopicId};
+use base::{BLOCK_SIZE, BlockRange, Random, SortedMap, TopicId};
 use harness::cluster::eventually;
 use nvme_plan::{DeviceError, Geometry};
 use nvme_tools::{BlockKind, BlockSource, StoredBlock, stored_blocks};
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -52,7 +51,7 @@ impl NamespaceFile {
     /// Up to a fifth of the result are indexes, and as many belong to checkpoints. It has at most half of all indexes,
     /// and one in `checkpoint_part` of the checkpoints' blocks. The topics take turns to give blocks with records.
     pub fn choose(&self, count: usize, checkpoint_part: usize, random: &mut Random) -> Result<Vec<StoredBlock>> {
-        let mut topics = BTreeMap::<_, Vec<_>>::new();
+        let mut topics = SortedMap::<_, Vec<_>>::new();
         for stored in self.blocks(BlockKind::Records)? {
             topics.entry(stored.partition.map(|id| id.topic)).or_default().push(stored);
         }
@@ -88,8 +87,8 @@ impl NamespaceFile {
 }
 
 /// Counts the blocks by what they hold.
-pub fn describe(chosen: &[StoredBlock], names: &BTreeMap<TopicId, String>) -> String {
-    let mut counts = BTreeMap::<_, u32>::new();
+pub fn describe(chosen: &[StoredBlock], names: &SortedMap<TopicId, String>) -> String {
+    let mut counts = SortedMap::<_, u32>::new();
     for stored in chosen {
         let owner = match stored.kind {
             BlockKind::Records => {

@@ -8,11 +8,10 @@ use crate::cluster::tier::writer::Writer;
 use crate::compacted::{CompactedPartition, TOPIC_SETTINGS};
 use crate::node::NODE_PATIENCE;
 use crate::wait;
-use base::{GROUP_TOPIC, Offset, TRANSACTION_TOPIC, TopicId};
+use base::{GROUP_TOPIC, Offset, SortedMap, TRANSACTION_TOPIC, TopicId};
 use batch::Batches;
 use client::connection::{CallError, Connection};
 use harness::cluster::{Cluster, RECOVERY};
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use wire::messages::MetadataRequest;
 
@@ -73,7 +72,7 @@ impl CheckedTopics {
     }
 }
 
-pub fn names(cluster: &Cluster) -> Result<BTreeMap<TopicId, String>> {
+pub fn names(cluster: &Cluster) -> Result<SortedMap<TopicId, String>> {
     let topics = cluster.connect()?.call(12, &MetadataRequest { topics: None, ..Default::default() })?.topics;
     Ok(topics.iter().filter_map(|topic| Some((TopicId(topic.topic_id), topic.name.as_deref()?.to_owned()))).collect())
 }
@@ -96,10 +95,10 @@ pub(super) fn compare_replicas(partitions: &[StoredPartition]) -> Result<()> {
 }
 
 /// The offset and the value of each key.
-type NewestRecords<'a> = BTreeMap<Option<&'a [u8]>, (Offset, Option<&'a [u8]>)>;
+type NewestRecords<'a> = SortedMap<Option<&'a [u8]>, (Offset, Option<&'a [u8]>)>;
 
 fn newest_records(batches: &[u8]) -> Result<NewestRecords<'_>> {
-    let mut newest = BTreeMap::new();
+    let mut newest = SortedMap::new();
     for batch in Batches::new(batches) {
         let batch = batch?;
         for record in batch.records().ok_or("a batch is compressed")? {

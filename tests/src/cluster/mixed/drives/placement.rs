@@ -1,10 +1,10 @@
 //! Asks a node on which drives its replicas are, and moves them.
 
 use crate::Result;
+use base::{SortedMap, SortedSet};
 use client::connection::Connection;
 use harness::cluster::Member;
 use harness::{NODE_PATIENCE, succeeded};
-use std::collections::{BTreeMap, BTreeSet};
 use wire::ErrorCode;
 use wire::messages::alter_replica_log_dirs_request::{AlterReplicaLogDir, AlterReplicaLogDirTopic};
 use wire::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
@@ -12,13 +12,13 @@ use wire::messages::{AlterReplicaLogDirsRequest, DescribeLogDirsRequest};
 /// A topic and the index of a partition.
 pub(super) type Partition = (String, i32);
 /// For each replica, the index of a drive in `Member::log_dirs`.
-pub(super) type Places = BTreeMap<Partition, usize>;
+pub(super) type Places = SortedMap<Partition, usize>;
 
 #[derive(Debug, Default)]
 pub(super) struct Placement {
     pub current: Places,
     pub future: Places,
-    pub failed: BTreeSet<usize>,
+    pub failed: SortedSet<usize>,
 }
 
 impl Placement {
@@ -59,7 +59,7 @@ impl Placement {
 /// Asks for the moves, and does not wait for them. The caller finds a refusal by the placement.
 pub(super) fn request_moves(member: &Member, wishes: &Places) -> Result<()> {
     let directory = |(drive, path): (usize, &std::path::PathBuf)| {
-        let mut by_topic: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
+        let mut by_topic: SortedMap<&str, Vec<i32>> = SortedMap::new();
         for ((topic, index), _) in wishes.iter().filter(|(_, wished)| **wished == drive) {
             by_topic.entry(topic).or_default().push(*index);
         }

@@ -4,10 +4,9 @@ use super::placement::{Partition, Placement, Places, request_moves};
 use super::witness::{self, Witness};
 use crate::Result;
 use crate::cluster::mixed::faults::MixedRun;
-use base::Random;
+use base::{Random, SortedMap};
 use harness::ProcessesToKill;
 use harness::cluster::{DriveFault, DriveKind, KILLED, VOTERS, eventually};
-use std::collections::BTreeMap;
 use std::time::Duration;
 use workloads::{pick, some_time};
 
@@ -44,7 +43,7 @@ pub(super) struct DriveRounds<'a> {
     /// The kills before which a move had not ended.
     kills_in_moves: u32,
     /// For each kind of fault, the longest wait of the witness in each failure.
-    waits: BTreeMap<DriveFault, Vec<Duration>>,
+    waits: SortedMap<DriveFault, Vec<Duration>>,
 }
 
 impl<'a> DriveRounds<'a> {
@@ -63,7 +62,7 @@ impl<'a> DriveRounds<'a> {
             false_alarms_left,
             kills: 0,
             kills_in_moves: 0,
-            waits: BTreeMap::new(),
+            waits: SortedMap::new(),
         })
     }
 

@@ -2,11 +2,11 @@
 
 use super::placement::Partition;
 use crate::Result;
+use base::{SortedMap, SortedSet};
 use bytes::Bytes;
 use client::connection::Connection;
 use harness::cluster::Cluster;
 use harness::{NODE_PATIENCE, produce};
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -19,7 +19,7 @@ pub(super) const PARTITIONS: i32 = 18;
 const BETWEEN_WRITES: Duration = Duration::from_millis(20);
 
 /// All partitions of the cluster.
-pub(super) fn partitions(cluster: &Cluster) -> Result<BTreeMap<Partition, MetadataResponsePartition>> {
+pub(super) fn partitions(cluster: &Cluster) -> Result<SortedMap<Partition, MetadataResponsePartition>> {
     let topics = cluster.connect()?.call(12, &MetadataRequest { topics: None, ..Default::default() })?.topics;
     let named = topics.into_iter().flat_map(|topic| {
         let name = topic.name.as_deref().unwrap_or_default().to_owned();
@@ -29,7 +29,7 @@ pub(super) fn partitions(cluster: &Cluster) -> Result<BTreeMap<Partition, Metada
 }
 
 pub(super) struct Witness {
-    epochs: BTreeMap<Partition, i32>,
+    epochs: SortedMap<Partition, i32>,
     /// One for each leader. A writer ends with its sender.
     writers: Vec<(Sender<()>, JoinHandle<Result<Duration>>)>,
 }
@@ -42,7 +42,7 @@ impl Witness {
         let mut writers = Vec::new();
         for member in cluster.brokers() {
             let led = watched.iter().filter(|((topic, _), state)| topic == TOPIC && state.leader_id == member.id);
-            let led: BTreeSet<i32> = led.map(|((_, index), _)| *index).collect();
+            let led: SortedSet<i32> = led.map(|((_, index), _)| *index).collect();
             if led.is_empty() {
                 continue;
             }

@@ -8,8 +8,7 @@ use crate::groups::terms::{Holdings, ModelGroup, Role, holdings_of};
 use crate::groups::topics::{REPARTITION, topic_named};
 use crate::groups::topology::{Application, CHANGELOG, STATEFUL_TASKS};
 use crate::{Checked, ClientAction, ClientProgress, History, ModelClient, VersionedRequest, Violation, all_succeed};
-use base::Monotonic;
-use std::collections::{BTreeMap, BTreeSet};
+use base::{Monotonic, SortedMap, SortedSet};
 use std::time::Duration;
 use wire::messages::offset_fetch_request::OffsetFetchRequestGroup;
 use wire::messages::{
@@ -23,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(45);
 #[derive(Debug, PartialEq)]
 struct Description {
     state: KafkaString,
-    members: BTreeMap<KafkaString, Holdings>,
+    members: SortedMap<KafkaString, Holdings>,
 }
 
 #[derive(Debug)]
@@ -61,8 +60,8 @@ impl Audit {
         if group == ModelGroup::Streams && ![REPARTITION, CHANGELOG].into_iter().all(has_its_size) {
             return Some("an internal topic is missing or has a wrong size".to_owned());
         }
-        let processes: BTreeSet<_> = members().map(|(seat, _)| seat.process()).collect();
-        let topics: BTreeSet<_> = members().flat_map(|(_, claim)| claim.subscription.topics()).collect();
+        let processes: SortedSet<_> = members().map(|(seat, _)| seat.process()).collect();
+        let topics: SortedSet<_> = members().flat_map(|(_, claim)| claim.subscription.topics()).collect();
         topics.into_iter().flat_map(|topic| ledger.catalog.partitions(topic)).find_map(|partition| {
             let holders = |role| members().filter(|(_, claim)| claim.owned.get(&partition) == Some(&role)).count();
             let owners = holders(Role::Active);
@@ -76,7 +75,7 @@ impl Audit {
 
     /// A response with an error has no state and no members.
     fn read_description(&self, response: &ResponseKind) -> Checked<Description> {
-        let mut members: BTreeMap<KafkaString, Holdings> = BTreeMap::new();
+        let mut members: SortedMap<KafkaString, Holdings> = SortedMap::new();
         let state = match response {
             ResponseKind::DescribeGroups(response) => {
                 for member in &response.groups[0].members {

@@ -4,8 +4,7 @@ use super::offsets::Offsets;
 use super::owners::Owners;
 use crate::groups::topics::Catalog;
 use crate::{Shared, Situations};
-use base::{Monotonic, NodeId, PartitionId};
-use std::collections::BTreeMap;
+use base::{Monotonic, NodeId, PartitionId, SortedMap};
 
 /// Counts what the coordinators have tried to append.
 #[derive(Clone, Copy, Debug, Default)]
@@ -34,7 +33,7 @@ pub struct Ledger {
     pub strays_until: Monotonic,
     pub writes: Writes,
     /// The node that has last read each partition of `__consumer_offsets`.
-    pub coordinators: BTreeMap<PartitionId, NodeId>,
+    pub coordinators: SortedMap<PartitionId, NodeId>,
     pub situations: Situations,
 }
 

@@ -5,7 +5,7 @@
 use crate::groups::terms::{ModelGroup, Partition};
 use crate::groups::topics::topic_named;
 use crate::{Checked, Violation};
-use std::collections::BTreeMap;
+use base::SortedMap;
 use wire::messages::offset_fetch_response::OffsetFetchResponseGroup;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ struct Commit {
 #[derive(Debug)]
 pub struct OffsetRead {
     group: ModelGroup,
-    stored: BTreeMap<Partition, i64>,
+    stored: SortedMap<Partition, i64>,
 }
 
 #[derive(Debug, Default)]
@@ -37,7 +37,7 @@ pub struct Offsets {
     /// The index is the offset.
     commits: Vec<Commit>,
     /// The highest offsets that were acknowledged or read back.
-    stored: BTreeMap<ModelGroup, BTreeMap<Partition, i64>>,
+    stored: SortedMap<ModelGroup, SortedMap<Partition, i64>>,
 }
 
 impl Offsets {
@@ -64,7 +64,7 @@ impl Offsets {
 
     /// Returns the number of offsets in the response.
     pub fn end_read(&mut self, read: &OffsetRead, response: &OffsetFetchResponseGroup) -> Checked<u64> {
-        let mut found = BTreeMap::new();
+        let mut found = SortedMap::new();
         for entry in &response.topics {
             let topic = topic_named(&entry.name)?;
             for one in &entry.partitions {

@@ -6,8 +6,7 @@
 use crate::groups::terms::{Holdings, ModelGroup, Partition, Role, Seat};
 use crate::groups::topics::Subscription;
 use crate::{Checked, Situations, Violation};
-use base::Monotonic;
-use std::collections::BTreeMap;
+use base::{Monotonic, SortedMap};
 use wire::KafkaString;
 
 /// What a member believes.
@@ -27,8 +26,8 @@ pub struct Claim {
 #[derive(Debug, Default)]
 pub struct Owners {
     /// `None` while no member runs in the seat.
-    claims: BTreeMap<Seat, Option<Claim>>,
-    last_owners: BTreeMap<(ModelGroup, Partition), Seat>,
+    claims: SortedMap<Seat, Option<Claim>>,
+    last_owners: SortedMap<(ModelGroup, Partition), Seat>,
 }
 
 impl Owners {

@@ -6,9 +6,8 @@ use crate::groups::embedded;
 use crate::groups::terms::{Holdings, Partition, Role, by_topic};
 use crate::groups::topics::{Catalog, FIRST_TOPICS, LATE_TOPICS};
 use crate::{Checked, Excuse, VersionedRequest, all_succeed};
-use base::Monotonic;
+use base::{Monotonic, SortedMap};
 use bytes::Bytes;
-use std::collections::BTreeMap;
 use wire::messages::consumer_protocol_subscription::TopicPartition;
 use wire::messages::join_group_request::JoinGroupRequestProtocol;
 use wire::messages::leave_group_request::MemberIdentity;
@@ -241,14 +240,14 @@ impl Protocol for Classic {
 
 /// The leader deals out each topic among its subscribers. It holds back a partition that another member still owns.
 fn assign(response: &JoinGroupResponse, catalog: &Catalog) -> Checked<Vec<SyncGroupRequestAssignment>> {
-    let mut members: BTreeMap<&KafkaString, ConsumerProtocolSubscription> = BTreeMap::new();
+    let mut members: SortedMap<&KafkaString, ConsumerProtocolSubscription> = SortedMap::new();
     for member in response.members.iter().filter(|_| !response.skip_assignment) {
         members.insert(&member.member_id, embedded::read(&member.metadata)?);
     }
     let owns = |member: &ConsumerProtocolSubscription, Partition { topic, index }| {
         member.owned_partitions.iter().any(|one| one.topic == topic && one.partitions.contains(&index))
     };
-    let mut shares: BTreeMap<_, _> = members.keys().map(|id| (*id, Holdings::new())).collect();
+    let mut shares: SortedMap<_, _> = members.keys().map(|id| (*id, Holdings::new())).collect();
     for topic in FIRST_TOPICS.into_iter().chain(LATE_TOPICS) {
         let subscribers = members.iter().filter(|(_, member)| member.topics.contains(&topic.into()));
         for (partition, (id, _)) in catalog.partitions(topic).zip(subscribers.cycle()) {

@@ -6,8 +6,7 @@ use crate::groups::scenario::Habits;
 use crate::groups::terms::{Holdings, Partition, Role, Seat};
 use crate::groups::topics::Subscription;
 use crate::{Checked, Excuse, Violation, pick, some_time};
-use base::{Monotonic, Random};
-use std::collections::BTreeMap;
+use base::{Monotonic, Random, SortedMap};
 use std::time::Duration;
 use wire::{ErrorCode, KafkaString};
 
@@ -36,7 +35,7 @@ pub struct Member {
     /// When the member gives up what it owns beyond `target`.
     revokes_at: Option<Monotonic>,
     /// For each partition that the member has ever owned, the epoch in which it last got it.
-    acquired_in: BTreeMap<Partition, i32>,
+    acquired_in: SortedMap<Partition, i32>,
     /// A stray request may change the membership at any time. So the member has no lease.
     has_strays: bool,
 }
@@ -59,7 +58,7 @@ impl Member {
             claim,
             target: Holdings::new(),
             revokes_at: None,
-            acquired_in: BTreeMap::new(),
+            acquired_in: SortedMap::new(),
             has_strays: false,
         }
     }

@@ -8,8 +8,8 @@ use crate::share::scenario::Removal;
 use crate::share::terms::{GROUPS, QueueId, TOPIC, Verdict};
 use crate::tools::ReadLog;
 use crate::{Checked, Excuse, Violation};
+use base::SortedSet;
 use batch::RecordView;
-use std::collections::BTreeSet;
 
 pub const NO_DEAD_LETTER: &str = "has no dead letter";
 
@@ -52,7 +52,7 @@ pub fn audit_leaders(ledger: &mut Ledger, removal: Removal, logs: &[ReadLog]) ->
 }
 
 /// For each partition, `kept` has the offsets of the records that no replica has removed.
-fn audit_records(ledger: &mut Ledger, removal: Removal, kept: &[BTreeSet<i64>], letters: &[u8]) -> Checked<()> {
+fn audit_records(ledger: &mut Ledger, removal: Removal, kept: &[SortedSet<i64>], letters: &[u8]) -> Checked<()> {
     let mut letters = read_letters(ledger, letters)?;
     for (partition, kept) in (0..).zip(kept) {
         for offset in ledger.records.known_offsets(partition).collect::<Vec<_>>() {
@@ -115,8 +115,8 @@ fn cause_of(
 }
 
 /// Checks the content of the dead letters. Returns the share partition and the offset that each of them names.
-fn read_letters(ledger: &mut Ledger, batches: &[u8]) -> Checked<BTreeSet<(QueueId, i64)>> {
-    let mut letters = BTreeSet::new();
+fn read_letters(ledger: &mut Ledger, batches: &[u8]) -> Checked<SortedSet<(QueueId, i64)>> {
+    let mut letters = SortedSet::new();
     for_each_record(batches, |_, letter| {
         let (id, offset) =
             origin_of(letter).ok_or_else(|| Violation(format!("a dead letter has wrong headers: {letter:?}")))?;

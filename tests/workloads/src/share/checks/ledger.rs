@@ -5,8 +5,7 @@ use super::records::Records;
 use crate::share::scenario::GroupRules;
 use crate::share::terms::{PARTITIONS, QueueId, Tick};
 use crate::{Shared, Situations};
-use base::NodeId;
-use std::collections::BTreeMap;
+use base::{NodeId, SortedMap};
 
 /// The events at which the simulation aims its faults, each with the last node that had it.
 #[derive(Clone, Copy, Debug, Default)]
@@ -28,10 +27,10 @@ pub struct Ledger {
     /// `ExactQueues` describes this field and the next three.
     pub(crate) are_consumers_held: bool,
     pub(crate) least_starts: [i64; PARTITIONS as usize],
-    pub(crate) confirmations: BTreeMap<NodeId, u64>,
+    pub(crate) confirmations: SortedMap<NodeId, u64>,
     pub(crate) failed_acknowledgements: u64,
     pub(crate) kafka_brokers: Vec<NodeId>,
-    queues: BTreeMap<QueueId, Queue>,
+    queues: SortedMap<QueueId, Queue>,
     last_tick: Tick,
 }
 

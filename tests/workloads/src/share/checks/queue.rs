@@ -3,9 +3,8 @@
 use crate::share::scenario::GroupRules;
 use crate::share::terms::{QueueId, Tick, Verdict};
 use crate::{Checked, Excuse, Violation};
-use base::NodeId;
+use base::{NodeId, SortedMap};
 use link::ShareState;
-use std::collections::BTreeMap;
 
 /// The stored state of a record that waits for its dead letter.
 pub const ARCHIVING: i8 = 3;
@@ -54,15 +53,15 @@ struct Fate {
 pub struct Queue {
     id: QueueId,
     rules: GroupRules,
-    fates: BTreeMap<i64, Fate>,
+    fates: SortedMap<i64, Fate>,
     /// A watcher reports each load and each write.
     is_watched: bool,
     /// The last load of each node.
-    loads: BTreeMap<NodeId, Load>,
+    loads: SortedMap<NodeId, Load>,
     /// Each of these may have acquired records that no consumer has seen.
     lost_fetches: Vec<Exchange>,
     /// When each start offset was first stored.
-    starts: BTreeMap<i64, Tick>,
+    starts: SortedMap<i64, Tick>,
 }
 
 impl Queue {
@@ -70,11 +69,11 @@ impl Queue {
         Queue {
             id,
             rules,
-            fates: BTreeMap::new(),
+            fates: SortedMap::new(),
             is_watched: false,
-            loads: BTreeMap::new(),
+            loads: SortedMap::new(),
             lost_fetches: Vec::new(),
-            starts: BTreeMap::new(),
+            starts: SortedMap::new(),
         }
     }
 

@@ -3,9 +3,8 @@
 use crate::pattern::{self, Tag};
 use crate::share::terms::{PARTITIONS, TOPIC, Tick};
 use crate::{Checked, Violation, pick};
-use base::{PartitionId, PartitionIndex, Random, TopicId, Uuid, WallMillis};
+use base::{PartitionId, PartitionIndex, Random, SortedMap, SortedSet, TopicId, Uuid, WallMillis};
 use batch::{BatchBuilder, Batches, Codec, RecordView};
-use std::collections::{BTreeMap, BTreeSet};
 
 /// A batch with such a value takes the data plane's path for large batches.
 const LARGE_VALUE_BYTES: usize = 40_000;
@@ -26,7 +25,7 @@ pub struct Records {
     /// The index is the number of the batch.
     batches: Vec<SentBatch>,
     /// For each partition, the records whose offsets are known.
-    tags: [BTreeMap<i64, Tag>; PARTITIONS as usize],
+    tags: [SortedMap<i64, Tag>; PARTITIONS as usize],
     /// For each partition, the highest offset that DeleteRecords has asked for.
     deleted_below: [i64; PARTITIONS as usize],
 }
@@ -89,8 +88,8 @@ impl Records {
     }
 
     /// Checks batches of a partition. Returns the offsets of their records, without transaction markers.
-    pub fn read(&mut self, partition: i32, batches: &[u8]) -> Checked<BTreeSet<i64>> {
-        let mut offsets = BTreeSet::new();
+    pub fn read(&mut self, partition: i32, batches: &[u8]) -> Checked<SortedSet<i64>> {
+        let mut offsets = SortedSet::new();
         for_each_record(batches, |offset, record| {
             offsets.insert(offset);
             self.check(partition, offset, record)
@@ -107,12 +106,12 @@ impl Records {
     }
 
     /// The offsets that compaction must keep.
-    pub fn last_of_each_key(&self, partition: i32) -> BTreeSet<i64> {
+    pub fn last_of_each_key(&self, partition: i32) -> SortedSet<i64> {
         // The cleaner removes an aborted record, also if it is the last of its key.
         let tags = self.tags[partition as usize].iter();
         let committed = tags.filter(|(_, tag)| self.batches[tag.batch as usize].is_committed);
         let keys = committed.map(|(offset, tag)| (pattern::key(tag.batch, tag.record), *offset));
-        keys.collect::<BTreeMap<_, _>>().into_values().collect()
+        keys.collect::<SortedMap<_, _>>().into_values().collect()
     }
 
     pub fn known_end(&self, partition: i32) -> i64 {

@@ -10,8 +10,7 @@ use crate::share::checks::{Exchange, Ledger, SharedLedger};
 use crate::share::scenario::GroupRules;
 use crate::share::terms::{PARTITIONS, QueueId, TOPIC, Tick, Verdict};
 use crate::{Checked, ClientAction, ClientProgress, Excuse, History, Shared, Violation, all_succeed, pick, some_time};
-use base::{Monotonic, NodeId, Random, Uuid};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{Monotonic, NodeId, Random, SortedMap, SortedSet, Uuid};
 use std::time::Duration;
 use wire::messages::share_fetch_response::PartitionData;
 use wire::messages::{MetadataResponse, ShareFetchResponse};
@@ -34,7 +33,7 @@ pub enum Role {
 struct OpenRequest {
     role: Role,
     /// The partitions in which the request may acquire records.
-    fetched: BTreeSet<i32>,
+    fetched: SortedSet<i32>,
     record_limit: Option<usize>,
     leader_epochs: [i32; PARTITIONS as usize],
     api: ApiKey,
@@ -53,14 +52,14 @@ pub struct Fetcher {
     random: Random,
     topic_id: Uuid,
     /// The partitions that the node leads.
-    led: BTreeSet<i32>,
+    led: SortedSet<i32>,
     /// For each partition, the last leader epoch in which the node has led it.
     leader_epochs: [i32; PARTITIONS as usize],
     metadata_expires_at: Monotonic,
     session: Session,
     hand: Hand,
     /// For each partition, the count of the last delivery of each offset. Only an exact consumer notes them.
-    counts: [BTreeMap<i64, i16>; PARTITIONS as usize],
+    counts: [SortedMap<i64, i16>; PARTITIONS as usize],
     has_processed: bool,
     /// For each `Role`.
     open: [Option<OpenRequest>; 2],
@@ -87,7 +86,7 @@ impl Fetcher {
             ledger,
             random,
             topic_id: Uuid::ZERO,
-            led: BTreeSet::new(),
+            led: SortedSet::new(),
             leader_epochs: Default::default(),
             metadata_expires_at: Monotonic::ZERO,
             session,
@@ -113,7 +112,7 @@ impl Fetcher {
         some_time(&mut self.random, most)
     }
 
-    fn send(&mut self, role: Role, wanted: BTreeSet<i32>, is_calm: bool) -> ClientAction {
+    fn send(&mut self, role: Role, wanted: SortedSet<i32>, is_calm: bool) -> ClientAction {
         let verdicts = match self.session.is_open() {
             false => Verdicts::new(),
             true if self.rules.is_exact => self.hand.judge_exactly(&mut self.random),
@@ -136,7 +135,7 @@ impl Fetcher {
         let acquires = api == ApiKey::ShareFetch && self.session.is_open();
         self.open[role as usize] = Some(OpenRequest {
             role,
-            fetched: if acquires { self.session.partitions().clone() } else { BTreeSet::new() },
+            fetched: if acquires { self.session.partitions().clone() } else { SortedSet::new() },
             record_limit: self.session.record_limit(),
             leader_epochs: self.leader_epochs,
             api,
@@ -150,7 +149,7 @@ impl Fetcher {
     fn close(&mut self, history: &mut History) -> ClientAction {
         history.count("sessions closed");
         self.session.close_with_next_request();
-        let action = self.send(Role::First, BTreeSet::new(), history.is_ending());
+        let action = self.send(Role::First, SortedSet::new(), history.is_ending());
         self.session.reset();
         self.hand.clear();
         action

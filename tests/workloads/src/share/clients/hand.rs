@@ -1,8 +1,7 @@
 //! The records that a consumer has got from one broker, and what it decides about them.
 
 use crate::share::terms::Verdict;
-use base::Random;
-use std::collections::BTreeMap;
+use base::{Random, SortedMap};
 
 /// No consumer can process a record whose offset is a multiple of this number, so it reaches its limit.
 const POISON_INTERVAL: i64 = 61;
@@ -11,7 +10,7 @@ const EXACT_CYCLE: i64 = 20;
 const EXACT_VERDICTS_MAX: usize = 3;
 
 /// For each partition, offsets in ascending order with their verdicts.
-pub type Verdicts = BTreeMap<i32, Vec<(i64, Verdict)>>;
+pub type Verdicts = SortedMap<i32, Vec<(i64, Verdict)>>;
 
 #[derive(Clone, Copy)]
 enum Decision {
@@ -24,7 +23,7 @@ enum Decision {
 
 /// For each partition and acquired offset, whether the response had a record there.
 #[derive(Debug, Default)]
-pub struct Hand(BTreeMap<(i32, i64), bool>);
+pub struct Hand(SortedMap<(i32, i64), bool>);
 
 impl Hand {
     pub fn insert(&mut self, partition: i32, offset: i64, has_record: bool) {

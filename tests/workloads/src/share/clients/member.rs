@@ -4,8 +4,7 @@ use crate::share::checks::SharedLedger;
 use crate::share::scenario::HEARTBEAT_INTERVAL;
 use crate::share::terms::{GROUPS, TOPIC};
 use crate::{Checked, ClientAction, ClientProgress, History, ModelClient, Shared, VersionedRequest, all_succeed};
-use base::{Monotonic, Random, Uuid};
-use std::collections::BTreeSet;
+use base::{Monotonic, Random, SortedSet, Uuid};
 use wire::messages::ShareGroupHeartbeatRequest;
 use wire::{ApiKey, ErrorCode, KafkaString, ResponseKind};
 
@@ -15,7 +14,7 @@ const FENCED: [ErrorCode; 2] = [ErrorCode::UnknownMemberId, ErrorCode::FencedMem
 
 pub struct Member {
     pub id: KafkaString,
-    pub assignment: BTreeSet<i32>,
+    pub assignment: SortedSet<i32>,
     /// The member before this one closes its sessions and leaves the group. Otherwise it has died.
     pub predecessor_leaves: bool,
 }
@@ -23,7 +22,7 @@ pub struct Member {
 impl Member {
     pub fn new(predecessor_leaves: bool, random: &mut Random) -> Member {
         let id = Uuid(random.next_u64().into()).to_string().into();
-        Member { id, assignment: BTreeSet::new(), predecessor_leaves }
+        Member { id, assignment: SortedSet::new(), predecessor_leaves }
     }
 }
 

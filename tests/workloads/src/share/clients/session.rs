@@ -4,8 +4,7 @@ use super::hand::Verdicts;
 use crate::dialect::Dialect;
 use crate::share::terms::Verdict;
 use crate::{VersionedRequest, pick};
-use base::{Random, Uuid};
-use std::collections::BTreeSet;
+use base::{Random, SortedSet, Uuid};
 use wire::KafkaString;
 use wire::messages::share_acknowledge_request::{self, AcknowledgePartition, AcknowledgeTopic};
 use wire::messages::share_fetch_request::{AcknowledgementBatch, FetchPartition, FetchTopic, ForgottenTopic};
@@ -29,7 +28,7 @@ pub struct Session {
     max_wait_ms: i32,
     /// The epoch of the next request.
     epoch: i32,
-    partitions: BTreeSet<i32>,
+    partitions: SortedSet<i32>,
 }
 
 impl Session {
@@ -45,7 +44,7 @@ impl Session {
             min_bytes: pick(random, &[1, 1, 1, 500]),
             max_wait_ms: pick(random, &[500, 1500]),
             epoch: OPENING_EPOCH,
-            partitions: BTreeSet::new(),
+            partitions: SortedSet::new(),
         }
     }
 
@@ -59,7 +58,7 @@ impl Session {
         &self.member
     }
 
-    pub fn partitions(&self) -> &BTreeSet<i32> {
+    pub fn partitions(&self) -> &SortedSet<i32> {
         &self.partitions
     }
 
@@ -93,7 +92,7 @@ impl Session {
     }
 
     /// The request names only the partitions that are new or have verdicts.
-    pub fn fetch(&mut self, topic_id: Uuid, mut wanted: BTreeSet<i32>, verdicts: &Verdicts) -> VersionedRequest {
+    pub fn fetch(&mut self, topic_id: Uuid, mut wanted: SortedSet<i32>, verdicts: &Verdicts) -> VersionedRequest {
         wanted.extend(verdicts.keys());
         let partition = |index: &i32| FetchPartition {
             partition_index: *index,

@@ -5,8 +5,8 @@ use crate::error::{CommandError, CommandResult};
 use balancer::{
     BrokerRole, DriveContents, DriveGoal, DriveMove, DrivePlan, Move, PartitionName, ReplicaState, plan_drive_moves,
 };
+use base::SortedSet;
 use client::PlacementSurvey;
-use std::collections::BTreeSet;
 
 /// The drives are named as the user has written them.
 pub(crate) struct DriveDrain {
@@ -61,7 +61,7 @@ impl DriveProposal {
             }
             let mut drives = drives_of(survey, node).unwrap_or_default();
             let moves = between_brokers.iter();
-            let leaving: BTreeSet<_> = moves.filter(|it| !it.to.contains(&node)).map(|it| &it.name).collect();
+            let leaving: SortedSet<_> = moves.filter(|it| !it.to.contains(&node)).map(|it| &it.name).collect();
             for drive in &mut drives {
                 drive.replicas.retain(|name, _| !leaving.contains(name));
                 drive.is_cordoned &= !uncordoned.contains(&node);
@@ -172,11 +172,11 @@ mod tests {
                 ..Default::default()
             },
             metadata: client::Metadata { cluster_id: None, brokers: Vec::new(), topics: Default::default() },
-            can_cordon: BTreeSet::new(),
-            own_rates: BTreeSet::new(),
-            own_drive_rates: BTreeSet::new(),
+            can_cordon: SortedSet::new(),
+            own_rates: SortedSet::new(),
+            own_drive_rates: SortedSet::new(),
             drives: [(1, vec![first, drive("/b", 0)])].into(),
-            hiding: BTreeSet::new(),
+            hiding: SortedSet::new(),
         };
         DriveProposal::of_balance(&survey, &[], &[]).moves().count()
     }

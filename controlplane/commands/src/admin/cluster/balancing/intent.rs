@@ -8,8 +8,8 @@ use crate::terminal::{joined, note};
 use balancer::{
     BalanceGoal, BalancePlan, BrokerFacts, BrokerRole, DriveContents, Inventory, Obstacle, PartitionName, plan_moves,
 };
+use base::SortedSet;
 use client::{ClientResult, Cluster, ErrorKind, PlacementSurvey, SettingChange, SettingsOwner};
-use std::collections::BTreeSet;
 
 const MIN_ISR: &str = "min.insync.replicas";
 
@@ -130,7 +130,7 @@ impl Replication {
         for name in self.topics.iter().filter(|name| !survey.metadata.topics.contains_key(*name)) {
             context.work("Finding the topic", |cluster| cluster.topic(name))?;
         }
-        let mut chosen = BTreeSet::new();
+        let mut chosen = SortedSet::new();
         for topic in survey.metadata.topics.values().flatten() {
             if self.all || self.topics.contains(&topic.name) || (self.topics.is_empty() && topic.is_internal) {
                 chosen.insert(topic.name.as_str());

@@ -4,8 +4,8 @@ use crate::admin::context::{Context, counted};
 use crate::error::{CommandError, CommandResult};
 use crate::terminal::joined;
 use balancer::{BalanceGoal, BalancePlan, BrokerRole, Inventory, PartitionName, plan_assignments, plan_moves};
+use base::{SortedMap, SortedSet};
 use client::{PlacementSurvey, TopicPartition};
-use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(clap::Args, Debug, Default)]
 pub(crate) struct Placement {
@@ -38,7 +38,7 @@ fn parse_assignment(text: &str) -> Result<Assignment, String> {
         Some(Assignment { partition: partition.trim().parse().ok()?, replicas })
     };
     let assignment = text.split_once('=').and_then(read).ok_or("write a partition and its brokers, such as 0=4,5,6")?;
-    match BTreeSet::from_iter(&assignment.replicas).len() == assignment.replicas.len() {
+    match SortedSet::from_iter(&assignment.replicas).len() == assignment.replicas.len() {
         true => Ok(assignment),
         false => Err("each replica needs a broker of its own".to_owned()),
     }
@@ -46,7 +46,7 @@ fn parse_assignment(text: &str) -> Result<Assignment, String> {
 
 impl Placement {
     pub(super) fn ensure_unambiguous(&self) -> CommandResult {
-        let mut seen = BTreeSet::new();
+        let mut seen = SortedSet::new();
         match self.assign.iter().find(|it| !seen.insert(it.partition)) {
             Some(twice) => Err(CommandError::Usage(format!("partition {} is assigned twice", twice.partition))),
             None => Ok(()),
@@ -60,7 +60,7 @@ impl Placement {
 
     /// Leaves only the chosen partitions in the survey, and lets them leave all brokers but the targets.
     pub(super) fn narrow(&self, context: &mut Context, survey: &mut PlacementSurvey, targets: &[i32]) -> CommandResult {
-        let chosen: BTreeSet<i32> =
+        let chosen: SortedSet<i32> =
             self.partition.iter().copied().chain(self.assign.iter().map(|it| it.partition)).collect();
         let topic = match survey.metadata.topics.get(&self.topic) {
             Some(Ok(topic)) => topic,
@@ -96,7 +96,7 @@ impl Placement {
     pub(super) fn plan(&self, inventory: &Inventory, takes_risks: bool) -> CommandResult<BalancePlan> {
         if !self.assign.is_empty() {
             let name = |index| PartitionName { topic: self.topic.as_str().into(), index };
-            let assignments: BTreeMap<_, _> =
+            let assignments: SortedMap<_, _> =
                 self.assign.iter().map(|it| (name(it.partition), it.replicas.clone())).collect();
             return Ok(plan_assignments(inventory, &assignments, takes_risks));
         }

@@ -8,9 +8,9 @@ use crate::admin::context::counted;
 use crate::terminal::{Page, Table, joined, optional};
 use crate::values::format_size;
 use balancer::{BrokerFacts, BrokerShare, Move, MoveFailure, MoveTally, PartitionName, TopicRisk};
+use base::{SortedMap, SortedSet};
 use indicatif::HumanDuration;
 use serde::Serialize;
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// The text shows so many of the topics that share a risk. JSON has all.
@@ -31,7 +31,7 @@ pub(crate) struct Report {
     uncordon: Vec<i32>,
     raise_min_isr: Vec<String>,
     blocked: Vec<Problem>,
-    at_risk: BTreeSet<RiskRow>,
+    at_risk: SortedSet<RiskRow>,
     #[serde(skip)]
     takes_risks: bool,
     /// The text then leaves out the brokers.
@@ -116,7 +116,7 @@ impl RiskRow {
 
 /// One line for each reason.
 fn describe_problems(problems: &[Problem], page: &mut Page) {
-    let mut by_reason: BTreeMap<&str, Vec<&Problem>> = BTreeMap::new();
+    let mut by_reason: SortedMap<&str, Vec<&Problem>> = SortedMap::new();
     problems.iter().for_each(|problem| by_reason.entry(&problem.reason).or_default().push(problem));
     for (reason, alike) in by_reason {
         let others = if alike.len() > 1 { format!(" and {} more", alike.len() - 1) } else { String::new() };
@@ -126,7 +126,7 @@ fn describe_problems(problems: &[Problem], page: &mut Page) {
 
 /// The most bytes that one broker receives, or sends as the preferred leader.
 fn bottleneck_bytes(moves: &[Move]) -> u64 {
-    let mut sent: BTreeMap<i32, u64> = BTreeMap::new();
+    let mut sent: SortedMap<i32, u64> = SortedMap::new();
     let mut received = sent.clone();
     for planned in moves {
         *sent.entry(planned.from[0]).or_default() += planned.copied_bytes();
@@ -158,7 +158,7 @@ impl Report {
             uncordon: proposal.uncordon.clone(),
             raise_min_isr: proposal.raise_min_isr.clone(),
             blocked: Vec::new(),
-            at_risk: BTreeSet::new(),
+            at_risk: SortedSet::new(),
             takes_risks: proposal.takes_risks,
             is_about_drives: proposal.drives.is_drain,
             warnings: proposal.warnings.clone(),
@@ -230,7 +230,7 @@ impl Report {
     }
 
     fn describe_risks(&self, page: &mut Page) {
-        let mut alike: BTreeMap<(i32, &str), Vec<&str>> = BTreeMap::new();
+        let mut alike: SortedMap<(i32, &str), Vec<&str>> = SortedMap::new();
         self.at_risk.iter().for_each(|row| alike.entry((row.node, &row.reason)).or_default().push(&row.topic));
         for ((node, reason), topics) in alike {
             let (shown, others) = topics.split_at(topics.len().min(TOPICS_SHOWN));

@@ -6,8 +6,7 @@ use super::slot::Unset;
 use super::tally::{Direction, PartitionTally, Tally, TopicTally};
 use crate::messages::TopicLookup;
 use assignors::PartitionAssignor;
-use base::{PartitionId, PartitionIndex, TopicId, Uuid};
-use std::collections::BTreeMap;
+use base::{PartitionId, PartitionIndex, SortedMap, TopicId, Uuid};
 use std::sync::Arc;
 use wire::messages::{
     ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataValue, ConsumerGroupRegularExpressionValue,
@@ -38,7 +37,7 @@ pub(crate) struct PatternFailure {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Consumer {
-    resolutions: BTreeMap<KafkaString, Arc<Resolution>>,
+    resolutions: SortedMap<KafkaString, Arc<Resolution>>,
     has_legacy_topics: bool,
     /// The topics that members name, and those that patterns have matched.
     topics: TopicTally,

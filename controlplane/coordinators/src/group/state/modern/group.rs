@@ -5,8 +5,8 @@ use super::slot::Slot;
 use super::tally::Direction;
 use crate::group::state::members_memory::{MembersMemory, MemoryReservation};
 use crate::job::JobId;
-use base::Monotonic;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use base::{Monotonic, SortedMap, SortedSet};
+use std::collections::VecDeque;
 use std::ops::Bound;
 use std::sync::Arc;
 use wire::KafkaString;
@@ -73,10 +73,10 @@ pub(crate) struct ModernGroup<K: GroupKind> {
     id: KafkaString,
     metadata: Slot<K::Metadata>,
     target_epoch: Slot<TargetEpoch>,
-    members: BTreeMap<KafkaString, Box<ModernMember<K>>>,
+    members: SortedMap<KafkaString, Box<ModernMember<K>>>,
     kind: K,
     /// Each group.instance.id with its member id.
-    instances: BTreeSet<(KafkaString, KafkaString)>,
+    instances: SortedSet<(KafkaString, KafkaString)>,
     /// The number of members that have reached their target.
     reconciled: usize,
     assigning: Assigning<K::Item>,
@@ -90,9 +90,9 @@ impl<K: GroupKind> ModernGroup<K> {
             id,
             metadata: Slot::empty(),
             target_epoch: Slot::empty(),
-            members: BTreeMap::new(),
+            members: SortedMap::new(),
             kind: K::default(),
-            instances: BTreeSet::new(),
+            instances: SortedSet::new(),
             reconciled: 0,
             assigning: Assigning::Idle,
         }

@@ -5,8 +5,7 @@ use super::kind::{FIRST_EPOCH, GroupKind, ModernMember, NAME_BYTES, names_bytes}
 use super::slot::Unset;
 use super::tally::{Direction, TopicTally};
 use crate::messages::TopicLookup;
-use base::{Monotonic, PartitionId, TopicId};
-use std::collections::{BTreeMap, BTreeSet};
+use base::{Monotonic, PartitionId, SortedMap, SortedSet, TopicId};
 use std::sync::Arc;
 use wire::KafkaString;
 use wire::messages::{ShareGroupMemberMetadataValue, ShareGroupMetadataValue};
@@ -21,14 +20,14 @@ pub(crate) type ShareProfile = ShareGroupMemberMetadataValue;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct SharedTopic {
     pub name: KafkaString,
-    pub initializing: BTreeSet<i32>,
+    pub initializing: SortedSet<i32>,
     /// Only these are assigned. While its offset is altered, a partition is in both sets.
-    pub initialized: BTreeSet<i32>,
+    pub initialized: SortedSet<i32>,
     pub is_deleting: bool,
 }
 
 /// The value of the record ShareGroupStatePartitionMetadata.
-pub(crate) type SharedTopics = BTreeMap<TopicId, SharedTopic>;
+pub(crate) type SharedTopics = SortedMap<TopicId, SharedTopic>;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Share {

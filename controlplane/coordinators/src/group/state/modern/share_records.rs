@@ -4,8 +4,7 @@ use super::assignment::{CurrentAssignment, Held, MemberState, sorted_set};
 use super::consumer::{by_topic, partitions_of};
 use super::kind::{Change, TargetEpoch};
 use super::share::{Share, ShareProfile, SharedTopic, SharedTopics};
-use base::{PartitionId, TopicId, Uuid, WallMillis};
-use std::collections::BTreeSet;
+use base::{PartitionId, SortedSet, TopicId, Uuid, WallMillis};
 use std::sync::Arc;
 use wire::messages::share_group_current_member_assignment_value::TopicPartitions;
 use wire::messages::share_group_state_partition_metadata_value::{TopicInfo, TopicPartitionsInfo};
@@ -67,7 +66,7 @@ fn current_value(current: &CurrentAssignment<PartitionId>) -> Value {
 fn topics_value(topics: &SharedTopics) -> Value {
     let mut value = ShareGroupStatePartitionMetadataValue::default();
     for (&TopicId(topic_id), topic) in topics {
-        let listed = |indexes: &BTreeSet<i32>| {
+        let listed = |indexes: &SortedSet<i32>| {
             (!indexes.is_empty()).then(|| TopicPartitionsInfo {
                 topic_id,
                 topic_name: topic.name.clone(),

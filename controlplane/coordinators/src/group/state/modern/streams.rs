@@ -7,8 +7,7 @@ use super::tally::{Direction, Tally};
 use super::task_offsets::TaskOffsets;
 use crate::messages::TopicLookup;
 use assignors::{ConfiguredTopology, TaskId, TopologyError, configure_topology, group_hash, required_topics};
-use base::PartitionId;
-use std::collections::BTreeMap;
+use base::{PartitionId, SortedMap};
 use std::sync::Arc;
 use wire::KafkaString;
 use wire::messages::streams_group_topology_value::{Subtopology, TopicInfo};
@@ -58,7 +57,7 @@ struct CheckedTopology {
 pub(crate) struct Streams {
     topology: Option<Arc<Topology>>,
     /// Each topic that the topology reads, with its subtopology.
-    sources: BTreeMap<KafkaString, KafkaString>,
+    sources: SortedMap<KafkaString, KafkaString>,
     checked: Option<CheckedTopology>,
     active: Tally<TaskId>,
     /// Held tasks in any role, with the process of the member.

@@ -3,9 +3,8 @@
 
 use crate::messages::TopicLookup;
 use assignors::group_hash;
-use base::{IdMap, PartitionId};
+use base::{IdMap, PartitionId, SortedMap};
 use std::borrow::Borrow;
-use std::collections::BTreeMap;
 use std::collections::hash_map::Entry;
 use wire::KafkaString;
 
@@ -16,11 +15,11 @@ pub(crate) enum Direction {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Tally<T>(BTreeMap<T, u32>);
+pub(crate) struct Tally<T>(SortedMap<T, u32>);
 
 impl<T> Default for Tally<T> {
     fn default() -> Self {
-        Tally(BTreeMap::new())
+        Tally(SortedMap::new())
     }
 }
 
