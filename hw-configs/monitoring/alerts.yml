@@ -343,8 +343,8 @@ groups:
             {{ $value | humanizePercentage }} of the {{ $labels.api }} requests to {{ $labels.instance }} fail in the
             broker.
           description: >-
-            pollux_api_errors_total names the error. Check space, the device and the replicas, as "When something is
-            wrong" in operations.md says.
+            pollux_api_errors_total names the error. Check space, the device and the replicas, as
+            troubleshooting.md says.
 
       - alert: PolluxProduceSlow
         expr: |-
@@ -453,7 +453,7 @@ groups:
             A transaction on {{ $labels.instance }} has been open for {{ $value | humanizeDuration }}, and holds up
             read_committed consumers.
           description: >-
-            Find and abort it as "Transactions" in operations.md says. Raise this threshold if
+            Find and abort it as "Transactions" in troubleshooting.md says. Raise this threshold if
             transaction.max.timeout.ms exceeds 15 minutes.
 
       - alert: PolluxLoginsFail

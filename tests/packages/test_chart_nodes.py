@@ -155,7 +155,7 @@ def producing(*kcat: Word) -> Generator[list[str]]:
 
 
 def replaces_the_volume_of_the_founder(release: Release) -> None:
-    """The steps of controlplane/pollux/docs/kubernetes.md. Meanwhile, Kubernetes wants to stop another pod."""
+    """The steps of controlplane/pollux/docs/repair.md. Meanwhile, Kubernetes wants to stop another pod."""
     founder, other = release.nodes[:2]
     cluster_id = release.ask("cluster", "quorum")["cluster_id"]
     old_directory = release.voters()[0]

@@ -51,7 +51,7 @@ def test_a_node_with_an_emptied_volume_does_not_vote(
     has_all_records(intact)
     waits_for_format(emptied)
 
-    # The replacement of controlplane/pollux/docs/containers.md. Then the node is needed, as a voter and as a leader.
+    # The replacement of controlplane/pollux/docs/repair.md. Then the node is needed, as a voter and as a leader.
     assert format_words[-1] in attempt(*intact.pollux, "cluster", "health").stdout
     run(*emptied.pollux, *format_words)
     wait_for_node(emptied.address)

@@ -165,7 +165,7 @@ impl Endings {
                 partition = %partition.index,
                 ?error,
                 "a transaction marker cannot be written, so the producer and read_committed consumers wait. The node \
-                 keeps trying. controlplane/pollux/docs/operations.md says what helps, under Transactions"
+                 keeps trying. controlplane/pollux/docs/troubleshooting.md#transactions says what helps"
             );
         }
         false

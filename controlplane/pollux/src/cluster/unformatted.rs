@@ -46,7 +46,7 @@ async fn wait_for_format(config: &NodeConfig) -> Result<bool, StartError> {
     tracing::warn!(
         "{} is not formatted, so this node waits and does not vote. For a new cluster, run `pollux format \
          --cluster-id ID` with the same options on each voter. If this node has lost its data, first read \
-         controlplane/pollux/docs/containers.md#replace-a-lost-volume",
+         controlplane/pollux/docs/repair.md#replace-a-lost-volume",
         config.data.directory.display()
     );
     let formatted = async {

@@ -428,7 +428,7 @@ impl MetadataPipeline {
             format!(
                 "the metadata batch at offset {} cannot be loaded: {error}. If other nodes load it, this one has \
                  another history, for example from `format --standalone`: see \
-                 controlplane/pollux/docs/growing.md#replace-a-whole-node",
+                 controlplane/pollux/docs/repair.md#replace-a-whole-node",
                 batch.base_offset
             )
         })

@@ -78,7 +78,7 @@ fn ensure_has_device(config: &NodeConfig, args: &NodeArgs) -> Result<(), StartEr
     match daemon::formatted_node(&controlplane_path(data))? {
         None => refuse(format!(
             "{shown} has no metadata; name the node's directory with --data or --config. If that is lost too, see \
-             controlplane/pollux/docs/growing.md#replace-a-whole-node"
+             controlplane/pollux/docs/repair.md#replace-a-whole-node"
         )),
         Some(node) if node.0 != config.node.id => refuse(format!(
             "{shown} belongs to node {node}, but node.id is {}; give the options with which the node starts",
