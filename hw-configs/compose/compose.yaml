@@ -1,4 +1,4 @@
-# Three nodes on one host. controlplane/pollux/docs/containers.md explains this file.
+# Three nodes on one host. controlplane/pollux/docs/installing.md explains this file.
 #
 #   docker compose up --detach
 #

@@ -1,4 +1,4 @@
-# Three nodes on three hosts, for Kubernetes 1.28 or later. controlplane/pollux/docs/containers.md explains this file.
+# Three nodes on three hosts, for Kubernetes 1.28 or later. controlplane/pollux/docs/kubernetes.md explains this file.
 # Set `image` to the name in your registry. Then:
 #
 #   kubectl apply --filename pollux.yaml
