@@ -1,4 +1,4 @@
-//! A rolling restart with the commands of `controlplane/pollux/docs/maintenance.md`. No client may see an error.
+//! A rolling restart with the commands of `controlplane/pollux/docs/cluster.md`. No client may see an error.
 
 use super::command_line::{invocation, output_of};
 use super::faults::LoadedCluster;

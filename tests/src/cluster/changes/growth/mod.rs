@@ -1,4 +1,4 @@
-//! Follows `controlplane/pollux/docs/growing.md` under load.
+//! Follows `controlplane/pollux/docs/cluster.md` under load.
 
 mod old_node;
 mod operator;
