@@ -1,4 +1,4 @@
-//! Turns records in Avro, Protobuf and JSON into JSON text and back (controlplane/pollux/docs/schemas.md).
+//! Turns records in Avro, Protobuf and JSON into JSON text and back (controlplane/pollux/docs/commands.md).
 //!
 //! A `SchemaDecoder` and a `SchemaEncoder` take their schemas from a `SchemaRegistry` or a `SchemaFile`. Threads may
 //! share all of them. A call blocks while it asks the registry. Invariants: the crate opens only the URLs and files that

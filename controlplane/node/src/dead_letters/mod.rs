@@ -1,4 +1,4 @@
-//! Writes the dead letters of share groups (KIP-1191). controlplane/pollux/docs/dead-letters.md has the rules.
+//! Writes the dead letters of share groups (KIP-1191). controlplane/pollux/docs/groups.md has the rules.
 //!
 //! A share partition calls with ranges of offsets. The call proceeds in *rounds*, and each round writes one batch: it
 //! finds the route, reads the records if the group wants copies, builds the batch in a job, and produces it. Then the
