@@ -30,7 +30,7 @@ def check_manual(share: Path) -> None:
     for page in MANUAL.glob("*.md"):
         inner = {link for link in links(page) if not link.startswith("..")}
         assert inner <= set(links(manual / page.name)), page.name
-    assert "`RULE:[1:$1@$0](.*@CORP.COM)s/@.*//L`" in (manual / "kerberos.md").read_text()
+    assert "`RULE:[1:$1@$0](.*@CORP.COM)s/@.*//L`" in (manual / "security.md").read_text()
     assert "../../../pollux/helm/pollux/values.yaml" in links(manual / "kubernetes.md")
     assert "../reference/nvme/SPDK.md" in links(manual / "README.md")
     assert "../../../pollux/monitoring/alerts.yml" in links(manual / "monitoring.md")

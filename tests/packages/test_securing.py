@@ -1,4 +1,4 @@
-"""Three containers follow controlplane/pollux/docs/securing-live.md, with the settings of that page."""
+"""Three containers follow "Securing a running cluster" in controlplane/pollux/docs/security.md, with its settings."""
 
 import json
 import re
@@ -10,7 +10,8 @@ from certificates import issue
 from containers import Container, Definition
 from programs import HW_CONFIGS, run, succeeds, wait_until
 
-PAGE = (HW_CONFIGS.parent / "controlplane/pollux/docs/securing-live.md").read_text()
+MANUAL = (HW_CONFIGS.parent / "controlplane/pollux/docs/security.md").read_text()
+PAGE = MANUAL.split("\n## Securing a running cluster\n")[1].split("\n## ")[0]
 IDS = (1, 2, 3)
 OLD_LISTENERS = ("PLAINTEXT", "CONTROLLER")
 # Like the paths on the page, these are in the working directory, which is the volume.

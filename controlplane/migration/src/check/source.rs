@@ -141,7 +141,7 @@ fn explain_missing_quorum(error: ClientError) -> ClientError {
     match error.kind() {
         ErrorKind::Unsupported => error.with_advice(
             "this cluster runs with ZooKeeper, or is a service that takes no nodes of yours. Move it to KRaft first, or \
-             copy it with MirrorMaker (controlplane/pollux/docs/mirroring.md)",
+             copy it with MirrorMaker (controlplane/pollux/docs/migration.md)",
         ),
         _ => error,
     }

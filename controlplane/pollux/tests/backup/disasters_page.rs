@@ -1,4 +1,4 @@
-//! Runs the commands of docs/disasters.md as the page prints them.
+//! Runs the commands of docs/backup.md as the page prints them.
 
 use super::site::Site;
 use crate::common::{PATIENCE, until};
@@ -6,7 +6,7 @@ use harness::process;
 use std::path::Path;
 use std::process::Command;
 
-const PAGE: &str = include_str!("../../docs/disasters.md");
+const PAGE: &str = include_str!("../../docs/backup.md");
 
 /// The blocks of commands below a heading.
 fn blocks(heading: &str) -> Vec<&'static str> {

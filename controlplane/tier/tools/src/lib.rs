@@ -1,4 +1,4 @@
-//! `pollux tier check` and `pollux tier restore` (controlplane/pollux/docs/tier-tools.md).
+//! `pollux tier check` and `pollux tier restore` (controlplane/pollux/docs/tiered-storage.md).
 //!
 //! Both are clients of a cluster and of a store. Invariants: a check removes only what the cluster's metadata proves to
 //! be an orphan, and a restore cannot write to its source. Tests: `restore/plan.rs`, and
