@@ -27,14 +27,43 @@ rustc-link-search = ['native=$zstd']
 END
 }
 
-# Nobody debugs here, and without line tables the compiler is faster. Cargo compiles again when these variables change.
-linted() { CARGO_PROFILE_CI_DEBUG=false RUSTFLAGS="-D warnings" RUSTC_WORKSPACE_WRAPPER="$PWD/.ci/compiler" "$@"; }
+# Cargo compiles again when these variables change.
+linted() { RUSTFLAGS="-D warnings" RUSTC_WORKSPACE_WRAPPER="$PWD/.ci/compiler" "$@"; }
 # The tests link DPDK where it is installed. So their executable serves the step `ports`, and no second build is needed.
 test-workspace() {
     local options=()
     if has-dpdk; then options+=(--features pollux/dpdk); fi
     if [ "$c_libraries" -nt Cargo.lock ]; then options+=(--config "$c_libraries"); fi
     linted cargo test --workspace --profile ci "${options[@]}" "$@"
+}
+
+# Prints the KiB of machine code and constants in each library of the README's build: its group, its size and its name.
+code-sizes() {
+    local group name archive
+    release-build --message-format json | jq -r 'select(.reason == "compiler-artifact")
+        | (if .package_id | startswith("path+") then "own" else "outside" end) as $owner
+        | (if .profile.opt_level == "0" then "cold" else "hot" end) as $heat
+        | "\($owner)-\($heat) \(.target.name) \(.filenames[] | select(endswith(".rlib")))"' |
+        while read -r group name archive; do
+            size --totals "$archive" | awk -v group="$group" -v name="$name" 'END { print group, int($1 / 1024), name }'
+        done
+}
+
+# code-budget GROUP=KIB...: the time of a build follows the size of the generated code, which every machine counts alike.
+code-budget() {
+    local sizes limit total status=0
+    sizes=$(code-sizes | sort -k 2 -n -r)
+    for limit in "$@"; do
+        total=$(awk -v group="${limit%=*}" '$1 == group { sum += $2 } END { print sum + 0 }' <<<"$sizes")
+        [ "$total" -gt 0 ] || fail "the build has no code in the group ${limit%=*}"
+        echo "${limit%=*}: $total KiB of at most ${limit#*=}"
+        if [ "$total" -gt "${limit#*=}" ]; then
+            echo "the code has outgrown its budget (perf/BUILDS.md#keeping-the-build-short). The largest crates, in KiB:"
+            awk -v group="${limit%=*}" '$1 == group && ++count <= 15 { print $2, $3 }' <<<"$sizes"
+            status=1
+        fi
+    done
+    return "$status"
 }
 
 # check-rust TARGET WORDS...: `cargo check` without the C code of zstd and AWS-LC.

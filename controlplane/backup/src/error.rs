@@ -1,8 +1,8 @@
 //! Why a backup or a restore fails.
 
 use client::ClientError;
-use commands::CommandError;
 use std::fmt::Display;
+use terminal::CommandError;
 
 pub(crate) type Result<T, E = BackupError> = std::result::Result<T, E>;
 

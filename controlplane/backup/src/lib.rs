@@ -20,7 +20,8 @@ mod verify;
 
 pub use run::ServeMetrics;
 
-use commands::{CommandResult, Context};
+use commands::Context;
+use terminal::CommandResult;
 use tier_tools::LocalNode;
 
 #[derive(clap::Args, Debug)]

@@ -5,8 +5,9 @@ use crate::format::finding::{Finding, FindingKind};
 use crate::format::point::{FormerTopic, Point};
 use crate::points::Points;
 use crate::store::StoreArgs;
-use commands::{CommandResult, OutputChoice, Page, Table, counted, format_size, format_time, note};
+use commands::counted;
 use serde::Serialize;
+use terminal::{CommandResult, Output, Page, Table, format_size, format_time, note};
 use tier_process::StoreAccess;
 use tier_tools::LocalNode;
 
@@ -96,7 +97,7 @@ impl PointSummary {
 }
 
 impl List {
-    pub fn run(self, output: OutputChoice, local: LocalNode) -> CommandResult {
+    pub fn run(self, output: Output, local: LocalNode) -> CommandResult {
         let store = self.store.open(StoreAccess::ReadOnly, local)?;
         let points = Points::list(&store)?;
         if self.point.is_some() {

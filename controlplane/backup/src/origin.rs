@@ -2,8 +2,9 @@
 //! restore point, and the other tells when the restore ended.
 
 use crate::format::point::Point;
+use admin_client::{SettingEntry, SettingsOwner, describe_many_settings};
 use base::SortedMap;
-use client::{ClientResult, Cluster, SettingEntry, SettingsOwner, Target, describe_many_settings};
+use client::{ClientResult, Cluster, Target};
 use serde::Serialize;
 use std::fmt;
 

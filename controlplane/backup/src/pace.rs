@@ -19,7 +19,7 @@ pub(crate) struct Pace {
 const CREDIT_MAX: Duration = Duration::from_millis(100);
 
 fn parse_rate(text: &str) -> Result<u64, String> {
-    match commands::parse_size(text.strip_suffix("/s").unwrap_or(text))? {
+    match terminal::parse_size(text.strip_suffix("/s").unwrap_or(text))? {
         0 => Err("write a rate above 0, or leave the option out for no limit".to_owned()),
         rate => Ok(rate),
     }

@@ -2,11 +2,11 @@
 
 use crate::error::{BackupError, Result};
 use bytes::Bytes;
-use commands::{CommandError, CommandResult};
 use settings::{StoreRoot, StoreSettings};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
+use terminal::{CommandError, CommandResult};
 use tier_process::{ListedObject, StoreAccess, TierStore};
 use tier_service::bucket::{Bucket, BucketError, BucketReply};
 use tier_tools::{LocalNode, StoreSources};

@@ -97,7 +97,7 @@ pub fn check(code: i16, message: Option<&str>, subject: Subject<'_>) -> Result<(
 }
 
 /// The result in a response to a request that has named one thing.
-pub(crate) fn only_entry<T>(mut entries: Vec<T>, subject: Subject<'_>) -> Result<T> {
+pub fn only_entry<T>(mut entries: Vec<T>, subject: Subject<'_>) -> Result<T> {
     entries.pop().ok_or_else(|| ClientError::unanswered(subject))
 }
 
@@ -234,6 +234,15 @@ fn advice(code: ErrorCode, subject: Subject<'_>) -> Option<&'static str> {
 /// Two dots are an open range.
 fn without_full_stop(text: &str) -> &str {
     text.strip_suffix('.').filter(|rest| !rest.ends_with('.')).unwrap_or(text)
+}
+
+/// The error code of an offset is about its topic or about its group.
+pub fn check_in_group(code: i16, message: Option<&str>, group: &str, topic: &str) -> Result<()> {
+    let subject = match ErrorCode::from_code(code) {
+        Some(ErrorCode::TopicAuthorizationFailed | ErrorCode::UnknownTopicOrPartition) => Subject::Topic(topic),
+        _ => Subject::Group(group),
+    };
+    check(code, message, subject)
 }
 
 #[cfg(test)]

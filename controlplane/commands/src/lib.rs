@@ -1,28 +1,19 @@
-//! The everyday commands of the executable. They are ordinary Kafka clients, and the crate `client` does their work.
+//! The everyday commands of the executable. They are ordinary Kafka clients, and `admin_client` does their work.
 //!
-//! This crate reads arguments and prints results. Invariant: text from a cluster reaches a terminal only through
-//! `terminal`, which escapes its control characters. Tests: beside the code, and the conformance cases `commands/`.
+//! This crate reads arguments and prints results. It prints only through the crate `terminal`.
+//! Tests: beside the code, and the conformance cases `commands/`.
 #![forbid(unsafe_code)]
 
 mod admin;
 mod deferred;
-mod error;
-mod exit;
-mod records;
 mod subcommand_tips;
-mod terminal;
-mod values;
 
 pub use admin::context::{Context, counted};
 pub use admin::without_unit;
 pub use deferred::Deferred;
-pub use error::{CommandError, CommandResult};
-pub use exit::exit_code;
-pub use records::json_line;
 pub use subcommand_tips::mend_subcommand_tips;
-pub use terminal::{Confirmation, Output as OutputChoice, Page, Progress, Table, escape_json, joined, note};
-pub use values::{format_size, format_time, parse_past_time, parse_size};
-pub use values::{parse_position, parse_time_at_offset, refuse_future};
+
+use terminal::CommandResult;
 
 // `pollux --help` lists the commands in this order.
 #[derive(clap::Subcommand, Debug)]
@@ -30,9 +21,9 @@ pub enum EverydayCommand {
     /// List, create, describe, alter, delete, trim and move topics.
     Topic(Deferred<admin::topic::TopicArgs>),
     /// Send records to a topic, one for each line of the input.
-    Produce(Deferred<records::ProduceArgs>),
+    Produce(Deferred<record_commands::ProduceArgs>),
     /// Print the records of topics.
-    Consume(Deferred<records::ConsumeArgs>),
+    Consume(Deferred<record_commands::ConsumeArgs>),
     /// List groups, show their lag, move their offsets, or delete them.
     Group(Deferred<admin::group::GroupArgs>),
     /// Check the health of a cluster, list its nodes, and change its settings.

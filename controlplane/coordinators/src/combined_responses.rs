@@ -234,7 +234,7 @@ impl Parts {
                 Ok(_) => {}
                 Err(error) => *response = ListTransactionsResponse { error_code: error.code(), ..Default::default() },
             },
-            (parts, part) => unreachable!("{part:?} does not belong to {parts:?}"),
+            _ => unreachable!("a part of a response belongs to another API"),
         }
     }
 }

@@ -140,7 +140,7 @@ fn fail_response(response: &mut ResponseKind, error: ErrorCode) {
             *response =
                 ShareGroupHeartbeatResponse { error_code, error_message: why_not_stored(error), ..Default::default() }
         }
-        other => unreachable!("{other:?} does not wait for records"),
+        other => unreachable!("{} does not wait for records", other.api()),
     }
 }
 
@@ -180,7 +180,7 @@ fn fail_part(part: &mut ResponsePart, error: ErrorCode) {
         // The client asks every node, so it expects no NOT_COORDINATOR.
         ResponsePart::ListedTransactions(states) => *states = Err(ErrorCode::CoordinatorNotAvailable),
         ResponsePart::Added(..) | ResponsePart::Marked(..) | ResponsePart::ShareOffsets(..) => {
-            unreachable!("{part:?} does not wait for records")
+            unreachable!("this part of a response does not wait for records")
         }
     }
 }

@@ -2,7 +2,7 @@
 //! look for renewed stores when they are asked.
 
 use crate::prometheus::{Page, escaped};
-use base::SortedMap;
+use base::{ColdSort, SortedMap};
 use inquiry::ListenerCertificate;
 use settings::{BrokerSettings, NodeConfig, SecurityProperties};
 use std::sync::Arc;
@@ -83,7 +83,7 @@ fn first_to_expire(stores: &Stores) -> Vec<ListenerCertificate> {
             expires_at: it.expires_at,
         }));
     }
-    all.sort_by_key(|it| (it.trusted, it.expires_at));
+    all.cold_sort_by_key(|it| (it.trusted, it.expires_at));
     all.truncate(all.partition_point(|it| !it.trusted) + REPORTED_TRUSTED_MAX);
     all
 }

@@ -112,7 +112,7 @@ fn format_files(files: &mut MetadataDirectory, options: &DaemonOptions) -> Resul
 }
 
 /// Runs the control plane until SIGTERM or SIGINT stops it, or until it fails.
-pub fn run_control_plane(options: DaemonOptions, on_report: impl FnMut(LoopReport)) -> Result<(), DaemonError> {
+pub fn run_control_plane(options: DaemonOptions, on_report: &mut dyn FnMut(LoopReport)) -> Result<(), DaemonError> {
     let mut files = directory::open(&options.directory)?;
     let path = &options.directory;
     if options.ephemeral {

@@ -125,12 +125,12 @@ fn wait_for<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
 
 fn start(options: DaemonOptions) -> (JoinHandle<Result<(), DaemonError>>, Receiver<()>) {
     let (tell, ready) = channel();
-    let on_report = move |report| {
+    let mut on_report = move |report| {
         if report == pollux_daemon::LoopReport::Ready {
             tell.send(()).unwrap()
         }
     };
-    (std::thread::spawn(move || run_control_plane(options, on_report)), ready)
+    (std::thread::spawn(move || run_control_plane(options, &mut on_report)), ready)
 }
 
 fn terminate() {
@@ -283,7 +283,7 @@ fn the_process_serves_a_data_plane_and_stops() {
 
     assert!(matches!(format_control_plane(&options), Err(DaemonError::Formatted(_))));
     let other = DaemonOptions { cluster_id: "another".to_owned(), ..options.clone() };
-    assert!(matches!(run_control_plane(other, drop), Err(DaemonError::OtherCluster { .. })));
+    assert!(matches!(run_control_plane(other, &mut drop), Err(DaemonError::OtherCluster { .. })));
 
     // The second start loads the same metadata. With tiered storage, its page has all metrics.
     let tiered = ["remote.log.storage.system.enable=true", "tier.store=/unused"].map(str::to_owned);

@@ -2,7 +2,7 @@
 
 use crate::cow_map::CowMap;
 use crate::record::{MetadataRecord, MetadataVersion};
-use base::{BrokerEpoch, NodeId, SortedMap, Uuid};
+use base::{BrokerEpoch, ColdSort, NodeId, SortedMap, Uuid};
 use std::sync::Arc;
 use wire::KafkaString;
 use wire::messages::broker_registration_change_record::BrokerRegistrationChangeRecord;
@@ -79,7 +79,7 @@ pub fn directory_order(directory: &Uuid) -> (i64, i64) {
 }
 
 fn sorted(mut directories: Vec<Uuid>) -> Vec<Uuid> {
-    directories.sort_by_key(directory_order);
+    directories.cold_sort_by_key(directory_order);
     directories
 }
 

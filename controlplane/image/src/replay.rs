@@ -5,7 +5,7 @@ use crate::delta::{MetadataDelta, RemovedTopic};
 use crate::image::{FEATURE_KRAFT, MetadataImage, QuotaEntity, Resource};
 use crate::record::MetadataVersion;
 use crate::topics::{NO_LEADER_CHANGE, NO_RECOVERY_CHANGE, PartitionRegistration};
-use base::{BrokerEpoch, NodeId, PartitionId, PartitionIndex, TopicId};
+use base::{BrokerEpoch, ColdSort, NodeId, PartitionId, PartitionIndex, TopicId};
 use std::sync::Arc;
 use wire::messages::*;
 use wire::{KafkaString, MetadataRecordKind};
@@ -280,7 +280,7 @@ impl Replay<'_> {
             (e.entity_type.detached(), e.entity_name.as_ref().map(KafkaString::detached))
         };
         let mut entity: QuotaEntity = r.entity.iter().map(part).collect();
-        entity.sort();
+        entity.cold_sort();
         let quotas = Arc::make_mut(self.image.quotas.get_or_default(entity.clone()));
         if r.remove {
             quotas.remove(r.key.as_str());

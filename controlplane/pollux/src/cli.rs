@@ -270,7 +270,7 @@ pub struct ProcessArgs {
     pub supervisor: Option<i32>,
     /// The CPUs that the supervisor has claimed for the node.
     #[arg(long, hide = true, value_name = "PLAN", requires = "supervisor")]
-    pub cpus: Option<data_core::CpuPlan>,
+    pub cpus: Option<startup::CpuPlan>,
     /// The node has served clients under this supervisor. If its files are missing now, do not create new ones.
     #[arg(long, hide = true, requires = "supervisor")]
     pub served: bool,

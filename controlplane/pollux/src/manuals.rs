@@ -5,10 +5,10 @@ use clap::{ArgGroup, Command};
 use clap_complete::Shell;
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, bold, roman};
-use commands::{CommandError, CommandResult};
 use rustix::fs::Mode;
 use std::io::{self, Write};
 use std::path::Path;
+use terminal::{CommandError, CommandResult};
 
 pub const COMPLETIONS_HELP: &str = "\
 Examples:

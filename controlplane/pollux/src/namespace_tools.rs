@@ -6,7 +6,6 @@ use crate::start_error::StartError;
 use crate::topic_names::{PartitionName, TopicNames};
 use base::{DeviceName, FileError, Offset, PartitionId};
 use clap::Args;
-use commands::Progress;
 use nvme_tools::{
     CheckOptions, CheckStatus, DumpLine, DumpTarget, DumpTargetError, RepairOptions, ToolError, TransferSummary,
 };
@@ -18,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::str::FromStr;
 use tempfile::NamedTempFile;
+use terminal::Progress;
 
 /// The tool has failed. The codes below this one are results of `check`.
 const EXIT_FAILED: u8 = 4;

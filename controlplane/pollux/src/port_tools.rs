@@ -4,7 +4,6 @@ use crate::directories::{inspection_path, run_path};
 use crate::start_error::{StartError, system};
 use base::{FileError, IpNetwork};
 use clap::Args;
-use commands::note;
 use inspect::{CaptureOptions, CaptureTotals, ConnectionFilter, ConnectionRow, InspectionClient, SNAP_LENGTH_MAX};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use std::fs::File;
@@ -16,6 +15,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+use terminal::note;
 
 /// A node, and some of its connections.
 #[derive(Args, Debug)]

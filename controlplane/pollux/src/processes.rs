@@ -26,8 +26,8 @@ use crate::tier_store::prepare_store;
 use crate::{device, log_output};
 use base::{DeviceName, Uuid};
 use daemon::LoopReport;
-use data_core::{DataplaneOptions, DriveOptions};
 use settings::{GivenClusterId, NodeConfig};
+use startup::{DataplaneOptions, DriveOptions};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -56,7 +56,7 @@ pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
     // A supervisor claims the CPUs itself, so that its node keeps them over a restart of this process.
     let claimed = match args.cpus {
         Some(_) => None,
-        None => Some(data_core::claim_cpus(&environment.config.node.cores)?),
+        None => Some(startup::claim_cpus(&environment.config.node.cores)?),
     };
     let plan = args.cpus.as_ref().or(claimed.as_ref().map(|claimed| &claimed.plan)).expect("one of the two is set");
     options.config.network = budgets_on(&host, &config, plan.data.len().max(options.drives.len()));
@@ -64,7 +64,7 @@ pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
     if !args.node.ephemeral {
         crate::metadata_watch::stop_without(controlplane_path(&environment.data))?;
     }
-    let result = data_core::run_dataplane(options, plan.clone(), |bootstrap, opened| {
+    let result = startup::run_dataplane(options, plan.clone(), &mut |bootstrap, opened| {
         if !args.node.ephemeral
             && let Err(error) = remember_devices(&environment.data, opened)
         {
@@ -73,7 +73,7 @@ pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
         print_event(serde_json::json!({ "event": "listening", "bootstrap": bootstrap }));
     });
     // DPDK says only that it has found no device.
-    if let Err(data_core::DataplaneError::Port(_)) = result {
+    if let Err(startup::DataplaneError::Port(_)) = result {
         for obstacle in device_obstacles(&host, &config, port::DpdkContents::of_executable().as_ref()) {
             tracing::error!("{obstacle}");
         }
@@ -97,7 +97,7 @@ pub fn controlplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
     let _socket = log_output::join_node(environment.run_dir.path(), "controlplane");
     leave_data_cores(args)?;
     let _flush_on_exit = audit_log::start(&environment.config, "controlplane")?;
-    daemon::run_control_plane(environment.controlplane_options(args)?, |report| {
+    daemon::run_control_plane(environment.controlplane_options(args)?, &mut |report| {
         if report == LoopReport::Ready {
             // Without a supervisor, the data plane may have claimed its CPUs after this process started.
             if let Err(error) = leave_data_cores(args) {
@@ -140,7 +140,7 @@ pub fn tier_process(args: &ProcessArgs) -> Result<ExitCode, StartError> {
 }
 
 fn leave_data_cores(args: &ProcessArgs) -> Result<(), StartError> {
-    Ok(args.cpus.as_ref().map_or_else(data_core::keep_off_data_cores, data_core::CpuPlan::keep_off)?)
+    Ok(args.cpus.as_ref().map_or_else(startup::keep_off_data_cores, startup::CpuPlan::keep_off)?)
 }
 
 pub fn run_directory(args: &ProcessArgs, data: &Path) -> Result<RunDirectory, StartError> {
@@ -181,7 +181,7 @@ pub fn format(args: &FormatArgs) -> Result<ExitCode, StartError> {
 fn format_drives(environment: &Environment, args: &FormatArgs) -> Result<(), StartError> {
     let options = environment.dataplane_options(args.node.ephemeral)?;
     let Some(DriveList { drives, .. }) = DriveList::read(&environment.data)? else {
-        data_core::format_namespace(&options, 0, !args.erase.is_empty())?;
+        startup::format_namespace(&options, 0, !args.erase.is_empty())?;
         return Ok(device::remember(&environment.data, &options.drives[0].device)?);
     };
     blanks(&environment.config, &drives, &drives, &args.erase)?

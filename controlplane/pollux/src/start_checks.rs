@@ -13,11 +13,11 @@ use crate::settings_change::{ensure_no_node_is_left_behind, ensure_settings_are_
 use crate::start_error::StartError;
 use crate::tier_store::store_obstacle;
 use base::DeviceName;
-use data_core::{DataplaneError, DataplaneOptions, DriveOptions};
 use nvme_tools::{OpenError, StoredTopics, ToolError};
 use rustix::fs::Access;
 use rustix::process::{Resource, getrlimit};
 use settings::{BindAddresses, HostAndPort, Listener, NodeConfig, PortDeviceName, absolute};
+use startup::{DataplaneError, DataplaneOptions, DriveOptions};
 use std::net::TcpListener;
 use std::path::Path;
 
@@ -83,7 +83,7 @@ fn start_obstacles(config: &NodeConfig, awaited_format: &mut Option<String>) -> 
         Err(error) => return [obstacles, vec![error.to_string()]].concat(),
     };
     obstacles.extend(unwritable_parts(&config.data.directory, &options.drives));
-    let mut errors = data_core::rehearse_start(&options);
+    let mut errors = startup::rehearse_start(&options);
     // A node starts while one of its drives works.
     if options.drives.len() > 1 && errors.iter().filter(|error| error.is_of_drive()).count() < options.drives.len() {
         errors.retain(|error| !error.is_of_drive());

@@ -29,7 +29,7 @@ pub enum StartError {
     )]
     Running { directory: PathBuf, holder: Option<u32> },
     #[error("{0}")]
-    Dataplane(#[from] data_core::DataplaneError),
+    Dataplane(#[from] startup::DataplaneError),
     #[error("{0}")]
     ControlPlane(#[from] daemon::DaemonError),
     #[error("{0}")]
@@ -76,8 +76,8 @@ impl StartError {
             StartError::ControlPlane(daemon::DaemonError::Refused(_)) => EXIT_CONFIG,
             StartError::Tier(tier_process::TierProcessError::Store(_)) => EXIT_CONFIG,
             StartError::Dataplane(error) if error.is_final() => EXIT_CORRUPTION,
-            StartError::Dataplane(data_core::DataplaneError::DeviceLost(_)) => EXIT_DEVICE_LOST,
-            StartError::Dataplane(data_core::DataplaneError::PortLost { .. }) => EXIT_DEVICE_LOST,
+            StartError::Dataplane(startup::DataplaneError::DeviceLost(_)) => EXIT_DEVICE_LOST,
+            StartError::Dataplane(startup::DataplaneError::PortLost { .. }) => EXIT_DEVICE_LOST,
             // The control plane's files were in order when it started.
             StartError::ControlPlane(daemon::DaemonError::Fault(_)) => EXIT_TEMPORARY,
             // The node goes on when the directory is back.

@@ -18,6 +18,7 @@ mod secret;
 mod time;
 pub mod units;
 
+pub use collections::cold_sort::ColdSort;
 pub use collections::core_set::{CORES_MAX, CoreSet, SharedCoreSet, serving_cores};
 pub use collections::maps::{IdHasher, IdMap, IdSet};
 pub use collections::slots::{SlotToken, Slots};

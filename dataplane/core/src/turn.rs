@@ -584,6 +584,15 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         self.moves.in_transit()
     }
 
+    pub fn id(&self) -> CoreId {
+        self.context.id
+    }
+
+    /// For the start, which joins the core to the listening sockets.
+    pub fn net(&mut self) -> &mut S {
+        &mut self.context.net
+    }
+
     /// For the driver, which puts the core to sleep.
     pub(crate) fn context(&mut self) -> &mut CoreContext<S, O> {
         &mut self.context

@@ -1,6 +1,7 @@
 //! The tool's end of the socket.
 
 use crate::protocol::{CaptureOptions, Channel, ConnectionFilter, ConnectionRow, Query, Reply};
+use base::ColdSort;
 use std::io::{self, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
@@ -56,7 +57,7 @@ impl InspectionClient {
                 None => {}
             }
         }
-        rows.sort_by_key(|row| (row.local, row.peer));
+        rows.cold_sort_by_key(|row| (row.local, row.peer));
         Ok(rows)
     }
 

@@ -1,4 +1,4 @@
-//! A followed log on a device that takes time and loses power. `dataplane/core/tests/follower` has the other cases.
+//! A followed log on a device that takes time and loses power. `dataplane/startup/tests/follower` has the other cases.
 
 use crate::common::*;
 use base::*;

@@ -7,7 +7,7 @@
 //! Invariants: each leader has at most one request in flight. A Fetch names only offsets that are durable. An answer
 //! changes a log only if it was asked for under the partition's present leader epoch. No bytes from a leader cause a panic.
 //!
-//! Start with `fetcher.rs`. Tests are beside the code, and in `dataplane/core/tests/follower` with a scripted leader.
+//! Start with `fetcher.rs`. Tests are beside the code, and in `dataplane/startup/tests/follower` with a scripted leader.
 #![forbid(unsafe_code)]
 
 mod addresses;

@@ -1,7 +1,7 @@
 //! The partitions of a topic, in chunks that views share. A failover changes a large topic in many small steps, and
 //! each step copies only the chunks that it changes.
 
-use base::PartitionIndex;
+use base::{ColdSort, PartitionIndex};
 use link::ViewPartition;
 use std::sync::Arc;
 
@@ -70,7 +70,7 @@ impl std::ops::Index<usize> for PartitionList {
 
 impl From<Vec<ViewPartition>> for PartitionList {
     fn from(mut partitions: Vec<ViewPartition>) -> PartitionList {
-        partitions.sort_by_key(|partition| partition.index);
+        partitions.cold_sort_by_key(|partition| partition.index);
         let count = partitions.len().div_ceil(CHUNK);
         let mut rest = partitions.into_iter();
         PartitionList { chunks: (0..count).map(|_| Arc::new(rest.by_ref().take(CHUNK).collect())).collect() }

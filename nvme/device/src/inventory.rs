@@ -1,6 +1,6 @@
 //! What Linux tells about the NVMe devices of this host in /sys. Other systems seem to have none.
 
-use base::{DeviceName, DmaAddresses};
+use base::{ColdSort, DeviceName, DmaAddresses};
 use rustix::fs::Access;
 use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit};
@@ -162,7 +162,7 @@ fn attribute(folder: &Path, name: &str) -> Option<String> {
 fn entries(folder: &Path) -> std::vec::IntoIter<PathBuf> {
     let mut paths: Vec<PathBuf> =
         fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
-    paths.sort();
+    paths.cold_sort();
     paths.into_iter()
 }
 

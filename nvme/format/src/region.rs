@@ -3,7 +3,7 @@
 
 use crate::block_map::BLOCKS_MAX;
 use crate::codec::stored;
-use base::{BLOCK_SIZE, Block, BlockRange, LaneId, ShardId};
+use base::{BLOCK_SIZE, Block, BlockRange, ColdSort, LaneId, ShardId};
 
 const MIB: u64 = 1024 * 1024;
 const GIB: u64 = 1024 * MIB;
@@ -229,7 +229,7 @@ impl RegionMap {
             return false;
         }
         let mut regions = self.regions(self.lanes);
-        regions.sort_by_key(|region| region.start);
+        regions.cold_sort_by_key(|region| region.start);
         regions.windows(2).all(|pair| pair[0].end <= pair[1].start)
             && self.rings.0 >= 2
             && self.ring_blocks * BLOCK >= RING_MIN

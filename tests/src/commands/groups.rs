@@ -5,7 +5,8 @@ use crate::cases::case::CaseContext;
 use crate::cases::traps::records::{batch, produce};
 use crate::transactional::{NamedTopic, RawProducer, TransactionProtocol, insist};
 use crate::{Result, topics};
-use client::{ClientConfig, Cluster, GroupKind, Properties, Seek, SeekPosition, SeekTarget};
+use admin_client::{GroupKind, Seek, SeekTarget};
+use client::{ClientConfig, Cluster, Properties, SeekPosition};
 use harness::secured_run::tool_arguments;
 use serde_json::{Value, json};
 use std::fs::File;
@@ -59,7 +60,7 @@ pub(super) fn many(context: &mut CaseContext<'_>) -> Result<Value> {
     insist(&mut context.raw(), 9, produce(&topic, vec![(0, batch(&vec![0; count], b"v"))]))?;
     let mut cluster = connect(context)?;
     let names: Vec<String> = (0..count).map(|lag| context.name(&format!("g{lag:04}"))).collect();
-    let mut plan = client::plan_seek(
+    let mut plan = admin_client::plan_seek(
         &mut cluster,
         &Seek {
             group: names[0].clone(),
@@ -70,7 +71,7 @@ pub(super) fn many(context: &mut CaseContext<'_>) -> Result<Value> {
     )?;
     for name in &names {
         plan.group.clone_from(name);
-        client::apply_seek(&mut cluster, &plan)?;
+        admin_client::apply_seek(&mut cluster, &plan)?;
         plan.offsets[0].new_offset -= 1;
     }
     let listed = pollux(context, "group list --prefix ~").json()?;
@@ -88,7 +89,7 @@ pub(super) fn open_transactions(context: &mut CaseContext<'_>) -> Result<Value> 
     let topic = NamedTopic::create(raw, &context.name("t"), 2)?;
     let mut cluster = connect(context)?;
     let mut open = || -> Result<Value> {
-        let own = client::open_transactions(&mut cluster)?
+        let own = admin_client::open_transactions(&mut cluster)?
             .into_iter()
             .filter(|it| it.transactional_id.starts_with(&context.prefix));
         Ok(own

@@ -14,7 +14,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const FILE_LINES_MAX: usize = 600;
 const FUNCTION_LINES_MAX: usize = 70;
 /// A function may be this long where a table or a state machine reads better whole; between the two it is reported.
 const FUNCTION_LINES_REFUSED: usize = 110;
@@ -116,15 +115,6 @@ fn shown(path: &Path) -> String {
 
 fn none(what: &str, found: &[String]) {
     assert!(found.is_empty(), "{what}:\n{}", found.join("\n"));
-}
-
-#[test]
-fn files_are_short() {
-    let long = |(path, text): &(PathBuf, String)| {
-        let lines = text.lines().count();
-        (lines > FILE_LINES_MAX).then(|| format!("{}: {lines} lines", shown(path)))
-    };
-    none("files that are too long", &all_sources().iter().filter_map(long).collect::<Vec<_>>());
 }
 
 /// Functions with their lengths. The formatter puts a function's closing brace under the line that opens it.

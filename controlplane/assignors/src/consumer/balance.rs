@@ -5,6 +5,7 @@
 //! have too few subscribers. Those subscribers then read nothing else, so the group falls into two independent parts.
 
 use super::flow::{Flow, Share};
+use base::ColdSort;
 
 /// Sets `assigned` in all shares. They are sorted by pool and member, before and after.
 pub(super) fn balance(pool_sizes: &[u32], members: usize, shares: &mut [Share]) {
@@ -16,7 +17,7 @@ pub(super) fn balance(pool_sizes: &[u32], members: usize, shares: &mut [Share]) 
         }
         part.iter_mut().for_each(|share| share.assigned = 0);
         // A share between the parts stays empty: it links a crowded member to a pool that others can read.
-        part.sort_by_key(|share| (flow.is_crowded_member(share.member), flow.is_crowded_pool(share.pool)));
+        part.cold_sort_by_key(|share| (flow.is_crowded_member(share.member), flow.is_crowded_pool(share.pool)));
         let light_end = part.partition_point(|share| !flow.is_crowded_member(share.member));
         let crowded_start = part.partition_point(|share| !flow.is_crowded_pool(share.pool));
         assert!(light_end > 0 && crowded_start < part.len(), "both parts are smaller than the whole");
@@ -24,5 +25,5 @@ pub(super) fn balance(pool_sizes: &[u32], members: usize, shares: &mut [Share]) 
         parts.push(&mut others[..light_end]);
         parts.push(crowded);
     }
-    shares.sort_by_key(|share| (share.pool, share.member));
+    shares.cold_sort_by_key(|share| (share.pool, share.member));
 }

@@ -3,7 +3,7 @@
 
 use super::subscriptions::{Pool, Subscriber};
 use crate::java_order;
-use base::{PartitionId, PartitionIndex};
+use base::{ColdSort, PartitionId, PartitionIndex};
 use std::cmp::Ordering;
 
 pub(super) fn assign(pools: Vec<Pool>, members: &[Subscriber]) -> Vec<Vec<PartitionId>> {
@@ -28,7 +28,7 @@ pub(super) fn assign(pools: Vec<Pool>, members: &[Subscriber]) -> Vec<Vec<Partit
 /// their ranges when they restart with new member ids.
 fn ranks(members: &[Subscriber]) -> Vec<usize> {
     let mut ordered: Vec<(usize, &Subscriber)> = members.iter().enumerate().collect();
-    ordered.sort_by(|(_, left), (_, right)| match (&left.instance, &right.instance) {
+    ordered.cold_sort_by(|(_, left), (_, right)| match (&left.instance, &right.instance) {
         (Some(left), Some(right)) => java_order::compare(left, right),
         (Some(_), None) => Ordering::Less,
         (None, Some(_)) => Ordering::Greater,

@@ -3,6 +3,7 @@
 use super::loads::Loads;
 use super::standbys::assign_standbys;
 use super::tasks::{AssignedTasks, Role, StreamsWorker, SubtopologyTasks, Task, list_tasks};
+use base::ColdSort;
 
 /// The tasks of each member, in the order of `members`.
 ///
@@ -53,7 +54,7 @@ impl<'a> ActiveTasks<'a> {
         let by_subtopology: Vec<usize> = (0..self.tasks.len()).collect();
         // In this order, a member with too many tasks keeps some of each subtopology.
         let mut by_partition = by_subtopology.clone();
-        by_partition.sort_by_key(|&task| self.tasks[task].id.partition);
+        by_partition.cold_sort_by_key(|&task| self.tasks[task].id.partition);
         self.place(&by_partition, Self::previous_owner);
         self.place(&by_partition, Self::member_with_state);
         self.place(&by_partition, Self::member_of_process_with_state);

@@ -1,6 +1,6 @@
 //! The input and the output of the task assignor, and which members have the state of each task.
 
-use base::SortedMap;
+use base::{ColdSort, SortedMap};
 use std::cmp::Reverse;
 use wire::KafkaString;
 
@@ -95,7 +95,7 @@ pub(super) fn list_tasks(subtopologies: &[SubtopologyTasks], members: &[StreamsW
         }
     }
     for task in &mut tasks {
-        task.holders.sort_by_key(|holder| (holder.role, Reverse(holder.offset)));
+        task.holders.cold_sort_by_key(|holder| (holder.role, Reverse(holder.offset)));
     }
     tasks
 }

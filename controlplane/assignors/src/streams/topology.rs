@@ -2,7 +2,7 @@
 
 use super::tasks::{SubtopologyTasks, TaskId};
 use crate::java_order::{self, in_hash_order};
-use base::{SortedMap, SortedSet};
+use base::{ColdSort, SortedMap, SortedSet};
 use wire::KafkaString;
 use wire::messages::create_topics_request::CreatableTopic;
 use wire::messages::streams_group_describe_response as described;
@@ -129,6 +129,6 @@ fn describe_topics(topics: &[TopicInfo]) -> Vec<described::TopicInfo> {
 }
 
 fn sorted<T>(mut items: Vec<T>, name: impl Fn(&T) -> &str) -> Vec<T> {
-    items.sort_by(|left, right| java_order::compare(name(left), name(right)));
+    items.cold_sort_by(|left, right| java_order::compare(name(left), name(right)));
     items
 }

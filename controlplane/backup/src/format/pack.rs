@@ -2,6 +2,7 @@
 
 use super::envelope::{Magic, seal, sealed_size, unseal};
 use crate::error::{BackupError, Result};
+use base::ColdSort;
 use batch::BatchView;
 use bytes::{Buf, BufMut, Bytes};
 use checksum::crc32c;
@@ -69,7 +70,7 @@ pub(crate) fn decode_pack(key: &str, bytes: &Bytes) -> Result<Vec<Chunk>> {
 
 /// Makes one chunk of those that continue each other. The chunks of each partition keep their order.
 pub(crate) fn join_chunks(mut chunks: Vec<Chunk>) -> Vec<Chunk> {
-    chunks.sort_by_key(|chunk| chunk.copy);
+    chunks.cold_sort_by_key(|chunk| chunk.copy);
     let runs = chunks.chunk_by(|one, next| one.copy == next.copy && one.offsets.end == next.offsets.start);
     let join = |run: &[Chunk]| Chunk {
         copy: run[0].copy,

@@ -5,8 +5,8 @@ use super::keys::RunId;
 use super::log::{Aborted, Commit, CommitKey, GroupOffset, Log, Settled};
 use super::marks::Marks;
 use super::series::Series;
+use admin_client::{Acl, EntityQuota};
 use base::SortedMap;
-use client::{Acl, EntityQuota};
 use serde::{Deserialize, Serialize};
 
 pub(crate) type SettingValues = SortedMap<String, String>;

@@ -5,8 +5,9 @@ use super::report::{Doubt, Report, some_names};
 use super::topics::TopicPlan;
 use crate::format::point::Administration;
 use crate::origin::{Existing, TopicState};
-use base::SortedSet;
-use client::{Acl, ClientResult, Cluster, Permission, ResourceType, TopicAcls, add_acls, list_acls, new_readers};
+use admin_client::{Acl, Permission, ResourceType, TopicAcls, add_acls, list_acls, new_readers};
+use base::{ColdSort, SortedSet};
+use client::{ClientResult, Cluster};
 use wire::ErrorCode;
 
 /// How the cluster and the restore relate to the backup.
@@ -133,7 +134,7 @@ impl AclPlan {
         let mut acls: Vec<Acl> = self.created.iter().cloned().collect();
         // The first ACL of a resource may shut out those who have none. A right to the cluster is needed until the end.
         // A denial comes before the grants that it limits.
-        acls.sort_by_key(|acl| (acl.resource_type == ResourceType::Cluster, acl.permission));
+        acls.cold_sort_by_key(|acl| (acl.resource_type == ResourceType::Cluster, acl.permission));
         if acls.is_empty() { Ok(()) } else { add_acls(cluster, &acls) }
     }
 }
@@ -141,7 +142,7 @@ impl AclPlan {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use client::{AclAction, Pattern};
+    use admin_client::{AclAction, Pattern};
 
     const SOURCE: Standing<'_> = Standing { is_source: true, is_new: false, is_whole_cluster: false, earlier: None };
     const OTHER: Standing<'_> = Standing { is_source: false, ..SOURCE };

@@ -4,11 +4,12 @@ use super::brokers::Brokers;
 use super::report::Report;
 use super::trial::{Settings, accepted_settings};
 use crate::format::point::{Administration, SettingValues};
-use base::SortedMap;
-use client::{
-    ClientError, ClientResult, Cluster, Effect, EntityQuota, ErrorKind, SettingChange, SettingEntry, SettingsOwner,
-    Target, change_many_settings, describe_many_settings, list_quotas, set_quotas,
+use admin_client::{
+    Effect, EntityQuota, SettingChange, SettingEntry, SettingsOwner, change_many_settings, describe_many_settings,
+    list_quotas, set_quotas,
 };
+use base::SortedMap;
+use client::{ClientError, ClientResult, Cluster, ErrorKind, Target};
 use settings::TopicBounds;
 
 /// A setting of brokers with one of these in its name is about the hosts of the source, and could cut the new ones off.

@@ -1,8 +1,9 @@
 //! What the brokers of the cluster have configured, and the defaults that follow from that for a topic.
 
 use crate::format::point::SettingValues;
+use admin_client::{SettingEntry, SettingsOwner, describe_settings};
 use base::SortedMap;
-use client::{ClientResult, Cluster, SettingEntry, SettingsOwner, describe_settings};
+use client::{ClientResult, Cluster};
 use settings::{Catalog, Scope};
 
 const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";

@@ -5,9 +5,10 @@ use super::topics::TopicPlan;
 use crate::error::{BackupError, Result};
 use crate::format::point::{GroupOffsets, Point};
 use crate::pattern::{Pattern, any_matches};
+use admin_client::{GroupKind, NewOffset, list_groups, store_offsets};
 use base::SortedMap;
-use client::{ClientResult, Cluster, GroupKind, NewOffset, list_groups, store_offsets};
-use commands::Progress;
+use client::{ClientResult, Cluster};
+use terminal::Progress;
 
 /// A coordinator writes the offsets of a request as one batch, which must not exceed its limit of 1 MiB.
 const BYTES_PER_REQUEST_MAX: usize = 512 << 10;

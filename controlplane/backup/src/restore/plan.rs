@@ -12,9 +12,10 @@ use crate::error::{BackupError, Result};
 use crate::format::finding::FindingKind;
 use crate::format::point::Point;
 use crate::origin::{Existing, Origin};
+use admin_client::count_hidden_topics;
 use base::{GROUP_TOPIC, SortedMap};
-use client::{ClientResult, Cluster, count_hidden_topics};
-use commands::format_time;
+use client::{ClientResult, Cluster};
+use terminal::format_time;
 
 pub(super) struct Plan<'a> {
     pub point: &'a Point,

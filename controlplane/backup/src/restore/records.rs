@@ -11,11 +11,12 @@ use crate::format::point::{Partition, Point};
 use crate::pace::Pace;
 use crate::scan::{AtGap, Cursor, scan_with};
 use crate::store::Store;
+use admin_client::trim_partitions;
 use base::{Offset, SortedMap};
 use batch::Batches;
 use batch::restore::empty_batch_at;
-use client::{ClientError, Cluster, ErrorKind, OffsetSpec, TopicPartition, partition_offsets, trim_partitions};
-use commands::{Progress, note};
+use client::{ClientError, Cluster, ErrorKind, OffsetSpec, TopicPartition, partition_offsets};
+use terminal::{Progress, note};
 
 /// A partition that is being filled.
 struct Filling {

@@ -1,9 +1,10 @@
 //! The plan of a restore and its result, as the user sees them.
 
 use crate::origin::TopicState;
-use commands::{Page, Table, counted, format_size, format_time};
+use commands::counted;
 use serde::Serialize;
 use std::borrow::Borrow;
+use terminal::{Page, Table, format_size, format_time};
 
 /// So many names stand in a note or an error.
 const NAMES_MAX: usize = 10;

@@ -3,9 +3,10 @@
 use super::report::{Doubt, Report};
 use super::topics::TopicPlan;
 use crate::origin::TopicState;
+use admin_client::{list_drives, list_topics};
 use base::SortedMap;
-use client::{ClientResult, Cluster, list_drives, list_topics};
-use commands::format_size;
+use client::{ClientResult, Cluster};
+use terminal::format_size;
 
 const TIERED: &str = "remote.storage.enable";
 

@@ -7,14 +7,15 @@ use crate::error::{BackupError, Result};
 use crate::format::point::Topic;
 use crate::now_ms;
 use crate::origin::{CHOSEN, FINISHED, Origin, SOURCE, TopicState, value_of};
+use admin_client::{
+    Effect, NewTopic, SettingChange, SettingsOwner, change_many_settings, create_many_topics, describe_many_settings,
+    raise_partition_count, validate_topic,
+};
 use base::SortedMap;
 use base::sorted_map::Entry;
-use client::{
-    ClientResult, Cluster, Effect, ErrorKind, NewTopic, SettingChange, SettingsOwner, Target, change_many_settings,
-    create_many_topics, describe_many_settings, raise_partition_count, validate_topic,
-};
-use commands::Progress;
+use client::{ClientResult, Cluster, ErrorKind, Target};
 use settings::{Catalog, Scope};
+use terminal::Progress;
 use wire::ErrorCode;
 
 /// A controller writes at most 10,000 records for one request.

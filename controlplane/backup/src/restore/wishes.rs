@@ -7,9 +7,9 @@ use crate::now_ms;
 use crate::origin::{Existing, Origin};
 use crate::pattern::{Pattern, any_matches};
 use crate::points::Points;
-use base::SortedMap;
-use commands::{format_time, parse_past_time};
+use base::{ColdSort, SortedMap};
 use std::str::FromStr;
+use terminal::{format_time, parse_past_time};
 
 /// Besides the topics of the coordinators.
 const RESERVED_NAMES: [&str; 2] = ["__cluster_metadata", "__remote_log_metadata"];
@@ -142,7 +142,7 @@ impl Wishes {
         let present =
             newest.topics.keys().map(|topic| LastPoint { number: newest.number, time_ms: newest.time_ms, topic });
         let mut last: Vec<_> = former.chain(present).filter(|it| self.new_names(it.topic).next().is_some()).collect();
-        last.sort_by_key(|it| it.number);
+        last.cold_sort_by_key(|it| it.number);
         match last.first().zip(last.last()) {
             Some((first, latest)) if first.number != latest.number => Err(several_points(&last)),
             Some((first, _)) if first.number != newest.number => points.chosen(Some(first.number)),

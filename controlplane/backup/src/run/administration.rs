@@ -2,11 +2,12 @@
 
 use crate::format::finding::{FindingKind, Findings};
 use crate::format::point::{Administration, Point, SettingValues};
-use base::SortedMap;
-use client::{
-    ClientResult, Cluster, ErrorKind, SettingEntry, SettingsOwner, Target, describe_many_settings, describe_settings,
-    groups_with_settings, list_acls, list_quotas, list_subscriptions, list_users,
+use admin_client::{
+    SettingEntry, SettingsOwner, describe_many_settings, describe_settings, groups_with_settings, list_acls,
+    list_quotas, list_subscriptions, list_users,
 };
+use base::SortedMap;
+use client::{ClientResult, Cluster, ErrorKind, Target};
 
 /// A new cluster may have other defaults. These are about retention, compaction, compression, timestamps and sizes.
 const INHERITED: [&str; 22] = [

@@ -18,9 +18,9 @@ use base::{SortedMap, SortedSet};
 use batch::{BatchView, Batches, EndTransaction};
 use bytes::Bytes;
 use client::{ClientError, ClientResult, Cluster, ErrorKind};
-use commands::Progress;
 use std::fmt::Display;
 use std::time::Instant;
+use terminal::Progress;
 use wire::ErrorCode;
 
 /// Before Kafka 4.0, compaction may remove the last batches of a log. The copy of a compacted log therefore ends after

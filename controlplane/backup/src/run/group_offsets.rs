@@ -4,11 +4,10 @@
 use crate::format::finding::FindingKind;
 use crate::format::log::{Commit, CommitKey, GroupOffset, Log};
 use crate::format::point::{GroupOffsets, Groups, OffsetsTopic, Point};
+use admin_client::{GroupKind, StoredOffsets, list_groups, stored_offsets};
 use base::GROUP_TOPIC;
 use batch::{BatchView, Codec, Records, inflate};
-use client::{
-    ClientResult, Cluster, ErrorKind, GroupKind, Metadata, StoredOffsets, TopicMetadata, list_groups, stored_offsets,
-};
+use client::{ClientResult, Cluster, ErrorKind, Metadata, TopicMetadata};
 use std::borrow::Cow;
 use wire::{DecodeError, Decoder, GroupRecordKey, GroupRecordValue};
 

@@ -2,12 +2,12 @@
 
 use crate::format::finding::FindingKind;
 use crate::now_ms;
-use commands::{CommandError, CommandResult, note};
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicI64, AtomicU64};
+use terminal::{CommandError, CommandResult, note};
 
 /// Serves a text at `/metrics` until the process ends.
 pub type ServeMetrics = fn(TcpListener, Box<dyn Fn() -> String + Send + Sync>) -> io::Result<()>;

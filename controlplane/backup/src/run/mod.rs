@@ -26,12 +26,13 @@ use crate::pattern::Pattern;
 use crate::store::{Store, StoreArgs};
 use chain::Chain;
 use client::{ClientConfig, Cluster, ErrorKind, parse_duration};
-use commands::{CommandError, CommandResult, Context, OutputChoice, note};
+use commands::Context;
 use metrics::Metrics;
 use round::Rounds;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use terminal::{CommandError, CommandResult, Output, note};
 use tier_process::StoreAccess;
 use tier_tools::LocalNode;
 use topics::Selection;
@@ -125,7 +126,7 @@ fn is_final(error: &BackupError) -> bool {
 }
 
 impl Backup<'_> {
-    fn run_once(&mut self, upkeep: &Upkeep, output: OutputChoice) -> CommandResult {
+    fn run_once(&mut self, upkeep: &Upkeep, output: Output) -> CommandResult {
         let outcome = self.advance(output);
         if may_prune(&outcome) {
             upkeep.prune_now(self.store);
@@ -137,7 +138,7 @@ impl Backup<'_> {
         if self.missing() > 0 { Err(CommandError::Reported) } else { Ok(()) }
     }
 
-    fn run_continuously(&mut self, interval: Duration, mut upkeep: Upkeep, output: OutputChoice) -> CommandResult {
+    fn run_continuously(&mut self, interval: Duration, mut upkeep: Upkeep, output: Output) -> CommandResult {
         loop {
             let began = Instant::now();
             upkeep.collect(self.chain.as_mut());
@@ -163,7 +164,7 @@ impl Backup<'_> {
     }
 
     /// Writes one restore point, and prints it.
-    fn advance(&mut self, output: OutputChoice) -> Result<()> {
+    fn advance(&mut self, output: Output) -> Result<()> {
         let mut chain = match self.chain.take() {
             Some(chain) => chain,
             None => Chain::open(self.store)?,
@@ -200,7 +201,7 @@ impl Backup<'_> {
         self.printed.iter().filter(|finding| finding.kind == FindingKind::Missing).count()
     }
 
-    fn print(&mut self, summary: PointSummary, output: OutputChoice) {
+    fn print(&mut self, summary: PointSummary, output: Output) {
         for finding in summary.findings.iter().filter(|finding| !self.printed.contains(finding)) {
             self.metrics.count_finding(finding.kind);
             if !output.json {

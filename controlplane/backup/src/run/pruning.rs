@@ -7,6 +7,7 @@ use crate::format::point::Point;
 use crate::now_ms;
 use crate::points::Points;
 use crate::store::Store;
+use base::ColdSort;
 use std::time::Duration;
 use tier_process::ListedObject;
 
@@ -93,7 +94,7 @@ impl<'a> Pruning<'a> {
         unneeded.extend(self.store.list(PACKS)?.into_iter().filter(is_unneeded_pack));
         unneeded.extend(self.store.list(BASES)?.into_iter().filter(is_old_base));
         // The oldest come first, because a store that locks young objects refuses the others.
-        unneeded.sort_by_key(|object| object.modified);
+        unneeded.cold_sort_by_key(|object| object.modified);
         self.store.delete(&unneeded.into_iter().map(|object| object.key).collect::<Vec<_>>())
     }
 }

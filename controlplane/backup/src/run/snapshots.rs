@@ -1,8 +1,9 @@
 //! Takes the ends of all logs several times. `cut` needs them to find whole transactions (README.md, "Transactions").
 
 use super::sources::{Source, offsets_of};
+use admin_client::transactional_producers;
 use base::SortedSet;
-use client::{ClientResult, Cluster, ErrorKind, OffsetSpec, transactional_producers};
+use client::{ClientResult, Cluster, ErrorKind, OffsetSpec};
 use std::time::{Duration, Instant};
 
 /// A producer that commits ten times in a second is busy in about one window of four.

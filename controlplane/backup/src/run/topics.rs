@@ -7,9 +7,10 @@ use crate::format::finding::FindingKind;
 use crate::format::point::{FormerTopic, Partition, Point};
 use crate::origin::read_origins;
 use crate::pattern::{Pattern, any_matches};
+use admin_client::{hidden_topics, list_acls};
 use base::{GROUP_TOPIC, is_internal_topic};
-use client::{ClientError, Cluster, ErrorKind, Metadata, TopicMetadata, TopicPartition, hidden_topics, list_acls};
-use commands::{format_time, note};
+use client::{ClientError, Cluster, ErrorKind, Metadata, TopicMetadata, TopicPartition};
+use terminal::{format_time, note};
 
 pub(super) struct Selection {
     /// Empty for all topics.

@@ -5,10 +5,10 @@ use super::losses::{NeededPacks, on_lost_pack};
 use super::metrics::Metrics;
 use super::pruning::Pruning;
 use crate::store::Store;
-use commands::note;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+use terminal::note;
 
 /// The time from one upkeep to the next, unless the retention is short.
 pub(super) const UPKEEP_INTERVAL_MAX: Duration = Duration::from_secs(600);

@@ -7,7 +7,7 @@ use super::facts::{DriveContents, DriveMove};
 use crate::model::PartitionName;
 use crate::planning::draft::{Measure, room_of};
 use crate::planning::levelling::{AIM_PERCENT, COST_PER_GAIN_MAX, TOLERANCE_PERCENT};
-use base::{SortedMap, SortedSet};
+use base::{ColdSort, SortedMap, SortedSet};
 use std::cmp::Reverse;
 
 #[derive(Clone, Copy)]
@@ -127,7 +127,7 @@ impl<'a> Layout<'a> {
                 layout.replicas.push(replica);
             }
         }
-        layout.replicas.sort_by_key(|replica| Reverse(replica.bytes));
+        layout.replicas.cold_sort_by_key(|replica| Reverse(replica.bytes));
         layout
     }
 
@@ -193,7 +193,7 @@ impl<'a> Layout<'a> {
     fn best_move(&self, measure: Measure, movable: &[SortedSet<(u64, usize)>], percent: i64) -> Option<(usize, usize)> {
         let fraction = |drive: usize| self.fraction(drive, measure, 0);
         let mut ranking = self.open.clone();
-        ranking.sort_by(|one, other| fraction(*one).total_cmp(&fraction(*other)));
+        ranking.cold_sort_by(|one, other| fraction(*one).total_cmp(&fraction(*other)));
         for &source in ranking.iter().rev() {
             for &target in &ranking {
                 let gap = fraction(source) - fraction(target);

@@ -5,7 +5,7 @@
 //! part of the partitions of every size. Each step lowers the sum of the squared loads, so the search ends.
 
 use super::draft::{Draft, Measure};
-use base::SortedSet;
+use base::{ColdSort, SortedSet};
 
 /// Brokers that differ by at most this much are balanced.
 pub(crate) const TOLERANCE_PERCENT: i64 = 5;
@@ -48,7 +48,7 @@ fn move_sample(draft: &mut Draft<'_>, goal: &Draft<'_>, measure: Measure, order:
             owed[broker] += weight as f64 * at_start[broker] as f64 / movable[broker] as f64;
         }
         givers.retain(|broker| surplus(draft, *broker) >= weight);
-        givers.sort_by(|one, other| owed[*other].total_cmp(&owed[*one]));
+        givers.cold_sort_by(|one, other| owed[*other].total_cmp(&owed[*one]));
         // If all replicas moved together, old and new brokers would share no partition, and could not pass on leaders.
         // So each further broker gives its replica only if it owes half a replica more.
         let mut threshold = 0.0;

@@ -13,10 +13,10 @@ const KEYS_PER_REQUEST: usize = 100;
 /// A result for each group id or transactional id.
 pub type PerKey<T> = SortedMap<String, Result<T>>;
 /// Asks one coordinator about its keys, and changes nothing.
-pub(crate) type Question<T> = fn(&mut Session, &[&str]) -> Result<PerKey<T>>;
+pub type Question<T> = fn(&mut Session, &[&str]) -> Result<PerKey<T>>;
 
 /// Fails unless every running broker answers, because a list would silently lack that broker's part.
-pub(crate) fn ask_all_brokers<R: Request + Clone>(
+pub fn ask_all_brokers<R: Request + Clone>(
     cluster: &mut Cluster,
     newest: i16,
     request: &R,
@@ -36,12 +36,7 @@ pub(crate) fn ask_all_brokers<R: Request + Clone>(
 }
 
 /// Returns a result for each key. Asks again for those that have a retriable error.
-pub(crate) fn ask_coordinators<T>(
-    cluster: &mut Cluster,
-    kind: CoordinatorType,
-    keys: &[&str],
-    ask: Question<T>,
-) -> PerKey<T> {
+pub fn ask_coordinators<T>(cluster: &mut Cluster, kind: CoordinatorType, keys: &[&str], ask: Question<T>) -> PerKey<T> {
     let mut results = PerKey::new();
     let mut open = keys.to_vec();
     open.sort_unstable();

@@ -60,13 +60,13 @@ impl TopicPartition {
 }
 
 impl PartitionMetadata {
-    pub(crate) fn is_under_replicated(&self) -> bool {
+    pub fn is_under_replicated(&self) -> bool {
         self.in_sync_replicas.len() < self.replicas.len()
     }
 }
 
 impl Metadata {
-    pub(crate) fn read(response: MetadataResponse) -> Metadata {
+    pub fn read(response: MetadataResponse) -> Metadata {
         let brokers = response.brokers.iter().map(|broker| Broker {
             id: broker.node_id,
             address: Address::advertised(&broker.host, broker.port),

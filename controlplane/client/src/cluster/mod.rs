@@ -13,7 +13,7 @@ pub use coordinators::CoordinatorType;
 use crate::config::ClientConfig;
 use crate::config::address::Address;
 use crate::error::{ClientError, ErrorKind, NameKind, Result};
-use base::{NodeId, SortedMap};
+use base::{ColdSort, NodeId, SortedMap};
 use coordinators::find_coordinators;
 use metadata::{Metadata, TopicMetadata};
 use names::ExpectedBroker;
@@ -219,7 +219,7 @@ impl Cluster {
         }
     }
 
-    pub(crate) fn metadata_from(&mut self, target: Target<'_>, topics: Option<&[&str]>) -> Result<Metadata> {
+    pub fn metadata_from(&mut self, target: Target<'_>, topics: Option<&[&str]>) -> Result<Metadata> {
         let entry = |name: &&str| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() };
         let topics = topics.map(|names| names.iter().map(entry).collect());
         let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
@@ -317,7 +317,7 @@ impl Cluster {
         let bootstrap = self.config.bootstrap();
         let mut candidates = bootstrap.to_vec();
         candidates.extend(self.brokers.values().filter(|address| !bootstrap.contains(address)).cloned());
-        candidates.sort_by_key(|address| Some(address) == last.as_ref());
+        candidates.cold_sort_by_key(|address| Some(address) == last.as_ref());
         // A broker that hangs must leave time for the others.
         let patience = (self.patience() / candidates.len() as u32).max(LAST_CALL_TIME).min(self.patience());
         let mut errors = Vec::new();

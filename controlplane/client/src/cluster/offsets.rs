@@ -15,7 +15,7 @@ use wire::messages::{
 /// Has an entry for each partition that was asked for.
 pub type PerPartition<T> = SortedMap<TopicPartition, Result<T>>;
 /// The partitions of one leader, by topic.
-pub(crate) type LedPartitions<'a> = SortedMap<&'a str, Vec<i32>>;
+pub type LedPartitions<'a> = SortedMap<&'a str, Vec<i32>>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetSpec {
@@ -157,7 +157,7 @@ fn list_offsets(cluster: &mut Cluster, partitions: &[TopicPartition], query: Off
 }
 
 /// Sends each leader one idempotent request, and repeats it for the partitions that have a retriable error.
-pub(crate) fn ask_leaders<R: Request, T>(
+pub fn ask_leaders<R: Request, T>(
     cluster: &mut Cluster,
     partitions: &[TopicPartition],
     newest: i16,

@@ -46,7 +46,7 @@ pub struct Sent {
 
 impl Session {
     /// `advice` is for the case that nothing listens at the address.
-    pub(crate) fn open(address: &Address, config: &ClientConfig, patience: Duration, advice: &str) -> Result<Session> {
+    pub fn open(address: &Address, config: &ClientConfig, patience: Duration, advice: &str) -> Result<Session> {
         Session::reuse_or_open(None, None, address, config, patience, advice)
     }
 
@@ -130,7 +130,7 @@ impl Session {
         matches!(self.identity, Identity::Wrong)
     }
 
-    pub(crate) fn connection(&self) -> &Connection {
+    pub fn connection(&self) -> &Connection {
         &self.connection
     }
 

@@ -312,7 +312,7 @@ impl Connection {
         self.stream().try_clone()
     }
 
-    pub(crate) fn peer_certificates(&self) -> impl Iterator<Item = &[u8]> {
+    pub fn peer_certificates(&self) -> impl Iterator<Item = &[u8]> {
         self.transport.peer_certificates()
     }
 

@@ -43,11 +43,11 @@ impl ClientSecurity {
         self.sasl.is_some()
     }
 
-    pub(crate) fn has_certificate(&self) -> bool {
+    pub fn has_certificate(&self) -> bool {
         self.tls.as_ref().is_some_and(|tls| tls.client_auth_cert_resolver.has_certs())
     }
 
-    pub(crate) fn without_login(&self) -> ClientSecurity {
+    pub fn without_login(&self) -> ClientSecurity {
         ClientSecurity { tls: self.tls.clone(), ..ClientSecurity::default() }
     }
 

@@ -1,9 +1,8 @@
 //! The cluster that a command works on, and the form of its output.
 
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::{Confirmation, Output, Progress, joined};
 use client::{ClientConfig, Cluster, ConnectionOptions};
 use serde::Serialize;
+use terminal::{CommandError, CommandResult, Confirmation, Output, Progress, joined};
 
 // It connects at the first work, so that a command can refuse its arguments before that.
 #[derive(clap::Args)]

@@ -1,15 +1,13 @@
 //! `pollux quota`.
 
 use super::context::Context;
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::{Confirmation, Table, note, optional};
-use crate::values::{format_size, parse_size};
+use admin_client::{EntityQuota, QuotaOwner};
 use base::SortedMap;
 use clap::ArgGroup;
 use clap::builder::NonEmptyStringValueParser;
-use client::{EntityQuota, QuotaOwner};
 use serde::Serialize;
 use std::net::IpAddr;
+use terminal::{CommandError, CommandResult, Confirmation, Table, format_size, note, optional, parse_size};
 
 const USER: &str = "user";
 const CLIENT_ID: &str = "client-id";
@@ -200,7 +198,7 @@ fn table(quotas: &[EntityQuota]) -> Table {
 }
 
 fn list(context: &mut Context, wanted: &QuotaOwner) -> CommandResult {
-    let mut quotas = context.work("Reading the quotas", client::list_quotas)?;
+    let mut quotas = context.work("Reading the quotas", admin_client::list_quotas)?;
     quotas.retain(|quota| wanted.iter().all(|(kind, name)| quota.entity.get(kind) == Some(name)));
     context.output.show(&quotas, |page| match quotas.is_empty() {
         true => note("No quota was found. `pollux quota set` makes one."),
@@ -226,7 +224,7 @@ impl Set {
             return Err(CommandError::Usage(text.to_owned()));
         }
         let changes = limits.iter().map(|(name, value)| (name.clone(), Some(*value))).collect();
-        context.work("Setting the quota", |cluster| client::change_quota(cluster, &entity, &changes))?;
+        context.work("Setting the quota", |cluster| admin_client::change_quota(cluster, &entity, &changes))?;
         let quota = EntityQuota { entity, limits };
         context.output.show(&quota, |page| page.table(table(std::slice::from_ref(&quota))))
     }
@@ -236,7 +234,7 @@ impl Delete {
     fn run(self, context: &mut Context) -> CommandResult {
         let entity = self.owner.required()?;
         let owner = described(&entity);
-        let quotas = context.work("Reading the quotas", client::list_quotas)?;
+        let quotas = context.work("Reading the quotas", admin_client::list_quotas)?;
         let mut limits =
             quotas.into_iter().find(|quota| quota.entity == entity).map(|it| it.limits).unwrap_or_default();
         limits.retain(|name, _| self.limit.is_empty() || self.limit.contains(name));
@@ -251,7 +249,7 @@ impl Delete {
         if !limits.is_empty() {
             context.confirm(self.confirmation, &format!("Delete {names} of {owner}?"))?;
             let changes = limits.keys().map(|name| (name.clone(), None)).collect();
-            context.work("Deleting the quota", |cluster| client::change_quota(cluster, &entity, &changes))?;
+            context.work("Deleting the quota", |cluster| admin_client::change_quota(cluster, &entity, &changes))?;
         }
         let result = Deleted { deleted: !limits.is_empty(), quota: EntityQuota { entity, limits } };
         context.output.show(&result, |page| match result.deleted {

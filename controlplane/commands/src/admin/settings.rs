@@ -1,10 +1,9 @@
 //! The settings of topics and brokers, as users type and read them.
 
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::{Table, optional};
-use crate::values::{parse_duration, parse_size};
+use admin_client::{SettingChange, SettingEntry};
 use base::SortedSet;
-use client::{SettingChange, SettingEntry};
+use client::parse_duration;
+use terminal::{CommandError, CommandResult, Table, optional, parse_size};
 
 /// Reads `NAME=VALUE` pairs and the names to reset. No error quotes a value, which may be a password.
 pub(super) fn read_changes(pairs: &[String], resets: &[String]) -> CommandResult<Vec<SettingChange>> {

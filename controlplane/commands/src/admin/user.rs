@@ -2,15 +2,15 @@
 
 use super::context::{Context, Deletion, counted, distinct};
 use super::user_file::Apply;
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::{Confirmation, Table, escape, joined, note};
+use admin_client::User;
 use base::Secret;
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
-use client::{Cluster, ErrorKind, ScramMechanism, User, read_password, read_password_file};
+use client::{Cluster, ErrorKind, ScramMechanism, read_password, read_password_file};
 use serde::Serialize;
 use std::io::{self, IsTerminal};
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
+use terminal::{CommandError, CommandResult, Confirmation, Table, escape, joined, note};
 
 const PASSWORD_VARIABLE: &str = "POLLUX_NEW_PASSWORD";
 const ITERATIONS: RangeInclusive<i64> = ScramMechanism::ITERATIONS_MIN as i64..=ScramMechanism::ITERATIONS_MAX as i64;
@@ -103,7 +103,7 @@ impl UserArgs {
 }
 
 fn list(context: &mut Context) -> CommandResult {
-    let users = context.work("Reading the users", client::list_users)?;
+    let users = context.work("Reading the users", admin_client::list_users)?;
     context.output.show(&users, |page| {
         if users.is_empty() {
             return note("There is no SCRAM user. Create one with `pollux user create NAME`.");
@@ -118,7 +118,7 @@ fn list(context: &mut Context) -> CommandResult {
 }
 
 fn find(context: &mut Context, name: &str) -> client::ClientResult<User> {
-    context.work("Reading the user", |cluster| client::describe_user(cluster, name))
+    context.work("Reading the user", |cluster| admin_client::describe_user(cluster, name))
 }
 
 impl Account {
@@ -152,7 +152,7 @@ impl Account {
     fn store(&self, context: &mut Context, old: &User) -> CommandResult<User> {
         let user = old.renewed(self.mechanism, self.iterations);
         let password = self.new_password()?;
-        context.work("Storing the password", |cluster| client::set_password(cluster, &user, &password))?;
+        context.work("Storing the password", |cluster| admin_client::set_password(cluster, &user, &password))?;
         Ok(user)
     }
 
@@ -200,7 +200,7 @@ impl Delete {
             )?;
         }
         let delete = |cluster: &mut Cluster, user: &User| {
-            client::delete_user(cluster, user)?;
+            admin_client::delete_user(cluster, user)?;
             Ok(Deletion { name: user.name.clone(), deleted: !user.credentials.is_empty() })
         };
         context.change_each("Deleting users", &users, delete, |deletion| deletion.sentence("user"))

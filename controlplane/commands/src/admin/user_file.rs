@@ -4,17 +4,14 @@
 //! setting grows before the ACLs do, and shrinks after them. So the next run finishes one that was interrupted.
 
 use super::context::{Context, counted};
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::{Confirmation, note};
+use admin_client::{Acl, AclAction, AclSelection, CLUSTER_ACL_NAME, ResourceType, SettingChange, SettingsOwner, User};
 use base::{FileError, Secret, SortedMap, SortedSet};
 use clap::ValueEnum;
-use client::{
-    Acl, AclAction, AclSelection, CLUSTER_ACL_NAME, ClientError, ClientResult, Cluster, ErrorKind, ResourceType,
-    SettingChange, SettingsOwner, User, read_password_file,
-};
+use client::{ClientError, ClientResult, Cluster, ErrorKind, read_password_file};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
+use terminal::{CommandError, CommandResult, Confirmation, note};
 
 const BETWEEN_ATTEMPTS: Duration = Duration::from_secs(1);
 
@@ -177,7 +174,7 @@ impl Apply {
 
 fn read_applied(cluster: &mut Cluster) -> ClientResult<SortedMap<String, Rights>> {
     let mut applied = SortedMap::new();
-    for setting in client::describe_settings(cluster, SettingsOwner::Cluster)? {
+    for setting in admin_client::describe_settings(cluster, SettingsOwner::Cluster)? {
         let Some(user) = settings::applied_user(&setting.name) else { continue };
         let Some(text) = &setting.value else {
             let text = format!("the broker hides {}; name a node of this release of Pollux with -b", setting.name);
@@ -206,7 +203,7 @@ fn change(
 ) -> ClientResult<()> {
     for name in &applied.deleted_users {
         let user = find(cluster, name)?;
-        client::delete_user(cluster, &user)?;
+        admin_client::delete_user(cluster, &user)?;
     }
     for (name, WantedUser { rights, .. }) in wanted {
         let old = before.get(name).map(|old| &old.rules);
@@ -215,8 +212,8 @@ fn change(
         }
     }
     let acls: Vec<Acl> = wanted.values().flat_map(|user| &user.rights.acls).cloned().collect();
-    client::add_acls(cluster, &acls)?;
-    client::remove_acls(cluster, &applied.deleted_acls)?;
+    admin_client::add_acls(cluster, &acls)?;
+    admin_client::remove_acls(cluster, &applied.deleted_acls)?;
     for (name, old) in before {
         let rules = wanted.get(name).map(|user| &user.rights.rules);
         if rules.is_none_or(|rules| !old.rules.is_subset(rules)) {
@@ -225,14 +222,14 @@ fn change(
     }
     for (name, WantedUser { password, .. }) in wanted {
         let user = find(cluster, name)?.renewed(None, None);
-        client::set_password(cluster, &user, password)?;
+        admin_client::set_password(cluster, &user, password)?;
     }
     Ok(())
 }
 
 /// A user that does not exist has no credentials.
 fn find(cluster: &mut Cluster, name: &str) -> ClientResult<User> {
-    match client::describe_user(cluster, name) {
+    match admin_client::describe_user(cluster, name) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             Ok(User { name: name.to_owned(), credentials: Vec::new() })
         }
@@ -244,5 +241,5 @@ fn find(cluster: &mut Cluster, name: &str) -> ClientResult<User> {
 fn remember(cluster: &mut Cluster, user: &str, rules: Option<SortedSet<&Rule>>) -> ClientResult<()> {
     let value = rules.map(|rules| serde_json::to_string(&rules).expect("rules have only texts and booleans"));
     let change = SettingChange { name: settings::applied_user_setting(user), value };
-    client::change_settings(cluster, SettingsOwner::Cluster, &[change])
+    admin_client::change_settings(cluster, SettingsOwner::Cluster, &[change])
 }

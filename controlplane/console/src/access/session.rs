@@ -4,7 +4,8 @@ use super::lock;
 use super::slots::Slots;
 use crate::charts::history::History;
 use crate::failure::Failure;
-use client::{ClientConfig, Cluster, Properties, RemoteSizes};
+use admin_client::RemoteSizes;
+use client::{ClientConfig, Cluster, Properties};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 

@@ -3,11 +3,10 @@
 use super::call::{Answer, Call, parse_json};
 use super::list::{Item, ListQuery, SortKey};
 use crate::failure::Failure;
+use admin_client::{Acl, AclAction, AclMistake, AclSelection, CLUSTER_ACL_NAME, ResourceType};
 use base::SortedSet;
 use clap::ValueEnum;
-use client::{
-    Acl, AclAction, AclMistake, AclSelection, CLUSTER_ACL_NAME, ClientError, Cluster, ErrorKind, ResourceType,
-};
+use client::{ClientError, Cluster, ErrorKind};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -45,7 +44,7 @@ impl Resource {
     fn parse(self) -> Result<(ResourceType, String), Failure> {
         let name = match self.kind {
             ResourceType::Cluster => CLUSTER_ACL_NAME.to_owned(),
-            ResourceType::User => client::parse_token_owner(&self.name).map_err(Failure::invalid)?,
+            ResourceType::User => admin_client::parse_token_owner(&self.name).map_err(Failure::invalid)?,
             _ => self.name,
         };
         Ok((self.kind, name))
@@ -58,7 +57,7 @@ fn explain(error: ClientError) -> Failure {
 }
 
 pub(super) fn list(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
-    let acls = Vec::from_iter(client::list_acls(cluster).map_err(explain)?);
+    let acls = Vec::from_iter(admin_client::list_acls(cluster).map_err(explain)?);
     let mut page = call.query::<ListQuery>()?.page(&acls);
     for kind in ResourceType::value_variants() {
         let operations = AclAction::value_variants().iter().filter(|operation| operation.applies_to(*kind));
@@ -76,7 +75,7 @@ pub(super) fn create(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
         return Err(Failure::Invalid("Name each operation that you deny.".into()));
     }
     let selection = AclSelection {
-        principals: vec![client::parse_principal(&principal).map_err(Failure::invalid)?],
+        principals: vec![admin_client::parse_principal(&principal).map_err(Failure::invalid)?],
         resources: resources.into_iter().map(Resource::parse).collect::<Result<_, _>>()?,
         prefixed,
         producer,
@@ -94,13 +93,13 @@ pub(super) fn create(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
         };
         Failure::invalid(format!("{mistake}{advice}"))
     })?;
-    client::add_acls(cluster, &acls).map_err(explain)?;
+    admin_client::add_acls(cluster, &acls).map_err(explain)?;
     Ok(json!({ "acls": acls }))
 }
 
 pub(super) fn delete(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
     let Deletion { acls } = parse_json(call.body)?;
-    client::remove_acls(cluster, &acls).map_err(explain)?;
+    admin_client::remove_acls(cluster, &acls).map_err(explain)?;
     Ok(json!({}))
 }
 

@@ -4,8 +4,9 @@ use super::call::{Answer, Call, parse_json};
 use super::list::ITEMS_MAX;
 use super::place::{PartitionOffset, Place, Time, chosen_partitions, time_of};
 use crate::failure::Failure;
+use admin_client::TrimPlan;
 use base::{SortedMap, Uuid};
-use client::{Cluster, SeekPosition, TopicMetadata, TopicPartition, TrimPlan};
+use client::{Cluster, SeekPosition, TopicMetadata, TopicPartition};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -55,7 +56,7 @@ fn ensure_same_topic(cluster: &mut Cluster, name: &str, id: Option<&str>) -> Res
 pub(super) fn delete_topic(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
     let Deletion { topic, id } = parse_json(call.body)?;
     ensure_same_topic(cluster, &topic, id.as_deref())?;
-    client::remove_topic(cluster, &topic)?;
+    admin_client::remove_topic(cluster, &topic)?;
     Ok(json!({}))
 }
 
@@ -100,7 +101,7 @@ pub(super) fn trim(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
     let cuts = cuts.iter().map(|cut| Ok((TopicPartition::new(&topic, cut.partition), cut.offset()?)));
     let cuts = cuts.collect::<Result<SortedMap<_, _>, Failure>>()?;
     ensure_same_topic(cluster, &topic, Some(&id))?;
-    let results = client::apply_cuts(cluster, &cuts);
+    let results = admin_client::apply_cuts(cluster, &cuts);
     let trimmed = results.values().filter(|result| result.is_ok()).count();
     match results.into_values().find_map(Result::err) {
         None => Ok(json!({})),

@@ -4,7 +4,8 @@ use super::call::{Answer, Call, exact, parse_json};
 use super::list::{ITEMS_MAX, Item, ListQuery, SortKey};
 use super::place::{Place, Time, time_of};
 use crate::failure::Failure;
-use client::{Cluster, Group, GroupOffset, GroupSummary, PartitionsByName, Seek, SeekTarget, Transaction};
+use admin_client::{Group, GroupOffset, GroupSummary, PartitionsByName, Seek, SeekTarget, Transaction};
+use client::Cluster;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -24,14 +25,14 @@ struct Move {
 /// Describes only the groups of the page.
 pub(super) fn list(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
     let query: ListQuery = call.query()?;
-    let mut groups = client::list_groups(cluster)?;
+    let mut groups = admin_client::list_groups(cluster)?;
     if query.sorts_by("lag") {
-        client::add_lags(cluster, &mut groups)?;
+        admin_client::add_lags(cluster, &mut groups)?;
     }
     let mut page = query.page(&groups);
     let items = page["items"].as_array_mut().expect("a page has items");
     let described =
-        client::describe_groups(cluster, &Vec::from_iter(items.iter().filter_map(|item| item["name"].as_str())))?;
+        admin_client::describe_groups(cluster, &Vec::from_iter(items.iter().filter_map(|item| item["name"].as_str())))?;
     for item in items {
         if let Some(Ok(group)) = item["name"].as_str().and_then(|name| described.get(name)) {
             *item = summary(group);
@@ -41,14 +42,14 @@ pub(super) fn list(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
 }
 
 pub(super) fn describe(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
-    let group = client::group_details(cluster, &call.name()?)?;
+    let group = admin_client::group_details(cluster, &call.name()?)?;
     let members = group.members.iter().map(|member| {
         let mut shown = json!(member);
         shown["assignment"] = by_topic(&member.assignment);
         shown
     });
     let topics = group.offsets.chunk_by(|a, b| a.topic == b.topic);
-    let topics = topics.map(|offsets| json!({ "topic": offsets[0].topic, "lag": client::total_lag(offsets) }));
+    let topics = topics.map(|offsets| json!({ "topic": offsets[0].topic, "lag": admin_client::total_lag(offsets) }));
     Ok(json!({
         "group": summary(&group),
         "members": members.collect::<Value>(),
@@ -65,7 +66,7 @@ pub(super) fn seek(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
     let time = asked.time.as_ref();
     let place = Place { kind: &asked.to, offset: asked.offset.as_deref(), time, utc_offset: asked.utc_offset };
     let position = if matches!(time, Some(Time::Typed(_))) { place.past_position()? } else { place.position()? };
-    let plan = client::plan_seek(
+    let plan = admin_client::plan_seek(
         cluster,
         &Seek {
             group: asked.group,
@@ -75,7 +76,7 @@ pub(super) fn seek(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
         },
     )?;
     if asked.dry_run != Some(true) {
-        client::apply_seek(cluster, &plan)?;
+        admin_client::apply_seek(cluster, &plan)?;
     }
     let items = plan.offsets.iter().take(ITEMS_MAX).map(|moved| {
         json!({
@@ -94,7 +95,7 @@ pub(super) fn seek(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
 }
 
 pub(super) fn transactions(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
-    Ok(call.query::<ListQuery>()?.page(&client::open_transactions(cluster)?))
+    Ok(call.query::<ListQuery>()?.page(&admin_client::open_transactions(cluster)?))
 }
 
 fn summary(Group { name, kind, state, members, lag, .. }: &Group) -> Value {

@@ -3,13 +3,14 @@
 use super::call::{Answer, Call};
 use crate::charts::scrape::default_addresses;
 use crate::failure::Failure;
-use client::{AclAction, Cluster};
+use admin_client::AclAction;
+use client::Cluster;
 use serde_json::{Value, json};
 use settings::HostAndPort;
 
 /// A metrics address has no login, so the console asks the cluster at each call.
 fn ensure_may_describe(cluster: &mut Cluster) -> Result<(), Failure> {
-    match client::is_allowed_on_cluster(cluster, AclAction::Describe)? {
+    match admin_client::is_allowed_on_cluster(cluster, AclAction::Describe)? {
         true => Ok(()),
         false => Err(Failure::Forbidden("You lack the right to describe the cluster.".into())),
     }
@@ -17,7 +18,7 @@ fn ensure_may_describe(cluster: &mut Cluster) -> Result<(), Failure> {
 
 pub(super) fn health(cluster: &mut Cluster, _: &Call<'_>) -> Answer {
     ensure_may_describe(cluster)?;
-    let health = client::check_health(cluster)?;
+    let health = admin_client::check_health(cluster)?;
     let nodes = health.nodes.iter().map(|node| {
         let mut shown = json!(node);
         shown["address"] = node.address().map(|address| address.to_string()).into();

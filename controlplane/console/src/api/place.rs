@@ -25,7 +25,7 @@ impl Place<'_> {
         match (self.kind, self.time) {
             ("start", _) => Ok(SeekPosition::Start),
             ("end", _) => Ok(SeekPosition::End),
-            ("offset", _) => match commands::parse_position(self.offset.unwrap_or_default().trim()) {
+            ("offset", _) => match terminal::parse_position(self.offset.unwrap_or_default().trim()) {
                 Ok(SeekPosition::Time(_)) | Err(_) => {
                     Err(Failure::Invalid(format!("Give an offset from 0 to {}, start+N or end-N.", i64::MAX)))
                 }
@@ -33,7 +33,7 @@ impl Place<'_> {
             },
             ("time", Some(Time::Millis(time))) => Ok(SeekPosition::Time(*time)),
             ("time", Some(Time::Typed(text))) => {
-                let time = commands::parse_time_at_offset(text.trim(), self.utc_offset.unwrap_or(0));
+                let time = terminal::parse_time_at_offset(text.trim(), self.utc_offset.unwrap_or(0));
                 let advice = "Write a time such as “7d ago”, 14:30, 2026-05-01 14:30 or 2026-05-01T14:30:00Z.";
                 time.map(SeekPosition::Time).ok_or_else(|| Failure::Invalid(advice.into()))
             }
@@ -43,7 +43,7 @@ impl Place<'_> {
 
     /// For an action that deletes or skips records.
     pub fn past_position(&self) -> Result<SeekPosition, Failure> {
-        commands::refuse_future(self.position()?).map_err(Failure::invalid)
+        terminal::refuse_future(self.position()?).map_err(Failure::invalid)
     }
 }
 

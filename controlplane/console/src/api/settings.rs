@@ -2,7 +2,8 @@
 
 use super::call::{Answer, Call, parse_json};
 use crate::failure::Failure;
-use client::{Cluster, SettingChange, SettingsOwner};
+use admin_client::{SettingChange, SettingsOwner};
+use client::Cluster;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -42,7 +43,7 @@ impl Owner {
 pub(super) fn list(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
     let owner: Owner = call.query()?;
     let owner = owner.find(cluster)?;
-    let settings = client::describe_settings(cluster, owner)?.into_iter().map(|setting| {
+    let settings = admin_client::describe_settings(cluster, owner)?.into_iter().map(|setting| {
         let mut shown = json!(setting);
         shown["is_default"] = (setting.source != owner.source()).into();
         shown
@@ -55,6 +56,6 @@ pub(super) fn change(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
     let owner = owner.find(cluster)?;
     let Change { key, value } = parse_json(call.body)?;
     let value = value.map(|value| commands::without_unit(&key, &value));
-    client::change_settings(cluster, owner, &[SettingChange { name: key, value }])?;
+    admin_client::change_settings(cluster, owner, &[SettingChange { name: key, value }])?;
     Ok(json!({}))
 }

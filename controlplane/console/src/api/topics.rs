@@ -2,8 +2,9 @@
 
 use super::call::{Answer, Call, exact, parse_json};
 use super::list::{Item, ListQuery, SortKey};
+use admin_client::{NewTopic, PartitionDescription, TopicSummary};
 use base::SortedMap;
-use client::{Cluster, NewTopic, PartitionDescription, TopicSummary};
+use client::Cluster;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -23,13 +24,13 @@ struct Creation {
 
 pub(super) fn list(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
     let scope: Scope = call.query()?;
-    let mut topics = client::list_topics(cluster)?;
+    let mut topics = admin_client::list_topics(cluster)?;
     topics.retain(|topic| scope.internal || !topic.internal);
     Ok(call.query::<ListQuery>()?.page(&topics))
 }
 
 pub(super) fn describe(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
-    let mut topic = client::topic_details(cluster, &call.name()?)?;
+    let mut topic = admin_client::topic_details(cluster, &call.name()?)?;
     if topic.tiered == Some(true) {
         call.session.remote_sizes().add_to(cluster, &mut topic);
     }
@@ -46,7 +47,7 @@ pub(super) fn create(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
     let Creation { name, partitions, replication_factor, settings } = parse_json(call.body)?;
     let settings = settings.iter().flatten().map(|(key, value)| (key.clone(), commands::without_unit(key, value)));
     let settings = settings.collect();
-    client::create_topic(cluster, &NewTopic { name, partitions, replication_factor, settings })?;
+    admin_client::create_topic(cluster, &NewTopic { name, partitions, replication_factor, settings })?;
     Ok(json!({}))
 }
 

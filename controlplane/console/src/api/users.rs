@@ -3,8 +3,9 @@
 use super::call::{Answer, Call, parse_json};
 use super::list::{Item, ListQuery, SortKey};
 use crate::failure::Failure;
+use admin_client::User;
 use base::Secret;
-use client::{Cluster, ErrorKind, ScramMechanism, User};
+use client::{Cluster, ErrorKind, ScramMechanism};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -33,20 +34,20 @@ impl Account {
         if self.iterations.is_some_and(|count| !allowed.contains(&count)) {
             return Err(Failure::Invalid(format!("Choose {} to {} iterations.", allowed.start(), allowed.end())));
         }
-        client::set_password(cluster, &old.renewed(mechanism, self.iterations), &Secret::new(self.password))?;
+        admin_client::set_password(cluster, &old.renewed(mechanism, self.iterations), &Secret::new(self.password))?;
         Ok(json!({}))
     }
 }
 
 pub(super) fn list(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
-    Ok(call.query::<ListQuery>()?.page(&client::list_users(cluster)?))
+    Ok(call.query::<ListQuery>()?.page(&admin_client::list_users(cluster)?))
 }
 
 pub(super) fn create(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
     let account: Account = parse_json(call.body)?;
     let name = account.name.clone();
     User::check_new_name(&name)?;
-    match client::describe_user(cluster, &name) {
+    match admin_client::describe_user(cluster, &name) {
         Ok(_) => Err(Failure::Invalid(format!("The user {name} exists already. Change the password instead."))),
         Err(error) if error.kind() == ErrorKind::NotFound => {
             account.store(cluster, &User { name, credentials: Vec::new() })
@@ -57,14 +58,14 @@ pub(super) fn create(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
 
 pub(super) fn change_password(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
     let account: Account = parse_json(call.body)?;
-    let old = client::describe_user(cluster, &account.name)?;
+    let old = admin_client::describe_user(cluster, &account.name)?;
     account.store(cluster, &old)
 }
 
 pub(super) fn delete(cluster: &mut Cluster, call: &Call<'_>) -> Answer {
     let Deletion { name } = parse_json(call.body)?;
-    let user = client::describe_user(cluster, &name)?;
-    client::delete_user(cluster, &user)?;
+    let user = admin_client::describe_user(cluster, &name)?;
+    admin_client::delete_user(cluster, &user)?;
     Ok(json!({}))
 }
 

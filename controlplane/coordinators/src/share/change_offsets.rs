@@ -8,7 +8,7 @@ use crate::group::{begin_offsets_change, begin_offsets_deletion, end_offsets_del
 use crate::modern_requests::Access;
 use crate::response::WaitingClient;
 use access::{AclOperation, AclResource};
-use base::{SortedMap, SortedSet, TopicId, Uuid};
+use base::{ColdSort, SortedMap, SortedSet, TopicId, Uuid};
 use wire::messages::alter_share_group_offsets_response::{
     AlterShareGroupOffsetsResponsePartition as AlteredPartition, AlterShareGroupOffsetsResponseTopic as AlteredTopic,
 };
@@ -156,7 +156,7 @@ impl OffsetsDeletion {
                 None => deleted_topic(name, Uuid::ZERO, &unknown.into()),
             };
             let mut topics: Vec<DeletedTopic> = self.wanted.drain(..).map(result).collect();
-            topics.sort_by_key(|topic| topic.error_code != 0);
+            topics.cold_sort_by_key(|topic| topic.error_code != 0);
             flow.in_group(
                 &id,
                 |context, groups| end_offsets_deletion(context, groups, &id, &deleted).map(|()| topics),

@@ -254,7 +254,7 @@ impl ShareReply {
             ShareReply::Stored { result, .. } => *result = Err(error),
             ShareReply::Prune(output) => *output = None,
             ShareReply::Called { .. } | ShareReply::Measured { .. } | ShareReply::Initialize(_) => {
-                unreachable!("{self:?} does not wait for records")
+                unreachable!("this reply does not wait for records")
             }
         }
     }

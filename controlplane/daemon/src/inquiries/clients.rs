@@ -2,7 +2,7 @@
 
 use super::sources::PageRequest;
 use crate::http::metrics_server::{Pages, StatusRequest};
-use base::{ConnectionId, CoreId, SortedMap, SortedSet};
+use base::{ColdSort, ConnectionId, CoreId, SortedMap, SortedSet};
 use inquiry::{CLIENT_WATCH_MAX, ClientIdentity, ClientList, ClientTraffic, LISTED_CLIENTS_MAX};
 use link::{ConnectionUsage, UsageCursor};
 use std::cmp::Reverse;
@@ -75,7 +75,7 @@ impl Tally {
 
     fn into_list(self) -> ClientList {
         let mut clients = Vec::from_iter(self.clients);
-        clients.sort_by_key(|(_, traffic)| Reverse(traffic.bytes()));
+        clients.cold_sort_by_key(|(_, traffic)| Reverse(traffic.bytes()));
         let omitted = clients.len().saturating_sub(LISTED_CLIENTS_MAX);
         clients.truncate(LISTED_CLIENTS_MAX);
         ClientList { clients, omitted }

@@ -3,8 +3,8 @@
 use super::controller_settings::{is_among, take_all, take_decisions, take_missing};
 use super::source::{OldBroker, OldController, Source};
 use super::wishes::{NewNode, Wishes};
+use admin_client::SettingEntry;
 use base::SortedSet;
-use client::SettingEntry;
 use serde::Serialize;
 use settings::{Catalog, MISSING_VALUE, Scope, SettingTexts};
 use std::fmt::Write;

@@ -1,9 +1,8 @@
 //! What a client can read of the cluster that is to be taken over.
 
+use admin_client::{ClusterFeature, Health, SettingEntry, SettingsOwner};
 use base::SortedMap;
-use client::{
-    Address, ClientError, ClientResult, Cluster, ClusterFeature, ErrorKind, Health, SettingEntry, SettingsOwner, Target,
-};
+use client::{Address, ClientError, ClientResult, Cluster, ErrorKind, Target};
 use settings::SettingTexts;
 
 pub(super) struct Source {
@@ -63,13 +62,13 @@ impl Source {
     }
 
     pub fn read(cluster: &mut Cluster) -> ClientResult<Source> {
-        let quorum = client::quorum_members(cluster).map_err(explain_missing_quorum)?;
-        let health = client::check_health(cluster)?;
+        let quorum = admin_client::quorum_members(cluster).map_err(explain_missing_quorum)?;
+        let health = admin_client::check_health(cluster)?;
         let mut brokers = SortedMap::new();
-        let running = health.nodes.iter().filter(|node| node.broker && node.state == client::NodeState::Up);
+        let running = health.nodes.iter().filter(|node| node.broker && node.state == admin_client::NodeState::Up);
         for node in running.filter(|node| !node.runs_pollux()) {
-            let settings = client::describe_settings(cluster, SettingsOwner::Node(node.id))?;
-            let features = client::describe_features(cluster, Target::Node(node.id))?;
+            let settings = admin_client::describe_settings(cluster, SettingsOwner::Node(node.id))?;
+            let features = admin_client::describe_features(cluster, Target::Node(node.id))?;
             let versions = features.iter().find(|feature| feature.name == image::MetadataVersion::FEATURE);
             brokers.insert(node.id, OldBroker { settings, newest_level: versions.map_or(0, |it| it.max_level) });
         }
@@ -80,15 +79,15 @@ impl Source {
             health,
             voters: quorum.voters.iter().map(|it| (it.id, it.endpoints.first().map(|at| at.address.clone()))).collect(),
             is_quorum_dynamic: quorum.kraft_version > 0,
-            features: client::describe_features(cluster, Target::Any)?,
+            features: admin_client::describe_features(cluster, Target::Any)?,
             brokers,
             controller,
             cluster_defaults: set_for(
                 SettingsOwner::Cluster,
-                client::describe_settings(cluster, SettingsOwner::Cluster)?,
+                admin_client::describe_settings(cluster, SettingsOwner::Cluster)?,
             ),
             topics: SortedMap::new(),
-            unreadable_topics: client::count_hidden_topics(cluster)?,
+            unreadable_topics: admin_client::count_hidden_topics(cluster)?,
             replicas_max: partitions.map(|partition| partition.replicas.len()).max().unwrap_or(0),
         };
         source.read_topics(cluster, &Vec::from_iter(metadata.topics.keys().map(String::as_str)))?;
@@ -97,7 +96,7 @@ impl Source {
 
     fn read_topics(&mut self, cluster: &mut Cluster, names: &[&str]) -> ClientResult<()> {
         let owners: Vec<SettingsOwner<'_>> = names.iter().map(|name| SettingsOwner::Topic(name)).collect();
-        client::describe_many_settings(cluster, Target::Any, &owners, None, |index, settings| {
+        admin_client::describe_many_settings(cluster, Target::Any, &owners, None, |index, settings| {
             match settings {
                 Ok(settings) => drop(self.topics.insert(names[index].to_owned(), set_for(owners[index], settings))),
                 Err(error) if error.kind() == ErrorKind::Denied => self.unreadable_topics += 1,
@@ -122,7 +121,7 @@ fn read_controller(
     for node in voters {
         let settings = match brokers.get(&node.id) {
             Some(broker) => Ok(broker.settings.clone()),
-            None => client::controller_settings(cluster, node.id, &any_broker.settings),
+            None => admin_client::controller_settings(cluster, node.id, &any_broker.settings),
         };
         match settings {
             Ok(settings) => return Some(Ok(OldController { id: node.id, is_separate: !node.broker, settings })),

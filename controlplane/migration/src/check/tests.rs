@@ -2,7 +2,8 @@
 
 use super::source::{OldBroker, OldController, Source};
 use super::*;
-use client::{Address, ClusterFeature, Health, Node, NodeState, SettingEntry};
+use admin_client::{ClusterFeature, Health, Node, NodeState, SettingEntry};
+use client::Address;
 
 const JAAS: &str = "listener.name.inside.gssapi.sasl.jaas.config";
 

@@ -2,27 +2,28 @@
 
 use super::next::{CleanUp, VoterPlan};
 use crate::listed;
-use client::{ClientError, ClientResult, Cluster, ErrorKind, NewVoter, SettingsOwner};
+use admin_client::{NewVoter, SettingsOwner};
+use client::{ClientError, ClientResult, Cluster, ErrorKind};
 
 const SERVERS: &str = "controller.quorum.bootstrap.servers";
 
 /// Each change waits for the one before it, and refuses to leave the running voters without a majority.
 pub fn move_voters(cluster: &mut Cluster, change: &VoterPlan) -> ClientResult<()> {
     for (id, endpoint) in &change.add {
-        client::add_voter(cluster, &NewVoter { id: *id, directory_id: None, endpoints: vec![endpoint.clone()] })?;
+        admin_client::add_voter(cluster, &NewVoter { id: *id, directory_id: None, endpoints: vec![endpoint.clone()] })?;
     }
-    change.remove.iter().try_for_each(|id| client::remove_voter(cluster, *id).map(drop))
+    change.remove.iter().try_for_each(|id| admin_client::remove_voter(cluster, *id).map(drop))
 }
 
 pub fn clean_up(cluster: &mut Cluster, clean_up: &CleanUp) -> ClientResult<()> {
-    clean_up.voter.into_iter().try_for_each(|id| client::remove_voter(cluster, id).map(drop))?;
+    clean_up.voter.into_iter().try_for_each(|id| admin_client::remove_voter(cluster, id).map(drop))?;
     for id in clean_up.unregister.iter().copied() {
-        client::unregister_broker(cluster, id)?;
-        client::unregister_controller(cluster, id)?;
+        admin_client::unregister_broker(cluster, id)?;
+        admin_client::unregister_controller(cluster, id)?;
     }
     // A broker that lags would still name them.
     cluster.retry(|cluster| {
-        match client::check_health(cluster)?.nodes.iter().find(|it| clean_up.unregister.contains(&it.id)) {
+        match admin_client::check_health(cluster)?.nodes.iter().find(|it| clean_up.unregister.contains(&it.id)) {
             Some(node) => {
                 Err(ClientError::new(ErrorKind::Refused, format!("node {} is still registered; stop it", node.id))
                     .retriable(true))
@@ -30,25 +31,25 @@ pub fn clean_up(cluster: &mut Cluster, clean_up: &CleanUp) -> ClientResult<()> {
             None => Ok(()),
         }
     })?;
-    clean_up.unregister.iter().try_for_each(|id| client::forget_maintenance(cluster, *id))?;
-    client::remove_spent_throttles(cluster)
+    clean_up.unregister.iter().try_for_each(|id| admin_client::forget_maintenance(cluster, *id))?;
+    admin_client::remove_spent_throttles(cluster)
 }
 
 /// Fails unless the cluster is healthy. Returns what is left to do on the hosts, at any time.
 pub fn final_check(cluster: &mut Cluster) -> ClientResult<Vec<String>> {
-    let health = cluster.retry(|cluster| match client::check_all_nodes(cluster)? {
+    let health = cluster.retry(|cluster| match admin_client::check_all_nodes(cluster)? {
         health if health.healthy => Ok(health),
         health => {
             let text = format!("only Pollux is left, but the cluster is not healthy: {}", health.problems.join("; "));
             Err(ClientError::new(ErrorKind::Refused, text).retriable(true))
         }
     })?;
-    let quorum = client::quorum_members(cluster)?;
+    let quorum = admin_client::quorum_members(cluster)?;
     let voters: Vec<String> =
         quorum.voters.iter().flat_map(|it| it.endpoints.first()).map(|it| it.address.to_string()).collect();
     let mut stale = Vec::new();
     for node in health.nodes.iter().filter(|node| node.broker) {
-        let settings = client::describe_settings(cluster, SettingsOwner::Node(node.id))?;
+        let settings = admin_client::describe_settings(cluster, SettingsOwner::Node(node.id))?;
         let servers = settings.iter().find(|setting| setting.name == SERVERS).and_then(|it| it.value.as_deref());
         let mut servers = servers.unwrap_or_default().split(',').map(str::trim).filter(|server| !server.is_empty());
         stale.extend(servers.any(|server| !voters.iter().any(|voter| voter == server)).then_some(node.id));

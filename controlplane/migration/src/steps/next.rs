@@ -4,8 +4,8 @@
 //! nodes of Kafka have stopped. Then none of them needs the new addresses, or a restart.
 
 use crate::listed;
+use admin_client::ControllerEndpoint;
 use base::SortedMap;
-use client::ControllerEndpoint;
 use serde::Serialize;
 
 const FEWER: &str = "or add --accept-fewer-nodes";

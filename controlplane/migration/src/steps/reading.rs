@@ -2,11 +2,9 @@
 
 use super::next::{Member, MigrationProgress};
 use crate::check::files::controller_endpoint;
+use admin_client::{ControllerEndpoint, Health, Node, NodeProduct, NodeState, QuorumMembers, SettingsOwner};
 use base::SortedMap;
-use client::{
-    ClientError, ClientResult, Cluster, ControllerEndpoint, ErrorKind, Health, Node, NodeProduct, NodeState,
-    QuorumMembers, SettingsOwner,
-};
+use client::{ClientError, ClientResult, Cluster, ErrorKind};
 use std::str::FromStr;
 
 /// `ID=HOST:PORT`: a node of Pollux that is only a controller. No broker knows its address before it votes.
@@ -38,11 +36,11 @@ impl NamedController {
 }
 
 pub fn read_progress(cluster: &mut Cluster, named: &[NamedController]) -> ClientResult<MigrationProgress> {
-    let fetching = client::fetching_nodes(cluster)?;
-    let quorum = client::quorum_members(cluster)?;
+    let fetching = admin_client::fetching_nodes(cluster)?;
+    let quorum = admin_client::quorum_members(cluster)?;
     let health = cluster.retry(health_with_products)?;
     // A broker of Kafka would seem empty while it has their only replicas.
-    client::ensure_none_hidden(client::count_hidden_topics(cluster)?)?;
+    admin_client::ensure_none_hidden(admin_client::count_hidden_topics(cluster)?)?;
     named.iter().try_for_each(|controller| controller.ensure_new(&health))?;
     let mut progress = MigrationProgress {
         members: SortedMap::new(),
@@ -75,7 +73,7 @@ fn add_controllers(
     named: &[NamedController],
 ) -> ClientResult<()> {
     let registered = match progress.new_brokers().first() {
-        Some(broker) => client::registered_controllers(cluster, *broker)?,
+        Some(broker) => admin_client::registered_controllers(cluster, *broker)?,
         None => Vec::new(),
     };
     registered.into_iter().for_each(|id| _ = progress.members.entry(id).or_default());
@@ -94,7 +92,7 @@ fn add_controllers(
 
 /// A broker of Pollux must never be taken for one of Kafka, because it would lose its replicas and its vote.
 fn health_with_products(cluster: &mut Cluster) -> ClientResult<Health> {
-    let health = client::check_all_nodes(cluster)?;
+    let health = admin_client::check_all_nodes(cluster)?;
     match health.nodes.iter().find(|node| node.broker && node.state != NodeState::Down && node.product.is_none()) {
         Some(node) => {
             let text = format!("node {} does not tell whether it runs Kafka or Pollux", node.id);
@@ -106,7 +104,7 @@ fn health_with_products(cluster: &mut Cluster) -> ClientResult<Health> {
 }
 
 fn own_listener(cluster: &mut Cluster, node: &Node) -> ClientResult<Option<ControllerEndpoint>> {
-    let settings = client::describe_settings(cluster, SettingsOwner::Node(node.id))?;
+    let settings = admin_client::describe_settings(cluster, SettingsOwner::Node(node.id))?;
     let value = |name: &str| settings.iter().find(|setting| setting.name == name)?.value.as_deref();
     let endpoint =
         controller_endpoint(value).filter(|_| value("process.roles").is_some_and(|it| it.contains("controller")));

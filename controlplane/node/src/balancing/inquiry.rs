@@ -40,7 +40,7 @@ pub(crate) struct Inquiry {
     pub subject: Subject,
 }
 
-pub(super) trait HasInquiry {
+pub(super) trait HasInquiry: Send + 'static {
     fn inquiry(&self) -> &Inquiry;
 }
 

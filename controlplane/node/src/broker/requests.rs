@@ -3,7 +3,7 @@
 use crate::balancing::relay;
 use crate::broker::run_record::RunRecord;
 use crate::metadata::features::supported_features;
-use base::{NodeId, Uuid};
+use base::{ColdSort, NodeId, Uuid};
 use image::{BrokerRegistration, FeatureRange, MetadataImage};
 use link::{BoundListener, DataplaneHello, Drive, DriveState};
 use settings::BrokerSettings;
@@ -116,7 +116,7 @@ pub(crate) fn is_registered_as(known: &BrokerRegistration, request: &BrokerRegis
             range.is_some_and(|r| (r.min, r.max) == (feature.min_supported_version, feature.max_supported_version))
         });
     let mut directories = request.log_dirs.clone();
-    directories.sort_by_key(image::cluster::directory_order);
+    directories.cold_sort_by_key(image::cluster::directory_order);
     known.incarnation == request.incarnation_id
         && same_listeners
         && same_features

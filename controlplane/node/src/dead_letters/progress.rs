@@ -1,7 +1,7 @@
 //! Remembers what failed calls have achieved, so that their repetitions write no letter twice.
 
 use super::route::LetterSource;
-use base::{Monotonic, Offset, SortedMap, SortedSet};
+use base::{ColdSort, Monotonic, Offset, SortedMap, SortedSet};
 use link::DeadLetterRange;
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -37,7 +37,7 @@ impl CallProgress {
     /// Returns the parts of a new call's ranges that are not finished. Forgets the offsets that the call does not name.
     pub fn resume(&mut self, ranges: Vec<DeadLetterRange>) -> VecDeque<DeadLetterRange> {
         let mut earlier = std::mem::take(&mut self.finished);
-        earlier.sort_by_key(|done| done.start);
+        earlier.cold_sort_by_key(|done| done.start);
         let mut open = VecDeque::new();
         for mut range in ranges {
             let end = range.last.plus(1);

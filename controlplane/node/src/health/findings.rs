@@ -5,7 +5,7 @@ use super::messages::{Condition, Reach};
 use super::patience::TICK;
 use super::probation::Probation;
 use base::health::Illness;
-use base::{Monotonic, NodeId, SortedMap};
+use base::{ColdSort, Monotonic, NodeId, SortedMap};
 use std::time::Duration;
 
 /// Two ticks without a pulse are rare, and mean that the broker has to be probed.
@@ -203,7 +203,7 @@ impl<'a> Evidence<'a> {
 
     fn is_slower_than_others(&self, id: NodeId) -> bool {
         let mut times: Vec<Duration> = self.others(id).filter_map(|member| member.condition.commit_time).collect();
-        times.sort();
+        times.cold_sort();
         times
             .get(times.len() / 2)
             .is_some_and(|median| self.members[&id].condition.commit_time >= Some(median.saturating_mul(SLOW_FACTOR)))

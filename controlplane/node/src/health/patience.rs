@@ -1,6 +1,6 @@
 //! How long a node waits before it takes a delay for an illness. The limit follows the delays that the node has seen.
 
-use base::Monotonic;
+use base::{ColdSort, Monotonic};
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -64,7 +64,7 @@ impl Patience {
         let mut near_miss = Duration::ZERO;
         for delay in &self.delays {
             longest[0] = longest[0].max(delay.length);
-            longest.sort();
+            longest.cold_sort();
             if delay.length < delay.limit && now.since(delay.ended) <= SHORT_MEMORY {
                 near_miss = near_miss.max(delay.length);
             }

@@ -27,7 +27,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(20);
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What the owner of a client wants to ask.
-pub(crate) trait ControllerCall {
+pub(crate) trait ControllerCall: Send + 'static {
     fn request(&self) -> &RequestKind;
 
     /// The response is held back until this node has published its records.

@@ -10,7 +10,9 @@ use crate::network::sockets::{PeerAddress, Sockets};
 use base::{Monotonic, SortedMap};
 use bytes::Bytes;
 use names::{ExpectedBroker, PeerSuspicion, WRONG_PEER, ip_literal};
+use std::any::Any;
 use std::collections::VecDeque;
+use std::marker::PhantomData;
 use std::time::Duration;
 use wire::messages::ApiVersionsRequest;
 use wire::messages::api_versions_response::ApiVersion;
@@ -29,7 +31,7 @@ const NEGOTIATION: FrameHead = FrameHead { api: ApiKey::ApiVersions, version: 3,
 /// Asks a broker for its versions, and whether it is the expected one.
 const IDENTIFICATION: FrameHead = FrameHead { version: ExpectedBroker::VERSION, ..NEGOTIATION };
 
-pub(crate) trait PeerRequest {
+pub(crate) trait PeerRequest: Any + Send {
     const PEER: PeerKind = PeerKind::Controller;
     /// An API by which the right kind of listener is known.
     const LISTENER_SERVES: Option<ApiKey> = None;
@@ -43,23 +45,54 @@ pub(crate) trait PeerRequest {
 /// A request with its response. Without a response, the peer may or may not have carried it out.
 pub(crate) type PeerResult<T> = (T, Option<ResponseKind>);
 
+/// Only this type knows `T`. The rest works on boxed requests, so it is compiled once and not for each kind of request.
 pub(crate) struct PeerClient<T> {
-    client_id: String,
-    timeout: Duration,
-    peers: SortedMap<PeerAddress, Peer<T>>,
+    peers: Peers,
+    request: PhantomData<T>,
 }
 
-struct Peer<T> {
-    connections: Vec<Connection<T>>,
+trait AnyRequest: Any + Send {
+    fn api(&self) -> ApiKey;
+    fn in_version(&self, version: i16) -> Result<RequestKind, String>;
+}
+
+impl<T: PeerRequest> AnyRequest for T {
+    fn api(&self) -> ApiKey {
+        PeerRequest::api(self)
+    }
+
+    fn in_version(&self, version: i16) -> Result<RequestKind, String> {
+        PeerRequest::in_version(self, version)
+    }
+}
+
+type BoxedRequest = Box<dyn AnyRequest>;
+
+/// The name of a client, and the constants of its `PeerRequest`.
+struct ClientOptions {
+    client_id: String,
+    timeout: Duration,
+    peer: PeerKind,
+    listener_serves: Option<ApiKey>,
+    ends_with_handover: bool,
+}
+
+struct Peers {
+    options: ClientOptions,
+    peers: SortedMap<PeerAddress, Peer>,
+}
+
+struct Peer {
+    connections: Vec<Connection>,
     /// In the order of their deadlines.
-    waiting: VecDeque<(T, Monotonic)>,
+    waiting: VecDeque<(BoxedRequest, Monotonic)>,
     /// Set while requests fail: when the log next says so.
     report_at: Option<Monotonic>,
     /// Before this time, the log names no further denial.
     denial_report_at: Monotonic,
 }
 
-struct Connection<T> {
+struct Connection {
     socket: SocketId,
     /// What the peer supports. `None` until it has answered ApiVersions.
     versions: Option<Vec<ApiVersion>>,
@@ -67,18 +100,77 @@ struct Connection<T> {
     suspicion: Option<PeerSuspicion>,
     /// Of the last frame that was sent.
     head: FrameHead,
-    request: Option<T>,
+    request: Option<BoxedRequest>,
     /// When the request times out, or when an unused connection is closed.
     deadline: Monotonic,
 }
 
 impl<T: PeerRequest> PeerClient<T> {
     pub fn new(client_id: String, timeout: Duration) -> PeerClient<T> {
-        PeerClient { client_id, timeout, peers: SortedMap::new() }
+        let options = ClientOptions {
+            client_id,
+            timeout,
+            peer: T::PEER,
+            listener_serves: T::LISTENER_SERVES,
+            ends_with_handover: T::ENDS_WITH_HANDOVER,
+        };
+        PeerClient { peers: Peers { options, peers: SortedMap::new() }, request: PhantomData }
     }
 
     /// The request leaves in `advance`.
     pub fn send(&mut self, to: PeerAddress, request: T, now: Monotonic) {
+        self.peers.send(to, Box::new(request), now);
+    }
+
+    /// Whether a further request to this address would leave at once.
+    pub fn has_room(&self, to: &PeerAddress) -> bool {
+        self.peers.has_room(to)
+    }
+
+    pub fn has_connections(&self) -> bool {
+        self.peers.has_connections()
+    }
+
+    /// Takes responses, ends what has timed out, and sends what waits.
+    pub fn advance(&mut self, sockets: &mut Sockets, now: Monotonic) -> Vec<PeerResult<T>> {
+        let mut results = Vec::new();
+        for (request, response) in self.peers.advance(sockets, now) {
+            results.push((Self::unboxed(request), response));
+        }
+        results
+    }
+
+    /// Gives up some requests, and returns them. They get no result.
+    pub fn abandon(&mut self, sockets: &mut Sockets, is_meant: impl Fn(&T) -> bool) -> Vec<T> {
+        let is_meant = |request: &BoxedRequest| (&**request as &dyn Any).downcast_ref().is_some_and(&is_meant);
+        let mut abandoned = Vec::new();
+        for request in self.peers.abandon(sockets, &is_meant) {
+            abandoned.push(Self::unboxed(request));
+        }
+        abandoned
+    }
+
+    pub fn close_unused(&mut self, sockets: &mut Sockets) {
+        self.peers.close_unused(sockets);
+    }
+
+    /// Closes the unused connections, because they have reached the wrong node. The next one looks for another address.
+    pub fn leave_address(&mut self, sockets: &mut Sockets) {
+        self.peers.leave_address(sockets);
+    }
+
+    /// A waiting request has no earlier deadline than those that occupy the connections.
+    pub fn next_deadline(&self) -> Option<Monotonic> {
+        self.peers.next_deadline()
+    }
+
+    fn unboxed(request: Box<dyn Any>) -> T {
+        *request.downcast().expect("`send` takes only this type")
+    }
+}
+
+impl Peers {
+    fn send(&mut self, to: PeerAddress, request: BoxedRequest, now: Monotonic) {
         if !self.peers.contains_key(&to) {
             self.peers.retain(|_, peer| !peer.is_forgotten(now));
         }
@@ -88,35 +180,32 @@ impl<T: PeerRequest> PeerClient<T> {
             report_at: None,
             denial_report_at: Monotonic::ZERO,
         };
-        self.peers.entry(to).or_insert_with(new).waiting.push_back((request, now + self.timeout));
+        self.peers.entry(to).or_insert_with(new).waiting.push_back((request, now + self.options.timeout));
     }
 
-    /// Whether a further request to this address would leave at once.
-    pub fn has_room(&self, to: &PeerAddress) -> bool {
-        let busy = |peer: &Peer<T>| peer.connections.iter().filter(|one| one.request.is_some()).count();
+    fn has_room(&self, to: &PeerAddress) -> bool {
+        let busy = |peer: &Peer| peer.connections.iter().filter(|one| one.request.is_some()).count();
         self.peers.get(to).is_none_or(|peer| busy(peer) + peer.waiting.len() < CONNECTIONS_MAX)
     }
 
-    pub fn has_connections(&self) -> bool {
+    fn has_connections(&self) -> bool {
         self.peers.values().any(|peer| !peer.connections.is_empty())
     }
 
-    /// Takes responses, ends what has timed out, and sends what waits.
-    pub fn advance(&mut self, sockets: &mut Sockets, now: Monotonic) -> Vec<PeerResult<T>> {
+    fn advance(&mut self, sockets: &mut Sockets, now: Monotonic) -> Vec<PeerResult<BoxedRequest>> {
         let mut results = Vec::new();
         for (address, peer) in &mut self.peers {
-            let mut turn = PeerTurn { address, client_id: &self.client_id, sockets, results: &mut results, now };
+            let mut turn = PeerTurn { address, options: &self.options, sockets, results: &mut results, now };
             peer.receive(&mut turn);
             peer.send_waiting(&mut turn);
         }
         results
     }
 
-    /// Gives up some requests, and returns them. They get no result.
-    pub fn abandon(&mut self, sockets: &mut Sockets, is_meant: impl Fn(&T) -> bool) -> Vec<T> {
+    fn abandon(&mut self, sockets: &mut Sockets, is_meant: &dyn Fn(&BoxedRequest) -> bool) -> Vec<BoxedRequest> {
         let mut abandoned = Vec::new();
         for peer in self.peers.values_mut() {
-            for connection in peer.connections.extract_if(.., |one| one.request.as_ref().is_some_and(&is_meant)) {
+            for connection in peer.connections.extract_if(.., |one| one.request.as_ref().is_some_and(is_meant)) {
                 sockets.close(connection.socket);
                 abandoned.extend(connection.request);
             }
@@ -131,33 +220,31 @@ impl<T: PeerRequest> PeerClient<T> {
         abandoned
     }
 
-    pub fn close_unused(&mut self, sockets: &mut Sockets) {
+    fn close_unused(&mut self, sockets: &mut Sockets) {
         self.peers.values_mut().for_each(|peer| peer.close_unused(sockets, |_, _| true));
     }
 
-    /// Closes the unused connections, because they have reached the wrong node. The next one looks for another address.
-    pub fn leave_address(&mut self, sockets: &mut Sockets) {
+    fn leave_address(&mut self, sockets: &mut Sockets) {
         let connections = self.peers.values().flat_map(|peer| &peer.connections);
         connections.filter(|one| one.request.is_none()).for_each(|one| sockets.avoid_address(one.socket));
         self.close_unused(sockets);
     }
 
-    /// A waiting request has no earlier deadline than those that occupy the connections.
-    pub fn next_deadline(&self) -> Option<Monotonic> {
+    fn next_deadline(&self) -> Option<Monotonic> {
         self.peers.values().flat_map(|peer| &peer.connections).map(|connection| connection.deadline).min()
     }
 }
 
-struct PeerTurn<'a, T> {
+struct PeerTurn<'a> {
     address: &'a PeerAddress,
-    client_id: &'a str,
+    options: &'a ClientOptions,
     sockets: &'a mut Sockets,
-    results: &'a mut Vec<PeerResult<T>>,
+    results: &'a mut Vec<PeerResult<BoxedRequest>>,
     now: Monotonic,
 }
 
-impl<T: PeerRequest> Peer<T> {
-    fn receive(&mut self, turn: &mut PeerTurn<'_, T>) {
+impl Peer {
+    fn receive(&mut self, turn: &mut PeerTurn<'_>) {
         let mut at = 0;
         let mut has_failed = false;
         while let Some(connection) = self.connections.get_mut(at) {
@@ -196,7 +283,7 @@ impl<T: PeerRequest> Peer<T> {
     }
 
     /// Looks at the response that has just come.
-    fn report_denial(&mut self, turn: &PeerTurn<'_, T>) {
+    fn report_denial(&mut self, turn: &PeerTurn<'_>) {
         let Some((request, Some(response))) = turn.results.last() else { return };
         if let Some(right) = missing_right(response).filter(|_| turn.now >= self.denial_report_at) {
             self.denial_report_at = turn.now + REPORT_INTERVAL;
@@ -209,7 +296,7 @@ impl<T: PeerRequest> Peer<T> {
         }
     }
 
-    fn send_waiting(&mut self, turn: &mut PeerTurn<'_, T>) {
+    fn send_waiting(&mut self, turn: &mut PeerTurn<'_>) {
         while let Some((request, _)) = self.waiting.pop_front_if(|(_, deadline)| *deadline <= turn.now) {
             turn.results.push((request, None));
         }
@@ -217,8 +304,8 @@ impl<T: PeerRequest> Peer<T> {
             let at = self.connections.iter().position(|one| one.request.is_none()).unwrap_or(self.connections.len());
             let Some((request, deadline)) = self.waiting.pop_front_if(|_| at < CONNECTIONS_MAX) else { return };
             if at == self.connections.len() {
-                let socket = turn.sockets.connect(turn.address, T::PEER);
-                if let Some(broker) = turn.address.broker.filter(|_| T::ENDS_WITH_HANDOVER) {
+                let socket = turn.sockets.connect(turn.address, turn.options.peer);
+                if let Some(broker) = turn.address.broker.filter(|_| turn.options.ends_with_handover) {
                     turn.sockets.end_with_handover(socket, broker.node);
                 }
                 self.connections.push(Connection {
@@ -239,7 +326,7 @@ impl<T: PeerRequest> Peer<T> {
         }
     }
 
-    fn close(&mut self, at: usize, reason: &str, turn: &mut PeerTurn<'_, T>) {
+    fn close(&mut self, at: usize, reason: &str, turn: &mut PeerTurn<'_>) {
         let connection = self.connections.remove(at);
         if connection.request.is_some() {
             turn.sockets.avoid_address(connection.socket);
@@ -260,9 +347,9 @@ impl<T: PeerRequest> Peer<T> {
     }
 }
 
-impl<T: PeerRequest> Connection<T> {
+impl Connection {
     /// Sends the request, or first asks for the versions.
-    fn send(&mut self, turn: &mut PeerTurn<'_, T>) -> Result<(), String> {
+    fn send(&mut self, turn: &mut PeerTurn<'_>) -> Result<(), String> {
         let request = self.request.as_ref().expect("only a connection with a request sends");
         let body = match &self.versions {
             Some(versions) => {
@@ -276,12 +363,12 @@ impl<T: PeerRequest> Connection<T> {
                 None => versions_request().into(),
             },
         };
-        turn.sockets.send(self.socket, self.head.encode_request(Some(turn.client_id), &body)?);
+        turn.sockets.send(self.socket, self.head.encode_request(Some(&turn.options.client_id), &body)?);
         Ok(())
     }
 
     /// Returns whether the request was answered, or why the connection has to be closed.
-    fn receive(&mut self, turn: &mut PeerTurn<'_, T>) -> Result<bool, String> {
+    fn receive(&mut self, turn: &mut PeerTurn<'_>) -> Result<bool, String> {
         let had_request = self.request.is_some();
         while let Some(arrival) = turn.sockets.next_arrival(self.socket) {
             self.on_frame(&arrival?, turn)?;
@@ -292,7 +379,7 @@ impl<T: PeerRequest> Connection<T> {
         Ok(had_request && self.request.is_none())
     }
 
-    fn on_frame(&mut self, frame: &Bytes, turn: &mut PeerTurn<'_, T>) -> Result<(), String> {
+    fn on_frame(&mut self, frame: &Bytes, turn: &mut PeerTurn<'_>) -> Result<(), String> {
         if self.head == IDENTIFICATION && refuses_version(frame) {
             self.head = NEGOTIATION;
             return self.send(turn);
@@ -305,7 +392,7 @@ impl<T: PeerRequest> Connection<T> {
                 Err(format!("the node refused ApiVersions with error code {}", response.error_code))
             }
             ResponseKind::ApiVersions(response) if self.versions.is_none() => {
-                T::LISTENER_SERVES.map(|api| common_version(api, &response.api_keys)).transpose()?;
+                turn.options.listener_serves.map(|api| common_version(api, &response.api_keys)).transpose()?;
                 turn.sockets.on_api_versions(&response.api_keys);
                 self.suspicion = self.suspicion.filter(|_| self.head != IDENTIFICATION);
                 self.versions = Some(response.api_keys);

@@ -34,7 +34,7 @@ pub fn run(args: &ConsoleArgs) -> Result<ExitCode, StartError> {
 /// Lets this process yield to the node, and returns the socket that the supervisor has bound.
 fn join_node(supervisor: i32) -> Result<TcpListener, StartError> {
     end_with(supervisor)?;
-    data_core::keep_off_data_cores()?;
+    startup::keep_off_data_cores()?;
     // Linux then kills the console first when memory runs out. Other systems have no such file.
     let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
     Ok(std::io::stdin().as_fd().try_clone_to_owned().map_err(system("the socket of the console"))?.into())

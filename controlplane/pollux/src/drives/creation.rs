@@ -7,10 +7,10 @@ use crate::device::{self, refuse};
 use crate::directories::{controlplane_path, create_durably, real_path, write_durably};
 use crate::start_error::StartError;
 use base::{BLOCK_SIZE, DeviceName, FileError, Uuid};
-use data_core::DataplaneOptions;
 use nvme_format::contents::DeviceContents;
 use nvme_tools::Inspection;
 use settings::{DRIVE_MARK, NodeConfig, absolute};
+use startup::DataplaneOptions;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
@@ -86,7 +86,7 @@ impl Blank<'_> {
         options.config.data.size = self.size;
         options.drives = all.iter().map(|drive| drive_options(drive, drive.id == self.drive.id)).collect();
         let at = all.iter().position(|drive| drive.id == self.drive.id).expect("the new drive is among all drives");
-        Ok(data_core::format_namespace(&options, at, self.erases)?)
+        Ok(startup::format_namespace(&options, at, self.erases)?)
     }
 }
 

@@ -211,13 +211,8 @@ pub fn names_of(drives: &[Drive]) -> String {
     drives.iter().map(|drive| drive.name.display().to_string()).collect::<Vec<_>>().join(", ")
 }
 
-pub fn drive_options(drive: &Drive, is_new: bool) -> data_core::DriveOptions {
-    data_core::DriveOptions {
-        name: drive.name.display().to_string(),
-        device: drive.device.clone(),
-        id: drive.id,
-        is_new,
-    }
+pub fn drive_options(drive: &Drive, is_new: bool) -> startup::DriveOptions {
+    startup::DriveOptions { name: drive.name.display().to_string(), device: drive.device.clone(), id: drive.id, is_new }
 }
 
 #[cfg(test)]

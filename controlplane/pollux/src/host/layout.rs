@@ -3,8 +3,8 @@
 use crate::host::files::HostFiles;
 use crate::host::finding::{Severity, Verdict};
 use base::SortedMap;
-use data_core::{CpuPlan, Topology};
 use settings::{Cores, NetworkOptions};
+use startup::{CpuPlan, Topology};
 
 /// Budgets that are not set may add this part of the memory that the node may use.
 pub(super) const MEMORY_PART: u64 = 8;
@@ -19,7 +19,7 @@ impl Layout {
     pub(super) fn new(host: &HostFiles, cores: &Cores) -> Option<Layout> {
         let cpus = host.usable_cpus(cores);
         let topology = Topology::read(host.root(), &cpus);
-        let plan = (!cpus.is_empty()).then(|| data_core::plan_cpus(cores, cpus, topology.clone()).ok())??;
+        let plan = (!cpus.is_empty()).then(|| startup::plan_cpus(cores, cpus, topology.clone()).ok())??;
         Some(Layout { plan, topology })
     }
 

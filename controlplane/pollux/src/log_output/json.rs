@@ -37,7 +37,7 @@ impl<'a> JsonLine<'a> {
     }
 
     fn text(&self) -> String {
-        commands::escape_json(serde_json::to_string(self).expect("all keys are strings")) + "\n"
+        terminal::escape_json(serde_json::to_string(self).expect("all keys are strings")) + "\n"
     }
 }
 

@@ -1,16 +1,16 @@
 //! The arguments of `pollux recover-quorum`.
 
 use clap::{Args, Subcommand};
-use commands::{Confirmation, OutputChoice};
 use daemon::RecoveryTicket;
 use std::path::PathBuf;
+use terminal::{Confirmation, Output};
 
 #[derive(Args, Debug)]
 pub struct RecoverQuorumArgs {
     #[command(subcommand)]
     pub(super) command: RecoveryCommand,
     #[command(flatten)]
-    pub(super) output: OutputChoice,
+    pub(super) output: Output,
 }
 
 #[derive(Subcommand, Debug)]

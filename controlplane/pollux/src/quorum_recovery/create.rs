@@ -5,10 +5,10 @@ use super::node::{Survivor, failed, log_in, refused};
 use super::wording;
 use crate::directories::random;
 use base::{NodeId, SortedSet, Uuid};
-use commands::{CommandResult, OutputChoice, note};
 use daemon::{InitialVoter, NewQuorumFiles, RecoveryPlan, RecoveryRequest, SurvivingLog};
 use serde::Serialize;
 use std::path::Path;
+use terminal::{CommandResult, Output, note};
 
 #[derive(Serialize)]
 struct Creation<'a> {
@@ -19,7 +19,7 @@ struct Creation<'a> {
     kept: Option<String>,
 }
 
-pub(super) fn run(args: &CreateArgs, output: OutputChoice) -> CommandResult {
+pub(super) fn run(args: &CreateArgs, output: Output) -> CommandResult {
     let node = Survivor::lock(&args.node, !args.dry_run)?;
     if let Some((kept, plan)) = earlier_recovery(&node, args)? {
         note("This node has created its quorum already. These are the results of that recovery.");
@@ -117,7 +117,7 @@ fn show(
     node: &Survivor,
     plan: &RecoveryPlan,
     kept: Option<&Path>,
-    output: OutputChoice,
+    output: Output,
     mut lines: Vec<String>,
 ) -> CommandResult {
     match kept {

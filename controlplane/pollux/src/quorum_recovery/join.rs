@@ -4,9 +4,9 @@ use super::args::JoinArgs;
 use super::node::{Survivor, failed, refused};
 use super::wording;
 use base::NodeId;
-use commands::{CommandResult, OutputChoice, note};
 use daemon::{NewQuorumFiles, RecoveryTicket};
 use serde::Serialize;
+use terminal::{CommandResult, Output, note};
 
 #[derive(Serialize)]
 struct Joining {
@@ -18,7 +18,7 @@ struct Joining {
     kept: Option<String>,
 }
 
-pub(super) fn run(args: &JoinArgs, output: OutputChoice) -> CommandResult {
+pub(super) fn run(args: &JoinArgs, output: Output) -> CommandResult {
     let node = Survivor::lock(&args.node, !args.dry_run)?;
     let id = node.config().node.id;
     let cluster_id = args.ticket.cluster_id();

@@ -10,7 +10,7 @@ mod strays;
 mod wording;
 
 use args::{RecoverQuorumArgs, RecoveryCommand};
-use commands::CommandResult;
+use terminal::CommandResult;
 
 pub fn run(args: &RecoverQuorumArgs) -> CommandResult {
     match &args.command {

@@ -6,12 +6,12 @@ use crate::cluster::marks::stored_count;
 use crate::directories::{controlplane_path, lock_data};
 use crate::processes::survive_file_size_limit;
 use base::{DirectoryLock, Uuid};
-use commands::{CommandError, CommandResult, note};
 use daemon::{NewQuorumFiles, RecoveryTicket, StoppedMetadata, SurvivingLog};
 use serde::Serialize;
 use settings::NodeConfig;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
+use terminal::{CommandError, CommandResult, note};
 
 pub(super) fn failed(error: impl Display) -> CommandError {
     CommandError::Failed(error.to_string())

@@ -3,8 +3,9 @@
 use super::args::StraysArgs;
 use super::node::{Survivor, failed, refused};
 use base::PartitionId;
-use commands::{CommandResult, OutputChoice, Table, counted};
+use commands::counted;
 use serde::Serialize;
+use terminal::{CommandResult, Output, Table};
 
 #[derive(Serialize)]
 struct Strays {
@@ -28,7 +29,7 @@ impl Stray {
     }
 }
 
-pub(super) fn run(args: &StraysArgs, output: OutputChoice) -> CommandResult {
+pub(super) fn run(args: &StraysArgs, output: Output) -> CommandResult {
     let node = Survivor::lock(&args.node, false)?;
     let kept = node.metadata().kept_strays().map_err(failed)?;
     let kept =

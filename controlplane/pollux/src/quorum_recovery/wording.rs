@@ -1,9 +1,10 @@
 //! Tells an operator what a recovery costs, and what to do after it.
 
-use commands::{counted, format_time, joined};
+use commands::counted;
 use daemon::{LoweredMinIsr, PartitionFate, RecoveryPlan};
 use settings::{DELETION_PAUSED, NodeConfig};
 use std::path::Path;
+use terminal::{format_time, joined};
 
 /// A line names so many partitions. The JSON has all.
 const NAMED_MAX: usize = 10;

@@ -122,7 +122,7 @@ impl Queue {
     }
 
     fn push(&self, object: &str) {
-        let line = self.line(&commands::escape_json(object.to_owned()));
+        let line = self.line(&terminal::escape_json(object.to_owned()));
         let bytes = line.len();
         if self.bytes.fetch_add(bytes, Relaxed) + bytes > WAITING_BYTES_MAX || self.lines.try_send(line).is_err() {
             self.bytes.fetch_sub(bytes, Relaxed);

@@ -149,7 +149,7 @@ struct Report {
 /// The CPUs of the node. The supervisor claims them and does not run on the data cores itself. Its child processes
 /// start with the original affinity, since a process inherits the affinity of its parent.
 struct Placement {
-    claimed: data_core::ClaimedCpus,
+    claimed: startup::ClaimedCpus,
     original: Vec<usize>,
     own: Vec<usize>,
 }
@@ -158,19 +158,19 @@ impl Placement {
     /// Claims the CPUs, and moves this process to the others if there are any.
     fn claim(cores: &settings::Cores) -> Result<Placement, StartError> {
         let error = || system("the CPU affinity of the supervisor");
-        let original = data_core::allowed_cpus().map_err(error())?;
-        let claimed = data_core::claim_cpus(cores)?;
+        let original = startup::allowed_cpus().map_err(error())?;
+        let claimed = startup::claim_cpus(cores)?;
         tracing::debug!(cpus = ?claimed.plan.data, "claimed CPUs for the data cores");
         if !claimed.plan.others.is_empty() {
             claimed.plan.keep_off()?;
         }
-        Ok(Placement { claimed, original, own: data_core::allowed_cpus().map_err(error())? })
+        Ok(Placement { claimed, original, own: startup::allowed_cpus().map_err(error())? })
     }
 
     fn spawn(&self, command: &mut Command) -> std::io::Result<Child> {
-        data_core::restrict_this_thread(&self.original)?;
+        startup::restrict_this_thread(&self.original)?;
         let child = command.spawn();
-        data_core::restrict_this_thread(&self.own)?;
+        startup::restrict_this_thread(&self.own)?;
         child
     }
 }

@@ -93,7 +93,7 @@ impl Transactional {
         });
         self.epoch = response.unwrap().producer_epoch;
         crate::common::until("the markers", || {
-            let open = client::open_transactions(&mut self.cluster).unwrap();
+            let open = admin_client::open_transactions(&mut self.cluster).unwrap();
             open.iter().all(|transaction| transaction.producer_id != self.id).then_some(())
         });
     }

@@ -3,18 +3,18 @@
 use super::site::Site;
 use super::whole_cluster::AUTHORIZER;
 use crate::tier_tools::node::{files, flip_last_byte};
-use client::{Effect, NewTopic, SettingsOwner};
+use admin_client::{Effect, NewTopic, SettingsOwner};
 use serde_json::json;
 
 /// As `NAME=VALUE`, without the defaults.
 fn own_settings(site: &Site, owner: SettingsOwner<'_>) -> Vec<String> {
-    let entries = client::describe_settings(&mut site.cluster(), owner).unwrap().into_iter();
+    let entries = admin_client::describe_settings(&mut site.cluster(), owner).unwrap().into_iter();
     entries.filter(|it| it.source == owner.source()).map(|it| format!("{}={}", it.name, it.value.unwrap())).collect()
 }
 
 /// The permission, the principal and the resource of each ACL.
 fn acls(site: &Site) -> Vec<String> {
-    let acls = client::list_acls(&mut site.cluster()).unwrap().into_iter();
+    let acls = admin_client::list_acls(&mut site.cluster()).unwrap().into_iter();
     acls.map(|it| format!("{} {} {}", it.permission.name(), it.principal, it.resource_name)).collect()
 }
 
@@ -160,7 +160,8 @@ fn many_topics_take_few_writes_of_the_controller() {
     let source = Site::start(folder.path(), &[]);
     let topic = |number| NewTopic { name: format!("idle-{number}"), ..NewTopic::default() };
     let topics: Vec<NewTopic> = (0..COUNT).map(topic).collect();
-    let created = client::create_many_topics(&mut source.cluster(), &Vec::from_iter(&topics), Effect::Apply).unwrap();
+    let created =
+        admin_client::create_many_topics(&mut source.cluster(), &Vec::from_iter(&topics), Effect::Apply).unwrap();
     assert!(created.len() == COUNT && created.iter().all(Result::is_ok));
     source.text("backup run store");
     drop(source);

@@ -126,7 +126,7 @@ impl Site {
 
     /// The topic, partition and offset of each offset of a group.
     pub fn offsets(&self, group: &str) -> Vec<(String, i32, i64)> {
-        let offsets = client::group_details(&mut self.cluster(), group).unwrap().offsets.into_iter();
+        let offsets = admin_client::group_details(&mut self.cluster(), group).unwrap().offsets.into_iter();
         offsets.filter_map(|it| Some((it.topic, it.partition, it.offset?))).collect()
     }
 }

@@ -4,7 +4,8 @@ use super::producer::Transactional;
 use super::site::{Site, kinds};
 use crate::common::until;
 use crate::tier_tools::node::files;
-use client::{EntityQuota, GroupKind, SettingChange, SettingsOwner, TopicPartition};
+use admin_client::{EntityQuota, GroupKind, SettingChange, SettingsOwner};
+use client::TopicPartition;
 use std::os::unix::fs::PermissionsExt;
 
 pub const AUTHORIZER: [&str; 2] =
@@ -21,7 +22,7 @@ pub fn fill(site: &Site) -> Transactional {
     site.produce("trimmed --partition 0", 0..50);
     site.produce("trimmed --partition 1", 0..50);
     let starts = [(TopicPartition::new("trimmed", 0), 17), (TopicPartition::new("trimmed", 1), 50)];
-    assert!(client::trim_partitions(&mut site.cluster(), &starts.into()).values().all(Result::is_ok));
+    assert!(admin_client::trim_partitions(&mut site.cluster(), &starts.into()).values().all(Result::is_ok));
     site.produce("state --key kept", 0..1);
     site.produce("state --key often", 0..10);
     until("the compaction", || {
@@ -39,14 +40,14 @@ pub fn fill(site: &Site) -> Transactional {
     }
     producer.send("payments", 0, "open");
     producer.send_offset("payer", "plain", 50);
-    let offset = |offset| [client::NewOffset { topic: "plain", partition: 2, offset, metadata: "" }];
+    let offset = |offset| [admin_client::NewOffset { topic: "plain", partition: 2, offset, metadata: "" }];
     let cluster = &mut site.cluster();
-    client::store_offsets(cluster, "reader", GroupKind::Classic, &offset(7)).unwrap();
-    client::store_offsets(cluster, "ahead", GroupKind::Classic, &offset(1000)).unwrap();
-    client::store_offsets(cluster, "queue", GroupKind::Share, &offset(5)).unwrap();
+    admin_client::store_offsets(cluster, "reader", GroupKind::Classic, &offset(7)).unwrap();
+    admin_client::store_offsets(cluster, "ahead", GroupKind::Classic, &offset(1000)).unwrap();
+    admin_client::store_offsets(cluster, "queue", GroupKind::Share, &offset(5)).unwrap();
     let setting = SettingChange { name: "share.auto.offset.reset".into(), value: Some("earliest".into()) };
-    client::change_settings(cluster, SettingsOwner::Group("queue"), &[setting]).unwrap();
-    client::set_quotas(cluster, &[quota()]).unwrap();
+    admin_client::change_settings(cluster, SettingsOwner::Group("queue"), &[setting]).unwrap();
+    admin_client::set_quotas(cluster, &[quota()]).unwrap();
     site.text("cluster settings set log.cleaner.min.cleanable.ratio=0.25");
     site.text("acl create User:alice --topic plain --operation read");
     std::fs::write(site.folder.join("password"), "a secret of alice").unwrap();
@@ -75,10 +76,11 @@ pub fn check_restored(site: &Site) {
         assert_eq!(site.offsets(group), [("plain".to_owned(), partition, offset)], "{group}");
     }
     let cluster = &mut site.cluster();
-    let stored = client::stored_offsets(cluster, &[("payer", GroupKind::Classic)]).remove("payer").unwrap().unwrap();
+    let stored =
+        admin_client::stored_offsets(cluster, &[("payer", GroupKind::Classic)]).remove("payer").unwrap().unwrap();
     assert_eq!(stored[&TopicPartition::new("plain", 0)].metadata, "at 30");
-    assert_eq!(client::group_details(cluster, "queue").unwrap().kind, GroupKind::Share);
-    until("the quota", || (client::list_quotas(cluster).unwrap() == [quota()]).then_some(()));
+    assert_eq!(admin_client::group_details(cluster, "queue").unwrap().kind, GroupKind::Share);
+    until("the quota", || (admin_client::list_quotas(cluster).unwrap() == [quota()]).then_some(()));
     assert!(site.text("acl list").contains("User:alice"));
     for (owner, name, value) in [
         (SettingsOwner::Topic("plain"), "max.message.bytes", "2000000"),
@@ -86,7 +88,7 @@ pub fn check_restored(site: &Site) {
         (SettingsOwner::Group("queue"), "share.auto.offset.reset", "earliest"),
         (SettingsOwner::Cluster, "log.cleaner.min.cleanable.ratio", "0.25"),
     ] {
-        let settings = client::describe_settings(cluster, owner).unwrap();
+        let settings = admin_client::describe_settings(cluster, owner).unwrap();
         assert!(
             settings.iter().any(|it| it.name == name && it.value.as_deref() == Some(value)),
             "{name}: {settings:?}"

@@ -2,8 +2,9 @@
 
 use super::visitor::Visitor;
 use super::{SMALL_NODE, add_group_and_transaction, announced, assert_refused, connect, run, visit};
+use admin_client::Effect;
 use client::records::{NewRecord, Producer, ProducerOptions};
-use client::{Cluster, Effect, TopicPartition};
+use client::{Cluster, TopicPartition};
 use serde_json::{Value, json};
 use std::time::{Instant, UNIX_EPOCH};
 
@@ -57,9 +58,9 @@ fn a_visitor_sees_and_changes_an_open_node() {
     mistakes(&visitor);
 
     let old = json!({ "topic": "orders", "cursor": read(&visitor, json!({ "from": "start", "partition": 0 }))["cursor"], "limit": 1 });
-    client::trim_partitions(&mut cluster, &[(TopicPartition::new("orders", 0), 900)].into());
+    admin_client::trim_partitions(&mut cluster, &[(TopicPartition::new("orders", 0), 900)].into());
     assert_eq!(keys(&read(&visitor, old.clone())), "2700");
-    client::remove_topic(&mut cluster, "orders").unwrap();
+    admin_client::remove_topic(&mut cluster, "orders").unwrap();
     visitor.post("topics", json!({ "name": "orders" }));
     assert_eq!(visitor.call("records/read", &old).status, 400);
 
@@ -210,7 +211,7 @@ fn answers_stay_small_with_10000_partitions() {
         for name in (1..topics).map(|number| format!("t{number}")).chain(["orders".to_owned()]) {
             visitor.post("topics", json!({ "name": name, "partitions": partitions / 2 }));
             // One request cannot create 10,000 partitions.
-            client::raise_partition_count(&mut cluster, &name, partitions, Effect::Apply).unwrap();
+            admin_client::raise_partition_count(&mut cluster, &name, partitions, Effect::Apply).unwrap();
         }
         fill(&mut cluster, partitions, 30_000);
         add_group_and_transaction(&mut cluster);

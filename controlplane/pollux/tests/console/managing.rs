@@ -2,8 +2,9 @@
 
 use super::visitor::Visitor;
 use super::{SMALL_NODE, add_group_and_transaction, announced, connect, run, visit};
+use admin_client::NewTopic;
 use client::records::{Header, NewRecord, Producer, ProducerOptions, SendOutcome};
-use client::{Cluster, ErrorKind, NewTopic};
+use client::{Cluster, ErrorKind};
 use serde_json::{Value, json};
 use std::path::Path;
 use std::time::UNIX_EPOCH;
@@ -104,9 +105,9 @@ fn modes(watcher: &Visitor, careful: &Visitor, cluster: &mut Cluster) {
 
     // This is all that a route gets in a read-only console, whatever it claims to do.
     let mut reading = Cluster::connect(&cluster.config().clone().read_only()).unwrap();
-    let creation = client::create_topic(&mut reading, &NewTopic { name: "more".into(), ..NewTopic::default() });
+    let creation = admin_client::create_topic(&mut reading, &NewTopic { name: "more".into(), ..NewTopic::default() });
     assert_eq!(creation.unwrap_err().kind(), ErrorKind::Denied);
-    assert_eq!(client::remove_topic(&mut reading, "orders").unwrap_err().kind(), ErrorKind::Denied);
+    assert_eq!(admin_client::remove_topic(&mut reading, "orders").unwrap_err().kind(), ErrorKind::Denied);
 }
 
 fn times(visitor: &Visitor) {
@@ -246,7 +247,7 @@ fn broken_export(visitor: &Visitor, cluster: &mut Cluster) {
     let value = vec![1; 400_000];
     produce(cluster, "copy", (0..20).map(|_| NewRecord { value: Some(value.clone().into()), ..NewRecord::default() }));
     let download = visitor.download("records/export?topic=copy");
-    client::remove_topic(cluster, "copy").unwrap();
+    admin_client::remove_topic(cluster, "copy").unwrap();
     let part = download.finish().map(|file| file.len()).expect_err("a download without its last chunk");
     assert!((1..20).contains(&part.matches("\"offset\"").count()));
 }

@@ -8,9 +8,8 @@ mod rights;
 mod visitor;
 
 use crate::common::{Running, until};
-use client::{
-    ClientConfig, Cluster, CoordinatorType, GroupKind, Properties, Seek, SeekPosition, SeekTarget, Subject, Target,
-};
+use admin_client::{GroupKind, Seek, SeekTarget};
+use client::{ClientConfig, Cluster, CoordinatorType, Properties, SeekPosition, Subject, Target};
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
@@ -55,9 +54,11 @@ fn connect(node: &Running, properties: Option<&Path>) -> Cluster {
 fn add_group_and_transaction(cluster: &mut Cluster) {
     let topics = [("orders".to_owned(), [].into())].into();
     let target = SeekTarget::To(SeekPosition::Start);
-    let plan =
-        client::plan_seek(cluster, &Seek { group: "billing".into(), target, topics, create: Some(GroupKind::Classic) });
-    client::apply_seek(cluster, &plan.unwrap()).unwrap();
+    let plan = admin_client::plan_seek(
+        cluster,
+        &Seek { group: "billing".into(), target, topics, create: Some(GroupKind::Classic) },
+    );
+    admin_client::apply_seek(cluster, &plan.unwrap()).unwrap();
 
     let coordinator = Target::Coordinator(CoordinatorType::Transaction, "payment");
     let transactional_id = Some("payment".into());
@@ -77,6 +78,6 @@ fn add_group_and_transaction(cluster: &mut Cluster) {
     };
     until("an open transaction", || {
         cluster.call(coordinator, 3, &request).unwrap();
-        client::open_transactions(cluster).unwrap().pop()
+        admin_client::open_transactions(cluster).unwrap().pop()
     });
 }

@@ -3,8 +3,9 @@
 use super::visitor::Visitor;
 use super::{SMALL_NODE, add_group_and_transaction, announced, assert_refused, connect, run, visit};
 use crate::common::{Running, is_alive, ports, until};
+use admin_client::{Acl, AclAction, Pattern, Permission, ResourceType};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use client::{Acl, AclAction, Cluster, Pattern, Permission, ResourceType, Target};
+use client::{Cluster, Target};
 use harness::secured_run::tls_file;
 use serde_json::{Value, json};
 use std::fs;
@@ -150,7 +151,7 @@ fn change_rights(cluster: &mut Cluster, guest: &Visitor) {
         permission: Permission::Allow,
         host: "*".into(),
     });
-    client::add_acls(cluster, &acls).unwrap();
+    admin_client::add_acls(cluster, &acls).unwrap();
     until("the new rights", || (guest.status("charts") == 200 && guest.get("topics")["total"] == 1).then_some(()));
     let plan = guest.post("topic/plan-trim", json!({ "topic": "orders", "before": "end" }));
     let first = json!([{ "partition": 0, "offset": "0" }]);
@@ -168,7 +169,7 @@ fn change_rights(cluster: &mut Cluster, guest: &Visitor) {
     ] {
         assert_eq!(guest.call(path, &body).status, 403, "{path}");
     }
-    client::remove_acls(cluster, &acls).unwrap();
+    admin_client::remove_acls(cluster, &acls).unwrap();
     until("the loss of the rights", || (guest.status("charts") == 403).then_some(()));
 }
 
@@ -233,7 +234,7 @@ fn log_in_with_token(cluster: &mut Cluster, visitor: &Visitor) {
     let request = CreateDelegationTokenRequest { max_lifetime_ms: -1, ..Default::default() };
     let token = cluster.call(Target::Controller, 2, &request).unwrap();
     // A later change is visible only after the token is.
-    client::remove_topic(cluster, "more").unwrap();
+    admin_client::remove_topic(cluster, "more").unwrap();
     let hmac = BASE64_STANDARD.encode(&token.hmac);
     let login = json!({ "mechanism": SCRAM, "username": &*token.token_id, "password": hmac, "token": true });
     assert_eq!(visitor.post("login", login)["logged_in"], true);

@@ -84,7 +84,7 @@ fn only_orphans_are_removed(node: &TieredNode) {
 /// The path of the log of the only unfinished segment.
 fn running_copy(node: &TieredNode) -> std::path::PathBuf {
     let mut catalog = tier_manager::TierCatalog::default();
-    client::read_tier_metadata(&mut node.cluster(), None, &mut |value| catalog.apply_value(value)).unwrap();
+    admin_client::read_tier_metadata(&mut node.cluster(), None, &mut |value| catalog.apply_value(value)).unwrap();
     let mut segments = catalog.partitions().flat_map(|(_, partition)| partition.segments());
     let (segment, _) = segments.find(|(_, state)| *state == tier_manager::SegmentState::CopyStarted).unwrap();
     node.path("store").join(tier_format::Layout::Local.key(&segment, tier_format::ObjectKind::Log))

@@ -42,8 +42,8 @@ fn another_name_has_the_same_readers(node: &TieredNode) {
     for line in ["private", "public --accept-new-readers"] {
         node.text(&format!("tier restore txn --from whole --as {line}"));
     }
-    let acls = client::list_acls(&mut node.cluster()).unwrap();
-    let denied = acls.iter().filter(|acl| acl.permission == client::Permission::Deny);
+    let acls = admin_client::list_acls(&mut node.cluster()).unwrap();
+    let denied = acls.iter().filter(|acl| acl.permission == admin_client::Permission::Deny);
     assert_eq!(Vec::from_iter(denied.map(|acl| &acl.resource_name)), ["private", "public", "txn"]);
 }
 

@@ -6,7 +6,7 @@ use crate::message::{QuorumDescription, ReplicaDescription};
 use crate::records::ControlRecord;
 use crate::replicated_log::ReplicatedLog;
 use crate::voters::changes::{VoterChange, VoterChangeError, VoterChanges};
-use base::{LeaderEpoch, Monotonic, NodeId, Now, Offset, SortedMap, SortedSet, WallMillis};
+use base::{ColdSort, LeaderEpoch, Monotonic, NodeId, Now, Offset, SortedMap, SortedSet, WallMillis};
 use std::time::Duration;
 
 /// How long after its last fetch a replica outside the voter set is still listed as an observer, as in Kafka.
@@ -243,7 +243,7 @@ impl Leader {
     pub(crate) fn successors(&self, voters: &VoterSet) -> Vec<ReplicaKey> {
         let others = self.replicas.iter().filter(|(key, _)| voters.contains(key));
         let mut successors: Vec<_> = others.map(|(key, p)| (p.end.unwrap_or(Offset(-1)), *key)).collect();
-        successors.sort_by(|a, b| b.cmp(a));
+        successors.cold_sort_by(|a, b| b.cmp(a));
         successors.into_iter().map(|(_, key)| key).collect()
     }
 

@@ -8,7 +8,7 @@ use crate::storage::disk::{DirectoryReader, FileName, StateFile};
 use crate::storage::load::{QuorumLoadError, load_directory, read_meta};
 use crate::storage::state_files::{MetaProperties, decode_static_voters};
 use crate::voters::changes::DYNAMIC_KRAFT_VERSION;
-use base::{LeaderEpoch, NodeId, Offset};
+use base::{ColdSort, LeaderEpoch, NodeId, Offset};
 use bytes::Bytes;
 
 /// A part of the state that a directory holds.
@@ -39,7 +39,7 @@ pub fn read_stored_records<E: From<QuorumLoadError>>(
     let files = source.list().map_err(QuorumLoadError::File)?;
     let is_segment = |(file, size)| if let FileName::Log(base) = file { Some((base, size)) } else { None };
     let mut segments: Vec<(Offset, u64)> = files.into_iter().filter_map(is_segment).collect();
-    segments.sort();
+    segments.cold_sort();
     let first = segments.partition_point(|(base, _)| *base <= next).saturating_sub(1);
     for (base, size) in &segments[first..] {
         let mut reader = BatchReader::of_log(FileName::Log(*base), 0, PIECE, Offset::ZERO, 0);

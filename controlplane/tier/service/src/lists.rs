@@ -1,7 +1,7 @@
 //! The finished segments of each partition, as the control plane has listed them.
 
 use crate::epochs::common_end;
-use base::{Offset, PartitionId, SortedMap, Uuid};
+use base::{ColdSort, Offset, PartitionId, SortedMap, Uuid};
 use std::cmp::Reverse;
 use std::rc::Rc;
 use tier_link::{Lineage, RemoteError, RemoteSegment, SegmentId, SegmentsPart};
@@ -111,7 +111,7 @@ impl SegmentLists {
                 .after_hole(partition, lineage, from)
                 .map_or(RemoteError::NotReady, |_| RemoteError::NoSegment));
         }
-        copies.sort_by_key(|span| (Reverse(span.end), span.segment.id));
+        copies.cold_sort_by_key(|span| (Reverse(span.end), span.segment.id));
         Ok(copies)
     }
 

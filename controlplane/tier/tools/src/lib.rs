@@ -13,7 +13,8 @@ mod store;
 
 pub use store::{LocalNode, StoreSources};
 
-use commands::{CommandResult, Context};
+use commands::Context;
+use terminal::CommandResult;
 
 #[derive(clap::Args, Debug)]
 pub struct TierArgs {

@@ -1,10 +1,11 @@
 //! Reads `__remote_log_metadata`.
 
 use crate::store::failed;
+use admin_client::{TierHistory, read_tier_metadata};
 use base::PartitionId;
-use client::{TierHistory, read_tier_metadata};
-use commands::{CommandError, CommandResult, Context};
+use commands::Context;
 use std::time::SystemTime;
+use terminal::{CommandError, CommandResult};
 use tier_link::{RemoteSegment, SegmentId};
 use tier_manager::{SegmentState, TIER_TOPIC, TierCatalog, TierRecord};
 

@@ -1,12 +1,12 @@
 //! The options that name an object store, and the open store.
 
 use bytes::Bytes;
-use commands::{CommandError, CommandResult};
 use settings::{ConfigFile, ConfigSources, HostPaths, StoreSettings, read_settings_file};
 use std::fmt::{self, Display};
 use std::ops::Range;
 use std::path::PathBuf;
 use std::rc::Rc;
+use terminal::{CommandError, CommandResult};
 use tier_format::{Checksums, Layout, ObjectKind, SegmentName};
 use tier_link::RemoteSegment;
 use tier_process::{ListedObject, StoreAccess, TierStore, layout_of};

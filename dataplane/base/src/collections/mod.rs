@@ -1,5 +1,6 @@
 //! Containers.
 
+pub mod cold_sort;
 pub mod core_set;
 pub mod maps;
 pub mod slots;

@@ -499,9 +499,7 @@ impl<'a, K, V> Entry<'a, K, V> {
                 *entry.get_mut() = value;
                 entry
             }
-            Entry::Vacant(VacantEntry { map, position, key }) => {
-                OccupiedEntry { position: map.insert_at(position, (key, value)), map }
-            }
+            Entry::Vacant(entry) => entry.insert_entry(value),
         }
     }
 }
@@ -533,9 +531,17 @@ impl<'a, K, V> OccupiedEntry<'a, K, V> {
 }
 
 impl<'a, K, V> VacantEntry<'a, K, V> {
+    pub fn key(&self) -> &K {
+        &self.key
+    }
+
     pub fn insert(self, value: V) -> &'a mut V {
         let position = self.map.insert_at(self.position, (self.key, value));
         &mut self.map.at_mut(position).1
+    }
+
+    pub fn insert_entry(self, value: V) -> OccupiedEntry<'a, K, V> {
+        OccupiedEntry { position: self.map.insert_at(self.position, (self.key, value)), map: self.map }
     }
 }
 

@@ -15,7 +15,7 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(250);
 /// The log names a member of a bond by its setting.
 const MEMBER_SETTINGS: [&str; MEMBERS_MAX] = ["device", "second_device"];
 
-pub(crate) struct PortMonitor {
+pub struct PortMonitor {
     core: CoreId,
     /// By `PortId`.
     names: Vec<String>,
@@ -30,7 +30,7 @@ pub(crate) struct PortMonitor {
 }
 
 impl PortMonitor {
-    pub(crate) fn new(core: CoreId, names: Vec<String>, lister: ConnectionLister) -> PortMonitor {
+    pub fn new(core: CoreId, names: Vec<String>, lister: ConnectionLister) -> PortMonitor {
         PortMonitor {
             core,
             members: vec![[None; MEMBERS_MAX]; names.len()],

@@ -4,7 +4,7 @@ use crate::driver::watchdog::WatchdogClocks;
 use base::{Monotonic, Now, WallMillis};
 use rustix::time::{ClockId, clock_gettime};
 
-pub(crate) fn now() -> Now {
+pub fn now() -> Now {
     let wall = clock_gettime(ClockId::Realtime);
     Now {
         monotonic: monotonic(),
@@ -12,11 +12,11 @@ pub(crate) fn now() -> Now {
     }
 }
 
-pub(crate) fn monotonic() -> Monotonic {
+pub fn monotonic() -> Monotonic {
     Monotonic(nanos(ClockId::Monotonic))
 }
 
-pub(crate) const WATCHDOG_CLOCKS: WatchdogClocks =
+pub const WATCHDOG_CLOCKS: WatchdogClocks =
     WatchdogClocks { now: || nanos(ClockId::Monotonic), on_cpu: || nanos(ClockId::ThreadCPUTime) };
 
 fn nanos(clock: ClockId) -> u64 {

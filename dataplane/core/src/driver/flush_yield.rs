@@ -7,7 +7,6 @@
 //! One yield for a turn is enough: more of them only add system calls. A real-time priority for the worker would need
 //! privileges. A yield costs throughput while another process keeps the same CPU busy, so the loop then pauses its yields.
 
-use crate::startup::cpus::CpuPlan;
 use base::{Durability, Monotonic};
 use std::time::Duration;
 
@@ -25,8 +24,8 @@ pub(crate) struct FlushYield {
 }
 
 impl FlushYield {
-    pub(crate) fn new(plan: &CpuPlan, durability: Durability) -> FlushYield {
-        let helps = plan.others.is_empty() && durability == Durability::Flush;
+    pub(crate) fn new(has_other_cpus: bool, durability: Durability) -> FlushYield {
+        let helps = !has_other_cpus && durability == Durability::Flush;
         FlushYield { allowed_from: helps.then_some(Monotonic::ZERO) }
     }
 
@@ -49,21 +48,17 @@ mod tests {
 
     const NOW: Monotonic = Monotonic(1_000);
 
-    fn with_other_cpus(others: &[usize], durability: Durability) -> FlushYield {
-        FlushYield::new(&CpuPlan { data: vec![1], others: others.to_vec(), crowded: true }, durability)
-    }
-
     #[test]
     fn a_yield_needs_a_long_turn_durability_flush_and_a_node_without_other_cpus() {
-        assert!(with_other_cpus(&[], Durability::Flush).is_due(NOW, LONG_TURN));
-        assert!(!with_other_cpus(&[], Durability::Flush).is_due(NOW, LONG_TURN - 1));
-        assert!(!with_other_cpus(&[0], Durability::Flush).is_due(NOW, LONG_TURN));
-        assert!(!with_other_cpus(&[], Durability::Cache).is_due(NOW, LONG_TURN));
+        assert!(FlushYield::new(false, Durability::Flush).is_due(NOW, LONG_TURN));
+        assert!(!FlushYield::new(false, Durability::Flush).is_due(NOW, LONG_TURN - 1));
+        assert!(!FlushYield::new(true, Durability::Flush).is_due(NOW, LONG_TURN));
+        assert!(!FlushYield::new(false, Durability::Cache).is_due(NOW, LONG_TURN));
     }
 
     #[test]
     fn the_loop_keeps_its_cpu_for_a_while_after_a_slow_yield() {
-        let mut policy = with_other_cpus(&[], Durability::Flush);
+        let mut policy = FlushYield::new(false, Durability::Flush);
         let (fast, slow) = (NOW + SLOW_YIELD / 2, NOW + SLOW_YIELD * 2);
         policy.on_yielded(NOW, fast);
         assert!(policy.is_due(fast, LONG_TURN));

@@ -1,6 +1,6 @@
 //! Shares the data cores out among the drives. Each core has one store, so it belongs to one drive.
 
-use base::{CoreId, DriveIndex, serving_cores};
+use base::{ColdSort, CoreId, DriveIndex, serving_cores};
 use std::sync::Arc;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,7 +19,7 @@ impl DriveLayout {
 
     /// The arguments are the NUMA nodes of the cores and of the drives. The drives get equal numbers of the cores that
     /// own partitions, and those of their own NUMA node first.
-    pub(crate) fn new(of_cores: &[usize], of_drives: &[Option<usize>]) -> DriveLayout {
+    pub fn new(of_cores: &[usize], of_drives: &[Option<usize>]) -> DriveLayout {
         assert!((1..=of_cores.len()).contains(&of_drives.len()), "each drive has a core");
         let all = 0..of_cores.len() as u16;
         let serving = Some(serving_cores(all.end)).filter(|serving| serving.len() >= of_drives.len());
@@ -35,7 +35,7 @@ impl DriveLayout {
             }
         }
         cores[0].extend(apart);
-        cores.iter_mut().for_each(|own| own.sort());
+        cores.iter_mut().for_each(|own| own.cold_sort());
         DriveLayout::of(cores.into_iter().map(Arc::from).collect())
     }
 
@@ -52,7 +52,7 @@ impl DriveLayout {
         self.drives.len() as u16
     }
 
-    pub(crate) fn drives(&self) -> impl Iterator<Item = DriveIndex> + use<> {
+    pub fn drives(&self) -> impl Iterator<Item = DriveIndex> + use<> {
         (0..self.cores.len() as u16).map(DriveIndex)
     }
 

@@ -1,5 +1,6 @@
 //! The drives of a node: which cores each has, and what its first core does for it (dataplane/DRIVES.md).
 
+pub(crate) mod calibration;
 pub(crate) mod layout;
 pub(crate) mod recovered;
 pub(crate) mod services;

@@ -1,10 +1,10 @@
 //! Hands what the opening of each drive has found to the cores, and sums it up for the services of core 0.
 
 use crate::drives::CoreDrive;
+use crate::drives::calibration::Measurement;
 use crate::drives::layout::DriveLayout;
 use crate::drives::services::{ServicesSeed, space_of};
-use crate::startup::calibration::Measurement;
-use base::{CoreId, Durability, PartitionId, Uuid};
+use base::{ColdSort, CoreId, Durability, PartitionId, Uuid};
 use link::{Drive, DriveState};
 use nvme_log::{OpenOptions, Opened, RecoveryReport, SavedView, StoreSeed};
 use std::sync::Arc;
@@ -81,7 +81,7 @@ pub fn share_out_drives(
                 .push((core, (seed, CoreDrive { index, id, cores, has_others, is_absent, services: services.take() })));
         }
     }
-    parts.sort_by_key(|(core, _)| *core);
+    parts.cold_sort_by_key(|(core, _)| *core);
     (parts.into_iter().map(|(_, part)| part).collect(), node)
 }
 

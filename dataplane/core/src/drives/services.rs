@@ -1,8 +1,8 @@
 //! What the first core of a drive does for all its cores: it gives them free blocks, and writes the superblock.
 
 use crate::context::CoreContext;
+use crate::drives::calibration::{FlushCalibration, Measurement};
 use crate::mesh::message::{CoreMessage, NodeMessage, StorageMessage};
-use crate::startup::calibration::{FlushCalibration, Measurement};
 use arena::Arena;
 use base::{CoreId, Monotonic, Work};
 use counters::Counter;

@@ -4,7 +4,7 @@
 
 use crate::mesh::message::CleanerOrder;
 use base::limits::INFLATE_BYTES_MAX;
-use base::{CoreId, Monotonic, PartitionId};
+use base::{ColdSort, CoreId, Monotonic, PartitionId};
 use nvme_log::PassOptions;
 use settings::CleanerSettings;
 use std::time::Duration;
@@ -131,7 +131,7 @@ impl CleanerSchedule {
         // Passes from before a change of the settings may have more memory than their share.
         let in_use: usize = self.passes.iter().flatten().map(|bytes| bytes.div_ceil(map_bytes)).sum();
         found.retain(|(core, ..)| self.passes[usize::from(core.0)].is_none());
-        found.sort_by(|(.., one), (.., other)| other.total_cmp(one));
+        found.cold_sort_by(|(.., one), (.., other)| other.total_cmp(one));
         found.truncate(threads.saturating_sub(in_use));
         // The passes under way slow down before the new ones begin.
         let (before, bytes_per_second) = (self.rate_of_one(), self.rate_among(self.running() + found.len()));

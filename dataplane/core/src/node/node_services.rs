@@ -98,7 +98,7 @@ impl NodeServices {
     }
 
     /// The first client listener as clients reach it: `host:port`.
-    pub(crate) fn first_address(&self) -> Option<String> {
+    pub fn first_address(&self) -> Option<String> {
         let listener = self.hello.listeners.first()?;
         Some(HostAndPort { host: listener.advertised_host.clone(), port: listener.advertised_port }.to_string())
     }

@@ -8,7 +8,7 @@ use nvme_log::{BlockCacheUse, Store};
 use std::time::Duration;
 
 /// All caches of a node take at most this part of the memory that it may use.
-pub(crate) const CACHED_PART: u64 = 4;
+pub const CACHED_PART: u64 = 4;
 /// New pages cost CPU time, so the cache grows only when consumers have missed records in it, or are likely to: when
 /// producers write so many bytes within `BURST_TIME`. Bursts alone earn only a part of the growth.
 const BURST_BYTES: u64 = 32 << 20;

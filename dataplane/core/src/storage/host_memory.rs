@@ -12,8 +12,8 @@ pub fn usable_memory() -> Option<u64> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct HostMemory {
-    pub(crate) total: u64,
+pub struct HostMemory {
+    pub total: u64,
     /// Memory that is free, or that the system can take from its page cache.
     pub(crate) available: u64,
 }
@@ -21,7 +21,7 @@ pub(crate) struct HostMemory {
 impl HostMemory {
     /// Asks the system, which takes too long for a loop. `None` if it does not tell, for example because the process has
     /// no free descriptor.
-    pub(crate) fn look() -> Option<HostMemory> {
+    pub fn look() -> Option<HostMemory> {
         let mut system = System::new().ok()?;
         system.refresh_memory();
         let host = HostMemory { total: system.total_memory(), available: system.available_memory() };

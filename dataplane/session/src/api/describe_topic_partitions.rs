@@ -4,6 +4,7 @@
 use super::operations;
 use crate::cluster::client_view::ClientView;
 use access::{AclOperation, AclResource, Rights};
+use base::ColdSort;
 use view::Topic;
 use wire::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
@@ -29,7 +30,7 @@ pub fn answer(
     } else {
         request.topics.iter().map(|topic| topic.name.clone()).collect()
     };
-    names.sort();
+    names.cold_sort();
     names.dedup();
     if let Some(cursor) = &request.cursor {
         if cursor.partition_index < 0 {

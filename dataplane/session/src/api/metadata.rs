@@ -3,6 +3,7 @@
 use super::operations;
 use crate::cluster::client_view::ClientView;
 use access::{AclOperation, AclResource, Rights};
+use base::ColdSort;
 use view::{Topic, View};
 use wire::messages::metadata_request::MetadataRequestTopic;
 use wire::messages::metadata_response::{MetadataResponseBroker, MetadataResponsePartition, MetadataResponseTopic};
@@ -30,7 +31,7 @@ pub fn answer(
         RequestedTopics::All => {
             let may_describe = |name: &str| rights.allows_quietly(AclOperation::Describe, AclResource::Topic(name));
             let mut topics: Vec<_> = cluster.view.topics().filter(|topic| may_describe(&topic.name)).collect();
-            topics.sort_by(|a, b| a.name.cmp(&b.name));
+            topics.cold_sort_by(|a, b| a.name.cmp(&b.name));
             topics.into_iter().map(|topic| (Finding::Present, describe(cluster, topic, version))).collect()
         }
         RequestedTopics::Invalid(error) => return (invalid(request, version, error), Vec::new()),
@@ -40,7 +41,7 @@ pub fn answer(
             asked.map(|one| look_up(cluster, rights, one, version, creates)).collect()
         }
     };
-    topics.sort_by_key(|(finding, _)| *finding);
+    topics.cold_sort_by_key(|(finding, _)| *finding);
     for (_, topic) in topics.iter_mut().filter(|(finding, _)| matches!(finding, Finding::Present | Finding::Missing)) {
         let name = topic.name.as_deref().unwrap_or_default();
         if request.include_topic_authorized_operations {

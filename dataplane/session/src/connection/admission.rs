@@ -13,7 +13,7 @@ use crate::limits::UNFENCED_TIME_MAX;
 use crate::outputs::Timer;
 use crate::request::Request;
 use crate::route::{is_telemetry, may_go_up};
-use base::{CoreId, CoreSet, IdMap, Monotonic, NodeId, TimerToken, TimerWheel};
+use base::{ColdSort, CoreId, CoreSet, IdMap, Monotonic, NodeId, TimerToken, TimerWheel};
 use handoff::Command;
 use link::WHOLE_REQUEST_BYTES_MAX;
 use net::StreamId;
@@ -88,7 +88,7 @@ impl Admission {
     pub fn set_slow_cores(&mut self, cores: CoreSet) -> Vec<StreamId> {
         let released = self.held.extract_if(|_, core| !cores.contains(*core));
         let mut released: Vec<StreamId> = released.map(|(stream, _)| stream).collect();
-        released.sort();
+        released.cold_sort();
         self.slow_cores = cores;
         released
     }

@@ -19,7 +19,7 @@ use crate::outputs::{AnsweredRequest, Timer, to_id, to_token};
 use crate::produce::direct_path::reply_to;
 use crate::request::Request;
 use crate::request::response::Answer;
-use base::{ConnectionId, CoreId, IdMap, ListenerId, Monotonic, Principal, Slots, TimerWheel};
+use base::{ColdSort, ConnectionId, CoreId, IdMap, ListenerId, Monotonic, Principal, Slots, TimerWheel};
 use handoff::{Command, DirectAnswer, FetchError, PendingRequestId, ReadWindow, WindowRead};
 use net::{StreamEvent, StreamId, Streams};
 use std::collections::VecDeque;
@@ -383,7 +383,7 @@ impl Connections {
     pub fn with_waiting_request(&self) -> Vec<StreamId> {
         let waiting = self.connections.iter().filter(|(_, connection)| connection.has_next_request());
         let mut waiting: Vec<StreamId> = waiting.map(|(stream, _)| *stream).collect();
-        waiting.sort();
+        waiting.cold_sort();
         waiting
     }
 

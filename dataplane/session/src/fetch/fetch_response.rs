@@ -20,7 +20,7 @@ use crate::outputs::SessionOutputs;
 use crate::request::{RequestInfo, errors};
 use arena::{Arena, BufferRef};
 use base::limits::RESPONSE_WINDOW;
-use base::{Monotonic, TopicId, Uuid};
+use base::{ColdSort, Monotonic, TopicId, Uuid};
 use bytes::BytesMut;
 use handoff::{FetchedPartition, Isolation, ReaderKind};
 use std::collections::VecDeque;
@@ -290,7 +290,7 @@ fn partition_responses(
         };
         partitions.push((located, partition));
     }
-    unknown.sort_by_key(|(_, error)| *error != ErrorCode::UnknownTopicId);
+    unknown.cold_sort_by_key(|(_, error)| *error != ErrorCode::UnknownTopicId);
     for (located, error) in unknown {
         partitions.push((located, PartitionResponse::unknown(located.requested.key.index.0, error)));
     }

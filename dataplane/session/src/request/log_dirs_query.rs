@@ -3,7 +3,7 @@
 use crate::context::NodeContext;
 use crate::request::entry_queue::{EntryQueue, send_batch};
 use access::{AclOperation, AclResource, Rights};
-use base::{CoreId, Offset, PartitionId, PartitionIndex, SortedMap};
+use base::{ColdSort, CoreId, Offset, PartitionId, PartitionIndex, SortedMap};
 use handoff::{Command, DescribeLogs, DriveFacts, LogFacts, PendingRequestId};
 use std::collections::{HashMap, HashSet};
 use wire::messages::describe_log_dirs_response::{
@@ -154,7 +154,7 @@ impl LogDirsQuery {
         }
         let topics = topics.into_iter().map(|(name, mut partitions)| {
             // A replica whose move ends during the request may be described twice.
-            partitions.sort_by_key(|partition| (partition.partition_index, partition.is_future_key));
+            partitions.cold_sort_by_key(|partition| (partition.partition_index, partition.is_future_key));
             partitions.dedup_by_key(|partition| partition.partition_index);
             DescribeLogDirsTopic { name: KafkaString::from(name), partitions, ..Default::default() }
         });

@@ -11,7 +11,7 @@ use crate::request::questions::Questions;
 use crate::request::response::response_bytes;
 use access::{AclOperation, AclResource, Rights};
 use arena::BufferRef;
-use base::{CoreId, LeaderEpoch, Monotonic, NodeId, Offset};
+use base::{ColdSort, CoreId, LeaderEpoch, Monotonic, NodeId, Offset};
 use handoff::*;
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -191,7 +191,7 @@ impl PartitionRequest {
 /// Each topic, and whether it is allowed. As in Kafka, the allowed ones come first.
 fn allowed_first<T>(topics: &[T], is_allowed: impl Fn(&T) -> bool) -> Vec<(&T, bool)> {
     let mut topics: Vec<_> = topics.iter().map(|topic| (topic, is_allowed(topic))).collect();
-    topics.sort_by_key(|(_, is_allowed)| !is_allowed);
+    topics.cold_sort_by_key(|(_, is_allowed)| !is_allowed);
     topics
 }
 

@@ -1,7 +1,7 @@
 //! Turns runs into the state batches of the share coordinator, and back.
 
 use super::runs::{Index, RecordState, Run, Runs, Saving};
-use base::Offset;
+use base::{ColdSort, Offset};
 use link::{DeadLetterCause, ShareStateBatch};
 use settings::DeliverySettings;
 
@@ -14,7 +14,7 @@ const ARCHIVED: i8 = 4;
 /// Offsets between the batches have never been written.
 pub(super) fn runs_of(start: Offset, mut batches: Vec<ShareStateBatch>, settings: &DeliverySettings) -> Runs {
     let mut runs = Runs::new(start.0.max(0));
-    batches.sort_by_key(|batch| batch.first);
+    batches.cold_sort_by_key(|batch| batch.first);
     for batch in batches {
         let offsets = batch.first.0.max(runs.end())..batch.last.0.saturating_add(1);
         if offsets.is_empty() {

@@ -7,7 +7,7 @@
 #![allow(unsafe_code)]
 
 use crate::spdk_options::{COMMAND_TIMEOUT, NvmeOpenError};
-use base::{BLOCK_SIZE, Random};
+use base::{BLOCK_SIZE, ColdSort, Random};
 use nvme_plan::NvmeStatus;
 use spdk_sys::{NvmeCommand, NvmeController, QueuePair};
 use std::sync::Arc;
@@ -116,7 +116,7 @@ impl Commands {
         self.change_key(None, key)?;
         let mut others = self.report()?;
         // The writer comes last, so that interrupted attempts do not leave more and more keys.
-        others.sort_by_key(|other| (other.run() == writer, other.key));
+        others.cold_sort_by_key(|other| (other.run() == writer, other.key));
         others.dedup_by_key(|other| other.key);
         for other in others.iter().filter(|other| other.key != key) {
             self.run("Acquire", NvmeCommand::Acquire { key, preempted: Some(other.key) })?;

@@ -6,7 +6,7 @@ use super::lost_pages::PageSubstitute;
 use super::replayed_shard::{ReplayedShard, ReplayedShards};
 use super::report::{OpenError, RecoveryReport};
 use crate::device::io_batch::IoBatch;
-use base::{BLOCK_SIZE, LaneId, ShardId};
+use base::{BLOCK_SIZE, ColdSort, LaneId, ShardId};
 use nvme_format::Superblock;
 use nvme_format::checkpoint::CheckpointReader;
 use nvme_format::decisions::{CheckpointDecision, CheckpointState, WhichCheckpoint, choose_checkpoint};
@@ -47,7 +47,7 @@ impl CheckpointLoader {
                 }
             };
             let mut roots = [root(0), root(1)];
-            roots.sort_by_key(|root| std::cmp::Reverse(root.as_ref().map(|root| root.checkpoint)));
+            roots.cold_sort_by_key(|root| std::cmp::Reverse(root.as_ref().map(|root| root.checkpoint)));
             let [newest, previous] = roots.map(|root| Checkpoint {
                 state: if root.is_some() { CheckpointState::Unread } else { CheckpointState::Unreadable },
                 reader: root.as_ref().map(|root| CheckpointReader::new(root, superblock.map, blocks)),

@@ -9,7 +9,7 @@ use crate::partition::Partition;
 use crate::partition::recovery;
 use crate::seed::ShardSeed;
 use crate::space::free_blocks::{FreeBlocks, numbers};
-use base::{BlockRange, ShardId};
+use base::{BlockRange, ColdSort, ShardId};
 use nvme_format::Superblock;
 use nvme_format::directory::ScrubPlace;
 use nvme_format::region::RegionMap;
@@ -83,7 +83,7 @@ pub fn place(
     }
     let view = recovered.iter_mut().find_map(|shard| shard.view.take());
     let mut partitions: Vec<_> = recovered.into_iter().flat_map(|shard| shard.partitions.into_values()).collect();
-    partitions.sort_by_key(|(partition, _)| partition.id());
+    partitions.cold_sort_by_key(|(partition, _)| partition.id());
     let owners = base::serving_cores(next.cores);
     for (number, (mut partition, mut stored)) in partitions.into_iter().enumerate() {
         if is_new_order {
@@ -105,7 +105,7 @@ fn take_extents(
 ) -> Result<(), OpenError> {
     let mut partitions: Vec<&mut Partition> =
         shards.iter_mut().flat_map(|it| it.partitions.values_mut()).map(|(it, _)| it).collect();
-    partitions.sort_by_key(|partition| partition.suspect_from().is_some());
+    partitions.cold_sort_by_key(|partition| partition.suspect_from().is_some());
     for partition in partitions {
         let is_suspect = partition.suspect_from().is_some();
         if is_suspect || is_of_older_format {

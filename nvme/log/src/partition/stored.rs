@@ -10,7 +10,7 @@ use super::producer_state::transactions::Transactions;
 use super::state_size::room_to_grow;
 use crate::lists::archived_list::ArchivedList;
 use crate::lists::{Listing, PageSink, Paging};
-use base::{Position, ShardId};
+use base::{ColdSort, Position, ShardId};
 use nvme_format::blob::{PartitionBlob, StoredProducer};
 use nvme_format::pages::{PageItems, StateList, StatePage, encode_page};
 use nvme_format::{Malformed, Stored};
@@ -108,7 +108,7 @@ pub fn to_filled_blob(partition: &Partition) -> PartitionBlob {
         }
         blob.producers.extend(stored_producers(partition, page));
     }
-    blob.pages.sort_by_key(|page| page.list);
+    blob.pages.cold_sort_by_key(|page| page.list);
     blob
 }
 
@@ -212,6 +212,6 @@ fn blob_without_producers(partition: &Partition, staged: &[u8], listing: Listing
         tail,
         tail_bytes,
     };
-    blob.pages.sort_by_key(|page| page.list);
+    blob.pages.cold_sort_by_key(|page| page.list);
     blob
 }

@@ -4,7 +4,7 @@ use crate::access::overlay::Overlay;
 use crate::access::session::{self, LostState};
 use crate::error::ToolError;
 use crate::layout::image;
-use base::{Monotonic, Now, PartitionId, WallMillis};
+use base::{ColdSort, Monotonic, Now, PartitionId, WallMillis};
 use nvme_format::Generation;
 use nvme_format::blob::PartitionBlob;
 use nvme_log::{Opened, RecoveryReport};
@@ -41,7 +41,7 @@ pub(crate) fn opened_partitions(overlay: &mut Overlay) -> Result<Vec<PartitionBl
     try_open(overlay, false)?;
     let (_, shards) = image::load(overlay)?;
     let mut blobs: Vec<PartitionBlob> = image::partitions(&shards).cloned().collect();
-    blobs.sort_by_key(|blob| blob.id);
+    blobs.cold_sort_by_key(|blob| blob.id);
     Ok(blobs)
 }
 

@@ -4,7 +4,7 @@
 use crate::access::overlay::Overlay;
 use crate::layout::checkpoint_image::read_copy;
 use crate::report::{Finding, Severity};
-use base::{Offset, ShardId};
+use base::{ColdSort, Offset, ShardId};
 use nvme_format::Stored;
 use nvme_format::blob::{AbortedRange, EarlierState, PartitionBlob};
 use nvme_format::checkpoint::Checkpoint;
@@ -74,7 +74,7 @@ pub(crate) fn aborted(source: &mut Overlay, blob: &PartitionBlob) -> (Vec<Aborte
             Err(page) => lost.push(page),
         }
     }
-    aborted.sort_by_key(|range| range.last);
+    aborted.cold_sort_by_key(|range| range.last);
     (aborted, lost)
 }
 

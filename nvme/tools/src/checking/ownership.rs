@@ -5,7 +5,7 @@ use crate::access::source::BlockSource;
 use crate::error::ToolError;
 use crate::layout::image::{self, ShardImage};
 use crate::report::{Finding, Severity};
-use base::{BLOCK_SIZE, Block, BlockRange, Offset, PartitionId, ShardId};
+use base::{BLOCK_SIZE, Block, BlockRange, ColdSort, Offset, PartitionId, ShardId};
 use nvme_format::BlockMap;
 use nvme_format::index::IndexEntry;
 use nvme_format::region::RegionMap;
@@ -39,7 +39,7 @@ fn claims(shards: &[ShardImage]) -> Vec<Claim> {
         let places = root.directory.iter().chain(checkpoint.contents().into_iter().flat_map(|all| all.places()));
         let mut ranges: Vec<BlockRange> = places.flat_map(|place| place.blocks.ranges()).collect();
         // Small blobs share their blocks.
-        ranges.sort_by_key(|range| range.start);
+        ranges.cold_sort_by_key(|range| range.start);
         ranges.dedup_by(|next, kept| {
             let overlaps = next.start < kept.end();
             if overlaps {
@@ -53,7 +53,7 @@ fn claims(shards: &[ShardImage]) -> Vec<Claim> {
             claims.extend(ranges.map(|blocks| Claim { blocks, owner: Owner::Partition(blob.id) }));
         }
     }
-    claims.sort_by_key(|claim| claim.blocks.start);
+    claims.cold_sort_by_key(|claim| claim.blocks.start);
     claims
 }
 
@@ -132,7 +132,7 @@ pub fn stored_blocks(source: impl BlockSource + 'static) -> Result<Vec<StoredBlo
             add(&extent.blocks.holding(index), BlockKind::Index, Some(blob.id));
         }
     }
-    found.sort_by_key(|stored| stored.block);
+    found.cold_sort_by_key(|stored| stored.block);
     found.dedup_by_key(|stored| stored.block);
     Ok(found)
 }

@@ -3,7 +3,7 @@
 use crate::access::overlay::Overlay;
 use crate::error::{BlockReadError, ToolError};
 use crate::layout::checkpoint_image::CheckpointImage;
-use base::{BLOCK_SIZE, Block, ShardId};
+use base::{BLOCK_SIZE, Block, ColdSort, ShardId};
 use nvme_format::blob::PartitionBlob;
 use nvme_format::decisions::{CheckpointDecision, CheckpointState, WhichCheckpoint, choose_checkpoint};
 use nvme_format::region::superblock_candidates;
@@ -88,7 +88,7 @@ impl ShardImage {
                 _ => None,
             })
             .collect();
-        current.sort_by_key(|(root, _)| std::cmp::Reverse(root.checkpoint));
+        current.cold_sort_by_key(|(root, _)| std::cmp::Reverse(root.checkpoint));
         current
     }
 

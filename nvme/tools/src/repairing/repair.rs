@@ -15,7 +15,7 @@ use crate::layout::image;
 use crate::layout::journal_walk;
 use crate::repairing::unreadable::{self, Search, UnreadableRecords};
 use crate::report::{Loss, REBUILT, RepairReport};
-use base::{DeviceName, LaneId, Offset, PartitionId, ShardId, SortedSet};
+use base::{ColdSort, DeviceName, LaneId, Offset, PartitionId, ShardId, SortedSet};
 use nvme_device::QueueOptions;
 use nvme_format::Generation;
 use nvme_format::journal::JournalRecords;
@@ -151,7 +151,7 @@ fn give_up<N: Namespace>(
     let mut losses: Vec<Loss> = opened.unreadable_shards.iter().map(|shard| Loss::Shard { shard: shard.0 }).collect();
     losses.extend(opened.unread_commits.iter().map(|block| Loss::Commit { block: block.0 }));
     let mut suspects: Vec<(PartitionId, Offset)> = session.store().suspects();
-    suspects.sort();
+    suspects.cold_sort();
     for (id, from) in suspects {
         let slot = session.store().find(id).ok_or(ToolError::NoPartition(id))?;
         let end = session.store().partition(slot).end();

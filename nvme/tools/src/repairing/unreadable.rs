@@ -8,7 +8,7 @@ use crate::error::ToolError;
 use crate::layout::image::{self, ShardImage};
 use crate::repairing::page_substitutes::AbortedSearch;
 use crate::report::Loss;
-use base::{Offset, PartitionId, Tenancy};
+use base::{ColdSort, Offset, PartitionId, Tenancy};
 use nvme_format::blob::{GivenUp, PartitionBlob};
 use nvme_format::index::IndexEntry;
 use nvme_log::{ChangeError, LogEvent, PageSubstitute, TruncateOutcome, reindex_extent};
@@ -108,7 +108,7 @@ fn add(ranges: &mut Vec<GivenUp>, range: GivenUp) {
 fn new_end(blob: &PartitionBlob, extents: &[(Tenancy, Vec<GivenUp>)]) -> Option<Offset> {
     let earlier = blob.all_extents().flat_map(|extent| &extent.given_up);
     let mut ranges: Vec<&GivenUp> = earlier.chain(extents.iter().flat_map(|(_, ranges)| ranges)).collect();
-    ranges.sort_by_key(|range| range.first);
+    ranges.cold_sort_by_key(|range| range.first);
     let mut end = blob.end;
     while let Some(last) = ranges.pop().filter(|last| last.next == end) {
         end = last.first;

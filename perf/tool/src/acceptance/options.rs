@@ -11,7 +11,7 @@ use crate::error::PerfError;
 use crate::fetchers::FetchSettings;
 use crate::measurements::options::{ClusterArgs, socket_buffers};
 use crate::producer::{ProducerSettings, record_size_max};
-use base::SortedMap;
+use base::{ColdSort, SortedMap};
 use clap::{Args, value_parser};
 use client::connection::ClientSecurity;
 use std::ops::RangeInclusive;
@@ -172,7 +172,7 @@ impl AcceptanceArgs {
             Plan::Listed(self.rates.clone())
         };
         let mut metrics = self.metrics.clone();
-        metrics.sort();
+        metrics.cold_sort();
         metrics.dedup();
         Ok(Setup {
             settings: self.settings(&clients),

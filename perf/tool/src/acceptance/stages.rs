@@ -2,7 +2,7 @@
 
 use super::report::{NodeStages, Stage, Stages};
 use crate::error::PerfError;
-use base::SortedMap;
+use base::{ColdSort, SortedMap};
 use std::time::Duration;
 use ureq::http::Uri;
 
@@ -133,7 +133,7 @@ fn stage(series: &[Histogram]) -> Stage {
     }
     let mut bounds: Vec<f64> = series.iter().flat_map(|it| &it.buckets).map(|(bound, _)| *bound).collect();
     bounds.retain(|bound| bound.is_finite());
-    bounds.sort_by(f64::total_cmp);
+    bounds.cold_sort_by(f64::total_cmp);
     bounds.dedup();
     let percentile = |share: f64| {
         let reaches = |bound: &&f64| series.iter().map(|it| it.up_to(**bound)).sum::<f64>() >= count * share;

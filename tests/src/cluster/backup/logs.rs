@@ -2,9 +2,10 @@
 
 use crate::cluster::tier::setup::wall_millis;
 use crate::{Result, wait};
+use admin_client::SettingsOwner;
 use base::SortedMap;
 use client::records::{Reader, ReaderOptions, Record};
-use client::{ClientConfig, Cluster as Client, OffsetSpec, Properties, SettingsOwner, TopicPartition};
+use client::{ClientConfig, Cluster as Client, OffsetSpec, Properties, TopicPartition};
 use harness::cluster::{RECOVERY, eventually};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -32,8 +33,8 @@ pub(super) fn offsets(client: &mut Client, which: OffsetSpec) -> Result<Offsets>
 /// The offsets of each group, by its name.
 pub(super) fn group_offsets(client: &mut Client) -> Result<SortedMap<String, Offsets>> {
     let mut groups = SortedMap::new();
-    for listed in client::list_groups(client)? {
-        let offsets = client::group_details(client, &listed.name)?.offsets.into_iter();
+    for listed in admin_client::list_groups(client)? {
+        let offsets = admin_client::group_details(client, &listed.name)?.offsets.into_iter();
         let known = offsets.filter_map(|it| Some((TopicPartition::new(&it.topic, it.partition), it.offset?)));
         groups.insert(listed.name, known.collect());
     }
@@ -42,7 +43,8 @@ pub(super) fn group_offsets(client: &mut Client) -> Result<SortedMap<String, Off
 
 /// The settings that were set for this owner.
 pub(super) fn own_settings(client: &mut Client, owner: SettingsOwner<'_>) -> Result<SortedMap<String, Option<String>>> {
-    let own = client::describe_settings(client, owner)?.into_iter().filter(|entry| entry.source == owner.source());
+    let own =
+        admin_client::describe_settings(client, owner)?.into_iter().filter(|entry| entry.source == owner.source());
     Ok(own.map(|entry| (entry.name, entry.value)).collect())
 }
 

@@ -9,10 +9,9 @@ use super::background::call_in_background;
 use crate::cluster::metadata::TopicPartition;
 use crate::cluster::{Cluster, CoordinatorType, Target};
 use crate::config::properties::Properties;
-use crate::error::{ClientError, ErrorKind, Result, Subject, check};
-use crate::groups::check_in_group;
+use crate::error::{ClientError, ErrorKind, Result, Subject, check, check_in_group};
 use assignment::{ASSIGNORS, PartitionCounts, Topics};
-use base::SortedMap;
+use base::{ColdSort, SortedMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
@@ -132,7 +131,9 @@ impl GroupMember {
     ) -> Result<Vec<SyncGroupRequestAssignment>> {
         let mut members = joined.members;
         // A static member keeps its place in this order when it restarts.
-        members.sort_by_key(|it| (it.group_instance_id.is_none(), it.group_instance_id.clone(), it.member_id.clone()));
+        members.cold_sort_by_key(|it| {
+            (it.group_instance_id.is_none(), it.group_instance_id.clone(), it.member_id.clone())
+        });
         let subscriptions = members.iter().map(|member| assignment::decode_subscription(&member.metadata));
         let subscriptions: Vec<Topics> = subscriptions.collect::<Result<_>>()?;
         self.shared_out = count_partitions(cluster, subscriptions.iter().flatten().map(String::as_str).collect())?;

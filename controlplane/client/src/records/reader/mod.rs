@@ -20,7 +20,7 @@ use crate::cluster::{Cluster, Target};
 use crate::config::address::Address;
 use crate::error::{ClientError, ErrorKind, Result, Subject, check};
 use base::sorted_map::Entry;
-use base::{SortedMap, SortedSet, Uuid};
+use base::{ColdSort, SortedMap, SortedSet, Uuid};
 use batch::Batches;
 use fetched::Fetched;
 use source::Source;
@@ -235,7 +235,7 @@ impl Reader {
             }
         }
         for (address, mut indexes) in by_leader {
-            indexes.sort_by_key(|index| self.sources[*index].served_at);
+            indexes.cold_sort_by_key(|index| self.sources[*index].served_at);
             let request = self.request(&indexes);
             let has_ids = request.topics.iter().all(|topic| topic.topic_id != Uuid(0));
             let version = if has_ids { VERSION_WITH_IDS } else { VERSION_WITH_NAMES };

@@ -3,10 +3,9 @@
 mod selection;
 
 use super::context::{Context, counted};
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::{Confirmation, Page, Table, note};
-use client::Acl;
+use admin_client::Acl;
 use selection::{Scope, Selection};
+use terminal::{CommandError, CommandResult, Confirmation, Page, Table, note};
 
 #[derive(clap::Args, Debug)]
 pub struct AclArgs {
@@ -71,7 +70,7 @@ impl AclArgs {
             }
             AclCommand::Create(selection) => {
                 let acls = selection.new_acls()?;
-                context.work("Creating the ACLs", |cluster| client::add_acls(cluster, &acls))?;
+                context.work("Creating the ACLs", |cluster| admin_client::add_acls(cluster, &acls))?;
                 context.output.show(&acls, |page| report(page, "Created", &acls))
             }
             AclCommand::Delete(delete) => delete.run(context),
@@ -91,7 +90,7 @@ impl Delete {
         if !acls.is_empty() {
             self.confirmation.preview(table(&acls))?;
             context.confirm(self.confirmation, &format!("Delete {}?", counted(acls.len(), "ACL")))?;
-            let outcome = context.work("Deleting the ACLs", |cluster| client::remove_acls(cluster, &acls));
+            let outcome = context.work("Deleting the ACLs", |cluster| admin_client::remove_acls(cluster, &acls));
             outcome.map_err(|error| error.with_advice("`pollux acl list` shows which ACLs are left"))?;
         } else if !self.if_exists {
             let text = "no ACL matches; see `pollux acl list`, and add --prefixed or --deny for such ACLs";
@@ -102,7 +101,7 @@ impl Delete {
 }
 
 fn find(context: &mut Context, is_wanted: &dyn Fn(&Acl) -> bool) -> CommandResult<Vec<Acl>> {
-    Ok(context.work("Reading the ACLs", client::list_acls)?.into_iter().filter(is_wanted).collect())
+    Ok(context.work("Reading the ACLs", admin_client::list_acls)?.into_iter().filter(is_wanted).collect())
 }
 
 fn report(page: &mut Page, verb: &str, acls: &[Acl]) {

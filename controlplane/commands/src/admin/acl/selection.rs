@@ -1,9 +1,9 @@
 //! The options that name ACLs.
 
-use crate::error::{CommandError, CommandResult};
-use client::{
+use admin_client::{
     Acl, AclAction, AclMistake, AclSelection, CLUSTER_ACL_NAME, ResourceType, parse_principal, parse_token_owner,
 };
+use terminal::{CommandError, CommandResult};
 
 #[derive(clap::Args, Debug)]
 pub(super) struct Scope {

@@ -1,11 +1,10 @@
 //! `pollux cluster clients`.
 
 use crate::admin::context::{Context, counted};
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::{Table, joined, note, optional};
-use crate::values::{format_size, parse_duration};
-use client::{ClientSurvey, ConnectedClient};
+use admin_client::{ClientSurvey, ConnectedClient};
+use client::parse_duration;
 use std::time::Duration;
+use terminal::{CommandError, CommandResult, Table, format_size, joined, note, optional};
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = "Examples:
@@ -26,8 +25,8 @@ pub(super) struct Clients {
 
 impl Clients {
     pub fn run(self, context: &mut Context) -> CommandResult {
-        let ClientSurvey { mut clients, omitted, errors } =
-            context.work("Asking the brokers", |cluster| client::list_clients(cluster, self.node, self.during))?;
+        let ClientSurvey { mut clients, omitted, errors } = context
+            .work("Asking the brokers", |cluster| admin_client::list_clients(cluster, self.node, self.during))?;
         clients.truncate(self.limit.unwrap_or(usize::MAX));
         context.output.show(&clients, |page| page.table(table(&clients)))?;
         if omitted > 0 {

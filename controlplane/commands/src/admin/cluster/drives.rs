@@ -1,11 +1,9 @@
 //! `pollux cluster drives` and `pollux cluster uncordon`.
 
 use crate::admin::context::Context;
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::{Page, Table, note, optional};
-use crate::values::format_size;
-use client::{DriveList, NodeDrive, NodeDriveState};
+use admin_client::{DriveList, NodeDrive, NodeDriveState};
 use std::path::Path;
+use terminal::{CommandError, CommandResult, Page, Table, format_size, note, optional};
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = "Examples:
@@ -49,7 +47,8 @@ pub(super) fn find_drives(node: i32, names: &[&str], paths: &[String]) -> Comman
 
 /// Fails if no broker tells its drives, and warns if some do not.
 fn ask(context: &mut Context, node: Option<i32>) -> CommandResult<Vec<NodeDrive>> {
-    let DriveList { drives, mut silent } = context.work("Asking the nodes", |it| client::list_drives(it, node))?;
+    let DriveList { drives, mut silent } =
+        context.work("Asking the nodes", |it| admin_client::list_drives(it, node))?;
     if drives.is_empty() {
         match (silent.pop(), node) {
             (Some((_, error)), _) => return Err(error.into()),
@@ -107,8 +106,8 @@ impl Uncordon {
             false => find_drives(node, &Vec::from_iter(names.iter().map(String::as_str)), &self.drive)?,
         };
         context.work("Ending a cordon", |cluster| match self.drive.is_empty() {
-            true => client::set_cordon(cluster, node, false),
-            false => client::set_drive_cordons(cluster, node, &drives, false),
+            true => admin_client::set_cordon(cluster, node, false),
+            false => admin_client::set_drive_cordons(cluster, node, &drives, false),
         })?;
         let open = OpenDrives { node, drives };
         context.output.show(&open, |page| {

@@ -1,12 +1,12 @@
 //! `pollux cluster elect`.
 
 use crate::admin::context::{Context, counted, distinct};
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::{Confirmation, Page, Table, joined, note, optional};
+use admin_client::LeaderElection;
 use base::SortedMap;
 use clap::ArgGroup;
-use client::{ClientResult, Cluster, LeaderElection, Metadata, PartitionMetadata, TopicPartition};
+use client::{ClientResult, Cluster, Metadata, PartitionMetadata, TopicPartition};
 use serde::Serialize;
+use terminal::{CommandError, CommandResult, Confirmation, Page, Table, joined, note, optional};
 
 type Partitions = SortedMap<TopicPartition, PartitionMetadata>;
 
@@ -118,7 +118,7 @@ impl Elect {
                 .confirm(self.confirmation, &format!("Elect any replica of {partitions}, and lose what it lacks?"))?;
         }
         let names: Vec<TopicPartition> = chosen.keys().cloned().collect();
-        let results = context.work("Electing", |cluster| client::elect_leaders(cluster, election, &names))?;
+        let results = context.work("Electing", |cluster| admin_client::elect_leaders(cluster, election, &names))?;
         let after = context.work("Reading the leaders", |cluster| self.metadata(cluster));
         let after = after.inspect_err(|error| note(&format!("warning: the new leaders are unknown: {error}"))).ok();
         let leader = |name: &TopicPartition| after.as_ref()?.topic(&name.topic).ok()?.leader(name.partition).ok();
@@ -135,7 +135,7 @@ impl Elect {
 
 /// The controller would refuse these elections. A user who may not read the marks gets that refusal.
 fn spare_maintenance(context: &mut Context, chosen: &mut Partitions) {
-    let marked = context.work("Reading the settings", client::nodes_in_maintenance).unwrap_or_default();
+    let marked = context.work("Reading the settings", admin_client::nodes_in_maintenance).unwrap_or_default();
     let before = chosen.len();
     chosen.retain(|_, partition| partition.replicas.first().is_none_or(|first| !marked.contains(first)));
     if let spared @ 1.. = before - chosen.len() {

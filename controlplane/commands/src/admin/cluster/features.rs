@@ -3,13 +3,13 @@
 use super::releases::{levels_of, parse_release};
 use crate::admin::context::Context;
 use crate::admin::settings::did_you_mean;
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::{Confirmation, Page, Table};
+use admin_client::{ClusterFeature, Effect, FeatureDirection};
 use base::SortedMap;
 use clap::ArgGroup;
-use client::{ClusterFeature, Effect, FeatureDirection, Target};
+use client::Target;
 use image::{FEATURE_KRAFT, MetadataVersion};
 use serde::Serialize;
+use terminal::{CommandError, CommandResult, Confirmation, Page, Table};
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = "Examples:
@@ -160,7 +160,7 @@ impl Loss {
 fn list(context: &mut Context, node: Option<i32>) -> CommandResult {
     context.ensure_running(node)?;
     let broker = node.map_or(Target::Any, Target::Node);
-    let features = context.work("Reading the features", |cluster| client::describe_features(cluster, broker))?;
+    let features = context.work("Reading the features", |cluster| admin_client::describe_features(cluster, broker))?;
     let rows = features.iter().map(|feature| FeatureRow { feature, release: release_of(&feature.name, feature.level) });
     context.output.show(&Vec::from_iter(rows), |page| {
         let mut table = Table::new(&["FEATURE", "LEVEL", "MIN", "MAX"]);
@@ -173,12 +173,15 @@ fn list(context: &mut Context, node: Option<i32>) -> CommandResult {
 
 fn change(context: &mut Context, levels: &Levels, direction: FeatureDirection, caution: &Caution) -> CommandResult {
     let wanted = levels.wanted()?;
-    let present = context.work("Reading the features", |cluster| client::describe_features(cluster, Target::Any))?;
+    let present =
+        context.work("Reading the features", |cluster| admin_client::describe_features(cluster, Target::Any))?;
     let changes = Changes { dry_run: caution.dry_run, features: levels.changes(wanted, &present, direction)? };
     let new: SortedMap<String, i16> = changes.features.iter().map(|it| (it.name.clone(), it.new_level)).collect();
     if !new.is_empty() {
         let ask = |context: &mut Context, effect| {
-            context.work("Changing the features", |cluster| client::change_features(cluster, &new, direction, effect))
+            context.work("Changing the features", |cluster| {
+                admin_client::change_features(cluster, &new, direction, effect)
+            })
         };
         ask(context, Effect::Validate)?;
         if !caution.dry_run {

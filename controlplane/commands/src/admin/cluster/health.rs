@@ -1,11 +1,10 @@
 //! `pollux cluster health` and `pollux cluster nodes`.
 
 use crate::admin::context::Context;
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::{Page, Progress, Table, joined, optional};
-use crate::values::format_size;
-use client::{ClientConfig, Cluster, Health, Node, NodeProduct, NodeState};
+use admin_client::{Health, Node, NodeProduct, NodeState};
+use client::{ClientConfig, Cluster};
 use std::time::{Duration, Instant};
+use terminal::{CommandError, CommandResult, Page, Progress, Table, format_size, joined, optional};
 
 const BETWEEN_CHECKS: Duration = Duration::from_millis(200);
 
@@ -30,7 +29,7 @@ impl HealthCheck {
         let _progress = Progress::waiting(if self.wait { "Waiting for a healthy cluster" } else { "Checking" });
         let deadline = Instant::now() + config.timeout();
         loop {
-            let outcome = Cluster::connect(config).and_then(|mut cluster| client::check_all_nodes(&mut cluster));
+            let outcome = Cluster::connect(config).and_then(|mut cluster| admin_client::check_all_nodes(&mut cluster));
             let may_improve = match &outcome {
                 Ok(health) => !health.healthy,
                 Err(error) => error.is_retriable(),
@@ -68,7 +67,7 @@ fn describe(health: &Health, page: &mut Page) {
 }
 
 pub(super) fn list_nodes(context: &mut Context) -> CommandResult {
-    let nodes = context.work("Asking the nodes", client::list_nodes)?;
+    let nodes = context.work("Asking the nodes", admin_client::list_nodes)?;
     context.output.show(&nodes, |page| page.table(nodes_table(&nodes)))
 }
 

@@ -2,9 +2,9 @@
 
 use crate::admin::context::Context;
 use crate::admin::settings::did_you_mean;
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::{Table, note};
-use client::{ClientError, ClientResult, Cluster, ErrorKind, LoggerLevel};
+use admin_client::LoggerLevel;
+use client::{ClientError, ClientResult, Cluster, ErrorKind};
+use terminal::{CommandError, CommandResult, Table, note};
 
 const ROOT: &str = "root";
 const LEVELS: [&str; 6] = ["trace", "debug", "info", "warn", "error", "fatal"];
@@ -63,7 +63,7 @@ impl LogLevels {
     /// Makes the change, and returns the levels to show.
     fn on_node(&self, cluster: &mut Cluster, node: i32) -> ClientResult<Vec<LoggerLevel>> {
         let logger = self.logger.as_deref().unwrap_or(ROOT);
-        let mut levels = client::log_levels(cluster, node)?;
+        let mut levels = admin_client::log_levels(cluster, node)?;
         if !levels.iter().any(|known| known.logger == logger) {
             let guess = did_you_mean(logger, levels.iter().map(|known| known.logger.as_str()));
             let text = format!(
@@ -72,8 +72,13 @@ impl LogLevels {
             return Err(ClientError::new(ErrorKind::NotFound, text));
         }
         if self.reset || self.level.is_some() {
-            client::set_log_level(cluster, node, logger, self.level.as_deref().map(str::to_uppercase).as_deref())?;
-            levels = client::log_levels(cluster, node)?;
+            admin_client::set_log_level(
+                cluster,
+                node,
+                logger,
+                self.level.as_deref().map(str::to_uppercase).as_deref(),
+            )?;
+            levels = admin_client::log_levels(cluster, node)?;
         }
         levels.sort_by_key(|known| known.logger != ROOT);
         let of_root = levels.first().map(|root| root.level.clone());

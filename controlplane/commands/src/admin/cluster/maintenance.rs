@@ -2,10 +2,9 @@
 
 use super::may_stop::some_partitions;
 use crate::admin::context::{Context, counted};
-use crate::error::CommandResult;
-use crate::terminal::{Table, optional};
-use client::{MaintenanceEnd, MaintenanceStart, NodeState};
+use admin_client::{MaintenanceEnd, MaintenanceStart, NodeState};
 use serde::Serialize;
+use terminal::{CommandResult, Table, optional};
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = "To restart node 2 while clients work:
@@ -54,8 +53,8 @@ impl Maintenance {
 }
 
 fn list(context: &mut Context) -> CommandResult {
-    let marked = context.work("Reading the settings", client::nodes_in_maintenance)?;
-    let nodes = context.work("Asking the nodes", client::check_health)?.nodes;
+    let marked = context.work("Reading the settings", admin_client::nodes_in_maintenance)?;
+    let nodes = context.work("Asking the nodes", admin_client::check_health)?.nodes;
     let describe = |id: i32| {
         let node = nodes.iter().find(|node| node.id == id);
         MarkedNode { id, state: node.map(|it| it.state), leader_count: node.map_or(0, |it| it.leader_count) }
@@ -71,7 +70,7 @@ fn list(context: &mut Context) -> CommandResult {
 }
 
 fn start(context: &mut Context, node: i32) -> CommandResult {
-    let result = context.work("Moving the leaderships", |cluster| client::start_maintenance(cluster, node))?;
+    let result = context.work("Moving the leaderships", |cluster| admin_client::start_maintenance(cluster, node))?;
     let MaintenanceStart { moved, kept, reordered, .. } = &result;
     context.output.show(&result, |page| {
         page.line(&format!("Node {node} is in maintenance. It has given up {}.", counted(moved, "leadership")));
@@ -86,7 +85,7 @@ fn start(context: &mut Context, node: i32) -> CommandResult {
 }
 
 fn end(context: &mut Context, node: i32) -> CommandResult {
-    let result = context.work("Waiting for the replicas", |cluster| client::end_maintenance(cluster, node))?;
+    let result = context.work("Waiting for the replicas", |cluster| admin_client::end_maintenance(cluster, node))?;
     let MaintenanceEnd { moved, .. } = &result;
     let sentence = format!("Node {node} is in service. It has got {} back.", counted(moved, "leadership"));
     context.output.show(&result, |page| page.line(&sentence))

@@ -1,13 +1,12 @@
 //! `pollux cluster may-stop`.
 
 use crate::admin::context::{Context, counted};
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::{Page, Progress, joined};
-use crate::values::parse_duration;
+use admin_client::{StopCheck, StopObstacle};
 use base::SortedSet;
-use client::{ClientConfig, ClientResult, Cluster, StopCheck, StopObstacle, TopicPartition};
+use client::{ClientConfig, ClientResult, Cluster, TopicPartition, parse_duration};
 use serde::Serialize;
 use std::time::{Duration, Instant};
+use terminal::{CommandError, CommandResult, Page, Progress, joined};
 
 const BETWEEN_CHECKS: Duration = Duration::from_millis(500);
 /// A sentence names so many of its partitions.
@@ -72,7 +71,7 @@ impl MayStop {
 
     fn judge(&self, config: &ClientConfig) -> ClientResult<StopVerdict> {
         let nodes = self.nodes.iter().copied().collect();
-        let check = client::check_stop(&mut Cluster::connect(config)?, &nodes)?;
+        let check = admin_client::check_stop(&mut Cluster::connect(config)?, &nodes)?;
         let may_stop = check.obstacles.iter().all(|obstacle| self.accepts(obstacle));
         Ok(StopVerdict { nodes, may_stop, check })
     }

@@ -16,7 +16,7 @@ mod unregister;
 mod voters;
 
 use super::context::Context;
-use crate::error::CommandResult;
+use terminal::CommandResult;
 
 #[derive(clap::Args, Debug)]
 pub struct ClusterArgs {

@@ -2,8 +2,8 @@
 
 use crate::admin::context::Context;
 use crate::admin::settings::{ensure_known, is_default, read_changes, settings_table};
-use crate::error::{CommandError, CommandResult};
-use client::{SettingChange, SettingEntry, SettingsOwner};
+use admin_client::{SettingChange, SettingEntry, SettingsOwner};
+use terminal::{CommandError, CommandResult};
 
 const LISTING_ADVICE: &str = "see `pollux cluster settings show --all`";
 /// A broker lists settings that begin like this only while they are set.
@@ -101,8 +101,9 @@ impl Settings {
         }
         let is_named = |setting: &SettingEntry| changes.iter().any(|change| change.name == setting.name);
         let owner = self.node.map_or(SettingsOwner::Cluster, SettingsOwner::Node);
-        context.work("Changing the settings", |cluster| client::change_settings(cluster, owner, changes)).map_err(
-            |error| {
+        context
+            .work("Changing the settings", |cluster| admin_client::change_settings(cluster, owner, changes))
+            .map_err(|error| {
                 let is_static =
                     error.kind() == client::ErrorKind::Refused && known.iter().any(|it| it.read_only && is_named(it));
                 if is_static {
@@ -110,8 +111,7 @@ impl Settings {
                 } else {
                     error
                 }
-            },
-        )?;
+            })?;
         Ok(self.read(context)?.into_iter().filter(is_named).collect())
     }
 
@@ -122,7 +122,7 @@ impl Settings {
             return Err(CommandError::Failed("no such broker runs; see `pollux cluster nodes`".to_owned()));
         };
         Ok(context.work("Reading the settings", |cluster| {
-            client::describe_settings(cluster, SettingsOwner::Node(broker.id))
+            admin_client::describe_settings(cluster, SettingsOwner::Node(broker.id))
         })?)
     }
 }

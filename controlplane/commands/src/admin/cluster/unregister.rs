@@ -1,10 +1,10 @@
 //! `pollux cluster unregister`.
 
 use crate::admin::context::{Context, counted};
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::Confirmation;
-use client::{ClientResult, Cluster, ErrorKind, Node, NodeState};
+use admin_client::{Node, NodeState};
+use client::{ClientResult, Cluster, ErrorKind};
 use serde::Serialize;
+use terminal::{CommandError, CommandResult, Confirmation};
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = "Examples:
@@ -38,7 +38,7 @@ struct Unregistered {
 impl Unregister {
     pub fn run(self, context: &mut Context) -> CommandResult {
         let id = self.node;
-        let nodes = context.work("Asking the nodes", client::check_health)?.nodes;
+        let nodes = context.work("Asking the nodes", admin_client::check_health)?.nodes;
         if let Some(reason) = nodes.iter().find(|node| node.id == id).and_then(|node| self.obstacle(node)) {
             return Err(CommandError::Failed(reason));
         }
@@ -70,15 +70,15 @@ impl Unregister {
 
     fn unregister(&self, cluster: &mut Cluster) -> ClientResult<Unregistered> {
         let id = self.node;
-        let broker = !self.controller && client::unregister_broker(cluster, id)?;
-        let controller = match (!self.broker).then(|| client::unregister_controller(cluster, id)) {
+        let broker = !self.controller && admin_client::unregister_broker(cluster, id)?;
+        let controller = match (!self.broker).then(|| admin_client::unregister_controller(cluster, id)) {
             None => false,
             // Before Kafka 4.4, only brokers can be unregistered.
             Some(Err(error)) if broker && error.kind() == ErrorKind::Unsupported => false,
             Some(outcome) => outcome?,
         };
         if broker {
-            client::forget_maintenance(cluster, id)?;
+            admin_client::forget_maintenance(cluster, id)?;
         }
         Ok(Unregistered { id, broker, controller })
     }

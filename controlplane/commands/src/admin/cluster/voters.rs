@@ -1,11 +1,10 @@
 //! `pollux cluster quorum`, `add-voter`, `remove-voter` and `upgrade-quorum`.
 
 use crate::admin::context::Context;
-use crate::error::CommandResult;
-use crate::terminal::{Confirmation, Page, Table, joined, optional};
+use admin_client::{ControllerEndpoint, NewVoter, QuorumMember, QuorumMembers};
 use base::Uuid;
-use client::{ControllerEndpoint, NewVoter, QuorumMember, QuorumMembers};
 use serde::Serialize;
+use terminal::{CommandResult, Confirmation, Page, Table, joined, optional};
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = "The command waits until the node has caught up, at most for --timeout.
@@ -56,7 +55,7 @@ impl AddVoter {
     pub fn run(self, context: &mut Context) -> CommandResult {
         let id = self.node;
         let new = NewVoter { id, directory_id: self.directory_id, endpoints: self.endpoints };
-        let changed = context.work("Adding the voter", |cluster| client::add_voter(cluster, &new))?;
+        let changed = context.work("Adding the voter", |cluster| admin_client::add_voter(cluster, &new))?;
         let sentence = match changed {
             true => format!("Added voter {id}."),
             false => format!("Node {id} is a voter already. Its address changes only with its own `listeners`."),
@@ -69,7 +68,7 @@ impl RemoveVoter {
     pub fn run(self, context: &mut Context) -> CommandResult {
         let id = self.node;
         context.confirm(self.confirmation, &format!("Remove node {id} from the voters?"))?;
-        let changed = context.work("Removing the voter", |cluster| client::remove_voter(cluster, id))?;
+        let changed = context.work("Removing the voter", |cluster| admin_client::remove_voter(cluster, id))?;
         let sentence = if changed { format!("Removed voter {id}.") } else { format!("Node {id} is no voter.") };
         report(context, changed, &sentence)
     }
@@ -78,7 +77,7 @@ impl RemoveVoter {
 impl UpgradeQuorum {
     pub fn run(self, context: &mut Context) -> CommandResult {
         context.confirm(self.confirmation, "Raise kraft.version to 1 for good?")?;
-        let changed = context.work("Raising kraft.version", client::upgrade_quorum)?;
+        let changed = context.work("Raising kraft.version", admin_client::upgrade_quorum)?;
         let sentence = match changed {
             true => {
                 "Raised kraft.version to 1. On each node, replace controller.quorum.voters with \
@@ -92,7 +91,7 @@ impl UpgradeQuorum {
 
 /// After the removal of the active controller, this waits for the next one.
 fn report(context: &mut Context, changed: bool, sentence: &str) -> CommandResult {
-    let quorum = context.work("Asking the active controller", client::quorum_members);
+    let quorum = context.work("Asking the active controller", admin_client::quorum_members);
     let quorum =
         quorum.map_err(|error| if changed { error.with_advice("the change itself was made") } else { error })?;
     let change = QuorumChange { changed, voters: quorum.voters.iter().map(|voter| voter.id).collect() };
@@ -106,7 +105,7 @@ fn report(context: &mut Context, changed: bool, sentence: &str) -> CommandResult
 }
 
 pub(super) fn show_quorum(context: &mut Context) -> CommandResult {
-    let quorum = context.work("Asking the active controller", client::quorum_members)?;
+    let quorum = context.work("Asking the active controller", admin_client::quorum_members)?;
     context.output.show(&quorum, |page| describe(&quorum, page))
 }
 

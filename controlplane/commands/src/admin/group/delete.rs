@@ -1,9 +1,8 @@
 //! `pollux group delete`.
 
 use crate::admin::context::{Context, Deletion, counted, distinct};
-use crate::error::CommandResult;
-use crate::terminal::Confirmation;
 use client::{ClientError, Cluster, ErrorKind};
+use terminal::{CommandResult, Confirmation};
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = "Examples:\n  pollux group delete billing\n  pollux group delete billing --topic old-orders")]
@@ -30,8 +29,8 @@ impl DeleteArgs {
         }
         let delete = |cluster: &mut Cluster, name: &&str| {
             let outcome = existing.contains(name).then(|| match &self.topic {
-                Some(topic) => client::delete_group_offsets(cluster, name, topic),
-                None => client::delete_group(cluster, name),
+                Some(topic) => admin_client::delete_group_offsets(cluster, name, topic),
+                None => admin_client::delete_group(cluster, name),
             });
             match outcome {
                 Some(Err(error)) if !self.excuses(&error) => Err(error),
@@ -45,8 +44,8 @@ impl DeleteArgs {
     /// A wrong name or an active group fails the command before it asks or deletes anything.
     fn deletable<'a>(&self, cluster: &mut Cluster, names: &[&'a str]) -> client::ClientResult<Vec<&'a str>> {
         let groups = match self.topic {
-            Some(_) => client::describe_groups(cluster, names)?,
-            None => client::describe_memberships(cluster, names),
+            Some(_) => admin_client::describe_groups(cluster, names)?,
+            None => admin_client::describe_memberships(cluster, names),
         };
         let mut deletable = Vec::new();
         for name in names {

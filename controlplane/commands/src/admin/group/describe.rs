@@ -1,9 +1,8 @@
 //! `pollux group describe`.
 
 use crate::admin::context::Context;
-use crate::error::CommandResult;
-use crate::terminal::{Table, optional, ranges};
-use client::{Group, PartitionsByName};
+use admin_client::{Group, PartitionsByName};
+use terminal::{CommandResult, Table, optional, ranges};
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = "Examples:\n  pollux group describe billing\n  pollux group describe billing --json | jq .lag")]
@@ -14,7 +13,7 @@ pub struct DescribeArgs {
 
 impl DescribeArgs {
     pub(super) fn run(self, context: &mut Context) -> CommandResult {
-        let group = context.work("Reading the group", |cluster| client::group_details(cluster, &self.group))?;
+        let group = context.work("Reading the group", |cluster| admin_client::group_details(cluster, &self.group))?;
         context.output.show(&group, |page| {
             page.facts(&[
                 ("GROUP", &group.name),

@@ -1,9 +1,8 @@
 //! `pollux group list`.
 
 use crate::admin::context::{Context, counted};
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::{Table, joined, note, optional};
-use client::{GroupKind, GroupSummary};
+use admin_client::{GroupKind, GroupSummary};
+use terminal::{CommandError, CommandResult, Table, joined, note, optional};
 
 const STATES: [&str; 8] =
     ["Empty", "Stable", "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling", "NotReady", "Dead"];
@@ -34,9 +33,9 @@ impl ListArgs {
             if let Some(topic) = &self.topic {
                 cluster.topic(topic)?;
             }
-            let mut groups = client::list_groups(cluster)?;
+            let mut groups = admin_client::list_groups(cluster)?;
             groups.retain(|group| self.chooses(group));
-            let unread = client::add_lags(cluster, &mut groups)?;
+            let unread = admin_client::add_lags(cluster, &mut groups)?;
             Ok((groups, unread))
         })?;
         if let Some(topic) = &self.topic {

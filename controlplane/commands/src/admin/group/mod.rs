@@ -6,7 +6,7 @@ mod list;
 mod seek;
 
 use super::context::Context;
-use crate::error::CommandResult;
+use terminal::CommandResult;
 
 #[derive(clap::Args, Debug)]
 pub struct GroupArgs {

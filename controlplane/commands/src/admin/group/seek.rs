@@ -1,12 +1,11 @@
 //! `pollux group seek`.
 
 use crate::admin::context::Context;
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::{Page, Table, optional};
-use crate::values::{POSITION_HELP, parse_past_position};
+use admin_client::{GroupKind, Seek, SeekPlan, SeekTarget};
 use clap::ArgGroup;
 use clap::builder::NonEmptyStringValueParser;
-use client::{GroupKind, Seek, SeekPlan, SeekPosition, SeekTarget, Subject};
+use client::{SeekPosition, Subject};
+use terminal::{CommandError, CommandResult, POSITION_HELP, Page, Table, optional, parse_past_position};
 use wire::ErrorCode;
 
 const EXAMPLES: &str = "\
@@ -63,7 +62,7 @@ impl SeekArgs {
             topics: self.topic.into_iter().map(|topic| (topic, self.partition.iter().copied().collect())).collect(),
             create: self.create.then_some(if self.share { GroupKind::Share } else { GroupKind::Classic }),
         };
-        let plan = context.work("Finding the offsets", |cluster| client::plan_seek(cluster, &seek));
+        let plan = context.work("Finding the offsets", |cluster| admin_client::plan_seek(cluster, &seek));
         let plan = plan.map_err(|error| match error.code() {
             Some(ErrorCode::GroupIdNotFound) => error.with_advice("--create with --topic makes a new one"),
             _ => error,
@@ -76,7 +75,7 @@ impl SeekArgs {
             check_offset(offset, &plan, &self.partition)?;
         }
         if !self.dry_run {
-            context.work("Moving the offsets", |cluster| client::apply_seek(cluster, &plan))?;
+            context.work("Moving the offsets", |cluster| admin_client::apply_seek(cluster, &plan))?;
         }
         let outcome = Outcome { plan, dry_run: self.dry_run };
         context.output.show(&outcome, |page| outcome.describe(page))

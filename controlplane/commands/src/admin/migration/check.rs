@@ -1,9 +1,6 @@
 //! `pollux migration check`.
 
 use crate::admin::context::Context;
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::{Page, Table, joined, optional};
-use crate::values::format_size;
 use base::FileError;
 use migration::{Assessment, NewNode, NodeFile, Wishes};
 use serde::Serialize;
@@ -11,6 +8,7 @@ use settings::MISSING_VALUE;
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use terminal::{CommandError, CommandResult, Page, Table, format_size, joined, optional};
 
 #[derive(clap::Args)]
 #[command(after_help = "The cluster stays as it is. The exit code is 1 if something stands in the way. Examples:

@@ -4,7 +4,7 @@ mod check;
 mod step;
 
 use super::context::Context;
-use crate::error::CommandResult;
+use terminal::CommandResult;
 
 #[derive(clap::Args, Debug)]
 pub struct MigrationArgs {

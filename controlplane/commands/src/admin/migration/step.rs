@@ -2,10 +2,9 @@
 
 use crate::admin::cluster::balancing::{Conduct, Intent, Placement, Report, Targets, parse_throttle};
 use crate::admin::context::Context;
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::{Confirmation, Page, joined};
 use migration::{CleanUp, MigrationProgress, MigrationStep, NamedController, UnsafeStep, VoterPlan};
 use serde::Serialize;
+use terminal::{CommandError, CommandResult, Confirmation, Page, joined};
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = "Run it again until it says that the migration is complete. Examples:
@@ -104,7 +103,7 @@ impl NextStep {
             _ if !self.execute => return Ok(()),
             MigrationStep::UpgradeQuorum => {
                 context.confirm(self.confirmation, "Raise kraft.version to 1? There is no way back.")?;
-                context.work("Raising kraft.version", client::upgrade_quorum)?;
+                context.work("Raising kraft.version", admin_client::upgrade_quorum)?;
             }
             MigrationStep::MoveVoters(change) => {
                 context.work("Moving the votes", |it| migration::move_voters(it, change))?

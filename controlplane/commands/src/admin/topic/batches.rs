@@ -1,13 +1,14 @@
 //! `pollux topic batches`.
 
 use crate::admin::context::{Context, counted};
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::{Page, Table, joined, optional};
-use crate::values::{POSITION_HELP, format_time, parse_position};
+use admin_client::BatchFacts;
 use clap::value_parser;
-use client::{BatchFacts, ClientResult, Cluster, OffsetSpec, SeekPosition, TopicPartition};
+use client::{ClientResult, Cluster, OffsetSpec, SeekPosition, TopicPartition};
 use serde::Serialize;
 use std::ops::Range;
+use terminal::{
+    CommandError, CommandResult, POSITION_HELP, Page, Table, format_time, joined, optional, parse_position,
+};
 
 /// The command keeps its whole list in memory.
 const COUNT_MAX: i64 = 1_000_000;
@@ -96,7 +97,7 @@ impl Batches {
             if room == 0 {
                 return Ok(());
             }
-            let batches = client::fetch_batches(cluster, &listing.partition, self.node, next)?;
+            let batches = admin_client::fetch_batches(cluster, &listing.partition, self.node, next)?;
             if batches.is_empty() {
                 return Ok(());
             }

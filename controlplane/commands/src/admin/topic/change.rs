@@ -2,11 +2,11 @@
 
 use crate::admin::context::{Context, Deletion, counted, distinct};
 use crate::admin::settings::{ensure_known, read_changes, settings_table};
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::Confirmation;
+use admin_client::{CreatedTopic, Effect, NewTopic, SettingChange, SettingEntry, SettingsOwner};
 use clap::{ArgGroup, value_parser};
-use client::{Cluster, CreatedTopic, Effect, ErrorKind, NewTopic, SettingChange, SettingEntry, SettingsOwner};
+use client::{Cluster, ErrorKind};
 use serde::Serialize;
+use terminal::{CommandError, CommandResult, Confirmation};
 use wire::ErrorCode;
 
 #[derive(clap::Args, Debug)]
@@ -47,7 +47,7 @@ impl Create {
         let Create { partitions, replication_factor, .. } = self;
         let create = |cluster: &mut Cluster, name: &&str| {
             let topic = NewTopic { name: name.to_string(), partitions, replication_factor, settings: settings.clone() };
-            let shape = match client::create_topic(cluster, &topic) {
+            let shape = match admin_client::create_topic(cluster, &topic) {
                 Ok(shape) => Some(shape),
                 Err(error) if error.code() != Some(ErrorCode::TopicAlreadyExists) => return Err(error),
                 Err(_) if self.if_not_exists => None,
@@ -111,9 +111,8 @@ impl Alter {
             return Err(CommandError::Failed(text));
         }
         let grow = |context: &mut Context, effect| match partition_count > present {
-            true => {
-                context.work("Adding partitions", |it| client::raise_partition_count(it, name, partition_count, effect))
-            }
+            true => context
+                .work("Adding partitions", |it| admin_client::raise_partition_count(it, name, partition_count, effect)),
             false => Ok(()),
         };
         let mut settings = Vec::new();
@@ -136,16 +135,18 @@ impl Alter {
 
     fn change_settings(&self, context: &mut Context, changes: &[SettingChange]) -> CommandResult<Vec<SettingEntry>> {
         let owner = SettingsOwner::Topic(&self.topic);
-        let known = context.work("Reading the settings", |cluster| client::describe_settings(cluster, owner))?;
+        let known = context.work("Reading the settings", |cluster| admin_client::describe_settings(cluster, owner))?;
         let ensure = |name: &String| ensure_known(name, &known, &[], "see `pollux topic describe --all-settings`");
         // A broker resets any name without complaint. It accepts values for a few settings that it does not list.
         self.reset.iter().try_for_each(ensure)?;
-        let outcome = context.work("Changing the settings", |cluster| client::change_settings(cluster, owner, changes));
+        let outcome =
+            context.work("Changing the settings", |cluster| admin_client::change_settings(cluster, owner, changes));
         if outcome.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::InvalidConfig)) {
             changes.iter().try_for_each(|change| ensure(&change.name))?;
         }
         outcome?;
-        let mut settings = context.work("Reading the settings", |cluster| client::describe_settings(cluster, owner))?;
+        let mut settings =
+            context.work("Reading the settings", |cluster| admin_client::describe_settings(cluster, owner))?;
         settings.retain(|setting| changes.iter().any(|change| change.name == setting.name));
         Ok(settings)
     }
@@ -192,7 +193,7 @@ impl Delete {
                 .confirm(self.confirmation, &format!("Delete {topics} with all records: {}?", existing.join(", ")))?;
         }
         let delete = |cluster: &mut Cluster, name: &&str| {
-            let deleted = match metadata.topic(name).and_then(|_| client::remove_topic(cluster, name)) {
+            let deleted = match metadata.topic(name).and_then(|_| admin_client::remove_topic(cluster, name)) {
                 Err(error) if !is_excused(&error) => return Err(error),
                 outcome => outcome.is_ok(),
             };

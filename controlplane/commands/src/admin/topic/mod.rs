@@ -7,7 +7,7 @@ mod trim;
 
 use super::cluster::balancing::MoveTopic;
 use super::context::Context;
-use crate::error::CommandResult;
+use terminal::CommandResult;
 
 #[derive(clap::Args, Debug)]
 pub struct TopicArgs {

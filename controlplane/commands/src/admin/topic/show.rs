@@ -2,11 +2,9 @@
 
 use crate::admin::context::Context;
 use crate::admin::settings::{is_default, settings_table};
-use crate::error::CommandResult;
-use crate::terminal::{Table, joined, note, optional};
-use crate::values::format_size;
-use client::{PartitionDescription, RemoteSizes, SettingEntry, TopicSummary};
+use admin_client::{PartitionDescription, RemoteSizes, SettingEntry, TopicSummary};
 use std::fmt::Display;
+use terminal::{CommandResult, Table, format_size, joined, note, optional};
 
 /// They decide which records a topic keeps, so they are shown even with their defaults.
 const MAIN_SETTINGS: [&str; 4] = ["cleanup.policy", "min.insync.replicas", "retention.bytes", "retention.ms"];
@@ -37,7 +35,7 @@ pub(super) struct Describe {
 
 impl List {
     pub fn run(self, context: &mut Context) -> CommandResult {
-        let mut topics = context.work("Reading the topics", client::list_topics)?;
+        let mut topics = context.work("Reading the topics", admin_client::list_topics)?;
         topics.retain(|topic| self.internal || !topic.internal);
         context.output.show(&topics, |page| {
             if topics.is_empty() {
@@ -56,7 +54,7 @@ impl List {
 impl Describe {
     pub fn run(self, context: &mut Context) -> CommandResult {
         let topic = context.work("Reading the topic", |cluster| {
-            client::topic_details(cluster, &self.topic).map(|mut topic| {
+            admin_client::topic_details(cluster, &self.topic).map(|mut topic| {
                 RemoteSizes::default().add_to(cluster, &mut topic);
                 topic
             })

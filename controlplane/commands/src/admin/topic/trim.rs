@@ -1,12 +1,13 @@
 //! `pollux topic trim`.
 
 use crate::admin::context::{Context, counted};
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::{Confirmation, Page, Table};
-use crate::values::{POSITION_HELP, format_time, parse_past_position};
+use admin_client::TrimPlan;
 use base::SortedMap;
-use client::{SeekPosition, TopicPartition, TrimPlan};
+use client::{SeekPosition, TopicPartition};
 use serde::Serialize;
+use terminal::{
+    CommandError, CommandResult, Confirmation, POSITION_HELP, Page, Table, format_time, parse_past_position,
+};
 
 const EXAMPLES: &str = "Examples:
   pollux topic trim orders --before '7d ago' --dry-run
@@ -61,7 +62,7 @@ impl Trim {
                 _ => String::new(),
             };
             context.confirm(self.confirmation, &format!("Delete {amount} of the topic {}{limit}?", self.topic))?;
-            results = context.work("Deleting records", |cluster| Ok(client::apply_cuts(cluster, &cuts)))?;
+            results = context.work("Deleting records", |cluster| Ok(admin_client::apply_cuts(cluster, &cuts)))?;
         }
         let partitions = plan.partitions.iter().map(|(key, place)| {
             let result = results.get(key).cloned().unwrap_or(Ok(place.nearest()));

@@ -1,13 +1,12 @@
 //! `pollux transaction list`, `describe` and `terminate`, which ask the coordinators.
 
 use crate::admin::context::{Context, counted};
-use crate::error::CommandResult;
-use crate::terminal::{Confirmation, Table, note, optional};
-use crate::values::{format_time, parse_duration};
+use admin_client::{OPEN_TRANSACTION_STATES, Transaction};
 use clap::builder::NonEmptyStringValueParser;
-use client::{CoordinatorType, OPEN_TRANSACTION_STATES, TopicPartition, Transaction};
+use client::{CoordinatorType, TopicPartition, parse_duration};
 use serde::Serialize;
 use std::time::Duration;
+use terminal::{CommandResult, Confirmation, Table, format_time, note, optional};
 
 const STATES: [&str; 7] =
     ["Empty", "Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence", "CompleteCommit", "CompleteAbort"];
@@ -74,7 +73,7 @@ impl List {
             false => STATES.into_iter().filter(is_named).collect(),
         };
         let mut transactions = context.work("Reading the transactions", |cluster| {
-            client::list_transactions(cluster, &states, &self.producer_id)
+            admin_client::list_transactions(cluster, &states, &self.producer_id)
         })?;
         transactions.retain(|it| it.transactional_id.starts_with(self.prefix.as_deref().unwrap_or_default()));
         transactions.retain(|it| is_older(it.start_time, self.older_than));
@@ -103,7 +102,7 @@ impl List {
 impl Describe {
     pub fn run(self, context: &mut Context) -> CommandResult {
         let description = context.work("Reading the transaction", |cluster| {
-            let transaction = client::describe_transaction(cluster, &self.id)?;
+            let transaction = admin_client::describe_transaction(cluster, &self.id)?;
             Ok(Description { transaction, coordinator: cluster.coordinator(CoordinatorType::Transaction, &self.id)? })
         })?;
         let transaction = &description.transaction;
@@ -132,13 +131,14 @@ impl Terminate {
     pub fn run(self, context: &mut Context) -> CommandResult {
         let id = &self.id;
         // The request that fences a producer would create a misspelt id.
-        let before = context.work("Reading the transaction", |cluster| client::describe_transaction(cluster, id))?;
+        let before =
+            context.work("Reading the transaction", |cluster| admin_client::describe_transaction(cluster, id))?;
         let loss = match before.state.as_str() {
             "Ongoing" => format!(", and abort its transaction in {}", counted(before.partitions.len(), "partition")),
             _ => ", and abort any transaction that it has begun".to_owned(),
         };
         context.confirm(self.confirmation, &format!("Fence the producer of {id}{loss}?"))?;
-        let fenced = context.work("Fencing the producer", |cluster| client::fence_producer(cluster, &before))?;
+        let fenced = context.work("Fencing the producer", |cluster| admin_client::fence_producer(cluster, &before))?;
         context
             .output
             .show(&fenced, |page| page.line(&format!("Fenced the producer of {id}. It has no open transaction.")))

@@ -2,12 +2,11 @@
 
 use super::coordinators::is_older;
 use crate::admin::context::{Context, counted, distinct};
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::{Confirmation, Table, note, optional};
-use crate::values::{format_time, parse_duration};
-use client::{ClientError, ClientResult, Cluster, PartitionProducer, PartitionTransaction, TopicPartition};
+use admin_client::{PartitionProducer, PartitionTransaction};
+use client::{ClientError, ClientResult, Cluster, TopicPartition, parse_duration};
 use serde::Serialize;
 use std::time::Duration;
+use terminal::{CommandError, CommandResult, Confirmation, Table, format_time, note, optional};
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = "Examples:\n  pollux transaction producers orders\n  pollux transaction producers orders -p 3")]
@@ -70,7 +69,7 @@ struct Abortion<'a> {
 fn read_producers(cluster: &mut Cluster, partitions: &[TopicPartition]) -> (Vec<PartitionProducer>, Vec<ClientError>) {
     let mut producers = Vec::new();
     let mut errors = Vec::new();
-    for result in client::describe_producers(cluster, partitions).into_values() {
+    for result in admin_client::describe_producers(cluster, partitions).into_values() {
         match result {
             Ok(found) => producers.extend(found),
             Err(error) => errors.push(error),
@@ -170,7 +169,7 @@ impl Hanging {
         }
         let (producers, unanswered) = read_producers(cluster, &led);
         errors.extend(unanswered);
-        Ok((client::match_with_coordinators(cluster, producers)?, errors))
+        Ok((admin_client::match_with_coordinators(cluster, producers)?, errors))
     }
 }
 
@@ -188,7 +187,7 @@ impl Abort {
             producers.into_iter().find(|it| it.start_offset == Some(self.start_offset)).ok_or_else(absent)?;
         if !self.force {
             let mut open = context.work("Asking the coordinators", |cluster| {
-                client::match_with_coordinators(cluster, vec![producer.clone()])
+                admin_client::match_with_coordinators(cluster, vec![producer.clone()])
             })?;
             let PartitionTransaction { transactional_id, hanging, .. } = open.pop().ok_or_else(absent)?;
             if let Some(id) = transactional_id.filter(|_| !hanging) {
@@ -201,7 +200,7 @@ impl Abort {
         let risk = if self.force { " It may still commit in other partitions." } else { "" };
         context
             .confirm(self.confirmation, &format!("Abort the transaction {place}, and give up its records?{risk}"))?;
-        let aborted = context.work("Aborting", |cluster| client::abort_in_partition(cluster, &producer))?;
+        let aborted = context.work("Aborting", |cluster| admin_client::abort_in_partition(cluster, &producer))?;
         context.output.show(&Abortion { producer: &producer, aborted }, |page| match aborted {
             true => page.line(&format!("Aborted the transaction {place}.")),
             false => page.line(&format!("The transaction {place} has ended by itself.")),

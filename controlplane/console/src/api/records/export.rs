@@ -63,7 +63,7 @@ impl Export {
         let mut piece = String::new();
         while !self.is_done() && piece.len() < PIECE_BYTES {
             if let Some(record) = self.walk.step(cluster)?.filter(|record| self.keeps(record)) {
-                piece.push_str(&commands::json_line(&record));
+                piece.push_str(&record_commands::json_line(&record));
                 piece.push('\n');
                 self.records_left -= 1;
             }

@@ -5,7 +5,7 @@ use super::member::{Member, PENDING_BYTES, Protocol};
 use super::member_totals::MemberTotals;
 use super::members_memory::MembersMemory;
 use crate::response::WaitingClient;
-use base::{SortedMap, SortedSet, WallMillis, java_hash_bucket};
+use base::{ColdSort, SortedMap, SortedSet, WallMillis, java_hash_bucket};
 use bytes::Bytes;
 use wire::messages::join_group_request::JoinGroupRequestProtocol;
 use wire::messages::join_group_response::JoinGroupResponseMember;
@@ -384,7 +384,7 @@ impl ClassicGroup {
             }
         }
         let count = votes.len();
-        votes.sort_by_key(|(name, _)| java_hash_bucket(name, count));
+        votes.cold_sort_by_key(|(name, _)| java_hash_bucket(name, count));
         let most = votes.iter().map(|(_, count)| *count).max()?;
         votes.iter().find(|(_, count)| *count == most).map(|(name, _)| (*name).clone())
     }

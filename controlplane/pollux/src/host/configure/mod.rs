@@ -22,7 +22,6 @@ use crate::host::dma::{DmaChecks, VFIO};
 use crate::host::files::HostFiles;
 use crate::host::layout::ranges;
 use args::{ConfigureArgs, Controller};
-use commands::{CommandError, CommandResult, note};
 use devices::Devices;
 use placement::Placement;
 use port::DpdkContents;
@@ -30,6 +29,7 @@ use settings::NodeConfig;
 use std::io::{self, Write};
 use std::path::Path;
 use steps::{HostSteps, Libraries, Step};
+use terminal::{CommandError, CommandResult, note};
 
 /// The name by which the parser knows the text.
 const DRAFT: &str = "draft.toml";

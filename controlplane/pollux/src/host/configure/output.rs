@@ -1,11 +1,11 @@
 //! Writes the configuration file. After a failure, the path holds what it held before.
 
 use base::FileError;
-use commands::{CommandError, CommandResult};
 use std::fs::{self, Metadata, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::Path;
+use terminal::{CommandError, CommandResult};
 
 /// The service reads the file that root has written. It holds no secret.
 const NEW_FILE_MODE: u32 = 0o644;

@@ -5,8 +5,8 @@ use crate::host::configure::devices::Devices;
 use crate::host::files::HostFiles;
 use crate::host::layout::MEMORY_PART;
 use base::{CORES_MAX, SortedMap, SortedSet};
-use data_core::Topology;
 use settings::{NetworkOptions, NodeConfig};
+use startup::Topology;
 
 /// Hugepages take at most this part of a NUMA node's memory. The control plane and the kernel cannot use them.
 const HUGEPAGE_PART: u64 = 2;

@@ -4,7 +4,8 @@ use super::Facts;
 use super::json::{add, parse};
 use crate::common::{PATIENCE, until};
 use crate::promises::executable::Executable;
-use client::{Member, PartitionProducer, PartitionTransaction, PartitionsByName, Tasks, TopicPartition, Transaction};
+use admin_client::{Member, PartitionProducer, PartitionTransaction, PartitionsByName, Tasks, Transaction};
+use client::TopicPartition;
 use harness::process;
 use serde_json::json;
 

@@ -8,6 +8,7 @@ use super::isolation::with_stack_for;
 use super::json_text::{without_place, write_json};
 use crate::documents::Documents;
 use crate::error::{Result, SchemaFailure};
+use base::ColdSort;
 use measure::measure;
 use prost_reflect::prost::Message;
 use prost_reflect::{Cardinality, DynamicMessage, MessageDescriptor, ReflectMessage, SerializeOptions, Value};
@@ -24,7 +25,7 @@ pub struct ProtobufSchema {
 impl ProtobufSchema {
     pub(crate) fn parse(documents: &Documents) -> Result<ProtobufSchema> {
         let mut messages = files::root_messages(documents)?;
-        messages.sort_by(|(a, _), (b, _)| a.cmp(b));
+        messages.cold_sort_by(|(a, _), (b, _)| a.cmp(b));
         Ok(ProtobufSchema { messages })
     }
 

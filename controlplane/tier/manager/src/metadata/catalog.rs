@@ -5,7 +5,7 @@
 
 use super::records::{SegmentState, TierRecord};
 use super::segment_list::{ListedSegment, SegmentKey, SegmentList};
-use base::{Offset, PartitionId, PartitionIndex, SortedMap, SortedSet, TopicId};
+use base::{ColdSort, Offset, PartitionId, PartitionIndex, SortedMap, SortedSet, TopicId};
 use tier_link::{RemoteSegment, SegmentId, SegmentOrigin};
 
 /// Kafka's DELETE_PARTITION_FINISHED.
@@ -98,7 +98,7 @@ impl PartitionCatalog {
     pub fn segments(&self) -> impl Iterator<Item = (RemoteSegment, SegmentState)> {
         let lists = self.lists().into_iter();
         let mut all: Vec<_> = lists.flat_map(|(list, state)| list.iter().map(move |it| (it, state))).collect();
-        all.sort_by_key(|(segment, _)| (segment.base, segment.key()));
+        all.cold_sort_by_key(|(segment, _)| (segment.base, segment.key()));
         all.into_iter().map(|(segment, state)| (self.to_remote(segment), state))
     }
 

@@ -1,6 +1,6 @@
 //! The values of `__remote_log_metadata`, in Kafka's format. The records have no key.
 
-use base::{LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex, TopicId, Uuid, is_valid_topic_name};
+use base::{ColdSort, LeaderEpoch, NodeId, Offset, PartitionId, PartitionIndex, TopicId, Uuid, is_valid_topic_name};
 use bytes::{Bytes, BytesMut};
 use tier_link::{EpochOffset, RemoteSegment, SegmentId, SegmentOrigin};
 use wire::messages::{
@@ -139,7 +139,7 @@ fn read_segment(record: &RemoteLogSegmentMetadataRecord) -> Result<RemoteSegment
     let entries = record.segment_leader_epochs.iter();
     let mut epochs: Vec<EpochOffset> =
         entries.map(|it| EpochOffset { epoch: LeaderEpoch(it.leader_epoch), offset: Offset(it.offset) }).collect();
-    epochs.sort_by_key(|entry| entry.epoch);
+    epochs.cold_sort_by_key(|entry| entry.epoch);
     let ascend = epochs.is_sorted_by(|one, next| one.epoch < next.epoch && one.offset <= next.offset);
     check(ascend && (1..=SEGMENT_EPOCHS_MAX).contains(&epochs.len()), "list of leader epochs")?;
     Ok(RemoteSegment {

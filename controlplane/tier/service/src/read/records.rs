@@ -5,7 +5,7 @@ use super::copies::RemoteLog;
 use super::cursors::Trail;
 use crate::lists::Span;
 use crate::store::{self, BatchWalk, Place, Rank, Run, SegmentView, seek_offset};
-use base::Offset;
+use base::{ColdSort, Offset};
 use batch::{BATCH_HEADER_SIZE, BatchHeader};
 use futures_util::FutureExt;
 use tier_format::IndexKind;
@@ -43,7 +43,7 @@ impl RecordsRead<'_> {
         let mut from = self.log.lineage.from;
         while from < self.log.lineage.end {
             let mut copies = self.log.copies(from)?;
-            copies.sort_by_key(|span| self.previous.is_none_or(|trail| trail.segment != span.segment.id));
+            copies.cold_sort_by_key(|span| self.previous.is_none_or(|trail| trail.segment != span.segment.id));
             let (span, batches) = self.log.try_copies(copies, async |view, span| self.read(view, span).await).await?;
             let Some(Batches { trail, first_batch, run, mut transactions }) = batches else {
                 from = span.end;

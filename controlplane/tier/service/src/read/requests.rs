@@ -8,7 +8,7 @@ use super::quota::FetchQuota;
 use super::records::{FoundRecords, RecordsRead};
 use super::search::{largest_timestamp, offset_at};
 use crate::store::{Rank, SegmentView, Store, load_verified};
-use base::{LeaderEpoch, Offset, PartitionId, ProducerId};
+use base::{ColdSort, LeaderEpoch, Offset, PartitionId, ProducerId};
 use bytes::Bytes;
 use futures_util::future::try_join;
 use std::cell::RefCell;
@@ -170,7 +170,7 @@ impl Readers {
         let log = RemoteLog { store: &self.store, partition, lineage: &lineage };
         let mut copies = log.copies(from)?;
         // The further a segment reaches, the more likely it leaves the leader's line of epochs.
-        copies.sort_by_key(|span| span.segment.end);
+        copies.cold_sort_by_key(|span| span.segment.end);
         // The snapshot is loaded now, while another copy can still be chosen.
         let loading = log.try_copies(copies, async |view, _| {
             let view = view.promised();

@@ -4,8 +4,8 @@ use super::report::{Problem, ProblemKind};
 use crate::inventory::{Inventory, StoredSegment};
 use crate::store::{LOGS_MAX, OpenStore, REQUESTS_MAX, failed};
 use bytes::Bytes;
-use commands::{CommandResult, Progress};
 use futures_util::{StreamExt, stream};
+use terminal::{CommandResult, Progress};
 use tier_format::{
     Checksums, IndexKind, Manifest, ObjectError, ObjectKind, OffsetIndex, SegmentName, TimeIndex, parse_aborted,
     parse_epochs, parse_producers,

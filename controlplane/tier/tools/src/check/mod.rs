@@ -8,11 +8,12 @@ mod report;
 use crate::inventory::Inventory;
 use crate::metadata::{SegmentRecords, now};
 use crate::store::{LocalNode, OpenStore, StoreSources, failed};
-use commands::{CommandError, CommandResult, Confirmation, Context, Progress, counted, format_size};
+use commands::{Context, counted};
 use gaps::LocalStarts;
 use orphans::Orphans;
 use report::Report;
 use std::time::Duration;
+use terminal::{CommandError, CommandResult, Confirmation, Progress, format_size};
 use tier_manager::SegmentState;
 use tier_process::StoreAccess;
 

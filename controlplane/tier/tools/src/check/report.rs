@@ -1,7 +1,8 @@
 //! The result of a check. The names of the fields are those in JSON.
 
-use commands::{Page, Table, counted, format_size};
+use commands::counted;
 use serde::Serialize;
+use terminal::{Page, Table, format_size};
 use tier_process::ListedObject;
 
 /// The text lists so many orphans. JSON has all.

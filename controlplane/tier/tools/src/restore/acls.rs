@@ -1,7 +1,8 @@
 //! Gives a topic that is restored under another name the ACLs that the cluster has for its old one.
 
+use admin_client::{Acl, TopicAcls, list_acls, new_readers};
 use base::SortedSet;
-use client::{Acl, ClientError, ClientResult, Cluster, ErrorKind, TopicAcls, list_acls, new_readers};
+use client::{ClientError, ClientResult, Cluster, ErrorKind};
 use wire::ErrorCode;
 
 const CONSENT: &str = "or add --accept-new-readers";

@@ -1,7 +1,8 @@
 //! The result of a restore. The names of the fields are those in JSON.
 
-use commands::{Page, Table, counted, format_size};
+use commands::counted;
 use serde::Serialize;
+use terminal::{Page, Table, format_size};
 
 #[derive(Serialize)]
 pub(super) struct Report<'a> {

@@ -2,10 +2,10 @@
 
 use super::report::RestoredPartition;
 use super::target::START_AGAIN;
+use admin_client::{NewTopic, SettingChange, SettingsOwner, change_settings, create_topic, describe_settings};
 use client::records::{Reader, ReaderOptions};
 use client::{
-    ClientError, ClientResult, Cluster, ErrorKind, NewTopic, OffsetSpec, SettingChange, SettingsOwner, TopicMetadata,
-    TopicPartition, change_settings, create_topic, describe_settings, partition_offsets,
+    ClientError, ClientResult, Cluster, ErrorKind, OffsetSpec, TopicMetadata, TopicPartition, partition_offsets,
 };
 use std::time::{Duration, Instant};
 

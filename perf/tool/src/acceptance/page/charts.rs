@@ -3,6 +3,7 @@
 use crate::acceptance::report::{Report, Step};
 use crate::acceptance::verdict::{grouped, millis, step_result};
 use crate::results::plot::{Area, Axis, Plot, Point, decade_of, decades_of, escaped};
+use base::ColdSort;
 
 const WIDTH: f64 = 600.0;
 const OVERVIEW_HEIGHT: f64 = 340.0;
@@ -47,7 +48,7 @@ fn overview(title: &str, mut plot: Plot, reports: &[Report], mut entries: Vec<(S
 /// The steps that have latencies, by rate.
 fn measured(report: &Report) -> Vec<&Step> {
     let mut steps: Vec<&Step> = report.steps.iter().filter(|step| step.produce_ms.count > 0).collect();
-    steps.sort_by_key(|step| step.rate);
+    steps.cold_sort_by_key(|step| step.rate);
     steps
 }
 

@@ -3,6 +3,7 @@
 use crate::acceptance::report::{Report, Stage, Stages, Step};
 use crate::acceptance::verdict::{grouped, millis, step_result};
 use crate::results::plot::escaped;
+use base::ColdSort;
 
 /// Headings and cells are HTML.
 fn row(tag: &str, cells: &[impl AsRef<str>]) -> String {
@@ -24,7 +25,7 @@ pub(super) fn result_class(step: &Step) -> &'static str {
 /// The steps by rate, each with its number. `cells` gives those after the rate.
 fn step_rows(report: &Report, cells: impl Fn(&Step) -> Option<Vec<String>>) -> String {
     let mut steps: Vec<(usize, &Step)> = (1..).zip(&report.steps).collect();
-    steps.sort_by_key(|(_, step)| step.rate);
+    steps.cold_sort_by_key(|(_, step)| step.rate);
     let line = |(number, step): (usize, &Step)| {
         let is_best = report.best_step().is_some_and(|best| std::ptr::eq(best, step));
         let start = row("td", &[number.to_string(), grouped(step.rate)]);

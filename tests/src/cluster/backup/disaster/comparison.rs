@@ -5,8 +5,9 @@ use crate::Result;
 use crate::cluster::backup::logs::{self, Progress, Records, Restored};
 use crate::cluster::backup::store::{Point, SETTLING_MS};
 use crate::cluster::tier::setup::ensure;
+use admin_client::SettingsOwner;
 use base::SortedMap;
-use client::{Cluster as Client, SettingsOwner, TopicPartition};
+use client::{Cluster as Client, TopicPartition};
 
 /// The settings of each topic and group.
 pub(super) type Settings = SortedMap<String, SortedMap<String, Option<String>>>;
@@ -33,7 +34,7 @@ pub(super) fn settings(client: &mut Client) -> Result<Settings> {
     for topic in client.metadata(None)?.topics.into_keys().filter(|topic| !base::is_internal_topic(topic)) {
         settings.insert(format!("topic {topic}"), logs::own_settings(client, SettingsOwner::Topic(&topic))?);
     }
-    for group in client::list_groups(client)? {
+    for group in admin_client::list_groups(client)? {
         let own = logs::own_settings(client, SettingsOwner::Group(&group.name))?;
         settings.insert(format!("group {}", group.name), own);
     }

@@ -185,7 +185,7 @@ fn go_on(new: &mut Cluster, store: &BackupStore, source: &Source, applications: 
     println!("the share group has got the offsets {backlog:?} and new ones, each once");
 
     applications.streams.work()?;
-    client::remove_topic(&mut logs::connect(broker)?, profiles::TOPIC)?;
+    admin_client::remove_topic(&mut logs::connect(broker)?, profiles::TOPIC)?;
     eventually(|| ensure(new.partitions(profiles::TOPIC).is_err(), "the deleted topic is still there"))?;
     store.restore(broker, &format!("--topic {}", profiles::TOPIC))?;
     source.compare_profiles(&mut logs::connect(broker)?, &restored, cleaner)?;

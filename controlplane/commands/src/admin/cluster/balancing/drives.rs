@@ -1,12 +1,12 @@
 //! The part of a plan that moves replicas between the drives of a broker.
 
 use crate::admin::cluster::drives::{find_drives, not_running};
-use crate::error::{CommandError, CommandResult};
+use admin_client::PlacementSurvey;
 use balancer::{
     BrokerRole, DriveContents, DriveGoal, DriveMove, DrivePlan, Move, PartitionName, ReplicaState, plan_drive_moves,
 };
 use base::SortedSet;
-use client::PlacementSurvey;
+use terminal::{CommandError, CommandResult};
 
 /// The drives are named as the user has written them.
 pub(crate) struct DriveDrain {

@@ -2,12 +2,11 @@
 
 use super::drives::{DriveName, DriveProposal, NodeDrivePlan};
 use crate::admin::context::counted;
-use crate::terminal::{Page, Table, optional};
-use crate::values::format_size;
 use balancer::{DriveMove, DriveShare};
 use indicatif::HumanDuration;
 use serde::Serialize;
 use std::time::Duration;
+use terminal::{Page, Table, format_size, optional};
 
 /// The text shows so many moves. JSON has all.
 pub(super) const MOVES_SHOWN: usize = 20;

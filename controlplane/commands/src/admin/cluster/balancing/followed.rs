@@ -1,7 +1,8 @@
 //! What a follower needs of moves between brokers, and of moves between drives.
 
+use admin_client::{DriveExecution, Execution};
 use balancer::{Move, MoveTally};
-use client::{ClientResult, Cluster, DriveExecution, Execution};
+use client::{ClientResult, Cluster};
 
 pub(super) struct Copied {
     pub done: u64,

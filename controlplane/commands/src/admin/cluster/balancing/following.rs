@@ -2,16 +2,14 @@
 
 use super::followed::{Copied, Followed};
 use crate::admin::context::{Context, counted};
-use crate::error::{CommandError, CommandResult};
-use crate::records::stop_flag;
-use crate::terminal::{Progress, note};
-use crate::values::{format_size, parse_size};
+use admin_client::{DriveExecution, Execution};
 use balancer::{DriveMove, Initiator, Move, MoveTally};
-use client::{ClientResult, Cluster, DriveExecution, Execution};
+use client::{ClientResult, Cluster};
 use std::io::IsTerminal;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+use terminal::{CommandError, CommandResult, Progress, format_size, note, parse_size, stop_flag};
 
 pub(super) const THROTTLE_DEFAULT: u64 = 100 << 20;
 pub(super) const UNTHROTTLED: u64 = u64::MAX;
@@ -84,10 +82,11 @@ impl Follower {
     pub fn finish_earlier_moves(&self, context: &mut Context) -> CommandResult<Option<MoveTally>> {
         let mut total: Option<MoveTally> = None;
         while total.as_ref().is_none_or(|total| total.failures.is_empty()) {
-            let ongoing = context.work("Listing the moves", client::ongoing_moves)?.into_iter();
+            let ongoing = context.work("Listing the moves", admin_client::ongoing_moves)?.into_iter();
             let moves: Vec<Move> =
                 ongoing.filter(|it| it.initiator == Some(Initiator::Command)).map(|it| it.change).collect();
-            let on_drives = context.work("Listing the moves", |cluster| client::ongoing_drive_moves(cluster, false))?;
+            let on_drives =
+                context.work("Listing the moves", |cluster| admin_client::ongoing_drive_moves(cluster, false))?;
             if moves.is_empty() && on_drives.is_empty() {
                 break;
             }
@@ -115,7 +114,7 @@ impl Follower {
             self.ensure_not_stopped()?;
         }
         let advice = "moves that have begun go on: run the command again, or `pollux cluster moves --cancel`";
-        outcome.and(client::remove_spent_throttles(cluster)).map_err(|error| error.with_advice(advice))?;
+        outcome.and(admin_client::remove_spent_throttles(cluster)).map_err(|error| error.with_advice(advice))?;
         Ok(execution.tally())
     }
 

@@ -3,13 +3,13 @@
 use super::drives::{DriveDrain, DriveName, DriveProposal};
 use super::placement::Placement;
 use crate::admin::context::{Context, counted};
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::{joined, note};
+use admin_client::{PlacementSurvey, SettingChange, SettingsOwner};
 use balancer::{
     BalanceGoal, BalancePlan, BrokerFacts, BrokerRole, DriveContents, Inventory, Obstacle, PartitionName, plan_moves,
 };
 use base::SortedSet;
-use client::{ClientResult, Cluster, ErrorKind, PlacementSurvey, SettingChange, SettingsOwner};
+use client::{ClientResult, Cluster, ErrorKind};
+use terminal::{CommandError, CommandResult, joined, note};
 
 const MIN_ISR: &str = "min.insync.replicas";
 
@@ -63,7 +63,7 @@ pub(super) struct Proposal {
 impl Intent {
     /// Changes nothing.
     pub(super) fn propose(&self, context: &mut Context, targets: &Targets) -> CommandResult<Proposal> {
-        let mut survey = context.work("Measuring the partitions", client::survey_placement)?;
+        let mut survey = context.work("Measuring the partitions", admin_client::survey_placement)?;
         let mut proposal = Proposal::default();
         let drained = if let Intent::Drain(nodes) = self { &nodes[..] } else { &[] };
         match self {
@@ -93,7 +93,7 @@ impl Intent {
             Intent::Drain(_) | Intent::Replicate(_) | Intent::Place(_) => DriveProposal::default(),
         };
         proposal.add_warnings(&survey);
-        for id in context.work("Reading the settings", client::nodes_in_maintenance).unwrap_or_default() {
+        for id in context.work("Reading the settings", admin_client::nodes_in_maintenance).unwrap_or_default() {
             proposal.warnings.push(format!("node {id} is in maintenance, so it gets its leaderships only afterwards"));
         }
         Ok(Proposal { brokers: survey.inventory.brokers, takes_risks, ..proposal })
@@ -196,8 +196,9 @@ impl Proposal {
 
     /// A lone node gives its internal topics the value 1, where Kafka's default is 2.
     fn check_min_isr(&mut self, context: &mut Context, topic: &str) -> CommandResult {
-        let settings = context
-            .work("Reading the settings", |cluster| client::describe_settings(cluster, SettingsOwner::Topic(topic)))?;
+        let settings = context.work("Reading the settings", |cluster| {
+            admin_client::describe_settings(cluster, SettingsOwner::Topic(topic))
+        })?;
         match settings.iter().find(|setting| setting.name == MIN_ISR && setting.value.as_deref() == Some("1")) {
             Some(setting) if setting.source == "topic" => self.raise_min_isr.push(topic.to_owned()),
             Some(_) => self.warnings.push(format!(
@@ -240,18 +241,19 @@ impl Proposal {
 
     pub fn change_cordons(&self, context: &mut Context) -> CommandResult {
         for node in &self.uncordon {
-            context.work("Ending a cordon", |cluster| client::set_cordon(cluster, *node, false))?;
+            context.work("Ending a cordon", |cluster| admin_client::set_cordon(cluster, *node, false))?;
         }
         for node in &self.cordon {
-            try_cordon(context, "a broker", |cluster| client::set_cordon(cluster, *node, true))?;
+            try_cordon(context, "a broker", |cluster| admin_client::set_cordon(cluster, *node, true))?;
         }
         for DriveName { node, name } in &self.drives.uncordon {
             let drives = std::slice::from_ref(name);
-            context.work("Ending a cordon", |cluster| client::set_drive_cordons(cluster, *node, drives, false))?;
+            context
+                .work("Ending a cordon", |cluster| admin_client::set_drive_cordons(cluster, *node, drives, false))?;
         }
         for DriveName { node, name } in &self.drives.cordon {
             let drives = std::slice::from_ref(name);
-            try_cordon(context, "a drive", |cluster| client::set_drive_cordons(cluster, *node, drives, true))?;
+            try_cordon(context, "a drive", |cluster| admin_client::set_drive_cordons(cluster, *node, drives, true))?;
         }
         Ok(())
     }
@@ -261,7 +263,7 @@ impl Proposal {
         let change = [SettingChange { name: MIN_ISR.to_owned(), value: Some("2".to_owned()) }];
         for topic in &self.raise_min_isr {
             context.work("Changing the settings", |cluster| {
-                client::change_settings(cluster, SettingsOwner::Topic(topic), &change)
+                admin_client::change_settings(cluster, SettingsOwner::Topic(topic), &change)
             })?;
         }
         Ok(())

@@ -10,7 +10,6 @@ mod placement;
 mod report;
 
 use crate::admin::context::Context;
-use crate::error::{CommandError, CommandResult};
 use balancer::MoveFailure;
 use drives::DriveDrain;
 pub(crate) use following::parse_throttle;
@@ -20,6 +19,7 @@ use intent::{Proposal, Replication};
 pub(super) use moves::Moves;
 pub(crate) use placement::Placement;
 pub(crate) use report::Report;
+use terminal::{CommandError, CommandResult};
 
 /// Topics may be created on a broker while it is being drained. So many plans are made at most.
 const DRAIN_ROUNDS_MAX: usize = 5;

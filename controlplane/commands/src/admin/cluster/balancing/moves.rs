@@ -3,11 +3,9 @@
 use super::following::{Follower, parse_throttle};
 use super::report::{MoveRow, Outcome};
 use crate::admin::context::{Context, counted};
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::{Table, joined, note};
-use crate::values::format_size;
+use admin_client::{DriveExecution, Execution, OngoingMove};
 use balancer::Initiator;
-use client::{DriveExecution, Execution, OngoingMove};
+use terminal::{CommandError, CommandResult, Table, format_size, joined, note};
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = "Examples:
@@ -39,7 +37,7 @@ struct OngoingRow {
 
 impl Moves {
     pub fn run(self, context: &mut Context) -> CommandResult {
-        let ongoing = context.work("Listing the moves", client::ongoing_moves)?;
+        let ongoing = context.work("Listing the moves", admin_client::ongoing_moves)?;
         if !self.wait && !self.cancel {
             return list(context, &ongoing);
         }
@@ -47,7 +45,7 @@ impl Moves {
         let mut outcome = Outcome::default();
         if self.wait {
             outcome.add(&follower.finish_earlier_moves(context)?.unwrap_or_default());
-            context.work("Removing the throttles", client::remove_spent_throttles)?;
+            context.work("Removing the throttles", admin_client::remove_spent_throttles)?;
         } else {
             let (chosen, others): (Vec<_>, Vec<_>) =
                 ongoing.into_iter().partition(|it| self.all || it.initiator.is_some());
@@ -61,7 +59,7 @@ impl Moves {
             let mut execution = Execution::of_ongoing(cluster, chosen.into_iter().map(|it| it.change).collect(), None);
             execution.cancel();
             outcome.add(&follower.follow(cluster, execution, 0)?);
-            let on_drives = client::ongoing_drive_moves(cluster, self.all)?;
+            let on_drives = admin_client::ongoing_drive_moves(cluster, self.all)?;
             if !on_drives.is_empty() {
                 let mut execution = DriveExecution::of_ongoing(cluster, on_drives, None);
                 execution.cancel();

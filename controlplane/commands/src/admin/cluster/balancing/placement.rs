@@ -1,11 +1,11 @@
 //! Where the partitions of one topic are to be.
 
 use crate::admin::context::{Context, counted};
-use crate::error::{CommandError, CommandResult};
-use crate::terminal::joined;
+use admin_client::PlacementSurvey;
 use balancer::{BalanceGoal, BalancePlan, BrokerRole, Inventory, PartitionName, plan_assignments, plan_moves};
 use base::{SortedMap, SortedSet};
-use client::{PlacementSurvey, TopicPartition};
+use client::TopicPartition;
+use terminal::{CommandError, CommandResult, joined};
 
 #[derive(clap::Args, Debug, Default)]
 pub(crate) struct Placement {

@@ -5,13 +5,12 @@ use super::drives_report::{DriveReport, MOVES_SHOWN};
 use super::following::UNTHROTTLED;
 use super::intent::Proposal;
 use crate::admin::context::counted;
-use crate::terminal::{Page, Table, joined, optional};
-use crate::values::format_size;
 use balancer::{BrokerFacts, BrokerShare, Move, MoveFailure, MoveTally, PartitionName, TopicRisk};
 use base::{SortedMap, SortedSet};
 use indicatif::HumanDuration;
 use serde::Serialize;
 use std::time::Duration;
+use terminal::{Page, Table, format_size, joined, optional};
 
 /// The text shows so many of the topics that share a risk. JSON has all.
 const TOPICS_SHOWN: usize = 50;

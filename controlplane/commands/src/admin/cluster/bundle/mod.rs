@@ -5,13 +5,11 @@ mod parts;
 mod secrets;
 
 use crate::admin::context::Context;
-use crate::error::CommandResult;
-use crate::terminal::{Page, Progress, Table, optional};
-use crate::values::format_size;
 use archive::{Archive, Part};
 use base::FileError;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use terminal::{CommandResult, Page, Progress, Table, format_size, optional};
 
 #[derive(clap::Args, Debug)]
 #[command(

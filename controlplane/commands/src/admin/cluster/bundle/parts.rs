@@ -2,12 +2,13 @@
 
 use super::archive::Archive;
 use super::secrets::hide_setting;
-use client::{ClientResult, Cluster, SettingEntry, SettingsOwner, Target};
+use admin_client::{SettingEntry, SettingsOwner};
+use client::{ClientResult, Cluster, Target};
 use serde_json::{Value, json};
 use std::io;
 
 pub(super) fn collect(cluster: &mut Cluster, archive: &mut Archive) -> io::Result<()> {
-    let health = client::check_all_nodes(cluster);
+    let health = admin_client::check_all_nodes(cluster);
     let nodes = health.as_ref().map(|health| health.nodes.as_slice()).unwrap_or_default();
     let versions =
         nodes.iter().map(|it| json!({ "id": it.id, "product": it.product, "version": it.version, "build": it.build }));
@@ -15,12 +16,12 @@ pub(super) fn collect(cluster: &mut Cluster, archive: &mut Archive) -> io::Resul
     archive.add_json("versions.json", Ok(versions))?;
     archive.add_json("nodes.json", health.clone().map(|health| json!(health.nodes)))?;
     archive.add_json("health.json", health.map(|health| json!(health)))?;
-    archive.add_json("quorum.json", client::quorum_members(cluster).map(|members| json!(members)))?;
+    archive.add_json("quorum.json", admin_client::quorum_members(cluster).map(|members| json!(members)))?;
     add_with_gap(archive, "topics.json", topics(cluster))?;
     add_with_gap(archive, "groups.json", groups(cluster))?;
     archive.add_json("moves.json", moves(cluster))?;
-    archive.add_json("transactions.json", client::open_transactions(cluster).map(|open| json!(open)))?;
-    archive.add_json("quotas.json", client::list_quotas(cluster).map(|quotas| json!(quotas)))?;
+    archive.add_json("transactions.json", admin_client::open_transactions(cluster).map(|open| json!(open)))?;
+    archive.add_json("quotas.json", admin_client::list_quotas(cluster).map(|quotas| json!(quotas)))?;
     add_with_gap(archive, "clients.json", clients(cluster))?;
     match cluster.metadata(Some(&[])) {
         Ok(metadata) => metadata.brokers.iter().try_for_each(|broker| add_broker(cluster, archive, broker.id)),
@@ -44,18 +45,20 @@ fn add_with_gap(archive: &mut Archive, name: &str, part: ClientResult<Partial>) 
 fn add_broker(cluster: &mut Cluster, archive: &mut Archive, node: i32) -> io::Result<()> {
     let folder = format!("nodes/{node}");
     let features =
-        cluster.within(cluster.detail_time(), |it| client::describe_features(it, client::Target::Node(node)));
+        cluster.within(cluster.detail_time(), |it| admin_client::describe_features(it, client::Target::Node(node)));
     // Any broker that runs answers this. Each further question to a silent one would take the whole timeout.
     if let Some(error) = features.as_ref().err().filter(|error| error.is_retriable()) {
         return archive.add_text(&folder, Err(error.clone()));
     }
     archive.add_json(&format!("{folder}/features.json"), features.map(|features| json!(features)))?;
-    let settings = client::describe_settings(cluster, SettingsOwner::Node(node));
+    let settings = admin_client::describe_settings(cluster, SettingsOwner::Node(node));
     archive.add_json(&format!("{folder}/settings.json"), settings.map(without_secrets))?;
-    archive
-        .add_json(&format!("{folder}/loggers.json"), client::log_levels(cluster, node).map(|levels| json!(levels)))?;
-    archive.add_text(&format!("{folder}/metrics.txt"), client::node_metrics(cluster, node))?;
-    match client::node_log(cluster, node) {
+    archive.add_json(
+        &format!("{folder}/loggers.json"),
+        admin_client::log_levels(cluster, node).map(|levels| json!(levels)),
+    )?;
+    archive.add_text(&format!("{folder}/metrics.txt"), admin_client::node_metrics(cluster, node))?;
+    match admin_client::node_log(cluster, node) {
         Ok(logs) => logs.iter().try_for_each(|log| {
             // The node must not choose a path.
             let process = log.process.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
@@ -72,7 +75,7 @@ fn without_secrets(mut settings: Vec<SettingEntry>) -> Value {
 
 /// Each topic with its partitions, and with the settings that were set for it.
 fn topics(cluster: &mut Cluster) -> ClientResult<Partial> {
-    let summaries = client::list_topics(cluster)?;
+    let summaries = admin_client::list_topics(cluster)?;
     let metadata = cluster.metadata(None)?;
     let mut topics: Vec<Value> = summaries.iter().map(|summary| json!(summary)).collect();
     for (topic, summary) in topics.iter_mut().zip(&summaries) {
@@ -80,7 +83,7 @@ fn topics(cluster: &mut Cluster) -> ClientResult<Partial> {
     }
     let owners: Vec<_> = summaries.iter().map(|summary| SettingsOwner::Topic(&summary.name)).collect();
     let mut failure = None;
-    let read = client::describe_many_settings(cluster, Target::Any, &owners, None, |index, settings| {
+    let read = admin_client::describe_many_settings(cluster, Target::Any, &owners, None, |index, settings| {
         match settings {
             Ok(mut settings) => {
                 settings.retain(|setting| setting.source == "topic");
@@ -96,9 +99,9 @@ fn topics(cluster: &mut Cluster) -> ClientResult<Partial> {
 
 /// Each group with its members, offsets and lag. The metadata of commits stays out, because applications fill it.
 fn groups(cluster: &mut Cluster) -> ClientResult<Partial> {
-    let summaries = client::list_groups(cluster)?;
+    let summaries = admin_client::list_groups(cluster)?;
     let names: Vec<&str> = summaries.iter().map(|summary| summary.name.as_str()).collect();
-    let details = client::describe_groups(cluster, &names);
+    let details = admin_client::describe_groups(cluster, &names);
     let mut gap = None;
     let described =
         summaries.iter().map(|summary| match details.as_ref().and_then(|details| details[&summary.name].as_ref()) {
@@ -112,7 +115,7 @@ fn groups(cluster: &mut Cluster) -> ClientResult<Partial> {
 }
 
 fn moves(cluster: &mut Cluster) -> ClientResult<Value> {
-    let moves = client::ongoing_moves(cluster)?.into_iter().map(|ongoing| {
+    let moves = admin_client::ongoing_moves(cluster)?.into_iter().map(|ongoing| {
         json!({
             "topic": ongoing.change.name.topic.to_string(),
             "partition": ongoing.change.name.index,
@@ -126,7 +129,7 @@ fn moves(cluster: &mut Cluster) -> ClientResult<Value> {
 }
 
 fn clients(cluster: &mut Cluster) -> ClientResult<Partial> {
-    let survey = client::list_clients(cluster, None, None)?;
+    let survey = admin_client::list_clients(cluster, None, None)?;
     let omitted = (survey.omitted > 0).then(|| format!("{} clients with little traffic are left out", survey.omitted));
     Ok(Partial { content: json!(survey.clients), gap: survey.errors.first().map(ToString::to_string).or(omitted) })
 }

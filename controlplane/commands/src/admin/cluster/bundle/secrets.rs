@@ -1,7 +1,7 @@
 //! Keeps secrets out of a bundle. A broker hides the values of passwords and of settings that it does not know. This
 //! hides what an operator has put into other settings.
 
-use client::SettingEntry;
+use admin_client::SettingEntry;
 use serde_json::Value;
 
 const HIDDEN: &str = "[hidden]";

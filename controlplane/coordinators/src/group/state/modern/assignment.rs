@@ -1,6 +1,7 @@
 //! What a member holds. An item is a partition in a consumer group, and a task with its role in a streams group.
 
 use super::slot::Unset;
+use base::ColdSort;
 
 /// The member epoch with which a member joins.
 pub(crate) const JOIN_EPOCH: i32 = 0;
@@ -92,7 +93,7 @@ pub(crate) fn find<'a, I: Ord>(list: &'a [Held<I>], item: &I) -> Option<&'a Held
 /// Without repetitions.
 pub(crate) fn sorted_set<T: Ord>(items: impl IntoIterator<Item = T>) -> Vec<T> {
     let mut items: Vec<T> = items.into_iter().collect();
-    items.sort();
+    items.cold_sort();
     items.dedup();
     items.shrink_to_fit();
     items

@@ -3,7 +3,7 @@
 use super::assignment::{CurrentAssignment, Held, MemberState, sorted_set, with_epochs};
 use super::kind::{Change, TargetEpoch};
 use super::streams::{Role, Streams, Task, by_subtopology, tasks_of};
-use base::WallMillis;
+use base::{ColdSort, WallMillis};
 use std::sync::Arc;
 use wire::messages::streams_group_current_member_assignment_value::TaskIds as HeldTaskIds;
 use wire::messages::streams_group_target_assignment_member_value::TaskIds;
@@ -108,7 +108,7 @@ fn with_value(tombstone: Change<Streams>, value: Value) -> Change<Streams> {
         }
         (_, Value::StreamsGroupTopology(topology)) => Change::Own(Some(Arc::new(topology))),
         (Change::Profile(member, _), Value::StreamsGroupMemberMetadata(mut profile)) => {
-            profile.client_tags.sort_by(|a, b| a.key.cmp(&b.key));
+            profile.client_tags.cold_sort_by(|a, b| a.key.cmp(&b.key));
             Change::Profile(member, Some(Arc::new(profile)))
         }
         (Change::Target(member, _), Value::StreamsGroupTargetAssignmentMember(value)) => {
