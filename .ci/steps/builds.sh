@@ -40,7 +40,7 @@ test-workspace() {
 # Prints the KiB of machine code and constants in each library of the README's build: its group, its size and its name.
 code-sizes() {
     local group name archive
-    release-build --message-format json | jq -r 'select(.reason == "compiler-artifact")
+    cargo build --quiet --release -p pollux --message-format json | jq -r 'select(.reason == "compiler-artifact")
         | (if .package_id | startswith("path+") then "own" else "outside" end) as $owner
         | (if .profile.opt_level == "0" then "cold" else "hot" end) as $heat
         | "\($owner)-\($heat) \(.target.name) \(.filenames[] | select(endswith(".rlib")))"' |

@@ -72,6 +72,7 @@ impl Attributes {
     const CONTROL: u16 = 0x20;
     const DELETE_HORIZON: u16 = 0x40;
 
+    #[inline]
     pub fn codec(self) -> Result<Codec, UnknownCodec> {
         Codec::from_id((self.0 & Self::CODEC) as u8)
     }
@@ -242,6 +243,7 @@ pub struct BatchView<'a> {
 
 impl<'a> BatchView<'a> {
     /// Returns the first batch of `bytes`, and the bytes after it.
+    #[inline]
     pub fn parse(bytes: &'a [u8]) -> Result<(BatchView<'a>, &'a [u8]), BatchError> {
         let size = claimed_size(bytes)?;
         let (batch, rest) =
@@ -260,11 +262,13 @@ impl<'a> BatchView<'a> {
     }
 
     /// Checks the CRC and the counts.
+    #[inline]
     pub fn check(&self) -> Result<(), BatchError> {
         self.check_crc()?;
         self.check_counts()
     }
 
+    #[inline]
     pub fn check_crc(&self) -> Result<(), BatchError> {
         let (stored, computed) = (self.crc(), self.computed_crc());
         if stored == computed { Ok(()) } else { Err(BatchError::Crc { stored, computed }) }
@@ -283,6 +287,7 @@ impl<'a> BatchView<'a> {
         }
     }
 
+    #[inline]
     pub fn computed_crc(&self) -> u32 {
         crc32c(&self.bytes[at::ATTRIBUTES..])
     }
@@ -302,6 +307,7 @@ impl<'a> BatchView<'a> {
     }
 
     /// The records, or their compressed bytes.
+    #[inline]
     pub fn body(&self) -> &'a [u8] {
         &self.bytes[BATCH_HEADER_SIZE..]
     }
@@ -311,6 +317,7 @@ impl<'a> BatchView<'a> {
         (self.codec() == Ok(Codec::None)).then(|| Records::new(self.body(), self.records_count()))
     }
 
+    #[inline]
     pub fn header(&self) -> BatchHeader {
         BatchHeader::from_bytes(self.header_bytes()).expect("the view was checked when it was made")
     }
@@ -340,6 +347,7 @@ impl<'a> BatchView<'a> {
         Attributes(be_i16(self.bytes, at::ATTRIBUTES) as u16)
     }
 
+    #[inline]
     pub fn codec(&self) -> Result<Codec, UnknownCodec> {
         self.attributes().codec()
     }
@@ -380,6 +388,7 @@ impl<'a> BatchView<'a> {
         self.header().producer()
     }
 
+    #[inline]
     pub fn records_count(&self) -> i32 {
         be_i32(self.bytes, at::RECORDS_COUNT)
     }
@@ -449,6 +458,7 @@ impl<'a> Iterator for Batches<'a> {
 }
 
 /// Writes the base offset and the leader epoch, which the CRC does not cover. `batch` starts with a complete header.
+#[inline]
 pub fn stamp_offset(batch: &mut [u8], base_offset: Offset, leader_epoch: LeaderEpoch) {
     assert!(batch.len() >= BATCH_HEADER_SIZE, "only a checked batch is stamped");
     put(batch, at::BASE_OFFSET, base_offset.0.to_be_bytes());

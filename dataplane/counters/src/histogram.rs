@@ -24,6 +24,7 @@ pub(super) const LARGEST: usize = 1;
 pub(super) const COUNT: usize = 2;
 
 /// The bucket of a duration, numbered like in `hdrhistogram`.
+#[inline]
 pub(super) const fn bucket(nanos: u64) -> usize {
     let nanos = if nanos > LARGEST_NANOS { LARGEST_NANOS } else { nanos };
     let row = (nanos | ((SUB_BUCKETS - 1) << UNIT_SHIFT)).ilog2() - (SUB_BUCKETS.trailing_zeros() - 1 + UNIT_SHIFT);

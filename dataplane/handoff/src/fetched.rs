@@ -45,6 +45,7 @@ impl StoredRange {
     }
 
     /// The first `bytes` of the range.
+    #[inline]
     pub fn first(&self, bytes: u32) -> StoredRange {
         assert!(bytes <= self.length, "{bytes} of {} bytes", self.length);
         StoredRange { length: bytes, ..*self }

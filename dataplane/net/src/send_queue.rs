@@ -35,6 +35,7 @@ impl SendQueue {
         self.len
     }
 
+    #[inline]
     pub(crate) fn push(&mut self, bytes: BufferRef) {
         if bytes.is_empty() {
             return;

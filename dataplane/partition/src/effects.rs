@@ -307,6 +307,7 @@ impl Effects {
         self.timers.expire(now.monotonic, budget, expired);
     }
 
+    #[inline]
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
         self.timers.next_deadline()
     }

@@ -139,6 +139,7 @@ impl PartitionTable {
         self.by_id.get(&id).copied()
     }
 
+    #[inline]
     pub(crate) fn token_of_log(&self, log: LogSlot) -> Option<PartitionToken> {
         self.by_log.get(log.index())?.filter(|(its, _)| *its == log).map(|(_, token)| token)
     }

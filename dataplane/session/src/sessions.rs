@@ -480,6 +480,7 @@ impl Sessions {
     }
 
     /// When `on_time` has a timer to handle.
+    #[inline]
     pub fn next_timer(&self) -> Option<Monotonic> {
         self.effects.timers.next_deadline()
     }

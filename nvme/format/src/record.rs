@@ -477,6 +477,7 @@ pub fn direct_len_max(entries: usize) -> usize {
 
 /// Writes everything of an inline append but its batches, which the caller then copies to `INLINE_BATCHES_AT`. The result
 /// is the same as from `JournalRecordView::encode`.
+#[inline]
 pub fn encode_inline_around(into: &mut [u8], shard: ShardId, link: Link, facts: &AppendFacts, batches: usize) {
     let length = INLINE_BATCHES_AT + batches;
     // The padding lies in the last `RECORD_ALIGN` bytes. Zeroing all of them is one store instead of a call of memset.

@@ -45,7 +45,9 @@ impl<'a> SourceLines<'a> {
             Ok::<_, Error>(EndianSlice::new(data.unwrap_or_default(), endian))
         })?;
         if sections.debug_line.reader().is_empty() {
-            return Err("the executable has no line tables: build it with the profile `release`".into());
+            return Err(
+                "the executable has no line tables: build it with CARGO_PROFILE_RELEASE_DEBUG=line-tables-only".into(),
+            );
         }
         Ok(SourceLines { context: Context::from_dwarf(sections)?, places: HashMap::new(), frames: HashMap::new() })
     }

@@ -568,15 +568,15 @@ macro_rules! range_iterator {
             #[inline]
             fn next(&mut self) -> Option<Self::Item> {
                 if self.front.is_empty() {
-                    self.front = match mem::replace(&mut self.leaves, &mut []) {
-                        [] => mem::replace(&mut self.back, &mut []),
+                    self.front = match mem::take(&mut self.leaves) {
+                        [] => mem::take(&mut self.back),
                         [leaf, rest @ ..] => {
                             self.leaves = rest;
                             leaf
                         }
                     };
                 }
-                let [(key, value), rest @ ..] = mem::replace(&mut self.front, &mut []) else { return None };
+                let [(key, value), rest @ ..] = mem::take(&mut self.front) else { return None };
                 self.front = rest;
                 Some((key, value))
             }
@@ -590,15 +590,15 @@ macro_rules! range_iterator {
             #[inline]
             fn next_back(&mut self) -> Option<Self::Item> {
                 if self.back.is_empty() {
-                    self.back = match mem::replace(&mut self.leaves, &mut []) {
-                        [] => mem::replace(&mut self.front, &mut []),
+                    self.back = match mem::take(&mut self.leaves) {
+                        [] => mem::take(&mut self.front),
                         [rest @ .., leaf] => {
                             self.leaves = rest;
                             leaf
                         }
                     };
                 }
-                let [rest @ .., (key, value)] = mem::replace(&mut self.back, &mut []) else { return None };
+                let [rest @ .., (key, value)] = mem::take(&mut self.back) else { return None };
                 self.back = rest;
                 Some((key, value))
             }
@@ -646,7 +646,7 @@ macro_rules! map_iterator {
 
             #[inline]
             fn next(&mut self) -> Option<$item> {
-                let Some($entry) = self.entries.next() else { return None };
+                let $entry = self.entries.next()?;
                 self.len -= 1;
                 Some($part)
             }
@@ -663,7 +663,7 @@ macro_rules! map_iterator {
         impl<$($life,)? K, V> DoubleEndedIterator for $name<$($life,)? K, V> {
             #[inline]
             fn next_back(&mut self) -> Option<$item> {
-                let Some($entry) = self.entries.next_back() else { return None };
+                let $entry = self.entries.next_back()?;
                 self.len -= 1;
                 Some($part)
             }

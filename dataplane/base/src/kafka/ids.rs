@@ -61,6 +61,7 @@ impl Offset {
     pub const ZERO: Offset = Offset(0);
 
     /// The offset `count` records later.
+    #[inline]
     pub fn plus(self, count: u64) -> Offset {
         Offset(self.0 + i64::try_from(count).expect("a log holds fewer than 2^63 records"))
     }
@@ -68,6 +69,7 @@ impl Offset {
 
 impl Sequence {
     /// The number `by` records later. 0 follows after 2^31-1 (KIP-98).
+    #[inline]
     pub fn plus(self, by: u32) -> Sequence {
         Sequence(((self.0 as u32).wrapping_add(by) & 0x7FFF_FFFF) as i32)
     }

@@ -12,6 +12,7 @@ impl Monotonic {
     pub const ZERO: Monotonic = Monotonic(0);
 
     /// The time since `earlier`. Zero if `earlier` is in the future.
+    #[inline]
     pub fn since(self, earlier: Monotonic) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
     }
@@ -25,6 +26,7 @@ impl Monotonic {
     }
 
     /// Whole milliseconds, rounded down.
+    #[inline]
     pub fn millis(self) -> u64 {
         self.0 / 1_000_000
     }
@@ -32,6 +34,7 @@ impl Monotonic {
 
 impl Add<Duration> for Monotonic {
     type Output = Monotonic;
+    #[inline]
     fn add(self, by: Duration) -> Monotonic {
         Monotonic(self.0.saturating_add(u64::try_from(by.as_nanos()).unwrap_or(u64::MAX)))
     }

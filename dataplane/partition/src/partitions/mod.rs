@@ -419,12 +419,14 @@ impl Partitions {
     }
 
     /// When `on_time` has to be called next.
+    #[inline]
     pub fn next_deadline(&self) -> Option<Monotonic> {
         let goes_on = self.waiting_fetches.has_work() || self.appender.checks().has_work() || self.has_share_calls();
         if goes_on { Some(Monotonic::ZERO) } else { self.effects.next_deadline() }
     }
 
     /// The caller empties the outputs after each batch of inputs.
+    #[inline]
     pub fn outputs(&mut self) -> &mut PartitionOutputs {
         self.waiting_fetches.send_news(&mut self.effects);
         self.effects.outputs()

@@ -486,6 +486,7 @@ impl Connection {
     }
 
     /// Goes on after the next flush of the network.
+    #[inline]
     fn await_flush(&mut self, effects: &mut Effects) {
         if !std::mem::replace(&mut self.awaits_flush, true) {
             effects.flushing.push_back(self.stream);

@@ -198,6 +198,7 @@ impl ResponseQueue {
         })
     }
 
+    #[inline]
     fn place(&mut self, number: ResponseNumber) -> &mut Place {
         let index = number.0.checked_sub(self.first).expect("a request gets one reply") as usize;
         self.queue.get_mut(index).expect("the request is in the queue")

@@ -148,6 +148,7 @@ impl OrdinaryProduce {
         self.unanswered == 0
     }
 
+    #[inline]
     pub fn transactional_id(&self) -> Option<Range<u32>> {
         self.transactional_id.clone()
     }

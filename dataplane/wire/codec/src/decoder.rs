@@ -46,6 +46,7 @@ impl Default for Decoder<'_> {
 
 impl<'a> Decoder<'a> {
     /// Decoded strings and bytes are copies.
+    #[inline]
     pub fn new(data: &'a [u8]) -> Decoder<'a> {
         Decoder { data, position: 0, shared: None, allowance: allowance(data.len()), elements_left: usize::MAX }
     }
@@ -66,16 +67,19 @@ impl<'a> Decoder<'a> {
         self.position
     }
 
+    #[inline]
     pub fn remaining(&self) -> usize {
         self.data.len() - self.position
     }
 
     /// Fails if bytes remain.
+    #[inline]
     pub fn finish(&self) -> Result<(), DecodeError> {
         if self.remaining() == 0 { Ok(()) } else { Err(DecodeError::TrailingBytes(self.remaining())) }
     }
 
     /// The next `count` bytes.
+    #[inline]
     pub fn take(&mut self, count: usize) -> Result<&'a [u8], DecodeError> {
         let rest = self.data.get(self.position..).unwrap_or_default();
         let taken = rest.get(..count).ok_or(DecodeError::Truncated { needed: count, remaining: rest.len() })?;
@@ -83,28 +87,34 @@ impl<'a> Decoder<'a> {
         Ok(taken)
     }
 
+    #[inline]
     fn fixed<const N: usize>(&mut self) -> Result<[u8; N], DecodeError> {
         let mut bytes = [0; N];
         bytes.copy_from_slice(self.take(N)?);
         Ok(bytes)
     }
 
+    #[inline]
     pub fn boolean(&mut self) -> Result<bool, DecodeError> {
         Ok(self.i8()? != 0)
     }
 
+    #[inline]
     pub fn i8(&mut self) -> Result<i8, DecodeError> {
         Ok(i8::from_be_bytes(self.fixed()?))
     }
 
+    #[inline]
     pub fn i16(&mut self) -> Result<i16, DecodeError> {
         Ok(i16::from_be_bytes(self.fixed()?))
     }
 
+    #[inline]
     pub fn i32(&mut self) -> Result<i32, DecodeError> {
         Ok(i32::from_be_bytes(self.fixed()?))
     }
 
+    #[inline]
     pub fn i64(&mut self) -> Result<i64, DecodeError> {
         Ok(i64::from_be_bytes(self.fixed()?))
     }
@@ -121,6 +131,7 @@ impl<'a> Decoder<'a> {
         Ok(f64::from_be_bytes(self.fixed()?))
     }
 
+    #[inline]
     pub fn uuid(&mut self) -> Result<Uuid, DecodeError> {
         Ok(Uuid::from_bytes(self.fixed()?))
     }
@@ -160,6 +171,7 @@ impl<'a> Decoder<'a> {
         Self::checked(length)
     }
 
+    #[inline]
     fn checked(length: i32) -> Result<Option<usize>, DecodeError> {
         match length {
             -1 => Ok(None),
@@ -184,6 +196,7 @@ impl<'a> Decoder<'a> {
     }
 
     /// The bytes of a string, or `None` for null. They may be invalid UTF-8.
+    #[inline]
     pub fn nullable_text_bytes(&mut self, flexible: bool) -> Result<Option<&'a [u8]>, DecodeError> {
         let length = match flexible {
             true => self.length(true)?,

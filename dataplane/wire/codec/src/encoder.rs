@@ -8,6 +8,7 @@ pub fn present<'a, T>(value: &'a Option<T>, field: &'static str) -> Result<&'a T
     value.as_ref().ok_or(EncodeError::NullNotAllowed { field })
 }
 
+#[inline]
 pub fn put_uvarint(out: &mut BytesMut, mut value: u32) {
     while value >= 0x80 {
         out.put_u8(value as u8 | 0x80);

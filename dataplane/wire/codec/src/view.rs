@@ -2,7 +2,7 @@
 
 use crate::decoder::Decoder;
 use crate::error::DecodeError;
-use crate::message::{Message, Wire};
+use crate::message::Message;
 use crate::string::TextView;
 use crate::version::MessageVersion;
 use base::Uuid;
@@ -98,6 +98,7 @@ impl<T> fmt::Debug for ArrayView<'_, T> {
 }
 
 impl<'a, T: ReadView<'a>> ReadView<'a> for Option<ArrayView<'a, T>> {
+    #[inline]
     fn read_view(d: &mut Decoder<'a>, v: MessageVersion) -> Result<Self, DecodeError> {
         let Some(count) = d.nullable_count(v.flexible)? else { return Ok(None) };
         let first = *d;
@@ -109,24 +110,28 @@ impl<'a, T: ReadView<'a>> ReadView<'a> for Option<ArrayView<'a, T>> {
 }
 
 impl<'a, T: ReadView<'a>> ReadView<'a> for ArrayView<'a, T> {
+    #[inline]
     fn read_view(d: &mut Decoder<'a>, v: MessageVersion) -> Result<Self, DecodeError> {
         Option::read_view(d, v)?.ok_or(DecodeError::NullNotAllowed)
     }
 }
 
 impl<'a> ReadView<'a> for Option<TextView<'a>> {
+    #[inline]
     fn read_view(d: &mut Decoder<'a>, v: MessageVersion) -> Result<Self, DecodeError> {
         d.nullable_text(v.flexible)
     }
 }
 
 impl<'a> ReadView<'a> for TextView<'a> {
+    #[inline]
     fn read_view(d: &mut Decoder<'a>, v: MessageVersion) -> Result<Self, DecodeError> {
         d.nullable_text(v.flexible)?.ok_or(DecodeError::NullNotAllowed)
     }
 }
 
 impl<'a> ReadView<'a> for Option<BytesView<'a>> {
+    #[inline]
     fn read_view(d: &mut Decoder<'a>, v: MessageVersion) -> Result<Self, DecodeError> {
         let bytes = d.nullable_slice(v.flexible)?;
         Ok(bytes.map(|bytes| BytesView { bytes, position: d.position() - bytes.len() }))
@@ -134,19 +139,21 @@ impl<'a> ReadView<'a> for Option<BytesView<'a>> {
 }
 
 impl<'a> ReadView<'a> for BytesView<'a> {
+    #[inline]
     fn read_view(d: &mut Decoder<'a>, v: MessageVersion) -> Result<Self, DecodeError> {
         Option::read_view(d, v)?.ok_or(DecodeError::NullNotAllowed)
     }
 }
 
 macro_rules! copied {
-    ($($kind:ty),*) => {
+    ($($kind:ty: $read:ident),*) => {
         $(impl<'a> ReadView<'a> for $kind {
-            fn read_view(d: &mut Decoder<'a>, v: MessageVersion) -> Result<Self, DecodeError> {
-                Wire::read(d, v)
+            #[inline]
+            fn read_view(d: &mut Decoder<'a>, _: MessageVersion) -> Result<Self, DecodeError> {
+                d.$read()
             }
         })*
     };
 }
 
-copied!(bool, i8, i16, i32, i64, u16, u32, f64, Uuid);
+copied!(bool: boolean, i8: i8, i16: i16, i32: i32, i64: i64, u16: u16, u32: u32, f64: f64, Uuid: uuid);

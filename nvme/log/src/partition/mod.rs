@@ -210,6 +210,7 @@ impl Partition {
 
     /// The first offset that consumers of committed records may not read: that of an open transaction, or of one whose
     /// end is not below the high watermark. It is never below the log start.
+    #[inline]
     pub fn first_unstable(&self, high_watermark: Offset) -> Option<Offset> {
         self.transactions.first_unstable(&self.producers, high_watermark).map(|first| first.max(self.log_start))
     }

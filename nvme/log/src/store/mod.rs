@@ -222,6 +222,7 @@ impl Store {
     }
 
     /// When `poll` has something to do though no request completes.
+    #[inline]
     pub fn next_deadline(&self) -> Option<Monotonic> {
         let Resources { journal, space, requests, backpressure, .. } = &self.resources;
         let deadlines = [
@@ -355,6 +356,7 @@ impl Store {
     }
 
     /// Appends a checked batch at the end of a log.
+    #[inline]
     pub fn append_batch(
         &mut self,
         now: Now,
@@ -373,6 +375,7 @@ impl Store {
 
     /// As `append_batch`, for the checked batch with this header at byte `at` of a request. If the request is in a
     /// buffer of `lend_buffer`, a successful append may keep that buffer. Then `request` is empty.
+    #[inline]
     pub fn append_from_request(
         &mut self,
         now: Now,

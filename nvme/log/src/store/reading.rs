@@ -27,6 +27,7 @@ impl Store {
     }
 
     /// Returns the state of an open partition.
+    #[inline]
     pub fn partition(&self, slot: LogSlot) -> &Partition {
         self.resources.partitions.get(slot).expect("a slot is used only while its partition is open")
     }
