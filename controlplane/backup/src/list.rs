@@ -7,7 +7,7 @@ use crate::points::Points;
 use crate::store::StoreArgs;
 use commands::counted;
 use serde::Serialize;
-use terminal::{CommandResult, Output, Page, Table, format_size, format_time, note};
+use terminal::{CommandResult, OutputChoice, Page, Table, format_size, format_time, note};
 use tier_process::StoreAccess;
 use tier_tools::LocalNode;
 
@@ -97,7 +97,7 @@ impl PointSummary {
 }
 
 impl List {
-    pub fn run(self, output: Output, local: LocalNode) -> CommandResult {
+    pub fn run(self, output: OutputChoice, local: LocalNode) -> CommandResult {
         let store = self.store.open(StoreAccess::ReadOnly, local)?;
         let points = Points::list(&store)?;
         if self.point.is_some() {

@@ -7,7 +7,7 @@ use crate::store::StoreArgs;
 use base::SortedMap;
 use batch::Batches;
 use serde::Serialize;
-use terminal::{CommandError, CommandResult, Output, Page, Progress, Table, format_size, format_time};
+use terminal::{CommandError, CommandResult, OutputChoice, Page, Progress, Table, format_size, format_time};
 use tier_process::StoreAccess;
 use tier_tools::LocalNode;
 
@@ -45,7 +45,7 @@ struct BrokenPartition<'a> {
 }
 
 impl Verify {
-    pub fn run(self, output: Output, local: LocalNode) -> CommandResult {
+    pub fn run(self, output: OutputChoice, local: LocalNode) -> CommandResult {
         let store = self.store.open(StoreAccess::ReadOnly, local)?;
         let point = Points::list(&store)?.chosen(self.point)?;
         let mut cursors: Vec<_> =

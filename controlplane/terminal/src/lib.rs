@@ -18,7 +18,7 @@ pub use confirmation::Confirmation;
 pub use error::{CommandError, CommandResult};
 pub use escaping::{escape, escape_bytes, escape_json, to_json};
 pub use exit::exit_code;
-pub use output::{Output, Page, note};
+pub use output::{OutputChoice, Page, note};
 pub use progress::Progress;
 pub use signals::stop_flag;
 pub use table::{Table, joined, optional, ranges};

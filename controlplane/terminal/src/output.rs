@@ -9,13 +9,13 @@ use std::io::{self, Write};
 
 /// The choice between text for people and JSON for programs.
 #[derive(clap::Args, Debug, Clone, Copy)]
-pub struct Output {
+pub struct OutputChoice {
     /// Print the result as one line of JSON.
     #[arg(long, global = true, help_heading = None::<&str>, display_order = 900)]
     pub json: bool,
 }
 
-impl Output {
+impl OutputChoice {
     /// Prints `result` as JSON, or the page that `describe` fills. A closed pipe is no error: the command goes on, and
     /// its exit code tells how its work has ended.
     pub fn show(self, result: &(impl Serialize + ?Sized), describe: impl FnOnce(&mut Page)) -> CommandResult {

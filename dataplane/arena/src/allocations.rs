@@ -138,6 +138,7 @@ impl Allocations {
     }
 
     /// Memory of the region: its address, and the first reference to it.
+    #[inline]
     pub(crate) fn allocate(self: &Rc<Self>, len: usize) -> Option<(NonNull<u8>, Reference)> {
         let mut state = self.state.borrow_mut();
         let place = state.pages.take(len)?;
@@ -282,6 +283,7 @@ impl Allocations {
     }
 
     /// Free bytes that have physical memory behind them, which `release_idle` may give back.
+    #[inline]
     pub fn touched_bytes(&self) -> usize {
         if self.shared.region.is_registered() {
             return 0;
@@ -357,6 +359,7 @@ impl State {
         Rc::clone(&self.slots[index as usize])
     }
 
+    #[inline]
     fn vacate(&mut self, slot: &Slot) {
         match slot.source.take().expect("an occupied slot has a source") {
             Source::Place(place) => self.pages.give_back(place),
@@ -406,6 +409,7 @@ impl Drop for Reference {
 
 impl Slot {
     /// The last reference on this core ends.
+    #[inline]
     fn leave(&self) {
         let arena = self.arena.take().expect("a slot in use has its arena");
         if self.sent.get() == 0 {
@@ -415,6 +419,7 @@ impl Slot {
 }
 
 impl Drop for SentReference {
+    #[inline]
     fn drop(&mut self) {
         if let Some(shared) = &self.shared {
             shared.returns.push(self.slot);

@@ -74,6 +74,7 @@ impl Arena {
 
     /// A buffer of `len` bytes of unspecified value, or none if the budget is used up. A buffer of at least one block
     /// starts at a block boundary. `len` must not be zero.
+    #[inline]
     pub fn try_allocate(&self, len: usize) -> Option<Buffer> {
         assert!(len > 0, "an empty buffer needs no arena");
         let allocations = &self.allocations;

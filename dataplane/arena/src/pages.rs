@@ -192,6 +192,7 @@ impl PageMap {
         }
     }
 
+    #[inline]
     fn take_run(&mut self, count: u32) -> Option<u32> {
         let page = self.find_free(count)?;
         let length = self.pages[page as usize].run;
@@ -234,6 +235,7 @@ impl PageMap {
     }
 
     /// Makes a run free, together with its free neighbours.
+    #[inline]
     fn merge_free(&mut self, page: u32, count: u32) {
         self.free += count;
         let (mut start, mut length) = (page, count);
@@ -252,6 +254,7 @@ impl PageMap {
     }
 
     /// The first page of a free run of at least `count` pages.
+    #[inline]
     fn find_free(&self, count: u32) -> Option<u32> {
         // In this list and all later ones, every run is long enough.
         let sure = bin(round_up(count)?);

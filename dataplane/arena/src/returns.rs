@@ -36,6 +36,7 @@ impl Returns {
     }
 
     /// Makes sure that `slot` has a node. The owner calls this before it sends a reference to another core.
+    #[inline]
     pub(crate) fn prepare(&self, slot: u32) {
         let (chunk, _) = locate(slot);
         self.chunks[chunk].get_or_init(|| (0..FIRST_CHUNK << chunk).map(|_| Node::default()).collect());

@@ -117,6 +117,7 @@ impl ValidationResult {
 
     /// Returns the batch at the start of `bytes`, which are those that were checked. None if the leader has to change
     /// its timestamps first: `stamp` does that in a copy.
+    #[inline]
     pub fn as_sent<'a>(&self, bytes: &'a [u8]) -> Option<CheckedBatch<'a>> {
         (self.timestamp == TimestampStamp::AsSent).then(|| CheckedBatch::new(self.header, &bytes[..self.size()]))
     }
@@ -426,7 +427,7 @@ impl RecordsCheck {
     }
 
     /// Returns the largest timestamp of the records.
-    #[inline]
+    #[inline(always)]
     fn finish(self) -> Result<WallMillis, BatchRefusal> {
         if let Some(misnumbered) = self.misnumbered {
             return Err(BatchRefusal::Invalid(misnumbered));

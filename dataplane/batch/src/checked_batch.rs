@@ -12,7 +12,7 @@ pub struct CheckedBatch<'a> {
 
 impl<'a> CheckedBatch<'a> {
     /// Checks the first batch of `bytes`. Returns it with the bytes after it.
-    #[inline]
+    #[inline(always)]
     pub fn check(bytes: &'a [u8]) -> Result<(CheckedBatch<'a>, &'a [u8]), BatchError> {
         let (view, rest) = BatchView::parse(bytes)?;
         view.check()?;

@@ -49,6 +49,7 @@ impl Codec {
         }
     }
 
+    #[inline]
     pub fn from_id(id: u8) -> Result<Codec, UnknownCodec> {
         Codec::ALL.into_iter().find(|codec| codec.id() == id).ok_or(UnknownCodec(id))
     }

@@ -276,6 +276,7 @@ impl<'a> BatchView<'a> {
 
     /// Checks that offsets can be computed from the header. A compacted batch may have fewer records than offsets, but
     /// never more. Offsets are below 2^63.
+    #[inline]
     pub fn check_counts(&self) -> Result<(), BatchError> {
         let (count, last_offset_delta) = (self.records_count(), self.last_offset_delta());
         let range = i64::from(last_offset_delta) + 1;
@@ -287,7 +288,7 @@ impl<'a> BatchView<'a> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn computed_crc(&self) -> u32 {
         crc32c(&self.bytes[at::ATTRIBUTES..])
     }
@@ -302,6 +303,7 @@ impl<'a> BatchView<'a> {
     }
 
     /// The header, as it is stored in the journal.
+    #[inline]
     pub fn header_bytes(&self) -> &'a [u8; BATCH_HEADER_SIZE] {
         self.bytes.first_chunk().expect("a view holds a whole header")
     }
@@ -339,10 +341,12 @@ impl<'a> BatchView<'a> {
         LeaderEpoch(be_i32(self.bytes, at::PARTITION_LEADER_EPOCH))
     }
 
+    #[inline]
     pub fn crc(&self) -> u32 {
         be_i32(self.bytes, at::CRC) as u32
     }
 
+    #[inline]
     pub fn attributes(&self) -> Attributes {
         Attributes(be_i16(self.bytes, at::ATTRIBUTES) as u16)
     }
@@ -402,6 +406,7 @@ pub fn looks_transactional(bytes: &[u8]) -> bool {
 
 /// Reads the size of a batch. The checks run in Kafka's order: the smallest length of any version, the version, missing
 /// bytes, and the smallest length of this version.
+#[inline]
 fn claimed_size(bytes: &[u8]) -> Result<usize, BatchError> {
     if bytes.len() < BEFORE_LENGTH {
         return Err(BatchError::Incomplete { have: bytes.len(), need: BATCH_HEADER_SIZE });
@@ -490,6 +495,7 @@ fn be_i64(bytes: &[u8], at: usize) -> i64 {
     i64::from_be_bytes(bytes[at..at + 8].try_into().expect("eight bytes"))
 }
 
+#[inline]
 fn be_i32(bytes: &[u8], at: usize) -> i32 {
     i32::from_be_bytes(bytes[at..at + 4].try_into().expect("four bytes"))
 }

@@ -50,6 +50,7 @@ fn unzigzag(value: u64) -> i64 {
     (value >> 1) as i64 ^ -((value & 1) as i64)
 }
 
+#[inline]
 fn read_long(bytes: &[u8], size_max: usize) -> Result<(u64, &[u8]), VarintError> {
     let mut value: u64 = 0;
     for (i, byte) in bytes.iter().take(size_max).enumerate() {

@@ -63,7 +63,7 @@ pub fn crc32c(bytes: &[u8]) -> u32 {
 }
 
 /// Returns the CRC of bytes with the CRC `before`, followed by these.
-#[inline]
+#[inline(always)]
 pub fn append_bytes(before: u32, bytes: &[u8]) -> u32 {
     if is_long(bytes.len()) {
         return append_crc(before, crc_fast::crc32_iscsi(bytes), bytes.len());

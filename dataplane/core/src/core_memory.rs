@@ -46,6 +46,7 @@ impl CoreMemory {
 
     /// Takes back at most `returns` buffers of each arena from other cores, and gives idle memory back to the system.
     /// Returns whether it has looked for idle memory.
+    #[inline]
     pub(crate) fn poll(&mut self, now: Now, returns: usize) -> bool {
         for arena in &self.arenas {
             arena.poll_returns(returns);
@@ -79,6 +80,7 @@ impl CoreMemory {
         self.arenas.iter().for_each(|arena| arena.touch_ahead());
     }
 
+    #[inline]
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
         if self.left > 0 || self.with_spent().is_some() {
             return Some(self.next_slice);

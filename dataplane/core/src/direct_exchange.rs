@@ -17,9 +17,12 @@ pub(crate) fn exchange_directly(
     storage: &mut Storage,
 ) -> usize {
     let mut count = 0;
-    let mut before = 0;
     let mut appended = 0;
-    loop {
+    // An answer may let the next request of its client begin. `session::limits::REQUESTS_A_TURN` ends this.
+    while !(storage.direct_answers().is_empty()
+        && clients.outputs().appends.is_empty()
+        && clients.outputs().overdue.is_empty())
+    {
         for answer in storage.direct_answers().drain(..) {
             count += 1;
             clients.on_appended(core, answer);
@@ -34,11 +37,6 @@ pub(crate) fn exchange_directly(
             count += 1;
             storage.expire_directly(core.now, request, partition);
         }
-        // An answer may let the next request of its client begin. `session::limits::REQUESTS_A_TURN` ends this.
-        if count == before {
-            break;
-        }
-        before = count;
     }
     if appended > 0 {
         core.counters.add(Counter::ProduceDirect, appended as u64);

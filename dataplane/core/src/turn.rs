@@ -145,6 +145,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         core
     }
 
+    #[inline]
     fn take_completions(&mut self) -> usize {
         let (now, mut count) = (self.context.now, 0);
         while count < COMPLETIONS_A_STEP
@@ -231,6 +232,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
         }
     }
 
+    #[inline]
     fn take_jobs(&mut self) -> usize {
         let (core, mut count) = (&mut self.context, 0);
         while count < JOBS_A_TURN
@@ -507,6 +509,7 @@ impl<S: Streams, N: Namespace, O: Offload> Core<S, N, O> {
 
     /// Whether something has arrived from another core, the device or a helper thread. The last check before a sleep.
     /// Only the network is left, for which the loop sleeps.
+    #[inline]
     pub(crate) fn has_news(&mut self, now: Now) -> bool {
         !self.context.mesh.is_empty() || self.device.has_completions(now) || self.context.jobs.has_finished()
     }

@@ -117,6 +117,7 @@ impl CoreCounters {
 
     /// Counts an answered request. `failed` says whether the answer has an error. The call takes 96 instructions: 6 ns
     /// if the counters are in the CPU's caches, and 60 ns if not (`cargo run --release -p pollux-perf --bin counting`).
+    #[inline]
     pub fn record_request(&self, api_key: i16, took: Duration, failed: bool) {
         let (api, page) = (api_index(api_key), self.page());
         page.record_in(Histogram::ALL.len() + api, took, 1);

@@ -155,6 +155,7 @@ impl Burst for CapturedPort {
 }
 
 impl Transmit for CapturedPort {
+    #[inline]
     fn send(&mut self, frame: &OutgoingFrame<'_>) -> bool {
         let Some(recorder) = &mut self.recorder else { return self.port.send(frame) };
         let is_taken = self.port.send(frame);

@@ -42,7 +42,7 @@ impl<S> From<PortSocket> for AnySocket<S> {
 }
 
 impl<S: Socket> Socket for AnySocket<S> {
-    #[inline]
+    #[inline(always)]
     fn receive(&self, into: &mut [u8]) -> io::Result<usize> {
         match self {
             AnySocket::Host(socket) => socket.receive(into),
@@ -161,6 +161,7 @@ impl<H: Host> Net<H> {
         Ok(stream)
     }
 
+    #[inline]
     fn accept(&mut self, now: Now, budget: usize, events: &mut Vec<StreamEvent>) -> usize {
         let mut done = 0;
         while done < budget.min(ACCEPTS_PER_POLL)
@@ -329,6 +330,7 @@ impl<H: Host> Streams for Net<H> {
         self.register(stream).ok()
     }
 
+    #[inline]
     fn next_deadline(&self) -> Option<Monotonic> {
         let streams = self.table.next_deadline();
         let earlier = |one: Option<Monotonic>, other: Monotonic| Some(one.map_or(other, |one| one.min(other)));

@@ -26,7 +26,7 @@ pub(crate) struct ReadyStreams {
 
 impl ReadyStreams {
     /// Adds the stream to each list where it belongs and is not yet.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn add<S: Socket>(&mut self, id: StreamId, stream: &mut Stream<S>) {
         if stream.joins_receiving() {
             self.receiving.push_back(id);

@@ -21,7 +21,7 @@ impl ReceiveMemory {
     }
 
     /// Room for the next bytes. None if memory is short.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn room(&mut self, is_essential: bool) -> Option<&mut [u8]> {
         if self.arena.free_bytes() < self.reserve && !is_essential {
             self.arena.poll_returns(usize::MAX);
@@ -36,7 +36,7 @@ impl ReceiveMemory {
     }
 
     /// Takes `count` bytes, which were received into the beginning of the room.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn take(&mut self, count: usize) -> BufferRef {
         let chunk = self.chunk.as_mut().expect("the bytes were received into the chunk");
         let bytes = chunk.split_to(count).freeze();

@@ -35,7 +35,7 @@ impl SendQueue {
         self.len
     }
 
-    #[inline]
+    #[inline(always)]
     pub(crate) fn push(&mut self, bytes: BufferRef) {
         if bytes.is_empty() {
             return;
@@ -47,6 +47,7 @@ impl SendQueue {
         self.buffers.push_back(bytes);
     }
 
+    #[inline]
     pub(crate) fn push_copy(&mut self, bytes: &[u8]) {
         self.copied.extend_from_slice(bytes);
         self.len += bytes.len();
@@ -120,6 +121,7 @@ impl SendQueue {
     }
 
     /// Removes the first `sent` bytes.
+    #[inline]
     pub(crate) fn remove_sent(&mut self, mut sent: usize) {
         assert!(sent <= self.len, "a socket cannot take more bytes than it gets");
         self.len -= sent;

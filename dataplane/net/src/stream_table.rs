@@ -150,6 +150,7 @@ impl<S: Socket> StreamTable<S> {
         self.streams.get(id.0).is_none_or(|stream| stream.finish_announced)
     }
 
+    #[inline]
     pub(crate) fn on_ready(&mut self, id: StreamId, readiness: Readiness) {
         let Some(stream) = self.streams.get_mut(id.0) else { return };
         if readiness.over && stream.phase != Phase::Open {
@@ -203,6 +204,7 @@ impl<S: Socket> StreamTable<S> {
         self.streams.get_mut(id.0).map_or(0, |stream| stream.queue.truncate(keep))
     }
 
+    #[inline]
     pub(crate) fn set_target(&mut self, id: StreamId, buffer: Buffer, filled: usize) {
         assert!(filled < buffer.len(), "the buffer has room");
         let Some(stream) = self.streams.get_mut(id.0) else { return };
@@ -392,6 +394,7 @@ impl<S: Socket> StreamTable<S> {
     }
 
     /// Sends the queued bytes of a stream that the caller has taken off the list.
+    #[inline]
     fn send_to(&mut self, id: StreamId, events: Option<&mut Vec<StreamEvent>>) {
         let Some(stream) = self.streams.get_mut(id.0) else { return };
         if stream.left_behind && events.is_none() {

@@ -66,6 +66,7 @@ fn words(bytes: &[u8]) -> u64 {
     whole.iter().fold(last, |sum, word| sum.wrapping_add(u64::from(u32::from_le_bytes(*word))))
 }
 
+#[inline]
 fn many_words(bytes: &[u8]) -> u64 {
     let (pairs, rest) = bytes.as_chunks();
     word_sum(pairs) + words(rest)

@@ -37,6 +37,7 @@ pub struct Headers {
 
 impl Headers {
     /// `payload` is the one for which the headers were encoded.
+    #[inline]
     pub fn frame<'a>(&'a self, payload: &'a [PayloadPiece<'a>]) -> OutgoingFrame<'a> {
         OutgoingFrame { headers: &self.bytes[..self.len], payload, offload: self.offload }
     }
@@ -71,6 +72,7 @@ impl Envelope {
     }
 
     /// The headers of a segment whose checksum the port completes. With `segment_size`, the port also cuts it.
+    #[inline]
     pub fn tcp_offloaded(
         &self,
         header: &TcpHeader,

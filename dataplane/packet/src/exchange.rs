@@ -49,6 +49,7 @@ pub enum PayloadPiece<'a> {
 }
 
 impl PayloadPiece<'_> {
+    #[inline]
     pub fn bytes(&self) -> &[u8] {
         match self {
             PayloadPiece::Borrowed(bytes) => bytes,
@@ -90,6 +91,7 @@ impl OutgoingFrame<'_> {
     }
 
     /// The headers, and then each piece of the payload.
+    #[inline]
     pub fn parts(&self) -> impl Iterator<Item = &[u8]> {
         std::iter::once(self.headers).chain(self.payload.iter().map(PayloadPiece::bytes))
     }

@@ -50,7 +50,7 @@ pub struct IpPacket<'a> {
 
 impl IpPacket<'_> {
     /// `at` is the position of `bytes` in their frame.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn decode_v4(bytes: &[u8], at: usize) -> Option<IpPacket<'_>> {
         let fixed = bytes.first_chunk::<IPV4_HEADER>()?;
         let (header_len, len) = (usize::from(fixed[0] & 15) * 4, usize::from(u16_at(fixed, 2)?));

@@ -66,6 +66,7 @@ pub struct SackBlocks {
 }
 
 impl SackBlocks {
+    #[inline]
     pub fn as_slice(&self) -> &[(Seq, Seq)] {
         &self.blocks[..usize::from(self.count)]
     }
@@ -95,7 +96,7 @@ pub struct TcpOptions {
 
 impl TcpOptions {
     /// Skips unknown options and options with a wrong length. An impossible length ends the list, as in Linux.
-    #[inline]
+    #[inline(always)]
     fn decode(mut bytes: &[u8]) -> TcpOptions {
         let mut options = TcpOptions::default();
         // Nearly all segments have only timestamps, in the layout of RFC 7323, appendix A.
@@ -212,7 +213,7 @@ pub struct TcpSegment<'a> {
 
 impl<'a> TcpSegment<'a> {
     /// None if the packet has another protocol or a malformed header. Does not look at the checksum.
-    #[inline]
+    #[inline(always)]
     pub fn decode(packet: &IpPacket<'a>) -> Option<TcpSegment<'a>> {
         let fixed = packet.payload.first_chunk::<TCP_HEADER>().filter(|_| packet.protocol == IpProtocol::TCP)?;
         let len = usize::from(fixed[12] >> 4) * 4;

@@ -157,6 +157,7 @@ impl PartitionTable {
         Some((token, self.get_mut(token)?))
     }
 
+    #[inline]
     pub(crate) fn replica(&self, id: PartitionId) -> Option<&Replica> {
         self.get(self.token(id)?).map(|partition| &partition.replica)
     }

@@ -68,6 +68,7 @@ impl Replication {
         Some(self.wake(index))
     }
 
+    #[inline]
     fn awake(&mut self) -> impl Iterator<Item = &mut Fetcher> {
         self.fetchers[..self.awake].iter_mut().map(|fetcher| &mut **fetcher)
     }
@@ -147,6 +148,7 @@ impl Replication {
     }
 
     /// The next host name to resolve. The caller asks after `send_requests`.
+    #[inline]
     pub fn take_lookup(&mut self) -> Option<HostLookup> {
         self.awake().find_map(|fetcher| fetcher.connection().take_lookup())
     }
@@ -157,6 +159,7 @@ impl Replication {
     }
 
     /// The caller asks after `apply_responses`.
+    #[inline]
     pub fn take_login_job(&mut self) -> Option<LoginJob> {
         self.awake().find_map(|fetcher| fetcher.connection().take_login_job())
     }

@@ -238,6 +238,7 @@ impl Effects {
     }
 
     /// Keeps the memory of a request whose response was sent.
+    #[inline]
     pub fn recycle(&mut self, produce: Box<OrdinaryProduce>) {
         let most =
             if produce.batches().len() <= BATCHES_AT_ONCE { SPARE_PRODUCES_MAX } else { SPARE_LONG_PRODUCES_MAX };

@@ -486,6 +486,7 @@ impl Sessions {
     }
 
     /// When the next turn has work though nothing arrives.
+    #[inline]
     pub fn next_deadline(&self, now: Now) -> Option<Monotonic> {
         let retry = self.connections.is_awaiting_any_memory().then(|| now.monotonic + Duration::from_millis(1));
         let goes_on = self.connections.has_ready()

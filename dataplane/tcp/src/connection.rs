@@ -346,6 +346,7 @@ impl Connection {
     }
 
     /// A FIN counts only when the payload before it is safe.
+    #[inline]
     fn end_if_finished(&mut self, now: Monotonic) {
         let is_over = self.sender.is_fin_acknowledged() && self.receiver.is_finished();
         if is_over && self.phase == Phase::Open && !self.receiver.refers_to_burst() {

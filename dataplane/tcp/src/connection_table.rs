@@ -59,6 +59,7 @@ impl Entry {
         matches!(&self.tcb, Tcb::Connection(connection) if connection.has_delivered_all())
     }
 
+    #[inline]
     fn deadline(&self) -> Option<Monotonic> {
         match &self.tcb {
             Tcb::Handshake(handshake) => Some(handshake.deadline()),
@@ -129,7 +130,7 @@ impl ConnectionTable {
     }
 
     /// The connection with these addresses, unless it has ended.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn find(&mut self, flow: &Flow) -> Option<ConnectionId> {
         let matches = |id: &ConnectionId| self.get(*id).is_some_and(|entry| entry.flow == *flow && !entry.has_ended());
         let found = self.last_found.filter(matches).or_else(|| self.by_flow.get(flow).copied().filter(matches))?;

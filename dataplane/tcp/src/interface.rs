@@ -102,6 +102,7 @@ impl Interface {
         self.neighbors.release(id);
     }
 
+    #[inline]
     pub(crate) fn mac_of(&self, id: NeighborId) -> Option<Mac> {
         self.neighbors.mac(id)
     }

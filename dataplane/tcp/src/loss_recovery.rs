@@ -197,6 +197,7 @@ impl LossRecovery {
     }
 
     /// The positions up to `end` were sent for the first time.
+    #[inline]
     pub(crate) fn on_sent(&mut self, now: Monotonic, end: u64) {
         let Range { start: acknowledged, end: start } = self.board.outstanding();
         self.board.on_sent(now, end);
@@ -378,6 +379,7 @@ impl LossRecovery {
         }
     }
 
+    #[inline]
     fn detect_losses(&mut self, now: Monotonic, advance: u64) {
         let is_open = matches!(self.phase, Phase::Open);
         let lost_before = self.board.lost_bytes();

@@ -168,6 +168,7 @@ impl ReceiveBuffer {
     }
 
     /// Frees the pages that have no bytes before `end`.
+    #[inline]
     pub(crate) fn truncate(&mut self, end: u64) {
         if end > self.start {
             self.pages.truncate((end.div_ceil(PAGE) - self.start / PAGE) as usize);

@@ -250,6 +250,7 @@ impl Receiver {
 
     /// Moves the window's right edge as far as the buffer and the budget allow. Asks for an acknowledgment if the
     /// peer's window at least doubles by that.
+    #[inline]
     pub(crate) fn advance_window(&mut self, budget: &PageBudget) {
         let unread = self.unread();
         let least = match unread {

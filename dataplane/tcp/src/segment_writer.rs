@@ -34,6 +34,7 @@ impl SegmentWriter {
     }
 
     /// Segments that one frame may have.
+    #[inline]
     pub(crate) fn segments_max(&self, mss: u64) -> u64 {
         let is_cut = self.offloads.segmentation && mss >= SEGMENTATION_MSS_MIN;
         if is_cut { (SEGMENTATION_BYTES_MAX / mss).clamp(1, SEGMENTS_PER_FRAME_MAX) } else { 1 }
@@ -41,7 +42,7 @@ impl SegmentWriter {
 
     /// Sets the ports of the header and sends the frame. With `segment_size`, the port cuts it. Returns false if the
     /// port is full.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn write(
         &self,
         port: &mut (impl Transmit + ?Sized),

@@ -248,6 +248,7 @@ impl Sender {
     }
 
     /// What to send next: lost bytes, new bytes, or a loss probe (RFC 8985, section 7.3).
+    #[inline]
     fn next_positions(&self) -> Option<Range<u64>> {
         let (board, mss, allowance) = (self.recovery.board(), self.recovery.mss(), self.recovery.allowance());
         let Range { start: acknowledged, end: next } = self.outstanding();

@@ -206,6 +206,7 @@ impl Stack {
         self.unresolved.drain(..).for_each(|id| _ = self.table.change(id));
     }
 
+    #[inline]
     fn on_segment(&mut self, id: ConnectionId, flow: Flow, from: Mac, arrival: Arrival<'_>) {
         let entry = self.table.change_in_burst(id).expect("it was just found");
         if let Some(neighbor) = entry.neighbor
@@ -365,6 +366,7 @@ impl Stack {
     }
 
     /// As `send`, but copies the bytes.
+    #[inline]
     pub fn send_copied(&mut self, id: ConnectionId, bytes: &[u8]) {
         self.push(id, |sender| sender.push_copy(bytes));
     }
@@ -492,6 +494,7 @@ impl Stack {
         self.writer.transmit_replies(port);
     }
 
+    #[inline]
     pub fn next_event(&mut self) -> Option<StackEvent> {
         self.events.pop_front()
     }

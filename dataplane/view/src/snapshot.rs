@@ -22,6 +22,7 @@ impl Topic {
     }
 
     /// Whether this is one of Kafka's own topics.
+    #[inline]
     pub fn is_internal(&self) -> bool {
         base::is_internal_topic(&self.name)
     }

@@ -51,6 +51,7 @@ impl ApiKey {
     }
 
     /// The versions that Kafka 4.4 does not call unstable.
+    #[inline]
     pub fn stable_versions(self) -> VersionRange {
         let VersionRange { min, max } = self.versions();
         VersionRange { min, max: max - i16::from(self.info().latest_unstable) }

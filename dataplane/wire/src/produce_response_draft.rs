@@ -38,7 +38,7 @@ pub struct ProduceResponseDraft {
 
 impl ProduceResponseDraft {
     /// Begins a response, and forgets the last one.
-    #[inline]
+    #[inline(always)]
     pub fn begin(&mut self, version: i16, correlation_id: i32, topics: usize) {
         (self.version, self.correlation_id) = (version, correlation_id);
         self.partitions.clear();
@@ -50,7 +50,7 @@ impl ProduceResponseDraft {
     }
 
     /// Begins a topic. The version decides whether its name or its id is written.
-    #[inline]
+    #[inline(always)]
     pub fn begin_topic(&mut self, name: &str, id: Uuid, partitions: usize) {
         let flexible = self.is_flexible();
         match self.version >= TOPIC_IDS_SINCE {
@@ -60,7 +60,7 @@ impl ProduceResponseDraft {
         self.put_count(partitions);
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn partition(&mut self, index: i32) {
         self.partitions.push(self.frame.len() + INDEX_BYTES);
         if self.is_flexible() {
@@ -83,7 +83,7 @@ impl ProduceResponseDraft {
         self.end_struct();
     }
 
-    #[inline]
+    #[inline(always)]
     pub fn end(&mut self) {
         self.frame.put_i32(0);
         self.end_struct();

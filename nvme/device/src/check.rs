@@ -30,6 +30,7 @@ pub(crate) fn writes(operation: &Operation) -> bool {
     matches!(operation, Operation::Write { .. } | Operation::WriteZeroes { .. } | Operation::Trim { .. })
 }
 
+#[inline]
 pub(crate) fn check(operation: &Operation, geometry: &Geometry) -> Result<(), DeviceError> {
     assert_shape(operation, geometry);
     let Some(range) = range_of(operation) else { return Ok(()) };

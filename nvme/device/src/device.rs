@@ -318,10 +318,12 @@ impl Namespace for DeviceQueue {
         each!(self, queue => queue.submit(now, request))
     }
 
+    #[inline]
     fn submit_plan(&mut self, now: Now, plan: &mut Plan) -> usize {
         each!(self, queue => queue.submit_plan(now, plan))
     }
 
+    #[inline]
     fn poll(&mut self, now: Now, budget: usize, completions: &mut Vec<Completion>) -> usize {
         each!(self, queue => queue.poll(now, budget, completions))
     }
@@ -330,10 +332,12 @@ impl Namespace for DeviceQueue {
         each!(self, queue => queue.in_flight())
     }
 
+    #[inline]
     fn next_deadline(&self) -> Option<Monotonic> {
         each!(self, queue => queue.next_deadline())
     }
 
+    #[inline]
     fn announce_sleep(&mut self, sleeping: bool) {
         each!(self, queue => queue.announce_sleep(sleeping));
     }

@@ -198,6 +198,7 @@ impl NamespaceFile {
     /// Returns the result of a request that completes at once: a refused one, or a write into the page cache. The
     /// latter is the only call that may block the loop. Returns `None` for all requests that have to be sent to the
     /// system.
+    #[inline]
     pub(crate) fn answer_at_once(&self, geometry: &Geometry, operation: &Operation) -> Option<Result<(), DeviceError>> {
         if let Err(error) = check(operation, geometry) {
             return Some(Err(error));

@@ -77,6 +77,7 @@ impl InFlight {
     }
 
     /// Reports at most `budget` requests whose deadlines have passed.
+    #[inline]
     pub(crate) fn expire(&mut self, now: Monotonic, budget: usize, completions: &mut Vec<Completion>) -> usize {
         let unwatched = now.since(std::mem::replace(&mut self.looked, now)) > UNWATCHED;
         if self.earliest.is_none_or(|earliest| now < earliest) {

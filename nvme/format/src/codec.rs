@@ -52,10 +52,11 @@ pub trait Stored<'a>: Sized {
 }
 
 /// Implements `Stored` for structs. Lists their fields in the order in which they are stored. A function behind `if`
-/// returns whether the decoded values are possible.
+/// returns whether the decoded values are possible. An attribute in front is for `encode`.
 macro_rules! stored {
-    ($($type:ty { $($field:tt),* $(,)? } $(if $is_possible:expr)?;)*) => {$(
+    ($($(#[$attribute:meta])? $type:ty { $($field:tt),* $(,)? } $(if $is_possible:expr)?;)*) => {$(
         impl<'a> $crate::codec::Stored<'a> for $type {
+            $(#[$attribute])?
             fn encode(&self, sink: &mut impl $crate::codec::Sink) {
                 $($crate::codec::Stored::encode(&self.$field, sink);)*
             }
@@ -72,6 +73,7 @@ pub(crate) use stored;
 macro_rules! numbers {
     ($($type:ty),*) => {$(
         impl Stored<'_> for $type {
+            #[inline(always)]
             fn encode(&self, sink: &mut impl Sink) {
                 sink.put(&self.to_le_bytes());
             }
@@ -85,15 +87,16 @@ macro_rules! numbers {
 
 /// For types that consist of one number.
 macro_rules! units {
-    ($($type:ty),*) => { stored! { $($type { 0 };)* } };
+    ($($type:ty),*) => { stored! { $(#[inline(always)] $type { 0 };)* } };
 }
 
 numbers!(u8, u16, u32, u64, u128, i16, i32, i64);
 units!(Block, LaneId, LeaderEpoch, NodeId, Offset, PartitionIndex, Position, ProducerEpoch, ProducerId);
 units!(Sequence, ShardId, Tenancy, TopicId, WallMillis);
-stored! { PartitionId { topic, index }; }
+stored! { #[inline(always)] PartitionId { topic, index }; }
 
 impl Stored<'_> for bool {
+    #[inline(always)]
     fn encode(&self, sink: &mut impl Sink) {
         u8::from(*self).encode(sink);
     }
@@ -108,6 +111,7 @@ impl Stored<'_> for bool {
 }
 
 impl Stored<'_> for Uuid {
+    #[inline(always)]
     fn encode(&self, sink: &mut impl Sink) {
         sink.put(&self.to_bytes());
     }
@@ -118,6 +122,7 @@ impl Stored<'_> for Uuid {
 }
 
 /// Writes the number of entries of a collection.
+#[inline(always)]
 pub(crate) fn encode_count(count: usize, sink: &mut impl Sink) {
     u32::try_from(count).expect("fewer than 2^32 entries are held in memory").encode(sink);
 }

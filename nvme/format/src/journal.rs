@@ -120,6 +120,7 @@ impl CommitHeader {
     }
 
     /// Writes the short header of a commit with records, and returns its CRC. `position` is that of the shared block.
+    #[inline]
     pub fn encode_short(&self, into: &mut [u8]) -> u32 {
         assert!(self.kind == CommitKind::Records, "a short header has no kind");
         let (mut sink, stored) = into[..SHORT_HEADER_SIZE].split_at_mut(SHORT_FIELDS);
@@ -144,6 +145,7 @@ impl CommitHeader {
 
 /// Returns where a short header may follow records that end at the index `end` of their commit's blocks. The result is an
 /// index of the last block, in which the header has to fit.
+#[inline]
 pub fn place_to_join(end: usize) -> Option<usize> {
     Some(end % BLOCK_SIZE).filter(|at| (1..=BLOCK_SIZE - SHORT_HEADER_SIZE).contains(at))
 }
@@ -163,7 +165,7 @@ impl CommitOrigin {
     }
 
     /// The CRC of a short header also covers what a long one has in further fields.
-    #[inline]
+    #[inline(always)]
     fn short_crc(self, position: u64, header: &[u8]) -> u32 {
         let mut covered =
             [0; SHORT_FIELDS + size_of::<Uuid>() + size_of::<Generation>() + size_of::<LaneId>() + size_of::<u64>()];

@@ -343,7 +343,9 @@ stored_changes! {
 }
 
 stored! {
+    #[inline(always)]
     Link { partition, previous, version } if |link| link.previous < link.version;
+    #[inline(always)]
     AppendFacts { rolls, previous_end, appended_at, position, tenancy };
     AppendDirect<'a> { direct_block, direct_from, direct_len, direct_crc, entries, headers, remainder }
         if |done| done.headers.len().is_multiple_of(BATCH_HEADER) && done.direct_block.0 < 1 << 48;
@@ -457,6 +459,7 @@ impl<'a> JournalRecordView<'a> {
     }
 }
 
+#[inline(always)]
 fn encode_head(sink: &mut impl Sink, kind: u8, shard: ShardId, length: usize) {
     let flags = 0u8;
     (kind, flags).encode(sink);

@@ -27,6 +27,7 @@ impl PartitionTable {
         self.ordered.range((Bound::Excluded(id), Bound::Unbounded)).next().copied()
     }
 
+    #[inline]
     pub fn get(&self, slot: LogSlot) -> Option<&Partition> {
         self.partitions.get(slot.0).map(|partition| &**partition)
     }

@@ -32,7 +32,7 @@ use round::Rounds;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use terminal::{CommandError, CommandResult, Output, note};
+use terminal::{CommandError, CommandResult, OutputChoice, note};
 use tier_process::StoreAccess;
 use tier_tools::LocalNode;
 use topics::Selection;
@@ -126,7 +126,7 @@ fn is_final(error: &BackupError) -> bool {
 }
 
 impl Backup<'_> {
-    fn run_once(&mut self, upkeep: &Upkeep, output: Output) -> CommandResult {
+    fn run_once(&mut self, upkeep: &Upkeep, output: OutputChoice) -> CommandResult {
         let outcome = self.advance(output);
         if may_prune(&outcome) {
             upkeep.prune_now(self.store);
@@ -138,7 +138,7 @@ impl Backup<'_> {
         if self.missing() > 0 { Err(CommandError::Reported) } else { Ok(()) }
     }
 
-    fn run_continuously(&mut self, interval: Duration, mut upkeep: Upkeep, output: Output) -> CommandResult {
+    fn run_continuously(&mut self, interval: Duration, mut upkeep: Upkeep, output: OutputChoice) -> CommandResult {
         loop {
             let began = Instant::now();
             upkeep.collect(self.chain.as_mut());
@@ -164,7 +164,7 @@ impl Backup<'_> {
     }
 
     /// Writes one restore point, and prints it.
-    fn advance(&mut self, output: Output) -> Result<()> {
+    fn advance(&mut self, output: OutputChoice) -> Result<()> {
         let mut chain = match self.chain.take() {
             Some(chain) => chain,
             None => Chain::open(self.store)?,
@@ -201,7 +201,7 @@ impl Backup<'_> {
         self.printed.iter().filter(|finding| finding.kind == FindingKind::Missing).count()
     }
 
-    fn print(&mut self, summary: PointSummary, output: Output) {
+    fn print(&mut self, summary: PointSummary, output: OutputChoice) {
         for finding in summary.findings.iter().filter(|finding| !self.printed.contains(finding)) {
             self.metrics.count_finding(finding.kind);
             if !output.json {

@@ -2,13 +2,13 @@
 
 use client::{ClientConfig, Cluster, ConnectionOptions};
 use serde::Serialize;
-use terminal::{CommandError, CommandResult, Confirmation, Output, Progress, joined};
+use terminal::{CommandError, CommandResult, Confirmation, OutputChoice, Progress, joined};
 
 // It connects at the first work, so that a command can refuse its arguments before that.
 #[derive(clap::Args)]
 pub struct Context {
     #[command(flatten)]
-    pub output: Output,
+    pub output: OutputChoice,
     #[command(flatten)]
     connection: ConnectionOptions,
     #[arg(skip)]

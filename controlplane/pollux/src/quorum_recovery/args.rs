@@ -3,14 +3,14 @@
 use clap::{Args, Subcommand};
 use daemon::RecoveryTicket;
 use std::path::PathBuf;
-use terminal::{Confirmation, Output};
+use terminal::{Confirmation, OutputChoice};
 
 #[derive(Args, Debug)]
 pub struct RecoverQuorumArgs {
     #[command(subcommand)]
     pub(super) command: RecoveryCommand,
     #[command(flatten)]
-    pub(super) output: Output,
+    pub(super) output: OutputChoice,
 }
 
 #[derive(Subcommand, Debug)]

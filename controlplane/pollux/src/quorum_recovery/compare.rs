@@ -5,7 +5,7 @@ use daemon::LogSummary;
 use serde::Serialize;
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
-use terminal::{CommandResult, Output, Table, format_time, joined, note};
+use terminal::{CommandResult, OutputChoice, Table, format_time, joined, note};
 
 #[derive(Serialize)]
 struct Comparison<'a> {
@@ -27,7 +27,7 @@ struct UnreadableLog<'a> {
     error: String,
 }
 
-pub(super) fn run(directories: &[PathBuf], output: Output) -> CommandResult {
+pub(super) fn run(directories: &[PathBuf], output: OutputChoice) -> CommandResult {
     let mut found = Comparison { logs: Vec::new(), unreadable: Vec::new() };
     for path in directories.iter().map(PathBuf::as_path) {
         let directory = Path::to_string_lossy(path);

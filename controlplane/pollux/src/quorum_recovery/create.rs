@@ -8,7 +8,7 @@ use base::{NodeId, SortedSet, Uuid};
 use daemon::{InitialVoter, NewQuorumFiles, RecoveryPlan, RecoveryRequest, SurvivingLog};
 use serde::Serialize;
 use std::path::Path;
-use terminal::{CommandResult, Output, note};
+use terminal::{CommandResult, OutputChoice, note};
 
 #[derive(Serialize)]
 struct Creation<'a> {
@@ -19,7 +19,7 @@ struct Creation<'a> {
     kept: Option<String>,
 }
 
-pub(super) fn run(args: &CreateArgs, output: Output) -> CommandResult {
+pub(super) fn run(args: &CreateArgs, output: OutputChoice) -> CommandResult {
     let node = Survivor::lock(&args.node, !args.dry_run)?;
     if let Some((kept, plan)) = earlier_recovery(&node, args)? {
         note("This node has created its quorum already. These are the results of that recovery.");
@@ -117,7 +117,7 @@ fn show(
     node: &Survivor,
     plan: &RecoveryPlan,
     kept: Option<&Path>,
-    output: Output,
+    output: OutputChoice,
     mut lines: Vec<String>,
 ) -> CommandResult {
     match kept {

@@ -6,7 +6,7 @@ use super::wording;
 use base::NodeId;
 use daemon::{NewQuorumFiles, RecoveryTicket};
 use serde::Serialize;
-use terminal::{CommandResult, Output, note};
+use terminal::{CommandResult, OutputChoice, note};
 
 #[derive(Serialize)]
 struct Joining {
@@ -18,7 +18,7 @@ struct Joining {
     kept: Option<String>,
 }
 
-pub(super) fn run(args: &JoinArgs, output: Output) -> CommandResult {
+pub(super) fn run(args: &JoinArgs, output: OutputChoice) -> CommandResult {
     let node = Survivor::lock(&args.node, !args.dry_run)?;
     let id = node.config().node.id;
     let cluster_id = args.ticket.cluster_id();

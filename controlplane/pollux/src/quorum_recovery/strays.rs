@@ -5,7 +5,7 @@ use super::node::{Survivor, failed, refused};
 use base::PartitionId;
 use commands::counted;
 use serde::Serialize;
-use terminal::{CommandResult, Output, Table};
+use terminal::{CommandResult, OutputChoice, Table};
 
 #[derive(Serialize)]
 struct Strays {
@@ -29,7 +29,7 @@ impl Stray {
     }
 }
 
-pub(super) fn run(args: &StraysArgs, output: Output) -> CommandResult {
+pub(super) fn run(args: &StraysArgs, output: OutputChoice) -> CommandResult {
     let node = Survivor::lock(&args.node, false)?;
     let kept = node.metadata().kept_strays().map_err(failed)?;
     let kept =

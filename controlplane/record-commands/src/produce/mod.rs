@@ -16,7 +16,7 @@ use input::Input;
 use receipt::Receipt;
 use std::path::PathBuf;
 use std::sync::Arc;
-use terminal::{CommandError, CommandResult, Output, note, stop_flag};
+use terminal::{CommandError, CommandResult, OutputChoice, note, stop_flag};
 use transfer::Transfer;
 
 const EXAMPLES: &str = "\
@@ -50,7 +50,7 @@ pub struct ProduceArgs {
     #[arg(long)]
     no_create: bool,
     #[command(flatten)]
-    output: Output,
+    output: OutputChoice,
     #[command(flatten)]
     encoding: EncodingArgs,
     #[command(flatten)]

@@ -18,6 +18,7 @@ impl Sleeper {
     }
 
     /// From now on, senders wake this thread. It must look for messages once more before it sleeps.
+    #[inline]
     pub fn announce(&self) {
         self.asleep.store(true, Ordering::Relaxed);
         // Together with the fence in `notify`: this thread sees the message when it looks again, or the sender sees

@@ -123,6 +123,7 @@ impl<T> TimerWheel<T> {
 
     /// When to call `expire`. This is the earliest deadline if that is less than 256 ms away, and an earlier time
     /// otherwise. None if there is no timer.
+    #[inline(always)]
     pub fn next_deadline(&self) -> Option<Monotonic> {
         let tick = self.next_tick();
         (tick != NEVER).then(|| Monotonic(tick.saturating_mul(NANOS_PER_TICK)))

@@ -4,6 +4,7 @@ use crate::driver::watchdog::WatchdogClocks;
 use base::{Monotonic, Now, WallMillis};
 use rustix::time::{ClockId, clock_gettime};
 
+#[inline]
 pub fn now() -> Now {
     let wall = clock_gettime(ClockId::Realtime);
     Now {
@@ -19,6 +20,7 @@ pub fn monotonic() -> Monotonic {
 pub const WATCHDOG_CLOCKS: WatchdogClocks =
     WatchdogClocks { now: || nanos(ClockId::Monotonic), on_cpu: || nanos(ClockId::ThreadCPUTime) };
 
+#[inline]
 fn nanos(clock: ClockId) -> u64 {
     let now = clock_gettime(clock);
     now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64

@@ -61,6 +61,7 @@ impl Acceptor {
     }
 
     /// Sends verdicts about the clients that there is room for. Returns whether it has sent a message.
+    #[inline]
     pub(crate) fn admit_waiting(&mut self, core: &mut CoreContext<impl Streams, impl Offload>) -> bool {
         if !self.quotas.is_restrained() {
             return false;

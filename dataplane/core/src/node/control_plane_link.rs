@@ -91,6 +91,7 @@ impl ControlPlaneLink {
         self.framer.push(bytes);
     }
 
+    #[inline]
     pub(crate) fn poll_message(&mut self) -> Result<Option<ToDataplane>, LinkFrameError> {
         self.framer.poll_message()
     }
@@ -139,6 +140,7 @@ impl ControlPlaneLink {
         !self.copying.is_empty()
     }
 
+    #[inline]
     fn copy_part(&mut self) {
         let Some(copy) = self.copying.front_mut() else { return };
         copy.copy_part();

@@ -60,6 +60,7 @@ impl HostLimits {
     }
 
     /// The job for a helper thread, if a lookup is due. `on_looked_up` takes it back.
+    #[inline]
     pub(crate) fn take_lookup(&mut self, now: Monotonic) -> Option<Box<dyn Work>> {
         self.next_lookup_at.take_if(|at| *at <= now)?;
         Some(Box::new(Lookup { names: self.hosts.keys().cloned().collect(), found: Vec::new() }))

@@ -536,6 +536,7 @@ impl NodeServices {
         self.link.is_copying() || self.may_have_requests
     }
 
+    #[inline]
     pub(crate) fn next_deadline(&self) -> Option<Monotonic> {
         Monotonic::earliest([self.next_poll, self.acceptor.next_deadline(), self.link.next_deadline()])
     }

@@ -100,6 +100,7 @@ impl<N: Namespace> DeviceRequests<N> {
     }
 
     /// Whether a request is complete, or `take_failure` has something. Part of the last check before a sleep.
+    #[inline]
     pub(crate) fn has_completions(&mut self, now: Now) -> bool {
         if (self.in_flight > 0 || self.is_polled) && self.completions.is_empty() {
             let count = self.namespace.poll(now, COMPLETIONS_AT_ONCE, &mut self.completions);

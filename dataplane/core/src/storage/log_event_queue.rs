@@ -19,6 +19,7 @@ impl LogEventQueue {
     }
 
     /// The next event, if the turn's budget is not used up.
+    #[inline]
     pub(crate) fn pop_within(&mut self, budget: &mut usize) -> Option<LogEvent> {
         let event = std::mem::replace(self.first().filter(|_| *budget > 0)?, LogEvent::Room);
         self.handled += 1;

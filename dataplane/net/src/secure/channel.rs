@@ -232,6 +232,7 @@ impl Channel {
 }
 
 /// Encrypts about `most` bytes from the front of the queue.
+#[inline]
 fn seal<'a>(
     records: &mut RecordLayer,
     queue: &mut SendQueue,

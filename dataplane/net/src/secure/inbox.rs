@@ -92,6 +92,7 @@ impl Inbox {
         (count, stop)
     }
 
+    #[inline]
     fn take_plain(&mut self, memory: &mut TlsMemory, into: &mut [u8]) -> usize {
         let count = self.plain.len().min(into.len());
         if count > 0 {
@@ -132,6 +133,7 @@ impl Inbox {
         }
     }
 
+    #[inline]
     fn release_room(&mut self, memory: &mut TlsMemory) {
         if self.plain.is_empty() && self.sealed.is_empty() {
             memory.give_back(std::mem::take(self).buffer);

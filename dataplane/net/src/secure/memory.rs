@@ -69,6 +69,7 @@ impl TlsMemory {
         if self.held > SHORT { SEND_BYTES_WHEN_SHORT } else { SEND_BYTES }
     }
 
+    #[inline]
     pub(super) fn take_inbox(&mut self) -> Vec<u8> {
         self.spare.pop().unwrap_or_else(|| vec![0; INBOX_BYTES])
     }
@@ -80,6 +81,7 @@ impl TlsMemory {
     }
 
     /// `records` has room for a further record after `send_bytes`.
+    #[inline]
     pub(super) fn scratch(&mut self) -> Scratch<'_> {
         if self.scratch.is_empty() {
             self.scratch = vec![0; CONTENT_MAX + SEND_BYTES + CONTENT_MAX + OVERHEAD_MAX];

@@ -21,6 +21,7 @@ pub(crate) struct ByteCount {
 }
 
 impl ByteCount {
+    #[inline]
     pub(crate) fn append(&mut self, end: Offset, bytes: usize) {
         if let Some(before) = self.newest.replace(end) {
             if self.appends.len() >= APPENDS_MAX {

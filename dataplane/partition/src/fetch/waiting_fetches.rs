@@ -225,6 +225,7 @@ impl WaitingFetches {
     }
 
     /// Sends one outcome to each fetch that has news.
+    #[inline]
     pub(crate) fn send_news(&mut self, effects: &mut Effects) {
         for token in std::mem::take(&mut self.with_news) {
             let Some(fetch) = self.fetches.get_mut(token).filter(|fetch| !fetch.ended) else { continue };

@@ -195,6 +195,7 @@ impl FollowedLog {
 
     /// Appends the first batch of `records` unchanged, and returns its size. `None` if the batch is incomplete, as the
     /// last one of an answer may be.
+    #[inline]
     pub fn append(&mut self, now: Now, store: &mut Store, records: &[u8]) -> Result<Option<usize>, FollowError> {
         let batch = match CheckedBatch::check(records) {
             Ok((batch, _)) => batch,

@@ -278,6 +278,7 @@ impl Partitions {
         self.effects.direct_answers()
     }
 
+    #[inline]
     pub fn on_log_event(&mut self, now: Now, store: &mut Store, event: LogEvent) {
         match event {
             LogEvent::Durable { slot, .. } => self.on_durable(now, store, slot),

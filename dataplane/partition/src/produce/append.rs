@@ -175,7 +175,7 @@ impl Appender {
     }
 
     /// Goes on with long checks for the rest of this turn's time, and appends the batches that pass.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn run_checks(&mut self, context: &mut Context<'_>, table: &mut PartitionTable) {
         while !self.checks.is_empty()
             && let Some((id, outcome)) = self.checks.next_outcome(context.effects)
@@ -348,7 +348,7 @@ impl Appender {
         self.answer(context, replica, pending.owner, result, times.unwrap_or_default());
     }
 
-    #[inline]
+    #[inline(always)]
     fn answer(
         &mut self,
         context: &mut Context<'_>,

@@ -66,6 +66,7 @@ pub(crate) enum BatchBytes {
 }
 
 impl BatchBytes {
+    #[inline]
     pub(crate) fn as_slice(&self) -> &[u8] {
         match self {
             BatchBytes::Received(parcel) => parcel,

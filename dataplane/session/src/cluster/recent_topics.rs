@@ -66,6 +66,7 @@ impl RecentTopics {
         self.0.fill(None);
     }
 
+    #[inline]
     pub fn by_name(&mut self, view: &View, name: &[u8]) -> Option<&mut RecentTopic> {
         let place = &mut self.0[place_of_name(name)];
         if place.as_ref().is_none_or(|recent| recent.topic.name.as_bytes() != name) {

@@ -65,6 +65,7 @@ impl Admission {
     }
 
     /// Whether the request may begin now.
+    #[inline]
     pub fn admits(&mut self, stream: StreamId, request: &Request) -> bool {
         let api = request.info.api;
         // Without credit, telemetry is refused at once.

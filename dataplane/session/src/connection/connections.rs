@@ -98,6 +98,7 @@ impl Connections {
         self.connections.len()
     }
 
+    #[inline]
     pub fn get(&self, stream: StreamId) -> Option<&Connection> {
         self.connections.get(&stream)
     }
@@ -151,6 +152,7 @@ impl Connections {
         Some(connection)
     }
 
+    #[inline]
     pub fn on_event(&mut self, now: Monotonic, stream: StreamId, event: StreamEvent) {
         if let Some(connection) = self.get_mut(stream).filter(|connection| !connection.is_closing()) {
             connection.on_event(now, event);
@@ -182,6 +184,7 @@ impl Connections {
     }
 
     /// Returns how many requests began since `begin_requests`.
+    #[inline]
     pub fn end_requests(&mut self, mut looked_at: Vec<StreamId>) -> usize {
         looked_at.clear();
         self.spare_ready = looked_at;
@@ -352,6 +355,7 @@ impl Connections {
     }
 
     /// Asks for records that a response needs to go on.
+    #[inline]
     fn read_records<S>(&mut self, context: &mut Context<'_, S>, stream: StreamId, records: Option<RecordsToRead>) {
         let Some(RecordsToRead { ranges, bytes_max }) = records else { return };
         let (owner, request_id) = (ranges[0].owner, to_id(self.core, self.reads.insert(stream)));
@@ -412,6 +416,7 @@ impl Connections {
 
     /// Takes the connection that has waited longest for memory for a large request, so that it can try again until
     /// `end_retry_large`.
+    #[inline]
     pub fn begin_retry_large(&mut self) -> Option<StreamId> {
         let stream = self.awaiting_large_memory.pop_first()?;
         self.first_large_tries_again = true;

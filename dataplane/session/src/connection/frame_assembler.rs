@@ -112,6 +112,7 @@ impl FrameAssembler {
         matches!(self.state, State::Size) && self.size_field_len == 0 && self.received.is_empty()
     }
 
+    #[inline]
     pub fn push(&mut self, bytes: BufferRef) {
         assert!(!matches!(self.state, State::Filling { .. }), "the network fills the buffer first");
         if !bytes.is_empty() {
@@ -185,6 +186,7 @@ impl FrameAssembler {
         self.state = State::Growing { size, buffer };
     }
 
+    #[inline]
     pub fn next_step(&mut self, arena: &Arena) -> Result<ReceiveStep, EndReason> {
         let result = self.cut(arena);
         self.is_privileged = false;
@@ -313,6 +315,7 @@ impl FrameAssembler {
 }
 
 /// Removes `count` bytes from the front.
+#[inline]
 fn advance(received: &mut VecDeque<BufferRef>, count: usize) {
     let front = received.front_mut().expect("that many bytes were received");
     if front.len() == count {

@@ -262,6 +262,7 @@ impl Connection {
     }
 
     /// The client has sent or read something, or will send no more.
+    #[inline]
     pub fn on_event(&mut self, now: Monotonic, event: StreamEvent) {
         match event {
             StreamEvent::Received { bytes, .. } => self.assembler.push(bytes),
@@ -399,6 +400,7 @@ impl Connection {
 
     /// Reads on from the client. If the client has finished and all responses have left the send queue, the
     /// connection closes.
+    #[inline]
     fn read_on<S: Streams>(&mut self, context: &mut Context<'_, S>) -> ConnectionStep {
         if !self.assembler.is_at_boundary() {
             self.timeouts.note_frame_part(context.now, &mut context.effects.timers);
@@ -435,6 +437,7 @@ impl Connection {
     }
 
     /// The newest request takes the direct path. Nearly always the timer fires early enough already.
+    #[inline]
     pub fn begin_direct(&mut self, number: ResponseNumber, produce: Box<OrdinaryProduce>, effects: &mut Effects) {
         if let Some(deadline) = produce.deadline() {
             self.timeouts.arm(deadline, &mut effects.timers);

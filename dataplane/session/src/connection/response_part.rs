@@ -17,7 +17,7 @@ pub enum ResponsePart {
 
 impl ResponsePart {
     /// The first `room` bytes, and the rest if there is one.
-    #[inline]
+    #[inline(always)]
     pub fn split(self, room: usize) -> (ResponsePart, Option<ResponsePart>) {
         match self {
             ResponsePart::Bytes(bytes) if bytes.len() > room => {

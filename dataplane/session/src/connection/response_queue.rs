@@ -112,6 +112,7 @@ impl Default for ResponseQueue {
 
 impl ResponseQueue {
     /// A request begins. Its response will be sent after those of all requests before.
+    #[inline]
     pub fn push(&mut self, is_produce: bool) -> ResponseNumber {
         self.queue.push_back(Place { state: PlaceState::Waiting, is_produce });
         self.produces += usize::from(is_produce);
@@ -142,12 +143,14 @@ impl ResponseQueue {
 
     /// Whether the newest Produce may take the direct path. It may not overtake one that takes the general path,
     /// because the batches of a connection have to be appended in their order.
+    #[inline]
     pub fn may_take_direct_path(&self) -> bool {
         let takes_general_path = |place: &&Place| place.is_produce && matches!(place.state, PlaceState::Waiting);
         self.queue.iter().filter(takes_general_path).count() == 1
     }
 
     /// The newest request takes the direct path.
+    #[inline]
     pub fn begin_direct(&mut self, number: ResponseNumber, produce: Box<OrdinaryProduce>) {
         assert_eq!(number.0 + 1, self.first + self.queue.len() as u64, "it is the newest request");
         if let Some(place) = self.queue.back_mut() {
@@ -312,6 +315,7 @@ impl ResponseQueue {
     }
 
     /// The network has sent everything that it had.
+    #[inline]
     pub fn on_all_sent(&mut self) {
         self.in_network.clear();
         self.read_bytes_max = WINDOW_BYTES.min(self.read_bytes_max * 2);

@@ -61,6 +61,7 @@ impl Timeouts {
 
     /// A part of a frame is here, and the rest has to come in time. Nearly always the timer fires early enough already,
     /// so a request costs a comparison only.
+    #[inline]
     pub fn note_frame_part(&mut self, now: Monotonic, timers: &mut TimerWheel<Timer>) {
         if self.frame_since.is_none() {
             self.frame_since = Some(now);

@@ -455,6 +455,7 @@ impl PendingFetch {
     }
 
     /// Sends one command to each core of the entries. Returns their number.
+    #[inline]
     fn send_commands(&mut self, turn: &mut FetchTurn<'_>, entries: Vec<(CoreId, FetchEntry)>) -> usize {
         if entries.is_empty() {
             return 0;

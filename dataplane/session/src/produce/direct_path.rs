@@ -62,6 +62,7 @@ pub fn hand_over(
 }
 
 /// The reply to a request whose batches are all answered, of which some were refused.
+#[inline]
 pub fn reply_to<S>(context: &mut Context<'_, S>, produce: Box<OrdinaryProduce>, refused: Vec<Produced>) -> Reply {
     if !refused.is_empty() {
         return reply_with_errors(context, &produce, refused);

@@ -116,6 +116,7 @@ impl OrdinaryProduce {
     }
 
     /// A batch is acknowledged or refused. Returns whether it was the last one.
+    #[inline]
     pub fn on_answer(&mut self, produced: Produced) -> bool {
         match &produced.result {
             Ok(appended) => {

@@ -57,6 +57,7 @@ pub struct Request {
 impl Request {
     /// Reads the header. Fails if this node does not serve the API in this version, unless the request is an
     /// ApiVersions, which is answered in every version.
+    #[inline]
     pub fn parse(listener: ListenerId, frame: BufferRef) -> Result<Request, EndReason> {
         let mut decoder = Decoder::new(&frame);
         let info = match RequestHeaderView::decode(&mut decoder) {

@@ -55,6 +55,7 @@ impl Direction {
     }
 
     /// Writes a record with this content to the beginning of `out`, and returns its length.
+    #[inline]
     pub(super) fn seal(&mut self, kind: u8, content: &[u8], out: &mut [u8]) -> usize {
         assert!(content.len() <= CONTENT_MAX);
         let (outer_kind, trailer) =

@@ -76,6 +76,7 @@ impl RecordLayer {
     }
 
     /// Encrypts at most `CONTENT_MAX` bytes into `out`, which has room for `OVERHEAD_MAX` more. Returns the length.
+    #[inline]
     pub fn seal(&mut self, content: &[u8], out: &mut [u8]) -> Result<usize, Error> {
         let start = if self.key_bytes_left == 0 { self.change_sending_key(out)? } else { 0 };
         let len = self.sending.seal(APPLICATION_DATA, content, &mut out[start..]);

@@ -149,6 +149,7 @@ impl<'a> Decoder<'a> {
         Ok(value)
     }
 
+    #[inline]
     fn long_uvarint(&mut self) -> Result<u32, DecodeError> {
         let mut value = 0u32;
         for shift in (0..35).step_by(7) {
@@ -191,12 +192,13 @@ impl<'a> Decoder<'a> {
     }
 
     /// A string that no response repeats. Its text may exceed the limit of strings once invalid bytes are replaced.
+    #[inline]
     pub fn unbounded_text(&mut self, flexible: bool) -> Result<Option<TextView<'a>>, DecodeError> {
         Ok(self.nullable_text_bytes(flexible)?.map(TextView::new))
     }
 
     /// The bytes of a string, or `None` for null. They may be invalid UTF-8.
-    #[inline]
+    #[inline(always)]
     pub fn nullable_text_bytes(&mut self, flexible: bool) -> Result<Option<&'a [u8]>, DecodeError> {
         let length = match flexible {
             true => self.length(true)?,
@@ -263,6 +265,7 @@ impl<'a> Decoder<'a> {
         Ok(())
     }
 
+    #[inline]
     pub fn tag_count(&mut self) -> Result<u32, DecodeError> {
         match self.uvarint()? {
             count if count > TAGS_MAX => {
@@ -324,7 +327,7 @@ impl<'a> Decoder<'a> {
     }
 
     /// Skips the end of a struct. In flexible versions, that is where its tagged fields are.
-    #[inline]
+    #[inline(always)]
     pub fn end_struct(&mut self, flexible: bool) -> Result<(), DecodeError> {
         match self.data.get(self.position) {
             _ if !flexible => {}

@@ -19,6 +19,7 @@ pub fn put_uvarint(out: &mut BytesMut, mut value: u32) {
 
 /// A length, or `None` for null. Old versions have an int32, which is -1 for null. Flexible ones have a varint of the
 /// length plus one, which is 0 for null.
+#[inline]
 pub fn put_length(out: &mut BytesMut, length: Option<usize>, flexible: bool) -> Result<(), EncodeError> {
     let length = match length {
         None => -1,

@@ -114,6 +114,7 @@ impl<'a> TextView<'a> {
     }
 
     /// The length in bytes of what `lossy` returns.
+    #[inline]
     pub fn length(self) -> usize {
         const REPLACEMENT: usize = char::REPLACEMENT_CHARACTER.len_utf8();
         match self {

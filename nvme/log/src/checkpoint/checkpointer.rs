@@ -222,6 +222,7 @@ impl Checkpointer {
     }
 
     /// Returns whether `poll` has nothing to do until its deadline comes or the journal takes more.
+    #[inline]
     pub fn is_at_rest(&self) -> bool {
         !self.is_busy() || (self.round.as_ref().is_some_and(Round::is_pausing) && self.wanted == 0)
     }
@@ -237,6 +238,7 @@ impl Checkpointer {
         if self.round.is_some() { self.resumes_at } else { may_go_on.then_some(Monotonic::ZERO) }
     }
 
+    #[inline]
     pub fn poll(&mut self, now: Now, resources: &mut Resources) {
         while let Some(slot) = resources.stale_blobs.pop() {
             self.round.iter_mut().for_each(|round| round.on_stale(slot));

@@ -20,7 +20,7 @@ pub struct Truncations {
 impl Truncations {
     /// Returns whether a truncation of this partition is on its way.
     pub fn is_running(&self, slot: LogSlot) -> bool {
-        self.running.contains_key(&slot)
+        !self.running.is_empty() && self.running.contains_key(&slot)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -28,6 +28,7 @@ impl Truncations {
     }
 
     /// When `poll` has something to do though no request completes.
+    #[inline]
     pub fn next_deadline(&self) -> Option<Monotonic> {
         self.running.values().any(Truncation::can_go_on).then_some(Monotonic::ZERO)
     }
@@ -127,6 +128,7 @@ impl Truncations {
     }
 
     /// Takes the results of reads. A failed read ends its truncation.
+    #[inline]
     pub fn take_reads(&mut self, reads: &mut ReadScheduler, resources: &mut Resources) {
         while let Some((slot, result)) = reads.take_for_truncation() {
             if let Some(Err(error)) = self.running.get_mut(&slot).map(|truncation| truncation.on_read(result)) {

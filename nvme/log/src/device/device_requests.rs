@@ -373,6 +373,7 @@ impl DeviceRequests {
     }
 
     /// Hands the requests over in the order in which the device must get them.
+    #[inline]
     pub fn submit(&mut self, now: Now, plan: &mut Plan) {
         if let Some(share) = self.share.as_mut().filter(|share| share.has_held()) {
             share.release(now.monotonic, &mut self.plan);
@@ -385,6 +386,7 @@ impl DeviceRequests {
     }
 
     /// A request is complete. Returns `None` if it is not one of this store.
+    #[inline]
     pub fn on_completion(&mut self, now: Now, token: Token) -> Option<Purpose> {
         let purpose = self.in_flight.remove(SlotToken::from_bits(token.0))?;
         self.share.iter_mut().for_each(|share| share.on_completion(now.monotonic, token));

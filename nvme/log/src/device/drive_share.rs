@@ -154,6 +154,7 @@ impl DriveShare {
         self.drive.adapt(nanos > usual.nanos * 2);
     }
 
+    #[inline]
     pub fn next_deadline(&self) -> Option<Monotonic> {
         if self.next.is_some() {
             return Some(Monotonic::ZERO);

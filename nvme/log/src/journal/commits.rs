@@ -200,6 +200,7 @@ impl Commits {
     }
 
     /// Gives the next commit to the device.
+    #[inline(always)]
     pub fn submit_next(&mut self, now: Now, requests: &mut DeviceRequests) {
         let Some(commit) = self.closed.pop_front() else { return };
         let ClosedCommit { sequence, wrap, start, bytes, effects, needs_flush, appends, is_padded, joins } = commit;
@@ -246,6 +247,7 @@ impl Commits {
     }
 
     /// A part of a commit is written. Returns whether the commit is complete. `failed`: the namespace has stopped.
+    #[inline]
     pub fn on_written(&mut self, now: Now, sequence: u64, failed: bool, requests: &mut DeviceRequests) -> bool {
         let Some(commit) = self.in_flight(sequence) else { return false };
         let (is_written, flush) = (commit.writes_left == 1, commit.flush);
@@ -295,6 +297,7 @@ impl Commits {
     }
 
     /// Takes the oldest commit if it is complete. A commit is durable when all before it are, too.
+    #[inline(always)]
     pub fn next_durable(&mut self, now: Now) -> Option<SubmittedCommit> {
         let is_complete = |commit: &mut SubmittedCommit| commit.writes_left == 0 && commit.flush != Flush::Follows;
         let commit = self.in_flight.pop_front_if(is_complete)?;
@@ -313,6 +316,7 @@ impl Commits {
     }
 
     /// Keeps the list of a durable commit, so that a later one allocates no memory for it.
+    #[inline(always)]
     pub fn reuse_effects(&mut self, mut effects: Vec<CommitEffect>) {
         // One for each commit in flight, and one for the open commit.
         if self.spare_effects.len() <= self.depth {

@@ -197,12 +197,14 @@ impl Journal {
 
     /// Stages a record for which there is room. Returns its index in the commit, and its `len` bytes, which the caller
     /// fills.
+    #[inline]
     pub fn stage_bytes(&mut self, len: usize) -> (usize, &mut [u8]) {
         self.open_commit().extend(len)
     }
 
     /// The bytes of the commit from the index `at` on are final and have this sum, so nobody has to read them for the
     /// sum of the commit.
+    #[inline]
     pub fn add_sum(&mut self, at: usize, sum: Sum) {
         self.open_commit().add_sum(at, sum);
     }
@@ -263,6 +265,7 @@ impl Journal {
     }
 
     /// Closes and submits commits, as far as the device may have more in flight.
+    #[inline]
     pub fn submit(
         &mut self,
         now: Now,
@@ -277,11 +280,13 @@ impl Journal {
     }
 
     /// Drops a commit without records: its buffer was reserved for a change that was refused afterwards.
+    #[inline]
     pub fn drop_unused(&mut self) {
         let is_unused = |open: &mut OpenCommit| open.len() == COMMIT_HEADER_SIZE && open.kind() == CommitKind::Records;
-        if let Some(mut open) = self.open.take_if(is_unused) {
-            self.commits.reuse_effects(open.take_effects());
-            self.buffers.keep(open.into_rest());
+        if let Some(open) = self.open.take_if(is_unused) {
+            let (rest, effects) = open.into_parts();
+            self.commits.reuse_effects(effects);
+            self.buffers.keep(rest);
         }
     }
 
@@ -320,6 +325,7 @@ impl Journal {
     }
 
     /// Gives the commit its place in the ring. Returns false if there is none yet.
+    #[inline(always)]
     fn close(&mut self, memory: &Memory, partitions: &mut PartitionTable) -> bool {
         let Some(wrap) = self.open.as_ref().and_then(|open| self.ring.place(open.len())) else { return false };
         let mut open = self.open.take().expect("there is one");
@@ -338,8 +344,7 @@ impl Journal {
             None => (self.advance(&header, open.pad()), None),
         };
         let joins = joined.is_some();
-        let mut effects = open.take_effects();
-        let (appends, own) = self.hand_over_batches(&mut open, &mut effects, memory, partitions);
+        let (appends, own) = self.hand_over_batches(&mut open, memory, partitions);
         let bytes = joined.or(own).unwrap_or_else(|| open.take_blocks());
         if open.ends_block() {
             self.shared.close();
@@ -347,7 +352,8 @@ impl Journal {
             self.shared.offer(&bytes, open.len());
         }
         let needs_flush = open.needs_flush();
-        self.buffers.on_closed(len, open.into_rest());
+        let (rest, effects) = open.into_parts();
+        self.buffers.on_closed(len, rest);
         let is_padded = self.commits.pads() && self.rate.on_write(new.bytes() as usize) && self.ring.can_pad(new);
         let start = Block(new.start.0 - u64::from(joins));
         self.commits.push(ClosedCommit {
@@ -399,14 +405,13 @@ impl Journal {
     fn hand_over_batches(
         &mut self,
         open: &mut OpenCommit,
-        effects: &mut Vec<CommitEffect>,
         memory: &Memory,
         partitions: &mut PartitionTable,
     ) -> (Appends, Option<BufferRef>) {
         let mut room = if self.appenders.is_empty() { None } else { self.buffers.room_to_pack(open.len(), memory) };
         let mut appends = Appends::None;
         let mut own = None;
-        for slot in self.appenders.drain(..) {
+        for &slot in &self.appenders {
             let Some(partition) = partitions.get_mut(slot) else { continue };
             appends = appends.max(if partition.catches_up() { Appends::CatchUp } else { Appends::Clients });
             let newest = match &mut room {
@@ -417,9 +422,10 @@ impl Journal {
                 }
             };
             if let Some((version, up_to)) = newest {
-                effects.push(CommitEffect::Appended { slot, version, up_to });
+                open.add_effect(CommitEffect::Appended { slot, version, up_to });
             }
         }
+        self.appenders.clear();
         (appends, own)
     }
 
@@ -464,6 +470,7 @@ impl Journal {
     }
 
     /// When `poll_marker` or `submit` has something to do.
+    #[inline]
     pub fn next_deadline(&self) -> Option<Monotonic> {
         self.pause().filter(|_| self.commits.may_submit()).or_else(|| self.marker_deadline())
     }
@@ -472,6 +479,7 @@ impl Journal {
         self.needs_marker().then(|| self.commits.last_activity() + self.marker_delay)
     }
 
+    #[inline]
     pub fn poll_marker(&mut self, now: Now, memory: &mut Memory) {
         let is_due = self.marker_deadline().is_some_and(|due| due <= now.monotonic);
         if is_due && self.has_room(0, RingShare::Internal) && self.reserve_memory(0, memory).is_some() {
@@ -490,7 +498,7 @@ impl Journal {
         if is_ready && self.reserve_memory(0, memory).is_some() {
             let open = self.open_commit();
             open.set_kind(CommitKind::Stop);
-            open.add_effects([CommitEffect::Event(LogEvent::Stopped)]);
+            open.add_effect(CommitEffect::Event(LogEvent::Stopped));
             self.state = State::Ended;
         }
     }

@@ -116,20 +116,23 @@ impl OpenCommit {
         self.buffer.split_to(self.used.next_multiple_of(BLOCK_SIZE)).freeze()
     }
 
-    pub(super) fn take_effects(&mut self) -> Vec<CommitEffect> {
-        std::mem::take(&mut self.effects)
+    #[inline]
+    pub(super) fn add_effect(&mut self, effect: CommitEffect) {
+        self.effects.push(effect);
     }
 
-    /// What is left of the buffer.
-    pub(super) fn into_rest(self) -> Buffer {
-        // With this assertion, the compiler can leave out the loop that drops the effects.
-        assert!(self.effects.is_empty(), "the effects of a commit are taken before it ends");
-        self.buffer
+    /// What is left of the buffer, and the effects.
+    pub(super) fn into_parts(self) -> (Buffer, Vec<CommitEffect>) {
+        (self.buffer, self.effects)
     }
 
     /// Adds the bytes up to the index `end` to the sum.
+    #[inline(always)]
     fn sum_until(&mut self, end: usize) {
-        self.sum = self.sum.then_bytes(&self.buffer[COMMIT_HEADER_SIZE + self.sum.len()..end]);
+        let start = COMMIT_HEADER_SIZE + self.sum.len();
+        if start != end {
+            self.sum = self.sum.then_bytes(&self.buffer[start..end]);
+        }
     }
 
     /// The bytes from the index `at` on are final and have this sum.

@@ -172,6 +172,7 @@ impl RingZeroes {
     }
 
     /// When the next zeroes are due.
+    #[inline]
     pub fn next_deadline(&self, is_stopping: bool, journal: &Journal) -> Option<Monotonic> {
         let ring = self.ring.as_ref().filter(|_| !journal.ring().is_zeroing())?;
         let blocks = journal.ring_use().1;

@@ -388,6 +388,7 @@ impl Partition {
     }
 
     /// Appends a batch whose end has this sum to the log, and returns its extent. `bytes` and `place` are the same bytes.
+    #[inline]
     pub(crate) fn append(
         &mut self,
         header: &BatchHeader,

@@ -352,6 +352,7 @@ impl ReadScheduler {
 
     /// When `poll` has something to do though no request completes. A read that found no memory waits for the end of
     /// another, if there is one in flight.
+    #[inline]
     pub fn next_deadline(&self) -> Option<Monotonic> {
         let delayed = self.delayed.first().map(|(at, _)| *at);
         self.memory_retry.filter(|_| self.in_flight + self.ahead.in_flight() == 0).into_iter().chain(delayed).min()

@@ -84,6 +84,7 @@ impl SpanMap {
     }
 
     /// The span that has this block.
+    #[inline]
     pub fn containing(&self, tenancy: Tenancy, number: u32) -> Option<&Span> {
         let spans = self.0.get(&tenancy)?;
         spans.get(count_before(spans, number)).filter(|span| span.first <= number)

@@ -59,6 +59,7 @@ impl TailCache {
     }
 
     /// Adds a batch whose bytes its partition holds. An inline append has to be copied out.
+    #[inline]
     pub fn add(&mut self, slot: LogSlot, position: u64, len: usize, is_inline: bool) {
         if is_inline {
             self.window.push(slot, position, len);

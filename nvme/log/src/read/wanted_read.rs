@@ -203,6 +203,7 @@ impl WantedRead {
 }
 
 /// `blocks` begin with the block in which the stretch begins.
+#[inline]
 pub fn take_stretch(stretch: &Stretch, blocks: &BufferRef, resources: &mut Resources) -> Result<BufferRef, ReadError> {
     let skip = stretch.position as usize % BLOCK_SIZE;
     let bytes = blocks.slice(skip..skip + stretch.len());

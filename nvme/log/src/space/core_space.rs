@@ -388,6 +388,7 @@ impl CoreSpace {
     }
 
     /// When `poll` has something to do.
+    #[inline]
     pub fn next_deadline(&self) -> Option<Monotonic> {
         let quarantine =
             if self.quarantine.blocks() > 0 { self.quarantine.next_deadline(self.lease_cut()) } else { None };

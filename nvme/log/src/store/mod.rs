@@ -140,8 +140,7 @@ impl Store {
             self.reads.poll(now, &mut self.resources);
             self.truncations.take_reads(&mut self.reads, &mut self.resources);
         }
-        self.resources.requests.submit(now, plan);
-        events.append(&mut self.resources.events);
+        self.end_poll(now, plan, events);
     }
 
     /// The part of a turn for which nobody waits. The owner calls it when the responses have been sent, since copying
@@ -183,8 +182,7 @@ impl Store {
             self.clearing.poll(now, self.is_stopping, &mut self.checkpointer, resources);
         }
         self.staged_in_background = !had_staged && resources.journal.has_staged();
-        self.resources.requests.submit(now, plan);
-        events.append(&mut self.resources.events);
+        self.end_poll(now, plan, events);
     }
 
     #[inline(never)]
@@ -210,6 +208,7 @@ impl Store {
     /// Returns whether `poll` has nothing to do until a request completes, a deadline comes, or the owner calls another
     /// function. If not, the next step of some work may follow at once. Then the owner must not sleep after a turn that
     /// did something, but call `poll` once more.
+    #[inline]
     pub fn is_at_rest(&self) -> bool {
         self.resources.journal.is_at_rest()
             && self.appender.is_at_rest()
@@ -247,6 +246,7 @@ impl Store {
         if self.tier.is_in_use() { self.with_tier_deadline(earliest) } else { earliest }
     }
 
+    #[inline]
     pub fn on_completion(&mut self, now: Now, completion: Completion, events: &mut Vec<LogEvent>) {
         let Some(purpose) = self.resources.requests.on_completion(now, completion.token) else { return };
         let is_gone = completion.result == Err(DeviceError::Gone);
@@ -277,6 +277,14 @@ impl Store {
             self.stop_namespace(StopReason::Device(DeviceError::Gone));
         }
         self.resources.hand_out_events(events);
+    }
+
+    #[inline(always)]
+    fn end_poll(&mut self, now: Now, plan: &mut Plan, events: &mut Vec<LogEvent>) {
+        self.resources.requests.submit(now, plan);
+        if !self.resources.events.is_empty() {
+            events.append(&mut self.resources.events);
+        }
     }
 
     fn on_written(&mut self, now: Now, purpose: Purpose) {
@@ -335,6 +343,7 @@ impl Store {
     }
 
     /// The next request for the slab pool.
+    #[inline]
     pub fn take_slab_request(&mut self) -> Option<SlabPoolRequest> {
         self.resources.space.take_request()
     }
@@ -521,6 +530,7 @@ impl Store {
     }
 
     /// Notes the partition's high watermark. The journal gets it from time to time.
+    #[inline]
     pub fn record_high_watermark(&mut self, now: Now, slot: LogSlot, offset: Offset) {
         self.high_watermarks.advance(now, slot, offset, &mut self.resources.partitions);
     }
@@ -582,6 +592,7 @@ impl Store {
     }
 
     /// The next job of a pass, for a helper thread. The owner asks after each `poll_background`.
+    #[inline]
     pub fn take_cleaner_job(&mut self) -> Option<Box<dyn Work>> {
         self.cleaner.take_job()
     }

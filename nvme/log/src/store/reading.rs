@@ -22,6 +22,7 @@ impl Store {
         self.resources.space.level() != SpaceLevel::Plenty
     }
 
+    #[inline]
     pub fn is_open(&self, slot: LogSlot) -> bool {
         self.resources.partitions.get(slot).is_some()
     }
@@ -137,6 +138,7 @@ impl Store {
     }
 
     /// Returns a stretch that `locate` has found and ends its lease, if the stretch is in a cache.
+    #[inline]
     pub fn take_cached(&mut self, stretch: Stretch) -> Option<BufferRef> {
         let bytes = cached_stretch(&stretch, &mut self.resources)?;
         self.resources.memory.note_use();
@@ -165,12 +167,14 @@ impl Store {
     }
 
     /// Ends the lease of a stretch that `locate` has found, and that nobody will read.
+    #[inline]
     pub fn release(&mut self, stretch: Stretch) {
         give_back_lease(&stretch, &mut self.resources);
     }
 
     /// The stretch in this log, which may have come from another core since the stretch was located. `None` if it is
     /// one of another log.
+    #[inline]
     pub fn stretch_in(&self, slot: LogSlot, stretch: Stretch) -> Option<Stretch> {
         let (resources, tenancy) = (&self.resources, stretch.tenancy);
         let has_extent = || {

@@ -145,6 +145,7 @@ impl Acknowledgements {
     }
 
     /// When `poll` has something to do though no request completes.
+    #[inline]
     pub fn next_deadline(&self, resources: &Resources) -> Option<Monotonic> {
         self.next_flush(resources).filter(|_| !resources.journal.commits().is_rewriting())
     }

@@ -73,6 +73,7 @@ impl Backpressure {
     }
 
     /// Ends a turn. `is_idle`: no request is in flight. A checkpoint will free `used` of the ring's `blocks`.
+    #[inline]
     pub fn end_turn(&mut self, now: Now, is_idle: bool, (used, blocks): (u64, u64), events: &mut Vec<LogEvent>) {
         let level = level_of(used, blocks);
         if level != self.level {
@@ -103,6 +104,7 @@ impl Backpressure {
     }
 
     /// When `end_turn` will send `Room` though nothing is freed.
+    #[inline]
     pub fn next_deadline(&self, is_idle: bool) -> Option<Monotonic> {
         self.idle_deadline(is_idle).into_iter().chain(self.space_retry).min()
     }

@@ -29,6 +29,7 @@ pub struct CopyOut {
 impl CopyOut {
     /// Copies whole blocks of the partitions in `Resources::copy_outs`. `appended` are the bytes of this turn's inline
     /// appends.
+    #[inline]
     pub fn poll(&mut self, now: Now, appended: usize, resources: &mut Resources) {
         if resources.copy_outs.is_empty() {
             return;

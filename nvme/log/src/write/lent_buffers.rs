@@ -87,6 +87,7 @@ impl LentBuffers {
     }
 
     /// Frees the buffers of requests that were refused, copied or never completed.
+    #[inline]
     pub fn forget_dropped(&mut self) {
         self.0.retain(|loan| !loan.front.is_alone());
     }

@@ -12,6 +12,7 @@ pub struct Sum {
 }
 
 impl Sum {
+    #[inline]
     pub fn of(bytes: &[u8]) -> Sum {
         Sum { len: bytes.len(), crc: crc::crc32c(bytes) }
     }
@@ -37,11 +38,13 @@ impl Sum {
     }
 
     /// The sum of these bytes and the next ones.
+    #[inline(always)]
     pub fn then(self, next: Sum) -> Sum {
         Sum { len: self.len + next.len, crc: next.crc_behind(self.crc) }
     }
 
     /// As `then`, for bytes without a known sum.
+    #[inline(always)]
     pub fn then_bytes(self, next: &[u8]) -> Sum {
         Sum { len: self.len + next.len(), crc: crc::append_bytes(self.crc, next) }
     }
@@ -52,11 +55,13 @@ impl Sum {
     }
 
     /// The CRC of bytes with the CRC `before`, followed by these.
+    #[inline(always)]
     pub fn crc_behind(self, before: u32) -> u32 {
         crc::append_crc(before, self.crc, self.len)
     }
 
     /// The CRC of bytes with the CRC `before`, followed by `bytes`, whose end has this sum. Reads only their start.
+    #[inline(always)]
     pub fn crc_as_end_of(self, bytes: &[u8], before: u32) -> u32 {
         let (start, end) = bytes.split_at(bytes.len() - self.len);
         debug_assert_eq!(self, Sum::of(end), "only checked batches are appended");

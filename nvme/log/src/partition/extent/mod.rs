@@ -244,6 +244,7 @@ impl Extent {
     }
 
     /// Adds a batch to the index. `sum` is that of its last bytes, or of all. The bytes are copied out later.
+    #[inline]
     pub fn append(&mut self, header: &BatchHeader, bytes: &[u8], sum: Sum) {
         let len = bytes.len() as u64;
         if len > STRETCH_MAX {

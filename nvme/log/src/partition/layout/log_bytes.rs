@@ -340,6 +340,7 @@ impl LogBytes {
     /// Drops a batch from memory if it can be read from the device. A batch in the last stretch cannot be read from there
     /// yet. It moves to the heap, because the arena is too small for the last stretches of all partitions. It stays on the
     /// heap until a later batch is evicted.
+    #[inline]
     pub fn evict(&mut self, range: Range<u64>) -> TailEviction {
         if range.end <= self.readable_below {
             self.tail.drop_below(range.end);

@@ -187,6 +187,7 @@ impl LogParts {
     }
 
     /// For changes of what no page stores.
+    #[inline]
     pub fn extent_mut(&mut self, tenancy: Tenancy) -> Option<&mut Extent> {
         self.parts_mut().find_map(|part| part.bytes_mut().extent_mut(tenancy))
     }

@@ -158,6 +158,7 @@ impl Segments {
     }
 
     /// Returns whether a batch at position `end` needs a new segment, by Kafka's rules.
+    #[inline]
     pub fn rolls(&self, header: &BatchHeader, end: u64, config: &LogConfig) -> bool {
         let segment = self.active();
         let size = end - segment.position.0;

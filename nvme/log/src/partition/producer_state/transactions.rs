@@ -110,6 +110,7 @@ impl Transactions {
     }
 
     /// The first offset of an open transaction, or of one whose marker is not below the high watermark.
+    #[inline]
     pub(crate) fn first_unstable(&self, producers: &ProducerTable, high_watermark: Offset) -> Option<Offset> {
         let unreplicated = self.first_unreplicated(high_watermark);
         let is_ignored = Mistake::StableOffsetPassesOpenTransaction.is_made() && unreplicated.is_some();
