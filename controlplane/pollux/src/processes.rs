@@ -70,6 +70,7 @@ pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
         {
             tracing::warn!(%error, "cannot note the device in the data directory; give tools the device itself");
         }
+        arena::release_executable_pages();
         print_event(serde_json::json!({ "event": "listening", "bootstrap": bootstrap }));
     });
     // DPDK says only that it has found no device.
@@ -103,6 +104,7 @@ pub fn controlplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
             if let Err(error) = leave_data_cores(args) {
                 tracing::warn!(%error, "cannot keep the control plane off the CPUs of the data cores, so it can slow them down");
             }
+            arena::release_executable_pages();
             print_event(serde_json::json!({ "event": "ready" }));
         } else if args.supervisor.is_some() {
             hangs::tell_supervisor(report);
@@ -129,7 +131,10 @@ pub fn tier_process(args: &ProcessArgs) -> Result<ExitCode, StartError> {
     if let Err(error) = prepare_store(store, &config.data.directory, is_member(&config)) {
         tracing::error!(%error, "cannot prepare the store of tiered storage");
     }
-    let on_ready = || print_event(serde_json::json!({ "event": "ready" }));
+    let on_ready = || {
+        arena::release_executable_pages();
+        print_event(serde_json::json!({ "event": "ready" }));
+    };
     let on_alive = || {
         if args.supervisor.is_some() {
             hangs::tell_supervisor(LoopReport::Alive);

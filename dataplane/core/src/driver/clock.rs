@@ -17,7 +17,8 @@ pub fn monotonic() -> Monotonic {
     Monotonic(nanos(ClockId::Monotonic))
 }
 
-pub const WATCHDOG_CLOCKS: WatchdogClocks =
+/// The closures of a constant would be compiled in the crate that uses it, which is not optimised.
+pub static WATCHDOG_CLOCKS: WatchdogClocks =
     WatchdogClocks { now: || nanos(ClockId::Monotonic), on_cpu: || nanos(ClockId::ThreadCPUTime) };
 
 #[inline]

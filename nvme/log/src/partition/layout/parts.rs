@@ -189,7 +189,8 @@ impl LogParts {
     /// For changes of what no page stores.
     #[inline]
     pub fn extent_mut(&mut self, tenancy: Tenancy) -> Option<&mut Extent> {
-        self.parts_mut().find_map(|part| part.bytes_mut().extent_mut(tenancy))
+        let appended = self.appended.bytes_mut().extent_mut(tenancy);
+        appended.or_else(|| self.cleaned.iter_mut().find_map(|cleaned| cleaned.part.bytes_mut().extent_mut(tenancy)))
     }
 
     /// The bytes of the part that has this extent.
