@@ -255,9 +255,7 @@ fn start(args: StartArgs) -> Result<ExitCode, StartError> {
         let metrics = serve_metrics(&config, &run_dir).await?;
         let audience = if launcher.is_some() { Audience::Launcher } else { Audience::of(&args) };
         let announcement = Announcement { audience, metrics: metrics.into_iter().collect(), console };
-        let supervisor = supervisor::Supervisor::new(args, run_dir.path().to_owned(), &config, announcement)?;
-        arena::release_executable_pages();
-        supervisor.run().await
+        supervisor::Supervisor::new(args, run_dir.path().to_owned(), &config, announcement)?.run().await
     })
 }
 

@@ -348,6 +348,7 @@ impl Supervisor {
         tracing::info!(bootstrap = address.as_str(), "ready");
         if let Some(announcement) = self.announcement.take() {
             announcement.make(address.as_str());
+            arena::release_executable_pages();
         }
     }
 
