@@ -75,7 +75,10 @@ impl Region {
         static TAKEN: AtomicUsize = AtomicUsize::new(0);
         let hint = IOMMU_ADDRESS_END.saturating_sub(TAKEN.fetch_add(len, Ordering::Relaxed)).saturating_sub(len);
         Region::map(hint, len, MapFlags::HUGETLB | MapFlags::HUGE_2MB | MapFlags::POPULATE).map_err(|error| {
-            io::Error::new(error.kind(), "too few hugepages are free; raise vm.nr_hugepages as nvme/SPDK.md says")
+            io::Error::new(
+                error.kind(),
+                "too few hugepages are free; raise vm.nr_hugepages as controlplane/pollux/docs/bare-metal.md says",
+            )
         })
     }
 

@@ -57,7 +57,8 @@ impl PciController {
         match (has_iommu, addresses) {
             (false, DmaAddresses::Virtual) => Some(
                 "it has no IOMMU; enable one in the firmware and on the kernel's command line. If the host has none, set \
-                 physical_addresses, or add iova:pa to the transport id for a tool (nvme/SPDK.md)"
+                 physical_addresses, or add iova:pa to the transport id for a tool \
+                 (controlplane/pollux/docs/bare-metal.md#without-an-iommu)"
                     .to_owned(),
             ),
             (true, DmaAddresses::Physical) => {

@@ -1,4 +1,4 @@
-//! What a reader of a namespace believes, as tables (nvme/README.md#recovery-decisions).
+//! What a reader of a namespace believes, as tables (nvme/RECOVERY.md#recovery-decisions).
 //!
 //! Each function takes what was found on the device, and returns what follows from it. Every combination of findings is
 //! a row of a `match`, so none can be forgotten. `nvme/log` opens a namespace by these functions, and `nvme/tools`
@@ -160,7 +160,8 @@ pub enum JournalDecision {
     /// The journal is damaged, and acknowledged records may be missing. Go on with the first intact header after the missing
     /// commit. If the journal then ends before the commit that has shown the damage, that is damage too.
     ReportDamage,
-    /// The journal ends here. No acknowledged record is missing, except in the case that nvme/DECAY.md describes.
+    /// The journal ends here. No acknowledged record is missing, except in the case that nvme/RECOVERY.md#corruption
+    /// describes.
     End,
 }
 

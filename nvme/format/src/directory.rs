@@ -26,7 +26,8 @@ pub struct Directory {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DirectoryEntry {
     pub id: PartitionId,
-    /// One or two copies of the blob. A blob that the checkpoint before has too exists twice (nvme/CHECKPOINTS.md).
+    /// One or two copies of the blob. A blob that the checkpoint before has too exists twice
+    /// (nvme/RECOVERY.md#checkpoints).
     pub copies: Vec<BlobPlace>,
 }
 

@@ -1,4 +1,4 @@
-//! The pages of a partition's state. Each holds a part of one of its long lists (nvme/CHECKPOINTS.md).
+//! The pages of a partition's state. Each holds a part of one of its long lists (nvme/RECOVERY.md#checkpoints).
 
 use crate::codec::{FieldReader, Malformed, Sink, Stored, encode_count, stored};
 use crate::place::PagePlace;

@@ -102,7 +102,7 @@ pub enum ReserveUse {
     Whole,
 }
 
-/// How soon deleted records are overwritten (nvme/CLEARING.md).
+/// How soon deleted records are overwritten (nvme/SPACE.md#clearing).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClearingOptions {
     /// The clearing waits so long for further deletions, and for appends that use the blocks again.
@@ -155,7 +155,7 @@ pub struct StoreOptions {
     pub trims: bool,
     /// `None` leaves deleted records for the next run to clear.
     pub clearing: Option<ClearingOptions>,
-    /// Bytes in a day for all cores, above which small commits are paced (nvme/README.md#the-budget-for-wear).
+    /// Bytes in a day for all cores, above which small commits are paced (nvme/README.md#the-wear-budget).
     pub wear_budget: Option<u64>,
     /// The size to which the namespace's file may grow. If the superblock has a higher limit, that limit stays.
     pub bytes_max: u64,

@@ -1,4 +1,4 @@
-//! Deleted records leave the medium, and nothing else does (nvme/CLEARING.md).
+//! Deleted records leave the medium, and nothing else does (nvme/SPACE.md#clearing).
 
 use crate::cleaning::harness::{EAGER, UNLIMITED, finish_pass};
 use crate::common::*;

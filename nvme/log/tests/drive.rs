@@ -1,4 +1,5 @@
-//! Commits on one core beside background work on three others, on a drive with one queue (nvme/READING.md#the-budget-of-a-drive).
+//! Commits on one core beside background work on three others, on a drive with one queue
+//! (nvme/CACHES.md#background-io).
 
 use crate::common::*;
 use base::*;

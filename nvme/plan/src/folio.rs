@@ -1,5 +1,5 @@
 //! A *folio* is a run of pages that Linux allocates, dirties and frees as one. A write to the page cache gets a large
-//! folio only if it covers all of it (nvme/FOLIOS.md).
+//! folio only if it covers all of it (nvme/CACHES.md#large-folios).
 
 use base::{Block, BlockRange};
 

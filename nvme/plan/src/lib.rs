@@ -192,7 +192,7 @@ pub struct Geometry {
     pub direct_write_from: usize,
     /// The first write to a block is slow, so new rings must be filled with zeroes (nvme/README.md rule 13).
     pub needs_zeroed_rings: bool,
-    /// `Promise::Padded` is supported, and makes the following writes cheaper (nvme/FOLIOS.md).
+    /// `Promise::Padded` is supported, and makes the following writes cheaper (nvme/CACHES.md#large-folios).
     pub large_folios: bool,
     /// `Promise::Cached` writes to the kernel's page cache. So the drive gets a block once for all writes to it between two
     /// flushes (nvme/README.md#commits-that-share-blocks).

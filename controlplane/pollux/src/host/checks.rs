@@ -17,7 +17,7 @@ pub(super) const HUGEPAGE: u64 = 2 << 20;
 /// A core's share of each budget is rounded up to whole pages, which takes at most so many more.
 const ROUNDING_PAGES: u64 = 3;
 /// Hugepages that a node needs besides its budgets, and that each core needs besides its two reserves
-/// (nvme/SPDK.md#hugepages).
+/// (controlplane/pollux/docs/bare-metal.md#hugepages).
 const NODE_BYTES: u64 = 64 << 20;
 const CORE_BYTES: u64 = 36 << 20;
 /// One reserve holds the largest request. That of the log is so much larger, and has a least size.

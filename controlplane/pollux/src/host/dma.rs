@@ -66,7 +66,10 @@ impl DmaChecks<'_> {
             true => "enable VT-d in the firmware, and add intel_iommu=on to the kernel's command line",
             false => "enable it in the firmware (AMD-Vi, or the SMMU of ARM)",
         };
-        let advice = format!("{advice}. A cloud machine may have none: then set physical_addresses (nvme/SPDK.md)");
+        let advice = format!(
+            "{advice}. A cloud machine may have none: then set physical_addresses \
+             (controlplane/pollux/docs/bare-metal.md#without-an-iommu)"
+        );
         match on_vfio.is_empty() {
             true => (Severity::Fine, format!("none; before you give Pollux a device on {VFIO}, {advice}")),
             false => (Severity::Obstacle, format!("none, but vfio needs one; {advice}")),

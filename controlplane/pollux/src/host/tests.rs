@@ -306,7 +306,7 @@ fn a_host_with_an_iommu_refuses_the_setting() {
     assert_eq!((refusal(WITHOUT_IOMMU, &PHYSICAL), refusal(&[], &[])), (None, None));
 }
 
-/// The figures of nvme/SPDK.md#hugepages.
+/// The figures of controlplane/pollux/docs/bare-metal.md#hugepages.
 #[test]
 fn a_card_and_a_drive_share_their_hugepages() {
     let drive = "device=trtype:PCIe traddr:0000:01:00.0 ns:1";

@@ -65,7 +65,7 @@ impl fmt::Display for DeviceName {
 pub enum DmaAddresses {
     /// An IOMMU translates them, and keeps the devices from all other memory.
     Virtual,
-    /// For a host without an IOMMU (nvme/SPDK.md#without-an-iommu).
+    /// For a host without an IOMMU (controlplane/pollux/docs/bare-metal.md#without-an-iommu).
     Physical,
 }
 

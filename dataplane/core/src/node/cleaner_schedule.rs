@@ -1,4 +1,4 @@
-//! Decides for the whole node which compacted logs are cleaned, and when (dataplane/README.md#compaction). The schedule
+//! Decides for the whole node which compacted logs are cleaned, and when (nvme/COMPACTION.md#scheduling). The schedule
 //! asks every core for its dirtiest log, and lets the dirtiest of these be cleaned first. It shares out the memory and
 //! the bytes per second that the settings allow.
 

@@ -1,5 +1,6 @@
 //! Lets the block cache of one core grow with its use, and shrink when the host is short of memory
-//! (nvme/READING.md#caches). A background thread looks at the host's memory, and maps the pages that the cache takes next.
+//! (nvme/CACHES.md#caches). A background thread looks at the host's memory, and maps the pages that the cache takes
+//! next.
 
 use crate::storage::host_memory::HostMemory;
 use arena::Arena;

@@ -1,4 +1,4 @@
-//! Turns what the scrub finds into log lines and metrics (nvme/DECAY.md#the-scrub).
+//! Turns what the scrub finds into log lines and metrics (nvme/RECOVERY.md#the-scrub).
 
 use base::{Offset, PartitionId, SortedMap, SortedSet, WallMillis};
 use counters::{CoreCounters, Counter};

@@ -1,4 +1,4 @@
-//! Decides when a core writes a checkpoint, and frees what the older ones took (nvme/CHECKPOINTS.md).
+//! Decides when a core writes a checkpoint, and frees what the older ones took (nvme/RECOVERY.md#checkpoints).
 
 use super::checkpoint_storage::CheckpointStorage;
 use super::pace::Pace;

@@ -1,4 +1,4 @@
-//! Checkpoints: when they are written, and where they lie (nvme/CHECKPOINTS.md).
+//! Checkpoints: when they are written, and where they lie (nvme/RECOVERY.md#checkpoints).
 
 pub(crate) mod checkpoint_storage;
 pub(crate) mod checkpointer;

@@ -1,4 +1,4 @@
-//! Spreads the blobs of a checkpoint over time, unless it is urgent (nvme/CHECKPOINTS.md#pace).
+//! Spreads the blobs of a checkpoint over time, unless it is urgent (nvme/RECOVERY.md#pace).
 
 use base::Monotonic;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Overwrites deleted records with zeroes, in the background (nvme/CLEARING.md).
+//! Overwrites deleted records with zeroes, in the background (nvme/SPACE.md#clearing).
 //!
 //! The clearing has one piece in flight. It reads the piece, and writes zeroes to those blocks that are not empty and still
 //! not needed. They come from the core's uncleared blocks, from its ring, or from the slab pool, which lends its own to core 0.

@@ -1,4 +1,5 @@
-//! Lets the journal and the checkpoints go on without their copies of deleted records (nvme/CLEARING.md#copies).
+//! Lets the journal and the checkpoints go on without their copies of deleted records
+//! (nvme/SPACE.md#copies-in-the-journal).
 //!
 //! A *renewal* is two checkpoints, of which the first writes every blob. After it, no recovery reads an earlier commit or
 //! blob, or the bytes that an earlier truncation has cut off.

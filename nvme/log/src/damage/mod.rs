@@ -1,5 +1,5 @@
-//! The damage that a store knows of, and what can mend it (nvme/DECAY.md#repair-from-a-replica). Readers report failed
-//! reads. The scrub reads these places again, and notes what is damaged. Checkpoints store only where
+//! The damage that a store knows of, and what can mend it (nvme/RECOVERY.md#repair-from-a-replica). Readers report
+//! failed reads. The scrub reads these places again, and notes what is damaged. Checkpoints store only where
 //! the scrub is.
 
 pub mod place;

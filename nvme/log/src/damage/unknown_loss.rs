@@ -1,4 +1,4 @@
-//! A shard without a checkpoint has lost partitions whose ids nobody knows (nvme/DECAY.md#lost-checkpoints). So each
+//! A shard without a checkpoint has lost partitions whose ids nobody knows (nvme/RECOVERY.md#lost-checkpoints). So each
 //! core gets a *loss guard*: an empty partition that the owner of the store does not see. A partition that is created
 //! beside a guard is suspect, also in a replay.
 

@@ -1,4 +1,4 @@
-//! The steps of one truncation, some in each turn (nvme/CHECKPOINTS.md#truncations).
+//! The steps of one truncation, some in each turn (nvme/RECOVERY.md#truncations).
 
 use crate::api::{ChangeError, LogSlot, Part, ReadError, ReadPlan, TruncateError};
 use crate::checkpoint::checkpointer::Checkpointer;

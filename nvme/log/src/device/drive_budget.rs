@@ -1,5 +1,5 @@
 //! What the cores of one drive share, so that the work that nobody waits for does not delay commits
-//! (nvme/READING.md#the-budget-of-a-drive).
+//! (nvme/CACHES.md#background-io).
 //!
 //! While clients commit, such work has a *window*: the bytes that all cores together may have in flight. The window
 //! shrinks when commits get slow, and grows while they do not. Cores that wait for it take turns.

@@ -147,7 +147,7 @@ impl Commits {
         self.policy.durable_writes = durable_writes;
     }
 
-    /// Returns whether the durability and the device allow padded commits (nvme/FOLIOS.md).
+    /// Returns whether the durability and the device allow padded commits (nvme/CACHES.md#large-folios).
     pub fn pads(&self) -> bool {
         self.policy.durability == Durability::Cache && self.policy.large_folios
     }

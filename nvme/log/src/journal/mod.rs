@@ -296,7 +296,7 @@ impl Journal {
         self.shared = SharedBlock::default();
     }
 
-    /// Sets whether small commits wait for more records, to spare the drive (nvme/README.md#the-budget-for-wear).
+    /// Sets whether small commits wait for more records, to spare the drive (nvme/README.md#the-wear-budget).
     pub fn set_paced(&mut self, is_paced: bool) {
         self.is_paced = is_paced;
     }

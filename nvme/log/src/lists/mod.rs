@@ -1,5 +1,5 @@
 //! Lists of any length whose older items lie in pages on the device. A checkpoint writes each page once
-//! (nvme/CHECKPOINTS.md).
+//! (nvme/RECOVERY.md#checkpoints).
 
 pub(crate) mod archived_list;
 pub(crate) mod chunked_list;

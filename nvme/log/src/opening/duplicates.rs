@@ -39,7 +39,7 @@ fn may_be_later(dropped: &Partition, kept: &Partition) -> bool {
 }
 
 /// A move raises the version. Of two suspect copies that no move relates, the deleted one may stay
-/// (nvme/DECAY.md#the-journal).
+/// (nvme/RECOVERY.md#a-corrupt-journal).
 fn is_newer(one: &Partition, other: &Partition, is_damaged: bool) -> bool {
     let tenancies = |partition: &Partition| SortedSet::from_iter(partition.extents().map(|it| it.state().tenancy));
     let lower = if one.version() < other.version() { one } else { other };

@@ -1,5 +1,5 @@
 //! Journal records of a partition that wait until its direct writes are complete (nvme/README.md#write-once-blocks).
-//! They keep their order. Those of a large truncation wait for checkpoints (nvme/CHECKPOINTS.md#truncations).
+//! They keep their order. Those of a large truncation wait for checkpoints (nvme/RECOVERY.md#truncations).
 
 use crate::journal::commit_effects::{CommitEffect, FreedExtent};
 use arena::BufferRef;

@@ -1,4 +1,4 @@
-//! A partition in checkpoints: its blob and its pages (nvme/CHECKPOINTS.md).
+//! A partition in checkpoints: its blob and its pages (nvme/RECOVERY.md#checkpoints).
 
 use super::Partition;
 use super::epochs::EpochTable;

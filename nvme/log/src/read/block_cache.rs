@@ -1,5 +1,5 @@
 //! Keeps whole blocks of extents in memory: the buffers from which they were written, and those that were read ahead
-//! (nvme/READING.md#caches). A block is written once per tenancy, so nothing here gets out of date. Nothing is checked
+//! (nvme/CACHES.md#caches). A block is written once per tenancy, so nothing here gets out of date. Nothing is checked
 //! either: a reader compares the checksum of its stretch, as after a read from the device.
 
 use super::span_map::{Span, SpanKey, SpanMap};

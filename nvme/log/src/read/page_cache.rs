@@ -1,4 +1,4 @@
-//! How a store uses the kernel's page cache under `Durability::Cache` (nvme/README.md#the-page-cache).
+//! How a store uses the kernel's page cache under `Durability::Cache` (nvme/CACHES.md#the-page-cache).
 //!
 //! Commits go to the page cache, and so do large batches, copy-outs and checkpoints. Recent kernels make a write to the
 //! page cache wait for all O_DIRECT transfers of the file (`inode_dio_wait` in ext4). So a copy-out with O_DIRECT

@@ -1,4 +1,4 @@
-//! Reads blocks into the block cache before a consumer asks for them (nvme/READING.md#reading-ahead): the rest of its
+//! Reads blocks into the block cache before a consumer asks for them (nvme/CACHES.md#reading-ahead): the rest of its
 //! response, and for a sequential reader what its next fetch will get. Nobody learns of a failure here. The reader's
 //! own read then finds it.
 

@@ -1,5 +1,5 @@
 //! Asks for checkpoints while the journal has recent changes, however slowly it fills. So no change depends on the journal
-//! for long, and the scrub need not read it (nvme/DECAY.md#the-journal).
+//! for long, and the scrub need not read it (nvme/RECOVERY.md#a-corrupt-journal).
 
 use crate::checkpoint::checkpointer::Checkpointer;
 use crate::numbers::Numbers;

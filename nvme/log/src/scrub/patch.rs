@@ -1,6 +1,6 @@
-//! Writes the proven bytes of a damaged stretch (nvme/DECAY.md#patches). Each wrong block gets a new block, which takes
-//! its place in the extent when it is flushed and read back. Checkpoints make that durable, and then free the old block.
-//! A crash before that leaves the extent as it was.
+//! Writes the proven bytes of a damaged stretch (nvme/RECOVERY.md#patches). Each wrong block gets a new block, which
+//! takes its place in the extent when it is flushed and read back. Checkpoints make that durable, and then free the old
+//! block. A crash before that leaves the extent as it was.
 
 use super::extent_check::ExtentCheck;
 use super::transfer::{Step, Transfer};

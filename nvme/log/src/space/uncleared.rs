@@ -1,4 +1,4 @@
-//! Blocks that nothing needs, and that may still hold deleted records (nvme/CLEARING.md).
+//! Blocks that nothing needs, and that may still hold deleted records (nvme/SPACE.md#clearing).
 //!
 //! Such a block may be free, or belong to an extent that has not come to it yet. It stays uncleared until it is written
 //! or found empty, and takes that state along to its next owner.

@@ -147,7 +147,7 @@ impl Store {
     /// bytes takes longer than a produce request.
     ///
     /// The plan may get direct writes too. So the owner must submit it before the plan of the next `poll`, or else remove
-    /// their padding (nvme/FOLIOS.md).
+    /// their padding (nvme/CACHES.md#large-folios).
     pub fn poll_background(&mut self, now: Now, plan: &mut Plan, events: &mut Vec<LogEvent>) {
         let had_staged = self.resources.journal.has_staged();
         if self.tier.is_in_use() {

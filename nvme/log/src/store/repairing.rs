@@ -1,4 +1,4 @@
-//! The changes with which a replica mends its log (nvme/DECAY.md#repair-from-a-replica).
+//! The changes with which a replica mends its log (nvme/RECOVERY.md#repair-from-a-replica).
 
 use crate::api::{ChangeError, LogSlot, Remedy, TruncateOutcome};
 use crate::checkpoint::checkpointer::Checkpointer;

@@ -1,4 +1,4 @@
-//! The producers of a log as they were at the end of a segment (nvme/CHECKPOINTS.md#the-history-of-producers). The log
+//! The producers of a log as they were at the end of a segment (nvme/RECOVERY.md#producer-history). The log
 //! takes appends meanwhile.
 
 use crate::api::SegmentAnswer;

@@ -1,4 +1,4 @@
-//! Finds the logs whose writes are worth padding (nvme/FOLIOS.md). Padding that no later write
+//! Finds the logs whose writes are worth padding (nvme/CACHES.md#large-folios). Padding that no later write
 //! replaces before the next flush goes to the device in vain.
 
 use crate::api::LogSlot;

@@ -112,7 +112,7 @@ impl CopyOut {
 }
 
 /// Returns the bytes between the last boundary of a folio and the position `end`. A step that leaves them out lets the
-/// next one write whole folios (nvme/FOLIOS.md).
+/// next one write whole folios (nvme/CACHES.md#large-folios).
 fn past_folio(extent: &Extent, end: u64) -> usize {
     let last = extent.state().blocks.range_at((end / BLOCK - 1) as u32, 1);
     place_in_folio(last.end()) as usize * BLOCK_SIZE

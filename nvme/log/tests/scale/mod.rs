@@ -1,5 +1,5 @@
 //! One partition with millions of producers, transactions or segments. The ordinary test run has a small size.
-//! nvme/CHECKPOINTS.md has the commands and the figures for the full one.
+//! nvme/RECOVERY.md#checkpoints has the commands and the figures for the full one.
 //!
 //! `POLLUX_SCALE_ONLY` names a single workload for the campaigns.
 
@@ -17,7 +17,7 @@ use std::time::Duration;
 const MB: i64 = 1_000_000;
 /// Time and memory may be so many times those at a tenth of the size.
 const GROWTH_MAX: f64 = 12.0;
-/// Scattered producers miss that target for time, and nvme/CHECKPOINTS.md#at-scale says why.
+/// Scattered producers miss that target for time, and nvme/RECOVERY.md#tests-at-scale says why.
 const SCATTERED_TIME_GROWTH_MAX: f64 = 24.0;
 /// The median of so many comparisons counts.
 const ROUNDS: usize = 3;

@@ -1,4 +1,4 @@
-//! What each producer had written at earlier offsets (nvme/CHECKPOINTS.md#the-history-of-producers).
+//! What each producer had written at earlier offsets (nvme/RECOVERY.md#producer-history).
 //!
 //! A *boundary* is the base of a segment, or a mark within one. When a producer writes for the first time after a
 //! boundary, the history gets its state from before. So a new boundary costs nothing, however many producers there are.

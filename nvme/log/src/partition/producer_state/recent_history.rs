@@ -1,4 +1,4 @@
-//! Dense boundaries near the end of a replicated log, in memory only (nvme/CHECKPOINTS.md#truncations). A change of
+//! Dense boundaries near the end of a replicated log, in memory only (nvme/RECOVERY.md#truncations). A change of
 //! leader often cuts the last batches of a replica, and producers wait for that. With these boundaries, it reads little.
 
 use base::Offset;
