@@ -1,4 +1,5 @@
-//! Takes the part of a command out that concerns a partition which moves to another core (dataplane/MOVES.md).
+//! Takes the part of a command out that concerns a partition which moves to another core
+//! (dataplane/DRIVES.md#moves-between-cores).
 
 use crate::command::*;
 use crate::fetched::FetchEntry;

@@ -1,5 +1,5 @@
 //! What the rounds of a follower carry between two cores of its leader: new records, and the memory of used lists
-//! (dataplane/REPLICATION.md#the-short-way).
+//! (dataplane/REPLICATION.md#the-fast-path).
 
 use crate::fetched::{FetchEntry, FetchedPartition, FetchedRecords, StoredRange};
 use crate::leading::{FollowerFetch, FollowerNews, LeaderOffsets};

@@ -1,4 +1,4 @@
-//! The offsets that the core of a partition shows to all other cores (dataplane/FETCH.md#partitions-without-news). A
+//! The offsets that the core of a partition shows to all other cores (dataplane/FETCH.md#idle-partitions). A
 //! fetch that is at the end of the partition reads them instead of sending a command.
 //!
 //! One core writes, and counts its writes in a sequence number. A reader that meets a write does not wait for it, but

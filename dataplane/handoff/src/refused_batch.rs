@@ -1,4 +1,4 @@
-//! Batches that this node has refused because their partition was not ready (dataplane/FIRST_SEQUENCE.md).
+//! Batches that this node has refused because their partition was not ready (dataplane/PRODUCE.md#the-first-sequence).
 //! All cores hear of them, because any core may get the partition.
 
 use base::{PartitionIndex, ProducerEpoch, ProducerId, Sequence, TopicId};

@@ -1,5 +1,5 @@
 //! What the core of a share consumer's connection asks the cores of its share partitions
-//! (dataplane/SHARE_PARTITIONS.md).
+//! (dataplane/FETCH.md#share-partitions).
 
 use crate::entry::{EntryIndex, PendingRequestId};
 use crate::error::FetchError;

@@ -1,4 +1,5 @@
-//! The follower's side of replication: one core fetches its replicas from their leaders (dataplane/FOLLOWERS.md).
+//! The follower's side of replication: one core fetches its replicas from their leaders
+//! (dataplane/REPLICATION.md#the-follower).
 //!
 //! `dataplane/core` hands `Replication` the changes of what the core follows, the events of its streams, and the time.
 //! Only its jobs make system calls: each call gets the streams and the store as arguments. `partition::FollowedLog`

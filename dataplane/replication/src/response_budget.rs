@@ -1,4 +1,5 @@
-//! Divides the memory for the Fetch responses of one core among its leaders (dataplane/FOLLOWERS.md#memory-for-responses).
+//! Divides the memory for the Fetch responses of one core among its leaders
+//! (dataplane/REPLICATION.md#memory-for-responses).
 
 use crate::options::Options;
 use std::cell::Cell;

@@ -6,7 +6,7 @@
 //! Invariants: an acknowledgement is confirmed only when it is stored. A record has one holder at most, and is
 //! delivered again only when its release is stored. The start offset passes only finished records.
 //!
-//! Start with dataplane/SHARE_PARTITIONS.md, then `window/mod.rs`. The tests are in `tests/`.
+//! Start with dataplane/FETCH.md#share-partitions, then `window/mod.rs`. The tests are in `tests/`.
 #![forbid(unsafe_code)]
 
 mod limits;

@@ -1,4 +1,4 @@
-//! The first sequence of a producer in a partition (dataplane/FIRST_SEQUENCE.md), on one core and on four.
+//! The first sequence of a producer in a partition (dataplane/PRODUCE.md#the-first-sequence), on one core and on four.
 
 use crate::common::*;
 use base::*;

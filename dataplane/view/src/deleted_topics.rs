@@ -1,5 +1,5 @@
 //! The names of the topics that were deleted last. A producer may still name such a topic by its id, and the next topic
-//! of that name has to know which batches were refused meanwhile (dataplane/FIRST_SEQUENCE.md).
+//! of that name has to know which batches were refused meanwhile (dataplane/PRODUCE.md#the-first-sequence).
 
 use base::{IdMap, TopicId};
 use std::collections::VecDeque;

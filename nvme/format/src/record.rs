@@ -77,7 +77,7 @@ pub struct Truncated {
     pub producers: Vec<ProducerState>,
 }
 
-/// Removes all records. The log goes on at `at`, after records that are only in an object store (nvme/TIERING.md).
+/// Removes all records. The log goes on at `at`, after records that are only in an object store (dataplane/TIERED.md).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Continued {
     pub log_start: Offset,

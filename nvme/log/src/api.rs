@@ -268,7 +268,7 @@ pub enum Remedy {
     Drop { from: Offset },
 }
 
-/// What the copy of a rolled segment reads (nvme/TIERING.md).
+/// What the copy of a rolled segment reads (dataplane/TIERED.md).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SegmentRequest {
     /// Bytes, whatever the borders of the batches. The position counts from the start of the segment.

@@ -31,7 +31,7 @@ pub struct LogConfig {
     pub tiering: Tiering,
 }
 
-/// Whether an object store has the older records of a log (nvme/TIERING.md).
+/// Whether an object store has the older records of a log (dataplane/TIERED.md).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tiering {
     /// The settings of the topic are missing, invalid or perhaps outdated. The log keeps its remote offsets.

@@ -1,4 +1,5 @@
-//! A log moves to another core and back, and the power fails after each turn (nvme/MOVES.md).
+//! A log moves to another core and back, and the power fails after each turn
+//! (dataplane/DRIVES.md#the-log-during-a-move).
 
 use crate::common::*;
 use base::*;

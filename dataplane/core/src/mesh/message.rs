@@ -41,7 +41,7 @@ pub enum CoreMessage<D> {
     Node(NodeMessage),
 }
 
-/// The steps of a partition's move between two cores, in their order (dataplane/MOVES.md).
+/// The steps of a partition's move between two cores, in their order (dataplane/DRIVES.md#moves-between-cores).
 pub enum MoveMessage {
     /// From core 0. Answered by `MoveNews::Load`. The core sends itself the rest of a long survey.
     Survey { slot: usize, load: CoreLoad },
@@ -220,7 +220,7 @@ pub enum StorageMessage {
     TierCall(Box<TierCall>),
     /// The control plane is gone, and answers no question that it got.
     LinkDown,
-    /// The partitions of the sender have refused a batch (dataplane/FIRST_SEQUENCE.md).
+    /// The partitions of the sender have refused a batch (dataplane/PRODUCE.md#the-first-sequence).
     Refused(Box<RefusedBatch>),
     /// No batch can overtake these any more.
     RefusalsSettled(Arc<[RefusedBatch]>),

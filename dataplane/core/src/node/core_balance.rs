@@ -1,4 +1,5 @@
-//! Chooses the partition that moves to another core, from the loads that the cores report (dataplane/MOVES.md).
+//! Chooses the partition that moves to another core, from the loads that the cores report
+//! (dataplane/DRIVES.md#moves-between-cores).
 
 use crate::mesh::message::CoreLoad;
 use crate::node::placements::Placements;

@@ -1,5 +1,6 @@
 //! Core 0 surveys the loads of all cores, and leads one move of a partition at a time: to another core of its drive
-//! (dataplane/MOVES.md), or to its future replica on another drive (dataplane/DRIVES.md#moves).
+//! (dataplane/DRIVES.md#moves-between-cores), or to its future replica on another drive
+//! (dataplane/DRIVES.md#moves-between-drives).
 
 use crate::context::CoreContext;
 use crate::mesh::message::{CoreLoad, CoreMessage, MoveMessage, MoveNews};

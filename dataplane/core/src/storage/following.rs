@@ -1,4 +1,4 @@
-//! Joins `replication` to the loop (dataplane/FOLLOWERS.md).
+//! Joins `replication` to the loop (dataplane/REPLICATION.md#the-follower).
 
 use crate::context::CoreContext;
 use crate::driver::watchdog::Step;

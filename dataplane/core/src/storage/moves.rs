@@ -1,6 +1,6 @@
-//! This core's part in the move of a partition between two cores (dataplane/MOVES.md): it drains a partition that leaves,
-//! keeps its commands meanwhile, and returns them to their senders with the new core. On another drive, the new core has
-//! a future replica (dataplane/DRIVES.md#moves).
+//! This core's part in the move of a partition between two cores (dataplane/DRIVES.md#moves-between-cores): it drains a
+//! partition that leaves, keeps its commands meanwhile, and returns them to their senders with the new core. On another
+//! drive, the new core has a future replica (dataplane/DRIVES.md#moves-between-drives).
 
 use crate::context::CoreContext;
 use crate::mesh::message::{CoreLoad, CoreMessage, MoveMessage, MoveNews, NodeMessage, StorageMessage};

@@ -1,5 +1,5 @@
-//! Copies a replica to another drive of the node (dataplane/DRIVES.md#moves). The core of the *future replica* asks,
-//! and the core of the current one answers. One question of a copy is open at a time.
+//! Copies a replica to another drive of the node (dataplane/DRIVES.md#moves-between-drives). The core of the *future
+//! replica* asks, and the core of the current one answers. One question of a copy is open at a time.
 
 pub(crate) mod futures;
 mod outputs;

@@ -1,5 +1,5 @@
 //! Shows the offsets of a partition to all cores, and sends news to those whose fetches wait for it
-//! (dataplane/FETCH.md#partitions-without-news). A partition that no consumer has asked for publishes nothing.
+//! (dataplane/FETCH.md#idle-partitions). A partition that no consumer has asked for publishes nothing.
 
 use crate::effects::{Context, Effects};
 use crate::fetch::found_records::{FoundRecords, Wanted};

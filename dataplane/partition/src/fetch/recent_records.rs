@@ -1,5 +1,5 @@
 //! The usual read of a follower that is in sync: it gets the records after its end, and they are in memory. Such a read
-//! never waits and allocates nothing (dataplane/REPLICATION.md#the-short-way). `mod.rs` has all other reads.
+//! never waits and allocates nothing (dataplane/REPLICATION.md#the-fast-path). `mod.rs` has all other reads.
 
 use crate::effects::{Context, Effects};
 use crate::fetch::check_offset;

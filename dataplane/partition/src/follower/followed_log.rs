@@ -146,7 +146,7 @@ impl FollowedLog {
     }
 
     /// Call it before `on_accepted`. Compaction and deletion can hide from a leader where an epoch has ended. So it may
-    /// accept records that were never committed (dataplane/FOLLOWERS.md#truncation).
+    /// accept records that were never committed (dataplane/REPLICATION.md#truncation).
     #[inline]
     pub fn cut_unproven(
         &mut self,

@@ -1,5 +1,5 @@
-//! The partitions that this core copies from other brokers (dataplane/FOLLOWERS.md). `Partitions` says which they are.
-//! `dataplane/replication` fetches them, and changes their logs through `FollowedLog`.
+//! The partitions that this core copies from other brokers (dataplane/REPLICATION.md#the-follower). `Partitions` says
+//! which they are. `dataplane/replication` fetches them, and changes their logs through `FollowedLog`.
 
 mod follow_error;
 mod followed_log;

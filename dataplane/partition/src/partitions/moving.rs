@@ -1,5 +1,5 @@
-//! Takes a partition off this core, or serves one that has come from another core (dataplane/MOVES.md). Its role, its
-//! followers and their watches go on as they were.
+//! Takes a partition off this core, or serves one that has come from another core
+//! (dataplane/DRIVES.md#moves-between-cores). Its role, its followers and their watches go on as they were.
 
 use super::Partitions;
 use crate::changes::settings_updates::SettingsUpdates;

@@ -1,6 +1,6 @@
 //! Produce: what happens before a batch may queue for its log. The first batch of a transaction waits for the
-//! transaction coordinator (dataplane/TRANSACTIONS.md). Then every batch is checked. `append.rs` has the steps that
-//! follow.
+//! transaction coordinator (dataplane/PRODUCE.md#transactions). Then every batch is checked. `append.rs` has the steps
+//! that follow.
 
 pub(crate) mod acknowledgements;
 pub(crate) mod append;

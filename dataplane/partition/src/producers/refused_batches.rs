@@ -1,5 +1,5 @@
 //! The batches that this node has just refused because their partition was not ready, or had no room. A partition accepts
-//! any first sequence of a producer, unless that would overtake one of these (dataplane/FIRST_SEQUENCE.md).
+//! any first sequence of a producer, unless that would overtake one of these (dataplane/PRODUCE.md#the-first-sequence).
 
 use crate::effects::Effects;
 use crate::replica::Replica;

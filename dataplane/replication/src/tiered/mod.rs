@@ -1,4 +1,4 @@
-//! A follower skips the records that lie only in tiered storage (dataplane/FOLLOWERS.md#tiered-topics).
+//! A follower skips the records that lie only in tiered storage (dataplane/TIERED.md#followers).
 
 pub(crate) mod state_load;
 pub(crate) mod tier_requests;

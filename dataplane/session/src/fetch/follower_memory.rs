@@ -1,5 +1,5 @@
 //! The memory that the rounds of followers use again, so that a usual round allocates nothing
-//! (dataplane/REPLICATION.md#the-short-way).
+//! (dataplane/REPLICATION.md#the-fast-path).
 
 use crate::fetch::fetch_session::{PartitionFetch, PartitionKey};
 use arena::BufferRef;

@@ -1,4 +1,4 @@
-//! The partitions that consumers of this core read (dataplane/FETCH.md#partitions-without-news). A *watch* has the
+//! The partitions that consumers of this core read (dataplane/FETCH.md#idle-partitions). A *watch* has the
 //! published offsets of a partition, and the fetches that wait for it. All consumers of a core share it.
 
 use crate::limits::{ITEMS_ON_THE_LOOP_MAX, QUIET_CORE_TRUSTED_FOR, WOKEN_FETCHES_A_TURN};

@@ -1,6 +1,6 @@
 //! The batches of a Produce request that the session refuses because their partitions are not ready. Every core notes
 //! them before the client gets the response. So no later batch of the producer overtakes them, whichever connection it
-//! takes and whichever core gets the partition (dataplane/FIRST_SEQUENCE.md).
+//! takes and whichever core gets the partition (dataplane/PRODUCE.md#the-first-sequence).
 
 use access::{AclOperation, AclResource, AclResourceType, Rights};
 use base::{CoreId, PartitionIndex, TopicId};

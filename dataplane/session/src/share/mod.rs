@@ -1,5 +1,5 @@
-//! ShareFetch and ShareAcknowledge (dataplane/SHARE_PARTITIONS.md). `ShareConsumers` has the connections of a core
-//! that have sent such requests, and hands each event to the request that it concerns.
+//! ShareFetch and ShareAcknowledge (dataplane/FETCH.md#share-partitions). `ShareConsumers` has the connections of a
+//! core that have sent such requests, and hands each event to the request that it concerns.
 
 mod acquiring;
 pub(crate) mod exchange;

@@ -1,5 +1,5 @@
 //! The share sessions of the whole node, on core 0. A request of any connection finds its session here by group and
-//! member, so all requests of a session have one order (dataplane/SHARE_PARTITIONS.md).
+//! member, so all requests of a session have one order (dataplane/FETCH.md#share-partitions).
 
 use crate::limits::SHARE_SESSION_PARTITIONS_MAX;
 use crate::outputs::{Effects, drop_if_long};

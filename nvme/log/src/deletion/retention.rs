@@ -1,5 +1,5 @@
 //! Deletes old records: moves the log start of each partition as its retention settings demand. In a log
-//! that is being copied to an object store, only the local start moves (nvme/TIERING.md).
+//! that is being copied to an object store, only the local start moves (dataplane/TIERED.md).
 
 use crate::api::{ExpiredRecords, LogEvent, LogSlot, SpaceLevel};
 use crate::config::Tiering;

@@ -1,5 +1,6 @@
-//! A partition can be in two shards. It may have been moving to another core (nvme/MOVES.md). Or it was deleted and then
-//! created on another core, and damage has taken its deletion.
+//! A partition can be in two shards. It may have been moving to another core
+//! (dataplane/DRIVES.md#the-log-during-a-move). Or it was deleted and then created on another core, and damage has
+//! taken its deletion.
 
 use super::recovered_shard::{RecoveredShards, remove_partition, suspect_from_end};
 use crate::partition::Partition;

@@ -1,4 +1,4 @@
-//! The state with which a log continues after records that are only in an object store (nvme/TIERING.md).
+//! The state with which a log continues after records that are only in an object store (dataplane/TIERED.md).
 
 use super::Partition;
 use super::epochs::EpochTable;

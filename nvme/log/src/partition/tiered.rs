@@ -1,4 +1,4 @@
-//! The rolled segments of a log, as tiered storage copies them (nvme/TIERING.md).
+//! The rolled segments of a log, as tiered storage copies them (dataplane/TIERED.md).
 
 use super::layout::log_bytes::LogBytes;
 use super::layout::part::PlacedPart;

@@ -1,4 +1,4 @@
-//! What the copy of a log to another drive needs of the two stores (dataplane/DRIVES.md#moves).
+//! What the copy of a log to another drive needs of the two stores (dataplane/DRIVES.md#moves-between-drives).
 
 use super::Store;
 use crate::api::LogSlot;

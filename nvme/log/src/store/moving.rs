@@ -1,4 +1,5 @@
-//! Hands the log of a partition to the store of another core, without a copy of its records (nvme/MOVES.md).
+//! Hands the log of a partition to the store of another core, without a copy of its records
+//! (dataplane/DRIVES.md#the-log-during-a-move).
 
 use super::Store;
 use crate::api::{LogSlot, SpaceLevel};

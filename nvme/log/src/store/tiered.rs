@@ -3,7 +3,7 @@
 use super::Store;
 use crate::api::LogSlot;
 
-/// Rolls the active segment if those of all replicated, tiered logs hold too many bytes (nvme/TIERING.md). Call it
+/// Rolls the active segment if those of all replicated, tiered logs hold too many bytes (dataplane/TIERED.md). Call it
 /// regularly for each tiered log.
 pub fn bound_active_segment(store: &mut Store, slot: LogSlot, is_replicated: bool) {
     if store.takes_changes() && !store.truncations.is_running(slot) {

@@ -1,4 +1,4 @@
-//! The background work of a store for tiered logs (nvme/TIERING.md).
+//! The background work of a store for tiered logs (dataplane/TIERED.md).
 
 mod active_segments;
 mod chunk_reads;
