@@ -1,7 +1,7 @@
 # Part of `build`: the Debian package pollux, for the release of Debian or Ubuntu that builds it. `deb-spdk.sh` uses its
 # parts.
 
-# DPDK's names for the drivers of the cards in dataplane/NETWORK.md.
+# DPDK's names for the drivers of the cards in dataplane/DPDK.md#drivers.
 card_drivers=(af_packet af_xdp bnxt e1000 ena gve i40e iavf ice ixgbe mlx5 virtio)
 
 package-deb() {

@@ -1,4 +1,4 @@
-//! Who may do what, and how much: ACLs, quotas and the audit log (dataplane/ACCESS.md).
+//! Who may do what, and how much: ACLs, quotas and the audit log (dataplane/SECURITY.md).
 //!
 //! Both processes use this crate. `Acls` and `Quotas` are values that the metadata carries. A handler gets the `Rights`
 //! of its request from the `Authorizer`. The crate knows neither sockets nor the bodies of requests. Invariant: a handler

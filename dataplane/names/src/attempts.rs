@@ -1,4 +1,4 @@
-//! Tries the addresses of a name in turn (dataplane/NAMES.md rule 3).
+//! Tries the addresses of a name in turn (dataplane/NETWORK.md rule 12).
 
 use crate::resolver::{FIRST_ANSWER_WAIT, Resolver};
 use std::io;

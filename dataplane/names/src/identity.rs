@@ -1,4 +1,4 @@
-//! Finds out that another node has a peer's address (dataplane/NAMES.md rule 4). It does no I/O.
+//! Finds out that another node has a peer's address (dataplane/NETWORK.md rule 13). It does no I/O.
 
 use base::{Monotonic, NodeId};
 use std::time::Duration;

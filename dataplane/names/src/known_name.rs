@@ -1,4 +1,4 @@
-//! What a process knows about one host name, without I/O (dataplane/NAMES.md rule 1).
+//! What a process knows about one host name, without I/O (dataplane/NETWORK.md rule 10).
 
 use base::Monotonic;
 use std::net::SocketAddr;

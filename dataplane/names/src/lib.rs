@@ -1,4 +1,4 @@
-//! How a process finds another one by its host name. dataplane/NAMES.md has the rules.
+//! How a process finds another one by its host name. dataplane/NETWORK.md#dns has the rules.
 //!
 //! Followers, the control plane, the tier process, the commands and `perf` call this crate. `Resolver` takes a lock and
 //! starts threads, so a data core calls it only through a helper thread. Invariants: a name has at most one lookup at a

@@ -92,7 +92,7 @@ impl Resolver {
         self.known(host, port)
     }
 
-    /// Further connections try this address after the others of the name (dataplane/NAMES.md rule 3).
+    /// Further connections try this address after the others of the name (dataplane/NETWORK.md rule 12).
     pub fn on_failed(&self, host: &str, address: SocketAddr) {
         if let Some(entry) = self.entries().get_mut(host) {
             entry.name.on_failed(address);

@@ -1,4 +1,4 @@
-//! How the control plane asks its data plane for a connection through a port (dataplane/PEERS.md).
+//! How the control plane asks its data plane for a connection through a port (dataplane/NETWORK.md#between-brokers).
 //!
 //! It connects to a Unix socket, sends a question, and waits for an answer of one byte. After `Connected`, the socket
 //! carries the bytes of the connection. Both processes run the same executable, so the encoding has no version.

@@ -368,7 +368,7 @@ impl Ports {
     }
 }
 
-/// The connections with other brokers (dataplane/PEERS.md).
+/// The connections with other brokers (dataplane/NETWORK.md#between-brokers).
 impl Ports {
     /// This port has the inter-broker listener. So `Streams::connect` uses it for each address to which it has a route.
     pub fn reach_brokers_through(&mut self, id: PortId, options: PeerOptions) {

@@ -1,4 +1,4 @@
-//! The addresses of a leader. A helper thread asks the resolver, and they are tried in turn (dataplane/NAMES.md).
+//! The addresses of a leader. A helper thread asks the resolver, and they are tried in turn (dataplane/NETWORK.md#dns).
 
 use base::{NodeId, Work};
 use names::{FRESH_ANSWER_WAIT, Resolver, ip_literal};

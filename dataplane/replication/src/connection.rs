@@ -322,7 +322,7 @@ impl Connection {
     }
 
     /// Takes the error codes of the partitions in a Fetch response. Only the leader can serve one of them, so the first
-    /// such answer proves who has the address (dataplane/NAMES.md rule 4).
+    /// such answer proves who has the address (dataplane/NETWORK.md rule 13).
     pub(crate) fn on_fetched(
         &mut self,
         now: Monotonic,

@@ -1,5 +1,5 @@
 //! SASL logins for servers and clients: PLAIN, SCRAM, delegation tokens, OAUTHBEARER and GSSAPI
-//! (dataplane/LOGIN.md).
+//! (dataplane/SECURITY.md#authentication).
 //!
 //! `ServerLogin` and `ClientLogin` take whole frames and say what to do next. They do no I/O, wait for no lock, and hand
 //! slow work to their caller as a job. Sessions, followers, the control plane and `pollux perf` drive them. Threads of

@@ -1,4 +1,4 @@
-//! What a connection knows of a peer that is another broker (dataplane/PEERS.md).
+//! What a connection knows of a peer that is another broker (dataplane/NETWORK.md#between-brokers).
 
 use crate::receiver::Receiver;
 use crate::sender::Sender;

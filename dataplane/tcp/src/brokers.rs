@@ -1,4 +1,4 @@
-//! What the connections of one stack with other brokers share (dataplane/PEERS.md).
+//! What the connections of one stack with other brokers share (dataplane/NETWORK.md#between-brokers).
 
 use crate::broker_peer::BrokerPeer;
 use crate::connection::Connection;

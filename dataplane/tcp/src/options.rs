@@ -37,7 +37,7 @@ pub struct StackOptions {
     pub send_budget: usize,
 }
 
-/// What differs for the connections with other brokers (dataplane/PEERS.md).
+/// What differs for the connections with other brokers (dataplane/NETWORK.md#between-brokers).
 #[derive(Clone, Debug)]
 pub struct PeerOptions {
     /// Bytes of the largest receive window of a connection that this stack has opened.

@@ -522,7 +522,7 @@ impl Stack {
     }
 }
 
-/// The connections with other brokers (dataplane/PEERS.md).
+/// The connections with other brokers (dataplane/NETWORK.md#between-brokers).
 impl Stack {
     /// Call this before the first of them.
     pub fn set_peer_options(&mut self, options: PeerOptions) {

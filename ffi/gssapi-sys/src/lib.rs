@@ -1,4 +1,4 @@
-//! A safe interface to the GSS-API of MIT Kerberos (dataplane/LOGIN.md#kerberos).
+//! A safe interface to the GSS-API of MIT Kerberos (dataplane/SECURITY.md#kerberos).
 //!
 //! `Gssapi::load` opens the system's library at its first call, so a build needs neither the library nor its headers.
 //! Each function may read files, and some wait for DNS or a KDC. Invariants: only the mechanism Kerberos 5 is used, the

@@ -28,7 +28,7 @@ pub struct Session {
     is_read_only: bool,
 }
 
-/// What is known about the node at the other end (dataplane/NAMES.md rule 4).
+/// What is known about the node at the other end (dataplane/NETWORK.md rule 13).
 enum Identity {
     Unknown,
     Confirmed(ExpectedBroker),

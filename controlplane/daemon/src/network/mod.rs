@@ -1,5 +1,5 @@
 //! The TCP connections with other nodes. Each has a task that passes whole frames between its socket and the main loop.
-//! The tasks also do TLS and SASL (dataplane/LOGIN.md).
+//! The tasks also do TLS and SASL (dataplane/SECURITY.md#authentication).
 
 mod binding;
 mod failures;

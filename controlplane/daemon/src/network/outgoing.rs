@@ -62,7 +62,8 @@ impl Dialer {
         }
     }
 
-    /// Tries each address (dataplane/NAMES.md rule 3). While one is silent, it repeats that until the socket is closed.
+    /// Tries each address (dataplane/NETWORK.md rule 12). While one is silent, it repeats that until the socket is
+    /// closed.
     async fn connect(
         self: &Arc<Self>,
         resolver: &Resolver,

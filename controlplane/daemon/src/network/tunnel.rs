@@ -1,4 +1,4 @@
-//! Opens a connection to a broker through the data plane, which has the port (dataplane/PEERS.md).
+//! Opens a connection to a broker through the data plane, which has the port (dataplane/NETWORK.md#between-brokers).
 
 use names::tunnel::{TunnelAnswer, encode_question};
 use std::io::{self, ErrorKind};

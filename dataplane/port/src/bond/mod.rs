@@ -1,4 +1,4 @@
-//! A port that consists of several devices, its members (dataplane/BONDING.md).
+//! A port that consists of several devices, its members (dataplane/DPDK.md#bonding).
 
 pub(crate) mod control;
 mod lacp;

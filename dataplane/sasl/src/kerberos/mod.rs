@@ -1,4 +1,4 @@
-//! GSSAPI (RFC 4752): logins with Kerberos, through the system's library (dataplane/LOGIN.md#kerberos).
+//! GSSAPI (RFC 4752): logins with Kerberos, through the system's library (dataplane/SECURITY.md#kerberos).
 
 pub(crate) mod acceptor;
 mod attempts;

@@ -1,5 +1,5 @@
 //! What clients have used of their quotas. A quota holds for the whole node, so each core reports to the others what
-//! its own clients have used (dataplane/ACCESS.md#quotas).
+//! its own clients have used (dataplane/SECURITY.md#quotas).
 
 use crate::limits::{BYTES_LIKE_A_REQUEST, QUOTA_REPORT_INTERVAL, QUOTA_USES_A_REPORT, REQUEST_SHARE_MAX};
 use access::{Quota, QuotaKey, QuotaLedger, QuotaUse, QuotaWindows};

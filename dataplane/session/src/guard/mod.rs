@@ -1,5 +1,5 @@
-//! Rights and quotas of clients (dataplane/ACCESS.md). The handler of each API checks the rights. Here is what happens
-//! before any request begins, on a node that has quotas or does not know its ACLs yet.
+//! Rights and quotas of clients (dataplane/SECURITY.md). The handler of each API checks the rights. Here is what
+//! happens before any request begins, on a node that has quotas or does not know its ACLs yet.
 
 pub(crate) mod decisions;
 pub(crate) mod meters;

@@ -1,5 +1,5 @@
-//! SASL logins (dataplane/LOGIN.md). While a connection's login is not valid, it makes no requests. All its bytes come
-//! here instead, so it gets no buffer and no credit of the link.
+//! SASL logins (dataplane/SECURITY.md#authentication). While a connection's login is not valid, it makes no requests.
+//! All its bytes come here instead, so it gets no buffer and no credit of the link.
 
 mod exchanges;
 pub(crate) mod job_queue;

@@ -1,4 +1,5 @@
-//! The nodes have host names, and start again at other addresses, while lookups are stale or fail (dataplane/NAMES.md).
+//! The nodes have host names, and start again at other addresses, while lookups are stale or fail
+//! (dataplane/NETWORK.md#dns).
 
 use super::CONDITION_WEIGHT;
 use crate::dns::{FAILED_LOOKUPS, STALE_LOOKUPS, host_name};

@@ -1,4 +1,4 @@
-//! The brokers have ports, and reach each other over our TCP and a switch (dataplane/PEERS.md).
+//! The brokers have ports, and reach each other over our TCP and a switch (dataplane/NETWORK.md#between-brokers).
 
 use super::CONDITION_WEIGHT;
 use crate::feature::Feature;

@@ -1,5 +1,5 @@
 //! The campaign against Linux's bonding driver. A QEMU guest is the switch: it bridges its bond to the host's kernel.
-//! dataplane/BONDING.md says how to run it.
+//! dataplane/DPDK.md#bonding says how to run it.
 
 use super::bond_options;
 use super::kernel::Load;

@@ -1,4 +1,5 @@
-//! The control plane's ends of its tunnels (dataplane/PEERS.md). The other ends are those of the real data plane.
+//! The control plane's ends of its tunnels (dataplane/NETWORK.md#between-brokers). The other ends are those of the real
+//! data plane.
 
 use super::dialed::Outlet;
 use crate::multi_node::fabric::{End, Fabric, Host, Packet};

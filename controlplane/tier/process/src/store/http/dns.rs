@@ -1,4 +1,4 @@
-//! Gives the HTTP client the addresses of a store (dataplane/NAMES.md).
+//! Gives the HTTP client the addresses of a store (dataplane/NETWORK.md#dns).
 
 use names::Resolver;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
