@@ -160,8 +160,8 @@ pub enum JournalDecision {
     /// The journal is damaged, and acknowledged records may be missing. Go on with the first intact header after the missing
     /// commit. If the journal then ends before the commit that has shown the damage, that is damage too.
     ReportDamage,
-    /// The journal ends here. No acknowledged record is missing, except in the case that nvme/RECOVERY.md#corruption
-    /// describes.
+    /// The journal ends here. No acknowledged record is missing, except in the case that
+    /// nvme/RECOVERY.md#a-corrupt-journal describes.
     End,
 }
 
