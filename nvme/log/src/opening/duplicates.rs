@@ -1,5 +1,6 @@
-//! A partition can be in two shards. It may have been moving to another core (nvme/MOVES.md). Or it was deleted and then
-//! created on another core, and damage has taken its deletion.
+//! A partition can be in two shards. It may have been moving to another core
+//! (dataplane/DRIVES.md#the-log-during-a-move). Or it was deleted and then created on another core, and damage has
+//! taken its deletion.
 
 use super::recovered_shard::{RecoveredShards, remove_partition, suspect_from_end};
 use crate::partition::Partition;
@@ -39,7 +40,7 @@ fn may_be_later(dropped: &Partition, kept: &Partition) -> bool {
 }
 
 /// A move raises the version. Of two suspect copies that no move relates, the deleted one may stay
-/// (nvme/DECAY.md#the-journal).
+/// (nvme/RECOVERY.md#a-corrupt-journal).
 fn is_newer(one: &Partition, other: &Partition, is_damaged: bool) -> bool {
     let tenancies = |partition: &Partition| SortedSet::from_iter(partition.extents().map(|it| it.state().tenancy));
     let lower = if one.version() < other.version() { one } else { other };
