@@ -1,4 +1,4 @@
-//! The share coordinator (KIP-932), and everything that calls it (controlplane/SHARE_COORDINATOR.md).
+//! The share coordinator (KIP-932), and everything that calls it (controlplane/GROUPS.md#share-groups).
 //!
 //! `state` is the state machine of `__share_group_state`. `calls` carries a task to the coordinator of its share
 //! partition, on this node or on another. `flows` chains calls and changes of groups, and the other files use it.
