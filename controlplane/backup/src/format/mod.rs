@@ -1,4 +1,4 @@
-//! The objects of a backup (FORMAT.md). No code here does I/O.
+//! The objects of a backup (controlplane/backup/README.md#the-format). No code here does I/O.
 
 pub(crate) mod encoding;
 mod envelope;

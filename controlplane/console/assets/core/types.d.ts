@@ -1,4 +1,4 @@
-// The answers of the server. controlplane/console/README.md explains their fields.
+// The answers of the server. controlplane/console/README.md#the-api has their conventions.
 
 export type List<T> = { total: number; items: T[] };
 export type Assignment = { topic: string; partitions: number[] };

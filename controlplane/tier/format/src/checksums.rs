@@ -1,4 +1,5 @@
-//! The object that Pollux adds to a segment. OBJECTS.md lists its bytes, which later releases must go on reading.
+//! The object that Pollux adds to a segment. Later releases must go on reading its bytes
+//! (controlplane/tier/README.md#the-checksum-object).
 
 use crate::error::{ObjectError, damaged, ensure};
 use crate::keys::{IndexKind, IndexLocation, Layout, ObjectKind};

@@ -1,4 +1,4 @@
-//! The objects of a remote segment: their names, Kafka's indexes, and our checksums (controlplane/tier/OBJECTS.md).
+//! The objects of a remote segment: their names, Kafka's indexes, and our checksums (controlplane/tier/README.md).
 //!
 //! This crate does no I/O. Invariant: no input makes a parser panic, or allocate more than a small multiple of its
 //! size. Tests: `tests.rs`, with objects that Apache Kafka has written.

@@ -1,5 +1,5 @@
 //! What the tier process does, without I/O of its own: copies, deletes and reads remote segments
-//! (controlplane/tier/READING.md and OBJECTS.md).
+//! (controlplane/tier/README.md).
 //!
 //! Invariants: no byte of a log leaves before it is verified. The crate has no clock, thread or random order, so the
 //! same inputs give the same outputs. Tests: `src/tests/`, with a bucket in memory.

@@ -1,4 +1,4 @@
-//! Copies a local segment to the store (controlplane/tier/OBJECTS.md). Dropping the future cancels the copy.
+//! Copies a local segment to the store (controlplane/tier/README.md#the-objects). Dropping the future cancels the copy.
 
 mod upload;
 

@@ -1,4 +1,4 @@
-//! Answers the requests of the cores (controlplane/tier/READING.md).
+//! Answers the requests of the cores (controlplane/tier/README.md#remote-reads).
 
 mod aborted;
 mod copies;

@@ -1,4 +1,4 @@
-//! Decides which objects are orphans, and removes them. controlplane/tier/OBJECTS.md gives the reasons.
+//! Decides which objects are orphans, and removes them. controlplane/tier/README.md#finding-orphans has the reasons.
 
 use crate::inventory::Inventory;
 use crate::metadata::SegmentRecords;
