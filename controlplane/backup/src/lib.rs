@@ -2,7 +2,7 @@
 //!
 //! It is a client of a cluster and of a store. Invariants: no object is changed once it is written. A point is written
 //! after all that it needs, and is deleted before that. A restore cannot write to the store.
-//! Tests: beside the code, `controlplane/pollux/tests/backup`, and the campaigns of tests/BACKUP.md.
+//! Tests: beside the code, `controlplane/pollux/tests/backup`, and the campaigns of tests/CLUSTERS.md#backups.
 #![forbid(unsafe_code)]
 
 mod error;

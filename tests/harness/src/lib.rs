@@ -2,7 +2,7 @@
 //! Apache Kafka, and provides the networks and stores around them.
 //!
 //! [`subject::Pollux`], [`reference::Kafka`] and [`cluster::Cluster`] configure nodes. Each running node is a
-//! [`NodeProcess`], which fails the test after a panic, an unplanned restart or a bad exit status. `../README.md` says
+//! [`NodeProcess`], which fails the test after a panic, an unplanned restart or a bad exit status. tests/README.md says
 //! how a test plans an end.
 //!
 //! The harness knows a node only by its processes, settings, log and listeners. It ends only what it has started.

@@ -1,4 +1,4 @@
-//! `tier` runs the campaigns for tiered storage (tests/TIER.md).
+//! `tier` runs the campaigns for tiered storage (tests/CLUSTERS.md#tiered-storage).
 #![forbid(unsafe_code)]
 
 use clap::{Parser, Subcommand, value_parser};

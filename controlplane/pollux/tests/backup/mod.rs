@@ -1,4 +1,4 @@
-//! `pollux backup`, from one node to another. tests/BACKUP.md has the campaigns with clusters, Kafka and an object store.
+//! `pollux backup`, from one node to another. tests/CLUSTERS.md#backups has the campaigns with clusters.
 
 mod bad_days;
 mod changes;

@@ -1,4 +1,4 @@
-//! A backup that a release has written comes back whole (tests/golden/backup/README.md).
+//! A backup that a release has written comes back whole (tests/golden/README.md).
 
 use super::site::Site;
 use super::whole_cluster::{AUTHORIZER, TOPICS, check_restored, fill};

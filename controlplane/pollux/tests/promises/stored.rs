@@ -1,4 +1,4 @@
-//! The data directories that releases have written (`tests/golden/data/README.md`).
+//! The data directories that releases have written (`tests/golden/README.md`).
 
 use crate::common::Running;
 use std::fs::{self, File};
@@ -54,7 +54,7 @@ impl StoredDirectory {
     }
 
     pub fn unpack(&self) -> TempDir {
-        assert!(self.exists(), "there is no {self:?}: tests/golden/data/README.md says how to write it");
+        assert!(self.exists(), "there is no {self:?}: tests/golden/README.md says how to write it");
         let data = tempfile::tempdir().expect("a folder");
         run(Command::new("tar").args(["--no-same-owner", "-xzf"]).arg(self.path("tar.gz")).arg("-C").arg(data.path()));
         data

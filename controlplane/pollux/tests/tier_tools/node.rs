@@ -79,7 +79,7 @@ impl TieredNode {
         assert!(finished.code == Some(code) && finished.err.contains(words), "{line}: {finished:?}");
     }
 
-    /// Copies Kafka's segments of the topic `txn` (tests/golden/tier/README.md) into a folder.
+    /// Copies Kafka's segments of the topic `txn` (tests/golden/README.md) into a folder.
     pub fn add_sample(&self, name: &str) {
         let sample = golden_folder().join("tier/kafka");
         for file in files(&sample) {

@@ -1,4 +1,4 @@
-//! The namespaces that the releases of older media formats have written (tests/golden/data/README.md), and what they hold.
+//! The namespaces that the releases of older media formats have written (tests/golden/README.md), and what they hold.
 
 use crate::common::*;
 use crate::model::{Op, State};

@@ -1,4 +1,4 @@
-// Runs the members of some groups under load, as tests/src/cluster/groups commands. tests/GROUPS.md lists the checks.
+// Runs the members of some groups under load, as tests/src/cluster/groups commands. tests/CLUSTERS.md lists the checks.
 // Arguments: the bootstrap addresses, and a folder for state.
 //
 // Each line of the input is a step, followed by words of the form GROUP:PROTOCOL. These groups take the step at the

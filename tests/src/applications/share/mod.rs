@@ -1,5 +1,5 @@
 //! The share consumers of Java and librdkafka play the same scenes. They and those of franz-go also finish a backlog.
-//! tests/GROUPS.md has the checks.
+//! tests/conformance/README.md#applications has the checks.
 
 mod backlog;
 pub(crate) mod delivery;

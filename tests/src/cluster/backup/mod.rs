@@ -1,4 +1,4 @@
-//! Campaigns for `pollux backup` with real clusters and stores (tests/BACKUP.md).
+//! Campaigns for `pollux backup` with real clusters and stores (tests/CLUSTERS.md#backups).
 
 mod damage;
 mod disaster;

@@ -1,4 +1,5 @@
-//! Groups change their protocol, and their coordinator moves or dies during rebalances. tests/GROUPS.md has the checks.
+//! Groups change their protocol, and their coordinator moves or dies during rebalances. tests/CLUSTERS.md has the
+//! checks.
 
 mod members;
 

@@ -1,4 +1,4 @@
-//! Share groups go through moves, pauses and kills of their brokers. tests/GROUPS.md has the checks.
+//! Share groups go through moves, pauses and kills of their brokers. tests/CLUSTERS.md has the checks.
 
 mod kills;
 mod membership;

@@ -1,4 +1,4 @@
-//! Campaigns for tiered storage with real nodes (tests/TIER.md). `bin/tier.rs` has the command line.
+//! Campaigns for tiered storage with real nodes (tests/CLUSTERS.md#tiered-storage). `bin/tier.rs` has the command line.
 
 pub(crate) mod client;
 mod damage;

@@ -1,5 +1,5 @@
 //! Scenarios for consumer, streams and share groups, for roles and for tiered storage. They are text files in the folders
-//! `groups`, `share`, `roles` and `tier` of `tests/conformance`, and the READMEs there explain their lines.
+//! `groups`, `share`, `roles` and `tier` of `tests/conformance`, whose README.md explains their lines.
 
 mod comparable;
 mod lines;

@@ -247,7 +247,7 @@ impl<'a, 'b> Player<'a, 'b> {
     }
 }
 
-/// Now and then, Kafka answers a remote search with REQUEST_TIMED_OUT at once (tests/conformance/tier/README.md).
+/// Now and then, Kafka answers a remote search with REQUEST_TIMED_OUT at once (tests/conformance/README.md).
 fn is_unexpected_search_timeout(request: &Request, response: &str) -> bool {
     const TIMED_OUT: &str = r#""ErrorCode":7,"#;
     let is_expected = request.expected.iter().chain([&request.until]).any(|text| text.contains(TIMED_OUT));

@@ -1,4 +1,4 @@
-//! Reads the files of requests in `tests/conformance/security`. The README there explains their lines.
+//! Reads the files of requests in `tests/conformance/security`. tests/conformance/README.md has their syntax.
 
 use crate::Result;
 use serde_json::Value;

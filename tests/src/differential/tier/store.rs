@@ -18,7 +18,7 @@ pub(crate) struct StoredTopic<'a> {
 }
 
 impl StoredTopic<'_> {
-    /// `tests/conformance/tier/README.md` explains the verbs.
+    /// `tests/conformance/README.md` explains the verbs.
     pub fn apply(&self, raw: &mut RawConnection, verb: &str, numbers: &[i64]) -> Result<()> {
         match (verb, numbers) {
             ("has", offsets) => wait::until_success("the objects", NODE_PATIENCE, || self.ensure_segments(offsets)),

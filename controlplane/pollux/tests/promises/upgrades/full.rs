@@ -1,5 +1,5 @@
 //! A completely full namespace of each media format opens with every record, with any number of cores. Also writes such
-//! directories (`tests/golden/data/README.md`).
+//! directories (`tests/golden/README.md`).
 
 use super::assert_same;
 use super::contents::{partitions, summary};

@@ -1,5 +1,5 @@
 //! Opens the data directory of every released media format, and compares all that it holds. Also writes such
-//! directories (`tests/golden/data/README.md`).
+//! directories (`tests/golden/README.md`).
 
 mod contents;
 mod filling;

@@ -1,4 +1,4 @@
-//! The data directory that commit 1302bd43 has left after a kill (`tests/golden/data/README.md`).
+//! The data directory that commit 1302bd43 has left after a kill (`tests/golden/README.md`).
 
 use crate::commands::invocation::{Invocation, expect_equal};
 use crate::node::NODE_PATIENCE;
