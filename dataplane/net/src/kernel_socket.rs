@@ -1,6 +1,6 @@
 //! Streams over non-blocking kernel sockets. The system reports each change of readiness once (edge-triggered epoll).
 //!
-//! Each socket gets a system call of its own. io_uring was no faster: tests/README.md#measuring has the figures.
+//! Each socket gets a system call of its own. io_uring was no faster.
 
 mod listener;
 mod lookout;
