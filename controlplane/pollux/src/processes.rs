@@ -70,8 +70,7 @@ pub fn dataplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
         {
             tracing::warn!(%error, "cannot note the device in the data directory; give tools the device itself");
         }
-        arena::release_executable_pages();
-        print_event(serde_json::json!({ "event": "listening", "bootstrap": bootstrap }));
+        report_started(serde_json::json!({ "event": "listening", "bootstrap": bootstrap }));
     });
     // DPDK says only that it has found no device.
     if let Err(startup::DataplaneError::Port(_)) = result {
@@ -104,8 +103,7 @@ pub fn controlplane(args: &ProcessArgs) -> Result<ExitCode, StartError> {
             if let Err(error) = leave_data_cores(args) {
                 tracing::warn!(%error, "cannot keep the control plane off the CPUs of the data cores, so it can slow them down");
             }
-            arena::release_executable_pages();
-            print_event(serde_json::json!({ "event": "ready" }));
+            report_started(serde_json::json!({ "event": "ready" }));
         } else if args.supervisor.is_some() {
             hangs::tell_supervisor(report);
         }
@@ -131,10 +129,7 @@ pub fn tier_process(args: &ProcessArgs) -> Result<ExitCode, StartError> {
     if let Err(error) = prepare_store(store, &config.data.directory, is_member(&config)) {
         tracing::error!(%error, "cannot prepare the store of tiered storage");
     }
-    let on_ready = || {
-        arena::release_executable_pages();
-        print_event(serde_json::json!({ "event": "ready" }));
-    };
+    let on_ready = || report_started(serde_json::json!({ "event": "ready" }));
     let on_alive = || {
         if args.supervisor.is_some() {
             hangs::tell_supervisor(LoopReport::Alive);
@@ -142,6 +137,12 @@ pub fn tier_process(args: &ProcessArgs) -> Result<ExitCode, StartError> {
     };
     tier_process::run_tier_process(store, run_dir.path(), data_core::usable_memory(), &on_ready, &on_alive)?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Tells the supervisor that this process serves. The code of its start need not stay resident.
+fn report_started(event: serde_json::Value) {
+    arena::release_executable_pages();
+    print_event(event);
 }
 
 fn leave_data_cores(args: &ProcessArgs) -> Result<(), StartError> {

@@ -5,12 +5,12 @@
 mod listener;
 mod lookout;
 
+use crate::StreamId;
 use crate::host::{Accepted, Host};
 use crate::net::Net;
 use crate::readiness::Readiness;
 use crate::send_queue::SendQueue;
 use crate::socket::Socket;
-use crate::{StreamId, WaitingStreams};
 use arena::Arena;
 use base::{ListenerId, Monotonic, Now, SlotToken, SortedMap};
 use listener::Listener;
@@ -46,7 +46,7 @@ pub struct Poller {
     alarm: Option<Alarm>,
 }
 
-/// Wakes a loop that sleeps in `WaitingStreams::wait`, from any thread. A call before the sleep ends the next sleep at
+/// Wakes a loop that sleeps in `KernelStreams::wait`, from any thread. A call before the sleep ends the next sleep at
 /// once.
 #[derive(Clone, Debug)]
 pub struct Waker(Arc<mio::Waker>);
@@ -119,15 +119,17 @@ impl KernelStreams {
     pub fn join_listener(&mut self, id: ListenerId, socket: SharedListener) -> io::Result<()> {
         self.host_and_table().0.add_listener(id, Listener::join(socket))
     }
-}
 
-impl WaitingStreams for KernelStreams {
-    fn watch(&mut self, source: BorrowedFd<'_>) -> io::Result<()> {
+    /// Lets another descriptor end a sleep, for example the completion queue of a device. The descriptor must stay open
+    /// as long as `self`.
+    pub fn watch(&mut self, source: BorrowedFd<'_>) -> io::Result<()> {
         let registry = self.host_and_table().0.poller.poll.registry();
         registry.register(&mut SourceFd(&source.as_raw_fd()), WAKE, Interest::READABLE)
     }
 
-    fn wait(&mut self, now: Monotonic, until: Option<Monotonic>) {
+    /// Sleeps until something arrives, somebody calls the waker, or `until` has come. `until` must not be later than
+    /// `next_deadline`. The next poll then saves a system call, because it knows the ready sockets.
+    pub fn wait(&mut self, now: Monotonic, until: Option<Monotonic>) {
         let (host, table) = self.host_and_table();
         host.collect(until.map(|until| until.since(now)), |stream, readiness| table.on_ready(stream, readiness));
         host.asked = true;

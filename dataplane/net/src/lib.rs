@@ -35,7 +35,6 @@ pub use secure::{HandshakeStep, TlsCounts, TlsNews};
 use socket::Socket;
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::BorrowedFd;
 use std::path::Path;
 use stream_table::StreamTable;
 use tls::{NodeTls, Side};
@@ -310,15 +309,4 @@ pub trait Streams {
     fn stream_count(&self) -> usize {
         self.table().len()
     }
-}
-
-/// Streams in which the thread of a loop can sleep. Simulated ones have no thread and no clock.
-pub trait WaitingStreams: Streams {
-    /// Lets another descriptor end a sleep, for example the completion queue of a device. The descriptor must stay open
-    /// as long as `self`.
-    fn watch(&mut self, source: BorrowedFd<'_>) -> io::Result<()>;
-
-    /// Sleeps until something arrives, somebody calls the waker, or `until` has come. `until` must not be later than
-    /// `next_deadline`. The next poll then saves a system call, because it knows the ready sockets.
-    fn wait(&mut self, now: Monotonic, until: Option<Monotonic>);
 }

@@ -6,7 +6,7 @@ use arena::{Arena, BufferRef};
 use base::{CoreId, ListenerId};
 use common::{LISTENER, Node, PATIENCE, kernel_node, kernel_streams, pattern};
 use pollux_net::kernel_socket::KernelStreams;
-use pollux_net::{Close, CloseReason, StreamId, Streams, WaitingStreams};
+use pollux_net::{Close, CloseReason, StreamId, Streams};
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::os::unix::net::UnixStream;

@@ -15,8 +15,8 @@ use data_core::{
     NodeServices, NodeServicesOptions, PortMonitor, Recovered, run_core,
 };
 use link::DataplaneHello;
+use net::Streams;
 use net::kernel_socket::{KernelStreams, Poller};
-use net::{Streams, WaitingStreams};
 use nvme_device::{Calibration, Device, DeviceQueue};
 use nvme_log::{Durability, FlushMethod, Store, StoreOptions, StoreSeed};
 use offload::ThreadedOffload;

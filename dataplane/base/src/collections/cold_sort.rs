@@ -1,7 +1,7 @@
 //! A stable sort for code that is not on the path of records.
 //!
-//! The standard sort is generated anew for each closure, with about 5 KB of machine code. This one sorts indexes
-//! through a trait object, so it exists once. It gives the same order, and takes two to three times as long.
+//! The standard sort is generated anew for each closure. This one sorts indexes through a trait object, so it exists
+//! once. It gives the same order, but each comparison is an indirect call.
 
 use std::cmp::Ordering;
 
@@ -43,9 +43,6 @@ fn permute(mut order: Vec<usize>, swap: &mut dyn FnMut(usize, usize)) {
         let mut position = start;
         while order[position] != start {
             let next = std::mem::replace(&mut order[position], position);
-            if next == position {
-                break;
-            }
             swap(position, next);
             position = next;
         }

@@ -1,8 +1,7 @@
 //! An ordered map that takes little time to compile.
 //!
-//! It has the methods of `BTreeMap`, and replaces it in all of Pollux. The compiler generates about a hundred functions
-//! for each type of `BTreeMap`, and that was nearly half of all our generated code. The ordered maps on crates.io are
-//! no smaller, or insert in linear time, or allocate kilobytes for one entry.
+//! It has the methods of `BTreeMap` that Pollux needs. The compiler generates a map's code anew for each type of key and
+//! value, and with `BTreeMap` that is 30 % of all our generated code.
 //!
 //! The map is a B+ tree of two levels: a vector of leaves, each a sorted vector of entries. An insertion or a removal
 //! moves entries within one leaf, and now and then the leaves within the root. Leaves grow with the map, so both

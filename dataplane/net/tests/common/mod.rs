@@ -3,7 +3,7 @@
 use arena::Arena;
 use base::{CoreId, ListenerId, Monotonic, Now, SortedMap, SortedSet, WallMillis, Work};
 use pollux_net::kernel_socket::{KernelStreams, Poller, SocketOptions, Waker};
-use pollux_net::{CloseReason, StreamEvent, StreamId, Streams, TlsNews, WaitingStreams};
+use pollux_net::{CloseReason, StreamEvent, StreamId, Streams, TlsNews};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
