@@ -1,4 +1,4 @@
-//! All that a command shows to its user or asks, the values that users type, and how a command ends.
+//! What all commands share: their output and questions, the parsers of arguments, errors and exit codes.
 //!
 //! Invariant: text from a cluster reaches a terminal only through this crate, which escapes its control characters.
 //! Tests: beside the code.

@@ -1,5 +1,5 @@
 //! The future replicas of the node, as core 0 sees them (dataplane/DRIVES.md#moves-between-drives). It begins and ends
-//! their copies, and says which of them may take the place of its current replica.
+//! their copies, and decides when a future replica may replace the current one.
 
 use crate::context::CoreContext;
 use crate::mesh::message::{CoreMessage, StorageMessage};
